@@ -102,7 +102,7 @@ def anchor_focal(
     return torch.stack(terms).mean() if terms else truth.tracks.new_zeros(())
 
 
-def refined_huber(
+def refined_huber(  # noqa: PLR0913 -- a yaml's keys, one for one
     prediction: Prediction,
     truth: VideoSample,
     decay: float,
@@ -110,12 +110,14 @@ def refined_huber(
     occluded_weight: float,
     max_error: float,
     margin: float,
+    outlier: float | None = None,
 ) -> Float[Tensor, ""]:
     """Refinement: smooth L1 of every iteration's distance from the truth.
 
     The last level counts most, each before it ``decay`` times the next. ``beta`` and ``max_error`` are px at
     256 scale: where the loss turns from square to linear, and beyond which an estimate is for the coarse
-    matcher to correct. Points more than ``margin`` frame sizes outside the frame are ignored.
+    matcher to correct. Points more than ``margin`` frame sizes outside the frame are ignored. From
+    about ``outlier`` px on the loss grows only logarithmically, so that lost points do not drown the others.
     """
     size = truth.tracks.new_tensor(truth.video.shape[:-3:-1])  # width, height
     near = ((truth.tracks >= -margin * size) & (truth.tracks <= (1 + margin) * size)).all(-1)
@@ -128,6 +130,7 @@ def refined_huber(
         xy = torch.stack([frame.refined[i].xy.float() for frame in prediction.frames], dim=1)
         error = (xy - truth.tracks).norm(dim=-1) / scale_256(truth)
         values = F.smooth_l1_loss(error, torch.zeros_like(error), reduction="none", beta=beta)
+        values = values if outlier is None else outlier * (values / outlier).log1p()
         total = total + weight * clip_mean(importance * values, counted & (error.detach() < max_error))
     return total / sum(weights)
 

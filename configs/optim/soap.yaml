@@ -1,0 +1,9 @@
+# SOAP: Adam in the eigenbasis of each layer's gradients. A step takes a little longer, and far fewer are needed.
+defaults:
+  - adamw
+  - _self_
+
+optimizer:
+  _target_: retracker.training.soap.SOAP
+  betas: [0.95, 0.99]
+  refresh: 25 # steps between two computations of the eigenvectors
