@@ -18,4 +18,5 @@ method:
   round_trip: 2.0 # px at the working size, forward-backward check; null: off
   both: true # corners of both images; false: only the first image's, in half the time
   subpixel: true # refine matches at full resolution by least-squares matching
+  rectify: true # views that are far apart are also matched with one warped onto the other
   match_threshold: ${match_threshold}

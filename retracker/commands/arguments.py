@@ -135,6 +135,7 @@ def parse_match(argv: Sequence[str] | None) -> argparse.Namespace:
     points("--points", metavar="'X,Y;...'", help="the points themselves")
     add("--mutual", action="store_true", help="keep what leads back to its start; points of both images")
     add("--no-subpixel", action="store_true", help="no sub-pixel refinement: quicker, less precise")
+    add("--no-rectify", action="store_true", help="do not warp views that are far apart: quicker")
     threshold = "how probable a match has to be, in [0, 1] (default: the model's)"
     add("--match-threshold", type=float, metavar="P", help=threshold)
     add("--num", type=int, help="of more matches, a sample: sure ones, spread over the scene")

@@ -78,7 +78,12 @@ def run(arguments: argparse.Namespace) -> int:
     check_folder("--out", arguments.out)
     lines = None if arguments.pairs is None else read_pairs(arguments.pairs)
     model = load_model(arguments.ckpt, arguments.device)
-    matcher = PairMatcher(model, arguments.image_size, match_threshold=arguments.match_threshold)
+    matcher = PairMatcher(
+        model,
+        arguments.image_size,
+        match_threshold=arguments.match_threshold,
+        rectify=not arguments.no_rectify,
+    )
     if arguments.stitch is not None:
         given = (arguments.image_a, arguments.image_b, *arguments.stitch)
         write_panorama(matcher, [path for path in given if path is not None], arguments.out)

@@ -136,6 +136,7 @@ class RetrackerMatcher(NetMethod):
     both: bool  # also match points of image 1 to image 0
     subpixel: bool  # refine positions by least-squares patch alignment
     match_threshold: float | int | None  # None: the checkpoint's
+    rectify: bool = True  # also match in image 1 warped onto image 0
 
     def __post_init__(self) -> None:
         super().__post_init__()
@@ -151,7 +152,9 @@ class RetrackerMatcher(NetMethod):
         else:
             options["points"] = places_of(image0, self.grid, self.corners)
         with self.autocast():
-            found = match(self.net(), image0, image1, image_size=self.image_size, **options)
+            found = match(
+                self.net(), image0, image1, image_size=self.image_size, rectify=self.rectify, **options
+            )
         return Matched(points0=found.points_a, points1=found.points_b, confidence=found.confidence)
 
 
@@ -279,7 +282,7 @@ class PoseScores:
 
         def matcher(image0: UInt8[Tensor, "3 H0 W0"], image1: UInt8[Tensor, "3 H1 W1"]) -> Matched:
             points = grid_points(image0.shape[-2], image0.shape[-1], self.grid)
-            found = match(net, image0, image1, points, mutual=True)
+            found = match(net, image0, image1, points, mutual=True, rectify=False)  # the net alone
             return Matched(points0=found.points_a, points1=found.points_b, confidence=found.confidence)
 
         answer = self.benchmark.run_method(matcher, pair)

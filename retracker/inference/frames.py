@@ -84,6 +84,21 @@ def image_pyramid(frame: UInt8[Tensor, "3 H W"], small: Size, finest: Size) -> l
     return [resize(frame, size) for size in (small, *sizes)]
 
 
+def grid_points(height: int, width: int, count: int) -> Float[Tensor, "N 2"]:
+    """The centres of ``count`` x ``count`` equal tiles of an image, row by row, in raster px."""
+    if count < 1:
+        raise ValueError(f"expected a grid of at least 1 point a side, got {count}")
+    return tile_centres((height, width), count, count).reshape(-1, 2)
+
+
+def tile_centres(size: Size, rows: int, columns: int) -> Float[Tensor, "rows columns 2"]:
+    """The centres of rows x columns equal tiles of an image, in raster px."""
+    height, width = size
+    x = (torch.arange(columns) + 0.5) * width / columns
+    y = (torch.arange(rows) + 0.5) * height / rows
+    return torch.stack(torch.meshgrid(x, y, indexing="xy"), dim=-1)
+
+
 def format_size(size: Size) -> str:
     """A (height, width) as people write sizes."""
     return f"{size[1]} x {size[0]} px"

@@ -11,28 +11,22 @@ from torch import Tensor, nn
 
 from retracker.geometry.coords import rescale, sample_image
 from retracker.inference.frames import (
-    GROUP_SIZE,
     KEPT_IMAGES,
-    SHORTEST_PX,
-    EncodedView,
     ImageEncoder,
     ImageSource,
     Size,
     View,
     check_inside,
     check_probability,
-    inside,
+    grid_points,
+    tile_centres,
 )
-from retracker.inference.subpixel import refine_subpixel
-from retracker.models.tracker import above_threshold
+from retracker.inference.pair import RectifiedPair
 from retracker.types import TensorStruct
 
 DEFAULT_GRID = 32  # points a side
 DEFAULT_WARP_GRID = 64  # tiles a side
 ROUND_TRIP_PX = 2.0  # at the network's working size
-SAME_SIZE = 1.1  # sizes that differ by no more count as one
-LARGEST_ZOOM = 2.0  # of a side against its own working size: more costs too much, less shows too little
-PROBES = 11  # points a side: one group
 SURPLUS = 4  # times as many are drawn by certainty, of which density then chooses
 BANDWIDTH = 0.05  # of the images' sides: matches closer than about that, at both ends, are neighbours
 ISOLATED = 0.5  # neighbours: a match with no more is most likely wrong
@@ -59,7 +53,7 @@ class Matches(TensorStruct):
         return self.map(lambda x: x[chosen])
 
 
-def match(  # noqa: PLR0913 -- what is matched (3), where (3), how the matches are filtered (5)
+def match(  # noqa: PLR0913 -- what is matched (3), where (3), and how
     model: nn.Module,
     image_a: ImageSource,
     image_b: ImageSource,
@@ -73,6 +67,7 @@ def match(  # noqa: PLR0913 -- what is matched (3), where (3), how the matches a
     corners: int | None = None,
     subpixel: bool = True,
     match_threshold: float | int | None = None,
+    rectify: bool = True,
 ) -> Matches:
     """Find points of image a in image b: the given (N, 2) in raster px, or a grid of ``grid`` points a side.
 
@@ -84,11 +79,14 @@ def match(  # noqa: PLR0913 -- what is matched (3), where (3), how the matches a
     With ``mutual`` a match must also lead back to less than ``round_trip_px`` (at the working size of image
     a) from its start, and the grid or corners of image b are matched, too; their ``index`` counts on from
     a's. Of more than ``num`` matches ``balanced_sample`` chooses by ``seed``. With ``subpixel`` the ends are
-    refined by least-squares matching at full resolution.
+    refined by least-squares matching at full resolution. With ``rectify`` points are also looked for in
+    image b warped onto image a, if the views differ much in rotation, scale or perspective.
 
     Raises ValueError for a point outside image a, and what ``read_image`` raises.
     """
-    return PairMatcher(model, image_size, kept_images=0, match_threshold=match_threshold).match(
+    return PairMatcher(
+        model, image_size, kept_images=0, match_threshold=match_threshold, rectify=rectify
+    ).match(
         image_a,
         image_b,
         points=points,
@@ -111,9 +109,10 @@ class PairMatcher:
         image_size: int | None = None,
         kept_images: int = KEPT_IMAGES,
         match_threshold: float | int | None = None,
+        rectify: bool = True,
     ) -> None:
         check_probability("match_threshold", match_threshold)
-        self.match_threshold = match_threshold
+        self.match_threshold, self.rectify = match_threshold, rectify
         self.encoder = ImageEncoder(model, image_size, kept_images)
 
     def match(  # noqa: PLR0913 -- what is matched (2), where (2), how the matches are filtered (4)
@@ -144,10 +143,10 @@ class PairMatcher:
                 raise ValueError(f"expected points of shape (N, 2), got {tuple(asked.shape)}")
             check_inside(asked, first.size)
         forth, back = self.views(first, second), self.views(second, first) if mutual else None
-        found = forth.match(asked, back, round_trip_px, subpixel=subpixel)
+        found = match_points(forth, asked, back, round_trip_px, subpixel=subpixel)
         if back is not None and points is None:  # what b shows of the scene may be the smaller part
-            other = back.match(
-                places_of(second.image, grid, corners), forth, round_trip_px, subpixel=subpixel
+            other = match_points(
+                back, places_of(second.image, grid, corners), forth, round_trip_px, subpixel=subpixel
             )
             index = other.index + len(asked)
             other = replace(other, points_a=other.points_b, points_b=other.points_a, index=index)
@@ -158,145 +157,34 @@ class PairMatcher:
         ends = found.points_a / widths_heights[0], found.points_b / widths_heights[1]
         return found[balanced_sample(torch.cat(ends, dim=-1), found.confidence, num, seed)]
 
-    def views(self, first: View, second: View) -> "EncodedPair":
+    def views(self, first: View, second: View) -> RectifiedPair:
         """A pair, in the second of which points of the first can be looked for."""
-        return EncodedPair(self.encoder, first, second, self.match_threshold)
+        return RectifiedPair(self.encoder, first, second, self.match_threshold, rectify=self.rectify)
 
 
-@dataclass(frozen=True, kw_only=True)
-class PairMatches(TensorStruct):
-    """Where points of one view are in the other, on the CPU."""
-
-    xy: Float[Tensor, "N 2"]  # px of the other view
-    matched: Bool[Tensor, " N"]  # visible there, inside, and with texture around both ends
-    confidence: Float[Tensor, " N"]  # in [0, 1]
-
-
-@dataclass(frozen=True, kw_only=True)
-class PairScale:
-    """One scale at which to look for points of the first view in the second."""
-
-    encoded: EncodedView  # of the second view
-    moved: bool  # whether points are first looked for at the same share of the frame, not the same px
-
-
-class EncodedPair:
-    """A pair of views, encoded as a clip of two frames; ``find`` looks for points of the first in the second.
-
-    A network that has learnt from videos expects its second frame to show things about as large as the first,
-    and a point near where it was. Two images of different shape, each brought to the same area, break both: a
-    portrait cut out of a landscape appears enlarged, and positions of the one may lie outside the other. So
-    images of different shape or number of pixels are tried at each sensible scale, on a fixed grid of points,
-    and the scale with the highest confidence is kept: it does not depend on the points asked for.
-    """
-
-    def __init__(
-        self, encoder: ImageEncoder, first: View, second: View, match_threshold: float | int | None = None
-    ) -> None:
-        self.net = encoder.model
-        own_threshold = min(self.net.match_threshold, self.net.visible_threshold)
-        self.threshold = own_threshold if match_threshold is None else match_threshold
-        self.images, own = (first.image, second.image), encoder.own_size(second)
-        self.sizes = second.size, own
-        self.first = encoder.encode(first, encoder.own_size(first))
-        # Beside its own working size: that at which both images are scaled alike.
-        area, area_a, area_b = (size[0] * size[1] for size in (own, first.size, second.size))
-        zoom = (self.first.net_size[0] * self.first.net_size[1] / area_a) ** 0.5 * (area_b / area) ** 0.5
-        zoom = min(LARGEST_ZOOM, max(1 / LARGEST_ZOOM, zoom))
-        scaled = max(SHORTEST_PX, round(zoom * own[0])), max(SHORTEST_PX, round(zoom * own[1]))
-        scales = [
-            PairScale(encoded=encoder.encode(second, small), moved=moved)
-            for small in ([own] if _same_size(scaled, own) else [own, scaled])
-            for moved in ((False,) if _same_size(small, self.first.net_size) else (False, True))
-        ]
-
-        def confidence(scale: PairScale) -> float:
-            # By the network's own threshold: another one is to choose among matches, not to move them.
-            found = self._find(grid_points(*self.first.net_size, PROBES), scale, own_threshold)
-            return found.confidence[found.matched].double().sum().item()
-
-        self.scale = scales[0] if len(scales) == 1 else max(scales, key=confidence)
-
-    def find(self, xy: Float[Tensor, "N 2"]) -> PairMatches:
-        """Look for points of the first view (px)."""
-        return self._find(rescale(xy, self.first.size, self.first.net_size), self.scale, self.threshold)
-
-    def match(
-        self,
-        xy: Float[Tensor, "N 2"],
-        back: "EncodedPair | None",
-        round_trip_px: float | int,
-        *,
-        subpixel: bool,
-    ) -> Matches:
-        """The points of the first view that are found in the second and, if given ``back``, found back."""
-        found = self.find(xy)
-        index = found.matched.nonzero()[:, 0]
-        matches = Matches(
-            points_a=xy[index], points_b=found.xy[index], confidence=found.confidence[index], index=index
-        )
-        if back is not None:
-            returned = back.find(matches.points_b)
-            apart = rescale(returned.xy - matches.points_a, *back.sizes).norm(dim=-1)  # at the working size
-            matches = matches[returned.matched & (apart < round_trip_px)]
-        if not subpixel:
-            return matches
-        working = self.first.net_size, self.scale.encoded.net_size
-        refined = refine_subpixel(self.images, (matches.points_a, matches.points_b), working).xy
-        stays = ~inside(refined, self.scale.encoded.size)
-        return replace(matches, points_b=torch.where(stays[:, None], matches.points_b, refined))
-
-    def _find(self, xy: Float[Tensor, "N 2"], scale: PairScale, threshold: float | int) -> PairMatches:
-        """Look for points of the first view's working size at one scale."""
-        with torch.inference_mode():
-            parts = [self._find_group(some, scale, threshold) for some in xy.split(GROUP_SIZE)]
-        found = parts[0].map(lambda *values: torch.cat(values), *parts[1:])
-        matched = found.matched & self.first.has_texture(xy) & scale.encoded.has_texture(found.xy)
-        # Clones made outside of inference mode are ordinary tensors, which users may write into.
-        there = rescale(found.xy, scale.encoded.net_size, scale.encoded.size).clone()
-        return PairMatches(
-            xy=there, matched=matched & inside(there, scale.encoded.size), confidence=found.confidence.clone()
-        )
-
-    def _find_group(self, xy: Float[Tensor, "n 2"], scale: PairScale, threshold: float | int) -> PairMatches:
-        """Up to ``GROUP_SIZE`` points, px of the working sizes; always as many slots, as in tracking."""
-        device = self.first.features.levels[0].map.device
-        start = torch.zeros(1, GROUP_SIZE, 2)
-        start[0, : len(xy)] = xy
-        start, born = start.to(device), (torch.arange(GROUP_SIZE) < len(xy))[None].to(device)
-        _, state = self.net.step(self.first.features, None, start, born)
-        if scale.moved:
-            last = rescale(state.last.xy, self.first.net_size, scale.encoded.net_size)
-            state = replace(state, last=replace(state.last, xy=last))
-        frame, _ = self.net.step(scale.encoded.features, state, start, torch.zeros_like(born))
-        matched = above_threshold(frame.refined[-1], threshold)[0]
-        found = PairMatches(xy=frame.xy[0].float(), matched=matched, confidence=frame.confidence[0].float())
-        return found.map(lambda x: x.cpu()[: len(xy)])
-
-
-def _same_size(size: Size, other: Size) -> bool:
-    return all(max(a, b) <= SAME_SIZE * min(a, b) for a, b in zip(size, other, strict=True))
+def match_points(
+    forth: RectifiedPair,
+    xy: Float[Tensor, "N 2"],
+    back: RectifiedPair | None,
+    round_trip_px: float | int,
+    *,
+    subpixel: bool,
+) -> Matches:
+    """The points of the first view that are found in the second and, if given ``back``, found back."""
+    found, rectified = forth.find(xy)
+    index = found.matched.nonzero()[:, 0]
+    if back is not None:
+        returned, _ = back.find(found.xy[index])
+        apart = rescale(returned.xy - xy[index], *back.plain.sizes).norm(dim=-1)  # at the working size
+        index = index[returned.matched & (apart < round_trip_px)]
+    there = forth.refine(xy[index], found.xy[index], rectified[index]) if subpixel else found.xy[index]
+    return Matches(points_a=xy[index], points_b=there, confidence=found.confidence[index], index=index)
 
 
 def places_of(image: UInt8[Tensor, "3 H W"], grid: int, corners: int | None) -> Float[Tensor, "N 2"]:
     """The points of an image, in its raster px, that are matched if none are given: a grid, or corners."""
     height, width = image.shape[-2:]
     return grid_points(height, width, grid) if corners is None else corner_points(image, corners)
-
-
-def grid_points(height: int, width: int, count: int) -> Float[Tensor, "N 2"]:
-    """The centres of ``count`` x ``count`` equal tiles of an image, row by row, in raster px."""
-    if count < 1:
-        raise ValueError(f"expected a grid of at least 1 point a side, got {count}")
-    return tile_centres((height, width), count, count).reshape(-1, 2)
-
-
-def tile_centres(size: Size, rows: int, columns: int) -> Float[Tensor, "rows columns 2"]:
-    """The centres of rows x columns equal tiles of an image, in raster px."""
-    height, width = size
-    x = (torch.arange(columns) + 0.5) * width / columns
-    y = (torch.arange(rows) + 0.5) * height / rows
-    return torch.stack(torch.meshgrid(x, y, indexing="xy"), dim=-1)
 
 
 def corner_points(image: UInt8[Tensor, "3 H W"], count: int) -> Float[Tensor, "N 2"]:
@@ -379,12 +267,13 @@ def warp(
     grid: int = DEFAULT_WARP_GRID,
     image_size: int | None = None,
     match_threshold: float | int | None = None,
+    rectify: bool = True,
 ) -> Warp:
     """Where ``grid`` x ``grid`` tiles of image a lie in image b; ``.resized(h, w)`` makes it dense.
 
     Options and errors are those of ``match``; tiles that it would leave out get certainty 0.
     """
-    matcher = PairMatcher(model, image_size, kept_images=0, match_threshold=match_threshold)
+    matcher = PairMatcher(model, image_size, kept_images=0, match_threshold=match_threshold, rectify=rectify)
     return warp_pair(matcher, image_a, image_b, grid)
 
 
@@ -393,7 +282,7 @@ def warp_pair(
 ) -> Warp:
     """As ``warp``, by a matcher that may know the images already."""
     first, second = matcher.encoder.open(image_a), matcher.encoder.open(image_b)
-    found = matcher.views(first, second).find(grid_points(*first.size, grid))
+    found, _ = matcher.views(first, second).find(grid_points(*first.size, grid))
     return Warp(
         positions=found.xy.reshape(grid, grid, 2),
         certainty=(found.confidence * found.matched).reshape(grid, grid),

@@ -24,10 +24,10 @@ from retracker.inference.frames import (
     check_tracker,
     finest_size,
     format_size,
+    grid_points,
     image_pyramid,
     tracking_size,
 )
-from retracker.inference.matching import grid_points
 from retracker.inference.point_group import GreyLevel, PatchTracks, PointGroup
 from retracker.inference.subpixel import Patches, align_patches, grey, zoom
 from retracker.media.cuts import CutFinder, hidden_behind_cuts

@@ -10,7 +10,6 @@ import retracker
 from retracker.inference import frames
 from retracker.inference.frames import ImageEncoder, textured
 from retracker.inference.matching import (
-    EncodedPair,
     PairMatcher,
     Warp,
     balanced_sample,
@@ -20,6 +19,7 @@ from retracker.inference.matching import (
     tile_centres,
     warp,
 )
+from retracker.inference.pair import EncodedPair
 from retracker.inference.tracking import track
 from retracker.media.image import write_image
 
@@ -178,7 +178,7 @@ def test_a_file_is_encoded_once_until_others_came_or_it_changed(bold, sample, tm
     paths = [tmp_path / f"{index}.png" for index in range(3)]
     for path, frame in zip(paths, sample.video, strict=False):
         write_image(path, frame)
-    matcher = PairMatcher(bold, kept_images=2)
+    matcher = PairMatcher(bold, kept_images=2, rectify=False)
     first, again = (matcher.match(paths[0], paths[1], grid=2, mutual=True) for _ in range(2))
     assert len(encoded) == 2 and torch.equal(first.points_b, again.points_b)
     matcher.match(paths[0], paths[2], grid=2)

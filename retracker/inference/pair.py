@@ -1,0 +1,327 @@
+"""Two views, brought to the scale and perspective at which the network finds points of one in the other."""
+
+from collections.abc import Iterator
+from dataclasses import dataclass, replace
+from itertools import chain
+from math import radians
+
+import cv2
+import torch
+import torch.nn.functional as F
+from jaxtyping import Bool, Float, Float64, UInt8
+from torch import Tensor
+
+from retracker.geometry.coords import rescale
+from retracker.geometry.homography import affine, for_indices, jacobian, transform, turned
+from retracker.inference.frames import (
+    GROUP_SIZE,
+    SHORTEST_PX,
+    EncodedView,
+    ImageEncoder,
+    Size,
+    View,
+    grid_points,
+    inside,
+    resize,
+)
+from retracker.inference.subpixel import refine_subpixel, zoom
+from retracker.inference.verification import MAX_ITERATIONS
+from retracker.models.tracker import above_threshold
+from retracker.types import TensorStruct, where
+
+SAME_SIZE = 1.1  # sizes that differ by no more count as one
+LARGEST_ZOOM = 2.0  # of a side against its own working size: more costs too much, less shows too little
+PROBES = 11  # points a side
+FIT_PROBES = 14  # points a side, two groups: a homography is fitted to their matches, and judged by them
+INLIER_SHARE = 0.015  # of an image's side: generous, for scenes are not flat
+FEWEST_INLIERS = 10
+LEAST_DISTORTION = 0.15  # by which a homography must differ from a shift: the network copes with less
+MOST_DISTORTION = 8.0  # factor by which a plausible homography stretches or shrinks
+WELL_MATCHED = 0.5  # mean confidence in the overlap, from which no further homography is tried
+LEAST_SCORE = 3.0  # confident probes: so many are found in unrelated images, too
+REFITS, LEAST_GAIN = (
+    2,
+    1.03,
+)  # a homography is fitted again to its own matches while their score grows so much
+MARGIN = 0.3  # by which a match in the view as it is must be more confident than that in the warped one
+ALIASED = 1.5  # an image that a warp shrinks more is resized first
+TILTS_TRIED = 3  # those with most matches
+UNKEPT = ("", 0)  # the key of a view that no encoder keeps
+SIFT_SIZE, SIFT_KEYPOINTS, SIFT_RATIO = 640, 2000, 0.85
+TILT, TILT_DEGREES = 2.2, (0, 90, 45, 135)  # foreshortening that is simulated for SIFT, and its directions
+Homography = Float64[Tensor, "3 3"]  # from raster px of the first view to those of the second
+
+
+@dataclass(frozen=True, kw_only=True)
+class PairMatches(TensorStruct):
+    """Where points of one view are in the other, on the CPU."""
+
+    xy: Float[Tensor, "N 2"]  # px of the other view
+    matched: Bool[Tensor, " N"]  # visible there, inside, and with texture around both ends
+    confidence: Float[Tensor, " N"]  # in [0, 1]
+
+
+@dataclass(frozen=True, kw_only=True)
+class PairScale:
+    """One scale at which to look for points of the first view in the second."""
+
+    encoded: EncodedView  # of the second view
+    moved: bool  # whether points are first looked for at the same share of the frame, not the same px
+
+
+class EncodedPair:
+    """A pair of views, encoded as a clip of two frames; ``find`` looks for points of the first in the second.
+
+    A network that has learnt from videos expects its second frame to show things about as large as the first,
+    and a point near where it was. Two images of different shape, each brought to the same area, break both: a
+    portrait cut out of a landscape appears enlarged, and positions of the one may lie outside the other. So
+    images of different shape or number of pixels are tried at each sensible scale, on a fixed grid of points,
+    and the scale with the highest confidence is kept: it does not depend on the points asked for.
+    """
+
+    def __init__(self, encoder: ImageEncoder, first: View, second: View) -> None:
+        self.net = encoder.model
+        self.own_threshold = min(self.net.match_threshold, self.net.visible_threshold)
+        self.images, own = (first.image, second.image), encoder.own_size(second)
+        self.sizes = second.size, own
+        self.first = encoder.encode(first, encoder.own_size(first))
+        # Beside its own working size: that at which both images are scaled alike.
+        area, area_a, area_b = (size[0] * size[1] for size in (own, first.size, second.size))
+        factor = (self.first.net_size[0] * self.first.net_size[1] / area_a) ** 0.5 * (area_b / area) ** 0.5
+        factor = min(LARGEST_ZOOM, max(1 / LARGEST_ZOOM, factor))
+        scaled = max(SHORTEST_PX, round(factor * own[0])), max(SHORTEST_PX, round(factor * own[1]))
+        scales = [
+            PairScale(encoded=encoder.encode(second, small), moved=moved)
+            for small in ([own] if _same_size(scaled, own) else [own, scaled])
+            for moved in ((False,) if _same_size(small, self.first.net_size) else (False, True))
+        ]
+
+        def confidence(scale: PairScale) -> float:
+            # By the network's own threshold: another one is to choose among matches, not to move them.
+            found = self._find(grid_points(*self.first.net_size, PROBES), scale, self.own_threshold)
+            return found.confidence[found.matched].double().sum().item()
+
+        self.scale = scales[0] if len(scales) == 1 else max(scales, key=confidence)
+
+    def find(self, xy: Float[Tensor, "N 2"], threshold: float | int) -> PairMatches:
+        """Look for points of the first view (px)."""
+        return self._find(rescale(xy, self.first.size, self.first.net_size), self.scale, threshold)
+
+    def refine(self, xy: Float[Tensor, "N 2"], found: Float[Tensor, "N 2"]) -> Float[Tensor, "N 2"]:
+        """Refine where points were ``found`` in the second view (px) by least-squares matching."""
+        working = self.first.net_size, self.scale.encoded.net_size
+        refined = refine_subpixel(self.images, (xy, found), working).xy
+        return torch.where(inside(refined, self.scale.encoded.size)[:, None], refined, found)
+
+    def _find(self, xy: Float[Tensor, "N 2"], scale: PairScale, threshold: float | int) -> PairMatches:
+        """Look for points of the first view's working size at one scale."""
+        with torch.inference_mode():
+            parts = [self._find_group(some, scale, threshold) for some in xy.split(GROUP_SIZE)]
+        found = parts[0].map(lambda *values: torch.cat(values), *parts[1:])
+        matched = found.matched & self.first.has_texture(xy) & scale.encoded.has_texture(found.xy)
+        # Clones made outside of inference mode are ordinary tensors, which users may write into.
+        there = rescale(found.xy, scale.encoded.net_size, scale.encoded.size).clone()
+        return PairMatches(
+            xy=there, matched=matched & inside(there, scale.encoded.size), confidence=found.confidence.clone()
+        )
+
+    def _find_group(self, xy: Float[Tensor, "n 2"], scale: PairScale, threshold: float | int) -> PairMatches:
+        """Up to ``GROUP_SIZE`` points, px of the working sizes; always as many slots, as in tracking."""
+        device = self.first.features.levels[0].map.device
+        start = torch.zeros(1, GROUP_SIZE, 2)
+        start[0, : len(xy)] = xy
+        start, born = start.to(device), (torch.arange(GROUP_SIZE) < len(xy))[None].to(device)
+        _, state = self.net.step(self.first.features, None, start, born)
+        if scale.moved:
+            last = rescale(state.last.xy, self.first.net_size, scale.encoded.net_size)
+            state = replace(state, last=replace(state.last, xy=last))
+        frame, _ = self.net.step(scale.encoded.features, state, start, torch.zeros_like(born))
+        matched = above_threshold(frame.refined[-1], threshold)[0]
+        found = PairMatches(xy=frame.xy[0].float(), matched=matched, confidence=frame.confidence[0].float())
+        return found.map(lambda x: x.cpu()[: len(xy)])
+
+
+def _same_size(size: Size, other: Size) -> bool:
+    return all(max(a, b) <= SAME_SIZE * min(a, b) for a, b in zip(size, other, strict=True))
+
+
+@dataclass(frozen=True)
+class Rectification:
+    """The first view, paired with the second one warped onto it."""
+
+    pair: EncodedPair
+    homography: Homography
+    size: Size  # of the second view itself
+
+    def find(self, xy: Float[Tensor, "N 2"], threshold: float | int) -> PairMatches:
+        """Look for points of the first view; positions are px of the second view itself."""
+        found = self.pair.find(xy, threshold)
+        there, shown = self.unwarp(found.xy)
+        return PairMatches(xy=there, matched=found.matched & shown, confidence=found.confidence * shown)
+
+    def unwarp(self, xy: Float[Tensor, "N 2"]) -> tuple[Float[Tensor, "N 2"], Bool[Tensor, " N"]]:
+        """From px of the warped view to those of the view itself, and whether they lie in it."""
+        there, ahead = transform(self.homography, xy)
+        return there.float(), ahead & inside(there, self.size)
+
+
+class RectifiedPair:
+    """A pair of views that may be far apart.
+
+    The network's features do not survive much rotation, zoom or foreshortening. So the second view is also
+    warped onto the first, by the homography under which the network is most confident of a fixed grid of
+    points. Scenes need not be flat: each point is looked for in both, and takes the more confident match.
+    """
+
+    def __init__(
+        self,
+        encoder: ImageEncoder,
+        first: View,
+        second: View,
+        threshold: float | int | None,
+        *,
+        rectify: bool,
+    ) -> None:
+        self._encoder, self._views = encoder, (first, second)
+        self._probes = grid_points(*first.size, FIT_PROBES)
+        self.plain = EncodedPair(encoder, first, second)
+        self.threshold = self.plain.own_threshold if threshold is None else threshold
+        self.rectification = self._search() if rectify else None
+
+    def find(self, xy: Float[Tensor, "N 2"]) -> tuple[PairMatches, Bool[Tensor, " N"]]:
+        """Look for points of the first view (px); also tells which were found in the warped view."""
+        plain = self.plain.find(xy, self.threshold)
+        if self.rectification is None:
+            return plain, torch.zeros_like(plain.matched)
+        warped = self.rectification.find(xy, self.threshold)
+        rectified = warped.confidence + MARGIN > plain.confidence
+        return where(rectified, warped, plain), rectified
+
+    def refine(
+        self, xy: Float[Tensor, "N 2"], found: Float[Tensor, "N 2"], rectified: Bool[Tensor, " N"]
+    ) -> Float[Tensor, "N 2"]:
+        """Refine matches by least-squares matching, each in the view in which it was found."""
+        refined = found.clone()
+        refined[~rectified] = self.plain.refine(xy[~rectified], found[~rectified])
+        if self.rectification is not None:
+            warped, _ = transform(self.rectification.homography.inverse(), found[rectified])
+            there, shown = self.rectification.unwarp(self.rectification.pair.refine(xy[rectified], warped))
+            refined[rectified] = torch.where(shown[:, None], there, found[rectified])
+        return refined
+
+    def _search(self) -> Rectification | None:
+        """The best rectification; None if the views need none, or none helps."""
+        first, second = self._views
+        most, own = self._probe(self.plain)
+        if own is not None and most >= self._enough(own) and self._distortion(own) < LEAST_DISTORTION:
+            return None
+        best, most = None, max(most, LEAST_SCORE)
+        for homography in chain([own], sift_homographies(first, second)):
+            for _ in range(1 + REFITS):
+                if homography is None:
+                    break
+                warped = View(image=warp_image(second.image, homography, first.size), key=UNKEPT)
+                tried = Rectification(EncodedPair(self._encoder, first, warped), homography, second.size)
+                score, homography = self._probe(tried)
+                if score <= LEAST_GAIN * most:
+                    break
+                best, most = tried, score
+            if best is not None and most >= self._enough(best.homography):
+                break
+        return best
+
+    def _probe(self, pair: EncodedPair | Rectification) -> tuple[float, Homography | None]:
+        """About how many probes are found with confidence, and the homography that fits their matches."""
+        found = pair.find(self._probes, self.plain.own_threshold)
+        first, second = self._views
+        fitted = fit_homography(self._probes[found.matched], found.xy[found.matched], first.size, second.size)
+        return found.confidence[found.matched].square().sum().item(), fitted
+
+    def _enough(self, homography: Homography) -> float:
+        """The score from which views with the overlap of this homography count as well matched."""
+        there, ahead = transform(homography, self._probes)
+        return max(
+            float(FEWEST_INLIERS), WELL_MATCHED * int((ahead & inside(there, self._views[1].size)).sum())
+        )
+
+    def _distortion(self, homography: Homography) -> float:
+        """How far a homography typically is from a shift, between the working sizes."""
+        to_a, to_b = (zoom(view.size, view.net_size) for view in (self.plain.first, self.plain.scale.encoded))
+        steps = to_b[:, None] * jacobian(homography, self._probes) / to_a
+        return (steps - torch.eye(2)).abs().amax((-2, -1)).median().item()
+
+
+def fit_homography(
+    a: Float[Tensor, "M 2"], b: Float[Tensor, "M 2"], size_a: Size, size_b: Size
+) -> Homography | None:
+    """The homography that most matches roughly agree on; None if few do, or it mirrors or collapses them."""
+    if len(a) < FEWEST_INLIERS:
+        return None
+    side_a, side_b = ((height * width) ** 0.5 for height, width in (size_a, size_b))
+    matrix, inliers = cv2.findHomography(
+        a.numpy(), b.numpy(), cv2.USAC_MAGSAC, INLIER_SHARE * side_b, maxIters=MAX_ITERATIONS
+    )
+    if matrix is None or inliers.sum() < FEWEST_INLIERS:
+        return None
+    middle = a[torch.from_numpy(inliers.ravel() > 0)].double().mean(0, keepdim=True)
+    homography = torch.from_numpy(matrix)
+    homography = homography / (middle[0] @ homography[2, :2] + homography[2, 2])  # before the horizon
+    step = jacobian(homography, middle)[0] * side_a / side_b
+    if not step.det() > 0 or torch.linalg.svdvals(step).log().abs().max().exp() > MOST_DISTORTION:
+        return None
+    return homography
+
+
+def sift_homographies(first: View, second: View) -> Iterator[Homography | None]:
+    """Guesses by SIFT, which survives rotation and zoom: of the views as they are, then with either one
+    foreshortened (as in ASIFT, Morel & Yu 2009). Each is computed when it is asked for."""
+
+    def matches(one: tuple[Tensor, Tensor], other: tuple[Tensor, Tensor]) -> Float[Tensor, "2 M 2"]:
+        if min(len(one[0]), len(other[0])) < FEWEST_INLIERS:
+            return torch.zeros(2, 0, 2)
+        distances = torch.cdist(one[1], other[1])
+        two, index = distances.topk(2, largest=False)
+        kept = (two[:, 0] < SIFT_RATIO * two[:, 1]) & (two[:, 0] == distances.amin(0)[index[:, 0]])
+        return torch.stack([one[0][kept], other[0][index[kept, 0]]])
+
+    upright_a, upright_b = (_sift(view, 1.0, 0) for view in (first, second))
+    a, b = matches(upright_a, upright_b)
+    yield fit_homography(a, b, first.size, second.size)
+    tilted = [matches(_sift(first, TILT, angle), upright_b) for angle in TILT_DEGREES]
+    tilted += [matches(upright_a, _sift(second, TILT, angle)) for angle in TILT_DEGREES]
+    for a, b in sorted(tilted, key=Tensor.numel, reverse=True)[:TILTS_TRIED]:
+        yield fit_homography(a, b, first.size, second.size)
+
+
+def _sift(view: View, tilt: float, degrees: int) -> tuple[Float[Tensor, "K 2"], Float[Tensor, "K 128"]]:
+    """Keypoints (px of the view) and RootSIFT descriptors, found in the view squeezed along one direction."""
+    extent = torch.tensor(view.size[::-1], dtype=torch.float64)
+    scale = extent.new_tensor([tilt, 1.0]) * (extent.sum() / (2 * SIFT_SIZE)).clamp(min=1)
+    linear = turned(extent.new_tensor(radians(degrees)), scale)
+    box = (linear.inverse().abs() @ extent).ceil()
+    to_view = affine(linear, box / 2, extent / 2)
+    image = warp_image(view.image, to_view, (int(box[1]), int(box[0]))).permute(1, 2, 0).numpy()
+    sift = cv2.SIFT.create(SIFT_KEYPOINTS, contrastThreshold=0.01)
+    keypoints, found = sift.detectAndCompute(cv2.cvtColor(image, cv2.COLOR_RGB2GRAY), None)
+    if not keypoints:
+        return torch.zeros(0, 2), torch.zeros(0, 128)
+    xy, _ = transform(to_view, torch.tensor([keypoint.pt for keypoint in keypoints]) + 0.5)
+    return xy.float(), F.normalize(torch.from_numpy(found), p=1).sqrt()
+
+
+def warp_image(image: UInt8[Tensor, "3 H W"], homography: Homography, size: Size) -> UInt8[Tensor, "3 h w"]:
+    """An image of ``size`` whose pixels come from where the homography takes them; elsewhere its mean."""
+    own, probes = (image.shape[-2], image.shape[-1]), grid_points(*size, FIT_PROBES)
+    there, ahead = transform(homography, probes)
+    shown = probes[ahead & inside(there, own)]
+    shrink = jacobian(homography, shown).det().abs().sqrt().median().item() if len(shown) else 1.0
+    if shrink > ALIASED:
+        small = max(1, round(own[0] / shrink)), max(1, round(own[1] / shrink))
+        image, homography = (
+            resize(image, small),
+            F.pad(zoom(own, small), (0, 1), value=1)[:, None] * homography,
+        )
+    pixels, flags = image.permute(1, 2, 0).contiguous().cpu().numpy(), cv2.INTER_LINEAR | cv2.WARP_INVERSE_MAP
+    matrix = for_indices(homography).numpy()
+    warped = cv2.warpPerspective(pixels, matrix, size[::-1], flags=flags, borderValue=cv2.mean(pixels))
+    return torch.from_numpy(warped).permute(2, 0, 1)
