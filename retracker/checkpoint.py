@@ -31,6 +31,8 @@ from retracker.pretrained import load_backbone_weights as load_backbone_weights
 from retracker.pretrained import read_torch as read_torch
 
 MODELS = "retracker.models."  # the only package that a checkpoint may name
+# Layers that a configuration may add to a part. They start at zero, so trained nets can be given them.
+OPTIONAL_LAYERS = (("backbone", "lateral"), ("refiner", "peaks"))
 PREFIX = "net."  # what Lightning puts before the names of our net's tensors
 
 
@@ -154,6 +156,16 @@ def fitted(config: Mapping) -> dict:
     return config
 
 
+def with_layers_of(config: Mapping, stored: Mapping) -> dict:
+    """A configuration with the optional layers of a ``stored`` one, unless it mentions them itself."""
+    config = dict(config)
+    for part, layer in OPTIONAL_LAYERS:
+        own, other = config.get(part, {}), stored.get(part, {})
+        if other.get(layer) and own.get("_target_") == other.get("_target_"):
+            config[part] = {layer: True, **own}
+    return config
+
+
 def _with_channels(value: object, channels: int) -> object:
     """Nested mappings in which each number of channels that is null is stated."""
     if not isinstance(value, Mapping):
@@ -210,7 +222,7 @@ def same_net(config: Any, kept: Any) -> bool:
         return current_target(config) == current_target(kept)
     if not (isinstance(config, Mapping) and isinstance(kept, Mapping)):
         return config == kept
-    added = config.keys() - kept.keys()
+    added = config.keys() - kept.keys() - {"follow_patches"}  # which does not matter in training
     target = config.get("_target_")
     defaults = inspect.signature(_find(target, "config")).parameters if added and target else {}
     return (

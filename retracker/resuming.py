@@ -9,7 +9,6 @@ from pathlib import Path
 import torch
 from omegaconf import DictConfig
 from pytorch_lightning.utilities import rank_zero_only
-from torch import nn
 
 from retracker.checkpoint import (
     PREFIX,
@@ -21,6 +20,7 @@ from retracker.checkpoint import (
     resolve,
     same_net,
     verify_once,
+    with_layers_of,
 )
 from retracker.checkpoint_files import LAST, is_truncated, steps_of, survey
 from retracker.configuration import RunFailed, to_dict
@@ -52,8 +52,7 @@ def checkpoint_to_resume(cfg: DictConfig) -> str | None:
         found = newest_sound(directory) if auto else latest_from(resolve(cfg.resume), directory)
         if found is None:
             return None
-        with torch.device("meta"):  # only names and shapes are needed
-            check_resumable(found, build_net(to_dict(cfg.model)))
+        check_resumable(found, to_dict(cfg.model))
     return str(found)
 
 
@@ -127,7 +126,8 @@ def run_to_resume(cfg: DictConfig) -> Path | None:
                     f"resume from another one use resume=<path>, else resume=null, or move {run} away"
                 )
             kept = read_torch(found, mmap=True)
-            if isinstance(kept, Mapping) and same_net(net_config, kept.get("net_config", {})):
+            stored = kept.get("net_config", {}) if isinstance(kept, Mapping) else {}
+            if same_net(with_layers_of(net_config, stored), stored):
                 return run
     return None
 
@@ -143,7 +143,7 @@ def last_active(run: Path) -> float:
     return max(path.stat().st_mtime for path in (run / "checkpoints").glob("*.ckpt*"))
 
 
-def check_resumable(path: Path, net: nn.Module) -> None:
+def check_resumable(path: Path, config: Mapping) -> None:
     """Raise ValueError unless ``path`` is the checkpoint of a training of this net."""
     if path.suffix == ".safetensors":
         raise ValueError(f"{path}: holds weights only; resume needs the .ckpt of a training")
@@ -153,6 +153,8 @@ def check_resumable(path: Path, net: nn.Module) -> None:
         raise ValueError(f"{path}: expected the checkpoint of a training, got a {type(checkpoint).__name__}")
     if missing := [key for key in NEEDED if key not in checkpoint]:
         raise ValueError(f"{path}: not a checkpoint to resume from: it lacks {', '.join(missing)}")
+    with torch.device("meta"):  # only names and shapes are needed
+        net = build_net(with_layers_of(config, checkpoint["net_config"]))
     state = checkpoint["state_dict"].items()
     tensors = {key.removeprefix(PREFIX): value for key, value in state if key.startswith(PREFIX)}
     check_fit(net.state_dict(), tensors, f"{path}: its tensors are not those of the model")

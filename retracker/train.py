@@ -20,6 +20,7 @@ import signal
 import warnings
 from collections.abc import Mapping, Sequence
 from pathlib import Path
+from typing import Any
 
 import pytorch_lightning as pl
 import torch
@@ -33,7 +34,17 @@ from rich.console import Console
 from torch import nn
 from torch.nn.parallel import DistributedDataParallel
 
-from retracker.checkpoint import build_net, fill, fitted, load, load_backbone_weights, load_booster
+from retracker.checkpoint import (
+    OPTIONAL_LAYERS,
+    build_net,
+    fill,
+    fitted,
+    load,
+    load_backbone_weights,
+    load_booster,
+    read_torch,
+    with_layers_of,
+)
 from retracker.commands.shell import memory_advice, out_of_memory
 from retracker.configuration import RunFailed, compose_config, dotted, run_command, to_dict
 from retracker.data.datamodule import FeatureDataModule, StreamModule
@@ -70,7 +81,7 @@ def train(cfg: DictConfig) -> pl.Trainer:
     set_up_process(cfg)
     resume = checkpoint_to_resume(cfg)
     data = build_data(cfg)
-    module = build_module(cfg, fresh=resume is None)
+    module = build_module(cfg, fresh=resume is None, resume=resume)
     check_kinds({"model": type(module.net), "data": type(data)})
     callbacks = build_callbacks(cfg, module.net)
     trainer = build_trainer(cfg, callbacks, instantiate(cfg.logger, _convert_="all"))
@@ -139,9 +150,15 @@ def build_data(cfg: DictConfig) -> pl.LightningDataModule:
         ) from None
 
 
-def build_module(cfg: DictConfig, *, fresh: bool) -> NetModule:
-    """The net and how it is trained; ``fresh``: with initial weights, else those of a checkpoint follow."""
+def build_module(cfg: DictConfig, *, fresh: bool, resume: str | None = None) -> NetModule:
+    """The net and how it is trained; ``fresh``: with initial weights, else those of ``resume`` follow."""
     net_config = fitted(to_dict(cfg.model))
+    if resume is not None:
+        checkpoint: Any = read_torch(Path(resume), mmap=True)
+        net_config = with_layers_of(net_config, checkpoint["net_config"])
+    elif fresh and cfg.ckpt is not None and "refiner" in net_config:
+        start: Any = load(str(cfg.ckpt))
+        net_config = with_layers_of(net_config, start.config)
     net = build_net(net_config)
     module = instantiate(cfg.module, _convert_="all")
     loss = type(module.keywords.get("loss"))
@@ -168,7 +185,9 @@ def init_weights(net: nn.Module, cfg: DictConfig) -> None:
     """Load all weights from ``ckpt``, or those of the backbone from ``pretrained``."""
     if cfg.ckpt is not None:
         read = load_booster if isinstance(net, FeatureBooster) else load
-        fill(net, read(str(cfg.ckpt)).state_dict(), str(cfg.ckpt))
+        optional = {layer for part, layer in OPTIONAL_LAYERS if cfg.model.get(part, {}).get(layer)}
+        untrained = {key: x for key, x in net.state_dict().items() if optional & set(key.split("."))}
+        fill(net, untrained | read(str(cfg.ckpt)).state_dict(), str(cfg.ckpt))
         log.info("weights: %s", cfg.ckpt)
         if isinstance(net, ReTracker):
             log.info("thresholds and most_enlarged are the configuration's: see tools/fit_thresholds.py")

@@ -1,28 +1,29 @@
 # @package _global_
-# The recipe of the packaged weights `tiny`: sprites, rendered clips and pairs, one network for tracking and matching.
-# One clip of 256 x 256 px with 96 points per step. Excludes the photographs of the benchmark photo_homographies.
+# The recipe of the packaged weights `tiny`: rendered clips and pairs, one network for tracking and matching.
+# 2 clips per step. Nothing to download; excludes the photographs of the benchmark photo_homographies.
 # tools/train_release.sh runs it from the packaged weights.
 defaults:
   - joint
-  - /dataset@data.train.sprites: sprites
-  - /dataset@data.train.long: sprites
-  - /dataset@data.train.wide: sprites
+  - /dataset@data.train.fast: synthetic
+  - /dataset@data.train.long: synthetic
+  - /dataset@data.train.plain: synthetic
+  - /dataset@data.train.slow: synthetic
   - /dataset@data.train.still: synthetic
+  - /dataset@data.train.wide: synthetic
   - override /transform@data.transform: worn
-  - override /optim@module.optimisation: soap
   - _self_
 
 name: tiny_release
-textures: null # a folder of images or videos to cut sprites from; null: scikit-image's photographs alone
 data:
-  train:
-    sprites: {root: "${textures}", num_frames: 8, num_points: 96, pace: [0.7, 3.0]}
-    long: {root: "${textures}", num_frames: 24, num_points: 96, pace: [0.3, 1.8]} # fills the memory
-    wide: {root: "${textures}", num_frames: 2, num_points: 96, pace: [6.0, 25.0]} # pairs
-    clips: {difficulty: hard, num_frames: 8, num_points: 96, size: 256, frame_stride: 1.5, shaded: 0.3}
+  train: # 10 frames of 128 x 128 px, 64 points, unless stated otherwise
+    fast: {frame_stride: 2.0, spare_held_out: true}
+    slow: {frame_stride: 0.2, spare_held_out: true} # slow motion, to avoid jitter
+    plain: {weak: 0.8, shaded: 1.0, grey: 0.4, spare_held_out: true} # little texture, moving shading and highlights
+    long: {num_frames: 16, num_points: 40, size: 256, spare_held_out: true}
+    wide: {num_frames: 16, num_points: 40, size: 256, frame_stride: 2.0, spare_held_out: true}
     still: # mostly static cameras and textureless walls, where points must not drift
-      num_frames: 8
-      num_points: 96
+      num_frames: 16
+      num_points: 40
       size: 256
       locked: 0.7
       weak: 1.0
@@ -30,13 +31,9 @@ data:
       shaded: 0.3
       grey: 0.2
       spare_held_out: true
-    moving: {num_points: 96}
-  weights: {sprites: 5.0, long: 0.8, wide: 0.8, clips: 1.6, still: 0.3, posed: 1.2, moving: 0.3}
-  pairing: {num_points: 96}
-  batch_size: 1
+    moving: {num_points: 128}
+  weights: {clips: 1.0, fast: 1.5, slow: 0.4, plain: 1.2, still: 1.9, long: 0.8, wide: 1.2, posed: 1.8, moving: 0.5}
+  pairing: {num_points: 128}
 module:
   ema_decay: 0.995
   supervision: {forced_writes_until: 0} # fine-tuning starts from weights with reliable visibility
-  loss:
-    terms:
-      position: {beta: 0.5, outlier: 6.0}

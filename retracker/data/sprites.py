@@ -199,7 +199,9 @@ def _sprite(
     """A sprite that bends, spins and changes its shading the more, the greater its ``liveliness``."""
     phase = rng.uniform(0, 2 * np.pi, 2) + _wander(time, 0.15, rng, 2)
     shears = rng.uniform(0, 0.15, 2) * liveliness, rng.uniform(1, 4, 2), phase
-    shading = _wander(time, rng.uniform(0.002, 0.01 + 0.04 * liveliness), rng, 64) + _wander(time, 0.01, rng, 1)
+    shading = _wander(time, rng.uniform(0.002, 0.01 + 0.04 * liveliness), rng, 64) + _wander(
+        time, 0.01, rng, 1
+    )
     spins = mask is not None and rng.random() < 0.6
     return Sprite(
         texture=texture,
@@ -209,7 +211,9 @@ def _sprite(
         bend=np.stack(np.broadcast_arrays(*shears), axis=-1),
         roundness=rng.uniform(0.6, 0.98) if spins else 1e-3,
         spin=spins * _wander(time, 0.04 * liveliness, rng),
-        light=np.exp(0.5 * np.tanh(2 * shading) + rng.uniform(-0.4, 0.1)).reshape(-1, 8, 8).astype(np.float32),
+        light=np.exp(0.5 * np.tanh(2 * shading) + rng.uniform(-0.4, 0.1))
+        .reshape(-1, 8, 8)
+        .astype(np.float32),
     )
 
 
@@ -238,7 +242,7 @@ def _log_uniform(rng: Generator, low: float | int, high: float | int) -> float:
 
 
 def _texture(picture: Picture, side: int, rng: Generator) -> Picture:
-    """A piece of up to ``side`` px, shrunk: of a few the one with most contrast, for much in films is wall."""
+    """A piece of up to ``side`` px, shrunk: of a few the one with most contrast, as films show much wall."""
     shrink = rng.uniform(1.0, 2.0 if side < SHORT_SIDE else 1.3)
     height, width = (min(length, round(side * shrink)) for length in picture.shape[:2])
     room = picture.shape[0] - height + 1, picture.shape[1] - width + 1
@@ -331,7 +335,7 @@ def sample_queries(
 def trace(
     sprites: list[Sprite], owners: np.ndarray, birth: np.ndarray, xy: Float[np.ndarray, "N 2"]
 ) -> tuple[Float[np.ndarray, "T N 2"], Bool[np.ndarray, "T N"]]:
-    """Where the queries are in all frames, and whether the pixel there (or the nearest) shows their sprite."""
+    """Where the queries are in all frames, and whether the nearest pixel shows their sprite."""
     times, size = np.arange(len(owners)), owners.shape[-1]
     own = owners[birth, xy[:, 1].astype(int), xy[:, 0].astype(int)]
     tracks = np.zeros((len(times), len(xy), 2))

@@ -6,6 +6,7 @@ LocoTrack (Cho et al. 2024).
 """
 
 import torch
+import torch.nn.functional as F
 from einops import rearrange
 from jaxtyping import Bool, Float
 from torch import Tensor, nn
@@ -15,13 +16,14 @@ from retracker.models.attention import mlp, rope_angles, rotate, zero_init
 from retracker.types import Estimate, FeatureLevel, FeaturePyramid, TrackState
 
 NUM_BANDS = 6  # Fourier features of displacements: wavelengths from 2 to 64 cells
+PEAK_SHARPNESS = 3.0  # inverse temperature, per standard deviation of a correlation map
 REACH = 16.0  # cells: displacements are clamped here before they are encoded
 
 
 class Refiner(nn.Module):
     """All levels, coarse to fine, each for its number of iterations."""
 
-    def __init__(
+    def __init__(  # noqa: PLR0913 -- a yaml's keys, one for one
         self,
         iterations: list[int],
         dim: int,
@@ -30,6 +32,7 @@ class Refiner(nn.Module):
         target_radius: int,
         memory_size: int,
         dense: bool,
+        peaks: bool = False,
     ) -> None:
         super().__init__()
         if min(iterations, default=0) < 1:
@@ -41,7 +44,8 @@ class Refiner(nn.Module):
         self.iterations, self.dim, self.template_radius = iterations, dim, template_radius
         self.memory_size = memory_size
         self.levels = nn.ModuleList(
-            RefinerLevel(num, dim, heads, template_radius, target_radius, memory_size) for num in iterations
+            RefinerLevel(num, dim, heads, template_radius, target_radius, memory_size, peaks)
+            for num in iterations
         )
         self.hand_down = nn.ModuleList(zero_init(nn.Linear(dim, dim)) for _ in iterations[1:])
         self.level_of_iteration = tuple(i for i, num in enumerate(iterations) for _ in range(num))
@@ -84,6 +88,7 @@ class RefinerLevel(nn.Module):
         template_radius: int,
         target_radius: int,
         memory_size: int,
+        peaks: bool,
     ) -> None:
         super().__init__()
         self.iterations, self.heads, self.target_radius = iterations, heads, target_radius
@@ -101,6 +106,8 @@ class RefinerLevel(nn.Module):
         self.think = mlp(dim, 2 * dim, dim)
         self.norm_out = nn.LayerNorm(dim)
         self.head = zero_init(nn.Linear(dim, 4))
+        entries = 2 * (1 + memory_size) * (2 * target_radius + 1) ** 2
+        self.peaks = zero_init(nn.Linear(entries, dim)) if peaks else None
 
     def forward(
         self,
@@ -125,7 +132,11 @@ class RefinerLevel(nn.Module):
         for _ in range(self.iterations):
             # Detach: an iteration must not move the estimate it starts from (RAFT, Teed & Deng 2020).
             estimate = estimate.detach()
-            correlated = correlation(patches, level, estimate.xy, self.target_radius) @ weight
+            volume = correlation(patches, level, estimate.xy, self.target_radius)
+            correlated = volume @ weight
+            if self.peaks is not None:
+                volume = volume.unflatten(-1, (-1, len(self.embed), self.template_area))
+                correlated = correlated + self.peaks(peak_features(volume[..., self.template_area // 2].mT))
             token = self.mix(correlated + self.motion(self._motion(state, level, estimate)) + above)
             attended, key, value = self._attend_to_past(token, keys, values, state.memory.filled > 0)
             token = token + attended
@@ -183,6 +194,16 @@ def correlation(
     across, down = fraction[..., None, None, None].to(products.dtype).unbind(2)
     products = torch.lerp(products[:, :, :-1], products[:, :, 1:], down)
     return torch.lerp(products[:, :, :, :-1], products[:, :, :, 1:], across).flatten(2)
+
+
+def peak_features(scores: Float[Tensor, "B N M S"]) -> Float[Tensor, "B N features"]:
+    """M correlation maps of S cells, standardised, and their soft-max.
+
+    Where there is little contrast all cosines are near 1, and a linear layer hardly sees which is largest.
+    """
+    standard = F.layer_norm(scores.float(), scores.shape[-1:], eps=1e-4)
+    # Both factors bring their features to about the size of cosines.
+    return torch.cat([0.3 * standard, 4 * (PEAK_SHARPNESS * standard).softmax(-1)], dim=-1).flatten(2)
 
 
 def fourier(x: Float[Tensor, "*B A"]) -> Float[Tensor, "*B features"]:

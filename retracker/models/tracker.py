@@ -159,7 +159,9 @@ class ReTracker(nn.Module):
         """
         num_frames = video.shape[1]
         features: list[FeaturePyramid] = []
-        for images in video.transpose(0, 1).split(self.encoded_at_once or num_frames):
+        # Single frames stay in a CPU's cache, and one compiled graph serves clips of all lengths.
+        at_once = 1 if self.compiled and video.is_cpu else num_frames
+        for images in video.transpose(0, 1).split(self.encoded_at_once or at_once):
             encoded = run(self.encode, images.flatten(0, 1), recompute=self.encoded_at_once > 0)
             features += chunk(encoded, len(images))
         born = queries.frame == torch.arange(num_frames, device=video.device)[:, None, None]  # T B N

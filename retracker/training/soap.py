@@ -43,25 +43,30 @@ class SOAP(Optimizer):
         gradient = gradient.flatten(2) if gradient.ndim > 3 else gradient  # a kernel's pixels are one axis
         if not state:
             sides = {i: n for i, n in enumerate(gradient.shape) if gradient.ndim > 1 and n <= LONGEST_AXIS}
-            state.update(step=0, mean=torch.zeros_like(gradient), square=torch.zeros_like(gradient))
+            state.update(
+                step=0, averaged=0, mean=torch.zeros_like(gradient), square=torch.zeros_like(gradient)
+            )
             state["covariances"] = {axis: gradient.new_zeros(n, n) for axis, n in sides.items()}
             state["bases"] = {axis: torch.eye(n).to(gradient) for axis, n in sides.items()}
         step = state["step"] = state["step"] + 1
+        averaged = state["averaged"] = state["averaged"] + 1
         bases = state["bases"]
-        mean = state["mean"].lerp_(gradient, 1 - beta1) / (1 - beta1**step)
-        square = state["square"].lerp_(_multiply(gradient, bases).square(), 1 - beta2) / (1 - beta2**step)
+        mean = state["mean"].lerp_(gradient, 1 - beta1) / (1 - beta1**averaged)
+        square = state["square"].lerp_(_multiply(gradient, bases).square(), 1 - beta2) / (1 - beta2**averaged)
         change = _multiply(mean, bases) / (square.sqrt() + EPSILON)
         change = _multiply(change, {axis: basis.mT for axis, basis in bases.items()})
-        weight.mul_(1 - group["lr"] * group["weight_decay"]).sub_(change.reshape_as(weight), alpha=group["lr"])
+        weight.mul_(1 - group["lr"] * group["weight_decay"]).sub_(
+            change.reshape_as(weight), alpha=group["lr"]
+        )
 
         for axis, covariance in state["covariances"].items():
             rows = gradient.movedim(axis, 0).flatten(1)
             covariance.addmm_(rows, rows.mT, beta=beta2, alpha=1 - beta2)
             if step % group["refresh"] == 0:
-                basis = torch.linalg.eigh(covariance.double()).eigenvectors.to(gradient).contiguous()
-                # Second moments move to the new basis as the variances of independent entries do.
-                state["square"] = _multiply(state["square"], {axis: (bases[axis].mT @ basis).square()})
-                bases[axis] = basis
+                # Sorted by eigenvalue, so that the second moments still belong to them.
+                bases[axis] = torch.linalg.eigh(covariance.double()).eigenvectors.to(gradient).contiguous()
+        if bases and step == group["refresh"]:  # unrotated moments would hide the weak directions
+            state.update(averaged=0, mean=torch.zeros_like(gradient), square=torch.zeros_like(gradient))
 
 
 def _multiply(x: Tensor, matrices: dict[int, Tensor]) -> Tensor:

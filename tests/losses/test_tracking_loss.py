@@ -134,6 +134,11 @@ def test_refinement_loss_by_hand(offsets, levels, expected):
     assert prediction.frames[1].refined[0].xy.grad.isfinite().all()
 
 
+def test_refinement_loss_of_outliers_grows_logarithmically():
+    loss = refined_huber(predicted(truth(), (12.5,)), truth(), **HUBER, outlier=4.0)
+    torch.testing.assert_close(loss, torch.tensor(4 * log(1 + 12 / 4)))
+
+
 def test_refinement_counts_hidden_points_less_and_lost_or_distant_ones_not():
     sample = truth(points=5)
     sample.visible[:, :, 1] = False

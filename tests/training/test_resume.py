@@ -9,10 +9,10 @@ import torch
 from omegaconf import OmegaConf
 from training_runs import NO_VALIDATION, SMALL, run
 
-from retracker.checkpoint import build_net, fitted, save_safetensors, write_atomically
+from retracker.checkpoint import build_net, fitted, load, same_net, save_safetensors, write_atomically
 from retracker.configuration import RunFailed, compose_config, to_dict
 from retracker.resuming import NEEDED
-from retracker.train import checkpoint_to_resume, main, run_to_resume
+from retracker.train import build_module, checkpoint_to_resume, main, run_to_resume
 from retracker.training.module import trainable
 
 
@@ -143,3 +143,19 @@ def test_resume_auto_finds_the_newest_run_of_this_name_and_net(tmp_path, monkeyp
     assert run_to_resume(cfg) == tmp_path / "tracking" / "good"
     named = compose_config("train", [f"++paths.output_dir={tmp_path / 'mine'}", "resume=auto"])
     assert run_to_resume(named) is None
+
+
+def test_a_run_of_the_first_release_is_of_the_same_net(config):
+    assert same_net(fitted(config), {key: x for key, x in fitted(config).items() if key != "follow_patches"})
+
+
+def test_optional_layers_start_as_nothing_and_come_with_their_weights(batch, tmp_path):
+    layers = "+model.backbone.lateral=true", "+model.refiner.peaks=true"
+    grown = build_module(compose_config("train", ["ckpt=tiny-v1", *layers]), fresh=True)
+    with torch.no_grad():
+        tracks = [net(batch.video, batch.queries).tracks for net in (grown.net, load("tiny-v1"))]
+    torch.testing.assert_close(*tracks, atol=1e-2, rtol=0)  # the coarsest map is normalised twice
+    save_safetensors(grown.net, grown.net_config, tmp_path / "grown.safetensors")
+    run(tmp_path, NO_VALIDATION, f"ckpt={tmp_path}/grown.safetensors", "trainer.max_steps=1")
+    net = run(tmp_path, NO_VALIDATION, "resume=auto", "trainer.max_steps=2").lightning_module.net
+    assert net.backbone.lateral.to_coarse.weight.any() and net.refiner.levels[0].peaks.weight.any()

@@ -107,11 +107,13 @@ def test_a_release_needs_minutes(tmp_path):
     assert not (tmp_path / "out").exists()
 
 
-def test_a_release_sees_no_photograph_that_matchers_are_measured_on():
-    train = compose_config("train", ["+experiment=tiny_release"]).data.train
+@pytest.mark.parametrize("recipe", ["tiny_release", "tiny_sprites"])
+def test_a_release_sees_no_photograph_that_matchers_are_measured_on(recipe):
+    train = compose_config("train", [f"+experiment={recipe}"]).data.train
     rendered = {name: source for name, source in train.items() if "spare_held_out" in source}
     assert all(source.spare_held_out for source in rendered.values())
-    assert train.keys() - rendered.keys() == {"posed"}  # rooms that are painted with the others
+    others = {train[name]._target_.rpartition(".")[2] for name in train.keys() - rendered.keys()}
+    assert others <= {"SyntheticPosed", "Sprites"}  # which are painted with the other photographs
 
 
 # The study of each part.
