@@ -286,11 +286,11 @@ def publish(results: Results, chosen: NamedMethod, plan: Plan, directory: Path, 
     published = report.load_published()
     terminal().print(report.table_of(results, published))  # first: it is seen even if nothing can be written
     speeds = {result.name: {"per_second": result.per_second} for result in results.methods}
-    write(directory / "results.json", json.dumps(protocol.as_json(results), indent=1) + "\n")
-    write(directory / "table.md", report.markdown_of(results, published))
-    write(directory / "timing.json", json.dumps(speeds) + "\n")
+    write_text(directory / "results.json", json.dumps(protocol.as_json(results), indent=1) + "\n")
+    write_text(directory / "table.md", report.markdown_of(results, published))
+    write_text(directory / "timing.json", json.dumps(speeds) + "\n")
     if results.benchmark.curves:
-        report.write_curves(results, directory / "curves.png")
+        report.write_benchmark_curves(results, directory / "curves.png")
     sys.stdout.write(f"{directory / 'results.json'}\n")
     if worst:
         scores = results.methods[-1].scores
@@ -310,7 +310,7 @@ def publish_overview(done: Sequence[Results], cfg: DictConfig) -> None:
         directory = Path(cfg.outputs) / "eval_all" / with_digest(Path(cfg.ckpt).stem, settings)
     table, markdown = report.overview_of(done, report.load_published())
     terminal().print(table)
-    write(directory / "overview.md", markdown)
+    write_text(directory / "overview.md", markdown)
     sys.stdout.write(f"{directory / 'overview.md'}\n")
 
 
@@ -319,7 +319,7 @@ def terminal() -> Console:
     return Console(width=None if sys.stdout.isatty() else TABLE_WIDTH)
 
 
-def write(path: Path, text: str) -> None:
+def write_text(path: Path, text: str) -> None:
     """Write a file whole or not at all."""
     with replacing(path) as partial_file:
         partial_file.write_text(text)

@@ -260,7 +260,7 @@ def explain_error(error: Exception, data: StreamModule, cfg: DictConfig) -> Exce
     return None
 
 
-def exit_code(trainer: pl.Trainer) -> int:
+def training_exit_code(trainer: pl.Trainer) -> int:
     """The exit code of a training that has finished or was stopped by a signal."""
     stopped = [each for each in trainer.callbacks if isinstance(each, Checkpoints) and each.stopped]
     if not stopped or trainer.global_step >= trainer.max_steps:
@@ -297,5 +297,5 @@ def run(arguments: Sequence[str]) -> None:
         console.print(f"checkpoints: {folder / 'checkpoints'}")
         console.print(f"summary: {folder / 'summary.html'}")
         console.print(f"curves and pictures: tensorboard --logdir {shlex.quote(str(folder))}")
-    if code := exit_code(trainer):
+    if code := training_exit_code(trainer):
         sys.exit(code)

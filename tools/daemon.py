@@ -32,7 +32,7 @@ from retracker import host
 from retracker.commands.arguments import OneLineParser
 from retracker.configuration import run_command
 from retracker.launch import DATE
-from retracker.launch.processes import ALIVE, DAEMON, ELSEWHERE, KEPT_BY, Record, records, remove_stale
+from retracker.launch.processes import ALIVE, DAEMON, ELSEWHERE, KEPT_BY, ProcessRecord, records, remove_stale
 
 MEGABYTE = 2**20
 START_TIMEOUT = 60  # s for a daemon to start: on a busy machine Python takes long
@@ -173,7 +173,7 @@ class Daemon:
                 delay=True,
             )
             remove_stale(self.folder)
-            Record.of(DAEMON, os.getpid()).write(self.folder)
+            ProcessRecord.of(DAEMON, os.getpid()).write(self.folder)
             for number in (signal.SIGTERM, signal.SIGINT):
                 signal.signal(number, lambda *_: self.stopping.set())
             failures: list[float] = []  # times
@@ -211,7 +211,7 @@ class Daemon:
         """Run the command in a session of its own, with its output in ``log``; returns its exit code."""
         child = subprocess.Popen(
             self.command,
-            env={**environ, KEPT_BY: json.dumps(asdict(Record.of(DAEMON, os.getpid())))},
+            env={**environ, KEPT_BY: json.dumps(asdict(ProcessRecord.of(DAEMON, os.getpid())))},
             stdin=subprocess.DEVNULL,
             stdout=subprocess.PIPE,
             stderr=subprocess.STDOUT,
@@ -293,7 +293,7 @@ def other_hosts(folder: Path) -> list[str]:
     return sorted({each.host for each in records(folder) if each.role == DAEMON and each.state == ELSEWHERE})
 
 
-def running_daemon(folder: Path) -> Record | None:
+def running_daemon(folder: Path) -> ProcessRecord | None:
     return next((each for each in records(folder) if each.role == DAEMON and each.state == ALIVE), None)
 
 

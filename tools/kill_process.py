@@ -21,7 +21,7 @@ from retracker.launch.processes import (
     ELSEWHERE,
     FOLDER,
     TRAIN,
-    Record,
+    ProcessRecord,
     records,
     start_ticks,
 )
@@ -71,7 +71,7 @@ def run(words: Sequence[str]) -> None:
         sys.exit(1)
 
 
-def end(run: Path, wait: float) -> tuple[list[Record], dict[int, int]]:
+def end(run: Path, wait: float) -> tuple[list[ProcessRecord], dict[int, int]]:
     """End a run, and kill what is left after ``wait`` seconds; returns all it found, and those killed."""
     found = [each for each in records(run) if each.state == ALIVE]
     everybody = family(found)
@@ -91,7 +91,7 @@ def end(run: Path, wait: float) -> tuple[list[Record], dict[int, int]]:
     return found, killed
 
 
-def uppermost(found: Iterable[Record]) -> list[int]:
+def uppermost(found: Iterable[ProcessRecord]) -> list[int]:
     """The recorded processes that no other one started: a second SIGTERM would keep torchrun from waiting."""
     below: set[int] = set()
     top = []
@@ -102,12 +102,12 @@ def uppermost(found: Iterable[Record]) -> list[int]:
     return top
 
 
-def from_the_top(found: Iterable[Record]) -> list[Record]:
+def from_the_top(found: Iterable[ProcessRecord]) -> list[ProcessRecord]:
     """Sorted so that those that restart others come first."""
     return sorted(found, key=lambda each: (FROM_THE_TOP.index(each.role), each.rank))
 
 
-def family(found: Iterable[Record]) -> dict[int, int]:
+def family(found: Iterable[ProcessRecord]) -> dict[int, int]:
     """Recorded processes and all their descendants, as {pid: start ticks}."""
     members: dict[int, int] = {}
     for each in found:

@@ -20,7 +20,7 @@ from pathlib import Path
 
 import numpy as np
 
-from retracker.benchmarks.yfcc import ListedPair, read_pairs
+from retracker.benchmarks.yfcc import ListedPair, read_pair_list
 from retracker.commands.arguments import OneLineParser
 from retracker.commands.shell import exit_code, say
 from retracker.media.files import replacing
@@ -48,7 +48,7 @@ def run(pairs: Path, out: Path) -> None:
 def chosen(path: Path) -> dict[str, list[ListedPair]]:
     """The first pairs of each scene. Raises ValueError if a scene has too few, or is not one of the four."""
     of_scene: dict[str, list[ListedPair]] = defaultdict(list)
-    for pair in read_pairs(path):
+    for pair in read_pair_list(path):
         of_scene[pair.scene].append(pair)
     if set(of_scene) != set(SCENES):
         raise ValueError(f"{path}: expected pairs of {', '.join(SCENES)}, got {', '.join(sorted(of_scene))}")

@@ -19,7 +19,7 @@ from torch.utils.data import DataLoader, Dataset
 from retracker.commands.arguments import OneLineParser
 from retracker.commands.data import open_data_set
 from retracker.configuration import run_command
-from retracker.data.inspection import Part, excerpt, parts_of
+from retracker.data.inspection import DatasetPart, excerpt, parts_of
 from retracker.data.recordings import NoUsablePoints
 from retracker.types import VideoSample
 
@@ -29,7 +29,7 @@ TOP = 5  # entries of the profile
 class Excerpts(Dataset[VideoSample]):
     """Some parts of a data set, for workers to read."""
 
-    def __init__(self, dataset: Dataset, parts: Sequence[Part]) -> None:
+    def __init__(self, dataset: Dataset, parts: Sequence[DatasetPart]) -> None:
         self.dataset, self.parts = dataset, parts
 
     def __len__(self) -> int:
@@ -78,7 +78,7 @@ def chosen(name: str, root: str | None, arguments: argparse.Namespace) -> Excerp
     return Excerpts(dataset, usable)
 
 
-def is_usable(dataset: Dataset, part: Part) -> bool:
+def is_usable(dataset: Dataset, part: DatasetPart) -> bool:
     try:
         excerpt(dataset, part)
     except NoUsablePoints:

@@ -45,7 +45,7 @@ from retracker.inference.tracking import track
 from retracker.labelling.labeller import Cycle, cycle
 from retracker.media.image import read_frame, read_image, write_image
 from retracker.media.video import read_frames
-from retracker.visualize.drawing import beside, to_array, to_image
+from retracker.visualize.drawing import join_horizontally, to_array, to_image
 from retracker.visualize.tracks import TrackPainter
 
 RASTER = (256, 256)
@@ -240,7 +240,7 @@ def picture(video: Tensor, found: Mapping[str, Cycle]) -> Tensor:
     for who, result in found.items():
         if who != "stay":
             painter = TrackPainter(result.there.tracks, result.there.visible)
-            rows.append(beside([to_array(painter.draw(video[t], t)) for t in times], GAP_PX))
+            rows.append(join_horizontally([to_array(painter.draw(video[t], t)) for t in times], GAP_PX))
     return to_image(np.concatenate(rows))
 
 

@@ -19,7 +19,7 @@ data:
     sprites: {root: "${textures}", num_frames: 8, num_points: 96, pace: [0.7, 3.0]}
     long: {root: "${textures}", num_frames: 24, num_points: 96, pace: [0.3, 1.8]} # fills the memory
     wide: {root: "${textures}", num_frames: 2, num_points: 96, pace: [6.0, 25.0]} # pairs
-    clips: {difficulty: hard, num_frames: 8, num_points: 96, size: 256, frame_stride: 1.5, shaded: 0.3}
+    clips: {difficulty: hard, num_frames: 8, num_points: 96, size: 256, frame_stride: 1.5}
     still: # mostly static cameras and textureless walls, where points must not drift
       num_frames: 8
       num_points: 96

@@ -58,7 +58,7 @@ def lucas_kanade(
     xy = queries[:, 1:].numpy().astype(np.float32).copy()
     last_visible = np.full(len(queries), -1)
     tracks, visible = [], []
-    for t, frame in enumerate(map(grey, video)):
+    for t, frame in enumerate(map(opencv_grey, video)):
         for last in np.unique(last_visible[last_visible >= max(0, t - 1 - settings.patience)]):
             chosen = np.flatnonzero(last_visible == last)
             moved, good = _align(frames[last], frame, xy[chosen], settings)
@@ -81,7 +81,7 @@ def _tracked(tracks: Sequence[Tensor], visible: Sequence[Tensor]) -> Tracked:
     return Tracked(tracks=torch.stack(list(tracks)), visible=shown, confidence=shown.float())
 
 
-def grey(image: UInt8[Tensor, "3 H W"]) -> np.ndarray:
+def opencv_grey(image: UInt8[Tensor, "3 H W"]) -> np.ndarray:
     """An RGB image in shades of grey, as OpenCV wants it."""
     return cv2.cvtColor(np.ascontiguousarray(image.permute(1, 2, 0).cpu().numpy()), cv2.COLOR_RGB2GRAY)
 
@@ -137,9 +137,9 @@ def dis_flow(
     born, xy = queries[:, 0].long(), queries[:, 1:].float()
     now = torch.zeros(len(queries), dtype=torch.bool)
     tracks, visible = [], []
-    for t, frame in enumerate(map(grey, video)):
+    for t, frame in enumerate(map(opencv_grey, video)):
         if t > 0:
-            last = grey(video[t - 1])
+            last = opencv_grey(video[t - 1])
             forward = flow_at(last, frame, xy)
             moved = xy + forward
             returned = (forward + flow_at(frame, last, moved)).norm(dim=-1) < round_trip
@@ -167,7 +167,7 @@ def sift(
     detector = cv2.SIFT.create(nfeatures=max_keypoints, enable_precise_upscale=True)
     points, descriptors = [], []
     for image in (image0, image1):
-        keypoints, found = detector.detectAndCompute(grey(image), None)
+        keypoints, found = detector.detectAndCompute(opencv_grey(image), None)
         strength = np.array([keypoint.response for keypoint in keypoints])
         order = np.argsort(-strength, kind="stable")[:max_keypoints]  # OpenCV keeps more if some are equal
         xy = torch.tensor([keypoint.pt for keypoint in keypoints]).reshape(-1, 2)

@@ -102,7 +102,7 @@ class DynamicReplicaBenchmark(tracking.LongVideoBenchmark):
     def score(self, item: VideoSample, answer: Tracked) -> dict[str, float]:
         """Shares in [0, 1]."""
         height, width = item.video.shape[-2:]
-        distance = tracking.distances(item, answer, ((width - 1) / 255, (height - 1) / 255))
+        distance = tracking.position_errors(item, answer, ((width - 1) / 255, (height - 1) / 255))
         visible = item.visible.numpy()
         begun = np.arange(len(visible))[:, None] > visible.argmax(0)
         scores = {SURVIVAL.metric: survival(distance, visible, LOST)}

@@ -109,14 +109,14 @@ class EgoPointsBenchmark(tracking.LongVideoBenchmark):
         assert isinstance(item, EgoClip)
         height, width = item.video.shape[-2:]
         unit = width / tracking.METRIC_SIZE, height / tracking.METRIC_SIZE
-        distance = tracking.distances(item, answer, unit)
+        distance = tracking.position_errors(item, answer, unit)
         valid, known, outside = (part.numpy() for part in (item.located, item.labelled, item.out_of_view))
         star = [share_within(distance[1:], valid[1:], t) for t in STAR]
         correct = (answer.visible == item.visible).numpy()
         x, y = answer.tracks.numpy().transpose(2, 0, 1)
         placed_inside = (x >= 0) & (x <= width) & (y >= 0) & (y <= height)  # T N
         in_view = valid[1:].astype(int) + item.occluded.numpy()[1:]  # 2 where both are, as officially
-        in_px = tracking.distances(item, answer, (width / VIEW[1], height / VIEW[0]))
+        in_px = tracking.position_errors(item, answer, (width / VIEW[1], height / VIEW[0]))
         return {
             **tracking.deltas(distance[1:], valid[1:], "avg"),
             "delta_star": sum(star) / len(star),

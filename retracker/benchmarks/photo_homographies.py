@@ -96,7 +96,9 @@ class PhotoHomographies(PlaneBenchmark):
             smaller = (round(width * factor), round(height * factor))
             plane = cv2.resize(plane, smaller, interpolation=cv2.INTER_AREA)
         views = draw_views(plane.shape[:2], self.view_size, change.warping, rng)
-        image0, image1 = (relight(render(plane, view, self.view_size), change.light, rng) for view in views)
+        image0, image1 = (
+            relight(render_view(plane, view, self.view_size), change.light, rng) for view in views
+        )
         return PlanePair(
             images=(image0, image1),
             homography=homography_between(views),
@@ -144,7 +146,7 @@ def homography_between(views: Float64[Tensor, "2 3 3"]) -> Float64[Tensor, "3 3"
     return matrix / matrix[2, 2]
 
 
-def render(
+def render_view(
     photograph: Float32[np.ndarray, "H W 3"],
     view: Float64[Tensor, "3 3"],
     size: tuple[int, int],

@@ -174,7 +174,7 @@ def overview_of(runs: Sequence[Results], published: Mapping[str, Listing]) -> tu
     return table, _document("all benchmarks", "", _markdown_table(headings, "lllll", body), notes)
 
 
-def write_curves(results: Results, path: Path) -> Path:
+def write_benchmark_curves(results: Results, path: Path) -> Path:
     """The benchmark's curves with a line for each method, as a PNG."""
     panels = []
     for curve in results.benchmark.curves:

@@ -63,7 +63,7 @@ class Ranks:
 
 
 @dataclass(frozen=True)
-class Record:
+class ItemRecord:
     """One method on one item."""
 
     item: str
@@ -132,16 +132,16 @@ class Store:
                 raise ValueError(f"{self.directory}: another run is writing here; wait for its end") from None
         self._lock = lock
 
-    def record(self, method: str, index: int) -> Record | None:
+    def record(self, method: str, index: int) -> ItemRecord | None:
         """The record of an item; None if it, or a prediction that is to be kept, is missing or damaged."""
         stored = _read_json(self._item(method, index))
         if stored is None or (
             self.keep_predictions and not self._prediction(method, index, stored["item"]).exists()
         ):
             return None
-        return Record(**stored)
+        return ItemRecord(**stored)
 
-    def keep(self, method: str, index: int, record: Record, arrays: Mapping[str, np.ndarray]) -> None:
+    def keep(self, method: str, index: int, record: ItemRecord, arrays: Mapping[str, np.ndarray]) -> None:
         """Write the record of an item, after its prediction."""
         if self.keep_predictions:
             with replacing(self._prediction(method, index, record.item)) as path:
@@ -201,7 +201,7 @@ def run(
                 if points_alone:
                     again, tracks = partial(answer_of, benchmark, method), cast(TrackBenchmark, benchmark)
                     moved = tracks.independence_error(again, item, answer, points_alone)
-                record = Record(benchmark.items[index], scores, moved, points_alone)
+                record = ItemRecord(benchmark.items[index], scores, moved, points_alone)
                 arrays = benchmark.arrays(item, answer) if store.keep_predictions else {}
                 store.keep(method.name, index, record, arrays)
                 store.add_time(ranks.rank, method.name, benchmark.size(item), seconds)

@@ -34,7 +34,7 @@ class ScanNet1500(PoseBenchmark):
         super().__init__(name, TITLE, protocol)
         self.storage, index = Storage(root, None), check_found(root, needs, TITLE)
         self.where, folder = self.storage.where(index), PurePosixPath(index).parent
-        pairs, self.poses = self.storage.load(index, read_pairs)
+        pairs, self.poses = self.storage.load(index, read_test_pairs)
         self.pairs = [(f"scene{scene:04d}_{scan:02d}", *frames) for scene, scan, *frames in pairs]
         self.items = [f"{scan}/{frame0}-{frame1}" for scan, frame0, frame1 in self.pairs]
         first = self.pairs[0][0]
@@ -76,7 +76,7 @@ class ScanNet1500(PoseBenchmark):
         return np.linalg.inv(matrix)
 
 
-def read_pairs(path: Path) -> tuple[np.ndarray, np.ndarray | None]:
+def read_test_pairs(path: Path) -> tuple[np.ndarray, np.ndarray | None]:
     """Scene, scan and frames (M,4) of each pair, and its pose (M,3,4) in float64, if the file has them."""
     content = safe_pickle.load(path)
     try:

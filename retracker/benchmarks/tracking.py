@@ -294,7 +294,9 @@ def evenly(length: int, count: int) -> Int[np.ndarray, " n"]:
     return np.linspace(0, length - 1, min(length, count)).astype(np.int64)
 
 
-def distances(item: VideoSample, answer: Tracked, unit: tuple[float, float]) -> Float[np.ndarray, "T N"]:
+def position_errors(
+    item: VideoSample, answer: Tracked, unit: tuple[float, float]
+) -> Float[np.ndarray, "T N"]:
     """From prediction to truth, in units of ``unit`` (x, y) px; infinite where the truth has no position.
 
     In single precision and in the official order of operations, so that ties at a threshold fall alike.

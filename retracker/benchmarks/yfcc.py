@@ -71,7 +71,7 @@ class YFCC(PoseBenchmark):
         self.storage = Storage(root, None)
         check_found(root, needs, title)
         lists = next(paths for pattern in needs if (paths := found(root, [pattern])))
-        self.pairs = [pair for path in lists for pair in self.storage.load(path, read_pairs)]
+        self.pairs = [pair for path in lists for pair in self.storage.load(path, read_pair_list)]
         first = self.pairs[0].paths[0]
         there = [folder for folder in images if self.storage.exists(str(PurePosixPath(folder, first)))]
         if not there:
@@ -100,7 +100,7 @@ class YFCC(PoseBenchmark):
         return load_pair(self.storage, paths, cameras, pair.pose_0to1, self.items[index], "the list of pairs")
 
 
-def read_pairs(path: Path) -> list[ListedPair]:
+def read_pair_list(path: Path) -> list[ListedPair]:
     """The pairs of a list of either kind. Raises ValueError, naming file and place, if it is none."""
     pairs = _read_packed(path) if path.suffix == ".npz" else _read_lines(path)
     if not pairs:

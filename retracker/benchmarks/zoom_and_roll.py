@@ -9,7 +9,7 @@ import torch
 from jaxtyping import Float32, Float64
 from torch import Tensor
 
-from retracker.benchmarks.photo_homographies import render
+from retracker.benchmarks.photo_homographies import render_view
 from retracker.benchmarks.protocol import Column, Scores, Tracked
 from retracker.benchmarks.tracking import AJ, DELTA, OA, TrackBenchmark, tapvid_protocol
 from retracker.data.pictures import Photographs
@@ -61,7 +61,9 @@ class ZoomAndRoll(TrackBenchmark):
         motion, clip = self.clips[index]
         wall = photo_wall(clip)
         views = torch.stack([_view(*MOTIONS[motion](t), wall) for t in self.times])
-        frames = [render(wall, view, SIZE, finer=2).round().clip(0, 255).astype(np.uint8) for view in views]
+        frames = [
+            render_view(wall, view, SIZE, finer=2).round().clip(0, 255).astype(np.uint8) for view in views
+        ]
         from_first = torch.linalg.inv(views) @ views[0]
         grey = cv2.cvtColor(frames[0], cv2.COLOR_RGB2GRAY)
         corners = cv2.goodFeaturesToTrack(grey, 0, CORNER_QUALITY, CORNER_DISTANCE)[:, 0] + 0.5

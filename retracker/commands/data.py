@@ -21,14 +21,14 @@ from retracker.commands.arguments import parse_data
 from retracker.commands.shell import check_folder, check_positive, exit_code, progress_bar, say
 from retracker.configuration import config_dir
 from retracker.data.inspection import (
+    DatasetPart,
     Inspection,
     Inventory,
-    Part,
     census_of,
     excerpt,
     inspect,
     kind_of,
-    spread,
+    stratified_indices,
     summary_of,
 )
 from retracker.data.recordings import Recordings
@@ -54,7 +54,7 @@ TRAINING_KEYS = ("data_root", "cache.limit_gb", "cache.folder", "seed")  # which
 def main(argv: list[str] | None = None) -> int:
     """Parse the arguments and do what they ask for; returns the exit code."""
     arguments = parse_data(argv)
-    action = {"list": list_known, "check": check, "sample": sample}[arguments.action]
+    action = {"list": list_known, "check": check, "sample": write_sample}[arguments.action]
     return exit_code(f"{PROGRAM} {arguments.action}", lambda: action(arguments))
 
 
@@ -79,7 +79,7 @@ def check(arguments: argparse.Namespace) -> int:
     parts = list({part.index: part for part in reversed(findings.sound)}.values())[::-1]
     if parts:
         clips = []
-        for index in spread(len(parts), ROWS, np.random.default_rng(arguments.seed)):
+        for index in stratified_indices(len(parts), ROWS, np.random.default_rng(arguments.seed)):
             clip, frames = excerpt(dataset, parts[index]), parts[index].frames
             later = f", from frame {frames.start}" if frames and frames.start else ""
             clips.append(replace(clip, name=f"{clip.name}{later}"))
@@ -100,12 +100,12 @@ def read_through(dataset: Any, arguments: argparse.Namespace) -> tuple[Inventory
         census = census_of(dataset, progress)
     broken = {fault.index for fault in census.faults}
     most = len(dataset) if arguments.all and finite else arguments.max
-    indices = [index for index in spread(len(dataset), most, rng) if index not in broken]
+    indices = [index for index in stratified_indices(len(dataset), most, rng) if index not in broken]
     with progress_bar("reading", len(indices)) as progress:
         return census, inspect(dataset, indices, arguments.frames, rng, progress, whole=arguments.whole)
 
 
-def sample(arguments: argparse.Namespace) -> None:
+def write_sample(arguments: argparse.Namespace) -> None:
     """Write one clip with its labels drawn."""
     check_positive("--frames", arguments.frames)
     index, start = arguments.index, arguments.start
@@ -118,7 +118,7 @@ def sample(arguments: argparse.Namespace) -> None:
         if not 0 <= start < total:
             raise ValueError(f"--start: recording {index} has the frames 0 to {total - 1}, got {start}")
         frames = range(start, min(start + arguments.frames, total))
-    clip = excerpt(dataset, Part(index=index, frames=frames))
+    clip = excerpt(dataset, DatasetPart(index=index, frames=frames))
     out = arguments.out or Path(f"{arguments.dataset}_{index}{'.png' if is_pair(clip) else '.mp4'}")
     check_folder("--out", out.parent)
     if out.suffix.lower() == ".mp4":

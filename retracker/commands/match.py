@@ -2,17 +2,17 @@
 
 import argparse
 import re
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, fields
+from itertools import pairwise
 from pathlib import Path
 from typing import Any
 
 import numpy as np
-from jaxtyping import Float
+from jaxtyping import Float, Float64
 from torch import Tensor
 
 from retracker.commands.arguments import MATCH_FORMATS, parse_match
-from retracker.commands.match_stitch import write_panorama
 from retracker.commands.shell import (
     check_folder,
     check_image_size,
@@ -36,6 +36,7 @@ from retracker.inference.matching import (
     Warp,
     warp_pair,
 )
+from retracker.inference.panorama import stitch
 from retracker.inference.verification import (
     SOLVERS,
     THRESHOLD_PX,
@@ -48,6 +49,7 @@ from retracker.inference.verification import (
 from retracker.media.files import replacing
 from retracker.media.image import write_image
 from retracker.media.text_tables import open_text
+from retracker.visualize.drawing import to_array, to_image
 from retracker.visualize.matches import draw_matches, draw_verified, draw_warp, readable, readable_height
 
 PROGRAM = "retracker match"
@@ -55,6 +57,7 @@ PROGRAM = "retracker match"
 NAME = re.compile(r"""(?:"[^"]*"|(?<![^\s/\\])'[^']*'(?=\s|$)|\\ |\S)+""")
 QUOTED = re.compile(r"""\"([^"]*)"|(?<![^\s/\\])'([^']*)'$|\\( )""")
 MOST_TOLD = 20  # points; more are looked up in the file
+STITCH_CORNERS = 1024
 
 
 def main(argv: list[str] | None = None) -> int:
@@ -227,11 +230,11 @@ class PairTask:
         except NoGeometryError as reason:
             say(f"no {asked.geometry} geometry: {reason}")
             return None
-        say(f"{geometry.num_inliers} inliers ({describe(geometry)})")
+        say(f"{geometry.num_inliers} inliers ({describe_geometry(geometry)})")
         return geometry
 
 
-def describe(geometry: Geometry) -> str:
+def describe_geometry(geometry: Geometry) -> str:
     noun = "homography" if geometry.kind == "homography" else f"{geometry.kind} matrix"
     return f"{noun}, {geometry.solver}, {geometry.threshold_px:g} px"
 
@@ -256,7 +259,9 @@ def draw_found(found: Matches, views: tuple[View, View], geometry: Geometry | No
     image_b, points_b = readable(views[1].image, found.points_b, height)
     if geometry is None:
         return draw_matches(image_a, image_b, points_a, points_b, found.confidence)
-    return draw_verified(image_a, image_b, points_a, points_b, geometry.inliers, geometry=describe(geometry))
+    return draw_verified(
+        image_a, image_b, points_a, points_b, geometry.inliers, geometry=describe_geometry(geometry)
+    )
 
 
 def draw_warped(warp: Warp, views: tuple[View, View]) -> Tensor:
@@ -326,3 +331,30 @@ def stems(lines: list[PairLine]) -> list[str]:
         candidates = (name if count == 1 else f"{name}_{count}" for count in range(1, len(lines) + 1))
         taken[next(candidate for candidate in candidates if candidate not in taken)] = None
     return list(taken)
+
+
+def write_panorama(matcher: PairMatcher, paths: Sequence[Path], folder: Path) -> None:
+    """Match each picture with the next, and write all of them as one.
+
+    Raises ValueError naming two neighbours that do not overlap.
+    """
+    steps = [overlap_homography(matcher, *pair).numpy() for pair in pairwise(paths)]
+    pictures = [to_array(matcher.encoder.open(path).image) for path in paths]
+    written = folder / f"{paths[0].stem}_{paths[-1].stem}_panorama.png"
+    write_image(written, to_image(stitch(pictures, steps)))
+    say(f"wrote {written}")
+
+
+def overlap_homography(matcher: PairMatcher, one: Path, other: Path) -> Float64[Tensor, "3 3"]:
+    """The homography between two pictures."""
+    found = matcher.match(one, other, corners=STITCH_CORNERS, mutual=True)
+    try:
+        geometry = verify(found.points_a, found.points_b, "homography")
+        # Brown and Lowe 2007, Automatic panoramic image stitching using invariant features, eq. 13.
+        sure = geometry.num_inliers > 8 + 0.3 * len(found)
+    except NoGeometryError:
+        sure = False
+    if not sure:
+        raise ValueError(f"{one} and {other} do not overlap, or the camera moved instead of turning")
+    say(f"{one} and {other} overlap: {geometry.num_inliers} of {len(found)} matches agree")
+    return geometry.matrix

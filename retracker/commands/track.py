@@ -41,15 +41,14 @@ from retracker.commands.tables import (
     read_video_size,
 )
 from retracker.commands.track_save import TrackedClip, save_all
-from retracker.commands.track_scenes import say_cuts, say_scenes
 from retracker.configuration import RunFailed
 from retracker.host import MISTAKE
 from retracker.inference.frames import check_probability, format_size
 from retracker.inference.live import Latest
 from retracker.inference.tracking import Dense, Grid, Layout, Mask, track
-from retracker.media.camera import Camera, open_camera, shown
+from retracker.media.camera import CameraStream, open_camera, shown
+from retracker.media.cuts import CutFinder
 from retracker.media.image import read_mask
-from retracker.media.pose_files import check_sleap
 from retracker.media.sources import (
     FrameSource,
     FrameStream,
@@ -60,11 +59,13 @@ from retracker.media.sources import (
     videos_in,
 )
 from retracker.media.track_files import check_rerun
+from retracker.media.track_formats import check_sleap
 from retracker.media.video import UNKNOWN_FPS, VideoWriter
 from retracker.types import TrackResult
 
 PROGRAM = "retracker track"
 PATIENCE_S = 15.0  # without a frame
+MOST_TOLD = 8  # cuts; --scenes lists all
 
 
 def main(argv: list[str] | None = None) -> int:
@@ -317,7 +318,7 @@ def open_live(source: str, window: Window) -> Iterator["LiveSource"]:
     """
     latest = Latest()
 
-    def read(camera: Camera) -> None:
+    def read(camera: CameraStream) -> None:
         with latest:
             for _, frame in camera:
                 if not latest.put(frame, time.monotonic()):
@@ -366,3 +367,34 @@ class LiveSource(FrameStream):
             first = waiting.came if first is None else first
             yield waiting.came - first, waiting.frame
             self._latencies.append(time.monotonic() - waiting.came)
+
+
+def say_cuts(result: TrackResult) -> None:
+    """One line with the first frames behind cuts, if there are any."""
+    if not result.cuts:
+        return
+    told = []
+    for cut in result.cuts[:MOST_TOLD]:
+        time = "" if result.times is None else f" ({result.times[cut].item():.2f} s)"
+        told.append(f"{cut if result.frames is None else int(result.frames[cut])}{time}")
+    more = "" if len(result.cuts) <= MOST_TOLD else f" and {len(result.cuts) - MOST_TOLD} more"
+    where = (
+        f"cut before frame {told[0]}" if len(result.cuts) == 1 else f"cuts before frames {', '.join(told)}"
+    )
+    say(f"{where}{more}; points are hidden behind it until they are found surely")
+
+
+def say_scenes(video: str, window: Window) -> None:
+    """A line for each scene of a video. Raises ValueError if it cannot be read."""
+    source, finder = open_frames(video, window), CutFinder()
+    times: list[float | None] = []
+    with progress_bar(f"looking through {video}", source.declared(), "frames") as progress:
+        for time, frame in source.timed():
+            finder.see(frame)
+            times.append(time)
+            progress()
+    starts = [0, *finder.cuts]
+    say(f"{video}: {len(starts)} scene{'s' if len(starts) > 1 else ''}")
+    for n, (start, end) in enumerate(zip(starts, [*finder.cuts, len(times)], strict=True), 1):
+        since = "" if times[start] is None else f", from {times[start]:.2f} s on"
+        say(f"  {n}: frames {window.number(start)} to {window.number(end - 1)}{since}")

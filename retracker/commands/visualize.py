@@ -56,7 +56,7 @@ def run(arguments: argparse.Namespace) -> None:
         write_spacetime(out, first, style, source, span, arguments.spacetime, turns)
     else:
         picture = chosen_picture(arguments, results, style, titles, source)
-        write(out, picture, first, source, span, arguments.sheet or SHEET_FRAMES)
+        write_drawing(out, picture, first, source, span, arguments.sheet or SHEET_FRAMES)
     say(f"wrote {out}")
 
 
@@ -68,7 +68,7 @@ def draw_result(result: TrackResult, video: Any, path: str | Path, **style: Any)
         check_image_name(out)
     out.parent.mkdir(parents=True, exist_ok=True)
     own = TrackStyle(**{"zoom": readable_zoom(source.size()[0]), **style})
-    write(out, painter_of(result, own, result), result, source, (0, len(result.tracks)), SHEET_FRAMES)
+    write_drawing(out, painter_of(result, own, result), result, source, (0, len(result.tracks)), SHEET_FRAMES)
 
 
 def is_film(out: Path) -> bool:
@@ -228,7 +228,7 @@ def painter_of(
     return TrackPainter(result.tracks, result.visible, births, style, result.confidence, anchors, result.ids)
 
 
-def write(
+def write_drawing(
     out: Path,
     picture: Overlay,
     result: TrackResult,
@@ -246,7 +246,7 @@ def write(
         step = 0.0 if times is None or len(times) < 2 else times.diff().median().item()
         fps = 1 / step if step > 0 else (source.fps or float(UNKNOWN_FPS)) / source.window.stride
     uneven = uneven_times(replace(result, fps=fps))
-    write_film(out, draw_frames(picture, source, span), fps, uneven and uneven[slice(*span)])
+    write_gif_or_mp4(out, draw_frames(picture, source, span), fps, uneven and uneven[slice(*span)])
 
 
 def draw_frames(
@@ -262,7 +262,7 @@ def draw_frames(
         raise ValueError(f"{source.where}: ends before frame {source.window.number(span[1] - 1)}")
 
 
-def write_film(
+def write_gif_or_mp4(
     out: Path, frames: Iterable[UInt8[Tensor, "3 high wide"]], fps: float, times: list[float] | None = None
 ) -> None:
     """A GIF, whose frames come at an even rate, or an MP4."""
@@ -280,7 +280,7 @@ def write_picture(
     times = list(range(*span))
     if isinstance(picture, MatchLines) and len(times) > 1:  # lines from a frame to itself say nothing
         times = [t for t in times if t != picture.reference_t]
-    times = spread(times, num_tiles)
+    times = subsample(times, num_tiles)
     tiles = [
         with_square_pixels(picture.draw(frame, t), source.pixel_aspect)
         for frame, t in zip(source.read(times), times, strict=True)
@@ -289,7 +289,7 @@ def write_picture(
     write_image(out, tiles[0] if len(tiles) == 1 else picture_sheet(tiles, titles))
 
 
-def spread(times: Sequence[int], most: int) -> list[int]:
+def subsample(times: Sequence[int], most: int) -> list[int]:
     """At most so many, evenly."""
     chosen = torch.linspace(0, len(times) - 1, min(most, len(times))).round().long().tolist()
     return [times[index] for index in chosen]
@@ -308,7 +308,7 @@ def write_spacetime(
     first, end = span
     if end - first < 2:
         raise ValueError(f"--spacetime: expected two frames or more of the film, got {end - first}")
-    times = spread(range(*span), sheets)
+    times = subsample(range(*span), sheets)
     painter = painter_of(result, replace(style, trail=end - 1 - first, zoom=1), result)
     block = SpaceTime(painter, source.read(times), times, turns, FILM_PX if is_film(out) else PICTURE_PX)
     if not is_film(out):
@@ -322,4 +322,4 @@ def write_spacetime(
                 yield block.draw(min(turns[0] + share * (turns[1] - turns[0]), turns[1]))
                 progress()
 
-    write_film(out, frames(), FPS)
+    write_gif_or_mp4(out, frames(), FPS)

@@ -245,7 +245,7 @@ def warp_flow(flow: DenseFlow, matrices: Float[Tensor, "T 3 3"], size: tuple[int
     was_absent = flow.absent.flatten(1)[:, pixel_index(start, old_limit)] & was_inside  # T P
     frames = []
     for t, matrix in enumerate(matrices):
-        change, known = read_flow(flow.displacement[t], flow.valid[t], start)
+        change, known = interpolate_flow(flow.displacement[t], flow.valid[t], start)
         there, in_front = transform(matrix, start + change)
         known = known & ahead
         valid = known & ((there >= 0) & (there < limit)).all(-1) & in_front
@@ -255,7 +255,7 @@ def warp_flow(flow: DenseFlow, matrices: Float[Tensor, "T 3 3"], size: tuple[int
     return DenseFlow(displacement=displacement, valid=valid, absent=absent)
 
 
-def read_flow(
+def interpolate_flow(
     displacement: Float[Tensor, "H W 2"], valid: Bool[Tensor, "H W"], xy: Float[Tensor, "P 2"]
 ) -> tuple[Float[Tensor, "P 2"], Bool[Tensor, " P"]]:
     """The displacement at any places: interpolated within one surface, else that of the nearest pixel."""

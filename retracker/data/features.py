@@ -17,7 +17,15 @@ from torch.utils.data import Dataset
 
 from retracker.data.augment import Transform
 from retracker.data.datasets.megadepth import IndexedPairs
-from retracker.data.pictures import Pictures, Warping, draw_warp, find, frames_of, inside, render
+from retracker.data.pictures import (
+    PictureSet,
+    Warping,
+    find,
+    in_picture,
+    render_warp,
+    sample_warp,
+    select_frames,
+)
 from retracker.data.recordings import NoUsablePoints, Pairs, read_size
 from retracker.data.storage import Storage
 from retracker.data.stream import Scenes, Source, draw_usable, named
@@ -160,7 +168,7 @@ class WarpedViews(Views):
     """Any picture in two random perspectives, ``size`` x ``size`` px each, and in other colours; beyond it
     another picture, if there is one, shows things that have no match."""
 
-    def __init__(self, pictures: Pictures, size: int, warping: Warping, looks: Transform) -> None:
+    def __init__(self, pictures: PictureSet, size: int, warping: Warping, looks: Transform) -> None:
         if size < 1:
             raise ValueError(f"size: expected at least 1 px, got {size}")
         self.pictures, self.size, self.warping, self.looks = pictures, size, warping, looks
@@ -168,10 +176,10 @@ class WarpedViews(Views):
     def draw(self, rng: np.random.Generator) -> TwoViews:
         index, other = (int(number) for number in rng.integers(len(self.pictures), size=2))
         picture, warp = self._warped(index, rng)
-        video = render(np.maximum(picture, 1), warp, self.size)  # so that 0 is what lies beyond it
+        video = render_warp(np.maximum(picture, 1), warp, self.size)  # so that 0 is what lies beyond it
         beyond = (video == 0).all(1, keepdim=True)  # T 1 H W
         if other != index and beyond.any():
-            video = torch.where(beyond, render(*self._warped(other, rng), self.size), video)
+            video = torch.where(beyond, render_warp(*self._warped(other, rng), self.size), video)
         never = torch.zeros(2, 0, dtype=torch.bool)
         clip = VideoSample(  # without points: transforms ask for one
             video=video,
@@ -185,9 +193,11 @@ class WarpedViews(Views):
         video = self.looks(clip, rng).video
 
         def move(start: int, end: int, xy: Tensor) -> tuple[Tensor, Tensor]:
-            source, ahead = frames_of(warp, slice(start, start + 1)).source(xy[None].double() / self.size)
-            there, found = find(frames_of(warp, slice(end, end + 1)), source)
-            known = ahead & found & inside(source, picture.shape[:2]) & ((there >= 0) & (there < 1)).all(-1)
+            source, ahead = select_frames(warp, slice(start, start + 1)).source(xy[None].double() / self.size)
+            there, found = find(select_frames(warp, slice(end, end + 1)), source)
+            known = (
+                ahead & found & in_picture(source, picture.shape[:2]) & ((there >= 0) & (there < 1)).all(-1)
+            )
             return there[0] * self.size, known[0]
 
         return TwoViews(
@@ -201,7 +211,7 @@ class WarpedViews(Views):
     def _warped(self, index: int, rng: np.random.Generator) -> tuple[UInt8[np.ndarray, "H W 3"], PlaneWarp]:
         with named(index):
             picture = self.pictures.read(index)
-        return picture, draw_warp((picture.shape[0], picture.shape[1]), 2, self.warping, rng)
+        return picture, sample_warp((picture.shape[0], picture.shape[1]), 2, self.warping, rng)
 
 
 class PosedViews(Views):

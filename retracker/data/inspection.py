@@ -20,7 +20,7 @@ MOST_VALUES = 1024  # kept per clip of each distribution: 10^5 clips take 3 GB
 
 
 @dataclass(frozen=True, kw_only=True)
-class Part:
+class DatasetPart:
     """What is read in one go: one item of a data set, or these frames of one of its recordings."""
 
     index: int
@@ -70,7 +70,7 @@ class Inspection:
     """What reading showed."""
 
     clips: tuple[ClipStatistics, ...]
-    sound: tuple[Part, ...]  # what each of ``clips`` is of
+    sound: tuple[DatasetPart, ...]  # what each of ``clips`` is of
     unusable: tuple[Fault, ...]  # sound files without a single visible point
     faults: tuple[Fault, ...]
     seconds: float  # spent on reading what is in ``clips``
@@ -139,18 +139,18 @@ def inspect(
 
 def parts_of(
     dataset: Dataset, index: int, num_frames: int, rng: np.random.Generator, *, whole: bool = False
-) -> Iterator[Part]:
+) -> Iterator[DatasetPart]:
     """What to read of one item: so many frames in a row anywhere in a recording, or all such runs."""
     if not isinstance(dataset, Recordings):
-        yield Part(index=index)
+        yield DatasetPart(index=index)
         return
     total = _num_frames(dataset, index)
     starts = range(0, total, num_frames) if whole else [int(rng.integers(max(1, total - num_frames + 1)))]
     for start in starts:
-        yield Part(index=index, frames=range(start, min(start + num_frames, total)))
+        yield DatasetPart(index=index, frames=range(start, min(start + num_frames, total)))
 
 
-def excerpt(dataset: Dataset, part: Part) -> VideoSample:
+def excerpt(dataset: Dataset, part: DatasetPart) -> VideoSample:
     """Read one part as a clip; a pair as two frames, with random points in the first."""
     if isinstance(dataset, Recordings) and part.frames is not None:
         return dataset.read(part.index, part.frames)
@@ -161,7 +161,7 @@ def excerpt(dataset: Dataset, part: Part) -> VideoSample:
     return dataset[part.index]
 
 
-def spread(count: int, most: int, rng: np.random.Generator) -> list[int]:
+def stratified_indices(count: int, most: int, rng: np.random.Generator) -> list[int]:
     """Up to ``most`` of ``count`` indices in rising order, a random one out of each equal stretch."""
     if count <= most:
         return list(range(count))

@@ -34,7 +34,7 @@ FURTHEST = 200  # frames into a video: all before the one that is used must be d
 WARPS = 2  # these clips have random numbers of their own, not the stream's of the same position
 
 
-class Pictures(ABC):
+class PictureSet(ABC):
     """Numbered pictures. Reading one raises OSError or ValueError, naming the file, if it is broken."""
 
     @abstractmethod
@@ -49,7 +49,7 @@ class Pictures(ABC):
         """The picture in RGB."""
 
 
-class Photographs(Pictures):
+class Photographs(PictureSet):
     """Those of scikit-image: the ones ``held_out`` from every training of matching here, or the others."""
 
     def __init__(self, *, held_out: bool) -> None:
@@ -66,7 +66,7 @@ class Photographs(Pictures):
         return np.rint(shades * 255).astype(np.uint8)
 
 
-class PictureFolder(Pictures):
+class PictureFolder(PictureSet):
     """Every image below ``root``. Raises ValueError if there is none."""
 
     def __init__(self, root: str, cache: DiskCache | None = None) -> None:
@@ -170,11 +170,11 @@ class WarpedImages(Dataset[VideoSample]):
 
             picture = self.storage.array(path, decode, f"rgb of frame {frame}")
         size = (picture.shape[0], picture.shape[1])
-        warp = draw_warp(size, self.num_frames, self.warping, rng)
-        tracks, located = draw_tracks(warp, size, self.num_points, rng)
-        video, name = render(picture, warp, self.size), f"warped_images/{path}#{index}"
+        warp = sample_warp(size, self.num_frames, self.warping, rng)
+        tracks, located = sample_tracks(warp, size, self.num_points, rng)
+        video, name = render_warp(picture, warp, self.size), f"warped_images/{path}#{index}"
         sample = labelled_clip(video, tracks * self.size, located, located=located, name=name)
-        flow = flow_between(warp, size, self.size) if self.dense_flow else None
+        flow = flow_of_warp(warp, size, self.size) if self.dense_flow else None
         return self.looks(replace(sample, flow=flow), rng)
 
 
@@ -182,7 +182,7 @@ class WarpedImages(Dataset[VideoSample]):
 # raster pixels.
 
 
-def draw_warp(
+def sample_warp(
     picture: tuple[int, int], num_frames: int, warping: Warping, rng: np.random.Generator
 ) -> PlaneWarp:
     """Where the frames of a clip take their places from in a picture of (height, width)."""
@@ -224,15 +224,15 @@ def homographies(amounts: Float[Tensor, "T 7"], warping: Warping) -> Float[Tenso
     return affine(linear, torch.zeros_like(half), amounts[:, 3:5] * warping.shift) @ tilted @ middle
 
 
-def draw_tracks(
+def sample_tracks(
     warp: PlaneWarp, picture: tuple[int, int], num_points: int, rng: np.random.Generator
 ) -> tuple[Float[Tensor, "T N 2"], Bool[Tensor, "T N"]]:
     """Points at random places of random frames: where each frame has them, and whether that is known."""
     num = CANDIDATES * num_points
     frame = torch.from_numpy(rng.integers(len(warp.homography), size=num))
     place = torch.from_numpy(rng.uniform(0, 1, (num, 1, 2)))
-    source, shown = frames_of(warp, frame).source(place)
-    kept = (shown & inside(source, picture))[:, 0].nonzero()[:num_points, 0]
+    source, shown = select_frames(warp, frame).source(place)
+    kept = (shown & in_picture(source, picture))[:, 0].nonzero()[:num_points, 0]
     return find(warp, source[kept, 0])
 
 
@@ -244,7 +244,9 @@ def find(
     return there, found & ((there > -REACH) & (there < 1 + REACH)).all(-1)
 
 
-def render(picture: UInt8[np.ndarray, "H W 3"], warp: PlaneWarp, size: int) -> UInt8[Tensor, "T 3 size size"]:
+def render_warp(
+    picture: UInt8[np.ndarray, "H W 3"], warp: PlaneWarp, size: int
+) -> UInt8[Tensor, "T 3 size size"]:
     """The frames, each resampled once; beyond the picture they are black."""
     # Single precision is enough here (1e-3 px), and twice as fast.
     source, ahead = warp.map(Tensor.float).source(centres_of_pixels(size).float())  # T P 2
@@ -255,13 +257,13 @@ def render(picture: UInt8[np.ndarray, "H W 3"], warp: PlaneWarp, size: int) -> U
     return torch.from_numpy(np.stack(frames)).permute(0, 3, 1, 2).contiguous()
 
 
-def flow_between(warp: PlaneWarp, picture: tuple[int, int], size: int) -> DenseFlow:
+def flow_of_warp(warp: PlaneWarp, picture: tuple[int, int], size: int) -> DenseFlow:
     """Where every pixel of frame 0 that shows the picture goes; one found beyond a frame is absent there."""
     places = centres_of_pixels(size)
-    source, ahead = frames_of(warp, slice(0, 1)).source(places)
-    there, found = find(frames_of(warp, slice(1, None)), source)
+    source, ahead = select_frames(warp, slice(0, 1)).source(places)
+    there, found = find(select_frames(warp, slice(1, None)), source)
     there = torch.cat([places[None], there])
-    known = torch.cat([torch.ones_like(ahead), found]) & ahead & inside(source, picture)
+    known = torch.cat([torch.ones_like(ahead), found]) & ahead & in_picture(source, picture)
     shown = ((there >= 0) & (there < 1)).all(-1)
     valid = known & shown
     change = torch.where(valid[..., None], there - places, 0.0) * size
@@ -272,7 +274,7 @@ def flow_between(warp: PlaneWarp, picture: tuple[int, int], size: int) -> DenseF
     )
 
 
-def frames_of(warp: PlaneWarp, chosen: slice | Int[Tensor, " M"]) -> PlaneWarp:
+def select_frames(warp: PlaneWarp, chosen: slice | Int[Tensor, " M"]) -> PlaneWarp:
     """The warp of some frames."""
     return replace(warp, spline=warp.spline[chosen], homography=warp.homography[chosen])
 
@@ -283,6 +285,6 @@ def centres_of_pixels(size: int) -> Float[Tensor, "P 2"]:
     return torch.cartesian_prod(steps, steps).flip(-1)
 
 
-def inside(source: Float[Tensor, "*B 2"], picture: tuple[int, int]) -> Bool[Tensor, "*B"]:
+def in_picture(source: Float[Tensor, "*B 2"], picture: tuple[int, int]) -> Bool[Tensor, "*B"]:
     """Whether places lie in a picture of (height, width)."""
     return ((source >= 0) & (source < source.new_tensor([picture[1], picture[0]]))).all(-1)

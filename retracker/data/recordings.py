@@ -112,7 +112,7 @@ def in_frame(xy: Float[Tensor, "*B 2"], video: UInt8[Tensor, "T 3 H W"]) -> Bool
 
 
 @dataclass(frozen=True, kw_only=True)
-class View:
+class PosedView:
     """One posed view, at the size it is used in."""
 
     image: UInt8[np.ndarray, "H W 3"]  # RGB
@@ -142,7 +142,7 @@ class Pairs(Dataset[PairSample], ABC):
         """The scene that a pair shows: pairs are balanced by it, and those of two scenes have no match."""
 
     @abstractmethod
-    def view(self, index: int, side: int) -> View:
+    def view(self, index: int, side: int) -> PosedView:
         """View 0 or view 1 of a pair."""
 
     @abstractmethod
@@ -167,7 +167,7 @@ class Pairs(Dataset[PairSample], ABC):
         nowhere = torch.eye(4, dtype=torch.float64)
         return replace(pair, depth1=torch.zeros_like(pair.depth1), pose_0to1=nowhere)
 
-    def _sample(self, view0: View, view1: View, name: str) -> PairSample:
+    def _sample(self, view0: PosedView, view1: PosedView, name: str) -> PairSample:
         if not (view0.pose.isfinite().all() and view1.pose.isfinite().all()):
             raise NoUsablePoints(f"{name}: a pose is not finite")
 
@@ -191,7 +191,7 @@ class Pairs(Dataset[PairSample], ABC):
         )
 
 
-def fitted(height: int, width: int, size: int) -> tuple[int, int]:
+def fit_long_side(height: int, width: int, size: int) -> tuple[int, int]:
     """Height and width of an image whose long side is resized to ``size``."""
     scale = size / max(height, width)
     return max(1, round(height * scale)), max(1, round(width * scale))
@@ -208,7 +208,7 @@ def read_image_to_fit(storage: Storage, path: str, size: int) -> UInt8[np.ndarra
 
     def decode(file: Path) -> np.ndarray:
         image = read_frame(file)
-        height, width = fitted(image.shape[0], image.shape[1], size)
+        height, width = fit_long_side(image.shape[0], image.shape[1], size)
         # Averaging where it shrinks: anything else aliases.
         way = cv2.INTER_AREA if width < image.shape[1] else cv2.INTER_CUBIC
         return cv2.resize(image, (width, height), interpolation=way)

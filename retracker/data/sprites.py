@@ -115,7 +115,7 @@ class Sprites(Dataset[VideoSample]):
         time = (np.arange(self.num_frames) - self.num_frames / 3) * _log_uniform(rng, *self.pace)
         sprites = sample_sprites(partial(self._picture, rng), time, self.size, rng)
         shutter = rng.uniform(0.1, 0.7) if self.num_frames > 2 and rng.random() < 0.6 else 0.0
-        drawn = [draw(sprites, t, self.size, shutter) for t in range(self.num_frames)]
+        drawn = [composite(sprites, t, self.size, shutter) for t in range(self.num_frames)]
         frames, owners = (np.stack(part) for part in zip(*drawn, strict=True))
         birth, xy = sample_queries(sprites, frames, owners, self.num_points, rng)
         tracks, visible = trace(sprites, owners, birth, xy)
@@ -273,7 +273,7 @@ def _twigs(rng: Generator) -> Float[np.ndarray, "K K"]:
     return mask.astype(np.float32) / 255
 
 
-def draw(
+def composite(
     sprites: list[Sprite], t: int, size: int, shutter: float
 ) -> tuple[Float[np.ndarray, "H W 3"], UInt8[np.ndarray, "H W"]]:
     """Frame t (0 to 255), exposed for ``shutter`` frames, and which sprite each of its pixels shows."""

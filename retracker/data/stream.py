@@ -216,10 +216,10 @@ class RecordingSource(Source):
         index = self.scenes.draw(rng)
         with named(index):
             length = self.recordings.num_frames(index)
-            return self.recordings.read(index, draw_frames(length, self.window, rng))
+            return self.recordings.read(index, sample_frames(length, self.window, rng))
 
 
-def draw_frames(length: int, window: Window, rng: np.random.Generator) -> list[int]:
+def sample_frames(length: int, window: Window, rng: np.random.Generator) -> list[int]:
     """The frames of one clip of a recording with so many; one that is too short is played back and forth: 0 1
     2 1 0 1. Raises ValueError if it has none."""
     if length < 1:

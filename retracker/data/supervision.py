@@ -10,7 +10,7 @@ from jaxtyping import Bool, Float
 from torch import Tensor
 
 from retracker.data.recordings import NoUsablePoints
-from retracker.geometry.camera import project, read_depth, transform, unproject
+from retracker.geometry.camera import project, rigid_transform, sample_depth, unproject
 from retracker.types import DenseFlow, PairSample, Queries, VideoSample
 
 SAME_DEPTH = 0.05  # RoMa's: depths that differ by no more than this share are of one surface
@@ -38,15 +38,15 @@ def warp_by_depth(pair: PairSample, xy: Float[Tensor, "N 2"], tolerance: float) 
     """
     depth0, depth1 = _unpadded(pair.depth0, pair.size0), _unpadded(pair.depth1, pair.size1)
     xy = xy.double()
-    start = read_depth(depth0, xy)
+    start = sample_depth(depth0, xy)
     usable = start.smooth(tolerance)
     points = unproject(xy, torch.where(usable, start.depth, 1.0), pair.intrinsics0.double())
-    places, ahead = project(transform(pair.pose_0to1.double(), points), pair.intrinsics1.double())
+    places, ahead = project(rigid_transform(pair.pose_0to1.double(), points), pair.intrinsics1.double())
     height, width = depth1.shape
     stored = places.float()  # as tracks are: just before the border, this may round onto it
     inside = (ahead > 0) & (stored >= 0).all(-1) & (stored < stored.new_tensor([width, height])).all(-1)
     places = torch.where(inside[:, None], places, 0.5)  # somewhere to read
-    there = read_depth(depth1, places)
+    there = sample_depth(depth1, places)
     ahead = torch.where(inside, ahead, 1.0)
     same = (ahead <= there.depth * (1 + tolerance)) & (ahead >= there.depth * (1 - tolerance))
     visible = usable & inside & there.smooth(tolerance) & same

@@ -135,7 +135,7 @@ def write_film(
     """The points in the colours of the page; no trail leads to where one was put by hand."""
     painter = TrackPainter(result.tracks, result.visible, style=style)
     painter.ids = result.labels
-    span = frames_of(result)
+    span = frame_numbers(result)
     corrected = np.zeros(result.visible.shape, bool)
     for n, point in enumerate(points):
         corrected[[anchor.t - span.start for anchor in point.anchors[1:] if anchor.t in span], n] = True
@@ -147,7 +147,7 @@ def write_film(
             writer.write(with_square_pixels(painter.draw(frame, t), aspect), time)
 
 
-def frames_of(result: TrackResult) -> range:
+def frame_numbers(result: TrackResult) -> range:
     """The numbers of its frames, which are consecutive."""
     start = 0 if result.frames is None else int(result.frames[0])
     return range(start, start + len(result.tracks))

@@ -49,11 +49,11 @@ def add_points(session: Session, _: object, body: Body) -> None:
     if "grid" in body:
         session.add_grid(t, number(body, "grid"))
     else:
-        session.add(t, positions(body.get("points")))
+        session.add(t, parse_positions(body.get("points")))
 
 
 def correct_point(session: Session, address: Mapping[str, Any], body: Body) -> None:
-    [xy] = positions([body.get("xy")])
+    [xy] = parse_positions([body.get("xy")])
     session.correct(address["point"], number(body, "t"), xy)
 
 
@@ -69,7 +69,7 @@ def set_ruler(session: Session, _: object, body: Body) -> None:
     if "ends" not in body:
         session.set_ruler(None)
         return
-    ends, length, unit = positions(body["ends"]), body.get("length"), str(body.get("unit"))
+    ends, length, unit = parse_positions(body["ends"]), body.get("length"), str(body.get("unit"))
     if len(ends) != 2 or isinstance(length, bool) or not isinstance(length, int | float):
         raise UserError("expected two ends and their distance")
     told = {"start": ends[0], "end": ends[1], "length": length, "unit": unit}
@@ -84,7 +84,7 @@ def number(body: Body, name: str) -> int:
     return value
 
 
-def positions(value: object) -> list[list[float]]:
+def parse_positions(value: object) -> list[list[float]]:
     """Positions (x, y) of a request; raises UserError if these are none."""
     try:
         pairs = [[x, y] for x, y in value] if isinstance(value, list) else []

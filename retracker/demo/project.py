@@ -15,7 +15,7 @@ from typing import Any
 import numpy as np
 
 from retracker.demo.points import BUSY, Point, UserError, checked_anchor, checked_name
-from retracker.demo.session import Clip, Ruler, Session, Work
+from retracker.demo.session import Ruler, Session, VideoFile, Work
 from retracker.media.files import BROKEN_ARCHIVE, archive_read
 
 ENDING = ".retracker"
@@ -70,7 +70,7 @@ def most_bytes(num_frames: int, num_points: int) -> int:
     return BYTES_A_POSITION * num_frames * num_points + 2**10 * num_points + 2**16
 
 
-def film_facts(clip: Clip) -> dict[str, Any]:
+def film_facts(clip: VideoFile) -> dict[str, Any]:
     """By which the film is known again."""
     height, width = clip.size
     about = {"name": clip.name, "bytes": clip.path.stat().st_size, "sha256": digest_of(clip.path)}
@@ -126,7 +126,7 @@ class Project:
         which = f"{self.film_name} ({max(0.1, size / MEGABYTE):.1f} MB)"
         raise UserError(f"{self._name}: was saved without its film. Open {which}, too", MISSING)
 
-    def work_on(self, clip: Clip) -> tuple[Work, str]:
+    def work_on(self, clip: VideoFile) -> tuple[Work, str]:
         """What was done, and a remark if ``clip`` is not the very film. Raises UserError for another film."""
         with self._reading() as archive:
             width, height, num_frames = (int(self._film[name]) for name in ("width", "height", "num_frames"))
@@ -143,7 +143,7 @@ class Project:
         remark = f"{clip.name} is another file than {self.film_name}, of the same size and length"
         return Work(points=points, span=range(first, last + 1), ruler=ruler), "" if same else remark
 
-    def _points(self, archive: zipfile.ZipFile, clip: Clip) -> dict[int, Point]:
+    def _points(self, archive: zipfile.ZipFile, clip: VideoFile) -> dict[int, Point]:
         told = self._about["points"]
         if not told:
             return {}
@@ -168,7 +168,7 @@ class Project:
         return points
 
 
-def ruler_of(told: Mapping[str, Any], clip: Clip) -> Ruler:
+def ruler_of(told: Mapping[str, Any], clip: VideoFile) -> Ruler:
     """Raises UserError for one that lies outside the film."""
     ends = (list(map(float, told[name])) for name in ("start", "end"))
     (_, *start), (_, *end) = (checked_anchor(0, xy, clip.size, 1) for xy in ends)

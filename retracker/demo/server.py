@@ -44,7 +44,7 @@ from retracker.demo.messages import (
 )
 from retracker.demo.points import ABSENT, UserError, checked_name, naming
 from retracker.demo.project import ENDING, Project, write_project
-from retracker.demo.session import Clip, Session, Sessions, open_clip
+from retracker.demo.session import Session, Sessions, VideoFile, open_clip
 from retracker.demo.worker import Worker
 from retracker.visualize.tracks import TrackStyle
 
@@ -84,7 +84,7 @@ class Settings:
     image_size: int | None = None  # px; None: the net's own
     max_upload_mb: int = 500
     hosts: frozenset[str] | None  # names it may be reached under; None: any
-    clip: Clip | None = None  # opened from the start
+    clip: VideoFile | None = None  # opened from the start
     example: Callable[[Path], str] | None = None  # writes a video to try the page with; returns its name
     read_points: Callable[[Path], tuple[Queries, Sequence[str] | None]] | None = None  # and their names
 

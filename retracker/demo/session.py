@@ -47,7 +47,7 @@ Points = dict[int, Point]
 
 
 @dataclass(frozen=True, kw_only=True)
-class Clip:
+class VideoFile:
     """A video file and what it is called."""
 
     path: Path
@@ -59,7 +59,7 @@ class Clip:
     pixel_aspect: float = 1.0  # a pixel's width by its height
 
 
-def open_clip(path: Path, name: str) -> Clip:
+def open_clip(path: Path, name: str) -> VideoFile:
     """Look at a video; raises UserError, which calls it by its name, if it is none or too large."""
     with naming(path, name):
         info = probe(path)
@@ -67,7 +67,7 @@ def open_clip(path: Path, name: str) -> Clip:
     size = (info.height, info.width)
     if info.height * info.width > MOST_PIXELS:
         raise UserError(f"{name}: frames of {format_size(size)} are larger than this page can show")
-    return Clip(
+    return VideoFile(
         path=path,
         name=name,
         size=size,
@@ -142,7 +142,7 @@ class Work:
 class Session:
     """The work on one clip. Methods that change it raise UserError while points are being tracked."""
 
-    def __init__(self, clip: Clip, folder: Path) -> None:
+    def __init__(self, clip: VideoFile, folder: Path) -> None:
         self.clip, self.folder, self.job = clip, folder, Job(0)
         self.job.future.set_result(None)
         self.frames = FrameStore(clip.path, clip.size)
@@ -357,7 +357,7 @@ class Sessions:
             shutil.rmtree(folder, ignore_errors=True)
             raise
 
-    def add(self, clip: Clip, folder: Path) -> str:
+    def add(self, clip: VideoFile, folder: Path) -> str:
         """A session for a clip; returns its key."""
         key, session = token_urlsafe(24), Session(clip, folder)
         with self._lock:

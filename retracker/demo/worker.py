@@ -41,7 +41,7 @@ class Worker:
                 raise UserError("there is nothing to track: every point is known in every frame", BUSY)
             passes = [[one for one in segments if one.forward], [one for one in segments if not one.forward]]
             passes = [some for some in passes if some]
-            job = session.job = Job(sum(len(frames_of(some)) for some in passes))
+            job = session.job = Job(sum(len(read_in_order(some)) for some in passes))
             session.revision += 1
             self._jobs = [other for other in self._jobs if other.active] + [job]
         job.future.add_done_callback(report_failure)
@@ -79,7 +79,7 @@ class Worker:
         if not job.future.set_running_or_notify_cancel():
             return
         for segments in passes:
-            span = frames_of(segments)
+            span = read_in_order(segments)
             if segments[0].forward:
                 frames = enumerate(frame for _, frame in session.timed_frames())
                 numbered: NumberedFrames = islice(frames, span.start, span.stop)
@@ -88,7 +88,7 @@ class Worker:
             last = span.start
             with naming(clip.path, clip.name):
                 tracker = OnlineTracker(self._net, self._image_size)
-                for last, frame, found, keys in follow(tracker, numbered, segments):
+                for last, frame, found, keys in track_segments(tracker, numbered, segments):
                     session.frames.offer(last, frame)
                     job.advance(record(session, last, found, keys))
                     yield
@@ -98,7 +98,7 @@ class Worker:
                 session.shorten(last + 1)
 
 
-def follow(
+def track_segments(
     tracker: OnlineTracker, frames: NumberedFrames, segments: list[Segment]
 ) -> Iterator[tuple[int, Tensor, FrameTracks, list[int]]]:
     """Track each segment from its start to before its end through frames in either order of time.
@@ -117,7 +117,7 @@ def follow(
         yield t, frame, found, [tracked[number].key for number in found.ids.tolist()]
 
 
-def frames_of(segments: list[Segment]) -> range:
+def read_in_order(segments: list[Segment]) -> range:
     """The frames to look at, in that order."""
     if segments[0].forward:
         return range(min(one.start.t for one in segments), max(one.end for one in segments))

@@ -28,7 +28,9 @@ def unproject(
     return rays * depth[..., None]
 
 
-def transform(pose: Float[Tensor, "*B 4 4"], points: Float[Tensor, "*B N 3"]) -> Float[Tensor, "*B N 3"]:
+def rigid_transform(
+    pose: Float[Tensor, "*B 4 4"], points: Float[Tensor, "*B N 3"]
+) -> Float[Tensor, "*B N 3"]:
     """Points moved by a rigid motion."""
     return points @ pose[..., :3, :3].mT + pose[..., None, :3, 3]
 
@@ -97,7 +99,7 @@ class DepthReading:
         return self.known & (self.largest <= self.smallest * (1 + tolerance))
 
 
-def read_depth(depth: Float[Tensor, "H W"], xy: Float[Tensor, "N 2"]) -> DepthReading:
+def sample_depth(depth: Float[Tensor, "H W"], xy: Float[Tensor, "N 2"]) -> DepthReading:
     """Read a depth map (0: unknown) at raster pixels ``xy`` inside it.
 
     Inverse depth is interpolated, linearly in x and y: on a plane it is linear in the image, so that planes

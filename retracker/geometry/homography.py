@@ -110,7 +110,7 @@ def thin_plate(
     xy: Float[Tensor, "*B N 2"], centres: Float[Tensor, "K 2"]
 ) -> Float[Tensor, "*B N coefficients"]:
     """The functions that a thin-plate spline is made of: r^2 log r about each centre, then 1, x and y."""
-    _, _, squared, log = distances(xy, centres)
+    _, _, squared, log = spline_distances(xy, centres)
     return torch.cat([0.5 * squared * log, torch.ones_like(xy[..., :1]), xy], dim=-1)
 
 
@@ -118,7 +118,7 @@ def thin_plate_moves(
     xy: Float[Tensor, "*#B N 2"], centres: Float[Tensor, "K 2"], spline: Float[Tensor, "*#B coefficients 2"]
 ) -> tuple[Float[Tensor, "*B N 2"], Float[Tensor, "*B N 2 2"]]:
     """A spline's values and gradients: row i, column j is the change of its i-th component along axis j."""
-    right, down, squared, log = distances(xy, centres)
+    right, down, squared, log = spline_distances(xy, centres)
     bent, constant, along_x, along_y = spline.split([len(centres), 1, 1, 1], dim=-2)
     value = (0.5 * squared * log) @ bent + constant + xy[..., :1] * along_x + xy[..., 1:] * along_y
     rise = log + 1  # d (r^2 log r) / d x = (2 log r + 1) x
@@ -136,7 +136,7 @@ def thin_plate_spline(
     return torch.linalg.solve(system, torch.cat([values, values.new_zeros(*values.shape[:-2], 3, 2)], dim=-2))
 
 
-def distances(
+def spline_distances(
     xy: Float[Tensor, "*B N 2"], centres: Float[Tensor, "K 2"]
 ) -> tuple[Float[Tensor, "*B N K"], ...]:
     """From each centre to each place: along x, along y, squared, and the logarithm of that."""

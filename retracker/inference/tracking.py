@@ -30,7 +30,7 @@ from retracker.inference.frames import (
 )
 from retracker.inference.point_group import GreyLevel, PatchTracks, PointGroup
 from retracker.inference.subpixel import Patches, align_patches, grey, zoom
-from retracker.media.cuts import CutFinder, hidden_behind_cuts
+from retracker.media.cuts import CutFinder, visible_across_cuts
 from retracker.media.sources import WHOLE, Frame, FrameSource, Window, open_frames, rgb
 from retracker.types import (
     Estimate,
@@ -118,7 +118,7 @@ def track(  # noqa: PLR0913 -- what is tracked (3), how (6), how much of it and 
     found, cuts = tracked.tracks(len(clip.times)), clip.shots.cuts
     return TrackResult(
         tracks=found.tracks,
-        visible=hidden_behind_cuts(found, asked.frame, cuts) if visible_threshold is None else found.visible,
+        visible=visible_across_cuts(found, asked.frame, cuts) if visible_threshold is None else found.visible,
         confidence=found.confidence,
         size=size,
         fps=source.fps,

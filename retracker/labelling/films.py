@@ -50,7 +50,7 @@ class Cutting:
 
 
 @dataclass(frozen=True, kw_only=True)
-class Clip:
+class FilmClip:
     """Some frames of a film that follow each other."""
 
     first: int  # number of its first frame in the film
@@ -58,7 +58,7 @@ class Clip:
     worth: str  # "", or why there is nothing to label: "blank", "static"
 
 
-def cut_film(frames: Iterable[TimedFrame], cutting: Cutting, borders: frozenset[int]) -> Iterator[Clip]:
+def cut_film(frames: Iterable[TimedFrame], cutting: Cutting, borders: frozenset[int]) -> Iterator[FilmClip]:
     """The clips of a film, in order, holding no more frames than one clip has.
 
     No clip goes over the frames in ``borders``: one may begin there.
@@ -82,7 +82,7 @@ def cut_film(frames: Iterable[TimedFrame], cutting: Cutting, borders: frozenset[
         held.append((frame, thumbnail))
         if len(held) == cutting.num_frames:
             clip, thumbnails = zip(*held, strict=True)
-            yield Clip(first=number + 1 - len(held), frames=clip, worth=_worth(thumbnails))
+            yield FilmClip(first=number + 1 - len(held), frames=clip, worth=_worth(thumbnails))
             skip = max(0, cutting.stride - cutting.num_frames)
             for _ in range(min(cutting.stride, cutting.num_frames)):
                 held.popleft()

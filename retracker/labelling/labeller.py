@@ -25,9 +25,9 @@ from retracker.labelling.agreement import (
 )
 from retracker.labelling.films import (
     PARTS,
-    Clip,
     Cutting,
     Film,
+    FilmClip,
     LabelFolder,
     cut_film,
     save_clip,
@@ -111,7 +111,7 @@ class Labeller:
             progress()
         write_json(self.folder.film_record(film), {"film": film.path.name, "frames": total})
 
-    def _label_clip(self, film: Film, clip: Clip, fps: float | None, path: Path) -> dict[str, object]:
+    def _label_clip(self, film: Film, clip: FilmClip, fps: float | None, path: Path) -> dict[str, object]:
         """Label a clip and write it beside ``path``, if it is worth it; the record of what came of it."""
         if clip.worth:
             return {"outcome": clip.worth}
@@ -126,12 +126,12 @@ class Labeller:
         record = {"points": len(queries), "kept points": int(kept.sum()), "places": fates}
         if kept.sum() < recipe.least_points:
             return record | {"outcome": "too few points"}
-        small, labels = shrink(video, labels.map(lambda x: x[:, kept]), recipe.size)
+        small, labels = shrink_clip(video, labels.map(lambda x: x[:, kept]), recipe.size)
         save_clip(path, small, fps, labels)
         return record | {"outcome": "kept"}
 
 
-def shrink(
+def shrink_clip(
     video: UInt8[Tensor, "T 3 H W"], labels: Labels, size: int
 ) -> tuple[UInt8[Tensor, "T 3 h w"], Labels]:
     """A clip and its labels at about ``size`` ** 2 px, with even sides, never enlarged."""
@@ -254,10 +254,10 @@ def cycle(tracker: Tracker, video: UInt8[Tensor, "T 3 H W"], points: Float[Tenso
     back = tracker(video.flip(0), torch.cat([torch.zeros(len(points), 1), start], dim=1))
     kept = there.visible[-1] & inside & back.visible[-1]
     error = (back.tracks[-1] - points).norm(dim=-1)
-    return Cycle(there=there, error=error, kept=kept, textured=textured(video[0], points))
+    return Cycle(there=there, error=error, kept=kept, textured=is_corner(video[0], points))
 
 
-def textured(frame: UInt8[Tensor, "3 H W"], points: Float[Tensor, "N 2"]) -> Bool[Tensor, " N"]:
+def is_corner(frame: UInt8[Tensor, "3 H W"], points: Float[Tensor, "N 2"]) -> Bool[Tensor, " N"]:
     """Whether the image varies in both directions around points (px) of a frame."""
     column, row = points.long().unbind(-1)
     return torch.from_numpy(texture(frame))[row, column] > CYCLE_TEXTURE

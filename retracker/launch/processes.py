@@ -34,7 +34,7 @@ def boot_id() -> str:
 
 
 @dataclass(frozen=True)
-class Record:
+class ProcessRecord:
     """Identifies one process; ``rank`` is -1 unless it trains."""
 
     role: str
@@ -46,7 +46,7 @@ class Record:
     command: str
 
     @classmethod
-    def of(cls, role: str, pid: int, rank: int = -1) -> "Record":
+    def of(cls, role: str, pid: int, rank: int = -1) -> "ProcessRecord":
         """The record of a running process of this host."""
         command = Path(f"/proc/{pid}/cmdline").read_bytes().replace(b"\0", b" ").decode(errors="replace")
         return cls(role, rank, pid, start_ticks(pid), boot_id(), socket.gethostname(), command.strip())
@@ -83,26 +83,26 @@ def recorded(run: Path, environ: Mapping[str, str], rank: int) -> Iterator[None]
         return
     remove_stale(run)
     if "TORCHELASTIC_RUN_ID" in environ and start_ticks(os.getppid()) is not None:
-        Record.of(AGENT, os.getppid()).write(run)
+        ProcessRecord.of(AGENT, os.getppid()).write(run)
     try:
-        daemon = Record(**json.loads(environ.get(KEPT_BY, "")))
+        daemon = ProcessRecord(**json.loads(environ.get(KEPT_BY, "")))
     except (TypeError, json.JSONDecodeError):
         daemon = None
     if daemon is not None and daemon.state == ALIVE:
         daemon.write(run)
-    own = Record.of(TRAIN, os.getpid(), rank).write(run)
+    own = ProcessRecord.of(TRAIN, os.getpid(), rank).write(run)
     try:
         yield
     finally:
         own.unlink(missing_ok=True)
 
 
-def records(run: Path) -> list[Record]:
+def records(run: Path) -> list[ProcessRecord]:
     """All records in a run's directory. Raises ValueError for a file that is not a record."""
     found = []
     for path in sorted((run / FOLDER).glob("*.json")):
         try:
-            found.append(Record(**json.loads(path.read_text())))
+            found.append(ProcessRecord(**json.loads(path.read_text())))
         except FileNotFoundError:
             continue  # the process has just ended
         except (TypeError, json.JSONDecodeError) as error:

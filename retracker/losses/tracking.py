@@ -90,7 +90,7 @@ def anchor_focal(
     for t, frame in enumerate(prediction.frames):
         if t == 0 or frame.anchor_cells is None or truth.flow is None:
             continue
-        xy, known, absent = follow(truth.flow, anchor_grid(truth, frame.anchor_cells.shape[1]), t)
+        xy, known, absent = follow_flow(truth.flow, anchor_grid(truth, frame.anchor_cells.shape[1]), t)
         cell, inside = cell_index(frame.grid, xy)
         visible = known & inside
         target = torch.where(visible, cell, frame.grid.rows * frame.grid.columns)
@@ -148,7 +148,7 @@ def dense_flow(prediction: Prediction, truth: VideoSample, beta: float) -> Float
             terms.append(0 * frame.dense.float().sum())
             continue
         around = truth.queries.xy[:, :, None] + frame.dense_offsets  # B N P 2
-        xy, known, _ = follow(truth.flow, around.flatten(1, 2), t)
+        xy, known, _ = follow_flow(truth.flow, around.flatten(1, 2), t)
         target = xy.unflatten(1, around.shape[1:3]) - truth.tracks[:, t, :, None]
         error = (frame.dense.float() - target).norm(dim=-1)
         values = F.smooth_l1_loss(error, torch.zeros_like(error), reduction="none", beta=beta)
@@ -246,7 +246,7 @@ def largest(
     return among & (order.argsort(dim=-1) < num[:, None])
 
 
-def follow(
+def follow_flow(
     flow: DenseFlow, xy: Float[Tensor, "B N 2"], t: int
 ) -> tuple[Float[Tensor, "B N 2"], Bool[Tensor, "B N"], Bool[Tensor, "B N"]]:
     """Where points of frame 0 are in frame t; whether that is known; whether they are known to be absent.

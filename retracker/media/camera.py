@@ -24,7 +24,7 @@ LATE = 0.9  # of the timeout: a read that failed after so long has timed out, no
 TimedFrames = Iterator[tuple[float, UInt8[Tensor, "3 H W"]]]
 
 
-class Camera:
+class CameraStream:
     """What ``open_camera`` has opened: each frame, RGB, behind the time at which it came.
 
     Times are in seconds since the first frame.
@@ -71,7 +71,7 @@ def _played(path: str) -> TimedFrames:
 
 
 @contextmanager
-def open_camera(source: int | str, timeout_s: float | int = 10.0) -> Iterator[Camera]:
+def open_camera(source: int | str, timeout_s: float | int = 10.0) -> Iterator[CameraStream]:
     """A camera by its number, a stream by its URL (rtsp://, http:// ...), or a video file in place of one.
 
     No frame for ``timeout_s`` is an error. Raises ValueError if it cannot be opened, FileNotFoundError if it
@@ -82,7 +82,7 @@ def open_camera(source: int | str, timeout_s: float | int = 10.0) -> Iterator[Ca
     if timeout_s <= 0:
         raise ValueError(f"expected a timeout above 0 s, got {timeout_s:g}")
     if isinstance(source, str) and is_file(source):
-        yield Camera(probe(source).fps, _played(source))
+        yield CameraStream(probe(source).fps, _played(source))
         return
     with _silence():
         if is_device(source):
@@ -96,7 +96,7 @@ def open_camera(source: int | str, timeout_s: float | int = 10.0) -> Iterator[Ca
     try:
         if not capture.isOpened():
             raise ValueError(f"{shown(source)}: cannot be opened")
-        yield Camera(capture.get(cv2.CAP_PROP_FPS), _captured(capture, source, timeout_s))
+        yield CameraStream(capture.get(cv2.CAP_PROP_FPS), _captured(capture, source, timeout_s))
     finally:
         capture.release()
 

@@ -63,7 +63,7 @@ def write_after_effects(path: Path, result: TrackResult, video: str) -> None:  #
 
     After Effects counts frames from 0 on and px from the upper left corner.
     """
-    height, width = size_of(result)
+    height, width = film_size(result)
     fps = (result.fps or float(UNKNOWN_FPS)) * stride_of(result)  # of the video, not of what was tracked
     about = {"Units Per Second": f"{fps:.6g}", "Source Width": width, "Source Height": height}
     about |= {"Source Pixel Aspect Ratio": 1, "Comp Pixel Aspect Ratio": 1}
@@ -81,7 +81,7 @@ def write_after_effects(path: Path, result: TrackResult, video: str) -> None:  #
 
 def write_after_effects_script(path: Path, result: TrackResult, video: str) -> None:
     """A script that adds a null object for each point to the composition that is open."""
-    height, width = size_of(result)
+    height, width = film_size(result)
     points = [
         {"name": keys.name, "frames": keys.frames.tolist(), "xy": keys.xy.round(DIGITS).tolist()}
         for keys in visible_keys(result)
@@ -94,7 +94,7 @@ def write_nuke(path: Path, result: TrackResult, video: str) -> None:  # noqa: AR
 
     Nuke counts frames of films from 1 on and px from the lower left corner.
     """
-    height, _ = size_of(result)
+    height, _ = film_size(result)
     names = [column.split()[-1].replace("enable", "e") for column in NUKE_COLUMNS]  # that people see
     columns = " ".join(f"{{ {column} {name} 1 }}" for column, name in zip(NUKE_COLUMNS, names, strict=True))
     rows = []
@@ -115,7 +115,7 @@ def write_equalizer(path: Path, result: TrackResult, video: str) -> None:  # noq
 
     3DEqualizer counts frames from 1 on and px from the lower left corner.
     """
-    height, _ = size_of(result)
+    height, _ = film_size(result)
     points = list(visible_keys(result))
     lines = [str(len(points))]
     for keys in points:
@@ -132,7 +132,7 @@ def write_blender(path: Path, result: TrackResult, video: str) -> None:
 
     Blender counts frames from 1 on and shares of the picture's sides from the lower left corner.
     """
-    height, width = size_of(result)
+    height, width = film_size(result)
     points = []
     for keys in visible_keys(result):
         x, y = (keys.xy / (width, height) * (1, -1) + (0, 1)).round(8).T.tolist()
@@ -153,7 +153,7 @@ def visible_keys(result: TrackResult) -> Iterator[Keys]:
             yield Keys(name=name, frames=frames[seen[:, n]], xy=tracks[seen[:, n], n], stride=stride)
 
 
-def size_of(result: TrackResult) -> tuple[int, int]:
+def film_size(result: TrackResult) -> tuple[int, int]:
     if result.size is None:
         raise ValueError("needs the size of the video's frames, which a .csv does not hold")
     return result.size

@@ -36,7 +36,7 @@ class CutFinder:
 
     def see(self, frame: UInt8[Tensor, "3 H W"]) -> None:
         """Take the next frame."""
-        small, t, back = shrink(frame), self._count, False
+        small, t, back = thumbnail(frame), self._count, False
         if self._suspect is not None:
             start, before = self._suspect
             back = not differ(before, small)
@@ -53,7 +53,7 @@ class CutFinder:
         return [*self._cuts, *([] if self._suspect is None else [self._suspect[0]])]
 
 
-def shrink(frame: UInt8[Tensor, "3 H W"]) -> UInt8[np.ndarray, "h w 3"]:
+def thumbnail(frame: UInt8[Tensor, "3 H W"]) -> UInt8[np.ndarray, "h w 3"]:
     """A small picture of a frame, of which only as many pixels are read as it needs."""
     step = max(1, min(frame.shape[-2] // (2 * HEIGHT), frame.shape[-1] // (2 * WIDTH)))
     some = frame[:, ::step, ::step].permute(1, 2, 0).contiguous().cpu().numpy()
@@ -88,7 +88,7 @@ def found_again(one: UInt8[np.ndarray, "h w"], other: UInt8[np.ndarray, "h w"]) 
     return float(np.mean(best)) if best else 1.0
 
 
-def hidden_behind_cuts(found: Tracks, births: Int[Tensor, " N"], cuts: Sequence[int]) -> Bool[Tensor, "T N"]:
+def visible_across_cuts(found: Tracks, births: Int[Tensor, " N"], cuts: Sequence[int]) -> Bool[Tensor, "T N"]:
     """Which points are visible, if in other shots than that of their query they have to be found surely.
 
     Those that were tracked back from their query come to a shot at its end.

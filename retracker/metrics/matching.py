@@ -15,7 +15,7 @@ Errors = Float64[np.ndarray, " M"]  # px
 Homography = Float64[np.ndarray, "3 3"]
 
 
-def warp(matrix: Homography, xy: Points) -> Points:
+def warp_points(matrix: Homography, xy: Points) -> Points:
     """Points under a homography, by plain division as in all benchmarks: also those behind the horizon."""
     moved = np.concatenate([xy, np.ones((len(xy), 1))], axis=1) @ matrix.T
     with np.errstate(divide="ignore", invalid="ignore"):
@@ -24,7 +24,7 @@ def warp(matrix: Homography, xy: Points) -> Points:
 
 def transfer_errors(points0: Matches, points1: Matches, truth: Homography) -> Errors:
     """How far (px of image 1) each match is from where the homography takes its first point."""
-    return np.sqrt(np.square(points1 - warp(truth, points0)).sum(axis=1))
+    return np.sqrt(np.square(points1 - warp_points(truth, points0)).sum(axis=1))
 
 
 def matching_accuracy(errors: Errors, thresholds: Sequence[float | int]) -> list[float]:
@@ -47,7 +47,7 @@ def matching_score(
     """
 
     def shared(xy: Points, matrix: Homography, size: tuple[int, int]) -> Bool[np.ndarray, " N"]:
-        moved, ahead = warp(matrix, xy), xy @ matrix[2, :2] + matrix[2, 2] > 0
+        moved, ahead = warp_points(matrix, xy), xy @ matrix[2, :2] + matrix[2, 2] > 0
         return ahead & (moved >= 0).all(axis=1) & (moved <= size[::-1]).all(axis=1)
 
     shares = []
@@ -61,7 +61,7 @@ def matching_score(
 
 def mean_corner_error(estimate: Homography, truth: Homography, corners: Points) -> float:
     """The mean distance between the corners under two homographies; infinite if one goes to the horizon."""
-    distances = np.linalg.norm(warp(truth, corners) - warp(estimate, corners), axis=1)
+    distances = np.linalg.norm(warp_points(truth, corners) - warp_points(estimate, corners), axis=1)
     return float(np.mean(distances)) if np.isfinite(distances).all() else float("inf")
 
 

@@ -162,7 +162,7 @@ class ReTracker(nn.Module):
         # Single frames stay in a CPU's cache, and one compiled graph serves clips of all lengths.
         at_once = 1 if self.compiled and video.is_cpu else num_frames
         for images in video.transpose(0, 1).split(self.encoded_at_once or at_once):
-            encoded = run(self.encode, images.flatten(0, 1), recompute=self.encoded_at_once > 0)
+            encoded = run_part(self.encode, images.flatten(0, 1), recompute=self.encoded_at_once > 0)
             features += chunk(encoded, len(images))
         born = queries.frame == torch.arange(num_frames, device=video.device)[:, None, None]  # T B N
         births = born.flatten(1).any(1).tolist()  # of all frames at once: the host waits for the GPU here
@@ -189,7 +189,7 @@ class ReTracker(nn.Module):
         frames, state, size = [], None, self.followed_at_once or num_frames
         for first in range(0, num_frames, size):
             times = range(first, min(first + size, num_frames))
-            found, state = run(follow_frames, times, state, recompute=self.followed_at_once > 0)
+            found, state = run_part(follow_frames, times, state, recompute=self.followed_at_once > 0)
             frames += found
         return Prediction(
             tracks=torch.stack([frame.xy for frame in frames], dim=1),
@@ -301,7 +301,7 @@ class Choice(nn.Module):
         return start if noise is None else replace(start, xy=start.xy + self.jitter_px * noise.jitter)
 
 
-def run(part: Callable[..., T], *inputs: object, recompute: bool) -> T:
+def run_part(part: Callable[..., T], *inputs: object, recompute: bool) -> T:
     """Call a part of the net; with ``recompute`` its activations are computed again in the backward pass
     instead of kept (Chen et al. 2016)."""
     again = recompute and torch.is_grad_enabled()

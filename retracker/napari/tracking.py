@@ -49,7 +49,7 @@ class LayerFrames(Sequence):
         return self._block[number - self._start]
 
 
-def follow(
+def track_points(
     model: nn.Module,
     film: LayerFrames,
     xy: Float[Tensor, "N 2"],

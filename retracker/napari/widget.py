@@ -19,7 +19,7 @@ from qtpy.QtCore import QObject, Signal
 
 from retracker.checkpoint import load
 from retracker.napari.tables import FOUND, KEY, POSITION, by_hand, replaced, table_of_tracks
-from retracker.napari.tracking import LayerFrames, follow, to_xy
+from retracker.napari.tracking import LayerFrames, to_xy, track_points
 from retracker.visualize.drawing import rainbow
 
 FORWARD, BACKWARD, BOTH = "forward", "backward", "both ways"
@@ -29,7 +29,7 @@ PLACE = ("scale", "translate", "rotate", "shear", "affine")  # how a layer lies 
 
 
 @dataclass(frozen=True, kw_only=True)
-class Job:
+class TrackRequest:
     """What to track, in pixels of the film."""
 
     film: Image
@@ -88,7 +88,7 @@ class TrackPoints(Container):
         self._worker = create_worker(self._run, job, _connect=connect, _start_thread=False)
         self._worker.start()
 
-    def _job(self) -> Job:
+    def _job(self) -> TrackRequest:
         """Raises ValueError if there is nothing to track."""
         film, points = self.film.value, self.points.value
         if film is None or points is None:
@@ -113,9 +113,9 @@ class TrackPoints(Container):
         forward = range(start, min(start + count, last) + 1)
         backward = range(start, max(start - count, 0) - 1, -1)
         ways = {FORWARD: (forward,), BACKWARD: (backward,), BOTH: (forward, backward)}[self.direction.value]
-        return Job(film=film, points=points, queries=queries, start=start, ways=ways)
+        return TrackRequest(film=film, points=points, queries=queries, start=start, ways=ways)
 
-    def _run(self, job: Job) -> pd.DataFrame:
+    def _run(self, job: TrackRequest) -> pd.DataFrame:
         """Not in the window's thread: it may take minutes."""
         if self._model is None:
             self._model = load("tiny").to("cuda" if torch.cuda.is_available() else "cpu")
@@ -128,7 +128,7 @@ class TrackPoints(Container):
                 self._progress.made.emit(before + done, total)
 
             film = LayerFrames(_array(job.film))
-            found = follow(self._model, film, xy, numbers, progress, self._halted)
+            found = track_points(self._model, film, xy, numbers, progress, self._halted)
             tables.append(table_of_tracks(found, numbers, job.queries))
         return pd.concat(tables, ignore_index=True).drop_duplicates(["track", "frame"])
 
@@ -136,7 +136,7 @@ class TrackPoints(Container):
         """Whether somebody pressed Stop, or napari is closing."""
         return self._stop.is_set() or (self._worker is not None and self._worker.abort_requested)
 
-    def _show(self, job: Job, found: pd.DataFrame) -> None:
+    def _show(self, job: TrackRequest, found: pd.DataFrame) -> None:
         """Add a layer of points and one of tracks, or bring those of an earlier result up to date."""
         is_result = RESULT in job.points.metadata
         if is_result:  # as it is now: other points may have been moved in the meantime

@@ -56,7 +56,7 @@ class BoosterModule(NetModule):
         return 2
 
     def _boost(self, batch: FeaturePair, net: Callable[..., Tensor]) -> Boosted:
-        check_sizes(self.net, batch.features0)
+        check_feature_sizes(self.net, batch.features0)
         boosted0, boosted1 = (
             net(*booster_inputs(each)).float() for each in (batch.features0, batch.features1)
         )
@@ -67,7 +67,7 @@ class BoosterModule(NetModule):
             return self.loss(*boosted, batch, binary=self.net.binary)
 
 
-def check_sizes(net: FeatureBooster, features: LocalFeatures) -> None:
+def check_feature_sizes(net: FeatureBooster, features: LocalFeatures) -> None:
     """Raise ValueError unless the net takes the extractor's features: they are configured separately."""
     expected, found = [net.get_parameter("denc.encoder.0.weight").shape[1]], [features.descriptors.shape[-1]]
     if net.kenc is not None:

@@ -8,7 +8,7 @@ from torch import Tensor
 from torch.utils.tensorboard.summary import Summary
 from torch.utils.tensorboard.writer import SummaryWriter
 
-from retracker.losses.tracking import anchor_grid, follow
+from retracker.losses.tracking import anchor_grid, follow_flow
 from retracker.media.image import animate
 from retracker.training.module import TrackingModule
 from retracker.training.scores import tracked
@@ -101,7 +101,7 @@ def map_pictures(
     if truth.flow is not None:
         flow = truth.flow.map(lambda x: x[:1])
         last = flow.valid.shape[1] - 1
-        _, visible, absent = follow(flow, points, last)
+        _, visible, absent = follow_flow(flow, points, last)
         maps["truth: not in the other view"] = torch.where(visible | absent, absent.float(), torch.nan)[0]
     square, view = (grid, grid), truth.video[0, 0]
     return {

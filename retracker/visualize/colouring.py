@@ -43,14 +43,14 @@ def estimate_motion(
         plane, _ = cv2.findHomography(source, target, cv2.RANSAC, tolerance, maxIters=1000, confidence=0.999)
         motions += [] if plane is None else [np.asarray(plane)]
     motions = [m for m in motions if np.isfinite(m).all() and abs(np.linalg.det(m)) > HORIZON]
-    errors = [np.hypot(*(transform(motion, source) - target).T) for motion in motions]
+    errors = [np.hypot(*(warp_tracks(motion, source) - target).T) for motion in motions]
     costs = np.array([np.mean(np.minimum(error, tolerance) ** 2) for error in errors])
     enough = SIMPLER_COSTS * costs.min() + (SIMPLER_PX * unit) ** 2
     chosen = int(np.flatnonzero(costs <= enough)[0])
     return motions[chosen], float((errors[chosen] < tolerance).mean())
 
 
-def transform(matrix: Float[np.ndarray, "3 3"], points: Float[np.ndarray, "n 2"]) -> np.ndarray:
+def warp_tracks(matrix: Float[np.ndarray, "3 3"], points: Float[np.ndarray, "n 2"]) -> np.ndarray:
     """What has no place beyond the horizon of a steep homography stays where it is."""
     moved = points @ matrix[:, :2].T + matrix[:, 2]
     ahead = moved[:, 2:] > HORIZON
@@ -81,7 +81,7 @@ class CameraMotion:
             matrix = self._to_key(len(self._to_first))
             matrix = self._to_first[self._key] @ matrix
             self._to_first.append(matrix / matrix[2, 2])
-        return transform(np.linalg.inv(self._to_first[target]) @ self._to_first[source], points)
+        return warp_tracks(np.linalg.inv(self._to_first[target]) @ self._to_first[source], points)
 
     def _to_key(self, t: int) -> Float[np.ndarray, "3 3"]:
         """From frame ``t`` to the key frame, which becomes the frame before if too little is in common."""
@@ -100,7 +100,7 @@ class CameraMotion:
 
 
 @dataclass(frozen=True, kw_only=True)
-class Scene:
+class DrawnTracks:
     """One set of tracks in the px of the picture that is drawn."""
 
     tracks: Float[np.ndarray, "T N 2"]
@@ -187,7 +187,7 @@ def flow_colours(motion: Float[np.ndarray, "*B 2"]) -> Float[np.ndarray, "*B 3"]
 
 
 def with_legend(
-    picture: UInt8[np.ndarray, "h w 3"], scene: Scene, colour: str, trail: int | None
+    picture: UInt8[np.ndarray, "h w 3"], scene: DrawnTracks, colour: str, trail: int | None
 ) -> UInt8[np.ndarray, "h w 3"]:
     """A copy of the picture that says in its corner what its colours mean, if they mean something.
 

@@ -60,7 +60,7 @@ def dim(image: UInt8[np.ndarray, "h w 3"], strength: float | int) -> UInt8[np.nd
     return cv2.addWeighted(image, 1 - strength, grey, 0.35 * strength, 0)
 
 
-def beside(
+def join_horizontally(
     pictures: Sequence[UInt8[np.ndarray, "_ _ 3"]], gap: int = GAP_PX, colour: Colour = (255, 255, 255)
 ) -> UInt8[np.ndarray, "h w 3"]:
     """Pictures on one sheet, from left to right, their upper borders level."""
@@ -239,7 +239,7 @@ def link_views(
     hidden: str = "ring",
 ) -> UInt8[np.ndarray, "h w 3"]:
     """Two views side by side with marks, and lines between those of points that are visible in both."""
-    sheet, right = beside(views), views[0].shape[1] + GAP_PX
+    sheet, right = join_horizontally(views), views[0].shape[1] + GAP_PX
     lines, both = Layer(*sheet.shape[:2]), visible.all(0)
     ends = np.stack([places[0], places[1] + np.array([right, 0.0])], axis=1)  # n 2 2
     opacity = min(0.75, 60 / max(1, len(colours)))  # of many, none hides the pictures

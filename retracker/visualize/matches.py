@@ -15,11 +15,11 @@ from retracker.visualize.colouring import ramp
 from retracker.visualize.drawing import (
     Colour,
     Layer,
-    beside,
     caption,
     colour_scale,
     dim,
     hues,
+    join_horizontally,
     link_views,
     mark_size,
     resized,
@@ -198,7 +198,9 @@ def draw_warp(
         "certainty (0 black, 1 yellow)": _heat(certainty.numpy()),
     }
     size = max(11.0, 0.033 * height)
-    return to_image(beside([np.concatenate([x, caption(words, width, size)]) for words, x in panels.items()]))
+    return to_image(
+        join_horizontally([np.concatenate([x, caption(words, width, size)]) for words, x in panels.items()])
+    )
 
 
 def draw_point_maps(
@@ -216,7 +218,7 @@ def draw_point_maps(
         mixed = 0.35 * view + 0.65 * ramp(cv2.COLORMAP_VIRIDIS, np.nan_to_num(cells))
         panel = np.where(np.isnan(cells)[..., None], view, mixed.round().astype(np.uint8))
         panels.append(_with_scale(panel, name, scale, ("0", "1")))
-    return to_image(beside(panels))
+    return to_image(join_horizontally(panels))
 
 
 def draw_heat_map(

@@ -15,8 +15,8 @@ from retracker.visualize.drawing import (
     GAP_PX,
     PANEL,
     Layer,
-    beside,
     caption,
+    join_horizontally,
     link_views,
     mark_size,
     rainbow,
@@ -185,7 +185,7 @@ def contact_sheet(
     rows += [_titled_row(clip, _strip(clip, most_points), SHEET_PX) for clip in clips if not is_pair(clip)]
     pairs = [_titled_row(clip, _pair(clip, most_points, width), width) for clip in clips if is_pair(clip)]
     for start in range(0, len(pairs), PAIRS):
-        rows.append(_to_width(beside(pairs[start : start + PAIRS], colour=PANEL), SHEET_PX))
+        rows.append(_to_width(join_horizontally(pairs[start : start + PAIRS], colour=PANEL), SHEET_PX))
     return to_image(np.concatenate([*rows, caption(LEGEND, SHEET_PX, TITLE_PX)]))
 
 
@@ -209,7 +209,7 @@ def _strip(clip: VideoSample, most_points: int) -> UInt8[np.ndarray, "h w 3"]:
     tracks = rescale(shown.tracks, _size(clip.video), _size(frames))
     painter = TrackPainter(tracks, shown.visible, shown.queries.frame)
     tiles = [to_array(painter.draw(frame, t)) for frame, t in zip(frames, times.tolist(), strict=True)]
-    return beside(
+    return join_horizontally(
         [_titled(x, str(t), "ld") for x, t in zip(tiles, times.tolist(), strict=True)], colour=PANEL
     )
 

@@ -8,7 +8,7 @@ import numpy as np
 from jaxtyping import Bool, Float, Int, UInt8
 from torch import Tensor
 
-from retracker.visualize.colouring import COLOURS, CameraMotion, Scene, with_legend
+from retracker.visualize.colouring import COLOURS, CameraMotion, DrawnTracks, with_legend
 from retracker.visualize.drawing import (
     DISTINCT,
     Layer,
@@ -86,7 +86,7 @@ class TrackPainter:
             anchors = tracks[birth, np.arange(len(birth))] if num_frames else tracks.new_zeros(0, 2)
         places = zoom * tracks.detach().cpu().double().numpy()
         seen = visible.detach().cpu().numpy() & (first <= np.arange(num_frames)[:, None])
-        self.scene = Scene(
+        self.scene = DrawnTracks(
             tracks=places,
             visible=seen,
             first=first,

@@ -22,7 +22,7 @@ from retracker.benchmarks.protocol import (
 )
 from retracker.benchmarks.tracking import TrackBenchmark
 from retracker.geometry.camera import project, unproject
-from retracker.geometry.camera import transform as move
+from retracker.geometry.camera import rigid_transform as move
 from retracker.geometry.coords import rescale
 from retracker.geometry.homography import transform
 from retracker.types import Queries, VideoSample

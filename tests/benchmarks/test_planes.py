@@ -10,7 +10,13 @@ import torch
 from benchmarking import evaluate, matched, no_match, open_benchmark, truth
 from planes import SIZE, TILTED, write_hpatches
 
-from retracker.benchmarks.photo_homographies import Light, draw_views, homography_between, relight, render
+from retracker.benchmarks.photo_homographies import (
+    Light,
+    draw_views,
+    homography_between,
+    relight,
+    render_view,
+)
 from retracker.benchmarks.solvers import NoSolutionError, PoseLibHomography, direct_linear
 from retracker.data.pictures import Warping
 from retracker.geometry.homography import transform
@@ -167,7 +173,7 @@ def test_each_pixel_shows_the_place_that_its_centre_is_taken_to():
     rng = np.random.default_rng(0)
     for _ in range(3):
         views = draw_views((190, 250), VIEW, STRONG, rng)
-        image0, image1 = (render(photograph, view, VIEW)[..., :2] for view in views)
+        image0, image1 = (render_view(photograph, view, VIEW)[..., :2] for view in views)
         place, _ = transform(views[0], centres(*VIEW))
         inner = ((place > 8) & (place < torch.tensor([242, 182]))).all(-1).numpy()
         error = (image0.reshape(-1, 2) - place.numpy())[inner]
@@ -182,9 +188,9 @@ def test_a_pattern_too_fine_for_a_view_turns_grey_and_an_edge_stays_sharp():
     stripes, edge = np.zeros((200, 200, 3), np.float32), np.zeros((60, 80, 3), np.float32)
     stripes[:, ::2], edge[:, 40:] = 200, 200
     view = torch.tensor([[2.9, 0.3, 4.0], [-0.3, 2.7, 20.0], [0, 0, 1.0]], dtype=torch.float64)
-    shown = render(stripes, view, VIEW)[2:-2, 2:-2]
+    shown = render_view(stripes, view, VIEW)[2:-2, 2:-2]
     assert abs(shown.mean() - 100) < 1 and shown.std() < 22  # one sample a pixel would leave 100
-    assert np.abs(render(edge, torch.eye(3, dtype=torch.float64), VIEW) - edge).max() < 30
+    assert np.abs(render_view(edge, torch.eye(3, dtype=torch.float64), VIEW) - edge).max() < 30
 
 
 def test_warps_that_leave_the_photograph_are_refused():

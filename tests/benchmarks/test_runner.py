@@ -9,7 +9,7 @@ import torch
 from benchmarking import Toy, clip, drift, named, still
 
 from retracker.benchmarks.protocol import as_json
-from retracker.benchmarks.runner import Plan, Ranks, Record, Store, collect, draw_worst, run
+from retracker.benchmarks.runner import ItemRecord, Plan, Ranks, Store, collect, draw_worst, run
 from retracker.media.video import probe
 
 
@@ -97,7 +97,7 @@ def test_a_folder_of_another_evaluation_is_refused_by_what_differs(tmp_path):
             store.claim({"rules": {"threshold": threshold}, "contestants": methods}, overwrite=overwrite)
         return store
 
-    claim(ours={"size": 1}).keep("still", 0, Record(item="toy/0", scores={"x": math.nan}), {})
+    claim(ours={"size": 1}).keep("still", 0, ItemRecord(item="toy/0", scores={"x": math.nan}), {})
     (tmp_path / "items/still/.00001.7.partial.json").touch()  # of a process that was killed
     assert math.isnan(claim(lucas={"window": 3}).record("still", 0).scores["x"])  # methods may join
     assert len(list((tmp_path / "items/still").iterdir())) == 1

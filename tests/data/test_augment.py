@@ -25,7 +25,7 @@ from retracker.data.augment import (
 from retracker.data.datasets.synthetic import Synthetic
 from retracker.data.recordings import NoUsablePoints, in_frame
 from retracker.geometry.coords import sample_image
-from retracker.losses.tracking import follow
+from retracker.losses.tracking import follow_flow
 from retracker.types import DenseFlow, Queries, VideoSample
 
 GEOMETRY = {
@@ -190,7 +190,7 @@ def test_points_follow_the_dense_flow(name):
     sample = Synthetic(1, "medium", 3, 64, 96, 0, dense_flow=True)[0]
     sample = replace(sample, visible=sample.visible & (sample.queries.frame == 0))
     for clip in many(ALL[name], sample, seeds=range(2)):
-        where, known, _ = follow(clip.flow.map(lambda x: x[None]), clip.tracks[None, 0], 2)
+        where, known, _ = follow_flow(clip.flow.map(lambda x: x[None]), clip.tracks[None, 0], 2)
         both = known[0] & clip.visible[0] & clip.visible[2]
         assert both.any()
         error = (where[0] - clip.tracks[2]).norm(dim=-1)[both]

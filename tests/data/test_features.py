@@ -28,7 +28,7 @@ from retracker.data.features import (
     WarpedViews,
     collate_pairs,
 )
-from retracker.data.pictures import Pictures, Warping
+from retracker.data.pictures import PictureSet, Warping
 from retracker.data.recordings import NoUsablePoints
 from retracker.data.storage import CorruptSample
 from retracker.host import DataFault
@@ -44,7 +44,7 @@ def rng(*seeds):
     return np.random.default_rng(seeds)
 
 
-class Noise(Pictures):
+class Noise(PictureSet):
     """Pictures of smoothed noise: places can be told by their colours. ``broken`` ones cannot be read."""
 
     def __init__(self, number=2, broken=()):

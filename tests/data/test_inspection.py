@@ -13,13 +13,13 @@ from retracker.data.datasets.synthetic import Synthetic
 from retracker.data.inspection import (
     MOST_VALUES,
     PAIR_POINTS,
-    Part,
+    DatasetPart,
     census_of,
     inspect,
     kind_of,
     parts_of,
-    spread,
     statistics_of,
+    stratified_indices,
     summary_of,
 )
 from retracker.data.recordings import labelled_clip
@@ -57,7 +57,7 @@ def test_names_are_counted_and_a_recording_without_frames_is_missing(clips, monk
     endless = Synthetic(length=10**9, difficulty="easy", num_frames=2, num_points=3, size=32, seed=0)
     census = census_of(endless, nothing)
     assert (census.items, census.scenes, census.frames) == (10**9, None, None)
-    assert read(endless, [5]).sound == (Part(index=5),)
+    assert read(endless, [5]).sound == (DatasetPart(index=5),)
 
 
 def test_recordings_are_read_whole_or_in_part(clips):
@@ -98,7 +98,7 @@ def test_pairs_are_read_as_two_frames_with_random_points_in_the_first(tmp_path):
 
 @pytest.mark.parametrize(("count", "most"), [(7, 50), (50, 50), (1000, 50), (51, 50)])
 def test_a_spread_selection_reaches_from_the_beginning_to_the_end(count, most):
-    chosen = spread(count, most, np.random.default_rng(0))
+    chosen = stratified_indices(count, most, np.random.default_rng(0))
     assert chosen == sorted(set(chosen)) and len(chosen) == min(count, most)
     assert chosen[0] < max(1, count / most) and count - 1 - chosen[-1] <= count / most
 

@@ -8,7 +8,7 @@ import torch
 from compare import same
 from dots import COLOURS, found, picture
 
-from retracker.data.augment import Augment, read_flow
+from retracker.data.augment import Augment, interpolate_flow
 from retracker.data.cache import DiskCache
 from retracker.data.pictures import (
     MOST_BENT,
@@ -17,10 +17,10 @@ from retracker.data.pictures import (
     WarpedImages,
     Warping,
     centres_of_pixels,
-    draw_tracks,
-    draw_warp,
-    flow_between,
-    render,
+    flow_of_warp,
+    render_warp,
+    sample_tracks,
+    sample_warp,
 )
 from retracker.data.recordings import NoUsablePoints, in_frame
 from retracker.data.synthetic.textures import HELD_OUT
@@ -36,7 +36,7 @@ PICTURE = (150, 210)  # height, width
 
 def drawn(seed, num_frames, warping=STRONG):
     rng = np.random.default_rng(seed)
-    return draw_warp(PICTURE, num_frames, warping, rng), rng
+    return sample_warp(PICTURE, num_frames, warping, rng), rng
 
 
 def images(root, **changes):
@@ -65,7 +65,7 @@ def folder(tmp_path):
 def test_all_frames_agree_on_what_a_point_is(num_frames):
     for seed in range(6):
         warp, rng = drawn(seed, num_frames)
-        tracks, located = draw_tracks(warp, PICTURE, 100, rng)
+        tracks, located = sample_tracks(warp, PICTURE, 100, rng)
         source, ahead = warp.source(tracks)
         shown = located & ahead
         assert shown.float().mean() > 0.5 and shown.any(0).all()
@@ -77,11 +77,11 @@ def test_what_is_said_to_be_out_of_view_is_nowhere_in_the_frame():
     warping = Warping(zoom=1.5, turn=40, scale=0.2, stretch=0.1, shift=0.3, tilt=0.05, bend=0.03)
     for seed in range(4):
         warp, rng = drawn(seed, 2, warping)
-        tracks, located = draw_tracks(warp, PICTURE, 100, rng)
+        tracks, located = sample_tracks(warp, PICTURE, 100, rng)
         inside, (source, _) = located & ((tracks >= 0) & (tracks < 1)).all(-1), warp.source(tracks)
         first = source[inside.int().argmax(0), torch.arange(source.shape[1])]
         pixels, _ = warp.source(centres_of_pixels(32))  # T P 2
-        flow = flow_between(warp, PICTURE, 32)
+        flow = flow_of_warp(warp, PICTURE, 32)
         assert flow.absent[1].any() and not (flow.absent & flow.valid).any() and not flow.absent[0].any()
         for t, gone in (
             (0, first[~inside[0]]),
@@ -99,7 +99,7 @@ def test_dots_of_the_picture_are_found_where_the_warp_says():
     still, errors = picture(dots, COLOURS, *PICTURE), []
     for seed in range(12):
         warp, _ = drawn(seed, 3, GENTLE)
-        video = render(still, warp, 160)
+        video = render_warp(still, warp, 160)
         tracks, known = warp.find(torch.from_numpy(dots))
         for t, n in known.nonzero().tolist():
             centre = found(video[t], tracks[t, n] * 160, 11) if tracks[t, n].abs().max() < 2 else None
@@ -112,12 +112,12 @@ def test_dots_of_the_picture_are_found_where_the_warp_says():
 def test_dense_flow_leads_where_the_tracks_are():
     for seed in range(4):
         warp, rng = drawn(seed, 3)
-        flow = flow_between(warp, PICTURE, 64)
-        tracks, located = draw_tracks(warp, PICTURE, 100, rng)
+        flow = flow_of_warp(warp, PICTURE, 64)
+        tracks, located = sample_tracks(warp, PICTURE, 100, rng)
         start = tracks[0] * 64
         assert not flow.displacement[0].any()
         for t in range(3):
-            change, valid = read_flow(flow.displacement[t], flow.valid[t], start)
+            change, valid = interpolate_flow(flow.displacement[t], flow.valid[t], start)
             both = valid & located[0] & located[t]
             error = (start + change - tracks[t] * 64).norm(dim=-1)[both]
             assert both.any() and error.median() < 0.02 and error.max() < 1  # nearest pixel at the border
@@ -141,7 +141,7 @@ def test_a_clip_starts_with_the_picture_as_it_is_and_moves_smoothly_a_pair_does_
         torch.testing.assert_close(warp.spline[0], torch.zeros_like(warp.spline[0]))
         linear = warp.homography[0, :2, :2]
         torch.testing.assert_close(linear, torch.eye(2, dtype=torch.float64) * linear[0, 0])
-        tracks, located = draw_tracks(warp, PICTURE, 50, rng)
+        tracks, located = sample_tracks(warp, PICTURE, 50, rng)
         assert tracks[:, located.all(0)].diff(dim=0, n=2).norm(dim=-1).max() < 0.08
         pair, _ = drawn(seed, 2)
         assert pair.spline.abs().amax((1, 2)).all() and (pair.homography.diff(dim=0).abs().max() > 1)

@@ -9,7 +9,7 @@ from compare import same
 from PIL import Image
 
 from retracker.data.recordings import in_frame, positions
-from retracker.data.sprites import Sprites, draw, sample_queries, sample_sprites, trace
+from retracker.data.sprites import Sprites, composite, sample_queries, sample_sprites, trace
 from retracker.geometry.coords import sample_image
 
 CLIPS = Sprites(root=None, length=3, num_frames=4, num_points=20, size=64, pace=[1.0, 2.0], seed=0)
@@ -26,7 +26,7 @@ def test_a_visible_point_keeps_its_colour_and_an_occluded_one_does_not(seed, shu
 
     sprites = sample_sprites(clouds, np.arange(3) * 3.0, 160, rng)
     sprites = [replace(sprite, light=np.ones_like(sprite.light)) for sprite in sprites]
-    frames, owners = map(np.stack, zip(*(draw(sprites, t, 160, shutter) for t in range(3)), strict=True))
+    frames, owners = map(np.stack, zip(*(composite(sprites, t, 160, shutter) for t in range(3)), strict=True))
     birth, xy = sample_queries(sprites, frames, owners, 600, rng)
     tracks, visible = map(torch.from_numpy, trace(sprites, owners, birth, xy))
     video = torch.from_numpy(frames).permute(0, 3, 1, 2)

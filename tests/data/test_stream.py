@@ -33,7 +33,7 @@ from retracker.data.stream import (
     TrainingStream,
     Window,
     as_source,
-    draw_frames,
+    sample_frames,
 )
 from retracker.host import DataFault
 
@@ -230,7 +230,7 @@ class OneRecording(Recordings):
 
 def frames_of(length, num_frames, strides, count=600):
     window = Window(num_frames=num_frames, strides=strides, scene_balance=0)
-    return Counter(tuple(draw_frames(length, window, np.random.default_rng(n))) for n in range(count))
+    return Counter(tuple(sample_frames(length, window, np.random.default_rng(n))) for n in range(count))
 
 
 def test_a_window_is_a_run_of_frames_at_any_stride_that_fits():

@@ -20,19 +20,19 @@ from retracker.data.datasets.synthetic import (
 )
 from retracker.data.supervision import warp_by_depth
 from retracker.data.synthetic import ClipSettings, posed, render, textures
-from retracker.data.synthetic.clip import draw_clip
+from retracker.data.synthetic.clip import sample_clip
 from retracker.data.synthetic.content import GROUPS, no_lamp
-from retracker.data.synthetic.render import draw
+from retracker.data.synthetic.render import render_frames
 from retracker.data.synthetic.scene import (
-    flow_between,
-    follow,
     hits,
     lighting,
     pixel_centres,
     pose,
-    project,
+    project_points,
     raycast,
     rotation,
+    scene_flow,
+    trace_points,
 )
 from retracker.data.synthetic.seeds import RESERVED, training_seed
 from retracker.geometry.coords import sample_image
@@ -47,7 +47,7 @@ def small(difficulty="hard", **changes):
 
 @pytest.fixture(scope="module")
 def clips():
-    return [draw_clip(0, small(group)) for group in ("easy", "medium", "hard")]
+    return [sample_clip(0, small(group)) for group in ("easy", "medium", "hard")]
 
 
 def centres(scene):
@@ -75,8 +75,8 @@ def test_a_visible_pixel_keeps_its_colour_when_followed(clips):
     """Without film, colour sampled along a flow vector agrees, up to resampling of the fine texture."""
     for clip in clips:
         scene = without_film(clip.scene)
-        video = draw(scene)[0].float()
-        flow = flow_between(scene, 1, 3)
+        video = render_frames(scene)[0].float()
+        flow = scene_flow(scene, 1, 3)
         target = (centres(scene) + flow.displacement[0]).flatten(0, 1).float()
         found = sample_image(video[3][None], target[None])[0].T.view(3, HEIGHT, WIDTH)
         valid = flow.valid[0]
@@ -100,7 +100,7 @@ def test_visibility_agrees_with_a_z_buffer_filled_from_the_surfaces(clips):
         y = (torch.arange(HEIGHT * 2, dtype=torch.float64) + 0.5)[:, None] / 2
         _, points = raycast(pose(scene, scene.time[:, [0, 2, 3, 4, 5]]), x, y)
         now = pose(scene, scene.time[:, 4:5])
-        xy, depth = project(now, points.map(lambda p: p.flatten(1)))
+        xy, depth = project_points(now, points.map(lambda p: p.flatten(1)))
         row, column, inside = pixels(xy[0, 0])
         z_buffer = torch.full((HEIGHT * WIDTH,), torch.inf, dtype=torch.float64)
         flat = (row * WIDTH + column)[inside]
@@ -109,7 +109,7 @@ def test_visibility_agrees_with_a_z_buffer_filled_from_the_surfaces(clips):
         # The queries, found again from their pixels alone: one time per point.
         x, y = clip.queries.xy[0].double()[:, None, None].unbind(-1)
         _, own = raycast(pose(scene, scene.time[:, clip.queries.frame[0]]), x, y)
-        xy, depth = project(now, own.map(lambda p: p[:, :, 0, 0]))
+        xy, depth = project_points(now, own.map(lambda p: p[:, :, 0, 0]))
         assert torch.allclose(xy[0, 0].float(), clip.tracks[0, 4], atol=1e-3)
         row, column, inside = pixels(xy[0, 0])
         smooth = (farthest < 1.05 * nearest)[0, 0, row, column]  # outlines are not for a z-buffer of pixels
@@ -128,7 +128,7 @@ def test_dense_flow_agrees_with_the_tracks_and_leads_back(clips):
     near = (expected + sample.queries.xy[0] - sample.tracks[0, 5]).norm(dim=-1)[sample.visible[0, 5]]
     assert near.median() < 0.05
     scene = clips[1].scene
-    there, back = flow_between(scene, 0, 4), flow_between(scene, 4, 0)
+    there, back = scene_flow(scene, 0, 4), scene_flow(scene, 4, 0)
     target = (centres(scene) + there.displacement).flatten(1, 2).float()
     returned = sample_image(back.displacement.permute(0, 3, 1, 2).float(), target).view(1, HEIGHT, WIDTH, 2)
     known = sample_image(back.valid[:, None].float(), target).view(1, HEIGHT, WIDTH) == 1
@@ -139,7 +139,7 @@ def test_dense_flow_agrees_with_the_tracks_and_leads_back(clips):
 @pytest.mark.parametrize("seed", [3, 8])
 def test_a_shade_is_the_cosine_of_lamp_and_normal(seed):
     """Normals are taken from depth alone, by central differences."""
-    scene = draw_clip(seed, small(num_frames=3)).scene
+    scene = sample_clip(seed, small(num_frames=3)).scene
     posed_then, (x, y) = pose(scene, scene.time[:, :1]), pixel_centres(scene)
     towards = torch.tensor([0.3, -0.5, -0.8], dtype=torch.float64)
     lamp = replace(scene.lamp, towards=(towards / towards.norm())[None], ambient=torch.zeros(1).double())
@@ -162,19 +162,19 @@ def test_a_shade_is_the_cosine_of_lamp_and_normal(seed):
 
 
 def test_light_and_film_change_frames_as_asked_for():
-    clip = draw_clip(7, small(shaded=1.0))
+    clip = sample_clip(7, small(shaded=1.0))
     unlit = replace(clip.scene, lamp=no_lamp().map(lambda x: x[None]))
-    lit, plain = (draw(without_film(scene)).float() for scene in (clip.scene, unlit))
+    lit, plain = (render_frames(without_film(scene)).float() for scene in (clip.scene, unlit))
     assert lit.mean() < plain.mean()
     faint = replace(unlit, lamp=replace(unlit.lamp, gloss=torch.full_like(unlit.lamp.gloss, 1e-9)))
-    assert faint.lamp.lit.all() and torch.equal(draw(without_film(faint)).float(), plain)
+    assert faint.lamp.lit.all() and torch.equal(render_frames(without_film(faint)).float(), plain)
     grey = Synthetic(3, "train", 4, 5, 48, 1, grey=1.0)[2]
     assert grey.video.shape == (4, 3, 48, 48) and torch.equal(grey.video[:, 0], grey.video[:, 1])
 
 
 def steps(**changes):
     """The fastest step of each point in some clips, px."""
-    found = [draw_clip(seed, small("medium", num_points=60, **changes)).tracks[0] for seed in range(2)]
+    found = [sample_clip(seed, small("medium", num_points=60, **changes)).tracks[0] for seed in range(2)]
     return torch.cat([tracks.diff(dim=0).norm(dim=-1).amax(0) for tracks in found])
 
 
@@ -188,7 +188,7 @@ def test_a_locked_camera_sees_the_background_stand_still_and_frames_may_lie_apar
 
 def test_textures_are_as_weak_and_as_often_photographs_as_asked_for(monkeypatch):
     def contrast(**changes):
-        atlas = torch.cat([draw_clip(seed, small(**changes)).scene.atlas[0] for seed in range(2)], dim=1)
+        atlas = torch.cat([sample_clip(seed, small(**changes)).scene.atlas[0] for seed in range(2)], dim=1)
         tiles = atlas.split(round(1.5 * WIDTH), dim=1)
         return torch.stack([tile.float().std(dim=(1, 2)).amax() for tile in tiles if tile.any()])
 
@@ -198,7 +198,7 @@ def test_textures_are_as_weak_and_as_often_photographs_as_asked_for(monkeypatch)
     drawn = []
     monkeypatch.setattr(textures, "_photograph", lambda n, *_: drawn.append(0) or torch.rand(3, n, n))
     for share in (0.0, 1.0):
-        draw_clip(3, small(photo_share=share, weak=0.0))
+        sample_clip(3, small(photo_share=share, weak=0.0))
         assert bool(drawn) == bool(share)
 
 
@@ -206,7 +206,7 @@ def test_queries_gather_beside_rims():
     """Of queries of frame 0, against the map of what each of its pixels shows."""
     beside = []
     for share in (0.0, 0.9):
-        clip = draw_clip(0, small("medium", num_points=40, first_frame_share=1.0, rim_share=share))
+        clip = sample_clip(0, small("medium", num_points=40, first_frame_share=1.0, rim_share=share))
         posed_then = pose(clip.scene, clip.scene.time[:, :1])
         shown = raycast(posed_then, *pixel_centres(clip.scene))[1].surface[0, 0].double()
         around = F.pad(shown[None], (4, 4, 4, 4), mode="replicate")[0].unfold(0, 9, 1).unfold(1, 9, 1)
@@ -218,7 +218,7 @@ def test_queries_gather_beside_rims():
 
 @pytest.mark.parametrize("group", GROUPS)
 def test_validation_clips_hold_what_their_group_promises(group):
-    promised, clip = GROUPS[group], draw_clip(clip_seed(group, 0), VALIDATION[group])
+    promised, clip = GROUPS[group], sample_clip(clip_seed(group, 0), VALIDATION[group])
     tracks, visible, birth = clip.tracks[0], clip.visible[0], clip.queries.frame[0]
     assert tracks.shape == (48, 64, 2) and birth.unique().numel() >= 12
     step = tracks.diff(dim=0).norm(dim=-1)[visible[1:] & visible[:-1]] / 256
@@ -271,7 +271,7 @@ def test_depth_and_cameras_lead_where_the_surfaces_are(difficulty):
     steps = torch.arange(8, 256, 16, dtype=torch.float64) + 0.5
     xy = torch.cartesian_prod(steps, steps)
     _, points = raycast(pose(scene, scene.time[:, :1]), *xy[:, None].unbind(-1))
-    true, visible, _ = follow(scene, points.map(lambda p: p.flatten(1)), scene.time[:, 1:])
+    true, visible, _ = trace_points(scene, points.map(lambda p: p.flatten(1)), scene.time[:, 1:])
     found = warp_by_depth(SyntheticPosed(1, difficulty, 256, 3)[0], xy.float(), 0.02)
     both = found.visible & visible[0, 0]
     assert both.sum() > 40 and (found.visible & ~visible[0, 0]).sum() <= 0.03 * both.sum()

@@ -3,7 +3,7 @@
 import numpy as np
 import torch
 
-from retracker.data.recordings import Pairs, View
+from retracker.data.recordings import Pairs, PosedView
 
 CAMERA = torch.tensor([[10.0, 0, 8], [0, 10, 8], [0, 0, 1]], dtype=torch.float64)
 
@@ -25,7 +25,7 @@ class Walls(Pairs):
         return f"walls/{index}"
 
     def view(self, index, side):
-        return View(
+        return PosedView(
             image=np.full((16, 16, 3), index, np.uint8),
             depth=np.full((16, 16), self.depths[side], np.float32),
             intrinsics=CAMERA,

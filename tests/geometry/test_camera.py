@@ -7,11 +7,11 @@ import torch
 from retracker.geometry.camera import (
     invert,
     project,
-    read_depth,
     relative_pose,
     resize_depth,
+    rigid_transform,
+    sample_depth,
     scale_intrinsics,
-    transform,
     turn_image,
     turn_intrinsics,
     turn_pose,
@@ -44,7 +44,7 @@ def quarter_turn():
 )
 def test_where_a_point_is_seen_from_another_pose(pose, xy, depth, expected):
     point = unproject(torch.tensor([xy]).double(), torch.tensor([depth]).double(), CAMERA)
-    found, still = project(transform(pose, point), CAMERA)
+    found, still = project(rigid_transform(pose, point), CAMERA)
     torch.testing.assert_close(found, torch.tensor([expected]).double())
     assert still.tolist() == [depth]
 
@@ -52,8 +52,8 @@ def test_where_a_point_is_seen_from_another_pose(pose, xy, depth, expected):
 def test_the_relative_pose_leads_from_one_camera_to_the_other():
     first, second = moved(x=1.0, z=2.0) @ quarter_turn(), quarter_turn() @ moved(y=3.0)
     world = torch.tensor([[0.3, -0.2, 5.0]], dtype=torch.float64)
-    there = transform(relative_pose(first, second), transform(first, world))
-    torch.testing.assert_close(there, transform(second, world))
+    there = rigid_transform(relative_pose(first, second), rigid_transform(first, world))
+    torch.testing.assert_close(there, rigid_transform(second, world))
     torch.testing.assert_close(invert(first) @ first, torch.eye(4, dtype=torch.float64))
 
 
@@ -74,7 +74,7 @@ def plane(height, width, slant=(0.004, 0.002), nearest=0.2):
 def test_depth_of_a_plane_is_exact_between_pixels_and_up_to_the_border():
     xy = torch.rand(500, 2, generator=torch.Generator().manual_seed(1), dtype=torch.float64)
     xy = torch.cat([xy * torch.tensor([30.0, 20.0]), torch.tensor([[0.0, 0.0], [29.999, 19.999]])])
-    reading = read_depth(plane(20, 30), xy)
+    reading = sample_depth(plane(20, 30), xy)
     assert reading.known.all() and reading.smooth(0.05).all()
     torch.testing.assert_close(reading.depth, 1 / (0.2 + 0.004 * xy[:, 0] + 0.002 * xy[:, 1]))
 
@@ -98,7 +98,7 @@ def test_a_plane_stays_a_plane_at_any_size():
 )
 def test_depth_is_told_where_it_means_something(xy, depth, known, smooth):
     pixels = torch.tensor([[1.0, 9.0], [0.0, 9.0]], dtype=torch.float64)
-    reading = read_depth(pixels, torch.tensor([xy]).double())
+    reading = sample_depth(pixels, torch.tensor([xy]).double())
     assert (reading.known.item(), reading.smooth(0.05).item()) == (known, smooth)
     assert depth is None or reading.depth.item() == depth
 
@@ -125,7 +125,7 @@ def test_what_a_camera_sees_stays_on_its_pixel_when_the_image_is_turned(turns):
     intrinsics = turn_intrinsics(CAMERA, (40, 60), turns)
     for x, y in ((0, 0), (59, 0), (7, 33), (59, 39)):
         ray = torch.linalg.inv(CAMERA) @ torch.tensor([x + 0.5, y + 0.5, 1.0], dtype=torch.float64) * 3
-        (there,), depth = project(transform(pose, ray[None]), intrinsics)
+        (there,), depth = project(rigid_transform(pose, ray[None]), intrinsics)
         column, row = (there - 0.5).round().long().tolist()
         torch.testing.assert_close(there, torch.tensor([column + 0.5, row + 0.5], dtype=torch.float64))
         assert turned[row, column] == image[0, y, x]

@@ -9,7 +9,7 @@ import torch
 from retracker.data.datasets.tracks_folder import TracksFolder
 from retracker.labelling.agreement import Agreement, Checks, Labels
 from retracker.labelling.films import Cutting, LabelFolder, as_film, cut_film
-from retracker.labelling.labeller import Labeller, Recipe, choose_queries, own_motion, shrink
+from retracker.labelling.labeller import Labeller, Recipe, choose_queries, own_motion, shrink_clip
 from retracker.media.image import write_image
 from tests.labelling.toys import blank, film, pan, stays, teacher, texture
 
@@ -198,10 +198,10 @@ def test_a_stored_clip_is_smaller_even_and_its_labels_move_with_it():
     video, known = pan(2, size=(101, 203)), torch.ones(2, 1, dtype=torch.bool)
     tracks = torch.tensor([[[101.5, 50.5]], [[203.0, 101.0]]])
     labels = Labels(tracks=tracks, visible=known, labelled=known, located=known)
-    small, moved = shrink(video, labels, 72)
+    small, moved = shrink_clip(video, labels, 72)
     assert small.shape[-2:] == (50, 102)  # half of it
     torch.testing.assert_close(moved.tracks[:, 0], torch.tensor([[51.0, 25.0], [102.0, 50.0]]))
-    assert shrink(video, labels, 500) == (video, labels)
+    assert shrink_clip(video, labels, 500) == (video, labels)
 
 
 def test_settings_that_make_no_sense_are_refused(tmp_path):

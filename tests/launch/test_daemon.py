@@ -10,7 +10,7 @@ from dataclasses import replace
 import pytest
 from launch_tools import ROOT, called, notes, tool, wait_for
 
-from retracker.launch.processes import DAEMON, Record, start_ticks
+from retracker.launch.processes import DAEMON, ProcessRecord, start_ticks
 
 TOOL = tool("daemon")
 FAILS_TWICE = 'echo x >> "$1"; echo "step $(wc -l < "$1")/9"; [ "$(wc -l < "$1")" -gt 2 ]'
@@ -119,7 +119,7 @@ def test_mistakes_are_one_line(capsys):
 
 def test_a_daemon_of_another_node_in_the_same_folder_is_named(tmp_path, capsys):
     folder = tmp_path / "mine"
-    replace(Record.of(DAEMON, os.getpid()), host="node7").write(folder)
+    replace(ProcessRecord.of(DAEMON, os.getpid()), host="node7").write(folder)
     written = TOOL.Status("running", "", ["true"], 1.5, restarts=2, last_step=7)
     TOOL.write_status(folder, written)
     assert TOOL.read_status(folder) == written

@@ -20,7 +20,7 @@ from retracker.launch.processes import (
     KEPT_BY,
     REUSED,
     TRAIN,
-    Record,
+    ProcessRecord,
     recorded,
     records,
     remove_stale,
@@ -64,7 +64,7 @@ def test_a_training_process_is_recorded_with_its_agent_while_it_trains(tmp_path)
 )
 def test_a_daemon_is_recorded_only_if_it_is_that_process_here(tmp_path, start, changes, state):
     """Else kill_process could end another process with its pid."""
-    daemon = replace(Record.of(DAEMON, start(FAMILY).pid), **changes)
+    daemon = replace(ProcessRecord.of(DAEMON, start(FAMILY).pid), **changes)
     assert daemon.state == state
     with recorded(tmp_path, {KEPT_BY: json.dumps(asdict(daemon))}, rank=0):
         assert (daemon in records(tmp_path)) == (state == ALIVE)
@@ -79,7 +79,7 @@ def test_another_value_of_the_variable_is_ignored(tmp_path):
 def test_records_of_ended_processes_are_removed_and_other_files_named(tmp_path, start):
     alive, dead = start(FAMILY), start(FAMILY)
     for each in (alive, dead):
-        Record.of(TRAIN, each.pid).write(tmp_path)
+        ProcessRecord.of(TRAIN, each.pid).write(tmp_path)
     os.killpg(dead.pid, signal.SIGKILL)
     dead.wait()
     remove_stale(tmp_path)
@@ -107,7 +107,7 @@ def test_one_run_is_ended_with_all_its_children_and_no_other(tmp_path, start):
     own, stubborn, other = start(FAMILY), start(STUBBORN), start(FAMILY)
     children = TOOL.descendants(own.pid)
     for folder, pid in (("own", own.pid), ("own", *children), ("own", stubborn.pid), ("other", other.pid)):
-        Record.of(TRAIN, pid).write(tmp_path / folder)
+        ProcessRecord.of(TRAIN, pid).write(tmp_path / folder)
     uppermost = {own.pid, stubborn.pid}  # they alone get SIGTERM, and pass it on
     assert set(TOOL.uppermost(records(tmp_path / "own"))) == uppermost
     found, killed = TOOL.end(tmp_path / "own", wait=1.0)
@@ -122,7 +122,7 @@ def test_the_tool_lists_and_ends(tmp_path, start, capsys):
     assert TOOL.main([str(tmp_path)]) == 2
     assert "not a run with recorded processes" in capsys.readouterr().err
     child = start(STUBBORN)
-    Record.of(TRAIN, child.pid, 0).write(tmp_path)
+    ProcessRecord.of(TRAIN, child.pid, 0).write(tmp_path)
     for words, line in (
         (["--list"], f"pid {child.pid}: alive"),
         (["--now"], f"train rank 0 pid {child.pid}: killed"),
@@ -131,7 +131,7 @@ def test_the_tool_lists_and_ends(tmp_path, start, capsys):
         assert TOOL.main([str(tmp_path), *words]) == 0
         assert line in capsys.readouterr().out
         child.poll()
-    replace(Record.of(TRAIN, os.getpid()), host="node7").write(tmp_path)
+    replace(ProcessRecord.of(TRAIN, os.getpid()), host="node7").write(tmp_path)
     with pytest.raises(SystemExit) as ended:
         TOOL.main([str(tmp_path)])
     assert ended.value.code == 1 and "node7" in capsys.readouterr().err

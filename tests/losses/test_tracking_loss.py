@@ -16,7 +16,7 @@ from retracker.losses.tracking import (
     confidence_bce,
     dense_flow,
     focal,
-    follow,
+    follow_flow,
     occlusion_bce,
     refined_huber,
     where_exact,
@@ -190,7 +190,7 @@ def moving(size=256, move=(8.0, 16.0), points=2):
 
 def test_points_follow_the_pixel_they_lie_in():
     xy = torch.tensor([[[10.5, 200.25], [10.5, 20.0], [-1.0, 200.0]]])
-    there, known, absent = follow(moving().flow, xy, t=2)
+    there, known, absent = follow_flow(moving().flow, xy, t=2)
     torch.testing.assert_close(there[0, 0], torch.tensor([26.5, 232.25]))
     assert known[0].tolist() == [True, False, False] and not absent.any()
 

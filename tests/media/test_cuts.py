@@ -5,7 +5,7 @@ import numpy as np
 import pytest
 import torch
 
-from retracker.media.cuts import CutFinder, hidden_behind_cuts
+from retracker.media.cuts import CutFinder, visible_across_cuts
 from retracker.types import Tracks
 
 
@@ -55,10 +55,10 @@ def test_a_point_comes_back_when_it_is_found_surely():
     confidence[5:8, 3] = 0.9
     found = Tracks(tracks=torch.zeros(14, 4, 2), visible=visible, confidence=confidence)
     births = torch.tensor([0, 3, 10, 12])
-    shown = hidden_behind_cuts(found, births, [4, 10])
+    shown = visible_across_cuts(found, births, [4, 10])
     times = [shown[:, n].nonzero()[:, 0].tolist() for n in range(4)]
     assert times[0] == [0, 1, 2, 3]
     assert times[1] == [0, 1, 2, 3, 6, 7, 8, 9]
     assert times[2] == [10, 11, 12, 13]
     assert times[3] == [4, 5, 6, 7, 10, 11, 12, 13]
-    assert hidden_behind_cuts(found, births, []) is visible
+    assert visible_across_cuts(found, births, []) is visible

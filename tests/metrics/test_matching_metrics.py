@@ -12,7 +12,7 @@ from retracker.metrics.matching import (
     mutual_accuracy,
     mutual_nearest,
     transfer_errors,
-    warp,
+    warp_points,
 )
 from retracker.types import FeaturePair, LocalFeatures
 
@@ -44,7 +44,7 @@ def test_errors_are_distances_in_the_second_image():
     rng = np.random.default_rng(3)
     points0, points1 = rng.uniform(0, 500, (2, 50, 2))
     places = [moved(TILTED, *xy)[:2] for xy in points0]
-    np.testing.assert_allclose(warp(TILTED, points0), places, rtol=1e-14)
+    np.testing.assert_allclose(warp_points(TILTED, points0), places, rtol=1e-14)
     expected = [np.hypot(x - u, y - v) for (x, y), (u, v) in zip(places, points1, strict=True)]
     np.testing.assert_allclose(transfer_errors(points0, points1, TILTED), expected, rtol=1e-12)
 

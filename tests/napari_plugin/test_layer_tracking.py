@@ -6,7 +6,7 @@ import torch
 
 from retracker.checkpoint import load
 from retracker.inference.tracking import track
-from retracker.napari.tracking import LayerFrames, follow, to_xy, to_yx
+from retracker.napari.tracking import LayerFrames, to_xy, to_yx, track_points
 
 
 @pytest.fixture(scope="module")
@@ -65,7 +65,7 @@ def test_points_are_followed_as_by_track(model, film, backward):
     xy = torch.tensor([[20.5, 30.0], [40.0, 11.25]])
     video = np.stack([film[number] for number in numbers])
     expected = track(model, video, torch.cat([torch.zeros(2, 1), xy], dim=-1))
-    found = follow(model, LayerFrames(film), xy, numbers, quiet, lambda: False)
+    found = track_points(model, LayerFrames(film), xy, numbers, quiet, lambda: False)
     assert torch.equal(found.tracks, expected.tracks)
     assert torch.equal(found.visible, expected.visible)
     assert torch.equal(found.confidence, expected.confidence)
@@ -77,7 +77,7 @@ def test_grey_films_of_16_bits_are_tracked_as_those_of_8(model, film):
     full[:, 0, 0], full[:, 0, 1] = 0, 255  # else the range of values is not known to be that of 8 bits
     xy = torch.tensor([[20.5, 30.0]])
     one, other = (
-        follow(model, LayerFrames(video), xy, range(3), quiet, lambda: False)
+        track_points(model, LayerFrames(video), xy, range(3), quiet, lambda: False)
         for video in (full, full.astype(np.uint16) * 257)
     )
     assert torch.equal(one.tracks, other.tracks)
@@ -86,7 +86,7 @@ def test_grey_films_of_16_bits_are_tracked_as_those_of_8(model, film):
 def test_tracking_stops_when_asked_and_points_outside_stay_hidden(model, film):
     xy = torch.tensor([[-3.0, 5.0], [20.0, 20.0], [torch.nan, 0.0]])
     reports = []
-    found = follow(
+    found = track_points(
         model,
         LayerFrames(film),
         xy,
@@ -98,4 +98,4 @@ def test_tracking_stops_when_asked_and_points_outside_stay_hidden(model, film):
     assert found.visible.tolist()[0] == [False, True, False]
     assert not found.visible[1, [0, 2]].any()
     assert found.tracks[0, 1].tolist() == [20.0, 20.0]
-    assert len(follow(model, LayerFrames(film), xy, range(3), quiet, lambda: True).tracks) == 0
+    assert len(track_points(model, LayerFrames(film), xy, range(3), quiet, lambda: True).tracks) == 0

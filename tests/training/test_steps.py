@@ -13,7 +13,7 @@ from torch.utils._pytree import tree_leaves
 from training_runs import NO_VALIDATION, SAVE_OFTEN, Trace, assert_same, run, scalars, send, weights
 
 from retracker.host import FAILURE, STOPPED
-from retracker.train import exit_code
+from retracker.train import training_exit_code
 from retracker.training.callbacks import Checkpoints
 from retracker.training.module import StepSize, adapt_schedule, keep_global_batch
 from retracker.training.run_record import read_record
@@ -102,9 +102,9 @@ def test_a_signal_ends_a_run_after_its_step_and_one_resumed_within_a_step_repeat
     before, later = signal.getsignal(signal.SIGUSR1), ("trainer.limit_val_batches=1", "data.num_workers=1")
     stopped = run(again, *two, *later, best, callback=signalled)
     assert stopped.global_step == 2 and signalled.validated == []
-    assert exit_code(stopped) == STOPPED == 75 and signal.getsignal(signal.SIGUSR1) == before
+    assert training_exit_code(stopped) == STOPPED == 75 and signal.getsignal(signal.SIGUSR1) == before
     next(each for each in stopped.callbacks if isinstance(each, Checkpoints)).num_failures = 1
-    assert exit_code(stopped) == FAILURE  # it does not claim to be saved
+    assert training_exit_code(stopped) == FAILURE  # it does not claim to be saved
     record = read_record(again / "run.json")
     assert record["status"] == "stopped" and "signal" in record["starts"][0]["exit"]
     assert f"resume=auto paths.output_dir={again}" in (again / "summary.md").read_text()

@@ -34,7 +34,7 @@ KEPT = {"sequence_name", "frame_number", "camera_name", "trajectories", "path"} 
 
 
 @dataclass(frozen=True)
-class Film:
+class CameraSequence:
     """One sequence as one camera sees it."""
 
     name: str
@@ -55,7 +55,7 @@ class DynamicReplica(Recordings):
         self.num_listed = len(names)  # sequences, also those whose folders are not there
         there = set(self.storage.names(split))
         self.films = [
-            Film(name.decode(), files)
+            CameraSequence(name.decode(), files)
             for name, files in zip(names, np.split(frames[:, 1], starts[1:]), strict=True)
             if files[0].decode().split("/")[0] in there
         ]

@@ -32,7 +32,7 @@ from jaxtyping import Float32
 
 from retracker.data import safe_pickle
 from retracker.data.cache import DiskCache
-from retracker.data.recordings import Pairs, View, read_depth_to_fit, read_image_to_fit, read_size
+from retracker.data.recordings import Pairs, PosedView, read_depth_to_fit, read_image_to_fit, read_size
 from retracker.data.safe_pickle import reason_of
 from retracker.data.storage import Storage
 from retracker.geometry.camera import scale_intrinsics
@@ -140,7 +140,7 @@ class IndexedPairs(Pairs):
         first, second = (PurePosixPath(self.images[view].decode()).stem for view in self.pairs[index])
         return f"{self.label}/{self.scene(index)}/{first}-{second}"
 
-    def view(self, index: int, side: int) -> View:
+    def view(self, index: int, side: int) -> PosedView:
         number = self.pairs[index, side]
         return self.posed(number, *self.paths(number))
 
@@ -150,13 +150,13 @@ class IndexedPairs(Pairs):
         image, depth = (str(PurePosixPath(self.folder, path.decode())) for path in stored)
         return image, depth
 
-    def posed(self, view: int | np.integer, image_path: str, depth_path: str) -> View:
+    def posed(self, view: int | np.integer, image_path: str, depth_path: str) -> PosedView:
         """A view from its files, with the camera that the index has for it."""
         image = read_image_to_fit(self.storage, image_path, self.size)
         intrinsics = scale_intrinsics(
             torch.from_numpy(self.intrinsics[view]), read_size(self.storage, image_path), image.shape[:2]
         )
-        return View(
+        return PosedView(
             image=image,
             depth=read_depth_to_fit(self.storage, depth_path, read_depth, *image.shape[:2]),
             intrinsics=intrinsics,
@@ -173,7 +173,7 @@ class MegaDepth(IndexedPairs):
 
     label = "megadepth"
 
-    def view(self, index: int, side: int) -> View:
+    def view(self, index: int, side: int) -> PosedView:
         try:
             return super().view(index, side)
         except FileNotFoundError:

@@ -17,7 +17,7 @@ from jaxtyping import Float64, UInt16
 
 from retracker.data import safe_pickle
 from retracker.data.cache import DiskCache
-from retracker.data.recordings import Pairs, View, read_depth_to_fit, read_image_to_fit, read_size
+from retracker.data.recordings import Pairs, PosedView, read_depth_to_fit, read_image_to_fit, read_size
 from retracker.data.storage import Storage
 from retracker.geometry.camera import invert, scale_intrinsics
 from retracker.media.depth import MILLIMETRE, read_depth_png
@@ -57,7 +57,7 @@ class ScanNet(Pairs):
             raise ValueError(
                 f"{self.storage.where(index.folder)}: has no <scan>.npz with the pairs of a scan"
             )
-        decode = partial(read_names, min_score=index.min_score, max_pairs=index.max_pairs)
+        decode = partial(read_pair_index, min_score=index.min_score, max_pairs=index.max_pairs)
         label = f"pairs {index.min_score} {index.max_pairs}"
         paths = [f"{index.folder}/{name}" for name in names]
         self.pairs = np.concatenate([self.storage.array(path, decode, label) for path in paths])
@@ -75,7 +75,7 @@ class ScanNet(Pairs):
     def name(self, index: int) -> str:
         return f"scannet/{self._scan(index)}/{self.pairs[index, 2]}-{self.pairs[index, 3]}"
 
-    def view(self, index: int, side: int) -> View:
+    def view(self, index: int, side: int) -> PosedView:
         scan, frame = self._scan(index), self.pairs[index, 2 + side]
         if scan not in self.cameras:
             raise ValueError(f"{self.storage.where(self.index.intrinsics)}: has no intrinsics of {scan}")
@@ -84,7 +84,7 @@ class ScanNet(Pairs):
         image = read_image_to_fit(self.storage, f"{folder}/color/{frame}.jpg", self.size)
         camera = torch.from_numpy(self.cameras[scan] + HALF_PIXEL)
         camera_to_world = torch.from_numpy(self.storage.load(f"{folder}/pose/{frame}.txt", read_matrix))
-        return View(
+        return PosedView(
             image=image,
             depth=read_depth_to_fit(self.storage, depth_path, read_depth, *image.shape[:2]),
             intrinsics=scale_intrinsics(camera, read_size(self.storage, depth_path), image.shape[:2]),
@@ -96,7 +96,7 @@ class ScanNet(Pairs):
         return f"scene{scene:04d}_{scan:02d}"
 
 
-def read_names(path: Path, min_score: float | int, max_pairs: int) -> UInt16[np.ndarray, "M 4"]:
+def read_pair_index(path: Path, min_score: float | int, max_pairs: int) -> UInt16[np.ndarray, "M 4"]:
     """The pairs of one index file that are used."""
     content = safe_pickle.load(path)
     try:

@@ -6,7 +6,7 @@ from functools import lru_cache
 
 from torch.utils.data import Dataset
 
-from retracker.data.recordings import Pairs, View
+from retracker.data.recordings import Pairs, PosedView
 from retracker.data.synthetic import ClipSettings, render
 from retracker.data.synthetic.content import DIFFICULTIES
 from retracker.data.synthetic.posed import GROUPS, posed_view
@@ -131,5 +131,5 @@ class SyntheticPosed(Pairs):
     def name(self, index: int) -> str:
         return f"synthetic_posed/{self.difficulty}-{self.seed}-{index}"
 
-    def view(self, index: int, side: int) -> View:
+    def view(self, index: int, side: int) -> PosedView:
         return posed_view(training_seed(self.seed, index), self.difficulty, self.size, side)

@@ -13,11 +13,11 @@ from retracker.data.synthetic.content import (
     Difficulty,
     assemble,
     draw_lamp,
-    film,
     no_lamp,
     sample_scene,
+    sample_sensor,
 )
-from retracker.data.synthetic.scene import ATLAS_TILES, Posed, Scene, follow, pose, raycast
+from retracker.data.synthetic.scene import ATLAS_TILES, Posed, Scene, pose, raycast, trace_points
 from retracker.data.synthetic.seeds import SeededRandom
 from retracker.data.synthetic.textures import PHOTOGRAPHS, TEXTURES, draw_texture
 from retracker.types import Queries, TensorStruct
@@ -32,7 +32,7 @@ STEP = 0.05  # of the depth: walls that meet in a crease have a smaller one, and
 
 
 @dataclass(frozen=True, kw_only=True)
-class Clip(TensorStruct):
+class SceneClip(TensorStruct):
     """A scene and N points followed through it; axis B is 1 until clips are put together."""
 
     scene: Scene
@@ -55,7 +55,7 @@ class Candidates(TensorStruct):
     returns: Bool[Tensor, " P"]  # leaves the frame after birth and is visible again
 
 
-def draw_clip(seed: int, settings: ClipSettings) -> Clip:
+def sample_clip(seed: int, settings: ClipSettings) -> SceneClip:
     """Everything about one clip but its pixels, drawn from ``seed`` on the CPU."""
     for attempt in range(ATTEMPTS):
         rng = SeededRandom(seed, attempt)
@@ -65,7 +65,7 @@ def draw_clip(seed: int, settings: ClipSettings) -> Clip:
         chosen = _choose(points, settings, GROUPS[group], rng)
         if chosen is not None:
             tracks, birth = points.xy[:, chosen].float(), points.birth[chosen]
-            return Clip(
+            return SceneClip(
                 scene=scene,
                 queries=Queries(xy=tracks[birth, torch.arange(len(birth))][None], frame=birth[None]),
                 tracks=tracks[None],
@@ -89,7 +89,7 @@ def _scene(settings: ClipSettings, difficulty: Difficulty, rng: SeededRandom) ->
     scene = Scene(
         camera=camera,
         surfaces=assemble(parts, rng),
-        film=film(settings, difficulty, rng),
+        film=sample_sensor(settings, difficulty, rng),
         lamp=draw_lamp(rng) if settings.shaded > 0 and rng.chance(settings.shaded) else no_lamp(),
         atlas=atlas,
         time=torch.arange(settings.num_frames, dtype=torch.float64) * settings.frame_stride,
@@ -118,7 +118,7 @@ def _usual_speed(scene: Scene) -> Float[Tensor, ""]:
     steps = []
     for index, moment in enumerate(moments[0]):
         now = points.map(lambda value, index=index: value[:, index].flatten(1))
-        xy, visible, _ = follow(scene, now, torch.stack([moment, moment + 1])[None])
+        xy, visible, _ = trace_points(scene, now, torch.stack([moment, moment + 1])[None])
         own = ~scene.surfaces.attached[0, now.surface[0]] & visible[0].all(0)
         step = (xy[0, 1] - xy[0, 0]).norm(dim=-1)[own]
         steps.append(step[step > STILL])
@@ -135,7 +135,7 @@ def _candidates(scene: Scene, settings: ClipSettings, rng: SeededRandom) -> Cand
     posed = pose(scene, scene.time[:, births])  # one time per point
     _, points = raycast(posed, x[:, None, None], y[:, None, None])  # 1 P 1 1
     points = points.map(lambda value: value[:, :, 0, 0])
-    xy, visible, inside = (value[0] for value in follow(scene, points, scene.time))
+    xy, visible, inside = (value[0] for value in trace_points(scene, points, scene.time))
     alive = torch.arange(len(visible))[:, None] >= births
     step = (xy[1:] - xy[:-1]).norm(dim=-1) * (visible[1:] & visible[:-1])
     run = hidden = torch.zeros(count, dtype=torch.long)

@@ -10,7 +10,7 @@ from math import cos, pi, sin
 import torch
 from torch import Tensor
 
-from retracker.data.synthetic.scene import Camera, Film, Lamp, Surfaces, Waves
+from retracker.data.synthetic.scene import Camera, Lamp, Sensor, Surfaces, Waves
 from retracker.data.synthetic.seeds import SeededRandom
 from retracker.data.synthetic.textures import PHOTO_SHARE
 
@@ -120,7 +120,7 @@ def sample_scene(
     return parts, _camera(focal, settings, difficulty, rng)
 
 
-def film(settings: ClipSettings, difficulty: Difficulty, rng: SeededRandom) -> Film:
+def sample_sensor(settings: ClipSettings, difficulty: Difficulty, rng: SeededRandom) -> Sensor:
     """Blur, brightness and noise of one clip."""
     # Brightness follows a sine with jumps; no two frames differ by more than the difficulty allows.
     frames = torch.arange(settings.num_frames)
@@ -138,7 +138,7 @@ def film(settings: ClipSettings, difficulty: Difficulty, rng: SeededRandom) -> F
     noise = rng.uniform(0.0, difficulty.noise)
     if not settings.photometric:
         gain, shutter, noise = torch.ones_like(gain), 0.0, 0.0
-    return Film(
+    return Sensor(
         gain=gain.float(),
         shutter=torch.tensor(shutter, dtype=torch.float64),
         noise=torch.tensor(noise, dtype=torch.float64),

@@ -12,7 +12,7 @@ import torch
 from jaxtyping import Float
 from torch import Tensor
 
-from retracker.data.recordings import View
+from retracker.data.recordings import PosedView
 from retracker.data.synthetic.content import (
     CAMERA_REACH,
     SWINGS,
@@ -21,18 +21,18 @@ from retracker.data.synthetic.content import (
     foreground_object,
     no_lamp,
 )
-from retracker.data.synthetic.render import draw
+from retracker.data.synthetic.render import render_frames
 from retracker.data.synthetic.scene import (
     ATLAS_TILES,
     Camera,
-    Film,
     Scene,
+    Sensor,
     Waves,
-    follow,
     pixel_centres,
     pose,
     raycast,
     rotation,
+    trace_points,
 )
 from retracker.data.synthetic.seeds import RESERVED, SeededRandom
 from retracker.data.synthetic.textures import TEXTURES, draw_texture
@@ -64,7 +64,7 @@ GROUPS = {
 }
 
 
-def posed_view(seed: int, difficulty: str, size: int, side: int) -> View:
+def posed_view(seed: int, difficulty: str, size: int, side: int) -> PosedView:
     """View 0 or 1 of the pair of ``seed``, size x size px; ``train`` mixes the difficulties."""
     scene = posed_scene(seed, difficulty, size)
     film, time = scene.film, scene.time[:, side : side + 1]
@@ -77,8 +77,8 @@ def posed_view(seed: int, difficulty: str, size: int, side: int) -> View:
     intrinsics = torch.eye(3, dtype=torch.float64)
     intrinsics[[0, 1], [0, 1]] = scene.camera.focal[0] * zoom.exp()
     intrinsics[:2, 2] = scene.camera.centre[0]
-    return View(
-        image=draw(replace(scene, time=time, film=film))[0, 0].permute(1, 2, 0).contiguous().numpy(),
+    return PosedView(
+        image=render_frames(replace(scene, time=time, film=film))[0, 0].permute(1, 2, 0).contiguous().numpy(),
         depth=torch.where(depth.isfinite(), depth, 0.0)[0, 0].float().numpy(),
         intrinsics=intrinsics,
         pose=matrix,
@@ -127,7 +127,7 @@ def _geometry(baseline: Baseline, size: int, rng: SeededRandom) -> Scene:
         parts.append(replace(part, base=[*place, *angles, *rest], swings={}, drift={}))
     camera, surfaces = _camera(focal * size, baseline, size, rng), assemble(parts, rng)
     gain = 1 + rng.uniform(-baseline.exposure, baseline.exposure) * torch.tensor([[0.5], [-0.5]])
-    film = Film(
+    film = Sensor(
         gain=gain + rng.uniforms(6, -0.2, 0.2).view(2, 3) * baseline.exposure,
         shutter=torch.tensor(0.0, dtype=torch.float64),
         noise=torch.tensor(rng.uniform(0.0, baseline.noise), dtype=torch.float64),
@@ -191,5 +191,5 @@ def overlap(scene: Scene, side: int) -> float:
     posed = pose(scene, scene.time[:, side : side + 1])
     depth, points = raycast(posed, steps * scene.width, steps[:, None] * scene.height)
     points = points.map(lambda value: value.flatten(1))
-    _, visible, _ = follow(scene, points, scene.time[:, 1 - side, None])
+    _, visible, _ = trace_points(scene, points, scene.time[:, 1 - side, None])
     return float((visible[:, 0] & depth.flatten(1).isfinite()).double().mean())

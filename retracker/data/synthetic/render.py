@@ -7,17 +7,17 @@ import torch
 from jaxtyping import Float, UInt8
 from torch import Tensor
 
-from retracker.data.synthetic.clip import Clip, draw_clip
+from retracker.data.synthetic.clip import SceneClip, sample_clip
 from retracker.data.synthetic.content import ClipSettings
 from retracker.data.synthetic.scene import (
     Hit,
     Scene,
     Surfaces,
-    flow_between,
     hits,
     lighting,
     pixel_centres,
     pose,
+    scene_flow,
 )
 from retracker.geometry.coords import sample_image
 from retracker.types import VideoSample
@@ -29,14 +29,14 @@ RAYS_AT_ONCE = 1 << 18  # bounds memory; a block of about this many rays is work
 
 def render(seeds: Sequence[int], settings: ClipSettings) -> VideoSample:
     """One clip per seed as a batch. A clip's bytes depend on its seed and the settings alone."""
-    clip = join([draw_clip(seed, settings) for seed in seeds])
+    clip = join([sample_clip(seed, settings) for seed in seeds])
     flow = None
     if settings.dense_flow:
-        frames = [flow_between(clip.scene, 0, target) for target in range(settings.num_frames)]
+        frames = [scene_flow(clip.scene, 0, target) for target in range(settings.num_frames)]
         flow = frames[0].map(lambda *values: torch.stack(values, dim=1), *frames[1:])
         flow = replace(flow, displacement=flow.displacement.float())
     return VideoSample(
-        video=draw(clip.scene),
+        video=render_frames(clip.scene),
         queries=clip.queries,
         tracks=clip.tracks,
         visible=clip.visible,
@@ -47,7 +47,7 @@ def render(seeds: Sequence[int], settings: ClipSettings) -> VideoSample:
     )
 
 
-def join(clips: Sequence[Clip]) -> Clip:
+def join(clips: Sequence[SceneClip]) -> SceneClip:
     """Put clips of equal settings together along B; those with fewer surfaces repeat the wall as absent."""
     count = max(clip.scene.surfaces.present.shape[1] for clip in clips)
     padded = []
@@ -60,7 +60,7 @@ def join(clips: Sequence[Clip]) -> Clip:
     return padded[0].map(lambda *values: torch.cat(values), *padded[1:])
 
 
-def draw(scene: Scene) -> UInt8[Tensor, "B T 3 H W"]:
+def render_frames(scene: Scene) -> UInt8[Tensor, "B T 3 H W"]:
     """Render every frame of every scene."""
     blurred = scene.film.shutter > 0
     video = scene.atlas.new_empty((*scene.time.shape, 3, scene.height, scene.width))

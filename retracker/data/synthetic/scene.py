@@ -88,7 +88,7 @@ class Lamp(TensorStruct):
 
 
 @dataclass(frozen=True, kw_only=True)
-class Film(TensorStruct):
+class Sensor(TensorStruct):
     """How light becomes grey levels."""
 
     gain: Float[Tensor, "*A T 3"]
@@ -105,7 +105,7 @@ class Scene(TensorStruct):
     camera: Camera
     surfaces: Surfaces
     lamp: Lamp
-    film: Film
+    film: Sensor
     atlas: UInt8[Tensor, "*A 3 SK K"]  # ATLAS_TILES of K x K texels, one below the other
     time: Float[Tensor, "*A T"]  # when each frame is taken
     height: int
@@ -165,12 +165,12 @@ def raycast(posed: Posed, x: Tensor, y: Tensor) -> tuple[Float[Tensor, "B F P Q"
     return depth, Material(surface=index, u=u, v=v)
 
 
-def follow(
+def trace_points(
     scene: Scene, points: Material, time: Float[Tensor, "B F"]
 ) -> tuple[Float[Tensor, "B F P 2"], Bool[Tensor, "B F P"], Bool[Tensor, "B F P"]]:
     """Tracks of material points (``B P``) in px, whether each is visible, and whether it is in the frame."""
     posed = pose(scene, time)
-    xy, depth = project(posed, points)
+    xy, depth = project_points(posed, points)
     nearest = raycast(posed, *xy[..., None, :].unbind(-1))[0][..., 0]
     inside = (xy >= 0).all(-1) & (xy[..., 0] < scene.width) & (xy[..., 1] < scene.height)
     return xy, inside & ((nearest - depth).abs() <= SAME_DEPTH * depth), inside
@@ -182,12 +182,12 @@ def pixel_centres(scene: Scene) -> tuple[Float[Tensor, " W"], Float[Tensor, "H 1
     return x, y[:, None]
 
 
-def flow_between(scene: Scene, source: int, target: int) -> DenseFlow:
+def scene_flow(scene: Scene, source: int, target: int) -> DenseFlow:
     """Where every pixel of frame ``source`` is in frame ``target``: displacement ``B H W 2`` and validity."""
     x, y = pixel_centres(scene)
     shape = (scene.height, scene.width)
     depth, points = raycast(pose(scene, scene.time[:, source, None]), x, y)
-    xy, visible, _ = follow(scene, points.map(lambda p: p.flatten(1)), scene.time[:, target, None])
+    xy, visible, _ = trace_points(scene, points.map(lambda p: p.flatten(1)), scene.time[:, target, None])
     solid, visible = depth[:, 0].isfinite(), visible[:, 0].unflatten(1, shape)
     displacement = xy[:, 0].unflatten(1, shape) - torch.stack([x.expand(shape), y.expand(shape)], dim=-1)
     valid = solid & visible
@@ -204,7 +204,7 @@ def pose(scene: Scene, time: Float[Tensor, "B F"]) -> Posed:
     world_to_camera = rotation(view[..., :3])[:, None].mT.expand(*motion.shape[:-1], 3, 3)
     place, axes = motion[..., :3], rotation(motion[..., 3:6])
     attached = surfaces.attached[..., None, None]
-    place = torch.where(attached, place, transform(world_to_camera, place - view[:, None, :, 3:6]))
+    place = torch.where(attached, place, matvec(world_to_camera, place - view[:, None, :, 3:6]))
     # A product written as a sum, so that its last bit does not depend on how much is in the batch.
     turned = (world_to_camera[..., :, :, None] * axes[..., None, :, :]).sum(-2)
     axes = torch.where(attached[..., None], axes, turned)
@@ -221,7 +221,7 @@ def pose(scene: Scene, time: Float[Tensor, "B F"]) -> Posed:
     return Posed(
         surfaces=surfaces,
         rays=torch.cat([rays[..., :2], (local[..., 2] - shifted)[..., None]], dim=-1),
-        origin=-transform(local, place),
+        origin=-matvec(local, place),
         axes=axes * scale[..., None, :],
         place=place,
         square=torch.cat([bend, ball[..., None]], dim=-1),
@@ -243,7 +243,7 @@ def rotation(angles: Float[Tensor, "*A 3"]) -> Float[Tensor, "*A 3 3"]:
     return torch.stack(rows, dim=-2)
 
 
-def transform(a: Float[Tensor, "*A 3 3"], x: Float[Tensor, "*A 3"]) -> Float[Tensor, "*A 3"]:
+def matvec(a: Float[Tensor, "*A 3 3"], x: Float[Tensor, "*A 3"]) -> Float[Tensor, "*A 3"]:
     """Matrix times vector, written as a sum for the same reason as the product in ``pose``."""
     return (a * x[..., None, :]).sum(-1)
 
@@ -313,7 +313,7 @@ def _material(surface: SimpleNamespace, x: Tensor, y: Tensor, z: Tensor) -> tupl
     return torch.where(surface.round, ball_u, u), torch.where(surface.round, ball_v, v)
 
 
-def project(posed: Posed, points: Material) -> tuple[Float[Tensor, "B F P 2"], Float[Tensor, "B F P"]]:
+def project_points(posed: Posed, points: Material) -> tuple[Float[Tensor, "B F P 2"], Float[Tensor, "B F P"]]:
     """Where material points (``B P``) are in the image (px) at each of the posed times, and how deep."""
     u, v = points.u[:, None], points.v[:, None]
     # The octahedral map's inverse.

@@ -8,16 +8,16 @@ from jaxtyping import Bool, Float, Int, UInt8
 from torch import Tensor
 
 from retracker.data.synthetic import ClipSettings
-from retracker.data.synthetic.clip import draw_clip
-from retracker.data.synthetic.render import draw
+from retracker.data.synthetic.clip import sample_clip
+from retracker.data.synthetic.render import render_frames
 from retracker.data.synthetic.scene import (
     Scene,
-    follow,
+    matvec,
     pixel_centres,
     pose,
     raycast,
     rotation,
-    transform,
+    trace_points,
 )
 
 
@@ -51,7 +51,7 @@ def rendered(
     settings = ClipSettings(
         difficulty=difficulty, num_frames=num_frames, num_points=num_points, height=height, width=width
     )
-    clip = draw_clip(seed, settings)
+    clip = sample_clip(seed, settings)
     scene = without_film(frozen(clip.scene) if static else clip.scene)
     return truth_of(scene, clip.tracks[0], clip.visible[0])
 
@@ -64,9 +64,9 @@ def truth_of(scene: Scene, tracks: Tensor, visible: Tensor) -> Truth:
     intrinsics[:, :2, 2] = scene.camera.centre[0]
     poses = torch.eye(4, dtype=torch.float64).repeat(len(view), 1, 1)
     poses[:, :3, :3] = rotation(view[:, :3]).mT
-    poses[:, :3, 3] = -transform(poses[:, :3, :3], view[:, 3:6])
+    poses[:, :3, 3] = -matvec(poses[:, :3, :3], view[:, 3:6])
     return Truth(
-        video=draw(scene)[0],
+        video=render_frames(scene)[0],
         tracks=tracks,
         visible=visible,
         depth=depth[0],
@@ -82,7 +82,7 @@ def positions_of(truth: Truth, source: int, xy: Tensor, target: int) -> tuple[Te
     scene = truth.scene
     x, y = xy.to(scene.time.dtype)[:, None].unbind(-1)  # N 1
     _, points = raycast(pose(scene, scene.time[:, source, None]), x, y)
-    found, visible, _ = follow(scene, points.map(lambda p: p.flatten(1)), scene.time[:, target, None])
+    found, visible, _ = trace_points(scene, points.map(lambda p: p.flatten(1)), scene.time[:, target, None])
     return found[0, 0], visible[0, 0]
 
 

@@ -16,7 +16,7 @@ from layouts.truth import Truth, positions_of, rendered, truth_of
 from PIL import Image
 
 from retracker.data.recordings import Pairs
-from retracker.data.synthetic.scene import flow_between
+from retracker.data.synthetic.scene import scene_flow
 from retracker.types import DenseFlow
 
 FRAMES = (0, 5)
@@ -54,7 +54,7 @@ def still(seed: int) -> Truth:
 
 def true_flow(truth: Truth, source: int = FRAMES[0], target: int = FRAMES[1]) -> DenseFlow:
     """From every pixel centre of one frame to another, exact: displacement 1 H W 2, valid 1 H W."""
-    return flow_between(truth.scene, source, target)
+    return scene_flow(truth.scene, source, target)
 
 
 def true_places(truth: Truth, xy: torch.Tensor, source: int = FRAMES[0], target: int = FRAMES[1]) -> tuple:
