@@ -44,7 +44,9 @@ class ReTrackerPoints(TrackingModel):
         # Imported on use: it loads torch, and this module is imported also for those who only look at films.
         tracking = importlib.import_module("retracker.napari.tracking")
         film, xy = tracking.LayerFrames(inputs.video), tracking.to_xy(inputs.keypoints)
-        found = tracking.follow(self.model, film, xy, range(len(film)), progress_callback, stop_callback)
+        found = tracking.track_points(
+            self.model, film, xy, range(len(film)), progress_callback, stop_callback
+        )
         return RawModelOutputs(
             keypoints=tracking.to_yx(found.tracks),
             keypoint_features={"visible": found.visible.numpy(), "confidence": found.confidence.numpy()},
