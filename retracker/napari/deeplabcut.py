@@ -42,7 +42,8 @@ class ReTrackerPoints(TrackingModel):
         self, inputs: TrackingModelInputs, progress_callback: Any, stop_callback: Any, **_: Any
     ) -> RawModelOutputs:
         # Imported on use: it loads torch, and this module is imported also for those who only look at films.
-        tracking = importlib.import_module("retracker.napari.tracking")
+        from retracker.napari import tracking  # noqa: PLC0415
+
         film, xy = tracking.LayerFrames(inputs.video), tracking.to_xy(inputs.keypoints)
         found = tracking.track_points(
             self.model, film, xy, range(len(film)), progress_callback, stop_callback
