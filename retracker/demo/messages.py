@@ -152,6 +152,7 @@ def progress_of(session: Session, *, since: int) -> dict[str, Any]:
         "num_frames": session.clip.num_frames,
         "next": since + len(found),
         "found": found,
+        "cuts": sorted(job.cuts),
         **job.pace(),
     }
 

@@ -86,6 +86,7 @@ class Job:
         self._done: list[tuple[float, dict[str, Any]]] = []  # s, and a frame for the page
         self._asked = monotonic()
         self.stopped = False
+        self.cuts: frozenset[int] = frozenset()  # the first frames behind hard cuts
         self.future: Future[None] = Future()  # its own ending, set by the worker
 
     @property

@@ -9,14 +9,16 @@ from itertools import islice
 from typing import Any
 
 import numpy as np
+import torch
 from jaxtyping import UInt8
 from torch import Tensor, nn
 
 from retracker.demo.points import BUSY, Segment, UserError, naming
 from retracker.demo.session import Job, Session
 from retracker.inference.tracking import OnlineTracker
+from retracker.media.cuts import CutFinder, visible_across_cuts
 from retracker.media.video import read_frames
-from retracker.types import FrameTracks
+from retracker.types import FrameTracks, Tracks
 
 RUN_BYTES, LONGEST_RUN = 64 * 2**20, 32  # of raw frames read in one go on the way back
 
@@ -41,7 +43,7 @@ class Worker:
                 raise UserError("there is nothing to track: every point is known in every frame", BUSY)
             passes = [[one for one in segments if one.forward], [one for one in segments if not one.forward]]
             passes = [some for some in passes if some]
-            job = session.job = Job(sum(len(read_in_order(some)) for some in passes))
+            job = session.job = Job(sum(len(frame_span(some)) for some in passes))
             session.revision += 1
             self._jobs = [other for other in self._jobs if other.active] + [job]
         job.future.add_done_callback(report_failure)
@@ -79,21 +81,25 @@ class Worker:
         if not job.future.set_running_or_notify_cancel():
             return
         for segments in passes:
-            span = read_in_order(segments)
+            span = frame_span(segments)
             if segments[0].forward:
                 frames = enumerate(frame for _, frame in session.timed_frames())
                 numbered: NumberedFrames = islice(frames, span.start, span.stop)
             else:
                 numbered = read_backwards(session, span)
-            last = span.start
+            last, shots = span.start, CutFinder()
             with naming(clip.path, clip.name):
                 tracker = OnlineTracker(self._net, self._image_size)
                 for last, frame, found, keys in track_segments(tracker, numbered, segments):
                     session.frames.offer(last, frame)
                     job.advance(record(session, last, found, keys))
+                    shots.see(frame)
                     yield
                     if job.stopped:
-                        return
+                        break
+            hide_behind_cuts(session, segments, span[: span.index(last) + 1], shots.cuts)
+            if job.stopped:
+                return
             if segments[0].forward and last < span[-1]:
                 session.shorten(last + 1)
 
@@ -117,7 +123,7 @@ def track_segments(
         yield t, frame, found, [tracked[number].key for number in found.ids.tolist()]
 
 
-def read_in_order(segments: list[Segment]) -> range:
+def frame_span(segments: list[Segment]) -> range:
     """The frames to look at, in that order."""
     if segments[0].forward:
         return range(min(one.start.t for one in segments), max(one.end for one in segments))
@@ -141,6 +147,23 @@ def record(session: Session, t: int, found: FrameTracks, keys: list[int]) -> dic
         for key, xy, seen, sure in zip(keys, tracks, visible, confidence, strict=True):
             session.points[key].record(t, xy, seen, float(sure))
     return {"t": t, "ids": keys, "visible": visible} | rounded(tracks, confidence)
+
+
+def hide_behind_cuts(session: Session, segments: list[Segment], done: range, cuts: list[int]) -> None:
+    """Hide points behind cuts, which count frames of ``done``, until they are found surely."""
+    if not cuts:
+        return
+    with session.lock:
+        session.job.cuts |= {max(done[cut - 1], done[cut]) for cut in cuts}
+        for key, start, end in (one for one in segments if one.start.t in done):
+            first, point = done.index(start.t), session.points[key]
+            times = list(done[first : first + abs(end - start.t)])
+            xy, visible, confidence = (
+                torch.from_numpy(x[times])[:, None] for x in (point.xy, point.visible, point.confidence)
+            )
+            found = Tracks(tracks=xy, visible=visible, confidence=confidence)
+            own = [cut - first for cut in cuts if 0 < cut - first < len(times)]
+            point.visible[times] = visible_across_cuts(found, torch.tensor([0]), own)[:, 0].numpy()
 
 
 def rounded(xy: np.ndarray, confidence: np.ndarray) -> dict[str, list]:

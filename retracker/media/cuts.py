@@ -64,8 +64,13 @@ def differ(one: UInt8[np.ndarray, "h w 3"], other: UInt8[np.ndarray, "h w 3"]) -
     """Whether two small pictures are of different shots."""
     if 0.5 * np.abs(colours(one) - colours(other)).sum() < OTHER_COLOURS:
         return False
+    return shared_structure(one, other) < SAME_STRUCTURE
+
+
+def shared_structure(one: UInt8[np.ndarray, "h w 3"], other: UInt8[np.ndarray, "h w 3"]) -> float:
+    """How well each of two small pictures is found near its place in the other, up to 1."""
     grey = [cv2.cvtColor(picture, cv2.COLOR_RGB2GRAY) for picture in (one, other)]
-    return min(found_again(*grey), found_again(*grey[::-1])) < SAME_STRUCTURE
+    return min(found_again(*grey), found_again(*grey[::-1]))
 
 
 def colours(picture: UInt8[np.ndarray, "h w 3"]) -> Float[np.ndarray, " bins"]:

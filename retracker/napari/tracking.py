@@ -5,19 +5,25 @@ whole numbers at their corners.
 """
 
 from collections.abc import Callable, Sequence
+from dataclasses import replace
 from typing import Any
 
 import numpy as np
 import torch
-from jaxtyping import Float, Float32
+from jaxtyping import Bool, Float, Float32, Int, UInt8
 from torch import Tensor, nn
 
 from retracker.inference.frames import inside
+from retracker.inference.matching import Matches, match
 from retracker.inference.tracking import OnlineTracker
+from retracker.media.cuts import SURE, differ, shared_structure, thumbnail
 from retracker.media.sources import FrameArray
-from retracker.types import Tracks
+from retracker.types import FrameTracks, Tracks
 
 PIXEL_CENTRE = 0.5
+FAR_APART = 0.65  # shared structure of two frames; fast pans stay above it
+SURROUNDINGS, FAR_APART_NEARBY = 0.25, 0.8  # share of the sides around a point, and the same limit there
+STILL = 4  # grey levels by which most pixels of a static camera differ at most
 
 
 def to_xy(points: Float[np.ndarray, "N D"]) -> Float32[Tensor, "N 2"]:
@@ -59,24 +65,66 @@ def track_points(
 ) -> Tracks:
     """Find points, given in the first of some frames (raster px), in all of them, one after another.
 
-    ``numbers`` say which frames of the film, in any order. They need not follow each other in time: each step
-    looks for a point in the whole frame. Points outside the frame are hidden everywhere. ``progress`` is told
-    how many frames of how many are done; once ``stop`` returns True, the tracks end.
+    ``numbers`` say which frames of the film, in any order. A frame that is far apart from the one before is
+    also matched with the first. Points go on from their matches if these are more confident, and are hidden
+    from there until they are found surely. Points outside the frame are hidden everywhere. ``progress`` is
+    told how many frames of how many are done; once ``stop`` returns True, the tracks end.
     """
     frames, tracker, hidden = FrameArray(film), OnlineTracker(model), torch.zeros(len(xy))
-    answers = [Tracks(tracks=xy, visible=hidden.bool(), confidence=hidden)]
+    answers, lost = [Tracks(tracks=xy, visible=hidden.bool(), confidence=hidden)], hidden.bool()
     for done, number in enumerate(numbers, start=1):
         if stop():
             break
         frame = frames.read([number])[0]
         if done == 1:
-            ids = inside(xy, (frame.shape[-2], frame.shape[-1])).nonzero()[:, 0]
-            tracker.add_queries(xy[ids])
-        found = tracker.step(frame)
+            first = before = frame
+            asked = rows = inside(xy, (frame.shape[-2], frame.shape[-1])).nonzero()[:, 0]  # rows: by id
+            tracker.add_queries(xy[asked])
+        jumped = asked[far_apart(before, frame, answers[-1].tracks[asked])]
+        if len(jumped):
+            matches = match(model, first, frame, xy[jumped])
+            matches, lost[jumped] = matches[matches.confidence > SURE], True
+            rows = torch.cat([rows, jumped[matches.index]])
+            found = step_with_matches(tracker, frame, matches, rows)
+        else:
+            found = tracker.step(frame)
         here = answers[0].map(Tensor.clone)
         for name in ("tracks", "visible", "confidence"):
-            getattr(here, name)[ids] = getattr(found, name)
-        answers.append(here)
+            getattr(here, name)[rows[found.ids]] = getattr(found, name)
+        lost, before = lost & (here.confidence <= SURE), frame
+        answers.append(replace(here, visible=here.visible & ~lost))
         progress(done, len(numbers))
     given, *others = answers
     return given.map(lambda *parts: torch.stack(parts)[1:], *others)
+
+
+def far_apart(
+    before: UInt8[Tensor, "3 H W"], frame: UInt8[Tensor, "3 H W"], xy: Float[Tensor, "N 2"]
+) -> Bool[Tensor, " N"]:
+    """For which points (px) two frames do not belong together: for all if the camera has jumped, or, before a
+    camera that stands still, for those whose surroundings have."""
+    small = thumbnail(before), thumbnail(frame)
+    apart = torch.full((len(xy),), differ(*small) or shared_structure(*small) < FAR_APART)
+    if apart.any() or np.median(np.abs(small[0].astype(int) - small[1])) > STILL:
+        return apart
+    size = torch.tensor(frame.shape[:0:-1])
+    window = (size * SURROUNDINGS).ceil()
+    corners = (xy - window / 2).clamp(min=0).minimum(size - window)
+    for n, (left, top, right, bottom) in enumerate(torch.cat([corners, corners + window], -1).int().tolist()):
+        one, other = (thumbnail(image[:, top:bottom, left:right]) for image in (before, frame))
+        apart[n] = shared_structure(one, other) < FAR_APART_NEARBY
+    return apart
+
+
+def step_with_matches(
+    tracker: OnlineTracker, frame: UInt8[Tensor, "3 H W"], matches: Matches, rows: Int[Tensor, " ids"]
+) -> FrameTracks:
+    """Track a frame in which matches start as new queries. Of a point's two tracks, which have the same entry
+    in ``rows``, the more confident one goes on."""
+    tracker.add_queries(matches.points_b)
+    found = tracker.step(frame)
+    found.confidence[len(found.ids) - len(matches) :] = matches.confidence
+    best = {int(rows[found.ids[i]]): i for i in found.confidence.argsort(stable=True).tolist()}
+    kept = sorted(best.values())
+    tracker.remove_queries(set(found.ids.tolist()) - set(found.ids[kept].tolist()))
+    return found.map(lambda x: x[kept])

@@ -10,7 +10,7 @@ import pytest
 import torch
 
 from retracker.media.track_files import read_tracks
-from retracker.media.video import VideoWriter, probe
+from retracker.media.video import VideoWriter, probe, read_video, write_video
 
 NUM_FRAMES = 6  # of the clip
 WIDTH, HEIGHT = 128, 96
@@ -304,3 +304,15 @@ def test_two_clicks_on_a_known_length_give_a_speed(opened):
     page.select_option("#quantity", "x")
     go(page, 0)
     page.wait_for_selector("#strip-label:has-text('1.00 m ')")  # 40 px
+
+
+def test_a_cut_is_named_and_the_point_hidden_behind_it(tab, clip, tmp_path):
+    page, (video, _) = tab.page, read_video(clip)
+    write_video(tmp_path / "cut.mp4", torch.cat([video, (255 - video.flip(-1, -2)) // 2]), fps=8)
+    page.set_input_files("#file", tmp_path / "cut.mp4")
+    page.wait_for_selector('#stage[data-frame="0"]')
+    page.mouse.click(*place(page, 40, 30))
+    wait_for_points(page, 1)
+    track(page)
+    page.wait_for_selector(f"#toast:has-text('Cut before frame {NUM_FRAMES}')")
+    assert not any(held(page)[0]["visible"][NUM_FRAMES:]) and tab.errors == []

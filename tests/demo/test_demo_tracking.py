@@ -16,7 +16,7 @@ from retracker.demo.session import Job, Session, open_clip
 from retracker.demo.worker import Worker
 from retracker.inference.tracking import track
 from retracker.media.track_files import read_tracks
-from retracker.media.video import VideoWriter, iterate_timed, probe, read_video
+from retracker.media.video import VideoWriter, iterate_timed, probe, read_video, write_video
 
 NUM_FRAMES = 6  # of the clip
 CLICKS = [[40.5, 30.25], [100.0, 60.0]]
@@ -53,6 +53,20 @@ def test_backwards_too_is_what_python_calls_backward(page, net, clip, tmp_path):
     expected = track(net, clip, [[3, *xy] for xy in CLICKS], backward=True)
     for name in ARRAYS:
         assert torch.equal(getattr(found, name), getattr(expected, name)), name
+
+
+@pytest.mark.parametrize("t", [1, 10])
+def test_points_are_hidden_behind_a_cut_as_from_python(t, net, clip, tmp_path):
+    video, path = read_video(clip)[0], tmp_path / "cut.mp4"
+    write_video(path, torch.cat([video, (255 - video.flip(-1, -2)) // 2]), fps=8)
+    session, worker = Session(open_clip(path, path.name), tmp_path), Worker(net, None)
+    session.add(t, CLICKS)
+    worker.start(session, backward=True)
+    session.job.future.result()
+    worker.close()
+    expected = track(net, path, [[t, *xy] for xy in CLICKS], backward=True)
+    assert session.job.cuts == {NUM_FRAMES} and not expected.visible.all()
+    assert [point.visible.tolist() for point in session.points.values()] == expected.visible.T.tolist()
 
 
 def test_a_correction_changes_this_point_from_there_on_and_nothing_else(page, net, clip, tmp_path):

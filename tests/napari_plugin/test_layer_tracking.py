@@ -2,11 +2,12 @@
 
 import numpy as np
 import pytest
+import skimage.data
 import torch
 
 from retracker.checkpoint import load
 from retracker.inference.tracking import track
-from retracker.napari.tracking import LayerFrames, to_xy, to_yx, track_points
+from retracker.napari.tracking import LayerFrames, far_apart, to_xy, to_yx, track_points
 
 
 @pytest.fixture(scope="module")
@@ -69,6 +70,25 @@ def test_points_are_followed_as_by_track(model, film, backward):
     assert torch.equal(found.tracks, expected.tracks)
     assert torch.equal(found.visible, expected.visible)
     assert torch.equal(found.confidence, expected.confidence)
+
+
+def test_frames_that_do_not_belong_together_are_matched_and_tracked_on():
+    net, photo = load("tiny"), skimage.data.astronaut()[::2, ::2]
+    net.image_size, turned = 192, photo[::-1, ::-1]
+    film = np.stack([photo, turned, np.roll(turned, 3, axis=1), skimage.data.coffee()[:256, :256], photo])
+    xy = torch.tensor([[-1.0, 0.0], [102.0, 51.0], [84.0, 174.0], [150.0, 170.0]])
+    found = track_points(net, LayerFrames(film), xy, range(5), quiet, lambda: False)
+    assert found.visible.sum(1).tolist() == [3, 3, 3, 0, 3]
+    truth = torch.stack([256 - xy, 256 - xy + torch.tensor([3, 0]), xy])
+    assert (found.tracks[[1, 2, 4]] - truth)[:, 1:].abs().max() < 1
+
+
+def test_before_a_static_camera_only_points_on_what_has_jumped_are_matched():
+    photo = torch.from_numpy(skimage.data.astronaut()).permute(2, 0, 1)
+    other, xy = photo.clone(), torch.tensor([[220.0, 120.0], [400.0, 511.0]])
+    other[:, 40:200, 140:300] = photo[:, 300:460, 100:260]
+    assert far_apart(photo, other, xy).tolist() == [True, False]
+    assert not far_apart(photo, photo.roll(5, -1), xy).any()
 
 
 def test_grey_films_of_16_bits_are_tracked_as_those_of_8(model, film):

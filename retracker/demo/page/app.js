@@ -79,6 +79,10 @@ const tracking = new Tracking({
   ended: (progress) => {
     if (progress.condition === "failed") tell(progress.error, { bad: true });
     if (progress.num_frames !== clip.num_frames) reopen();
+    else if (progress.cuts.length) own("GET").then(take).then(() => render());
+    if (progress.cuts.length && progress.condition !== "failed") {
+      tell(`Cut before frame ${progress.cuts.join(", ")}: points are hidden behind it until they are found surely`);
+    }
     render();
   },
 });

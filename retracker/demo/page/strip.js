@@ -46,12 +46,15 @@ export class Strip {
       context.fillRect(INSET, place.y(0.5), width - 2 * INSET, 1);
     }
     const point = points.find((one) => one.id === selected);
-    if (this.look.curves) drawCurves(context, this.look.curves, selected, { width, height, ...place });
-    else if (point) drawOne(context, point, numFrames, place);
-    else drawAll(context, points, numFrames, place);
+    if (!this.look.curves) {
+      if (point) drawOne(context, point, numFrames, place);
+      else drawAll(context, points, numFrames, place);
+    }
     context.fillStyle = "rgb(14 16 20 / .72)"; // frames that are not to be tracked
     context.fillRect(0, 0, place.x(span[0]), height);
     context.fillRect(place.x(span[1]), 0, width, height);
+    // Above the shade, which would hide the numbers of their axis.
+    if (this.look.curves) drawCurves(context, this.look.curves, selected, { width, height, ...place });
     context.fillStyle = "rgb(255 255 255 / .9)";
     context.fillRect(place.x(t) - 0.75, 0, 1.5, height);
   }
