@@ -8,6 +8,7 @@
 # outputs/release (RETRACKER_OUT): tiny.safetensors with fitted thresholds, and a table beside the weights it came
 # from. Nothing is installed: copy the file to retracker/weights/ if you like the table. Everything is rendered on
 # the fly; on a machine with a GPU the renderer uses the CPU cores beside it (data.num_workers=14).
+# textures=<folder of films or photographs> gives the sprites real textures.
 set -euo pipefail
 [[ "${1:-}" =~ ^[0-9]+(\.[0-9]+)?$ ]] || { echo "usage: $0 MINUTES [hydra overrides]" >&2; exit 2; }
 MINUTES="$1"; shift
@@ -30,7 +31,7 @@ else
         "$PYTHON" tools/convert_checkpoint.py "$START" "$OUT/$CHUNK/start.safetensors"
         START="$OUT/$CHUNK/start.safetensors"
     fi
-    STEPS="$("$PYTHON" tools/steps_in.py "$MINUTES" tiny_release "$@" | tail -n 1)"
+    STEPS="$("$PYTHON" tools/steps_in.py "$MINUTES" tiny_sprites "$@" | tail -n 1)"
     echo "chunk $CHUNK: $STEPS steps in about $MINUTES minutes, from $START"
     printf '%s\n' "$CHUNK" "$STEPS" "$START" > "$OUT/unfinished"
 fi
@@ -38,7 +39,7 @@ FROM=()
 [[ "$START" == none ]] || FROM=("ckpt=$START")
 # The seed is the chunk's own: no chunk shows what another one did.
 SEED="$(( $(cksum <<< "$CHUNK" | cut -d' ' -f1) % 1000000 ))"
-"$PYTHON" -m retracker.train +experiment=tiny_release "paths.output_dir=$OUT/$CHUNK" "total_steps=$STEPS" \
+"$PYTHON" -m retracker.train +experiment=tiny_sprites "paths.output_dir=$OUT/$CHUNK" "total_steps=$STEPS" \
     "seed=$SEED" resume=auto "${FROM[@]}" "$@" || [[ $? -eq 75 ]] # 75: told to stop, and saved
 "$PYTHON" - "$OUT/$CHUNK/checkpoints/last.ckpt" "$STEPS" <<'PY' || exit 0
 import sys

@@ -1,7 +1,6 @@
 # @package _global_
-# The recipe of the packaged weights `tiny`: rendered clips and pairs, one network for tracking and matching.
+# The recipe of the packaged weights `tiny-v1`: rendered clips and pairs, one network for tracking and matching.
 # 2 clips per step. Nothing to download; excludes the photographs of the benchmark photo_homographies.
-# tools/train_release.sh runs it from the packaged weights.
 defaults:
   - joint
   - /dataset@data.train.fast: synthetic

@@ -1,4 +1,5 @@
-# The architecture of the packaged weights, for CPUs and laptops: frozen XFeat features at strides 8, 4 and 2.
+# For CPUs and laptops: frozen XFeat features at strides 8, 4 and 2. The packaged `tiny` adds two optional layers,
+# +model.backbone.lateral=true and +model.refiner.peaks=true; ckpt= and resume= bring them along.
 defaults:
   - /backbone@backbone: xfeat
   - /descriptor@descriptor: none

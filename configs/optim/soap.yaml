@@ -1,4 +1,4 @@
-# SOAP: Adam in the eigenbasis of each layer's gradients. A step takes a little longer, and far fewer are needed.
+# SOAP: Adam in the eigenbasis of each layer's gradients.
 defaults:
   - adamw
   - _self_
