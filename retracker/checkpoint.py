@@ -31,8 +31,8 @@ from retracker.pretrained import load_backbone_weights as load_backbone_weights
 from retracker.pretrained import read_torch as read_torch
 
 MODELS = "retracker.models."  # the only package that a checkpoint may name
-# Layers that a configuration may add to a part. They start at zero, so trained nets can be given them.
-OPTIONAL_LAYERS = (("backbone", "lateral"), ("refiner", "peaks"))
+# Layers that a configuration may add to a part. Their weights start at zero: trained nets can be given them.
+OPTIONAL_LAYERS = (("backbone", "lateral"), ("refiner", "peaks"), ("choice", "redetect"))
 PREFIX = "net."  # what Lightning puts before the names of our net's tensors
 
 

@@ -36,6 +36,7 @@ data:
   batch_size: 1
 model:
   backbone: {frozen: false, lateral: true}
+  choice: {redetect: true}
   refiner: {peaks: true}
 module:
   optimisation: {backbone_lr_scale: 0.3}

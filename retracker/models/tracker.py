@@ -17,7 +17,7 @@ from jaxtyping import Bool, Float, UInt8
 from torch import Tensor, nn
 from torch.utils.checkpoint import checkpoint
 
-from retracker.geometry.coords import sample, sample_patches
+from retracker.geometry.coords import cell_centres, sample, sample_patches
 from retracker.models.backbones.backbone import Backbone
 from retracker.models.coarse import CoarseMatcher
 from retracker.models.memory import Memory, push_context
@@ -36,6 +36,9 @@ from retracker.types import (
 )
 
 QUERY_LOGIT = 10.0  # certainty of a point in the frame of its query
+LOST = 0.3  # probability of being visible below which a point is re-detected
+PRIOR_CELLS = 3.0  # scale of the distance at which it is expected from its previous position
+BELOW_DUSTBIN = 3.5  # by which the logit of a cell that is worth a try may stay below the dustbin's
 MAX_GRAPHS = 64  # compiled versions of one function, for different sizes, dtypes and modes
 T = TypeVar("T")
 
@@ -159,9 +162,7 @@ class ReTracker(nn.Module):
         """
         num_frames = video.shape[1]
         features: list[FeaturePyramid] = []
-        # Single frames stay in a CPU's cache, and one compiled graph serves clips of all lengths.
-        at_once = 1 if self.compiled and video.is_cpu else num_frames
-        for images in video.transpose(0, 1).split(self.encoded_at_once or at_once):
+        for images in video.transpose(0, 1).split(self.encoded_at_once or num_frames):
             encoded = run_part(self.encode, images.flatten(0, 1), recompute=self.encoded_at_once > 0)
             features += chunk(encoded, len(images))
         born = queries.frame == torch.arange(num_frames, device=video.device)[:, None, None]  # T B N
@@ -273,12 +274,15 @@ class Choice(nn.Module):
 
     The previous position is preferred: replacing a good start costs sub-pixel accuracy. ``sure``: probability
     from which a match is trusted; ``far_cells``: distance from which it replaces the previous position.
+    With ``redetect`` a lost point starts at a less certain match, too, the nearer the better.
     In training ``random_share`` of all choices are random, and every start is moved by ``jitter_px``.
     """
 
-    def __init__(self, sure: float, far_cells: float, random_share: float, jitter_px: float) -> None:
+    def __init__(
+        self, sure: float, far_cells: float, random_share: float, jitter_px: float, redetect: bool = False
+    ) -> None:
         super().__init__()
-        self.sure, self.far_cells = sure, far_cells
+        self.sure, self.far_cells, self.redetect = sure, far_cells, redetect
         self.random_share, self.jitter_px = random_share, jitter_px
 
     def forward(
@@ -296,9 +300,22 @@ class Choice(nn.Module):
         jump = certain & (far | (last.occlusion > 0))
         if noise is not None:
             jump = torch.where(noise.choice < self.random_share, noise.choice < self.random_share / 2, jump)
+        xy = self._redetect(cells.detach(), grid, last) if self.redetect else last.xy
         # Certainty and occlusion start from this frame's match: sums over frames would drift.
-        start = replace(match.detach(), xy=torch.where(jump[..., None], match.xy.detach(), last.xy))
+        start = replace(match.detach(), xy=torch.where(jump[..., None], match.xy.detach(), xy))
         return start if noise is None else replace(start, xy=start.xy + self.jitter_px * noise.jitter)
+
+    def _redetect(
+        self, cells: Float[Tensor, "B N classes"], grid: Grid, last: Estimate
+    ) -> Float[Tensor, "B N 2"]:
+        """The previous positions; of lost points the best cell under a Student's t prior around them."""
+        centres = cell_centres(grid, cells.device)
+        dx, dy = ((centres[:, i] - last.xy[..., i, None]) / (PRIOR_CELLS * grid.stride) for i in range(2))
+        best = (cells[..., :-1] - 2 * (1 + dx * dx + dy * dy).log()).argmax(-1)
+        plausible = cells.gather(-1, best[..., None])[..., 0] > cells[..., -1] - BELOW_DUSTBIN
+        far = (centres[best] - last.xy).norm(dim=-1) > self.far_cells * grid.stride
+        jump = (visible_probability(last) < LOST) & plausible & far
+        return torch.where(jump[..., None], centres[best], last.xy)
 
 
 def run_part(part: Callable[..., T], *inputs: object, recompute: bool) -> T:

@@ -201,3 +201,17 @@ def test_fourier_features_tell_displacements_apart_up_to_their_reach():
     steps = torch.linspace(-15.9, 15.9, 319)[:, None]
     distance = torch.cdist(fourier(steps), fourier(steps)) + 10 * torch.eye(319)
     assert distance.min() > 0.01
+
+
+@pytest.mark.parametrize(
+    ("certainty", "near", "distant", "expected"),
+    [(-5, -2, -1, 28), (-5, -8, -1, 124), (-5, -4, -4, 4), (5, -2, -1, 4)],
+    ids=["the nearer of two", "a much better one", "none is plausible", "not lost"],
+)
+def test_a_lost_point_is_redetected_nearby(certainty, near, distant, expected):
+    cells, logit = torch.full((1, 1, 17), -30.0), torch.full((1, 1), float(certainty))
+    cells[..., 3], cells[..., 15], cells[..., 16] = near, distant, 0
+    last = Estimate(xy=torch.full((1, 1, 2), 4.0), certainty=logit, occlusion=-logit)
+    choice = Choice(sure=0.5, far_cells=1.5, random_share=0.0, jitter_px=0.0, redetect=True)
+    start = choice(cells, Grid(rows=1, columns=16, stride=8.0, offset=4.0), last, last, None)
+    assert start.xy.tolist() == [[[expected, 4]]]
