@@ -18,6 +18,8 @@ from retracker.types import FeaturePyramid, FrameTracks, TensorStruct, TrackStat
 ROUNDS = 3  # of alignment per frame and size, from where the patch lay in the last frame
 UPRIGHT_ROUNDS = 6  # from an upright patch
 BETTER = 0.25  # NCC by which a patch's own motion must beat the network's position to replace it
+IN_PLACE = 0.93  # NCC at which a patch counts as found, even if alignment cannot improve on its start
+CLOSER = 3.0  # from there on its own motion also wins by a residual, 1 - NCC, that is so many times smaller
 LEAST_NCC = 0.8  # at which a patch knows better than the network where its point is
 HELD = 0.8  # NCC at which a point stays with its patch though the network calls it occluded
 CERTAIN = 0.9  # NCC at which it is visible, too
@@ -160,7 +162,8 @@ class PointGroup:
         xy, affine, ncc, better = start.xy, start.affine, start.ncc, torch.zeros_like(born)
         for level, (patches, (values, scale)) in enumerate(zip(self.patches, levels, strict=True)):
             result = self._align(patches, values, replace(start, xy=xy * scale, affine=affine), rounds)
-            fits = to_align & result.better & (result.ncc > least)
+            in_place = self._net.follow_patches & (result.ncc > IN_PLACE)
+            fits = to_align & (result.better | in_place) & (result.ncc > least)
             xy = torch.where(fits[:, None], result.xy / scale, xy)
             affine = torch.where(fits[:, None, None], result.affine, affine)
             better, ncc = better | fits, ncc if level else result.ncc
@@ -199,6 +202,7 @@ class PointGroup:
         moved = torch.where(last.held & ~born, moved, -1.0)
         to_align = visible | (moved > HELD)
         leads = moved - BETTER * visible > torch.maximum(here, turned)
+        leads |= (moved > IN_PLACE) & (1 - torch.maximum(here, turned) > CLOSER * (1 - moved))
         xy = torch.where((to_align & leads)[:, None], ahead, start.xy)
         affine = torch.where((leads | (turned > here))[:, None, None], last.affine, start.affine)
         return replace(start, xy=xy, affine=affine), to_align

@@ -61,3 +61,10 @@ def test_a_snapshot_of_version_3_opens_with_upright_patches(clips, tiny):
     other.restore(older)
     new, old = tracker.step(clip.video[3]), other.step(clip.video[3])
     assert torch.equal(new.ids, old.ids) and (new.tracks - old.tracks).norm(dim=-1).median() < 0.2
+
+
+def test_a_patch_that_fits_already_holds_its_point_against_the_network(model, sample):
+    tracker, xy = OnlineTracker(model), torch.tensor([[20.5, 30.5], [40.0, 22.0], [33.0, 41.0]])
+    tracker.add_queries(xy)
+    tracks = torch.stack([tracker.step(sample.video[0]).tracks for _ in range(6)])  # random weights drift
+    assert (tracks - xy).abs().max() < 0.01
