@@ -50,7 +50,12 @@ if read_torch(sys.argv[1])["global_step"] < int(sys.argv[2]):
     sys.exit("interrupted: run this again to finish the chunk")
 PY
 
-"$PYTHON" tools/fit_thresholds.py "$OUT/$CHUNK/checkpoints/last.ckpt" --half --image-size 384 --most-enlarged 1.25 \
+TRAINED="$OUT/$CHUNK/checkpoints/last.ckpt"
+if [[ "$START" != none ]]; then
+    "$PYTHON" tools/interpolate_weights.py "$START" "$TRAINED" "$OUT/$CHUNK/between.safetensors"
+    TRAINED="$OUT/$CHUNK/between.safetensors"
+fi
+"$PYTHON" tools/fit_thresholds.py "$TRAINED" --half --image-size 384 --most-enlarged 1.25 \
     --write "$OUT/tiny.safetensors"
 for which in new old; do
     weights="$OUT/tiny.safetensors"
