@@ -222,7 +222,9 @@ def same_net(config: Any, kept: Any) -> bool:
         return current_target(config) == current_target(kept)
     if not (isinstance(config, Mapping) and isinstance(kept, Mapping)):
         return config == kept
-    added = config.keys() - kept.keys() - {"follow_patches"}  # which does not matter in training
+    added = (
+        config.keys() - kept.keys() - {"follow_patches", "motion_layers"}
+    )  # these do not matter in training
     target = config.get("_target_")
     defaults = inspect.signature(_find(target, "config")).parameters if added and target else {}
     return (

@@ -1,7 +1,8 @@
 """Groups of points: the network finds them, and patches of grey values hold them to a fraction of a pixel.
 
 The patch around each query is aligned with every frame by an affine map that is carried from frame to frame.
-So a point survives zoom and rotation, which change what the network sees of it.
+So a point survives zoom and rotation, which change what the network sees of it. A lost point is looked
+for where its motion layer has taken it (``motion_layers.py``).
 """
 
 from collections.abc import Callable, Sequence
@@ -11,6 +12,7 @@ import torch
 from jaxtyping import Bool, Float, Int
 from torch import Tensor
 
+from retracker.inference.motion_layers import SURE, GridFlow, LayerMotion, MotionLayers
 from retracker.inference.subpixel import PatchAlignment, Patches, determinant, extract_patches, patch_ncc
 from retracker.models.tracker import ReTracker, above_threshold
 from retracker.types import FeaturePyramid, FrameTracks, TensorStruct, TrackState, where
@@ -26,6 +28,7 @@ CERTAIN = 0.9  # NCC at which it is visible, too
 CERTAIN_CONFIDENCE = 0.9  # of such a point
 SHRUNK = 0.5  # of its first area, from where a patch says too little: it is taken anew
 RETAKEN = 8  # patches that are taken anew at once
+LOST_CONFIDENCE = 0.35  # below which a point moves with its layer
 GreyLevel = tuple[Tensor, Tensor]  # a frame's grey values, and its (x, y) px for each of the working size
 
 
@@ -60,6 +63,7 @@ class PointGroup:
         self.state: TrackState | None = None
         self.patches: tuple[Patches, ...] = ()  # of grey values around each point, at each size
         self.patch_tracks: PatchTracks | None = None
+        self.layers: MotionLayers | None = None
 
     def add(self, key: int, xy: Float[Tensor, "2"]) -> None:
         """Let a point start at ``xy`` in the next frame, in a free slot."""
@@ -70,12 +74,13 @@ class PointGroup:
         self,
         features: FeaturePyramid,
         grey_levels: Sequence[GreyLevel],
+        flow: GridFlow | None,
         visible_threshold: float | int | None,
     ) -> FrameTracks:
         """Advance by one frame; returns the points of the slots that are taken, slot by slot.
 
         With the frame's ``grey_levels``, the coarsest first, patches are aligned with it. Where one fits, its
-        position replaces the network's, which goes on from there.
+        position replaces the network's, which goes on from there. ``flow`` is that since the previous frame.
         """
         start = torch.zeros(len(self.ids), 2)
         born = torch.zeros(len(self.ids), dtype=torch.bool)
@@ -83,6 +88,8 @@ class PointGroup:
             start[slot], born[slot] = xy, True
         device = features.levels[0].map.device
         start, born = start.to(device), born.to(device)
+        before = self.state
+        layers = None if flow is None or before is None else self._move_lost_points(before, flow)
         frame, self.state = self._net.step(features, self.state, start[None], born[None])
         tracks, visible, confidence = frame.xy[0].float(), frame.visible[0], frame.confidence[0].float()
         if visible_threshold is not None:
@@ -100,6 +107,10 @@ class PointGroup:
                 shrunk = certain & (determinant(aligned.affine) < SHRUNK)
                 confidence = torch.maximum(confidence, certain * CERTAIN_CONFIDENCE)
                 visible = visible | (certain & ((visible_threshold or 0) < CERTAIN_CONFIDENCE))
+        if layers is not None and before is not None:
+            self._update_layers(layers, before, tracks, confidence, born)
+        elif grey_levels and self._net.motion_layers:
+            self.layers = MotionLayers.unknown(tracks)
         self._births = {}
         taken = [slot for slot, key in enumerate(self.ids) if key is not None]
         found = FrameTracks(
@@ -111,6 +122,34 @@ class PointGroup:
         if shrunk.any():  # asked last: the host has waited for this frame already
             self._take_patches(grey_levels, tracks, shrunk.nonzero()[:, 0], RETAKEN)
         return found
+
+    def _move_lost_points(self, state: TrackState, flow: GridFlow) -> LayerMotion:
+        """Let the search for lost points start where their layers are in the new frame."""
+        layers = self.layers
+        assert layers is not None
+        moved = LayerMotion(layers, flow)
+        lost = (layers.reliable & (layers.confidence < LOST_CONFIDENCE))[:, None]
+        last = replace(state.last, xy=torch.where(lost, moved.xy, state.last.xy))
+        self.state = replace(state, last=last, velocity=state.velocity * ~lost)
+        return moved
+
+    def _update_layers(
+        self,
+        moved: LayerMotion,
+        before: TrackState,
+        xy: Float[Tensor, "G 2"],
+        confidence: Float[Tensor, " G"],
+        born: Bool[Tensor, " G"],
+    ) -> None:
+        """Update the layers, and keep occluders out of the network's memory."""
+        assert self.state is not None
+        motion = xy - before.last.xy[0]
+        self.layers = where(born, MotionLayers.unknown(xy), moved.update(xy, motion, confidence))
+        # An uncertain point that leaves its layer is most often dragged along by what covers it.
+        dragged = moved.layers.reliable & (confidence < SURE) & ~moved.agrees(motion)
+        memory = self.state.memory
+        unwritten = replace(before.memory, keys=memory.keys, values=memory.values, filled=memory.filled)
+        self.state = replace(self.state, memory=where(dragged[None], unwritten, memory))
 
     def _start_patches(
         self, levels: Sequence[GreyLevel], xy: Float[Tensor, "G 2"], born: Bool[Tensor, " G"]

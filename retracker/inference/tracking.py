@@ -28,6 +28,7 @@ from retracker.inference.frames import (
     image_pyramid,
     tracking_size,
 )
+from retracker.inference.motion_layers import GridFlow, MotionLayers, grid_flow
 from retracker.inference.point_group import GreyLevel, PatchTracks, PointGroup
 from retracker.inference.subpixel import Patches, align_patches, grey, zoom
 from retracker.media.cuts import CutFinder, visible_across_cuts
@@ -48,7 +49,8 @@ MOST_ROWS, MOST_ANSWERS = 128, 2**20  # frames, and their tracks, that share one
 READ_BACK, READ_BACK_BYTES = 32, 2**27  # frames that are read at a time to track backward
 LAST_FRAME = 2**31 - 1  # no film is that long, and what is larger may not fit in an integer
 SETTINGS = ("image_size", "group_size", "subpixel", "max_size", "visible_threshold")
-SNAPSHOT_VERSION = 4  # 3 lacks patch_tracks
+SNAPSHOT_VERSION = 5  # 4 lacks layers and previous, 3 also patch_tracks
+GROUP_KEYS = ("ids", "state", "patches", "patch_tracks", "layers")
 SNAPSHOT_KEYS = {"version", "weights", "settings", "size", "next_id", "born", "groups"}
 Numbered = TypeVar("Numbered")
 
@@ -295,6 +297,7 @@ class OnlineTracker:
         self._groups: list[PointGroup] = []  # none without points
         self._size: Size | None = None  # of the frames
         self._small: Size | None = None  # at which the net works on them
+        self._previous: Tensor | None = None  # the last frame at that size, grey
         self._next_id = 0
         self._born: dict[int, Tensor] = {}  # queries of the next frame, by id
 
@@ -370,6 +373,7 @@ class OnlineTracker:
     def _advance(self, frame: EncodedFrame, born: Float[Tensor, "n 2"]) -> FrameTracks:
         size, small = frame.size, frame.net_size
         self._small = small
+        flow = self._flow(frame)
         for key, xy in zip(self._born, rescale(born, size, small), strict=True):
             group = next((group for group in self._groups if None in group.ids), None)
             if group is None:
@@ -377,7 +381,8 @@ class OnlineTracker:
                 self._groups.append(group)
             group.add(key, xy)
         first, *others = [
-            group.step(frame.features, frame.grey_levels, self.visible_threshold) for group in self._groups
+            group.step(frame.features, frame.grey_levels, flow, self.visible_threshold)
+            for group in self._groups
         ]
         found = first.map(lambda *parts: torch.cat(parts), *others)
         order = found.ids.argsort()
@@ -386,6 +391,14 @@ class OnlineTracker:
         tracks[len(tracks) - len(born) :] = born  # the latest ids; to the bit, whatever resizing rounds
         self._born = {}
         return replace(found, tracks=tracks)
+
+    def _flow(self, frame: EncodedFrame) -> GridFlow | None:
+        """The optical flow since the previous frame, if motion layers need it."""
+        if not (frame.grey_levels and self.model.motion_layers):
+            return None
+        values, _ = frame.grey_levels[0]
+        previous, self._previous = self._previous, values[0, 0].round().byte().cpu()
+        return None if previous is None else grid_flow(previous, self._previous).to(values.device)
 
     def state_bytes(self) -> int:
         """The memory that the points take on the model's device; it does not grow with time."""
@@ -396,7 +409,7 @@ class OnlineTracker:
             return x
 
         for group in self._groups:
-            for kept in filter(None, (group.state, group.patch_tracks, *group.patches)):
+            for kept in filter(None, (group.state, group.patch_tracks, group.layers, *group.patches)):
                 kept.map(weigh)
         return sum(sizes)
 
@@ -408,12 +421,10 @@ class OnlineTracker:
             "settings": {name: getattr(self, name) for name in SETTINGS},
             "size": self._size,
             "small": self._small,
+            "previous": _plain(self._previous),
             "next_id": self._next_id,
             "born": _plain(self._born),
-            "groups": [
-                {name: _plain(getattr(group, name)) for name in ("ids", "state", "patches", "patch_tracks")}
-                for group in self._groups
-            ],
+            "groups": [{name: _plain(getattr(group, name)) for name in GROUP_KEYS} for group in self._groups],
         }
 
     def restore(self, kept: Mapping[str, Any]) -> None:
@@ -424,8 +435,8 @@ class OnlineTracker:
         """
         if not (isinstance(kept, Mapping) and kept.keys() >= SNAPSHOT_KEYS):
             raise ValueError("expected what OnlineTracker.snapshot() returned")
-        if kept["version"] not in (3, SNAPSHOT_VERSION):
-            raise ValueError(f"expected a snapshot of version 3 or {SNAPSHOT_VERSION}, got {kept['version']}")
+        if kept["version"] not in range(3, SNAPSHOT_VERSION + 1):
+            raise ValueError(f"expected a snapshot of version 3 to {SNAPSHOT_VERSION}, got {kept['version']}")
         if kept["weights"] != digest(self.model):
             name = next((name for name in packaged() if digest(load(name)) == kept["weights"]), None)
             advice = (
@@ -437,6 +448,7 @@ class OnlineTracker:
         self.reset()
         self._size = kept["size"] and tuple(kept["size"])
         self._small = kept.get("small") and tuple(kept["small"])  # early snapshots of this version lack it
+        self._previous = _plain(kept.get("previous"))
         self._next_id = kept["next_id"]
         self._born = _plain(kept["born"])
         device = next(self.model.parameters()).device
@@ -448,6 +460,8 @@ class OnlineTracker:
             if group.patches:
                 moved = stored.get("patch_tracks") or PatchTracks.resting(group.state.last.xy[0])
                 group.patch_tracks = (PatchTracks(**moved) if isinstance(moved, dict) else moved).to(device)
+            if stored.get("layers"):
+                group.layers = MotionLayers(**stored["layers"]).to(device)
             self._groups.append(group)
 
 

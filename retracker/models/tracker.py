@@ -215,12 +215,13 @@ class ReTracker(nn.Module):
         match_threshold: float = 0.2,
         most_enlarged: float | int | None = None,
         follow_patches: bool = False,  # what older checkpoints, which lack the key, have
+        motion_layers: bool = False,
     ) -> None:
         super().__init__()
         self.backbone, self.descriptor, self.coarse = backbone, descriptor, coarse
         self.choice, self.refiner, self.memory = choice, refiner, memory
         self.image_size, self.most_enlarged = image_size, most_enlarged
-        self.follow_patches = follow_patches
+        self.follow_patches, self.motion_layers = follow_patches, motion_layers  # for inference/
         # The threshold of matches may be lower: they are verified in both directions and by geometry.
         self.visible_threshold, self.match_threshold = visible_threshold, match_threshold
         # Platt scaling (1999) of the certainty logit, fitted by tools/fit_thresholds.py.
