@@ -31,8 +31,14 @@ from retracker.pretrained import load_backbone_weights as load_backbone_weights
 from retracker.pretrained import read_torch as read_torch
 
 MODELS = "retracker.models."  # the only package that a checkpoint may name
-# Layers that a configuration may add to a part. Their weights start at zero: trained nets can be given them.
-OPTIONAL_LAYERS = (("backbone", "lateral"), ("refiner", "peaks"), ("choice", "redetect"))
+# Layers that a configuration may add to a part. Trained nets can be given them, as they start at zero;
+# separate_fine replaces layers, and needs tools/distil_backbone.py.
+OPTIONAL_LAYERS = (
+    ("backbone", "lateral"),
+    ("backbone", "separate_fine"),
+    ("refiner", "peaks"),
+    ("choice", "redetect"),
+)
 PREFIX = "net."  # what Lightning puts before the names of our net's tensors
 
 

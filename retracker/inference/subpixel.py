@@ -246,7 +246,7 @@ def grey(image: UInt8[Tensor, "3 H W"]) -> Float[Tensor, "1 1 H W"]:
     # Sums of shifted images: with a single channel, a convolution takes several times as long.
     for dim, length in ((-1, image.shape[-1]), (-2, image.shape[-2])):
         parts = (weight / sum(weights) * wide.narrow(dim, i, length) for i, weight in enumerate(weights))
-        wide = reduce(torch.add, parts)
+        wide = reduce(Tensor.add_, parts)
     return wide
 
 

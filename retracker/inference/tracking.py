@@ -26,7 +26,9 @@ from retracker.inference.frames import (
     format_size,
     grid_points,
     image_pyramid,
+    resize,
     tracking_size,
+    zoomed_size,
 )
 from retracker.inference.motion_layers import GridFlow, MotionLayers, grid_flow
 from retracker.inference.point_group import GreyLevel, PatchTracks, PointGroup
@@ -335,14 +337,17 @@ class OnlineTracker:
         small = self._small or tracking_size(self.model, size, self.image_size)
         finest = finest_size(size, self.max_size) if self.subpixel else small
         with torch.inference_mode():
-            images = image_pyramid(frame.to(next(self.model.parameters()).device), small, finest)
+            frame = frame.to(next(self.model.parameters()).device)
+            images = image_pyramid(frame, small, finest)
+            larger, fine_zoom = zoomed_size(small, finest, self.model.backbone.fine_zoom)
+            fine = () if larger == small else (resize(frame, larger)[None], fine_zoom)
             greys = [
                 (self._grey(image), (image.shape[-2], image.shape[-1])) for image in images if self.subpixel
             ]
             return EncodedFrame(
                 size=size,
                 net_size=small,
-                features=self.model.encode(images[0][None]),
+                features=self.model.encode(images[0][None], *fine),
                 grey_levels=tuple((values, zoom(small, level).to(values.device)) for values, level in greys),
             )
 

@@ -105,9 +105,18 @@ class ReTracker(nn.Module):
         last = where(state.alive, found, state.last)
         return replace(state, last=last, velocity=last.xy - state.last.xy, memory=memory)
 
-    def encode(self, images: UInt8[Tensor, "B 3 H W"]) -> FeaturePyramid:
-        """Everything that is computed of a frame before any point is looked at."""
-        pyramid = self.descriptor(self.backbone(images.float() / 255))
+    def encode(
+        self,
+        images: UInt8[Tensor, "B 3 H W"],
+        larger: UInt8[Tensor, "B 3 h w"] | None = None,
+        zoom: float = 1.0,
+    ) -> FeaturePyramid:
+        """Everything that is computed of a frame before any point is looked at.
+
+        A backbone with a ``fine_zoom`` computes its finest level from the frames ``zoom`` times ``larger``.
+        """
+        more = () if larger is None else (larger.float() / 255, zoom)
+        pyramid = self.descriptor(self.backbone(images.float() / 255, *more))
         return replace(pyramid, matching=self.coarse.encode(pyramid))
 
     def step(
@@ -311,8 +320,10 @@ class Choice(nn.Module):
     ) -> Float[Tensor, "B N 2"]:
         """The previous positions; of lost points the best cell under a Student's t prior around them."""
         centres = cell_centres(grid, cells.device)
-        dx, dy = ((centres[:, i] - last.xy[..., i, None]) / (PRIOR_CELLS * grid.stride) for i in range(2))
-        best = (cells[..., :-1] - 2 * (1 + dx * dx + dy * dy).log()).argmax(-1)
+        axes = centres[: grid.columns, 0], centres[:: grid.columns, 1]
+        dx, dy = ((axes[i] - last.xy[..., i, None]) / (PRIOR_CELLS * grid.stride) for i in range(2))
+        spread = ((1 + dx * dx)[..., None, :] + (dy * dy)[..., None]).flatten(-2)
+        best = cells[..., :-1].sub(spread.log(), alpha=2).argmax(-1)
         plausible = cells.gather(-1, best[..., None])[..., 0] > cells[..., -1] - BELOW_DUSTBIN
         far = (centres[best] - last.xy).norm(dim=-1) > self.far_cells * grid.stride
         jump = (visible_probability(last) < LOST) & plausible & far

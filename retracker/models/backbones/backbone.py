@@ -25,6 +25,7 @@ class Backbone(nn.Module):
     channels: tuple[int, ...]
     strides: tuple[float, ...]
     offsets: tuple[float, ...]
+    fine_zoom = 1.0  # above 1, ``forward`` also takes an image up to so much larger, for the finest level
 
     def weight_targets(self) -> "tuple[WeightTarget, ...]":
         """The parts that can start from released weights: none, unless a subclass names them."""

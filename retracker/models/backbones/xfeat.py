@@ -2,6 +2,7 @@
 
 from collections.abc import Sequence
 from contextlib import nullcontext
+from dataclasses import replace
 from typing import Any
 
 import torch
@@ -18,6 +19,8 @@ from retracker.types import FeaturePyramid, LocalFeatures
 STRIDE = 32  # px: XFeat takes images whose sides are multiples of it
 COARSE_NORM = 4.0  # length of the coarsest features, against which the lateral ones must grow
 CHROMA_GAIN = 4.0  # colours differ far less than grey values do
+FINE_CHANNELS = 16  # of the first layers with ``separate_fine``
+FINE_ZOOM = 1.5  # by which its image may be larger; the search window shrinks by as much
 HEADS = ("heatmap_head.", "keypoint_head.", "fine_matcher.")  # its detector and matcher are left out
 
 
@@ -26,7 +29,8 @@ class XFeat(Backbone):
     the finer ones are fused with a trained CNN.
 
     ``channels`` are those of the levels (the first is XFeat's), ``stem_channels`` those of the trained CNN;
-    ``frozen`` keeps XFeat's own weights as they are; with ``lateral`` the levels exchange features.
+    ``frozen`` keeps XFeat's own weights as they are; with ``lateral`` the levels exchange features. With
+    ``separate_fine`` the finest level has two layers of its own, cheap enough to run on a larger image.
     """
 
     strides = (8.0, 4.0, 2.0)
@@ -35,7 +39,12 @@ class XFeat(Backbone):
     offsets = (4.0, 2.0, 1.0)
 
     def __init__(
-        self, channels: Sequence[int], stem_channels: int, frozen: bool, lateral: bool = False
+        self,
+        channels: Sequence[int],
+        stem_channels: int,
+        frozen: bool,
+        lateral: bool = False,
+        separate_fine: bool = False,
     ) -> None:
         super().__init__()
         if len(channels) != 3 or channels[0] != Trunk.channels[0]:
@@ -45,24 +54,48 @@ class XFeat(Backbone):
         self.trunk = freeze(Trunk()) if frozen else Trunk()
         _, trunk4, trunk2 = Trunk.channels
         # A 4x4 kernel of stride 2 with padding 1 centres its cells on stride/2, a 3x3 one would at 0.5 px.
-        self.stem = nn.Conv2d(3, stem_channels, 4, stride=2, padding=1)
-        self.fuse2 = nn.Conv2d(stem_channels + trunk2, channels[2], 3, padding=1)
-        self.down = nn.Conv2d(channels[2], stem_channels, 4, stride=2, padding=1)
+        self.stem = nn.Conv2d(3, FINE_CHANNELS if separate_fine else stem_channels, 4, stride=2, padding=1)
+        early = self.stem.out_channels + trunk2
+        self.separate_fine = separate_fine
+        if separate_fine:
+            self.fine_zoom = FINE_ZOOM
+            self.fine = nn.Sequential(
+                nn.Conv2d(3, FINE_CHANNELS, 6, stride=2, padding=2),
+                nn.ReLU(inplace=True),
+                nn.Conv2d(FINE_CHANNELS, channels[2], 3, padding=1),
+            )
+        else:
+            self.fuse2 = nn.Conv2d(early, channels[2], 3, padding=1)
+        self.down = nn.Conv2d(early if separate_fine else channels[2], stem_channels, 4, stride=2, padding=1)
         self.fuse4 = nn.Conv2d(stem_channels + trunk4, channels[1], 3, padding=1)
         self.residual = zero_residual(channels[0], channels[0])
         self.lateral = Lateral(channels) if lateral else None
         self.train(self.training)
 
-    def forward(self, images: Float[Tensor, "B 3 H W"]) -> FeaturePyramid:
-        """Encode RGB in [0, 1] of any size."""
+    def forward(
+        self,
+        images: Float[Tensor, "B 3 H W"],
+        larger: Float[Tensor, "B 3 h w"] | None = None,
+        zoom: float = 1.0,
+    ) -> FeaturePyramid:
+        """Encode RGB in [0, 1] of any size; ``separate_fine`` takes the same, ``zoom`` times ``larger``."""
         image = pad_to_multiple(normalise(images.contiguous()), STRIDE)
-        image = image.contiguous(memory_format=torch.channels_last)
+        grey, image = image.mean(1, keepdim=True), image.contiguous(memory_format=torch.channels_last)
         with torch.no_grad() if self.frozen else nullcontext():
-            trunk8, trunk4, trunk2 = self.trunk(image.mean(1, keepdim=True))
-        map2 = self.fuse2(torch.cat([F.relu(self.stem(image)), trunk2], 1))
-        map4 = self.fuse4(torch.cat([F.relu(self.down(F.relu(map2))), trunk4], 1))
+            trunk8, trunk4, trunk2 = self.trunk(grey)
+        early = torch.cat([self.stem(image).relu_(), trunk2], 1)
+        if self.separate_fine:
+            sharp = image if larger is None else pad_to_multiple(normalise(larger.contiguous()), 2)
+            map2 = self.fine(sharp.contiguous(memory_format=torch.channels_last))
+        else:
+            map2 = self.fuse2(early)
+            early = F.relu(map2)
+        map4 = self.fuse4(torch.cat([self.down(early).relu_(), trunk4], 1))
         maps = trunk8 + self.residual(trunk8), map4, map2
-        return self.pyramid(maps if self.lateral is None else self.lateral(image, *maps), images)
+        pyramid = self.pyramid(maps if self.lateral is None else self.lateral(image, *maps), images)
+        *coarser, fine = pyramid.levels
+        fine = replace(fine, stride=fine.stride / zoom, offset=fine.offset / zoom)
+        return replace(pyramid, levels=(*coarser, fine))
 
     def weight_targets(self) -> tuple[WeightTarget, ...]:
         def without_heads(state: dict[str, Tensor]) -> dict[str, Tensor]:
