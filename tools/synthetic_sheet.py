@@ -7,9 +7,10 @@ from jaxtyping import UInt8
 from torch import Tensor
 
 from retracker.commands.arguments import OneLineParser
-from retracker.data.synthetic import ClipSettings, render
+from retracker.data.synthetic import ClipSettings
+from retracker.data.synthetic.clip import render_one
 from retracker.media.image import write_image
-from retracker.types import VideoSample
+from retracker.types import VideoSample, stack
 
 DOT = 1  # radius, px
 
@@ -33,7 +34,7 @@ def main() -> None:
         height=arguments.size,
         width=arguments.size,
     )
-    sample = render(range(arguments.seed, arguments.seed + arguments.clips), settings)
+    sample = stack([render_one(arguments.seed + index, settings) for index in range(arguments.clips)])
     picked = torch.linspace(0, arguments.frames - 1, arguments.columns).round().long()
     rows = [sheet_row(sample, clip, picked, dots=not arguments.plain) for clip in range(arguments.clips)]
     write_image(arguments.out, torch.cat(rows, dim=1))

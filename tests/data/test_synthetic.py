@@ -7,7 +7,7 @@ import torch
 import torch.nn.functional as F
 from compare import same
 from hydra.utils import instantiate
-from layouts.truth import without_film
+from layouts.truth import with_ideal_sensor
 
 from retracker.configuration import compose_config
 from retracker.data.datasets.synthetic import (
@@ -19,23 +19,25 @@ from retracker.data.datasets.synthetic import (
     clip_seed,
 )
 from retracker.data.supervision import warp_by_depth
-from retracker.data.synthetic import ClipSettings, posed, render, textures
-from retracker.data.synthetic.clip import sample_clip
-from retracker.data.synthetic.content import GROUPS, no_lamp
+from retracker.data.synthetic import ClipSettings, posed, textures
+from retracker.data.synthetic.clip import render_one, sample_clip
+from retracker.data.synthetic.content import GROUPS
 from retracker.data.synthetic.render import render_frames
 from retracker.data.synthetic.scene import (
-    hits,
-    lighting,
+    Light,
+    intersect,
     pixel_centres,
     pose,
     project_points,
     raycast,
     rotation,
     scene_flow,
+    shading,
     trace_points,
 )
 from retracker.data.synthetic.seeds import RESERVED, training_seed
 from retracker.geometry.coords import sample_image
+from retracker.types import stack
 
 HEIGHT, WIDTH = 72, 96
 
@@ -55,28 +57,21 @@ def centres(scene):
     return torch.stack([x.expand(HEIGHT, WIDTH), y.expand(HEIGHT, WIDTH)], -1)
 
 
-def test_a_clip_depends_on_its_seed_alone_and_not_on_its_batch():
-    settings = small("train", shaded=0.5, grey=0.5, dense_flow=True)
-    together = render(range(2), settings)
-    for index in range(2):
-        one = replace(
-            together.map(lambda x, index=index: x[index : index + 1]), name=together.name[index:][:1]
-        )
-        assert same(render([index], settings), one)
-    assert not torch.equal(together.video[0], together.video[1])
+def test_a_clip_depends_on_its_seed_alone():
+    settings = small("train", shaded=0.5, grey=0.5, num_frames=3)
+    clip, other, again = (render_one(seed, settings) for seed in (0, 1, 0))
+    assert same(clip, again) and not torch.equal(clip.video, other.video)
     points, size = torch.arange(24), torch.tensor([WIDTH, HEIGHT])
-    for clip in (together.map(lambda x, index=index: x[index]) for index in range(2)):
-        assert torch.equal(clip.tracks[clip.queries.frame, points], clip.queries.xy)
-        assert clip.visible[clip.queries.frame, points].all() and clip.tracks.isfinite().all()
-        assert ((clip.tracks >= 0) & (clip.tracks < size)).all(-1)[clip.visible].all()
+    assert torch.equal(clip.tracks[clip.queries.frame, points], clip.queries.xy)
+    assert clip.visible[clip.queries.frame, points].all() and clip.tracks.isfinite().all()
+    assert ((clip.tracks >= 0) & (clip.tracks < size)).all(-1)[clip.visible].all()
 
 
 def test_a_visible_pixel_keeps_its_colour_when_followed(clips):
-    """Without film, colour sampled along a flow vector agrees, up to resampling of the fine texture."""
-    for clip in clips:
-        scene = without_film(clip.scene)
-        video = render_frames(scene)[0].float()
-        flow = scene_flow(scene, 1, 3)
+    """With an ideal sensor, colour along a flow vector agrees, up to resampling of the fine texture."""
+    for scene, *_ in clips:
+        video = render_frames(with_ideal_sensor(scene)).float()
+        flow = scene_flow(scene, 1, [3])
         target = (centres(scene) + flow.displacement[0]).flatten(0, 1).float()
         found = sample_image(video[3][None], target[None])[0].T.view(3, HEIGHT, WIDTH)
         valid = flow.valid[0]
@@ -94,32 +89,31 @@ def test_visibility_agrees_with_a_z_buffer_filled_from_the_surfaces(clips):
         inside = (column >= 0) & (column < WIDTH) & (row >= 0) & (row < HEIGHT)
         return row.clamp(0, HEIGHT - 1), column.clamp(0, WIDTH - 1), inside
 
-    for clip in clips[1:]:
-        scene = clip.scene
+    for scene, queries, tracks, visible in clips[1:]:
         x = (torch.arange(WIDTH * 2, dtype=torch.float64) + 0.5) / 2
         y = (torch.arange(HEIGHT * 2, dtype=torch.float64) + 0.5)[:, None] / 2
-        _, points = raycast(pose(scene, scene.time[:, [0, 2, 3, 4, 5]]), x, y)
-        now = pose(scene, scene.time[:, 4:5])
-        xy, depth = project_points(now, points.map(lambda p: p.flatten(1)))
+        _, points = raycast(pose(scene, scene.time[[0, 2, 3, 4, 5]]), x, y)
+        now = pose(scene, scene.time[4:5])
+        xy, depth = project_points(now, points.map(torch.flatten))
         row, column, inside = pixels(xy[0, 0])
         z_buffer = torch.full((HEIGHT * WIDTH,), torch.inf, dtype=torch.float64)
         flat = (row * WIDTH + column)[inside]
         z_buffer = z_buffer.scatter_reduce(0, flat, depth[0, 0][inside], "amin").view(1, 1, HEIGHT, WIDTH)
         nearest, farthest = -F.max_pool2d(-z_buffer, 3, 1, 1), F.max_pool2d(z_buffer, 3, 1, 1)
         # The queries, found again from their pixels alone: one time per point.
-        x, y = clip.queries.xy[0].double()[:, None, None].unbind(-1)
-        _, own = raycast(pose(scene, scene.time[:, clip.queries.frame[0]]), x, y)
-        xy, depth = project_points(now, own.map(lambda p: p[:, :, 0, 0]))
-        assert torch.allclose(xy[0, 0].float(), clip.tracks[0, 4], atol=1e-3)
+        x, y = queries.xy.double()[:, None, None].unbind(-1)
+        _, own = raycast(pose(scene, scene.time[queries.frame]), x, y)
+        xy, depth = project_points(now, own.map(torch.flatten))
+        assert torch.allclose(xy[0, 0].float(), tracks[4], atol=1e-3)
         row, column, inside = pixels(xy[0, 0])
         smooth = (farthest < 1.05 * nearest)[0, 0, row, column]  # outlines are not for a z-buffer of pixels
         predicted = inside & (depth[0, 0] <= nearest[0, 0, row, column] * 1.05)
         tried = smooth | ~inside
-        assert tried.float().mean() > 0.4 and torch.equal(predicted[tried], clip.visible[0, 4][tried])
+        assert tried.float().mean() > 0.4 and torch.equal(predicted[tried], visible[4][tried])
 
 
 def test_dense_flow_agrees_with_the_tracks_and_leads_back(clips):
-    sample = render([3], small("medium", dense_flow=True, first_frame_share=1.0))
+    sample = stack([render_one(3, small("medium", dense_flow=True, first_frame_share=1.0))])
     flow = sample.flow
     assert flow.valid[0, 0].float().mean() > 0.99 and flow.displacement[0, 0].abs().max() < 1e-3
     assert not (flow.valid & flow.absent).any()
@@ -127,8 +121,8 @@ def test_dense_flow_agrees_with_the_tracks_and_leads_back(clips):
     expected = sample_image(flow.displacement[0, 5].permute(2, 0, 1)[None], sample.queries.xy)[0]
     near = (expected + sample.queries.xy[0] - sample.tracks[0, 5]).norm(dim=-1)[sample.visible[0, 5]]
     assert near.median() < 0.05
-    scene = clips[1].scene
-    there, back = scene_flow(scene, 0, 4), scene_flow(scene, 4, 0)
+    scene = clips[1][0]
+    there, back = scene_flow(scene, 0, [4]), scene_flow(scene, 4, [0])
     target = (centres(scene) + there.displacement).flatten(1, 2).float()
     returned = sample_image(back.displacement.permute(0, 3, 1, 2).float(), target).view(1, HEIGHT, WIDTH, 2)
     known = sample_image(back.valid[:, None].float(), target).view(1, HEIGHT, WIDTH) == 1
@@ -137,44 +131,41 @@ def test_dense_flow_agrees_with_the_tracks_and_leads_back(clips):
 
 
 @pytest.mark.parametrize("seed", [3, 8])
-def test_a_shade_is_the_cosine_of_lamp_and_normal(seed):
+def test_a_shade_is_the_cosine_of_light_and_normal(seed):
     """Normals are taken from depth alone, by central differences."""
-    scene = sample_clip(seed, small(num_frames=3)).scene
-    posed_then, (x, y) = pose(scene, scene.time[:, :1]), pixel_centres(scene)
-    towards = torch.tensor([0.3, -0.5, -0.8], dtype=torch.float64)
-    lamp = replace(scene.lamp, towards=(towards / towards.norm())[None], ambient=torch.zeros(1).double())
+    scene, *_ = sample_clip(seed, small(num_frames=3))
+    surfaces, (x, y) = pose(scene, scene.time[:1]), pixel_centres(scene)
+    light = Light(direction=F.normalize(x.new_tensor([0.3, -0.5, -0.8]), dim=0), ambient=0.0, gloss=0.0)
 
     def points(right, down):
-        depth = hits(posed_then, x + right, y + down).depth[:, 0, 0]
-        focal, centre = posed_then.focal[0, 0, 0], scene.camera.centre[0]
-        view = [(x + right - centre[0]) / focal, (y + down - centre[1]) / focal, torch.ones(())]
+        depth = torch.cat([intersect(each, x + right, y + down).depth for each in surfaces])
+        focal = surfaces[0].focal
+        view = [(x + right - WIDTH / 2) / focal, (y + down - HEIGHT / 2) / focal, torch.ones(())]
         return torch.stack([part * depth for part in view], dim=-1)  # S H W 3
 
     normal = torch.linalg.cross(points(0.01, 0) - points(-0.01, 0), points(0, 0.01) - points(0, -0.01))
     normal = normal / normal.norm(dim=-1, keepdim=True)
     normal = torch.where((normal * points(0, 0)).sum(-1, keepdim=True) > 0, -normal, normal)
     inner = normal.isfinite().all(-1)
-    expected = (normal @ lamp.towards[0]).clamp(min=0)[inner]
-    shade, _ = lighting(lamp, posed_then, hits(posed_then, x, y).depth, x, y)
-    close = (shade[:, 0, 0][inner] - expected).abs() < 1e-4
+    expected = (normal @ light.direction).clamp(min=0)[inner]
+    shade = torch.cat([shading(light, each, intersect(each, x, y).depth, x, y)[0] for each in surfaces])
+    close = (shade[inner] - expected).abs() < 1e-4
     assert len(expected) > 3000 and expected.std() > 0.05
     assert close.double().mean() > 0.98  # but on rims, where differences reach across
 
 
-def test_light_and_film_change_frames_as_asked_for():
-    clip = sample_clip(7, small(shaded=1.0))
-    unlit = replace(clip.scene, lamp=no_lamp().map(lambda x: x[None]))
-    lit, plain = (render_frames(without_film(scene)).float() for scene in (clip.scene, unlit))
-    assert lit.mean() < plain.mean()
-    faint = replace(unlit, lamp=replace(unlit.lamp, gloss=torch.full_like(unlit.lamp.gloss, 1e-9)))
-    assert faint.lamp.lit.all() and torch.equal(render_frames(without_film(faint)).float(), plain)
+def test_light_and_sensor_change_frames_as_asked_for():
+    scene = with_ideal_sensor(sample_clip(7, small(shaded=1.0))[0])
+    lights = (scene.light, replace(scene.light, ambient=1.0, gloss=0.0), None)
+    lit, ambient, plain = (render_frames(replace(scene, light=light)).float() for light in lights)
+    assert lit.mean() < plain.mean() and torch.equal(ambient, plain)
     grey = Synthetic(3, "train", 4, 5, 48, 1, grey=1.0)[2]
     assert grey.video.shape == (4, 3, 48, 48) and torch.equal(grey.video[:, 0], grey.video[:, 1])
 
 
 def steps(**changes):
     """The fastest step of each point in some clips, px."""
-    found = [sample_clip(seed, small("medium", num_points=60, **changes)).tracks[0] for seed in range(2)]
+    found = [sample_clip(seed, small("medium", num_points=60, **changes))[2] for seed in range(2)]
     return torch.cat([tracks.diff(dim=0).norm(dim=-1).amax(0) for tracks in found])
 
 
@@ -188,9 +179,8 @@ def test_a_locked_camera_sees_the_background_stand_still_and_frames_may_lie_apar
 
 def test_textures_are_as_weak_and_as_often_photographs_as_asked_for(monkeypatch):
     def contrast(**changes):
-        atlas = torch.cat([sample_clip(seed, small(**changes)).scene.atlas[0] for seed in range(2)], dim=1)
-        tiles = atlas.split(round(1.5 * WIDTH), dim=1)
-        return torch.stack([tile.float().std(dim=(1, 2)).amax() for tile in tiles if tile.any()])
+        tiles = [tile for seed in range(2) for tile in sample_clip(seed, small(**changes))[0].textures]
+        return torch.stack([tile.float().std(dim=(1, 2)).amax() for tile in tiles])
 
     assert (contrast(weak=1.0, weak_walls=1.0) < 16).all()  # grey levels
     some = contrast(weak=1.0, weak_walls=0.0) < 16
@@ -206,11 +196,13 @@ def test_queries_gather_beside_rims():
     """Of queries of frame 0, against the map of what each of its pixels shows."""
     beside = []
     for share in (0.0, 0.9):
-        clip = sample_clip(0, small("medium", num_points=40, first_frame_share=1.0, rim_share=share))
-        posed_then = pose(clip.scene, clip.scene.time[:, :1])
-        shown = raycast(posed_then, *pixel_centres(clip.scene))[1].surface[0, 0].double()
+        scene, queries, *_ = sample_clip(
+            0, small("medium", num_points=40, first_frame_share=1.0, rim_share=share)
+        )
+        posed_then = pose(scene, scene.time[:1])
+        shown = raycast(posed_then, *pixel_centres(scene))[1].surface[0].double()
         around = F.pad(shown[None], (4, 4, 4, 4), mode="replicate")[0].unfold(0, 9, 1).unfold(1, 9, 1)
-        column, row = clip.queries.xy[0].long().unbind(-1)
+        column, row = queries.xy.long().unbind(-1)
         near = (around != shown[..., None, None]).flatten(2).any(-1)[row, column]
         beside.append(near.float().mean())
     assert beside[1] > 0.7 and beside[1] > beside[0] + 0.2
@@ -218,8 +210,8 @@ def test_queries_gather_beside_rims():
 
 @pytest.mark.parametrize("group", GROUPS)
 def test_validation_clips_hold_what_their_group_promises(group):
-    promised, clip = GROUPS[group], sample_clip(clip_seed(group, 0), VALIDATION[group])
-    tracks, visible, birth = clip.tracks[0], clip.visible[0], clip.queries.frame[0]
+    _, queries, tracks, visible = sample_clip(clip_seed(group, 0), VALIDATION[group])
+    promised, birth = GROUPS[group], queries.frame
     assert tracks.shape == (48, 64, 2) and birth.unique().numel() >= 12
     step = tracks.diff(dim=0).norm(dim=-1)[visible[1:] & visible[:-1]] / 256
     assert 0.2 * promised.speed < step.quantile(0.95) and step.max() <= promised.speed + 1e-6
@@ -270,8 +262,8 @@ def test_depth_and_cameras_lead_where_the_surfaces_are(difficulty):
     # Pixel centres: there the depth is that of the very ray, and not interpolated.
     steps = torch.arange(8, 256, 16, dtype=torch.float64) + 0.5
     xy = torch.cartesian_prod(steps, steps)
-    _, points = raycast(pose(scene, scene.time[:, :1]), *xy[:, None].unbind(-1))
-    true, visible, _ = trace_points(scene, points.map(lambda p: p.flatten(1)), scene.time[:, 1:])
+    _, points = raycast(pose(scene, scene.time[:1]), *xy[:, None].unbind(-1))
+    true, visible, _ = trace_points(scene, points.map(torch.flatten), scene.time[1:])
     found = warp_by_depth(SyntheticPosed(1, difficulty, 256, 3)[0], xy.float(), 0.02)
     both = found.visible & visible[0, 0]
     assert both.sum() > 40 and (found.visible & ~visible[0, 0]).sum() <= 0.03 * both.sum()

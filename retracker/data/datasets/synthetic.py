@@ -7,7 +7,8 @@ from functools import lru_cache
 from torch.utils.data import Dataset
 
 from retracker.data.recordings import Pairs, PosedView
-from retracker.data.synthetic import ClipSettings, render
+from retracker.data.synthetic import ClipSettings
+from retracker.data.synthetic.clip import render_one
 from retracker.data.synthetic.content import DIFFICULTIES
 from retracker.data.synthetic.posed import GROUPS, posed_view
 from retracker.data.synthetic.seeds import RESERVED, training_seed
@@ -67,12 +68,6 @@ class Synthetic(Dataset[VideoSample]):
         if not 0 <= index < self.length:
             raise IndexError(f"clip {index} of a synthetic dataset of {self.length}")
         return render_one(training_seed(self.seed, index), self.settings)
-
-
-def render_one(seed: int, settings: ClipSettings) -> VideoSample:
-    """One clip without a batch axis."""
-    sample = render([seed], settings)
-    return replace(sample.map(lambda value: value[0]), name=sample.name[0])
 
 
 class SyntheticVal(Dataset[VideoSample]):

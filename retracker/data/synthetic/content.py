@@ -1,26 +1,24 @@
-"""What a scene shows, by difficulty: background, objects, the camera's path, light and film.
+"""What a scene shows, by difficulty: background, objects, the camera's path, light and sensor.
 
 Lengths are in world units; the camera stands near the origin and looks along +z at a wall about 10 away.
 """
 
-from collections.abc import Sequence
-from dataclasses import dataclass, field
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, replace
 from math import cos, pi, sin
 
 import torch
-from torch import Tensor
 
-from retracker.data.synthetic.scene import Camera, Lamp, Sensor, Surfaces, Waves
+from retracker.data.synthetic.scene import Light, Ripple, Sensor, Surface, Waves
 from retracker.data.synthetic.seeds import SeededRandom
 from retracker.data.synthetic.textures import PHOTO_SHARE
 
-CHANNELS = 11  # of a surface's motion; see Surfaces
 SWINGS = 2  # sinusoids per channel
 BACKGROUND_DEPTH = 10.0
 # Yaw, pitch, roll (rad), x, y, z (world) and log-zoom, at excursion 1.
 CAMERA_REACH = (0.22, 0.16, 0.35, 1.3, 0.9, 0.7, 0.3)
-CALM = ((0.0, 0.0),) * 4  # no ripple: amplitudes, cycles, speeds, phases
-AMBIENT = (0.25, 0.7)  # what reaches a surface that is turned away from the lamp
+TILE = 1.5  # side of a texture, in frame widths
+AMBIENT = (0.25, 0.7)  # what reaches a surface that is turned away from the light
 GLOSS = (0.0, 0.5)  # of full white, in the middle of a highlight
 GLOSSY = 0.4  # of the lit scenes have highlights
 DIFFICULTIES = ("easy", "medium", "hard")
@@ -31,30 +29,12 @@ SHARES = (
 
 
 @dataclass(frozen=True, kw_only=True)
-class Part:
-    """One surface, in plain numbers."""
-
-    base: list[float | int]
-    # Of some channels: amplitude, frequency and phase of each sinusoid.
-    swings: dict[int, list[tuple[float, float, float]]] = field(default_factory=dict)
-    drift: dict[int, float] = field(default_factory=dict)
-    round: bool = False
-    attached: bool = False
-    mover: bool = True
-    bounded: bool = True
-    scale: Sequence[float] = (1.0, 1.0, 1.0)
-    outline: tuple[float, float, float] = (0.0, 0.0, -1.0)
-    ripple: tuple[tuple[float, float], ...] = CALM
-    density: float = 1.0
-
-
-@dataclass(frozen=True, kw_only=True)
 class Difficulty:
     """The ranges a clip of one difficulty is drawn from; lengths are shares of the frame's width."""
 
     speed: float  # no tracked point moves farther than this in one frame while it is seen
-    objects: tuple[int, int]  # how many independent movers, those that pass close to the camera included
-    occluders: tuple[int, int]  # how many of the movers pass close to the camera
+    objects: tuple[int, int]  # how many independent objects, those that pass close to the camera included
+    occluders: tuple[int, int]  # how many of the objects pass close to the camera
     occlusion: tuple[int, int]  # frames that such a pass hides a point for
     excursion: float  # how far the camera may turn and travel, 1 = a good part of the view
     nonrigid: float  # probability that a surface bends, ripples or breathes
@@ -78,14 +58,14 @@ class ClipSettings:
     frame_stride: float = 1.0  # camera frames between two frames kept; above 1 everything moves faster
     first_frame_share: float = 0.5  # of the queries, born in frame 0
     last_birth: float = 0.5  # the latest other birth, as a share of the clip
-    object_share: float = 0.5  # of the queries, on movers (where there are enough)
+    object_share: float = 0.5  # of the queries, on objects (where there are enough)
     rim_share: float | int = 0.0  # of the queries, beside the rim of a surface, on either side (likewise)
     photometric: bool = True  # blur, brightness change and noise
     dense_flow: bool = False  # add the displacement of every pixel of frame 0
     spare_held_out: bool = False  # show no photograph that matchers are measured on (textures.HELD_OUT)
     photo_share: float | int = PHOTO_SHARE  # of the textures, pieces of photographs; the rest is drawn
-    shaded: float | int = 0.0  # probability that a lamp shades the surfaces, sometimes with highlights
-    grey: float | int = 0.0  # probability that the film has no colours
+    shaded: float | int = 0.0  # probability that a light shades the surfaces, sometimes with highlights
+    grey: float | int = 0.0  # probability that the clip is greyscale
     locked: float | int = 0.0  # probability that the camera stands still
     weak: float | int | None = None  # chance of a surface with hardly any texture; None: the difficulty's
     weak_walls: float | int = 0.4  # of that chance, a wall's share: little is left to follow on weak walls
@@ -108,16 +88,16 @@ class ClipSettings:
 
 def sample_scene(
     settings: ClipSettings, difficulty: Difficulty, rng: SeededRandom
-) -> tuple[list[Part], Camera]:
-    """The surfaces of one clip and the camera that films them."""
+) -> tuple[list[Surface], Waves, float]:
+    """The surfaces of one clip, the camera's path, and its focal length in px."""
     focal = rng.uniform(0.9, 1.3)  # in widths
-    movers = rng.integer(*difficulty.objects)
-    passing = min(movers, rng.integer(*difficulty.occluders))
-    parts = background(focal, settings.width, difficulty.nonrigid, rng)
-    for _ in range(movers - passing):
-        parts.append(foreground_object(focal, settings.width, difficulty.nonrigid, rng))
-    parts += [_occluder(focal, settings, difficulty, rng) for _ in range(passing)]
-    return parts, _camera(focal, settings, difficulty, rng)
+    objects = rng.integer(*difficulty.objects)
+    passing = min(objects, rng.integer(*difficulty.occluders))
+    surfaces = background(focal, settings.width, difficulty.nonrigid, rng)
+    for _ in range(objects - passing):
+        surfaces.append(foreground_object(focal, settings.width, difficulty.nonrigid, rng))
+    surfaces += [_occluder(focal, settings, difficulty, rng) for _ in range(passing)]
+    return surfaces, _camera(settings, difficulty, rng), focal * settings.width
 
 
 def sample_sensor(settings: ClipSettings, difficulty: Difficulty, rng: SeededRandom) -> Sensor:
@@ -138,65 +118,32 @@ def sample_sensor(settings: ClipSettings, difficulty: Difficulty, rng: SeededRan
     noise = rng.uniform(0.0, difficulty.noise)
     if not settings.photometric:
         gain, shutter, noise = torch.ones_like(gain), 0.0, 0.0
-    return Sensor(
-        gain=gain.float(),
-        shutter=torch.tensor(shutter, dtype=torch.float64),
-        noise=torch.tensor(noise, dtype=torch.float64),
-        noise_seed=torch.tensor(rng.integer(0, 2**62)),
-        grey=torch.tensor(settings.grey > 0 and rng.chance(settings.grey)),
-    )
+    seed, grey = rng.integer(0, 2**62), settings.grey > 0 and rng.chance(settings.grey)
+    return Sensor(gain=gain, shutter=shutter, noise=noise, noise_seed=seed, grey=grey)
 
 
-def no_lamp() -> Lamp:
-    """Every surface shows its own colours."""
-    return _lamp([0.0, 0.0, -1.0], ambient=1.0, gloss=0.0)
-
-
-def draw_lamp(rng: SeededRandom) -> Lamp:
-    """A lamp somewhere behind the camera, to one side."""
-    towards = [*rng.uniforms(2, -1.2, 1.2).tolist(), -1.0]
+def sample_light(rng: SeededRandom) -> Light:
+    """A light somewhere behind the camera, to one side."""
+    direction = torch.tensor([*rng.uniforms(2, -1.2, 1.2).tolist(), -1.0], dtype=torch.float64)
     gloss = rng.uniform(*GLOSS) if rng.chance(GLOSSY) else 0.0
-    return _lamp(towards, ambient=rng.uniform(*AMBIENT), gloss=gloss)
+    direction = direction / direction.square().sum().sqrt()
+    return Light(direction=direction, ambient=rng.uniform(*AMBIENT), gloss=gloss)
 
 
-def _lamp(towards: list[float], ambient: float, gloss: float) -> Lamp:
-    direction = torch.tensor(towards, dtype=torch.float64)
-    return Lamp(
-        towards=direction / direction.square().sum().sqrt(),
-        ambient=torch.tensor(ambient, dtype=torch.float64),
-        gloss=torch.tensor(gloss, dtype=torch.float64),
-    )
+def shift_textures(surfaces: Sequence[Surface], rng: SeededRandom) -> list[Surface]:
+    """Give the texture of each surface a random offset."""
+    return [replace(surface, shift=rng.uniforms(2, 0.0, 4096.0).tolist()) for surface in surfaces]
 
 
-def assemble(parts: list[Part], rng: SeededRandom) -> Surfaces:
-    """Turn S parts into one record of tensors with axis S."""
-
-    def table(name: str) -> Tensor:
-        return torch.tensor([getattr(part, name) for part in parts], dtype=torch.float64)
-
-    swings = torch.zeros(len(parts), CHANNELS, SWINGS, 3, dtype=torch.float64)
-    drift = torch.zeros(len(parts), CHANNELS, dtype=torch.float64)
-    for row, part in enumerate(parts):
-        for channel, waves in part.swings.items():
-            swings[row, channel, : len(waves)] = torch.tensor(waves, dtype=torch.float64)
-        for channel, rate in part.drift.items():
-            drift[row, channel] = rate
-    amplitude, frequency, phase = swings.unbind(-1)
-    motion = Waves(base=table("base"), drift=drift, amplitude=amplitude, frequency=frequency, phase=phase)
-    size, cycles, speed, phase = table("ripple").unbind(1)
-    return Surfaces(
-        motion=motion,
-        present=torch.ones(len(parts), dtype=torch.bool),
-        **{name: table(name).bool() for name in ("round", "attached", "mover", "bounded")},
-        scale=table("scale"),
-        outline=table("outline"),
-        ripple=size,
-        ripple_waves=cycles,
-        ripple_speed=speed,
-        ripple_phase=phase,
-        density=table("density"),
-        shift=rng.uniforms(2 * len(parts), 0.0, 4096.0).double().view(-1, 2),
-    )
+def trajectory(base: Sequence, swings: Mapping[int, list], drift: Mapping[int, float]) -> Waves:
+    """Motion around ``base``; ``swings`` (amplitude, frequency, phase) and ``drift`` are by channel."""
+    start = torch.tensor(base, dtype=torch.float64)
+    table = start.new_zeros(len(base), SWINGS, 3)
+    for channel, waves in swings.items():
+        table[channel, : len(waves)] = start.new_tensor(waves)
+    amplitude, frequency, phase = table.unbind(-1)
+    rates = start.new_tensor([drift.get(channel, 0.0) for channel in range(len(base))])
+    return Waves(base=start, drift=rates, amplitude=amplitude, frequency=frequency, phase=phase)
 
 
 def _swing(amplitude: float, rng: SeededRandom) -> list[tuple[float, float, float]]:
@@ -209,50 +156,37 @@ def _swing(amplitude: float, rng: SeededRandom) -> list[tuple[float, float, floa
     ]
 
 
-def _camera(focal: float, settings: ClipSettings, difficulty: Difficulty, rng: SeededRandom) -> Camera:
+def _camera(settings: ClipSettings, difficulty: Difficulty, rng: SeededRandom) -> Waves:
     reach = [reach * difficulty.excursion * rng.uniform(0.0, 1.0) for reach in CAMERA_REACH]
     favourite = rng.integer(0, 4)  # one kind of motion is always strong, unless it is locked
     reach[favourite] = CAMERA_REACH[favourite] * difficulty.excursion * rng.uniform(0.7, 1.0)
-    waves = torch.tensor([_swing(amplitude, rng) for amplitude in reach], dtype=torch.float64)  # 7 2 3
-    still = torch.zeros(len(reach), dtype=torch.float64)
-    amplitude, frequency, phase = waves.unbind(-1)
-    if settings.locked > 0 and rng.chance(settings.locked):
-        amplitude = torch.zeros_like(amplitude)
-    return Camera(
-        motion=Waves(base=still, drift=still, amplitude=amplitude, frequency=frequency, phase=phase),
-        focal=torch.tensor(focal * settings.width, dtype=torch.float64),
-        centre=torch.tensor([settings.width / 2, settings.height / 2], dtype=torch.float64),
-    )
+    swings = {channel: _swing(amplitude, rng) for channel, amplitude in enumerate(reach)}
+    locked = settings.locked > 0 and rng.chance(settings.locked)
+    return trajectory([0] * len(reach), {} if locked else swings, {})
 
 
-def background(focal: float, width: int, nonrigid: float, rng: SeededRandom) -> list[Part]:
+def background(focal: float, width: int, nonrigid: float, rng: SeededRandom) -> list[Surface]:
     """A wall, tilted and bent towards the camera at its sides, and often a floor or ceiling that meets it."""
     density = focal * width / BACKGROUND_DEPTH * rng.uniform(0.8, 1.1)
     tilt = [rng.uniform(-0.25, 0.25), rng.uniform(-0.2, 0.2), rng.uniform(-0.4, 0.4)]
     bend = [-rng.uniform(0.0, 0.05), -rng.uniform(0.0, 0.05)]
-    ripple = _ripple(0.35, 0.12, rng) if rng.chance(nonrigid * 0.6) else CALM
-    wall = Part(
-        base=[0, 0, BACKGROUND_DEPTH, *tilt, *bend, 0, 0, 0],
-        mover=False, bounded=False, density=density, ripple=ripple,
-    )  # fmt: skip
+    ripple = _ripple(0.35, 0.12, rng) if rng.chance(nonrigid * 0.6) else Ripple()
+    motion = trajectory([0, 0, BACKGROUND_DEPTH, *tilt, *bend, 0, 0, 0], {}, {})
+    wall = Surface(motion=motion, density=density, ripple=ripple)
     if not rng.chance(0.5):
         return [wall]
     side = rng.sign()
     tilt = [rng.uniform(-0.15, 0.15), -side * rng.uniform(0.95, 1.2), 0]
-    floor = Part(
-        base=[0, side * rng.uniform(1.8, 2.6), 6.0, *tilt, 0, 0, 0, 0, 0],
-        mover=False, bounded=False, density=density * 1.3,
-    )  # fmt: skip
-    return [wall, floor]
+    motion = trajectory([0, side * rng.uniform(1.8, 2.6), 6.0, *tilt, 0, 0, 0, 0, 0], {}, {})
+    return [wall, Surface(motion=motion, density=density * 1.3)]
 
 
-def _ripple(amplitude: float, cycles: float, rng: SeededRandom) -> tuple[tuple[float, float], ...]:
-    """Two crossed shears that travel; invertible whatever their size."""
-    return (
-        (amplitude * rng.uniform(0.4, 1.0), amplitude * rng.uniform(0.4, 1.0)),
-        (cycles * rng.uniform(0.7, 1.3), cycles * rng.uniform(0.7, 1.3)),
-        (rng.sign() * rng.uniform(0.01, 0.03), rng.sign() * rng.uniform(0.01, 0.03)),
-        (rng.uniform(0.0, 1.0), rng.uniform(0.0, 1.0)),
+def _ripple(amplitude: float, frequency: float, rng: SeededRandom) -> Ripple:
+    return Ripple(
+        amplitude=[amplitude * rng.uniform(0.4, 1.0) for _ in range(2)],
+        frequency=[frequency * rng.uniform(0.7, 1.3) for _ in range(2)],
+        speed=[rng.sign() * rng.uniform(0.01, 0.03) for _ in range(2)],
+        phase=[rng.uniform(0.0, 1.0) for _ in range(2)],
     )
 
 
@@ -261,7 +195,7 @@ def _outline(rng: SeededRandom) -> tuple[float, float, float]:
     return rng.uniform(-0.45, 0.45), rng.uniform(-0.4, 0.5), hole
 
 
-def foreground_object(focal: float, width: int, nonrigid: float, rng: SeededRandom) -> Part:
+def foreground_object(focal: float, width: int, nonrigid: float, rng: SeededRandom) -> Surface:
     """An ellipsoid or a cut-out sheet somewhere in front of the wall, going its own way."""
     depth = rng.uniform(4.0, 7.0)
     unit = depth / focal  # the frame's width at that depth
@@ -279,24 +213,20 @@ def foreground_object(focal: float, width: int, nonrigid: float, rng: SeededRand
             swings |= {channel: _swing(rng.uniform(0.05, 0.2), rng) for channel in (8, 9, 10)}
         turns = {3: rng.uniform(-0.03, 0.03), 4: rng.uniform(-0.02, 0.02), 5: rng.uniform(-0.03, 0.03)}
         start = rng.uniforms(3, -0.6, 0.6).tolist()
-        return Part(
-            base=[*base, *start, 0, 0, 0, 0, 0],
-            swings=swings, drift=turns, round=True, scale=scale, density=density * 1.3,
-        )  # fmt: skip
+        motion = trajectory([*base, *start, 0, 0, 0, 0, 0], swings, turns)
+        return Surface(motion=motion, ellipsoid=True, scale=scale, density=density * 1.3)
     swings |= {3: _swing(rng.uniform(0.0, 0.6), rng), 4: _swing(rng.uniform(0.0, 0.6), rng)}
     swings |= {5: _swing(rng.uniform(0.0, 0.9), rng)}
     bend = [rng.uniform(-0.7, 0.7), rng.uniform(-0.7, 0.7)] if rng.chance(0.6) else [0.0, 0.0]
-    ripple: tuple[tuple[float, float], ...] = CALM
+    ripple = Ripple()
     if rng.chance(nonrigid):
         swings |= {6: _swing(rng.uniform(0.2, 0.6), rng), 7: _swing(rng.uniform(0.1, 0.4), rng)}
         ripple = _ripple(0.22, 0.5, rng)
-    return Part(
-        base=[*base, 0, 0, rng.uniform(-pi, pi), *bend, 0, 0, 0],
-        swings=swings, scale=(radius, radius, radius), outline=_outline(rng), ripple=ripple, density=density,
-    )  # fmt: skip
+    motion = trajectory([*base, 0, 0, rng.uniform(-pi, pi), *bend, 0, 0, 0], swings, {})
+    return Surface(motion=motion, scale=[radius] * 3, outline=_outline(rng), ripple=ripple, density=density)
 
 
-def _occluder(focal: float, settings: ClipSettings, difficulty: Difficulty, rng: SeededRandom) -> Part:
+def _occluder(focal: float, settings: ClipSettings, difficulty: Difficulty, rng: SeededRandom) -> Surface:
     """Something close to the camera that sweeps across the view and back, hiding each point for a few frames.
 
     Its pace is in frames, not the scene's: how long it hides a point is its width over its speed.
@@ -317,13 +247,16 @@ def _occluder(focal: float, settings: ClipSettings, difficulty: Difficulty, rng:
     aside = rng.uniform(-0.25, 0.25)
     size = (unit * breadth / 2, unit * length / 2)
     wave = [(unit * reach * part, frequency, -frequency * crossing) for part in (cos(heading), sin(heading))]
-    ripple = _ripple(0.2, 0.5, rng) if rng.chance(difficulty.nonrigid) else CALM
-    return Part(
-        base=[-sin(heading) * aside * unit, cos(heading) * aside * unit, depth, 0, 0, heading, 0, 0, 0, 0, 0],
-        swings={0: wave[:1], 1: wave[1:], 4: _swing(0.15, rng)},
-        attached=True, scale=(*size, size[0]), outline=_outline(rng)[:2] + (-1.0,), ripple=ripple,
+    ripple = _ripple(0.2, 0.5, rng) if rng.chance(difficulty.nonrigid) else Ripple()
+    base = [-sin(heading) * aside * unit, cos(heading) * aside * unit, depth, 0, 0, heading, 0, 0, 0, 0, 0]
+    return Surface(
+        motion=trajectory(base, {0: wave[:1], 1: wave[1:], 4: _swing(0.15, rng)}, {}),
+        occluder=True,
+        scale=(*size, size[0]),
+        outline=(*_outline(rng)[:2], -1.0),
+        ripple=ripple,
         density=focal * settings.width / depth * max(size),
-    )  # fmt: skip
+    )
 
 
 GROUPS = {

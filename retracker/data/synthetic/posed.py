@@ -1,4 +1,4 @@
-"""Two views of a room that stands still: images, depth and cameras, from nothing but a seed.
+"""Two views of a static room: images, depth and cameras, from nothing but a seed.
 
 A wall, often a floor, and several objects in front of them, looked at from two places around it. Views of
 "easy" pairs lie close together, those of "hard" pairs far apart, with other lenses and in other light.
@@ -13,18 +13,9 @@ from jaxtyping import Float
 from torch import Tensor
 
 from retracker.data.recordings import PosedView
-from retracker.data.synthetic.content import (
-    CAMERA_REACH,
-    SWINGS,
-    assemble,
-    background,
-    foreground_object,
-    no_lamp,
-)
+from retracker.data.synthetic.content import TILE, background, foreground_object, shift_textures, trajectory
 from retracker.data.synthetic.render import render_frames
 from retracker.data.synthetic.scene import (
-    ATLAS_TILES,
-    Camera,
     Scene,
     Sensor,
     Waves,
@@ -37,7 +28,6 @@ from retracker.data.synthetic.scene import (
 from retracker.data.synthetic.seeds import RESERVED, SeededRandom
 from retracker.data.synthetic.textures import TEXTURES, draw_texture
 
-TILE = 1.5  # side of a texture, in frame widths
 SHARPNESS = 0.7  # texels per pixel at the usual distance: fewer than 1, or what is seen from afar aliases
 ATTEMPTS = 60  # scenes drawn until both views show enough of the same
 PROBES = 16  # points a side of the grid by which that is judged
@@ -67,19 +57,22 @@ GROUPS = {
 def posed_view(seed: int, difficulty: str, size: int, side: int) -> PosedView:
     """View 0 or 1 of the pair of ``seed``, size x size px; ``train`` mixes the difficulties."""
     scene = posed_scene(seed, difficulty, size)
-    film, time = scene.film, scene.time[:, side : side + 1]
-    film = replace(film, gain=film.gain[:, side : side + 1], noise_seed=film.noise_seed // 2 + side)
+    sensor, time = scene.sensor, scene.time[[side]]
+    sensor = replace(sensor, gain=sensor.gain[[side]], noise_seed=sensor.noise_seed // 2 + side)
     depth, _ = raycast(pose(scene, time), *pixel_centres(scene))
-    angles, place, zoom = scene.camera.motion.at(time)[0, 0].split([3, 3, 1])
+    angles, position, zoom = scene.camera.at(time)[0].split([3, 3, 1])
     turn = rotation(angles).mT  # world -> camera
     matrix = torch.eye(4, dtype=torch.float64)
-    matrix[:3, :3], matrix[:3, 3] = turn, -turn @ place
+    matrix[:3, :3], matrix[:3, 3] = turn, -turn @ position
     intrinsics = torch.eye(3, dtype=torch.float64)
-    intrinsics[[0, 1], [0, 1]] = scene.camera.focal[0] * zoom.exp()
-    intrinsics[:2, 2] = scene.camera.centre[0]
+    intrinsics[[0, 1], [0, 1]] = scene.focal * zoom.exp()
+    intrinsics[:2, 2] = size / 2
     return PosedView(
-        image=render_frames(replace(scene, time=time, film=film))[0, 0].permute(1, 2, 0).contiguous().numpy(),
-        depth=torch.where(depth.isfinite(), depth, 0.0)[0, 0].float().numpy(),
+        image=render_frames(replace(scene, time=time, sensor=sensor))[0]
+        .permute(1, 2, 0)
+        .contiguous()
+        .numpy(),
+        depth=torch.where(depth.isfinite(), depth, 0.0)[0].float().numpy(),
         intrinsics=intrinsics,
         pose=matrix,
     )
@@ -94,7 +87,7 @@ def validation_seed(group: str, index: int) -> int:
 
 @lru_cache(maxsize=4)
 def posed_scene(seed: int, difficulty: str, size: int) -> Scene:
-    """The scene of a pair, filmed at time 0 from view 0 and at time 1 from view 1; axis B is 1."""
+    """The scene of a pair, filmed at time 0 from view 0 and at time 1 from view 1."""
     best, most = None, -1.0
     for attempt in range(ATTEMPTS):
         rng = SeededRandom(seed, attempt)
@@ -107,46 +100,37 @@ def posed_scene(seed: int, difficulty: str, size: int) -> Scene:
             break
     assert best is not None
     scene, baseline, rng = best
-    tile = round(TILE * size)
-    atlas = torch.zeros(1, 3, ATLAS_TILES * tile, tile, dtype=torch.uint8)
-    for index in range(scene.surfaces.present.shape[1]):
-        atlas[0, :, index * tile : (index + 1) * tile] = draw_texture(tile, baseline.weak, rng, TEXTURES)
-    return replace(scene, atlas=atlas)
+    textures = [draw_texture(round(TILE * size), baseline.weak, rng, TEXTURES) for _ in scene.surfaces]
+    return replace(scene, textures=textures)
 
 
 def _geometry(baseline: Baseline, size: int, rng: SeededRandom) -> Scene:
-    """A scene without colours."""
+    """A scene without textures."""
     focal = rng.uniform(0.9, 1.2)  # in widths
-    parts = background(focal * SHARPNESS, size, 0.0, rng)
+    surfaces = background(focal * SHARPNESS, size, 0.0, rng)
     for _ in range(rng.integer(4, 7)):
         # At rest, turned any way and not as close to the cameras as it may come in a clip.
-        part = foreground_object(focal * SHARPNESS, size, 0.0, rng)
-        x, y, z, _, _, roll, *rest = part.base
-        place = [1.3 * x, 1.3 * y, z + rng.uniform(0.5, 2.5)]
+        surface = foreground_object(focal * SHARPNESS, size, 0.0, rng)
+        x, y, z, _, _, roll, *rest = surface.motion.base.tolist()
+        position = [1.3 * x, 1.3 * y, z + rng.uniform(0.5, 2.5)]
         angles = [rng.uniform(-0.6, 0.6), rng.uniform(-0.6, 0.6), roll]
-        parts.append(replace(part, base=[*place, *angles, *rest], swings={}, drift={}))
-    camera, surfaces = _camera(focal * size, baseline, size, rng), assemble(parts, rng)
+        surfaces.append(replace(surface, motion=trajectory([*position, *angles, *rest], {}, {})))
+    camera, surfaces = _camera(baseline, rng), shift_textures(surfaces, rng)
     gain = 1 + rng.uniform(-baseline.exposure, baseline.exposure) * torch.tensor([[0.5], [-0.5]])
-    film = Sensor(
-        gain=gain + rng.uniforms(6, -0.2, 0.2).view(2, 3) * baseline.exposure,
-        shutter=torch.tensor(0.0, dtype=torch.float64),
-        noise=torch.tensor(rng.uniform(0.0, baseline.noise), dtype=torch.float64),
-        noise_seed=torch.tensor(rng.integer(0, 2**62)),
-        grey=torch.zeros((), dtype=torch.bool),
-    )
+    gain = gain + rng.uniforms(6, -0.2, 0.2).view(2, 3) * baseline.exposure
     return Scene(
         camera=camera,
+        focal=focal * size,
         surfaces=surfaces,
-        lamp=no_lamp(),
-        film=film,
-        atlas=torch.zeros(3, ATLAS_TILES, 1, dtype=torch.uint8),
+        textures=(),
+        sensor=Sensor(gain=gain, noise=rng.uniform(0.0, baseline.noise), noise_seed=rng.integer(0, 2**62)),
         time=torch.tensor([0.0, 1.0], dtype=torch.float64),
         height=size,
         width=size,
-    ).map(lambda value: value[None])
+    )
 
 
-def _camera(focal: float, baseline: Baseline, size: int, rng: SeededRandom) -> Camera:
+def _camera(baseline: Baseline, rng: SeededRandom) -> Waves:
     """Two places on a sphere around what is looked at; between them, time 0 to 1, a straight line."""
     target = torch.tensor(
         [rng.uniform(-0.4, 0.4), rng.uniform(-0.3, 0.3), rng.uniform(6.5, 7.5)], dtype=torch.float64
@@ -158,20 +142,14 @@ def _camera(focal: float, baseline: Baseline, size: int, rng: SeededRandom) -> C
         yaw, pitch = middle + way * side * turn * cos(heading), 0.5 * side * turn * sin(heading)
         distance = 6.5 * baseline.zoom ** rng.uniform(-1, 0.3)
         ahead = torch.tensor([sin(yaw) * cos(pitch), sin(pitch), cos(yaw) * cos(pitch)], dtype=torch.float64)
-        place = target - distance * ahead
+        position = target - distance * ahead
         aim = target + torch.tensor([rng.uniform(-0.5, 0.5) for _ in range(3)], dtype=torch.float64)
-        angles = look_at(aim - place, radians(rng.uniform(-baseline.roll, baseline.roll)))
+        angles = look_at(aim - position, radians(rng.uniform(-baseline.roll, baseline.roll)))
         zoom = torch.tensor([rng.uniform(-0.5, 0.5)], dtype=torch.float64)
         views.append(
-            torch.cat([angles, place, zoom * torch.tensor(baseline.zoom, dtype=torch.float64).log()])
+            torch.cat([angles, position, zoom * torch.tensor(baseline.zoom, dtype=torch.float64).log()])
         )
-    still = torch.zeros(len(CAMERA_REACH), SWINGS, dtype=torch.float64)
-    first, second = views
-    return Camera(
-        motion=Waves(base=first, drift=second - first, amplitude=still, frequency=still, phase=still),
-        focal=torch.tensor(focal, dtype=torch.float64),
-        centre=torch.full((2,), size / 2, dtype=torch.float64),
-    )
+    return replace(trajectory(views[0].tolist(), {}, {}), drift=views[1] - views[0])
 
 
 def look_at(ahead: Float[Tensor, "3"], roll: float) -> Float[Tensor, "3"]:
@@ -188,8 +166,7 @@ def look_at(ahead: Float[Tensor, "3"], roll: float) -> Float[Tensor, "3"]:
 def overlap(scene: Scene, side: int) -> float:
     """The share of one view that is visible in the other."""
     steps = (torch.arange(PROBES, dtype=torch.float64) + 0.5) / PROBES
-    posed = pose(scene, scene.time[:, side : side + 1])
+    posed = pose(scene, scene.time[[side]])
     depth, points = raycast(posed, steps * scene.width, steps[:, None] * scene.height)
-    points = points.map(lambda value: value.flatten(1))
-    _, visible, _ = trace_points(scene, points, scene.time[:, 1 - side, None])
-    return float((visible[:, 0] & depth.flatten(1).isfinite()).double().mean())
+    _, visible, _ = trace_points(scene, points, scene.time[[1 - side]])
+    return float((visible & depth.isfinite()).double().mean())

@@ -1,139 +1,70 @@
-"""From seeds to samples: clips are drawn one by one and rendered together."""
-
-from collections.abc import Sequence
-from dataclasses import replace
+"""Rendering the frames of a scene: textures, shading, anti-aliasing, motion blur and sensor noise."""
 
 import torch
 from jaxtyping import Float, UInt8
 from torch import Tensor
 
-from retracker.data.synthetic.clip import SceneClip, sample_clip
-from retracker.data.synthetic.content import ClipSettings
-from retracker.data.synthetic.scene import (
-    Hit,
-    Scene,
-    Surfaces,
-    hits,
-    lighting,
-    pixel_centres,
-    pose,
-    scene_flow,
-)
+from retracker.data.synthetic.scene import Scene, intersect, pixel_centres, pose, shading
 from retracker.geometry.coords import sample_image
-from retracker.types import VideoSample
+from retracker.types import stack
 
-SUBFRAMES = 4  # pictures averaged into one with motion blur
-WHITE = 255.0
-RAYS_AT_ONCE = 1 << 18  # bounds memory; a block of about this many rays is worked on at a time
-
-
-def render(seeds: Sequence[int], settings: ClipSettings) -> VideoSample:
-    """One clip per seed as a batch. A clip's bytes depend on its seed and the settings alone."""
-    clip = join([sample_clip(seed, settings) for seed in seeds])
-    flow = None
-    if settings.dense_flow:
-        frames = [scene_flow(clip.scene, 0, target) for target in range(settings.num_frames)]
-        flow = frames[0].map(lambda *values: torch.stack(values, dim=1), *frames[1:])
-        flow = replace(flow, displacement=flow.displacement.float())
-    return VideoSample(
-        video=render_frames(clip.scene),
-        queries=clip.queries,
-        tracks=clip.tracks,
-        visible=clip.visible,
-        labelled=torch.ones_like(clip.visible),
-        located=torch.ones_like(clip.visible),
-        name=tuple(f"synthetic/{settings.difficulty}-{seed}" for seed in seeds),
-        flow=flow,
-    )
+SUBFRAMES = 4  # averaged into a frame with motion blur
+RAYS_AT_ONCE = 1 << 18  # bounds memory
+ATLAS_TILES = 10  # the most surfaces of a scene; the size of the atlas affects how texels round
 
 
-def join(clips: Sequence[SceneClip]) -> SceneClip:
-    """Put clips of equal settings together along B; those with fewer surfaces repeat the wall as absent."""
-    count = max(clip.scene.surfaces.present.shape[1] for clip in clips)
-    padded = []
-    for clip in clips:
-        own = clip.scene.surfaces.present.shape[1]
-        index = [*range(own), *[0] * (count - own)]
-        surfaces = clip.scene.surfaces.map(lambda value, index=index: value[:, index])
-        surfaces.present[:, own:] = False
-        padded.append(replace(clip, scene=replace(clip.scene, surfaces=surfaces)))
-    return padded[0].map(lambda *values: torch.cat(values), *padded[1:])
-
-
-def render_frames(scene: Scene) -> UInt8[Tensor, "B T 3 H W"]:
-    """Render every frame of every scene."""
-    blurred = scene.film.shutter > 0
-    video = scene.atlas.new_empty((*scene.time.shape, 3, scene.height, scene.width))
-    for which, subframes in ((blurred, SUBFRAMES), (~blurred, 1)):
-        index = which.nonzero()[:, 0]
-        if len(index):
-            video[index] = _expose(scene.map(lambda value, index=index: value[index]), subframes)
+def render_frames(scene: Scene) -> UInt8[Tensor, "T 3 H W"]:
+    """All frames, each the mean of some instants of its exposure time."""
+    sensor = scene.sensor
+    subframes = SUBFRAMES if sensor.shutter > 0 else 1
+    offsets = sensor.shutter * ((torch.arange(subframes, dtype=torch.float64) + 0.5) / subframes - 0.5)
+    unused = [torch.zeros_like(scene.textures[0])] * (ATLAS_TILES - len(scene.textures))
+    atlas = torch.cat([*scene.textures, *unused], dim=1).float()
+    video = torch.empty(len(scene.time), 3, scene.height, scene.width, dtype=torch.uint8)
+    noise = torch.randn(video.shape, generator=torch.Generator().manual_seed(sensor.noise_seed))
+    num_frames = max(1, RAYS_AT_ONCE // (subframes * scene.height * scene.width))
+    for first in range(0, len(video), num_frames):
+        block = slice(first, first + num_frames)
+        time = scene.time[block, None] + offsets
+        colour = _colours(scene, atlas, time.flatten()).unflatten(0, time.shape).mean(1)
+        colour = colour * sensor.gain[block, :, None, None] + noise[block] * sensor.noise
+        if sensor.grey:
+            colour = colour.mean(1, keepdim=True)
+        video[block] = colour.round().clamp(0, 255)
     return video
 
 
-def _expose(scene: Scene, subframes: int) -> UInt8[Tensor, "B T 3 H W"]:
-    """Frames as the film records them, each the mean of some instants of its exposure time."""
-    film = scene.film
-    instants = (torch.arange(subframes, dtype=torch.float64) + 0.5) / subframes - 0.5
-    offsets = film.shutter[:, None] * instants  # B subframes
-    atlas, noise = scene.atlas.float(), _noise(scene)
-    num_frames = max(1, RAYS_AT_ONCE // (subframes * scene.height * scene.width))
-    video = []
-    for first in range(0, scene.time.shape[1], num_frames):
-        block = slice(first, first + num_frames)
-        time = scene.time[:, block, None] + offsets[:, None]
-        colour = _colours(scene, atlas, time.flatten(1)).unflatten(1, time.shape[1:]).mean(2)
-        colour = colour * film.gain[:, block, :, None, None] + noise[:, block]
-        if film.grey.any():
-            grey = film.grey[:, None, None, None, None]
-            colour = torch.where(grey, colour.mean(2, keepdim=True), colour)
-        video.append(colour.round().clamp(0, 255).to(torch.uint8))
-    return torch.cat(video, dim=1)
-
-
-def _noise(scene: Scene) -> Float[Tensor, "B T 3 H W"]:
-    """Sensor noise in grey levels."""
-    shape = (scene.time.shape[1], 3, scene.height, scene.width)
-    rows = []
-    for seed, level in zip(scene.film.noise_seed.tolist(), scene.film.noise.tolist(), strict=True):
-        generator = torch.Generator().manual_seed(seed)
-        noise = torch.randn(shape, generator=generator) * level if level > 0 else torch.zeros(1).expand(shape)
-        rows.append(noise)
-    return torch.stack(rows)
-
-
-def _colours(scene: Scene, atlas: Tensor, time: Float[Tensor, "B F"]) -> Float[Tensor, "B F 3 H W"]:
-    """Colours (0..255) at F instants; motion is worked out in double precision, rays in single."""
-    posed = pose(scene, time).map(lambda value: value.float() if value.is_floating_point() else value)
+def _colours(scene: Scene, atlas: Tensor, time: Float[Tensor, " F"]) -> Float[Tensor, "F 3 H W"]:
+    """Colours (0..255) at F instants; motion is computed in double precision, rays in single."""
+    posed = [each.map(Tensor.float) for each in pose(scene, time)]
     x, y = (centres.float() for centres in pixel_centres(scene))
-    found = hits(posed, x, y)  # S B F H W
-    nearest, first = found.depth.min(0)
-    beyond, second = found.depth.scatter(0, first[None], torch.inf).min(0)
-    near, far = (_texture(found, posed.surfaces, atlas, index) for index in (first, second))
-    if scene.lamp.lit.any():
-        shade, highlight = lighting(scene.lamp.map(Tensor.float), posed, found.depth, x, y)
-        near = near * _at(shade, first) + WHITE * _at(highlight, first)
-        far = far * _at(shade, second) + WHITE * _at(highlight, second)
+    hits = stack([intersect(each, x, y) for each in posed])  # S F H W
+    nearest, first = hits.depth.min(0)
+    beyond, second = hits.depth.scatter(0, first[None], torch.inf).min(0)
+    near, far = (_texture(scene, atlas, i, _at(hits.u, i), _at(hits.v, i)) for i in (first, second))
+    if scene.light is not None:
+        terms = [shading(scene.light, each, hits.depth[i], x, y) for i, each in enumerate(posed)]
+        diffuse, specular = map(torch.stack, zip(*terms, strict=True))
+        near = near * _at(diffuse, first) + 255 * _at(specular, first)
+        far = far * _at(diffuse, second) + 255 * _at(specular, second)
     # A pixel on an outline mixes the two nearest surfaces.
-    cover = (_at(found.margin, first) + 0.5).clamp(0, 1)
-    near_share = cover * nearest.isfinite()[:, :, None]
-    far_share = (1 - cover) * beyond.isfinite()[:, :, None]
-    return near * near_share + far * far_share
+    cover = (_at(hits.margin, first) + 0.5).clamp(0, 1)
+    return (near * (cover * nearest.isfinite()) + far * ((1 - cover) * beyond.isfinite())).transpose(0, 1)
 
 
-def _at(values: Float[Tensor, "S B F H W"], index: Tensor) -> Float[Tensor, "B F 1 H W"]:
+def _at(values: Float[Tensor, "S F H W"], index: Tensor) -> Float[Tensor, "F H W"]:
     """The values of surface ``index`` of each pixel."""
-    return values.gather(0, index[None])[0][:, :, None]
+    return values.gather(0, index[None])[0]
 
 
-def _texture(found: Hit, surfaces: Surfaces, atlas: Tensor, index: Tensor) -> Float[Tensor, "B F 3 H W"]:
-    """The colour of surface ``index`` of each pixel; textures go on beyond their tile as in a mirror."""
-    tile, flat = atlas.shape[-1], index.flatten(1)
-    density = surfaces.density.gather(1, flat).view_as(index)
+def _texture(scene: Scene, atlas: Tensor, index: Tensor, u: Tensor, v: Tensor) -> Float[Tensor, "3 F H W"]:
+    """The colour of surface ``index`` at (u, v); textures are mirrored beyond their tile."""
+    tile = atlas.shape[-1]
+    density = torch.tensor([surface.density for surface in scene.surfaces]).take(index)
     texels = []
-    for axis, value in enumerate((found.u, found.v)):
-        shift = surfaces.shift[..., axis].gather(1, flat).view_as(index)
-        turn = (value.gather(0, index[None])[0] * density + shift) / (2 * tile)
+    for axis, value in enumerate((u, v)):
+        shift = torch.tensor([surface.shift[axis] for surface in scene.surfaces]).take(index)
+        turn = (value * density + shift) / (2 * tile)
         texels.append(((turn - turn.floor() - 0.5).abs() * (2 * tile)).clamp(0.5, tile - 0.5))
-    xy = torch.stack([texels[0], texels[1] + index * tile], dim=-1).flatten(1, 3)
-    return sample_image(atlas, xy).unflatten(1, index.shape[1:]).movedim(-1, 2)
+    xy = torch.stack([texels[0], texels[1] + index * tile], dim=-1).view(1, -1, 2)
+    return sample_image(atlas[None], xy)[0].T.unflatten(1, index.shape)

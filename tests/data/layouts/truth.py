@@ -12,6 +12,7 @@ from retracker.data.synthetic.clip import sample_clip
 from retracker.data.synthetic.render import render_frames
 from retracker.data.synthetic.scene import (
     Scene,
+    Sensor,
     matvec,
     pixel_centres,
     pose,
@@ -21,7 +22,7 @@ from retracker.data.synthetic.scene import (
 )
 
 
-@dataclass(frozen=True, kw_only=True)
+@dataclass(frozen=True, kw_only=True, eq=False)
 class Truth:
     """One unbatched clip, everything exact. Lengths are in the renderer's world units."""
 
@@ -32,7 +33,7 @@ class Truth:
     segment: Int[Tensor, "T H W"]  # which surface each pixel centre shows; 0 is the wall
     intrinsics: Float[Tensor, "T 3 3"]  # raster
     poses: Float[Tensor, "T 4 4"]  # world -> camera (x right, y down, z ahead)
-    scene: Scene  # B = 1: for flow and for other questions
+    scene: Scene  # for flow and for other questions
 
 
 @cache
@@ -51,26 +52,26 @@ def rendered(
     settings = ClipSettings(
         difficulty=difficulty, num_frames=num_frames, num_points=num_points, height=height, width=width
     )
-    clip = sample_clip(seed, settings)
-    scene = without_film(frozen(clip.scene) if static else clip.scene)
-    return truth_of(scene, clip.tracks[0], clip.visible[0])
+    scene, _, tracks, visible = sample_clip(seed, settings)
+    scene = with_ideal_sensor(frozen(scene) if static else scene)
+    return truth_of(scene, tracks, visible)
 
 
 def truth_of(scene: Scene, tracks: Tensor, visible: Tensor) -> Truth:
     depth, points = raycast(pose(scene, scene.time), *pixel_centres(scene))
-    view = scene.camera.motion.at(scene.time)[0]  # T 7
+    view = scene.camera.at(scene.time)  # T 7
     intrinsics = torch.eye(3, dtype=torch.float64).repeat(len(view), 1, 1)
-    intrinsics[:, [0, 1], [0, 1]] = (scene.camera.focal[0] * view[:, 6].exp())[:, None]
-    intrinsics[:, :2, 2] = scene.camera.centre[0]
+    intrinsics[:, [0, 1], [0, 1]] = (scene.focal * view[:, 6].exp())[:, None]
+    intrinsics[:, :2, 2] = torch.tensor([scene.width, scene.height]) / 2
     poses = torch.eye(4, dtype=torch.float64).repeat(len(view), 1, 1)
     poses[:, :3, :3] = rotation(view[:, :3]).mT
     poses[:, :3, 3] = -matvec(poses[:, :3, :3], view[:, 3:6])
     return Truth(
-        video=render_frames(scene)[0],
+        video=render_frames(scene),
         tracks=tracks,
         visible=visible,
-        depth=depth[0],
-        segment=points.surface[0],
+        depth=depth,
+        segment=points.surface,
         intrinsics=intrinsics,
         poses=poses,
         scene=scene,
@@ -81,25 +82,16 @@ def positions_of(truth: Truth, source: int, xy: Tensor, target: int) -> tuple[Te
     """Where what one frame shows at ``xy`` (N 2) is in another, px, and whether it is visible there."""
     scene = truth.scene
     x, y = xy.to(scene.time.dtype)[:, None].unbind(-1)  # N 1
-    _, points = raycast(pose(scene, scene.time[:, source, None]), x, y)
-    found, visible, _ = trace_points(scene, points.map(lambda p: p.flatten(1)), scene.time[:, target, None])
-    return found[0, 0], visible[0, 0]
+    _, points = raycast(pose(scene, scene.time[[source]]), x, y)
+    found, visible, _ = trace_points(scene, points, scene.time[[target]])
+    return found[0, :, 0], visible[0, :, 0]
 
 
-def without_film(scene: Scene) -> Scene:
+def with_ideal_sensor(scene: Scene) -> Scene:
     """The same scene taken by a perfect camera: no blur, no change of brightness, no noise."""
-    film = scene.film
-    still = {"shutter": torch.zeros_like(film.shutter), "noise": torch.zeros_like(film.noise)}
-    return replace(scene, film=replace(film, gain=torch.ones_like(film.gain), **still))
+    return replace(scene, sensor=Sensor(gain=torch.ones_like(scene.sensor.gain)))
 
 
 def frozen(scene: Scene) -> Scene:
     """The same scene with its objects standing where they are in the first frame, and without occluders."""
-    surfaces, motion = scene.surfaces, scene.surfaces.motion
-    start = motion.at(scene.time[:, None, :1].expand(-1, surfaces.present.shape[1], -1))[:, :, 0]
-    still = replace(motion.map(torch.zeros_like), base=start)
-    present = surfaces.present & ~surfaces.attached
-    ripple_speed = torch.zeros_like(surfaces.ripple_speed)
-    return replace(
-        scene, surfaces=replace(surfaces, motion=still, present=present, ripple_speed=ripple_speed)
-    )
+    return replace(scene, surfaces=[each.sped_up(0.0) for each in scene.surfaces if not each.occluder])

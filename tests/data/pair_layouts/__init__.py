@@ -42,19 +42,13 @@ def still(seed: int) -> Truth:
     truth = rendered(seed, static=True)
     camera = truth.scene.camera
     steady = torch.tensor([1.0] * 6 + [0.0], dtype=torch.float64)  # the last channel is the zoom
-    motion = replace(
-        camera.motion,
-        base=camera.motion.base * steady,
-        drift=camera.motion.drift * steady,
-        amplitude=camera.motion.amplitude * steady[:, None],
-    )
-    scene = replace(truth.scene, camera=replace(camera, motion=motion))
+    scene = replace(truth.scene, camera=replace(camera, amplitude=camera.amplitude * steady[:, None]))
     return truth_of(scene, truth.tracks, truth.visible)
 
 
 def true_flow(truth: Truth, source: int = FRAMES[0], target: int = FRAMES[1]) -> DenseFlow:
     """From every pixel centre of one frame to another, exact: displacement 1 H W 2, valid 1 H W."""
-    return scene_flow(truth.scene, source, target)
+    return scene_flow(truth.scene, source, [target])
 
 
 def true_places(truth: Truth, xy: torch.Tensor, source: int = FRAMES[0], target: int = FRAMES[1]) -> tuple:
