@@ -1,13 +1,20 @@
-"""What every room's tests start from: the real configuration, a tiny net, two small clips."""
+"""What all tests share: the real configuration, a tiny net, two small clips."""
 
+import gc
+from contextlib import suppress
 from copy import deepcopy
+from functools import cache
 from pathlib import Path
 
 import pytest
 import torch
 from hydra import compose, initialize_config_dir
+from hydra._internal.config_loader_impl import ConfigLoaderImpl
+from hydra.core.override_parser.overrides_parser import OverridesParser
+from hydra.errors import HydraException
 from omegaconf import OmegaConf
 
+from retracker import configuration
 from retracker.checkpoint import build_net
 from retracker.data.datasets.synthetic import Synthetic
 from retracker.types import stack
@@ -19,7 +26,19 @@ def pytest_addoption(parser):
     parser.addoption("--slow", action="store_true", help="also run tests that take longer than a minute")
 
 
+def pytest_configure(config):
+    config.option.loadscopereorder = False  # xdist would start with the files that have most tests
+    gc.set_threshold(20_000)  # else a tenth of the time goes into scanning the objects of imported modules
+
+
+def pytest_unconfigure():
+    gc.unfreeze()  # else extension modules report leaks
+
+
 def pytest_collection_modifyitems(config, items):
+    gc.freeze()
+    # The longest first, so that parallel processes end together.
+    items.sort(key=lambda item: item.path.parent.name != "training" and item.path.name != "test_wheel.py")
     slow = pytest.mark.skip(reason="takes longer than a minute: run with --slow")
     gpu = pytest.mark.skip(reason="needs a CUDA device, and torch sees none")
     for item in items:
@@ -27,6 +46,29 @@ def pytest_collection_modifyitems(config, items):
             item.add_marker(slow)
         if "gpu" in item.keywords and not torch.cuda.is_available():
             item.add_marker(gpu)
+
+
+@pytest.fixture(scope="session", autouse=True)
+def uncached_compose():
+    """Compose each choice of groups once and override values on copies: Hydra takes 0.4 s for each call."""
+    original = configuration._compose
+    cached = cache(lambda _folder, name, *choices: original(name, choices))
+
+    def compose_copy(name, words):
+        folder = configuration.config_dir()
+        with suppress(HydraException):  # mistakes take the usual way
+            parsed = OverridesParser.create().parse_overrides(list(words))
+            if not any(each.is_sweep_override() or each.is_hydra_override() for each in parsed):
+                choices = [each.input_line for each in parsed if (folder / each.key_or_group).is_dir()]
+                cfg = deepcopy(cached(folder, name, *choices))
+                values = [each for each in parsed if each.input_line not in choices]
+                ConfigLoaderImpl._apply_overrides_to_config(values, cfg)
+                return cfg
+        return original(name, words)
+
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(configuration, "_compose", compose_copy)
+        yield original
 
 
 @pytest.fixture(autouse=True)

@@ -13,7 +13,7 @@ import textwrap
 from pathlib import Path
 
 import pytest
-from hydra import compose, initialize_config_dir
+from hydra import initialize_config_dir
 from hydra.core.global_hydra import GlobalHydra
 from hydra.types import RunMode
 from hydra.utils import get_object
@@ -21,10 +21,12 @@ from omegaconf import DictConfig, ListConfig, OmegaConf
 from omegaconf.basecontainer import BaseContainer
 
 import retracker
+from retracker import configuration
 
 PACKAGE, CONFIGS = Path(retracker.__file__).parent, Path(__file__).parents[1] / "configs"
 OURS = ("retracker.", __name__)  # the latter: the planted examples below
-DOORS = (PACKAGE / "train.py", PACKAGE / "eval.py", *(PACKAGE / "commands").glob("*.py"))
+SOURCES = tuple(PACKAGE.rglob("*.py"))
+COMMANDS = (PACKAGE / "train.py", PACKAGE / "eval.py", *(PACKAGE / "commands").glob("*.py"))
 PATHS = {path.relative_to(CONFIGS).with_suffix("").as_posix(): path for path in CONFIGS.rglob("*.yaml")}
 FILES = {
     name: cfg for name, path in sorted(PATHS.items()) if isinstance(cfg := OmegaConf.load(path), DictConfig)
@@ -36,8 +38,7 @@ WAYS = (("train",), ("eval",), ("train", "+experiment=booster"))  # the last: an
 
 @functools.cache
 def composed(base: str, *overrides: str) -> DictConfig:
-    with initialize_config_dir(str(CONFIGS), version_base="1.3"):
-        return compose(base, overrides=list(overrides))
+    return configuration._compose(base, overrides)
 
 
 @functools.cache
@@ -111,6 +112,11 @@ def test_it_can_be_chosen_and_constructors_know_their_keys(name):
         assert (val.get("size") or val["pairs"]["size"]) in (123, [123, 123])  # validated as it is trained
 
 
+def test_the_cache_of_the_tests_composes_what_hydra_does(uncached_compose):
+    words = ("total_steps=7", "+experiment=tracking", "~callbacks.pictures", "+data.weights.synthetic=2")
+    assert OmegaConf.to_yaml(composed("train", *words)) == OmegaConf.to_yaml(uncached_compose("train", words))
+
+
 def test_an_experiment_can_be_added_to_training():
     # The base has no entry for it, else "+experiment=" would be refused.
     assert not set(ADDED) & set(mounts("train"))
@@ -168,7 +174,7 @@ def is_read(built: type, attribute: str) -> bool:
         (attribute, False) in attribute_reads(path)
         or path in own
         and (attribute, True) in attribute_reads(path)
-        for path in {*own, *PACKAGE.rglob("*.py")}
+        for path in {*own, *SOURCES}
     )
 
 
@@ -181,7 +187,7 @@ def attribute_reads(path: Path) -> set[tuple[str, bool]]:
 
 def read_by_commands() -> set[str]:
     """Every dotted path behind ``cfg`` that a command reads: {"paths", "paths.date", ...}."""
-    nodes = [node for door in DOORS for node in ast.walk(ast.parse(door.read_text()))]
+    nodes = [node for command in COMMANDS for node in ast.walk(ast.parse(command.read_text()))]
     said = {ast.unparse(node) for node in nodes if isinstance(node, ast.Attribute)}
     return {path.removeprefix("cfg.") for path in said if path.startswith("cfg.")}
 

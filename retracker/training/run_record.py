@@ -12,6 +12,7 @@ import sys
 import time
 from collections.abc import Callable, Mapping
 from datetime import datetime
+from functools import cache
 from importlib.metadata import distributions
 from pathlib import Path
 
@@ -173,6 +174,7 @@ def now() -> str:
     return datetime.now().astimezone().isoformat(timespec="seconds")
 
 
+@cache
 def packages() -> dict[str, str]:
     """The versions of Python, of CUDA's libraries and of every installed package."""
     built = {"python": platform.python_version(), "cuda": torch.version.cuda}

@@ -1,12 +1,13 @@
 """Settings with which a training takes seconds: parts that tests put together."""
 
 QUICK = ("+debug=fast", "pretrained=none", "trainer.accelerator=cpu")
+SMALL_NET = ("model.coarse.blocks=1", "model.refiner.dim=16", "model.refiner.iterations=1")
 CLIPS = (
     "data.train.synthetic.size=64",
-    "data.train.synthetic.num_frames=4",
+    "data.train.synthetic.num_frames=3",
     "data.train.synthetic.num_points=5",
 )
-CHECKED = ("data.val.size=64", "data.val.num_frames=4")
+CHECKED = ("data.val.size=64", "data.val.num_frames=3", "data.val.num_points=5")
 # Of clips and pairs together.
 PAIRS = (
     "data.train.posed.size=64",
@@ -26,6 +27,8 @@ BESIDE_PAIRS = (
 FROM_FOLDERS = (
     "+experiment=tracking",
     *QUICK,
+    *SMALL_NET,
+    "~callbacks.pictures",
     "trainer.devices=1",
     "data=tracks_folder",
     "data.window.num_frames=3",

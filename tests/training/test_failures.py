@@ -4,6 +4,7 @@
 import json
 import multiprocessing
 import os
+import re
 import resource
 import signal
 import time
@@ -101,9 +102,9 @@ class FullDisk(pl.Callback):
 
 
 def test_a_full_disk_costs_no_step_and_harms_no_file(tmp_path, caplog):
-    run(tmp_path, SAVE_OFTEN, NO_VALIDATION, "total_steps=6", callback=FullDisk(2, 4))
-    assert "MB are free and 2" in caplog.text and "failure 2 of 3" in caplog.text
-    assert steps_saved(tmp_path) == {"last.ckpt": 6, "last.1.ckpt": 5, "last.2.ckpt": 2}
+    run(tmp_path, SAVE_OFTEN, NO_VALIDATION, "total_steps=5", callback=FullDisk(1, 3))
+    assert re.search(r"MB are free and [1-9]\d? MB", caplog.text) and "failure 2 of 3" in caplog.text
+    assert steps_saved(tmp_path) == {"last.ckpt": 5, "last.1.ckpt": 4, "last.2.ckpt": 1}
 
 
 def test_a_disk_that_stays_full_stops_the_run_with_the_reason(tmp_path):
@@ -133,14 +134,13 @@ def test_curves_that_cannot_be_written_end_no_run_and_go_on_later(tmp_path, monk
 
 
 def exit_code_of(work, folder):
-    """Run ``work(folder)`` in a process of its own."""
-    process = multiprocessing.get_context("spawn").Process(target=work, args=(folder,))
-    process.start()
-    process.join()
-    return process.exitcode
+    """Run ``work`` in a process of its own, which is expected to fail."""
+    with pytest.raises(torch.multiprocessing.ProcessExitedException) as ended:
+        spawn(work, 1, folder)
+    return ended.value.exit_code
 
 
-def train_until_a_save_is_cut_off(folder):
+def train_until_a_save_is_cut_off(_rank, _world_size, folder):
     """The process dies in its third save, before the file has its name."""
     saves = []
 
@@ -174,21 +174,28 @@ def test_a_killed_run_goes_on_exactly_also_from_the_checkpoint_before_a_damaged_
         verify(path)
 
 
-def hang():
-    time.sleep(600)
+class Hang(pl.Callback):
+    """Hangs in the second batch; only that one has a short limit, since the machine may be busy."""
+
+    def on_train_batch_start(self, trainer, pl_module, batch, batch_idx):
+        self.watchdog = next(each for each in trainer.callbacks if isinstance(each, Watchdog))
+        self.limit, self.watchdog.timeout_s = self.watchdog.timeout_s, 600
+        time.sleep(600 * batch_idx)
+
+    def on_train_batch_end(self, *_):
+        self.watchdog.timeout_s = self.limit
 
 
-def train_until_it_hangs(folder):
-    limits = ("callbacks.watchdog.timeout_s=6", "callbacks.watchdog.slow_timeout_s=60")
-    run(folder, NO_VALIDATION, *limits, callback=Trace(hang, at=2))
+def train_until_it_hangs(_rank, _world_size, folder):
+    run(folder, NO_VALIDATION, "callbacks.watchdog.timeout_s=0.5", callback=Hang())
 
 
 def test_a_process_that_hangs_ends_and_says_where(tmp_path):
     assert exit_code_of(train_until_it_hangs, tmp_path) == HUNG
     message, *stacks = (tmp_path / "stacks" / "rank0.txt").read_text().splitlines()
     assert message.startswith("rank 0 hangs: no progress for ")
-    assert "at step 2, in training batch 2 (pid " in message
-    assert any("in hang" in line and "test_failures.py" in line for line in stacks)
+    assert "at step 1, in training batch 1 (pid " in message
+    assert any("in on_train_batch_start" in line and "test_failures.py" in line for line in stacks)
 
 
 class Turns:
@@ -241,7 +248,7 @@ def test_a_run_without_memory_says_what_to_lower(tmp_path):
     with pytest.raises(ValueError, match="^out of memory: ") as told:
         run(tmp_path, NO_VALIDATION, "data.batch_size=2", callback=Trace(lambda: torch.empty(2**60), at=0))
     order = ("1. data.batch_size (now 2), and raise trainer.accumulate_grad_batches (now 1)",)
-    order += ("2. clip length", "data.train.synthetic.num_frames (now 4)", "3. points: ", "4. image size: ")
+    order += ("2. clip length", "data.train.synthetic.num_frames (now 3)", "3. points: ", "4. image size: ")
     places = [str(told.value).index(words) for words in order]
     assert places == sorted(places)
 
@@ -280,7 +287,7 @@ def train_with_one_bad_rank(rank, world_size, folder):
     """The loss of one step and the gradient of the next are not finite on the second rank alone."""
     two = (*SMALL, f"trainer.devices={world_size}", "trainer.strategy=ddp")
     spoil = Spoil(1, gradient=2) if rank else None
-    trainer = run(folder, "trainer.limit_val_batches=1", callback=spoil, base=two)
+    trainer = run(folder, "trainer.val_check_interval=4", callback=spoil, base=two)
     state = trainer.optimizers[0].state_dict()["state"]
     torch.save({"weights": weights(trainer), "state": state}, folder / f"{rank}.pt")
     shown = {name: float(value) for name, value in trainer.callback_metrics.items() if "val/" in name}

@@ -6,7 +6,7 @@ from unittest.mock import Mock
 import pytest
 import pytorch_lightning as pl
 import torch
-from small_training import PAIRS, QUICK
+from small_training import PAIRS, QUICK, SMALL_NET
 from torch import nn
 from training_runs import events, run
 
@@ -16,7 +16,7 @@ from retracker.configuration import compose_config, to_dict
 from retracker.training.module import NetModule
 from retracker.training.validation import PoseValidation, gathered
 
-SMALL = (*QUICK, *PAIRS, "total_steps=2", "trainer.devices=1", "callbacks.pose.num_pairs=2")
+SMALL = (*QUICK, *PAIRS, *SMALL_NET, "total_steps=2", "trainer.devices=1", "callbacks.pose.num_pairs=2")
 POSE = ("AUC@5", "AUC@10", "AUC@20", "precision", "matches")
 
 

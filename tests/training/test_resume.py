@@ -7,7 +7,7 @@ import shutil
 import pytest
 import torch
 from omegaconf import OmegaConf
-from training_runs import NO_VALIDATION, SMALL, run
+from training_runs import BRIEF, NO_VALIDATION, SMALL, run
 
 from retracker.checkpoint import build_net, fitted, load, same_net, save_safetensors, write_atomically
 from retracker.configuration import RunFailed, compose_config, to_dict
@@ -49,19 +49,13 @@ def resume(path, *overrides):
         (lambda saved: saved["ema_state_dict"].popitem(), [], "its averaged tensors .* it lacks "),
     ],
 )
-def test_a_checkpoint_of_the_same_training_is_taken_and_another_refused(
-    checkpoint, spoil, overrides, message, tmp_path
-):
-    path, auto = tmp_path / "checkpoints" / "last.ckpt", f"paths.output_dir={tmp_path}"
-    assert resume("auto", auto) is None
+def test_a_checkpoint_of_another_training_is_refused(checkpoint, spoil, overrides, message, tmp_path):
+    path = tmp_path / "checkpoints" / "last.ckpt"
     path.parent.mkdir()
-    torch.save(checkpoint, path)
-    assert resume(path) == resume("auto", auto) == str(path)
     spoil(checkpoint)
     torch.save(checkpoint, path)
-    for words in ((path,), ("auto", auto)):
-        with pytest.raises(ValueError, match=f"last.ckpt: .*{message}"):
-            resume(*words, *overrides)
+    with pytest.raises(ValueError, match=f"last.ckpt: .*{message}"):
+        resume("auto" if overrides else path, f"paths.output_dir={tmp_path}", *overrides)
 
 
 @pytest.fixture(scope="module")
@@ -100,6 +94,7 @@ def test_runs_resume_from_their_own_checkpoints_and_overwrite_no_others(tmp_path
     def resume_in(folder, path):
         return resume(path, *SMALL, f"paths.output_dir={tmp_path / folder}")
 
+    assert resume_in("one", "auto") is None
     run(tmp_path / "one", "trainer.max_steps=1", NO_VALIDATION)
     first, second = (tmp_path / name / "checkpoints" / "last.ckpt" for name in ("one", "two"))
     with pytest.raises(ValueError, match="holds last.ckpt of another run: use resume=auto .*another folder"):
@@ -156,6 +151,6 @@ def test_optional_layers_start_as_nothing_and_come_with_their_weights(batch, tmp
         tracks = [net(batch.video, batch.queries).tracks for net in (grown.net, load("tiny-v1"))]
     torch.testing.assert_close(*tracks, atol=1e-2, rtol=0)  # the coarsest map is normalised twice
     save_safetensors(grown.net, grown.net_config, tmp_path / "grown.safetensors")
-    run(tmp_path, NO_VALIDATION, f"ckpt={tmp_path}/grown.safetensors", "trainer.max_steps=1")
-    net = run(tmp_path, NO_VALIDATION, "resume=auto", "trainer.max_steps=2").lightning_module.net
+    run(tmp_path, NO_VALIDATION, f"ckpt={tmp_path}/grown.safetensors", "trainer.max_steps=1", base=BRIEF)
+    net = run(tmp_path, NO_VALIDATION, "resume=auto", "trainer.max_steps=2", base=BRIEF).lightning_module.net
     assert net.backbone.lateral.to_coarse.weight.any() and net.refiner.levels[0].peaks.weight.any()

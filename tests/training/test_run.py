@@ -56,6 +56,7 @@ def whole(tmp_path_factory):
     """A run of four steps that nothing disturbs."""
     folder, limits = tmp_path_factory.mktemp("whole"), Limits()
     words = ("callbacks.watchdog.timeout_s=100", "callbacks.watchdog.slow_timeout_s=900")
+    words += ("callbacks.pictures.num_clips=1", "trainer.val_check_interval=4")
     trainer = run(folder, *words, TRACED, f"+callbacks.trace.directory={folder}", callback=limits)
     return SimpleNamespace(folder=folder, trainer=trainer, limits=limits.found, logged=scalars(folder))
 
@@ -65,7 +66,7 @@ def broken(tmp_path_factory):
     """The same run in three starts: ended early, broken off after a save, and resumed with a data worker."""
     folder = tmp_path_factory.mktemp("broken")
     run(folder, "trainer.max_steps=2")
-    often = ("callbacks.checkpoints.every_n_steps=3", "resume=auto")
+    often = ("callbacks.checkpoints.every_n_steps=3", "resume=auto", NO_VALIDATION)
     with pytest.raises(PowerCut):
         run(folder, *often, callback=Trace(cut_power, at=1))
     saved = read_torch(folder / "checkpoints/last.ckpt")["global_step"]
@@ -101,7 +102,7 @@ def test_the_parts_of_a_step_are_no_longer_than_the_step(whole):
         data, compute, update = (found[f"time/{n}"][step] for n in ("data", "forward_backward", "optimiser"))
         assert 0 < compute < seconds and data + compute + update <= seconds * (1 + 1e-5)
         frames = found["speed/frames_per_second"][step] / found["speed/clips_per_second"][step]
-        assert frames == pytest.approx(4) and 0 <= found["speed/data_wait"][step] <= 1
+        assert frames == pytest.approx(3) and 0 <= found["speed/data_wait"][step] <= 1
     assert max(found["time/data"].values()) > 0 and found["memory/process_mb"][3] > 50
 
 
@@ -129,7 +130,8 @@ def test_run_json_holds_every_start(broken):
 
 
 def test_the_summary_tells_how_it_ended_and_loads_nothing(broken):
-    page = (broken.folder / "summary.html").read_text()
+    page = write_summary(broken.folder).read_text()
+    assert page.count("<svg") > 9
     assert "3 times" in page and "last.ckpt" in page and "http" not in page.replace("http://www.w3.org", "")
     assert "failed: PowerCut" in broken.failed and "finished" in (broken.folder / "summary.md").read_text()
 

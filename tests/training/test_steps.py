@@ -3,6 +3,7 @@
 
 import signal
 from collections import Counter
+from contextlib import nullcontext
 
 import pytest
 import pytorch_lightning as pl
@@ -10,7 +11,7 @@ import torch
 from torch.overrides import TorchFunctionMode
 from torch.utils._python_dispatch import TorchDispatchMode
 from torch.utils._pytree import tree_leaves
-from training_runs import NO_VALIDATION, SAVE_OFTEN, Trace, assert_same, run, scalars, send, weights
+from training_runs import BRIEF, NO_VALIDATION, SAVE_OFTEN, Trace, assert_same, run, scalars, send, weights
 
 from retracker.host import FAILURE, STOPPED
 from retracker.train import training_exit_code
@@ -56,38 +57,38 @@ class Waits(TorchFunctionMode):
 
 
 class Watch(pl.Callback):
-    """Notes operations, waits and loss of each batch."""
+    """Runs each batch in a mode that counts something, and notes its loss."""
 
-    def __init__(self):
-        self.operations, self.waits, self.losses = [], [], []
+    def __init__(self, make_mode):
+        self.make_mode, self.modes, self.losses = make_mode, [], []
 
     def on_train_batch_start(self, trainer, pl_module, batch, batch_idx):
         counters = {id(state["step"]) for state in trainer.optimizers[0].state.values()}
-        self.operations.append(Operations().__enter__())
-        self.waits.append(Waits(counters).__enter__())
+        self.modes.append(self.make_mode(counters))
+        self.modes[-1].__enter__()
 
     def on_train_batch_end(self, trainer, pl_module, outputs, batch, batch_idx):
-        self.waits[-1].__exit__(None, None, None)
-        self.operations[-1].__exit__(None, None, None)
+        self.modes[-1].__exit__(None, None, None)
         self.losses.append(float(outputs["loss"]))
 
 
 def test_the_host_waits_rarely_and_half_precision_is_for_layers_only(tmp_path):
     step = ("ckpt=tiny", "total_steps=3", "trainer.accumulate_grad_batches=2", "trainer.log_every_n_steps=3")
-    full, mixed = Watch(), Watch()
-    run(tmp_path / "full", NO_VALIDATION, *step, callback=full)
-    run(tmp_path / "mixed", NO_VALIDATION, *step, "trainer.precision=bf16-mixed", callback=mixed)
+    full, mixed = Watch(Waits), Watch(lambda stepped: nullcontext() if stepped else Operations())
+    run(tmp_path / "full", NO_VALIDATION, *step, callback=full, base=BRIEF)
+    step += ("trainer.precision=bf16-mixed", "trainer.max_steps=2")
+    run(tmp_path / "mixed", NO_VALIDATION, *step, callback=mixed, base=BRIEF)
     # In each batch for the queries' frames, in each step for whether all is finite; the third step is logged.
-    waits = [batch.num for batch in full.waits]
+    waits = [batch.num for batch in full.modes]
     assert waits[2:4] == [1, 2] and waits[5] > 2
     assert len(scalars(tmp_path / "full")["train/loss"]) == 1
-    counts = sum((batch.counts for batch in mixed.operations), Counter())
+    counts = mixed.modes[0].counts + mixed.modes[1].counts
     assert counts["addmm", torch.bfloat16] > 0 and counts["convolution", torch.bfloat16] > 0
     for name in FULL_PRECISION:
         assert {dtype for (operation, dtype), _ in counts.items() if operation == name} == {torch.float32}, (
             name
         )
-    assert len(full.losses) == 6 and mixed.losses == pytest.approx(full.losses, rel=0.1)
+    assert len(full.losses) == 6 and mixed.losses == pytest.approx(full.losses[:4], rel=0.1)
 
 
 def test_a_signal_ends_a_run_after_its_step_and_one_resumed_within_a_step_repeats_it(tmp_path):
@@ -114,7 +115,7 @@ def test_a_signal_ends_a_run_after_its_step_and_one_resumed_within_a_step_repeat
 
 
 def test_a_run_continues_with_other_batches_as_if_nothing_had_happened(tmp_path):
-    four = ("global_batch=4", "total_steps=3", "ckpt=tiny", "trainer.limit_val_batches=1")
+    four = ("global_batch=4", "total_steps=3", "trainer.limit_val_batches=1")
     four += ("trainer.val_check_interval=2", SAVE_OFTEN)
     whole, after = Trace(), Trace()
     unbroken = weights(run(tmp_path / "whole", *four, "data.batch_size=2", callback=whole))

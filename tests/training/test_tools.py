@@ -2,14 +2,17 @@
 
 import json
 import re
-import runpy
 import subprocess
 import sys
 from pathlib import Path
-from types import SimpleNamespace
 
+import fault_drill
 import pytest
+import run_summary
+import steps_in
+import study
 import torch
+import training_endurance
 from torch.utils.tensorboard.writer import SummaryWriter
 from training_runs import SMALL
 
@@ -19,23 +22,13 @@ from retracker.training.summary import read_history
 TOOLS = Path(__file__).parents[2] / "tools"
 
 
-def tool(name):
-    """The names of a tool, which finds other tools as a script does."""
-    with pytest.MonkeyPatch.context() as patch:
-        patch.syspath_prepend(str(TOOLS))
-        return SimpleNamespace(**runpy.run_path(str(TOOLS / f"{name}.py")))
-
-
-STUDY, STEPS_IN = tool("study"), tool("steps_in")
-
-
 @pytest.mark.parametrize(
     ("main", "words", "message"),
     [
-        (tool("run_summary").main, ["{folder}"], "run.json"),
-        (tool("training_endurance").main, ["--read", "{folder}"], "at least 4 times"),
-        (STEPS_IN.main, ["0", "tracking"], "positive number"),
-        (STUDY.main, ["--only", "everything"], "unknown"),
+        (run_summary.main, ["{folder}"], "run.json"),
+        (training_endurance.main, ["--read", "{folder}"], "at least 4 times"),
+        (steps_in.main, ["0", "tracking"], "positive number"),
+        (study.main, ["--only", "everything"], "unknown"),
     ],
 )
 def test_a_mistake_is_one_line_and_exit_code_2(tmp_path, capsys, main, words, message):
@@ -81,7 +74,7 @@ def test_endurance_says_how_much_memory_grew(tmp_path, capsys):
             settled = 1000.0 if step < 400 else 1100.0
             writer.add_scalar("memory/process_mb", settled + 0.1 * step, step)
             writer.add_scalar("memory/workers_mb", 500.0, step)
-    assert tool("training_endurance").main(["--read", str(tmp_path)]) == 0
+    assert training_endurance.main(["--read", str(tmp_path)]) == 0
     said = capsys.readouterr().out
     assert "main process: +145.0 MiB since step 550, +100.0 MiB for 1,000 steps" in said
     assert "its workers: +0.0 MiB" in said and (tmp_path / "memory.png").stat().st_size > 1000
@@ -91,11 +84,10 @@ def test_endurance_says_how_much_memory_grew(tmp_path, capsys):
 
 
 def test_the_steps_that_fit_leave_a_little_time(monkeypatch, capsys):
-    assert STEPS_IN.seconds_per_step([*SMALL, "trainer.max_steps=6"]) > 0
-    scope = STEPS_IN.main.__globals__
-    monkeypatch.setitem(scope, "seconds_per_step", lambda overrides: 0.5 * len(overrides))
+    assert steps_in.seconds_per_step([*SMALL, "trainer.max_steps=5"]) > 0
+    monkeypatch.setattr(steps_in, "seconds_per_step", lambda overrides: 0.5 * len(overrides))
     for more, steps in (([], "228"), (["data.batch_size=4"], "114")):  # 95 % of 120 s
-        assert STEPS_IN.main(["2", "tracking", *more]) == 0
+        assert steps_in.main(["2", "tracking", *more]) == 0
         assert capsys.readouterr().out == f"{steps}\n"
 
 
@@ -121,27 +113,27 @@ def test_a_release_sees_no_photograph_that_matchers_are_measured_on(recipe):
 
 def test_each_variant_is_a_configuration_of_its_own():
     found = {}
-    for name, overrides in STUDY.VARIANTS.items():
+    for name, overrides in study.VARIANTS.items():
         cfg = compose_config("train", ["+experiment=tracking", *overrides])
         found[name] = str((cfg.model, cfg.data, cfg.module.loss, cfg.seed))
     assert len(set(found.values())) == len(found)
 
 
 def test_the_study_compares_with_the_network_as_it_is(tmp_path, capsys):
-    assert STUDY.main(["--table", "--out", str(tmp_path)]) == 0
+    assert study.main(["--table", "--out", str(tmp_path)]) == 0
     assert "'as it is' is missing" in capsys.readouterr().out
     for name, jaccard in (("as it is", 0.5), ("no memory patches", 0.475)):
         means = {"average_jaccard": jaccard, "average_pts_within_thresh": 0.6, "occlusion_accuracy": 0.7}
         results = {
-            "eval": {"contestants": {"ReTracker": {"means": dict.fromkeys((*STUDY.GROUPS, "all"), means)}}}
+            "eval": {"contestants": {"ReTracker": {"means": dict.fromkeys((*study.GROUPS, "all"), means)}}}
         }
         results["transfer"] = {"pairs": {"motorcycle": {"ReTracker": {"delta_avg": 40.0}}}}
-        folder = tmp_path / STUDY.folder_of(name)
+        folder = tmp_path / study.folder_of(name)
         for part, content in results.items():
             (folder / part).mkdir(parents=True)
             (folder / part / "results.json").write_text(json.dumps(content))
-        STUDY.write_scores(folder)
-    assert STUDY.main(["--table", "--only", "as it is", "--steps", "7", "--out", str(tmp_path)]) == 0
+        study.write_scores(folder)
+    assert study.main(["--table", "--only", "as it is", "--steps", "7", "--out", str(tmp_path)]) == 0
     head, _, base, changed = capsys.readouterr().out.splitlines()
     assert head == "| 7 steps each | AJ easy | AJ medium | AJ hard | AJ | delta_avg | OA | motorcycle |"
     assert base == "| as it is | 50.0 | 50.0 | 50.0 | 50.0 | 60.0 | 70.0 | 40.0 |"
@@ -152,19 +144,18 @@ def test_the_study_compares_with_the_network_as_it_is(tmp_path, capsys):
 
 
 def test_the_drill_compares_states_bit_by_bit_and_reads_what_was_resumed(tmp_path):
-    drill = tool("fault_drill")
     state = {"a": [torch.tensor([1.0]), 2], "b": {"c": (torch.tensor(3),)}}
-    assert drill.same(state, {"a": [torch.tensor([1.0]), 2], "b": {"c": (torch.tensor(3),)}})
-    assert not drill.same(state, {"a": [torch.tensor([1.0 + 2**-23]), 2], "b": state["b"]})
-    assert not drill.same(state, {"a": state["a"]}) and not drill.same([1], [1, 2])
+    assert fault_drill.same(state, {"a": [torch.tensor([1.0]), 2], "b": {"c": (torch.tensor(3),)}})
+    assert not fault_drill.same(state, {"a": [torch.tensor([1.0 + 2**-23]), 2], "b": state["b"]})
+    assert not fault_drill.same(state, {"a": state["a"]}) and not fault_drill.same([1], [1, 2])
     first = [{"start": 0}, *({"step": step, "clips": [name]} for step, name in enumerate("abx", 1))]
     again = [{"start": 1}, {"step": 2, "clips": ["c"]}, {"step": 2, "clips": ["d"]}]
     lines = [json.dumps(line) for line in first + again] + ['{"step": 3, "cli']
     (tmp_path / "trace").write_text("\n".join(lines))
-    assert drill.effective_steps(tmp_path / "trace") == {1: ["a"], 2: ["c", "d"]}
+    assert fault_drill.effective_steps(tmp_path / "trace") == {1: ["a"], 2: ["c", "d"]}
     said = "resume=auto: passed over /run/last.ckpt: damaged\nx: resume=auto: /run/last.1.ckpt\n"
-    assert drill.resumed_from(said) == "last.1.ckpt"
-    assert drill.resumed_from("resume=auto: nothing to resume from, starting afresh\n") == "nothing"
+    assert fault_drill.resumed_from(said) == "last.1.ckpt"
+    assert fault_drill.resumed_from("resume=auto: nothing to resume from, starting afresh\n") == "nothing"
 
 
 @pytest.mark.slow

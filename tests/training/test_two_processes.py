@@ -19,6 +19,7 @@ SMALL += ("trainer.log_every_n_steps=1",)
 EASY = ("data.train.synthetic.difficulty=easy", "data.val.length=3", "~callbacks.pictures")
 TRACKING = ("+experiment=tracking", *CLIPS, *CHECKED, *EASY)
 JOINT = ("+experiment=joint", *PAIRS, *BESIDE_PAIRS, "callbacks.pose.num_pairs=3", "data.block=2")
+JOINT += ("data.val.length=3", "callbacks.pictures.num_clips=1", "callbacks.match_pictures.num_clips=1")
 # Clips per step, and batches per step and process.
 RUNS = {
     "tracking": (4, 2, (*TRACKING, "total_steps=3", "trainer.val_check_interval=6")),

@@ -1,6 +1,7 @@
 # ruff: noqa: ARG002 - Lightning fixes the signatures of its hooks
 """Short trainings of the real configuration, and what can happen to them."""
 
+import gc
 import multiprocessing
 import os
 import socket
@@ -8,14 +9,15 @@ import socket
 import pytest
 import pytorch_lightning as pl
 import torch
-from small_training import CHECKED, CLIPS, QUICK
+from small_training import CHECKED, CLIPS, QUICK, SMALL_NET
 from tensorboard.backend.event_processing.event_accumulator import EventAccumulator
 
 from retracker.configuration import compose_config
 from retracker.train import build_trainer, train
 
-SMALL = ("+experiment=tracking", *QUICK, *CLIPS, *CHECKED, "data.val.length=1", "total_steps=4")
-SMALL += ("trainer.devices=1",)
+BRIEF = ("+experiment=tracking", *QUICK, *CLIPS, *CHECKED, "data.val.length=1", "total_steps=4")
+BRIEF += ("trainer.devices=1", "data.train.synthetic.difficulty=easy", "callbacks.pictures.num_clips=0")
+SMALL = (*BRIEF, *SMALL_NET)
 NO_VALIDATION = "trainer.limit_val_batches=0"
 SAVE_OFTEN = "callbacks.checkpoints.every_n_steps=1"
 
@@ -24,6 +26,7 @@ def run(directory, *overrides, callback=None, base=SMALL, command=train):
     """Train with one more callback; returns the trainer, or what another ``command`` makes of the words."""
     words = [*base, f"paths.output_dir={directory}", *overrides]
     with pytest.MonkeyPatch.context() as patch:
+        patch.setattr("retracker.training.summary.CHARTS", ())  # they take longer than the training
         if callback is not None:
             patch.setattr(
                 "retracker.train.build_trainer",
@@ -58,12 +61,16 @@ def spawn(work, world_size, *given):
     with socket.socket() as free:
         free.bind(("127.0.0.1", 0))
         port = free.getsockname()[1]
-    torch.multiprocessing.spawn(as_rank, args=(world_size, port, work, *given), nprocs=world_size)
+    # Forks of a server that has imported everything once. This process has threads, and perhaps CUDA.
+    multiprocessing.set_forkserver_preload(["pytest", "retracker.train", "retracker.models.backbones.xfeat"])
+    arguments = (world_size, port, work, *given)
+    torch.multiprocessing.start_processes(as_rank, arguments, world_size, start_method="forkserver")
 
 
 def as_rank(rank, world_size, port, work, *given):
     os.environ.update(MASTER_ADDR="127.0.0.1", MASTER_PORT=str(port), LOCAL_RANK=str(rank), NODE_RANK="0")
     torch.set_num_threads(1)
+    gc.freeze()
     work(rank, world_size, *given)
 
 
