@@ -216,7 +216,9 @@ def read_history(directory: Path) -> dict[str, Curve]:
 
 def read_starts(directory: Path) -> Iterator[Mapping[str, Curve]]:
     """The scalars of each start, in the order of time. Lightning counts steps from 0."""
-    events = sorted(directory.rglob("events.out.tfevents.*"), key=lambda file: file.name)  # named by time
+    # Names begin with the time in seconds and end in a counter, in which 9 comes before 10.
+    files = directory.rglob("events.out.tfevents.*")
+    events = sorted(files, key=lambda file: [part.zfill(12) for part in file.name.split(".")])
     everything, one = 0, 1  # of a kind, to be kept in memory
     kept = dict.fromkeys(("tensors", "images", "histograms", "compressedHistograms", "audio"), one)
     for file in events:

@@ -51,7 +51,8 @@ def write_loss(directory, steps, value):
 def test_steps_that_a_restart_repeats_replace_the_earlier_ones(tmp_path):
     first = write_loss(tmp_path / "tensorboard/a", range(6), 1.0)
     second = write_loss(tmp_path / "tensorboard/b", range(4, 8), 2.0)
-    second.rename(second.with_name(first.name + ".later"))  # files are named by the second of their start
+    for file, counter in ((first, 9), (second, 10)):  # opened within one second
+        file.rename(file.with_name(f"events.out.tfevents.1700000000.host.7.{counter}"))
     expected = [(step, 1.0) for step in range(1, 5)] + [(step, 2.0) for step in range(5, 9)]
     assert read_history(tmp_path) == {"train/loss": expected}
 
