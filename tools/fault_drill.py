@@ -19,7 +19,6 @@ from contextlib import suppress
 from dataclasses import astuple, dataclass
 from pathlib import Path
 
-import pytorch_lightning as pl
 import torch
 from rich.console import Console
 
@@ -37,10 +36,9 @@ SETTING = (
     *("data.val.size=64", "data.val.num_frames=4", "data.val.length=2"),
     *("callbacks.checkpoints.every_n_steps=5", "callbacks.progress.every_n_steps=1000"),
     *("callbacks.watchdog.timeout_s=15", "callbacks.watchdog.slow_timeout_s=60"),
-    "+callbacks.trace._target_=fault_drill.StreamTrace",
+    "+callbacks.trace._target_=retracker.training.trace.StreamTrace",
 )
 ENVIRONMENT = {
-    "PYTHONPATH": f"{Path(__file__).parent}{os.pathsep}{os.environ.get('PYTHONPATH', '')}",  # for StreamTrace
     "OMP_NUM_THREADS": "1",
     "RETRACKER_DATE": "drill",
     # Else the processes of a restart read in the store where those before them could be reached.
@@ -54,24 +52,6 @@ COLUMNS = ("#", "fault", "in step", "went on from", "steps again", "seconds to t
 
 
 # The trace of a run: which clips each process has trained on, step by step.
-
-
-class StreamTrace(pl.Callback):
-    """Append a line per start (its step) and per batch (the names of its clips) to ``rank<r>.jsonl``."""
-
-    def __init__(self, directory: str) -> None:
-        self.directory = Path(directory)
-
-    def on_train_start(self, trainer: pl.Trainer, pl_module: pl.LightningModule) -> None:  # noqa: ARG002
-        self._append(trainer, {"start": trainer.global_step})
-
-    def on_train_batch_start(self, trainer, pl_module, batch, batch_idx) -> None:  # noqa: ARG002
-        self._append(trainer, {"step": trainer.global_step + 1, "clips": list(batch.name)})
-
-    def _append(self, trainer: pl.Trainer, line: dict) -> None:
-        self.directory.mkdir(parents=True, exist_ok=True)
-        with (self.directory / f"rank{trainer.global_rank}.jsonl").open("a") as file:
-            file.write(json.dumps(line | {"time": time.time()}) + "\n")
 
 
 def effective_steps(path: Path) -> dict[int, list[str]]:

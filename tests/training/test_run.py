@@ -28,7 +28,7 @@ from retracker.training.run_record import LOST, changes, hardware, packages, rea
 from retracker.training.summary import describe, write_summary
 
 PARTS = ("backbone", "coarse", "refiner")  # of the tiny net, those that learn
-TRACED = "+callbacks.trace._target_=fault_drill.StreamTrace"
+TRACED = "+callbacks.trace._target_=retracker.training.trace.StreamTrace"
 
 
 class Limits(pl.Callback):
