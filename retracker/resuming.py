@@ -49,7 +49,7 @@ def checkpoint_to_resume(cfg: DictConfig) -> str | None:
         raise ValueError(f"resume: expected null, auto or the path of a .ckpt file, got {cfg.resume!r}")
     with read_errors_explained():
         auto = cfg.resume == "auto"
-        found = newest_sound(directory) if auto else latest_from(resolve(cfg.resume), directory)
+        found = newest_intact(directory) if auto else latest_from(resolve(cfg.resume), directory)
         if found is None:
             return None
         check_resumable(found, to_dict(cfg.model))
@@ -69,7 +69,7 @@ def read_errors_explained() -> Iterator[None]:
         ) from error
 
 
-def newest_sound(directory: Path) -> Path | None:
+def newest_intact(directory: Path) -> Path | None:
     """The newest valid checkpoint. Damaged ones are renamed, so that they are not rotated."""
     found, damaged = survey(directory)
     for path, fault in damaged.items():
@@ -89,7 +89,7 @@ def latest_from(path: Path, directory: Path) -> Path:
         if path.parent.resolve() != directory.resolve():
             check_empty(directory)
         return path
-    newer = newest_sound(directory) if path.suffix == ".ckpt" else None
+    newer = newest_intact(directory) if path.suffix == ".ckpt" else None
     if newer is None or steps_of(newer) <= steps_of(path):
         return path
     log.warning("resume: this run was resumed from %s before; it continues from %s", path, newer)

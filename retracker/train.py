@@ -8,7 +8,7 @@ import sys
 
 from retracker.__main__ import main as run_command_line
 
-if __name__ == "__main__":  # which looks at the arguments before what is below is imported: seconds later
+if __name__ == "__main__":  # checks the arguments before the imports below, which take seconds
     sys.exit(run_command_line(["train", *sys.argv[1:]]))
 
 import ctypes
@@ -69,7 +69,7 @@ log = logging.getLogger(__name__)
 FOR_BOOSTERS = (FeatureBooster, BoosterModule, BoosterLoss, FeatureDataModule)  # all others: for trackers
 TRACKER_CALLBACKS = (Pictures, MatchPictures, PoseValidation, HeldOutLabels)
 IGNORED_WARNINGS = (
-    r".*module\(s\) in eval mode.*",  # frozen parts are
+    r".*module\(s\) in eval mode.*",  # frozen parts are meant to be
     r".*LeafSpec.*",
     r".*when logging on epoch level in distributed setting.*",  # what we log is of all processes already
     r".*torch.distributed.nn.functional.all_gather is deprecated.*",
@@ -94,7 +94,7 @@ def train(cfg: DictConfig) -> pl.Trainer:
         with recorded(output_dir, os.environ, trainer.global_rank):
             trainer.fit(module, data, ckpt_path=resume, weights_only=True)
     except Preempted:
-        pass  # exit_code tells it
+        pass  # see training_exit_code
     except (RuntimeError, MemoryError) as error:
         if explained := explain_error(error, data, cfg):
             raise explained from None

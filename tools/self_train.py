@@ -42,7 +42,7 @@ from retracker.data.datasets.synthetic import Synthetic
 from retracker.data.datasets.tracks_folder import TracksFolder
 from retracker.inference.matching import grid_points
 from retracker.inference.tracking import track
-from retracker.labelling.agreement import FATES, Agreement, Checks, agree, scale_256, track_both_ways
+from retracker.labelling.agreement import VERDICTS, Agreement, Checks, agree, scale_256, track_both_ways
 from retracker.labelling.films import PARTS, Cutting, Film, LabelFolder, as_film
 from retracker.labelling.labeller import Labeller, Recipe, cycle
 from retracker.media.files import existing_file, replacing
@@ -121,10 +121,10 @@ def add_label_arguments(parser: argparse.ArgumentParser) -> None:
 def add_rule_arguments(parser: argparse.ArgumentParser) -> None:
     """When a teacher's track becomes a label."""
     add = parser.add_argument
-    add("--cycle", type=float, default=2.0, help="px at 256 scale, of the way back")
+    add("--cycle", type=float, default=2.0, help="maximum cycle error, px at 256 scale")
     add("--agree", type=float, default=1.0, help="px at 256 scale, from the median of teachers")
     add("--confidence", type=float, default=0.5, help="of teachers that give one")
-    add("--quorum", type=int, help="that must confirm a place; None: more than half")
+    add("--quorum", type=int, help="that must confirm a position; None: more than half")
     add("--least-frames", type=int, default=6, help="that a point must be confirmed in")
 
 
@@ -282,7 +282,7 @@ def report(folder: LabelFolder, num_films: int, damaged: Sequence[Film]) -> None
     Console(width=110, highlight=False).print(table)
     total = sum(places.values())
     if total:
-        shares = "; ".join(f"{REASONS[name]} {places[name] / total:.1%}" for name in FATES)
+        shares = "; ".join(f"{REASONS[name]} {places[name] / total:.1%}" for name in VERDICTS)
         say(f"of {total} places (points x frames): {shares}")
     say(f"labels: {folder.root}{os.sep}{{{','.join(PARTS)}}} (retracker data check tracks_folder ...)")
 

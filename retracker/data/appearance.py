@@ -1,4 +1,4 @@
-"""Augmentation of what clips look like: colour, blur, noise, compression, and patches that hide a part."""
+"""Photometric augmentation: colour jitter, blur, noise, compression and random erasing."""
 
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
@@ -20,7 +20,7 @@ GREY = np.array([0.299, 0.587, 0.114])  # luma of R, G, B (ITU-R BT.601)
 # RGB -> luma and two axes of colour (NTSC's YIQ), in whose plane a rotation is a change of hue.
 YIQ = np.array([GREY, [0.5959, -0.2746, -0.3213], [0.2115, -0.5227, 0.3112]])
 SHIFT = 32  # px: the grain of one frame is that of another, moved by up to this
-FASTEST = 0.1  # of the frame's width and height: what a patch moves at most from frame to frame
+MAX_SPEED = 0.1  # of the frame's width and height: what a patch moves at most from frame to frame
 STILL_SHARE = 0.5  # of the patches
 
 
@@ -67,8 +67,7 @@ class Colour:
 
 
 class Blur:
-    """Blur, with probability ``share``, by Gaussians whose sigma (px) goes from one draw out of ``sigma``
-    (lowest, highest) in the first frame to another in the last."""
+    """Gaussian blur with probability ``share``; ``sigma`` (px) is drawn for the first and the last frame."""
 
     def __init__(self, share: float | int, sigma: Sequence[float | int]) -> None:
         self.share, self.sigma = share, checked_range("sigma", sigma, 0)
@@ -88,7 +87,7 @@ class Blur:
 
 
 class Grain:
-    """Add, with probability ``share``, noise of a standard deviation out of ``sigma`` (grey levels)."""
+    """Gaussian noise with probability ``share``; ``sigma`` is the range of its deviation in grey levels."""
 
     def __init__(self, share: float | int, sigma: Sequence[float | int]) -> None:
         self.share, self.sigma = share, checked_range("sigma", sigma, 0)
@@ -109,7 +108,7 @@ class Grain:
 
 
 class Compress:
-    """Leave, with probability ``share``, the traces of JPEG at a quality out of ``quality`` (1 to 100)."""
+    """JPEG compression with probability ``share``, at a quality drawn from ``quality`` (1 to 100)."""
 
     def __init__(self, share: float | int, quality: Sequence[int]) -> None:
         self.share, self.quality = share, checked_range("quality", quality, 1, 100)
@@ -123,8 +122,7 @@ class Compress:
 
 
 class Shrink:
-    """Show, with probability ``share``, what a smaller film would: frames reduced to a share out of ``scale``
-    of their size, compressed as JPEG at a quality out of ``quality`` (1 to 100), and enlarged again."""
+    """With probability ``share``, downscale by ``scale``, compress as JPEG at ``quality``, and upscale."""
 
     def __init__(self, share: float | int, scale: Sequence[float | int], quality: Sequence[int]) -> None:
         self.share, self.quality = share, checked_range("quality", quality, 1, 100)
@@ -144,7 +142,7 @@ class Shrink:
 
 
 def as_jpeg(frame: UInt8[np.ndarray, "H W 3"], quality: int) -> UInt8[np.ndarray, "H W 3"]:
-    """An RGB frame with what JPEG leaves of it."""
+    """An RGB frame after JPEG compression."""
     _, code = cv2.imencode(".jpg", frame[..., ::-1], [cv2.IMWRITE_JPEG_QUALITY, quality])  # B, G, R
     return np.asarray(cv2.imdecode(code, cv2.IMREAD_COLOR))[..., ::-1]
 
@@ -157,14 +155,14 @@ def colour_matrix(saturation: float, hue: float) -> Float[np.ndarray, "3 3"]:
 
 
 def gamma_table(gamma: float) -> UInt8[np.ndarray, "256"]:
-    """What each grey level becomes: its power ``gamma`` on a scale from 0 to 1."""
+    """The look-up table of a gamma correction."""
     return np.rint(255 * np.linspace(0, 1, 256) ** gamma).astype(np.uint8)
 
 
 def checked_range(
     name: str, limits: Sequence[Number], least: float | int, most: float | int = inf
 ) -> tuple[Number, Number]:
-    """(lowest, highest). Raises ValueError if it is not that."""
+    """Validate a (lowest, highest) pair."""
     if len(limits) != 2 or not least <= limits[0] <= limits[1] <= most:
         within = f"at least {least}" + (f" and at most {most}" if most < inf else "")
         raise ValueError(f"{name} must be the lowest and the highest value, {within}, got {list(limits)}")
@@ -213,7 +211,7 @@ class Erase:
         size = np.rint(rng.uniform(*self.side, 2) * whole).astype(int).clip(1, whole)
         start = int(rng.integers(1, num_frames))
         age = np.arange(num_frames) - start
-        speed = rng.uniform(-FASTEST, FASTEST, 2) * whole * (rng.random() >= STILL_SHARE)
+        speed = rng.uniform(-MAX_SPEED, MAX_SPEED, 2) * whole * (rng.random() >= STILL_SHARE)
         centre = rng.uniform(0, 1, 2) * whole + age[:, None] * speed
         frame, shape = video[start], (3, int(size[1]), int(size[0]))
         kind = rng.integers(3)

@@ -1,6 +1,6 @@
 """Augmentation of whole clips: frames, tracks, visibility and dense flow change together.
 
-A transform leaves the queries behind: ``Augment`` places them once, after the last one.
+Transforms do not update the queries: ``Augment`` places them once, after the last one.
 """
 
 from collections.abc import Callable, Mapping, Sequence
@@ -258,7 +258,7 @@ def warp_flow(flow: DenseFlow, matrices: Float[Tensor, "T 3 3"], size: tuple[int
 def interpolate_flow(
     displacement: Float[Tensor, "H W 2"], valid: Bool[Tensor, "H W"], xy: Float[Tensor, "P 2"]
 ) -> tuple[Float[Tensor, "P 2"], Bool[Tensor, " P"]]:
-    """The displacement at any places: interpolated within one surface, else that of the nearest pixel."""
+    """The displacement at any positions: interpolated within one surface, else that of the nearest pixel."""
     limit = torch.tensor([valid.shape[1], valid.shape[0]])
     own = pixel_index(xy, limit)
     corner = (xy - 0.5).floor()
@@ -275,7 +275,7 @@ def interpolate_flow(
 
 
 def pixel_index(xy: Float[Tensor, "*B 2"], limit: Int[Tensor, "2"]) -> Int[Tensor, "*B"]:
-    """The pixel that each place lies in, counted row by row; the nearest one for places outside."""
+    """The pixel that each position lies in, counted row by row; the nearest one for those outside."""
     column, row = torch.minimum(xy.floor().long().clamp(min=0), limit - 1).unbind(-1)
     return row * limit[0] + column
 

@@ -17,7 +17,7 @@ from retracker.host import flush
 
 T = TypeVar("T")
 
-LEAVE = 0.9  # of the limit, after an eviction: the next one is not due at once
+LOW_WATER = 0.9  # of the limit, after an eviction: the next one is not due at once
 SUFFIX = re.compile(r"\.[a-zA-Z0-9]{1,8}$")  # worth keeping: decoders and people look at it
 
 
@@ -67,18 +67,18 @@ class DiskCache:
             make(path)
             return load(path)
 
-    def _shelf(self, name: str) -> Path:
+    def _shard(self, name: str) -> Path:
         return self.folder / name[:3]  # 4096 of them: a million entries are 250 names to look through
 
     def _load(self, name: str, load: Callable[[Path], T]) -> T:
         """Load a complete entry. Raises FileNotFoundError if there is none."""
-        for found in os.listdir(self._shelf(name)):
-            entry = self._shelf(name) / found
+        for found in os.listdir(self._shard(name)):
+            entry = self._shard(name) / found
             if found.startswith(name) and found.split(".")[1:2] == [str(entry.stat().st_size)]:
-                with suppress(OSError):  # it is another user's, or on a disk that is only read
+                with suppress(OSError):  # it is another user's, or on a read-only disk
                     os.utime(entry, ns=(time.time_ns(),) * 2)
                 return load(entry)
-        raise FileNotFoundError(self._shelf(name) / name)
+        raise FileNotFoundError(self._shard(name) / name)
 
     def _make(self, name: str, suffix: str, make: Callable[[Path], None], load: Callable[[Path], T]) -> T:
         self.making.mkdir(parents=True, exist_ok=True)
@@ -86,7 +86,7 @@ class DiskCache:
             self.swept = True
             self._sweep()
         with _locked(self.making / f"{name}.lock"):
-            with suppress(OSError, ValueError):  # who held the lock before may have made it
+            with suppress(OSError, ValueError):  # the previous lock holder may have made it
                 return self._load(name, load)
             partial = self.making / f"{name}.partial{suffix}"
             try:
@@ -101,26 +101,26 @@ class DiskCache:
         return value
 
     def _keep(self, partial: Path, name: str, suffix: str) -> None:
-        """Give a finished file its name, and evict others if that is too much."""
-        size, shelf = partial.stat().st_size, self._shelf(name)
-        shelf.mkdir(exist_ok=True)
+        """Commit a finished file, and evict others if the cache exceeds its limit."""
+        size, shard = partial.stat().st_size, self._shard(name)
+        shard.mkdir(exist_ok=True)
         with _locked(self.folder / "total", remove=False) as file:
             text = os.pread(file, 32, 0).strip()
             total = size + (int(text) if text.isdigit() else sum(held for _, held, _ in self._entries()))
             # Counted before it is there: whoever is killed in between leaves a total that is too high, which
             # the next eviction corrects, and never one that is too low.
             os.pwrite(file, b"%-20d\n" % total, 0)  # always as long: no old digit stays behind
-            for damaged in [found for found in os.listdir(shelf) if found.startswith(name)]:
-                (shelf / damaged).unlink(missing_ok=True)
+            for damaged in [found for found in os.listdir(shard) if found.startswith(name)]:
+                (shard / damaged).unlink(missing_ok=True)
             os.utime(partial, ns=(time.time_ns(),) * 2)
-            os.replace(partial, shelf / f"{name}.{size}{suffix}")
+            os.replace(partial, shard / f"{name}.{size}{suffix}")
             if total <= self.limit:
                 return
             self._sweep()
             entries = sorted(self._entries())
             total = sum(held for _, held, _ in entries)
             for _, held, path in entries[:-1]:
-                if total <= LEAVE * self.limit:
+                if total <= LOW_WATER * self.limit:
                     break
                 Path(path).unlink(missing_ok=True)
                 total -= held
@@ -129,8 +129,8 @@ class DiskCache:
     def _entries(self) -> list[tuple[int, int, str]]:
         """(time of last use, size, path) of every entry."""
         entries = []
-        for shelf in self.folder.glob("[0-9a-f]" * 3):
-            for file in os.scandir(shelf):
+        for shard in self.folder.glob("[0-9a-f]" * 3):
+            for file in os.scandir(shard):
                 with suppress(FileNotFoundError):
                     entries.append((file.stat().st_mtime_ns, file.stat().st_size, file.path))
         return entries

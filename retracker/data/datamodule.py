@@ -31,8 +31,8 @@ from retracker.data.stream import (
 from retracker.host import DataFault, die_with_parent
 from retracker.types import DenseFlow, FeaturePair, TensorStruct, VideoSample, stack
 
-LAST = 120  # s: as long as any cluster waits between its warning and the end
-NOWHERE = -1
+GRACE_S = 120  # s: as long as any cluster waits between its warning and the end
+IDLE = -1
 ADVICE = {
     signal.SIGKILL: "most likely the machine ran out of memory: lower data.num_workers or data.batch_size",
     signal.SIGBUS: "most likely /dev/shm is full: make it larger (docker run --shm-size=8g), or lower "
@@ -42,7 +42,7 @@ ADVICE = {
 
 
 class StreamModule(pl.LightningDataModule):
-    """Read ``stream`` from where a run stands, and all of ``val`` in order, one sample at a time."""
+    """Loaders for ``stream``, from the run's current position, and for ``val``, one sample at a time."""
 
     trainer: pl.Trainer  # set by Lightning before anything is read
 
@@ -62,9 +62,9 @@ class StreamModule(pl.LightningDataModule):
             )
         self.stream, self.val, self.collate = stream, Padded(val), collate
         self.batch_size, self.num_workers = batch_size, num_workers
-        self.deaths = ""  # what became of workers that died, once training has failed
+        self.deaths = ""  # describes dead workers after a failure
         self._loaders: list[DataLoader] = []
-        self._resumed = {"samples": 0, "step": 0}  # of a checkpoint; one without: all steps were like ours
+        self._resumed = {"samples": 0, "step": 0}  # if a checkpoint lacks it, its batches count as ours
 
     def train_dataloader(self) -> DataLoader:
         """The stream from where this run stands. Ranks take turns, so each batch is a run of positions."""
@@ -98,7 +98,6 @@ class StreamModule(pl.LightningDataModule):
         return {"samples": self._samples_read(), "step": self.trainer.global_step}
 
     def load_state_dict(self, state: dict[str, int]) -> None:
-        """Continue from there."""
         self._resumed = state
 
     def _samples_read(self) -> int:
@@ -122,8 +121,8 @@ class DataModule(StreamModule):
     """Mix ``train`` by ``weights`` (1 where not given); ``val`` is read in order, clip by clip.
 
     Recordings become clips as ``window`` says, posed pairs as ``pairing`` says; other data sets hold clips
-    already. ``distinct``: train and validate on the first so many samples only, to see whether they can be
-    learned by heart; None: on all.
+    already. ``distinct``: train and validate on the first so many samples only, to check that the net can
+    overfit them; None: on all.
     """
 
     def __init__(  # noqa: PLR0913  a yaml's keys, one for one
@@ -154,8 +153,8 @@ class DataModule(StreamModule):
         super().__init__(stream, clips, collate_clips, batch_size, num_workers)
 
     def train_dataloader(self) -> DataLoader:
-        """As of any stream. Raises ValueError where a batch would have clips of two lengths."""
-        lengths, block, distinct = self.stream.kinds.lengths, self.stream.block, self.stream.distinct
+        """Raises ValueError if a batch would mix clips of two lengths."""
+        lengths, block, distinct = self.stream.lengths, self.stream.block, self.stream.distinct
         if len(lengths) > 1:
             together, read = self.batch_size * self.trainer.world_size, self._samples_read()
             mixed = f"data: clips of {' and '.join(map(str, lengths))} frames are mixed, "
@@ -202,8 +201,10 @@ class FeatureDataModule(StreamModule):
 
 
 class Padded(Dataset[Any]):
-    """The samples, then again without labels, so that every rank can read as many. Raises DataFault for one
-    that cannot be read: without it, scores could not be compared."""
+    """Repeats the samples without labels past the end, so that all ranks read equally many.
+
+    An unreadable sample raises DataFault: scores without it would not be comparable.
+    """
 
     def __init__(self, samples: FiniteDataset) -> None:
         self.samples = samples
@@ -245,25 +246,25 @@ def pad_points(sample: VideoSample, num_points: int) -> VideoSample:
 
 
 def init_worker(_: int) -> None:
-    """One thread to each worker, and none ends at once when a cluster warns the whole process group.
+    """Limit a worker to one thread, and let it survive a cluster's signal to the whole process group.
 
-    There are as many workers as cores to spare, and the main process is the one that saves and stops. When
-    it exits it sends the same signal to workers that are left, and waits for them: so they end some time.
+    The main process saves and stops. On exit it sends SIGTERM to remaining workers and waits for them, so
+    they delay that signal instead of ignoring it.
     """
     torch.set_num_threads(1)
     cv2.setNumThreads(0)  # 0: in the caller's own thread
     signal.signal(signal.SIGUSR1, signal.SIG_IGN)
-    signal.signal(signal.SIGTERM, lambda *_: signal.alarm(LAST))
+    signal.signal(signal.SIGTERM, lambda *_: signal.alarm(GRACE_S))
     die_with_parent(signal.SIGKILL)
 
 
 class MonitoredDataset(Dataset[Any]):
-    """A data set that notes what each worker reads, also of one that is killed then."""
+    """Records in shared memory which sample each worker reads, to name it if the worker dies."""
 
     def __init__(self, source: Dataset, label: str, num_workers: int) -> None:
         self.source, self.label = source, label
         shared = multiprocessing.get_context("spawn")
-        self.reading = shared.Array("q", [NOWHERE] * max(1, num_workers), lock=False)
+        self.reading = shared.Array("q", [IDLE] * max(1, num_workers), lock=False)
 
     def __getitem__(self, index: int) -> Any:
         worker = get_worker_info()
@@ -271,13 +272,13 @@ class MonitoredDataset(Dataset[Any]):
             return self.source[index]
         self.reading[worker.id] = index
         sample = self.source[index]
-        self.reading[worker.id] = NOWHERE
+        self.reading[worker.id] = IDLE
         return sample
 
 
 def describe_dead_workers(loaders: Iterable[DataLoader], rank: int) -> str:
-    """One sentence on each worker that died without being asked to; nothing if all live."""
-    said = []
+    """One sentence for each worker that died unexpectedly."""
+    messages = []
     for loader in loaders:
         data: Any = loader.dataset
         for number, worker in enumerate(getattr(loader._iterator, "_workers", ())):
@@ -290,9 +291,9 @@ def describe_dead_workers(loaders: Iterable[DataLoader], rank: int) -> str:
                 end = f"was killed by {killer.name}"
                 advice = ADVICE.get(killer, "whoever sent that knows why")
             index = data.reading[number]
-            doing = "between two samples" if index == NOWHERE else f"while reading sample {index}"
-            said.append(
+            doing = "between two samples" if index == IDLE else f"while reading sample {index}"
+            messages.append(
                 f"data worker {number} of rank {rank} (pid {worker.pid}) {end} {doing} of {data.label}; "
                 f"{advice} (data.num_workers is {loader.num_workers}, data.batch_size {loader.batch_size})"
             )
-    return "; ".join(said)
+    return "; ".join(messages)

@@ -1,4 +1,4 @@
-"""Fixed clips out of real data sets, to validate on: the same few whenever and wherever they are read."""
+"""Fixed validation clips from real data sets."""
 
 from abc import ABC, abstractmethod
 from collections.abc import Sequence
@@ -14,8 +14,7 @@ from retracker.types import VideoSample
 
 
 class FixedClips(Dataset[VideoSample], ABC):
-    """``num_clips`` clips, spread evenly over the items of a data set, or one of each if it has fewer. An
-    item that shows nothing to learn from gives way to the next."""
+    """Up to ``num_clips`` evenly spaced clips; an item without usable points is replaced by the next."""
 
     def __init__(self, num_items: int, **numbers: int) -> None:
         if min(numbers.values()) < 1:
@@ -25,7 +24,7 @@ class FixedClips(Dataset[VideoSample], ABC):
 
     @abstractmethod
     def clip(self, item: int) -> VideoSample:
-        """The clip of one item. Raises NoUsablePoints where it shows nothing to learn from."""
+        """The clip of one item; may raise NoUsablePoints."""
 
     def __len__(self) -> int:
         return self.num_clips

@@ -1,5 +1,4 @@
-"""Two views of something by their keypoints, for FeatureBooster: which views, found by what, and where each
-keypoint of one is in the other."""
+"""Training data of FeatureBooster: image pairs, their keypoints, and ground-truth correspondences."""
 
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Sequence
@@ -20,15 +19,15 @@ from retracker.data.datasets.megadepth import IndexedPairs
 from retracker.data.pictures import (
     PictureSet,
     Warping,
-    find,
     in_picture,
+    locate,
     render_warp,
     sample_warp,
     select_frames,
 )
 from retracker.data.recordings import NoUsablePoints, Pairs, read_size
 from retracker.data.storage import Storage
-from retracker.data.stream import Scenes, Source, draw_usable, named
+from retracker.data.stream import Scenes, Source, draw_usable, reading_sample
 from retracker.data.supervision import query_points, warp_by_depth
 from retracker.geometry.camera import invert
 from retracker.geometry.homography import PlaneWarp
@@ -39,9 +38,9 @@ from retracker.media.features import unpack_bits as unpack_bits
 from retracker.types import FeaturePair, LocalFeatures, PairSample, Queries, VideoSample, stack
 
 # Where points of one view (px) are in the other, and whether that is known and they are visible there.
-Move = Callable[[Float[Tensor, "N 2"]], tuple[Float[Tensor, "N 2"], Bool[Tensor, " N"]]]
+PointWarp = Callable[[Float[Tensor, "N 2"]], tuple[Float[Tensor, "N 2"], Bool[Tensor, " N"]]]
 Extractor = Callable[[UInt8[Tensor, "3 H W"]], LocalFeatures]
-KeypointSource = Callable[["Picture"], LocalFeatures]  # the surest first; CorruptSample for broken files
+KeypointSource = Callable[["Picture"], LocalFeatures]  # the strongest first; CorruptSample for broken files
 CANDIDATES = 64  # points of view 0 among which one that both views show is looked for
 HALF = 0.5  # OpenCV calls the centre of the upper-left pixel (0, 0); we call it (0.5, 0.5)
 SIFT_SIZE = 2  # OpenCV's size is a diameter, released boosters were trained with COLMAP's scale
@@ -53,7 +52,7 @@ ORB_CONTRAST = 7  # FAST's threshold, grey levels: the lower of ORB-SLAM2's two;
 
 @dataclass(frozen=True)
 class StoredAt:
-    """The image file that a picture is a part of: a place of it is ``scale * place - corner`` here (px)."""
+    """The file that a picture is cropped from; its point xy is at ``scale * xy - corner`` in the crop."""
 
     storage: Storage
     path: str
@@ -77,13 +76,13 @@ class TwoViews:
 
     picture0: Picture
     picture1: Picture
-    forth: Move
-    back: Move
+    warp_0to1: PointWarp
+    warp_1to0: PointWarp
     name: str
 
 
 class Views(ABC):
-    """An endless supply of two views of something."""
+    """An endless supply of image pairs."""
 
     @abstractmethod
     def draw(self, rng: np.random.Generator) -> TwoViews:
@@ -94,7 +93,7 @@ class Views(ABC):
 
 
 class FeatureSource(Source):
-    """Pairs of images by their keypoints; at least ``min_known`` of each image are visible in the other."""
+    """Keypoints of image pairs; at least ``min_known`` of each image are visible in the other."""
 
     num_frames = None
 
@@ -107,7 +106,7 @@ class FeatureSource(Source):
         """One pair. Raises NoUsablePoints where too little of one image is visible in the other."""
         views = self.views.draw(rng)
         features0, features1 = self.extractor(views.picture0), self.extractor(views.picture1)
-        (moved0, known0), (moved1, known1) = views.forth(features0.xy), views.back(features1.xy)
+        (moved0, known0), (moved1, known1) = views.warp_0to1(features0.xy), views.warp_1to0(features1.xy)
         if min(int(known0.sum()), int(known1.sum())) < self.min_known:
             raise NoUsablePoints(
                 f"{views.name}: fewer than {self.min_known} keypoints are seen in the other image"
@@ -165,8 +164,7 @@ def collate_pairs(pairs: Sequence[FeaturePair]) -> FeaturePair:
 
 
 class WarpedViews(Views):
-    """Any picture in two random perspectives, ``size`` x ``size`` px each, and in other colours; beyond it
-    another picture, if there is one, shows things that have no match."""
+    """Two random warps of an image, ``size`` px a side; another image fills the borders with distractors."""
 
     def __init__(self, pictures: PictureSet, size: int, warping: Warping, looks: Transform) -> None:
         if size < 1:
@@ -176,7 +174,7 @@ class WarpedViews(Views):
     def draw(self, rng: np.random.Generator) -> TwoViews:
         index, other = (int(number) for number in rng.integers(len(self.pictures), size=2))
         picture, warp = self._warped(index, rng)
-        video = render_warp(np.maximum(picture, 1), warp, self.size)  # so that 0 is what lies beyond it
+        video = render_warp(np.maximum(picture, 1), warp, self.size)  # 0 marks what lies outside it
         beyond = (video == 0).all(1, keepdim=True)  # T 1 H W
         if other != index and beyond.any():
             video = torch.where(beyond, render_warp(*self._warped(other, rng), self.size), video)
@@ -194,7 +192,7 @@ class WarpedViews(Views):
 
         def move(start: int, end: int, xy: Tensor) -> tuple[Tensor, Tensor]:
             source, ahead = select_frames(warp, slice(start, start + 1)).source(xy[None].double() / self.size)
-            there, found = find(select_frames(warp, slice(end, end + 1)), source)
+            there, found = locate(select_frames(warp, slice(end, end + 1)), source)
             known = (
                 ahead & found & in_picture(source, picture.shape[:2]) & ((there >= 0) & (there < 1)).all(-1)
             )
@@ -203,13 +201,13 @@ class WarpedViews(Views):
         return TwoViews(
             picture0=Picture(video[0]),
             picture1=Picture(video[1]),
-            forth=partial(move, 0, 1),
-            back=partial(move, 1, 0),
+            warp_0to1=partial(move, 0, 1),
+            warp_1to0=partial(move, 1, 0),
             name=str(clip.name),
         )
 
     def _warped(self, index: int, rng: np.random.Generator) -> tuple[UInt8[np.ndarray, "H W 3"], PlaneWarp]:
-        with named(index):
+        with reading_sample(index):
             picture = self.pictures.read(index)
         return picture, sample_warp((picture.shape[0], picture.shape[1]), 2, self.warping, rng)
 
@@ -229,7 +227,7 @@ class PosedViews(Views):
 
     def draw(self, rng: np.random.Generator) -> TwoViews:
         index = self.scenes.draw(rng)
-        with named(index):
+        with reading_sample(index):
             pair = self.pairs[index]
         xy = query_points(pair, CANDIDATES, rng)
         found = warp_by_depth(pair, xy, self.tolerance)
@@ -241,8 +239,8 @@ class PosedViews(Views):
         return TwoViews(
             picture0=self._picture(index, 0, pair.image0, pair.size0, corner0),
             picture1=self._picture(index, 1, pair.image1, pair.size1, corner1),
-            forth=partial(self._move, pair, corner0, corner1),
-            back=partial(self._move, swapped(pair), corner1, corner0),
+            warp_0to1=partial(self._move, pair, corner0, corner1),
+            warp_1to0=partial(self._move, swapped(pair), corner1, corner0),
             name=str(pair.name),
         )
 
@@ -262,7 +260,7 @@ class PosedViews(Views):
         if not isinstance(self.pairs, IndexedPairs):
             return Picture(pixels)
         storage, (path, _) = self.pairs.storage, self.pairs.paths(self.pairs.pairs[index, side])
-        with named(index):
+        with reading_sample(index):
             stored = read_size(storage, path)
         scale = (width / stored[1], height / stored[0])
         return Picture(pixels, StoredAt(storage, path, index, size=stored, scale=scale, corner=corner))
@@ -292,7 +290,7 @@ def swapped(pair: PairSample) -> PairSample:
 
 
 class OnTheFly:
-    """Keypoints of the pixels themselves, by ``detector``."""
+    """Run ``detector`` on each picture."""
 
     def __init__(self, detector: Extractor) -> None:
         self.detector = detector
@@ -327,7 +325,7 @@ class FeatureFiles:
             )
         path = str(PurePosixPath(stored.path).with_suffix("")) + self.suffix
         read = partial(read_features, size=stored.size, pixel_centre=self.pixel_centre)
-        with named(stored.index):
+        with reading_sample(stored.index):
             features = stored.storage.load(path, read)
         height, width = picture.pixels.shape[-2:]
         xy = features.xy * features.xy.new_tensor(stored.scale) - features.xy.new_tensor(stored.corner)

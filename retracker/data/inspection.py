@@ -1,4 +1,4 @@
-"""Look through a data set: what is there, missing or broken, what its labels are like, how fast it reads."""
+"""Check a data set: missing and broken files, statistics of its labels, and reading speed."""
 
 import time
 from collections.abc import Callable, Iterator, Sequence
@@ -38,7 +38,7 @@ class Fault:
 
 @dataclass(frozen=True, kw_only=True)
 class Inventory:
-    """What the file names alone tell."""
+    """Counts from the file names alone."""
 
     items: int
     scenes: int | None  # None: the data set has none
@@ -48,7 +48,7 @@ class Inventory:
 
 @dataclass(frozen=True, kw_only=True)
 class ClipStatistics:
-    """The labels of one clip in numbers, and even selections of their distributions."""
+    """Label counts of one clip, and subsamples of their distributions."""
 
     num_frames: int
     height: int
@@ -67,11 +67,11 @@ class ClipStatistics:
 
 @dataclass(frozen=True, kw_only=True)
 class Inspection:
-    """What reading showed."""
+    """The result of reading items."""
 
     clips: tuple[ClipStatistics, ...]
     sound: tuple[DatasetPart, ...]  # what each of ``clips`` is of
-    unusable: tuple[Fault, ...]  # sound files without a single visible point
+    unusable: tuple[Fault, ...]  # valid files without a single visible point
     faults: tuple[Fault, ...]
     seconds: float  # spent on reading what is in ``clips``
 

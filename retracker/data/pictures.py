@@ -24,13 +24,13 @@ from retracker.media.video import count_frames, read_frames
 from retracker.types import DenseFlow, VideoSample
 
 CONTROLS = 4  # points of the spline along each side of the frame
-REACH = 0.5  # of the frame's side: places are solved for up to here beyond it
-CHECKED = 33  # places along each side of what is solved for at which the spline's gradient is looked at
-MOST_BENT = 0.5  # the spline's gradient; below 1 nothing folds
+REACH = 0.5  # of the frame's side: positions are solved for up to here beyond it
+SLOPE_GRID = 33  # points per side at which the spline's gradient is checked
+MAX_SLOPE = 0.5  # the spline's gradient; below 1 nothing folds
 CANDIDATES = 4  # times as many points are drawn, since the picture does not fill every frame
 OUTSIDE = -1e4  # px: where nothing of the picture is
 IMAGES = (".png", ".jpg", ".jpeg", ".webp", ".bmp", ".tif", ".tiff", ".ppm", ".pgm")
-FURTHEST = 200  # frames into a video: all before the one that is used must be decoded
+MAX_FRAME = 200  # frames into a video: all before the one that is used must be decoded
 WARPS = 2  # these clips have random numbers of their own, not the stream's of the same position
 
 
@@ -50,7 +50,7 @@ class PictureSet(ABC):
 
 
 class Photographs(PictureSet):
-    """Those of scikit-image: the ones ``held_out`` from every training of matching here, or the others."""
+    """The photographs of scikit-image: those ``held_out`` for matching benchmarks, or the others."""
 
     def __init__(self, *, held_out: bool) -> None:
         self.names = HELD_OUT if held_out else TEXTURES
@@ -163,7 +163,7 @@ class WarpedImages(Dataset[VideoSample]):
         if path.lower().endswith(IMAGES):
             picture = self.storage.array(path, read_frame, "rgb")
         else:
-            frame = int(rng.integers(min(FURTHEST, self.storage.load(path, count_frames))))
+            frame = int(rng.integers(min(MAX_FRAME, self.storage.load(path, count_frames))))
 
             def decode(file: Path) -> np.ndarray:
                 return read_frames(file, [frame])[0].permute(1, 2, 0).contiguous().numpy()
@@ -185,7 +185,7 @@ class WarpedImages(Dataset[VideoSample]):
 def sample_warp(
     picture: tuple[int, int], num_frames: int, warping: Warping, rng: np.random.Generator
 ) -> PlaneWarp:
-    """Where the frames of a clip take their places from in a picture of (height, width)."""
+    """A random warp from each frame of a clip to an image of (height, width)."""
     size = torch.tensor([picture[1], picture[0]], dtype=torch.float64)
     side = size.min() / warping.zoom ** rng.uniform(0, 1)  # what a frame shows when nothing is warped
     centre = size / 2 + (size - side) / 2 * torch.from_numpy(rng.uniform(-1, 1, 2))
@@ -193,10 +193,10 @@ def sample_warp(
     centres = torch.cartesian_prod(steps, steps)
     bends = path(num_frames, 2 * len(centres), rng).unflatten(1, (-1, 2)) * warping.bend
     spline = thin_plate_spline(centres, bends)
-    # Weaker where its gradient could reach 1: then two places might show the same.
-    steps = torch.linspace(-REACH, 1 + REACH, CHECKED, dtype=torch.float64)
+    # Weaker where its gradient could reach 1: then two positions might show the same.
+    steps = torch.linspace(-REACH, 1 + REACH, SLOPE_GRID, dtype=torch.float64)
     _, slope = thin_plate_moves(torch.cartesian_prod(steps, steps), centres, spline)  # T P 2 2
-    spline = spline * (MOST_BENT / slope.flatten(2).norm(dim=-1).max()).clamp(max=1)
+    spline = spline * (MAX_SLOPE / slope.flatten(2).norm(dim=-1).max()).clamp(max=1)
     placed = affine(torch.eye(2, dtype=torch.float64) * side, torch.zeros(2, dtype=torch.float64), centre)
     homography = placed @ homographies(path(num_frames, 7, rng), warping)
     return PlaneWarp(centres=centres, spline=spline, homography=homography)
@@ -227,19 +227,19 @@ def homographies(amounts: Float[Tensor, "T 7"], warping: Warping) -> Float[Tenso
 def sample_tracks(
     warp: PlaneWarp, picture: tuple[int, int], num_points: int, rng: np.random.Generator
 ) -> tuple[Float[Tensor, "T N 2"], Bool[Tensor, "T N"]]:
-    """Points at random places of random frames: where each frame has them, and whether that is known."""
+    """Tracks of random points of random frames, and where their positions are known."""
     num = CANDIDATES * num_points
     frame = torch.from_numpy(rng.integers(len(warp.homography), size=num))
-    place = torch.from_numpy(rng.uniform(0, 1, (num, 1, 2)))
-    source, shown = select_frames(warp, frame).source(place)
+    position = torch.from_numpy(rng.uniform(0, 1, (num, 1, 2)))
+    source, shown = select_frames(warp, frame).source(position)
     kept = (shown & in_picture(source, picture))[:, 0].nonzero()[:num_points, 0]
-    return find(warp, source[kept, 0])
+    return locate(warp, source[kept, 0])
 
 
-def find(
+def locate(
     warp: PlaneWarp, source: Float[Tensor, "*#T N 2"]
 ) -> tuple[Float[Tensor, "*T N 2"], Bool[Tensor, "*T N"]]:
-    """Where each frame shows places of the picture, and whether it can be said: not far beyond the frame."""
+    """Positions of image points in each frame, and whether they are known: not far outside the frame."""
     there, found = warp.find(source)
     return there, found & ((there > -REACH) & (there < 1 + REACH)).all(-1)
 
@@ -253,20 +253,20 @@ def render_warp(
     cell = max(1, round(float(source[0].diff(dim=0)[: size - 1].norm(dim=-1).median())))
     smaller = averaged(picture, cell, cell)
     maps = torch.where(ahead[..., None], source / cell - 0.5, OUTSIDE).reshape(-1, size, size, 2).numpy()
-    frames = [cv2.remap(smaller, places, None, cv2.INTER_LINEAR) for places in maps]
+    frames = [cv2.remap(smaller, positions, None, cv2.INTER_LINEAR) for positions in maps]
     return torch.from_numpy(np.stack(frames)).permute(0, 3, 1, 2).contiguous()
 
 
 def flow_of_warp(warp: PlaneWarp, picture: tuple[int, int], size: int) -> DenseFlow:
     """Where every pixel of frame 0 that shows the picture goes; one found beyond a frame is absent there."""
-    places = centres_of_pixels(size)
-    source, ahead = select_frames(warp, slice(0, 1)).source(places)
-    there, found = find(select_frames(warp, slice(1, None)), source)
-    there = torch.cat([places[None], there])
+    positions = centres_of_pixels(size)
+    source, ahead = select_frames(warp, slice(0, 1)).source(positions)
+    there, found = locate(select_frames(warp, slice(1, None)), source)
+    there = torch.cat([positions[None], there])
     known = torch.cat([torch.ones_like(ahead), found]) & ahead & in_picture(source, picture)
     shown = ((there >= 0) & (there < 1)).all(-1)
     valid = known & shown
-    change = torch.where(valid[..., None], there - places, 0.0) * size
+    change = torch.where(valid[..., None], there - positions, 0.0) * size
     return DenseFlow(
         displacement=change.reshape(-1, size, size, 2).float(),
         valid=valid.reshape(-1, size, size),
@@ -286,5 +286,5 @@ def centres_of_pixels(size: int) -> Float[Tensor, "P 2"]:
 
 
 def in_picture(source: Float[Tensor, "*B 2"], picture: tuple[int, int]) -> Bool[Tensor, "*B"]:
-    """Whether places lie in a picture of (height, width)."""
+    """Whether positions lie in a picture of (height, width)."""
     return ((source >= 0) & (source < source.new_tensor([picture[1], picture[0]]))).all(-1)

@@ -1,4 +1,4 @@
-"""What a data set must offer: videos with tracks as ``Recordings``, posed views with depth as ``Pairs``."""
+"""Interfaces of data sets: ``Recordings`` for videos with tracks, ``Pairs`` for posed views with depth."""
 
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Sequence
@@ -22,7 +22,7 @@ DEPTH_EDGE = 0.03  # depth is not interpolated between pixels that differ by mor
 
 
 class NoUsablePoints(ValueError):
-    """These frames show nothing to learn from: draw others. The files are sound."""
+    """The files are valid, but this sample has no points to train on: draw another."""
 
 
 class Recordings(Dataset[VideoSample], ABC):

@@ -26,7 +26,7 @@ from numpy.lib import format as npy
 
 from retracker.media.files import BROKEN_ARCHIVE, archive_read, existing_file
 
-# What the unpickler, numpy's header parser and zipfile raise when bytes are no instructions for them.
+# What the unpickler, numpy's header parser and zipfile raise on malformed input.
 BROKEN = (
     pickle.UnpicklingError,
     *BROKEN_ARCHIVE,  # and RuntimeError: nesting that is too deep
@@ -60,7 +60,7 @@ def load(path: str | Path, names: Sequence[str] | None = None) -> Any:
     with path.open("rb") as file:
         if file.read(4) not in ZIP:
             return loads(path.read_bytes(), str(path))
-    with _broken_named(str(path)), archive_read(), zipfile.ZipFile(path) as archive:
+    with _named_errors(str(path)), archive_read(), zipfile.ZipFile(path) as archive:
         files = archive.namelist() if names is None else [f"{name}.npy" for name in names]
         members = {name: archive.read(name) for name in files}
     return {name.removesuffix(".npy"): loads(data, f"{path}/{name}") for name, data in members.items()}
@@ -68,7 +68,7 @@ def load(path: str | Path, names: Sequence[str] | None = None) -> Any:
 
 def loads(content: bytes, where: str) -> Any:
     """What ``load`` finds in a pickle or .npy file of that content; ``where`` names it in messages."""
-    with _broken_named(where):
+    with _named_errors(where):
         file = BytesIO(content)
         if content.startswith(npy.MAGIC_PREFIX) and not read_npy_header(file)[2].hasobject:
             return npy.read_array(BytesIO(content), allow_pickle=False)
@@ -87,7 +87,7 @@ def load_mapped(path: str | Path) -> Any:
     path = existing_file(path)
     with path.open("rb") as file:
         content = mmap.mmap(file.fileno(), 0, access=mmap.ACCESS_READ)
-    with _broken_named(str(path)):
+    with _named_errors(str(path)):
         if content[: len(npy.MAGIC_PREFIX)] == npy.MAGIC_PREFIX:
             _, _, dtype = read_npy_header(content)
             if not dtype.hasobject:
@@ -96,8 +96,7 @@ def load_mapped(path: str | Path) -> Any:
 
 
 def release_pages(array: np.ndarray) -> None:
-    """Give back the memory of what was read so far of the file that an array is mapped from, which stays
-    readable: else a video that is read from end to end counts as memory in use."""
+    """Drop the resident pages of a memory-mapped array: else all that was read counts as used memory."""
     base: Any = array
     while base is not None and not isinstance(base, mmap.mmap):
         base = base.obj if isinstance(base, memoryview) else getattr(base, "base", None)
@@ -121,7 +120,7 @@ def reason_of(error: BaseException) -> str:
 
 
 @contextmanager
-def _broken_named(where: str) -> Iterator[None]:
+def _named_errors(where: str) -> Iterator[None]:
     try:
         yield
     except UnsafePickleError:
@@ -132,7 +131,7 @@ def _broken_named(where: str) -> Iterator[None]:
 
 def _unpickled(unpickler: Any) -> Any:
     copyreg.clear_extension_cache()  # it would be asked before find_class
-    value = _finished(unpickler.load(), {})
+    value = _materialise(unpickler.load(), {})
     wrapped = isinstance(value, np.ndarray) and value.dtype == object and value.ndim == 0
     return value.item() if wrapped else value
 
@@ -165,7 +164,7 @@ class _MappedUnpickler(_PythonUnpickler):
         self.content, self.where = content, where
 
     def load_frame(self) -> None:
-        self.read(8)  # how much to fetch at once: nothing to a map
+        self.read(8)  # a prefetch size, which a memory map does not need
 
     def load_long_bytes(self, length_format: str) -> None:
         (length,) = struct.unpack(length_format, self.read(struct.calcsize(length_format)))
@@ -211,7 +210,7 @@ class _Dtype:
 
 
 class _Array:
-    """Stands for an array until all that it holds is there: see _finished."""
+    """Stands for an array until all that it holds is there: see _materialise."""
 
     def __init__(self, kind: Any, shape: Any, _: Any) -> None:
         if kind is not NAMES["numpy", "ndarray"] or shape != (0,):
@@ -221,14 +220,14 @@ class _Array:
     def __setstate__(self, state: Any) -> None:
         self.state = tuple(state[-4:])  # a version number may come first
 
-    def finished(self, seen: dict[int, Any]) -> np.ndarray:
+    def materialise(self, seen: dict[int, Any]) -> np.ndarray:
         shape, stand_in, fortran, raw = self.state
-        dtype = _real(stand_in)
+        dtype = _dtype(stand_in)
         if not dtype.hasobject:
             return _array(raw, shape, dtype, fortran=fortran)
         if type(raw) is not list or len(raw) != _size(shape):
             raise ValueError(f"the objects of an array of shape {shape} are missing")
-        items = (_finished(item, seen) for item in raw)  # always row by row
+        items = (_materialise(item, seen) for item in raw)  # always row by row
         return np.fromiter(items, dtype=object, count=len(raw)).reshape(shape)
 
 
@@ -247,11 +246,11 @@ def _array(raw: Any, shape: Any, dtype: np.dtype, *, fortran: bool) -> np.ndarra
 def _from_buffer(raw: Any, dtype: Any, shape: Any, order: Any, axes: Any = None) -> np.ndarray:
     """An array of protocol 5; ``axes`` is the order in which those of memory are named."""
     if order == "K":
-        return _array(raw, shape, _real(dtype), fortran=False).transpose(axes)
-    return _array(raw, shape, _real(dtype), fortran=order == "F")
+        return _array(raw, shape, _dtype(dtype), fortran=False).transpose(axes)
+    return _array(raw, shape, _dtype(dtype), fortran=order == "F")
 
 
-def _real(dtype: Any) -> np.dtype:
+def _dtype(dtype: Any) -> np.dtype:
     if not isinstance(dtype, _Dtype):
         raise ValueError("an array without a type")
     return dtype.value
@@ -300,7 +299,7 @@ NAMES = {
 for core in ("numpy.core", "numpy._core"):
     NAMES[f"{core}.multiarray", "_reconstruct"] = _Callable(_Array)
     NAMES[f"{core}.multiarray", "scalar"] = _Callable(
-        lambda dtype, raw: _array(raw, (), _real(dtype), fortran=False)[()]
+        lambda dtype, raw: _array(raw, (), _dtype(dtype), fortran=False)[()]
     )
     NAMES[f"{core}.numeric", "_frombuffer"] = _Callable(_from_buffer)
 for builtins in ("builtins", "__builtin__"):
@@ -311,7 +310,7 @@ CONTAINERS = (dict, list, tuple, set, frozenset, _Array)
 LEAVES = (bool, int, float, complex, bytes, bytearray, memoryview, type(None))
 
 
-def _finished(value: Any, seen: dict[int, Any]) -> Any:
+def _materialise(value: Any, seen: dict[int, Any]) -> Any:
     """The value with its arrays in place of their stand-ins; ``seen`` keeps what is shared shared."""
     kind = type(value)
     if kind is str:
@@ -323,12 +322,12 @@ def _finished(value: Any, seen: dict[int, Any]) -> Any:
     if id(value) not in seen:
         seen[id(value)] = seen  # nothing that a pickle can hold
         if kind is _Array:
-            seen[id(value)] = value.finished(seen)
+            seen[id(value)] = value.materialise(seen)
         elif kind is dict:
             pairs = value.items()
-            seen[id(value)] = {_finished(key, seen): _finished(item, seen) for key, item in pairs}
+            seen[id(value)] = {_materialise(key, seen): _materialise(item, seen) for key, item in pairs}
         else:
-            seen[id(value)] = kind(_finished(item, seen) for item in value)
+            seen[id(value)] = kind(_materialise(item, seen) for item in value)
     if seen[id(value)] is seen:
         raise ValueError("a container that contains itself")
     return seen[id(value)]
@@ -342,10 +341,9 @@ ARGUMENTS[pickle.STRING] = ("STRING", BytesIO.readline)
 
 
 def check_sizes(file: BytesIO) -> None:
-    """Walk through the pickle that begins here, so that it takes no more memory than it fills.
+    """Scan the opcodes of a pickle, so that loading it cannot allocate more memory than its data fill.
 
-    Raises ValueError if its unpickler would reserve memory for nothing: for text or bytes longer than the
-    rest, or a table of few entries with high numbers; also for what is no instruction.
+    Raises ValueError for a string longer than the rest of the file, a huge memo index, or an unknown opcode.
     """
     for num_instructions in count(1):
         code = file.read(1)

@@ -1,7 +1,6 @@
 """The files of a data set under one root: a local folder, or any URL that fsspec knows."""
 
 import errno
-import multiprocessing
 import os
 import random
 import struct
@@ -26,22 +25,17 @@ from torch import Tensor
 
 from retracker.data.cache import DiskCache
 from retracker.data.safe_pickle import BROKEN, read_npy_header, reason_of
-from retracker.host import DataFault, Outage
+from retracker.host import Outage
 from retracker.media.files import archive_read, existing_file
 from retracker.media.image import read_frame
 
 T = TypeVar("T")
-DECODERS = 1  # raise it when a decoder gives something else for the same file: caches outlive versions
-PAUSES = (1, 2, 4, 8, 16, 32, 60, 60, 60, 60)  # s before storage that fails is asked again: 5 minutes in all
-FIRST = 2  # of these where it never answered: the address may be wrong
+CACHE_VERSION = 1  # increase it when the output of a decoder changes: caches outlive releases
+PAUSES = (1, 2, 4, 8, 16, 32, 60, 60, 60, 60)  # s between retries: 5 minutes in all
+INITIAL_RETRIES = 2  # if the storage has never answered: the address may be wrong
 LOCAL_HEADER = struct.Struct("<26xHH")  # of a member: the lengths of its name and of what follows that
 # What a damaged file raises, whatever codec reads it. A fault of ours among them soon fails more than 1 %.
 CORRUPT = (OSError, ValueError, KeyError, EOFError, zlib.error, zipfile.BadZipFile)
-TOLERATED_SHARE = 0.01  # of the samples drawn; above it a data set is broken, not unlucky
-LUCK = 2  # standard deviations above that share, which a sound set may well be after few draws
-MANY = 100  # draws: below this many, the share says nothing
-FEW = 10  # draws: from here on, a source of which most cannot be read is hopeless
-LINE = 240  # bytes kept of the message of the first corrupt sample
 
 
 class Storage:
@@ -49,9 +43,9 @@ class Storage:
 
     ``root`` is a local folder or a URL, such as ``s3://bucket/folder`` or ``zip://folder::file.zip``, whose
     files are taken never to change. With a cache, files that are fetched and what ``array`` and ``video``
-    decode are kept on local disk; without one every call fetches and decodes. A URL that is busy or away is
-    asked again for minutes, before Outage. Raises FileNotFoundError or ValueError, naming the root, if there
-    is nothing or no way to it.
+    decode are kept on local disk; without one every call fetches and decodes. A busy or unreachable URL is
+    retried for minutes, then Outage is raised. Raises FileNotFoundError or ValueError, naming the root, if
+    it is missing or unreachable.
     """
 
     def __init__(self, root: str, cache: DiskCache | None) -> None:
@@ -65,7 +59,7 @@ class Storage:
             return files.isdir(place) or not files.info(place)  # in an outage info() raises
 
         try:
-            found = self.local.is_dir() if self.local else self._ask("", is_folder)
+            found = self.local.is_dir() if self.local else self._retry("", is_folder)
         except FileNotFoundError:
             found = False
         except (ImportError, ValueError) as error:
@@ -91,7 +85,7 @@ class Storage:
             if self.local:
                 return tuple(sorted(os.listdir(self.local / folder)))
             root = self._open(folder)[1]
-            found = self._ask(folder, lambda files, place: files.ls(place, detail=False))
+            found = self._retry(folder, lambda files, place: files.ls(place, detail=False))
         except (FileNotFoundError, NotADirectoryError):
             return ()
         # Some file systems list a file, or a folder itself among what is in it.
@@ -103,13 +97,13 @@ class Storage:
         if self.local:
             return (self.local / path).exists()
         try:
-            self._ask(path, lambda files, place: files.info(place))  # exists() says no in an outage, too
+            self._retry(path, lambda files, place: files.info(place))  # exists() says no in an outage, too
         except (FileNotFoundError, NotADirectoryError):
             return False
         return True
 
     def identity(self, path: str) -> str:
-        """What changes when the file does."""
+        """A cache key that changes with the file."""
         if not self.local:
             return self.where(path)
         file = existing_file(self.local / path)
@@ -133,14 +127,14 @@ class Storage:
         It is read-only, and may be mapped from disk, so that slicing it reads no more than the slice."""
         if not self.cache.limit:
             array = self.load(path, decode).view()
-            array.flags.writeable = False  # as a mapped one is: who writes into it learns so without a cache
+            array.flags.writeable = False  # like a mapped one, so that writes also fail without a cache
             return array
 
         def write(entry: Path) -> None:
             with _naming(self.where(path), entry):
                 write_array(entry, self.load(path, decode))
 
-        key = f"decoded {DECODERS}\n{self.identity(path)}\n{label}\n.npy"
+        key = f"decoded {CACHE_VERSION}\n{self.identity(path)}\n{label}\n.npy"
         return self.cache.get(key, write, map_array)
 
     def video(
@@ -170,18 +164,18 @@ class Storage:
         where = self.where(path)
         try:
             with _naming(where, self._open(path)[1]):
-                self._ask(path, lambda files, place: files.get_file(place, str(local)))
+                self._retry(path, lambda files, place: files.get_file(place, str(local)))
         except FileNotFoundError as error:
             raise FileNotFoundError(f"{where}: no such file") from error
         if not local.exists():  # as some file systems answer for a folder
             raise FileNotFoundError(f"{where}: is a folder, expected a file")
 
-    def _ask(self, path: str, question: Callable[[AbstractFileSystem, str], T]) -> T:
-        """The answer for a path, asked again with pauses while there is an outage."""
+    def _retry(self, path: str, request: Callable[[AbstractFileSystem, str], T]) -> T:
+        """Run a request for a path, retrying with backoff during an outage."""
         attempt = 0
         while True:
             try:
-                answer = question(*self._open(path))
+                answer = request(*self._open(path))
                 self.answered = True
                 return answer
             except KeyError as error:  # older fsspec of what a zip does not hold
@@ -192,7 +186,7 @@ class Storage:
                         raise OSError(reason_of(error)) from error
                     raise
                 reached = self.answered or _http_status(error) is not None
-                if attempt == len(PAUSES) or (attempt == FIRST and not reached):
+                if attempt == len(PAUSES) or (attempt == INITIAL_RETRIES and not reached):
                     message = f"{self.where(path)}: storage does not answer ({reason_of(error)})"
                     raise (Outage if reached else OSError)(message) from error
                 warnings.warn(f"{self.where(path)}: {reason_of(error)}; trying again", stacklevel=2)
@@ -206,7 +200,7 @@ class Storage:
 
 
 def is_outage(error: BaseException | None) -> bool:
-    """Whether storage may answer soon, as far as an error of fsspec, or what caused it, tells."""
+    """Whether an error of fsspec, or its cause, is transient."""
     if error is None:
         return False
     status = _http_status(error)
@@ -222,7 +216,7 @@ def is_outage(error: BaseException | None) -> bool:
 
 
 def _of_client(error: BaseException) -> bool:
-    """Whether a package below fsspec raised it, which uses none of Python's own types."""
+    """Whether a client library of fsspec raised it: those do not use Python's error types."""
     clients = ("aiohttp", "azure", "botocore", "gcsfs", "google", "requests", "urllib3")
     return type(error).__module__.partition(".")[0] in clients
 
@@ -316,76 +310,3 @@ def _opened_npz(path: Path) -> Iterator[zipfile.ZipFile]:
             yield archive
     except BROKEN as error:
         raise ValueError(f"{path}: {reason_of(error)}") from error
-
-
-class CorruptSample(ValueError):
-    """A sample that cannot be read: which one of its data set, and why."""
-
-    def __init__(self, index: int, reason: Exception) -> None:
-        super().__init__(index, reason)
-        self.index, self.reason = index, reason
-
-    def __str__(self) -> str:
-        return f"[{self.index}]: {self.reason}"
-
-
-class Faults:
-    """How many samples of each source were drawn, and how many of them were corrupt, over all workers."""
-
-    def __init__(self, names: Sequence[str]) -> None:
-        shared = multiprocessing.get_context("spawn")  # these reach workers that fork, too
-        self.names = tuple(names)
-        self.counts = shared.Array("q", 2 * len(self.names))  # drawn, then corrupt, of each source
-        self.first = shared.Array("c", LINE, lock=False)  # corrupt one; under the lock of the counts
-
-    # Counts are read without the lock: a worker killed while it counts keeps it.
-
-    @property
-    def drawn(self) -> list[int]:
-        """Of each source, in the order of the names."""
-        return list(self.counts.get_obj())[: len(self.names)]
-
-    @property
-    def corrupt(self) -> list[int]:
-        """Of each source, in the order of the names."""
-        return list(self.counts.get_obj())[len(self.names) :]
-
-    def sound(self, which: int) -> None:
-        """Count a sample that could be read."""
-        with self.counts.get_lock():
-            self.counts[which] += 1
-
-    def broken(self, which: int, error: CorruptSample) -> None:
-        """Count and name one that could not. Raises DataFault when that is no longer bad luck.
-
-        More than 1 % is too much, of all samples and of each source: else one that is rarely drawn could
-        be broken altogether. So are most of the first few of a source.
-        """
-        place = f"{self.names[which]}{error}"  # pointodyssey[17]: <path>: ...
-        with self.counts.get_lock():
-            self.counts[which] += 1
-            self.counts[len(self.names) + which] += 1
-            drawn, corrupt = self.drawn, self.corrupt
-            self.first.value = self.first.value or " ".join(place.split()).encode()[: LINE - 1]
-        warnings.warn(f"skipped corrupt sample {place} ({sum(corrupt)} so far)", stacklevel=3)
-        of_source = (drawn[which], corrupt[which], f" of {self.names[which]}")
-        for total, failed, whose in (of_source, (sum(drawn), sum(corrupt), "")):
-            if too_many(total, failed):
-                first = self.first.value.decode(errors="ignore")
-                message = f"{failed} of {total} samples{whose} could not be read; the first: {first}"
-                raise DataFault(message) from error
-
-    def report(self) -> str:
-        """One line on what was skipped, with the first of them; nothing if all could be read."""
-        of_each = zip(self.names, self.drawn, self.corrupt, strict=True)
-        counts = ", ".join(f"{failed} of {total} of {name}" for name, total, failed in of_each if failed)
-        first = self.first.value.decode(errors="ignore")
-        return f"skipped as corrupt: {counts}; the first: {first}" if counts else ""
-
-
-def too_many(drawn: int, corrupt: int) -> bool:
-    """Whether so many failures are more than bad luck."""
-    if drawn < MANY:
-        return drawn >= FEW and corrupt > drawn / 2
-    tolerated = TOLERATED_SHARE * drawn
-    return corrupt > tolerated + LUCK * tolerated**0.5

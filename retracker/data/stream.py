@@ -1,10 +1,13 @@
 """The endless training stream: which clip comes n-th, how it is augmented, and what noise goes with it."""
 
+import multiprocessing
+import warnings
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from functools import partial
+from itertools import count
 from typing import Any, Protocol, TypeVar, runtime_checkable
 
 import numpy as np
@@ -12,15 +15,16 @@ import torch
 from torch.utils.data import Dataset, Sampler
 
 from retracker.data.recordings import NoUsablePoints, Pairs, Recordings
-from retracker.data.storage import CORRUPT, CorruptSample, Faults
+from retracker.data.storage import CORRUPT
 from retracker.data.supervision import negative_clip, query_points, supervised_clip
 from retracker.host import DataFault
 from retracker.types import Noise, TensorStruct, VideoSample
 
 S = TypeVar("S", bound=TensorStruct)
-NOISE = 1  # the noise has random numbers of its own: no change of augmentation moves it
-KIND = 3  # and so has the order of lengths; 2 is what WarpedImages draws from
-PATIENCE = 100  # draws in a row of one source that may show nothing to learn from
+NOISE, LENGTHS = 1, 3  # random streams of their own, independent of augmentation; WarpedImages has 2
+MAX_DRAWS = 100  # of one source in a row without usable points
+TOLERATED_SHARE = 0.01  # of corrupt samples
+MESSAGE_BYTES = 240  # kept of the first corrupt sample's error
 GOLDEN = (5**0.5 - 1) / 2
 
 
@@ -78,31 +82,38 @@ class TrainingStream(Dataset[Any]):
             )
         self.names, self.sources = list(sources), list(sources.values())
         self.transform, self.seed, self.block, self.distinct = transform, seed, block, distinct
-        self.kinds = LengthSchedule([source.num_frames for source in self.sources], share, seed)
         self.faults = Faults(self.names)
+        frames = [source.num_frames for source in self.sources]
+        self.lengths = list(dict.fromkeys(n for n, part in zip(frames, share, strict=True) if part > 0))
+        self.weights = share * np.array([[n == length for n in frames] for length in self.lengths])
+        self.cumulative = self.weights.sum(1).cumsum() / share.sum()  # over lengths
+        self.offset = np.random.default_rng((seed, 0, 0, LENGTHS)).random()
 
     def __getitem__(self, position: int) -> TensorStruct:
         position = position if self.distinct is None else position % self.distinct
-        chance = self.kinds.chance(position // self.block)
+        # A golden ratio sequence picks each block's length: random draws would need thousands of blocks to
+        # match the weights.
+        phase = (self.offset + position // self.block * GOLDEN) % 1.0
+        weights = self.weights[np.searchsorted(self.cumulative[:-1], phase, side="right")]
         attempt = 0
         while True:
             rng = np.random.default_rng((self.seed, position, attempt) if attempt else (self.seed, position))
-            which = int(rng.choice(len(self.sources), p=chance))
+            which = int(rng.choice(len(self.sources), p=weights / weights.sum()))
             try:
                 sample = draw_usable(self.names[which], partial(self._draw, which), rng)
             except CorruptSample as error:
-                self.faults.broken(which, error)
+                self.faults.add_corrupt(which, error)
                 attempt += 1
                 continue
-            self.faults.sound(which)
-            return self.finished(sample, position)
+            self.faults.add_valid(which)
+            return self.with_noise(sample, position)
 
     def _draw(self, which: int, rng: np.random.Generator) -> TensorStruct:
         sample = self.sources[which].draw(rng)
         return sample if self.transform is None else self.transform(sample, rng)
 
-    def finished(self, sample: TensorStruct, position: int) -> TensorStruct:
-        """The sample of a position with the random numbers that training uses on a clip."""
+    def with_noise(self, sample: TensorStruct, position: int) -> TensorStruct:
+        """Add the random numbers that training uses on the clip at this position."""
         if not isinstance(sample, VideoSample):
             return sample
         rng, shape = np.random.default_rng((self.seed, position, 0, NOISE)), tuple(sample.visible.shape)
@@ -115,33 +126,13 @@ class TrainingStream(Dataset[Any]):
 
 
 def draw_usable(name: str, draw: Callable[[np.random.Generator], S], rng: np.random.Generator) -> S:
-    """Draw until a sample shows something to learn from. Raises DataFault if it takes too long."""
-    for _ in range(PATIENCE):
+    """Draw until a sample has usable points. Raises DataFault after MAX_DRAWS."""
+    for _ in range(MAX_DRAWS):
         try:
             return draw(rng)
         except NoUsablePoints as error:
             reason = error
-    raise DataFault(f"{name}: nothing to learn from in {PATIENCE} draws in a row, the last one: {reason}")
-
-
-class LengthSchedule:
-    """How long the clips of each block of the stream are, and which sources they come from.
-
-    Blocks of each length are spread as evenly as their share allows (a golden ratio sequence): chance would
-    keep to the shares only over thousands of blocks.
-    """
-
-    def __init__(self, lengths: list[int | None], share: np.ndarray, seed: int) -> None:
-        self.lengths = list(dict.fromkeys(n for n, part in zip(lengths, share, strict=True) if part > 0))
-        of_length = np.array([[n == length for n in lengths] for length in self.lengths])  # lengths, sources
-        self.upto = np.cumsum((of_length * share).sum(1)) / share.sum()
-        self.chances = of_length * share / (of_length * share).sum(1, keepdims=True)
-        self.offset = np.random.default_rng((seed, 0, 0, KIND)).random()
-
-    def chance(self, block: int) -> np.ndarray:
-        """The probability of each source in a block."""
-        turn = (self.offset + block * GOLDEN) % 1.0
-        return self.chances[min(np.searchsorted(self.upto, turn, side="right"), len(self.lengths) - 1)]
+    raise DataFault(f"{name}: nothing to learn from in {MAX_DRAWS} draws in a row, the last one: {reason}")
 
 
 class StreamSampler(Sampler[int]):
@@ -151,10 +142,7 @@ class StreamSampler(Sampler[int]):
         self.start, self.step = start, step
 
     def __iter__(self) -> Iterator[int]:
-        position = self.start
-        while True:
-            yield position
-            position += self.step
+        return count(self.start, self.step)
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -191,7 +179,7 @@ class Pairing:
 
 
 class ClipSource(Source):
-    """Any data set of clips, each as it is; all as often."""
+    """Uniform draws from a data set of clips."""
 
     def __init__(self, dataset: FiniteDataset) -> None:
         length = getattr(dataset, "num_frames", None)
@@ -201,12 +189,12 @@ class ClipSource(Source):
 
     def draw(self, rng: np.random.Generator) -> VideoSample:
         index = int(rng.integers(len(self.dataset)))
-        with named(index):
+        with reading_sample(index):
             return self.dataset[index]
 
 
 class RecordingSource(Source):
-    """Runs of frames out of recordings: a scene is drawn, a recording of it, a stride and a start."""
+    """Windows of recordings: draws a scene, one of its recordings, a stride and a start."""
 
     def __init__(self, recordings: Recordings, window: Window) -> None:
         self.recordings, self.window, self.num_frames = recordings, window, window.num_frames
@@ -214,7 +202,7 @@ class RecordingSource(Source):
 
     def draw(self, rng: np.random.Generator) -> VideoSample:
         index = self.scenes.draw(rng)
-        with named(index):
+        with reading_sample(index):
             length = self.recordings.num_frames(index)
             return self.recordings.read(index, sample_frames(length, self.window, rng))
 
@@ -250,7 +238,7 @@ class PairSource(Source):
     def draw(self, rng: np.random.Generator) -> VideoSample:
         negative = rng.random() < self.pairing.negative_share
         index, other = self.scenes.draw_two(rng) if negative else (self.scenes.draw(rng), None)
-        with named(index):
+        with reading_sample(index):
             pair = self.pairs[index] if other is None else self.pairs.negative(index, other)
         xy = query_points(pair, self.pairing.num_points, rng)
         return (supervised_clip if other is None else negative_clip)(pair, xy, dense=self.pairing.dense)
@@ -268,34 +256,34 @@ class Scenes:
         sizes = np.bincount(scene)
         self.items = np.argsort(scene, kind="stable").astype(np.int32)  # scene by scene
         self.start = np.concatenate([[0], np.cumsum(sizes)])
-        self.upto = np.concatenate([[0.0], np.cumsum(sizes.astype(float) ** balance)])  # weights, summed up
+        self.cumulative = np.concatenate([[0.0], np.cumsum(sizes.astype(float) ** balance)])
 
     def __len__(self) -> int:
         return len(self.start) - 1
 
     def draw(self, rng: np.random.Generator) -> int:
         """One item."""
-        return self._item(self._scene(rng.random() * self.upto[-1]), rng)
+        return self._item(self._scene(rng.random() * self.cumulative[-1]), rng)
 
     def draw_two(self, rng: np.random.Generator) -> tuple[int, int]:
         """Two items of different scenes, of which there must be two."""
-        first = self._scene(rng.random() * self.upto[-1])
-        low, high = self.upto[first], self.upto[first + 1]
-        weight = rng.random() * (self.upto[-1] - (high - low))  # along the scenes without the first one
+        first = self._scene(rng.random() * self.cumulative[-1])
+        low, high = self.cumulative[first], self.cumulative[first + 1]
+        weight = rng.random() * (self.cumulative[-1] - (high - low))  # along the scenes without the first one
         second = self._scene(weight + (high - low) * (weight >= low))
         second += second == first  # where rounding hits the seam
         return self._item(first, rng), self._item(second % len(self), rng)
 
     def _scene(self, weight: float) -> int:
-        return min(int(np.searchsorted(self.upto, weight, side="right")) - 1, len(self) - 1)
+        return min(int(np.searchsorted(self.cumulative, weight, side="right")) - 1, len(self) - 1)
 
     def _item(self, scene: int, rng: np.random.Generator) -> int:
         return int(self.items[rng.integers(self.start[scene], self.start[scene + 1])])
 
 
 @contextmanager
-def named(index: int) -> Iterator[None]:
-    """Say of what cannot be read which sample it is."""
+def reading_sample(index: int) -> Iterator[None]:
+    """Turn read errors into CorruptSample with this index."""
     try:
         yield
     except NoUsablePoints:
@@ -305,9 +293,65 @@ def named(index: int) -> Iterator[None]:
 
 
 def as_source(dataset: FiniteDataset | Source, window: Window, pairing: Pairing) -> Source:
-    """What draws clips from a data set of any kind; a source stays what it is."""
+    """The source that draws clips from a data set of any kind."""
     if isinstance(dataset, Source):
         return dataset
     if isinstance(dataset, Pairs):
         return PairSource(dataset, pairing)
     return RecordingSource(dataset, window) if isinstance(dataset, Recordings) else ClipSource(dataset)
+
+
+class CorruptSample(ValueError):
+    """A sample that cannot be read: which one of its data set, and why."""
+
+    def __init__(self, index: int, reason: Exception) -> None:
+        super().__init__(index, reason)
+        self.index, self.reason = index, reason
+
+    def __str__(self) -> str:
+        return f"[{self.index}]: {self.reason}"
+
+
+class Faults:
+    """Counts of the drawn and the corrupt samples of each source, shared by all data workers."""
+
+    def __init__(self, names: Sequence[str]) -> None:
+        shared = multiprocessing.get_context("spawn")  # also works with forked workers
+        self.names, self.lock = names, shared.Lock()  # only for writing: a killed worker may still hold it
+        self.drawn, self.corrupt = (shared.RawArray("q", len(names)) for _ in range(2))
+        self.first = shared.RawArray("c", MESSAGE_BYTES)
+
+    def add_valid(self, which: int) -> None:
+        with self.lock:
+            self.drawn[which] += 1
+
+    def add_corrupt(self, which: int, error: CorruptSample) -> None:
+        """Count and warn. Raises DataFault if too many are corrupt, overall or of one, maybe rare, source."""
+        sample = f"{self.names[which]}{error}"  # pointodyssey[17]: <path>: ...
+        with self.lock:
+            self.drawn[which] += 1
+            self.corrupt[which] += 1
+            drawn, corrupt = self.drawn[:], self.corrupt[:]
+            self.first.value = self.first.value or " ".join(sample.split()).encode()[: MESSAGE_BYTES - 1]
+        warnings.warn(f"skipped corrupt sample {sample} ({sum(corrupt)} so far)", stacklevel=3)
+        of_source = (drawn[which], corrupt[which], f" of {self.names[which]}")
+        for total, failed, whose in (of_source, (sum(drawn), sum(corrupt), "")):
+            if too_many(total, failed):
+                first = self.first.value.decode(errors="ignore")
+                message = f"{failed} of {total} samples{whose} could not be read; the first: {first}"
+                raise DataFault(message) from error
+
+    def report(self) -> str:
+        """One line on the skipped samples; empty if there were none."""
+        of_each = zip(self.names, self.drawn, self.corrupt, strict=True)
+        counts = ", ".join(f"{failed} of {total} of {name}" for name, total, failed in of_each if failed)
+        first = self.first.value.decode(errors="ignore")
+        return f"skipped as corrupt: {counts}; the first: {first}" if counts else ""
+
+
+def too_many(drawn: int, corrupt: int) -> bool:
+    """Whether failures exceed the tolerated share by two standard deviations, or are most of a few draws."""
+    if drawn < 100:
+        return drawn >= 10 and corrupt > drawn / 2
+    tolerated = TOLERATED_SHARE * drawn
+    return corrupt > tolerated + 2 * tolerated**0.5

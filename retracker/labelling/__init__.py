@@ -1,1 +1,1 @@
-"""Pseudo-labels: what trackers say of unlabelled films, as far as it can be checked."""
+"""Pseudo-labels for unlabelled videos, from several trackers that agree."""

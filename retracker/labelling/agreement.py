@@ -1,8 +1,7 @@
-"""Labels that several trackers ("teachers") agree on, each checked by tracking back to the query.
+"""Pseudo-labels from the consensus of several trackers ("teachers"), each checked for cycle consistency.
 
-A teacher sees the whole clip at its full rate and follows a point from its query to both ends. Then it tracks
-back from the last frame in which it calls the point visible: where that does not lead to the query, nothing
-beyond is believed.
+A teacher tracks a point from its query to both ends of the clip, and back from the last frame in which it is
+visible. Only the part of a track that leads back to the query is verified.
 """
 
 from collections.abc import Callable, Sequence
@@ -18,17 +17,17 @@ from retracker.types import TensorStruct, stack, where
 
 # (video UInt8[T 3 H W], queries Float[N 3] = (t, x, y) px) -> Tracked; it need not track back in time
 Teacher = Callable[[Tensor, Tensor], Tracked]
-# What became of each place (a point in a frame): in the order in which they are decided.
-FATES = ("kept", "short", "unseen", "no way back", "too few", "disputed")
+# Why a position is kept or rejected; the first that applies counts.
+VERDICTS = ("kept", "short", "unseen", "no way back", "too few", "disputed")
 
 
 @dataclass(frozen=True, kw_only=True)
 class Agreement:
-    """How many teachers must put a point at the same place, and in how many frames."""
+    """How many teachers must agree on a position, and in how many frames."""
 
-    agree_px: float  # at 256 scale: how far from the median of those that were verified a teacher may be
+    agree_px: float  # at 256 scale: maximum distance from the median of the verified teachers
     quorum: int  # so many must be that close; and they must outnumber the verified ones that are not
-    least_frames: int  # a point with a place in fewer frames, its query included, is left out
+    least_frames: int  # a point labelled in fewer frames, its query included, is left out
 
     def __post_init__(self) -> None:
         if self.agree_px <= 0 or self.quorum < 1 or self.least_frames < 2:
@@ -40,11 +39,11 @@ class Agreement:
 
 @dataclass(frozen=True, kw_only=True)
 class Checks:
-    """What a teacher must do to be believed."""
+    """Thresholds of the cycle-consistency check."""
 
-    cycle_px: float  # at 256 scale: how close to the query, and to the way there, the way back must come
-    confidence: float  # a point that a teacher calls visible with less counts as not visible
-    attempts: int  # ways back: after one that fails, one from half as far
+    cycle_px: float  # at 256 scale: maximum distance between the forward and the backward track
+    confidence: float  # minimum for a point to count as visible
+    attempts: int  # backward passes; each retry starts from half as far
 
     def __post_init__(self) -> None:
         if self.cycle_px <= 0 or not 0 <= self.confidence <= 1 or self.attempts < 1:
@@ -56,7 +55,7 @@ class Checks:
 
 @dataclass(frozen=True, kw_only=True)
 class Labels(TensorStruct):
-    """Pseudo-labels of a clip, as a VideoSample has them. A point that is located is visible."""
+    """Pseudo-labels of a clip, as in a VideoSample; located points are visible."""
 
     tracks: Float[Tensor, "T N 2"]  # px; 0 where not located
     visible: Bool[Tensor, "T N"]
@@ -69,17 +68,17 @@ class TeacherTracks(TensorStruct):
     """One teacher's answer for every point and frame."""
 
     tracks: Float[Tensor, "*K T N 2"]  # px; the query in its own frame
-    visible: Bool[Tensor, "*K T N"]  # it says so with enough confidence, and inside the frame
-    verified: Bool[Tensor, "*K T N"]  # visible, and a way back from this frame or beyond confirms the place
-    hidden: Bool[Tensor, "*K T N"]  # neither visible on a verified way there nor on the way back
+    visible: Bool[Tensor, "*K T N"]  # with enough confidence, and inside the frame
+    verified: Bool[Tensor, "*K T N"]  # visible, and confirmed by a backward pass
+    hidden: Bool[Tensor, "*K T N"]  # in both directions of a consistent cycle
 
 
 def agree(teachers: Sequence[TeacherTracks], rule: Agreement, scale: float) -> tuple[Labels, dict[str, int]]:
-    """The labels of all points, and how many of the T x N places met each of FATES.
+    """The labels of all points, and how many of the T x N positions have each of the VERDICTS.
 
-    ``scale`` is px of the clip per px at 256 scale. "short": the point has too few places; "unseen": no
-    teacher calls it visible; "no way back": none that does was verified; "too few": fewer than the quorum
-    were; "disputed": they do not agree. Points that are left out are located nowhere.
+    ``scale`` is px of the clip per px at 256 scale. "short": labelled in too few frames; "unseen": visible to
+    no teacher; "no way back": verified by none; "too few": by fewer than the quorum; "disputed": teachers
+    disagree. Rejected points are located in no frame.
     """
     found = stack(teachers)
     verified, tracks = found.verified, found.tracks.float()  # K T N
@@ -89,17 +88,17 @@ def agree(teachers: Sequence[TeacherTracks], rule: Agreement, scale: float) -> t
     located = (votes >= rule.quorum) & (votes > num_verified - votes)
     mean = (tracks * near[..., None]).sum(0) / votes.clamp(min=1)[..., None]
     kept = located & (located.sum(0) >= rule.least_frames)
-    # Hidden only between two places: after the last one a point may be lost.
+    # Hidden only between two labelled frames: after the last one a point may be lost.
     since = kept.int().cummax(0).values > 0
     until = kept.int().flip(0).cummax(0).values.flip(0) > 0
     hidden = (found.hidden.sum(0) >= rule.quorum) & (num_verified == 0) & since & until & ~kept
-    fates = (kept, located, ~found.visible.any(0), num_verified == 0, num_verified < rule.quorum)
-    first = torch.stack([*fates, torch.ones_like(kept)]).int().argmax(0)
+    verdicts = (kept, located, ~found.visible.any(0), num_verified == 0, num_verified < rule.quorum)
+    first = torch.stack([*verdicts, torch.ones_like(kept)]).int().argmax(0)
     labels = Labels(
         tracks=torch.where(kept[..., None], mean, 0.0), visible=kept, labelled=kept | hidden, located=kept
     )
-    counts = first.flatten().bincount(minlength=len(FATES)).tolist()
-    return labels, dict(zip(FATES, counts, strict=True))
+    counts = first.flatten().bincount(minlength=len(VERDICTS)).tolist()
+    return labels, dict(zip(VERDICTS, counts, strict=True))
 
 
 def track_both_ways(
@@ -128,7 +127,7 @@ def _track_checked(teacher: Teacher, video: Tensor, queries: Tensor, checks: Che
     visible = confident & in_frame(found.tracks, video) & (times > birth)
     verified, hidden = torch.zeros_like(visible), torch.zeros_like(visible)
     tolerance = checks.cycle_px * scale_256(video)
-    turn = _last(visible)  # where each way back begins; -1: nowhere, or no more
+    turn = _last(visible)  # where each backward pass begins; -1: nowhere, or no more
     for _ in range(checks.attempts):
         n = (turn >= 0).nonzero()[:, 0]  # the points that are tracked back
         if not len(n):
@@ -153,7 +152,7 @@ def _track_back(
     first: Int[Tensor, " N"],
     last: Int[Tensor, " N"],
 ) -> Tracked:
-    """A fresh run backward, from each point's place ``xy`` in its last frame to its first."""
+    """Track backward from each point's position ``xy`` in its last frame to its first."""
     start, stop = int(first.min()), int(last.max()) + 1  # other frames are not needed
     queries = torch.cat([(last - start)[:, None].to(xy), xy], dim=-1)
     found = teacher(video[start:stop].flip(0), _reversed(queries, stop - start)).map(lambda x: x.flip(0))

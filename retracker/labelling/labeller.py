@@ -1,4 +1,4 @@
-"""Films in, labelled clips out."""
+"""Pseudo-labelling of videos: choosing queries, running the teachers, and measuring cycle consistency."""
 
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, replace
@@ -11,6 +11,7 @@ from jaxtyping import Bool, Float, UInt8
 from torch import Tensor
 
 from retracker.benchmarks.protocol import Tracked, Tracker
+from retracker.data.recordings import in_frame
 from retracker.geometry.coords import rescale
 from retracker.inference.frames import finest_size, resize
 from retracker.inference.matching import corner_points, grid_points
@@ -38,19 +39,19 @@ from retracker.media.video import count_frames
 from retracker.visualize.drawing import to_array
 
 CORNERS, MOVING = 0.5, 0.25  # shares of the points; the rest is spread evenly
-SPARE = 3  # times as many corners are found as are taken: the strongest alone would lie in a heap
-BIRTHS = (0.0, 0.33, 0.67)  # where in a clip queries are, as shares of it
-SPREAD = 0.1  # of the clip: how far a birth frame is moved by chance
-BLOCK_PX, LEAST_TEXTURE = 5, 2e-3  # of the structure tensor; of the frame's largest smaller eigenvalue
+OVERSAMPLING = 3  # times as many corners are found as are taken: the strongest alone would cluster
+QUERY_TIMES = (0.0, 0.33, 0.67)  # where in a clip queries are, as shares of it
+JITTER = 0.1  # of the clip: random shift of those frames
+BLOCK_PX, MIN_TEXTURE = 5, 2e-3  # of the structure tensor; of the frame's largest smaller eigenvalue
 FLOW_PX = 320  # side of the frames between which motion is looked for
-APART = 2  # frames between them
-NEAR = 8.0  # px of the clip: closer to the start than this, a point has come back
-CYCLE_TEXTURE = 0.01  # as LEAST_TEXTURE, of points that are measured
+FLOW_STRIDE = 2  # frames between them
+RETURN_PX = 8.0  # px of the clip: closer to the start than this, a point has come back
+CYCLE_TEXTURE = 0.01  # as MIN_TEXTURE, of points that are measured
 
 
 @dataclass(frozen=True, kw_only=True)
 class Recipe:
-    """How films become labelled clips."""
+    """Settings of pseudo-labelling, as stored in ``settings.json``."""
 
     cutting: Cutting
     points: int  # queries of each clip
@@ -71,7 +72,7 @@ class Recipe:
 
 
 class Labeller:
-    """Cuts films into clips and writes those that its teachers can label; what is done is not done again."""
+    """Cuts videos into clips and writes those that its teachers can label; finished work is skipped."""
 
     def __init__(self, teachers: Mapping[str, Teacher], recipe: Recipe, folder: LabelFolder) -> None:
         if recipe.agreement.quorum > len(teachers):
@@ -103,7 +104,7 @@ class Labeller:
                 spacing = (stop - start) / recipe.most_clips
                 if taken[part] >= recipe.most_clips or clip.first - start < taken[part] * spacing:
                     continue
-            taken[part] += not clip.worth
+            taken[part] += not clip.skip_reason
             path = self.folder.clip_record(film, part, clip.first)
             if not path.exists():
                 shown = {"film": film.path.name, "first": clip.first, "frames": len(clip.frames)}
@@ -112,18 +113,18 @@ class Labeller:
         write_json(self.folder.film_record(film), {"film": film.path.name, "frames": total})
 
     def _label_clip(self, film: Film, clip: FilmClip, fps: float | None, path: Path) -> dict[str, object]:
-        """Label a clip and write it beside ``path``, if it is worth it; the record of what came of it."""
-        if clip.worth:
-            return {"outcome": clip.worth}
+        """Label a clip, write it beside ``path`` unless it is rejected, and return its statistics."""
+        if clip.skip_reason:
+            return {"outcome": clip.skip_reason}
         recipe, video = self.recipe, torch.stack(clip.frames)
-        rng = np.random.default_rng((recipe.seed, film.number, clip.first))
+        rng = np.random.default_rng((recipe.seed, film.seed, clip.first))
         queries = choose_queries(video, recipe.points, rng)
         if not len(queries):
             return {"points": 0, "kept points": 0, "places": {}, "outcome": "too few points"}
         answers = [track_both_ways(t, video, queries, recipe.checks) for t in self.teachers.values()]
-        labels, fates = agree(answers, recipe.agreement, scale_256(video))
+        labels, verdicts = agree(answers, recipe.agreement, scale_256(video))
         kept = labels.located.any(0)
-        record = {"points": len(queries), "kept points": int(kept.sum()), "places": fates}
+        record = {"points": len(queries), "kept points": int(kept.sum()), "places": verdicts}
         if kept.sum() < recipe.least_points:
             return record | {"outcome": "too few points"}
         small, labels = shrink_clip(video, labels.map(lambda x: x[:, kept]), recipe.size)
@@ -148,8 +149,8 @@ def choose_queries(
     video: UInt8[Tensor, "T 3 H W"], count: int, rng: np.random.Generator
 ) -> Float[Tensor, "N 3"]:
     """Up to ``count`` queries (t, x, y) px in three frames of the clip, where there is texture."""
-    jitter = rng.uniform(-SPREAD, SPREAD, len(BIRTHS))
-    births = ((np.array(BIRTHS) + jitter).clip(0, 1) * (len(video) - 1)).round().astype(int)
+    jitter = rng.uniform(-JITTER, JITTER, len(QUERY_TIMES))
+    births = ((np.array(QUERY_TIMES) + jitter).clip(0, 1) * (len(video) - 1)).round().astype(int)
     births[0] = 0  # as in benchmarks
     shares = np.diff(np.linspace(0, count, len(births) + 1).round().astype(int))
     queries = []
@@ -163,15 +164,15 @@ def _choose_points(
     video: UInt8[Tensor, "T 3 H W"], t: int, count: int, rng: np.random.Generator
 ) -> Float[Tensor, "N 2"]:
     """Up to ``count`` points of a frame: corners, moving ones and spread ones, all where there is texture."""
-    textured = texture(video[t]) > LEAST_TEXTURE
+    textured = texture(video[t]) > MIN_TEXTURE
     if not textured.any() or not count:
         return torch.zeros(0, 2)
     num_corners = round(CORNERS * count)
-    corners = corner_points(video[t], SPARE * max(1, num_corners))
+    corners = corner_points(video[t], OVERSAMPLING * max(1, num_corners))
     corners = corners[torch.from_numpy(rng.permutation(len(corners))[:num_corners])]
     # Centres of different pixels, by motion. Squared: a little noise over a large background must not
     # outweigh somebody who walks there.
-    weight = (textured * own_motion(video, t) ** 2).ravel().astype(float)
+    weight = (textured * residual_motion(video, t) ** 2).ravel().astype(float)
     num_moving = min(round(MOVING * count), int(np.count_nonzero(weight)))
     chosen = np.zeros(0, int)
     if num_moving:
@@ -182,7 +183,7 @@ def _choose_points(
 
 
 def _spread(textured: Bool[np.ndarray, "H W"], count: int, rng: np.random.Generator) -> Float[Tensor, "N 2"]:
-    """Points that cover the frame evenly, moved by chance, those without texture left out."""
+    """Points of a jittered grid that lie on texture."""
     height, width = textured.shape
     share = max(float(textured.mean()), 0.01)
     points = grid_points(height, width, max(1, int(np.ceil((max(count, 1) / share) ** 0.5))))
@@ -195,14 +196,14 @@ def _spread(textured: Bool[np.ndarray, "H W"], count: int, rng: np.random.Genera
 
 
 def texture(frame: UInt8[Tensor, "3 H W"]) -> Float[np.ndarray, "H W"]:
-    """What the image varies in both directions around each pixel (Shi & Tomasi), as a share of the most."""
+    """The Shi-Tomasi corner response of each pixel, relative to the frame's maximum."""
     smaller = cv2.cornerMinEigenVal(cv2.cvtColor(to_array(frame), cv2.COLOR_RGB2GRAY), BLOCK_PX)
     return smaller / max(float(smaller.max()), 1e-12)
 
 
-def own_motion(video: UInt8[Tensor, "T 3 H W"], t: int) -> Float[np.ndarray, "H W"]:
-    """How far each pixel of a frame moves otherwise than most do, px of a small frame (dense DIS flow)."""
-    other = t + APART if t + APART < len(video) else max(0, t - APART)
+def residual_motion(video: UInt8[Tensor, "T 3 H W"], t: int) -> Float[np.ndarray, "H W"]:
+    """The distance of each pixel's DIS flow from the median flow, in px of a downscaled frame."""
+    other = t + FLOW_STRIDE if t + FLOW_STRIDE < len(video) else max(0, t - FLOW_STRIDE)
     height, width = video.shape[-2:]
     scale = FLOW_PX / max(height, width)
     size = (max(16, round(scale * width)), max(16, round(scale * height)))
@@ -221,17 +222,17 @@ class Cycle:
     """
 
     there: Tracked
-    error: Float[Tensor, " N"]  # px between the start and where the way back ends
+    error: Float[Tensor, " N"]  # px between the start and where the backward track ends
     kept: Bool[Tensor, " N"]  # called visible in the last frame, and in the first again
     textured: Bool[Tensor, " N"]  # there is texture around its start
 
     def scores(self) -> dict[str, float]:
-        """Shares in percent, distances in px; NaN where there is nothing to measure on.
+        """Shares in percent, distances in px; NaN if there are no points to measure.
 
-        "half within": so near to their starts half of all points come back, of which those not kept never do.
-        Unlike the median of those that a tracker chose to keep, it asks the same points of every tracker.
+        "half within" is the median cycle error with lost points counted as infinite, so that all trackers are
+        measured on the same points.
         """
-        survived = self.kept & (self.error < NEAR)
+        survived = self.kept & (self.error < RETURN_PX)
         moved = (self.there.tracks[-1] - self.there.tracks[0]).norm(dim=-1)
         return {
             "survived %": 100 * survived.float().mean().item(),
@@ -249,15 +250,11 @@ def cycle(tracker: Tracker, video: UInt8[Tensor, "T 3 H W"], points: Float[Tenso
     there = tracker(video, torch.cat([torch.zeros(len(points), 1), points], dim=1))
     limit = torch.tensor([video.shape[-1], video.shape[-2]])
     end = there.tracks[-1]
-    inside = ((end >= 0) & (end < limit)).all(-1)
+    inside = in_frame(end, video)
     start = torch.where(inside[:, None], end, limit / 2)
     back = tracker(video.flip(0), torch.cat([torch.zeros(len(points), 1), start], dim=1))
     kept = there.visible[-1] & inside & back.visible[-1]
     error = (back.tracks[-1] - points).norm(dim=-1)
-    return Cycle(there=there, error=error, kept=kept, textured=is_corner(video[0], points))
-
-
-def is_corner(frame: UInt8[Tensor, "3 H W"], points: Float[Tensor, "N 2"]) -> Bool[Tensor, " N"]:
-    """Whether the image varies in both directions around points (px) of a frame."""
     column, row = points.long().unbind(-1)
-    return torch.from_numpy(texture(frame))[row, column] > CYCLE_TEXTURE
+    textured = torch.from_numpy(texture(video[0]))[row, column] > CYCLE_TEXTURE
+    return Cycle(there=there, error=error, kept=kept, textured=textured)

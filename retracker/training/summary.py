@@ -59,14 +59,14 @@ def write_summary(directory: Path) -> Path:
         trim_blocks=True,
         lstrip_blocks=True,
     )
-    told = describe(directory)
+    context = describe(directory)
     for name in ("summary.md", "summary.html"):
-        (directory / name).write_text(templates.get_template(name).render(told))
+        (directory / name).write_text(templates.get_template(name).render(context))
     return directory / "summary.html"
 
 
 def describe(directory: Path) -> dict[str, object]:
-    """What both files tell of a run. Raises ValueError without a ``run.json`` that this version reads."""
+    """The variables of both templates. Raises ValueError without a readable ``run.json``."""
     record = read_record(directory / FILE)
     if record is None:
         raise ValueError(f"{directory}: expected the directory of a run, with a readable {FILE} in it")

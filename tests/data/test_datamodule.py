@@ -212,7 +212,7 @@ def work(ready):
 def test_a_worker_uses_one_thread_and_survives_a_warning_but_not_for_ever(monkeypatch):
     loader = DataLoader(Threads(), sampler=[0], batch_size=None, num_workers=1, worker_init_fn=init_worker)
     assert list(loader) == [[1, 1]]
-    monkeypatch.setattr(workers, "LAST", 2)
+    monkeypatch.setattr(workers, "GRACE_S", 2)
     fork = multiprocessing.get_context("fork")
     ready = fork.Event()
     worker = fork.Process(target=work, args=(ready,), daemon=True)

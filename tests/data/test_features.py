@@ -30,7 +30,7 @@ from retracker.data.features import (
 )
 from retracker.data.pictures import PictureSet, Warping
 from retracker.data.recordings import NoUsablePoints
-from retracker.data.storage import CorruptSample
+from retracker.data.stream import CorruptSample
 from retracker.host import DataFault
 
 WARPING = Warping(zoom=1.5, turn=30, scale=0.3, stretch=0.2, shift=0.1, tilt=0.15, bend=0.02)
@@ -85,12 +85,12 @@ def colours(image, xy):
 
 def test_what_a_warped_view_shows_is_where_it_is_said_to_be_and_back_again(warped):
     views, xy = warped.draw(rng(0)), grid(128, 8)
-    there, known = views.forth(xy)
+    there, known = views.warp_0to1(xy)
     assert known.sum() > 50 and ((there[known] >= 0) & (there[known] < 128)).all()
     error = (colours(views.picture0.pixels, xy) - colours(views.picture1.pixels, there)).abs().mean(-1)
     assert error[known].median() < 4  # grey levels
     assert (colours(views.picture0.pixels, xy) - colours(views.picture1.pixels, xy)).abs().mean() > 20
-    again, seen = views.back(there[known].float())
+    again, seen = views.warp_1to0(there[known].float())
     assert seen.all() and (again - xy[known]).abs().max() < 1e-3
 
 
@@ -99,7 +99,7 @@ def test_beyond_a_picture_another_one_is_seen_and_has_no_match():
     for number in (1, 2):
         views = [WarpedViews(Noise(number), 128, wide, unchanged).draw(rng(0, n)) for n in range(8)]
         black.append(sum(int((view.picture0.pixels.amax(0) == 0).sum()) for view in views))
-        assert not all(view.forth(grid(128, 8))[1].all() for view in views)
+        assert not all(view.warp_0to1(grid(128, 8))[1].all() for view in views)
     assert black[1] < 0.7 * black[0]  # half of the time it is the same picture that is drawn
 
 
@@ -111,13 +111,13 @@ def test_crops_of_posed_pairs_show_a_common_point_and_agree_with_the_whole_views
         ((y, x),) = (windows == part.pixels[:, None, None]).all(-1).all(-1).all(0).nonzero()
         corners.append(torch.tensor([x, y]))
     xy = grid(64, 5)
-    there, known = crops.forth(xy)
-    expected, seen = whole.forth(xy + corners[0])
+    there, known = crops.warp_0to1(xy)
+    expected, seen = whole.warp_0to1(xy + corners[0])
     inside = ((expected - corners[1] >= 0) & (expected - corners[1] < 64)).all(-1)
     assert known.sum() > 20 and torch.equal(known, seen & inside)
     assert (seen & ~inside).any()  # what only the rest of the view shows has no match in its crop
     torch.testing.assert_close(there[known], (expected - corners[1])[known])
-    again, back = crops.back(there[known].clamp(0, 63.9).float())
+    again, back = crops.warp_1to0(there[known].clamp(0, 63.9).float())
     assert back.sum() > 10 and (again - xy[known])[back].norm(dim=-1).median() < 0.05
 
 
@@ -151,7 +151,7 @@ def test_features_of_files_lie_where_the_pixels_of_a_crop_are(tmp_path, warped):
 def test_a_pair_of_features_says_where_its_keypoints_go_and_a_batch_is_padded():
     warped = WarpedViews(Noise(), 128, replace(WARPING, shift=0.4), unchanged)
     small, large = pairs = [FeatureSource(warped, OnTheFly(Sift(n)), 4).draw(rng(2)) for n in (20, 40)]
-    there, known = warped.draw(rng(2)).forth(large.features0.xy)
+    there, known = warped.draw(rng(2)).warp_0to1(large.features0.xy)
     assert (large.known0 == known).all() and known.any() and not known.all()
     torch.testing.assert_close(large.moved0, torch.where(known[:, None], there, 0.0).float())
     # Much of what one image has and the other shows is found there, too.

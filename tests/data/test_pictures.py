@@ -11,7 +11,7 @@ from dots import COLOURS, found, picture
 from retracker.data.augment import Augment, interpolate_flow
 from retracker.data.cache import DiskCache
 from retracker.data.pictures import (
-    MOST_BENT,
+    MAX_SLOPE,
     Photographs,
     PictureFolder,
     WarpedImages,
@@ -129,7 +129,7 @@ def test_nothing_folds_however_strong_the_bend():
         warp, _ = drawn(seed, 2, warping)
         places = torch.rand(500, 2, dtype=torch.float64) * 1.8 - 0.4
         _, slope = thin_plate_moves(places, warp.centres, warp.spline)
-        assert slope.flatten(2).norm(dim=-1).max() < 1.05 * MOST_BENT  # between the places looked at
+        assert slope.flatten(2).norm(dim=-1).max() < 1.05 * MAX_SLOPE  # between the places looked at
         source, ahead = warp.source(places)
         back, known = warp.find(source)
         assert (ahead & known).all() and (back - places).abs().max() < 1e-7

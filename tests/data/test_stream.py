@@ -22,9 +22,10 @@ from retracker.data.augment import Augment, Flip, Reverse
 from retracker.data.datamodule import collate_clips
 from retracker.data.datasets.synthetic import Synthetic
 from retracker.data.recordings import NoUsablePoints, Recordings, labelled_clip
-from retracker.data.storage import CorruptSample, Faults, too_many
 from retracker.data.stream import (
     ClipSource,
+    CorruptSample,
+    Faults,
     Pairing,
     PairSource,
     RecordingSource,
@@ -34,6 +35,7 @@ from retracker.data.stream import (
     Window,
     as_source,
     sample_frames,
+    too_many,
 )
 from retracker.host import DataFault
 
@@ -136,7 +138,7 @@ def test_settings_without_sense_are_refused(make, message):
 def test_a_source_that_shows_nothing_is_drawn_again_and_keeps_its_share():
     mixture = mix({"moody": Named("moody", n=4), "plain": Named("plain")})
     assert abs(names(mixture, 400).count("moody") / 400 - 0.5) < 0.08
-    assert mixture.faults.corrupt == [0, 0] and sum(mixture.faults.drawn) == 400
+    assert mixture.faults.corrupt[:] == [0, 0] and sum(mixture.faults.drawn) == 400
 
     def picky(sample, rng):
         if rng.integers(3):
@@ -190,7 +192,7 @@ def test_more_than_one_percent_is_more_than_bad_luck(drawn, corrupt, stops):
 
 
 def hold(faults):
-    faults.counts.get_lock().acquire()
+    faults.lock.acquire()
     os.kill(os.getpid(), signal.SIGKILL)
 
 

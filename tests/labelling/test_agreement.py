@@ -5,7 +5,7 @@ from dataclasses import replace
 import pytest
 import torch
 
-from retracker.labelling.agreement import FATES, Agreement, Checks, TeacherTracks, agree, track_both_ways
+from retracker.labelling.agreement import VERDICTS, Agreement, Checks, TeacherTracks, agree, track_both_ways
 from tests.labelling.toys import SIDE, blank, numbered, stays, teacher
 
 RULE = Agreement(agree_px=1.0, quorum=2, least_frames=2)
@@ -26,7 +26,7 @@ def answer(x, verified=None, hidden=()):
 
 
 @pytest.mark.parametrize(
-    ("answers", "rule", "scale", "located", "fates"),
+    ("answers", "rule", "scale", "located", "verdicts"),
     [
         ([answer([0, 10]), answer([0, 12])], RULE, 1.0, [1, 1], {"kept": 2}),  # each 1 px from the median
         ([answer([0, 0, 10]), answer([0, 0, 12.2])], RULE, 1.0, [1, 1, 0], {"kept": 2, "disputed": 1}),
@@ -41,10 +41,10 @@ def answer(x, verified=None, hidden=()):
         ),
     ],
 )
-def test_a_place_counts_where_enough_teachers_agree(answers, rule, scale, located, fates):
+def test_a_place_counts_where_enough_teachers_agree(answers, rule, scale, located, verdicts):
     labels, counts = agree(answers, rule, scale)
     assert labels.located[:, 0].int().tolist() == located and not labels.tracks[~labels.located].any()
-    assert counts == dict.fromkeys(FATES, 0) | fates
+    assert counts == dict.fromkeys(VERDICTS, 0) | verdicts
 
 
 def test_a_place_is_the_mean_of_those_near_the_median():

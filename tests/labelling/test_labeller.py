@@ -9,7 +9,7 @@ import torch
 from retracker.data.datasets.tracks_folder import TracksFolder
 from retracker.labelling.agreement import Agreement, Checks, Labels
 from retracker.labelling.films import Cutting, LabelFolder, as_film, cut_film
-from retracker.labelling.labeller import Labeller, Recipe, choose_queries, own_motion, shrink_clip
+from retracker.labelling.labeller import Labeller, Recipe, choose_queries, residual_motion, shrink_clip
 from retracker.media.image import write_image
 from tests.labelling.toys import blank, film, pan, stays, teacher, texture
 
@@ -75,7 +75,7 @@ STEADY = [0.4 * t for t in range(20)]
 def test_clips_go_over_no_cut_border_or_gap(video, stride, border, times, starts):
     frames = zip(times or [None] * len(video), video, strict=True)
     clips = list(cut_film(frames, replace(CUTTING, stride=stride), frozenset({border} - {None})))
-    assert [clip.first for clip in clips] == starts and {clip.worth for clip in clips} == {""}
+    assert [clip.first for clip in clips] == starts and {clip.skip_reason for clip in clips} == {""}
     assert torch.equal(torch.stack(clips[-1].frames), video[starts[-1] : starts[-1] + 6])
 
 
@@ -96,7 +96,7 @@ def test_what_moves_by_itself_stands_out_from_a_camera_that_pans():
     walker = torch.from_numpy(texture(30, 30, seed=9)).permute(2, 0, 1)
     for t in range(6):
         video[t, :, 30:60, 20 + 4 * t : 50 + 4 * t] = walker
-    motion = own_motion(video, 1)
+    motion = residual_motion(video, 1)
     assert motion[35:55, 30:48].mean() > 5 * motion[70:, 60:].mean()
 
 
@@ -187,7 +187,7 @@ def test_a_film_is_known_by_its_content_and_labels_by_their_settings(tmp_path, m
     (tmp_path / "copy" / "movie.mp4").write_bytes(movie.read_bytes())
     other = film(tmp_path / "other.mp4", pan(6, seed=5))
     assert as_film(tmp_path / "copy" / "movie.mp4").name == as_film(movie).name
-    assert as_film(other).number != as_film(movie).number
+    assert as_film(other).seed != as_film(movie).seed
     for _ in range(2):
         LabelFolder(tmp_path / "out", {"teachers": "tiny", "points": 12})
     with pytest.raises(ValueError, match="holds labels made with points=12, not 24"):

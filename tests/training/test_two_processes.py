@@ -68,7 +68,9 @@ def run_all(rank, world_size, directory, names):
     for name in names:
         with pytest.MonkeyPatch.context() as patch:
             if name == "tracking":
-                patch.setattr(TrainingStream, "finished", without_every_second_label(TrainingStream.finished))
+                patch.setattr(
+                    TrainingStream, "with_noise", without_every_second_label(TrainingStream.with_noise)
+                )
             exchanges = Exchanges(patch)
             # A folder for each rank: what lies in the second one's the second one has written.
             output = directory / f"{name}_{world_size}" / f"rank{rank}"
@@ -77,9 +79,9 @@ def run_all(rank, world_size, directory, names):
         torch.save(found | {"exchanges": exchanges.per_step}, directory / f"{name}_{world_size}_{rank}.pt")
 
 
-def without_every_second_label(finished):
+def without_every_second_label(with_noise):
     def of(stream, sample, position):
-        sample, known = finished(stream, sample, position), position % 2 == 0
+        sample, known = with_noise(stream, sample, position), position % 2 == 0
         return replace(sample, labelled=sample.labelled & known, located=sample.located & known)
 
     return of

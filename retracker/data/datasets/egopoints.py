@@ -1,4 +1,4 @@
-"""EgoPoints: films of EPIC-Kitchens in which people followed points by hand, also out of view and back.
+"""EgoPoints: videos of EPIC-Kitchens in which people followed points by hand, also out of view and back.
 
     <root>/<seq>/rgbs/frame_0000000001.jpg ...
     <root>/<seq>/annot.npz                     trajs_2d (T,N,2), and (T,N) each: valids, visibs, vis_valids,

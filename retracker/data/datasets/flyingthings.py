@@ -30,7 +30,7 @@ TRAJECTORY = re.compile(r"trajs_at_(\d+)\.npz")
 TRAJECTORY_FRAMES = 8
 RETURNS_WITHIN = 0.5  # px: a point that flow there and back brings so close is visible in both frames
 LEAVES_BEYOND = 1.0  # px: one that comes back no closer than this hit something else; in between: unknown
-IMPOSSIBLE = 1000.0  # px: where a renderer divided by a depth near 0
+MAX_FLOW = 1000.0  # px: where a renderer divided by a depth near 0
 SMOOTH = 1.0  # px: flows of the four pixels around a point that differ by more are of two motions
 
 
@@ -90,7 +90,7 @@ class FlyingThings(Recordings):
 
 
 class FlyingThingsFlow(Recordings):
-    """Whole sequences (10 frames), with tracks chained from the flow to both ends, as long as they are sure.
+    """Whole sequences (10 frames), with tracks chained from the flow to both ends, while it is consistent.
 
     Points start on a grid of every ``spacing``-th pixel in every ``every``-th frame. Where a chain ends
     because the point goes behind something or out of the frame, that one position is located and labelled;
@@ -270,7 +270,7 @@ def interpolate(
     index, weight = corners(xy, flow.shape[:2])
     four = flow.reshape(-1, 2)[index]  # 4 N 2
     with np.errstate(invalid="ignore"):  # inf - inf
-        alike = (np.ptp(four, axis=0) < SMOOTH) & (np.abs(four) < IMPOSSIBLE).all(0)  # False for nan
+        alike = (np.ptp(four, axis=0) < SMOOTH) & (np.abs(four) < MAX_FLOW).all(0)  # False for nan
         return (four * weight[..., None]).sum(0), alike.all(-1)
 
 

@@ -1,4 +1,4 @@
-"""What many public sets of tracks share: for each recording a folder of frames, and a file of labels."""
+"""Base of the data sets that store a folder of frames and a file of labels per recording."""
 
 import re
 from abc import ABC, abstractmethod
@@ -26,7 +26,7 @@ LISTINGS = 16  # at once: a network file system answers many as fast as one
 
 @dataclass(frozen=True)
 class Clip:
-    """Where one recording lies, below the root."""
+    """The paths of one recording, relative to the root."""
 
     folder: str
     images: str  # the folder of its frames, or a video file
@@ -35,7 +35,7 @@ class Clip:
 
 @dataclass(frozen=True, kw_only=True)
 class Stored:
-    """Labels as a file holds them, frames first, perhaps not in memory."""
+    """Labels as stored, frames first; they may be memory-mapped."""
 
     tracks: np.ndarray  # T N 2, raster px, any float
     masks: dict[str, np.ndarray]  # T N each, any number
@@ -43,7 +43,7 @@ class Stored:
 
 @dataclass(frozen=True, kw_only=True)
 class Meaning:
-    """What the masks of a file say; None: everywhere."""
+    """Visibility, and where it and the position are known; None: everywhere."""
 
     visible: Bool[np.ndarray, "T N"]
     labelled: Bool[np.ndarray, "T N"] | None = None
@@ -63,9 +63,9 @@ class FrameFolders(Recordings, ABC):
     def stored(self, path: str) -> Stored:
         """The labels in a file, whole."""
 
-    @abstractmethod
     def meaning(self, masks: dict[str, np.ndarray]) -> Meaning:
-        """What the masks of a window say."""
+        """Convert the stored masks of a window; by default they are named as the fields of ``Meaning``."""
+        return Meaning(**{name: to_bool(mask) for name, mask in masks.items()})
 
     def __len__(self) -> int:
         return len(self.clips)
@@ -136,7 +136,7 @@ def find_clips(
 
 
 def beside(images: str, *labels: str) -> Callable[[str, tuple[str, ...]], Clip | None]:
-    """Recordings of a folder ``images`` and a file named as one of ``labels``, the first that there is."""
+    """For ``find_clips``: matches a folder ``images`` next to the first existing file of ``labels``."""
 
     def as_clip(folder: str, names: tuple[str, ...]) -> Clip | None:
         there = [label for label in labels if label in names]

@@ -1,4 +1,4 @@
-"""Kubric's falling objects: CoTracker's two sets, LBM's copy and AllTracker's, told apart one by one.
+"""Kubric's falling objects: CoTracker's two sets, LBM's copy and AllTracker's, detected per recording.
 
     <root>/<seq>/frames/000.png ...            CoTracker, LBM: <seq>.npy, a pickled dict of
     <root>/<seq>/<seq>.npy                     coords (N,T,2) and visibility (N,T); other keys are ignored
@@ -48,15 +48,12 @@ class Kubric(FrameFolders):
 
         if PurePosixPath(path).name == ALLTRACKER:
             tracks, visible, valid = arrays("point_xys", "point_visibs", "point_xys_valid")
-            return Stored(tracks=tracks, masks={"visible": visible, "valid": valid})
+            return Stored(tracks=tracks, masks={"visible": visible, "labelled": valid, "located": valid})
         tracks, hidden = arrays("coords", "visibility")
         return Stored(tracks=tracks.swapaxes(0, 1), masks={"hidden": hidden.swapaxes(0, 1)})
 
     def meaning(self, masks: dict[str, np.ndarray]) -> Meaning:
-        if "hidden" in masks:
-            return Meaning(visible=~to_bool(masks["hidden"]))
-        valid = to_bool(masks["valid"])
-        return Meaning(visible=to_bool(masks["visible"]), labelled=valid, located=valid)
+        return Meaning(visible=~to_bool(masks["hidden"])) if "hidden" in masks else super().meaning(masks)
 
 
 def _entry(path: Path, name: str) -> np.ndarray:
@@ -68,7 +65,7 @@ def _entry(path: Path, name: str) -> np.ndarray:
 
 
 class KEpic(FrameFolders):
-    """One split of K-EPIC: Kubric's objects flying through films of EPIC-Kitchens' cameras, 24 frames each.
+    """One split of K-EPIC: Kubric's objects flying through videos of EPIC-Kitchens' cameras, 24 frames each.
 
         <root>/<split>/<seq>/rgbs/*.jpg
         <root>/<split>/<seq>/annot.npz             trajs_2d (T,N,2), visibs and valids (T,N)
@@ -83,8 +80,4 @@ class KEpic(FrameFolders):
 
     def stored(self, path: str) -> Stored:
         tracks, visible, valid = self.storage.arrays(path, ("trajs_2d", "visibs", "valids"))
-        return Stored(tracks=tracks, masks={"visible": visible, "valid": valid})
-
-    def meaning(self, masks: dict[str, np.ndarray]) -> Meaning:
-        valid = to_bool(masks["valid"])
-        return Meaning(visible=to_bool(masks["visible"]), labelled=valid, located=valid)
+        return Stored(tracks=tracks, masks={"visible": visible, "labelled": valid, "located": valid})

@@ -67,13 +67,13 @@ class IndexFiles:
 
 @dataclass(frozen=True, kw_only=True)
 class SceneInfo:
-    """The pairs of one index file that are used, and their views."""
+    """The selected pairs of one index file, and their views."""
 
     images: np.ndarray  # V, bytes: paths below the root of the images
     depths: np.ndarray  # V, bytes
     intrinsics: np.ndarray  # V 3 3, float64
     poses: np.ndarray  # V 4 4, float64
-    pairs: np.ndarray  # M 2, int32: which views
+    pairs: np.ndarray  # M 2, int32: indices of views
 
 
 class IndexedPairs(Pairs):

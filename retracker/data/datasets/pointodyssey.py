@@ -1,4 +1,4 @@
-"""PointOdyssey: long rendered films of people, animals and robots, with thousands of points each.
+"""PointOdyssey: long rendered videos of people, animals and robots, with thousands of points each.
 
     <root>/<split>/<seq>/rgbs/rgb_00000.jpg ...
     <root>/<split>/<seq>/anno.npz              (annotations.npz in the first release)

@@ -7,8 +7,8 @@
 
 A video is a dict of video (T,H,W,3) uint8 or T JPEG files, points (N,T,2) and occluded (N,T). Points are
 raster in [0, 1]: (1, 1) is the lower right corner, so that they are multiplied by (W, H) and nothing else.
-Where a point is occluded nobody knows its position. The pickles hold gigabytes: they are looked into, and of
-a video only the frames asked for are read.
+Where a point is occluded nobody knows its position. The pickles hold gigabytes: they are memory-mapped, and
+of a video only the frames asked for are read.
 """
 
 import re
@@ -61,7 +61,7 @@ class Annotated:
 class TapVid(Recordings):
     """The videos of one of the sets, in the order of its files. Raises ValueError if it has none.
 
-    Making one looks into every file, to know how many videos there are.
+    The constructor opens every file to count its videos.
     """
 
     def __init__(self, root: str, subset: str, cache: DiskCache | None = None) -> None:

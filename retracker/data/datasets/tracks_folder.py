@@ -11,10 +11,8 @@ from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from pathlib import PurePosixPath
 
-import numpy as np
-
 from retracker.data.cache import DiskCache
-from retracker.data.datasets.frames import VIDEOS, Clip, FrameFolders, Meaning, Stored, may_be_folder, to_bool
+from retracker.data.datasets.frames import VIDEOS, Clip, FrameFolders, Stored, may_be_folder
 from retracker.data.storage import Storage, npz_names
 from retracker.media.video import count_frames
 from retracker.types import VideoSample
@@ -47,9 +45,6 @@ class TracksFolder(FrameFolders):
         tracks, *masks = self.storage.arrays(path, ["tracks", *names])
         return Stored(tracks=tracks, masks=dict(zip(names, masks, strict=True)))
 
-    def meaning(self, masks: dict[str, np.ndarray]) -> Meaning:
-        return Meaning(**{name: to_bool(mask) for name, mask in masks.items()})
-
 
 def _find(storage: Storage, folder: str) -> Iterator[Clip]:
     names = [name for name in storage.names(folder) if not name.startswith(".")]
@@ -79,9 +74,9 @@ class Movi(TracksFolder):
 
 
 class PseudoLabels(TracksFolder):
-    """Films that trackers have labelled (``tools/self_train.py``).
+    """Videos that trackers have labelled (``tools/self_train.py``).
 
-    Unless ``hidden``, nothing is labelled where a point is not visible: of the places that teachers call
+    Unless ``hidden``, nothing is labelled where a point is not visible: of the points that teachers call
     hidden in rendered clips, a fifth was visible.
     """
 
