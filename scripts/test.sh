@@ -9,18 +9,23 @@ source scripts/install.sh
 install_retracker
 "$PYTHON" -m ruff check .
 "$PYTHON" -m ruff format --check .
-"$PYTHON" -m mypy
 
 # Two processes of one thread each: two threads in each would wait for one another.
 run=("$PYTHON" -m pytest -n "${RETRACKER_TEST_PROCESSES:-2}" --dist loadfile -rs --durations=15)
-status=0
-if (($# == 0)); then
-    # These also compare every call with its annotations, shapes of tensors included. It more than doubles their time.
-    annotated=(tests/{geometry,losses,metrics,visualize} tests/models/test_{parts,attention}.py
-        tests/inference/test_{tracking,subpixel}.py tests/data/test_{augment,contract,supervision}.py
-        tests/benchmarks/test_benchmark_contract.py tests/training/test_training_parts.py)
-    "${run[@]}" --jaxtyping-packages=retracker,beartype.beartype "${annotated[@]}" || status=$?
-    set -- "${annotated[@]/#/--ignore=}"
+if (($#)); then
+    "$PYTHON" -m mypy
+    exec "${run[@]}" "$@"
 fi
-"${run[@]}" "$@" || status=$?
-exit "$status"
+
+# These also compare every call with its annotations, shapes of tensors included. It more than doubles their time.
+annotated=(tests/{geometry,losses,metrics,visualize} tests/models/test_{parts,attention}.py
+    tests/inference/test_{tracking,subpixel}.py tests/data/test_{augment,contract,supervision}.py
+    tests/benchmarks/test_benchmark_contract.py tests/training/test_training_parts.py)
+check_types() {
+    "$PYTHON" -m mypy && "$PYTHON" -m pytest -rs --jaxtyping-packages=retracker,beartype.beartype "${annotated[@]}"
+}
+
+# Both at once, so that no core idles while a test waits for a process. A pipeline, so that Ctrl-C ends both.
+log=$(mktemp)
+trap 'cat "$log"; rm "$log"' EXIT
+check_types >"$log" 2>&1 | "${run[@]}" "${annotated[@]/#/--ignore=}"
