@@ -7,6 +7,7 @@ import zipfile
 from pathlib import Path
 
 import pytest
+from small_training import CHECKED, CLIPS
 
 ROOT = Path(__file__).parents[1]
 SOURCES = ("setup.py", "pyproject.toml", "README.md", "LICENSE", "retracker", "configs")
@@ -63,7 +64,10 @@ def test_the_wheel_holds_code_configs_weights_and_the_mark_of_types(wheel):
 
 def test_it_trains_from_any_directory_and_leaves_its_own_alone(python, target, tmp_path):
     before = set(target.rglob("*"))
-    run = python("-m", "retracker.train", "+experiment=tracking", "+debug=fast", "paths.output_dir=out")
+    brief = (*CLIPS, *CHECKED, "total_steps=1", "trainer.val_check_interval=1", "trainer.log_every_n_steps=9")
+    run = python(
+        "-m", "retracker.train", "+experiment=tracking", "+debug=fast", *brief, "paths.output_dir=out"
+    )
     assert run.returncode == 0, run.stderr
     assert (tmp_path / "out/checkpoints/last.ckpt").is_file() and (tmp_path / "out/summary.html").is_file()
     assert set(target.rglob("*")) == before

@@ -1,15 +1,11 @@
 """A small world like Kubric's, ray-cast in numpy: every label that MOVi stores, and the truth behind it."""
 
-import runpy
 from dataclasses import dataclass
-from pathlib import Path
-from types import SimpleNamespace
 
 import numpy as np
+from convert_movi import CORNERS, FULL, MoviClip
 from scipy.spatial.transform import Rotation
 
-TOOL = SimpleNamespace(**runpy.run_path(str(Path(__file__).parents[2] / "tools" / "convert_movi.py")))
-CORNERS, FULL = TOOL.CORNERS, TOOL.FULL
 DOME = 14.0  # radius
 FAR = 1e9
 
@@ -97,7 +93,7 @@ def record(world, step=1):
     corners = [(CORNERS * 2 * b.half) @ b.turn.swapaxes(1, 2) + b.xyz[:, None] for b in world.boxes]
     shape = (frames, height, width)
     shade = ((segment * 37 + x.ravel() * 3 + y.ravel() * 5) % 256)[..., None] * np.ones(3)
-    return TOOL.MoviClip(
+    return MoviClip(
         video=shade.reshape(*shape, 3).astype(np.uint8),
         segments=segment.reshape(shape).astype(np.uint8),
         depth=whole((distance - low) / (high - low)).reshape(shape),

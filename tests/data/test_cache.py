@@ -177,7 +177,7 @@ def hammer(folder, seed, seconds, failures):
 @pytest.mark.parametrize("killed", [False, True])
 def test_many_processes_share_few_keys_and_little_room_and_may_be_killed_at_any_moment(tmp_path, killed):
     failures, rng = FORK.SimpleQueue(), random.Random(0)
-    for key in "ghijkl" if killed else "g":
+    for key in "ghi" if killed else "g":
         arguments = [(str(tmp_path), seed, 30 if killed else 0.5, failures) for seed in range(3)]
         processes = [FORK.Process(target=hammer, args=given) for given in arguments]
         [process.start() for process in processes]

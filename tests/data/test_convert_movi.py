@@ -6,9 +6,10 @@ from dataclasses import replace
 from functools import cache
 from types import SimpleNamespace
 
+import convert_movi
 import numpy as np
 import pytest
-from movi_scene import FULL, TOOL, example_of, record, turning, usual
+from movi_scene import FULL, example_of, record, turning, usual
 
 from retracker.data.datasets.tracks_folder import Movi
 
@@ -28,7 +29,7 @@ def clip_of(scene):
 
 def derived(clip, seeds=range(6)):
     """Tracks of several draws, side by side."""
-    parts = [TOOL.derive_tracks(clip, 400, np.random.default_rng(seed)) for seed in seeds]
+    parts = [convert_movi.derive_tracks(clip, 400, np.random.default_rng(seed)) for seed in seeds]
     return tuple(np.concatenate(part, axis=1) for part in zip(*parts, strict=True))
 
 
@@ -112,7 +113,7 @@ def test_a_plate_that_turns_over_hides_its_other_face():
 
 def test_points_are_spread_evenly_over_objects_by_their_seed_and_none_is_taken_twice():
     segment = np.repeat([0, 1, 2, 3], [5000, 300, 2000, 40])
-    chosen, again = (TOOL.balanced(segment, 400, np.random.default_rng(0)) for _ in range(2))
+    chosen, again = (convert_movi.balanced(segment, 400, np.random.default_rng(0)) for _ in range(2))
     assert len(set(chosen)) == len(chosen) == 400 and np.array_equal(chosen, again)
     assert np.bincount(segment[chosen]).tolist() == [183, 30, 183, 4]
     clip = clip_of(world())
@@ -125,9 +126,9 @@ def test_points_are_spread_evenly_over_objects_by_their_seed_and_none_is_taken_t
     [("movi_e/256x256", 256, 0.5), ("movi_f/256x256", 256, 0.25), ("movi_f/128x128", 128, 0.375)],
 )
 def test_a_smaller_set_has_its_labels_beside_the_centre(name, width, centre):
-    assert TOOL.label_centre(name, width) == centre
+    assert convert_movi.label_centre(name, width) == centre
     with pytest.raises(ValueError, match="expected frames .* px wide, or a whole part"):
-        TOOL.label_centre(name, 300)
+        convert_movi.label_centre(name, 300)
 
 
 # --- the command
@@ -189,7 +190,7 @@ def convert(clips, monkeypatch, tmp_path):
         errors = SimpleNamespace(errors=SimpleNamespace(OpError=OpError))
         monkeypatch.setitem(sys.modules, "tensorflow", errors)
         arguments = ["movi/64x64", str(tmp_path / "out"), "--source", source, "--points", "60"]
-        return TOOL.main([*arguments, *options])
+        return convert_movi.main([*arguments, *options])
 
     return run
 
@@ -204,7 +205,7 @@ def test_a_converted_set_is_read_with_its_frames_and_tracks(convert, clips, tmp_
     assert len({read.scene(index) for index in range(len(read))}) == len(clips)
     for index, clip in enumerate(clips):
         sample = read[index]
-        tracks, visible = TOOL.derive_tracks(clip, 60, np.random.default_rng((0, index)))
+        tracks, visible = convert_movi.derive_tracks(clip, 60, np.random.default_rng((0, index)))
         located = ~np.isnan(tracks).any(-1)
         assert np.array_equal(sample.video.permute(0, 2, 3, 1), clip.video)
         assert np.array_equal(sample.tracks[sample.located], tracks[located])
@@ -237,7 +238,7 @@ def test_what_is_not_there_is_told_in_one_line(convert, capsys, settings, words)
 
 
 def test_work_is_cut_into_runs_of_missing_clips(tmp_path):
-    assert TOOL.gaps(tmp_path / "none", 20) == [(0, 16), (16, 4)]
+    assert convert_movi.gaps(tmp_path / "none", 20) == [(0, 16), (16, 4)]
     for index in (2, 3, 7):
         (tmp_path / f"{index:05d}.npz").touch()
-    assert TOOL.gaps(tmp_path, 10) == [(0, 2), (4, 3), (8, 2)]
+    assert convert_movi.gaps(tmp_path, 10) == [(0, 2), (4, 3), (8, 2)]

@@ -6,6 +6,7 @@ import shutil
 import signal
 import time
 from itertools import islice
+from operator import itemgetter
 from types import SimpleNamespace
 
 import cv2
@@ -109,7 +110,7 @@ def test_ranks_workers_and_restarts_read_the_same_stream(tree, alone, step, rank
 def test_workers_that_are_spawned_read_the_same_stream(tree, alone):
     stream = mixed(tree).stream
     loader = DataLoader(
-        stream, sampler=range(9), num_workers=1, multiprocessing_context="spawn", collate_fn=first
+        stream, sampler=range(9), num_workers=1, multiprocessing_context="spawn", collate_fn=itemgetter(0)
     )
     assert same(next(iter(loader)), alone[0]) and sum(stream.faults.drawn) >= 1  # counted there, known here
 
@@ -180,10 +181,6 @@ def test_data_that_make_no_sense_are_named(settings, message):
         data_module(**{"train": {"stage": Walls("aa")}} | settings)
 
 
-def first(batch):
-    return batch[0]
-
-
 def test_clips_of_one_batch_are_padded_with_points_and_flow_that_count_for_nothing():
     few, many = (Synthetic(1, "easy", 4, n, 32, 0, dense_flow=n == 5)[0] for n in (3, 5))
     batch = collate_clips([few, many])
@@ -212,7 +209,7 @@ def work(ready):
 def test_a_worker_uses_one_thread_and_survives_a_warning_but_not_for_ever(monkeypatch):
     loader = DataLoader(Threads(), sampler=[0], batch_size=None, num_workers=1, worker_init_fn=init_worker)
     assert list(loader) == [[1, 1]]
-    monkeypatch.setattr(workers, "GRACE_S", 2)
+    monkeypatch.setattr(workers, "GRACE_S", 1)
     fork = multiprocessing.get_context("fork")
     ready = fork.Event()
     worker = fork.Process(target=work, args=(ready,), daemon=True)
@@ -220,7 +217,7 @@ def test_a_worker_uses_one_thread_and_survives_a_warning_but_not_for_ever(monkey
     ready.wait(20)
     os.kill(worker.pid, signal.SIGUSR1)
     worker.terminate()
-    worker.join(1)
+    worker.join(0.2)
     assert worker.is_alive()
     worker.join(20)
     assert worker.exitcode == -signal.SIGALRM
@@ -267,7 +264,8 @@ VALIDATED = (
 )
 
 
-def test_your_own_videos_can_be_trained_and_validated_on(tree, tmp_path, capsys):
+def test_your_own_videos_can_be_trained_and_validated_on(tree, tmp_path, capsys, monkeypatch):
+    monkeypatch.setattr("retracker.training.summary.CHARTS", ())
     for name in ("tracks_folder", "tracks_folder_val"):
         (tmp_path / name).symlink_to(tree, target_is_directory=True)
     assert main([*VALIDATED, f"data_root={tmp_path}", f"paths.output_dir={tmp_path / 'out'}"]) == 0

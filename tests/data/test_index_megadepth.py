@@ -1,20 +1,18 @@
 """tools/index_megadepth.py on a tree in MegaDepth's layout, whose overlaps are counted by hand."""
 
 import pickle
-import runpy
 import shutil
 import struct
-from pathlib import Path
 
 import numpy as np
 import pytest
 import torch
+from index_megadepth import main
 from pair_layouts import FRAMES, megadepth, rgb, still, true_flow, write_h5, write_jpg
 
 from retracker.data.datasets.megadepth import MegaDepth
 from retracker.data.supervision import supervised_clip
 
-TOOL = Path(__file__).parents[2] / "tools" / "index_megadepth.py"
 # Which 3-D points each of the four views sees. View 3 sees much but has no depth.
 POINTS = [list(range(10)), list(range(8, 18)), [9, 10, 11, 12, 30, 31, 32, 33, 34, 35], list(range(20))]
 # Overlap (i, j): views 0 and 1 share points 8 9 of ten each; 0 and 2 only 9; 1 and 2 share 9 10 11 12.
@@ -92,7 +90,6 @@ def tree(tmp_path, truth):
 
 
 def run(root, *options):
-    main = runpy.run_path(str(TOOL))["main"]
     return main([str(root), "--out", str(root.parent / "index"), "--smallest-depth", "0", *options])
 
 

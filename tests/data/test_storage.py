@@ -10,6 +10,7 @@ import warnings
 import zipfile
 from functools import partial
 from http.server import SimpleHTTPRequestHandler, ThreadingHTTPServer
+from operator import itemgetter
 from pathlib import Path
 
 import fsspec
@@ -216,7 +217,7 @@ class Busy(SimpleHTTPRequestHandler):
 def test_a_server_that_is_busy_for_a_moment_is_asked_again(tree, cache, first):
     with ThreadingHTTPServer(("127.0.0.1", 0), partial(Busy, directory=tree.parent)) as server:
         server.fails, server.first = {}, first
-        threading.Thread(target=server.serve_forever, daemon=True).start()
+        threading.Thread(target=server.serve_forever, args=(0.01,), daemon=True).start()
         storage = Storage(f"http://127.0.0.1:{server.server_port}/root/", cache)
         assert set(storage.names()) == {"a", "frames", "labels.npz"}
         assert storage.load("a/notes.txt", Path.read_text) == "hello"
@@ -285,10 +286,6 @@ def test_what_waiting_does_not_mend_is_raised_at_once(failing, error, kind):
         storage.load("a/notes.txt", Path.read_text)
 
 
-def first(batch):
-    return batch[0]
-
-
 @pytest.mark.parametrize("root", ["folder", "zip"])
 def test_a_data_set_is_the_same_through_every_door_and_leaves_nothing_behind(tmp_path, root, monkeypatch):
     clips, rest = tmp_path / "clips" / "root", tmp_path / "temporary"
@@ -307,5 +304,5 @@ def test_a_data_set_is_the_same_through_every_door_and_leaves_nothing_behind(tmp
     assert same(plain[0], direct[0]) and len(os.listdir("/proc/self/fd")) <= descriptors
     assert not list(rest.iterdir())
     monkeypatch.undo()  # workers hand tensors over through a socket, whose path may not be as long
-    loader = DataLoader(cold, num_workers=2, collate_fn=first)
+    loader = DataLoader(cold, num_workers=2, collate_fn=itemgetter(0))
     assert all(same(sample, direct[i]) for i, sample in enumerate(loader))

@@ -1,20 +1,10 @@
-"""The tools as scripts see them, and waiting for what another process does."""
+"""Fake commands, and waiting for what another process does."""
 
-import runpy
 import time
 from pathlib import Path
 from types import SimpleNamespace
 
-import pytest
-
 ROOT = Path(__file__).parents[2]
-
-
-def tool(name):
-    """The names of a tool, which finds other tools as a script does."""
-    with pytest.MonkeyPatch.context() as patch:
-        patch.syspath_prepend(str(ROOT / "tools"))
-        return SimpleNamespace(**runpy.run_path(str(ROOT / "tools" / f"{name}.py")))
 
 
 def write_script(path, text):
@@ -37,7 +27,7 @@ def wait_for(condition, seconds=120):
     deadline = time.monotonic() + seconds
     while not condition():
         assert time.monotonic() < deadline
-        time.sleep(0.1)
+        time.sleep(0.02)
 
 
 def notes(path):

@@ -7,12 +7,12 @@ import subprocess
 import sys
 from dataclasses import replace
 
+import daemon as supervisor
 import pytest
-from launch_tools import ROOT, called, notes, tool, wait_for
+from launch_tools import ROOT, called, notes, wait_for
 
 from retracker.launch.processes import DAEMON, ProcessRecord, start_ticks
 
-TOOL = tool("daemon")
 FAILS_TWICE = 'echo x >> "$1"; echo "step $(wc -l < "$1")/9"; [ "$(wc -l < "$1")" -gt 2 ]'
 
 
@@ -27,7 +27,7 @@ def environ(tmp_path, monkeypatch):
     for number, handler in before.items():
         signal.signal(number, handler)
     for status in tmp_path.glob("*/status.json"):
-        left = TOOL.running_daemon(status.parent)
+        left = supervisor.running_daemon(status.parent)
         if left is not None and left.pid != os.getpid():
             daemon("stop", status.parent.name, "--grace", "1")
 
@@ -45,7 +45,7 @@ def status(tmp_path):
 def test_a_command_that_fails_twice_is_started_three_times(tmp_path, capsys):
     tries = tmp_path / "tries"
     words = ("run", "mine", "--pause", "0.1", "--", "bash", "-c", FAILS_TWICE, "_", str(tries))
-    done, found = called(TOOL.main, words, capsys), status(tmp_path)
+    done, found = called(supervisor.main, words, capsys), status(tmp_path)
     assert done.code == 0 and tries.read_text() == "x\n" * 3
     assert (found["state"], found["restarts"], found["last_exit"]) == ("finished", 2, 0)
     assert found["last_step"] == 3
@@ -59,10 +59,10 @@ def test_a_command_that_fails_twice_is_started_three_times(tmp_path, capsys):
 def test_it_gives_up_with_a_reason(tmp_path, capsys, code, restarts, reason):
     """A user's mistake (2) is not tried again."""
     words = ("run", "mine", "--pause", "0.1", "--failures", "2", "--", "bash", "-c", f"exit {code}")
-    done, found = called(TOOL.main, words, capsys), status(tmp_path)
+    done, found = called(supervisor.main, words, capsys), status(tmp_path)
     assert done.code == 1 and "gave up: " in done.err
     assert (found["state"], found["restarts"], found["last_exit"]) == ("gave up", restarts, code)
-    assert reason in found["reason"] and reason in TOOL.report(tmp_path / "mine")
+    assert reason in found["reason"] and reason in supervisor.report(tmp_path / "mine")
 
 
 def test_it_outlives_its_terminal_excludes_others_and_is_stopped_with_its_children(tmp_path):
@@ -84,14 +84,16 @@ def test_when_the_daemon_is_killed_its_command_is_stopped(tmp_path):
     daemon("start", "mine", "--", "bash", "-c", "echo $$; exec sleep 300")
     log = tmp_path / "mine" / "log"
     wait_for(lambda: notes(log))
-    os.kill(TOOL.running_daemon(tmp_path / "mine").pid, signal.SIGKILL)
+    os.kill(supervisor.running_daemon(tmp_path / "mine").pid, signal.SIGKILL)
     wait_for(lambda: start_ticks(int(log.read_text())) is None, 10)
-    assert "dead" in TOOL.report(tmp_path / "mine")
+    assert "dead" in supervisor.report(tmp_path / "mine")
 
 
 def test_logs_are_rotated_by_size(tmp_path):
     lines = "for i in $(seq 300); do echo line $i of a log that is rotated by size; done"
-    assert TOOL.main(["run", "mine", "--log-mb", "0.004", "--logs", "2", "--", "bash", "-c", lines]) == 0
+    assert (
+        supervisor.main(["run", "mine", "--log-mb", "0.004", "--logs", "2", "--", "bash", "-c", lines]) == 0
+    )
     logs = sorted((tmp_path / "mine").glob("log*"))
     assert [log.name for log in logs] == ["log", "log.1", "log.2"]
     assert all(log.stat().st_size <= 0.004 * 2**20 for log in logs)
@@ -106,13 +108,13 @@ def test_what_cannot_be_written_never_blocks_the_command(tmp_path, full):
     says += "head -c 300000 /dev/zero | tr '\\0' x | fold -w 3000; echo done > $RETRACKER_DAEMONS/done"
     if full == "log":
         (tmp_path / "mine" / "log").mkdir()
-    assert TOOL.main(["run", "mine", "--", "bash", "-c", says]) == 0
+    assert supervisor.main(["run", "mine", "--", "bash", "-c", says]) == 0
     assert (tmp_path / "done").exists()
 
 
 def test_mistakes_are_one_line(capsys):
     for words, message in ((["status", "mine"], "no daemon of this name"), (["start", "mine"], "-- COMMAND")):
-        assert TOOL.main(words) == 2
+        assert supervisor.main(words) == 2
         said = capsys.readouterr().err
         assert message in said and said.count("\n") == 1
 
@@ -120,11 +122,11 @@ def test_mistakes_are_one_line(capsys):
 def test_a_daemon_of_another_node_in_the_same_folder_is_named(tmp_path, capsys):
     folder = tmp_path / "mine"
     replace(ProcessRecord.of(DAEMON, os.getpid()), host="node7").write(folder)
-    written = TOOL.Status("running", "", ["true"], 1.5, restarts=2, last_step=7)
-    TOOL.write_status(folder, written)
-    assert TOOL.read_status(folder) == written
-    assert "according to a daemon on node7: ask there" in TOOL.report(folder)
-    with TOOL.locked(folder):
-        assert TOOL.main(["run", "mine", "--", "true"]) == 2
+    written = supervisor.Status("running", "", ["true"], 1.5, restarts=2, last_step=7)
+    supervisor.write_status(folder, written)
+    assert supervisor.read_status(folder) == written
+    assert "according to a daemon on node7: ask there" in supervisor.report(folder)
+    with supervisor.locked(folder):
+        assert supervisor.main(["run", "mine", "--", "true"]) == 2
     said = capsys.readouterr().err
     assert "a daemon on node7 is running" in said and "another RETRACKER_DAEMONS" in said

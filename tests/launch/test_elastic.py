@@ -1,37 +1,45 @@
 """The exit code of a training reaches whoever started torchrun, and a mistake is made only once."""
 
+import multiprocessing
 import os
-import signal
 import subprocess
 import sys
 
 import pytest
 from launch_tools import ROOT, wait_for
 
+from retracker.launch.elastic import main
+
 AGENT = (sys.executable, "-m", "retracker.launch.elastic", "--nnodes=1", "--rdzv-backend=c10d")
 AGENT += ("--rdzv-endpoint=localhost:0", "--local-addr=localhost", "--no-python", "--max-restarts=1")
 
 
+def start_agent(*words):
+    """In a fork: it handles signals, and a new interpreter would take seconds to import torch."""
+    agent = multiprocessing.get_context("fork").Process(target=lambda: sys.exit(main([*AGENT[3:], *words])))
+    agent.daemon = True
+    agent.start()
+    return agent
+
+
 @pytest.mark.parametrize(("codes", "code", "starts"), [("0 0", 0, 1), ("1 2", 2, 1), ("75 1", 75, 2)])
 def test_the_code_that_tells_most_is_that_of_the_agent(tmp_path, codes, code, starts):
-    """Two processes, which wait for each other so that both have ended when the agent looks."""
+    """Both processes have ended when the agent first looks."""
     ends = f'echo >> {tmp_path}/starts$RANK; codes=({codes}); exit "${{codes[$RANK]}}"'
-    done = subprocess.run(
-        [*AGENT, "--nproc-per-node=2", "--monitor-interval=3", "bash", "-c", ends],
-        capture_output=True,
-        text=True,
-    )
-    assert done.returncode == code, done.stderr
+    agent = start_agent("--nproc-per-node=2", "--monitor-interval=0.7", "bash", "-c", ends)
+    agent.join(60)
+    assert agent.exitcode == code
     assert len((tmp_path / "starts0").read_text().splitlines()) == starts
 
 
-def test_an_agent_that_is_told_to_stop_says_so_when_its_processes_have_saved(started, tmp_path):
+def test_an_agent_that_is_told_to_stop_says_so_when_its_processes_have_saved(tmp_path):
     saves = f"trap 'echo saved > {tmp_path}/saved; exit 75' TERM;"
     saves += f" touch {tmp_path}/ready; while true; do sleep 0.1; done"
-    agent = started(*AGENT, "--nproc-per-node=1", "bash", "-c", saves)
+    agent = start_agent("--nproc-per-node=1", "bash", "-c", saves)
     wait_for((tmp_path / "ready").exists)
-    agent.send_signal(signal.SIGTERM)
-    assert agent.wait(60) == 75 and (tmp_path / "saved").exists()
+    agent.terminate()
+    agent.join(60)
+    assert agent.exitcode == 75 and (tmp_path / "saved").exists()
 
 
 def test_a_mistake_in_a_training_under_a_daemon_is_not_tried_again(tmp_path):

@@ -6,9 +6,9 @@ import subprocess
 from dataclasses import replace
 from pathlib import Path
 
+import preflight
 import pytest
 import torch
-from launch_tools import tool
 from torch import distributed
 
 from retracker.configuration import compose_config
@@ -16,8 +16,7 @@ from retracker.launch import group
 from retracker.launch.group import Facts, differences, facts, refuse_differences
 from retracker.launch.place import ALONE, LaunchInfo
 
-TOOL = tool("preflight")
-OK, WARNING, FAILURE = TOOL.OK, TOOL.WARNING, TOOL.FAILURE
+OK, WARNING, FAILURE = preflight.OK, preflight.WARNING, preflight.FAILURE
 ON_CPU = ("+experiment=tracking", "trainer.accelerator=cpu", "data.num_workers=0")
 KERNELS = ["sm_75", "sm_80", "sm_90a", "sm_120f"]
 HERE = Facts(host="a", clock=100.0, revision="abc", versions={"torch": "2.15.0", "numpy": "2.4.6"})
@@ -25,7 +24,7 @@ HERE = Facts(host="a", clock=100.0, revision="abc", versions={"torch": "2.15.0",
 
 def plan(folder, **changes):
     usual = dict(num_processes=1, num_workers=2, num_parameters=10**6, precision="32-true", on_gpu=False)
-    return TOOL.Plan(output_dir=Path(folder), **usual | {"needs_gpu": False} | changes)
+    return preflight.Plan(output_dir=Path(folder), **usual | {"needs_gpu": False} | changes)
 
 
 @pytest.mark.parametrize(
@@ -43,41 +42,45 @@ def plan(folder, **changes):
     ],
 )
 def test_driver_and_gpu_must_fit_torch(check, arguments, level, words):
-    found = getattr(TOOL, f"check_{check}")(*arguments)
+    found = getattr(preflight, f"check_{check}")(*arguments)
     assert found.level == level and words in found.text
 
 
 def test_the_disk_must_hold_all_checkpoints_beside_those_that_are_there(tmp_path):
     planned = plan(tmp_path, num_parameters=300_000_000)  # 4.8e9 bytes a checkpoint, 2.4e10 for five
     for free, level in ((23 * 10**9, FAILURE), (25 * 10**9, WARNING), (100 * 2**30, OK)):
-        assert TOOL.check_disk(planned, free).level == level
-    assert TOOL.check_disk(replace(planned, num_checkpoints=4), 20 * 10**9).level == WARNING
+        assert preflight.check_disk(planned, free).level == level
+    assert preflight.check_disk(replace(planned, num_checkpoints=4), 20 * 10**9).level == WARNING
     (tmp_path / "checkpoints").mkdir()
     for name in ("last", "last.1", "last.2", "best"):
         with (tmp_path / "checkpoints" / f"{name}.ckpt").open("w") as file:
             file.truncate(4_800_000_000)  # a sparse file
-    found = TOOL.check_disk(planned, 5 * 10**9)
+    found = preflight.check_disk(planned, 5 * 10**9)
     assert found.level == WARNING and "17.9 GB of them there" in found.text
-    assert TOOL.check_disk(planned, 4 * 10**9).level == FAILURE  # one more must fit in any case
+    assert preflight.check_disk(planned, 4 * 10**9).level == FAILURE  # one more must fit in any case
 
 
 def test_folders_shared_memory_and_gpus(tmp_path):
-    assert TOOL.check_writable(tmp_path / "not" / "yet" / "there").level == OK
+    assert preflight.check_writable(tmp_path / "not" / "yet" / "there").level == OK
     assert not (tmp_path / "not").exists()  # the check leaves nothing behind
     (tmp_path / "file").touch()
-    found = TOOL.check_writable(tmp_path / "file")
+    found = preflight.check_writable(tmp_path / "file")
     assert found.level == FAILURE and "RETRACKER_OUTPUTS" in found.text
-    assert TOOL.check_shared_memory(plan(tmp_path, num_workers=0), tmp_path).text.startswith("not needed")
-    found = TOOL.check_shared_memory(plan(tmp_path, num_processes=10**6), tmp_path)  # no disk is as large
+    assert preflight.check_shared_memory(plan(tmp_path, num_workers=0), tmp_path).text.startswith(
+        "not needed"
+    )
+    found = preflight.check_shared_memory(
+        plan(tmp_path, num_processes=10**6), tmp_path
+    )  # no disk is as large
     assert found.level == WARNING and "would be safe" in found.text
     needing = plan(tmp_path, on_gpu=torch.cuda.is_available(), needs_gpu=True, num_processes=10**3)
-    assert FAILURE in {found.level for found in TOOL.check_gpus(needing)}
-    assert [found.level for found in TOOL.check_gpus(plan(tmp_path, num_processes=10**3))] == [OK]
+    assert FAILURE in {found.level for found in preflight.check_gpus(needing)}
+    assert [found.level for found in preflight.check_gpus(plan(tmp_path, num_processes=10**3))] == [OK]
 
 
 @pytest.mark.gpu
 def test_a_gpu_is_named_with_its_memory(capsys):
-    assert TOOL.main(["+experiment=tracking", "trainer=gpu"]) == 0
+    assert preflight.main(["+experiment=tracking", "trainer=gpu"]) == 0
     said = capsys.readouterr().out
     assert torch.cuda.get_device_name(0) in said and "NCCL" in said
 
@@ -94,7 +97,7 @@ def test_a_gpu_is_named_with_its_memory(capsys):
 )
 def test_the_plan_counts_processes_and_checkpoints(overrides, place, processes, expected):
     cfg = compose_config("train", [*ON_CPU, *overrides])
-    made = TOOL.plan_of(cfg, place, processes)
+    made = preflight.plan_of(cfg, place, processes)
     assert made.num_processes == expected and made.precision == "32-true"
     assert made.num_parameters > 10**6 and not made.needs_gpu
     assert made.num_checkpoints == cfg.callbacks.checkpoints.keep + 2  # the best, and one being written
@@ -102,9 +105,9 @@ def test_the_plan_counts_processes_and_checkpoints(overrides, place, processes, 
 
 def test_the_report_is_the_same_for_people_and_programs(tmp_path, monkeypatch, capsys):
     monkeypatch.setenv("RETRACKER_OUTPUTS", str(tmp_path))
-    assert TOOL.main([*ON_CPU, "total_steps=3"]) == 0
+    assert preflight.main([*ON_CPU, "total_steps=3"]) == 0
     lines = capsys.readouterr().out
-    assert TOOL.main(["--json", *ON_CPU]) == 0
+    assert preflight.main(["--json", *ON_CPU]) == 0
     report = json.loads(capsys.readouterr().out)
     assert report["processes"] == 1 and report["output_dir"].startswith(str(tmp_path))
     for finding in report["findings"]:
@@ -114,26 +117,26 @@ def test_the_report_is_the_same_for_people_and_programs(tmp_path, monkeypatch, c
 def test_what_must_be_put_right_is_exit_code_2_and_a_line_each(tmp_path, capsys):
     (tmp_path / "taken").touch()
     with pytest.raises(SystemExit) as ended:
-        TOOL.main([*ON_CPU, f"paths.output_dir={tmp_path / 'taken'}"])
+        preflight.main([*ON_CPU, f"paths.output_dir={tmp_path / 'taken'}"])
     [line] = capsys.readouterr().err.strip().splitlines()
     assert ended.value.code == 2 and line.startswith("error: ") and "taken: nothing can be written" in line
-    assert TOOL.main(["totl_steps=3"]) == 2
+    assert preflight.main(["totl_steps=3"]) == 2
 
 
 # All processes together.
 
 
 def test_processes_of_a_machine_reduce_and_a_missing_one_is_reported(free_port):
-    TOOL.reduce_locally(2, 60, on_gpu=False)
+    preflight.reduce_locally(2, 60, on_gpu=False)
     environ = {"TORCHELASTIC_RUN_ID": "mine", "LOCAL_RANK": "0", "MASTER_ADDR": "127.0.0.1"}
-    with pytest.raises(TOOL.GroupFault, match="rank 0 on .*: no all-reduce with the 1 other processes"):
+    with pytest.raises(preflight.GroupFault, match="rank 0 on .*: no all-reduce with the 1 other processes"):
         here = LaunchInfo("torchrun", 0, 2, 1)
-        TOOL.rendezvous(here, environ | {"MASTER_PORT": str(free_port)}, 2, on_gpu=False)
+        preflight.rendezvous(here, environ | {"MASTER_PORT": str(free_port)}, 2, on_gpu=False)
 
 
 def meet_as_task(rank, environ):
     here = LaunchInfo("SLURM", rank, 2, 1)
-    gathered = TOOL.rendezvous(here, environ | {"SLURM_LOCALID": str(rank)}, 60, on_gpu=False)
+    gathered = preflight.rendezvous(here, environ | {"SLURM_LOCALID": str(rank)}, 60, on_gpu=False)
     assert [each.host for each in gathered] == [facts().host] * 2
 
 

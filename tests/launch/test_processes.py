@@ -8,8 +8,9 @@ import sys
 from dataclasses import asdict, replace
 from pathlib import Path
 
+import kill_process
 import pytest
-from launch_tools import tool, wait_for
+from launch_tools import wait_for
 
 from retracker.launch.processes import (
     AGENT,
@@ -27,7 +28,6 @@ from retracker.launch.processes import (
     start_ticks,
 )
 
-TOOL = tool("kill_process")
 STUBBORN = "trap '' TERM; echo ready; while true; do sleep 0.1; done"
 FAMILY = "sleep 60 & echo ready; wait"
 NO_PID = 2**22 + 1  # more than Linux gives out
@@ -97,29 +97,29 @@ def test_a_zombie_has_ended(start):
 
 def test_a_signal_never_reaches_another_process_with_the_same_pid(start):
     child = start(FAMILY)
-    assert not TOOL.send(child.pid, start_ticks(child.pid) + 1, signal.SIGKILL)
+    assert not kill_process.send(child.pid, start_ticks(child.pid) + 1, signal.SIGKILL)
     assert child.poll() is None
-    assert TOOL.send(child.pid, start_ticks(child.pid), signal.SIGKILL)
+    assert kill_process.send(child.pid, start_ticks(child.pid), signal.SIGKILL)
     assert child.wait(10) == -signal.SIGKILL
 
 
 def test_one_run_is_ended_with_all_its_children_and_no_other(tmp_path, start):
     own, stubborn, other = start(FAMILY), start(STUBBORN), start(FAMILY)
-    children = TOOL.descendants(own.pid)
+    children = kill_process.descendants(own.pid)
     for folder, pid in (("own", own.pid), ("own", *children), ("own", stubborn.pid), ("other", other.pid)):
         ProcessRecord.of(TRAIN, pid).write(tmp_path / folder)
     uppermost = {own.pid, stubborn.pid}  # they alone get SIGTERM, and pass it on
-    assert set(TOOL.uppermost(records(tmp_path / "own"))) == uppermost
-    found, killed = TOOL.end(tmp_path / "own", wait=1.0)
+    assert set(kill_process.uppermost(records(tmp_path / "own"))) == uppermost
+    found, killed = kill_process.end(tmp_path / "own", wait=1.0)
     assert {each.pid for each in found} == {*uppermost, *children}
     assert own.pid not in killed and stubborn.pid in killed
     assert own.wait(10) == -signal.SIGTERM and stubborn.wait(10) == -signal.SIGKILL
-    assert children and not TOOL.still_running(children)
+    assert children and not kill_process.still_running(children)
     assert other.poll() is None
 
 
 def test_the_tool_lists_and_ends(tmp_path, start, capsys):
-    assert TOOL.main([str(tmp_path)]) == 2
+    assert kill_process.main([str(tmp_path)]) == 2
     assert "not a run with recorded processes" in capsys.readouterr().err
     child = start(STUBBORN)
     ProcessRecord.of(TRAIN, child.pid, 0).write(tmp_path)
@@ -128,12 +128,12 @@ def test_the_tool_lists_and_ends(tmp_path, start, capsys):
         (["--now"], f"train rank 0 pid {child.pid}: killed"),
         (["--list"], f"pid {child.pid}: gone"),
     ):
-        assert TOOL.main([str(tmp_path), *words]) == 0
+        assert kill_process.main([str(tmp_path), *words]) == 0
         assert line in capsys.readouterr().out
         child.poll()
     replace(ProcessRecord.of(TRAIN, os.getpid()), host="node7").write(tmp_path)
     with pytest.raises(SystemExit) as ended:
-        TOOL.main([str(tmp_path)])
+        kill_process.main([str(tmp_path)])
     assert ended.value.code == 1 and "node7" in capsys.readouterr().err
 
 

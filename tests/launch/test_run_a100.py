@@ -4,8 +4,9 @@ import os
 import shutil
 import subprocess
 
+import preflight
 import pytest
-from launch_tools import ROOT, fake_python, tool, write_script
+from launch_tools import ROOT, fake_python, write_script
 
 SLURM = {"SLURM_JOB_ID": "7123", "SLURM_NODELIST": "n[3-4]", "SLURM_JOB_NAME": "retracker"}
 EACH_GPU = SLURM | {"SLURM_STEP_ID": "0", "SLURM_NTASKS": "16", "SLURM_NTASKS_PER_NODE": "8"}
@@ -99,7 +100,7 @@ def test_the_same_line_finds_out_where_it_is(launch, environ, expected):
 
 
 def test_agents_never_meet_where_the_checks_do(launch):
-    ports = tool("preflight").RENDEZVOUS_PORTS
+    ports = preflight.RENDEZVOUS_PORTS
     for job in ("3499", "3500"):
         endpoint = launch("tracking", **EACH_NODE | {"SLURM_JOB_ID": job})[-1].split("--rdzv-endpoint=n3:")[1]
         assert int(endpoint.split()[0]) not in ports

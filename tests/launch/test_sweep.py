@@ -7,10 +7,10 @@ from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
-from launch_tools import ROOT, called, fake_python, notes, tool, wait_for, write_script
+import sweep as sweep_tool
+from launch_tools import ROOT, called, fake_python, notes, wait_for, write_script
 from torch.utils.tensorboard import SummaryWriter
 
-TOOL = tool("sweep")
 RATE = "module.optimisation.optimizer.lr"
 # The run with seed 1 fails until "mend" is there.
 TRAINING = f"""if [[ "$*" == *tools/sweep.py* ]]; then exec {sys.executable} "$@"; fi
@@ -32,21 +32,21 @@ def sweep(tmp_path, monkeypatch, capsys):
     monkeypatch.setenv("RETRACKER_OUTPUTS", str(tmp_path / "outputs"))
     monkeypatch.setenv("RETRACKER_DAEMON", "the daemon of the sweep")
     before = signal.getsignal(signal.SIGTERM)
-    yield lambda *words: called(TOOL.main, words, capsys)
+    yield lambda *words: called(sweep_tool.main, words, capsys)
     signal.signal(signal.SIGTERM, before)
 
 
 def test_every_combination_is_a_run_of_its_own():
     words = [f"{RATE}=1e-4,3e-4", "total_steps=9", "seed=range(0,2)", "data.window.strides=[1,2]"]
-    combinations = TOOL.combine(words)
+    combinations = sweep_tool.combine(words)
     assert len(combinations) == 4 and all(each[1::2] == words[1::2] for each in combinations)
-    runs = [TOOL.make_run("tracking", each, combinations, Path("s")) for each in combinations]
+    runs = [sweep_tool.make_run("tracking", each, combinations, Path("s")) for each in combinations]
     assert dict(runs[0].values) == {RATE: "0.0001", "seed": "0"}
     names = [f"lr={rate}_seed={seed}" for rate in ("0.0001", "0.0003") for seed in (0, 1)]
     assert [run.folder.name for run in runs] == names
-    names = [TOOL.safe(value) for value in ("[1,2]", "[1;2]", "a/b", "a-b", "a_b", "1.5", "..")]
+    names = [sweep_tool.safe(value) for value in ("[1,2]", "[1;2]", "a/b", "a-b", "a_b", "1.5", "..")]
     assert len(set(names)) == len(names) and not any("/" in name for name in names)
-    assert TOOL.safe("1e-05") == "1e-05"
+    assert sweep_tool.safe("1e-05") == "1e-05"
 
 
 def test_a_sweep_of_nothing_and_a_misspelt_key_are_refused_before_anything_runs(sweep, tmp_path):
@@ -108,15 +108,17 @@ def test_an_array_job_has_a_line_for_each_run_that_is_not_queued_or_finished(swe
 def test_the_table_has_the_best_first_and_the_later_value_of_a_repeated_step(tmp_path):
     logged = {0: [(1, 0.2), (2, 0.4), (3, 0.3)], 1: [(1, 0.6), (2, 0.9), (2, 0.5)], 2: []}
     combinations = [[f"seed={i}"] for i in logged]
-    runs = [TOOL.make_run("tracking", words, combinations, tmp_path) for words in combinations]
+    runs = [sweep_tool.make_run("tracking", words, combinations, tmp_path) for words in combinations]
     for run, values in zip(runs, logged.values(), strict=True):
         with SummaryWriter(str(run.folder / "tensorboard" / "v")) as writer:
             for step, value in values:
                 writer.add_scalar("val/AJ", value, step)
     for mode, order, best in (("max", "102", ("0.6000", "0.4000")), ("min", "012", ("0.2000", "0.5000"))):
         checkpoints = SimpleNamespace(monitor="val/AJ", mode=mode)
-        rows = TOOL.sorted_rows(runs, SimpleNamespace(callbacks=SimpleNamespace(checkpoints=checkpoints)))
+        rows = sweep_tool.sorted_rows(
+            runs, SimpleNamespace(callbacks=SimpleNamespace(checkpoints=checkpoints))
+        )
         assert "".join(row["seed"] for row in rows) == order
         assert tuple(row["best val/AJ"] for row in rows[:2]) == best and rows[2]["best val/AJ"] == ""
         assert {row["seed"]: row["last"] for row in rows} == {"0": "0.3000", "1": "0.5000", "2": ""}
-    assert TOOL.markdown(rows).splitlines()[2].startswith("| 0 | 0.2000 | 0.3000 | not started |")
+    assert sweep_tool.markdown(rows).splitlines()[2].startswith("| 0 | 0.2000 | 0.3000 | not started |")
