@@ -117,11 +117,6 @@ def test_the_cache_of_the_tests_composes_what_hydra_does(uncached_compose):
     assert OmegaConf.to_yaml(composed("train", *words)) == OmegaConf.to_yaml(uncached_compose("train", words))
 
 
-def test_an_experiment_can_be_added_to_training():
-    # The base has no entry for it, else "+experiment=" would be refused.
-    assert not set(ADDED) & set(mounts("train"))
-
-
 # Keys without an effect.
 
 

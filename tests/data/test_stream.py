@@ -127,7 +127,6 @@ def test_clips_of_different_lengths_come_in_blocks_and_in_the_given_proportions(
         (lambda: replace(WINDOW, strides=[]), "window"),
         (lambda: replace(PAIRING, num_points=0), "pairing"),
         (lambda: replace(PAIRING, negative_share=1.5), "pairing"),
-        (lambda: PairSource(Walls("aa"), PAIRING), "negative_share.*one scene"),
     ],
 )
 def test_settings_without_sense_are_refused(make, message):

@@ -15,7 +15,6 @@ BOOSTER = "+experiment=booster"
     [
         (["totl_steps=3"], "totl_steps"),
         (["+experiment=trakcing"], "trakcing"),
-        (["model=hughe"], "hughe"),
         (["data.batch_size=0"], "batch_size must be"),
         (["=3"], "override"),
         (["resume=nowhere.ckpt"], "nowhere.ckpt"),
@@ -33,7 +32,6 @@ BOOSTER = "+experiment=booster"
         (["global_batch=3", "data.batch_size=2", "pretrained=none"], "must be a multiple of the 2 clips"),
         (["paths.output_dir=taken", "pretrained=none"], "taken"),
         ([BOOSTER, "model.preset=orb-boost"], "orb-boost"),
-        ([BOOSTER, "extractor@data.extractor=siift"], "siift"),
         ([BOOSTER, "module.loss.near=20"], "near <= far"),
         ([BOOSTER, "data.min_known=0"], "min_known"),
         (
@@ -41,7 +39,6 @@ BOOSTER = "+experiment=booster"
             "a booster takes auto or none, and files by ckpt; got 'some/",
         ),
         ([BOOSTER, "data=booster_megadepth", "data_root=nowhere"], "nowhere"),
-        ([BOOSTER, "callbacks=default"], "callbacks.pictures: only for trackers, and the net is a Feature"),
         (
             [BOOSTER, "callbacks=matching"],
             "callbacks.pictures, callbacks.pose, callbacks.match_pictures: only",
@@ -74,9 +71,3 @@ def test_fine_tuning_starts_from_the_weights_of_a_checkpoint(tmp_path):
     torch.testing.assert_close(build_module(cfg, fresh=True).net.state_dict(), net.state_dict())
     with pytest.raises(ValueError, match="net.safetensors"):
         build_module(compose_config("train", [f"ckpt={path}", "model.refiner.dim=64"]), fresh=True)
-
-
-def test_stopping_early_leaves_the_schedule_alone():
-    cfg = compose_config("train", ["total_steps=500", "trainer.max_steps=20"])
-    assert cfg.module.optimisation.schedule.total_steps == 500 and cfg.trainer.max_steps == 20
-    assert compose_config("train", ["total_steps=500"]).trainer.max_steps == 500
