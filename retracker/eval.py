@@ -36,13 +36,12 @@ from retracker.benchmarks import protocol, report
 from retracker.benchmarks.peer_nets import UNTRAINED
 from retracker.benchmarks.protocol import Benchmark, NamedMethod, Results
 from retracker.benchmarks.runner import Plan, Ranks, Store, collect, draw_worst, run, slug
-from retracker.commands.methods import method_names, methods_of, versions
+from retracker.commands.methods import choices, methods_of, versions
 from retracker.commands.shell import INTERRUPTED, progress_bar
 from retracker.configuration import (
     EVERY,
     MISTAKES,
     compose_config,
-    config_dir,
     one_line,
     run_command,
     to_dict,
@@ -207,13 +206,13 @@ def configs_of_all(
     overrides: Sequence[str], common: DictConfig
 ) -> tuple[dict[str, DictConfig], dict[str, list[str]]]:
     """The configuration of each benchmark whose files exist, and which files the others lack."""
-    known = {kind: method_names(kind) for kind in ("tracker", "matcher")}
+    known = {kind: choices(kind) for kind in ("tracker", "matcher")}
     for name in common.baselines or ():
         if not any(name in names for names in known.values()):
             there = "; ".join(f"{kind}s: {', '.join(names)}" for kind, names in known.items())
             raise ValueError(f"baselines: there is no {name!r}; there are {there}")
     configs, absent = {}, {}
-    for name in sorted(path.stem for path in (config_dir() / "benchmark").glob("*.yaml")):
+    for name in choices("benchmark"):
         cfg = compose_config("eval", [*overrides, f"benchmark={name}"])
         needs = cfg.benchmark.get("needs")  # what is rendered needs none
         if needs and not protocol.found(cfg.data_root, needs):

@@ -1,6 +1,7 @@
 """The methods of an evaluation: ReTracker's net as a tracker or matcher, and what configs/ describes."""
 
 import hashlib
+import importlib
 import json
 import platform
 from collections.abc import Mapping
@@ -34,7 +35,6 @@ from retracker.inference.frames import check_tracker
 from retracker.inference.matching import grid_points, match, places_of
 from retracker.inference.tracking import track
 from retracker.models.descriptor import boost
-from retracker.training.validation import PoseValidation
 from retracker.types import LocalFeatures
 
 PRECISIONS = MappingProxyType({"fp32": False, "bf16": True})  # whether autocast is on
@@ -191,24 +191,23 @@ def methods_of(cfg: DictConfig, benchmark: Benchmark) -> list[NamedMethod]:
         )
     names, known = benchmark.usual_baselines if cfg.baselines is None else cfg.baselines, {}
     for name in dict.fromkeys(names):
-        if name not in method_names(benchmark.kind):
-            there = ", ".join(method_names(benchmark.kind))
+        if name not in choices(benchmark.kind):
+            there = ", ".join(choices(benchmark.kind))
             raise ValueError(f"baselines: there is no {benchmark.kind} {name!r}; there are {there}")
-        whole = cast(DictConfig, OmegaConf.merge(cfg, {benchmark.kind: {}}))  # which its yaml refers to
+        whole = cfg.copy()  # the baseline's yaml refers to keys of it
         whole[benchmark.kind] = OmegaConf.load(config_dir() / benchmark.kind / f"{name}.yaml")
-        OmegaConf.resolve(whole)
         known[name] = load_method(whole[benchmark.kind])
     return [*(baseline for baseline in known.values() if baseline.name != chosen.name), chosen]
 
 
-def method_names(kind: str) -> list[str]:
-    """The names in configs/tracker or configs/matcher."""
-    return sorted(path.stem for path in (config_dir() / kind).glob("*.yaml"))
+def choices(group: str) -> list[str]:
+    """The names in a group of configs/, such as tracker."""
+    return sorted(path.stem for path in (config_dir() / group).glob("*.yaml"))
 
 
 def load_method(node: DictConfig) -> NamedMethod:
     """The method that a yaml of configs/tracker or configs/matcher describes."""
-    return replace(instantiate(node, _convert_="all"), settings=settings_of(node))
+    return replace(instantiate(to_dict(node), _convert_="all"), settings=settings_of(node))
 
 
 def settings_of(node: DictConfig) -> dict[str, Any]:
@@ -297,8 +296,8 @@ class PoseScores:
         return areas | {"precision": values["epipolar_precision"], "matches": values["matches"]}
 
 
-def pose_validation(benchmark: str, data_root: str, num_pairs: int, grid: int) -> PoseValidation:
-    """A callback that scores relative pose at each validation.
+def pose_validation(benchmark: str, data_root: str, num_pairs: int, grid: int) -> Any:
+    """A ``PoseValidation`` callback that scores relative pose at each validation.
 
     ``benchmark`` auto is YFCC1500 if ``data_root`` has its list, else the embedded pairs.
     """
@@ -307,7 +306,9 @@ def pose_validation(benchmark: str, data_root: str, num_pairs: int, grid: int) -
             benchmark = REAL if protocol.found(data_root, _config(REAL, data_root).needs) else EMBEDDED
         except FileNotFoundError:  # there is no such folder
             benchmark = EMBEDDED
-    return PoseValidation(PoseScores(_made(benchmark, data_root), num_pairs, grid))
+    # Imported here: Lightning would double the start-up time of every evaluation.
+    validation = importlib.import_module("retracker.training.validation")
+    return validation.PoseValidation(PoseScores(_made(benchmark, data_root), num_pairs, grid))
 
 
 def _made(benchmark: str, data_root: str) -> PoseBenchmark:
