@@ -9,6 +9,7 @@ import torch
 from hydra import compose, initialize_config_dir
 from hydra.errors import InstantiationException
 from hydra.utils import instantiate
+from omegaconf import OmegaConf
 
 from retracker.benchmarks.pose import FileCamera, PoseBenchmark, PosedPair
 from retracker.benchmarks.protocol import (
@@ -21,6 +22,7 @@ from retracker.benchmarks.protocol import (
     summarise_groups,
 )
 from retracker.benchmarks.tracking import TrackBenchmark
+from retracker.configuration import to_dict
 from retracker.geometry.camera import project, unproject
 from retracker.geometry.camera import rigid_transform as move
 from retracker.geometry.coords import rescale
@@ -37,19 +39,26 @@ def composed(*overrides):
         return compose("eval", ["data_root=somewhere", *overrides])
 
 
+def configured(*overrides):
+    """A copy of the configuration. Only choices of groups are composed; other keys are set afterwards."""
+    groups = [word for word in overrides if (CONFIGS / word.partition("=")[0].lstrip("~")).is_dir()]
+    values = [word for word in overrides if word not in groups]
+    return OmegaConf.merge(composed(*groups), OmegaConf.from_dotlist(values))
+
+
 def open_benchmark(name, root="nowhere", *overrides):
     """What ``benchmark=<name> data_root=<root>`` stands for. Raises what its constructor raises."""
-    cfg = composed("~matcher", "~tracker", f"benchmark={name}", *overrides).copy()
-    cfg.data_root = str(root)
+    cfg = configured("~matcher", "~tracker", "~model", f"benchmark={name}", f"data_root={root}", *overrides)
     try:
-        return instantiate(cfg.benchmark, _convert_="all")
+        return instantiate(to_dict(cfg.benchmark), _convert_="all")
     except InstantiationException as error:
         raise error.__cause__ from None
 
 
 def method(kind, name, *overrides):
     """The tracker or matcher of a yaml, as it is evaluated."""
-    return instantiate(composed("device=cpu", f"{kind}={name}", *overrides)[kind], _convert_="all").method
+    cfg = configured("device=cpu", f"{kind}={name}", *overrides)
+    return instantiate(to_dict(cfg[kind]), _convert_="all").method
 
 
 def evaluate(benchmark, method_of, indices=None):

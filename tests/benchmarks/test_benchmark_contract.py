@@ -160,6 +160,7 @@ def test_a_benchmark_lists_reads_and_scores_its_items(root_of, name, monkeypatch
     }
     monkeypatch.setattr(synthetic, "VALIDATION", clips)
     monkeypatch.setattr(synthetic, "_validation_clip", synthetic._validation_clip.__wrapped__)  # no cache
+    monkeypatch.setattr("retracker.benchmarks.zoom_and_roll.QUICK_FRAMES", 2)
     options = ("quick=true", *SMALL.get(name, ()))
     benchmark = open_benchmark(name.partition(",")[0], root_of(name), *options)
     assert benchmark.title == title and benchmark.name == name.partition(",")[0]
@@ -181,7 +182,7 @@ def test_a_benchmark_lists_reads_and_scores_its_items(root_of, name, monkeypatch
 
 @pytest.mark.parametrize("name", sorted({name.partition(",")[0] for name in BENCHMARKS} - {"synthetic_val"}))
 def test_without_its_files_a_benchmark_says_what_it_looked_for(name, tmp_path):
-    needs = composed("~matcher", "~tracker", f"benchmark={name}").benchmark.get("needs")
+    needs = composed("~matcher", "~tracker", "~model", f"benchmark={name}").benchmark.get("needs")
     if needs is None:
         assert len(open_benchmark(name, tmp_path)) > 0
         return

@@ -4,6 +4,7 @@ import json
 import runpy
 from pathlib import Path
 
+from small_net import save_small_net
 from test_peers import HUBCONF
 
 TOOL = Path(__file__).parents[2] / "tools" / "benchmark.py"
@@ -11,28 +12,28 @@ TOOL = Path(__file__).parents[2] / "tools" / "benchmark.py"
 
 def test_it_writes_speed_profile_and_memory(tmp_path, capsys):
     main, out = runpy.run_path(str(TOOL))["main"], tmp_path / "out.json"
-    small = "--size 64 --points 3 --frames 6 --repeats 1 --stream 12 --threads 1 --json"
+    small = "--size 64 --points 3 --frames 2 --repeats 1 --stream 3 --threads 1 --json"
     assert main([*small.split(), str(out)]) == 0
     report = json.loads(out.read_text())
     parts = report["milliseconds per frame"]
     named = parts["encode"] + parts["coarse"] + parts["refiner"] + parts["memory"]
     assert 0 < named <= parts["all"]
     assert report["speed"]["ratio"] == report["speed"]["net fps"] / report["speed"]["Lucas-Kanade fps"]
-    assert report["bytes per point"] > 0 and report["stream"]["frames"] == 12
+    assert report["bytes per point"] > 0 and report["stream"]["frames"] == 3
     assert "bytes per point" in capsys.readouterr().out
 
 
 def test_the_table_has_the_usual_settings_and_every_tracker(tmp_path, capsys, monkeypatch):
     (tmp_path / "hubconf.py").write_text(HUBCONF)
     main = runpy.run_path(str(TOOL))["main"]
-    monkeypatch.setitem(main.__globals__, "USUAL", (((48, 64), 3), ((64, 64), 2)))
-    command = ["--frames", "6", "--repeats", "1", "--threads", "1", "--table", "--cotracker", str(tmp_path)]
-    assert main(command) == 0
+    monkeypatch.setitem(main.__globals__, "USUAL", (((48, 64), 3), ((64, 96), 2)))
+    command = ["--frames", "2", "--repeats", "1", "--threads", "1", "--table", "--cotracker", str(tmp_path)]
+    assert main([*command, "--ckpt", str(save_small_net(tmp_path))]) == 0
     head, _, *rows = capsys.readouterr().out.splitlines()
     ours = ["ReTracker, live", "ReTracker, videos", "ReTracker, live, full size"]
     names = [*ours, "Lucas-Kanade", "CoTracker3 online"]
     assert [cell.strip() for cell in head.split("|")[2:-1]] == names
-    assert [row.split("|")[1].strip() for row in rows] == ["64 x 48, 3 points", "64 x 64, 2 points"]
+    assert [row.split("|")[1].strip() for row in rows] == ["64 x 48, 3 points", "96 x 64, 2 points"]
     assert all(float(cell) > 0 for row in rows for cell in row.split("|")[2:-1])
     assert main(["--ckpt", "nowhere.ckpt"]) == 2
     assert capsys.readouterr().err.count("\n") == 1

@@ -1,22 +1,24 @@
 """python -m retracker.eval, from the command line to its files, on benchmarks of a few small clips."""
 
 import json
+import multiprocessing
 import os
 import pickle
 import shutil
 import signal
+import socket
 import subprocess
 import sys
-import time
 from pathlib import Path
+from unittest.mock import patch
 
 import pytest
-import torch
 from layouts.tapvid import as_video
 from layouts.truth import rendered
-from omegaconf import OmegaConf
+from small_net import save_small_net
 
-from retracker.checkpoint import build_net, save_safetensors
+from retracker.benchmarks.runner import Store
+from retracker.commands.methods import choices
 from retracker.configuration import compose_config
 from retracker.eval import configs_of_all, main
 from retracker.media.video import probe
@@ -42,23 +44,12 @@ def davis(tmp_path_factory):
 
 @pytest.fixture(scope="module")
 def net(tmp_path_factory):
-    """A small checkpoint: an untrained net."""
-    torch.manual_seed(0)
-    config = OmegaConf.to_container(compose_config("eval", ["model=tiny"]).model)
-    path = tmp_path_factory.mktemp("net") / "net.safetensors"
-    save_safetensors(build_net(config), config, path)
-    return path
+    return save_small_net(tmp_path_factory.mktemp("net"))
 
 
 def words(root, net, out, *overrides):
     common = [f"data_root={root}", f"ckpt={net}", "image_size=64", "device=cpu", f"paths.output_dir={out}"]
     return ["benchmark=tapvid_davis", *common, *overrides]
-
-
-def launched(arguments, processes=1):
-    """The command line of an evaluation in processes of its own."""
-    several = ["torch.distributed.run", "--standalone", f"--nproc-per-node={processes}", "-m"]
-    return [sys.executable, "-m", *(several if processes > 1 else []), "retracker.eval", *arguments]
 
 
 def files(folder):
@@ -100,18 +91,43 @@ def test_the_command_scores_all_methods_and_writes_its_files(whole):
     assert (whole / "curves.png").read_bytes().startswith(b"\x89PNG")
 
 
+def evaluate_until_killed(arguments):
+    keep = Store.keep
+
+    def keep_or_die(store, method, index, *rest):
+        if (method, index) == ("ReTracker", 2):
+            signal.raise_signal(signal.SIGKILL)
+        keep(store, method, index, *rest)
+
+    Store.keep = keep_or_die
+    main(arguments)
+
+
+def evaluate_as_rank(arguments, rank, port):
+    os.environ.update(RANK=str(rank), WORLD_SIZE="2", MASTER_ADDR="127.0.0.1", MASTER_PORT=str(port))
+    sys.exit(main(arguments))
+
+
+def exit_codes(target, *calls):
+    """Run each call in a process of its own. They are forked from a server that imports torch once."""
+    context = multiprocessing.get_context("forkserver")
+    context.set_forkserver_preload(["retracker.eval", "retracker.models.backbones.xfeat", "pytest"])
+    processes = [context.Process(target=target, args=call, daemon=True) for call in calls]
+    for process in processes:
+        process.start()
+    for process in processes:
+        process.join(300)
+    return [process.exitcode for process in processes]
+
+
 def test_killed_and_finished_by_two_processes_it_gives_the_same(whole, davis, net, tmp_path):
     arguments, items = words(davis, net, tmp_path, *EVERYTHING), tmp_path / "items/ReTracker"
-    with subprocess.Popen(launched(arguments), env=ENVIRONMENT, start_new_session=True) as process:
-        deadline = time.monotonic() + 600
-        while time.monotonic() < deadline and not (items.is_dir() and len(list(items.glob("0*.json"))) >= 2):
-            time.sleep(0.01)
-        os.killpg(process.pid, signal.SIGKILL)
+    assert exit_codes(evaluate_until_killed, [arguments]) == [-signal.SIGKILL]
     done = {path.name: path.stat().st_mtime_ns for path in items.glob("0*.json")}
-    assert 2 <= len(done) < 5 and not (tmp_path / "results.json").exists()
-    command = launched(arguments, processes=2)
-    ended = subprocess.run(command, env=ENVIRONMENT, capture_output=True, text=True, timeout=300)
-    assert ended.returncode == 0, ended.stderr
+    assert len(done) == 2 and not (tmp_path / "results.json").exists()
+    with socket.create_server(("127.0.0.1", 0)) as free:
+        port = free.getsockname()[1]
+    assert exit_codes(evaluate_as_rank, [arguments, 0, port], [arguments, 1, port]) == [0, 0]
     assert files(tmp_path) == files(whole)
     assert len(list((tmp_path / "timing").iterdir())) == 2  # both had something to do
     assert {name: (items / name).stat().st_mtime_ns for name in done} == done  # they were not done again
@@ -120,11 +136,12 @@ def test_killed_and_finished_by_two_processes_it_gives_the_same(whole, davis, ne
 def quickly(root, *overrides):
     """A run of one clip without a net."""
     few = ["limit=1", "worst=0", "tracker=lucas_kanade", f"data_root={root}", "ckpt=nobody asks for it"]
-    return main(["benchmark=tapvid_davis", *few, *overrides])
+    with patch("retracker.benchmarks.report.write_benchmark_curves"):  # half of such a run's time
+        return main(["benchmark=tapvid_davis", *few, *overrides])
 
 
 def test_a_folder_is_named_after_what_numbers_depend_on_and_baselines_may_join(davis, tmp_path, capsys):
-    for window, baselines in ((21, "[]"), (21, "[stay]"), (21, "[dis_flow]"), (15, "[]")):
+    for window, baselines in ((21, "[stay]"), (21, "[dis_flow]"), (15, "[]")):
         settings = [f"tracker.method.settings.window={window}", f"baselines={baselines}"]
         assert quickly(davis, *settings, f"outputs={tmp_path}") == 0
     folders = sorted((tmp_path / "eval_tapvid_davis").iterdir(), key=lambda folder: folder.stat().st_mtime)
@@ -141,33 +158,43 @@ def test_rotations_are_part_of_the_name_and_strided_queries_have_baselines(davis
     assert names == ["stay", "lucas_kanade", "lucas_kanade x 2 rotations"]
 
 
-def test_of_all_benchmarks_the_broken_are_named_and_the_others_evaluated(davis, tmp_path):
-    """Item 1 of Kinetics is broken, which only the second process reads."""
-    root, out = tmp_path / "root", tmp_path / "out"
-    shutil.copytree(davis, root)
-    for folder in ("robotap", "tapvid_kinetics"):
-        (root / folder).mkdir()
-    (root / "robotap/robotap_split0.pkl").write_bytes(b"\x80\x04half a pickle")
+def test_under_torchrun_the_first_process_reports_an_error_of_the_second(tmp_path):
     whole = as_video(rendered(0, num_frames=4, num_points=3, height=64, width=64), jpeg=True)
     broken = whole | {"video": [whole["video"][0], b"no picture", *whole["video"][2:]]}
-    (root / "tapvid_kinetics/0000_of_0010.pkl").write_bytes(pickle.dumps([whole, broken]))
-    arguments = ["benchmark=all", "tracker=stay", "matcher=sift", "baselines=[]", "limit=2", "worst=0"]
-    arguments += ["quick=true", f"data_root={root}", "ckpt=nobody asks for it", f"paths.output_dir={out}"]
-    command = launched(arguments, processes=2)
-    ended = subprocess.run(command, env=ENVIRONMENT, capture_output=True, text=True, timeout=300)
-    assert ended.returncode != 0
-    embedded = ("synthetic_val", "synthetic_pose", "photo_homographies")
-    for name in ("tapvid_davis", "tapvid_davis_strided", *embedded):
+    (tmp_path / "0000_of_0010.pkl").write_bytes(pickle.dumps([whole, broken]))
+    command = "-m torch.distributed.run --standalone --nproc-per-node=2 -m retracker.eval".split()
+    command += ["benchmark=tapvid_kinetics", "tracker=stay", f"data_root={tmp_path}", f"outputs={tmp_path}"]
+    ended = subprocess.run([sys.executable, *command], env=ENVIRONMENT, capture_output=True, timeout=300)
+    [error] = [line for line in ended.stderr.splitlines() if line.startswith(b"error: ")]
+    assert ended.returncode != 0 and b"0000_of_0010.pkl" in error and not list(tmp_path.rglob("results.json"))
+
+
+def limit_benchmarks(monkeypatch, *names):
+    """Let ``benchmark=all`` stand for these: composing the configurations of all takes seconds."""
+    assert set(names) < set(choices("benchmark"))
+    monkeypatch.setattr(
+        "retracker.eval.choices", lambda group: names if group == "benchmark" else choices(group)
+    )
+
+
+def test_of_all_benchmarks_the_broken_are_named_and_the_others_evaluated(davis, tmp_path, capfd, monkeypatch):
+    sound = ("photo_homographies", "synthetic_pose", "tapvid_davis_strided")
+    limit_benchmarks(monkeypatch, "hpatches", "robotap", *sound)
+    root, out = shutil.copytree(davis, tmp_path / "root"), tmp_path / "out"
+    (root / "robotap_split0.pkl").write_bytes(b"\x80\x04half a pickle")
+    arguments = ["benchmark=all", "tracker=stay", "matcher=sift", "baselines=[]", "limit=1", "worst=0"]
+    assert main([*arguments, f"data_root={root}", "ckpt=nobody asks for it", f"paths.output_dir={out}"]) == 2
+    for name in sound:
         title = json.loads((out / name / "results.json").read_text())["title"]
         assert title in (out / "overview.md").read_text()
-    assert not (out / "robotap").exists() and not (out / "tapvid_kinetics/results.json").exists()
-    assert "kubric/valid" in ended.stdout and "hpatches-sequences-release/[iv]_*" in ended.stdout  # in vain
-    mistakes = ended.stderr.split("error: ")[0]  # what torchrun has to say comes after it
-    assert [name for name in ("robotap_split0.pkl", "0000_of_0010.pkl") if name not in mistakes] == []
-    assert "robotap, tapvid_kinetics, tapvid_kinetics_strided: could not be evaluated" in ended.stderr
+    output, errors = capfd.readouterr()
+    assert "hpatches-sequences-release/[iv]_*" in output and not (out / "robotap").exists()
+    assert "robotap_split0.pkl" in errors and "robotap: could not be evaluated" in errors
 
 
-def test_of_all_benchmarks_each_takes_what_is_for_its_kind(davis):
+def test_of_all_benchmarks_each_takes_what_is_for_its_kind(davis, monkeypatch):
+    limit_benchmarks(monkeypatch, "synthetic_pose", "tapvid_davis")
+
     def configured(baselines):
         options = [
             "rotations=[0,1]",

@@ -4,7 +4,7 @@ import cv2
 import numpy as np
 import pytest
 import torch
-from benchmarking import composed, matched, method, open_benchmark, posed_pair
+from benchmarking import configured, matched, method, open_benchmark, posed_pair
 from skimage import data
 
 from retracker.benchmarks.baselines import LocalMatcher, match_nearest
@@ -160,7 +160,7 @@ def test_settings_name_a_booster_by_its_content_not_by_its_place(boosters, tmp_p
     other = tmp_path / "SIFT+Boost-F.safetensors"
     other.write_bytes(open(boosters["SIFT+Boost-F"], "rb").read())
     first, again = (
-        settings_of(composed("matcher=sift_boosted", f"booster='{path}'").matcher)
+        settings_of(configured("matcher=sift_boosted", f"booster='{path}'").matcher)
         for path in (boosters["SIFT+Boost-F"], other)
     )
     assert first == again and first["booster"]["weights"] == other.name

@@ -8,7 +8,7 @@ import cv2
 import numpy as np
 import pytest
 import torch
-from benchmarking import composed, method
+from benchmarking import configured, method
 from hydra.errors import InstantiationException
 
 import retracker
@@ -30,7 +30,7 @@ def tracker():
 
 @pytest.fixture(scope="module")
 def clip():
-    return Synthetic(length=1, difficulty="easy", num_frames=8, num_points=24, size=96, seed=3)[0]
+    return Synthetic(length=1, difficulty="easy", num_frames=3, num_points=24, size=96, seed=3)[0]
 
 
 @pytest.fixture(scope="module")
@@ -40,11 +40,11 @@ def answer(tracker, clip):
 
 def test_it_is_retracker_track_however_many_points_are_tracked_at_once(tracker, clip, answer):
     found = retracker.track(retracker.load("tiny"), clip.video, queries_txy(clip))
-    batched = replace(tracker, points_at_once=9)(clip.video, queries_txy(clip))
+    batched = replace(tracker, points_at_once=13)(clip.video, queries_txy(clip))
     for name in PARTS:
         assert torch.equal(getattr(answer, name), getattr(found, name))
         assert torch.equal(getattr(answer, name), getattr(batched, name))
-    assert replace(tracker, points_at_once=7)(clip.video, torch.zeros(0, 3)).tracks.shape == (8, 0, 2)
+    assert replace(tracker, points_at_once=7)(clip.video, torch.zeros(0, 3)).tracks.shape == (3, 0, 2)
 
 
 def test_bfloat16_differs_a_little_and_rounds_no_position(tracker, clip, answer):
@@ -74,7 +74,7 @@ def test_a_net_is_loaded_once_and_a_changed_file_anew(tracker, tmp_path):
     first = copy.net()
     shutil.copy(resolve("tiny"), path)
     assert copy.net() is not first
-    settings = settings_of(composed("tracker=retracker", f"ckpt={path}").tracker)
+    settings = settings_of(configured("tracker=retracker", f"ckpt={path}").tracker)
     assert settings["ckpt"] == path.name
     assert settings["sha256"] == hashlib.sha256(path.read_bytes()).hexdigest()
 
@@ -131,11 +131,11 @@ def errors(found, matrix):
 
 
 def test_as_a_matcher_it_finds_a_known_similarity(pair):
-    grid = ("matcher.method.corners=null", "matcher.method.grid=12", "matcher.method.both=false")
-    matcher, (image0, image1, matrix) = method("matcher", "retracker", *grid), pair
+    grid = ("matcher.method.corners=null", "matcher.method.grid=10", "matcher.method.both=false")
+    matcher, (image0, image1, matrix) = replace(method("matcher", "retracker", *grid), rectify=False), pair
     found, everything = matcher(image0, image1), replace(matcher, round_trip=None)(image0, image1)
     assert errors(found, matrix).median() < 1.5
-    assert 30 < len(found.points0) < len(everything.points0) <= 144  # without those that do not return
+    assert 30 < len(found.points0) < len(everything.points0) <= 100  # without those that do not return
     strict = replace(matcher, match_threshold=1.0)
     assert strict(image0, image1).points1.shape == (0, 2)
     with pytest.raises(ValueError, match="both: points of both images"):

@@ -9,7 +9,17 @@ import cv2
 import numpy as np
 import pytest
 import torch
-from benchmarking import CAMERAS, MOTION, SIZES, composed, matched, no_match, open_benchmark, posed_pair, seen
+from benchmarking import (
+    CAMERAS,
+    MOTION,
+    SIZES,
+    configured,
+    matched,
+    no_match,
+    open_benchmark,
+    posed_pair,
+    seen,
+)
 from hydra.utils import instantiate
 from pair_layouts import FRAMES, megadepth1500, scannet1500, still, true_places
 from yfcc_layout import LIST, SCENES, write_yfcc
@@ -111,7 +121,7 @@ class Pairs(PoseBenchmark):
 
 def preset(name, place="outdoor", **changed):
     """That pair under configs/protocol/<name>.yaml."""
-    cfg = composed("~matcher", "~tracker", f"protocol={name}").copy()
+    cfg = configured("~matcher", "~tracker", "~model", f"protocol={name}")
     cfg.protocol.pose.update(changed)
     return Pairs(instantiate(cfg.protocol.pose, _convert_="all"), place)
 

@@ -6,12 +6,10 @@ from dataclasses import replace
 import numpy as np
 import pytest
 import torch
-from omegaconf import OmegaConf
 from safetensors.torch import save_file
+from small_net import save_small_net
 
 from retracker.__main__ import main
-from retracker.checkpoint import build_net, save_safetensors
-from retracker.configuration import compose_config
 from retracker.data.datasets.synthetic import Synthetic
 from retracker.media.image import write_image
 from retracker.media.track_files import write_tracks_csv, write_tracks_npz
@@ -37,10 +35,7 @@ def ingredients(tmp_path_factory):
     for name in ("text.mp4", "text.png", "broken.npz"):
         (folder / name).write_text("PK not a zip")
     (folder / "empty").mkdir()
-    config = OmegaConf.to_container(compose_config("train", []).model)
-    config |= {"image_size": 64, "visible_threshold": -1.0}
-    torch.manual_seed(0)
-    save_safetensors(build_net(config), config, folder / "net.safetensors")
+    save_small_net(folder)
     save_file({"weight": torch.zeros(2)}, folder / "foreign.safetensors")
     return folder
 

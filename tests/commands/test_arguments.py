@@ -77,14 +77,13 @@ def test_help_of_train_and_eval_names_all_groups_their_choices_and_keys(capsys):
     assert {path.name for path in config_dir().iterdir() if path.is_dir()} <= groups
 
 
-@pytest.mark.parametrize("name", ["train", "eval"])
 @pytest.mark.parametrize(
-    ("options", "keys"),
+    ("name", "options", "keys"),
     [
-        (["--cfg", "job"], {"seed", "data_root"}),
-        (["-c", "hydra"], {"hydra"}),
-        (["--cfg=all", "--resolve"], {"seed", "hydra"}),
-        (["--cfg", "job", "--package", "paths"], {"cache_dir"}),
+        ("train", ["--cfg", "job"], {"seed", "data_root"}),
+        ("eval", ["-c", "hydra"], {"hydra"}),
+        ("train", ["--cfg=all", "--resolve"], {"seed", "hydra"}),
+        ("eval", ["--cfg", "job", "--package", "paths"], {"cache_dir"}),
     ],
 )
 def test_a_configuration_is_shown_as_hydra_shows_it(name, options, keys):

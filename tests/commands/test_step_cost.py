@@ -3,11 +3,13 @@
 import json
 
 import pytest
+from small_net import SMALL_MODEL
 from step_cost import main, parts_of, watched
 
 SMALL = (
     *("+experiment=tracking", "trainer=cpu", "data.batch_size=1", "data.train.synthetic.size=64"),
     *("data.train.synthetic.num_frames=3", "data.train.synthetic.num_points=4"),
+    *SMALL_MODEL,
 )
 OUTER = ("encode", "coarse", "refiner", "memory", "loss", "forward, rest")
 

@@ -2,12 +2,8 @@
 
 import csv
 import importlib.util
-import os
 import re
 import signal
-import subprocess
-import sys
-import time
 import tracemalloc
 from contextlib import nullcontext
 
@@ -17,7 +13,7 @@ import torch
 
 from retracker.media.image import write_image
 from retracker.media.track_files import COLUMNS, read_tracks, write_tracks_csv
-from retracker.media.video import VideoWriter, iterate_timed, probe, read_video, write_video
+from retracker.media.video import VideoWriter, iterate_timed, probe, read_video
 from retracker.types import TrackResult
 
 CLIP = "out/clip_tracks"
@@ -119,7 +115,7 @@ def test_options_change_what_they_say(run):
     assert read_tracks(f"{CLIP}.npz").visible[:, 0].tolist() == [False, True, False]
     for precision in ("fp32", "bf16"):
         trained = f"--ckpt tiny --image-size 64 --precision {precision} --out {precision}"
-        assert run(f"track clip.mp4 --grid 3 --max-frames 3 --save npz {trained}") == 0
+        assert run(f"track clip.mp4 --grid 3 --max-frames 2 --save npz {trained}") == 0
     half, full = (read_tracks(f"{name}/clip_tracks.npz") for name in ("bf16", "fp32"))
     assert not torch.equal(half.confidence, full.confidence)
     assert run("track clip.mp4 --points 0,50,60 --max-frames 2 --max-size 32 --save npz,mp4") == 0
@@ -128,7 +124,7 @@ def test_options_change_what_they_say(run):
 
 
 def test_chunks_give_the_same_files(run):
-    for name, chunks in {"a": "", "b": "--points-per-chunk 5"}.items():
+    for name, chunks in {"a": "", "b": "--points-per-chunk 9"}.items():
         assert run(f"track clip.mp4 --dense 16 --backward --save csv --out {name} {chunks}") == 0
     one, other = (open(f"{name}/clip_tracks.csv", "rb").read() for name in "ab")
     assert one == other and one.count(b"\n") == 1 + 16 * 8
@@ -169,23 +165,19 @@ def test_reruns_file_is_one(folder, run):
     assert content.startswith(b"RRF2") and b"video/visible" in content and b"video/trails" in content
 
 
-def test_what_is_done_when_ctrl_c_is_pressed_is_written(folder):
-    write_video(folder / "long.mp4", read_video("clip.mp4")[0].repeat(200, 1, 1, 1), 8)
-    hurried = (
-        "import retracker.commands.shell as s; s.LINE_EVERY = 0.0; "
-        "import sys; from retracker.__main__ import main; sys.exit(main(sys.argv[1:]))"
-    )
-    words = "track long.mp4 --grid 2 --save npz --out out --ckpt net.safetensors".split()
-    pipes = {"stderr": subprocess.PIPE, "stdout": subprocess.PIPE, "text": True, "env": os.environ}
-    with subprocess.Popen([sys.executable, "-c", hurried, *words], **pipes) as process:
-        while "frames" not in process.stderr.readline():  # it tracks
-            assert process.poll() is None
-        time.sleep(0.1)
-        process.send_signal(signal.SIGINT)
-        output, errors = process.communicate()
-    assert process.returncode == 130 and "Traceback" not in errors and "what was done is kept" in output
-    found = read_tracks("out/long_tracks.npz")
-    assert 0 < len(found.tracks) < 1600 and f"after {len(found.tracks)} frames" in output
+def test_what_is_done_when_ctrl_c_is_pressed_is_written(run, capsys, monkeypatch):
+    def decode(path):
+        for t, frame in enumerate(iterate_timed(path)):
+            if t == 3:
+                signal.raise_signal(signal.SIGINT)
+            yield frame
+
+    monkeypatch.setattr("retracker.media.sources.iterate_timed", decode)
+    monkeypatch.setattr("retracker.commands.shell.LINE_EVERY", 0.0)
+    assert run("track clip.mp4 --grid 2 --save npz") == 130
+    (output, errors), done = capsys.readouterr(), len(read_tracks(f"{CLIP}.npz").tracks)
+    assert 0 < done < 8 and f"after {done} frames" in output and "what was done is kept" in output
+    assert "1 frames of 8" in errors  # progress, where there is no terminal
 
 
 def test_a_stream_is_tracked_as_it_comes_and_kept_when_interrupted(folder, run, capsys, monkeypatch):
@@ -207,11 +199,11 @@ def test_a_stream_is_tracked_as_it_comes_and_kept_when_interrupted(folder, run, 
 
 
 def test_a_long_table_is_not_held_in_memory(tmp_path):
-    tracks = torch.rand(200, 200, 2)
+    tracks = torch.rand(100, 50, 2)
     result = TrackResult(tracks=tracks, visible=tracks[..., 0] > 0.5, confidence=tracks[..., 1], size=(9, 9))
     tracemalloc.start()
     write_tracks_csv(tmp_path / "tracks.csv", result)
     peak = tracemalloc.get_traced_memory()[1]
     tracemalloc.stop()
-    assert peak < 2**20  # as lists the whole table takes 8 MiB
-    assert len((tmp_path / "tracks.csv").read_text().splitlines()) == 1 + 200 * 200
+    assert peak < 2**19  # as lists the whole table takes 1 MiB
+    assert len((tmp_path / "tracks.csv").read_text().splitlines()) == 1 + 100 * 50

@@ -4,12 +4,9 @@ import time
 from types import SimpleNamespace
 
 import pytest
-import torch
-from omegaconf import OmegaConf
+from small_net import small_net
 
-from retracker.checkpoint import build_net
 from retracker.commands.tables import read_names, read_queries
-from retracker.configuration import compose_config
 from retracker.data.datasets.synthetic import Synthetic
 from retracker.media.video import write_video
 
@@ -18,10 +15,7 @@ NUM_FRAMES = 6
 
 @pytest.fixture(scope="session")
 def net():
-    """The tiny net with random weights, working on 64 x 64 px and calling every point visible."""
-    config = OmegaConf.to_container(compose_config("train", []).model)
-    torch.manual_seed(0)
-    return build_net(config | {"image_size": 64, "visible_threshold": -1.0}).eval()
+    return small_net()
 
 
 @pytest.fixture(scope="session")

@@ -230,19 +230,18 @@ def test_a_shorter_video_opens_over_the_last_frame_of_a_longer_one(opened, tmp_p
     assert opened.input_value("#frame") == "0" and opened.inner_text("#time").strip() == "· 0.00 s"
 
 
-@pytest.mark.parametrize("used", ["#scrubber", "#trail", "#hidden", "#zoom-in", "#grid-size"])
-def test_keys_mean_the_video_whatever_was_used_before(opened, used):
+def test_keys_mean_the_video_whatever_was_used_before(opened):
     page = opened
     page.click("#more summary")
-    page.fill("#grid-size", "2")
-    page.click(used)
-    for key, count in (("G", 4), ("g", 8)):
-        page.keyboard.press(key)
+    page.fill("#grid-size", "1")
+    for count, used in enumerate(["#scrubber", "#trail", "#hidden", "#zoom-in", "#grid-size"], 1):
+        page.click(used)
+        page.keyboard.press("gG"[count % 2])
         wait_for_points(page, count)
     page.click("#undo")
-    wait_for_points(page, 4)
+    page.wait_for_selector("#rows tr:nth-child(5)", state="detached")
     page.keyboard.press("Control+Shift+Z")
-    wait_for_points(page, 8)
+    wait_for_points(page, 5)
     page.keyboard.press("Space")
     page.wait_for_selector(f'#stage[data-frame="{NUM_FRAMES - 1}"]')
 

@@ -8,6 +8,7 @@ import socket
 import subprocess
 import sys
 import urllib.request
+from unittest.mock import Mock
 
 import pytest
 
@@ -40,7 +41,7 @@ def packages():
 
 
 @pytest.mark.usefixtures("packages")
-def test_a_mistake_gets_one_line(capsys, tmp_path):
+def test_a_mistake_gets_one_line(capsys, tmp_path, monkeypatch):
     (tmp_path / "notes.mp4").write_text("no video")
     with socket.create_server(("127.0.0.1", 0)) as taken:
         port = taken.getsockname()[1]
@@ -50,12 +51,13 @@ def test_a_mistake_gets_one_line(capsys, tmp_path):
             f"--port {port}": f"--port {port}: cannot listen there",
             "--max-upload-mb 0": "--max-upload-mb: expected a positive number, got 0",
             "--image-size -1": "--image-size: expected 32 px or more, got -1",
-            "--host no.such.host.invalid": "--host no.such.host.invalid --port 7860: cannot listen there",
             "missing.mp4": "missing.mp4: no such file",
             f"{tmp_path}/notes.mp4": "notes.mp4: cannot be read as a video",
             "--port 0 --ckpt missing.ckpt": "missing.ckpt",
         }.items():
             assert words in complaint(capsys, *line.split())
+    monkeypatch.setattr(socket, "getaddrinfo", Mock(side_effect=socket.gaierror(-2, "Name not known")))
+    assert "--host unknown --port 7860: cannot listen there" in complaint(capsys, "--host", "unknown")
 
 
 @pytest.mark.usefixtures("packages")

@@ -168,14 +168,22 @@ def test_a_point_is_tracked_from_its_place_through_the_chosen_frames(page, span,
     page.ask("POST", "/track", {"backward": backward}, status=409)
 
 
-def test_cancelling_keeps_what_is_done_and_tracking_again_completes_it(page, net, clip, tmp_path):
+def test_cancelled_tracking_keeps_its_frames_and_can_be_completed(page, net, clip, tmp_path, monkeypatch):
+    started, cancelled, advance = Event(), Event(), Job.advance
+
+    def pause_after_the_first_frame(job, found):
+        advance(job, found)
+        started.set()
+        cancelled.wait(60)
+
+    monkeypatch.setattr(Job, "advance", pause_after_the_first_frame)
     page.ask("POST", "/points", {"t": 0, "grid": 5})
     page.ask("POST", "/track", {})
     assert "cancel first" in page.ask("DELETE", "/points", status=409)["error"]
     assert "already" in page.ask("POST", "/track", {}, status=409)["error"]
-    while not (page.ask("GET", "/progress"))["done"]:
-        time.sleep(0.005)
+    assert started.wait(60)
     page.ask("POST", "/cancel")
+    cancelled.set()
     while (progress := page.ask("GET", "/progress"))["condition"] == "running":
         time.sleep(0.02)
     assert progress["condition"] == "cancelled" and 0 < progress["done"] < NUM_FRAMES
