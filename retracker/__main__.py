@@ -11,17 +11,16 @@ from retracker.commands.arguments import PARSE, did_you_mean
 from retracker.configuration import EVERY, compose_config, run_command
 from retracker.host import MISTAKE
 
-# Each command's module, which has main(argv) -> exit code and is imported only when it is needed.
 COMMANDS = MappingProxyType(
     {
-        "train": ("retracker.train", "train a network, e.g. train +experiment=tracking"),
-        "eval": ("retracker.eval", "measure a checkpoint, e.g. eval benchmark=synthetic_val ckpt=tiny"),
-        "track": ("retracker.commands.track", "follow points through a video"),
-        "visualize": ("retracker.commands.visualize", "draw tracks onto their video, also side by side"),
-        "match": ("retracker.commands.match", "find the points of one image in another"),
-        "boost": ("retracker.commands.boost", "strengthen the descriptors of images"),
-        "demo": ("retracker.commands.demo", "a local page: click points in a video, watch them tracked"),
-        "data": ("retracker.commands.data", "check a data set, or look at one clip of it"),
+        "train": "train a network, e.g. train +experiment=tracking",
+        "eval": "measure a checkpoint, e.g. eval benchmark=synthetic_val ckpt=tiny",
+        "track": "follow points through a video",
+        "visualize": "draw tracks onto their video, also side by side",
+        "match": "find the points of one image in another",
+        "boost": "strengthen the descriptors of images",
+        "demo": "a local page: click points in a video, watch them tracked",
+        "data": "check a data set, or look at one clip of it",
     }
 )
 
@@ -32,7 +31,7 @@ def main(argv: Sequence[str] | None = None) -> int:
     if command == "help" and rest:  # help track: as track --help
         command, rest = rest[0], ["--help"]
     if command in ("help", "-h", "--help"):
-        lines = "".join(f"  {name:<10}{text}\n" for name, (_, text) in COMMANDS.items())
+        lines = "".join(f"  {name:<10}{text}\n" for name, text in COMMANDS.items())
         sys.stdout.write(f"usage: retracker COMMAND ...\n\n{lines}\nretracker COMMAND --help says more.\n")
         return 0
     if command == "--version":
@@ -43,16 +42,20 @@ def main(argv: Sequence[str] | None = None) -> int:
         sys.stderr.write(f"retracker: {known}{did_you_mean(command, COMMANDS)}\n")
         return MISTAKE
 
-    def run(arguments: Sequence[str]) -> int:
-        # Processes that torchrun or SLURM started find out later: what starts them again is to know it.
-        if command not in PARSE and os.environ.keys().isdisjoint(("RANK", "SLURM_PROCID")):
-            compose_config(command, [word for word in arguments if word != EVERY])
-        return importlib.import_module(COMMANDS[command][0]).main(arguments)
+    # Arguments are checked before a command's module is imported: loading torch takes seconds.
+    if command in PARSE:
+        arguments = PARSE[command](rest)
+        shell, module = (importlib.import_module(f"retracker.commands.{name}") for name in ("shell", command))
+        program = f"retracker data {arguments.action}" if command == "data" else f"retracker {command}"
+        return shell.exit_code(program, lambda: module.run(arguments))
 
-    if command not in PARSE:
-        return run_command(run, rest)
-    PARSE[command](rest)  # a mistake is reported before torch is loaded, which takes seconds
-    return run(rest)
+    def run(overrides: Sequence[str]) -> int:
+        # Under torchrun or SLURM the command itself reports the mistake, so that it is not restarted.
+        if os.environ.keys().isdisjoint(("RANK", "SLURM_PROCID")):
+            compose_config(command, [word for word in overrides if word != EVERY])
+        return importlib.import_module(f"retracker.{command}").main(overrides)
+
+    return run_command(run, rest)
 
 
 if __name__ == "__main__":

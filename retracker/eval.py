@@ -47,7 +47,7 @@ from retracker.configuration import (
     to_dict,
 )
 from retracker.inference.frames import check_probability
-from retracker.media.files import replacing
+from retracker.media.files import write_text
 
 TIMEOUT = timedelta(days=7)  # one process may have all the long videos
 TABLE_WIDTH = 120  # columns, where standard output is a file
@@ -82,7 +82,7 @@ def main(argv: Sequence[str] | None = None) -> int:
             with all_ranks() as ranks:
                 code = run_command(partial(command, ranks=ranks), argv)
                 # torchrun kills all processes when one ends with an error: the first must have told its own.
-                together(ranks, lambda: None)
+                synchronised(ranks, lambda: None)
                 return code
         except KeyboardInterrupt:
             sys.stderr.write("error: interrupted; the same command goes on from here\n")
@@ -102,7 +102,7 @@ def all_ranks() -> Iterator[Ranks]:
         dist.destroy_process_group()
 
 
-def together(ranks: Ranks, work: Callable[[], Done]) -> Done:
+def synchronised(ranks: Ranks, work: Callable[[], Done]) -> Done:
     """Do this process's work and wait for the others; a user's mistake in one of them is raised in all."""
     error = None
     try:
@@ -173,11 +173,11 @@ def evaluate(cfg: DictConfig, ranks: Ranks) -> Results:
             publish(results, methods[-1], plan, store.directory, cfg.worst)
         return results
 
-    benchmark, methods, plan, store = together(ranks, prepare)
+    benchmark, methods, plan, store = synchronised(ranks, prepare)
     title = benchmark.name + (f" (1 of {ranks.world_size} processes)" if ranks.world_size > 1 else "")
     with store, progress_bar(title, len(methods) * len(ranks.share(plan.indices))) as progress:
-        together(ranks, partial(run, benchmark, methods, store, plan, ranks, progress))
-    return together(ranks, gather)
+        synchronised(ranks, partial(run, benchmark, methods, store, plan, ranks, progress))
+    return synchronised(ranks, gather)
 
 
 def evaluate_all(overrides: Sequence[str], cfg: DictConfig, ranks: Ranks) -> None:
@@ -185,7 +185,7 @@ def evaluate_all(overrides: Sequence[str], cfg: DictConfig, ranks: Ranks) -> Non
 
     Raises ValueError at the end if any failed.
     """
-    configs, absent = together(ranks, partial(configs_of_all, overrides, cfg))
+    configs, absent = synchronised(ranks, partial(configs_of_all, overrides, cfg))
     done, failed = [], {}
     for name, one in configs.items():
         try:
@@ -316,9 +316,3 @@ def publish_overview(done: Sequence[Results], cfg: DictConfig) -> None:
 def terminal() -> Console:
     """Standard output, of a width that the table fits in."""
     return Console(width=None if sys.stdout.isatty() else TABLE_WIDTH)
-
-
-def write_text(path: Path, text: str) -> None:
-    """Write a file whole or not at all."""
-    with replacing(path) as partial_file:
-        partial_file.write_text(text)

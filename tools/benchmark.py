@@ -16,13 +16,12 @@ import sys
 import time
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Mapping
+from functools import partial
 from pathlib import Path
 
 import cv2
 import numpy as np
 import torch
-from hydra import compose, initialize_config_dir
-from omegaconf import OmegaConf
 from rich.console import Console
 from rich.table import Table
 from step_cost import main as benchmark_training
@@ -32,12 +31,12 @@ from torch import Tensor, nn
 from retracker.benchmarks.baselines import LucasKanadeSettings, lucas_kanade
 from retracker.benchmarks.peer_nets import UNTRAINED, CoTrackerSettings, cotracker
 from retracker.checkpoint import build_net, load
+from retracker.configuration import compose_config, to_dict
 from retracker.inference.tracking import OnlineTracker, track
 
-CONFIGS = Path(__file__).parents[1] / "configs"
 WARM_UP = 5  # frames: allocations, caches and thread pools
 MIB = 2**20
-# Forth and back once per frame, no search for lost points: a yardstick, whatever the baseline becomes.
+# Forward-backward once per frame, no search for lost points: a yardstick, whatever the baseline becomes.
 PLAIN = LucasKanadeSettings(window=21, pyramid=3, round_trip=2.0, patience=0, likeness=0.8)
 USUAL = (((256, 256), 100), ((480, 640), 100), ((480, 640), 500))  # (height, width) px, points
 TOGETHER = CoTrackerSettings(
@@ -59,7 +58,7 @@ def main(argv: list[str] | None = None) -> int:
         sys.stderr.write(f"benchmark: {error}\n")
         return 2
     if arguments.table:
-        show_table(standings(contestants(net, arguments), arguments))
+        show_table(speed_table(net, arguments))
         return 0
     video, xy = scene(arguments.frames, (arguments.size, arguments.size), arguments.points)
     report = {
@@ -96,15 +95,10 @@ def parse(argv: list[str]) -> argparse.Namespace:
 
 
 def net_of(arguments: argparse.Namespace) -> nn.Module:
-    """What is timed, as the arguments name it."""
-    return load(arguments.ckpt) if arguments.ckpt else untrained(arguments.model)
-
-
-def untrained(model: str) -> nn.Module:
-    """The named net with random weights: as fast as a trained one."""
-    with initialize_config_dir(str(CONFIGS.resolve()), version_base="1.3"):
-        config = OmegaConf.to_container(compose("eval", [f"model={model}"]).model, resolve=True)
-    return build_net(config).eval()
+    """The checkpoint, or else the model with random weights, which is as fast as a trained one."""
+    if arguments.ckpt:
+        return load(arguments.ckpt)
+    return build_net(to_dict(compose_config("eval", [f"model={arguments.model}"]).model)).eval()
 
 
 def scene(num_frames: int, size: tuple[int, int], num_points: int) -> tuple[Tensor, Tensor]:
@@ -130,18 +124,26 @@ def follow(
         yield tracker
 
 
-def exhaust(steps: Iterator[OnlineTracker]) -> None:
-    deque(steps, maxlen=0)
+def track_online(net: nn.Module, video: Tensor, xy: Tensor, image_size: int | None = None) -> None:
+    deque(follow(net, video, xy, image_size), maxlen=0)
+
+
+def frame_rates(runs: Mapping[str, Callable], num_frames: int, repeats: int) -> dict[str, list[float]]:
+    """Frames per second of each repeat of each run; runs alternate, so that all see the same load."""
+    rates = {name: [] for name in runs}
+    for name in [*runs] * repeats:
+        started = time.perf_counter()
+        runs[name]()
+        rates[name].append(num_frames / (time.perf_counter() - started))
+    return rates
 
 
 def speed(net: nn.Module, video: Tensor, xy: Tensor, repeats: int) -> dict[str, float]:
-    """Median frames per second of the net and of Lucas-Kanade (forth and back), alternating; their ratio."""
+    """Median frames per second of the net and of Lucas-Kanade (forward-backward), and their ratio."""
     queries = torch.cat([torch.zeros(len(xy), 1), xy], dim=1)
-    ours, theirs = [], []
-    exhaust(follow(net, video[:WARM_UP], xy))
-    for _ in range(repeats):
-        ours.append(len(video) / seconds_of(lambda: exhaust(follow(net, video, xy))))
-        theirs.append(len(video) / seconds_of(lambda: lucas_kanade(video, queries, PLAIN)))
+    track_online(net, video[:WARM_UP], xy)
+    runs = {"net": partial(track_online, net, video, xy), "lk": partial(lucas_kanade, video, queries, PLAIN)}
+    ours, theirs = frame_rates(runs, len(video), repeats).values()
     net_fps, lk_fps = statistics.median(ours), statistics.median(theirs)
     return {"net fps": net_fps, "lowest": min(ours), "highest": max(ours)} | {
         "Lucas-Kanade fps": lk_fps,
@@ -149,42 +151,31 @@ def speed(net: nn.Module, video: Tensor, xy: Tensor, repeats: int) -> dict[str, 
     }
 
 
-def contestants(net: nn.Module, arguments: argparse.Namespace) -> dict[str, nn.Module]:
-    """The net by the names of what the table shows of it."""
-    if not arguments.compile:
-        return {"ReTracker": net}
-    compiled = net_of(arguments)  # another copy: compiling changes a net in place
-    compiled.compile(frozen=True)
-    return {"ReTracker": net, "ReTracker, compiled": compiled}
-
-
-def standings(nets: Mapping[str, nn.Module], arguments: argparse.Namespace) -> dict[str, dict[str, float]]:
-    """Frames per second of everybody in the usual settings: medians of runs that take turns."""
-    found, peer = {}, None
+def speed_table(net: nn.Module, arguments: argparse.Namespace) -> dict[str, dict[str, float]]:
+    """Median frames per second, by setting and tracker."""
+    found, peer, nets = {}, None, {"ReTracker": net}
+    if arguments.compile:
+        nets["ReTracker, compiled"] = net_of(arguments)  # a second copy: compiling changes a net in place
+        nets["ReTracker, compiled"].compile(frozen=True)
     if arguments.cotracker is not None:
         folder = str(arguments.cotracker)
         peer = cotracker("cotracker3_online", folder, "local", UNTRAINED, TOGETHER, "cpu")
     for (height, width), num in USUAL:
         video, xy = scene(arguments.frames, (height, width), num)
         queries = torch.cat([torch.zeros(num, 1), xy], dim=1)
-        ways, whole = {}, round((height * width) ** 0.5)
-        for who, net in nets.items():
-            exhaust(follow(net, video[:WARM_UP], xy))
-            ways[f"{who}, live"] = lambda n=net, v=video, p=xy: exhaust(follow(n, v, p))
-            ways[f"{who}, videos"] = lambda n=net, v=video, q=queries: track(n, v, q)
-            if whole != net.image_size:
-                exhaust(follow(net, video[:WARM_UP], xy, whole))
-                ways[f"{who}, live, full size"] = lambda n=net, v=video, p=xy, s=whole: exhaust(
-                    follow(n, v, p, s)
-                )
-        ways["Lucas-Kanade"] = lambda v=video, q=queries: lucas_kanade(v, q, PLAIN)
+        runs, full_size = {}, round((height * width) ** 0.5)
+        for name, net in nets.items():
+            track_online(net, video[:WARM_UP], xy)
+            runs[f"{name}, live"] = partial(track_online, net, video, xy)
+            runs[f"{name}, videos"] = partial(track, net, video, queries)
+            if full_size != net.image_size:
+                track_online(net, video[:WARM_UP], xy, full_size)
+                runs[f"{name}, live, full size"] = partial(track_online, net, video, xy, full_size)
+        runs["Lucas-Kanade"] = partial(lucas_kanade, video, queries, PLAIN)
         if peer is not None:
-            ways["CoTracker3 online"] = lambda v=video, q=queries: peer(v, q)
-        times = {who: [] for who in ways}
-        for _ in range(arguments.repeats):
-            for who, work in ways.items():
-                times[who].append(seconds_of(work))
-        speeds = {who: len(video) / statistics.median(seconds) for who, seconds in times.items()}
+            runs["CoTracker3 online"] = partial(peer, video, queries)
+        rates = frame_rates(runs, len(video), arguments.repeats)
+        speeds = {name: statistics.median(values) for name, values in rates.items()}
         found[f"{width} x {height}, {num} points"] = speeds
     return found
 
@@ -199,18 +190,12 @@ def show_table(rows: dict[str, dict[str, float]]) -> None:
     sys.stdout.write("\n".join(lines) + "\n")
 
 
-def seconds_of(work: Callable[[], object]) -> float:
-    started = time.perf_counter()
-    work()
-    return time.perf_counter() - started
-
-
 def profile(net: nn.Module, video: Tensor, xy: Tensor) -> dict[str, float]:
     """Milliseconds per frame in each part; "rest" is choice, admission, context and the slots of points."""
     spent: dict[str, float] = {}
     started = time.perf_counter()
     with watched(parts_of(net), time.perf_counter, spent):
-        exhaust(follow(net, video, xy))
+        track_online(net, video, xy)
     spent["all"] = time.perf_counter() - started
     spent["rest"] = spent["all"] - sum(spent[name] for name in ("encode", "coarse", "refiner", "memory"))
     return {name: 1000 * value / len(video) for name, value in spent.items()}

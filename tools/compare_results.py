@@ -21,7 +21,7 @@ from retracker.benchmarks.pose import error_key
 from retracker.benchmarks.protocol import finite
 from retracker.commands.arguments import OneLineParser
 from retracker.commands.shell import exit_code
-from retracker.media.files import existing_file, replacing
+from retracker.media.files import existing_file, write_text
 from retracker.metrics.pose import BIN
 
 SHOWN_NAMES = 5
@@ -142,10 +142,9 @@ def main(argv: list[str] | None = None) -> int:
 def run(arguments: argparse.Namespace) -> None:
     a, b = runs_of(arguments)
     found = compare(a, b, arguments)
-    sys.stdout.write(told(found, a, b, arguments.top))
+    sys.stdout.write(report(found, a, b, arguments.top))
     if arguments.json is not None:
-        with replacing(arguments.json) as path:
-            path.write_text(json.dumps(as_json(found, a, b), indent=1) + "\n")
+        write_text(arguments.json, json.dumps(as_json(found, a, b), indent=1) + "\n")
 
 
 def runs_of(arguments: argparse.Namespace) -> tuple[Run, Run]:
@@ -332,7 +331,7 @@ def changes(found: Comparison) -> list[tuple[str, float, float, float]]:
     return sorted(rows, key=lambda row: -abs(row[-1]))
 
 
-def told(found: Comparison, a: Run, b: Run, top: int) -> str:
+def report(found: Comparison, a: Run, b: Run, top: int) -> str:
     """The comparison in words."""
     changed = changes(found)
     listed = changed[: max(top, 0)]

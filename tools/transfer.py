@@ -1,18 +1,18 @@
-"""python tools/transfer.py [CLIP[@FIRST_FRAME] ...] [--opencv-doc FOLDER]: does it hold off our renderer?
+"""python tools/transfer.py [CLIP[@FIRST_FRAME] ...] [--opencv-doc FOLDER]: accuracy on real footage.
 
-Of each clip so many frames are tracked forth, and the points found in the last one back to the first, by a
-fresh run that knows nothing of the way there. A point survives if it is called visible at both ends and comes
-back to within 8 px of its start. "cycle error" is the median of the points that a tracker keeps, each its
-own; "half within" the median of all points asked for, lost ones being infinitely far; "of all" their mean,
-lost or not. Where nothing can be seen to move, a tracker comes back from wherever it went: "of textured"
-counts only points that cv2.goodFeaturesToTrack might take (the smaller eigenvalue of their structure tensor
-is above 1 % of the frame's largest). A tracker that never moves is perfect by these measures: look at the
-pictures. And one that slides off and retraces its way back is as good as one that was right: where a part of
-the film is known to stand still (--still), "still" says how far off its points are after the way forth.
+Clips are scored by cycle consistency: points are tracked forward, then backward by a new run. A point
+survives if it is visible at both ends and returns to within 8 px of its start.
 
-Of pairs with known truth (scikit-image's motorcycle; graf and aloe of OpenCV's examples, if their folder is
-given) a grid of points is tracked from one image to the other as a clip of two frames; distances are
-TAP-Vid's, in px of a 256 x 256 raster. Lucas-Kanade and "stay where you are" answer the same questions.
+  cycle error   median error of the points that the tracker keeps
+  half within   median error of all points; lost ones count as infinite
+  of all        mean error of all points, lost or not
+  of textured   only points with a Shi-Tomasi response above 1 % of the frame's largest
+  still         drift after the forward pass in regions that are known not to move (--still)
+
+A tracker that never moves, or retraces its own drift, is cycle-consistent too: look at the pictures.
+
+Image pairs with ground truth (scikit-image's motorcycle; OpenCV's graf and aloe, if their folder is given)
+are tracked as clips of two frames and scored in px at 256 x 256. Baselines: Lucas-Kanade, and no motion.
 """
 
 import argparse
@@ -33,7 +33,7 @@ from rich.table import Table
 from torch import Tensor
 
 from retracker.benchmarks.baselines import stay
-from retracker.benchmarks.protocol import Tracked
+from retracker.benchmarks.protocol import Tracker
 from retracker.checkpoint import load
 from retracker.commands.arguments import OneLineParser
 from retracker.commands.methods import load_method
@@ -43,6 +43,7 @@ from retracker.geometry.homography import from_indices, transform
 from retracker.inference.matching import grid_points
 from retracker.inference.tracking import track
 from retracker.labelling.labeller import Cycle, cycle
+from retracker.media.files import write_text
 from retracker.media.image import read_frame, read_image, write_image
 from retracker.media.video import read_frames
 from retracker.visualize.drawing import join_horizontally, to_array, to_image
@@ -55,7 +56,6 @@ SHOWN = 4  # frames of a clip that are drawn
 GAP_PX = 6
 WIDTH = 160  # characters of the tables in a file or a pipe
 
-Tracker = Callable[[Tensor, Tensor], Tracked]  # of a video and queries (N, 3) = (t, x, y)
 Truth = Callable[[Tensor], tuple[Tensor, Tensor]]  # of points (N, 2): where they are, and if that is known
 
 
@@ -67,30 +67,31 @@ def main(argv: list[str] | None = None) -> int:
 def run(words: list[str]) -> None:
     arguments = parse(words)
     torch.set_num_threads(arguments.threads)
-    trackers = contestants(arguments)
+    trackers = load_trackers(arguments)
     for name in arguments.clips:
-        _, still = asked_of(frames_of(name, 0), arguments)  # tracking takes minutes: rather now than then
+        _, still = query_points(frames_of(name, 0), arguments)  # tracking takes minutes: rather now than then
         if arguments.still and not still.any():
             raise ValueError(f"{name}: --still: no point of the grid lies in these parts")
     cycles = {}
     for name in arguments.clips:
         video = frames_of(name, arguments.frames)
-        points, still = asked_of(video, arguments)
+        points, still = query_points(video, arguments)
         title = Path(name.partition("@")[0]).stem + (" from " + name.partition("@")[2] if "@" in name else "")
-        found = {who: cycle(tracker, video, points) for who, tracker in trackers.items()}
-        cycles[title] = {who: scores_of(one, still) for who, one in found.items()}
+        found = {method: cycle(tracker, video, points) for method, tracker in trackers.items()}
+        cycles[title] = {method: scores_of(one, still) for method, one in found.items()}
         write_image(arguments.out / f"{title.replace(' ', '_')}.png", picture(video, found))
     pairs = {
-        name: {who: measure_pair(a, b, truth, tracker, arguments.grid) for who, tracker in trackers.items()}
+        name: {
+            method: measure_pair(a, b, truth, tracker, arguments.grid) for method, tracker in trackers.items()
+        }
         for name, (a, b, truth) in pairs_with_truth(arguments.opencv_doc).items()
     }
     console = Console(width=None if sys.stdout.isatty() else WIDTH)
-    for title, rows in (("clips, forth and back", cycles), ("pairs with known truth", pairs)):
+    for title, rows in (("clips, forward and back", cycles), ("pairs with known truth", pairs)):
         if rows:
             console.print(table_of(title, rows))
-    arguments.out.mkdir(parents=True, exist_ok=True)
     scores = as_json({"clips": cycles, "pairs": pairs})
-    (arguments.out / "results.json").write_text(json.dumps(scores, indent=2) + "\n")
+    write_text(arguments.out / "results.json", json.dumps(scores, indent=2) + "\n")
     console.print(f"pictures and results.json: {arguments.out}")
 
 
@@ -98,7 +99,7 @@ def parse(words: list[str]) -> argparse.Namespace:
     parser = OneLineParser(prog="transfer", description=__doc__)
     parser.add_argument("clips", nargs="*", help="video files; clip.mp4@120 starts at frame 120")
     parser.add_argument("--ckpt", default="tiny")
-    parser.add_argument("--frames", type=int, default=48, help="how far forth, in frames (default: 48)")
+    parser.add_argument("--frames", type=int, default=48, help="how far forward, in frames (default: 48)")
     parser.add_argument("--grid", type=int, default=16, help="points a side (default: 16)")
     parser.add_argument("--image-size", type=int, help="px: the net works on about the square of it")
     parser.add_argument("--no-subpixel", action="store_true", help="positions as the net found them")
@@ -126,17 +127,12 @@ def rectangle(text: str) -> Tensor:
     return torch.tensor(numbers).reshape(2, 2)
 
 
-def contestants(arguments: argparse.Namespace) -> dict[str, Tracker]:
-    """All that answer, by name; ours last."""
+def load_trackers(arguments: argparse.Namespace) -> dict[str, Tracker]:
+    """The baselines and ReTracker, by name."""
     net = load(arguments.ckpt)
-    how = {"image_size": arguments.image_size, "subpixel": not arguments.no_subpixel}
-
-    def ours(video: Tensor, queries: Tensor) -> Tracked:
-        found = track(net, video, queries, **how)
-        return Tracked(tracks=found.tracks, visible=found.visible, confidence=found.confidence)
-
-    theirs = load_method(OmegaConf.load(config_dir() / "tracker" / "lucas_kanade.yaml"))
-    return {"stay": stay, "lucas_kanade": theirs.method, "ReTracker": ours}
+    ours = partial(track, net, image_size=arguments.image_size, subpixel=not arguments.no_subpixel)
+    baseline = load_method(OmegaConf.load(config_dir() / "tracker" / "lucas_kanade.yaml"))
+    return {"stay": stay, "lucas_kanade": baseline.method, "ReTracker": ours}
 
 
 def frames_of(name: str, steps: int) -> Tensor:
@@ -148,7 +144,7 @@ def frames_of(name: str, steps: int) -> Tensor:
     return read_frames(path, range(int(start), int(start) + steps + 1))
 
 
-def asked_of(video: Tensor, arguments: argparse.Namespace) -> tuple[Tensor, Tensor]:
+def query_points(video: Tensor, arguments: argparse.Namespace) -> tuple[Tensor, Tensor]:
     """The points (N, 2) that are tracked through a clip, and which of them stand still."""
     points = grid_points(video.shape[-2], video.shape[-1], arguments.grid)
     return points, in_parts(points, arguments.still)
@@ -163,7 +159,7 @@ def in_parts(points: Tensor, parts: Sequence[Tensor]) -> Tensor:
 
 
 def scores_of(found: Cycle, still: Tensor) -> dict[str, float]:
-    """Of all points; and, of those that began where nothing moves, how far off the way forth ends."""
+    """Of all points; and, of those that began where nothing moves, how far off the way forward ends."""
     scores = found.scores()
     if not still.any():
         return scores
@@ -237,8 +233,8 @@ def picture(video: Tensor, found: Mapping[str, Cycle]) -> Tensor:
     """Frames from first to last with what each tracker but "stay" says, a row each."""
     times = torch.linspace(0, len(video) - 1, SHOWN).round().long().tolist()
     rows = []
-    for who, result in found.items():
-        if who != "stay":
+    for method, result in found.items():
+        if method != "stay":
             painter = TrackPainter(result.there.tracks, result.there.visible)
             rows.append(join_horizontally([to_array(painter.draw(video[t], t)) for t in times], GAP_PX))
     return to_image(np.concatenate(rows))
@@ -248,8 +244,8 @@ def table_of(title: str, rows: Mapping[str, Mapping[str, Mapping[str, float]]]) 
     columns = list(next(iter(next(iter(rows.values())).values())))
     table = Table("", "tracker", *columns, title=title)
     for name, answers in rows.items():
-        for who, scores in answers.items():
-            table.add_row(name, who, *[shown(column, scores[column]) for column in columns])
+        for method, scores in answers.items():
+            table.add_row(name, method, *[shown(column, scores[column]) for column in columns])
         table.add_section()
     return table
 

@@ -63,9 +63,7 @@ def lucas_kanade(
             chosen = np.flatnonzero(last_visible == last)
             moved, good = _align(frames[last], frame, xy[chosen], settings)
             if last < t - 1:
-                good &= (
-                    _correlate(frames[last], frame, xy[chosen], moved, settings.window) > settings.likeness
-                )
+                good &= _ncc(frames[last], frame, xy[chosen], moved, settings.window) > settings.likeness
             xy[chosen[good]] = moved[good]
             last_visible[chosen[good]] = t
         last_visible[born == t] = t
@@ -102,18 +100,14 @@ def _align(
     return moved, both & inside & (error < settings.round_trip)
 
 
-def _correlate(
-    source: np.ndarray, target: np.ndarray, xy0: np.ndarray, xy1: np.ndarray, window: int
-) -> np.ndarray:
+def _ncc(source: np.ndarray, target: np.ndarray, xy0: np.ndarray, xy1: np.ndarray, window: int) -> np.ndarray:
     """The normalised correlation of the patches around points (N, 2) of two images."""
-    values = []
-    for a, b in zip(xy0 - np.float32(HALF), xy1 - np.float32(HALF), strict=True):
-        patches = (
-            cv2.getRectSubPix(source, (window, window), a),
-            cv2.getRectSubPix(target, (window, window), b),
-        )
-        values.append(cv2.matchTemplate(patches[0], patches[1], cv2.TM_CCOEFF_NORMED)[0, 0])
-    return np.array(values, np.float64)
+    patches = (
+        [cv2.getRectSubPix(image, (window, window), point) for point in xy - np.float32(HALF)]
+        for image, xy in ((source, xy0), (target, xy1))
+    )
+    ncc = [cv2.matchTemplate(a, b, cv2.TM_CCOEFF_NORMED)[0, 0] for a, b in zip(*patches, strict=True)]
+    return np.array(ncc, np.float64)
 
 
 def dis_flow(

@@ -108,8 +108,7 @@ class EgoPointsBenchmark(tracking.LongVideoBenchmark):
         """Shares in [0, 1] and an error in px."""
         assert isinstance(item, EgoClip)
         height, width = item.video.shape[-2:]
-        unit = width / tracking.METRIC_SIZE, height / tracking.METRIC_SIZE
-        distance = tracking.position_errors(item, answer, unit)
+        distance = tracking.position_errors(item, answer)
         valid, known, outside = (part.numpy() for part in (item.located, item.labelled, item.out_of_view))
         star = [share_within(distance[1:], valid[1:], t) for t in STAR]
         correct = (answer.visible == item.visible).numpy()

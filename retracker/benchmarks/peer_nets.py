@@ -177,9 +177,8 @@ def xfeat(max_keypoints: int, likeness: float | int, device: str) -> Matcher:
                 raise ValueError(f"xfeat: expected an image of {STRIDE} px or more, got {(height, width)}")
             with torch.inference_mode():
                 found = model.detectAndCompute(image[None].float() / 255, top_k=max_keypoints)[0]
-            ratio = [
-                size / (size // STRIDE * STRIDE) for size in (width, height)
-            ]  # by which it scales indices
+            # XFeat scales pixel indices by this ratio.
+            ratio = [size / (size // STRIDE * STRIDE) for size in (width, height)]
             keypoints.append(found["keypoints"].float().cpu() + HALF * torch.tensor(ratio))
             descriptors.append(found["descriptors"])
         indices = [torch.zeros(0, dtype=torch.long, device=place)] * 2

@@ -90,9 +90,7 @@ class PointOdysseyBenchmark(tracking.LongVideoBenchmark):
 
     def score(self, item: VideoSample, answer: Tracked) -> dict[str, float]:
         """Shares in [0, 1] and errors in px."""
-        height, width = item.video.shape[-2:]
-        unit = width / tracking.METRIC_SIZE, height / tracking.METRIC_SIZE
-        distance = tracking.position_errors(item, answer, unit)
+        distance = tracking.position_errors(item, answer)
         valid, visible = item.located.numpy(), item.visible.numpy()
         return {
             **tracking.deltas(distance[1:], valid[1:], "avg"),

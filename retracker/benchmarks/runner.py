@@ -30,7 +30,7 @@ from retracker.benchmarks.protocol import (
     summarise_groups,
 )
 from retracker.benchmarks.tracking import TrackBenchmark
-from retracker.media.files import replacing
+from retracker.media.files import write_npz, write_text
 
 SEED = 0  # before every answer and every score, so that none depends on another
 LONGEST_NAME = 80  # characters of an item's name in a file's name
@@ -117,8 +117,7 @@ class Store:
                 shutil.rmtree(self.directory / name, ignore_errors=True)
         for unfinished in self.directory.rglob(".*.partial*"):  # of a run that was killed
             unfinished.unlink(missing_ok=True)
-        with replacing(path) as file:
-            file.write_text(json.dumps(wanted, indent=2) + "\n")
+        write_text(path, json.dumps(wanted, indent=2) + "\n")
 
     def _hold(self) -> None:
         """Lock the folder until this context is left or the process ends."""
@@ -144,10 +143,8 @@ class Store:
     def keep(self, method: str, index: int, record: ItemRecord, arrays: Mapping[str, np.ndarray]) -> None:
         """Write the record of an item, after its prediction."""
         if self.keep_predictions:
-            with replacing(self._prediction(method, index, record.item)) as path:
-                np.savez_compressed(path, **dict[str, Any](arrays))
-        with replacing(self._item(method, index)) as path:
-            path.write_text(json.dumps(asdict(record), indent=1) + "\n")
+            write_npz(self._prediction(method, index, record.item), **arrays)
+        write_text(self._item(method, index), json.dumps(asdict(record), indent=1) + "\n")
 
     def add_time(self, rank: int, method: str, size: int, seconds: float) -> None:
         """Note how long an answer took."""

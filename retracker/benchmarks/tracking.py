@@ -295,13 +295,14 @@ def evenly(length: int, count: int) -> Int[np.ndarray, " n"]:
 
 
 def position_errors(
-    item: VideoSample, answer: Tracked, unit: tuple[float, float]
+    item: VideoSample, answer: Tracked, unit: tuple[float, float] | None = None
 ) -> Float[np.ndarray, "T N"]:
-    """From prediction to truth, in units of ``unit`` (x, y) px; infinite where the truth has no position.
+    """Errors at 256 x 256, or in units of ``unit`` (x, y) px; infinite where the truth has no position.
 
     In single precision and in the official order of operations, so that ties at a threshold fall alike.
     """
-    scale = torch.tensor(unit)
+    height, width = size_of(item.video)
+    scale = torch.tensor(unit or (width / METRIC_SIZE, height / METRIC_SIZE))
     distance = torch.linalg.vector_norm(answer.tracks.float() / scale - item.tracks / scale, dim=-1)
     return distance.masked_fill(~item.located, torch.inf).numpy()
 

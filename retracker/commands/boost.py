@@ -1,4 +1,4 @@
-"""``retracker boost``: find the keypoints of images and strengthen their descriptors (FeatureBooster)."""
+"""``retracker boost``: find the keypoints of images and boost_features their descriptors (FeatureBooster)."""
 
 import argparse
 from collections import Counter
@@ -12,8 +12,8 @@ from jaxtyping import UInt8
 from torch import Tensor
 
 from retracker.checkpoint import load_booster
-from retracker.commands.arguments import FILE, parse_boost
-from retracker.commands.shell import check_folder, check_positive, complain, exit_code, find_device, say
+from retracker.commands.arguments import FILE
+from retracker.commands.shell import check_folder, check_positive, complain, find_device, say
 from retracker.data.features import Extractor, Orb, Sift
 from retracker.host import MISTAKE
 from retracker.media.features import read_features, write_features
@@ -30,12 +30,6 @@ NO_BOOSTER = (
 )
 
 
-def main(argv: list[str] | None = None) -> int:
-    """Parse the arguments and boost; returns the exit code."""
-    arguments = parse_boost(argv)
-    return exit_code(PROGRAM, lambda: run(arguments))
-
-
 def run(arguments: argparse.Namespace) -> int:
     """Boost each image by itself; those that fail are named, and the others done. Returns the exit code."""
     check_folder("--out", arguments.out)
@@ -50,27 +44,28 @@ def run(arguments: argparse.Namespace) -> int:
     extract = None if descriptor == FILE else EXTRACTORS[descriptor](arguments.max_keypoints)
     if extract is not None:
         nothing = extract(torch.zeros(3, 64, 64, dtype=torch.uint8))  # no keypoints, but their widths
-        strengthen(booster, nothing, f"--ckpt {arguments.ckpt} does not go with --descriptor {descriptor}")
+        boost_features(
+            booster, nothing, f"--ckpt {arguments.ckpt} does not go with --descriptor {descriptor}"
+        )
     failed = 0
     for path in arguments.images:
         written = arguments.out / f"{path.stem}_{descriptor}_boosted.npz"
         try:
             image = read_image(path)
             features = read_stored(image, path, arguments) if extract is None else extract(image)
-            boosted = strengthen(booster, features, str(path))
+            boosted = boost_features(booster, features, str(path))
         except (ValueError, OSError) as error:
             complain(PROGRAM, error)
             failed += 1
             continue
         write_features(written, boosted, binary=booster.binary, image=str(path), detector=descriptor)
         empty = "no keypoints, the image shows nothing that could be found again; wrote"
-        say(
-            f"{path}: {f'{len(boosted.xy)} keypoints boosted, wrote' if len(boosted.xy) else empty} {written}"
-        )
+        count = len(boosted.xy)
+        say(f"{path}: {count} keypoints boosted, wrote {written}" if count else f"{path}: {empty} {written}")
     return MISTAKE if failed else 0
 
 
-def strengthen(booster: FeatureBooster, features: LocalFeatures, name: str) -> LocalFeatures:
+def boost_features(booster: FeatureBooster, features: LocalFeatures, name: str) -> LocalFeatures:
     """The features with boosted descriptors, on the CPU. Raises ValueError, led by a name, for a misfit."""
     try:
         with torch.inference_mode():

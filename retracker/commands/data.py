@@ -17,8 +17,7 @@ from omegaconf.errors import OmegaConfBaseException
 from rich.console import Console
 from rich.table import Table
 
-from retracker.commands.arguments import parse_data
-from retracker.commands.shell import check_folder, check_positive, exit_code, progress_bar, say
+from retracker.commands.shell import check_folder, check_positive, progress_bar, say
 from retracker.configuration import config_dir
 from retracker.data.inspection import (
     DatasetPart,
@@ -32,12 +31,11 @@ from retracker.data.inspection import (
     summary_of,
 )
 from retracker.data.recordings import Recordings
-from retracker.media.files import replacing
+from retracker.media.files import write_text
 from retracker.media.image import check_image_name, write_image
 from retracker.media.video import write_video
 from retracker.visualize.panels import contact_sheet, draw_clip, is_pair
 
-PROGRAM = "retracker data"
 BROKEN = 1  # exit code of a data set with files that are missing or broken
 ROWS = 6  # clips on the contact sheet
 FPS, PAIR_FPS = 10, 1  # of the written clip
@@ -51,15 +49,15 @@ SUSPECT = 0.6  # of the change of colour that chance would give: hardly the labe
 TRAINING_KEYS = ("data_root", "cache.limit_gb", "cache.folder", "seed")  # which data sets refer to
 
 
-def main(argv: list[str] | None = None) -> int:
-    """Parse the arguments and do what they ask for; returns the exit code."""
-    arguments = parse_data(argv)
-    action = {"list": list_known, "check": check, "sample": write_sample}[arguments.action]
-    return exit_code(f"{PROGRAM} {arguments.action}", lambda: action(arguments))
-
-
-def list_known(_: argparse.Namespace) -> None:
-    print_columns(list(known_data_sets().items()))
+def run(arguments: argparse.Namespace) -> int:
+    """List, check or sample a data set; returns the exit code."""
+    if arguments.action == "list":
+        print_columns(list(known_data_sets().items()))
+    elif arguments.action == "sample":
+        write_sample(arguments)
+    else:
+        return check(arguments)
+    return 0
 
 
 def check(arguments: argparse.Namespace) -> int:
@@ -72,11 +70,11 @@ def check(arguments: argparse.Namespace) -> int:
     if arguments.json is not None:
         check_folder("--json", arguments.json.parent)
     dataset = open_data_set(arguments.dataset, arguments.root, arguments.overrides)
-    census, findings = read_through(dataset, arguments)
-    numbers = numbers_of(arguments, dataset, census, findings)
+    inventory, inspection = read_through(dataset, arguments)
+    numbers = numbers_of(arguments, dataset, inventory, inspection)
     rows = list(report_rows(numbers))
     # Some of what was read, one part of each item.
-    parts = list({part.index: part for part in reversed(findings.sound)}.values())[::-1]
+    parts = list({part.index: part for part in reversed(inspection.sound)}.values())[::-1]
     if parts:
         clips = []
         for index in stratified_indices(len(parts), ROWS, np.random.default_rng(arguments.seed)):
@@ -87,8 +85,7 @@ def check(arguments: argparse.Namespace) -> int:
         rows.append(("sheet", str(out)))
     print_columns(rows)
     if arguments.json is not None:
-        with replacing(arguments.json) as partial:
-            partial.write_text(json.dumps(numbers, indent=2) + "\n")
+        write_text(arguments.json, json.dumps(numbers, indent=2) + "\n")
     return BROKEN if numbers["faults"] else 0
 
 
@@ -97,12 +94,12 @@ def read_through(dataset: Any, arguments: argparse.Namespace) -> tuple[Inventory
     rng = np.random.default_rng(arguments.seed)
     finite = kind_of(dataset) != "clip"
     with progress_bar("names", len(dataset) if finite else 0) as progress:
-        census = census_of(dataset, progress)
-    broken = {fault.index for fault in census.faults}
+        inventory = census_of(dataset, progress)
+    broken = {fault.index for fault in inventory.faults}
     most = len(dataset) if arguments.all and finite else arguments.max
     indices = [index for index in stratified_indices(len(dataset), most, rng) if index not in broken]
     with progress_bar("reading", len(indices)) as progress:
-        return census, inspect(dataset, indices, arguments.frames, rng, progress, whole=arguments.whole)
+        return inventory, inspect(dataset, indices, arguments.frames, rng, progress, whole=arguments.whole)
 
 
 def write_sample(arguments: argparse.Namespace) -> None:
@@ -135,23 +132,23 @@ def write_sample(arguments: argparse.Namespace) -> None:
 
 
 def numbers_of(
-    arguments: argparse.Namespace, dataset: Any, census: Inventory, findings: Inspection
+    arguments: argparse.Namespace, dataset: Any, inventory: Inventory, inspection: Inspection
 ) -> dict[str, Any]:
     """All that was found; shares lie in 0..1."""
-    seconds = max(findings.seconds, 1e-9)
+    seconds = max(inspection.seconds, 1e-9)
     return {
         "dataset": arguments.dataset,
         "root": arguments.root,
         "kind": kind_of(dataset),
-        "items": census.items,
-        "scenes": census.scenes,
-        "frames": census.frames,
-        "items_read": len({part.index for part in findings.sound}),
-        "unusable": [asdict(fault) for fault in findings.unusable],
-        "faults": [asdict(fault) for fault in (*census.faults, *findings.faults)],
-        "labels": summary_of(findings.clips) if findings.clips else None,
-        "clips_per_second": len(findings.clips) / seconds,
-        "frames_per_second": sum(clip.num_frames for clip in findings.clips) / seconds,
+        "items": inventory.items,
+        "scenes": inventory.scenes,
+        "frames": inventory.frames,
+        "items_read": len({part.index for part in inspection.sound}),
+        "unusable": [asdict(fault) for fault in inspection.unusable],
+        "faults": [asdict(fault) for fault in (*inventory.faults, *inspection.faults)],
+        "labels": summary_of(inspection.clips) if inspection.clips else None,
+        "clips_per_second": len(inspection.clips) / seconds,
+        "frames_per_second": sum(clip.num_frames for clip in inspection.clips) / seconds,
     }
 
 
@@ -186,36 +183,36 @@ def report_rows(numbers: Mapping[str, Any]) -> Iterator[tuple[str, str]]:
 
 def label_rows(labels: Mapping[str, Any]) -> Iterator[tuple[str, str]]:
     pairs = labels["frames"] == 2 * labels["clips"]
-    per_clip = f"{spanned(labels['points_per_clip'])} a {'pair' if pairs else 'clip'}"
+    per_clip = f"{median_and_range(labels['points_per_clip'])} a {'pair' if pairs else 'clip'}"
     yield "points", f"{count(labels['points'], 'track')}; {per_clip}"
     shares = (f"{name} {100 * labels[f'{name}_share']:.1f} %" for name in ("visible", "labelled", "located"))
     yield "labels", ", ".join(shares)
     if pairs:
         overlap = {key: 100 * share for key, share in labels["last_visible_share"].items()}
-        yield "overlap", f"{spanned(overlap)} %"
+        yield "overlap", f"{median_and_range(overlap)} %"
     moved, relative = labels["motion_px"], labels["motion_per_width"]
     if moved["median"] is not None:
         usual = f"{moved['median']:.1f} px{'' if pairs else ' a frame'}"
         most = f"95 % below {moved['p95']:.1f} px ({100 * relative['p95']:.1f} %)"
         yield "motion", f"median {usual} ({100 * relative['median']:.1f} % of the width), {most}"
     if not pairs:
-        yield "seen in", f"{distribution(labels['seen_frames'])} frames of a clip"
+        yield "seen in", f"{median_and_p95(labels['seen_frames'])} frames of a clip"
         runs = labels["hidden_frames"]
-        length = "" if runs["median"] is None else f", {distribution(runs)} frames long"
+        length = "" if runs["median"] is None else f", {median_and_p95(runs)} frames long"
         yield "occlusions", f"{labels['hidden_runs_per_point']:.2f} a track{length}"
     along, chance = labels["colour_change"], labels["chance_colour_change"]["median"]
     if chance is not None:
-        yield "colour", f"changes along a track: {distribution(along)} of 255; between points: {chance:.0f}"
+        yield "colour", f"changes along a track: {median_and_p95(along)} of 255; between points: {chance:.0f}"
         if along["median"] > SUSPECT * chance:
             yield "", "Do these labels belong to these frames? Look at the sheet."
 
 
-def spanned(values: Mapping[str, Any]) -> str:
+def median_and_range(values: Mapping[str, Any]) -> str:
     least, median, most = (f"{values[key]:.0f}" for key in ("least", "median", "most"))
     return least if least == most else f"median {median} ({least} to {most})"
 
 
-def distribution(values: Mapping[str, Any]) -> str:
+def median_and_p95(values: Mapping[str, Any]) -> str:
     return f"median {values['median']:.0f}, 95 % below {values['p95']:.0f}"
 
 

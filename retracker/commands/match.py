@@ -3,8 +3,8 @@
 import argparse
 import re
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass, fields
-from itertools import pairwise
+from functools import partial
+from itertools import pairwise, product
 from pathlib import Path
 from typing import Any
 
@@ -12,16 +12,16 @@ import numpy as np
 from jaxtyping import Float, Float64
 from torch import Tensor
 
-from retracker.commands.arguments import MATCH_FORMATS, parse_match
+from retracker.commands.arguments import MATCH_FORMATS
 from retracker.commands.shell import (
     check_folder,
     check_image_size,
     check_positive,
     complain,
-    exit_code,
     load_model,
     naming_memory_errors,
     parse_formats,
+    parse_numbers,
     say,
 )
 from retracker.commands.tables import POSITION, parse_points, read_queries
@@ -40,13 +40,12 @@ from retracker.inference.panorama import stitch
 from retracker.inference.verification import (
     SOLVERS,
     THRESHOLD_PX,
-    Camera,
     Geometry,
     NoGeometryError,
     check_question,
     verify,
 )
-from retracker.media.files import replacing
+from retracker.media.files import write_npz
 from retracker.media.image import write_image
 from retracker.media.text_tables import open_text
 from retracker.visualize.drawing import to_array, to_image
@@ -56,14 +55,8 @@ PROGRAM = "retracker match"
 # Blanks belong to a name in quotes or behind a backslash, as in a shell; an apostrophe is no quote.
 NAME = re.compile(r"""(?:"[^"]*"|(?<![^\s/\\])'[^']*'(?=\s|$)|\\ |\S)+""")
 QUOTED = re.compile(r"""\"([^"]*)"|(?<![^\s/\\])'([^']*)'$|\\( )""")
-MOST_TOLD = 20  # points; more are looked up in the file
+MAX_PRINTED = 20  # points; more are looked up in the file
 STITCH_CORNERS = 1024
-
-
-def main(argv: list[str] | None = None) -> int:
-    """Parse the arguments and match; returns the exit code."""
-    arguments = parse_match(argv)
-    return exit_code(PROGRAM, lambda: run(arguments))
 
 
 def run(arguments: argparse.Namespace) -> int:
@@ -72,12 +65,8 @@ def run(arguments: argparse.Namespace) -> int:
     Raises ValueError for a user's mistake. Of a list, broken pairs are named and the others are matched.
     """
     check_arguments(arguments)
-    task = PairTask(
-        arguments=arguments,
-        formats=parse_formats(arguments.save, MATCH_FORMATS),
-        points=chosen_points(arguments),
-        cameras=chosen_cameras(arguments),
-    )
+    formats, points = parse_formats(arguments.save, MATCH_FORMATS), chosen_points(arguments)
+    verification = verification_options(arguments)
     check_folder("--out", arguments.out)
     lines = None if arguments.pairs is None else read_pairs(arguments.pairs)
     model = load_model(arguments.ckpt, arguments.device)
@@ -91,17 +80,19 @@ def run(arguments: argparse.Namespace) -> int:
         given = (arguments.image_a, arguments.image_b, *arguments.stitch)
         write_panorama(matcher, [path for path in given if path is not None], arguments.out)
         return 0
+    match = partial(match_pair, arguments, matcher, formats, points, verification)
     if lines is None:
-        paths = (arguments.image_a, arguments.image_b)
-        task.run(matcher, paths, arguments.out / f"{paths[0].stem}_{paths[1].stem}")
+        match([arguments.image_a, arguments.image_b], f"{arguments.image_a.stem}_{arguments.image_b.stem}")
         return 0
     num_broken = 0
-    for line, stem in zip(lines, stems(lines), strict=True):
+    for (number, names), stem in zip(lines.items(), stems(lines), strict=True):
         try:
+            if len(names) != 2:
+                raise ValueError(f"expected two images, A B, got {len(names)}: {' '.join(names)}")
             with naming_memory_errors():
-                task.run(matcher, line.paths(), arguments.out / stem)
+                match([arguments.pairs.parent / name for name in names], stem)
         except (ValueError, OSError, RunFailed) as error:
-            complain(f"{PROGRAM}: {arguments.pairs}, line {line.number}", error)
+            complain(f"{PROGRAM}: {arguments.pairs}, line {number}", error)
             num_broken += 1
     say(f"{len(lines) - num_broken} of {len(lines)} pairs matched")
     return MISTAKE if num_broken else 0
@@ -133,17 +124,13 @@ def chosen_points(arguments: argparse.Namespace) -> Float[Tensor, "N 2"] | None:
     return None if arguments.points is None else parse_points(arguments.points, POSITION)
 
 
-def chosen_cameras(arguments: argparse.Namespace) -> tuple[Camera, Camera] | None:
-    """Both cameras, the second as the first if it is not given. Raises ValueError if any do not fit."""
+def verification_options(arguments: argparse.Namespace) -> tuple | None:
+    """The arguments of ``verify`` that follow the points; None without --geometry."""
     cameras = []
     for option, text in (("--camera-a", arguments.camera_a), ("--camera-b", arguments.camera_b)):
-        try:
-            numbers = [] if text is None else [float(cell) for cell in text.split(",")]
-        except ValueError:
-            numbers = []
-        if text is not None and len(numbers) != 4:
+        cameras.append(tuple(parse_numbers(text or "")))
+        if text is not None and len(cameras[-1]) != 4:
             raise ValueError(f"{option}: expected four numbers fx,fy,cx,cy, got {text!r}")
-        cameras.append(tuple(numbers))
     if any(cameras) and arguments.geometry != "essential":
         raise ValueError("--camera-a and --camera-b: expected only with --geometry essential")
     if arguments.geometry is None:
@@ -151,106 +138,77 @@ def chosen_cameras(arguments: argparse.Namespace) -> tuple[Camera, Camera] | Non
     if arguments.geometry == "essential" and not cameras[0]:
         raise ValueError("--geometry essential: expected --camera-a fx,fy,cx,cy (else ask for fundamental)")
     both = (cameras[0], cameras[1] or cameras[0]) if cameras[0] else None
-    check_question(arguments.geometry, arguments.solver or SOLVERS[0], threshold_of(arguments), both)
-    return both
+    threshold = THRESHOLD_PX if arguments.threshold is None else arguments.threshold
+    options = (arguments.geometry, arguments.solver or SOLVERS[0], threshold, both)
+    check_question(*options)
+    return options
 
 
-def threshold_of(arguments: argparse.Namespace) -> float:
-    return THRESHOLD_PX if arguments.threshold is None else arguments.threshold
+def match_pair(
+    arguments: argparse.Namespace,
+    matcher: PairMatcher,
+    formats: Sequence[str],
+    points: Float[Tensor, "N 2"] | None,
+    verification: tuple | None,
+    paths: Sequence[Path],
+    stem: str,
+) -> None:
+    """Match two images, print a summary, and write ``<stem>_matches`` and ``<stem>_warp``."""
+    a, b = paths
+    views = matcher.encoder.open(a), matcher.encoder.open(b)
+    if arguments.camera_a is not None and arguments.camera_b is None and views[0].size != views[1].size:
+        raise ValueError("--camera-b: expected one, since the images are not of one size")
+    options = {name: getattr(arguments, name) for name in ("corners", "mutual", "num", "seed")}
+    grid = arguments.grid or DEFAULT_GRID
+    found = matcher.match(a, b, points, grid, subpixel=not arguments.no_subpixel, **options)
+    say(f"{len(found)} matches of {a} in {b}")
+    print_points(points, found, sampled=arguments.num is not None)
+    for path, view in zip(paths, views, strict=True):
+        if (view.image.flatten(1).amax(1) - view.image.flatten(1).amin(1)).max() <= FLAT_LEVELS:
+            say(f"{path} is of one colour: there is nothing in it to match")
+
+    geometry, verified = (None, {}) if verification is None else verify_matches(found, verification)
+    outputs = [("matches", vars(found) | verified, partial(draw_found, found, views, geometry))]
+    if arguments.warp:
+        warp = warp_pair(matcher, a, b, arguments.warp_grid or DEFAULT_WARP_GRID)
+        arrays = {name: getattr(warp, name) for name in ("start", "positions", "flow", "certainty")}
+        outputs.append(("warp", arrays, partial(draw_warped, warp, views)))
+    for (kind, arrays, draw), ending in product(outputs, formats):
+        path = arguments.out / f"{stem}_{kind}.{ending}"
+        if ending == "png":
+            write_image(path, draw())
+        else:
+            write_npz(path, **arrays, images=[str(a), str(b)], size_a=views[0].size, size_b=views[1].size)
+        say(f"wrote {path}")
 
 
-@dataclass(frozen=True, kw_only=True)
-class PairTask:
-    """What is done with each pair."""
+def print_points(points: Float[Tensor, "N 2"] | None, found: Matches, *, sampled: bool) -> None:
+    """Print the match of each point, if only a few were given."""
+    if points is None or len(points) > MAX_PRINTED:
+        return
+    rows = {index: row for row, index in enumerate(found.index.tolist())}
+    for index, (x, y) in enumerate(points.tolist()):
+        answer = "not found, or not in the sample" if sampled else "not found"
+        if index in rows:
+            to_x, to_y = found.points_b[rows[index]].tolist()
+            answer = f"({to_x:.2f}, {to_y:.2f}), confidence {found.confidence[rows[index]]:.2f}"
+        say(f"({x:g}, {y:g}): {answer}")
 
-    arguments: argparse.Namespace
-    formats: tuple[str, ...]
-    points: Float[Tensor, "N 2"] | None
-    cameras: tuple[Camera, Camera] | None
 
-    def run(self, matcher: PairMatcher, paths: tuple[Path, Path], stem: Path) -> None:
-        """Match, report and write ``<stem>_matches`` and ``<stem>_warp``. Raises OSError and ValueError."""
-        asked, views = self.arguments, (matcher.encoder.open(paths[0]), matcher.encoder.open(paths[1]))
-        found = matcher.match(
-            *paths,
-            points=self.points,
-            grid=asked.grid or DEFAULT_GRID,
-            corners=asked.corners,
-            mutual=asked.mutual,
-            subpixel=not asked.no_subpixel,
-            num=asked.num,
-            seed=asked.seed,
-        )
-        say(f"{len(found)} matches of {paths[0]} in {paths[1]}")
-        self.report_points(found)
-        for path, view in zip(paths, views, strict=True):
-            if (view.image.flatten(1).amax(1) - view.image.flatten(1).amin(1)).max() <= FLAT_LEVELS:
-                say(f"{path} is of one colour: there is nothing in it to match")
-        geometry = None if asked.geometry is None else self.verify(found, views)
-        arrays = match_arrays(found, geometry, verified=asked.geometry is not None)
-        results = {"matches": (arrays, lambda: draw_found(found, views, geometry))}
-        if asked.warp:
-            warp = warp_pair(matcher, *paths, asked.warp_grid or DEFAULT_WARP_GRID)
-            parts = {
-                name: getattr(warp, name).numpy() for name in ("start", "positions", "flow", "certainty")
-            }
-            results["warp"] = (parts, lambda: draw_warped(warp, views))
-        about: dict[str, Any] = {"images": np.array([str(path) for path in paths])}
-        about |= {"size_a": np.array(views[0].size), "size_b": np.array(views[1].size)}
-        for (kind, (arrays, draw)), ending in [(r, f) for r in results.items() for f in self.formats]:
-            written = stem.with_name(f"{stem.name}_{kind}.{ending}")
-            if ending == "png":
-                write_image(written, draw())
-            else:
-                with replacing(written) as partial:
-                    np.savez_compressed(partial, **arrays, **about)
-            say(f"wrote {written}")
-
-    def report_points(self, found: Matches) -> None:
-        """Say where each of a few points is, if they were given one by one."""
-        if self.points is None or len(self.points) > MOST_TOLD:
-            return
-        absent = "not found" if self.arguments.num is None else "not found, or not in the sample"
-        rows = {index: row for row, index in enumerate(found.index.tolist())}
-        for index, (x, y) in enumerate(self.points.tolist()):
-            answer = absent
-            if index in rows:
-                (to_x, to_y), sure = found.points_b[rows[index]].tolist(), found.confidence[rows[index]]
-                answer = f"({to_x:.2f}, {to_y:.2f}), confidence {sure:.2f}"
-            say(f"({x:g}, {y:g}): {answer}")
-
-    def verify(self, found: Matches, views: tuple[View, View]) -> Geometry | None:
-        """The geometry that most matches agree on; None, and a sentence, where there is none."""
-        asked = self.arguments
-        if self.cameras is not None and asked.camera_b is None and views[0].size != views[1].size:
-            raise ValueError("--camera-b: expected one, since the images are not of one size")
-        solver, threshold = asked.solver or SOLVERS[0], threshold_of(asked)
-        try:
-            geometry = verify(found.points_a, found.points_b, asked.geometry, solver, threshold, self.cameras)
-        except NoGeometryError as reason:
-            say(f"no {asked.geometry} geometry: {reason}")
-            return None
-        say(f"{geometry.num_inliers} inliers ({describe_geometry(geometry)})")
-        return geometry
+def verify_matches(found: Matches, options: tuple) -> tuple[Geometry | None, dict[str, Any]]:
+    """The two-view geometry, None if there is none, and its arrays for the .npz."""
+    try:
+        geometry = verify(found.points_a, found.points_b, *options)
+    except NoGeometryError as reason:
+        say(f"no {options[0]} geometry: {reason}")
+        return None, {"inliers": np.zeros(len(found), bool)}
+    say(f"{geometry.num_inliers} inliers ({describe_geometry(geometry)})")
+    return geometry, vars(geometry)
 
 
 def describe_geometry(geometry: Geometry) -> str:
     noun = "homography" if geometry.kind == "homography" else f"{geometry.kind} matrix"
     return f"{noun}, {geometry.solver}, {geometry.threshold_px:g} px"
-
-
-def match_arrays(found: Matches, geometry: Geometry | None, *, verified: bool) -> dict[str, Any]:
-    """points_a and points_b (M,2) px, confidence (M), index (M) of the given points.
-
-    If they were verified also inliers (M) and, if a geometry was found, its fields.
-    """
-    arrays = {field.name: getattr(found, field.name).numpy() for field in fields(found)}
-    if verified:
-        arrays["inliers"] = np.zeros(len(found), dtype=bool)
-    if geometry is not None:
-        known = {field.name: getattr(geometry, field.name) for field in fields(geometry)}
-        arrays |= {name: np.asarray(value) for name, value in known.items() if value is not None}
-    return arrays
 
 
 def draw_found(found: Matches, views: tuple[View, View], geometry: Geometry | None) -> Tensor:
@@ -275,37 +233,17 @@ def draw_warped(warp: Warp, views: tuple[View, View]) -> Tensor:
 # Lists of pairs of images: one pair a line.
 
 
-@dataclass(frozen=True, kw_only=True)
-class PairLine:
-    """One line of a list: two images, or what is wrong with it."""
+def read_pairs(path: Path) -> dict[int, list[str]]:
+    """The file names in each line "A B" of a list, by line number; they are relative to the list's folder.
 
-    number: int
-    words: tuple[str, ...]
-    folder: Path
-
-    def paths(self) -> tuple[Path, Path]:
-        """The two images. Raises ValueError if the line names not two."""
-        if len(self.words) != 2:
-            raise ValueError(f"expected two images, A B, got {len(self.words)}: {' '.join(self.words)}")
-        return self.folder / self.words[0], self.folder / self.words[1]
-
-
-def read_pairs(path: Path) -> list[PairLine]:
-    """The lines of a list, each "A B": files, relative to the list's own folder; quoted if they hold blanks,
-    or parted by a tab.
-
-    A # before a word makes a remark of all that follows; folders may be parted by backslashes, as on Windows.
-    Raises OSError or ValueError if the list itself cannot be read or is empty.
+    Names with spaces are quoted or separated by a tab, # starts a comment, and paths may use backslashes.
+    Raises OSError or ValueError if the list cannot be read or is empty.
     """
     with open_text(path, "text file of pairs (A B)") as file:
-        found = [
-            PairLine(number=number, words=tuple(words_of(line, path.parent)), folder=path.parent)
-            for number, line in enumerate(file, start=1)
-        ]
-    found = [line for line in found if line.words]
-    if not found:
+        lines = [list(words_of(line, path.parent)) for line in file]
+    if not any(lines):
         raise ValueError(f"{path}: holds no pairs, expected lines of two images: A B")
-    return found
+    return {number: names for number, names in enumerate(lines, start=1) if names}
 
 
 def words_of(line: str, folder: Path) -> Iterator[str]:
@@ -323,11 +261,11 @@ def words_of(line: str, folder: Path) -> Iterator[str]:
         yield name if "\\" not in name or (folder / name).exists() else name.replace("\\", "/")
 
 
-def stems(lines: list[PairLine]) -> list[str]:
+def stems(lines: dict[int, list[str]]) -> list[str]:
     """Names for the results of each line: those of both images, numbered where they repeat."""
     taken: dict[str, None] = {}
-    for line in lines:
-        name = "_".join(Path(word).stem for word in line.words)
+    for names in lines.values():
+        name = "_".join(Path(word).stem for word in names)
         candidates = (name if count == 1 else f"{name}_{count}" for count in range(1, len(lines) + 1))
         taken[next(candidate for candidate in candidates if candidate not in taken)] = None
     return list(taken)
@@ -351,10 +289,10 @@ def overlap_homography(matcher: PairMatcher, one: Path, other: Path) -> Float64[
     try:
         geometry = verify(found.points_a, found.points_b, "homography")
         # Brown and Lowe 2007, Automatic panoramic image stitching using invariant features, eq. 13.
-        sure = geometry.num_inliers > 8 + 0.3 * len(found)
+        overlap = geometry.num_inliers > 8 + 0.3 * len(found)
     except NoGeometryError:
-        sure = False
-    if not sure:
+        overlap = False
+    if not overlap:
         raise ValueError(f"{one} and {other} do not overlap, or the camera moved instead of turning")
     say(f"{one} and {other} overlap: {geometry.num_inliers} of {len(found)} matches agree")
     return geometry.matrix

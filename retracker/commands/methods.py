@@ -5,7 +5,7 @@ import importlib
 import json
 import platform
 from collections.abc import Mapping
-from contextlib import AbstractContextManager
+from contextlib import AbstractContextManager, suppress
 from dataclasses import dataclass, replace
 from functools import lru_cache
 from importlib.metadata import PackageNotFoundError, version
@@ -251,10 +251,8 @@ def versions() -> dict[str, str]:
     """What numbers depend on beside their data: ReTracker's code, Python, and the libraries."""
     found = {"code": code_digest(Path(retracker.__file__).parent), "python": platform.python_version()}
     for name in LIBRARIES:
-        try:
+        with suppress(PackageNotFoundError):
             found[name] = version(name)
-        except PackageNotFoundError:
-            continue
     return found
 
 

@@ -7,7 +7,7 @@ import signal
 import sys
 import time
 import warnings
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from pathlib import Path
 from types import FrameType
@@ -91,6 +91,14 @@ def parse_formats(text: str, known: tuple[str, ...]) -> tuple[str, ...]:
     return formats
 
 
+def parse_numbers(text: str) -> list[float]:
+    """Comma-separated numbers; an empty list if any of them is not a number."""
+    try:
+        return [float(cell) for cell in text.split(",")]
+    except ValueError:
+        return []
+
+
 def check_folder(option: str, folder: Path) -> None:
     """Make the folder if it is missing, before the work; raises ValueError if it cannot be written."""
     try:
@@ -168,6 +176,14 @@ def progress_bar(title: str, total: int | None, unit: str = "items") -> Iterator
                 reported = now
 
         yield step
+
+
+def with_progress(frames: Iterable, title: str, total: int | None) -> Iterator:
+    """Iterate over frames with a progress bar."""
+    with progress_bar(title, total, "frames") as progress:
+        for frame in frames:
+            yield frame
+            progress()
 
 
 @contextmanager

@@ -9,10 +9,11 @@ import torch
 from jaxtyping import Float
 from torch import Tensor
 
+from retracker.commands.shell import parse_numbers
 from retracker.inference.motion import Scale
-from retracker.media.files import archive_read, existing_file
+from retracker.media.files import open_npz
 from retracker.media.text_tables import expected, read_number_table
-from retracker.media.track_files import NAME, UNREADABLE
+from retracker.media.track_files import NAME
 
 COLUMNS = ("t", "x", "y")
 POSITION = ("x", "y")
@@ -20,21 +21,16 @@ POSITION = ("x", "y")
 
 def parse_points(text: str, columns: tuple[str, ...] = COLUMNS) -> Float[Tensor, "N columns"]:
     """Queries written as "t,x,y;t,x,y;..."; raises ValueError naming the one that is wrong."""
-    rows = []
+    rows, names = [], ",".join(columns)
     for index, part in enumerate(part for part in text.split(";") if part.strip()):
-        try:
-            row = [float(cell) for cell in part.split(",")]
-        except ValueError:
-            row = []
+        row = parse_numbers(part)
         if len(row) != len(columns):
             raise ValueError(f"--points, point {index}: {expected(columns)}, got {part!r}")
         if not np.isfinite(row).all():
-            names = ",".join(columns)
             raise ValueError(f"--points, point {index}: expected finite numbers {names}, got {part!r}")
         rows.append(row)
     if not rows:
-        one = ",".join(columns)
-        raise ValueError(f'--points: expected "{one};{one};...", got nothing')
+        raise ValueError(f'--points: expected "{names};{names};...", got nothing')
     return torch.tensor(rows, dtype=torch.float64)
 
 
@@ -46,7 +42,7 @@ def read_queries(path: str | Path, columns: tuple[str, ...] = COLUMNS) -> Float[
     Raises ValueError naming the line that is wrong.
     """
     if Path(path).suffix.lower() == ".npz":
-        return _queries_of_npz(existing_file(path), columns)
+        return _queries_of_npz(Path(path), columns)
     table = read_number_table(path, columns, bare=True)
     if {"frame", "id", "visible"} <= set(table.names):
         raise ValueError(f"{path}: holds tracks; the queries of that run are in its .npz")
@@ -66,11 +62,8 @@ def read_names(path: str | Path) -> tuple[str, ...] | None:
     if Path(path).suffix.lower() != ".npz":
         names = read_number_table(path, COLUMNS, bare=True, texts=[NAME]).texts.get(NAME, [])
         return tuple(names) if any(names) else None
-    try:
-        with archive_read(), np.load(path, allow_pickle=False) as stored:
-            return tuple(map(str, stored["names"])) if "names" in stored else None
-    except UNREADABLE as error:
-        raise ValueError(f"{path}: holds no names ({error})") from error
+    with open_npz(path, "names") as stored:
+        return tuple(map(str, stored["names"])) if "names" in stored else None
 
 
 def parse_names(text: str) -> tuple[str, ...]:
@@ -98,11 +91,8 @@ def parse_scale(text: str, pixel_aspect: float = 1.0) -> Scale:
 
 
 def _queries_of_npz(path: Path, columns: tuple[str, ...]) -> Float[Tensor, "N columns"]:
-    try:
-        with archive_read(), np.load(path, allow_pickle=False) as stored:
-            table = np.asarray(stored["queries"], dtype=np.float64)
-    except UNREADABLE as error:
-        raise ValueError(f"{path}: holds no array of queries ({','.join(columns)})") from error
+    with open_npz(path, f"array of queries ({','.join(columns)})") as stored:
+        table = np.asarray(stored["queries"], dtype=np.float64)
     if table.ndim != 2 or table.shape[1] != len(columns) or not len(table):
         shape = f"(N, {len(columns)}) = ({', '.join(columns)})"
         raise ValueError(f"{path}: expected queries of shape {shape}, got {table.shape}")
@@ -114,8 +104,8 @@ def _queries_of_npz(path: Path, columns: tuple[str, ...]) -> Float[Tensor, "N co
 def read_video_size(path: Path) -> tuple[int, int] | None:
     """(height, width) of the video that the tracks of a .npz are of; None if it does not say."""
     try:
-        with archive_read(), np.load(path, allow_pickle=False) as stored:
+        with open_npz(path, "size") as stored:
             height, width = stored["size"].tolist()
             return int(height), int(width)
-    except UNREADABLE:
+    except ValueError:
         return None

@@ -6,9 +6,10 @@ import tempfile
 import threading
 import time
 from collections import Counter
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager, nullcontext
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 from statistics import median
 
@@ -16,7 +17,7 @@ import torch
 from jaxtyping import Float
 from torch import Tensor, nn
 
-from retracker.commands.arguments import DEFAULT_GRID, DEFAULT_SPACING, TRACK_FORMATS, parse_track
+from retracker.commands.arguments import DEFAULT_GRID, DEFAULT_SPACING, TRACK_FORMATS
 from retracker.commands.shell import (
     INTERRUPTED,
     check_folder,
@@ -24,13 +25,13 @@ from retracker.commands.shell import (
     check_positive,
     compile_model,
     complain,
-    exit_code,
     interruptible,
     load_model,
     naming_memory_errors,
     parse_formats,
     progress_bar,
     say,
+    with_progress,
 )
 from retracker.commands.tables import (
     parse_names,
@@ -40,13 +41,13 @@ from retracker.commands.tables import (
     read_queries,
     read_video_size,
 )
-from retracker.commands.track_save import TrackedClip, save_all
+from retracker.commands.track_save import save_all, save_tracks
 from retracker.configuration import RunFailed
 from retracker.host import MISTAKE
 from retracker.inference.frames import check_probability, format_size
 from retracker.inference.live import Latest
 from retracker.inference.tracking import Dense, Grid, Layout, Mask, track
-from retracker.media.camera import CameraStream, open_camera, shown
+from retracker.media.camera import CameraStream, open_camera, source_name
 from retracker.media.cuts import CutFinder
 from retracker.media.image import read_mask
 from retracker.media.sources import (
@@ -58,28 +59,13 @@ from retracker.media.sources import (
     pictures_in,
     videos_in,
 )
-from retracker.media.track_files import check_rerun
-from retracker.media.track_formats import check_sleap
+from retracker.media.track_formats import check_installed
 from retracker.media.video import UNKNOWN_FPS, VideoWriter
 from retracker.types import TrackResult
 
 PROGRAM = "retracker track"
-PATIENCE_S = 15.0  # without a frame
-MOST_TOLD = 8  # cuts; --scenes lists all
-
-
-def main(argv: list[str] | None = None) -> int:
-    """Parse the arguments and track; returns the exit code."""
-    arguments = parse_track(argv)
-    return exit_code(PROGRAM, lambda: run(arguments))
-
-
-def check_packages(formats: Sequence[str]) -> None:
-    """Raise ValueError, before anything is tracked, if a format needs a package that is not installed."""
-    if "rrd" in formats:
-        check_rerun()
-    if "slp" in formats:
-        check_sleap()
+TIMEOUT_S = 15.0  # without a frame
+MAX_PRINTED = 8  # cuts; --scenes lists all
 
 
 def run(arguments: argparse.Namespace) -> int:
@@ -96,8 +82,8 @@ def run(arguments: argparse.Namespace) -> int:
     with interruptible() as stop:
         for video, name in videos:
             try:
-                with naming_memory_errors(f"{shown(video)}: "):
-                    track_video(arguments, formats, model, (video, name), stop)
+                with naming_memory_errors(f"{source_name(video)}: "):
+                    track_video(arguments, formats, model, video, name, stop)
             except (ValueError, OSError, RunFailed) as error:
                 if len(videos) == 1:
                     raise
@@ -111,14 +97,15 @@ def run(arguments: argparse.Namespace) -> int:
 def list_scenes(arguments: argparse.Namespace, videos: list[str]) -> int:
     for video in videos:
         if is_live(video):
-            raise ValueError(f"--scenes: expected a film, got {shown(video)}")
-        say_scenes(video, chosen_window(arguments))
+            raise ValueError(f"--scenes: expected a film, got {source_name(video)}")
+        print_scenes(video, chosen_window(arguments))
     return 0
 
 
 def check_arguments(arguments: argparse.Namespace, formats: tuple[str, ...]) -> None:
     """Raise ValueError for options that make no sense, alone or together."""
-    check_packages(formats)
+    for kind in formats:
+        check_installed(kind)
     if arguments.scale is not None:
         parse_scale(arguments.scale)
         if "csv" not in formats:
@@ -151,35 +138,33 @@ def track_video(
     arguments: argparse.Namespace,
     formats: tuple[str, ...],
     model: nn.Module,
-    named: tuple[str, str],  # the video, and the name of its files
+    video: str,
+    name: str,  # of its output files
     stop: Callable[[], bool],
 ) -> None:
     """Track one video or stream and write the chosen formats."""
     window = chosen_window(arguments)
     with ExitStack() as opened:
-        live = opened.enter_context(open_live(named[0], window)) if is_live(named[0]) else None
-        video = named[0] if live is None else shown(named[0])
+        live = opened.enter_context(open_live(video, window)) if is_live(video) else None
+        video = video if live is None else source_name(video)
         source = open_frames(video, window) if live is None else live
-        found = run_tracker(arguments, model, source, named[1], stop)
+        found = run_tracker(arguments, model, source, name, stop)
         if stop():
             say(f"interrupted after {len(found.tracks)} frames of {video}; what was done is kept")
         if not len(found.tracks):
             return
         share, num_points = found.visible.float().mean().item(), found.tracks.shape[1]
         say(f"{num_points} points in {len(found.tracks)} frames of {video}, visible in {share:.0%}")
-        say_cuts(found)
+        print_cuts(found)
         if live is not None:
             say(live.report())
             source = VideoFile(live.recording)
         aspect = float(source.pixel_aspect)
-        clip = TrackedClip(
-            result=found,
-            video=video,
-            source=source,
-            max_size=arguments.max_size,
-            scale=None if arguments.scale is None else parse_scale(arguments.scale, aspect),
+        scale = None if arguments.scale is None else parse_scale(arguments.scale, aspect)
+        save = partial(
+            save_tracks, result=found, video=video, source=source, max_size=arguments.max_size, scale=scale
         )
-        save_all(clip, arguments.out / f"{named[1]}_tracks", formats)
+        save_all(save, arguments.out / f"{name}_tracks", formats)
 
 
 def chosen_window(arguments: argparse.Namespace) -> Window:
@@ -328,10 +313,10 @@ def open_live(source: str, window: Window) -> Iterator["LiveSource"]:
         thread = threading.Thread(target=read, args=(camera,), daemon=True)
         thread.start()
         try:
-            yield LiveSource(shown(source), window, latest, camera.fps, Path(folder) / "recording.mp4")
+            yield LiveSource(source_name(source), window, latest, camera.fps, Path(folder) / "recording.mp4")
         finally:
             latest.refuse()
-            thread.join(PATIENCE_S)
+            thread.join(TIMEOUT_S)
 
 
 class LiveSource(FrameStream):
@@ -363,36 +348,32 @@ class LiveSource(FrameStream):
 
     def _latest_frames(self) -> Iterator:
         first = None
-        while (waiting := self._latest.take(PATIENCE_S)) is not None:
+        while (waiting := self._latest.take(TIMEOUT_S)) is not None:
             first = waiting.came if first is None else first
             yield waiting.came - first, waiting.frame
             self._latencies.append(time.monotonic() - waiting.came)
 
 
-def say_cuts(result: TrackResult) -> None:
+def print_cuts(result: TrackResult) -> None:
     """One line with the first frames behind cuts, if there are any."""
     if not result.cuts:
         return
-    told = []
-    for cut in result.cuts[:MOST_TOLD]:
+    labels = []
+    for cut in result.cuts[:MAX_PRINTED]:
         time = "" if result.times is None else f" ({result.times[cut].item():.2f} s)"
-        told.append(f"{cut if result.frames is None else int(result.frames[cut])}{time}")
-    more = "" if len(result.cuts) <= MOST_TOLD else f" and {len(result.cuts) - MOST_TOLD} more"
-    where = (
-        f"cut before frame {told[0]}" if len(result.cuts) == 1 else f"cuts before frames {', '.join(told)}"
-    )
-    say(f"{where}{more}; points are hidden behind it until they are found surely")
+        labels.append(f"{cut if result.frames is None else int(result.frames[cut])}{time}")
+    more = "" if len(result.cuts) <= MAX_PRINTED else f" and {len(result.cuts) - MAX_PRINTED} more"
+    where = "cut before frame" if len(result.cuts) == 1 else "cuts before frames"
+    say(f"{where} {', '.join(labels)}{more}; points are hidden behind it until they are found surely")
 
 
-def say_scenes(video: str, window: Window) -> None:
+def print_scenes(video: str, window: Window) -> None:
     """A line for each scene of a video. Raises ValueError if it cannot be read."""
     source, finder = open_frames(video, window), CutFinder()
     times: list[float | None] = []
-    with progress_bar(f"looking through {video}", source.declared(), "frames") as progress:
-        for time, frame in source.timed():
-            finder.see(frame)
-            times.append(time)
-            progress()
+    for time_s, frame in with_progress(source.timed(), f"looking through {video}", source.declared()):
+        finder.see(frame)
+        times.append(time_s)
     starts = [0, *finder.cuts]
     say(f"{video}: {len(starts)} scene{'s' if len(starts) > 1 else ''}")
     for n, (start, end) in enumerate(zip(starts, [*finder.cuts, len(times)], strict=True), 1):

@@ -12,20 +12,24 @@ import torch
 from jaxtyping import UInt8
 from torch import Tensor
 
-from retracker.commands.arguments import SHEET_FRAMES, TRAIL, parse_visualize
-from retracker.commands.shell import check_positive, exit_code, progress_bar, say
+from retracker.commands.arguments import SHEET_FRAMES, TRAIL
+from retracker.commands.shell import (
+    check_positive,
+    parse_numbers,
+    say,
+    with_progress,
+)
 from retracker.commands.track_save import check_size, source_of, uneven_times
 from retracker.inference.frames import with_square_pixels
 from retracker.media.image import check_image_name, write_animation, write_image
 from retracker.media.sources import FrameSource, Window
 from retracker.media.track_files import evenly_spaced, read_tracks
-from retracker.media.video import UNKNOWN_FPS, VideoWriter
+from retracker.media.video import UNKNOWN_FPS, write_video
 from retracker.types import TrackResult
 from retracker.visualize.panels import MatchLines, SideBySide, picture_sheet, reference_frame
 from retracker.visualize.spacetime import TURNS, SpaceTime
 from retracker.visualize.tracks import TrackPainter, TrackStyle, readable_zoom
 
-PROGRAM = "retracker visualize"
 MOST_GIF_FRAMES = 300  # larger ones no page likes to show, and all of them lie in memory
 TURN, SWING = (40.0, 40.0), (15.0, 65.0)  # degrees, of a picture and of a film
 FPS, FILM_FRAMES = 20.0, 80  # of a film of space and time: there and back
@@ -33,18 +37,12 @@ PICTURE_PX, FILM_PX = 1600, 960  # longer side
 MOST_SHEETS = 40  # all lie in memory
 
 
-def main(argv: list[str] | None = None) -> int:
-    """Parse the arguments and draw; returns the exit code."""
-    arguments = parse_visualize(argv)
-    return exit_code(PROGRAM, lambda: run(arguments))
-
-
 def run(arguments: argparse.Namespace) -> None:
     """Draw as the arguments say. Raises ValueError for a user's mistake."""
     name = "visualized.mp4" if arguments.spacetime is None else "spacetime.png"
     out = arguments.out or Path(f"{arguments.video.stem}_{name}")
     check_options(arguments, out)
-    titles, turns = panel_titles(arguments), chosen_turns(arguments.turn, film=is_film(out))
+    titles, turns = panel_titles(arguments), chosen_turns(arguments.turn, film=is_video(out))
     results = read_all([*arguments.tracks, *filter(None, [arguments.truth])])
     first = results[arguments.tracks[0]]
     source = source_of(first, arguments.video, str(arguments.tracks[0]))
@@ -64,14 +62,13 @@ def draw_result(result: TrackResult, video: Any, path: str | Path, **style: Any)
     """What ``TrackResult.draw`` does."""
     result = evenly_spaced(result)
     out, source = Path(path), source_of(result, video)
-    if not is_film(out):
+    if not is_video(out):
         check_image_name(out)
-    out.parent.mkdir(parents=True, exist_ok=True)
     own = TrackStyle(**{"zoom": readable_zoom(source.size()[0]), **style})
     write_drawing(out, painter_of(result, own, result), result, source, (0, len(result.tracks)), SHEET_FRAMES)
 
 
-def is_film(out: Path) -> bool:
+def is_video(out: Path) -> bool:
     """Whether a name is that of a film rather than of a picture."""
     return out.suffix.lower() in (".mp4", ".gif")
 
@@ -92,8 +89,8 @@ def check_options(arguments: argparse.Namespace, out: Path) -> None:
     for wrong, message in (
         (lines, "--lines: expected one file of tracks and no --truth"),
         (out.resolve() in read, f"--out: {out} is read, and would be overwritten"),
-        (is_film(out) and arguments.frame is not None, f"--frame: {picture}"),
-        (is_film(out) and arguments.sheet is not None, f"--sheet: {picture}"),
+        (is_video(out) and arguments.frame is not None, f"--frame: {picture}"),
+        (is_video(out) and arguments.sheet is not None, f"--sheet: {picture}"),
         (arguments.turn and block is None, "--turn: expected --spacetime beside it"),
         (beside, f"--spacetime: expected no --{' and no --'.join(beside)} beside it"),
         (size, f"--spacetime: expected 2 to {MOST_SHEETS} frames, got {block}"),
@@ -101,7 +98,7 @@ def check_options(arguments: argparse.Namespace, out: Path) -> None:
     ):
         if wrong:
             raise ValueError(message)
-    if not is_film(out):
+    if not is_video(out):
         check_image_name(out)
 
 
@@ -124,10 +121,7 @@ def chosen_turns(text: str | None, *, film: bool) -> tuple[float, float]:
     """From where a block of space and time is seen, and where a film turns round."""
     if text is None:
         return SWING if film else TURN
-    try:
-        turns = [float(word) for word in text.split(",")]
-    except ValueError:
-        turns = []
+    turns = parse_numbers(text)
     low, high = TURNS
     fits = len(turns) == (2 if film else 1) and all(low <= turn <= high for turn in turns)
     if not fits or (film and turns[0] >= turns[1]):
@@ -237,7 +231,7 @@ def write_drawing(
     num_tiles: int,
 ) -> None:
     """A film, a GIF, or one picture of some frames, by the file's name."""
-    if not is_film(out):
+    if not is_video(out):
         return write_picture(out, picture, source, span, num_tiles)
     if out.suffix.lower() == ".gif" and span[1] - span[0] > MOST_GIF_FRAMES:
         raise ValueError(f"{out}: expected at most {MOST_GIF_FRAMES} frames in a GIF (see --start and --end)")
@@ -254,10 +248,9 @@ def draw_frames(
 ) -> Iterator[UInt8[Tensor, "3 high wide"]]:
     """One frame after the other, none of them kept."""
     t = span[0]
-    with progress_bar("drawing", span[1] - span[0], "frames") as progress:
-        for t, frame in enumerate(islice(source, *span), span[0] + 1):
-            yield with_square_pixels(picture.draw(frame, t - 1), source.pixel_aspect)
-            progress()
+    for frame in with_progress(islice(source, *span), "drawing", span[1] - span[0]):
+        yield with_square_pixels(picture.draw(frame, t), source.pixel_aspect)
+        t += 1
     if t < span[1]:
         raise ValueError(f"{source.where}: ends before frame {source.window.number(span[1] - 1)}")
 
@@ -268,9 +261,7 @@ def write_gif_or_mp4(
     """A GIF, whose frames come at an even rate, or an MP4."""
     if out.suffix.lower() == ".gif":
         return write_animation(out, frames, fps)
-    with VideoWriter(out, fps) as writer:
-        for index, frame in enumerate(frames):
-            writer.write(frame, None if times is None else times[index])
+    write_video(out, frames, fps, times)
 
 
 def write_picture(
@@ -310,16 +301,10 @@ def write_spacetime(
         raise ValueError(f"--spacetime: expected two frames or more of the film, got {end - first}")
     times = subsample(range(*span), sheets)
     painter = painter_of(result, replace(style, trail=end - 1 - first, zoom=1), result)
-    block = SpaceTime(painter, source.read(times), times, turns, FILM_PX if is_film(out) else PICTURE_PX)
-    if not is_film(out):
+    block = SpaceTime(painter, source.read(times), times, turns, FILM_PX if is_video(out) else PICTURE_PX)
+    if not is_video(out):
         return write_image(out, block.draw(turns[0]))
-
-    def frames() -> Iterator[UInt8[Tensor, "3 h w"]]:
-        """There and back, slowly at the ends."""
-        with progress_bar("drawing", FILM_FRAMES, "frames") as progress:
-            for index in range(FILM_FRAMES):
-                share = (1 - cos(2 * pi * index / FILM_FRAMES)) / 2
-                yield block.draw(min(turns[0] + share * (turns[1] - turns[0]), turns[1]))
-                progress()
-
-    write_gif_or_mp4(out, frames(), FPS)
+    # There and back, slowly at the ends.
+    shares = [(1 - cos(2 * pi * index / FILM_FRAMES)) / 2 for index in range(FILM_FRAMES)]
+    angles = [min(turns[0] + share * (turns[1] - turns[0]), turns[1]) for share in shares]
+    write_gif_or_mp4(out, map(block.draw, with_progress(angles, "drawing", FILM_FRAMES)), FPS)

@@ -1,10 +1,8 @@
 """Uploaded videos, and tracks to be downloaded: as tables, for other programs, or drawn onto the video."""
 
 import re
-from collections.abc import AsyncIterator, Mapping, Sequence
-from contextlib import suppress
+from collections.abc import AsyncIterator, Sequence
 from dataclasses import replace
-from importlib.util import find_spec
 from itertools import islice
 from pathlib import Path
 from secrets import token_hex
@@ -19,7 +17,7 @@ from retracker.demo.session import Session
 from retracker.inference.frames import with_square_pixels
 from retracker.inference.motion import measure
 from retracker.media.track_files import write_rrd, write_tracks_csv
-from retracker.media.track_formats import TRACK_FORMATS, write_tracks
+from retracker.media.track_formats import TRACK_FORMATS, is_installed, write_tracks
 from retracker.media.video import VideoWriter, probe
 from retracker.types import TrackResult
 from retracker.visualize.tracks import TrackPainter, TrackStyle
@@ -41,17 +39,8 @@ SIGNATURES = {
     "m2ts": rb".{4}\x47.{191}\x47",
     "retracker": rb"PK\x03\x04",
 }
-# Of downloads: their names' endings and what they are called, the most wanted first.
-FORMATS: Mapping[str, tuple[str, str]] = {
-    "csv": (".csv", "table (CSV, for Excel)"),
-    "mp4": (".mp4", "film with the tracks (MP4)"),
-    **{
-        kind: (known.ending, known.title)
-        for kind, known in TRACK_FORMATS.items()
-        if kind != "csv" and find_spec(known.package)
-    },
-    **({"rrd": (".rrd", "rerun")} if find_spec("rerun") else {}),
-}
+# Downloads, the most common first.
+FORMATS = {kind: TRACK_FORMATS[kind] for kind in ("csv", "mp4", *TRACK_FORMATS) if is_installed(kind)}
 
 
 def display_name(given: str) -> str:
@@ -101,41 +90,38 @@ def write_download(session: Session, kind: str, style: TrackStyle | None = None)
         raise UserError(f"expected one of {', '.join(FORMATS)}, got {kind!r}", ABSENT)
     if not session.points:
         raise UserError("there are no points yet", BUSY)
-    path = session.folder / f"{token_hex(8)}{FORMATS[kind][0]}"
+    path = session.folder / f"{token_hex(8)}{FORMATS[kind].ending}"
     with naming(session.clip.path, session.clip.name):
-        span = session.work.span
-        if not session.times.keys() >= set(span):
-            with suppress(ValueError, OSError):  # a film that breaks leaves the times that it declared
-                num_frames = sum(1 for _ in islice(session.timed_frames(), span.stop))
-                if num_frames < span.stop:
-                    session.shorten(num_frames)
+        session.decode_times()
         with session.lock:
-            points = list(session.points.values())
+            points, span = list(session.points.values()), session.work.span
             result, known = result_of(session)
-        if kind in TRACK_FORMATS and kind != "csv":
-            write_tracks(path, result, kind, session.clip.name)
-            return path
-        if kind == "rrd":
-            frames = (frame for _, frame in islice(session.timed_frames(), span.start, span.stop))
-            write_rrd(path, result, frames, np.array([point.colour for point in points], np.uint8))
-            return path
-        result = replace(result, tracks=result.tracks.where(known[..., None], torch.nan))
+        with_gaps = replace(result, tracks=result.tracks.where(known[..., None], torch.nan))
         if kind == "csv":
             ruler = session.work.ruler
-            measured = measure(result, session.scale_of(ruler)).columns if ruler else None
-            write_tracks_csv(path, result, measured)
+            measured = measure(with_gaps, session.scale_of(ruler)).columns if ruler else None
+            write_tracks_csv(path, with_gaps, measured)
+        elif kind == "mp4":
+            write_mp4(path, session, with_gaps, points, span, style)
+        elif kind == "rrd":
+            frames = (frame for _, frame in islice(session.timed_frames(), span.start, span.stop))
+            write_rrd(path, result, frames, np.array([point.colour for point in points], np.uint8))
         else:
-            write_film(path, session, result, points, style)
+            write_tracks(path, result, kind, session.clip.name)
     return path
 
 
-def write_film(
-    path: Path, session: Session, result: TrackResult, points: list[Point], style: TrackStyle | None
+def write_mp4(
+    path: Path,
+    session: Session,
+    result: TrackResult,
+    points: list[Point],
+    span: range,
+    style: TrackStyle | None,
 ) -> None:
     """The points in the colours of the page; no trail leads to where one was put by hand."""
     painter = TrackPainter(result.tracks, result.visible, style=style)
     painter.ids = result.labels
-    span = frame_numbers(result)
     corrected = np.zeros(result.visible.shape, bool)
     for n, point in enumerate(points):
         corrected[[anchor.t - span.start for anchor in point.anchors[1:] if anchor.t in span], n] = True
@@ -145,12 +131,6 @@ def write_film(
     with VideoWriter(path, session.clip.fps) as writer:
         for t, (time, frame) in enumerate(islice(session.timed_frames(), span.start, span.stop)):
             writer.write(with_square_pixels(painter.draw(frame, t), aspect), time)
-
-
-def frame_numbers(result: TrackResult) -> range:
-    """The numbers of its frames, which are consecutive."""
-    start = 0 if result.frames is None else int(result.frames[0])
-    return range(start, start + len(result.tracks))
 
 
 def result_of(session: Session, keys: Sequence[int] | None = None) -> tuple[TrackResult, Bool[Tensor, "T N"]]:

@@ -33,7 +33,7 @@ async def read_body(request: Request, limit: int) -> bytes:
     return b"".join(chunks)
 
 
-async def read_json(request: Request) -> Body:
+async def json_body(request: Request) -> Body:
     """A request's body as an object; raises UserError if it is none, or unreasonably long."""
     try:
         parsed = json.loads(await read_body(request, LONGEST_BODY))
@@ -72,8 +72,8 @@ def set_ruler(session: Session, _: object, body: Body) -> None:
     ends, length, unit = parse_positions(body["ends"]), body.get("length"), str(body.get("unit"))
     if len(ends) != 2 or isinstance(length, bool) or not isinstance(length, int | float):
         raise UserError("expected two ends and their distance")
-    told = {"start": ends[0], "end": ends[1], "length": length, "unit": unit}
-    session.set_ruler(ruler_of(told, session.clip))
+    ruler = {"start": ends[0], "end": ends[1], "length": length, "unit": unit}
+    session.set_ruler(ruler_of(ruler, session.clip))
 
 
 def number(body: Body, name: str) -> int:
@@ -143,7 +143,7 @@ def short(values: Sequence[float]) -> list[float | None]:
 def progress_of(session: Session, *, since: int) -> dict[str, Any]:
     """How the session's tracking goes, with the frames done from the ``since``-th on."""
     job = session.job
-    condition, reason = condition_of(job)  # before the frames: once it says done, all of them are there
+    condition, reason = job_status(job)  # before the frames: once it says done, all of them are there
     found = job.found_since(since, MOST_FRAMES)
     return {
         "condition": condition,
@@ -157,7 +157,7 @@ def progress_of(session: Session, *, since: int) -> dict[str, Any]:
     }
 
 
-def condition_of(job: Job) -> tuple[str, str | None]:
+def job_status(job: Job) -> tuple[str, str | None]:
     future = job.future
     if future.cancelled():
         return "cancelled", None
@@ -166,6 +166,5 @@ def condition_of(job: Job) -> tuple[str, str | None]:
     error = future.exception()
     if error is None:
         return ("cancelled" if job.stopped else "done"), None
-    return "failed", str(error) if isinstance(
-        error, UserError
-    ) else f"tracking failed ({type(error).__name__})"
+    reason = str(error) if isinstance(error, UserError) else f"tracking failed ({type(error).__name__})"
+    return "failed", reason

@@ -16,6 +16,7 @@ GRID_HUES = 300.0  # of 360: a grid's hues go with the position and stop before 
 LIGHTNESS, CHROMA = 74.0, 60.0  # of CIELAB, in which all hues are equally light, unlike HSL
 WRONG, ABSENT, BUSY, TOO_LARGE = 400, 404, 409, 413  # of HTTP
 LONGEST_NAME = 60  # letters
+TRACK_FIELDS = ("xy", "visible", "confidence", "known")  # a point's arrays over frames
 
 
 class UserError(ValueError):
@@ -104,7 +105,7 @@ class Point:
         others = [old for old in self.anchors if old.t != anchor.t]
         start = anchor.t if any(old.t < anchor.t for old in others) else 0
         end = min((old.t for old in others if old.t > anchor.t), default=None)
-        arrays = {name: getattr(self, name).copy() for name in ("xy", "visible", "confidence", "known")}
+        arrays = {name: getattr(self, name).copy() for name in TRACK_FIELDS}
         arrays["known"][start:end] = False
         point = replace(self, anchors=tuple(sorted([*others, anchor])), **arrays)
         point.record(anchor.t, np.array([anchor.x, anchor.y], np.float32), visible=True, confidence=1.0)
@@ -118,8 +119,7 @@ class Point:
 
     def shortened(self, num_frames: int) -> "Point":
         """The point in the first frames only."""
-        names = ("xy", "visible", "confidence", "known")
-        arrays = {name: getattr(self, name)[:num_frames] for name in names}
+        arrays = {name: getattr(self, name)[:num_frames] for name in TRACK_FIELDS}
         return replace(self, anchors=tuple(a for a in self.anchors if a.t < num_frames), **arrays)
 
     def open_segments(self, span: range, *, backward: bool) -> Iterator[Segment]:

@@ -15,7 +15,7 @@ from typing import Any
 import numpy as np
 
 from retracker.demo.points import BUSY, Point, UserError, checked_anchor, checked_name
-from retracker.demo.session import Ruler, Session, VideoFile, Work
+from retracker.demo.session import Ruler, Session, UploadedVideo, Work
 from retracker.media.files import BROKEN_ARCHIVE, archive_read
 
 ENDING = ".retracker"
@@ -48,14 +48,14 @@ def write_project(session: Session, settings: Mapping[str, Any], limit: int) -> 
     about = {
         "format": "retracker project",
         "version": VERSION,
-        "film": film_facts(clip),
+        "film": video_identity(clip),
         "frames": [work.span[0], work.span[-1]],
         "ruler": work.ruler and work.ruler._asdict(),
         "points": [{"id": p.key, "name": p.name, "hue": p.hue, "anchors": p.anchors} for p in points],
         "settings": settings,
     }
     path = session.folder / f"{token_hex(8)}{ENDING}"
-    complete = clip.path.stat().st_size + most_bytes(clip.num_frames, len(points)) <= limit
+    complete = clip.path.stat().st_size + max_bytes(clip.num_frames, len(points)) <= limit
     with zipfile.ZipFile(path, "w") as archive:
         archive.writestr(ABOUT, json.dumps(about, indent=1, ensure_ascii=False), zipfile.ZIP_DEFLATED)
         with archive.open(TRACKS, "w") as file:
@@ -65,12 +65,12 @@ def write_project(session: Session, settings: Mapping[str, Any], limit: int) -> 
     return path, complete
 
 
-def most_bytes(num_frames: int, num_points: int) -> int:
+def max_bytes(num_frames: int, num_points: int) -> int:
     """What a project has beside its film."""
     return BYTES_A_POSITION * num_frames * num_points + 2**10 * num_points + 2**16
 
 
-def film_facts(clip: VideoFile) -> dict[str, Any]:
+def video_identity(clip: UploadedVideo) -> dict[str, Any]:
     """By which the film is known again."""
     height, width = clip.size
     about = {"name": clip.name, "bytes": clip.path.stat().st_size, "sha256": digest_of(clip.path)}
@@ -108,7 +108,7 @@ class Project:
         except UNREADABLE as error:
             raise UserError(f"{self._name}: is no project of ReTracker, or is damaged") from error
 
-    def take_film(self, folder: Path, open_films: Iterable[Path]) -> Path:
+    def extract_video(self, folder: Path, open_films: Iterable[Path]) -> Path:
         """The film in ``folder``, out of the project or else copied from one of ``open_films``.
 
         Raises UserError of status ``MISSING`` if it is in neither.
@@ -126,7 +126,7 @@ class Project:
         which = f"{self.film_name} ({max(0.1, size / MEGABYTE):.1f} MB)"
         raise UserError(f"{self._name}: was saved without its film. Open {which}, too", MISSING)
 
-    def work_on(self, clip: VideoFile) -> tuple[Work, str]:
+    def work_on(self, clip: UploadedVideo) -> tuple[Work, str]:
         """What was done, and a remark if ``clip`` is not the very film. Raises UserError for another film."""
         with self._reading() as archive:
             width, height, num_frames = (int(self._film[name]) for name in ("width", "height", "num_frames"))
@@ -143,20 +143,20 @@ class Project:
         remark = f"{clip.name} is another file than {self.film_name}, of the same size and length"
         return Work(points=points, span=range(first, last + 1), ruler=ruler), "" if same else remark
 
-    def _points(self, archive: zipfile.ZipFile, clip: VideoFile) -> dict[int, Point]:
-        told = self._about["points"]
-        if not told:
+    def _points(self, archive: zipfile.ZipFile, clip: UploadedVideo) -> dict[int, Point]:
+        entries = self._about["points"]
+        if not entries:
             return {}
-        shape = (clip.num_frames, len(told))
+        shape = (clip.num_frames, len(entries))
         with archive.open(TRACKS) as file, np.load(file, allow_pickle=False) as stored:
-            if sum(one.file_size for one in stored.zip.infolist()) > most_bytes(*shape):
+            if sum(one.file_size for one in stored.zip.infolist()) > max_bytes(*shape):
                 raise ValueError("its tracks are longer than its film")
             arrays = {own: stored[name].astype(KINDS[own]) for name, own in ARRAYS.items()}
         for own, values in arrays.items():
             if values.shape != ((*shape, 2) if own == "xy" else shape) or not np.isfinite(values).all():
                 raise ValueError("its tracks do not fit its points")
         points: dict[int, Point] = {}
-        for n, one in enumerate(told):
+        for n, one in enumerate(entries):
             places = ((t, list(map(float, xy))) for t, *xy in one["anchors"])
             anchors = [checked_anchor(t, xy, clip.size, clip.num_frames) for t, xy in places]
             key, hue = int(one["id"]), float(one["hue"])
@@ -168,8 +168,8 @@ class Project:
         return points
 
 
-def ruler_of(told: Mapping[str, Any], clip: VideoFile) -> Ruler:
+def ruler_of(entries: Mapping[str, Any], clip: UploadedVideo) -> Ruler:
     """Raises UserError for one that lies outside the film."""
-    ends = (list(map(float, told[name])) for name in ("start", "end"))
+    ends = (list(map(float, entries[name])) for name in ("start", "end"))
     (_, *start), (_, *end) = (checked_anchor(0, xy, clip.size, 1) for xy in ends)
-    return Ruler((start[0], start[1]), (end[0], end[1]), float(told["length"]), str(told["unit"]))
+    return Ruler((start[0], start[1]), (end[0], end[1]), float(entries["length"]), str(entries["unit"]))

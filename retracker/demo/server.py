@@ -26,25 +26,12 @@ from starlette.staticfiles import StaticFiles
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 from torch import Tensor, nn
 
+from retracker.demo import messages
 from retracker.demo.files import FORMATS, display_name, receive, with_ending, write_download
-from retracker.demo.messages import (
-    MOST_DIGITS,
-    Body,
-    add_points,
-    changed_points,
-    correct_point,
-    count_of,
-    motion_of,
-    progress_of,
-    read_body,
-    read_json,
-    rename_point,
-    set_ruler,
-    set_span,
-)
+from retracker.demo.messages import MOST_DIGITS, Body, changed_points, count_of, json_body, progress_of
 from retracker.demo.points import ABSENT, UserError, checked_name, naming
 from retracker.demo.project import ENDING, Project, write_project
-from retracker.demo.session import Session, Sessions, VideoFile, open_clip
+from retracker.demo.session import Session, Sessions, UploadedVideo, open_clip
 from retracker.demo.worker import Worker
 from retracker.visualize.tracks import TrackStyle
 
@@ -84,7 +71,7 @@ class Settings:
     image_size: int | None = None  # px; None: the net's own
     max_upload_mb: int = 500
     hosts: frozenset[str] | None  # names it may be reached under; None: any
-    clip: VideoFile | None = None  # opened from the start
+    clip: UploadedVideo | None = None  # opened from the start
     example: Callable[[Path], str] | None = None  # writes a video to try the page with; returns its name
     read_points: Callable[[Path], tuple[Queries, Sequence[str] | None]] | None = None  # and their names
 
@@ -118,16 +105,16 @@ class Demo:
             Route(one, lambda request: self._state(request.path_params["session"])),
             Route(one, self.close_session, methods=["DELETE"]),
             Route(one + "/frames/{t:number}", self.frame),
-            Route(one + "/points", self._changing(add_points, reads=True), methods=["POST"]),
+            Route(one + "/points", self._changing(messages.add_points, reads=True), methods=["POST"]),
             Route(one + "/points", self._changing(lambda s, *_: s.clear()), methods=["DELETE"]),
-            Route(point, self._changing(correct_point, reads=True), methods=["PUT"]),
+            Route(point, self._changing(messages.correct_point, reads=True), methods=["PUT"]),
             Route(point, self._changing(lambda s, at, _: s.remove(at["point"])), methods=["DELETE"]),
-            Route(point + "/name", self._changing(rename_point, reads=True), methods=["PUT"]),
-            Route(one + "/span", self._changing(set_span, reads=True), methods=["PUT"]),
+            Route(point + "/name", self._changing(messages.rename_point, reads=True), methods=["PUT"]),
+            Route(one + "/span", self._changing(messages.set_span, reads=True), methods=["PUT"]),
             Route(one + "/points/table", self.load_points, methods=["POST"]),
             Route(one + "/undo", self._changing(lambda s, *_: s.undo()), methods=["POST"]),
             Route(one + "/redo", self._changing(lambda s, *_: s.redo()), methods=["POST"]),
-            Route(one + "/ruler", self._changing(set_ruler, reads=True), methods=["PUT"]),
+            Route(one + "/ruler", self._changing(messages.set_ruler, reads=True), methods=["PUT"]),
             Route(one + "/motion", self.motion),
             Route(one + "/track", self.track, methods=["POST"]),
             Route(one + "/cancel", self.cancel, methods=["POST"]),
@@ -143,16 +130,13 @@ class Demo:
                 "session": self._first if self._first in self._sessions else None,
                 "max_upload_mb": self._settings.max_upload_mb,
                 "example": self._settings.example is not None,
-                "formats": {kind: title for kind, (_, title) in FORMATS.items()},
+                "formats": {kind: known.title for kind, known in FORMATS.items()},
                 "full": self._sessions.full,  # another video closes one that was worked on
             }
         )
 
     async def upload(self, request: Request) -> Response:
-        name, declared = (
-            display_name(request.query_params.get("name", "")),
-            request.headers.get("content-length"),
-        )
+        name, declared = upload_name(request), request.headers.get("content-length")
         with self._sessions.new_folder() as folder:
             path = await receive(request.stream(), declared, folder, name, self._settings.max_upload_mb)
             key = await run_in_threadpool(self._open, path, name, folder)
@@ -163,7 +147,7 @@ class Demo:
         if path.suffix != ENDING:
             return self._sessions.add(open_clip(path, name), folder)
         project = Project(path, name)
-        film = with_ending(project.take_film(folder, self._sessions.films), project.film_name)
+        film = with_ending(project.extract_video(folder, self._sessions.films), project.film_name)
         clip = open_clip(film, project.film_name)
         work, _ = project.work_on(clip)
         path.unlink()
@@ -173,12 +157,12 @@ class Demo:
 
     async def load_points(self, request: Request) -> Response:
         """Add the points of a table (t, x, y and perhaps name), or of saved tracks."""
-        session, name = self._session(request), display_name(request.query_params.get("name", ""))
+        session, name = self._session(request), upload_name(request)
         if self._settings.read_points is None:
             raise UserError("no tables are read here", ABSENT)
         with TemporaryDirectory(dir=session.folder) as folder:
             path = Path(folder, "table.npz" if name.lower().endswith(".npz") else "table.csv")
-            path.write_bytes(await read_body(request, LONGEST_TABLE))
+            path.write_bytes(await messages.read_body(request, LONGEST_TABLE))
             with naming(path, name):
                 queries, names = await run_in_threadpool(self._settings.read_points, path)
         with session.lock:
@@ -189,7 +173,7 @@ class Demo:
 
     async def restore(self, request: Request) -> Response:
         """Put what a project without its film holds onto the film of a session."""
-        session, name = self._session(request), display_name(request.query_params.get("name", ""))
+        session, name = self._session(request), upload_name(request)
         with TemporaryDirectory(dir=session.folder) as folder:
             path = await receive(request.stream(), None, Path(folder), name, self._settings.max_upload_mb)
             project = await run_in_threadpool(Project, path, name)
@@ -198,16 +182,14 @@ class Demo:
         return JSONResponse({"remark": remark})
 
     async def save(self, request: Request) -> Response:
-        session, body = self._session(request), await read_json(request)
+        session, body = self._session(request), await json_body(request)
         limit = self._settings.max_upload_mb * 2**20 if body.get("film") is True else 0
         settings = body.get("settings")
         if not isinstance(settings, dict):
             raise UserError("settings: expected an object")
         with naming(session.clip.path, session.clip.name):
             path, complete = await run_in_threadpool(write_project, session, dict(settings), limit)
-        delete = BackgroundTask(path.unlink, missing_ok=True)
-        about = {"retracker-film": str(int(complete))}
-        return FileResponse(path, filename=file_stem(session) + ENDING, headers=about, background=delete)
+        return send_and_delete(path, session, ENDING, {"retracker-film": str(int(complete))})
 
     def example(self, _: Request) -> Response:
         if self._settings.example is None:
@@ -233,7 +215,7 @@ class Demo:
         return Response(picture, media_type="image/jpeg", headers=keeping)
 
     async def track(self, request: Request) -> Response:
-        session, body = self._session(request), await read_json(request)
+        session, body = self._session(request), await json_body(request)
         self._worker.start(session, backward=body.get("backward") is True)
         return JSONResponse(progress_of(session, since=0))
 
@@ -251,7 +233,7 @@ class Demo:
         """The curves of some points."""
         session = self._session(request)
         keys = [int(key) for key in request.query_params.get("points", "").split(",") if key.isdecimal()]
-        return JSONResponse(motion_of(session, keys[:MOST_CURVES]))
+        return JSONResponse(messages.motion_of(session, keys[:MOST_CURVES]))
 
     def download(self, request: Request) -> Response:
         session, kind = self._session(request), request.path_params["kind"]
@@ -262,10 +244,7 @@ class Demo:
             hidden="skip" if hidden == "0" else "ring",
         )
         path = write_download(session, kind, style)
-        delete = BackgroundTask(path.unlink, missing_ok=True)
-        return FileResponse(
-            path, filename=f"{file_stem(session)}_tracks{FORMATS[kind][0]}", background=delete
-        )
+        return send_and_delete(path, session, f"_tracks{FORMATS[kind].ending}")
 
     def _session(self, request: Request) -> Session:
         return self._sessions[request.path_params["session"]]
@@ -287,7 +266,7 @@ class Demo:
         """An address that changes points, perhaps by its body; it answers with those that have changed."""
 
         async def endpoint(request: Request) -> Response:
-            session, body = self._session(request), await read_json(request) if reads else {}
+            session, body = self._session(request), await json_body(request) if reads else {}
             with session.lock:
                 before, since = session.points, session.revision
                 change(session, request.path_params, body)
@@ -296,9 +275,15 @@ class Demo:
         return endpoint
 
 
-def file_stem(session: Session) -> str:
-    """What downloads are called after."""
-    return re.sub(r"[^\w.-]+", "_", Path(session.clip.name).stem).strip("._") or "video"
+def upload_name(request: Request) -> str:
+    return display_name(request.query_params.get("name", ""))
+
+
+def send_and_delete(path: Path, session: Session, ending: str, headers: dict | None = None) -> Response:
+    """A temporary file as a download that is named after the video."""
+    stem = re.sub(r"[^\w.-]+", "_", Path(session.clip.name).stem).strip("._") or "video"
+    delete = BackgroundTask(path.unlink, missing_ok=True)
+    return FileResponse(path, filename=stem + ending, headers=headers, background=delete)
 
 
 def build_app(settings: Settings) -> Starlette:

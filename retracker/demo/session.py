@@ -4,8 +4,9 @@ import shutil
 from collections import OrderedDict
 from collections.abc import Iterable, Iterator, Sequence
 from concurrent.futures import Future
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass, replace
+from itertools import islice
 from pathlib import Path
 from secrets import token_urlsafe
 from threading import Lock, RLock
@@ -31,7 +32,7 @@ from retracker.demo.points import (
 from retracker.inference.frames import format_size
 from retracker.inference.matching import grid_points
 from retracker.inference.motion import Scale
-from retracker.media.video import count_frames, frame_times, iterate_timed, probe, read_frames
+from retracker.media.video import iterate_timed, probe, read_frames, scan_packets
 
 MOST_SESSIONS = 8
 MOST_UNDONE = 100
@@ -47,7 +48,7 @@ Points = dict[int, Point]
 
 
 @dataclass(frozen=True, kw_only=True)
-class VideoFile:
+class UploadedVideo:
     """A video file and what it is called."""
 
     path: Path
@@ -59,15 +60,15 @@ class VideoFile:
     pixel_aspect: float = 1.0  # a pixel's width by its height
 
 
-def open_clip(path: Path, name: str) -> VideoFile:
+def open_clip(path: Path, name: str) -> UploadedVideo:
     """Look at a video; raises UserError, which calls it by its name, if it is none or too large."""
     with naming(path, name):
         info = probe(path)
-        num_frames, times = count_frames(path), frame_times(path)
+        num_frames, times = scan_packets(path)
     size = (info.height, info.width)
     if info.height * info.width > MOST_PIXELS:
         raise UserError(f"{name}: frames of {format_size(size)} are larger than this page can show")
-    return VideoFile(
+    return UploadedVideo(
         path=path,
         name=name,
         size=size,
@@ -143,7 +144,7 @@ class Work:
 class Session:
     """The work on one clip. Methods that change it raise UserError while points are being tracked."""
 
-    def __init__(self, clip: VideoFile, folder: Path) -> None:
+    def __init__(self, clip: UploadedVideo, folder: Path) -> None:
         self.clip, self.folder, self.job = clip, folder, Job(0)
         self.job.future.set_result(None)
         self.frames = FrameStore(clip.path, clip.size)
@@ -232,16 +233,14 @@ class Session:
             raise UserError(
                 f"expected a first and a last frame of 0 to {num_frames - 1}, got {first} to {last}"
             )
-        with self.lock:
-            self._check_idle()
-            self._take(replace(self.work, span=range(first, last + 1)))
+        with self._idle():
+            self._commit(replace(self.work, span=range(first, last + 1)))
 
     def set_ruler(self, ruler: Ruler | None) -> None:
         """Measure by this length from now on, or in px."""
-        with self.lock:
-            self._check_idle()
+        with self._idle():
             self.scale_of(ruler)
-            self._take(replace(self.work, ruler=ruler))
+            self._commit(replace(self.work, ruler=ruler))
 
     def scale_of(self, ruler: Ruler | None) -> Scale:
         """Raises UserError for a length that gives none."""
@@ -285,6 +284,15 @@ class Session:
             self._undo, self._redo = list(map(cut, self._undo)), list(map(cut, self._redo))
             self.work = cut(self.work)
 
+    def decode_times(self) -> None:
+        """Decode the chosen frames for their timestamps; if that fails, those of the packets are used."""
+        span = self.work.span
+        if not self.times.keys() >= set(span):
+            with suppress(ValueError, OSError):
+                num_frames = sum(1 for _ in islice(self.timed_frames(), span.stop))
+                if num_frames < span.stop:
+                    self.shorten(num_frames)
+
     def timed_frames(self) -> Iterator[tuple[float, UInt8[Tensor, "3 H W"]]]:
         """The clip's frames behind their times (s), which are remembered."""
         for t, (time, frame) in enumerate(iterate_timed(self.clip.path)):
@@ -299,21 +307,19 @@ class Session:
     @contextmanager
     def _changing(self) -> Iterator[Points]:
         """A copy of the points to change; it is taken over if nothing is refused."""
-        with self.lock:
-            self._check_idle()
+        with self._idle():
             points = dict(self.points)
             yield points
-            self._take(replace(self.work, points=points))
+            self._commit(replace(self.work, points=points))
 
-    def _take(self, work: Work) -> None:
+    def _commit(self, work: Work) -> None:
         """Go on with it; what was can be undone."""
         self._undo, self._redo = [*self._undo[1 - MOST_UNDONE :], self.work], []
         self.work, self.revision = work, self.revision + 1
 
     def _exchange(self, source: list[Work], target: list[Work], word: str) -> None:
         """Go to the last work of ``source`` and remember the present one in ``target``."""
-        with self.lock:
-            self._check_idle()
+        with self._idle():
             if not source:
                 raise UserError(f"there is nothing to {word}", BUSY)
             now, other = self.points, source.pop()
@@ -322,9 +328,13 @@ class Session:
             points = {key: point.with_track_of(now.get(key)) for key, point in other.points.items()}
             self.work = replace(other, points=points)
 
-    def _check_idle(self) -> None:
-        if self.job.active:
-            raise UserError("points cannot be changed while they are being tracked: cancel first", BUSY)
+    @contextmanager
+    def _idle(self) -> Iterator[None]:
+        """Hold the lock for an edit."""
+        with self.lock:
+            if self.job.active:
+                raise UserError("points cannot be changed while they are being tracked: cancel first", BUSY)
+            yield
 
 
 class Sessions:
@@ -358,7 +368,7 @@ class Sessions:
             shutil.rmtree(folder, ignore_errors=True)
             raise
 
-    def add(self, clip: VideoFile, folder: Path) -> str:
+    def add(self, clip: UploadedVideo, folder: Path) -> str:
         """A session for a clip; returns its key."""
         key, session = token_urlsafe(24), Session(clip, folder)
         with self._lock:

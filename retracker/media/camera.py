@@ -42,7 +42,7 @@ def _captured(capture: cv2.VideoCapture, source: int | str, timeout_s: float | i
     """Ends with the stream. Raises ValueError if there is no frame at all, or a device stops sending, and
     TimeoutError if a stream has sent nothing for ``timeout_s``.
     """
-    start, count, name = 0.0, 0, shown(source)
+    start, count, name = 0.0, 0, source_name(source)
     while True:
         asked = time.monotonic()
         known, picture = capture.read()
@@ -81,7 +81,7 @@ def open_camera(source: int | str, timeout_s: float | int = 10.0) -> Iterator[Ca
         source = int(source)
     if timeout_s <= 0:
         raise ValueError(f"expected a timeout above 0 s, got {timeout_s:g}")
-    if isinstance(source, str) and is_file(source):
+    if isinstance(source, str) and not is_device(source) and "://" not in source:
         yield CameraStream(probe(source).fps, _played(source))
         return
     with _silence():
@@ -95,7 +95,7 @@ def open_camera(source: int | str, timeout_s: float | int = 10.0) -> Iterator[Ca
             capture = cv2.VideoCapture(source, cv2.CAP_FFMPEG, options)
     try:
         if not capture.isOpened():
-            raise ValueError(f"{shown(source)}: cannot be opened")
+            raise ValueError(f"{source_name(source)}: cannot be opened")
         yield CameraStream(capture.get(cv2.CAP_PROP_FPS), _captured(capture, source, timeout_s))
     finally:
         capture.release()
@@ -106,12 +106,7 @@ def is_device(source: int | str) -> bool:
     return isinstance(source, int) or source.startswith(DEVICES)
 
 
-def is_file(source: int | str) -> bool:
-    """Whether this names a file."""
-    return isinstance(source, str) and not is_device(source) and "://" not in source
-
-
-def shown(source: int | str) -> str:
+def source_name(source: int | str) -> str:
     """A source as people name it, without the password in a URL."""
     return f"camera {source}" if isinstance(source, int) else re.sub(r"//[^/@]*@", "//", source)
 

@@ -7,12 +7,10 @@ not from the centre of a pixel; in most it is the lower left corner.
 import json
 from collections.abc import Iterator
 from dataclasses import dataclass
-from pathlib import Path
 
 import numpy as np
 from jaxtyping import Float, Int
 
-from retracker.media.files import replacing
 from retracker.media.track_files import distinct_names
 from retracker.media.video import UNKNOWN_FPS
 from retracker.types import TrackResult
@@ -21,14 +19,8 @@ DIGITS = 4  # of px: finer than any track
 ESCAPED = str.maketrans({letter: f"\\{letter}" for letter in '\\"{}[]$'})  # of Tcl, in which Nuke writes
 # Nuke's columns of a track: type, whether it is saved, width, name.
 NUKE_COLUMNS = (
-    *(
-        "5 1 20 enable",
-        "3 1 75 name",
-        "2 1 58 track_x",
-        "2 1 58 track_y",
-        "2 1 63 offset_x",
-        "2 1 63 offset_y",
-    ),
+    *("5 1 20 enable", "3 1 75 name"),
+    *("2 1 58 track_x", "2 1 58 track_y", "2 1 63 offset_x", "2 1 63 offset_y"),
     *("4 1 27 T", "4 1 27 R", "4 1 27 S", "2 0 45 error", "1 1 0 error_min", "1 1 0 error_max"),
     *(f"1 1 0 {area}_{side}" for area in ("pattern", "search") for side in "xyrt"),
     "2 1 0 key_track",
@@ -58,12 +50,12 @@ class Keys:
         ]
 
 
-def write_after_effects(path: Path, result: TrackResult, video: str) -> None:  # noqa: ARG001
+def after_effects_lines(result: TrackResult, _video: str) -> list[str]:
     """Keyframes to be pasted onto a layer, or, of several points, onto as many layers.
 
     After Effects counts frames from 0 on and px from the upper left corner.
     """
-    height, width = film_size(result)
+    height, width = video_size(result)
     fps = (result.fps or float(UNKNOWN_FPS)) * stride_of(result)  # of the video, not of what was tracked
     about = {"Units Per Second": f"{fps:.6g}", "Source Width": width, "Source Height": height}
     about |= {"Source Pixel Aspect Ratio": 1, "Comp Pixel Aspect Ratio": 1}
@@ -76,25 +68,25 @@ def write_after_effects(path: Path, result: TrackResult, video: str) -> None:  #
             f"\t{t}\t{x:.{DIGITS}f}\t{y:.{DIGITS}f}\t0\t"
             for t, (x, y) in zip(keys.frames, keys.xy, strict=True)
         ]
-    write_text(path, [*lines, "", "", "End of Keyframe Data"])
+    return [*lines, "", "", "End of Keyframe Data"]
 
 
-def write_after_effects_script(path: Path, result: TrackResult, video: str) -> None:
+def after_effects_script_lines(result: TrackResult, video: str) -> list[str]:
     """A script that adds a null object for each point to the composition that is open."""
-    height, width = film_size(result)
+    height, width = video_size(result)
     points = [
         {"name": keys.name, "frames": keys.frames.tolist(), "xy": keys.xy.round(DIGITS).tolist()}
         for keys in visible_keys(result)
     ]
-    write_text(path, [AFTER_EFFECTS % (json.dumps(video), width, height, json.dumps(points))])
+    return [AFTER_EFFECTS % (json.dumps(video), width, height, json.dumps(points))]
 
 
-def write_nuke(path: Path, result: TrackResult, video: str) -> None:  # noqa: ARG001
+def nuke_lines(result: TrackResult, _video: str) -> list[str]:
     """A Tracker node. A track is switched off where its point is hidden.
 
     Nuke counts frames of films from 1 on and px from the lower left corner.
     """
-    height, _ = film_size(result)
+    height, _ = video_size(result)
     names = [column.split()[-1].replace("enable", "e") for column in NUKE_COLUMNS]  # that people see
     columns = " ".join(f"{{ {column} {name} 1 }}" for column, name in zip(NUKE_COLUMNS, names, strict=True))
     rows = []
@@ -107,15 +99,15 @@ def write_nuke(path: Path, result: TrackResult, video: str) -> None:  # noqa: AR
         name = keys.name.translate(ESCAPED)
         rows.append(f' {{ {{curve K {on}}} "{name}" {{curve L {x}}} {{curve L {y}}} {NUKE_REST} }}')
     tracks = [f"tracks {{ {{ 1 {len(NUKE_COLUMNS)} {len(rows)} }}", f"{{ {columns} }}", "{", *rows, "} }"]
-    write_text(path, ["Tracker4 {", "inputs 0", *tracks, "name ReTracker", "}"])
+    return ["Tracker4 {", "inputs 0", *tracks, "name ReTracker", "}"]
 
 
-def write_equalizer(path: Path, result: TrackResult, video: str) -> None:  # noqa: ARG001
+def equalizer_lines(result: TrackResult, _video: str) -> list[str]:
     """How many points; then of each its name, colour, number of keys, and the keys: frame, x, y.
 
     3DEqualizer counts frames from 1 on and px from the lower left corner.
     """
-    height, _ = film_size(result)
+    height, _ = video_size(result)
     points = list(visible_keys(result))
     lines = [str(len(points))]
     for keys in points:
@@ -124,22 +116,22 @@ def write_equalizer(path: Path, result: TrackResult, video: str) -> None:  # noq
             f"{t + 1} {x:.{DIGITS}f} {height - y:.{DIGITS}f}"
             for t, (x, y) in zip(keys.frames, keys.xy, strict=True)
         ]
-    write_text(path, lines)
+    return lines
 
 
-def write_blender(path: Path, result: TrackResult, video: str) -> None:
+def blender_lines(result: TrackResult, video: str) -> list[str]:
     """A script that adds the points to the movie clip as tracks; where a point is hidden, its marker is off.
 
     Blender counts frames from 1 on and shares of the picture's sides from the lower left corner.
     """
-    height, width = film_size(result)
+    height, width = video_size(result)
     points = []
     for keys in visible_keys(result):
         x, y = (keys.xy / (width, height) * (1, -1) + (0, 1)).round(8).T.tolist()
         markers = list(zip((keys.frames + 1).tolist(), x, y, strict=True))
         points.append((keys.name, markers, [run.stop + 1 for run in keys.runs]))
     rows = [f"    {ascii(point)}," for point in points]
-    write_text(path, [BLENDER % (ascii(str(video)), "\n".join(rows))])
+    return [BLENDER % (ascii(str(video)), "\n".join(rows))]
 
 
 def visible_keys(result: TrackResult) -> Iterator[Keys]:
@@ -153,7 +145,7 @@ def visible_keys(result: TrackResult) -> Iterator[Keys]:
             yield Keys(name=name, frames=frames[seen[:, n]], xy=tracks[seen[:, n], n], stride=stride)
 
 
-def film_size(result: TrackResult) -> tuple[int, int]:
+def video_size(result: TrackResult) -> tuple[int, int]:
     if result.size is None:
         raise ValueError("needs the size of the video's frames, which a .csv does not hold")
     return result.size
@@ -162,11 +154,6 @@ def film_size(result: TrackResult) -> tuple[int, int]:
 def stride_of(result: TrackResult) -> int:
     """Every how many frames of the video were tracked."""
     return 1 if result.frames is None or len(result.frames) < 2 else int(result.frames.diff().min())
-
-
-def write_text(path: Path, lines: list[str]) -> None:
-    with replacing(path) as partial:
-        partial.write_text("\n".join([*lines, ""]), encoding="utf-8", newline="\n")
 
 
 AFTER_EFFECTS = """\

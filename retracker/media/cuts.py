@@ -13,7 +13,7 @@ from retracker.types import Tracks
 
 WIDTH, HEIGHT = 64, 36  # px, of the small pictures that are compared
 TILE = (12, 16)  # px, rows and columns
-REACH = 8  # px by which a tile may have moved from a frame to the next: an eighth of the picture's width
+RADIUS = 8  # px by which a tile may have moved from a frame to the next: an eighth of the picture's width
 FLAT = 3.0  # grey levels; tiles with a smaller deviation look alike everywhere
 BINS = 8  # per channel
 # In real films without a cut the colours of neighbouring frames differ by 0.03, at most by 0.22; those of
@@ -62,7 +62,7 @@ def thumbnail(frame: UInt8[Tensor, "3 H W"]) -> UInt8[np.ndarray, "h w 3"]:
 
 def differ(one: UInt8[np.ndarray, "h w 3"], other: UInt8[np.ndarray, "h w 3"]) -> bool:
     """Whether two small pictures are of different shots."""
-    if 0.5 * np.abs(colours(one) - colours(other)).sum() < OTHER_COLOURS:
+    if 0.5 * np.abs(colour_histogram(one) - colour_histogram(other)).sum() < OTHER_COLOURS:
         return False
     return shared_structure(one, other) < SAME_STRUCTURE
 
@@ -70,25 +70,25 @@ def differ(one: UInt8[np.ndarray, "h w 3"], other: UInt8[np.ndarray, "h w 3"]) -
 def shared_structure(one: UInt8[np.ndarray, "h w 3"], other: UInt8[np.ndarray, "h w 3"]) -> float:
     """How well each of two small pictures is found near its place in the other, up to 1."""
     grey = [cv2.cvtColor(picture, cv2.COLOR_RGB2GRAY) for picture in (one, other)]
-    return min(found_again(*grey), found_again(*grey[::-1]))
+    return min(tile_correlation(*grey), tile_correlation(*grey[::-1]))
 
 
-def colours(picture: UInt8[np.ndarray, "h w 3"]) -> Float[np.ndarray, " bins"]:
+def colour_histogram(picture: UInt8[np.ndarray, "h w 3"]) -> Float[np.ndarray, " bins"]:
     """The share of the picture that has each colour."""
     counts = cv2.calcHist([picture], [0, 1, 2], None, 3 * [BINS], 3 * [0, 256])
     return counts.ravel() / picture[..., 0].size
 
 
-def found_again(one: UInt8[np.ndarray, "h w"], other: UInt8[np.ndarray, "h w"]) -> float:
+def tile_correlation(one: UInt8[np.ndarray, "h w"], other: UInt8[np.ndarray, "h w"]) -> float:
     """How well the tiles of one picture are found near their places in another: their mean correlation."""
-    padded = cv2.copyMakeBorder(other, REACH, REACH, REACH, REACH, cv2.BORDER_REPLICATE)
+    padded = cv2.copyMakeBorder(other, RADIUS, RADIUS, RADIUS, RADIUS, cv2.BORDER_REPLICATE)
     rows, columns = TILE
     best = []
     for y in range(0, HEIGHT, rows):
         for x in range(0, WIDTH, columns):
             tile = one[y : y + rows, x : x + columns]
             if tile.std() > FLAT:
-                near = padded[y : y + rows + 2 * REACH, x : x + columns + 2 * REACH]
+                near = padded[y : y + rows + 2 * RADIUS, x : x + columns + 2 * RADIUS]
                 best.append(cv2.matchTemplate(near, tile, cv2.TM_CCOEFF_NORMED).max())
     return float(np.mean(best)) if best else 1.0
 

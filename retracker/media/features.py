@@ -9,7 +9,7 @@ import torch.nn.functional as F
 from jaxtyping import Float, UInt8
 from torch import Tensor
 
-from retracker.media.files import BROKEN_ARCHIVE, existing_file, replacing
+from retracker.media.files import BROKEN_ARCHIVE, existing_file, write_npz
 from retracker.types import LocalFeatures
 
 CENTRE = 0.5  # what we call the centre of the upper-left pixel; detectors that report indices call it 0
@@ -65,18 +65,17 @@ def write_features(path: Path, features: LocalFeatures, *, binary: bool, image: 
     (N,G), descriptors (N,D), of which ``binary`` keeps the signs as bits (N,D/8), size (height, width).
     """
     descriptors = pack_bits(features.descriptors) if binary else features.descriptors.float()
-    with replacing(path) as partial:
-        np.savez_compressed(
-            partial,
-            keypoints=features.xy.cpu().numpy(),
-            geometry=features.geometry.cpu().numpy(),
-            descriptors=descriptors.cpu().numpy(),
-            binary=np.array(binary),
-            pixel_centre=np.array(CENTRE),
-            size=features.size.cpu().numpy(),
-            image=np.array(image),
-            detector=np.array(detector),
-        )
+    write_npz(
+        path,
+        keypoints=features.xy.cpu(),
+        geometry=features.geometry.cpu(),
+        descriptors=descriptors.cpu(),
+        binary=binary,
+        pixel_centre=CENTRE,
+        size=features.size.cpu(),
+        image=image,
+        detector=detector,
+    )
 
 
 def pack_bits(descriptors: Float[Tensor, "*B D"]) -> UInt8[Tensor, "*B bytes"]:

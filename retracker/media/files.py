@@ -7,6 +7,9 @@ import zlib
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
+from typing import Any
+
+import numpy as np
 
 # What zipfile raises of an archive that is broken, encrypted, or of a compression that it does not know.
 BROKEN_ARCHIVE = (zipfile.BadZipFile, zlib.error, EOFError, NotImplementedError, RuntimeError)
@@ -42,6 +45,29 @@ def replacing(path: str | Path) -> Iterator[Path]:
         os.replace(partial, path)
     finally:
         partial.unlink(missing_ok=True)
+
+
+def write_text(path: str | Path, text: str) -> None:
+    """Write a text file atomically, in UTF-8."""
+    with replacing(path) as partial:
+        partial.write_text(text, encoding="utf-8", newline="\n")
+
+
+def write_npz(path: str | Path, **arrays: Any) -> None:
+    """Write a compressed .npz atomically; entries that are None are left out."""
+    with replacing(path) as partial:
+        np.savez_compressed(partial, **{name: array for name, array in arrays.items() if array is not None})
+
+
+@contextmanager
+def open_npz(path: str | Path, expected: str) -> Iterator[np.lib.npyio.NpzFile]:
+    """The arrays of an .npz. Errors of its content, also in the body, become "holds no <expected>"."""
+    file = existing_file(path)
+    try:
+        with archive_read(), np.load(file, allow_pickle=False) as archive:
+            yield archive
+    except (ValueError, KeyError, TypeError, *BROKEN_ARCHIVE) as error:
+        raise ValueError(f"{path}: holds no {expected} ({error})") from error
 
 
 def existing_file(path: str | Path) -> Path:

@@ -2,7 +2,6 @@
 
 import csv
 import importlib
-import importlib.util
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import replace
 from itertools import chain, count
@@ -14,34 +13,24 @@ import torch
 from jaxtyping import Float, Float64, Int, Int64, UInt8
 from torch import Tensor
 
-from retracker.media.files import BROKEN_ARCHIVE, archive_read, existing_file, replacing
+from retracker.media.files import existing_file, open_npz, replacing, write_npz
 from retracker.media.text_tables import NumberTable, guarded, read_number_table
 from retracker.types import TrackResult
 
 COLUMNS = ("frame", "id", "x", "y", "visible", "confidence", "time")
 NAME = "name"  # the column behind them, if points have names
-# What numpy, zipfile and csv raise for a file that is broken, or something else.
-UNREADABLE = (ValueError, KeyError, TypeError, *BROKEN_ARCHIVE, csv.Error)
 ARRAYS = "tracks visible confidence queries fps times frames ids size labelled located".split()  # of an .npz
 SCORER = "retracker"  # DeepLabCut's word for who has labelled
-WHOLE = 2**53  # above, a float is no sure count
+MAX_EXACT_INT = 2**53  # in float64
 MOST_ENTRIES = 20_000_000  # frames times points of tracks that are nearly all missing
 TRAIL = 12  # frames
 JPEG_QUALITY = 85
 
 
-def write_tracks_npz(
-    path: Path, result: TrackResult, queries: Float[Tensor, "N 3"] | None, video: str
-) -> None:
-    """All that is known of a result: tracks, visible, confidence, queries (t,x,y), fps, times (s) and numbers
-    of the frames, ids and names of the points, size (height,width), and the video's name."""
-    arrays: dict[str, Any] = {"video": np.array(video)}
-    for name in ("tracks", "visible", "confidence", "fps", "times", "frames", "ids", "names", "size"):
-        arrays[name] = getattr(result, name)
-    arrays["queries"] = queries
-    known: dict[str, Any] = {name: np.asarray(value) for name, value in arrays.items() if value is not None}
-    with replacing(path) as partial:
-        np.savez_compressed(partial, **known)
+def write_tracks_npz(path: Path, result: TrackResult, video: str) -> None:
+    """The fields of a result that are known, and the video's name."""
+    names = ("tracks", "visible", "confidence", "fps", "times", "frames", "ids", "names", "size", "queries")
+    write_npz(path, video=video, **{name: getattr(result, name) for name in names})
 
 
 def write_tracks_csv(
@@ -63,12 +52,12 @@ def write_tracks_csv(
         writer.writerow((*COLUMNS, *measured, *([] if result.names is None else [NAME])))
         for t, (frame, tracks, visible, confidence) in enumerate(_frames(result)):
             time = "" if result.times is None else repr(result.times[t].item())
-            for point, xy, is_visible, sure, more, name in zip(
+            for point, xy, is_visible, score, more, name in zip(
                 ids, tracks, visible, confidence, values[t, :, 1:], names, strict=True
             ):
                 x, y = ("", "") if np.isnan(xy).any() else xy
                 further = ["" if np.isnan(value) else f"{value:.6g}" for value in more]
-                writer.writerow((frame, point, x, y, int(is_visible), sure, time, *further, *name))
+                writer.writerow((frame, point, x, y, int(is_visible), score, time, *further, *name))
 
 
 def write_tracks_deeplabcut(path: Path, result: TrackResult) -> None:
@@ -84,7 +73,7 @@ def write_tracks_deeplabcut(path: Path, result: TrackResult) -> None:
         writer.writerow(["coords", *["x", "y", "likelihood"] * result.tracks.shape[1]])
         for frame, tracks, _, confidence in _frames(result):
             cells = zip(tracks, confidence, strict=True)
-            writer.writerow([frame, *[cell for (x, y), sure in cells for cell in (x - 0.5, y - 0.5, sure)]])
+            writer.writerow([frame, *[cell for (x, y), score in cells for cell in (x - 0.5, y - 0.5, score)]])
 
 
 def distinct_names(result: TrackResult) -> list[str]:
@@ -110,10 +99,8 @@ def read_tracks(path: str | Path) -> TrackResult:
         return _read_csv(file)
     if file.suffix.lower() != ".npz":
         raise ValueError(f"{path}: expected tracks in a .npz or a .csv file")
-    try:
-        return _read_npz(file)
-    except UNREADABLE as error:
-        raise ValueError(f"{path}: holds no tracks of retracker ({error})") from error
+    with open_npz(path, "tracks of retracker") as archive:
+        return _read_npz(archive)
 
 
 def evenly_spaced(result: TrackResult) -> TrackResult:
@@ -132,7 +119,7 @@ def evenly_spaced(result: TrackResult) -> TrackResult:
         spread[name][place] = values
     if result.times is not None:
         spread["times"] = torch.from_numpy(np.interp(frames, known, result.times.numpy()))
-    return _resting(replace(result, **spread))
+    return _fill_gaps(replace(result, **spread))
 
 
 def _frames(result: TrackResult) -> Iterator[tuple[int, np.ndarray, np.ndarray, np.ndarray]]:
@@ -142,10 +129,9 @@ def _frames(result: TrackResult) -> Iterator[tuple[int, np.ndarray, np.ndarray, 
     return zip(numbers, *(values.numpy() for values in answers), strict=True)
 
 
-def _read_npz(path: Path) -> TrackResult:
-    with archive_read(), np.load(path, allow_pickle=False) as archive:
-        stored = {name: torch.from_numpy(archive[name]) for name in archive.files if name in ARRAYS}
-        names = tuple(map(str, archive["names"])) if "names" in archive.files else None
+def _read_npz(archive: Mapping[str, np.ndarray]) -> TrackResult:
+    stored = {name: torch.from_numpy(archive[name]) for name in ARRAYS if name in archive}
+    names = tuple(map(str, archive["names"])) if "names" in archive else None
     tracks, visible = stored["tracks"].float(), stored["visible"].bool()
     # Labels have no confidence, but may say where visibility (labelled) and position (located) are known.
     visible = visible & stored.get("labelled", visible).bool()
@@ -160,18 +146,13 @@ def _read_npz(path: Path) -> TrackResult:
     if "located" in stored:
         tracks = tracks.where(stored["located"].bool()[..., None], torch.nan)
     known: dict[str, Any] = {"names": names}
-    for name, kind in (
-        ("times", torch.double),
-        ("queries", torch.double),
-        ("frames", torch.long),
-        ("ids", torch.long),
-    ):
-        known[name] = stored[name].to(kind) if name in stored else None
+    known |= {name: stored[name].double() for name in ("times", "queries") if name in stored}
+    known |= {name: stored[name].long() for name in ("frames", "ids") if name in stored}
     if "size" in stored:
         height, width = stored["size"].tolist()
         known["size"] = int(height), int(width)
     fps = float(stored["fps"]) if "fps" in stored else None
-    return _resting(TrackResult(tracks=tracks, visible=visible, confidence=confidence, fps=fps, **known))
+    return _fill_gaps(TrackResult(tracks=tracks, visible=visible, confidence=confidence, fps=fps, **known))
 
 
 def _read_csv(path: Path) -> TrackResult:
@@ -181,8 +162,8 @@ def _read_csv(path: Path) -> TrackResult:
     unknown = np.full(len(table.lines), np.nan)
     frame, point, x, y, visible, confidence, time = (table.columns.get(name, unknown) for name in COLUMNS)
     for name, fine, what in (
-        ("frame", (frame % 1 == 0) & (abs(frame) < WHOLE), "a whole number"),
-        ("id", (point % 1 == 0) & (abs(point) < WHOLE), "a whole number"),
+        ("frame", (frame % 1 == 0) & (abs(frame) < MAX_EXACT_INT), "a whole number"),
+        ("id", (point % 1 == 0) & (abs(point) < MAX_EXACT_INT), "a whole number"),
         ("x", ~np.isinf(x), "a finite number"),
         ("y", ~np.isinf(y), "a finite number"),
         ("confidence", ~((confidence < 0) | (confidence > 1)), "0 to 1"),
@@ -198,14 +179,14 @@ def _read_csv(path: Path) -> TrackResult:
     times[t[~np.isnan(time)]] = time[~np.isnan(time)]
     entries = np.stack([x, y, visible, np.where(np.isnan(confidence), visible > 0.5, confidence)], axis=-1)
     grid = torch.from_numpy(np.where(row[..., None] < 0, np.nan, entries[row]))  # T N 4
-    return _resting(
+    return _fill_gaps(
         TrackResult(
             tracks=grid[..., :2].float(),
             visible=grid[..., 2] > 0.5,
             confidence=grid[..., 3].float(),
             times=None if np.isnan(times).any() else torch.from_numpy(times),
-            frames=_unless_counted(frames),
-            ids=_unless_counted(points),
+            frames=_unless_consecutive(frames),
+            ids=_unless_consecutive(points),
             names=_names(path, table, n),
         )
     )
@@ -221,7 +202,7 @@ def _names(path: Path, table: NumberTable, n: Int64[np.ndarray, " L"]) -> tuple[
     return tuple(named.get(point, ("", 0))[0] for point in range(n.max() + 1)) if named else None
 
 
-def _unless_counted(numbers: Float64[np.ndarray, " L"]) -> Int[Tensor, " L"] | None:
+def _unless_consecutive(numbers: Float64[np.ndarray, " L"]) -> Int[Tensor, " L"] | None:
     """None for all from 0 on."""
     return None if np.array_equal(numbers, np.arange(len(numbers))) else torch.from_numpy(numbers).long()
 
@@ -245,7 +226,7 @@ def _rows_by_frame_and_point(
     return row
 
 
-def _resting(result: TrackResult) -> TrackResult:
+def _fill_gaps(result: TrackResult) -> TrackResult:
     """Where a position is not finite: hidden, with confidence 0, at the last known one, or else the first."""
     known = result.tracks.isfinite().all(-1)
     if known.all():
@@ -261,12 +242,6 @@ def _resting(result: TrackResult) -> TrackResult:
     )
 
 
-def check_rerun() -> None:
-    """Raise ValueError if the package is not installed."""
-    if importlib.util.find_spec("rerun") is None:
-        raise ValueError("--save rrd: needs the package rerun (pip install rerun-sdk)")
-
-
 def write_rrd(
     path: Path,
     result: TrackResult,
@@ -275,7 +250,6 @@ def write_rrd(
 ) -> None:
     """Tracks on their video for rerun's viewer: frames, visible points apart from hidden ones, with their
     confidence, and trails, on timelines of frames and, if known, seconds. Positions are raster px."""
-    check_rerun()
     rerun = importlib.import_module("rerun")
     tracks, born, names = result.tracks.numpy(), result.first_frame.numpy(), result.labels
     with replacing(path) as partial, rerun.RecordingStream("retracker") as recording:

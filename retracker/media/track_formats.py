@@ -3,20 +3,14 @@
 import importlib
 import importlib.util
 from collections.abc import Callable
-from dataclasses import dataclass
 from pathlib import Path
 from types import MappingProxyType
+from typing import NamedTuple
 
 import numpy as np
 
-from retracker.media.compositing import (
-    write_after_effects,
-    write_after_effects_script,
-    write_blender,
-    write_equalizer,
-    write_nuke,
-)
-from retracker.media.files import replacing
+from retracker.media import compositing
+from retracker.media.files import replacing, write_text
 from retracker.media.track_files import (
     distinct_names,
     write_tracks_csv,
@@ -28,15 +22,62 @@ from retracker.types import TrackResult
 PIXEL_CENTRE = 0.5  # of the upper-left pixel, which SLEAP calls (0, 0)
 
 
-def check_sleap() -> None:
-    """Raise ValueError if the package is not installed."""
-    if importlib.util.find_spec("sleap_io") is None:
-        raise ValueError("--save slp: needs the package sleap-io (pip install sleap-io)")
+class TrackFormat(NamedTuple):
+    ending: str  # of the file's name
+    title: str  # in the demo's menu
+    lines: Callable[[TrackResult, str], list[str]] | None = None  # of a text format, given the video's name
+
+
+TRACK_FORMATS = MappingProxyType(
+    {
+        "npz": TrackFormat(".npz", "NumPy arrays"),
+        "csv": TrackFormat(".csv", "table (CSV, for Excel)"),
+        "deeplabcut": TrackFormat("_deeplabcut.csv", "DeepLabCut"),
+        "slp": TrackFormat(".slp", "SLEAP"),
+        "aftereffects": TrackFormat(
+            "_aftereffects.txt", "After Effects keyframes", compositing.after_effects_lines
+        ),
+        "jsx": TrackFormat(".jsx", "After Effects script", compositing.after_effects_script_lines),
+        "nuke": TrackFormat(".nk", "Nuke", compositing.nuke_lines),
+        "3dequalizer": TrackFormat("_3de.txt", "3DEqualizer", compositing.equalizer_lines),
+        "blender": TrackFormat("_blender.py", "Blender", compositing.blender_lines),
+        "mp4": TrackFormat(".mp4", "film with the tracks (MP4)"),
+        "rrd": TrackFormat(".rrd", "rerun"),
+    }
+)
+WITH_VIDEO = ("mp4", "rrd")  # formats that also hold the frames
+PACKAGES = {"slp": ("sleap_io", "sleap-io"), "rrd": ("rerun", "rerun-sdk")}  # optional: module, name on PyPI
+
+
+def is_installed(kind: str) -> bool:
+    """Whether the package that a format needs, if any, is installed."""
+    return kind not in PACKAGES or importlib.util.find_spec(PACKAGES[kind][0]) is not None
+
+
+def check_installed(kind: str) -> None:
+    if not is_installed(kind):
+        _, package = PACKAGES[kind]
+        raise ValueError(f"--save {kind}: needs the package {package} (pip install {package})")
+
+
+def write_tracks(path: Path, result: TrackResult, kind: str, video: str = "") -> None:
+    """Write a format that holds no frames. Raises ValueError if the result lacks what it needs."""
+    if kind == "npz":
+        write_tracks_npz(path, result, video)
+    elif kind == "csv":
+        write_tracks_csv(path, result)
+    elif kind == "deeplabcut":
+        write_tracks_deeplabcut(path, result)
+    elif kind == "slp":
+        write_sleap(path, result, video)
+    else:
+        lines = TRACK_FORMATS[kind].lines
+        assert lines is not None, f"{kind} needs frames"
+        write_text(path, "\n".join(lines(result, video)) + "\n")
 
 
 def write_sleap(path: Path, result: TrackResult, video: str) -> None:
     """One predicted instance in each frame, whose nodes are the points; hidden ones are missing."""
-    check_sleap()
     sleap = importlib.import_module("sleap_io")
     skeleton = sleap.Skeleton(distinct_names(result))
     film, animal = sleap.Video(video, open_backend=False), sleap.Track("animal")
@@ -51,47 +92,3 @@ def write_sleap(path: Path, result: TrackResult, video: str) -> None:
     labels = sleap.Labels(labelled, videos=[film], skeletons=[skeleton], tracks=[animal])
     with replacing(path) as partial:
         sleap.save_slp(labels, str(partial), verbose=False)
-
-
-@dataclass(frozen=True, kw_only=True)
-class TrackFormat:
-    """A kind of file."""
-
-    ending: str  # of its name
-    title: str  # for people who choose one
-    write: Callable[[Path, TrackResult, str], None]  # the last is the video's name
-    package: str = "retracker"  # which has to be installed
-
-
-TRACK_FORMATS: MappingProxyType[str, TrackFormat] = MappingProxyType(
-    {
-        "npz": TrackFormat(
-            ending=".npz",
-            title="NumPy arrays",
-            write=lambda path, result, video: write_tracks_npz(path, result, result.queries, video),
-        ),
-        "csv": TrackFormat(
-            ending=".csv", title="table (CSV)", write=lambda path, result, _: write_tracks_csv(path, result)
-        ),
-        "deeplabcut": TrackFormat(
-            ending="_deeplabcut.csv",
-            title="DeepLabCut",
-            write=lambda path, result, _: write_tracks_deeplabcut(path, result),
-        ),
-        "slp": TrackFormat(ending=".slp", title="SLEAP", write=write_sleap, package="sleap_io"),
-        "aftereffects": TrackFormat(
-            ending="_aftereffects.txt", title="After Effects keyframes", write=write_after_effects
-        ),
-        "jsx": TrackFormat(ending=".jsx", title="After Effects script", write=write_after_effects_script),
-        "nuke": TrackFormat(ending=".nk", title="Nuke", write=write_nuke),
-        "3dequalizer": TrackFormat(ending="_3de.txt", title="3DEqualizer", write=write_equalizer),
-        "blender": TrackFormat(ending="_blender.py", title="Blender", write=write_blender),
-    }
-)
-
-
-def write_tracks(path: Path, result: TrackResult, kind: str, video: str = "") -> None:
-    """Write one of ``TRACK_FORMATS``. Raises ValueError for another, or if the result lacks what it needs."""
-    if kind not in TRACK_FORMATS:
-        raise ValueError(f"expected one of {', '.join(TRACK_FORMATS)}, got {kind!r}")
-    TRACK_FORMATS[kind].write(path, result, video)

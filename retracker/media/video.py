@@ -33,7 +33,7 @@ CONSTANT_QUALITY = "18"  # x264's scale, lower is better; at 18 most people see 
 SEEK_BEHIND = 30  # frames: these are decoded sooner than a key frame is found
 # Not VP8, which hides frames, nor MPEG-4, which packs two in one.
 ONE_FRAME_A_PACKET = tuple("apng av1 ffv1 h264 hevc libdav1d mjpeg mpeg1video mpeg2video prores vp9".split())
-NO_FILM = Disposition.attached_pic | Disposition.timed_thumbnails
+STILL_IMAGE = Disposition.attached_pic | Disposition.timed_thumbnails
 LOOK_AHEAD = 20  # packets: two films in one file have some of both there, a poster beside a film is one
 LONGEST_GAP = 10.0  # s: where streams may begin anew, FFmpeg takes a longer one for another recording
 BT_709 = 1  # the code of that standard's matrix, primaries and transfer curve: what browsers assume
@@ -92,7 +92,7 @@ def probe(path: str | Path) -> VideoInfo:
     with closing(_decode(path)) as frames:
         stream, first, _ = next(frames)
         height, width, aspect = first.height, first.width, stream.sample_aspect_ratio or SQUARE
-        if _turn(first)[0]:
+        if _orientation(first)[0]:
             height, width, aspect = width, height, 1 / aspect
         return VideoInfo(
             height=height,
@@ -104,31 +104,30 @@ def probe(path: str | Path) -> VideoInfo:
 
 
 def count_frames(path: str | Path) -> int:
-    """Count a video's frames by walking through its packets, without decoding more than the first."""
+    """The number of frames, without decoding more than the first."""
+    return scan_packets(path)[0]
+
+
+def scan_packets(path: str | Path) -> tuple[int, list[float] | None]:
+    """The number of frames and their presentation times (s), which are None if packets do not have them."""
     with closing(_decode(path)) as frames:
         lost, first = next((t, frame) for t, (_, frame, repeated) in enumerate(frames) if not repeated)
     with _open(path) as (container, stream):
         packets = _packets(container.demux(stream))
-        return len(packets) - max(0, _num_undecodable(_presentation_times(stream, packets), first) - lost)
+        times = _presentation_times(stream, packets)
+        skipped = max(0, _num_undecodable(times, first) - lost)
+        if stream.time_base is None or container.format.name == "avi":  # AVI stores only the order
+            return len(packets) - skipped, None
+        return len(packets) - skipped, [float(ticks * stream.time_base) for ticks in times[skipped:]] or None
 
 
-def frame_times(path: str | Path) -> list[float] | None:
-    """When each frame is shown (s), without decoding more than the first; None if packets do not tell."""
-    with closing(_decode(path)) as frames:
-        lost, first = next((t, frame) for t, (_, frame, repeated) in enumerate(frames) if not repeated)
-    with _open(path) as (container, stream):
-        times = _presentation_times(stream, _packets(container.demux(stream)))
-        if stream.time_base is None or container.format.name == "avi":  # which knows the order alone
-            return None
-        shown = times[max(0, _num_undecodable(times, first) - lost) :]
-        return [float(ticks * stream.time_base) for ticks in shown] or None
-
-
-def write_video(path: str | Path, frames: UInt8[Tensor, "T 3 H W"], fps: float | int) -> None:
-    """Write frames as H.264 in MP4, so that browsers play it."""
+def write_video(
+    path: str | Path, frames: Iterable[Tensor], fps: float | int, times: Sequence[float] | None = None
+) -> None:
+    """Write RGB frames (3, H, W) as H.264 in MP4; ``times`` (s) are for a variable frame rate."""
     with VideoWriter(path, fps) as writer:
-        for frame in frames:
-            writer.write(frame)
+        for t, frame in enumerate(frames):
+            writer.write(frame, None if times is None else times[t])
 
 
 class VideoWriter:
@@ -351,10 +350,10 @@ def _open(path: str | Path) -> Iterator[tuple[av.container.InputContainer, av.Vi
                 raise ValueError(f"{path}: cannot be read as a video (it is text)")
             if not container.streams.video:
                 raise ValueError(f"{path}: holds no video stream")
-            films = [stream for stream in container.streams.video if not stream.disposition & NO_FILM]
+            films = [stream for stream in container.streams.video if not stream.disposition & STILL_IMAGE]
             if not films:
                 raise ValueError(f"{path}: holds no film, only a still picture (a cover or a thumbnail)")
-            film = films[0] if len(films) == 1 else _main_film(name, films)
+            film = films[0] if len(films) == 1 else _main_stream(name, films)
             if film.codec_context is None:
                 raise ValueError(f"{path}: its video codec is not known")
             yield container, film
@@ -366,7 +365,7 @@ def _open(path: str | Path) -> Iterator[tuple[av.container.InputContainer, av.Vi
         raise ValueError(f"{path}: cannot be read as a video ({reason})") from error
 
 
-def _main_film(name: str, films: list[av.VideoStream]) -> av.VideoStream:
+def _main_stream(name: str, films: list[av.VideoStream]) -> av.VideoStream:
     """The stream that moves, if only one does; else that marked as default, or the largest."""
     with av.open(name) as ahead:
         packets = islice(ahead.demux(ahead.streams.video), LOOK_AHEAD)
@@ -417,7 +416,7 @@ def _rate(stream: av.VideoStream) -> Fraction:
     return rate or stream.guessed_rate or UNKNOWN_FPS
 
 
-def _turn(frame: av.VideoFrame) -> tuple[bool, int, int]:
+def _orientation(frame: av.VideoFrame) -> tuple[bool, int, int]:
     """How to show a frame: whether rows are columns, then the steps along its height and its width.
 
     Cameras film sideways or mirrored and say so; other angles are rounded to right ones.
@@ -433,6 +432,6 @@ def _turn(frame: av.VideoFrame) -> tuple[bool, int, int]:
 def _to_tensor(frame: av.VideoFrame, colours: VideoReformatter) -> UInt8[Tensor, "3 H W"]:
     """A frame upright and in RGB."""
     pixels = colours.reformat(frame, format="rgb24").to_ndarray()  # H W 3
-    sideways, down, right = _turn(frame)
+    sideways, down, right = _orientation(frame)
     upright = (pixels.swapaxes(0, 1) if sideways else pixels)[::down, ::right]
     return torch.from_numpy(np.ascontiguousarray(upright.transpose(2, 0, 1)))

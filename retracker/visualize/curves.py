@@ -11,7 +11,7 @@ from pathlib import Path
 from matplotlib import style
 from matplotlib.axes import Axes
 from matplotlib.figure import Figure
-from matplotlib.ticker import FixedLocator, NullLocator, PercentFormatter
+from matplotlib.ticker import NullLocator, PercentFormatter
 
 from retracker.media.files import replacing
 
@@ -109,7 +109,6 @@ def draw_panel(axes: Axes, panel: Panel) -> None:
         axes.set_xscale("log", base=2)
     every = next(step for step in STEPS if len(numbers) <= MOST_TICKS * step)
     ticks = numbers[every - 1 :: every]
-    axes.xaxis.set_major_locator(FixedLocator(ticks))
     axes.xaxis.set_minor_locator(NullLocator())
     axes.set_xticks(ticks, [f"{tick:g}" for tick in ticks])
     axes.set_title(panel.title, fontsize=11, loc="left")

@@ -17,7 +17,7 @@ PANEL = (24, 24, 28)  # below text, and between pictures in a grid
 GAP_PX = 8  # between pictures
 LUMA = np.array([0.299, 0.587, 0.114])
 DARK = 105.0  # luma below which a colour needs a light rim to stand out from a dark picture
-FINER = 2  # marks are drawn at so many times the size, and then averaged
+SUPERSAMPLE = 2  # marks are drawn at so many times the size, and then averaged
 SHIFT = 4  # bits of OpenCV's coordinates below a pixel
 FAR_PX = 30_000.0  # positions beyond it are as good as there
 RIM, RIM_OPACITY = 0.3, 0.7  # of a mark: width as a share of its radius
@@ -161,7 +161,9 @@ class Layer:
 
     def __init__(self, height: int, width: int) -> None:
         self.size = (height, width)
-        self._sheet = np.zeros((FINER * height, FINER * width, 4), np.uint8)  # RGB times opacity, opacity
+        self._sheet = np.zeros(
+            (SUPERSAMPLE * height, SUPERSAMPLE * width, 4), np.uint8
+        )  # RGB times opacity, opacity
 
     def lines(
         self,
@@ -176,12 +178,12 @@ class Layer:
         order = np.argsort(opacity, kind="stable")
         places = _fixed(ends)[order].tolist()
         colours = np.broadcast_to(colour, (len(ends), 3))
-        coats = [(radius, opacity, colours)]
+        passes = [(radius, opacity, colours)]
         if rim:
-            coats.insert(0, (radius + rim, LINE_RIM_OPACITY * opacity, _rims(colours)))
-        for half, share, tint in coats:
-            widths = (2 * FINER * half[order] - 1).round().clip(min=1).astype(int).tolist()
-            inks = _inks(tint, share)[order].tolist()
+            passes.insert(0, (radius + rim, LINE_RIM_OPACITY * opacity, _rims(colours)))
+        for half, share, tint in passes:
+            widths = (2 * SUPERSAMPLE * half[order] - 1).round().clip(min=1).astype(int).tolist()
+            inks = _premultiplied(tint, share)[order].tolist()
             for (start, end), width, ink in zip(places, widths, inks, strict=True):
                 cv2.line(self._sheet, start, end, ink, width, cv2.LINE_AA, SHIFT)
 
@@ -216,9 +218,9 @@ class Layer:
     ) -> None:
         """A disc, or a ring of half a width."""
         centre = _fixed(np.asarray(xy, float)).tolist()
-        thickness = -1 if half is None else max(1, round(2 * FINER * half - 1))
-        reach = round((FINER * radius - (0.25 if half is None else 0)) * 2**SHIFT)
-        ink = _inks(colour, np.array(opacity)).tolist()
+        thickness = -1 if half is None else max(1, round(2 * SUPERSAMPLE * half - 1))
+        reach = round((SUPERSAMPLE * radius - (0.25 if half is None else 0)) * 2**SHIFT)
+        ink = _premultiplied(colour, np.array(opacity)).tolist()
         cv2.circle(self._sheet, centre, reach, ink, thickness, cv2.LINE_AA, SHIFT)
 
     def onto(self, image: UInt8[np.ndarray, "h w 3"]) -> UInt8[np.ndarray, "h w 3"]:
@@ -255,10 +257,12 @@ def link_views(
 
 def _fixed(xy: Float[np.ndarray, "*B 2"]) -> np.ndarray:
     """Raster px in OpenCV's fixed-point coordinates, which count from the centre of a pixel."""
-    return ((FINER * xy.clip(-FAR_PX, FAR_PX) - 0.5) * 2**SHIFT).round().astype(int)
+    return ((SUPERSAMPLE * xy.clip(-FAR_PX, FAR_PX) - 0.5) * 2**SHIFT).round().astype(int)
 
 
-def _inks(colour: Float[np.ndarray, "*B 3"], opacity: Float[np.ndarray, "*B"]) -> Float[np.ndarray, "*B 4"]:
+def _premultiplied(
+    colour: Float[np.ndarray, "*B 3"], opacity: Float[np.ndarray, "*B"]
+) -> Float[np.ndarray, "*B 4"]:
     share = np.asarray(opacity)[..., None]
     return np.concatenate([colour * share, 255 * share], axis=-1)
 

@@ -61,7 +61,7 @@ class SideBySide:
                 ends = np.stack([painter.scene.tracks[t, known], self.truth.scene.tracks[t, known]], axis=1)
                 width = max(0.8, mark_size(*layer.size) / 5)
                 layer.lines(ends, np.array([width]), np.array([0.95]), ERROR_COLOUR[None])
-            tiles.append(_titled(painter.explained(layer.onto(canvas), t), title))
+            tiles.append(_titled(painter.annotate(layer.onto(canvas), t), title))
         if self.truth is not None:
             tiles.append(_titled(to_array(self.truth.draw(image, t)), "truth"))
         return to_image(in_grid(tiles))

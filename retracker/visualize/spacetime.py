@@ -16,17 +16,17 @@ from retracker.visualize.tracks import TrackPainter
 
 TURNS = (0.0, 80.0)  # degrees that can be looked at: at 90, sheets are lines
 DEPTH = 2.0  # of the block along time, in longer sides of a frame
-AWAY = 6.0  # of the eye from its middle, in the same
+DISTANCE = 6.0  # of the eye from its middle, in the same
 TILT = 10.0  # degrees from which one looks down
 MARGIN_PX = 16
-FINER = 2  # sheets are drawn at so many times the size, and then averaged
+SUPERSAMPLE = 2  # sheets are drawn at so many times the size, and then averaged
 STEPS = 120  # of a path between two sheets, at most: more would lie within a pixel
 PATH, FAINT = 0.45, 0.25  # of a path: half its width in radii of a mark; how faint it is where it is hidden
 EDGE_COLOUR = np.array([96.0, 96.0, 104.0])
 
 
 @dataclass(frozen=True, kw_only=True)
-class Eye:
+class Viewpoint:
     """From where the block is seen, and how what is seen comes onto the picture."""
 
     turn: float  # degrees about the vertical axis: at 0 one looks along time
@@ -39,7 +39,7 @@ class Eye:
         x, y, time = places[..., 0], places[..., 1], places[..., 2]
         across, along = x * cos(yaw) + time * sin(yaw), time * cos(yaw) - x * sin(yaw)
         down, far = y * cos(pitch) - along * sin(pitch), along * cos(pitch) + y * sin(pitch)
-        scale = self.zoom * AWAY / (AWAY + far)
+        scale = self.zoom * DISTANCE / (DISTANCE + far)
         return np.stack([across, down], axis=-1) * scale[..., None] + np.array(self.middle), scale
 
 
@@ -63,7 +63,7 @@ class SpaceTime:
         self._high, self._wide = self._sheets[0].shape[:2]
         # An eye that has the whole block in view from all turns.
         both_ends = np.concatenate([self._corners(int(self.times[end])) for end in (0, -1)])
-        views = [Eye(turn=turn).project(both_ends)[0] for turn in np.linspace(*turns, 17).tolist()]
+        views = [Viewpoint(turn=turn).project(both_ends)[0] for turn in np.linspace(*turns, 17).tolist()]
         low, high = np.concatenate(views).min(0), np.concatenate(views).max(0)
         self._zoom = float((longest - 2 * MARGIN_PX) / (high - low).max())
         size = 2 * np.ceil((self._zoom * (high - low) + 2 * MARGIN_PX) / 2)  # even, for video encoders
@@ -72,12 +72,12 @@ class SpaceTime:
 
     def draw(self, turn: float) -> UInt8[Tensor, "3 h w"]:
         """The block from an angle within ``turns``: what is farther off first, so that sheets hide it."""
-        eye = Eye(turn=turn, zoom=self._zoom, middle=(float(self._middle[0]), float(self._middle[1])))
+        eye = Viewpoint(turn=turn, zoom=self._zoom, middle=(float(self._middle[0]), float(self._middle[1])))
         canvas = np.full((*self.size, 3), 255, np.uint8)
         at = self._time(self.times)
         parts = [(t, self._with_sheet, k) for k, t in enumerate(at)]
         parts += [(t, self._with_paths, k) for k, t in enumerate((at[:-1] + at[1:]) / 2)]
-        eye_time = -AWAY * cos(radians(turn)) * cos(radians(TILT))
+        eye_time = -DISTANCE * cos(radians(turn)) * cos(radians(TILT))
         for _, add, k in sorted(parts, key=lambda part: -abs(part[0] - eye_time)):
             canvas = add(canvas, eye, k)
         return to_image(self.painter.with_legend(canvas))
@@ -99,7 +99,7 @@ class SpaceTime:
         w, h = float(self._wide), float(self._high)
         return self._placed(np.array([[0.0, 0.0], [w, 0.0], [w, h], [0.0, h]]), np.array([frame]))
 
-    def _with_sheet(self, canvas: UInt8[np.ndarray, "h w 3"], eye: Eye, index: int) -> np.ndarray:
+    def _with_sheet(self, canvas: UInt8[np.ndarray, "h w 3"], eye: Viewpoint, index: int) -> np.ndarray:
         """The canvas with one frame, its outline, and the points' marks."""
         frame = int(self.times[index])
         corners, _ = eye.project(self._corners(frame))
@@ -114,7 +114,7 @@ class SpaceTime:
         layer.points(places, scene.visible[frame, shown], colours, radius, style.hidden)
         return layer.onto(_with_warped(canvas, self._sheets[index], corners))
 
-    def _with_paths(self, canvas: UInt8[np.ndarray, "h w 3"], eye: Eye, index: int) -> np.ndarray:
+    def _with_paths(self, canvas: UInt8[np.ndarray, "h w 3"], eye: Viewpoint, index: int) -> np.ndarray:
         """The canvas with the paths from one sheet to the next."""
         scene, style = self.painter.scene, self.painter.style
         first, last = self.times[index], self.times[index + 1]
@@ -162,14 +162,16 @@ def _with_warped(
     low = np.floor(corners.min(0)).astype(int)
     width, height = (np.ceil(corners.max(0)).astype(int) - low).tolist()
     # No larger than it is drawn: a warp that reduces skips pixels, and what turns would flicker.
-    top, right, bottom, left = FINER * np.hypot(*(np.roll(corners, -1, axis=0) - corners).T)
+    top, right, bottom, left = SUPERSAMPLE * np.hypot(*(np.roll(corners, -1, axis=0) - corners).T)
     wide = min(sheet.shape[1], max(1, round(max(top, bottom))))
     high = min(sheet.shape[0], max(1, round(max(left, right))))
     sheet = cv2.resize(sheet, (wide, high), interpolation=cv2.INTER_AREA)
     source = np.array([[0, 0], [wide, 0], [wide, high], [0, high]], np.float32) - 0.5
-    target = (FINER * (corners - low) - 0.5).astype(np.float32)  # OpenCV counts from the centre of a pixel
+    target = (SUPERSAMPLE * (corners - low) - 0.5).astype(
+        np.float32
+    )  # OpenCV counts from the centre of a pixel
     matrix = cv2.getPerspectiveTransform(source, target)
-    fine = (FINER * width, FINER * height)
+    fine = (SUPERSAMPLE * width, SUPERSAMPLE * height)
     large = cv2.warpPerspective(sheet, matrix, fine, flags=cv2.INTER_LINEAR, borderMode=cv2.BORDER_REPLICATE)
     inside = np.zeros(fine[::-1], np.uint8)
     cv2.fillConvexPoly(inside, np.round(target * 16).astype(np.int32), 255, shift=4)

@@ -101,13 +101,13 @@ class TrackPainter:
         canvas = self.background(image)
         layer = Layer(*canvas.shape[:2])
         self.add(layer, t)
-        return to_image(self.explained(layer.onto(canvas), t))
+        return to_image(self.annotate(layer.onto(canvas), t))
 
     def background(self, image: UInt8[Tensor, "3 H W"]) -> UInt8[np.ndarray, "h w 3"]:
         """A frame as it lies below the marks."""
         return dim(resized(to_array(image), self.style.zoom), self.style.dimming)
 
-    def explained(self, drawn: UInt8[np.ndarray, "h w 3"], t: int) -> UInt8[np.ndarray, "h w 3"]:
+    def annotate(self, drawn: UInt8[np.ndarray, "h w 3"], t: int) -> UInt8[np.ndarray, "h w 3"]:
         """The drawn frame ``t`` with what the colours mean, and the ids of few points beside them."""
         if self.style.legend and 1 < len(self.ids) <= len(DISTINCT):
             height, width = drawn.shape[:2]

@@ -67,7 +67,7 @@ def write_tracks(folder, sample):
     }
     for name, result in results.items():
         queries = torch.zeros(result.tracks.shape[1], 3)
-        write_tracks_npz(folder / f"{name}.npz", result, queries, "film.mp4")
+        write_tracks_npz(folder / f"{name}.npz", replace(result, queries=queries), "film.mp4")
         write_tracks_csv(folder / f"{name}.csv", result)
 
 

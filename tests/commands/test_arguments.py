@@ -17,7 +17,7 @@ from retracker.visualize import colouring, tracks
 @pytest.mark.parametrize(
     ("said", "is_"),
     [
-        (arguments.TRACK_FORMATS, tuple(track_save.FORMATS)),
+        (arguments.TRACK_FORMATS, tuple(track_save.TRACK_FORMATS)),
         (arguments.COLOURS, colouring.COLOURS),
         (arguments.HIDDEN, tracks.HIDDEN),
         (arguments.EXTRACTORS, tuple(boost.EXTRACTORS)),

@@ -12,7 +12,7 @@ def test_given_points_are_matched_written_and_told(folder, run, capsys):
     (folder / "points.csv").write_text("x,y\n10.5,20\n\n30,40.25\n")
     found = []
     for source in ("--points 10.5,20;30,40.25", "--queries points.csv"):
-        assert run(f"match a.png b.png {source} --save npz") == 0
+        assert run(f"match a.png b.png {source} --save npz --no-rectify") == 0
         arrays = np.load("out/a_b_matches.npz")
         assert arrays["size_a"].tolist() == [64, 64] and arrays["size_b"].tolist() == [48, 64]
         assert arrays["images"].tolist() == ["a.png", "b.png"]
@@ -37,7 +37,7 @@ def test_given_points_are_matched_written_and_told(folder, run, capsys):
     ],
 )
 def test_options_say_which_matches_are_kept(run, options, fewest, most):
-    assert run(f"match a.png b.png {options}") == 0
+    assert run(f"match a.png b.png {options} --no-rectify") == 0
     arrays = np.load("out/a_b_matches.npz")
     assert fewest <= len(arrays["points_a"]) == len(arrays["confidence"]) <= most
     assert read_image("out/a_b_matches.png").shape[-1] > 2 * 64
@@ -56,7 +56,7 @@ def test_a_geometry_is_told_written_and_drawn(run, capsys):
     pose = "--geometry essential --solver poselib --camera-a 60,60,32,32 --threshold 30"
     assert run(f"match a.png a.png --grid 6 {pose} --save npz") == 0
     assert np.load("out/a_a_matches.npz")["rotation"].shape == (3, 3)
-    assert run("match a.png b.png --points 9,9;20,30 --geometry fundamental") == 0
+    assert run("match a.png b.png --points 9,9;20,30 --geometry fundamental --no-rectify") == 0
     assert "no fundamental geometry: " in capsys.readouterr().out
     arrays = np.load("out/a_b_matches.npz")
     assert len(arrays["inliers"]) == len(arrays["index"]) and not arrays["inliers"].any()
@@ -86,7 +86,7 @@ def test_a_list_goes_on_after_a_broken_pair_and_says_so(folder, run, capsys):
     lines = ["../a.png ../b.png  # near", "", "../a.png ../nowhere.png", "../text.png ../a.png", "../a.png"]
     (folder / "lists").mkdir()
     (folder / "lists" / "pairs.txt").write_text("\n".join([*lines, "../b.png ../a.png", "../a.png ../b.png"]))
-    assert run("match --pairs lists/pairs.txt --grid 3 --save npz") == 2
+    assert run("match --pairs lists/pairs.txt --grid 3 --save npz --no-rectify") == 2
     captured = capsys.readouterr()
     errors = captured.err.strip().splitlines()
     assert [error.split(": ")[1] for error in errors] == [f"lists/pairs.txt, line {n}" for n in (3, 4, 5)]
@@ -95,10 +95,9 @@ def test_a_list_goes_on_after_a_broken_pair_and_says_so(folder, run, capsys):
     written = sorted(path.name for path in (folder / "out").iterdir())
     assert written == ["a_b_2_matches.npz", "a_b_matches.npz", "b_a_matches.npz"]
     (folder / "pairs.txt").write_text("a.png b.png\n")
-    assert run("match --pairs pairs.txt --grid 2 --save npz") == 0
+    assert run("match --pairs pairs.txt --grid 2 --save npz --no-rectify") == 0
 
 
-@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
 @pytest.mark.parametrize(
     ("line", "names"),
     [
@@ -115,17 +114,17 @@ def test_a_list_goes_on_after_a_broken_pair_and_says_so(folder, run, capsys):
         ("odd\\name.png b.png", ["odd\\name.png", "b.png"]),
     ],
 )
-def test_names_of_a_list_are_what_stands_there(tmp_path, encoding, line, names):
+def test_names_of_a_list_are_what_stands_there(tmp_path, line, names):
     (tmp_path / "odd\\name.png").touch()
-    (tmp_path / "pairs.txt").write_bytes(f"{line}\n".encode(encoding))
-    [found] = read_pairs(tmp_path / "pairs.txt")
-    assert [str(path.relative_to(tmp_path)) for path in found.paths()] == names
+    for encoding in ("utf-8", "utf-8-sig", "utf-16"):
+        (tmp_path / "pairs.txt").write_bytes(f"{line}\n".encode(encoding))
+        assert read_pairs(tmp_path / "pairs.txt") == {1: names}
 
 
 def test_results_of_a_list_have_names_of_their_own(tmp_path):
     (tmp_path / "pairs.txt").write_text("# nothing\nx/a.png b.png\ny/a.jpg b.png  # two\na_b_2.png")
     lines = read_pairs(tmp_path / "pairs.txt")
-    assert [line.number for line in lines] == [2, 3, 4] and stems(lines) == ["a_b", "a_b_2", "a_b_2_2"]
+    assert list(lines) == [2, 3, 4] and stems(lines) == ["a_b", "a_b_2", "a_b_2_2"]
     (tmp_path / "pairs.txt").write_bytes("a.png b.png\nbüro.png b.png".encode("cp1252"))
     with pytest.raises(ValueError, match="pairs.txt, line 2: expected text in UTF-8"):
         read_pairs(tmp_path / "pairs.txt")

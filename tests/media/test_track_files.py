@@ -46,7 +46,7 @@ def same(one, other):
 def test_tracks_come_back_to_the_bit(result, tmp_path):
     unknown = TrackResult(tracks=result.tracks, visible=result.visible, confidence=result.confidence)
     for given in (result, unknown, replace(result, ids=torch.tensor([3, 7]))):
-        write_tracks_npz(tmp_path / "tracks.npz", given, QUERIES, "clip.mp4")
+        write_tracks_npz(tmp_path / "tracks.npz", replace(given, queries=QUERIES), "clip.mp4")
         write_tracks_csv(tmp_path / "tracks.csv", given)
         same(read_tracks(tmp_path / "tracks.npz"), given)
         same(read_tracks(tmp_path / "tracks.csv"), replace(given, size=None, fps=None))
@@ -60,7 +60,7 @@ NAMES = ("nose, left", 'the "tail"', "", "Größe\n鼻 🐭", "=1+1", "'-2", "'"
 def test_names_stay_text(tmp_path):
     tracks = torch.rand(2, len(NAMES), 2)
     given = TrackResult(tracks=tracks, visible=tracks[..., 0] > 0, confidence=tracks[..., 1], names=NAMES)
-    write_tracks_npz(tmp_path / "tracks.npz", given, None, "clip.mp4")
+    write_tracks_npz(tmp_path / "tracks.npz", given, "clip.mp4")
     write_tracks_csv(tmp_path / "tracks.csv", given)
     assert read_tracks(tmp_path / "tracks.npz").names == read_tracks(tmp_path / "tracks.csv").names == NAMES
     assert given.labels == [*NAMES[:2], "2", *NAMES[3:]]
