@@ -159,8 +159,9 @@ class PairBenchmark(Benchmark[Pair, Matched], ABC):
         drawn = draw_matches(
             small0, small1, points0, points1, self.correctness(item, answer), legend="correct"
         )
-        write_image(path.with_suffix(".png"), drawn)
-        return path.with_suffix(".png")
+        file = Path(f"{path}.png")  # names of items may contain dots
+        write_image(file, drawn)
+        return file
 
 
 def _check(answer: Matched, name: str) -> None:

@@ -105,8 +105,9 @@ class TrackBenchmark(Benchmark[VideoSample, Tracked], ABC):
         drawn = draw_side_by_side(
             item.video, *(part[:, points] for part in parts), first_frame=item.queries.frame[points]
         )
-        write_video(path.with_suffix(".mp4"), drawn, FRAMES_PER_SECOND)
-        return path.with_suffix(".mp4")
+        file = Path(f"{path}.mp4")  # names of items may contain dots
+        write_video(file, drawn, FRAMES_PER_SECOND)
+        return file
 
     def independence_error(
         self, track: Callable[[VideoSample], Tracked], item: VideoSample, answer: Tracked, points: int

@@ -144,7 +144,10 @@ def chosen_span(arguments: argparse.Namespace, window: Window, num_frames: int) 
     if not window.start <= start < end <= last + 1:
         expected = f"{window.start} <= start < end <= {last + 1}"
         raise ValueError(f"--start, --end: expected {expected}, got {start} and {end}")
-    return -(-(start - window.start) // window.stride), -(-(end - window.start) // window.stride)
+    first, stop = window.count(start), window.count(end)
+    if first == stop:
+        raise ValueError(f"--start, --end: no frame from {start} to {end - 1} was tracked")
+    return first, stop
 
 
 def chosen_style(arguments: argparse.Namespace, zoom: int) -> TrackStyle:

@@ -232,7 +232,7 @@ class Demo:
     def motion(self, request: Request) -> Response:
         """The curves of some points."""
         session = self._session(request)
-        keys = [int(key) for key in request.query_params.get("points", "").split(",") if key.isdecimal()]
+        keys = [int(key) for key in request.query_params.get("points", "").split(",") if count_of(key)]
         return JSONResponse(messages.motion_of(session, keys[:MOST_CURVES]))
 
     def download(self, request: Request) -> Response:

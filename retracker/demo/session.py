@@ -277,7 +277,8 @@ class Session:
         def cut(work: Work) -> Work:
             within = {key: point for key, point in work.points.items() if point.anchors[0].t < num_frames}
             points = {key: point.shortened(num_frames) for key, point in within.items()}
-            return replace(work, points=points, span=work.span[:num_frames] or range(num_frames))
+            span = range(work.span.start, min(work.span.stop, num_frames))
+            return replace(work, points=points, span=span or range(num_frames))
 
         with self.lock:
             self.clip, self.revision = replace(self.clip, num_frames=num_frames), self.revision + 1

@@ -331,8 +331,8 @@ def test_of_a_long_video_some_frames_are_drawn(long_videos, tmp_path, monkeypatc
     monkeypatch.setattr("retracker.benchmarks.tracking.DRAWN_FRAMES", 6)
     benchmark = long_videos["pointodyssey"]
     item = clip(torch.rand(60, 3, 2) * 64, torch.ones(60, 3, dtype=torch.bool), size=64)
-    path = benchmark.picture(item, benchmark.run_method(still, item), tmp_path / "film")
-    assert path.name == "film.mp4" and count_frames(path) == 6
+    path = benchmark.picture(item, benchmark.run_method(still, item), tmp_path / "film_0.1")
+    assert path.name == "film_0.1.mp4" and count_frames(path) == 6
 
 
 # Answers

@@ -48,6 +48,8 @@ def test_it_draws_what_track_draws(run, some, capsys):
         assert probe("part.mp4").num_frames == 2
         assert run("visualize clip.mp4 out/clip_tracks.csv --frame 4 --out four.png") == 2
         assert "every 2 from 1 to 5, got 4" in capsys.readouterr().err
+        assert run("visualize clip.mp4 out/clip_tracks.csv --start 2 --end 3 --out none.gif") == 2
+        assert "no frame from 2 to 2 was tracked" in capsys.readouterr().err
 
 
 def test_a_part_is_a_film_a_picture_or_a_sheet(run, capsys):

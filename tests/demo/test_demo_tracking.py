@@ -225,7 +225,7 @@ def test_a_known_length_gives_speeds_and_paths(page, tmp_path):
     assert page.ask("GET", "/motion?points=1")["points"]["1"]["speed"] == [128.0] * NUM_FRAMES
     ruler = {"ends": [[10, 10], [74, 10]], "length": 2, "unit": "m"}
     assert page.ask("PUT", "/ruler", ruler)["ruler"]["length"] == 2
-    told = page.ask("GET", "/motion?points=1,2,99")
+    told = page.ask("GET", "/motion?points=1,2,99," + "9" * 5000)
     assert (told["unit"], list(told["points"])) == ("m", ["1", "2"])
     assert told["points"]["1"]["speed"] == [4.0] * NUM_FRAMES
     assert told["points"]["1"]["path"] == [0.5 * t for t in range(NUM_FRAMES)]
@@ -301,10 +301,11 @@ def test_a_video_with_fewer_frames_than_packets_is_as_long_as_its_frames(net, cl
     session.add(0, CLICKS)
     session.correct(2, NUM_FRAMES + 1, [3.0, 4.0])
     session.add(NUM_FRAMES, CLICKS)
+    session.set_span(2, NUM_FRAMES + 1)
     worker = Worker(net, image_size=None)
     worker.start(session, backward=False)
     session.job.future.result()
     worker.close()
-    assert session.clip.num_frames == NUM_FRAMES
+    assert session.clip.num_frames == NUM_FRAMES and session.work.span == range(2, NUM_FRAMES)
     assert list(session.points) == [1, 2] and len(session.points[2].anchors) == 1
     assert session.open_segments(backward=False) == []
