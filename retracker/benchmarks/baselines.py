@@ -1,4 +1,4 @@
-"""Trackers and matchers that anything learnt must beat, all from OpenCV, and test-time rotation."""
+"""Classical trackers and matchers from OpenCV, and test-time rotation."""
 
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace

@@ -1,4 +1,4 @@
-"""What all benchmarks of planes share: how homographies are estimated from matches, and both are scored."""
+"""Homography benchmarks: protocols, estimation and scores."""
 
 from abc import ABC
 from collections.abc import Mapping, Sequence

@@ -1,4 +1,4 @@
-"""What all benchmarks of image pairs share: the size of the images that a matcher sees, answers, pictures."""
+"""The base of image-pair benchmarks: resizing, running a matcher, drawing its matches."""
 
 from abc import ABC, abstractmethod
 from collections.abc import Mapping, Sequence

@@ -18,7 +18,7 @@ from retracker.media.image import as_video
 
 SEED = 30_000_000  # no pair of training is drawn from it
 QUICK_PAIRS = 2  # of each photograph and group
-FINER = 4  # samples a side of each pixel, whose mean it is: with fewer, edges alias
+FINER = 4  # supersampling factor; with less, edges alias
 LARGEST = 2  # times a view's size: larger photographs are reduced to it, or samples would lie too far apart
 ATTEMPTS = 200  # views drawn until both show enough
 PROBES = 16  # points a side of the grid by which that is judged
@@ -28,7 +28,7 @@ OVERLAP = 0.35  # at least this share of each view is in the other one
 
 @dataclass(frozen=True, kw_only=True)
 class Light:
-    """How far the light of a view differs from the photograph's at most."""
+    """Limits of a view's photometric distortion."""
 
     brightness: float | int  # by a factor between 1 - and 1 +
     slope: float | int  # likewise, growing over the view in some direction, zero in its middle
@@ -39,7 +39,7 @@ class Light:
 
 @dataclass(frozen=True, kw_only=True)
 class Change:
-    """How far both views of a pair differ from the photograph at most, each on its own."""
+    """Limits of the geometric and photometric distortion, drawn independently for both views."""
 
     warping: Warping
     light: Light
@@ -168,7 +168,7 @@ def render_view(
 def relight(
     view: Float32[np.ndarray, "h w 3"], light: Light, rng: np.random.Generator
 ) -> UInt8[Tensor, "3 h w"]:
-    """A view in other light, as a sensor sees it."""
+    """Apply random gain, shading, tint, noise and gamma."""
     height, width = view.shape[:2]
     brightness, slope, gamma, *tint = rng.uniform(-1, 1, 6)
     turn = rng.uniform(0, 2 * np.pi)

@@ -1,4 +1,4 @@
-"""What all benchmarks of relative pose share: how pose is solved for from a matcher's answer, and scored."""
+"""Relative-pose benchmarks: protocols, estimation and scores."""
 
 import math
 from abc import ABC

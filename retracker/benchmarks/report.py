@@ -20,7 +20,7 @@ from retracker.visualize.curves import write_curves as write_png
 PUBLISHED = Path(__file__).with_name("published.yaml")
 MOST = 10  # comparable published rows on the terminal; a file has all
 NAME_WIDTH = 32  # columns of the terminal; if less are left for names, headings are broken into lines
-LEAST_NAME_WIDTH = 20  # and if less than these, the last metrics are left to the file
+MIN_NAME_WIDTH = 20  # and if less than these, the last metrics are left to the file
 BREAKS = r"(?<=\w)(?=@)|(?<=\w)_| "  # as in AUC@20, delta_avg and <1 px
 STYLES = {"heading": "italic", "measured": "", "chosen": "bold", "published": "dim"}
 EMPHASIS = {"heading": "*{}*", "measured": "{}", "chosen": "**{}**", "published": "{}"}
@@ -110,7 +110,7 @@ def table_of(results: Results, published: Mapping[str, Listing], width: int = 12
     rows, notes = _rows(results, published.get(benchmark.name), most=MOST)
     names = [column.heading for column in benchmark.columns]
     broken = [re.sub(BREAKS, "\n", name) for name in names]
-    layouts = [(names, NAME_WIDTH), *((broken[:n], LEAST_NAME_WIDTH) for n in range(len(names), 0, -1))]
+    layouts = [(names, NAME_WIDTH), *((broken[:n], MIN_NAME_WIDTH) for n in range(len(names), 0, -1))]
     for headings, name_width in layouts:
         count = len(headings)
         missing = [f"no room here for {', '.join(names[count:])}: see table.md"] if names[count:] else []

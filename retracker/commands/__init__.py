@@ -1,1 +1,1 @@
-"""The shell commands: argument parsing and files, thin."""
+"""The command line. A command's module has ``run(arguments)``; ``retracker.__main__`` calls it."""

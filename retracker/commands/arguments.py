@@ -1,4 +1,4 @@
-"""The arguments of every command, read without what computes: loading torch takes seconds, a typo none."""
+"""Argument parsers of all commands. This module does not import torch, so typos are reported at once."""
 
 import argparse
 import re
@@ -11,7 +11,7 @@ from typing import Any, NoReturn
 
 from retracker.host import MISTAKE
 
-# What options name. Where it is defined would load torch; tests/commands/test_arguments.py compares.
+# Copies of constants whose modules import torch; tests/commands/test_arguments.py keeps them equal.
 TRACK_FORMATS = (
     *("npz", "csv", "deeplabcut", "slp", "aftereffects", "jsx", "nuke", "3dequalizer", "blender"),
     *("mp4", "rrd"),
@@ -29,11 +29,11 @@ DEFAULT_GRID = 20  # points a side
 DEFAULT_SPACING = 8  # px
 SHEET_FRAMES = 6
 TRAIL = "12"
-FILE = "file"  # the descriptor that stands for features found by others
+FILE = "file"  # --descriptor for precomputed features
 ACTIONS = MappingProxyType(
     {
         "list": "show the known data sets",
-        "check": "say what is there, missing or broken and what its labels are like; draw a contact sheet",
+        "check": "report missing and broken files and label statistics; draw a contact sheet",
         "sample": "write one clip with its labels drawn",
     }
 )
@@ -41,7 +41,7 @@ OVERRIDE = re.compile(r"[a-z_][\w.]*=")
 
 
 class OneLineParser(argparse.ArgumentParser):
-    """Says what is wrong in one line, without the page of usage; its description is printed as written."""
+    """Reports errors in one line, without the usage text; its description is printed as written."""
 
     def __init__(self, **options: Any) -> None:
         super().__init__(**{"formatter_class": argparse.RawDescriptionHelpFormatter} | options)
@@ -54,7 +54,7 @@ class OneLineParser(argparse.ArgumentParser):
 
 
 def did_you_mean(word: str, known: Iterable[str]) -> str:
-    """The end of a message about an unknown word: the nearest known one; nothing if none is near."""
+    """A suffix for an error message that suggests the closest known word, if there is one."""
     return "".join(f"; did you mean {near}?" for near in get_close_matches(word, known, n=1))
 
 
@@ -62,7 +62,7 @@ def _add_model(parser: OneLineParser) -> None:
     add = parser.add_argument
     add("--ckpt", default="tiny", help="packaged name, .ckpt or .safetensors (default: tiny)")
     add("--device", default="auto", help="auto, cpu, cuda, cuda:1, ... (default: auto)")
-    size = "work on about N x N px (default: the model's; of videos less for small ones)"
+    size = "working size, about N x N px (default: the model's; less for small videos)"
     add("--image-size", type=int, metavar="N", help=size)
 
 
@@ -82,32 +82,30 @@ def _add_points(parser: OneLineParser) -> None:
     mask = "points where a picture of the frame's size is neither black nor transparent"
     points("--mask", type=Path, metavar="IMAGE", help=mask)
     add("--spacing", type=int, metavar="PX", help=f"of points in a mask (default: {DEFAULT_SPACING})")
-    add("--names", metavar="A,B,...", help="what the points are called, in their order, in all files")
-    scale = (
-        "a known length in the picture: 120px=30cm, or x,y;x,y=30cm; adds positions and speeds to the .csv"
-    )
+    add("--names", metavar="A,B,...", help="names of the points, in their order")
+    scale = "a known length: 120px=30cm, or x,y;x,y=30cm; adds positions and speeds to the .csv"
     add("--scale", metavar="PX=LENGTH", help=scale)
     add("--grid-frame", type=int, metavar="T", help="the frame of a grid or a mask (default: the first)")
 
 
 def parse_track(argv: Sequence[str] | None) -> argparse.Namespace:
-    parser = OneLineParser(prog="retracker track", description="Follow points through videos.")
+    parser = OneLineParser(prog="retracker track", description="Track points through videos.")
     add = parser.add_argument
     add("video", nargs="+", help="a video, a folder of its frames or of videos, a camera's number, or a URL")
     _add_points(parser)
-    add("--backward", action="store_true", help="also follow points back from their query")
+    add("--backward", action="store_true", help="also track backward from each query")
     add("--scenes", action="store_true", help="track nothing; list the scenes between hard cuts")
     add("--start", type=int, default=0, help="the first frame (default: 0)")
     add("--end", type=int, help="the frame before which to stop")
     add("--stride", type=int, default=1, help="take every N-th frame")
     add("--max-frames", type=int, help="stop after this many frames")
-    add("--max-size", type=int, metavar="N", help="refine at, and draw, frames whose sides are at most N px")
-    add("--points-per-chunk", type=int, metavar="N", help="follow more points one chunk after the other")
-    add("--precision", choices=("fp32", "bf16"), default="fp32", help="what the network computes in")
+    add("--max-size", type=int, metavar="N", help="longest frame side for refinement and drawing")
+    add("--points-per-chunk", type=int, metavar="N", help="track at most N points at a time")
+    add("--precision", choices=("fp32", "bf16"), default="fp32", help="of the network")
     add("--no-subpixel", action="store_true", help="no sub-pixel refinement: quicker, less precise")
-    visible = "how probable a point has to be to be called visible, in [0, 1] (default: the model's)"
+    visible = "minimum probability for a visible point, in [0, 1] (default: the model's)"
     add("--visible-threshold", type=float, metavar="P", help=visible)
-    add("--compile", action="store_true", help="quicker, after some minutes in which nothing moves")
+    add("--compile", action="store_true", help="torch.compile: faster, after minutes of compiling")
     _add_model(parser)
     _add_output(parser, TRACK_FORMATS, default="npz,mp4")
     return parser.parse_args(argv)
@@ -115,7 +113,7 @@ def parse_track(argv: Sequence[str] | None) -> argparse.Namespace:
 
 def _add_geometry(parser: OneLineParser) -> None:
     add = parser.add_argument
-    add("--geometry", choices=GEOMETRIES, help="what the matches are to agree on")
+    add("--geometry", choices=GEOMETRIES, help="verify matches with this two-view model")
     add("--solver", choices=SOLVERS, help=f"of the geometry (default: {SOLVERS[0]})")
     add("--threshold", type=float, metavar="PX", help=f"of its inliers (default: {THRESHOLD_PX:g})")
     add("--camera-a", metavar="FX,FY,CX,CY", help="px; for an essential matrix")
@@ -133,12 +131,12 @@ def parse_match(argv: Sequence[str] | None) -> argparse.Namespace:
     points("--corners", type=int, metavar="N", help="up to N corners instead: best for a pose")
     points("--queries", type=Path, metavar="CSV", help="a file of lines x,y (px of A)")
     points("--points", metavar="'X,Y;...'", help="the points themselves")
-    add("--mutual", action="store_true", help="keep what leads back to its start; points of both images")
+    add("--mutual", action="store_true", help="match in both directions, keep consistent matches")
     add("--no-subpixel", action="store_true", help="no sub-pixel refinement: quicker, less precise")
     add("--no-rectify", action="store_true", help="do not warp views that are far apart: quicker")
-    threshold = "how probable a match has to be, in [0, 1] (default: the model's)"
+    threshold = "minimum probability of a match, in [0, 1] (default: the model's)"
     add("--match-threshold", type=float, metavar="P", help=threshold)
-    add("--num", type=int, help="of more matches, a sample: sure ones, spread over the scene")
+    add("--num", type=int, help="sample this many confident matches, spread over the scene")
     add("--seed", type=int, default=0, help="of that sample (default: 0)")
     _add_geometry(parser)
     stitch = "write only a panorama: of A, B and further pictures, each of which overlaps the one before"
@@ -164,10 +162,10 @@ def parse_visualize(argv: Sequence[str] | None) -> argparse.Namespace:
     add("--truth", type=Path, metavar="TRACKS", help="true tracks of the same points")
     add("--trail", help=f"frames that a trail reaches back, or all (default: {TRAIL})")
     add("--hidden", choices=HIDDEN, default="ring", help="how hidden points are drawn")
-    colour = "what colours mean; motion: from a frame to the next, travel: since birth, as optical flow"
+    colour = "colour code; motion: flow to the next frame, travel: flow since the query"
     add("--colour", "--color", choices=COLOURS, default="point", help=colour)
-    add("--compensate", action="store_true", help="trails show what moves otherwise than the camera")
-    add("--lines", action="store_true", help="lines from the frame of birth to each other one")
+    add("--compensate", action="store_true", help="remove camera motion from the trails")
+    add("--lines", action="store_true", help="match lines from the query frame to the others")
     block = "K frames as sheets behind one another, and the whole paths between them"
     add("--spacetime", type=int, metavar="K", help=block)
     turn = "degrees from which --spacetime is seen; a film swings between two (default: 40; film: 15,65)"
@@ -175,7 +173,7 @@ def parse_visualize(argv: Sequence[str] | None) -> argparse.Namespace:
     add("--dim", "--dimming", type=float, default=0.25, help="fade the video, 0..1")
     add("--zoom", type=int, help="a whole factor (default: enough to see small films)")
     add("--size", type=float, default=1.0, help="of marks and trails, as a factor")
-    add("--no-legend", action="store_true", help="neither the meaning of colours nor numbers of few points")
+    add("--no-legend", action="store_true", help="no colour legend and no point ids")
     add("--titles", metavar="A,B", help="of the panels (default: names of the files)")
     add("--start", type=int, help="the first frame that is drawn")
     add("--end", type=int, help="the frame before which to stop")
@@ -192,7 +190,7 @@ def parse_boost(argv: Sequence[str] | None) -> argparse.Namespace:
     parser = OneLineParser(prog="retracker boost", description=about)
     add = parser.add_argument
     add("images", type=Path, nargs="+", metavar="IMAGE")
-    finder = "what finds the keypoints; file: another program did, see --features and --suffix"
+    finder = "feature extractor; file: precomputed features, see --features and --suffix"
     add("--descriptor", choices=(*EXTRACTORS, FILE), required=True, help=finder)
     booster = "the booster (required): of retracker train +experiment=booster, or a released .pth"
     add("--ckpt", metavar="FILE", help=booster)

@@ -31,7 +31,7 @@ NO_BOOSTER = (
 
 
 def run(arguments: argparse.Namespace) -> int:
-    """Boost each image by itself; those that fail are named, and the others done. Returns the exit code."""
+    """Boost each image; failures are reported and do not stop the others. Returns the exit code."""
     check_folder("--out", arguments.out)
     check_positive("--max-keypoints", arguments.max_keypoints)
     name, count = Counter(path.stem for path in arguments.images).most_common(1)[0]
@@ -66,7 +66,7 @@ def run(arguments: argparse.Namespace) -> int:
 
 
 def boost_features(booster: FeatureBooster, features: LocalFeatures, name: str) -> LocalFeatures:
-    """The features with boosted descriptors, on the CPU. Raises ValueError, led by a name, for a misfit."""
+    """The features with boosted descriptors, on the CPU. Raises ValueError if they do not fit the booster."""
     try:
         with torch.inference_mode():
             descriptors = boost(booster, features.to(next(booster.parameters()).device)).cpu()
@@ -76,7 +76,7 @@ def boost_features(booster: FeatureBooster, features: LocalFeatures, name: str) 
 
 
 def read_stored(image: UInt8[Tensor, "3 H W"], path: Path, arguments: argparse.Namespace) -> LocalFeatures:
-    """The strongest features that another program has found in the image at ``path``."""
+    """The strongest precomputed features of the image at ``path``."""
     stored = (arguments.features or path.parent) / f"{path.stem}{arguments.suffix}"
     features = read_features(stored, (image.shape[-2], image.shape[-1]), arguments.pixel_centre)
     best = slice(arguments.max_keypoints)

@@ -1,4 +1,4 @@
-"""``retracker data``: which data sets are known, whether one is whole, and what its labels look like."""
+"""``retracker data``: list data sets, check their files, and draw their labels."""
 
 import argparse
 import json
@@ -39,13 +39,13 @@ from retracker.visualize.panels import contact_sheet, draw_clip, is_pair
 BROKEN = 1  # exit code of a data set with files that are missing or broken
 ROWS = 6  # clips on the contact sheet
 FPS, PAIR_FPS = 10, 1  # of the written clip
-MOST_POINTS = 256  # drawn on it
+MAX_POINTS = 256  # drawn on it
 READABLE_PX = 480  # a small clip is enlarged until it is about this high
 WIDTH = 100  # columns, and as many more as it takes not to break a path in two
 GAP = 2  # columns between those of a table
-MOST_FAULTS = 12  # listed; the others are counted
-MOST_SIZES = 3
-SUSPECT = 0.6  # of the change of colour that chance would give: hardly the labels of these frames
+MAX_FAULTS = 12  # listed; the others are counted
+MAX_SIZES = 3
+SUSPECT = 0.6  # colour change along tracks, relative to chance, above which labels look wrong
 TRAINING_KEYS = ("data_root", "cache.limit_gb", "cache.folder", "seed")  # which data sets refer to
 
 
@@ -90,7 +90,7 @@ def check(arguments: argparse.Namespace) -> int:
 
 
 def read_through(dataset: Any, arguments: argparse.Namespace) -> tuple[Inventory, Inspection]:
-    """All names of a data set, and the contents of some items or of all."""
+    """List all items of a data set, and read some or all of them."""
     rng = np.random.default_rng(arguments.seed)
     finite = kind_of(dataset) != "clip"
     with progress_bar("names", len(dataset) if finite else 0) as progress:
@@ -120,7 +120,7 @@ def write_sample(arguments: argparse.Namespace) -> None:
     check_folder("--out", out.parent)
     if out.suffix.lower() == ".mp4":
         zoom = max(1, ceil(READABLE_PX / clip.video.shape[-2]))
-        write_video(out, draw_clip(clip, MOST_POINTS, zoom), PAIR_FPS if is_pair(clip) else FPS)
+        write_video(out, draw_clip(clip, MAX_POINTS, zoom), PAIR_FPS if is_pair(clip) else FPS)
     else:
         write_image(out, contact_sheet([clip], f"{arguments.dataset}: number {index}"))
     share = clip.visible.float().mean().item()
@@ -128,13 +128,13 @@ def write_sample(arguments: argparse.Namespace) -> None:
     say(f"wrote {out}")
 
 
-# What a check of a data set found, as numbers for json and as a page of text.
+# The report of a check.
 
 
 def numbers_of(
     arguments: argparse.Namespace, dataset: Any, inventory: Inventory, inspection: Inspection
 ) -> dict[str, Any]:
-    """All that was found; shares lie in 0..1."""
+    """The report as JSON; shares lie in [0, 1]."""
     seconds = max(inspection.seconds, 1e-9)
     return {
         "dataset": arguments.dataset,
@@ -153,7 +153,7 @@ def numbers_of(
 
 
 def report_rows(numbers: Mapping[str, Any]) -> Iterator[tuple[str, str]]:
-    """What stands in front of each line, and the line."""
+    """The report as (heading, text) rows."""
     kind, labels = numbers["kind"], numbers["labels"]
     bad = {fault["index"] for fault in numbers["faults"]}
     verdict = (
@@ -166,16 +166,16 @@ def report_rows(numbers: Mapping[str, Any]) -> Iterator[tuple[str, str]]:
     for name, missing in (("missing", True), ("broken", False)):
         faults = [fault for fault in numbers["faults"] if fault["missing"] == missing]
         lines = [f"[{fault['index']}] {fault['reason']}" for fault in faults]
-        more = [f"... and {len(lines) - MOST_FAULTS} more"] if len(lines) > MOST_FAULTS else []
-        yield name, "\n".join([*lines[:MOST_FAULTS], *more]) or "nothing"
+        more = [f"... and {len(lines) - MAX_FAULTS} more"] if len(lines) > MAX_FAULTS else []
+        yield name, "\n".join([*lines[:MAX_FAULTS], *more]) or "nothing"
     if numbers["unusable"]:
         first = numbers["unusable"][0]
         yield "unusable", f"{len(numbers['unusable'])}: [{first['index']}] {first['reason']}"
     if labels is not None:
         sizes = [f"{width} x {height}" for height, width in labels["frame_sizes"]]
-        others = f" and {len(sizes) - MOST_SIZES} other sizes" if len(sizes) > MOST_SIZES else ""
+        others = f" and {len(sizes) - MAX_SIZES} other sizes" if len(sizes) > MAX_SIZES else ""
         read = f"{count(numbers['items_read'], kind)}, {count(labels['frames'], 'frame')}"
-        yield "read", f"{read} of {', '.join(sizes[:MOST_SIZES])}{others}"
+        yield "read", f"{read} of {', '.join(sizes[:MAX_SIZES])}{others}"
         yield from label_rows(labels)
         clips, frames = numbers["clips_per_second"], numbers["frames_per_second"]
         yield "speed", f"{clips:.1f} clips/s, {frames:.0f} frames/s in one process"
@@ -234,7 +234,7 @@ def print_columns(rows: Sequence[tuple[str, str]]) -> None:
     say("\n".join(line.rstrip() for line in page.get().splitlines()))
 
 
-# The known data sets: what configs/dataset says of each, and how one is opened by its name.
+# Data sets by name.
 
 
 def known_data_sets() -> dict[str, str]:
@@ -283,7 +283,7 @@ def apply_override(name: str, cfg: DictConfig, override: str) -> None:
     known = [own for own in setting_keys(cfg.opened) if not own.startswith("cache")] + [*TRAINING_KEYS]
     if key not in known:
         raise ValueError(f"{name}: has no key {key!r} to change, only {', '.join(known)}")
-    # Nothing is the empty text, as in an override of a training: to OmegaConf it is null.
+    # An empty value is "", as in Hydra; OmegaConf would make it null.
     value = OmegaConf.select(OmegaConf.from_dotlist([override]), key) if text else ""
     parent, _, last = path.rpartition(".")
     node: Any = OmegaConf.select(cfg, parent) if parent else cfg

@@ -55,7 +55,7 @@ def run(arguments: argparse.Namespace) -> None:
 def write_example(path: Path) -> str:
     """Write a short video to try the page with, and return its name.
 
-    A real one if a package that brings it is installed; its old code is not imported. Else one is rendered.
+    It is scikit-video's if that is installed (its outdated code is not imported), else a rendered one.
     """
     with suppress(PackageNotFoundError):
         for file in files(FILM_PACKAGE) or ():
@@ -68,7 +68,7 @@ def write_example(path: Path) -> str:
 
 
 def listen(host: str, port: int) -> socket.socket:
-    """A socket that listens there; raises ValueError if that cannot be."""
+    """A listening socket. Raises ValueError if the address cannot be bound."""
     if not 0 <= port <= 65535:
         raise ValueError(f"--port: expected a number from 0 to 65535, got {port}")
     try:

@@ -1,4 +1,4 @@
-"""``retracker match``: find the points of one image in another, or of many pairs that a list names."""
+"""``retracker match``: match two images or a list of pairs, or stitch a panorama."""
 
 import argparse
 import re
@@ -60,10 +60,7 @@ STITCH_CORNERS = 1024
 
 
 def run(arguments: argparse.Namespace) -> int:
-    """Match as the arguments say and write what they ask for; returns the exit code.
-
-    Raises ValueError for a user's mistake. Of a list, broken pairs are named and the others are matched.
-    """
+    """Returns the exit code. In a list, broken pairs are reported and do not stop the others."""
     check_arguments(arguments)
     formats, points = parse_formats(arguments.save, MATCH_FORMATS), chosen_points(arguments)
     verification = verification_options(arguments)
@@ -99,7 +96,7 @@ def run(arguments: argparse.Namespace) -> int:
 
 
 def check_arguments(arguments: argparse.Namespace) -> None:
-    """Raise ValueError for options that make no sense, alone or together."""
+    """Raise ValueError for invalid or conflicting options."""
     for option in ("num", "grid", "corners", "warp_grid"):
         check_positive(f"--{option.replace('_', '-')}", getattr(arguments, option))
     check_image_size(arguments.image_size)
@@ -247,7 +244,7 @@ def read_pairs(path: Path) -> dict[int, list[str]]:
 
 
 def words_of(line: str, folder: Path) -> Iterator[str]:
-    """The names in a line. A backslash is one in a name only if there is such a file."""
+    """The file names in a line. A backslash separates folders, unless a file of that name exists."""
     line = line[: next((word.start() for word in NAME.finditer(line) if word[0].startswith("#")), None)]
     written = NAME.findall(line)
     for delimiter in "\t;,":
@@ -262,7 +259,7 @@ def words_of(line: str, folder: Path) -> Iterator[str]:
 
 
 def stems(lines: dict[int, list[str]]) -> list[str]:
-    """Names for the results of each line: those of both images, numbered where they repeat."""
+    """Unique output names for the pairs, from the names of both images."""
     taken: dict[str, None] = {}
     for names in lines.values():
         name = "_".join(Path(word).stem for word in names)

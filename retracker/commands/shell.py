@@ -1,4 +1,4 @@
-"""What all commands share: checks of arguments, a device, a model, progress, and errors in one line."""
+"""What all commands share: argument checks, model loading, progress bars and one-line errors."""
 
 import os
 import re
@@ -31,7 +31,7 @@ OUT_OF_MEMORY = (
     "CUDNN_STATUS_ALLOC_FAILED",
 )
 ACCUMULATE = "trainer.accumulate_grad_batches"
-# What costs memory in training, dearest first, and the configuration's keys for it.
+# What costs memory in training, most expensive first, and the configuration's keys for it.
 MEMORY_KEYS = (
     ("clips at a time", r"data\.batch_size"),
     ("clip length", r"data\.(train\..+|window)\.num_frames"),
@@ -61,7 +61,7 @@ def exit_code(program: str, action: Callable[[], int | None]) -> int:
 
 @contextmanager
 def naming_memory_errors(where: str = "") -> Iterator[None]:
-    """Raise RunFailed, in one sentence, for an error that says that memory is at an end."""
+    """Turn out-of-memory errors into a one-line RunFailed."""
     try:
         yield
     except (RuntimeError, MemoryError) as error:
@@ -72,7 +72,7 @@ def naming_memory_errors(where: str = "") -> Iterator[None]:
 
 
 def complain(program: str, error: Exception) -> None:
-    """Say in one line on stderr what went wrong."""
+    """Print an error in one line on stderr."""
     sys.stderr.write(f"{program}: {' '.join(str(error).split())}\n")
 
 
@@ -116,7 +116,7 @@ def check_positive(option: str, value: int | None) -> None:
 
 
 def check_image_size(value: int | None) -> None:
-    """Raise ValueError if it is given and so small that frames of any shape would be one of a few cells."""
+    """Raise ValueError for a working size of only a few feature cells."""
     if value is not None and value < SHORTEST_PX:
         raise ValueError(f"--image-size: expected {SHORTEST_PX} px or more, got {value}")
 
@@ -188,7 +188,7 @@ def with_progress(frames: Iterable, title: str, total: int | None) -> Iterator:
 
 @contextmanager
 def interruptible() -> Iterator[Callable[[], bool]]:
-    """While this holds, a first Ctrl-C only makes what is yielded say True; a second one interrupts."""
+    """Yield a function that returns True after the first Ctrl-C; the second raises KeyboardInterrupt."""
     signals: list[int] = []
 
     def on_signal(number: int, frame: FrameType | None) -> None:
@@ -204,7 +204,7 @@ def interruptible() -> Iterator[Callable[[], bool]]:
 
 
 def out_of_memory(error: BaseException) -> bool:
-    """Whether an error of a GPU's allocator, of the CPU's, or of Python says that memory is at an end."""
+    """Whether an error means that GPU or CPU memory ran out."""
     if isinstance(error, torch.OutOfMemoryError | MemoryError):
         return True
     return isinstance(error, RuntimeError) and any(words in str(error) for words in OUT_OF_MEMORY)

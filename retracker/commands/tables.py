@@ -67,7 +67,7 @@ def read_names(path: str | Path) -> tuple[str, ...] | None:
 
 
 def parse_names(text: str) -> tuple[str, ...]:
-    """Names parted by commas; one that holds a comma stands in quotes."""
+    """Comma-separated names, quoted as in CSV."""
     [names] = csv.reader([" ".join(text.split())], skipinitialspace=True)
     return tuple(name.strip() for name in names)
 
@@ -102,7 +102,7 @@ def _queries_of_npz(path: Path, columns: tuple[str, ...]) -> Float[Tensor, "N co
 
 
 def read_video_size(path: Path) -> tuple[int, int] | None:
-    """(height, width) of the video that the tracks of a .npz are of; None if it does not say."""
+    """The video's (height, width) as stored in an .npz of tracks, or None."""
     try:
         with open_npz(path, "size") as stored:
             height, width = stored["size"].tolist()

@@ -1,4 +1,4 @@
-"""``retracker track``: follow points through videos, cameras and streams."""
+"""``retracker track``: track points through videos, cameras and streams."""
 
 import argparse
 import re
@@ -69,7 +69,7 @@ MAX_PRINTED = 8  # cuts; --scenes lists all
 
 
 def run(arguments: argparse.Namespace) -> int:
-    """Track each video; of several, those that fail are named and the others done. Returns the exit code."""
+    """Track each video; failures are reported and do not stop the others. Returns the exit code."""
     formats = parse_formats(arguments.save, TRACK_FORMATS)
     check_arguments(arguments, formats)
     videos = name_videos([video for given in arguments.video for video in videos_of(given)])
@@ -103,7 +103,7 @@ def list_scenes(arguments: argparse.Namespace, videos: list[str]) -> int:
 
 
 def check_arguments(arguments: argparse.Namespace, formats: tuple[str, ...]) -> None:
-    """Raise ValueError for options that make no sense, alone or together."""
+    """Raise ValueError for invalid or conflicting options."""
     for kind in formats:
         check_installed(kind)
     if arguments.scale is not None:
@@ -126,7 +126,7 @@ def videos_of(given: str) -> list[str]:
 
 
 def name_videos(videos: list[str]) -> list[tuple[str, str]]:
-    """Each video and the name that its files get; of those that share one, with its ending or its number."""
+    """Each video with a unique name for its output files."""
     paths = [Path(live_name(video)) if is_live(video) else Path(video).resolve() for video in videos]
     stems = Counter(path.stem for path in paths)
     names = [path.stem if stems[path.stem] == 1 else path.name.replace(".", "_") for path in paths]
@@ -183,7 +183,7 @@ def run_tracker(
     name: str,
     stop: Callable[[], bool],
 ) -> TrackResult:
-    """The tracks, with frames and queries numbered as in the video, of which only some may be tracked."""
+    """Track the source's window; frames and queries of the result are numbered as in the whole video."""
     queries, total, window = chosen_queries(arguments, source), source.declared(), source.window
     names = chosen_names(arguments, len(queries))
     if total is not None:  # frames that will be looked at, chunk by chunk, and on the way back
@@ -255,7 +255,7 @@ def _layout(arguments: argparse.Namespace, window: Window) -> Layout:
 
 
 def chosen_names(arguments: argparse.Namespace, num_points: int) -> tuple[str, ...] | None:
-    """What the points are to be called; None where nobody says. Raises ValueError for too few or too many."""
+    """The names of the points, if given. Raises ValueError for too few or too many."""
     if arguments.names is None:
         return None if arguments.queries is None else read_names(arguments.queries)
     names = parse_names(arguments.names)
@@ -266,7 +266,7 @@ def chosen_names(arguments: argparse.Namespace, num_points: int) -> tuple[str, .
 
 def in_window(queries: Float[Tensor, "N 3"], window: Window) -> Float[Tensor, "N 3"]:
     """The queries with frames counted in the window. Raises ValueError for one that it leaves out."""
-    if window.start == 0 and window.stride == 1:  # the tracker says what is wrong
+    if window.start == 0 and window.stride == 1:  # ``track`` checks the queries
         return queries
     index = (queries[:, 0] - window.start) / window.stride
     end = torch.inf if window.end is None else window.end
@@ -289,7 +289,7 @@ def is_live(source: str) -> bool:
 
 
 def live_name(source: str) -> str:
-    """A name for the files of a camera or a stream; what may be a password is left out."""
+    """An output name for a camera or a stream, without credentials."""
     if source.isdecimal():
         return f"camera{source}"
     return re.sub(r"\W+", "_", source.split("://", 1)[1].split("@")[-1].split("?")[0]).strip("_") or "stream"
@@ -297,10 +297,7 @@ def live_name(source: str) -> str:
 
 @contextmanager
 def open_live(source: str, window: Window) -> Iterator["LiveSource"]:
-    """Always the latest frame; those that are tracked are recorded, in a folder that vanishes in the end.
-
-    Raises ValueError if there is no such camera or stream.
-    """
+    """Open a camera or stream; tracked frames are recorded in a temporary folder."""
     latest = Latest()
 
     def read(camera: CameraStream) -> None:
@@ -320,7 +317,7 @@ def open_live(source: str, window: Window) -> Iterator["LiveSource"]:
 
 
 class LiveSource(FrameStream):
-    """The frames that there was time for."""
+    """Always the latest frame of a camera or stream."""
 
     def __init__(
         self, where: str, window: Window, latest: Latest, fps: float | None, recording: Path
@@ -341,7 +338,7 @@ class LiveSource(FrameStream):
                 return
 
     def report(self) -> str:
-        """How it kept up, in words."""
+        """Dropped frames and latency, in one line."""
         captured, dropped = self._latest.counts()
         late = f", {1000 * median(self._latencies):.0f} ms behind (median)" if self._latencies else ""
         return f"{captured} frames came, {dropped} were left out to keep up{late}"
@@ -355,7 +352,7 @@ class LiveSource(FrameStream):
 
 
 def print_cuts(result: TrackResult) -> None:
-    """One line with the first frames behind cuts, if there are any."""
+    """Print the frames at which new shots start."""
     if not result.cuts:
         return
     labels = []

@@ -1,4 +1,4 @@
-"""What ``retracker track`` and ``TrackResult.save`` write of one clip: a function per format."""
+"""The output files of ``retracker track`` and ``TrackResult.save``."""
 
 from collections.abc import Callable, Sequence
 from dataclasses import replace
@@ -87,7 +87,7 @@ def save_result(result: TrackResult, paths: Sequence[str | Path], video: Any = N
 
 
 def uneven_times(result: TrackResult) -> list[float] | None:
-    """When each frame is shown, s; None where they come at the known rate, or no times are known."""
+    """Timestamps (s) if the frame rate is variable, else None."""
     if result.times is None or result.fps is None or len(result.times) < 2:
         return None
     even = ((result.times.diff() - 1 / result.fps).abs() < EVEN).all()
@@ -108,7 +108,7 @@ def window_of(result: TrackResult) -> Window:
 
 
 def source_of(result: TrackResult, video: Any, name: str = "the tracks") -> FrameSource:
-    """The frames of a video that were tracked. Raises ValueError if the tracks are not of this one."""
+    """The frames that were tracked. Raises ValueError if the tracks belong to another video."""
     source = open_frames(video, window_of(result))
     check_size(result, source, name)
     num_frames, there = len(result.tracks), source.declared(exact=True)

@@ -30,11 +30,11 @@ from retracker.visualize.panels import MatchLines, SideBySide, picture_sheet, re
 from retracker.visualize.spacetime import TURNS, SpaceTime
 from retracker.visualize.tracks import TrackPainter, TrackStyle, readable_zoom
 
-MOST_GIF_FRAMES = 300  # larger ones no page likes to show, and all of them lie in memory
-TURN, SWING = (40.0, 40.0), (15.0, 65.0)  # degrees, of a picture and of a film
-FPS, FILM_FRAMES = 20.0, 80  # of a film of space and time: there and back
+MAX_GIF_FRAMES = 300  # all are held in memory
+TURN, SWING = (40.0, 40.0), (15.0, 65.0)  # degrees, of a picture and of a video
+FPS, FILM_FRAMES = 20.0, 80  # of a video of space and time: there and back
 PICTURE_PX, FILM_PX = 1600, 960  # longer side
-MOST_SHEETS = 40  # all lie in memory
+MAX_SHEETS = 40  # all lie in memory
 
 
 def run(arguments: argparse.Namespace) -> None:
@@ -69,15 +69,15 @@ def draw_result(result: TrackResult, video: Any, path: str | Path, **style: Any)
 
 
 def is_video(out: Path) -> bool:
-    """Whether a name is that of a film rather than of a picture."""
+    """Whether the output is a video rather than an image."""
     return out.suffix.lower() in (".mp4", ".gif")
 
 
-# What the options ask for. Each function raises ValueError for what makes no sense or does not go together.
+# Options. Each function raises ValueError for invalid or conflicting ones.
 
 
 def check_options(arguments: argparse.Namespace, out: Path) -> None:
-    """Those that depend on no file."""
+    """The checks that need no file."""
     check_positive("--sheet", arguments.sheet)
     num_files, block = len(arguments.tracks), arguments.spacetime
     read = [path.resolve() for path in (arguments.video, *arguments.tracks, arguments.truth) if path]
@@ -85,7 +85,7 @@ def check_options(arguments: argparse.Namespace, out: Path) -> None:
     others = ("frame", "sheet", "lines", "truth", "compensate", "titles", "trail", "zoom")
     beside = [name for name in others if block is not None and getattr(arguments, name) not in (None, False)]
     lines = arguments.lines and (num_files > 1 or arguments.truth)
-    size = block is not None and not 2 <= block <= MOST_SHEETS
+    size = block is not None and not 2 <= block <= MAX_SHEETS
     for wrong, message in (
         (lines, "--lines: expected one file of tracks and no --truth"),
         (out.resolve() in read, f"--out: {out} is read, and would be overwritten"),
@@ -93,7 +93,7 @@ def check_options(arguments: argparse.Namespace, out: Path) -> None:
         (is_video(out) and arguments.sheet is not None, f"--sheet: {picture}"),
         (arguments.turn and block is None, "--turn: expected --spacetime beside it"),
         (beside, f"--spacetime: expected no --{' and no --'.join(beside)} beside it"),
-        (size, f"--spacetime: expected 2 to {MOST_SHEETS} frames, got {block}"),
+        (size, f"--spacetime: expected 2 to {MAX_SHEETS} frames, got {block}"),
         (block and num_files > 1, f"--spacetime: expected one file of tracks, got {num_files}"),
     ):
         if wrong:
@@ -118,7 +118,7 @@ def panel_titles(arguments: argparse.Namespace) -> list[str] | None:
 
 
 def chosen_turns(text: str | None, *, film: bool) -> tuple[float, float]:
-    """From where a block of space and time is seen, and where a film turns round."""
+    """The range of viewing angles of a space-time plot, in degrees."""
     if text is None:
         return SWING if film else TURN
     turns = parse_numbers(text)
@@ -131,7 +131,7 @@ def chosen_turns(text: str | None, *, film: bool) -> tuple[float, float]:
 
 
 def chosen_span(arguments: argparse.Namespace, window: Window, num_frames: int) -> tuple[int, int]:
-    """The frames to be drawn, from and up to before which, counted in the window."""
+    """Start and exclusive end of the frames to draw, as indices into the window."""
     last = window.number(num_frames - 1)
     if arguments.frame is not None:
         index, rest = divmod(arguments.frame - window.start, window.stride)
@@ -188,7 +188,7 @@ def read_all(paths: Sequence[Path]) -> dict[Path, TrackResult]:
     return results
 
 
-# Drawing: whatever draws a frame of the video by its number, and where its pictures go.
+# Drawing. An overlay has draw(frame, t).
 
 Overlay = TrackPainter | SideBySide | MatchLines
 
@@ -200,7 +200,7 @@ def chosen_picture(
     titles: list[str] | None,
     source: FrameSource,
 ) -> Overlay:
-    """One picture of the tracks, panels with titles, or lines from the frame of birth to each other one."""
+    """The overlay to draw: tracks, side-by-side panels, or match lines."""
     first = results[arguments.tracks[0]]
     painters = [painter_of(results[path], style, first) for path in arguments.tracks]
     if arguments.lines:
@@ -218,7 +218,7 @@ def chosen_picture(
 def painter_of(
     result: TrackResult, style: TrackStyle, first: TrackResult, births: Tensor | None = None
 ) -> TrackPainter:
-    """Points have the colours of their places in the ``first`` result: the same ones in all panels."""
+    """Colours follow the positions in the ``first`` result, so that they agree across panels."""
     places = first.first_frame.clamp(max=len(first.tracks) - 1)[None, :, None].expand(1, -1, 2)
     anchors = first.tracks.gather(0, places)[0]
     births = result.first_frame if births is None else births
@@ -233,11 +233,11 @@ def write_drawing(
     span: tuple[int, int],
     num_tiles: int,
 ) -> None:
-    """A film, a GIF, or one picture of some frames, by the file's name."""
+    """Write an MP4, a GIF or a contact sheet, by the file's suffix."""
     if not is_video(out):
         return write_picture(out, picture, source, span, num_tiles)
-    if out.suffix.lower() == ".gif" and span[1] - span[0] > MOST_GIF_FRAMES:
-        raise ValueError(f"{out}: expected at most {MOST_GIF_FRAMES} frames in a GIF (see --start and --end)")
+    if out.suffix.lower() == ".gif" and span[1] - span[0] > MAX_GIF_FRAMES:
+        raise ValueError(f"{out}: expected at most {MAX_GIF_FRAMES} frames in a GIF (see --start and --end)")
     fps, times = result.fps, result.times
     if fps is None:  # a .csv holds only times
         step = 0.0 if times is None or len(times) < 2 else times.diff().median().item()
@@ -249,7 +249,7 @@ def write_drawing(
 def draw_frames(
     picture: Overlay, source: FrameSource, span: tuple[int, int]
 ) -> Iterator[UInt8[Tensor, "3 high wide"]]:
-    """One frame after the other, none of them kept."""
+    """Draw frames lazily."""
     t = span[0]
     for frame in with_progress(islice(source, *span), "drawing", span[1] - span[0]):
         yield with_square_pixels(picture.draw(frame, t), source.pixel_aspect)
@@ -284,7 +284,7 @@ def write_picture(
 
 
 def subsample(times: Sequence[int], most: int) -> list[int]:
-    """At most so many, evenly."""
+    """At most ``most`` evenly spaced entries."""
     chosen = torch.linspace(0, len(times) - 1, min(most, len(times))).round().long().tolist()
     return [times[index] for index in chosen]
 
@@ -298,7 +298,7 @@ def write_spacetime(
     sheets: int,
     turns: tuple[float, float],
 ) -> None:
-    """A picture of the block of space and time, or a film in which it swings."""
+    """Write a space-time plot, or a video in which it rotates."""
     first, end = span
     if end - first < 2:
         raise ValueError(f"--spacetime: expected two frames or more of the film, got {end - first}")

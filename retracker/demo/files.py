@@ -44,7 +44,7 @@ FORMATS = {kind: TRACK_FORMATS[kind] for kind in ("csv", "mp4", *TRACK_FORMATS) 
 
 
 def display_name(given: str) -> str:
-    """A file's name as its owner knows it: no folders, nothing that cannot be printed, not too long."""
+    """An upload's name without folders and control characters, shortened."""
     last = re.split(r"[/\\]", given)[-1]
     shown = "".join(letter for letter in last if letter.isprintable()).strip(". ")
     return shown[-80:] or "video"
@@ -53,10 +53,7 @@ def display_name(given: str) -> str:
 async def receive(
     chunks: AsyncIterator[bytes], declared: str | None, folder: Path, name: str, most_megabytes: int
 ) -> Path:
-    """Write a body to a file in ``folder`` under a name of our own; raises UserError if it is no video.
-
-    Both the ``declared`` length and what comes are held to the limit.
-    """
+    """Store an upload in ``folder``. Raises UserError if it is too large, or neither video nor project."""
     limit, path = most_megabytes * 2**20, folder / "upload"
     large = UserError(f"{name}: is larger than {most_megabytes} MB, which is the limit here", TOO_LARGE)
     if declared is not None and declared.isdigit() and int(declared) > limit:
@@ -74,7 +71,7 @@ async def receive(
 
 
 def with_ending(path: Path, name: str) -> Path:
-    """The file under the ending of what it holds; raises UserError if it is neither video nor project."""
+    """Give a file the suffix of its signature; raises UserError if it is neither video nor project."""
     with path.open("rb") as file:
         head = file.read(HEAD_BYTES)
     for kind, signature in SIGNATURES.items():
@@ -119,7 +116,7 @@ def write_mp4(
     span: range,
     style: TrackStyle | None,
 ) -> None:
-    """The points in the colours of the page; no trail leads to where one was put by hand."""
+    """Draw the tracks in the page's colours; trails break at corrections."""
     painter = TrackPainter(result.tracks, result.visible, style=style)
     painter.ids = result.labels
     corrected = np.zeros(result.visible.shape, bool)
@@ -134,10 +131,9 @@ def write_mp4(
 
 
 def result_of(session: Session, keys: Sequence[int] | None = None) -> tuple[TrackResult, Bool[Tensor, "T N"]]:
-    """All points, or some, in the chosen frames as one result, and in which of these they are known.
+    """The chosen frames as a TrackResult, and a mask of known positions.
 
-    Elsewhere a point stays where it was last, hidden, with confidence 0; before its first frame, where it is
-    then.
+    Unknown positions repeat the last known one (else the first), hidden and with confidence 0.
     """
     points = [session.points[key] for key in (session.points if keys is None else keys)]
     clip, span = session.clip, session.work.span

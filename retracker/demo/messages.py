@@ -1,4 +1,4 @@
-"""What the page and the server exchange as JSON: requests read and checked, points and progress told."""
+"""The demo's JSON API: parsing requests and building responses."""
 
 import json
 from collections.abc import Mapping, Sequence
@@ -15,9 +15,9 @@ from retracker.demo.session import Job, Session
 from retracker.demo.worker import rounded
 from retracker.inference.motion import measure
 
-MOST_DIGITS = 19  # of a counter
+MAX_DIGITS = 19  # of a counter
 LONGEST_BODY = 2**20  # bytes
-MOST_FRAMES = 200  # in one answer
+MAX_FRAMES = 200  # in one answer
 
 Body = Mapping[str, Any]
 
@@ -96,12 +96,12 @@ def parse_positions(value: object) -> list[list[float]]:
 
 
 def count_of(text: str) -> int | None:
-    """A counter in an address; None if it is none."""
-    return int(text) if text.isdecimal() and len(text) < MOST_DIGITS else None
+    """A non-negative integer in a URL, or None."""
+    return int(text) if text.isdecimal() and len(text) < MAX_DIGITS else None
 
 
 def changed_points(session: Session, before: Mapping[int, Point]) -> dict[str, Any]:
-    """Which points there are, and those of them that are others than before."""
+    """The order of all points, and the data of those that changed."""
     changed = []
     for point in (point for key, point in session.points.items() if before.get(key) is not point):
         frames = np.flatnonzero(point.known)
@@ -136,15 +136,15 @@ def motion_of(session: Session, keys: Sequence[int]) -> dict[str, Any]:
 
 
 def short(values: Sequence[float]) -> list[float | None]:
-    """With as many digits as a curve can show."""
+    """Round for plotting; None for non-finite values."""
     return [float(f"{value:.5g}") if isfinite(value) else None for value in values]
 
 
 def progress_of(session: Session, *, since: int) -> dict[str, Any]:
-    """How the session's tracking goes, with the frames done from the ``since``-th on."""
+    """The tracking job's status, and its frames from the ``since``-th on."""
     job = session.job
     condition, reason = job_status(job)  # before the frames: once it says done, all of them are there
-    found = job.found_since(since, MOST_FRAMES)
+    found = job.found_since(since, MAX_FRAMES)
     return {
         "condition": condition,
         "error": reason,

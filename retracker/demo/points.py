@@ -1,4 +1,4 @@
-"""A point as a person has put and corrected it, with what was tracked of it; and errors in one sentence."""
+"""A point with its query, corrections and track; and the demo's error type."""
 
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -20,7 +20,7 @@ TRACK_FIELDS = ("xy", "visible", "confidence", "known")  # a point's arrays over
 
 
 class UserError(ValueError):
-    """A request that is refused, with the sentence that says why, without any path of the server."""
+    """A refused request. Its message goes to the browser, and must not contain paths of the server."""
 
     def __init__(self, sentence: str, status: int = WRONG) -> None:
         super().__init__(sentence)
@@ -29,7 +29,7 @@ class UserError(ValueError):
 
 @contextmanager
 def naming(path: Path, name: str) -> Iterator[None]:
-    """Raise UserError for what goes wrong with a file, under the name that its owner knows."""
+    """Turn errors of a file into UserError, with its display name in place of its path."""
     try:
         yield
     except UserError:
@@ -41,7 +41,7 @@ def naming(path: Path, name: str) -> Iterator[None]:
 
 
 class Anchor(NamedTuple):
-    """Where a person says that a point is: the frame, and px of the video."""
+    """A position that the user set: frame, and px of the video."""
 
     t: int
     x: float
@@ -49,7 +49,7 @@ class Anchor(NamedTuple):
 
 
 class Segment(NamedTuple):
-    """What is to be tracked of a point: from an anchor, forwards or backwards, up to before frame ``end``."""
+    """A stretch to track: from an anchor, forward or backward, up to the exclusive frame ``end``."""
 
     key: int
     start: Anchor
@@ -88,7 +88,7 @@ class Point:
 
     @property
     def colour(self) -> list[int]:
-        """RGB, 0..255: on the page and in films."""
+        """RGB, 0..255: on the page and in videos."""
         turn = np.deg2rad(self.hue)
         lab = np.array([[[LIGHTNESS, CHROMA * np.cos(turn), CHROMA * np.sin(turn)]]], np.float32)
         return (255 * cv2.cvtColor(lab, cv2.COLOR_Lab2RGB)[0, 0]).round().astype(int).tolist()
@@ -98,7 +98,7 @@ class Point:
         self.xy[t], self.visible[t], self.confidence[t], self.known[t] = xy, visible, confidence, True
 
     def corrected(self, anchor: Anchor) -> "Point":
-        """A copy that is put right in one frame; the track from there to the next anchor is dropped.
+        """A copy with a new anchor; the track from there to the next anchor is dropped.
 
         Before the first anchor, all that was tracked backwards is dropped, too.
         """
@@ -141,7 +141,7 @@ born, corrected = Point.create, Point.corrected  # as scripts of version 0.1 cal
 
 
 def checked_name(text: object) -> str:
-    """A point's name, in one line; raises UserError for what is none."""
+    """Normalise a point's name; raises UserError for an invalid one."""
     if not isinstance(text, str):
         raise UserError("name: expected text")
     name = " ".join("".join(letter if letter.isprintable() else " " for letter in text).split())

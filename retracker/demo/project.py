@@ -1,4 +1,4 @@
-"""A project on disk: all that was done with a film in one file, with the film itself or its hash."""
+"""Project files: a zip of points, tracks and settings, with the video or its hash."""
 
 import json
 import zipfile
@@ -20,19 +20,19 @@ from retracker.media.files import BROKEN_ARCHIVE, archive_read
 
 ENDING = ".retracker"
 VERSION = 1
-MISSING = 424  # of HTTP: a request that another must come before
-ABOUT, TRACKS, FILM = "project.json", "tracks.npz", "film"  # in the archive; the film has its ending, too
+MISSING = 424  # HTTP Failed Dependency
+ABOUT, TRACKS, FILM = "project.json", "tracks.npz", "film"  # in the archive; the video has its ending, too
 ARRAYS = {"tracks": "xy", "visible": "visible", "confidence": "confidence", "known": "known"}
 KINDS = {"xy": np.float32, "visible": np.bool_, "confidence": np.float32, "known": np.bool_}
 LONGEST_ABOUT = 64 * 2**20  # bytes
 BYTES_A_POSITION = 14  # of all arrays, uncompressed
 MEGABYTE = 2**20
-# What broken or foreign content raises on its way to becoming points.
+# What parsing malformed content may raise.
 UNREADABLE = (KeyError, TypeError, ValueError, AttributeError, OverflowError, MemoryError, *BROKEN_ARCHIVE)
 
 
 def write_project(session: Session, settings: Mapping[str, Any], limit: int) -> tuple[Path, bool]:
-    """A new file in the session's folder, for the caller to delete, and whether it holds the film.
+    """A new file in the session's folder, for the caller to delete, and whether it holds the video.
 
     It does if the whole has no more than ``limit`` bytes.
     """
@@ -66,12 +66,12 @@ def write_project(session: Session, settings: Mapping[str, Any], limit: int) -> 
 
 
 def max_bytes(num_frames: int, num_points: int) -> int:
-    """What a project has beside its film."""
+    """An upper bound on a project's size without the video."""
     return BYTES_A_POSITION * num_frames * num_points + 2**10 * num_points + 2**16
 
 
 def video_identity(clip: UploadedVideo) -> dict[str, Any]:
-    """By which the film is known again."""
+    """The metadata by which a project recognises its video."""
     height, width = clip.size
     about = {"name": clip.name, "bytes": clip.path.stat().st_size, "sha256": digest_of(clip.path)}
     return about | {"width": width, "height": height, "num_frames": clip.num_frames}
@@ -83,7 +83,7 @@ def digest_of(path: Path) -> str:
 
 
 class Project:
-    """A project that is opened; raises UserError, which calls it by its name, for a file that is none."""
+    """Reads a project file; raises UserError if it is invalid."""
 
     def __init__(self, path: Path, name: str) -> None:
         self._path, self._name = path, name
@@ -99,7 +99,7 @@ class Project:
 
     @contextmanager
     def _reading(self) -> Iterator[zipfile.ZipFile]:
-        """The archive; whatever broken or foreign content raises in the body becomes one sentence."""
+        """Open the archive; errors of its content, also in the body, become UserError."""
         try:
             with archive_read(), zipfile.ZipFile(self._path) as archive:
                 yield archive
@@ -109,7 +109,7 @@ class Project:
             raise UserError(f"{self._name}: is no project of ReTracker, or is damaged") from error
 
     def extract_video(self, folder: Path, open_films: Iterable[Path]) -> Path:
-        """The film in ``folder``, out of the project or else copied from one of ``open_films``.
+        """The video in ``folder``, out of the project or else copied from one of ``open_films``.
 
         Raises UserError of status ``MISSING`` if it is in neither.
         """
@@ -127,7 +127,7 @@ class Project:
         raise UserError(f"{self._name}: was saved without its film. Open {which}, too", MISSING)
 
     def work_on(self, clip: UploadedVideo) -> tuple[Work, str]:
-        """What was done, and a remark if ``clip`` is not the very film. Raises UserError for another film."""
+        """The saved work, and a warning if the video's hash differs. Raises UserError if its shape does."""
         with self._reading() as archive:
             width, height, num_frames = (int(self._film[name]) for name in ("width", "height", "num_frames"))
             if (height, width, num_frames) != (*clip.size, clip.num_frames):
@@ -169,7 +169,7 @@ class Project:
 
 
 def ruler_of(entries: Mapping[str, Any], clip: UploadedVideo) -> Ruler:
-    """Raises UserError for one that lies outside the film."""
+    """Parse a ruler; raises UserError if it lies outside the frame."""
     ends = (list(map(float, entries[name])) for name in ("start", "end"))
     (_, *start), (_, *end) = (checked_anchor(0, xy, clip.size, 1) for xy in ends)
     return Ruler((start[0], start[1]), (end[0], end[1]), float(entries["length"]), str(entries["unit"]))

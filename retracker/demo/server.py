@@ -1,4 +1,4 @@
-"""The server behind the page: a few addresses for a video, its frames, its points and their tracking."""
+"""The demo's HTTP server."""
 
 import re
 from collections.abc import AsyncIterator, Callable, Coroutine, Mapping, Sequence
@@ -28,7 +28,7 @@ from torch import Tensor, nn
 
 from retracker.demo import messages
 from retracker.demo.files import FORMATS, display_name, receive, with_ending, write_download
-from retracker.demo.messages import MOST_DIGITS, Body, changed_points, count_of, json_body, progress_of
+from retracker.demo.messages import MAX_DIGITS, Body, changed_points, count_of, json_body, progress_of
 from retracker.demo.points import ABSENT, UserError, checked_name, naming
 from retracker.demo.project import ENDING, Project, write_project
 from retracker.demo.session import Session, Sessions, UploadedVideo, open_clip
@@ -48,16 +48,16 @@ HEADERS = {
     "referrer-policy": "no-referrer",
     "x-content-type-options": "nosniff",
 }
-MOST_CURVES = 12  # at once
+MAX_CURVES = 12  # at once
 
 Queries = Float[Tensor, "N 3"]  # (t, x, y)
-Change = Callable[[Session, Mapping[str, Any], Body], None]  # with what the address names
+Change = Callable[[Session, Mapping[str, Any], Body], None]  # session, path parameters, body
 
 
 class NumberConvertor(IntegerConvertor):
-    """A number in an address, of few enough digits: Python refuses to read thousands of them."""
+    """A path parameter with a limited number of digits: int() refuses thousands."""
 
-    regex = f"[0-9]{{1,{MOST_DIGITS}}}"
+    regex = f"[0-9]{{1,{MAX_DIGITS}}}"
 
 
 register_url_convertor("number", NumberConvertor())
@@ -77,7 +77,7 @@ class Settings:
 
 
 class Demo:
-    """The addresses, one method each, over the sessions of one server."""
+    """The endpoints."""
 
     def __init__(self, settings: Settings, folder: TemporaryDirectory) -> None:
         self._settings, self._folder = settings, folder
@@ -172,7 +172,7 @@ class Demo:
             return JSONResponse({"since": since, **changed_points(session, before)})
 
     async def restore(self, request: Request) -> Response:
-        """Put what a project without its film holds onto the film of a session."""
+        """Load a project without a video into an open session."""
         session, name = self._session(request), upload_name(request)
         with TemporaryDirectory(dir=session.folder) as folder:
             path = await receive(request.stream(), None, Path(folder), name, self._settings.max_upload_mb)
@@ -202,7 +202,7 @@ class Demo:
 
     def close_session(self, request: Request) -> Response:
         key = request.path_params["session"]
-        # The film it was started with and those that were worked on stay, for pages that come back.
+        # The video it was started with and those that were worked on stay, for pages that come back.
         if key != self._first and key in self._sessions and not any(self._sessions[key].history.values()):
             self._sessions.close(key)
         return JSONResponse({})
@@ -233,7 +233,7 @@ class Demo:
         """The curves of some points."""
         session = self._session(request)
         keys = [int(key) for key in request.query_params.get("points", "").split(",") if count_of(key)]
-        return JSONResponse(messages.motion_of(session, keys[:MOST_CURVES]))
+        return JSONResponse(messages.motion_of(session, keys[:MAX_CURVES]))
 
     def download(self, request: Request) -> Response:
         session, kind = self._session(request), request.path_params["kind"]
@@ -263,7 +263,7 @@ class Demo:
     def _changing(
         self, change: Change, *, reads: bool = False
     ) -> Callable[[Request], Coroutine[Any, Any, Response]]:
-        """An address that changes points, perhaps by its body; it answers with those that have changed."""
+        """An endpoint that applies an edit and returns the changed points; ``reads``: it has a body."""
 
         async def endpoint(request: Request) -> Response:
             session, body = self._session(request), await json_body(request) if reads else {}
@@ -287,7 +287,7 @@ def send_and_delete(path: Path, session: Session, ending: str, headers: dict | N
 
 
 def build_app(settings: Settings) -> Starlette:
-    """The whole application; when it ends, so does its work, and its folder is deleted."""
+    """The application; on shutdown it stops tracking and deletes its folder."""
     demo = Demo(settings, TemporaryDirectory(prefix="retracker-demo-", ignore_cleanup_errors=True))
 
     @asynccontextmanager
@@ -312,7 +312,7 @@ def build_app(settings: Settings) -> Starlette:
 
 
 def serve(app: Starlette, listening: socket) -> None:
-    """Answer what comes to a socket that listens, until Ctrl-C."""
+    """Serve on a listening socket until Ctrl-C."""
     config = uvicorn.Config(
         app, log_level="warning", access_log=False, server_header=False, timeout_graceful_shutdown=2
     )
@@ -320,11 +320,7 @@ def serve(app: Starlette, listening: socket) -> None:
 
 
 class OriginCheck:
-    """Refuses changes that other sites' pages ask for and, with ``hosts``, requests under another name.
-
-    The latter is what DNS rebinding does: a site lets its own name lead to 127.0.0.1, and its page then
-    counts as ours.
-    """
+    """Refuses cross-site writes (CSRF) and, with ``hosts``, other Host headers (DNS rebinding)."""
 
     def __init__(self, app: ASGIApp, hosts: frozenset[str] | None) -> None:
         self._app, self._hosts = app, hosts

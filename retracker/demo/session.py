@@ -1,4 +1,4 @@
-"""One video that is worked on: its frames, its points, undo and redo; and all videos of one server."""
+"""Sessions of the demo: one video each, with its frame cache, points and undo history."""
 
 import shutil
 from collections import OrderedDict
@@ -34,10 +34,10 @@ from retracker.inference.matching import grid_points
 from retracker.inference.motion import Scale
 from retracker.media.video import iterate_timed, probe, read_frames, scan_packets
 
-MOST_SESSIONS = 8
-MOST_UNDONE = 100
-MOST_POSITIONS = 5_000_000  # points times frames, of about 14 bytes
-MOST_PIXELS = 8192 * 4608
+MAX_SESSIONS = 8
+MAX_UNDONE = 100
+MAX_POSITIONS = 5_000_000  # points times frames, of about 14 bytes
+MAX_PIXELS = 8192 * 4608
 LARGEST_GRID = 40  # points a side
 LONGEST_PX = 1280  # of a picture; positions stay in px of the video
 KEPT_BYTES = 48 * 2**20  # of JPEG
@@ -49,7 +49,7 @@ Points = dict[int, Point]
 
 @dataclass(frozen=True, kw_only=True)
 class UploadedVideo:
-    """A video file and what it is called."""
+    """A session's video file and its metadata."""
 
     path: Path
     name: str
@@ -61,12 +61,12 @@ class UploadedVideo:
 
 
 def open_clip(path: Path, name: str) -> UploadedVideo:
-    """Look at a video; raises UserError, which calls it by its name, if it is none or too large."""
+    """Probe a video; raises UserError if it is unreadable or too large."""
     with naming(path, name):
         info = probe(path)
         num_frames, times = scan_packets(path)
     size = (info.height, info.width)
-    if info.height * info.width > MOST_PIXELS:
+    if info.height * info.width > MAX_PIXELS:
         raise UserError(f"{name}: frames of {format_size(size)} are larger than this page can show")
     return UploadedVideo(
         path=path,
@@ -96,7 +96,7 @@ class Job:
 
     @property
     def watched(self) -> bool:
-        """Whether a page has asked for it lately: a closed one does not."""
+        """Whether a page has polled it recently."""
         return monotonic() - self._asked < FORGOTTEN_S
 
     def cancel(self) -> None:
@@ -109,12 +109,12 @@ class Job:
         self._done.append((monotonic(), found))
 
     def found_since(self, start: int, most: int) -> list[dict[str, Any]]:
-        """What was found, from the ``start``-th frame that was done on, for a page that asks."""
+        """The results from the ``start``-th finished frame on; counts as a poll."""
         self._asked = monotonic()
         return [found for _, found in self._done[start : start + most]]
 
     def pace(self) -> dict[str, float | int | None]:
-        """Frames done and in total; their rate of late and the time left, both None at the beginning."""
+        """Progress, recent frame rate and time left; the last two are None at first."""
         done, rate = len(self._done), None
         if done > 1:
             first = max(0, done - 20)
@@ -134,7 +134,7 @@ class Ruler(NamedTuple):
 
 @dataclass(frozen=True, kw_only=True)
 class Work:
-    """All that a person has done with a clip, which can be undone."""
+    """The state that undo and redo restore."""
 
     points: Points
     span: range  # the frames to track and to save
@@ -162,7 +162,7 @@ class Session:
         return self.work.points
 
     def restore(self, work: Work, settings: dict[str, Any]) -> None:
-        """Go on with what a project holds. Raises UserError if there are points already."""
+        """Load a project's state. Raises UserError if there are points already."""
         self.scale_of(work.ruler)
         with self.lock:
             if self.points or any(self.history.values()):
@@ -171,7 +171,7 @@ class Session:
             self._next_key = max(work.points, default=0) + 1
 
     def add(self, t: int, places: Sequence[list[float]], hues: Sequence[float] | None = None) -> None:
-        """Put points (px) into frame ``t``; without given hues, those that follow one another differ most."""
+        """Add points (px) in frame ``t``; by default, consecutive ones get distant hues."""
         self.add_queries([(t, x, y) for x, y in places], hues=hues)
 
     def add_queries(
@@ -180,11 +180,11 @@ class Session:
         names: Sequence[str] | None = None,
         hues: Sequence[float] | None = None,
     ) -> None:
-        """Put points (t, x, y) into several frames; a name that comes again is the same point, corrected."""
+        """Add points (t, x, y); a repeated name corrects the point of that name."""
         num_frames = self.clip.num_frames
         anchors = [checked_anchor(t, [x, y], self.clip.size, num_frames) for t, x, y in queries]
         with self._changing() as points:
-            most, called = MOST_POSITIONS // num_frames, {p.name: key for key, p in points.items() if p.name}
+            most, called = MAX_POSITIONS // num_frames, {p.name: key for key, p in points.items() if p.name}
             if len(points) + len(anchors) > most:
                 raise UserError(f"in a video of {num_frames} frames there can be {most} points")
             for index, anchor in enumerate(anchors):
@@ -198,7 +198,7 @@ class Session:
                 self._next_key += 1
 
     def add_grid(self, t: int, count: int) -> None:
-        """Put ``count`` x ``count`` points into frame ``t``, whose neighbours look alike."""
+        """Add ``count`` x ``count`` points in frame ``t``, coloured by position."""
         if not 1 <= count <= LARGEST_GRID:
             raise UserError(f"a grid has 1 to {LARGEST_GRID} points a side, not {count}")
         height, width = self.clip.size
@@ -206,7 +206,7 @@ class Session:
         self.add(t, places, [GRID_HUES * (0.75 * y / height + 0.25 * x / width) for x, y in places])
 
     def correct(self, key: int, t: int, xy: list[float]) -> None:
-        """Say where a point is in frame ``t``: it is tracked anew from there to the next such place."""
+        """Set a point's position in frame ``t``; it will be tracked again up to its next anchor."""
         anchor = checked_anchor(t, xy, self.clip.size, self.clip.num_frames)
         with self._changing() as points:
             points[key] = self._point(key).corrected(anchor)
@@ -243,7 +243,7 @@ class Session:
             self._commit(replace(self.work, ruler=ruler))
 
     def scale_of(self, ruler: Ruler | None) -> Scale:
-        """Raises UserError for a length that gives none."""
+        """The scale of a ruler, or px without one. Raises UserError for an invalid ruler."""
         aspect = self.clip.pixel_aspect
         if ruler is None:
             return Scale(unit_per_px=1.0, unit="px", pixel_aspect=aspect)
@@ -253,11 +253,11 @@ class Session:
             raise UserError(str(error)) from error
 
     def undo(self) -> None:
-        """Take the last change back, but nothing that was tracked since of points which it did not touch."""
+        """Undo the last edit; points that it did not touch keep their tracks."""
         self._exchange(self._undo, self._redo, "undo")
 
     def redo(self) -> None:
-        """Make the change again that was taken back last."""
+        """Redo the last undone edit."""
         self._exchange(self._redo, self._undo, "redo")
 
     @property
@@ -272,7 +272,7 @@ class Session:
             return [segment for point in points for segment in point.open_segments(span, backward=backward)]
 
     def shorten(self, num_frames: int) -> None:
-        """Believe the decoder: some videos have packets that give no frame."""
+        """Truncate to the frames that can be decoded: some videos have packets without a frame."""
 
         def cut(work: Work) -> Work:
             within = {key: point for key, point in work.points.items() if point.anchors[0].t < num_frames}
@@ -295,7 +295,7 @@ class Session:
                     self.shorten(num_frames)
 
     def timed_frames(self) -> Iterator[tuple[float, UInt8[Tensor, "3 H W"]]]:
-        """The clip's frames behind their times (s), which are remembered."""
+        """Yield (timestamp in s, frame), and record the timestamps."""
         for t, (time, frame) in enumerate(iterate_timed(self.clip.path)):
             self.times[t] = time
             yield time, frame
@@ -307,15 +307,15 @@ class Session:
 
     @contextmanager
     def _changing(self) -> Iterator[Points]:
-        """A copy of the points to change; it is taken over if nothing is refused."""
+        """Yield a copy of the points, and commit it unless the body raises."""
         with self._idle():
             points = dict(self.points)
             yield points
             self._commit(replace(self.work, points=points))
 
     def _commit(self, work: Work) -> None:
-        """Go on with it; what was can be undone."""
-        self._undo, self._redo = [*self._undo[1 - MOST_UNDONE :], self.work], []
+        """Make ``work`` the current state, as an undo step."""
+        self._undo, self._redo = [*self._undo[1 - MAX_UNDONE :], self.work], []
         self.work, self.revision = work, self.revision + 1
 
     def _exchange(self, source: list[Work], target: list[Work], word: str) -> None:
@@ -339,9 +339,7 @@ class Session:
 
 
 class Sessions:
-    """The sessions of one server under one folder. One makes way for the next: the one not used for longest,
-    of those without any changes if there are any.
-    """
+    """The sessions of a server. When it is full, the least recently used is closed, unedited ones first."""
 
     def __init__(self, folder: Path) -> None:
         self._folder, self._lock = folder, Lock()
@@ -373,7 +371,7 @@ class Sessions:
         """A session for a clip; returns its key."""
         key, session = token_urlsafe(24), Session(clip, folder)
         with self._lock:
-            leaving = self._next_to_go() if len(self._sessions) >= MOST_SESSIONS else None
+            leaving = self._next_to_go() if len(self._sessions) >= MAX_SESSIONS else None
             self._sessions[key] = session
         if leaving is not None:
             self.close(leaving)
@@ -388,7 +386,7 @@ class Sessions:
     def full(self) -> bool:
         """Whether the next session closes one with changes."""
         with self._lock:
-            full = len(self._sessions) >= MOST_SESSIONS
+            full = len(self._sessions) >= MAX_SESSIONS
             return full and any(self._sessions[self._next_to_go()].history.values())
 
     def _next_to_go(self) -> str:
@@ -405,7 +403,7 @@ class Sessions:
 
 
 class FrameStore:
-    """The pictures of one video: decoded in runs, kept in memory as JPEG up to ``KEPT_BYTES``."""
+    """An LRU cache of a video's frames as JPEG; neighbouring frames are decoded together."""
 
     def __init__(self, path: Path, size: tuple[int, int]) -> None:
         self._path, self._lock = path, Lock()

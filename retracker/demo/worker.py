@@ -26,7 +26,7 @@ NumberedFrames = Iterable[tuple[int, UInt8[Tensor, "3 H W"]]]
 
 
 class Worker:
-    """Tracks what is open in sessions, a frame of each in turn; those that a page watches go first."""
+    """Runs tracking jobs round-robin, a frame at a time; those that a page polls go first."""
 
     def __init__(self, net: nn.Module, image_size: int | None) -> None:
         self._net, self._image_size = net, image_size
@@ -34,7 +34,7 @@ class Worker:
         self._jobs: list[Job] = []
 
     def start(self, session: Session, *, backward: bool) -> None:
-        """Track all that is open in a session; raises UserError if nothing is, or it already runs."""
+        """Track a session's open segments; raises UserError if there are none, or a job is running."""
         with session.lock:
             segments = session.open_segments(backward=backward)
             if session.job.active:
@@ -57,7 +57,7 @@ class Worker:
         self._executor.shutdown()
 
     def _advance(self, job: Job, steps: Iterator[None]) -> None:
-        """Do a job's next frame when its turn comes, and so on to the last."""
+        """Queue a job's next frame; its callback queues the one after."""
         self._executor.submit(self._step, job, steps).add_done_callback(partial(self._go_on, job, steps))
 
     def _step(self, job: Job, steps: Iterator[None]) -> bool:
@@ -131,7 +131,7 @@ def frame_span(segments: list[Segment]) -> range:
 
 
 def read_backwards(session: Session, span: range) -> NumberedFrames:
-    """Frames from the last to the first, some at a time: a whole film would not fit into memory."""
+    """Frames from the last to the first, some at a time: a whole video would not fit into memory."""
     height, width = session.clip.size
     step = min(LONGEST_RUN, max(1, RUN_BYTES // (3 * height * width)))
     for begin in range(0, len(span), step):
@@ -150,7 +150,7 @@ def record(session: Session, t: int, found: FrameTracks, keys: list[int]) -> dic
 
 
 def hide_behind_cuts(session: Session, segments: list[Segment], done: range, cuts: list[int]) -> None:
-    """Hide points behind cuts, which count frames of ``done``, until they are found surely."""
+    """Hide points after cuts (indices into ``done``) until they are confidently re-detected."""
     if not cuts:
         return
     with session.lock:
@@ -167,7 +167,7 @@ def hide_behind_cuts(session: Session, segments: list[Segment], done: range, cut
 
 
 def rounded(xy: np.ndarray, confidence: np.ndarray) -> dict[str, list]:
-    """With as many digits as a screen can show."""
+    """Round for display."""
     return {
         "xy": np.round(xy.astype(np.float64), 2).tolist(),
         "confidence": np.round(confidence.astype(np.float64), 3).tolist(),
@@ -175,7 +175,7 @@ def rounded(xy: np.ndarray, confidence: np.ndarray) -> dict[str, list]:
 
 
 def report_failure(future: Future[None]) -> None:
-    """Show in the terminal what went wrong, unless it is a person's video."""
+    """Print the traceback of an unexpected error."""
     error = None if future.cancelled() else future.exception()
     if error is not None and not isinstance(error, UserError):
         sys.stderr.write("".join(traceback.format_exception(error)))

@@ -1,1 +1,1 @@
-"""Files on disk and cameras. One that is missing is a FileNotFoundError, one that is broken a ValueError."""
+"""Files and cameras. A missing file raises FileNotFoundError, a broken one ValueError."""

@@ -25,10 +25,7 @@ TimedFrames = Iterator[tuple[float, UInt8[Tensor, "3 H W"]]]
 
 
 class CameraStream:
-    """What ``open_camera`` has opened: each frame, RGB, behind the time at which it came.
-
-    Times are in seconds since the first frame.
-    """
+    """Yields (seconds since the first frame, RGB frame)."""
 
     def __init__(self, fps: float, frames: TimedFrames) -> None:
         self.fps = fps if isfinite(fps) and fps > 0 else None  # None: it does not say
@@ -87,7 +84,7 @@ def open_camera(source: int | str, timeout_s: float | int = 10.0) -> Iterator[Ca
     with _silence():
         if is_device(source):
             capture = cv2.VideoCapture(source)
-            capture.set(cv2.CAP_PROP_BUFFERSIZE, 1)  # what waits in the driver is old when it is read
+            capture.set(cv2.CAP_PROP_BUFFERSIZE, 1)  # buffered frames add latency
         else:
             patience_ms = max(1, round(1000 * timeout_s))
             limits = (cv2.CAP_PROP_OPEN_TIMEOUT_MSEC, cv2.CAP_PROP_READ_TIMEOUT_MSEC)
@@ -107,7 +104,7 @@ def is_device(source: int | str) -> bool:
 
 
 def source_name(source: int | str) -> str:
-    """A source as people name it, without the password in a URL."""
+    """A source's name for messages, without the credentials in a URL."""
     return f"camera {source}" if isinstance(source, int) else re.sub(r"//[^/@]*@", "//", source)
 
 

@@ -33,16 +33,16 @@ NUKE_REST = "{} {} 1 0 0 {} 1 0 -16 -16 16 16 -32 -32 32 32" + 11 * " {}"
 
 @dataclass(frozen=True, kw_only=True)
 class Keys:
-    """Where one point is visible."""
+    """The keyframes of one point: the frames in which it is visible."""
 
-    name: str  # unlike those of the others, in one line
+    name: str  # unique
     frames: Int[np.ndarray, " K"]  # from 0 on
     xy: Float[np.ndarray, "K 2"]  # px
-    stride: int  # every how many frames were tracked
+    stride: int  # step between tracked frames
 
     @property
     def runs(self) -> list[range]:
-        """From which frame up to before which the point is visible."""
+        """The frame ranges in which the point is visible."""
         breaks = np.flatnonzero(np.diff(self.frames) > self.stride)
         starts, ends = self.frames[[0, *(breaks + 1)]], self.frames[[*breaks, -1]]
         return [
@@ -84,7 +84,7 @@ def after_effects_script_lines(result: TrackResult, video: str) -> list[str]:
 def nuke_lines(result: TrackResult, _video: str) -> list[str]:
     """A Tracker node. A track is switched off where its point is hidden.
 
-    Nuke counts frames of films from 1 on and px from the lower left corner.
+    Nuke counts frames of videos from 1 on and px from the lower left corner.
     """
     height, _ = video_size(result)
     names = [column.split()[-1].replace("enable", "e") for column in NUKE_COLUMNS]  # that people see
@@ -135,7 +135,7 @@ def blender_lines(result: TrackResult, video: str) -> list[str]:
 
 
 def visible_keys(result: TrackResult) -> Iterator[Keys]:
-    """Of each point that is ever visible."""
+    """The keyframes of each point that is ever visible."""
     frames = np.arange(len(result.tracks)) if result.frames is None else result.frames.numpy()
     stride = stride_of(result)
     seen = (result.visible & result.tracks.isfinite().all(-1)).numpy()
@@ -152,7 +152,7 @@ def video_size(result: TrackResult) -> tuple[int, int]:
 
 
 def stride_of(result: TrackResult) -> int:
-    """Every how many frames of the video were tracked."""
+    """The step between tracked frames."""
     return 1 if result.frames is None or len(result.frames) < 2 else int(result.frames.diff().min())
 
 

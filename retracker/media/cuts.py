@@ -1,4 +1,4 @@
-"""Hard cuts of a film, noticed as its frames come: colours and structure change, and do not come back."""
+"""Online detection of hard cuts: colours and structure change and, unlike after a flash, do not return."""
 
 from collections.abc import Sequence
 from itertools import pairwise
@@ -16,8 +16,8 @@ TILE = (12, 16)  # px, rows and columns
 RADIUS = 8  # px by which a tile may have moved from a frame to the next: an eighth of the picture's width
 FLAT = 3.0  # grey levels; tiles with a smaller deviation look alike everywhere
 BINS = 8  # per channel
-# In real films without a cut the colours of neighbouring frames differ by 0.03, at most by 0.22; those of
-# different films by 0.77. Where they differ the light may have changed: then the structure is still found.
+# In real videos without a cut the colours of neighbouring frames differ by 0.03, at most by 0.22; those of
+# different videos by 0.77. Where they differ the light may have changed: then the structure is still found.
 OTHER_COLOURS = 0.2
 SAME_STRUCTURE = 0.8
 SURE, IN_A_ROW = 0.5, 3  # the confidence, and for how many frames, with which a point is found behind a cut
@@ -25,7 +25,7 @@ FLASH = 4  # frames after which the picture before a flash is back
 
 
 class CutFinder:
-    """Give it each frame in turn; it keeps a few small pictures."""
+    """Detects cuts frame by frame, from thumbnails."""
 
     def __init__(self) -> None:
         self._count = 0
@@ -54,33 +54,33 @@ class CutFinder:
 
 
 def thumbnail(frame: UInt8[Tensor, "3 H W"]) -> UInt8[np.ndarray, "h w 3"]:
-    """A small picture of a frame, of which only as many pixels are read as it needs."""
+    """A downscaled frame; large ones are subsampled first, for speed."""
     step = max(1, min(frame.shape[-2] // (2 * HEIGHT), frame.shape[-1] // (2 * WIDTH)))
     some = frame[:, ::step, ::step].permute(1, 2, 0).contiguous().cpu().numpy()
     return np.asarray(cv2.resize(some, (WIDTH, HEIGHT), interpolation=cv2.INTER_AREA))
 
 
 def differ(one: UInt8[np.ndarray, "h w 3"], other: UInt8[np.ndarray, "h w 3"]) -> bool:
-    """Whether two small pictures are of different shots."""
+    """Whether two thumbnails belong to different shots."""
     if 0.5 * np.abs(colour_histogram(one) - colour_histogram(other)).sum() < OTHER_COLOURS:
         return False
     return shared_structure(one, other) < SAME_STRUCTURE
 
 
 def shared_structure(one: UInt8[np.ndarray, "h w 3"], other: UInt8[np.ndarray, "h w 3"]) -> float:
-    """How well each of two small pictures is found near its place in the other, up to 1."""
+    """The tile correlation of two thumbnails, in the worse of both directions."""
     grey = [cv2.cvtColor(picture, cv2.COLOR_RGB2GRAY) for picture in (one, other)]
     return min(tile_correlation(*grey), tile_correlation(*grey[::-1]))
 
 
 def colour_histogram(picture: UInt8[np.ndarray, "h w 3"]) -> Float[np.ndarray, " bins"]:
-    """The share of the picture that has each colour."""
+    """The normalised RGB histogram."""
     counts = cv2.calcHist([picture], [0, 1, 2], None, 3 * [BINS], 3 * [0, 256])
     return counts.ravel() / picture[..., 0].size
 
 
 def tile_correlation(one: UInt8[np.ndarray, "h w"], other: UInt8[np.ndarray, "h w"]) -> float:
-    """How well the tiles of one picture are found near their places in another: their mean correlation."""
+    """The mean NCC of one image's textured tiles with their best local match in the other."""
     padded = cv2.copyMakeBorder(other, RADIUS, RADIUS, RADIUS, RADIUS, cv2.BORDER_REPLICATE)
     rows, columns = TILE
     best = []
@@ -94,9 +94,9 @@ def tile_correlation(one: UInt8[np.ndarray, "h w"], other: UInt8[np.ndarray, "h 
 
 
 def visible_across_cuts(found: Tracks, births: Int[Tensor, " N"], cuts: Sequence[int]) -> Bool[Tensor, "T N"]:
-    """Which points are visible, if in other shots than that of their query they have to be found surely.
+    """Hide points in other shots than their query's until they are confidently re-detected.
 
-    Those that were tracked back from their query come to a shot at its end.
+    Points that are tracked backward enter a shot at its end.
     """
     if not cuts:
         return found.visible
@@ -110,7 +110,7 @@ def visible_across_cuts(found: Tracks, births: Int[Tensor, " N"], cuts: Sequence
 
 
 def from_first_run(sure: Bool[Tensor, "T N"]) -> Bool[Tensor, "T N"]:
-    """From the first of some sure frames in a row on."""
+    """True from the first run of ``IN_A_ROW`` confident frames on."""
     starts = torch.zeros_like(sure)
     if len(sure) >= IN_A_ROW:
         starts[: len(sure) - IN_A_ROW + 1] = sure.unfold(0, IN_A_ROW, 1).all(-1)

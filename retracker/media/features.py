@@ -104,7 +104,7 @@ def _numbers(arrays: Mapping[str, np.ndarray], name: str, where: str) -> np.ndar
 def _geometry(
     arrays: Mapping[str, np.ndarray], keypoints: np.ndarray, where: str
 ) -> tuple[np.ndarray, np.ndarray]:
-    """What is known of keypoints besides where they are (N,G), and how strong they are (N)."""
+    """Keypoint attributes besides the position (N,G), and scores (N)."""
     num = len(keypoints)
     scores = _numbers(arrays, "scores", where).reshape(-1) if "scores" in arrays else None
     geometry = _numbers(arrays, "geometry", where) if "geometry" in arrays else keypoints[:, 2:]

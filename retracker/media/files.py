@@ -1,4 +1,4 @@
-"""Files: one that is there, archives that may be broken, and never half of one in place of a finished one."""
+"""Atomic writes, and reading with errors that name the file."""
 
 import errno
 import os
@@ -11,16 +11,15 @@ from typing import Any
 
 import numpy as np
 
-# What zipfile raises of an archive that is broken, encrypted, or of a compression that it does not know.
+# What zipfile raises for damage, encryption or an unknown compression.
 BROKEN_ARCHIVE = (zipfile.BadZipFile, zlib.error, EOFError, NotImplementedError, RuntimeError)
 
 
 @contextmanager
 def archive_read() -> Iterator[None]:
-    """In the body all that zipfile raises of a broken archive is of ``BROKEN_ARCHIVE``.
+    """Raise BadZipFile for a damaged central directory.
 
-    Of a damaged table of contents it is an OSError that names no file: it is asked for places before the
-    beginning. Any other OSError says nothing of the file, and stays what it is.
+    zipfile seeks before the start of such a file, which is an OSError without a file name.
     """
     try:
         yield
@@ -32,11 +31,7 @@ def archive_read() -> Iterator[None]:
 
 @contextmanager
 def replacing(path: str | Path) -> Iterator[Path]:
-    """Yield a temporary name beside ``path``; it takes the real name only if the body ends well.
-
-    Folders that are missing are made. When the body raises, the temporary file is removed and whatever was at
-    ``path`` before stays as it was.
-    """
+    """Yield a temporary path that atomically replaces ``path`` unless the body raises; makes its folders."""
     path = Path(path)
     path.parent.mkdir(parents=True, exist_ok=True)
     partial = path.with_name(f".{path.stem}.{os.getpid()}.partial{path.suffix}")
@@ -71,10 +66,7 @@ def open_npz(path: str | Path, expected: str) -> Iterator[np.lib.npyio.NpzFile]:
 
 
 def existing_file(path: str | Path) -> Path:
-    """The path of a file that is there.
-
-    Raises FileNotFoundError if nothing is there, ValueError if it is a folder or empty.
-    """
+    """Raise FileNotFoundError for a missing file, and ValueError for a folder or an empty file."""
     path = Path(path)
     if not path.exists():
         raise FileNotFoundError(f"{path}: no such file")

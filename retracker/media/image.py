@@ -22,11 +22,21 @@ LARGEST = 2**29  # px: 32,768 x 16,384; a network needs some 20 bytes of memory 
 DEEP_GREY = frozenset("I I;16 I;16B I;16L F".split())  # PIL's modes of deep grey, which it would clip at 255
 DEEP_COLOUR = re.compile(r";16|65535")  # in what PIL is to decode: it would keep the upper 8 bits alone
 ORIENTATION = 0x0112  # EXIF's tag
-TURNS = (0, 0, 0, 2, 2, 1, 3, 3, 1)  # quarters against the clock, by orientation; some are mirrored first
+TURNS = (
+    0,
+    0,
+    0,
+    2,
+    2,
+    1,
+    3,
+    3,
+    1,
+)  # counter-clockwise quarter turns, by orientation; some are mirrored first
 MIRRORED = (2, 4, 5, 7)
 RAW_ENDINGS = frozenset("3fr arw cr2 cr3 dng erf nef nrw orf pef raf rw2 srw x3f".split())
 SAVE_AS = "save or export it as PNG or JPEG"
-FOREIGN = (  # the first bytes of files that are not read, and what to say of them
+FOREIGN = (  # signatures of unsupported formats, and their messages
     (rb"....ftyp(hei|hev|mif1|msf1)", f"is a HEIC photo, a format that is not read; {SAVE_AS}"),
     (rb"....ftypavi", "is an AVIF picture, which Pillow reads from version 11.3 on (pip install -U pillow)"),
     (rb"\xff\x0a|....JXL ", f"is a JPEG XL picture, a format that is not read; {SAVE_AS}"),
@@ -40,20 +50,18 @@ FOREIGN = (  # the first bytes of files that are not read, and what to say of th
 
 
 def read_image(path: str | Path) -> UInt8[Tensor, "3 H W"]:
-    """Read any usual image as RGB, turned as its EXIF orientation says; of several pages, the first.
+    """Read an image as RGB with its EXIF orientation applied; of several pages, the first.
 
-    Pixels of more than 8 bits are seen in the range that they use (``value_range``), what is transparent is
-    grey.
+    Bit depths above 8 are scaled by ``value_range``; transparent pixels become grey.
     """
     pixels = read_pixels(path)
     return to_rgb(pixels if pixels.dtype == np.uint8 else to_bytes(pixels, value_range([pixels])))
 
 
 def read_mask(path: str | Path) -> Bool[Tensor, "H W"]:
-    """Where an image is neither black nor transparent; or where anything is drawn, if all of that is black.
+    """Pixels that are neither black nor transparent; the opaque ones, if all of those are black.
 
-    Black is less than half of the highest value in a JPEG, which has traces of grey around what is drawn, and
-    less than one half in shares (floating-point numbers).
+    Black is below 0.5, and in a JPEG below half the maximum, because of its compression artefacts.
     """
     colours, alpha = _split(read_pixels(path))
     with existing_file(path).open("rb") as file:
@@ -83,11 +91,10 @@ def read_page(pages: TiffPages, index: int) -> np.ndarray:
 
 
 def value_range(frames: Iterable[np.ndarray]) -> tuple[float, float]:
-    """The values that are to be black and white in frames of more than 8 bits.
+    """Black and white levels for frames of more than 8 bits.
 
-    From 0 to the highest of as many bits (8, 10, 12, 14, 16) as the frames use, or to 1 if they are shares;
-    where they use less than half of that, or anything else, from their lowest value to their highest. One in
-    10,000 may lie beyond: cameras have hot pixels.
+    The full range of the bit depth in use (8 to 16; [0, 1] for floats) if the frames cover half of it,
+    else their own range. Percentiles ignore hot pixels.
     """
     values = [frame[:: 1 + frame.shape[0] // 512, :: 1 + frame.shape[1] // 512].ravel() for frame in frames]
     together = np.concatenate(values).astype(np.float64)
@@ -101,7 +108,7 @@ def value_range(frames: Iterable[np.ndarray]) -> tuple[float, float]:
 
 
 def to_bytes(pixels: np.ndarray, span: tuple[float, float]) -> UInt8[np.ndarray, "..."]:
-    """Pixels of more than 8 bits with ``span`` from black to white; what lies beyond is one of them."""
+    """Scale ``span`` to 0..255 and clip."""
     if pixels.dtype == np.uint8:
         return pixels
     if pixels.dtype.kind not in "buif":
@@ -114,8 +121,7 @@ def to_bytes(pixels: np.ndarray, span: tuple[float, float]) -> UInt8[np.ndarray,
 
 
 def to_rgb(pixels: UInt8[np.ndarray, "H W *C"]) -> UInt8[Tensor, "3 H W"]:
-    """Grey values or colours as RGB, on grey where they are transparent: from that, things of any colour
-    stand out."""
+    """Convert to RGB; alpha is composited over grey, against which any colour stands out."""
     colours, alpha = _split(pixels)
     if alpha is not None and alpha.min() < 255:
         picture = Image.fromarray(np.dstack([np.broadcast_to(colours, (*alpha.shape, 3)), alpha]))
@@ -136,7 +142,7 @@ def _split(pixels: np.ndarray) -> tuple[np.ndarray, np.ndarray | None]:
 
 
 def _upright(pixels: np.ndarray, orientation: int) -> np.ndarray:
-    """Turned as EXIF says."""
+    """Apply an EXIF orientation."""
     mirrored = pixels[:, ::-1] if orientation in MIRRORED else pixels
     return np.rot90(mirrored, TURNS[orientation] if 0 < orientation < len(TURNS) else 0)
 
@@ -187,14 +193,14 @@ def write_image(path: str | Path, image: UInt8[Tensor, "3 H W"]) -> None:
 
 
 def check_image_name(path: str | Path) -> None:
-    """Raise ValueError if an image cannot be written under that name: what is there to draw may take long."""
+    """Raise ValueError for a suffix that is no image format; call it before slow drawing."""
     path = Path(path)
     if path.suffix.lower() not in Image.registered_extensions():
         raise ValueError(f"{path}: expected the suffix of an image format, such as .png, got {path.suffix!r}")
 
 
 def read_frame(path: str | Path) -> UInt8[np.ndarray, "H W 3"]:
-    """Read a stored frame as RGB, fast and not turned: its depth and labels are not, either."""
+    """Read a data set's frame as RGB. EXIF orientation is ignored, as it is in depth maps and labels."""
     return decode_frame(existing_file(path).read_bytes(), str(path))
 
 
@@ -206,7 +212,7 @@ def decode_frame(content: bytes | memoryview, where: str) -> UInt8[np.ndarray, "
 
 
 def decode_pixels(content: bytes | memoryview, where: str, flags: int) -> np.ndarray:
-    """What OpenCV decodes, its colours BGR."""
+    """Decode with OpenCV; colours are BGR."""
     try:
         pixels = _imdecode(bytes(content), flags)
     except cv2.error as error:  # a header that asks for an absurd size
@@ -217,7 +223,7 @@ def decode_pixels(content: bytes | memoryview, where: str, flags: int) -> np.nda
 
 
 def _imdecode(content: bytes, flags: int = cv2.IMREAD_UNCHANGED) -> np.ndarray | None:
-    """As OpenCV does. None for what ends early: libpng would write to the terminal what it thinks of that."""
+    """cv2.imdecode, but None for a truncated PNG, about which libpng would write to stderr."""
     whole = PNG_END in content if content.startswith(b"\x89PNG") else len(content) > 0
     return cv2.imdecode(np.frombuffer(content, np.uint8), flags) if whole else None
 

@@ -1,7 +1,4 @@
-"""Where frames come from: a video file, pictures, an array, or an iterator.
-
-Frames of a source are numbered as they are there; a window takes some of them.
-"""
+"""Frame sources: a video file, image files, an array or an iterator. A window selects some of the frames."""
 
 import re
 from abc import ABC, abstractmethod
@@ -25,12 +22,12 @@ from retracker.media.video import SQUARE, count_frames, iterate_timed, probe, re
 PICTURE_ENDINGS = frozenset(
     "avif bmp heic heif jfif jp2 jpe jpeg jpg pbm pgm png pnm ppm tif tiff webp".split()
 )
-VIDEO_ENDINGS = frozenset(  # of what FFmpeg reads; its own lists do not tell films from sound and text
+VIDEO_ENDINGS = frozenset(  # of what FFmpeg reads; its own lists do not tell videos from sound and text
     "264 265 3g2 3gp 3gpp amv apng asf av1 avc avi cine divx dv dvr-ms evo f4v flv gif gxf h261 h263 h264 "
     "h265 hevc insv ivf lrv m1v m2p m2t m2ts m2v m4v mj2 mjpeg mjpg mk3d mkv mod mov mp4 mp4v mpe mpeg mpg "
     "mpv mts mxf nsv nut obu ogm ogv ogx qt rm rmvb ser tod tp trp ts vc1 vob webm wmv wtv xvid y4m".split()
 )
-SAMPLES = 16  # frames of a film from which its range of values is estimated
+SAMPLES = 16  # frames of a video from which its range of values is estimated
 CHANNELS = (1, 3, 4)  # grey, colours, colours with alpha
 
 Frame = UInt8[Tensor, "3 H W"]
@@ -54,11 +51,11 @@ class Window:
             raise ValueError(f"expected an end after the start ({self.start}), got {self.end}")
 
     def count(self, available: int) -> int:
-        """How many of so many frames it takes."""
+        """How many of the first ``available`` frames it selects."""
         return len(range(available)[self.start : self.end : self.stride])
 
     def number(self, index: int) -> int:
-        """Which frame of the source comes as the ``index``-th."""
+        """The source's frame number for an index into the window."""
         return self.start + index * self.stride
 
     def take(self, items: Iterable) -> Iterator:
@@ -69,7 +66,7 @@ WHOLE = Window()
 
 
 class FrameSource(ABC):
-    """Frames in their order, as a window takes them."""
+    """The frames of a window, in order."""
 
     window: Window
     where: str  # as users named it
@@ -79,18 +76,18 @@ class FrameSource(ABC):
 
     @abstractmethod
     def timed(self) -> Iterator[TimedFrame]:
-        """The frames, one after another, each behind its time; nothing is kept."""
+        """Yield (timestamp, frame) lazily."""
 
     @abstractmethod
     def read(self, indices: Sequence[int]) -> UInt8[Tensor, "T 3 H W"]:
-        """Some of the frames, counted in the window."""
+        """The frames at these indices into the window."""
 
     def name(self, index: int) -> str:
-        """What to call a frame, counted in the window, in a message."""
+        """A frame's name for messages."""
         return f"{self.where}, frame {self.window.number(index)}"
 
     def first(self) -> Tensor | None:
-        """The first frame, which is not used up; None if there is none."""
+        """Peek at the first frame; None if there is none."""
         return next(iter(self), None)
 
     def size(self) -> tuple[int, int]:
@@ -140,7 +137,7 @@ class VideoFile(FrameSource):
 
 
 class StoredFrames(FrameSource):
-    """Frames of any type of pixels that can be read one by one, all scaled by the same range of values."""
+    """Random-access frames of any dtype, all scaled to uint8 alike."""
 
     @abstractmethod
     def pixels(self, number: int) -> np.ndarray:
@@ -167,7 +164,7 @@ class StoredFrames(FrameSource):
 
     @cached_property
     def _span(self) -> tuple[float, float]:
-        """The values of black and white, from frames of the whole film: the same in every window."""
+        """Black and white levels, sampled from the whole video so that all windows agree."""
         frames = []
         for number in sorted({round(share * (len(self) - 1) / (SAMPLES - 1)) for share in range(SAMPLES)}):
             with suppress(ValueError, OSError):  # raised again if that frame is read
@@ -176,7 +173,7 @@ class StoredFrames(FrameSource):
 
 
 class PictureFiles(StoredFrames):
-    """Pictures, each a frame, or one TIFF, each page a frame."""
+    """An image sequence, or a multi-page TIFF."""
 
     def __init__(self, where: str | Path, files: Sequence[Path], window: Window = WHOLE) -> None:
         if not files:
@@ -316,12 +313,12 @@ def rgb(frame: Tensor | np.ndarray) -> Frame:
 
 
 def pictures_in(folder: str | Path) -> list[Path]:
-    """The pictures in a folder, in the order of the numbers in their names."""
+    """The images in a folder, in natural order."""
     return _files_in(folder, PICTURE_ENDINGS)
 
 
 def videos_in(folder: str | Path) -> list[Path]:
-    """The videos in a folder, by their endings, in the order of the numbers in their names."""
+    """The videos in a folder, in natural order."""
     return _files_in(folder, VIDEO_ENDINGS)
 
 

@@ -1,4 +1,4 @@
-"""Text in the encodings that people save, and tables of numbers as spreadsheets and libraries write them."""
+"""Tolerant reading of text files and numeric tables: encodings, delimiters, decimal commas."""
 
 import csv
 import io
@@ -60,18 +60,18 @@ def open_text(
 
 
 def guarded(words: str) -> str:
-    """Words as a cell that spreadsheets show and do not compute."""
+    """Escape a cell that a spreadsheet would evaluate as a formula."""
     return f"'{words}" if FORMULA.match(words) else words
 
 
 def unguarded(cell: str) -> str:
-    """The words of a cell that ``guarded`` wrote, or somebody else."""
+    """The inverse of ``guarded``."""
     cell = cell.strip()
     return cell[1:] if cell.startswith("'") and FORMULA.match(cell) else cell
 
 
 def expected(columns: Sequence[str]) -> str:
-    """What a row must hold, in words."""
+    """The start of the error message for a malformed row."""
     count = {2: "two", 3: "three"}.get(len(columns), len(columns))
     return f"expected {count} numbers {','.join(columns)}"
 
@@ -123,7 +123,7 @@ class _Layout:
     start: int  # lines above the first row
 
     def fitted(self, row: list[str]) -> list[str] | None:
-        """As wide as the header: spreadsheets drop and add empty cells at the end. None if it is not."""
+        """A row padded or trimmed to the header's width, as spreadsheets vary it; None if it cannot fit."""
         width, needed = len(self.names), 1 + max(self.places[name] for name in self.columns)
         if len(row) < needed or "".join(row[width:]).strip():
             return None
@@ -154,7 +154,7 @@ def _number(cell: str, words: Mapping[str, float], *, comma: bool) -> float | No
 
 
 def _layout(top: list[str], columns: tuple[str, ...], optional: Sequence[str], *, bare: bool) -> _Layout:
-    """By the first line that names all columns, and the first row below it."""
+    """Detect the layout from the header and the first row."""
     layout = next(_headers(top, columns, optional), None)
     rows = [n for n, line in enumerate(top) if line.strip() and not line.startswith(COMMENTS)]
     if layout is None and rows and not bare:
@@ -185,7 +185,7 @@ def _headers(top: list[str], columns: tuple[str, ...], optional: Sequence[str]) 
 
 
 def _aliases(names: tuple[str, ...], name: str) -> list[str]:
-    """What a column is called in a header, the best first. Raises ValueError if there are two of that."""
+    """A column's names in a header, the preferred one first. Raises ValueError for a duplicate."""
     there = [other for other in (FRAME if name in FRAME else (name,)) if other in names]
     if there and names.count(there[0]) > 1:
         raise ValueError(f"header: expected one column {there[0]}, got {names.count(there[0])}")
@@ -193,7 +193,7 @@ def _aliases(names: tuple[str, ...], name: str) -> list[str]:
 
 
 def _cells(line: str, delimiter: str) -> list[str]:
-    """None if the line cannot be split at this delimiter."""
+    """The cells of a line; empty if it cannot be split at this delimiter."""
     try:
         return next(_reader([line], delimiter), [])
     except csv.Error:

@@ -1,4 +1,4 @@
-"""The pages of a TIFF: microscopes write films in that format, and deep pixels of all types."""
+"""Multi-page TIFFs of any bit depth, as microscopes write them."""
 
 import struct
 from contextlib import closing
@@ -61,9 +61,9 @@ class TiffPages:
         return len(self._planes)
 
     def planes(self, index: int) -> list[np.ndarray | bytes]:
-        """A frame's pixels (H, W) or (H, W, C) as they are stored, or red, green and blue by themselves.
+        """A frame as one array (H, W) or (H, W, C), or as three colour planes.
 
-        What is compressed in a way that tifffile leaves to others is a TIFF of that page alone.
+        A page that tifffile cannot decompress is returned as the bytes of a single-page TIFF, for Pillow.
         """
         try:
             with closing(self._file.filehandle) as file:
@@ -79,7 +79,7 @@ class TiffPages:
             return self._alone(self._page(number))
         if start is None or key.dtype is None:
             pixels = self._page(number).asarray()
-        else:  # large films of ImageJ have one page, and the pixels of all frames behind it
+        else:  # large videos of ImageJ have one page, and the pixels of all frames behind it
             stored = np.dtype(f"{self._file.byteorder}{key.dtype.char}")
             pixels = np.fromfile(self.path, stored, key.size, offset=start + number * key.nbytes)
             if len(pixels) < key.size:

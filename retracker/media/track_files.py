@@ -20,9 +20,9 @@ from retracker.types import TrackResult
 COLUMNS = ("frame", "id", "x", "y", "visible", "confidence", "time")
 NAME = "name"  # the column behind them, if points have names
 ARRAYS = "tracks visible confidence queries fps times frames ids size labelled located".split()  # of an .npz
-SCORER = "retracker"  # DeepLabCut's word for who has labelled
+SCORER = "retracker"  # the annotator, in DeepLabCut's files
 MAX_EXACT_INT = 2**53  # in float64
-MOST_ENTRIES = 20_000_000  # frames times points of tracks that are nearly all missing
+MAX_ENTRIES = 20_000_000  # frames times points of tracks that are nearly all missing
 TRAIL = 12  # frames
 JPEG_QUALITY = 85
 
@@ -45,7 +45,7 @@ def write_tracks_csv(
     values = np.stack([np.zeros(result.visible.shape), *(column.numpy() for column in measured.values())], -1)
     ids = range(result.tracks.shape[1]) if result.ids is None else result.ids.tolist()
     names = [()] * len(ids) if result.names is None else [(guarded(name),) for name in result.names]
-    # Without its mark Excel takes UTF-8 for the letters of another alphabet.
+    # Excel recognises UTF-8 only by a byte order mark.
     encoding = "utf-8" if "".join(result.names or ()).isascii() else "utf-8-sig"
     with replacing(path) as partial, partial.open("w", newline="", encoding=encoding) as file:
         writer = csv.writer(file)
@@ -77,7 +77,7 @@ def write_tracks_deeplabcut(path: Path, result: TrackResult) -> None:
 
 
 def distinct_names(result: TrackResult) -> list[str]:
-    """A name in one line for each point, as programs need it that tell points by it: no two are the same."""
+    """A unique single-line name for each point."""
     given = result.names or [""] * result.tracks.shape[1]
     taken: dict[str, None] = {}
     for n, name in enumerate(given):
@@ -104,12 +104,12 @@ def read_tracks(path: str | Path) -> TrackResult:
 
 
 def evenly_spaced(result: TrackResult) -> TrackResult:
-    """With the frames that are missing between others, all points hidden there."""
+    """Insert missing frames, with all points hidden."""
     if result.frames is None or len(result.frames) < 2:
         return result
     known = result.frames.numpy()
     frames = np.arange(known[0], known[-1] + 1, np.gcd.reduce(np.diff(known)))
-    if len(frames) == len(known) or frames.size * result.tracks.shape[1] > MOST_ENTRIES:
+    if len(frames) == len(known) or frames.size * result.tracks.shape[1] > MAX_ENTRIES:
         return result
     place = np.searchsorted(frames, known)
     spread: dict[str, Any] = {"frames": torch.from_numpy(frames)}
@@ -193,7 +193,7 @@ def _read_csv(path: Path) -> TrackResult:
 
 
 def _names(path: Path, table: NumberTable, n: Int64[np.ndarray, " L"]) -> tuple[str, ...] | None:
-    """What the rows of each point call it; None if they do not. Raises ValueError if they do not agree."""
+    """The name of each point, if any has one. Raises ValueError if its rows disagree."""
     named: dict[int, tuple[str, int]] = {}
     for point, name, line in zip(n.tolist(), table.texts.get(NAME, []), table.lines, strict=False):
         if name and named.setdefault(point, (name, line))[0] != name:
@@ -203,16 +203,16 @@ def _names(path: Path, table: NumberTable, n: Int64[np.ndarray, " L"]) -> tuple[
 
 
 def _unless_consecutive(numbers: Float64[np.ndarray, " L"]) -> Int[Tensor, " L"] | None:
-    """None for all from 0 on."""
+    """None for 0, 1, 2, ..."""
     return None if np.array_equal(numbers, np.arange(len(numbers))) else torch.from_numpy(numbers).long()
 
 
 def _rows_by_frame_and_point(
     path: Path, lines: Int64[np.ndarray, " L"], t: Int64[np.ndarray, " L"], n: Int64[np.ndarray, " L"]
 ) -> Int64[np.ndarray, "T N"]:
-    """Which row of a table is whose; -1 where there is none."""
+    """The table row of each frame and point; -1 where there is none."""
     shape, order = (t.max() + 1, n.max() + 1), np.arange(len(lines))
-    if shape[0] * shape[1] > max(MOST_ENTRIES, 10 * len(lines)):
+    if shape[0] * shape[1] > max(MAX_ENTRIES, 10 * len(lines)):
         raise ValueError(
             f"{path}: expected rows for most of {shape[1]} ids in {shape[0]} frames, got {len(lines)}"
         )
@@ -227,7 +227,7 @@ def _rows_by_frame_and_point(
 
 
 def _fill_gaps(result: TrackResult) -> TrackResult:
-    """Where a position is not finite: hidden, with confidence 0, at the last known one, or else the first."""
+    """Replace non-finite positions by the last known one (else the first), hidden and with confidence 0."""
     known = result.tracks.isfinite().all(-1)
     if known.all():
         return result

@@ -1,4 +1,4 @@
-"""All files that hold tracks alone: one table for the command line, ``TrackResult.save`` and the page."""
+"""The file formats of tracks: one table for the command line, ``TrackResult.save`` and the demo."""
 
 import importlib
 import importlib.util

@@ -30,11 +30,11 @@ UNKNOWN_FPS = Fraction(25)  # for the rare container that does not say
 # where its buffers happen to lie.
 REPEATABLE = "cpu-independent=1"
 CONSTANT_QUALITY = "18"  # x264's scale, lower is better; at 18 most people see no loss
-SEEK_BEHIND = 30  # frames: these are decoded sooner than a key frame is found
+SEEK_BEHIND = 30  # frames: up to here, decoding from the start is faster than seeking
 # Not VP8, which hides frames, nor MPEG-4, which packs two in one.
 ONE_FRAME_A_PACKET = tuple("apng av1 ffv1 h264 hevc libdav1d mjpeg mpeg1video mpeg2video prores vp9".split())
 STILL_IMAGE = Disposition.attached_pic | Disposition.timed_thumbnails
-LOOK_AHEAD = 20  # packets: two films in one file have some of both there, a poster beside a film is one
+LOOK_AHEAD = 20  # packets that are read to tell video streams from cover images
 LONGEST_GAP = 10.0  # s: where streams may begin anew, FFmpeg takes a longer one for another recording
 BT_709 = 1  # the code of that standard's matrix, primaries and transfer curve: what browsers assume
 LIMITED_RANGE = 1
@@ -45,7 +45,7 @@ Decoded = tuple[av.VideoStream, av.VideoFrame, bool]  # the last: whether it sta
 
 @dataclass(frozen=True, kw_only=True)
 class VideoInfo:
-    """What a video file says of itself."""
+    """A video's metadata."""
 
     height: int  # px, upright
     width: int
@@ -74,13 +74,13 @@ def read_frames(path: str | Path, frames: Sequence[int]) -> UInt8[Tensor, "T 3 H
 
 
 def iterate_video(path: str | Path) -> Iterator[UInt8[Tensor, "3 H W"]]:
-    """Decode a video frame by frame, upright and in the order of showing, holding one frame at a time."""
+    """Decode a video frame by frame, upright and in presentation order."""
     return (frame for _, frame in iterate_timed(path))
 
 
 def iterate_timed(path: str | Path) -> Iterator[tuple[float, UInt8[Tensor, "3 H W"]]]:
-    """As ``iterate_video``, each frame behind the time (s) at which it is shown: these always grow."""
-    # One of its own: that of PyAV has threads, which a forked process lacks and waits for.
+    """Yield (timestamp in s, frame); timestamps increase strictly."""
+    # PyAV's shared reformatter has threads, and would hang in a forked process.
     colours, clock = VideoReformatter(), None
     for stream, frame, repeated in _decode(path):
         clock = clock or _Clock(stream)
@@ -195,7 +195,7 @@ class VideoWriter:
 
 
 class _Packet(NamedTuple):
-    """What the file says of a frame's packet."""
+    """The metadata of a frame's packet."""
 
     pts: int | None  # when the frame is shown
     dts: int | None  # when it is decoded
@@ -204,7 +204,7 @@ class _Packet(NamedTuple):
 
 
 def _packets(packets: Iterable[av.Packet]) -> list[_Packet]:
-    """Those of frames: the last packet is empty; what an edit list cuts off is there and never shown."""
+    """The packets of shown frames: without the empty last one, and those that an edit list discards."""
     return [
         _Packet(packet.pts, packet.dts, packet.is_keyframe, packet.is_corrupt)
         for packet in packets
@@ -213,7 +213,7 @@ def _packets(packets: Iterable[av.Packet]) -> list[_Packet]:
 
 
 def _presentation_times(stream: av.VideoStream, packets: Sequence[_Packet]) -> list[int]:
-    """The time stamps of frames in the order of showing; none if it does not follow from the packets."""
+    """The sorted PTS; empty if packets do not map to frames one to one."""
     pts = [packet.pts for packet in packets if packet.pts is not None]
     dts = [packet.dts for packet in packets if packet.dts is not None]
     known = (
@@ -246,7 +246,7 @@ def _frames_from_key(path: str | Path, wanted: set[int]) -> dict[int, UInt8[Tens
         decoded = container.decode(stream)  # earlier ones belong to the pictures before
         later = (frame for frame in decoded if frame.pts is None or frame.pts >= times[first])
         for t, frame in enumerate(later, first):
-            # Else frames do not correspond to packets, or pictures are renewed bit by bit.
+            # Else frames do not correspond to packets, or the stream uses intra refresh.
             whole = t > first or frame.pict_type == PictureType.I
             if frame.pts != times[t] or frame.is_corrupt or not whole:
                 return {}
@@ -258,7 +258,7 @@ def _frames_from_key(path: str | Path, wanted: set[int]) -> dict[int, UInt8[Tens
 
 
 def _decode(path: str | Path) -> Generator[Decoded, None, None]:
-    """Frames in the order of showing."""
+    """Frames in presentation order."""
     first, count, packets = None, 0, []
     with _open(path) as (container, stream), suppress(av.error.FFmpegError):
         stream.thread_type = "AUTO"
@@ -282,7 +282,7 @@ def _decode(path: str | Path) -> Generator[Decoded, None, None]:
 
 
 def _decode_damaged(path: str | Path) -> Iterator[Decoded]:
-    """What ``_decode`` yields of a damaged file: in place of a frame that is lost, the one before again."""
+    """Decode a damaged file; a lost frame is replaced by the previous one."""
     with _open(path) as (container, stream):
         packets = _packets(container.demux(stream))
         times = _presentation_times(stream, packets)
@@ -325,7 +325,7 @@ def _warn_of_damage(path: str | Path, damaged: list[int]) -> None:
 def _decode_packets(
     container: av.container.InputContainer, stream: av.VideoStream
 ) -> Iterator[tuple[av.VideoFrame | None, int]]:
-    """Frames, in the end None, and how many packets could not be decoded since the last."""
+    """Yield each frame, and finally None, with the number of packets that failed since the previous one."""
     stream.codec_context.thread_count, failed = 1, 0
     for packet in container.demux(stream):
         try:
@@ -341,8 +341,8 @@ def _decode_packets(
 
 @contextmanager
 def _open(path: str | Path) -> Iterator[tuple[av.container.InputContainer, av.VideoStream]]:
-    """A file and its film; what FFmpeg raises, also in the body, becomes a ValueError."""
-    # From the root on: FFmpeg takes what stands before a colon at the start of a name for a protocol.
+    """A container and its video stream; FFmpeg's errors, also in the body, become ValueError."""
+    # An absolute path: FFmpeg would read "12:" of 12:30.mp4 as a protocol.
     name = str(existing_file(path).resolve())
     try:
         with av.open(name) as container:
@@ -379,12 +379,12 @@ def _main_stream(name: str, films: list[av.VideoStream]) -> av.VideoStream:
 
 
 class _Clock:
-    """When the frames of a stream are shown (s): these times grow, whatever the time stamps do."""
+    """Strictly increasing timestamps (s), also where those of the file are missing or jump."""
 
     def __init__(self, stream: av.VideoStream) -> None:
         form = stream.container.format
         self._step = 1 / float(_rate(stream))
-        self._has_times = form.name != "avi"  # which knows the order of decoding alone
+        self._has_times = form.name != "avi"  # AVI stores only the decoding order
         restarts = form.flags & av.format.Flags.ts_discont.value  # type: ignore[operator]  # an int
         self._longest = LONGEST_GAP if restarts else inf
         self._stamp = self._shift = 0.0
@@ -417,10 +417,7 @@ def _rate(stream: av.VideoStream) -> Fraction:
 
 
 def _orientation(frame: av.VideoFrame) -> tuple[bool, int, int]:
-    """How to show a frame: whether rows are columns, then the steps along its height and its width.
-
-    Cameras film sideways or mirrored and say so; other angles are rounded to right ones.
-    """
+    """The display matrix, rounded to right angles: whether to transpose, and the signs of both axes."""
     if SideData.DISPLAYMATRIX not in frame.side_data:
         return False, 1, 1
     a, b, _, c, d, *_ = np.frombuffer(bytes(frame.side_data[SideData.DISPLAYMATRIX]), np.int32).tolist()

@@ -1,1 +1,1 @@
-"""Numbers from arrays: how good a prediction is."""
+"""Metrics of tracks, matches and poses."""

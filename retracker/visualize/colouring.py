@@ -1,4 +1,4 @@
-"""What a point's colour means, the legend that says so, and how the picture moves with the camera."""
+"""Colour codes of tracks, their legends, and camera motion compensation."""
 
 from dataclasses import dataclass
 from functools import cached_property
@@ -14,10 +14,10 @@ DARKEST, BRIGHTEST = 0.1, 0.95  # of a colour map: what lies beyond is hardly se
 FASTEST_SHARE = 95  # percentile of all motions: this and what is beyond has a full colour
 SLOWEST_FULL = 0.5  # px: smaller motions are errors of the tracker, and stay pale
 PANEL_OPACITY = 0.62  # of a legend
-FEWEST_POINTS = 8  # with fewer, the motion of the camera is not known
+MIN_POINTS = 8  # with fewer, the motion of the camera is not known
 ENOUGH_FOR_PLANE = 16  # with fewer, a homography bends to the points' errors
 TOLERANCE_PX = 1.5  # of a point that moves with the camera
-LEAST_AGREEING = 0.35  # of the points, else they do not move as one picture
+MIN_AGREEING = 0.35  # of the points, else they do not move as one picture
 IN_COMMON = 0.5  # of a frame's points: with fewer, another key frame is due
 SIMPLER_COSTS = 1.15  # a simpler motion is taken while it explains the points nearly as well as the best,
 SIMPLER_PX = 0.1  # up to such an error: else a still camera seems to follow what passes before it
@@ -27,11 +27,11 @@ HORIZON = 1e-6  # homogeneous scale below which a point lies on or behind it
 def estimate_motion(
     source: Float[np.ndarray, "n 2"], target: Float[np.ndarray, "n 2"], unit: float | int = 1
 ) -> tuple[Float[np.ndarray, "3 3"], float]:
-    """The motion that most points share, the simplest that explains them, and the share of points that agree.
+    """The simplest of identity, similarity and homography that fits, and its inlier ratio.
 
-    Of too few points none agrees. ``unit``: what a px of the video is in these.
+    ``unit`` is the size of a video pixel in these coordinates.
     """
-    if len(source) < FEWEST_POINTS:
+    if len(source) < MIN_POINTS:
         return np.eye(3), 0.0
     tolerance, motions = TOLERANCE_PX * unit, [np.eye(3)]
     similarity, _ = cv2.estimateAffinePartial2D(
@@ -51,18 +51,17 @@ def estimate_motion(
 
 
 def warp_tracks(matrix: Float[np.ndarray, "3 3"], points: Float[np.ndarray, "n 2"]) -> np.ndarray:
-    """What has no place beyond the horizon of a steep homography stays where it is."""
+    """Apply a homography; points beyond its horizon stay where they are."""
     moved = points @ matrix[:, :2].T + matrix[:, 2]
     ahead = moved[:, 2:] > HORIZON
     return np.where(ahead, moved[:, :2] / np.where(ahead, moved[:, 2:], 1.0), points)
 
 
 class CameraMotion:
-    """The motion of the background between any two frames, from the tracks alone: what most points do.
+    """The dominant motion between any two frames, estimated lazily from the tracks.
 
-    Each frame is compared, when it is first needed, with a key frame that shares most of its points: errors
-    add up from key frame to key frame only. Where too few points are seen, or too few agree, the camera is
-    taken to stand still.
+    Frames are registered to key frames, so that drift accumulates only between those. With too few points
+    or inliers the camera counts as static.
     """
 
     def __init__(
@@ -88,11 +87,11 @@ class CameraMotion:
         counts = [int(self._visible[frame].sum()) for frame in (t, self._key)]
         common = (self._visible[t] & self._visible[self._key]).sum()
         matrix, agreeing = self._estimate(t, self._key)
-        if common >= IN_COMMON * max(counts) and agreeing >= LEAST_AGREEING:
+        if common >= IN_COMMON * max(counts) and agreeing >= MIN_AGREEING:
             return matrix
         self._key = t - 1
         matrix, agreeing = self._estimate(t, t - 1)
-        return matrix if agreeing >= LEAST_AGREEING else np.eye(3)
+        return matrix if agreeing >= MIN_AGREEING else np.eye(3)
 
     def _estimate(self, source: int, target: int) -> tuple[Float[np.ndarray, "3 3"], float]:
         both = self._visible[source] & self._visible[target]
@@ -109,7 +108,7 @@ class DrawnTracks:
     anchors: Float[np.ndarray, "N 2"]  # where each point's own colour comes from
     zoom: int  # how many px of the picture a px of the video takes
     confidence: Float[np.ndarray, "T N"] | None = None
-    camera: CameraMotion | None = None  # None: what moves with the camera moves
+    camera: CameraMotion | None = None  # None: no compensation
     colours: Float[np.ndarray, "N 3"] | None = None  # RGB 0..255, points' own; None: they follow the anchors
     jumps: Bool[np.ndarray, "T N"] | None = None  # where a point was put by hand, and no trail leads to it
 
@@ -129,7 +128,7 @@ class DrawnTracks:
 
     @cached_property
     def travel(self) -> Float[np.ndarray, "T N 2"]:
-        """From each point's birth, px; 0 before it."""
+        """Displacement since the query, px; 0 before it."""
         birth = self.first.clip(0, len(self.tracks) - 1)
         home = self.tracks[birth, np.arange(len(birth))]
         paths = self.tracks - home
@@ -155,7 +154,7 @@ class DrawnTracks:
             colours = ramp(cv2.COLORMAP_PLASMA, np.linspace(1 if first == last else 0, 1, last + 1 - first))
             return np.broadcast_to(colours[:, None], (len(colours), len(self.first), 3)).astype(float)
         if colour == "confidence":
-            assert self.confidence is not None  # the painter has looked
+            assert self.confidence is not None  # checked by TrackPainter
             return ramp(cv2.COLORMAP_VIRIDIS, self.confidence[first : last + 1]).astype(float)
         if colour in ("motion", "travel"):
             return flow_colours(getattr(self, colour)[first : last + 1] / getattr(self, f"full_{colour}"))
@@ -169,7 +168,7 @@ def _full_length(motion: Float[np.ndarray, "n 2"]) -> float:
 
 
 def ramp(colour_map: int, share: Float[np.ndarray, "*B"]) -> UInt8[np.ndarray, "*B 3"]:
-    """The colours of one of OpenCV's maps between its darkest and its brightest that are used here."""
+    """Look values in [0, 1] up in an OpenCV colour map, without its darkest and brightest ends."""
     level = DARKEST + (BRIGHTEST - DARKEST) * np.asarray(share, float).clip(0, 1)
     flat = (255 * level).round().astype(np.uint8).reshape(-1, 1)
     colours = cv2.applyColorMap(flat, colour_map) if flat.size else np.zeros((0, 1, 3), np.uint8)
@@ -189,10 +188,7 @@ def flow_colours(motion: Float[np.ndarray, "*B 2"]) -> Float[np.ndarray, "*B 3"]
 def with_legend(
     picture: UInt8[np.ndarray, "h w 3"], scene: DrawnTracks, colour: str, trail: int | None
 ) -> UInt8[np.ndarray, "h w 3"]:
-    """A copy of the picture that says in its corner what its colours mean, if they mean something.
-
-    A picture that is too small for that is returned as it is.
-    """
+    """The picture with a colour legend in its corner, if the colour code has one and it fits."""
     size, shades = round(float(np.clip(0.034 * len(picture), 11, 26))), np.linspace(0, 1, 256)
     if colour == "point":
         return picture
@@ -211,14 +207,14 @@ def with_legend(
         return picture
     result = picture.copy()
     corner = result[-height - margin : -margin, -width - margin : -margin]
-    # The panel is dark glass, its colours are not.
+    # Only the panel's background is translucent.
     glass = (panel == PANEL).all(-1, keepdims=True) * (1 - PANEL_OPACITY)
     corner[:] = (glass * corner + (1 - glass) * panel).round()
     return result
 
 
 def _wheel_panel(label: str, size: int) -> UInt8[np.ndarray, "h w 3"]:
-    """The colours of all motions up to the longest, as a disc."""
+    """The colour wheel of optical flow."""
     radius, gap = 2 * size, size // 2
     panel = np.full(
         (2 * (radius + gap), round(2 * radius + 3 * gap + text_width(label, size)), 3), PANEL, "u1"

@@ -19,7 +19,7 @@ SIZE = (5.6, 4.2)  # inches, of a panel
 CHOSEN, GREY = "#c2410c", "#64748b"
 OTHERS = ("#1d4ed8", "#15803d", "#7e22ce", "#a16207", "#0e7490", "#be185d")
 MARKS = ("s", "^", "D", "v", "P", "X")
-MOST_TICKS = 8  # on the axis of thresholds, each one or every ...
+MAX_TICKS = 8  # on the axis of thresholds, each one or every ...
 STEPS = (1, 2, 5, 10, 20, 50, 100, 1000)
 LARGEST_STEP = 1.8  # between thresholds: where they grow faster than this, the axis is logarithmic
 POINTS = 240  # of a line over steps: more are not seen
@@ -60,7 +60,7 @@ def write_curves(path: Path, title: str, panels: Sequence[Panel | Chart]) -> Pat
 
 def write_figure(path: Path, title: str, size: tuple[float, float], draw: Callable[[Figure], None]) -> Path:
     """Write a figure of (width, height) inches as a PNG, the same bytes for the same figure."""
-    with style.context("default"):  # not the style of who runs it
+    with style.context("default"):  # ignore the user's matplotlibrc
         figure = Figure(figsize=size, dpi=150, layout="constrained", facecolor="white")
         lines = textwrap.wrap(title, round(58 * size[0] / SIZE[0]))
         figure.suptitle("\n".join(lines), fontsize=11, fontweight="bold", x=0.01, ha="left")
@@ -71,7 +71,7 @@ def write_figure(path: Path, title: str, size: tuple[float, float], draw: Callab
 
 
 def chart_svg(chart: Chart) -> str:
-    """A chart as SVG to stand within a page: it fetches nothing, and is the same for the same numbers."""
+    """A chart as self-contained, reproducible inline SVG."""
     content, names = StringIO(), ("Creator", "Date", "Format", "Type")
     with style.context(["default", {"svg.fonttype": "none", "svg.hashsalt": chart.title}]):
         figure = Figure(figsize=(4.8, 3.0), layout="constrained")
@@ -107,7 +107,7 @@ def draw_panel(axes: Axes, panel: Panel) -> None:
     ratios = [after / before for before, after in pairwise(numbers) if before > 0]
     if ratios and min(ratios) >= LARGEST_STEP:
         axes.set_xscale("log", base=2)
-    every = next(step for step in STEPS if len(numbers) <= MOST_TICKS * step)
+    every = next(step for step in STEPS if len(numbers) <= MAX_TICKS * step)
     ticks = numbers[every - 1 :: every]
     axes.xaxis.set_minor_locator(NullLocator())
     axes.set_xticks(ticks, [f"{tick:g}" for tick in ticks])
@@ -121,7 +121,7 @@ def draw_panel(axes: Axes, panel: Panel) -> None:
 
 
 def draw_chart(axes: Axes, chart: Chart) -> None:
-    """Lines with their last values; one that is long and noisy is smoothed over its own faint self."""
+    """Lines labelled with their last values; long noisy ones are smoothed, over the faint raw curve."""
     for index, (name, curve) in enumerate(chart.lines.items()):
         steps, values = [step for step, v in curve if isfinite(v)], [v for _, v in curve if isfinite(v)]
         if not values:
@@ -144,13 +144,13 @@ def draw_chart(axes: Axes, chart: Chart) -> None:
 
 
 def is_noisy(values: Sequence[float]) -> bool:
-    """Whether a curve goes up and down so often that a mean shows more: a learning rate does not."""
+    """Whether a curve's total variation is large against its range."""
     way = sum(abs(after - before) for before, after in pairwise(values))
     return way > NOISY * (max(values) - min(values))
 
 
 def smoothed(values: Sequence[float]) -> list[float]:
-    """An average with a memory of about ten points, which is short at the start."""
+    """A bias-corrected exponential moving average."""
     found, total, weight = [], 0.0, 0.0
     for value in values:
         total, weight = SMOOTH * total + value, SMOOTH * weight + 1

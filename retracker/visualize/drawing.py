@@ -63,7 +63,7 @@ def dim(image: UInt8[np.ndarray, "h w 3"], strength: float | int) -> UInt8[np.nd
 def join_horizontally(
     pictures: Sequence[UInt8[np.ndarray, "_ _ 3"]], gap: int = GAP_PX, colour: Colour = (255, 255, 255)
 ) -> UInt8[np.ndarray, "h w 3"]:
-    """Pictures on one sheet, from left to right, their upper borders level."""
+    """Images side by side, aligned at the top."""
     height = max(len(picture) for picture in pictures)
     width = sum(picture.shape[1] for picture in pictures) + gap * (len(pictures) - 1)
     sheet = np.full((height, width, 3), colour, np.uint8)
@@ -114,7 +114,7 @@ def texts(
     *,
     anchor: str = "la",
 ) -> UInt8[np.ndarray, "h w 3"]:
-    """As ``text``, for many: where each is, and its words."""
+    """As ``text``, for several (position, text) pairs."""
     picture, font = Image.fromarray(image), _font(max(1, round(size)))
     draw, stroke = ImageDraw.Draw(picture), max(1, round(size / 12))
     for (x, y), words in lines:
@@ -141,7 +141,7 @@ def caption(words: str, width: int, size: float | int) -> UInt8[np.ndarray, "h w
 def colour_scale(
     colours: Shaped[np.ndarray, "k 3"], ends: tuple[str, str], size: float | int
 ) -> UInt8[np.ndarray, "h w 3"]:
-    """What the colours from one end to the other mean, as high as a ``caption`` of that size."""
+    """A colour bar with labelled ends, as high as a ``caption`` of that size."""
     length, gap, height = round(6 * size), 0.6 * size, round(1.8 * size)
     left = round(2 * gap + text_width(ends[0], size))
     width = round(left + length + 2 * gap + text_width(ends[1], size))
@@ -153,11 +153,7 @@ def colour_scale(
 
 
 class Layer:
-    """Antialiased marks, drawn in place on a sheet of their own and laid onto an image in one go.
-
-    What is drawn later lies on top. A mark has a rim that is dark around a light colour and light around a
-    dark one, so that it is seen on any picture.
-    """
+    """An RGBA layer of antialiased marks; each has a contrasting rim, to be visible on any background."""
 
     def __init__(self, height: int, width: int) -> None:
         self.size = (height, width)

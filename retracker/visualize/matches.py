@@ -1,4 +1,4 @@
-"""Matches between two images as lines, their errors, dense warps, and what the coarse matcher believes."""
+"""Drawing matches, their errors, dense warps and coarse heat maps."""
 
 from collections.abc import Mapping
 from math import ceil
@@ -104,14 +104,14 @@ def draw_match_errors(
 def readable(
     image: UInt8[Tensor, "3 H W"], points: Float[Tensor, "N 2"], height: int
 ) -> tuple[UInt8[Tensor, "3 h w"], Float[Tensor, "N 2"]]:
-    """An image and its points at a height to be looked at, or lower where it would be too wide."""
+    """Resize an image and its points to a display height, or less if it would be too wide."""
     size = (image.shape[-2], image.shape[-1])
     shown = to_image(resized(to_array(image), min(height / size[0], WIDEST * height / size[1])))
     return shown, rescale(points, size, (shown.shape[-2], shown.shape[-1]))
 
 
 def readable_height(*images: UInt8[Tensor, "3 _H _W"]) -> int:
-    """A height at which pictures of these images can be looked at together."""
+    """A common display height for the images."""
     return min(HEIGHTS[1], max(HEIGHTS[0], *(image.shape[-2] for image in images)))
 
 
@@ -121,7 +121,7 @@ def confidence_colours(confidence: Float[np.ndarray, " n"]) -> Float[np.ndarray,
 
 
 def _selection(rank: Float[Tensor, " N"], max_lines: int) -> Int[Tensor, " n"]:
-    """Which matches to draw, the last on top: at random, lest a grid leave stripes, but always the same."""
+    """Matches to draw, by rising rank: a seeded random subset, since every n-th of a grid forms stripes."""
     order = torch.randperm(len(rank), generator=torch.Generator().manual_seed(0))
     some = order[:max_lines].sort().values
     return some[rank.detach().cpu()[some].argsort(stable=True)]
@@ -145,13 +145,13 @@ def _with_lines(
     return link_views(views, places, np.ones(places.shape[:2], bool), colours, radius)
 
 
-# Strips below a picture that say what is seen.
+# Captions.
 
 
 def _with_scale(
     picture: np.ndarray, words: str, colours: Shaped[np.ndarray, "k 3"], ends: tuple[str, str]
 ) -> np.ndarray:
-    """With a strip below it: words, and what the colours from one end to the other mean."""
+    """Append a caption with a colour bar."""
     width, size = picture.shape[1], _letter_size(picture)
     strip, scale = caption(words, width, size), colour_scale(colours, ends, size)[:, :width]
     strip[:, width - scale.shape[1] :] = scale
@@ -159,7 +159,7 @@ def _with_scale(
 
 
 def _with_entries(picture: np.ndarray, words: str, entries: Mapping[str, Colour]) -> np.ndarray:
-    """With a strip below it: words, and what each colour means."""
+    """Append a caption with a legend."""
     width, size = picture.shape[1], _letter_size(picture)
     strip = caption(words, width, size)
     right, middle, marks = width - size / 2, len(strip) / 2, Layer(*strip.shape[:2])

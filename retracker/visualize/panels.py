@@ -1,4 +1,4 @@
-"""Pictures beside each other: trackers and the truth, frames with matches, contact sheets of clips."""
+"""Multi-panel pictures: trackers beside ground truth, match lines, contact sheets."""
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
@@ -29,11 +29,11 @@ from retracker.visualize.drawing import (
 from retracker.visualize.tracks import TrackPainter, TrackStyle, readable_zoom
 
 ERROR_COLOUR = np.array([255.0, 56.0, 56.0])
-LEAST_SHAPE = 1.15  # width over height of a sheet of several tiles
-MOST_LINES = 80  # more hide the pictures
+MIN_SHAPE = 1.15  # width over height of a sheet of several tiles
+MAX_LINES = 80  # more hide the pictures
 SHEET_PX = 1800  # width of a contact sheet
 COLUMNS, PAIRS = 5, 2  # frames of a clip, or pairs side by side
-MOST_POINTS = 48  # drawn per clip: more hide the picture
+MAX_POINTS = 48  # drawn per clip: more hide the picture
 TITLE_PX = 21.0  # height of the letters
 LEGEND = "dot: visible    ring: hidden, its place known    trail or line: visible at both ends"
 NOWHERE = -1e4  # px: off every picture, for a point whose place is not known
@@ -41,10 +41,7 @@ NOWHERE = -1e4  # px: off every picture, for a point whose place is not known
 
 @dataclass(frozen=True, kw_only=True)
 class SideBySide:
-    """Panels with titles in a grid; with a truth, that is the last, and red lines lead to it in the others.
-
-    All painters have the same points, and styles of one zoom.
-    """
+    """A grid of titled panels of the same points and zoom; red lines show errors against ``truth``."""
 
     panels: Mapping[str, TrackPainter]
     truth: TrackPainter | None = None
@@ -110,7 +107,7 @@ def in_grid(tiles: list[UInt8[np.ndarray, "h w 3"]]) -> UInt8[np.ndarray, "high 
 
 def num_columns(count: int, height: int, width: int) -> int:
     """In how many columns ``count`` tiles of a size are laid out: two side by side, more as fits a screen."""
-    return count if count <= 2 else min(count, ceil((LEAST_SHAPE * count * height / width) ** 0.5))
+    return count if count <= 2 else min(count, ceil((MIN_SHAPE * count * height / width) ** 0.5))
 
 
 def _titled(tile: UInt8[np.ndarray, "h w 3"], title: str, corner: str = "la") -> UInt8[np.ndarray, "h w 3"]:
@@ -131,7 +128,7 @@ def _shortened(words: str, size: float, width: float) -> str:
 class MatchLines:
     """Draws lines from a reference frame of a video to each other one.
 
-    Points are those that are visible in the reference; of more than ``MOST_LINES`` a selection. ``numbers``
+    Points are those that are visible in the reference; of more than ``MAX_LINES`` a selection. ``numbers``
     are what frames are called; their positions, if not given.
     """
 
@@ -146,8 +143,8 @@ class MatchLines:
         self._numbers = range(len(painter.scene.tracks)) if numbers is None else numbers
         self._reference = painter.background(reference)
         known = np.flatnonzero(painter.scene.visible[reference_t])
-        # At random, lest a grid of them leave stripes, but always the same.
-        self.points = known[np.sort(np.random.default_rng(0).permutation(len(known))[:MOST_LINES])]
+        # A seeded random subset: every n-th point of a grid would form stripes.
+        self.points = known[np.sort(np.random.default_rng(0).permutation(len(known))[:MAX_LINES])]
 
     def draw(self, image: UInt8[Tensor, "3 H W"], t: int) -> UInt8[Tensor, "3 high wide"]:
         """The reference, the video's frame ``t`` and the lines between them."""
@@ -165,7 +162,7 @@ class MatchLines:
 
 
 def reference_frame(painter: TrackPainter) -> int:
-    """The first of the frames in which most points are born."""
+    """The frame with most queries."""
     first = painter.scene.first[painter.scene.first < len(painter.scene.tracks)]
     return int(np.bincount(first).argmax()) if len(first) else 0
 
@@ -174,7 +171,7 @@ def reference_frame(painter: TrackPainter) -> int:
 
 
 def contact_sheet(
-    clips: Sequence[VideoSample], heading: str, most_points: int = MOST_POINTS
+    clips: Sequence[VideoSample], heading: str, most_points: int = MAX_POINTS
 ) -> UInt8[Tensor, "3 high wide"]:
     """Unbatched clips, each with a title: one a row, some frames from first to last with points and trails.
 
@@ -197,7 +194,7 @@ def draw_clip(clip: VideoSample, most_points: int, zoom: int) -> UInt8[Tensor, "
 
 
 def is_pair(clip: VideoSample) -> bool:
-    """Whether a clip is shown as two views rather than as a film."""
+    """Whether a clip is shown as two views rather than as a video."""
     return len(clip.video) == 2
 
 
@@ -228,7 +225,7 @@ def _pair(clip: VideoSample, most_points: int, width: int) -> UInt8[np.ndarray, 
 
 
 def _drawable(clip: VideoSample, most_points: int) -> VideoSample:
-    """The clip with an even selection of its points, those of a film from the half that is seen longest."""
+    """The clip with a subset of its points; in videos, from the half that is visible longest."""
     order = clip.visible.sum(0).argsort(descending=True, stable=True)
     order = order if is_pair(clip) else order[: max(most_points, len(order) // 2)]
     some = torch.linspace(0, len(order) - 1, min(most_points, len(order))).round().long()

@@ -1,5 +1,4 @@
-"""A video as a block of space and time, seen from the side: some of its frames stand behind one another as
-sheets, and the points' paths run from one to the next. What papers show on their first page."""
+"""Space-time plots: frames as sheets along a time axis, with the trajectories between them."""
 
 from collections.abc import Sequence
 from dataclasses import dataclass
@@ -27,7 +26,7 @@ EDGE_COLOUR = np.array([96.0, 96.0, 104.0])
 
 @dataclass(frozen=True, kw_only=True)
 class Viewpoint:
-    """From where the block is seen, and how what is seen comes onto the picture."""
+    """A perspective camera that looks at the space-time block."""
 
     turn: float  # degrees about the vertical axis: at 0 one looks along time
     zoom: float = 1.0  # px of the picture that a unit takes in the block's middle
@@ -71,7 +70,7 @@ class SpaceTime:
         self.size = (int(size[1]), int(size[0]))
 
     def draw(self, turn: float) -> UInt8[Tensor, "3 h w"]:
-        """The block from an angle within ``turns``: what is farther off first, so that sheets hide it."""
+        """Render from an angle within ``turns``, back to front."""
         eye = Viewpoint(turn=turn, zoom=self._zoom, middle=(float(self._middle[0]), float(self._middle[1])))
         canvas = np.full((*self.size, 3), 255, np.uint8)
         at = self._time(self.times)
@@ -148,7 +147,7 @@ class SpaceTime:
 
     @cached_property
     def _radius(self) -> float:
-        """Of a mark in the block's middle, px: what suits a frame of the size that it has there."""
+        """The radius of a mark at the block's centre, px."""
         share = self._zoom / max(self._high, self._wide)
         return mark_size(round(share * self._high), round(share * self._wide))
 
@@ -161,7 +160,7 @@ def _with_warped(
     """A copy of the canvas on which a sheet's corners (clockwise from the upper left) lie at ``corners``."""
     low = np.floor(corners.min(0)).astype(int)
     width, height = (np.ceil(corners.max(0)).astype(int) - low).tolist()
-    # No larger than it is drawn: a warp that reduces skips pixels, and what turns would flicker.
+    # Downscale first: a shrinking warp aliases, which flickers in videos.
     top, right, bottom, left = SUPERSAMPLE * np.hypot(*(np.roll(corners, -1, axis=0) - corners).T)
     wide = min(sheet.shape[1], max(1, round(max(top, bottom))))
     high = min(sheet.shape[0], max(1, round(max(left, right))))

@@ -27,7 +27,7 @@ FAINTEST = 0.3  # opacity of the oldest end of a trail that goes back to birth; 
 SMALLEST_TEXT = 11  # px
 SHORTEST_PX = 0.05  # what moves less leaves no trail
 HIDDEN = ("ring", "dot", "skip")  # a hidden point is hollow, as a visible one, or has neither mark nor trail
-READABLE_PX = 256  # a film is enlarged until it is at least this high
+READABLE_PX = 256  # a video is enlarged until it is at least this high
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -40,8 +40,8 @@ class TrackStyle:
     size: float | int = 1.0  # of marks and trails, times what suits the picture
     hidden: str = "ring"
     colour: str = "point"
-    compensate: bool = False  # trails show what moves otherwise than the camera
-    legend: bool = True  # what colours mean, where they do, and the numbers of few points
+    compensate: bool = False  # remove camera motion from the trails
+    legend: bool = True  # colour legend and point ids
 
     def __post_init__(self) -> None:
         trail = self.trail is None or self.trail >= 0
@@ -60,9 +60,8 @@ class TrackStyle:
 class TrackPainter:
     """Draws one set of tracks, frame by frame, so that a long video need not be in memory.
 
-    A point is not drawn before its ``first_frame``, or where its position is no number. ``anchors`` (raster
-    px) are where points take their own colours from: their places at birth, if not given. Few points have
-    their ``ids`` beside them: their numbers, if not given.
+    A point is not drawn before its ``first_frame``, or where it is NaN. ``anchors`` (raster px; default:
+    the first positions) determine the colours. If points are few, they are labelled with their ``ids``.
     """
 
     def __init__(
@@ -104,11 +103,11 @@ class TrackPainter:
         return to_image(self.annotate(layer.onto(canvas), t))
 
     def background(self, image: UInt8[Tensor, "3 H W"]) -> UInt8[np.ndarray, "h w 3"]:
-        """A frame as it lies below the marks."""
+        """The zoomed and dimmed frame."""
         return dim(resized(to_array(image), self.style.zoom), self.style.dimming)
 
     def annotate(self, drawn: UInt8[np.ndarray, "h w 3"], t: int) -> UInt8[np.ndarray, "h w 3"]:
-        """The drawn frame ``t`` with what the colours mean, and the ids of few points beside them."""
+        """Add the legend and, if points are few, their ids."""
         if self.style.legend and 1 < len(self.ids) <= len(DISTINCT):
             height, width = drawn.shape[:2]
             away = 1.2 * self.style.size * mark_size(height, width)

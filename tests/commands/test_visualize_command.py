@@ -8,7 +8,7 @@ import pytest
 import torch
 from PIL import Image
 
-from retracker.commands.visualize import MOST_GIF_FRAMES
+from retracker.commands.visualize import MAX_GIF_FRAMES
 from retracker.media.image import read_image
 from retracker.media.track_files import read_tracks, write_tracks_csv
 from retracker.media.video import probe, read_video, write_video
@@ -109,7 +109,7 @@ def test_a_long_film_is_not_held_in_memory_and_refused_as_a_gif(run, capsys):
     peak = tracemalloc.get_traced_memory()[1]
     tracemalloc.stop()
     assert peak < 30 * 3 * 256 * 320  # numpy's share: half of all frames as bytes
-    film(MOST_GIF_FRAMES + 1, (16, 16))
+    film(MAX_GIF_FRAMES + 1, (16, 16))
     assert run("visualize long.mp4 long.csv --out out.gif") == 2
     assert "at most 300 frames in a GIF" in capsys.readouterr().err
 

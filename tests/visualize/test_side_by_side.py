@@ -7,7 +7,7 @@ import torch
 from retracker.data.recordings import labelled_clip
 from retracker.visualize.drawing import GAP_PX
 from retracker.visualize.panels import (
-    MOST_LINES,
+    MAX_LINES,
     MatchLines,
     SideBySide,
     contact_sheet,
@@ -72,7 +72,7 @@ def test_match_lines_start_where_most_points_are_born_and_join_some_of_many():
     tracks, visible = torch.rand(2, 1000, 2) * 50, torch.ones(2, 1000, dtype=torch.bool)
     visible[0, :500] = False
     lines = MatchLines(TrackPainter(tracks, visible, style=PLAIN), GREY, 0)
-    assert len(lines.points) == MOST_LINES and lines.points.min() >= 500
+    assert len(lines.points) == MAX_LINES and lines.points.min() >= 500
     assert MatchLines(TrackPainter(tracks, visible & False, style=PLAIN), GREY, 0).draw(GREY, 1).any()
 
 
