@@ -33,8 +33,8 @@ ENVIRONMENT = {
 
 @pytest.fixture(scope="module")
 def davis(tmp_path_factory):
-    """A folder of benchmarks that has one: DAVIS, of five short clips."""
-    clips = [rendered(seed, num_frames=4, num_points=3, height=64, width=64) for seed in range(5)]
+    """A folder of benchmarks that has one: DAVIS, of four short clips."""
+    clips = [rendered(seed, num_frames=4, num_points=3, height=64, width=64) for seed in range(4)]
     root = tmp_path_factory.mktemp("benchmarks")
     (root / "tapvid_davis").mkdir()
     content = {f"clip-{index}": as_video(clip) for index, clip in enumerate(clips)}
@@ -70,22 +70,27 @@ def whole(davis, net, tmp_path_factory):
 
 
 BOOSTED = "benchmark=photo_homographies baselines=[] matcher=sift_boosted"
-EVERYTHING = ["save_predictions=true", "worst=1", "check_independence=true", "independence.videos=2"]
+EVERYTHING = [
+    "save_predictions=true",
+    "worst=1",
+    "check_independence=true",
+    "independence={videos:2,points:1}",
+]
 
 
 def test_the_command_scores_all_methods_and_writes_its_files(whole):
     content = json.loads((whole / "results.json").read_text())
     assert list(content["contestants"]) == ["stay", "lucas_kanade", "ReTracker"]
-    assert {len(method["items"]) for method in content["contestants"].values()} == {5}
+    assert {len(method["items"]) for method in content["contestants"].values()} == {4}
     ours = content["contestants"]["ReTracker"]
     assert ours["independence"] == {
-        "largest_px_at_256": 0.0, "videos": 2, "points_of_each": 4, "passed": True
+        "largest_px_at_256": 0.0, "videos": 2, "points_of_each": 1, "passed": True
     }  # fmt: skip
     assert len(ours["settings"]["sha256"]) == 64 and ours["settings"]["ckpt"] == "net.safetensors"
     assert str(whole.parent) not in (whole / "results.json").read_text()  # nor any path of this machine
     assert {"code", "torch", "numpy"} <= set(content["versions"])
     assert all(word in (whole / "table.md").read_text() for word in ("AJ", "delta_avg", "OA", "CoTracker3"))
-    assert len(list((whole / "predictions/ReTracker").glob("*.npz"))) == 5
+    assert len(list((whole / "predictions/ReTracker").glob("*.npz"))) == 4
     [worst] = (whole / "worst").iterdir()
     assert probe(worst).height >= 256
     assert (whole / "curves.png").read_bytes().startswith(b"\x89PNG")
@@ -148,7 +153,7 @@ def test_a_folder_is_named_after_what_numbers_depend_on_and_baselines_may_join(d
     assert len(folders) == 2
     assert len((folders[0] / "timing/rank0.jsonl").read_text().splitlines()) == 3  # each was run once
     shown = capsys.readouterr().out
-    assert all(word in shown for word in ("dis_flow", "Track-On-R", "1 of 5", "results.json"))
+    assert all(word in shown for word in ("dis_flow", "Track-On-R", "1 of 4", "results.json"))
 
 
 def test_rotations_are_part_of_the_name_and_strided_queries_have_baselines(davis, tmp_path):

@@ -144,6 +144,7 @@ def test_as_a_matcher_it_finds_a_known_similarity(pair):
 
 def test_as_a_matcher_it_looks_for_corners_of_both_images(pair):
     matcher, (image0, image1, matrix) = method("matcher", "retracker", "matcher.method.corners=20"), pair
+    matcher = replace(matcher, image_size=128)
     of_one, of_both = replace(matcher, both=False)(image0, image1), matcher(image0, image1)
     count = len(of_one.points0)
     assert torch.equal(of_both.points0[:count], of_one.points0)

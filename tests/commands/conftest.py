@@ -10,6 +10,7 @@ from safetensors.torch import save_file
 from small_net import save_small_net
 
 from retracker.__main__ import main
+from retracker.checkpoint import load
 from retracker.data.datasets.synthetic import Synthetic
 from retracker.media.image import write_image
 from retracker.media.track_files import write_tracks_csv, write_tracks_npz
@@ -79,9 +80,16 @@ def folder(tmp_path, ingredients, monkeypatch):
     return tmp_path
 
 
+@pytest.fixture(scope="session")
+def loaded(ingredients):
+    """Loading the net takes as long as most commands, so it is done once."""
+    return {"net.safetensors": load(ingredients / "net.safetensors")}
+
+
 @pytest.fixture
-def run(folder):  # noqa: ARG001 -- commands run in it
+def run(folder, loaded, monkeypatch):  # noqa: ARG001 -- commands run in it
     """Run a command line, its words parted by blanks; returns the exit code, however the command leaves."""
+    monkeypatch.setattr("retracker.commands.shell.load", lambda ckpt: loaded.get(ckpt) or load(ckpt))
 
     def command(line, *more):
         words = [*line.split(), *map(str, more)]

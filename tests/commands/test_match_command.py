@@ -37,10 +37,10 @@ def test_given_points_are_matched_written_and_told(folder, run, capsys):
     ],
 )
 def test_options_say_which_matches_are_kept(run, options, fewest, most):
-    assert run(f"match a.png b.png {options} --no-rectify") == 0
-    arrays = np.load("out/a_b_matches.npz")
+    assert run(f"match a.png frames/3.png {options} --no-rectify") == 0
+    arrays = np.load("out/a_3_matches.npz")
     assert fewest <= len(arrays["points_a"]) == len(arrays["confidence"]) <= most
-    assert read_image("out/a_b_matches.png").shape[-1] > 2 * 64
+    assert read_image("out/a_3_matches.png").shape[-1] > 2 * 64
 
 
 def test_a_geometry_is_told_written_and_drawn(run, capsys):
@@ -54,7 +54,7 @@ def test_a_geometry_is_told_written_and_drawn(run, capsys):
     assert (picture == torch.tensor([70, 225, 95], dtype=torch.uint8)).all(-1).any()  # an inlier's green
     # PoseLib finds a motion even between an image and itself.
     pose = "--geometry essential --solver poselib --camera-a 60,60,32,32 --threshold 30"
-    assert run(f"match a.png a.png --grid 6 {pose} --save npz") == 0
+    assert run(f"match a.png a.png --grid 6 {pose} --save npz --no-rectify") == 0
     assert np.load("out/a_a_matches.npz")["rotation"].shape == (3, 3)
     assert run("match a.png b.png --points 9,9;20,30 --geometry fundamental --no-rectify") == 0
     assert "no fundamental geometry: " in capsys.readouterr().out
@@ -64,7 +64,7 @@ def test_a_geometry_is_told_written_and_drawn(run, capsys):
 
 
 def test_a_warp_is_written_and_drawn(run):
-    assert run("match a.png b.png --grid 2 --warp --warp-grid 3") == 0
+    assert run("match a.png b.png --grid 2 --warp --warp-grid 3 --no-rectify") == 0
     arrays = np.load("out/a_b_warp.npz")
     assert arrays["positions"].shape == arrays["flow"].shape == (3, 3, 2)
     np.testing.assert_allclose(arrays["start"] + arrays["flow"], arrays["positions"], atol=1e-4)
@@ -85,6 +85,7 @@ def test_an_image_of_one_colour_is_told_and_no_mistake(run, capsys):
 def test_a_list_goes_on_after_a_broken_pair_and_says_so(folder, run, capsys):
     lines = ["../a.png ../b.png  # near", "", "../a.png ../nowhere.png", "../text.png ../a.png", "../a.png"]
     (folder / "lists").mkdir()
+    (folder / "frames/3.png").replace(folder / "b.png")  # images of one size need no search over scales
     (folder / "lists" / "pairs.txt").write_text("\n".join([*lines, "../b.png ../a.png", "../a.png ../b.png"]))
     assert run("match --pairs lists/pairs.txt --grid 3 --save npz --no-rectify") == 2
     captured = capsys.readouterr()

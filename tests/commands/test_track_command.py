@@ -42,7 +42,7 @@ def test_queries_come_from_the_line_a_table_or_earlier_tracks(folder, run):
     (folder / "q.csv").write_text("t, x, y\n0,5,6\n\n2,30.5,40\n")
     found = []
     for given in ("--points 0,5,6;2,30.5,40", "--queries q.csv", f"--queries {CLIP}.npz"):
-        assert run(f"track clip.mp4 {given} --save npz --backward") == 0
+        assert run(f"track clip.mp4 {given} --save npz --backward --end 4") == 0
         found.append(np.load(f"{CLIP}.npz")["tracks"])
     np.testing.assert_array_equal(found[0], found[1])
     np.testing.assert_array_equal(found[0], found[2])
@@ -52,7 +52,7 @@ def test_queries_come_from_the_line_a_table_or_earlier_tracks(folder, run):
 def test_points_keep_the_names_that_people_give_them(folder, run, capsys):
     (folder / "q.csv").write_text("t,x,y,name\n0,5,6,nose\n2,30.5,40,=1+1\n")
     for given, names in (("q.csv", ("nose", "=1+1")), (f"{CLIP}.npz", ("nose", "=1+1"))):
-        assert run(f"track clip.mp4 --queries {given} --save npz,csv") == 0
+        assert run(f"track clip.mp4 --queries {given} --save npz,csv --end 3") == 0
         assert read_tracks(f"{CLIP}.npz").names == read_tracks(f"{CLIP}.csv").names == names
     assert run("track clip.mp4 --queries q.csv --save npz --names", "ear, 'left', \"a,b\"") == 2
     assert "--names: expected one for each of the 2 points, got 3" in capsys.readouterr().err

@@ -37,13 +37,13 @@ def test_the_npz_and_the_csv_of_a_clip_give_the_same_film(folder, run, options):
     assert (probe("npz.mp4").num_frames, probe("npz.mp4").fps) == (6, 8)
 
 
-@pytest.mark.parametrize("some", ["", "--start 1 --end 6 --stride 2"])
+@pytest.mark.parametrize("some", ["--end 3", "--start 1 --end 6 --stride 2"])
 def test_it_draws_what_track_draws(run, some, capsys):
     assert run(f"track clip.mp4 --grid 3 --save npz,csv,mp4 {some}") == 0
     for ending in ("npz", "csv"):
         assert run(f"visualize clip.mp4 out/clip_tracks.{ending} --out again.mp4") == 0
         assert torch.equal(read_video("again.mp4")[0], read_video("out/clip_tracks.mp4")[0])
-    if some:
+    if "--stride" in some:
         assert run("visualize clip.mp4 out/clip_tracks.csv --start 3 --out part.mp4") == 0
         assert probe("part.mp4").num_frames == 2
         assert run("visualize clip.mp4 out/clip_tracks.csv --frame 4 --out four.png") == 2

@@ -90,21 +90,19 @@ def changed(content, **about):
     return target.getvalue()
 
 
-@pytest.mark.parametrize(
-    ("change", "words"),
-    [
-        (lambda old: old[: len(old) // 2], "is no project of ReTracker, or is damaged"),
-        (lambda _: b"PK\x03\x04" + bytes(100), "is no project of ReTracker"),
-        (lambda old: changed(old, version=2), "saved by a newer ReTracker (version 2"),
-        (lambda old: changed(old, points=[{}]), "or is damaged"),
-        (lambda old: changed(old, points=7), "or is damaged"),
-        (lambda old: changed(old, frames=[3, 99]), "or is damaged"),
-        (lambda old: changed(old, ruler=RULER), "outside the frame"),
-    ],
-)
-def test_what_is_no_project_is_refused_in_one_sentence(work, change, words):
-    reply = opened(work.client, change(saved(work, film=True)))
-    assert reply.status_code == 400 and words in reply.json()["error"], reply.text
+def test_what_is_no_project_is_refused_in_one_sentence(work):
+    project = saved(work, film=True)
+    for content, words in [
+        (project[: len(project) // 2], "is no project of ReTracker, or is damaged"),
+        (b"PK\x03\x04" + bytes(100), "is no project of ReTracker"),
+        (changed(project, version=2), "saved by a newer ReTracker (version 2"),
+        (changed(project, points=[{}]), "or is damaged"),
+        (changed(project, points=7), "or is damaged"),
+        (changed(project, frames=[3, 99]), "or is damaged"),
+        (changed(project, ruler=RULER), "outside the frame"),
+    ]:
+        reply = opened(work.client, content)
+        assert reply.status_code == 400 and words in reply.json()["error"], reply.text
 
 
 def test_points_of_a_table_are_added_by_name(page):

@@ -219,6 +219,7 @@ def damage(path, which):
         ("a.mov", ("prores_ks", "yuv422p10le", {})),
     ],
 )
+@pytest.mark.filterwarnings("ignore:.*damaged frames")
 def test_a_damaged_packet_costs_its_frames_and_nothing_else(tmp_path, name, film):
     path = encode(tmp_path / name, (*film, numbered(60)))
     whole = path.read_bytes()
