@@ -40,9 +40,10 @@ from retracker.commands.shell import (
 from retracker.configuration import config_dir
 from retracker.data.datasets.synthetic import Synthetic
 from retracker.data.datasets.tracks_folder import TracksFolder
+from retracker.geometry.coords import scale_256
 from retracker.inference.matching import grid_points
 from retracker.inference.tracking import track
-from retracker.labelling.agreement import VERDICTS, Agreement, Checks, agree, scale_256, track_both_ways
+from retracker.labelling.agreement import VERDICTS, Agreement, Checks, agree, track_both_ways
 from retracker.labelling.films import PARTS, Cutting, Film, LabelFolder, as_film
 from retracker.labelling.labeller import Labeller, Recipe, cycle
 from retracker.media.files import existing_file, replacing

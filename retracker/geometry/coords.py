@@ -1,6 +1,6 @@
 """The one place where pixel coordinates become sampling coordinates."""
 
-from math import ceil
+from math import ceil, sqrt
 
 import torch
 import torch.nn.functional as F
@@ -119,6 +119,11 @@ def rescale(
     """
     (height, width), (new_height, new_width) = size, new_size
     return xy * xy.new_tensor([new_width / width, new_height / height])
+
+
+def scale_256(video: Tensor) -> float:
+    """Pixels of a video or image per pixel of a 256 x 256 one (by area), TAP-Vid's unit of errors."""
+    return sqrt(video.shape[-2] * video.shape[-1]) / 256
 
 
 def flip_horizontally(xy: Float[Tensor, "*B 2"], width: int) -> Float[Tensor, "*B 2"]:

@@ -13,6 +13,7 @@ from torch import Tensor
 
 from retracker.benchmarks.protocol import Tracked
 from retracker.data.recordings import in_frame
+from retracker.geometry.coords import scale_256
 from retracker.types import TensorStruct, stack, where
 
 # (video UInt8[T 3 H W], queries Float[N 3] = (t, x, y) px) -> Tracked; it need not track back in time
@@ -173,8 +174,3 @@ def _reversed(queries: Float[Tensor, "N 3"], num_frames: int) -> Float[Tensor, "
 def _last(mask: Bool[Tensor, "T N"]) -> Int[Tensor, " N"]:
     """The last frame in which each point's mask is set; -1 for none."""
     return torch.where(mask, torch.arange(len(mask))[:, None], -1).amax(0)
-
-
-def scale_256(video: UInt8[Tensor, "T 3 H W"]) -> float:
-    """Pixels of this video per pixel of a 256 x 256 one (by area)."""
-    return (video.shape[-2] * video.shape[-1]) ** 0.5 / 256

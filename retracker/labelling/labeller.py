@@ -12,7 +12,7 @@ from torch import Tensor
 
 from retracker.benchmarks.protocol import Tracked, Tracker
 from retracker.data.recordings import in_frame
-from retracker.geometry.coords import rescale
+from retracker.geometry.coords import rescale, scale_256
 from retracker.inference.frames import finest_size, resize
 from retracker.inference.matching import corner_points, grid_points
 from retracker.labelling.agreement import (
@@ -21,7 +21,6 @@ from retracker.labelling.agreement import (
     Labels,
     Teacher,
     agree,
-    scale_256,
     track_both_ways,
 )
 from retracker.labelling.films import (

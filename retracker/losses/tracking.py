@@ -2,7 +2,7 @@
 
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
-from math import isqrt, sqrt
+from math import isqrt
 from types import MappingProxyType
 
 import torch
@@ -10,11 +10,10 @@ import torch.nn.functional as F
 from jaxtyping import Bool, Float, Int
 from torch import Tensor, nn
 
-from retracker.geometry.coords import cell_index
+from retracker.geometry.coords import cell_index, scale_256
 from retracker.types import DenseFlow, Prediction, VideoSample
 
 Term = Callable[[Prediction, VideoSample], Tensor]
-REFERENCE_SIZE = 256.0  # px: errors are counted as TAP-Vid counts them, in a frame of 256 x 256
 SURE_PIXELS = 8.0  # at 256 scale: a point closer than this counts as found (contract of ``confidence``)
 
 
@@ -128,7 +127,7 @@ def refined_huber(  # noqa: PLR0913 -- a yaml's keys, one for one
     total = truth.tracks.new_zeros(())
     for i, weight in enumerate(weights):
         xy = torch.stack([frame.refined[i].xy.float() for frame in prediction.frames], dim=1)
-        error = (xy - truth.tracks).norm(dim=-1) / scale_256(truth)
+        error = (xy - truth.tracks).norm(dim=-1) / scale_256(truth.video)
         values = F.smooth_l1_loss(error, torch.zeros_like(error), reduction="none", beta=beta)
         values = values if outlier is None else outlier * (values / outlier).log1p()
         total = total + weight * clip_mean(importance * values, counted & (error.detach() < max_error))
@@ -172,7 +171,7 @@ def confidence_bce(prediction: Prediction, truth: VideoSample) -> Float[Tensor, 
     for t, frame in enumerate(prediction.frames):
         estimates = (frame.coarse, *frame.refined)
         xy = torch.stack([e.xy.detach().float() for e in estimates], dim=-2)  # B N E 2
-        close = (xy - truth.tracks[:, t, :, None]).norm(dim=-1) < SURE_PIXELS * scale_256(truth)
+        close = (xy - truth.tracks[:, t, :, None]).norm(dim=-1) < SURE_PIXELS * scale_256(truth.video)
         found = (close & truth.visible[:, t, :, None]).float()
         logits = torch.stack([e.certainty.float() for e in estimates], dim=-1)
         values.append(F.binary_cross_entropy_with_logits(logits, found, reduction="none").mean(-1))
@@ -206,12 +205,6 @@ def clip_mean(values: Float[Tensor, " B *rest"], counted: Bool[Tensor, " B *rest
     axes = tuple(range(1, values.ndim))
     total = values.float().where(counted, 0.0).sum(axes)
     return (total / counted.sum(axes).clamp(min=1)).mean()
-
-
-def scale_256(truth: VideoSample) -> float:
-    """Pixels of this video per pixel of a 256 x 256 one (by area)."""
-    height, width = truth.video.shape[-2:]
-    return sqrt(height * width) / REFERENCE_SIZE
 
 
 def focal(

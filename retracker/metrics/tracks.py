@@ -7,6 +7,7 @@ import torch
 from jaxtyping import Bool, Float, Int
 from torch import Tensor
 
+from retracker.geometry.coords import scale_256
 from retracker.metrics.tapvid import THRESHOLDS
 from retracker.types import VideoSample
 
@@ -135,6 +136,5 @@ def brier(confidence: Float[Tensor, " M"], truth: Bool[Tensor, " M"]) -> float:
 
 def is_correct(sample: VideoSample, tracks: Float[Tensor, "T N 2"]) -> Bool[Tensor, "T N"]:
     """Whether each point is visible and found within the promised distance."""
-    height, width = sample.video.shape[-2:]
-    reach = SURE_PIXELS * (height * width) ** 0.5 / 256
+    reach = SURE_PIXELS * scale_256(sample.video)
     return sample.visible & ((tracks - sample.tracks).norm(dim=-1) < reach)
