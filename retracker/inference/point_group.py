@@ -82,12 +82,7 @@ class PointGroup:
         With the frame's ``grey_levels``, the coarsest first, patches are aligned with it. Where one fits, its
         position replaces the network's, which goes on from there. ``flow`` is that since the previous frame.
         """
-        start = torch.zeros(len(self.ids), 2)
-        born = torch.zeros(len(self.ids), dtype=torch.bool)
-        for slot, xy in self._births.items():
-            start[slot], born[slot] = xy, True
-        device = features.levels[0].map.device
-        start, born = start.to(device), born.to(device)
+        start, born = self._queries(features.levels[0].map.device)
         before = self.state
         layers = None if flow is None or before is None else self._move_lost_points(before, flow)
         frame, self.state = self._net.step(features, self.state, start[None], born[None])
@@ -122,6 +117,14 @@ class PointGroup:
         if shrunk.any():  # asked last: the host has waited for this frame already
             self._take_patches(grey_levels, tracks, shrunk.nonzero()[:, 0], RETAKEN)
         return found
+
+    def _queries(self, device: torch.device) -> tuple[Float[Tensor, "G 2"], Bool[Tensor, " G"]]:
+        """Where new points start, and in which slots."""
+        start = torch.zeros(len(self.ids), 2)
+        born = torch.zeros(len(self.ids), dtype=torch.bool)
+        for slot, xy in self._births.items():
+            start[slot], born[slot] = xy, True
+        return start.to(device), born.to(device)
 
     def _move_lost_points(self, state: TrackState, flow: GridFlow) -> LayerMotion:
         """Let the search for lost points start where their layers are in the new frame."""
