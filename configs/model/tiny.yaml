@@ -1,5 +1,5 @@
 # For CPUs and laptops: frozen XFeat features at strides 8, 4 and 2. The packaged `tiny` also has
-# backbone.lateral, choice.redetect and refiner.peaks (experiment/tiny_sprites.yaml); ckpt= and resume= bring them along.
+# backbone.lateral, backbone.separate_fine, choice.redetect and refiner.peaks; ckpt= and resume= bring them along.
 defaults:
   - /backbone@backbone: xfeat
   - /descriptor@descriptor: none

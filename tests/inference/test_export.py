@@ -21,8 +21,9 @@ CLOSE = {"atol": 1e-3, "rtol": 0}  # px and shares: what is promised
 
 @pytest.fixture
 def small(model):
-    """The net with one iteration for each level: tracing takes a third of the time."""
-    model.refiner.iterations = [1, 1, 1]
+    """The net with one iteration for each level, which is traced faster."""
+    for level in model.refiner.levels:
+        level.iterations = 1
     model.refiner.level_of_iteration = (0, 1, 2)
     return model
 

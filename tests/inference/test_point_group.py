@@ -47,19 +47,22 @@ def test_a_shrunk_patch_is_taken_anew_whoever_else_is_tracked(clips, tiny):
     assert torch.equal(alone.tracks[:, 0], everyone.tracks[:, 5])
 
 
-def test_a_snapshot_of_version_3_opens_with_upright_patches(clips, tiny):
+@pytest.mark.parametrize(("version", "lacking"), [(3, ["patch_tracks", "layers"]), (4, ["layers"])])
+def test_older_snapshots_open(clips, tiny, version, lacking):
     clip = clips.read(0)
     tracker = OnlineTracker(tiny)
     tracker.add_queries(clip.queries.xy)
     for frame in clip.video[:3]:
         tracker.step(frame)
     kept = tracker.snapshot()
-    older = kept | {"version": 3, "groups": [dict(group) for group in kept["groups"]]}
-    for group in older["groups"]:
-        del group["patch_tracks"]
+    older = kept | {"version": version, "groups": [dict(group) for group in kept["groups"]]}
+    del older["previous"]
+    for key in lacking:
+        del older["groups"][0][key]
     other = OnlineTracker(tiny)
     other.restore(older)
-    new, old = tracker.step(clip.video[3]), other.step(clip.video[3])
+    for frame in clip.video[3:5]:
+        new, old = tracker.step(frame), other.step(frame)
     assert torch.equal(new.ids, old.ids) and (new.tracks - old.tracks).norm(dim=-1).median() < 0.2
 
 

@@ -285,9 +285,10 @@ def test_a_snapshot_of_other_weights_or_of_nothing_is_refused(model, sample):
     with pytest.raises(ValueError, match="other weights"):
         tracker.restore(kept)
     assert len(tracker.step(sample.video[1]).ids) == 3  # as it was
-    earlier = OnlineTracker(retracker.load("tiny-v1")).snapshot()
-    with pytest.raises(ValueError, match=r"retracker\.load\('tiny-v1'\)"):
-        OnlineTracker(retracker.load("tiny")).restore(earlier)
+    for name in ("tiny-v1", "tiny-v2"):
+        earlier = OnlineTracker(retracker.load(name)).snapshot()
+        with pytest.raises(ValueError, match=rf"retracker\.load\('{name}'\)"):
+            OnlineTracker(retracker.load("tiny")).restore(earlier)
 
 
 def test_the_working_size_is_the_snapshots_even_if_the_net_would_choose_another(model, sample):
@@ -298,7 +299,7 @@ def test_the_working_size_is_the_snapshots_even_if_the_net_would_choose_another(
     model.most_enlarged = 1.25  # as after tools/fit_thresholds.py: the weights are the same
     tracker.restore(kept)
     assert same(tracker.step(sample.video[1]), expected)
-    del kept["small"]  # as in early ones: the net chooses
+    del kept["small"], kept["previous"]  # as in early ones: the net chooses
     tracker.restore(kept)
     assert not same(tracker.step(sample.video[1]), expected)
 

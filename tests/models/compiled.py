@@ -19,7 +19,8 @@ from retracker.types import Noise, stack
 
 def main(how):
     torch.manual_seed(0)
-    config = OmegaConf.to_container(compose_config("train", []).model, resolve=True)
+    small = ["model.coarse.blocks=1", "model.refiner.iterations=[2,1,1]"]
+    config = OmegaConf.to_container(compose_config("train", small).model, resolve=True)
     net = shake(build_net(config)).eval()
     clips = Synthetic(length=2, difficulty="easy", num_frames=4, num_points=7, size=64, seed=0)
     if how == "frozen":
@@ -53,7 +54,7 @@ def answers_and_gradients(net, batch):
     assert set(net.state_dict()) == names  # checkpoints know nothing of it
     # Encoding, and following: with points that are all new, and with some that have been there before.
     assert 2 <= len(graphs) <= 4, len(graphs)
-    net(batch.video[..., :48], batch.queries)  # frames of another size
+    net(batch.video[:, :1, ..., :48], batch.queries)  # frames of another size
     assert len(graphs) <= 8, len(graphs)
 
 

@@ -17,6 +17,7 @@ from torch.utils._python_dispatch import TorchDispatchMode
 from retracker.checkpoint import build_net
 from retracker.configuration import compose_config
 from retracker.data.datasets.synthetic import Synthetic
+from retracker.inference.motion_layers import LayerMotion, MotionLayers, grid_flow
 from retracker.losses.booster import BoosterLoss, boosted_distance
 from retracker.losses.tracking import anchor_grid
 from retracker.metrics.matching import mutual_accuracy
@@ -111,3 +112,12 @@ def test_boosting_its_loss_and_its_scores(preset, read):
         total, _ = loss(boosted, boosted, pair, binary=net.binary)
         distance = boosted_distance(boosted, boosted, binary=net.binary)
         assert total.device.type == mutual_accuracy(distance, pair, 3).device.type == "cuda"
+
+
+def test_motion_layers():
+    blank = torch.zeros(32, 32, dtype=torch.uint8)
+    flow, xy = grid_flow(blank, blank), torch.zeros(3, 2)
+    with gpu(read=True):
+        xy = moved(xy)
+        layers = MotionLayers.unknown(xy)
+        assert devices(LayerMotion(layers, flow.map(moved)).update(xy, xy, layers.confidence)) == {"cuda"}

@@ -1,0 +1,72 @@
+"""Hidden points move with the surface they lie on."""
+
+from dataclasses import replace
+
+import pytest
+import torch
+from skimage import data
+
+from retracker import OnlineTracker, load
+from retracker.inference.frames import tile_centres
+from retracker.inference.motion_layers import SIDE, GridFlow, LayerMotion, MotionLayers, grid_flow
+
+SIZE = (200, 300)
+CENTRES = tile_centres(SIZE, SIDE, SIDE).flatten(0, 1)
+POINT = torch.tensor([[130.0, 100.0]])
+DOWN = torch.tensor([0.0, 3.0])
+
+
+def flow(motion):
+    return GridFlow(start=CENTRES - motion, motion=motion, weight=torch.ones(len(motion)), size=SIZE)
+
+
+def test_the_flow_of_a_shifted_photograph_is_the_shift():
+    photo = torch.from_numpy(data.gravel())
+    found = grid_flow(photo[3:203, :300].contiguous(), photo[:200, 5:305].contiguous())
+    assert found.motion.median(0).values.tolist() == pytest.approx([-5, 3], abs=0.02)
+    assert found.weight.mean() > 0.8
+
+
+def test_nothing_moves_between_blank_frames():
+    blank = torch.zeros(SIZE, dtype=torch.uint8)
+    assert torch.equal(LayerMotion(MotionLayers.unknown(POINT), grid_flow(blank, blank)).xy, POINT)
+
+
+def test_a_covered_point_moves_with_its_surface_and_not_with_the_occluder():
+    layers = MotionLayers.unknown(POINT)
+    for t in range(1, 17):
+        edge = 190 - 6 * t  # of what comes from the right, and covers the point from frame 10 on
+        moved = LayerMotion(layers, flow(torch.where(CENTRES[:, :1] > edge, torch.tensor([-6.0, 0]), DOWN)))
+        seen = torch.tensor([float(t < 10)])
+        layers = moved.update(seen * (POINT + t * DOWN), seen * DOWN[None], seen)
+    assert layers.reliable.all() and (layers.xy - POINT - 16 * DOWN).norm() < 0.5
+
+
+def test_a_point_that_moves_unlike_all_around_it_has_no_layer():
+    layers = MotionLayers.unknown(POINT)
+    for t in range(1, 5):
+        layers = LayerMotion(layers, flow(0 * CENTRES)).update(POINT + t * DOWN, DOWN[None], torch.ones(1))
+    assert not layers.reliable.any()
+
+
+def test_an_endless_zoom_leaves_a_point_within_one_frame_of_the_frame():
+    layers, zoom = MotionLayers.unknown(POINT), flow(0.1 * CENTRES)
+    for _ in range(50):
+        layers = replace(layers, xy=LayerMotion(layers, zoom).xy)
+    assert layers.xy.tolist() == [[600, 400]]
+
+
+def test_points_are_followed_behind_a_wall_each_by_itself_and_across_a_snapshot():
+    photo, tiny = torch.from_numpy(data.astronaut()).permute(2, 0, 1), load("tiny")
+    video = torch.stack([photo[:, 200:392, 6 * t : 6 * t + 256] for t in range(14)])
+    video[..., 60:130] = 128
+    xy = torch.tensor([[165.0, 60.0], [170.0, 100.0], [168.0, 150.0]])
+    together, alone = (OnlineTracker(tiny, image_size=200, group_size=3) for _ in range(2))
+    together.add_queries(xy)
+    alone.add_queries(xy[2:])
+    for frame in video:
+        found, single = together.step(frame), alone.step(frame)
+        alone.restore(alone.snapshot())
+    assert torch.equal(found.tracks[2:], single.tracks)
+    error = (found.tracks - xy + torch.tensor([6 * 13, 0])).norm(dim=-1)
+    assert ((error < 12) & ~found.visible).sum() >= 2  # some stick to the edge of what covers them
