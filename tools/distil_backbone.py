@@ -36,6 +36,8 @@ def main(argv: list[str] | None = None) -> int:
 
 
 def run(arguments: argparse.Namespace) -> None:
+    if not arguments.out.endswith(".safetensors"):
+        raise ValueError(f"{arguments.out}: expected a name that ends in .safetensors")
     teacher = check_tracker(load(arguments.start), arguments.start).requires_grad_(requires_grad=False)
     if not isinstance(teacher.backbone, XFeat) or teacher.backbone.separate_fine:
         raise ValueError(f"{arguments.start}: expected an XFeat backbone without separate_fine")

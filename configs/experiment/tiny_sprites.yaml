@@ -1,7 +1,7 @@
 # @package _global_
 # The recipe of the packaged weights `tiny`: sprites, rendered clips and pairs, one network for tracking and matching.
 # One clip of 256 x 256 px with 96 points per step. Excludes the photographs of the benchmark photo_homographies.
-# tools/train_release.sh runs it from the packaged weights.
+# tools/train_release.sh runs it with ckpt=tiny, which brings model.backbone.separate_fine along.
 defaults:
   - joint
   - /dataset@data.train.sprites: sprites

@@ -78,10 +78,11 @@ def finest_size(size: Size, max_size: int | None) -> Size:
 def zoomed_size(small: Size, finest: Size, most: float) -> tuple[Size, float]:
     """The working size enlarged ``most`` times, but not beyond the finest size; and by what factor."""
     factor = (finest[0] * finest[1] / (small[0] * small[1])) ** 0.5
-    # Very narrow frames are stretched to SHORTEST_PX: no one factor fits both of their axes.
-    if factor <= 1 or min(small) <= SHORTEST_PX:
-        return small, 1.0
-    return (finest, factor) if factor <= most else ((round(most * small[0]), round(most * small[1])), most)
+    if factor > most:
+        return (round(most * small[0]), round(most * small[1])), most
+    # In narrow frames, rounding to whole px leaves no one factor that fits both axes.
+    fits = abs(max(finest) / factor - max(small)) < 1
+    return (finest, factor) if factor > 1 and fits else (small, 1.0)
 
 
 def image_pyramid(frame: UInt8[Tensor, "3 H W"], small: Size, finest: Size) -> list[UInt8[Tensor, "3 _ _"]]:

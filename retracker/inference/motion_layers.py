@@ -26,6 +26,7 @@ LUCAS_KANADE: dict[str, Any] = {
     "criteria": (cv2.TERM_CRITERIA_COUNT | cv2.TERM_CRITERIA_EPS, 10, 0.03),
 }
 MAX_CYCLE_ERROR = 3.0  # px, of the flow backward and forward
+LEAST_VALID = 0.05  # share of the cells: so many pass that check by chance, as at a cut
 REACH = 64.0  # px from a point at which a cell counts a quarter
 RIDGE = 0.01  # holds the linear part of a fit near zero where few cells support it
 UNKNOWN = 0.3  # the mask of a cell about which nothing is known
@@ -54,6 +55,7 @@ def grid_flow(previous: UInt8[Tensor, "H W"], current: UInt8[Tensor, "H W"]) -> 
     again, returned, _ = cv2.calcOpticalFlowPyrLK(a, b, start, end.copy(), **LUCAS_KANADE)
     error = torch.from_numpy(again - end).norm(dim=-1)
     valid = torch.from_numpy((found > 0) & (returned > 0))[:, 0] & (error < MAX_CYCLE_ERROR)
+    valid &= valid.float().mean() > LEAST_VALID
     motion = torch.where(valid[:, None], torch.from_numpy(end - start), 0.0)
     weight = torch.where(valid, _geman_mcclure(error.square()), 0.0)
     return GridFlow(start=centres - motion, motion=motion, weight=weight, size=size)

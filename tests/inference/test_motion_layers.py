@@ -32,6 +32,11 @@ def test_nothing_moves_between_blank_frames():
     assert torch.equal(LayerMotion(MotionLayers.unknown(POINT), grid_flow(blank, blank)).xy, POINT)
 
 
+def test_chance_matches_at_a_cut_are_no_flow():
+    one, other = (torch.from_numpy(x[:300, :300, 1].copy()) for x in (data.coffee(), data.astronaut()))
+    assert not grid_flow(one, other).weight.any() and not grid_flow(other, one).weight.any()
+
+
 def test_a_covered_point_moves_with_its_surface_and_not_with_the_occluder():
     layers = MotionLayers.unknown(POINT)
     for t in range(1, 17):
