@@ -33,7 +33,7 @@ def sample_image(image: Float[Tensor, "B C H W"], xy: Float[Tensor, "B N 2"]) ->
     return sample(FeatureLevel(map=image, stride=1.0, offset=0.5), xy)
 
 
-def sample_laid(
+def sample_affine_patches(
     image: Float[Tensor, "1 C H W"],
     xy: Float[Tensor, "N 2"],
     affine: Float[Tensor, "N 2 2"],

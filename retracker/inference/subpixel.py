@@ -17,20 +17,20 @@ import torch.nn.functional as F
 from jaxtyping import Bool, Float, UInt8
 from torch import Tensor
 
-from retracker.geometry.coords import patch_offsets, rescale, sample_laid
+from retracker.geometry.coords import patch_offsets, rescale, sample_affine_patches
 from retracker.inference.frames import GROUP_SIZE, Size, resize
 from retracker.types import TensorStruct
 
 RADIUS = 11  # px: patches are 23 x 23
 WINDOW_DEVIATION = 6.5  # px, of the Gaussian that weighs a patch's pixels
-BLUR = 0.6  # px, deviation: differences of neighbouring pixels become slopes
+BLUR = 0.6  # px, deviation: differences of neighbouring pixels become gradients
 ROUNDS = 8  # Gauss-Newton steps at each size
 DAMPING = 1e-3  # of the normal equations' diagonal (Levenberg 1944)
 LONGEST_STEP = 1.0  # px
 LARGEST_TURN = 0.3  # change of the affine map's entries in one step
 FARTHEST = 3.5  # px of one size: a patch that moves farther has found something else
 LEAST_NCC = 0.6  # of the patches in the end
-LEAST_GAIN = 0.05  # of the grey values: below that the slopes say nothing
+LEAST_GAIN = 0.05  # of the grey values: below that the gradients say nothing
 DETERMINANTS = (0.1, 6.0)  # of plausible changes of an affine map
 LUMA = (0.299, 0.587, 0.114)  # Rec. 601
 
@@ -51,7 +51,7 @@ class PatchAlignment(TensorStruct):
 class Patches(TensorStruct):
     """Surroundings of points in one image, and what aligns them with another.
 
-    The slopes are those of the patches (inverse compositional: Baker & Matthews 2004), so that most is
+    The gradients are those of the patches (inverse compositional: Baker & Matthews 2004), so that most is
     computed before the other image is seen.
     """
 
@@ -150,10 +150,10 @@ def extract_patches(image: Float[Tensor, "1 1 H W"], points: Float[Tensor, "N 2"
     """The patches around points (px) of an image's ``grey`` values."""
     offsets, weight = _window(points.device)
     upright = torch.eye(2, device=points.device).expand(len(points), 2, 2)
-    values, slope_x, slope_y = sample_laid(with_slopes(image), points, upright, offsets)
+    values, gradient_x, gradient_y = sample_affine_patches(with_gradients(image), points, upright, offsets)
     values = _centred(values, weight)
     x, y = offsets.unbind(-1)
-    moves = [slope_x, slope_y, slope_x * x, slope_x * y, slope_y * x, slope_y * y]
+    moves = [gradient_x, gradient_y, gradient_x * x, gradient_x * y, gradient_y * x, gradient_y * y]
     columns = torch.stack([_centred(column, weight) for column in moves] + [values], dim=-2)  # N 7 P
     normal = (columns * weight) @ columns.mT
     diagonal = normal.diagonal(dim1=-2, dim2=-1) * DAMPING + 1e-6
@@ -169,7 +169,7 @@ def align_patches(
     """Align patches with ``grey`` values, each from where it starts; one that does not fit better stays."""
     offsets, weight = _window(start.xy.device)
     xy, affine = start.xy, start.affine
-    [now] = sample_laid(image, xy, affine, offsets)
+    [now] = sample_affine_patches(image, xy, affine, offsets)
     before = _ncc(_centred(now, weight), patches.values, weight)
     for _ in range(rounds):
         change = (patches.solver @ now[..., None])[..., 0]
@@ -179,7 +179,7 @@ def align_patches(
         # The patch would have to move by (turn, shift) to look as the image does: so the image moves back.
         affine = affine @ _inverse(torch.eye(2, device=turn.device) + turn)
         xy = xy - (affine @ shift[..., None])[..., 0]
-        [now] = sample_laid(image, xy, affine, offsets)
+        [now] = sample_affine_patches(image, xy, affine, offsets)
     after = _ncc(_centred(now, weight), patches.values, weight)
     growth, (least, most) = determinant(affine) / determinant(start.affine), DETERMINANTS
     better = (after > before) & (after > LEAST_NCC) & ((xy - start.xy).norm(dim=-1) < FARTHEST)
@@ -201,7 +201,7 @@ def patch_ncc(
 ) -> Float[Tensor, " N"]:
     """How well patches fit ``grey`` values at ``xy`` (px), each laid there by an affine map."""
     offsets, weight = _window(xy.device)
-    [now] = sample_laid(image, xy, affine, offsets)
+    [now] = sample_affine_patches(image, xy, affine, offsets)
     return _ncc(_centred(now, weight), patches.values, weight)
 
 
@@ -251,9 +251,9 @@ def grey(image: UInt8[Tensor, "3 H W"]) -> Float[Tensor, "1 1 H W"]:
 
 
 @in_full_precision
-def with_slopes(grey: Float[Tensor, "1 1 H W"]) -> Float[Tensor, "1 3 H W"]:
-    """Grey values and their slopes along x and y, per px."""
+def with_gradients(grey: Float[Tensor, "1 1 H W"]) -> Float[Tensor, "1 3 H W"]:
+    """Grey values and their gradients along x and y, per px."""
     wide = F.pad(grey, (1, 1, 1, 1), mode="replicate")
-    slope_x = (wide[..., 1:-1, 2:] - wide[..., 1:-1, :-2]) / 2
-    slope_y = (wide[..., 2:, 1:-1] - wide[..., :-2, 1:-1]) / 2
-    return torch.cat([grey, slope_x, slope_y], dim=1)
+    gradient_x = (wide[..., 1:-1, 2:] - wide[..., 1:-1, :-2]) / 2
+    gradient_y = (wide[..., 2:, 1:-1] - wide[..., :-2, 1:-1]) / 2
+    return torch.cat([grey, gradient_x, gradient_y], dim=1)

@@ -17,11 +17,14 @@ from napari.utils import Colormap
 from napari.utils.notifications import show_warning
 from qtpy.QtCore import QObject, Signal
 
+from retracker import types
 from retracker.checkpoint import load
-from retracker.napari.tables import FOUND, KEY, POSITION, by_hand, replaced, table_of_tracks
-from retracker.napari.tracking import LayerFrames, to_xy, track_points
+from retracker.napari.tracking import LayerFrames, to_xy, to_yx, track_points
 from retracker.visualize.drawing import rainbow
 
+POSITION = ["frame", "y", "x"]  # of a row, in pixels of the film as napari counts them
+FOUND = ["found_y", "found_x"]  # where tracking put the point; NaN if a person did
+KEY = ["track", "frame"]
 FORWARD, BACKWARD, BOTH = "forward", "backward", "both ways"
 NAMES = ("label", "name")  # features that hold the names of points
 RESULT = "retracker"  # in the metadata of a layer that tracking made
@@ -224,3 +227,32 @@ def table_of_layer(points: Points, film: Image, now: Sequence[float]) -> pd.Data
     if not set(NAMES) & set(table) and names.any():
         table["name"] = names
     return table
+
+
+def table_of_tracks(found: types.Tracks, numbers: range, queries: pd.DataFrame) -> pd.DataFrame:
+    """The tracks (T N) of queries with a ``track`` number each, which were given in the first frame."""
+    frames = list(numbers)[: len(found.tracks)]
+    table = pd.concat([queries] * len(frames), ignore_index=True)
+    table["frame"] = np.repeat(frames, len(queries))
+    table[POSITION[1:]] = table[FOUND] = to_yx(found.tracks).reshape(-1, 2)
+    table["visible"] = found.visible.numpy().reshape(-1)
+    table["confidence"] = found.confidence.numpy().reshape(-1)
+    table.loc[table["frame"] == numbers.start, FOUND] = np.nan
+    return table
+
+
+def by_hand(table: pd.DataFrame) -> np.ndarray:
+    """Which rows a person placed or moved."""
+    return ~np.isclose(table[POSITION[1:]], table[FOUND], atol=1e-3).all(axis=1)
+
+
+def replaced(table: pd.DataFrame, found: pd.DataFrame, start: int) -> pd.DataFrame:
+    """A table with newly found rows in place of its own, for each point up to where it was placed by hand."""
+    hand = table[by_hand(table)]
+    parts = []
+    for track, rows in found.groupby("track"):
+        fixed = hand.loc[hand["track"] == track, "frame"]
+        before, after = fixed[fixed < start].max(), fixed[fixed > start].min()  # NaN where there is none
+        parts.append(rows[~((rows["frame"] <= before) | (rows["frame"] >= after))])
+    table = pd.concat([*parts, table]).drop_duplicates(KEY)
+    return table.sort_values(["frame", "track"], ignore_index=True)
