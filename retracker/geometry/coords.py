@@ -42,10 +42,9 @@ def sample_affine_patches(
     """Bilinearly read patches of an image, each through an affine map: at ``xy + affine @ offset`` (px)."""
     scale = 2 / xy.new_tensor([image.shape[-1], image.shape[-2]])
     # One product for all patches: as a batch of small ones it would take longer than the reading itself.
-    along = torch.stack([F.pad(offsets.mT, (0, 0, 0, 2)), F.pad(offsets.mT, (0, 0, 2, 0))], dim=-1)  # 4 P 2
-    steps = ((scale[:, None] * affine).flatten(1) @ along.flatten(1)).unflatten(1, (-1, 2))
-    grid = steps + (scale * xy - 1)[:, None]  # not in the product: its factors may have few digits on GPUs
-    return F.grid_sample(image, grid[None], padding_mode="border", align_corners=False)[0]
+    steps = ((scale[:, None] * affine).flatten(0, 1) @ offsets.mT).unflatten(0, (-1, 2))  # N 2 P
+    grid = steps + (scale * xy - 1)[..., None]  # not in the product: its factors may have few digits on GPUs
+    return F.grid_sample(image, grid.mT[None], padding_mode="border", align_corners=False)[0]
 
 
 def patch_offsets(radius: int, device: torch.device) -> Float[Tensor, "P 2"]:

@@ -19,7 +19,7 @@ from retracker.geometry.coords import patch_offsets, sample
 from retracker.models.backbones.backbone import IMAGENET_MEAN, resample
 from retracker.models.backbones.cnn import CnnBody, CnnFpn
 from retracker.models.backbones.dino import Dino, DinoBody, DinoCnn
-from retracker.models.backbones.xfeat import XFeat, XFeatKeypoints, normalise
+from retracker.models.backbones.xfeat import XFeat, XFeatKeypoints, normalisation
 from retracker.pretrained import load_backbone_weights
 from retracker.types import FeatureLevel
 
@@ -119,6 +119,11 @@ def test_the_coarse_level_of_xfeat_starts_as_xfeat():
     with torch.no_grad():
         expected = F.normalize(reference(images)[0], dim=1)
         torch.testing.assert_close(net(images).levels[0].map, expected, atol=1e-4, rtol=1e-4)
+
+
+def normalise(image):
+    mean, gain = normalisation(image)
+    return (image - mean) * gain
 
 
 def test_xfeat_measures_contrast_before_it_pads():

@@ -79,13 +79,15 @@ class XFeat(Backbone):
         zoom: float = 1.0,
     ) -> FeaturePyramid:
         """Encode RGB in [0, 1] of any size; ``separate_fine`` takes the same, ``zoom`` times ``larger``."""
-        image = pad_to_multiple(normalise(images.contiguous()), STRIDE)
+        images = images.contiguous().float()
+        mean, gain = normalisation(images)
+        image = pad_to_multiple((images - mean) * gain, STRIDE)
         grey, image = image.mean(1, keepdim=True), image.contiguous(memory_format=torch.channels_last)
         with torch.no_grad() if self.frozen else nullcontext():
             trunk8, trunk4, trunk2 = self.trunk(grey)
         early = torch.cat([self.stem(image).relu_(), trunk2], 1)
         if self.separate_fine:
-            sharp = image if larger is None else pad_to_multiple(normalise(larger.contiguous()), 2)
+            sharp = image if larger is None else pad_to_multiple((larger - mean) * gain, 2)
             map2 = self.fine(sharp.contiguous(memory_format=torch.channels_last))
         else:
             map2 = self.fuse2(early)
@@ -160,11 +162,10 @@ class Trunk(nn.Module):
         return self.block_fusion(x8 + up16 + up32), x4, x2
 
 
-def normalise(images: Float[Tensor, "B 3 H W"]) -> Float[Tensor, "B 3 H W"]:
-    """Remove mean and contrast of each image's gray version, as XFeat does; colours stay different."""
-    images = images.float()
+def normalisation(images: Float[Tensor, "B 3 H W"]) -> tuple[Tensor, Tensor]:
+    """Mean and gain that standardise each image's grey version, as XFeat does; colours stay different."""
     variance, mean = torch.var_mean(images.mean(1, keepdim=True), dim=(2, 3), correction=0, keepdim=True)
-    return (images - mean) * (variance + 1e-5).rsqrt()  # 1e-5: InstanceNorm2d's, which XFeat is trained with
+    return mean, (variance + 1e-5).rsqrt()  # 1e-5: InstanceNorm2d's, which XFeat is trained with
 
 
 class XFeatKeypoints(nn.Module):
