@@ -169,6 +169,8 @@ def with_layers_of(config: Mapping, stored: Mapping) -> dict:
         own, other = config.get(part, {}), stored.get(part, {})
         if other.get(layer) and own.get("_target_") == other.get("_target_"):
             config[part] = {layer: True, **own}
+            if layer == "separate_fine":  # such a backbone may have been pruned: tools/prune_channels.py
+                config[part]["channels"] = other["channels"]
     return config
 
 
