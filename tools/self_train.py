@@ -209,7 +209,7 @@ def label(arguments: argparse.Namespace, root: Path) -> None:
                 complain("self_train label", error)
                 damaged.append(film)
     report(folder, len(films), damaged)
-    if len(damaged) == len(films):
+    if films and len(damaged) == len(films):
         raise ValueError(f"none of the {len(films)} films could be labelled to its end")
 
 

@@ -65,12 +65,12 @@ def test_films_become_labels_and_labels_become_weights(tmp_path, films, capsys, 
 
 
 def test_the_share_of_a_process_is_every_nth_film(tmp_path, films):
-    for part in ("1/2", "2/2"):
+    for part, done in (("3/3", 0), ("1/2", 1), ("2/2", 2)):  # of two films, a third process gets none
         assert (
             self_train.main(["label", str(films), "--out", str(tmp_path / "out"), *SMALL, "--part", part])
             == 0
         )
-        assert len(list((tmp_path / "out" / "films").glob("*.json"))) == int(part[0])
+        assert len(list((tmp_path / "out" / "films").glob("*.json"))) == done
 
 
 def test_a_broken_film_is_named_and_the_others_are_labelled(tmp_path, films, capsys):
