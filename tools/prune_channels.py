@@ -24,7 +24,7 @@ def main(argv: list[str] | None = None) -> int:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("start", help="a .ckpt or .safetensors file, or a packaged name")
     parser.add_argument("out", help="a .safetensors file")
-    parser.add_argument("--channels", type=int, nargs=2, default=[32, 16], help="middle, fine (%(default)s)")
+    parser.add_argument("--channels", type=int, nargs=2, default=[64, 16], help="middle, fine (%(default)s)")
     parser.add_argument("--images", type=int, default=100, help="to find the components (%(default)s)")
     parser.add_argument("--textures", help="a folder of images or videos; else scikit-image's photographs")
     try:
