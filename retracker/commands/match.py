@@ -3,6 +3,7 @@
 import argparse
 import re
 from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
 from functools import partial
 from itertools import pairwise, product
 from pathlib import Path
@@ -82,14 +83,12 @@ def run(arguments: argparse.Namespace) -> int:
         match([arguments.image_a, arguments.image_b], f"{arguments.image_a.stem}_{arguments.image_b.stem}")
         return 0
     num_broken = 0
-    for (number, names), stem in zip(lines.items(), stems(lines), strict=True):
+    for line, stem in zip(lines, stems(lines), strict=True):
         try:
-            if len(names) != 2:
-                raise ValueError(f"expected two images, A B, got {len(names)}: {' '.join(names)}")
             with naming_memory_errors():
-                match([arguments.pairs.parent / name for name in names], stem)
+                match(line.paths(), stem)
         except (ValueError, OSError, RunFailed) as error:
-            complain(f"{PROGRAM}: {arguments.pairs}, line {number}", error)
+            complain(f"{PROGRAM}: {arguments.pairs}, line {line.number}", error)
             num_broken += 1
     say(f"{len(lines) - num_broken} of {len(lines)} pairs matched")
     return MISTAKE if num_broken else 0
@@ -230,8 +229,23 @@ def draw_warped(warp: Warp, views: tuple[View, View]) -> Tensor:
 # Lists of pairs of images: one pair a line.
 
 
-def read_pairs(path: Path) -> dict[int, list[str]]:
-    """The file names in each line "A B" of a list, by line number; they are relative to the list's folder.
+@dataclass(frozen=True)
+class PairLine:
+    """One line of a list."""
+
+    number: int
+    names: list[str]
+    folder: Path
+
+    def paths(self) -> list[Path]:
+        """The two images. Raises ValueError if the line names more or fewer."""
+        if len(self.names) != 2:
+            raise ValueError(f"expected two images, A B, got {len(self.names)}: {' '.join(self.names)}")
+        return [self.folder / name for name in self.names]
+
+
+def read_pairs(path: Path) -> list[PairLine]:
+    """The lines "A B" of a list; file names are relative to the list's folder.
 
     Names with spaces are quoted or separated by a tab, # starts a comment, and paths may use backslashes.
     Raises OSError or ValueError if the list cannot be read or is empty.
@@ -240,7 +254,7 @@ def read_pairs(path: Path) -> dict[int, list[str]]:
         lines = [list(words_of(line, path.parent)) for line in file]
     if not any(lines):
         raise ValueError(f"{path}: holds no pairs, expected lines of two images: A B")
-    return {number: names for number, names in enumerate(lines, start=1) if names}
+    return [PairLine(number, names, path.parent) for number, names in enumerate(lines, start=1) if names]
 
 
 def words_of(line: str, folder: Path) -> Iterator[str]:
@@ -258,11 +272,11 @@ def words_of(line: str, folder: Path) -> Iterator[str]:
         yield name if "\\" not in name or (folder / name).exists() else name.replace("\\", "/")
 
 
-def stems(lines: dict[int, list[str]]) -> list[str]:
+def stems(lines: Sequence[PairLine]) -> list[str]:
     """Unique output names for the pairs, from the names of both images."""
     taken: dict[str, None] = {}
-    for names in lines.values():
-        name = "_".join(Path(word).stem for word in names)
+    for line in lines:
+        name = "_".join(Path(word).stem for word in line.names)
         candidates = (name if count == 1 else f"{name}_{count}" for count in range(1, len(lines) + 1))
         taken[next(candidate for candidate in candidates if candidate not in taken)] = None
     return list(taken)

@@ -119,13 +119,14 @@ def test_names_of_a_list_are_what_stands_there(tmp_path, line, names):
     (tmp_path / "odd\\name.png").touch()
     for encoding in ("utf-8", "utf-8-sig", "utf-16"):
         (tmp_path / "pairs.txt").write_bytes(f"{line}\n".encode(encoding))
-        assert read_pairs(tmp_path / "pairs.txt") == {1: names}
+        [pair] = read_pairs(tmp_path / "pairs.txt")
+        assert pair.paths() == [tmp_path / name for name in names]
 
 
 def test_results_of_a_list_have_names_of_their_own(tmp_path):
     (tmp_path / "pairs.txt").write_text("# nothing\nx/a.png b.png\ny/a.jpg b.png  # two\na_b_2.png")
     lines = read_pairs(tmp_path / "pairs.txt")
-    assert list(lines) == [2, 3, 4] and stems(lines) == ["a_b", "a_b_2", "a_b_2_2"]
+    assert [line.number for line in lines] == [2, 3, 4] and stems(lines) == ["a_b", "a_b_2", "a_b_2_2"]
     (tmp_path / "pairs.txt").write_bytes("a.png b.png\nbüro.png b.png".encode("cp1252"))
     with pytest.raises(ValueError, match="pairs.txt, line 2: expected text in UTF-8"):
         read_pairs(tmp_path / "pairs.txt")
