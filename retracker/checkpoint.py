@@ -174,6 +174,11 @@ def with_layers_of(config: Mapping, stored: Mapping) -> dict:
     return config
 
 
+def tracker_tensors(net: nn.Module) -> dict[str, Tensor]:
+    """The tensors to go on training from: all but the verifier's, which has learnt these ones' mistakes."""
+    return {key: x for key, x in net.state_dict().items() if not key.startswith("verifier.")}
+
+
 def _with_channels(value: object, channels: int) -> object:
     """Nested mappings in which each number of channels that is null is stated."""
     if not isinstance(value, Mapping):

@@ -43,6 +43,7 @@ from retracker.checkpoint import (
     load_backbone_weights,
     load_booster,
     read_torch,
+    tracker_tensors,
     with_layers_of,
 )
 from retracker.commands.shell import memory_advice, out_of_memory
@@ -183,14 +184,17 @@ def build_module(cfg: DictConfig, *, fresh: bool, resume: str | None = None) -> 
 
 def init_weights(net: nn.Module, cfg: DictConfig) -> None:
     """Load all weights from ``ckpt``, or those of the backbone from ``pretrained``."""
+    if isinstance(net, ReTracker) and net.verifier is not None:
+        raise ValueError("model.verifier: it is trained after the tracker, by tools/train_verifier.py")
     if cfg.ckpt is not None:
         read = load_booster if isinstance(net, FeatureBooster) else load
         optional = {layer for part, layer in OPTIONAL_LAYERS if cfg.model.get(part, {}).get(layer)}
         untrained = {key: x for key, x in net.state_dict().items() if optional & set(key.split("."))}
-        fill(net, untrained | read(str(cfg.ckpt)).state_dict(), str(cfg.ckpt))
+        fill(net, untrained | tracker_tensors(read(str(cfg.ckpt))), str(cfg.ckpt))
         log.info("weights: %s", cfg.ckpt)
         if isinstance(net, ReTracker):
             log.info("thresholds and most_enlarged are the configuration's: see tools/fit_thresholds.py")
+            log.info("a verifier is not taken over: see tools/train_verifier.py")
     elif cfg.pretrained == "none":
         return
     elif isinstance(net, FeatureBooster):

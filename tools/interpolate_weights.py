@@ -9,7 +9,7 @@ import sys
 
 import torch
 
-from retracker.checkpoint import check_fit, load, save_safetensors
+from retracker.checkpoint import check_fit, load, save_safetensors, tracker_tensors
 from retracker.inference.frames import check_probability, check_tracker
 
 
@@ -34,7 +34,8 @@ def run(arguments: argparse.Namespace) -> None:
     check_probability("--share", arguments.share)
     check_probability("--pretrained-share", arguments.pretrained_share)
     net = check_tracker(load(arguments.tuned), arguments.tuned)
-    start = net.state_dict() | load(arguments.start).state_dict()
+    old = load(arguments.start)
+    start = net.state_dict() | (tracker_tensors(old) if net.verifier is None else old.state_dict())
     check_fit(net.state_dict(), start, f"{arguments.start}: not the net of {arguments.tuned}")
     pretrained = {p for target in net.backbone.weight_targets() for p in target.module.parameters()}
     for name, weight in net.named_parameters():

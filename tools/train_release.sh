@@ -9,6 +9,7 @@
 # from. Nothing is installed: copy the file to retracker/weights/ if you like the table. Everything is rendered on
 # the fly; on a machine with a GPU the renderer uses the CPU cores beside it (data.num_workers=14).
 # textures=<folder of films or photographs> gives the sprites real textures.
+# The verifier is trained afterwards, on 200 clips (RETRACKER_VERIFIER_CLIPS): up to an hour more.
 set -euo pipefail
 [[ "${1:-}" =~ ^[0-9]+(\.[0-9]+)?$ ]] || { echo "usage: $0 MINUTES [hydra overrides]" >&2; exit 2; }
 MINUTES="$1"; shift
@@ -56,7 +57,13 @@ if [[ "$START" != none ]]; then
     TRAINED="$OUT/$CHUNK/between.safetensors"
 fi
 "$PYTHON" tools/fit_thresholds.py "$TRAINED" --half --image-size 384 --most-enlarged 1.25 \
-    --write "$OUT/tiny.safetensors"
+    --write "$OUT/$CHUNK/fitted.safetensors"
+TEXTURES=()
+for word in "$@"; do
+    [[ "$word" != textures=* || "$word" == textures=null ]] || TEXTURES=("--$word")
+done
+"$PYTHON" tools/train_verifier.py "$OUT/$CHUNK/fitted.safetensors" "$OUT/tiny.safetensors" --half \
+    --clips "${RETRACKER_VERIFIER_CLIPS:-200}" "${TEXTURES[@]}"
 for which in new old; do
     weights="$OUT/tiny.safetensors"
     [[ $which == new ]] || weights="$START"

@@ -97,8 +97,8 @@ class LayerMotion:
         self._affine = self._robust_fit(weight, self._fit(weight), scales=(4.0, 2.0, 1.0))
         self.motion = self._affine[..., 0]
         # Under a steady zoom, points outside the frame would run to infinity.
-        extent = layers.xy.new_tensor(flow.size[::-1])
-        self.xy = (layers.xy + self.motion).clamp(-extent, 2 * extent)
+        self.extent = layers.xy.new_tensor(flow.size[::-1])
+        self.xy = (layers.xy + self.motion).clamp(-self.extent, 2 * self.extent)
 
     def agrees(self, motion: Float[Tensor, "N 2"]) -> Bool[Tensor, " N"]:
         return (motion - self.motion).norm(dim=-1) < TOLERANCE

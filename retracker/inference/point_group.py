@@ -2,7 +2,8 @@
 
 The patch around each query is aligned with every frame by an affine map that is carried from frame to frame.
 So a point survives zoom and rotation, which change what the network sees of it. A lost point is looked
-for where its motion layer has taken it (``motion_layers.py``).
+for where its motion layer has taken it (``motion_layers.py``). In the end a verifier weighs all three
+(``models/verifier.py``).
 """
 
 from collections.abc import Callable, Sequence
@@ -15,7 +16,8 @@ from torch import Tensor
 from retracker.inference.motion_layers import SURE, GridFlow, LayerMotion, MotionLayers
 from retracker.inference.subpixel import PatchAlignment, Patches, determinant, extract_patches, patch_ncc
 from retracker.models.tracker import ReTracker, above_threshold
-from retracker.types import FeaturePyramid, FrameTracks, TensorStruct, TrackState, where
+from retracker.models.verifier import Evidence
+from retracker.types import FeaturePyramid, FramePrediction, FrameTracks, TensorStruct, TrackState, where
 
 ROUNDS = 3  # of alignment per frame and size, from where the patch lay in the last frame
 UPRIGHT_ROUNDS = 6  # from an upright patch
@@ -64,6 +66,7 @@ class PointGroup:
         self.patches: tuple[Patches, ...] = ()  # of grey values around each point, at each size
         self.patch_tracks: PatchTracks | None = None
         self.layers: MotionLayers | None = None
+        self.verifier_state: Tensor | None = None
 
     def add(self, key: int, xy: Float[Tensor, "2"]) -> None:
         """Let a point start at ``xy`` in the next frame, in a free slot."""
@@ -83,16 +86,14 @@ class PointGroup:
         position replaces the network's, which goes on from there. ``flow`` is that since the previous frame.
         """
         start, born = self._queries(features.levels[0].map.device)
-        before = self.state
+        before, shrunk = self.state, torch.zeros_like(born)
         layers = None if flow is None or before is None else self._move_lost_points(before, flow)
         frame, self.state = self._net.step(features, self.state, start[None], born[None])
-        tracks, visible, confidence = frame.xy[0].float(), frame.visible[0], frame.confidence[0].float()
-        if visible_threshold is not None:
-            visible = born | above_threshold(frame.refined[-1], visible_threshold)[0]
-        shrunk = torch.zeros_like(born)
+        tracks, confidence = frame.xy[0].float(), frame.confidence[0].float()
+        threshold = self._net.visible_threshold if visible_threshold is None else visible_threshold
+        visible = born | above_threshold(frame.refined[-1], threshold)[0]
         if grey_levels:
-            if self._births:
-                self._start_patches(grey_levels, start, born)
+            self._start_patches(grey_levels, start, born)
             aligned = self._align_patches(grey_levels, tracks, frame.visible[0] & ~born, born)
             self.state = self.state.moved_to(aligned.xy[None], (aligned.xy != tracks).any(-1)[None])
             tracks = aligned.xy
@@ -104,19 +105,27 @@ class PointGroup:
                 visible = visible | (certain & ((visible_threshold or 0) < CERTAIN_CONFIDENCE))
         if layers is not None and before is not None:
             self._update_layers(layers, before, tracks, confidence, born)
+            if self._net.verifier is not None:
+                tracks, correct = self._verify(before, frame, aligned, layers, born)
+                # It may only veto: on real video, points that it alone calls visible are mostly hidden.
+                visible, confidence = visible & (correct >= threshold), (confidence + correct) / 2
         elif grey_levels and self._net.motion_layers:
             self.layers = MotionLayers.unknown(tracks)
         self._births = {}
+        found = self._taken(tracks, visible, confidence)
+        if shrunk.any():  # asked last: the host has waited for this frame already
+            self._take_patches(grey_levels, aligned.xy, shrunk.nonzero()[:, 0], RETAKEN)
+        return found
+
+    def _taken(self, tracks: Tensor, visible: Tensor, confidence: Tensor) -> FrameTracks:
+        """The results of the slots that hold a point, on the CPU."""
         taken = [slot for slot, key in enumerate(self.ids) if key is not None]
-        found = FrameTracks(
+        return FrameTracks(
             tracks=tracks.cpu()[taken],
             visible=visible.cpu()[taken],
             confidence=confidence.cpu()[taken],
             ids=torch.tensor([self.ids[slot] for slot in taken]),
         )
-        if shrunk.any():  # asked last: the host has waited for this frame already
-            self._take_patches(grey_levels, tracks, shrunk.nonzero()[:, 0], RETAKEN)
-        return found
 
     def _queries(self, device: torch.device) -> tuple[Float[Tensor, "G 2"], Bool[Tensor, " G"]]:
         """Where new points start, and in which slots."""
@@ -154,10 +163,39 @@ class PointGroup:
         unwritten = replace(before.memory, keys=memory.keys, values=memory.values, filled=memory.filled)
         self.state = replace(self.state, memory=where(dragged[None], unwritten, memory))
 
+    def _verify(
+        self,
+        before: TrackState,
+        frame: FramePrediction,
+        aligned: PatchAlignment,
+        moved: LayerMotion,
+        born: Bool[Tensor, " G"],
+    ) -> tuple[Float[Tensor, "G 2"], Float[Tensor, " G"]]:
+        """The positions to report, and the probability that they are right. Tracking goes on without both."""
+        assert self._net.verifier is not None and self.layers is not None
+        evidence = Evidence(
+            coarse=frame.coarse,
+            refined=frame.refined[-1],
+            aligned=aligned.xy[None],
+            fits=aligned.better[None],
+            ncc=aligned.ncc[None],
+            previous=before.last.xy,
+            velocity=before.velocity,
+            layer_xy=moved.xy[None],
+            layer_motion=moved.motion[None],
+            layer_votes=self.layers.votes[None],
+            extent=moved.extent.expand_as(frame.xy),
+        )
+        xy, correct, state = self._net.verifier(evidence, self.verifier_state)
+        self.verifier_state = state.masked_fill(born[:, None], 0.0)
+        return xy[0], correct[0].masked_fill(born, 1.0)
+
     def _start_patches(
         self, levels: Sequence[GreyLevel], xy: Float[Tensor, "G 2"], born: Bool[Tensor, " G"]
     ) -> None:
         """Hold new points by what is around them."""
+        if not self._births:
+            return
         fresh = replace(PatchTracks.resting(xy), held=born)
         self.patch_tracks = fresh if self.patch_tracks is None else where(born, fresh, self.patch_tracks)
         self._take_patches(levels, xy, torch.tensor(list(self._births), device=xy.device), len(xy))

@@ -51,8 +51,8 @@ MOST_ROWS, MOST_ANSWERS = 128, 2**20  # frames, and their tracks, that share one
 READ_BACK, READ_BACK_BYTES = 32, 2**27  # frames that are read at a time to track backward
 LAST_FRAME = 2**31 - 1  # no film is that long, and what is larger may not fit in an integer
 SETTINGS = ("image_size", "group_size", "subpixel", "max_size", "visible_threshold")
-SNAPSHOT_VERSION = 5  # 4 lacks layers and previous, 3 also patch_tracks
-GROUP_KEYS = ("ids", "state", "patches", "patch_tracks", "layers")
+SNAPSHOT_VERSION = 5  # 4 lacks layers, verifier_state and previous, 3 also patch_tracks
+GROUP_KEYS = ("ids", "state", "patches", "patch_tracks", "layers", "verifier_state")
 SNAPSHOT_KEYS = {"version", "weights", "settings", "size", "next_id", "born", "groups"}
 Numbered = TypeVar("Numbered")
 
@@ -407,16 +407,11 @@ class OnlineTracker:
 
     def state_bytes(self) -> int:
         """The memory that the points take on the model's device; it does not grow with time."""
-        sizes: list[int] = []
-
-        def weigh(x: Tensor) -> Tensor:
-            sizes.append(x.nbytes)
-            return x
-
+        tensors = [group.verifier_state for group in self._groups if group.verifier_state is not None]
         for group in self._groups:
             for kept in filter(None, (group.state, group.patch_tracks, group.layers, *group.patches)):
-                kept.map(weigh)
-        return sum(sizes)
+                tensors += kept.tensors()
+        return sum(x.nbytes for x in tensors)
 
     def snapshot(self) -> dict[str, Any]:
         """All that the tracks in later frames depend on: plain containers of tensors, for ``torch.save``."""
@@ -456,18 +451,22 @@ class OnlineTracker:
         self._previous = _plain(kept.get("previous"))
         self._next_id = kept["next_id"]
         self._born = _plain(kept["born"])
+        self._groups = [self._restore_group(stored) for stored in kept["groups"]]
+
+    def _restore_group(self, stored: Mapping[str, Any]) -> PointGroup:
         device = next(self.model.parameters()).device
-        for stored in kept["groups"]:
-            group = PointGroup(len(stored["ids"]), self.model, self._align)
-            group.ids = list(stored["ids"])
-            group.state = _track_state(stored["state"]).to(device)
-            group.patches = tuple(Patches(**values).to(device) for values in stored["patches"])
-            if group.patches:
-                moved = stored.get("patch_tracks") or PatchTracks.resting(group.state.last.xy[0])
-                group.patch_tracks = (PatchTracks(**moved) if isinstance(moved, dict) else moved).to(device)
-            if stored.get("layers"):
-                group.layers = MotionLayers(**stored["layers"]).to(device)
-            self._groups.append(group)
+        group = PointGroup(len(stored["ids"]), self.model, self._align)
+        group.ids = list(stored["ids"])
+        group.state = _track_state(stored["state"]).to(device)
+        group.patches = tuple(Patches(**values).to(device) for values in stored["patches"])
+        if group.patches:
+            moved = stored.get("patch_tracks") or PatchTracks.resting(group.state.last.xy[0])
+            group.patch_tracks = (PatchTracks(**moved) if isinstance(moved, dict) else moved).to(device)
+        if stored.get("layers"):
+            group.layers = MotionLayers(**stored["layers"]).to(device)
+        if stored.get("verifier_state") is not None:
+            group.verifier_state = stored["verifier_state"].to(device)
+        return group
 
 
 def digest(net: nn.Module) -> str:

@@ -13,6 +13,7 @@ from types import MethodType
 from typing import Any, TypeVar
 
 import torch
+import torch.nn.functional as F
 from jaxtyping import Bool, Float, UInt8
 from torch import Tensor, nn
 from torch.utils.checkpoint import checkpoint
@@ -22,6 +23,7 @@ from retracker.models.backbones.backbone import Backbone
 from retracker.models.coarse import CoarseMatcher
 from retracker.models.memory import Memory, push_context
 from retracker.models.refiner import Refiner
+from retracker.models.verifier import Verifier
 from retracker.types import (
     Estimate,
     FeaturePyramid,
@@ -39,6 +41,7 @@ QUERY_LOGIT = 10.0  # certainty of a point in the frame of its query
 LOST = 0.3  # probability of being visible below which a point is re-detected
 PRIOR_CELLS = 3.0  # scale of the distance at which it is expected from its previous position
 BELOW_DUSTBIN = 3.5  # by which the logit of a cell that is worth a try may stay below the dustbin's
+VECTOR = 32  # numbers that torch computes at once on a CPU, at most
 MAX_GRAPHS = 64  # compiled versions of one function, for different sizes, dtypes and modes
 T = TypeVar("T")
 
@@ -72,7 +75,7 @@ class ReTracker(nn.Module):
         state = replace(state, memory=push_context(state.memory, keys, values, state.alive))
 
         tracked = state.alive & ~born  # a point is its query in the frame of its birth, and hidden before
-        confidence = (self.confidence_scale * found.certainty + self.confidence_shift).sigmoid()
+        confidence = probability(self.confidence_scale * found.certainty + self.confidence_shift)
         frame = FramePrediction(
             xy=torch.where(tracked[..., None], found.xy, xy),
             visible=born | (tracked & (visible_probability(found) > self.visible_threshold)),
@@ -208,7 +211,7 @@ class ReTracker(nn.Module):
             frames=tuple(frames),
         )
 
-    def __init__(  # noqa: PLR0913 -- six parts and their numbers
+    def __init__(  # noqa: PLR0913 -- its parts and their numbers
         self,
         backbone: Backbone,
         descriptor: nn.Module,
@@ -225,12 +228,14 @@ class ReTracker(nn.Module):
         most_enlarged: float | int | None = None,
         follow_patches: bool = False,  # what older checkpoints, which lack the key, have
         motion_layers: bool = False,
+        verifier: Verifier | None = None,
     ) -> None:
         super().__init__()
         self.backbone, self.descriptor, self.coarse = backbone, descriptor, coarse
         self.choice, self.refiner, self.memory = choice, refiner, memory
         self.image_size, self.most_enlarged = image_size, most_enlarged
-        self.follow_patches, self.motion_layers = follow_patches, motion_layers  # for inference/
+        # For inference/point_group.py:
+        self.follow_patches, self.motion_layers, self.verifier = follow_patches, motion_layers, verifier
         # The threshold of matches may be lower: they are verified in both directions and by geometry.
         self.visible_threshold, self.match_threshold = visible_threshold, match_threshold
         # Platt scaling (1999) of the certainty logit, fitted by tools/fit_thresholds.py.
@@ -269,9 +274,15 @@ class ReTracker(nn.Module):
             setattr(self, name, MethodType(self.compiled(getattr(ReTracker, name)), self))
 
 
+def probability(logit: Float[Tensor, "B N"]) -> Float[Tensor, "B N"]:
+    """The sigmoid, rounded alike for all points: CPUs use other code for what does not fill their vectors."""
+    count = logit.shape[-1]
+    return F.pad(logit, (0, -count % VECTOR)).sigmoid()[..., :count]
+
+
 def visible_probability(found: Estimate) -> Float[Tensor, "B N"]:
     """The probability that a point is visible and close to where it was found."""
-    return found.certainty.sigmoid() * (1 - found.occlusion.sigmoid())
+    return probability(found.certainty) * (1 - probability(found.occlusion))
 
 
 def above_threshold(found: Estimate, threshold: float | int) -> Bool[Tensor, "B N"]:

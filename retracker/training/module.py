@@ -16,8 +16,8 @@ from torch.func import functional_call
 from torch.optim import Optimizer
 
 from retracker.losses.tracking import anchor_grid
+from retracker.metrics.tracks import pck_scores, tapvid_scores
 from retracker.training.optimisation import Optimisation
-from retracker.training.scores import pck_scores, tapvid_scores
 from retracker.types import Prediction, Queries, VideoSample
 
 log = logging.getLogger(__name__)

@@ -10,8 +10,8 @@ from torch.utils.tensorboard.writer import SummaryWriter
 
 from retracker.losses.tracking import anchor_grid, follow_flow
 from retracker.media.image import animate
+from retracker.metrics.tracks import tracked
 from retracker.training.module import TrackingModule
-from retracker.training.scores import tracked
 from retracker.types import Queries, VideoSample
 from retracker.visualize.matches import draw_heat_map, draw_match_errors, draw_point_maps
 from retracker.visualize.panels import draw_side_by_side

@@ -9,8 +9,8 @@ import torch
 from torch import nn
 from torch.func import functional_call
 
+from retracker.metrics.tracks import pck_scores
 from retracker.training.module import NetModule, TrackingModule, of_all_ranks
-from retracker.training.scores import pck_scores
 from retracker.types import stack
 
 Scores = Mapping[str, float]

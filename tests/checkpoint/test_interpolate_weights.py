@@ -19,3 +19,10 @@ def test_pretrained_weights_go_a_shorter_way_than_the_others(tmp_path):
     assert main(["tiny", tuned, out]) == 0
     for name, weight in load(out).named_parameters():
         torch.testing.assert_close(weight, net.get_parameter(name) - (0.7 if ".trunk." in name else 0.3))
+
+
+def test_the_verifier_of_the_start_is_left_out(tmp_path):
+    net, tuned, out = load("tiny"), str(tmp_path / "tuned.safetensors"), str(tmp_path / "out.safetensors")
+    net.verifier = None
+    save_safetensors(net, net.config | {"verifier": None}, tuned)
+    assert main(["tiny", tuned, out]) == 0 and load(out).verifier is None

@@ -57,7 +57,7 @@ def test_older_snapshots_open(clips, tiny, version, lacking):
     kept = tracker.snapshot()
     older = kept | {"version": version, "groups": [dict(group) for group in kept["groups"]]}
     del older["previous"]
-    for key in lacking:
+    for key in (*lacking, "verifier_state"):
         del older["groups"][0][key]
     other = OnlineTracker(tiny)
     other.restore(older)

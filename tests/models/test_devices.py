@@ -21,9 +21,10 @@ from retracker.inference.motion_layers import LayerMotion, MotionLayers, grid_fl
 from retracker.losses.booster import BoosterLoss, boosted_distance
 from retracker.losses.tracking import anchor_grid
 from retracker.metrics.matching import mutual_accuracy
+from retracker.metrics.tracks import pck_scores
 from retracker.models.descriptor import booster_inputs, build_booster
-from retracker.training.scores import pck_scores
-from retracker.types import FeaturePair, LocalFeatures, Noise, stack
+from retracker.models.verifier import Evidence, Verifier
+from retracker.types import Estimate, FeaturePair, LocalFeatures, Noise, stack
 
 aten = torch.ops.aten
 
@@ -112,6 +113,19 @@ def test_boosting_its_loss_and_its_scores(preset, read):
         total, _ = loss(boosted, boosted, pair, binary=net.binary)
         distance = boosted_distance(boosted, boosted, binary=net.binary)
         assert total.device.type == mutual_accuracy(distance, pair, 3).device.type == "cuda"
+
+
+def test_verifier():
+    net, xy = Verifier(8), torch.zeros(1, 3, 2)
+    with gpu(read=True):
+        net, xy = moved_net(net), moved(xy)
+        score = xy.sum(-1)
+        found = Estimate(xy=xy, certainty=score, occlusion=score)
+        places = dict.fromkeys(("aligned", "previous", "velocity", "layer_xy", "layer_motion", "extent"), xy)
+        evidence = Evidence(
+            coarse=found, refined=found, fits=score > 0, ncc=score, layer_votes=score, **places
+        )
+        assert {x.device.type for x in net(evidence)} == {"cuda"}
 
 
 def test_motion_layers():

@@ -13,12 +13,12 @@ from torch import nn
 
 from retracker.data.datamodule import collate_clips, pad_points
 from retracker.data.datasets.synthetic import Synthetic
+from retracker.metrics.tracks import pck_scores, tapvid_scores
 from retracker.models.backbones.backbone import Backbone, WeightTarget
 from retracker.training.callbacks import Checkpoints, ProgressBar, Watchdog
 from retracker.training.module import ClipMeans, WeightAverage
 from retracker.training.optimisation import Optimisation, cosine, exponential, onecycle
 from retracker.training.pictures import MatchPictures
-from retracker.training.scores import pck_scores, tapvid_scores
 from retracker.training.throughput import Timeline, report_fetches
 from retracker.types import Prediction
 
