@@ -116,6 +116,8 @@ def test_matches_are_refined_unless_told_not_to():
 
 def test_tracks_are_refined_and_the_net_goes_on_from_there():
     net, (video, queries, truth) = load("tiny"), drifting(4, (1.3, -0.7))
+    assert (track(net, video, queries).tracks[1:] - truth[1:]).norm(dim=-1).median() < 0.05
+    net.verifier = None  # it changes what is reported, not where the net goes on from
     rough, fine = (track(net, video, queries, subpixel=subpixel) for subpixel in (False, True))
     assert torch.equal(rough.tracks[0], fine.tracks[0])  # the queries
     assert torch.equal(rough.confidence[:2], fine.confidence[:2])  # later ones follow from where they were
