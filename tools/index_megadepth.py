@@ -7,11 +7,10 @@ Makes the pair index of MegaDepth, in LoFTR's layout, from the sparse models bes
     -> <out>/scene_info_0.1_0.7/<scene>_0.1_0.3.npz ..._0.3_0.5.npz ..._0.5_0.7.npz
     -> <out>/trainvaltest_list/train_list.txt
 
-The overlap of (i, j) is D2-Net's: of the 3-D points that view i sees, the share that view j sees, too. So
-both orders of a pair are listed, each by its own overlap. The files are pickles of plain lists.
+The overlap of (i, j) is D2-Net's: the share of view i's 3-D points that view j sees. It is asymmetric, so
+both orders of a pair are listed. The files are pickles of plain lists.
 """
 
-import argparse
 import pickle
 import struct
 import sys
@@ -20,10 +19,12 @@ from dataclasses import dataclass
 from pathlib import Path
 
 import numpy as np
+from scipy import sparse
+from scipy.spatial.transform import Rotation
 
 from retracker.commands.arguments import OneLineParser
 from retracker.commands.shell import exit_code, say
-from retracker.media.files import existing_file, replacing
+from retracker.media.files import existing_file, replacing, write_text
 from retracker.media.text_tables import open_text
 
 BINS = ((0.1, 0.3), (0.3, 0.5), (0.5, 0.7))
@@ -31,7 +32,7 @@ DEPTHS = "phoenix/S6/zl548/MegaDepth_v1/{scene}/dense0/depths/{stem}.h5"
 ORDINAL_BYTES = 100 * 1024  # MegaDepth's depth files below this are masks that order regions (D2-Net)
 PINHOLES = {"SIMPLE_PINHOLE": 0, "PINHOLE": 1}  # COLMAP's numbers of the models without distortion
 POINT = np.dtype([("x", "<f8"), ("y", "<f8"), ("id", "<i8")])
-NO_POINT = -1
+NO_POINT = -1  # the id of a keypoint that was not triangulated
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -41,8 +42,7 @@ class ColmapView:
     name: str  # below the folder of images
     intrinsics: np.ndarray  # 3 3; COLMAP counts from the corner, too: the first centre is (0.5, 0.5)
     pose: np.ndarray  # 4 4, world -> camera
-    xy: np.ndarray  # P 2, where its points are seen, px
-    points: np.ndarray  # P, which 3-D points these are
+    points: np.ndarray  # P of POINT: position in px, and id of the 3-D point; by id, each once
 
 
 def main(argv: list[str] | None = None) -> int:
@@ -55,109 +55,71 @@ def main(argv: list[str] | None = None) -> int:
         "--smallest-depth", type=int, default=ORDINAL_BYTES, help="bytes; smaller depth files hold no depth"
     )
     arguments = parser.parse_args(argv)
-    return exit_code("index_megadepth", lambda: run(arguments))
+    return exit_code("index_megadepth", lambda: run(**vars(arguments)))
 
 
-def run(arguments: argparse.Namespace) -> None:
-    folder = arguments.out / "scene_info_0.1_0.7"
-    for scene in arguments.scenes or scenes_of(arguments.root):
-        found = index_scene(arguments.root, scene, arguments.smallest_depth)
-        for stem, info in found.items():
-            with replacing(folder / f"{stem}.npz") as partial:
-                partial.write_bytes(pickle.dumps(info, protocol=4))
-        counts = ", ".join(f"{stem} {len(info['pair_infos'])}" for stem, info in found.items())
-        say(f"{scene}: {counts or 'no pairs'}")
-    stems = sorted(path.stem for path in folder.glob("[!.]*.npz"))  # those of earlier runs, too
-    with replacing(arguments.out / "trainvaltest_list" / "train_list.txt") as partial:
-        partial.write_text("".join(f"{stem}\n" for stem in stems))
-
-
-def scenes_of(root: Path) -> list[str]:
-    """The scenes that have a model. Raises FileNotFoundError if none has."""
-    scenes = [path.name for path in sorted((root / "Undistorted_SfM").glob("*")) if model_of(root, path.name)]
+def run(root: Path, out: Path, scenes: list[str] | None, smallest_depth: int) -> None:
+    folder, sfm = out / "scene_info_0.1_0.7", root / "Undistorted_SfM"
+    scenes = scenes or [path.name for path in sorted(sfm.glob("*")) if find_model(path)]
     if not scenes:
         raise FileNotFoundError(f"{root}: has no Undistorted_SfM/<scene>/sparse")
-    return scenes
+    for scene in scenes:
+        counts = []
+        for stem, info in index_scene(root, scene, smallest_depth):
+            with replacing(folder / f"{stem}.npz") as partial:
+                partial.write_bytes(pickle.dumps(info, protocol=4))
+            counts.append(f"{stem} {len(info['pair_infos'])}")
+        say(f"{scene}: {', '.join(counts) or 'no pairs'}")
+    stems = sorted(path.stem for path in folder.glob("[!.]*.npz"))  # those of earlier runs, too
+    write_text(out / "trainvaltest_list" / "train_list.txt", "".join(f"{stem}\n" for stem in stems))
 
 
-def model_of(root: Path, scene: str) -> Path | None:
-    folders = [root / "Undistorted_SfM" / scene / name for name in ("sparse", "sparse-txt")]
-    there = [folder for folder in folders if list(folder.glob("images.*"))]
-    return there[0] if there else None
+def find_model(scene: Path) -> Path | None:
+    folders = (scene / "sparse", scene / "sparse-txt")
+    return next((folder for folder in folders if any(folder.glob("images.*"))), None)
 
 
-def index_scene(root: Path, scene: str, smallest_depth: int) -> dict[str, dict]:
-    """The index files of a scene by name, one for each bin of overlap that holds a pair."""
-    model = model_of(root, scene)
+def index_scene(root: Path, scene: str, smallest_depth: int) -> Iterator[tuple[str, dict]]:
+    """Name and content of a scene's index files, one for each bin of overlap that holds a pair."""
+    folder = f"Undistorted_SfM/{scene}"
+    model = find_model(root / folder)
     if model is None:
-        raise FileNotFoundError(f"{root / 'Undistorted_SfM' / scene}: has no model in sparse or sparse-txt")
+        raise FileNotFoundError(f"{root / folder}: has no model in sparse or sparse-txt")
     views = read_colmap(model)
-    depths = [depth_of(root, scene, view.name, smallest_depth) for view in views]
-    usable = np.array([depth is not None for depth in depths])
-    common = common_points(views)
-    overlap = common.count / np.maximum(1, np.diagonal(common.count))[:, None]
-    overlap *= usable & usable[:, None]
+    depths = [DEPTHS.format(scene=scene, stem=Path(view.name).stem) for view in views]
+    usable = np.array([(root / d).exists() and (root / d).stat().st_size >= smallest_depth for d in depths])
+    if not usable.any():
+        return
+    count, example = common_points(views)
+    overlap = count / np.maximum(1, np.diagonal(count))[:, None] * (usable & usable[:, None])
     np.fill_diagonal(overlap, 0)
     shared = {
-        "image_paths": [
-            f"Undistorted_SfM/{scene}/images/{view.name}" if depth else None
-            for view, depth in zip(views, depths, strict=True)
-        ],
-        "depth_paths": depths,
+        "image_paths": np.where(usable, [f"{folder}/images/{view.name}" for view in views], None).tolist(),
+        "depth_paths": np.where(usable, depths, None).tolist(),
         "intrinsics": [view.intrinsics.tolist() for view in views],
         "poses": [view.pose.tolist() for view in views],
     }
-    infos = {f"{scene}_{low}_{high}": pair_infos(views, common, overlap, low, high) for low, high in BINS}
-    return {stem: shared | {"pair_infos": infos} for stem, infos in infos.items() if infos}
+    for low, high in BINS:
+        infos = []  # (i, j), overlap, [y, x of a common point in view i, and in view j]
+        for i, j in np.argwhere((overlap >= low) & (overlap < high)).tolist():
+            x0, y0, _ = views[i].points[example[i, j]].item()
+            x1, y1, _ = views[j].points[example[j, i]].item()
+            infos.append(((i, j), float(overlap[i, j]), [y0, x0, y1, x1]))
+        if infos:
+            yield f"{scene}_{low}_{high}", shared | {"pair_infos": infos}
 
 
-def depth_of(root: Path, scene: str, name: str, smallest: int) -> str | None:
-    path = DEPTHS.format(scene=scene, stem=Path(name).stem)
-    return path if (root / path).exists() and (root / path).stat().st_size >= smallest else None
-
-
-@dataclass(frozen=True)
-class Common:
-    """What n views have in common."""
-
-    count: np.ndarray  # n n: points that both see
-    example: np.ndarray  # n n: one of them, as its observation in view i; any number where there is none
-
-
-def common_points(views: list[ColmapView]) -> Common:
-    """Count the points that each two views share: walk over the points of a view to all who see them."""
-    firsts = [np.unique(view.points, return_index=True) for view in views]
-    ids = np.concatenate([points for points, _ in firsts] or [np.zeros(0, np.int64)])
-    owner = np.repeat(np.arange(len(views)), [len(points) for points, _ in firsts])
-    order = np.argsort(ids, kind="stable")
-    _, start, inverse, length = np.unique(
-        ids[order], return_index=True, return_inverse=True, return_counts=True
-    )
-    group = np.empty_like(inverse)
-    group[order] = inverse  # of each observation: which point it is, counted from 0
-    count = np.zeros((len(views), len(views)), np.int64)
-    example = np.zeros_like(count)
-    for i, (_, first) in enumerate(firsts):
-        mine = group[owner == i]
-        lengths = length[mine]
-        within = np.arange(lengths.sum()) - np.repeat(np.cumsum(lengths) - lengths, lengths)
-        others = owner[order[np.repeat(start[mine], lengths) + within]]
-        count[i] = np.bincount(others, minlength=len(views))
-        example[i, others] = np.repeat(first, lengths)
-    return Common(count, example)
-
-
-def pair_infos(
-    views: list[ColmapView], common: Common, overlap: np.ndarray, low: float, high: float
-) -> list[tuple]:
-    """((i, j), overlap, [y, x of a common point in i, and in j]) of pairs with an overlap in [low, high)."""
-    found = []
-    for i, j in np.argwhere((overlap >= low) & (overlap < high)).tolist():
-        here = common.example[i, j]
-        there = np.argmax(views[j].points == views[i].points[here])
-        (x0, y0), (x1, y1) = views[i].xy[here].tolist(), views[j].xy[there].tolist()
-        found.append(((i, j), float(overlap[i, j]), [y0, x0, y1, x1]))
-    return found
+def common_points(views: list[ColmapView]) -> tuple[np.ndarray, np.ndarray]:
+    """For views i and j, (n,n) each: how many points both see, and the index in view i of the last one."""
+    ids, point = np.unique(np.concatenate([view.points["id"] for view in views]), return_inverse=True)
+    starts = np.cumsum([0, *(len(view.points) for view in views)])
+    sees = sparse.csr_array((np.ones(len(point), bool), point, starts), (len(views), len(ids))).tocsc()
+    count, example = np.zeros((2, len(views), len(views)), np.int64)
+    for i, own in enumerate(np.split(point, starts[1:-1])):
+        other, index = sees[:, own].nonzero()
+        count[i] = np.bincount(other, minlength=len(views))
+        np.maximum.at(example[i], other, index)
+    return count, example
 
 
 def read_colmap(folder: Path) -> list[ColmapView]:
@@ -165,20 +127,19 @@ def read_colmap(folder: Path) -> list[ColmapView]:
 
     Raises FileNotFoundError if there is no model, ValueError if it is broken or its images are distorted.
     """
-    binary = (folder / "images.bin").exists()
-    read_cameras, read_images = (cameras_bin, images_bin) if binary else (cameras_txt, images_txt)
-    suffix = "bin" if binary else "txt"
+    suffix = "bin" if (folder / "images.bin").exists() else "txt"
+    read_cameras, read_images = (cameras_bin, images_bin) if suffix == "bin" else (cameras_txt, images_txt)
     paths = [existing_file(folder / f"{name}.{suffix}") for name in ("cameras", "images")]
-    path = paths[0]
+    path, views = paths[0], []
     try:
         cameras = {camera: intrinsics(model, numbers) for camera, model, numbers in read_cameras(path)}
         path = paths[1]
-        views = []
         for name, camera, motion, points in read_images(path):
-            points = points[points["id"] != NO_POINT]
-            xy, ids = np.stack([points["x"], points["y"]], -1), points["id"].astype(np.int64)
-            pose = pose_of(motion)
-            views.append(ColmapView(name=name, intrinsics=cameras[camera], pose=pose, xy=xy, points=ids))
+            pose = np.eye(4)
+            pose[:3, :3], pose[:3, 3] = Rotation.from_quat(np.roll(motion[:4], -1)).as_matrix(), motion[4:]
+            ids, first = np.unique(points["id"], return_index=True)
+            points = points[first[ids != NO_POINT]]
+            views.append(ColmapView(name=name, intrinsics=cameras[camera], pose=pose, points=points))
         return views
     except KeyError as error:
         raise ValueError(f"{path}: asks for camera {error}, which {paths[0].name} does not have") from error
@@ -195,19 +156,6 @@ def intrinsics(model: str | int, numbers: np.ndarray) -> np.ndarray:
     return np.array([[focal[0], 0, x], [0, focal[-1], y], [0, 0, 1]], np.float64)
 
 
-def pose_of(motion: np.ndarray) -> np.ndarray:
-    """From a quaternion (w, x, y, z) and a translation."""
-    w, x, y, z = motion[:4] / np.linalg.norm(motion[:4])
-    pose = np.eye(4)
-    pose[:3, :3] = [
-        [1 - 2 * (y * y + z * z), 2 * (x * y - w * z), 2 * (x * z + w * y)],
-        [2 * (x * y + w * z), 1 - 2 * (x * x + z * z), 2 * (y * z - w * x)],
-        [2 * (x * z - w * y), 2 * (y * z + w * x), 1 - 2 * (x * x + y * y)],
-    ]
-    pose[:3, 3] = motion[4:]
-    return pose
-
-
 def lines_of(path: Path) -> Iterator[str]:
     with open_text(path) as file:
         yield from (line.rstrip("\n") for line in file if not line.startswith("#"))
@@ -221,7 +169,7 @@ def cameras_txt(path: Path) -> Iterator[tuple[int, str | int, np.ndarray]]:
 
 
 def images_txt(path: Path) -> Iterator[tuple[str, int, np.ndarray, np.ndarray]]:
-    """Each image takes two lines, of which the second, its points, may be empty."""
+    """Name, camera, quaternion (w x y z) with translation, and points; the line of points may be empty."""
     lines = lines_of(path)
     for line in lines:
         if line.strip():

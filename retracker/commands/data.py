@@ -3,7 +3,7 @@
 import argparse
 import json
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import asdict, replace
+from dataclasses import replace
 from itertools import takewhile
 from math import ceil
 from pathlib import Path
@@ -19,87 +19,77 @@ from rich.table import Table
 
 from retracker.commands.shell import check_folder, check_positive, progress_bar, say
 from retracker.configuration import config_dir
-from retracker.data.inspection import (
-    DatasetPart,
-    Inspection,
-    Inventory,
-    census_of,
-    excerpt,
-    inspect,
-    kind_of,
-    stratified_indices,
-    summary_of,
-)
-from retracker.data.recordings import Recordings
+from retracker.data.inspection import MASKS, DatasetPart, Inspection, excerpt, stratified_indices
+from retracker.data.recordings import Pairs, Recordings
 from retracker.media.files import write_text
 from retracker.media.image import check_image_name, write_image
 from retracker.media.video import write_video
+from retracker.types import VideoSample
 from retracker.visualize.panels import contact_sheet, draw_clip, is_pair
 
-BROKEN = 1  # exit code of a data set with files that are missing or broken
-ROWS = 6  # clips on the contact sheet
-FPS, PAIR_FPS = 10, 1  # of the written clip
+SHEET_ROWS = 6  # clips on the contact sheet
+FPS, PAIR_FPS = 10, 1  # of a sample video
 MAX_POINTS = 256  # drawn on it
-READABLE_PX = 480  # a small clip is enlarged until it is about this high
-WIDTH = 100  # columns, and as many more as it takes not to break a path in two
-GAP = 2  # columns between those of a table
-MAX_FAULTS = 12  # listed; the others are counted
-MAX_SIZES = 3
+READABLE_PX = 480  # a small clip is enlarged to about this height
+WIDTH, GAP = 100, 2  # characters of a table (more if a path would break), and between its columns
+MAX_FAULTS, MAX_SIZES = 12, 3  # listed; the others are counted
 SUSPECT = 0.6  # colour change along tracks, relative to chance, above which labels look wrong
 TRAINING_KEYS = ("data_root", "cache.limit_gb", "cache.folder", "seed")  # which data sets refer to
 
 
 def run(arguments: argparse.Namespace) -> int:
     """List, check or sample a data set; returns the exit code."""
-    if arguments.action == "list":
-        print_columns(list(known_data_sets().items()))
-    elif arguments.action == "sample":
+    if arguments.action == "check":
+        return check(arguments)
+    if arguments.action == "sample":
         write_sample(arguments)
     else:
-        return check(arguments)
+        print_columns(list(known_data_sets().items()))
     return 0
 
 
 def check(arguments: argparse.Namespace) -> int:
-    """Look through a data set; returns 1 if anything of it is missing or broken."""
-    for option in ("max", "frames"):
-        check_positive(f"--{option}", getattr(arguments, option))
+    """List all items of a data set, and read some or all; returns 1 if a file is missing or broken."""
+    check_positive("--max", arguments.max)
+    check_positive("--frames", arguments.frames)
     out = arguments.out or Path(f"check_{arguments.dataset}.png")
     check_folder("--out", out.parent)
     check_image_name(out)
     if arguments.json is not None:
         check_folder("--json", arguments.json.parent)
     dataset = open_data_set(arguments.dataset, arguments.root, arguments.overrides)
-    inventory, inspection = read_through(dataset, arguments)
-    numbers = numbers_of(arguments, dataset, inventory, inspection)
-    rows = list(report_rows(numbers))
-    # Some of what was read, one part of each item.
-    parts = list({part.index: part for part in reversed(inspection.sound)}.values())[::-1]
-    if parts:
-        clips = []
-        for index in stratified_indices(len(parts), ROWS, np.random.default_rng(arguments.seed)):
-            clip, frames = excerpt(dataset, parts[index]), parts[index].frames
-            later = f", from frame {frames.start}" if frames and frames.start else ""
-            clips.append(replace(clip, name=f"{clip.name}{later}"))
+
+    inspection, rng = Inspection(dataset), np.random.default_rng(arguments.seed)
+    num_stored = len(dataset) if isinstance(dataset, Recordings | Pairs) else 0  # other clips are generated
+    with progress_bar("names", num_stored) as progress:
+        for index in range(num_stored):
+            inspection.count(index)
+            progress()
+    broken = {fault["index"] for fault in inspection.faults}
+    limit = num_stored if arguments.all and num_stored else arguments.max
+    indices = [index for index in stratified_indices(len(dataset), limit, rng) if index not in broken]
+    with progress_bar("reading", len(indices)) as progress:
+        for index in indices:
+            inspection.read(index, arguments.frames, rng, whole=arguments.whole)
+            progress()
+
+    report = {"dataset": arguments.dataset, "root": arguments.root} | inspection.report()
+    rows = list(report_rows(report))
+    if parts := list(inspection.first_parts.values()):
+        shown = stratified_indices(len(parts), SHEET_ROWS, np.random.default_rng(arguments.seed))
+        clips = [captioned(dataset, parts[index]) for index in shown]
         write_image(out, contact_sheet(clips, f"{arguments.dataset}: {len(clips)} of {len(dataset)}"))
         rows.append(("sheet", str(out)))
     print_columns(rows)
     if arguments.json is not None:
-        write_text(arguments.json, json.dumps(numbers, indent=2) + "\n")
-    return BROKEN if numbers["faults"] else 0
+        write_text(arguments.json, json.dumps(report, indent=2) + "\n")
+    return 1 if inspection.faults else 0
 
 
-def read_through(dataset: Any, arguments: argparse.Namespace) -> tuple[Inventory, Inspection]:
-    """List all items of a data set, and read some or all of them."""
-    rng = np.random.default_rng(arguments.seed)
-    finite = kind_of(dataset) != "clip"
-    with progress_bar("names", len(dataset) if finite else 0) as progress:
-        inventory = census_of(dataset, progress)
-    broken = {fault.index for fault in inventory.faults}
-    most = len(dataset) if arguments.all and finite else arguments.max
-    indices = [index for index in stratified_indices(len(dataset), most, rng) if index not in broken]
-    with progress_bar("reading", len(indices)) as progress:
-        return inventory, inspect(dataset, indices, arguments.frames, rng, progress, whole=arguments.whole)
+def captioned(dataset: Any, part: DatasetPart) -> VideoSample:
+    """The clip of a part, named with its first frame."""
+    clip, start = excerpt(dataset, part), part.frames.start if part.frames else 0
+    return replace(clip, name=f"{clip.name}, from frame {start}") if start else clip
 
 
 def write_sample(arguments: argparse.Namespace) -> None:
@@ -128,56 +118,28 @@ def write_sample(arguments: argparse.Namespace) -> None:
     say(f"wrote {out}")
 
 
-# The report of a check.
-
-
-def numbers_of(
-    arguments: argparse.Namespace, dataset: Any, inventory: Inventory, inspection: Inspection
-) -> dict[str, Any]:
-    """The report as JSON; shares lie in [0, 1]."""
-    seconds = max(inspection.seconds, 1e-9)
-    return {
-        "dataset": arguments.dataset,
-        "root": arguments.root,
-        "kind": kind_of(dataset),
-        "items": inventory.items,
-        "scenes": inventory.scenes,
-        "frames": inventory.frames,
-        "items_read": len({part.index for part in inspection.sound}),
-        "unusable": [asdict(fault) for fault in inspection.unusable],
-        "faults": [asdict(fault) for fault in (*inventory.faults, *inspection.faults)],
-        "labels": summary_of(inspection.clips) if inspection.clips else None,
-        "clips_per_second": len(inspection.clips) / seconds,
-        "frames_per_second": sum(clip.num_frames for clip in inspection.clips) / seconds,
-    }
-
-
-def report_rows(numbers: Mapping[str, Any]) -> Iterator[tuple[str, str]]:
-    """The report as (heading, text) rows."""
-    kind, labels = numbers["kind"], numbers["labels"]
-    bad = {fault["index"] for fault in numbers["faults"]}
-    verdict = (
-        f"{count(len(bad), kind)} of those looked at cannot be read" if bad else "nothing wrong was found"
-    )
-    yield numbers["dataset"], verdict + (f" in {numbers['root']}" if numbers["root"] else "")
-    scenes = "" if numbers["scenes"] is None else f" in {count(numbers['scenes'], 'scene')}"
-    frames = "" if numbers["frames"] is None else f", {count(numbers['frames'], 'frame')}"
-    yield "there", f"{count(numbers['items'], kind)}{scenes}{frames}"
+def report_rows(report: Mapping[str, Any]) -> Iterator[tuple[str, str]]:
+    """The report of a check as (heading, text) rows."""
+    kind, labels = report["kind"], report["labels"]
+    bad = len({fault["index"] for fault in report["faults"]})
+    verdict = f"{count(bad, kind)} of those looked at cannot be read" if bad else "nothing wrong was found"
+    yield report["dataset"], verdict + (f" in {report['root']}" if report["root"] else "")
+    scenes = "" if report["scenes"] is None else f" in {count(report['scenes'], 'scene')}"
+    frames = "" if report["frames"] is None else f", {count(report['frames'], 'frame')}"
+    yield "contents", f"{count(report['items'], kind)}{scenes}{frames}"
     for name, missing in (("missing", True), ("broken", False)):
-        faults = [fault for fault in numbers["faults"] if fault["missing"] == missing]
-        lines = [f"[{fault['index']}] {fault['reason']}" for fault in faults]
+        lines = [f"[{f['index']}] {f['reason']}" for f in report["faults"] if f["missing"] == missing]
         more = [f"... and {len(lines) - MAX_FAULTS} more"] if len(lines) > MAX_FAULTS else []
         yield name, "\n".join([*lines[:MAX_FAULTS], *more]) or "nothing"
-    if numbers["unusable"]:
-        first = numbers["unusable"][0]
-        yield "unusable", f"{len(numbers['unusable'])}: [{first['index']}] {first['reason']}"
+    if unusable := report["unusable"]:
+        yield "unusable", f"{len(unusable)}: [{unusable[0]['index']}] {unusable[0]['reason']}"
     if labels is not None:
         sizes = [f"{width} x {height}" for height, width in labels["frame_sizes"]]
         others = f" and {len(sizes) - MAX_SIZES} other sizes" if len(sizes) > MAX_SIZES else ""
-        read = f"{count(numbers['items_read'], kind)}, {count(labels['frames'], 'frame')}"
+        read = f"{count(report['items_read'], kind)}, {count(labels['frames'], 'frame')}"
         yield "read", f"{read} of {', '.join(sizes[:MAX_SIZES])}{others}"
         yield from label_rows(labels)
-        clips, frames = numbers["clips_per_second"], numbers["frames_per_second"]
+        clips, frames = report["clips_per_second"], report["frames_per_second"]
         yield "speed", f"{clips:.1f} clips/s, {frames:.0f} frames/s in one process"
 
 
@@ -185,8 +147,7 @@ def label_rows(labels: Mapping[str, Any]) -> Iterator[tuple[str, str]]:
     pairs = labels["frames"] == 2 * labels["clips"]
     per_clip = f"{median_and_range(labels['points_per_clip'])} a {'pair' if pairs else 'clip'}"
     yield "points", f"{count(labels['points'], 'track')}; {per_clip}"
-    shares = (f"{name} {100 * labels[f'{name}_share']:.1f} %" for name in ("visible", "labelled", "located"))
-    yield "labels", ", ".join(shares)
+    yield "labels", ", ".join(f"{name} {100 * labels[f'{name}_share']:.1f} %" for name in MASKS)
     if pairs:
         overlap = {key: 100 * share for key, share in labels["last_visible_share"].items()}
         yield "overlap", f"{median_and_range(overlap)} %"
@@ -196,7 +157,7 @@ def label_rows(labels: Mapping[str, Any]) -> Iterator[tuple[str, str]]:
         most = f"95 % below {moved['p95']:.1f} px ({100 * relative['p95']:.1f} %)"
         yield "motion", f"median {usual} ({100 * relative['median']:.1f} % of the width), {most}"
     if not pairs:
-        yield "seen in", f"{median_and_p95(labels['seen_frames'])} frames of a clip"
+        yield "visible in", f"{median_and_p95(labels['seen_frames'])} frames of a clip"
         runs = labels["hidden_frames"]
         length = "" if runs["median"] is None else f", {median_and_p95(runs)} frames long"
         yield "occlusions", f"{labels['hidden_runs_per_point']:.2f} a track{length}"
@@ -234,9 +195,6 @@ def print_columns(rows: Sequence[tuple[str, str]]) -> None:
     say("\n".join(line.rstrip() for line in page.get().splitlines()))
 
 
-# Data sets by name.
-
-
 def known_data_sets() -> dict[str, str]:
     """Name and first comment of each yaml."""
     found = {}
@@ -249,8 +207,8 @@ def known_data_sets() -> dict[str, str]:
 def open_data_set(name: str, root: str | None, overrides: Sequence[str]) -> Any:
     """The data set that configs/dataset/<name>.yaml describes, with ``key=value`` overrides.
 
-    It lies at ``root``; without one, where a training would look for it.
-    Raises ValueError or OSError, in one sentence, for a name, a key, a value or a root that does not fit.
+    Without a ``root`` it is read from where training reads it. Raises ValueError or OSError for a wrong
+    name, key, value or root.
     """
     if name not in known_data_sets():
         raise ValueError(f"{name}: no such data set; known are {', '.join(known_data_sets())}")
@@ -259,11 +217,10 @@ def open_data_set(name: str, root: str | None, overrides: Sequence[str]) -> Any:
     cfg.opened = OmegaConf.load(config_dir() / "dataset" / f"{name}.yaml")
     for override in overrides:
         apply_override(name, cfg, override)
-    # The data set's own root, or that of the one it takes its clips from.
-    keys = [key for key in setting_keys(cfg.opened) if key.rpartition(".")[-1] == "root"]
-    if root is not None and len(keys) != 1:
-        raise ValueError(f"{name}: takes no folder, got {root}")
-    if root is not None:
+    if root is not None:  # the data set's own, or that of the one it takes its clips from
+        keys = [key for key in setting_keys(cfg.opened) if key.rpartition(".")[-1] == "root"]
+        if len(keys) != 1:
+            raise ValueError(f"{name}: takes no folder, got {root}")
         OmegaConf.update(cfg.opened, keys[0], root)
     try:
         return instantiate(cfg.opened)
@@ -271,7 +228,7 @@ def open_data_set(name: str, root: str | None, overrides: Sequence[str]) -> Any:
         raise ValueError(f"{name}: {error}") from error
     except InstantiationException as error:
         cause = error.__cause__
-        if isinstance(cause, TypeError):  # a value of the wrong kind, such as a word for a list
+        if isinstance(cause, TypeError):  # a value of the wrong type, such as a string for a list
             cause = ValueError(f"{name}: {cause}")
         raise (cause if isinstance(cause, ValueError | OSError) else error) from None
 
@@ -294,7 +251,7 @@ def apply_override(name: str, cfg: DictConfig, override: str) -> None:
 
 
 def setting_keys(node: DictConfig, above: str = "") -> Iterator[str]:
-    """The dotted names of all settings of a yaml, those of its parts included."""
+    """The dotted names of all settings of a yaml, nested ones included."""
     for key in node:
         child = node._get_node(key)
         if isinstance(child, DictConfig) and not child._is_interpolation():

@@ -17,12 +17,12 @@ from retracker.host import flush
 
 T = TypeVar("T")
 
-LOW_WATER = 0.9  # of the limit, after an eviction: the next one is not due at once
-SUFFIX = re.compile(r"\.[a-zA-Z0-9]{1,8}$")  # worth keeping: decoders and people look at it
+LOW_WATER = 0.9  # share of the limit that an eviction leaves, so that the next one is not due at once
+SUFFIX = re.compile(r"\.[a-zA-Z0-9]{1,8}$")  # kept from the key: decoders choose by it
 
 
 class DiskCache:
-    """Up to ``limit_gb`` (10^9 bytes) of files in ``folder``; the least recently used go first. 0: none.
+    """Up to ``limit_gb`` (10^9 bytes) of files in ``folder``; evicts the least recently used. 0: no cache.
 
         <folder>/3fa/3fa9...c1.786560.npy   an entry: the hash of its key, and its size in bytes
         <folder>/making/3fa9...c1.lock .partial.npy   held while it is made; others who want it wait
@@ -43,8 +43,8 @@ class DiskCache:
     def get(self, key: str, make: Callable[[Path], None], load: Callable[[Path], T]) -> T:
         """``load`` the entry of ``key``, which ``make`` writes to the path it is given if there is none.
 
-        What is larger than the limit, or finds no room on the disk, is made and loaded but not kept. An entry
-        that cannot be loaded is made again; errors of ``make``, and of ``load`` then, are the caller's.
+        A file that exceeds the limit or the free disk space is made and loaded but not kept. An entry that
+        cannot be loaded is made again; errors of ``make``, and of ``load`` after it, are raised.
         """
         found = SUFFIX.search(key)
         suffix = found.group() if found else ""
@@ -58,9 +58,7 @@ class DiskCache:
                 if error.errno not in (errno.ENOSPC, errno.EDQUOT):
                     raise
             if not self.warned:
-                warnings.warn(
-                    f"{self.folder}: no room left on the disk, not caching what is new", stacklevel=2
-                )
+                warnings.warn(f"{self.folder}: no room left on the disk, not caching more", stacklevel=2)
                 self.warned = True
         with tempfile.TemporaryDirectory(prefix="retracker-") as folder:
             path = Path(folder) / f"file{suffix}"
@@ -68,7 +66,7 @@ class DiskCache:
             return load(path)
 
     def _shard(self, name: str) -> Path:
-        return self.folder / name[:3]  # 4096 of them: a million entries are 250 names to look through
+        return self.folder / name[:3]  # 4096 shards: 250 names each for a million entries
 
     def _load(self, name: str, load: Callable[[Path], T]) -> T:
         """Load a complete entry. Raises FileNotFoundError if there is none."""
@@ -92,7 +90,7 @@ class DiskCache:
             try:
                 make(partial)
                 flush(partial)
-                # Loaded before anybody can evict it; and what cannot be loaded is not kept.
+                # Load it before it can be evicted; a file that cannot be loaded is not kept.
                 value = load(partial)
                 if partial.stat().st_size <= self.limit:
                     self._keep(partial, name, suffix)
@@ -107,11 +105,11 @@ class DiskCache:
         with _locked(self.folder / "total", remove=False) as file:
             text = os.pread(file, 32, 0).strip()
             total = size + (int(text) if text.isdigit() else sum(held for _, held, _ in self._entries()))
-            # Counted before it is there: whoever is killed in between leaves a total that is too high, which
-            # the next eviction corrects, and never one that is too low.
-            os.pwrite(file, b"%-20d\n" % total, 0)  # always as long: no old digit stays behind
-            for damaged in [found for found in os.listdir(shard) if found.startswith(name)]:
-                (shard / damaged).unlink(missing_ok=True)
+            # Count it before the rename: a process killed in between leaves a total that is too high, which
+            # the next eviction corrects, never one that is too low.
+            os.pwrite(file, b"%-20d\n" % total, 0)  # fixed width, to overwrite all old digits
+            for damaged in shard.glob(f"{name}*"):
+                damaged.unlink(missing_ok=True)
             os.utime(partial, ns=(time.time_ns(),) * 2)
             os.replace(partial, shard / f"{name}.{size}{suffix}")
             if total <= self.limit:
@@ -136,7 +134,7 @@ class DiskCache:
         return entries
 
     def _sweep(self) -> None:
-        """Remove partial files that nobody holds the lock of: their processes were killed."""
+        """Remove the partial files of killed processes: those whose lock is free."""
         for name in {found.split(".")[0] for found in os.listdir(self.making)}:
             with suppress(BlockingIOError), _locked(self.making / f"{name}.lock", wait=False):
                 for partial in self.making.glob(f"{name}.partial*"):

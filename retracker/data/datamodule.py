@@ -31,7 +31,7 @@ from retracker.data.stream import (
 from retracker.host import DataFault, die_with_parent
 from retracker.types import DenseFlow, FeaturePair, TensorStruct, VideoSample, stack
 
-GRACE_S = 120  # s: as long as any cluster waits between its warning and the end
+GRACE_S = 120  # the longest that a cluster waits between SIGTERM and SIGKILL
 IDLE = -1
 ADVICE = {
     signal.SIGKILL: "most likely the machine ran out of memory: lower data.num_workers or data.batch_size",
@@ -64,14 +64,13 @@ class StreamModule(pl.LightningDataModule):
         self.batch_size, self.num_workers = batch_size, num_workers
         self.deaths = ""  # describes dead workers after a failure
         self._loaders: list[DataLoader] = []
-        self._resumed = {"samples": 0, "step": 0}  # if a checkpoint lacks it, its batches count as ours
+        self._resumed = {"samples": 0, "step": 0}  # if a checkpoint lacks it, its batch size is assumed
 
     def train_dataloader(self) -> DataLoader:
-        """The stream from where this run stands. Ranks take turns, so each batch is a run of positions."""
+        """The stream from the run's position. Ranks take turns, so each batch is a run of positions."""
         sampler = StreamSampler(self._samples_read() + self.trainer.global_rank, self.trainer.world_size)
-        return self._loader(
-            self.stream, f"the stream of {', '.join(self.stream.names)}", sampler, self.batch_size
-        )
+        label = f"the stream of {', '.join(self.stream.names)}"
+        return self._loader(self.stream, label, sampler, self.batch_size)
 
     def val_dataloader(self) -> DataLoader:
         """Every ``world_size``-th sample, one at a time, and as many on each rank."""
@@ -94,25 +93,25 @@ class StreamModule(pl.LightningDataModule):
         return loader
 
     def state_dict(self) -> dict[str, int]:
-        """How far the stream has been read, for a checkpoint: the next run may have other batches."""
+        """How far the stream has been read, in samples: a resumed run may have another batch size."""
         return {"samples": self._samples_read(), "step": self.trainer.global_step}
 
     def load_state_dict(self, state: dict[str, int]) -> None:
         self._resumed = state
 
     def _samples_read(self) -> int:
-        """What the steps taken so far have read of the stream, in all processes."""
+        """The number of samples consumed so far by all ranks."""
         steps = self.trainer.global_step - self._resumed["step"]
         batches = steps * self.trainer.accumulate_grad_batches * self.trainer.world_size
         return self._resumed["samples"] + batches * self.batch_size
 
     def teardown(self, stage: str) -> None:  # noqa: ARG002  Lightning's signature
-        """Report what had to be skipped."""
+        """Report the skipped samples."""
         if report := self.stream.faults.report():
             warnings.warn(report, stacklevel=2)
 
     def on_exception(self, exception: BaseException) -> None:  # noqa: ARG002  Lightning's signature
-        """Note which workers are dead, then end all: Lightning ends those of training or of validation."""
+        """Record dead workers, then stop all: Lightning stops only those of the running loop."""
         self.deaths = describe_dead_workers(self._loaders, self.trainer.global_rank)
         CombinedLoader(self._loaders).reset()
 
@@ -120,12 +119,11 @@ class StreamModule(pl.LightningDataModule):
 class DataModule(StreamModule):
     """Mix ``train`` by ``weights`` (1 where not given); ``val`` is read in order, clip by clip.
 
-    Recordings become clips as ``window`` says, posed pairs as ``pairing`` says; other data sets hold clips
-    already. ``distinct``: train and validate on the first so many samples only, to check that the net can
-    overfit them; None: on all.
+    ``window`` turns recordings into clips, ``pairing`` posed pairs. Unless ``distinct`` is None, training and
+    validation use only that many samples, to check that the network can overfit them.
     """
 
-    def __init__(  # noqa: PLR0913  a yaml's keys, one for one
+    def __init__(  # noqa: PLR0913  the keys of its yaml
         self,
         train: Mapping[str, FiniteDataset | Source],
         weights: Mapping[str, float | int],
@@ -156,32 +154,27 @@ class DataModule(StreamModule):
         """Raises ValueError if a batch would mix clips of two lengths."""
         lengths, block, distinct = self.stream.lengths, self.stream.block, self.stream.distinct
         if len(lengths) > 1:
-            together, read = self.batch_size * self.trainer.world_size, self._samples_read()
+            size, read = self.batch_size * self.trainer.world_size, self._samples_read()
             mixed = f"data: clips of {' and '.join(map(str, lengths))} frames are mixed, "
+            batch = f"the {size} clips of one batch over all processes"
             if distinct is not None and distinct > block and distinct % block:
+                rule = f"data.distinct must be at most data.block, {block}, or a multiple of it"
+                raise ValueError(f"{mixed}so that {rule}, got {distinct}")
+            if block % size:
+                raise ValueError(f"{mixed}so that data.block must be a multiple of {batch}, got {block}")
+            if read % size:
+                advice = "go on with as many as before (global_batch lets the number change)"
                 raise ValueError(
-                    f"{mixed}so that data.distinct must be at most data.block, {block}, or a multiple of it, "
-                    f"got {distinct}"
-                )
-            if block % together:
-                raise ValueError(
-                    f"{mixed}so that data.block must be a multiple of the {together} clips of one batch over "
-                    f"all processes, got {block}"
-                )
-            if read % together:
-                raise ValueError(
-                    f"{mixed}and what was read of them, {read}, is no multiple of the {together} clips of "
-                    "one batch over all processes: go on with as many as before (global_batch lets the "
-                    "number change)"
+                    f"{mixed}and what was read of them, {read}, is no multiple of {batch}: {advice}"
                 )
         return super().train_dataloader()
 
 
 class FeatureDataModule(StreamModule):
-    """Mix the views of ``train`` by ``weights`` (1 where not given); of ``val`` there are ``val_pairs``. Of a
-    pair at least ``min_known`` keypoints of each image are visible in the other."""
+    """Mix the views of ``train`` by ``weights`` (1 where not given); ``val`` gives ``val_pairs`` pairs. At
+    least ``min_known`` keypoints of each image of a pair are visible in the other."""
 
-    def __init__(  # noqa: PLR0913  a yaml's keys, one for one
+    def __init__(  # noqa: PLR0913  the keys of its yaml
         self,
         train: Mapping[str, Views],
         weights: Mapping[str, float | int],
@@ -224,7 +217,7 @@ class Padded(Dataset[Any]):
 
 
 def collate_clips(samples: Sequence[VideoSample]) -> VideoSample:
-    """Stack clips of one size; those with fewer points, or without dense flow, get some without labels."""
+    """Stack clips of one size; missing points and missing dense flow are padded as unlabelled."""
     shapes = [tuple(sample.video.shape) for sample in samples]
     if len(set(shapes)) > 1:
         found = ", ".join(f"{sample.name} {shape}" for sample, shape in zip(samples, shapes, strict=True))
@@ -240,7 +233,7 @@ def collate_clips(samples: Sequence[VideoSample]) -> VideoSample:
 
 
 def pad_points(sample: VideoSample, num_points: int) -> VideoSample:
-    """Add points without supervision, queried in frame 0 at its corner, until a clip has so many."""
+    """Pad a clip to ``num_points`` with unlabelled points, queried at the corner of frame 0."""
     missing = num_points - sample.tracks.shape[-2]
     return map_points(sample, lambda x, axis: F.pad(x, (0, 0) * (x.ndim - 1 - axis) + (0, missing)))
 
@@ -289,7 +282,7 @@ def describe_dead_workers(loaders: Iterable[DataLoader], rank: int) -> str:
             else:
                 killer = signal.Signals(-worker.exitcode)
                 end = f"was killed by {killer.name}"
-                advice = ADVICE.get(killer, "whoever sent that knows why")
+                advice = ADVICE.get(killer, "it was sent from outside")
             index = data.reading[number]
             doing = "between two samples" if index == IDLE else f"while reading sample {index}"
             messages.append(

@@ -41,11 +41,8 @@ class FixedClips(Dataset[VideoSample], ABC):
 
 
 class Excerpts(FixedClips):
-    """The beginnings of recordings.
-
-    Every ``stride``-th frame, ``num_frames`` in all or as many as there are, resized to (height, width)
-    ``size``; ``num_points`` of the points, each queried where it is first visible.
-    """
+    """The first ``num_frames`` of every ``stride``-th frame of recordings, resized to (height, width)
+    ``size``, with ``num_points`` points that are queried where they are first visible."""
 
     def __init__(
         self,

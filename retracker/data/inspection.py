@@ -1,12 +1,13 @@
 """Check a data set: missing and broken files, statistics of its labels, and reading speed."""
 
 import time
-from collections.abc import Callable, Iterator, Sequence
+from collections import Counter, defaultdict
+from collections.abc import Iterator
 from dataclasses import dataclass
+from typing import Any
 
 import numpy as np
 import torch
-from jaxtyping import Float, Int
 from torch import Tensor
 from torch.utils.data import Dataset
 
@@ -15,132 +16,76 @@ from retracker.data.storage import CORRUPT
 from retracker.data.supervision import query_points, supervised_clip
 from retracker.types import VideoSample
 
-PAIR_POINTS = 512  # of each pair: enough to tell its overlap to some percent
-MOST_VALUES = 1024  # kept per clip of each distribution: 10^5 clips take 3 GB
+PAIR_POINTS = 512  # per pair: enough to estimate its overlap to a few percent
+MAX_VALUES = 1024  # kept per clip of each distribution: 10^5 clips take 3 GB
+MASKS = ("visible", "labelled", "located")
 
 
 @dataclass(frozen=True, kw_only=True)
 class DatasetPart:
-    """What is read in one go: one item of a data set, or these frames of one of its recordings."""
+    """One item of a data set, or some frames of one of its recordings."""
 
     index: int
     frames: range | None = None
 
 
-@dataclass(frozen=True, kw_only=True)
-class Fault:
-    """An item that cannot be read, and why. ``missing``: a file is not there, rather than broken."""
-
-    index: int
-    reason: str
-    missing: bool
-
-
-@dataclass(frozen=True, kw_only=True)
-class Inventory:
-    """Counts from the file names alone."""
-
-    items: int
-    scenes: int | None  # None: the data set has none
-    frames: int | None
-    faults: tuple[Fault, ...]
-
-
-@dataclass(frozen=True, kw_only=True)
-class ClipStatistics:
-    """Label counts of one clip, and subsamples of their distributions."""
-
-    num_frames: int
-    height: int
-    width: int
-    num_points: int
-    visible: int  # of the num_frames * num_points labels, and so for the two below
-    labelled: int
-    located: int
-    last_visible_share: float  # of what is labelled in the last frame: of a pair, the overlap
-    motion: Float[Tensor, " a"]  # px from one frame to the next, where the point is visible in both
-    seen: Int[Tensor, " b"]  # frames in which each point is visible
-    hidden: Int[Tensor, " c"]  # length of each gap between two frames in which a point is visible
-    colour_change: Float[Tensor, " d"]  # along a track, from one frame to the next; grey levels
-    chance_change: Float[Tensor, " d"]  # the same to where another point is: what wrong labels would show
-
-
-@dataclass(frozen=True, kw_only=True)
 class Inspection:
-    """The result of reading items."""
+    """Collects what ``count`` and ``read`` find in the items of a data set."""
 
-    clips: tuple[ClipStatistics, ...]
-    sound: tuple[DatasetPart, ...]  # what each of ``clips`` is of
-    unusable: tuple[Fault, ...]  # valid files without a single visible point
-    faults: tuple[Fault, ...]
-    seconds: float  # spent on reading what is in ``clips``
+    def __init__(self, dataset: Any) -> None:
+        self.dataset, self.labels = dataset, LabelStatistics()
+        self.scenes: set[str] = set()
+        self.num_frames, self.seconds = 0, 0.0
+        self.first_parts: dict[int, DatasetPart] = {}  # of each item that could be read
+        self.faults: list[dict] = []
+        self.unusable: list[dict] = []  # valid files without a visible point
 
-
-def census_of(dataset: Dataset, progress: Callable[[], None]) -> Inventory:
-    """Count recordings, scenes and frames; ``progress`` is called once per item."""
-    scenes, frames, faults = set(), 0, []
-    if isinstance(dataset, Recordings | Pairs):
-        for index in range(len(dataset)):
-            scenes.add(dataset.scene(index))
-            try:
-                frames += _num_frames(dataset, index) if isinstance(dataset, Recordings) else 0
-            except CORRUPT as error:
-                faults.append(_fault(index, error))
-            progress()
-    return Inventory(
-        items=len(dataset),  # type: ignore[arg-type]  # torch does not say that it has a length
-        scenes=len(scenes) or None,
-        frames=frames if isinstance(dataset, Recordings) else None,
-        faults=tuple(faults),
-    )
-
-
-def kind_of(dataset: Dataset) -> str:
-    """What its items are: a recording, a pair, or a clip; clips are made on demand, as many as one likes."""
-    kinds = {"pair": Pairs, "recording": Recordings, "clip": Dataset}
-    return next(name for name, kind in kinds.items() if isinstance(dataset, kind))
-
-
-def inspect(
-    dataset: Dataset,
-    indices: Sequence[int],
-    num_frames: int,
-    rng: np.random.Generator,
-    progress: Callable[[], None],
-    *,
-    whole: bool,
-) -> Inspection:
-    """Read the given items one by one (see ``parts_of``), each up to its first fault; ``progress`` is called
-    after each."""
-    clips, sound, unusable, faults, seconds = [], [], [], [], 0.0
-    for index in indices:
+    def count(self, index: int) -> None:
+        """Count the scene and the frames of a recording or pair, from file names alone."""
+        self.scenes.add(self.dataset.scene(index))
         try:
-            for part in parts_of(dataset, index, num_frames, rng, whole=whole):
+            self.num_frames += _num_frames(self.dataset, index) if isinstance(self.dataset, Recordings) else 0
+        except CORRUPT as error:
+            self.faults.append(_fault(index, error))
+
+    def read(self, index: int, num_frames: int, rng: np.random.Generator, *, whole: bool) -> None:
+        """Read the ``parts_of`` an item, up to its first fault."""
+        try:
+            for part in parts_of(self.dataset, index, num_frames, rng, whole=whole):
                 start = time.perf_counter()
                 try:
-                    clip = excerpt(dataset, part)
+                    clip = excerpt(self.dataset, part)
                 except NoUsablePoints as error:
-                    unusable.append(_fault(index, error))
+                    self.unusable.append(_fault(index, error))
                     continue
-                seconds += time.perf_counter() - start
-                clips.append(statistics_of(clip))
-                sound.append(part)
+                self.seconds += time.perf_counter() - start
+                self.labels.add(clip)
+                self.first_parts.setdefault(index, part)
         except CORRUPT as error:
-            faults.append(_fault(index, error))
-        progress()
-    return Inspection(
-        clips=tuple(clips),
-        sound=tuple(sound),
-        unusable=tuple(unusable),
-        faults=tuple(faults),
-        seconds=seconds,
-    )
+            self.faults.append(_fault(index, error))
+
+    def report(self) -> dict[str, Any]:
+        """The findings as JSON."""
+        kinds = {"pair": Pairs, "recording": Recordings, "clip": object}
+        counts, seconds = self.labels.counts, max(self.seconds, 1e-9)
+        return {
+            "kind": next(name for name, kind in kinds.items() if isinstance(self.dataset, kind)),
+            "items": len(self.dataset),
+            "scenes": len(self.scenes) or None,
+            "frames": self.num_frames if isinstance(self.dataset, Recordings) else None,
+            "items_read": len(self.first_parts),
+            "unusable": self.unusable,
+            "faults": self.faults,
+            "labels": self.labels.summary() if self.first_parts else None,
+            "clips_per_second": counts["clips"] / seconds,
+            "frames_per_second": counts["frames"] / seconds,
+        }
 
 
 def parts_of(
     dataset: Dataset, index: int, num_frames: int, rng: np.random.Generator, *, whole: bool = False
 ) -> Iterator[DatasetPart]:
-    """What to read of one item: so many frames in a row anywhere in a recording, or all such runs."""
+    """What to read of an item: of a recording, a random window of ``num_frames``, or all windows."""
     if not isinstance(dataset, Recordings):
         yield DatasetPart(index=index)
         return
@@ -161,11 +106,11 @@ def excerpt(dataset: Dataset, part: DatasetPart) -> VideoSample:
     return dataset[part.index]
 
 
-def stratified_indices(count: int, most: int, rng: np.random.Generator) -> list[int]:
-    """Up to ``most`` of ``count`` indices in rising order, a random one out of each equal stretch."""
-    if count <= most:
-        return list(range(count))
-    edges = np.linspace(0, count, most + 1).astype(int)
+def stratified_indices(total: int, limit: int, rng: np.random.Generator) -> list[int]:
+    """Up to ``limit`` of ``total`` indices in ascending order: a random one from each of equal intervals."""
+    if total <= limit:
+        return list(range(total))
+    edges = np.linspace(0, total, limit + 1).astype(int)
     return rng.integers(edges[:-1], edges[1:]).tolist()
 
 
@@ -176,79 +121,69 @@ def _num_frames(recordings: Recordings, index: int) -> int:
     return total
 
 
-def _fault(index: int, error: Exception) -> Fault:
+def _fault(index: int, error: Exception) -> dict:
     reason = " ".join(str(error).split()) or type(error).__name__
-    return Fault(index=index, reason=reason, missing=isinstance(error, FileNotFoundError))
+    return {"index": index, "reason": reason, "missing": isinstance(error, FileNotFoundError)}
 
 
-def statistics_of(clip: VideoSample) -> ClipStatistics:
-    """Count and measure the labels of one clip."""
-    (num_frames, num_points), (height, width) = clip.visible.shape, clip.video.shape[-2:]
-    both = clip.visible[1:] & clip.visible[:-1]  # T-1 N
-    point, frame = clip.visible.T.nonzero(as_tuple=True)  # in the order of points, then of frames
-    gap = frame.diff() - 1
-    # The pixel under a point against the one in the next frame, and against one under another point. Right
-    # labels have the first far below the second; swapped axes or a wrong scale do not.
-    x, y = clip.tracks.long().unbind(-1)  # the pixel a raster position lies in
-    pixel = x.clamp(0, width - 1) + width * y.clamp(0, height - 1)  # T N
-    colours = clip.video.flatten(-2).gather(-1, pixel[:, None].expand(-1, 3, -1)).transpose(1, 2).float()
-    before, after = colours[:-1][both], colours[1:][both]
-    other = after.roll(max(1, len(after) // 2), 0)
+class LabelStatistics:
+    """Counts and distributions of the labels of many clips."""
 
-    def some(values: Tensor) -> Tensor:
-        """All values, or an even selection of them if they are very many."""
-        few = len(values) <= MOST_VALUES
-        return values if few else values[torch.linspace(0, len(values) - 1, MOST_VALUES).long()]
+    def __init__(self) -> None:
+        self.counts: Counter[str] = Counter()
+        self.sizes: set[tuple[int, int]] = set()
+        self.points: list[int] = []  # per clip
+        self.overlaps: list[float] = []  # per clip: the visible share of the labels of its last frame
+        self.values: dict[str, list[Tensor]] = defaultdict(list)  # per clip: a subsample of each distribution
 
-    return ClipStatistics(
-        num_frames=num_frames,
-        height=height,
-        width=width,
-        num_points=num_points,
-        visible=int(clip.visible.sum()),
-        labelled=int(clip.labelled.sum()),
-        located=int(clip.located.sum()),
-        last_visible_share=clip.visible[-1].sum().item() / max(1, clip.labelled[-1].sum().item()),
-        motion=some((clip.tracks[1:] - clip.tracks[:-1])[both].norm(dim=-1)),
-        seen=some(clip.visible.sum(0)),
-        hidden=some(gap[(point.diff() == 0) & (gap > 0)]),
-        colour_change=some((after - before).abs().mean(-1)),
-        chance_change=some((other - before).abs().mean(-1)),
-    )
+    def add(self, clip: VideoSample) -> None:
+        (num_frames, num_points), (height, width) = clip.visible.shape, clip.video.shape[-2:]
+        self.counts.update(clips=1, frames=num_frames, labels=num_frames * num_points)
+        self.counts.update({name: int(getattr(clip, name).sum()) for name in MASKS})
+        self.sizes.add((height, width))
+        self.points.append(num_points)
+        self.overlaps.append(clip.visible[-1].sum().item() / max(1, clip.labelled[-1].sum().item()))
 
+        both = clip.visible[1:] & clip.visible[:-1]  # T-1 N
+        motion = clip.tracks.diff(dim=0)[both].norm(dim=-1)
+        point, frame = clip.visible.T.nonzero(as_tuple=True)  # sorted by point, then by frame
+        gap = frame.diff() - 1
+        # With correct labels the colour changes far less along a track than between points; with swapped
+        # axes or a wrong scale it does not.
+        x, y = clip.tracks.long().unbind(-1)
+        frames = torch.arange(num_frames)[:, None]
+        colours = clip.video[frames, :, y.clamp(0, height - 1), x.clamp(0, width - 1)].float()  # T N 3
+        before, after = colours[:-1][both], colours[1:][both]
+        distributions = {
+            "motion_px": motion,
+            "motion_per_width": motion / width,
+            "seen_frames": clip.visible.sum(0),
+            "hidden_frames": gap[(point.diff() == 0) & (gap > 0)],  # the length of each occlusion
+            "colour_change": (after - before).abs().mean(-1),
+            "chance_colour_change": (after.roll(max(1, len(after) // 2), 0) - before).abs().mean(-1),
+        }
+        for name, values in distributions.items():
+            kept = torch.linspace(0, len(values) - 1, min(len(values), MAX_VALUES)).long()
+            self.values[name].append(values[kept])
 
-def summary_of(clips: Sequence[ClipStatistics]) -> dict[str, object]:
-    """All clips in a few numbers, ready for json; shares lie in 0..1, None where nothing can be said."""
+    def summary(self) -> dict[str, Any]:
+        """The statistics as JSON; shares lie in [0, 1], and the quantiles of no values are None."""
 
-    def quantile(share: float, values: Tensor) -> float | None:
-        return float(np.quantile(values.numpy(), share)) if len(values) else None
+        def quantile(share: float, values: Tensor) -> float | None:
+            return float(np.quantile(values.numpy(), share)) if len(values) else None
 
-    def extent(values: list[int] | list[float]) -> dict[str, float | int | None]:
-        return {"least": min(values), "median": quantile(0.5, torch.tensor(values)), "most": max(values)}
+        def extent(values: list[int] | list[float]) -> dict[str, float | int | None]:
+            return {"least": min(values), "median": quantile(0.5, torch.tensor(values)), "most": max(values)}
 
-    def distribution(values: Tensor) -> dict[str, float | None]:
-        return {"median": quantile(0.5, values), "p95": quantile(0.95, values)}
-
-    labels = sum(clip.num_frames * clip.num_points for clip in clips)
-    motion, seen, hidden, along, chance = (
-        torch.cat([getattr(clip, name) for clip in clips]).float()
-        for name in ("motion", "seen", "hidden", "colour_change", "chance_change")
-    )
-    return {
-        "clips": len(clips),
-        "frames": sum(clip.num_frames for clip in clips),
-        "frame_sizes": sorted({(clip.height, clip.width) for clip in clips}),
-        "points": sum(clip.num_points for clip in clips),
-        "points_per_clip": extent([clip.num_points for clip in clips]),
-        "visible_share": sum(clip.visible for clip in clips) / labels,
-        "labelled_share": sum(clip.labelled for clip in clips) / labels,
-        "located_share": sum(clip.located for clip in clips) / labels,
-        "last_visible_share": extent([clip.last_visible_share for clip in clips]),
-        "motion_px": distribution(motion),
-        "motion_per_width": distribution(torch.cat([clip.motion / clip.width for clip in clips])),
-        "seen_frames": distribution(seen),
-        "hidden_runs_per_point": len(hidden) / len(seen),
-        "hidden_frames": distribution(hidden),
-        "colour_change": distribution(along),
-        "chance_colour_change": distribution(chance),
-    }
+        values = {name: torch.cat(parts).float() for name, parts in self.values.items()}
+        return {
+            "clips": self.counts["clips"],
+            "frames": self.counts["frames"],
+            "frame_sizes": sorted(self.sizes),
+            "points": sum(self.points),
+            "points_per_clip": extent(self.points),
+            **{f"{name}_share": self.counts[name] / self.counts["labels"] for name in MASKS},
+            "last_visible_share": extent(self.overlaps),
+            "hidden_runs_per_point": len(values["hidden_frames"]) / len(values["seen_frames"]),
+            **{name: {"median": quantile(0.5, x), "p95": quantile(0.95, x)} for name, x in values.items()},
+        }

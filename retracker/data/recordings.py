@@ -1,7 +1,7 @@
 """Interfaces of data sets: ``Recordings`` for videos with tracks, ``Pairs`` for posed views with depth."""
 
 from abc import ABC, abstractmethod
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
 
@@ -14,10 +14,11 @@ from torch.utils.data import Dataset
 
 from retracker.data.storage import Storage
 from retracker.geometry.camera import relative_pose, resize_depth
+from retracker.media.depth import MILLIMETRE, read_depth_h5, read_depth_png
 from retracker.media.image import image_size, read_frame
 from retracker.types import PairSample, Queries, VideoSample
 
-FARTHEST = 1e5  # px: a position beyond this comes of a division by a depth near 0
+FARTHEST = 1e5  # px: a position beyond this results from a division by a depth near 0
 DEPTH_EDGE = 0.03  # depth is not interpolated between pixels that differ by more than this share
 
 
@@ -44,7 +45,7 @@ class Recordings(Dataset[VideoSample], ABC):
         """The given frames of a recording, in that order, with every point that is visible in one of them."""
 
     def scene(self, index: int) -> str:
-        """The scene it shows: recordings of one scene share its probability of being drawn."""
+        """Recordings of one scene share its probability of being drawn."""
         return str(index)
 
     def __getitem__(self, index: int) -> VideoSample:
@@ -62,17 +63,15 @@ def labelled_clip(
     located: Bool[Tensor, "T N"] | None = None,
     name: str,
 ) -> VideoSample:
-    """A sample of raw labels (raster px), made consistent; each point is queried where it is first visible.
+    """A consistent sample from raw labels (raster px); each point is queried where it is first visible.
 
-    Positions that are not finite, or absurd, are not located (and put at 0). A point is visible only where
-    it is located, labelled and inside the frame. Points that are never visible are left out.
-    Raises NoUsablePoints if none remains, ValueError if the shapes do not agree.
+    Infinite or huge positions are set to 0 and not located. A point is visible only where it is located,
+    labelled and inside the frame. Points that are never visible are dropped; raises NoUsablePoints if none
+    remains, ValueError if the shapes do not agree.
     """
     if tracks.shape[:1] != video.shape[:1] or visible.shape != tracks.shape[:2]:
-        raise ValueError(
-            f"{name}: {len(video)} frames, but tracks {tuple(tracks.shape)} "
-            f"and visibility {tuple(visible.shape)}"
-        )
+        found = f"tracks {tuple(tracks.shape)} and visibility {tuple(visible.shape)}"
+        raise ValueError(f"{name}: {len(video)} frames, but {found}")
     labelled = torch.ones_like(visible) if labelled is None else labelled
     located = torch.ones_like(visible) if located is None else located
     located = located & (tracks.abs() < FARTHEST).all(-1)  # False for inf and nan
@@ -96,7 +95,7 @@ def labelled_clip(
 
 
 def positions(tracks: Float[Tensor, "T N 2"], frame: Int[Tensor, " N"]) -> Float[Tensor, "N 2"]:
-    """The position of each point in a frame of its own."""
+    """The position of each point in its ``frame``."""
     return tracks[frame, torch.arange(len(frame))]
 
 
@@ -147,7 +146,7 @@ class Pairs(Dataset[PairSample], ABC):
 
     @abstractmethod
     def name(self, index: int) -> str:
-        """Enough to find the pair again."""
+        """A name that identifies the pair."""
 
     def __getitem__(self, index: int) -> PairSample:
         if not 0 <= index < len(self):
@@ -158,14 +157,14 @@ class Pairs(Dataset[PairSample], ABC):
         return self._sample(view0, view1, self.name(index))
 
     def negative(self, index: int, other: int) -> PairSample:
-        """View 0 of one pair and view 1 of another, of another scene: no point has a match, the pose means
-        nothing and depth1 is unknown."""
+        """View 0 of a pair with view 1 of a pair of another scene; without a relative pose or depth1."""
         if self.scene(index) == self.scene(other):
             raise ValueError(f"pairs {index} and {other} both show {self.scene(index)}")
         name = f"{self.name(index)}-not-{self.name(other)}"
         pair = self._sample(self.view(index, 0), self.view(other, 1), name)
-        nowhere = torch.eye(4, dtype=torch.float64)
-        return replace(pair, depth1=torch.zeros_like(pair.depth1), pose_0to1=nowhere)
+        return replace(
+            pair, depth1=torch.zeros_like(pair.depth1), pose_0to1=torch.eye(4, dtype=torch.float64)
+        )
 
     def _sample(self, view0: PosedView, view1: PosedView, name: str) -> PairSample:
         if not (view0.pose.isfinite().all() and view1.pose.isfinite().all()):
@@ -191,37 +190,38 @@ class Pairs(Dataset[PairSample], ABC):
         )
 
 
-def fit_long_side(height: int, width: int, size: int) -> tuple[int, int]:
-    """Height and width of an image whose long side is resized to ``size``."""
-    scale = size / max(height, width)
-    return max(1, round(height * scale)), max(1, round(width * scale))
-
-
 def read_size(storage: Storage, path: str) -> tuple[int, int]:
     """Height and width of an image as it is stored."""
     height, width = storage.array(path, lambda file: np.array(image_size(file), np.int64), "size").tolist()
     return height, width
 
 
-def read_image_to_fit(storage: Storage, path: str, size: int) -> UInt8[np.ndarray, "H W 3"]:
-    """An image whose long side is resized to ``size``; the cache keeps it at that size."""
+def read_view(
+    storage: Storage, image_path: str, depth_path: str, size: int
+) -> tuple[UInt8[np.ndarray, "H W 3"], Float32[np.ndarray, "H W"]]:
+    """An image and its depth map, with their long side resized to ``size``; the cache keeps that size."""
 
-    def decode(file: Path) -> np.ndarray:
+    def resized_image(file: Path) -> np.ndarray:
         image = read_frame(file)
-        height, width = fit_long_side(image.shape[0], image.shape[1], size)
-        # Averaging where it shrinks: anything else aliases.
-        way = cv2.INTER_AREA if width < image.shape[1] else cv2.INTER_CUBIC
-        return cv2.resize(image, (width, height), interpolation=way)
+        height, width = (max(1, round(side * (size / max(image.shape[:2])))) for side in image.shape[:2])
+        method = cv2.INTER_AREA if width < image.shape[1] else cv2.INTER_CUBIC  # only AREA does not alias
+        return cv2.resize(image, (width, height), interpolation=method)
 
-    return storage.array(path, decode, f"long side {size}")
+    def resized_depth(file: Path) -> np.ndarray:
+        return resize_depth(torch.from_numpy(read_depth(file)), height, width, DEPTH_EDGE).numpy()
+
+    image = storage.array(image_path, resized_image, f"long side {size}")
+    height, width = image.shape[:2]
+    return image, storage.array(depth_path, resized_depth, f"depth {height} x {width}")
 
 
-def read_depth_to_fit(
-    storage: Storage, path: str, decode: Callable[[Path], np.ndarray], height: int, width: int
-) -> Float32[np.ndarray, "H W"]:
-    """A depth map at the size of its resized image; ``decode`` gives it as it is stored."""
+def read_depth(path: Path) -> Float32[np.ndarray, "H W"]:
+    """Depth in the unit of the poses: .h5 as it is stored, .png from millimetres."""
+    return read_depth_png(path, MILLIMETRE) if path.suffix == ".png" else read_depth_h5(path, "depth")
 
-    def resized(file: Path) -> np.ndarray:
-        return resize_depth(torch.from_numpy(decode(file)), height, width, DEPTH_EDGE).numpy()
 
-    return storage.array(path, resized, f"depth {height} x {width}")
+def evenly_spaced(pairs: np.ndarray, limit: int | None) -> np.ndarray:
+    """At most ``limit`` rows of an index of pairs; None: all."""
+    if limit is None or len(pairs) <= limit:
+        return pairs
+    return pairs[np.linspace(0, len(pairs) - 1, limit).astype(int)]

@@ -1,8 +1,8 @@
-"""Read pickles that come from outside: arrays, numbers, text and plain containers; nothing is ever called.
+"""Read untrusted pickles of arrays, numbers, text and plain containers without running their code.
 
 Public data sets are pickles under many names: ``.pkl`` (TAP-Vid), ``.npy`` around a dict (CoTracker-Kubric,
-DKM), ``.npz`` with object arrays (D2-Net), or with nothing of an npz but the suffix (LoFTR). A pickle is a
-program: this one runs on stand-ins for the few names that such data need, and its arrays are made afterwards.
+DKM), ``.npz`` with object arrays (D2-Net), or a bare pickle named ``.npz`` (LoFTR). The unpickler gets
+stand-ins for the few globals that such data need, and arrays are built from them afterwards.
 """
 
 import copyreg
@@ -51,16 +51,15 @@ class UnsafePickleError(ValueError):
 def load(path: str | Path, names: Sequence[str] | None = None) -> Any:
     """The arrays, scalars and plain containers in a pickle, a .npy or a .npz, whatever the suffix says.
 
-    An npz gives a dict, of these ``names`` or of all; an object array without axes gives what is in it, such
-    as the dict of ``np.save``. An OrderedDict becomes a dict. A string of Python 2 becomes text if it is
-    ASCII, else bytes. Raises UnsafePickleError if the file asks for anything else, and ValueError if it is
-    broken, both naming it; FileNotFoundError if it is missing.
+    An npz gives a dict of the arrays ``names``, or of all; a 0-d object array gives its content. An
+    OrderedDict becomes a dict, a string of Python 2 text if it is ASCII, else bytes. Raises UnsafePickleError
+    for anything else, ValueError for a broken file, and FileNotFoundError.
     """
     path = existing_file(path)
     with path.open("rb") as file:
         if file.read(4) not in ZIP:
             return loads(path.read_bytes(), str(path))
-    with _named_errors(str(path)), archive_read(), zipfile.ZipFile(path) as archive:
+    with parsing(path), archive_read(), zipfile.ZipFile(path) as archive:
         files = archive.namelist() if names is None else [f"{name}.npy" for name in names]
         members = {name: archive.read(name) for name in files}
     return {name.removesuffix(".npy"): loads(data, f"{path}/{name}") for name, data in members.items()}
@@ -68,7 +67,7 @@ def load(path: str | Path, names: Sequence[str] | None = None) -> Any:
 
 def loads(content: bytes, where: str) -> Any:
     """What ``load`` finds in a pickle or .npy file of that content; ``where`` names it in messages."""
-    with _named_errors(where):
+    with parsing(where):
         file = BytesIO(content)
         if content.startswith(npy.MAGIC_PREFIX) and not read_npy_header(file)[2].hasobject:
             return npy.read_array(BytesIO(content), allow_pickle=False)
@@ -79,15 +78,14 @@ def loads(content: bytes, where: str) -> Any:
 
 
 def load_mapped(path: str | Path) -> Any:
-    """As ``load``, of a pickle or a .npy around one, but arrays stay in the file until they are sliced.
+    """As ``load``, for a pickle or a .npy around one, but arrays are read-only memory maps.
 
-    They are read-only. Long bytes that are no array come as memory views. What protocol 2 and older ones
-    write, bytes as text, is in memory all the same.
+    Long byte strings become memory views. Protocols up to 2 store bytes as text, which is still copied.
     """
     path = existing_file(path)
     with path.open("rb") as file:
         content = mmap.mmap(file.fileno(), 0, access=mmap.ACCESS_READ)
-    with _named_errors(str(path)):
+    with parsing(path):
         if content[: len(npy.MAGIC_PREFIX)] == npy.MAGIC_PREFIX:
             _, _, dtype = read_npy_header(content)
             if not dtype.hasobject:
@@ -120,13 +118,14 @@ def reason_of(error: BaseException) -> str:
 
 
 @contextmanager
-def _named_errors(where: str) -> Iterator[None]:
+def parsing(where: str | Path, problem: str = "cannot be read as a pickle, npy or npz") -> Iterator[None]:
+    """Turn whatever malformed content raises into a ValueError of one line that names the file."""
     try:
         yield
     except UnsafePickleError:
         raise
     except BROKEN as error:
-        raise ValueError(f"{where}: cannot be read as a pickle, npy or npz ({reason_of(error)})") from error
+        raise ValueError(f"{where}: {problem} ({reason_of(error)})") from error
 
 
 def _unpickled(unpickler: Any) -> Any:
@@ -151,7 +150,7 @@ class _Unpickler(pickle.Unpickler):
         raise UnsafePickleError(f"{self.where}: asks for an object outside of the file, {_short(pid)}")
 
 
-_PythonUnpickler: Any = pickle._Unpickler  # the fast one cannot be told to step over bytes
+_PythonUnpickler: Any = pickle._Unpickler  # slower than the one in C, which cannot skip bytes
 
 
 class _MappedUnpickler(_PythonUnpickler):
@@ -176,9 +175,6 @@ class _MappedUnpickler(_PythonUnpickler):
     dispatch[pickle.BINBYTES[0]] = lambda self: self.load_long_bytes("<I")
     dispatch[pickle.BINBYTES8[0]] = lambda self: self.load_long_bytes("<Q")
     dispatch[pickle.BYTEARRAY8[0]] = lambda self: self.load_long_bytes("<Q")
-
-
-# Stand-ins for the names that a pickle may ask for, and what becomes of them.
 
 
 class _Callable:
@@ -210,7 +206,7 @@ class _Dtype:
 
 
 class _Array:
-    """Stands for an array until all that it holds is there: see _materialise."""
+    """Stands for an array until its content is complete: see _materialise."""
 
     def __init__(self, kind: Any, shape: Any, _: Any) -> None:
         if kind is not NAMES["numpy", "ndarray"] or shape != (0,):
@@ -235,7 +231,7 @@ def _array(raw: Any, shape: Any, dtype: np.dtype, *, fortran: bool) -> np.ndarra
     raw = _as_bytes(raw)
     if _size(shape) * dtype.itemsize != len(raw):
         raise ValueError(f"{len(raw)} bytes for an array {dtype} of shape {shape}")
-    # Neither way copies much, and both give what may be written to: gigabytes of video are in memory once.
+    # Neither way copies the bytes, which may be gigabytes of video, and both keep the array writable.
     if isinstance(raw, bytearray | memoryview):
         return np.frombuffer(raw, dtype).reshape(shape, order="F" if fortran else "C")
     array: Any = np.ndarray(0, dtype)
@@ -244,7 +240,7 @@ def _array(raw: Any, shape: Any, dtype: np.dtype, *, fortran: bool) -> np.ndarra
 
 
 def _from_buffer(raw: Any, dtype: Any, shape: Any, order: Any, axes: Any = None) -> np.ndarray:
-    """An array of protocol 5; ``axes`` is the order in which those of memory are named."""
+    """An array of protocol 5; ``axes`` permutes the axes as they lie in memory."""
     if order == "K":
         return _array(raw, shape, _dtype(dtype), fortran=False).transpose(axes)
     return _array(raw, shape, _dtype(dtype), fortran=order == "F")
@@ -263,7 +259,7 @@ def _size(shape: Any) -> int:
 
 
 def _encoded(text: Any, encoding: Any) -> bytes:
-    """Protocol 2 writes bytes as text of as many letters."""
+    """Protocol 2 stores bytes as Latin-1 text."""
     if not isinstance(text, str) or encoding != "latin1":
         raise ValueError(f"text to be encoded as {_short(encoding)}")
     return text.encode("latin1")
@@ -278,7 +274,7 @@ def _as_bytes(raw: Any) -> bytes | bytearray | memoryview:
 
 
 def _short(value: Any) -> str:
-    """A name for a message; what is nested may take for ever to write out."""
+    """For messages; the repr of a nested value may take for ever."""
     return repr(value)[:50] if isinstance(value, str | int) else f"a {type(value).__name__}"
 
 
@@ -311,7 +307,7 @@ LEAVES = (bool, int, float, complex, bytes, bytearray, memoryview, type(None))
 
 
 def _materialise(value: Any, seen: dict[int, Any]) -> Any:
-    """The value with its arrays in place of their stand-ins; ``seen`` keeps what is shared shared."""
+    """The value with its arrays in place of their stand-ins; ``seen`` preserves shared references."""
     kind = type(value)
     if kind is str:
         return _text(value)
@@ -320,7 +316,7 @@ def _materialise(value: Any, seen: dict[int, Any]) -> Any:
     if kind not in CONTAINERS:
         raise ValueError(f"a {kind.__name__.strip('_')} is no data")
     if id(value) not in seen:
-        seen[id(value)] = seen  # nothing that a pickle can hold
+        seen[id(value)] = seen  # marks a container as in progress
         if kind is _Array:
             seen[id(value)] = value.materialise(seen)
         elif kind is dict:

@@ -33,8 +33,8 @@ T = TypeVar("T")
 CACHE_VERSION = 1  # increase it when the output of a decoder changes: caches outlive releases
 PAUSES = (1, 2, 4, 8, 16, 32, 60, 60, 60, 60)  # s between retries: 5 minutes in all
 INITIAL_RETRIES = 2  # if the storage has never answered: the address may be wrong
-LOCAL_HEADER = struct.Struct("<26xHH")  # of a member: the lengths of its name and of what follows that
-# What a damaged file raises, whatever codec reads it. A fault of ours among them soon fails more than 1 %.
+LOCAL_HEADER = struct.Struct("<26xHH")  # of a zip member: the lengths of its name and extra field
+# What decoders raise for damaged files. A bug that raises these soon exceeds the tolerated share of samples.
 CORRUPT = (OSError, ValueError, KeyError, EOFError, zlib.error, zipfile.BadZipFile)
 
 
@@ -42,7 +42,7 @@ class Storage:
     """Reads files by their path below ``root``, such as ``train/ani/rgbs/rgb_00000.jpg``.
 
     ``root`` is a local folder or a URL, such as ``s3://bucket/folder`` or ``zip://folder::file.zip``, whose
-    files are taken never to change. With a cache, files that are fetched and what ``array`` and ``video``
+    files are assumed immutable. With a cache, files that are fetched and what ``array`` and ``video``
     decode are kept on local disk; without one every call fetches and decodes. A busy or unreachable URL is
     retried for minutes, then Outage is raised. Raises FileNotFoundError or ValueError, naming the root, if
     it is missing or unreachable.
@@ -110,8 +110,7 @@ class Storage:
         return f"{file.absolute()} {file.stat().st_size} {file.stat().st_mtime_ns}"
 
     def load(self, path: str, decode: Callable[[Path], T]) -> T:
-        """What ``decode`` makes of the file, which it is given as a local path. Raises FileNotFoundError if
-        it is missing, ValueError if it is damaged, naming it."""
+        """Call ``decode`` on a local copy of the file. Raises FileNotFoundError or ValueError, naming it."""
 
         def decoded(local: Path) -> T:
             with _naming(self.where(path), local):
@@ -123,8 +122,8 @@ class Storage:
         return self.cache.get(key, partial(self._fetch, path), decoded)
 
     def array(self, path: str, decode: Callable[[Path], np.ndarray], label: str) -> np.ndarray:
-        """An array that ``decode`` makes of the file; ``label`` tells it from others made of the same file.
-        It is read-only, and may be mapped from disk, so that slicing it reads no more than the slice."""
+        """As ``load``, for an array, which the cache keeps under the file and ``label``. It is read-only and
+        may be memory-mapped, so that slicing it reads only the slice."""
         if not self.cache.limit:
             array = self.load(path, decode).view()
             array.flags.writeable = False  # like a mapped one, so that writes also fail without a cache
@@ -140,8 +139,8 @@ class Storage:
     def video(
         self, paths: Sequence[str], prepare: Callable[[np.ndarray], np.ndarray] | None = None
     ) -> UInt8[Tensor, "T 3 H W"]:
-        """Frames that are stored as one image each; ``prepare`` may change each of them (H,W,3) as it comes,
-        so that no more than its result is kept. Raises ValueError if they differ in size."""
+        """A video from one image per frame; ``prepare`` transforms each (H,W,3) as soon as it is read, so
+        that only its result is kept. Raises ValueError if frames differ in size."""
         video, first = np.empty(0, np.uint8), self.array(paths[0], read_frame, "rgb")  # H W 3
         for t, path in enumerate(paths):
             frame = first if t == 0 else self.array(path, read_frame, "rgb")
@@ -157,7 +156,7 @@ class Storage:
         return torch.from_numpy(video)
 
     def arrays(self, path: str, names: Sequence[str]) -> list[np.ndarray]:
-        """Arrays of an .npz file by name. Raises ValueError, naming what is there, if one is missing."""
+        """Arrays of an .npz file by name. Raises ValueError, listing those it has, if one is missing."""
         return [self.array(path, partial(read_npz_array, name=name), name) for name in names]
 
     def _fetch(self, path: str, local: Path) -> None:
@@ -178,11 +177,11 @@ class Storage:
                 answer = request(*self._open(path))
                 self.answered = True
                 return answer
-            except KeyError as error:  # older fsspec of what a zip does not hold
+            except KeyError as error:  # older fsspec, for a missing member of a zip
                 raise FileNotFoundError(f"{self.where(path)}: no such file") from error
             except Exception as error:
                 if not is_outage(error):
-                    if _of_client(error):
+                    if _is_client_error(error):
                         raise OSError(reason_of(error)) from error
                     raise
                 reached = self.answered or _http_status(error) is not None
@@ -190,7 +189,7 @@ class Storage:
                     message = f"{self.where(path)}: storage does not answer ({reason_of(error)})"
                     raise (Outage if reached else OSError)(message) from error
                 warnings.warn(f"{self.where(path)}: {reason_of(error)}; trying again", stacklevel=2)
-            # Not all workers at once, and without touching the generators that training draws from.
+            # Jitter spreads the workers' retries; SystemRandom leaves training's generators untouched.
             time.sleep(PAUSES[attempt] * random.SystemRandom().uniform(0.5, 1.5))
             attempt += 1
 
@@ -206,16 +205,16 @@ def is_outage(error: BaseException | None) -> bool:
     status = _http_status(error)
     if status is not None:
         return status >= 500 or status in (408, 425, 429)  # Request Timeout, Too Early, Too Many Requests
-    # As s3fs translates such answers, and the network's own.
+    # s3fs's translations of these statuses, and network errors.
     network = (errno.EBUSY, errno.EREMOTEIO, errno.ENETDOWN, errno.ENETUNREACH, errno.EHOSTUNREACH)
     if isinstance(error, ConnectionError | TimeoutError) or getattr(error, "errno", None) in network:
         return True
-    if _of_client(error):
+    if _is_client_error(error):
         return not isinstance(error, ValueError) and "Credentials" not in type(error).__name__
     return is_outage(error.__cause__)
 
 
-def _of_client(error: BaseException) -> bool:
+def _is_client_error(error: BaseException) -> bool:
     """Whether a client library of fsspec raised it: those do not use Python's error types."""
     clients = ("aiohttp", "azure", "botocore", "gcsfs", "google", "requests", "urllib3")
     return type(error).__module__.partition(".")[0] in clients
@@ -259,14 +258,13 @@ def write_array(path: Path, array: np.ndarray) -> None:
     array = np.asarray(array, order="C")
     if array.dtype.hasobject:
         raise ValueError(f"expected an array of numbers or text, got one of {array.dtype}")
-    with path.open("wb") as file:  # by write: numpy's tofile hides that the disk is full
+    with path.open("wb") as file:  # not np.save, whose error hides that the disk is full
         npy.write_array_header_2_0(file, npy.header_data_from_array_1_0(array))
         if array.nbytes:
             file.write(array.reshape(-1).view(np.uint8).data)
 
 
 def map_array(path: Path) -> np.ndarray:
-    """An array that ``write_array`` wrote, mapped from disk."""
     return np.load(path, mmap_mode="r", allow_pickle=False).view(np.ndarray)
 
 
@@ -277,7 +275,7 @@ def npz_names(path: Path) -> tuple[str, ...]:
 
 
 def read_npz_array(path: Path, name: str) -> np.ndarray:
-    """One array of an .npz file; what ``np.savez`` writes is mapped, read-only, without a look at checksums.
+    """One array of an .npz file; an uncompressed one is memory-mapped, without verifying its checksum.
     Raises ValueError, naming the file, if it is broken, has no such array, or one of pickled objects."""
     with _opened_npz(path) as archive:
         names = [member.removesuffix(".npy") for member in archive.namelist()]

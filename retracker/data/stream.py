@@ -1,4 +1,4 @@
-"""The endless training stream: which clip comes n-th, how it is augmented, and what noise goes with it."""
+"""The endless training stream: the n-th sample with its augmentation and noise, from a mix of data sets."""
 
 import multiprocessing
 import warnings
@@ -21,7 +21,7 @@ from retracker.host import DataFault
 from retracker.types import Noise, TensorStruct, VideoSample
 
 S = TypeVar("S", bound=TensorStruct)
-NOISE, LENGTHS = 1, 3  # random streams of their own, independent of augmentation; WarpedImages has 2
+NOISE, LENGTHS = 1, 3  # seeds of random streams independent of augmentation; WarpedImages has 2
 MAX_DRAWS = 100  # of one source in a row without usable points
 TOLERATED_SHARE = 0.01  # of corrupt samples
 MESSAGE_BYTES = 240  # kept of the first corrupt sample's error
@@ -30,7 +30,7 @@ GOLDEN = (5**0.5 - 1) / 2
 
 @runtime_checkable
 class FiniteDataset(Protocol):
-    """A data set whose number of samples is known; torch's own type does not say so."""
+    """A data set with a length, which torch's ``Dataset`` does not promise."""
 
     def __len__(self) -> int: ...
 
@@ -38,25 +38,36 @@ class FiniteDataset(Protocol):
 
 
 class Source(ABC):
-    """An endless supply of samples, all of ``num_frames`` frames; None: not known beforehand, or no clips."""
+    """An endless supply of samples of ``num_frames`` frames; None if unknown, or if they are no clips."""
 
     num_frames: int | None
 
     @abstractmethod
     def draw(self, rng: np.random.Generator) -> TensorStruct:
-        """One sample; all that is random comes from ``rng``.
+        """One sample, a function of ``rng``. Raises NoUsablePoints (draw again) or CorruptSample."""
 
-        Raises NoUsablePoints where others should be drawn, CorruptSample for files that cannot be read.
-        """
+
+class CorruptSample(ValueError):
+    """A sample cannot be read; the message starts with its index in its data set."""
+
+
+@contextmanager
+def reading_sample(index: int) -> Iterator[None]:
+    """Turn read errors into CorruptSample."""
+    try:
+        yield
+    except NoUsablePoints:
+        raise
+    except CORRUPT as error:
+        raise CorruptSample(f"[{index}]: {error}") from error
 
 
 class TrainingStream(Dataset[Any]):
-    """Samples of several sources in given proportions, for ever.
+    """An endless weighted mix of sources.
 
-    Its n-th sample is a pure function of the seed and n: neither the number of GPUs nor of workers nor a
-    restart changes the stream. A corrupt sample is named, counted and replaced, again by seed and n alone.
-    Clips of different lengths cannot be stacked: of each ``block`` of positions all have one length.
-    ``distinct``: after so many samples the stream begins again; None: never.
+    Sample n is a pure function of the seed and n, whatever the GPUs, workers or restarts; so is the
+    replacement of a corrupt sample. All clips in a ``block`` of positions have one length, so that they can
+    be stacked. The stream repeats after ``distinct`` samples, unless that is None.
     """
 
     def __init__(
@@ -147,11 +158,11 @@ class StreamSampler(Sampler[int]):
 
 @dataclass(frozen=True, kw_only=True)
 class Window:
-    """Which frames of a recording make a clip, and how often each scene comes."""
+    """How clips are sampled from recordings."""
 
     num_frames: int
-    strides: Sequence[int]  # every how many frames of the recording: one is drawn of those that fit into it
-    scene_balance: float | int  # 0: each scene as often; 1: each recording; between: scene size ** balance
+    strides: Sequence[int]  # in frames; one is drawn among those that fit into the recording
+    scene_balance: float | int  # scenes are drawn by size ** balance: 0 evenly, 1 by their recordings
 
     def __post_init__(self) -> None:
         if self.num_frames < 1 or not self.strides or min(self.strides) < 1:
@@ -163,7 +174,7 @@ class Window:
 
 @dataclass(frozen=True, kw_only=True)
 class Pairing:
-    """How posed pairs of views become clips of two frames, and how often each scene comes."""
+    """How clips of two frames are sampled from posed pairs."""
 
     num_points: int
     negative_share: float | int  # of clips whose views show different scenes: no point has a match
@@ -208,8 +219,7 @@ class RecordingSource(Source):
 
 
 def sample_frames(length: int, window: Window, rng: np.random.Generator) -> list[int]:
-    """The frames of one clip of a recording with so many; one that is too short is played back and forth: 0 1
-    2 1 0 1. Raises ValueError if it has none."""
+    """The frames of one clip; a recording that is too short is played back and forth: 0 1 2 1 0 1."""
     if length < 1:
         raise ValueError(f"a recording of {length} frames")
     fitting = [stride for stride in window.strides if (window.num_frames - 1) * stride < length] or [1]
@@ -221,8 +231,7 @@ def sample_frames(length: int, window: Window, rng: np.random.Generator) -> list
 
 
 class PairSource(Source):
-    """Posed pairs as clips of two frames: a scene is drawn, a pair of it, and points where depth is known;
-    with probability ``negative_share`` the second view is one of another scene."""
+    """Posed pairs as clips of two frames: draws a scene, one of its pairs, and points with known depth."""
 
     num_frames = 2
 
@@ -245,8 +254,7 @@ class PairSource(Source):
 
 
 class Scenes:
-    """Draws a scene by ``size ** balance``, then any item of it; kept as a few arrays of numbers, so that
-    millions of items cost each worker next to nothing."""
+    """Draws a scene by ``size ** balance``, then one of its items. Takes 4 bytes per item and worker."""
 
     def __init__(self, labels: Iterable[str], balance: float | int) -> None:
         numbers: dict[str, int] = {}
@@ -262,16 +270,15 @@ class Scenes:
         return len(self.start) - 1
 
     def draw(self, rng: np.random.Generator) -> int:
-        """One item."""
         return self._item(self._scene(rng.random() * self.cumulative[-1]), rng)
 
     def draw_two(self, rng: np.random.Generator) -> tuple[int, int]:
-        """Two items of different scenes, of which there must be two."""
+        """Two items of different scenes."""
         first = self._scene(rng.random() * self.cumulative[-1])
         low, high = self.cumulative[first], self.cumulative[first + 1]
         weight = rng.random() * (self.cumulative[-1] - (high - low))  # along the scenes without the first one
         second = self._scene(weight + (high - low) * (weight >= low))
-        second += second == first  # where rounding hits the seam
+        second += second == first  # only by rounding
         return self._item(first, rng), self._item(second % len(self), rng)
 
     def _scene(self, weight: float) -> int:
@@ -281,17 +288,6 @@ class Scenes:
         return int(self.items[rng.integers(self.start[scene], self.start[scene + 1])])
 
 
-@contextmanager
-def reading_sample(index: int) -> Iterator[None]:
-    """Turn read errors into CorruptSample with this index."""
-    try:
-        yield
-    except NoUsablePoints:
-        raise
-    except CORRUPT as error:
-        raise CorruptSample(index, error) from error
-
-
 def as_source(dataset: FiniteDataset | Source, window: Window, pairing: Pairing) -> Source:
     """The source that draws clips from a data set of any kind."""
     if isinstance(dataset, Source):
@@ -299,17 +295,6 @@ def as_source(dataset: FiniteDataset | Source, window: Window, pairing: Pairing)
     if isinstance(dataset, Pairs):
         return PairSource(dataset, pairing)
     return RecordingSource(dataset, window) if isinstance(dataset, Recordings) else ClipSource(dataset)
-
-
-class CorruptSample(ValueError):
-    """A sample that cannot be read: which one of its data set, and why."""
-
-    def __init__(self, index: int, reason: Exception) -> None:
-        super().__init__(index, reason)
-        self.index, self.reason = index, reason
-
-    def __str__(self) -> str:
-        return f"[{self.index}]: {self.reason}"
 
 
 class Faults:

@@ -1,4 +1,4 @@
-"""Posed pairs with depth as clips of two frames: where view 1 shows the points of view 0, if it does."""
+"""Posed pairs with depth as clips of two frames: where view 1 shows the points of view 0."""
 
 from collections.abc import Callable
 from dataclasses import dataclass
@@ -18,11 +18,8 @@ SAME_DEPTH = 0.05  # RoMa's: depths that differ by no more than this share are o
 
 @dataclass(frozen=True, kw_only=True)
 class Transfer:
-    """What view 1 shows of N points of view 0.
-
-    Of any other point nothing is known: it has no depth at either end, lies at a depth edge,
-    or view 1 sees a surface behind it, which contradicts its own depth.
-    """
+    """N points of view 0 in view 1. A point in none of the masks is unlabelled: it lacks depth in a view,
+    lies at a depth edge, or view 1 shows a surface behind it."""
 
     xy: Float[Tensor, "N 2"]  # px in view 1, float64; 0 unless visible or hidden
     visible: Bool[Tensor, " N"]
@@ -31,28 +28,28 @@ class Transfer:
 
 
 def warp_by_depth(pair: PairSample, xy: Float[Tensor, "N 2"], tolerance: float) -> Transfer:
-    """Project points (px) of view 0 into view 1 by depth and pose, and compare with the depth that is there.
+    """Project points (px) of view 0 into view 1 by depth and pose, and test them against its depth.
 
     Depth is interpolated as inverse depth, which is exact on planes, among pixels that differ by no more
     than the tolerance (a share). Scaling depth and translation alike changes nothing.
     """
     depth0, depth1 = _unpadded(pair.depth0, pair.size0), _unpadded(pair.depth1, pair.size1)
     xy = xy.double()
-    start = sample_depth(depth0, xy)
-    usable = start.smooth(tolerance)
-    points = unproject(xy, torch.where(usable, start.depth, 1.0), pair.intrinsics0.double())
-    places, ahead = project(rigid_transform(pair.pose_0to1.double(), points), pair.intrinsics1.double())
+    source = sample_depth(depth0, xy)
+    usable = source.smooth(tolerance)
+    points = unproject(xy, torch.where(usable, source.depth, 1.0), pair.intrinsics0.double())
+    xy1, z = project(rigid_transform(pair.pose_0to1.double(), points), pair.intrinsics1.double())
     height, width = depth1.shape
-    stored = places.float()  # as tracks are: just before the border, this may round onto it
-    inside = (ahead > 0) & (stored >= 0).all(-1) & (stored < stored.new_tensor([width, height])).all(-1)
-    places = torch.where(inside[:, None], places, 0.5)  # somewhere to read
-    there = sample_depth(depth1, places)
-    ahead = torch.where(inside, ahead, 1.0)
-    same = (ahead <= there.depth * (1 + tolerance)) & (ahead >= there.depth * (1 - tolerance))
-    visible = usable & inside & there.smooth(tolerance) & same
-    hidden = usable & inside & there.known & (ahead > there.largest * (1 + tolerance)) & ~visible
+    stored = xy1.float()  # tracks are float32, which may round a position onto the border
+    inside = (z > 0) & (stored >= 0).all(-1) & (stored < stored.new_tensor([width, height])).all(-1)
+    xy1 = torch.where(inside[:, None], xy1, 0.5)  # any valid position
+    target = sample_depth(depth1, xy1)
+    z = torch.where(inside, z, 1.0)
+    same = (z <= target.depth * (1 + tolerance)) & (z >= target.depth * (1 - tolerance))
+    visible = usable & inside & target.smooth(tolerance) & same
+    hidden = usable & inside & target.known & (z > target.largest * (1 + tolerance)) & ~visible
     return Transfer(
-        xy=torch.where((visible | hidden)[:, None], places, 0.0),
+        xy=torch.where((visible | hidden)[:, None], xy1, 0.0),
         visible=visible,
         hidden=hidden,
         outside=usable & ~inside,
@@ -62,8 +59,8 @@ def warp_by_depth(pair: PairSample, xy: Float[Tensor, "N 2"], tolerance: float) 
 def supervised_clip(pair: PairSample, xy: Float[Tensor, "N 2"], *, dense: bool) -> VideoSample:
     """The pair as two frames, with N queries at ``xy`` (px) in the first; ``dense`` adds flow for all pixels.
 
-    In frame 1 hidden points are located but not visible, points outside are not visible and nowhere, and all
-    others that are not visible have no label. Raises ValueError if a query lies outside of view 0.
+    In frame 1 occluded points keep their position, points outside have none. Raises ValueError if a query
+    lies outside of view 0.
     """
     height, width = pair.size0.tolist()
     if not ((xy >= 0).all() and (xy < xy.new_tensor([width, height])).all()):
@@ -72,20 +69,19 @@ def supervised_clip(pair: PairSample, xy: Float[Tensor, "N 2"], *, dense: bool) 
 
 
 def negative_clip(pair: PairSample, xy: Float[Tensor, "N 2"], *, dense: bool) -> VideoSample:
-    """Two views of different scenes as two frames: nothing of the first that has a depth is in the second.
-    Elsewhere nothing is known, as one sky is like another."""
+    """Views of two scenes as two frames. Points without depth stay unlabelled: all skies look alike."""
 
-    def nowhere(xy: Tensor) -> Transfer:
+    def no_match(xy: Tensor) -> Transfer:
         column, row = xy.long().unbind(-1)
         never = torch.zeros(len(xy), dtype=torch.bool)
         outside = pair.depth0[row, column] > 0
         return Transfer(xy=torch.zeros_like(xy), visible=never, hidden=never, outside=outside)
 
-    return _clip(pair, xy, nowhere, dense=dense)
+    return _clip(pair, xy, no_match, dense=dense)
 
 
 def query_points(pair: PairSample, num_points: int, rng: np.random.Generator) -> Float[Tensor, "N 2"]:
-    """Random places (px) in view 0 where depth is known and smooth. Raises NoUsablePoints if none is."""
+    """Random positions (px) in view 0 where depth is known and smooth. Raises NoUsablePoints if none is."""
     depth = _unpadded(pair.depth0, pair.size0)
     corners = torch.stack([depth[:-1, :-1], depth[:-1, 1:], depth[1:, :-1], depth[1:, 1:]])  # 4 H-1 W-1
     smallest, largest = corners.amin(0), corners.amax(0)
@@ -105,7 +101,7 @@ def _unpadded(depth: Float[Tensor, "H W"], size: Tensor) -> Float[Tensor, "h w"]
 def _clip(
     pair: PairSample, xy: Float[Tensor, "N 2"], find: Callable[[Tensor], Transfer], *, dense: bool
 ) -> VideoSample:
-    """Two frames: all is known of the points in the first, and what ``find`` says of them in the second."""
+    """Two frames: the points are visible in the first, and ``find`` labels them in the second."""
     found, known = find(xy), torch.ones(len(xy), dtype=torch.bool)
     located = found.visible | found.hidden
     return VideoSample(
@@ -121,7 +117,7 @@ def _clip(
 
 
 def _dense_flow(pair: PairSample, find: Callable[[Tensor], Transfer]) -> DenseFlow:
-    """Of every pixel of view 0: in frame 0 nothing moves, and of padding nothing is known."""
+    """The flow of every pixel of view 0: zero in frame 0, and unlabelled in the padding."""
     height, width = pair.size0.tolist()
     steps = [torch.arange(side, dtype=torch.float64) + 0.5 for side in (height, width)]
     centres = torch.cartesian_prod(*steps).flip(-1)  # P 2, row by row

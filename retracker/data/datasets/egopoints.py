@@ -27,12 +27,11 @@ class EgoPoints(FrameFolders):
         super().__init__("egopoints", storage, clips)
 
     def stored(self, path: str) -> Stored:
-        """Positions and the five masks."""
         tracks, *masks = self.storage.arrays(path, ("trajs_2d", *MASKS))
         return Stored(tracks=tracks, masks=dict(zip(MASKS, masks, strict=True)))
 
     def meaning(self, masks: dict[str, np.ndarray]) -> Meaning:
         """A point out of view or occluded is known to be hidden; out of view, its position is not known."""
-        valid, seen, known, outside, occluded = (to_bool(masks[name]) for name in MASKS)
+        valid, visible, known, outside, occluded = (to_bool(masks[name]) for name in MASKS)
         hidden = outside | occluded
-        return Meaning(visible=seen & known & ~hidden, labelled=known | hidden, located=valid & ~outside)
+        return Meaning(visible=visible & known & ~hidden, labelled=known | hidden, located=valid & ~outside)

@@ -24,17 +24,45 @@ from retracker.data.storage import Storage
 from retracker.media.depth import read_pfm
 from retracker.types import VideoSample
 
-FRAMES = ("frames_cleanpass_webp", "frames_cleanpass")  # the first that is there
+FRAMES = ("frames_cleanpass_webp", "frames_cleanpass")  # the first that exists
 FRAME = re.compile(r"\d+\.(webp|png)")
 TRAJECTORY = re.compile(r"trajs_at_(\d+)\.npz")
 TRAJECTORY_FRAMES = 8
-RETURNS_WITHIN = 0.5  # px: a point that flow there and back brings so close is visible in both frames
-LEAVES_BEYOND = 1.0  # px: one that comes back no closer than this hit something else; in between: unknown
+VISIBLE_ERROR = 0.5  # px of forward-backward error up to which a point is visible in both frames
+OCCLUDED_ERROR = 1.0  # px from which it is occluded; in between it is unlabelled
 MAX_FLOW = 1000.0  # px: where a renderer divided by a depth near 0
 SMOOTH = 1.0  # px: flows of the four pixels around a point that differ by more are of two motions
 
 
-class FlyingThings(Recordings):
+class Sequences(Recordings):
+    """What both readers share; a clip is a folder such as ``TRAIN/A/0000/left``."""
+
+    clips: list[str]
+
+    def __init__(self, root: str, cache: DiskCache | None) -> None:
+        self.storage = Storage(root, cache)
+        found = [name for name in FRAMES if self.storage.exists(name)]
+        if not found:
+            raise ValueError(f"{self.storage.where('')}: has neither {' nor '.join(FRAMES)}")
+        self.images = found[0]
+
+    def __len__(self) -> int:
+        return len(self.clips)
+
+    def scene(self, index: int) -> str:
+        """The sequence, whichever side."""
+        return str(PurePosixPath(self.clips[index]).parent)
+
+    def sequences(self, folder: str, split: str) -> list[str]:
+        parts = [f"{split}/{part}" for part in self.storage.names(f"{folder}/{split}")]
+        return [f"{part}/{name}" for part in parts for name in self.storage.names(f"{folder}/{part}")]
+
+    def frame_paths(self, index: int) -> list[str]:
+        folder = f"{self.images}/{self.clips[index]}"
+        return [f"{folder}/{name}" for name in self.storage.names(folder) if FRAME.fullmatch(name)]
+
+
+class FlyingThings(Sequences):
     """FlyingThings++: 8 frames from one of three starts, with every point that is visible in all of them.
 
     ``trajs`` (8,N,2) are pixel indices in float16. They are exact in the first frame (whole numbers); after
@@ -44,33 +72,25 @@ class FlyingThings(Recordings):
     """
 
     def __init__(self, root: str, split: str, sides: Sequence[str], cache: DiskCache | None = None) -> None:
-        self.storage = Storage(root, cache)
-        self.images = _frames_folder(self.storage)
-        self.clips = [
+        super().__init__(root, cache)
+        files = [
             (f"{sequence}/{side}", int(match[1]))
-            for sequence in _sequences(self.storage, "trajs_ad", split)
+            for sequence in self.sequences("trajs_ad", split)
             for side in sides
             for name in self.storage.names(f"trajs_ad/{sequence}/{side}")
             if (match := TRAJECTORY.fullmatch(name))
         ]
-        if not self.clips:
-            raise ValueError(
-                f"{root}: has no trajs_ad/{split}/<A>/<0000>/<{'|'.join(sides)}>/trajs_at_<0>.npz"
-            )
-
-    def __len__(self) -> int:
-        return len(self.clips)
+        if not files:
+            expected = f"trajs_ad/{split}/<A>/<0000>/<{'|'.join(sides)}>/trajs_at_<0>.npz"
+            raise ValueError(f"{root}: has no {expected}")
+        self.clips, self.starts = map(list, zip(*files, strict=True))
 
     def num_frames(self, index: int) -> int:  # noqa: ARG002
         return TRAJECTORY_FRAMES
 
-    def scene(self, index: int) -> str:
-        """The sequence, whichever side and start."""
-        return str(PurePosixPath(self.clips[index][0]).parent)
-
     def read(self, index: int, frames: Sequence[int]) -> VideoSample:
-        folder, start = self.clips[index]
-        paths = _frame_paths(self.storage, f"{self.images}/{folder}")[start : start + TRAJECTORY_FRAMES]
+        folder, start = self.clips[index], self.starts[index]
+        paths = self.frame_paths(index)[start : start + TRAJECTORY_FRAMES]
         if len(paths) != TRAJECTORY_FRAMES:
             raise ValueError(
                 f"{self.storage.where(f'{self.images}/{folder}')}: expected {TRAJECTORY_FRAMES} frames from "
@@ -81,15 +101,12 @@ class FlyingThings(Recordings):
         if not trajectories.size:
             raise NoUsablePoints(f"{self.storage.where(path)}: holds no trajectory")
         tracks = torch.tensor(trajectories[list(frames)]).float() + 0.5
-        return labelled_clip(
-            self.storage.video([paths[t] for t in frames]),
-            tracks,
-            torch.ones(tracks.shape[:2], dtype=torch.bool),
-            name=f"flyingthings/{folder}/{start}",
-        )
+        video = self.storage.video([paths[t] for t in frames])
+        visible = torch.ones(tracks.shape[:2], dtype=torch.bool)
+        return labelled_clip(video, tracks, visible, name=f"flyingthings/{folder}/{start}")
 
 
-class FlyingThingsFlow(Recordings):
+class FlyingThingsFlow(Sequences):
     """Whole sequences (10 frames), with tracks chained from the flow to both ends, while it is consistent.
 
     Points start on a grid of every ``spacing``-th pixel in every ``every``-th frame. Where a chain ends
@@ -108,31 +125,22 @@ class FlyingThingsFlow(Recordings):
     ) -> None:
         if spacing < 1 or every < 1:
             raise ValueError(f"{root}: spacing and every must be at least 1, got {spacing} and {every}")
-        self.storage, self.spacing, self.every = Storage(root, cache), spacing, every
-        self.images = _frames_folder(self.storage)
+        super().__init__(root, cache)
+        self.spacing, self.every = spacing, every
         self.clips = [
             f"{sequence}/{side}"
-            for sequence in _sequences(self.storage, self.images, split)
+            for sequence in self.sequences(self.images, split)
             for side in self.storage.names(f"{self.images}/{sequence}")
             if side in sides
         ]
         if not self.clips:
             raise ValueError(f"{root}: has no {self.images}/{split}/<A>/<0000>/<{'|'.join(sides)}>")
 
-    def __len__(self) -> int:
-        return len(self.clips)
-
     def num_frames(self, index: int) -> int:
-        return len(_frame_paths(self.storage, f"{self.images}/{self.clips[index]}"))
-
-    def scene(self, index: int) -> str:
-        """The sequence, whichever side."""
-        return str(PurePosixPath(self.clips[index]).parent)
+        return len(self.frame_paths(index))
 
     def read(self, index: int, frames: Sequence[int]) -> VideoSample:
-        """The given frames. Raises ValueError where flow, objects and images differ in size."""
-        folder = self.clips[index]
-        paths = _frame_paths(self.storage, f"{self.images}/{folder}")
+        folder, paths = self.clips[index], self.frame_paths(index)
         video = self.storage.video([paths[t] for t in frames])
         numbers = [PurePosixPath(path).stem for path in paths]  # 0006 ... 0015
         sequence, side = folder.rsplit("/", 1)
@@ -156,14 +164,8 @@ class FlyingThingsFlow(Recordings):
         xy, birth = np.tile(points, (len(starts), 1)), np.repeat(starts, len(points))
         tracks, masks = chain_flow(forward, backward, objects, xy, birth)
         visible, labelled, located = torch.from_numpy(masks[:, list(frames)])
-        return labelled_clip(
-            video,
-            torch.from_numpy(tracks[list(frames)]),
-            visible,
-            labelled=labelled,
-            located=located,
-            name=f"flyingthings_flow/{folder}",
-        )
+        window, name = torch.from_numpy(tracks[list(frames)]), f"flyingthings_flow/{folder}"
+        return labelled_clip(video, window, visible, labelled=labelled, located=located, name=name)
 
 
 def read_trajectories(path: Path) -> Float16[np.ndarray, "T N 2"]:
@@ -179,7 +181,7 @@ def read_trajectories(path: Path) -> Float16[np.ndarray, "T N 2"]:
 
 
 def read_flow(path: Path) -> Float32[np.ndarray, "H W 2"]:
-    """Flow is a colour image whose third channel says nothing."""
+    """Flow is stored as a colour image with an unused third channel."""
     image = read_pfm(path)
     if image.ndim != 3:
         raise ValueError(f"{path}: expected flow (a colour image), got a grey one")
@@ -192,27 +194,6 @@ def read_objects(path: Path) -> Int32[np.ndarray, "H W"]:
     if image.ndim != 2 or not (np.abs(image) < 2**24).all():  # False for nan
         raise ValueError(f"{path}: expected object indices (a grey image of whole numbers)")
     return image.astype(np.int32)
-
-
-def _frames_folder(storage: Storage) -> str:
-    found = [name for name in FRAMES if storage.exists(name)]
-    if not found:
-        raise ValueError(f"{storage.where('')}: has neither {' nor '.join(FRAMES)}")
-    return found[0]
-
-
-def _sequences(storage: Storage, folder: str, split: str) -> list[str]:
-    """Such as TRAIN/A/0000."""
-    return [
-        f"{split}/{part}/{name}"
-        for part in storage.names(f"{folder}/{split}")
-        for name in storage.names(f"{folder}/{split}/{part}")
-    ]
-
-
-def _frame_paths(storage: Storage, folder: str) -> list[str]:
-    """The frames in a folder, in order; nothing else that lies there."""
-    return [f"{folder}/{name}" for name in storage.names(folder) if FRAME.fullmatch(name)]
 
 
 def chain_flow(
@@ -237,9 +218,9 @@ def chain_flow(
     back = [(t + 1, t, backward[t], forward[t]) for t in reversed(range(num_frames - 1))]
     for now, then, flow, return_flow in [*ahead, *back]:
         # Away from the frame of birth, and visible points only: behind an occlusion all is unknown.
-        going = masks[0, now] & ((then > birth) if then > now else (then < birth))
-        found = _step(tracks[now, going], flow, return_flow, objects[now], objects[then])
-        tracks[then, going], masks[:, then, going] = found
+        active = masks[0, now] & ((then > birth) if then > now else (then < birth))
+        found = _step(tracks[now, active], flow, return_flow, objects[now], objects[then])
+        tracks[then, active], masks[:, then, active] = found
     return tracks, masks
 
 
@@ -253,20 +234,20 @@ def _step(
     """Where visible points are one frame on, and whether each is visible, labelled and located there."""
     own = objects.reshape(-1)[corners(xy, objects.shape)[0]]  # 4 N
     motion, smooth = interpolate(flow, xy)
-    sure = smooth & (own == own[0]).all(0)
-    moved = np.where(sure[:, None], xy + motion, 0)
+    reliable = smooth & (own == own[0]).all(0)
+    moved = np.where(reliable[:, None], xy + motion, 0)
     inside = ((moved >= 0) & (moved < objects.shape[::-1])).all(-1)
     same = next_objects.reshape(-1)[corners(moved, objects.shape)[0]] == own[0]  # 4 N
-    gap = np.linalg.norm(motion + interpolate(return_flow, moved)[0], axis=-1)
-    visible = same.all(0) & (gap < RETURNS_WITHIN)
-    hidden = ~same.any(0) | (same.all(0) & (gap > LEAVES_BEYOND))
-    return moved, sure & np.stack([inside & visible, ~inside | visible | hidden, sure])
+    error = np.linalg.norm(motion + interpolate(return_flow, moved)[0], axis=-1)
+    visible = same.all(0) & (error < VISIBLE_ERROR)
+    hidden = ~same.any(0) | (same.all(0) & (error > OCCLUDED_ERROR))
+    return moved, reliable & np.stack([inside & visible, ~inside | visible | hidden, reliable])
 
 
 def interpolate(
     flow: Float32[np.ndarray, "H W 2"], xy: Float32[np.ndarray, "N 2"]
 ) -> tuple[Float32[np.ndarray, "N 2"], Bool[np.ndarray, " N"]]:
-    """Flow at the points, and whether all pixels that it is made of move alike and not absurdly far."""
+    """Flow at the points, and whether the four pixels around each have a similar, plausible flow."""
     index, weight = corners(xy, flow.shape[:2])
     four = flow.reshape(-1, 2)[index]  # 4 N 2
     with np.errstate(invalid="ignore"):  # inf - inf
@@ -279,7 +260,7 @@ def corners(
 ) -> tuple[Int[np.ndarray, "4 N"], Float32[np.ndarray, "4 N"]]:
     """The four pixels whose centres enclose each point, as indices of the flattened image, and their weights.
 
-    ``xy`` is in raster px. The border repeats beyond an image; a pixel of no weight gives way to another.
+    ``xy`` is in raster px. The border repeats beyond an image; a neighbour of weight 0 is not used.
     """
     limit = np.array(size[::-1]) - 1
     corner = np.clip(xy - 0.5, 0, limit)

@@ -21,7 +21,7 @@ VIDEOS = (".mp4", ".m4v", ".mov", ".avi", ".mkv", ".webm", ".mpg", ".mpeg", ".ts
 ARCHIVES = (".tar.gz", ".tgz", ".tar", ".zip")
 DEPTH = 3  # folders between the place that is searched and a recording: a split, a chunk, an archive's name
 SUFFIX = re.compile(r"\.[a-zA-Z]\w{0,4}$")  # of a file; folders may have dates in their names
-LISTINGS = 16  # at once: a network file system answers many as fast as one
+LISTINGS = 16  # in parallel: a network file system answers many as fast as one
 
 
 @dataclass(frozen=True)
@@ -38,7 +38,7 @@ class Stored:
     """Labels as stored, frames first; they may be memory-mapped."""
 
     tracks: np.ndarray  # T N 2, raster px, any float
-    masks: dict[str, np.ndarray]  # T N each, any number
+    masks: dict[str, np.ndarray]  # T N each, of any numeric type
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -51,7 +51,7 @@ class Meaning:
 
 
 class FrameFolders(Recordings, ABC):
-    """Recordings with labels in a file each. Of a window only its own frames and labels are read.
+    """Recordings with labels in a file each. Only the requested frames and their labels are read.
 
     Reading raises ValueError if labels and frames differ in number, or arrays in shape.
     """
@@ -61,7 +61,7 @@ class FrameFolders(Recordings, ABC):
 
     @abstractmethod
     def stored(self, path: str) -> Stored:
-        """The labels in a file, whole."""
+        """The labels of all frames, from their file."""
 
     def meaning(self, masks: dict[str, np.ndarray]) -> Meaning:
         """Convert the stored masks of a window; by default they are named as the fields of ``Meaning``."""
@@ -94,11 +94,7 @@ class FrameFolders(Recordings, ABC):
         images = [f"{clip.images}/{name}" for name in frame_names(self.storage, clip.images)]
         stored, where = self.stored(clip.labels), self.storage.where(clip.labels)
         arrays, shape = {"tracks": stored.tracks} | stored.masks, stored.tracks.shape
-        fits = (
-            len(shape) == 3
-            and shape[2] == 2
-            and {mask.shape for mask in stored.masks.values()} == {shape[:2]}
-        )
+        fits = shape[2:] == (2,) and {mask.shape for mask in stored.masks.values()} == {shape[:2]}
         if not fits or any(array.dtype.kind not in "biuf" for array in arrays.values()):
             found = ", ".join(f"{name} {array.shape} of {array.dtype}" for name, array in arrays.items())
             expected = "tracks of (frames, points, 2) and masks of (frames, points), all numbers"
@@ -113,9 +109,9 @@ class FrameFolders(Recordings, ABC):
 def find_clips(
     storage: Storage, top: str, as_clip: Callable[[str, tuple[str, ...]], Clip | None], expected: str
 ) -> list[Clip]:
-    """The recordings in ``top`` and the folders below it: what ``as_clip`` makes of a folder and its names.
+    """The recordings in ``top`` and the folders below it: ``as_clip`` gets each folder and its listing.
 
-    Other folders are passed over. Raises ValueError, naming what was ``expected``, if nothing is found.
+    Raises ValueError, naming what was ``expected``, if nothing is found.
     """
     clips, folders = [], [top]
     with ThreadPoolExecutor(LISTINGS) as pool:
@@ -139,10 +135,10 @@ def beside(images: str, *labels: str) -> Callable[[str, tuple[str, ...]], Clip |
     """For ``find_clips``: matches a folder ``images`` next to the first existing file of ``labels``."""
 
     def as_clip(folder: str, names: tuple[str, ...]) -> Clip | None:
-        there = [label for label in labels if label in names]
-        if images not in names or not there:
+        found = [label for label in labels if label in names]
+        if images not in names or not found:
             return None
-        return Clip(folder, f"{folder}/{images}".lstrip("/"), f"{folder}/{there[0]}".lstrip("/"))
+        return Clip(folder, f"{folder}/{images}".lstrip("/"), f"{folder}/{found[0]}".lstrip("/"))
 
     return as_clip
 
@@ -159,5 +155,5 @@ def may_be_folder(name: str) -> bool:
 
 
 def to_bool(mask: Shaped[np.ndarray, "T N"]) -> Bool[np.ndarray, "T N"]:
-    """A mask of bool, whatever number it is stored as."""
+    """A boolean mask from one of any numeric type."""
     return mask > 0.5

@@ -70,7 +70,7 @@ class KEpic(FrameFolders):
         <root>/<split>/<seq>/rgbs/*.jpg
         <root>/<split>/<seq>/annot.npz             trajs_2d (T,N,2), visibs and valids (T,N)
 
-    Coordinates are taken as raster pixels, as those of all sets that Kubric renders: no evidence was found.
+    Coordinates are taken as raster pixels, like those of all sets that Kubric renders; this is not verified.
     """
 
     def __init__(self, root: str, split: str, cache: DiskCache | None = None) -> None:

@@ -1,8 +1,8 @@
-"""MegaDepth and ScanNet++: posed pairs whose views and cameras are in index files, one of each scene.
+"""MegaDepth and ScanNet++: posed pairs whose views and cameras are in index files, one per scene.
 
 MegaDepth with the pair index of LoFTR (also ELoFTR, XFeat, ReTracker) or of DKM and RoMa:
 
-    <root>/index/trainvaltest_list/train_list.txt              0001_0.1_0.3, ... one a line
+    <root>/index/trainvaltest_list/train_list.txt              0001_0.1_0.3, ... one per line
     <root>/index/scene_info_0.1_0.7/0001_0.1_0.3.npz
     <root>/train/Undistorted_SfM/0001/images/<name>.jpg        undistorted by D2-Net's script
     <root>/train/phoenix/S6/zl548/MegaDepth_v1/0001/dense0/depths/<name>.h5
@@ -14,7 +14,7 @@ An index file is a pickle of one kind or another (see safe_pickle.py), of n view
     D2-Net  .npz   the same, but overlap_matrix and scale_ratio_matrix [n, n]; much more that is not read
 
 Intrinsics are those of the image as it is stored, in raster pixels (COLMAP's); poses are world -> camera;
-paths lie below ``dataset_name`` where a file has one. A view without a path (None) is of no use.
+paths lie below ``dataset_name`` where a file has one. Views without a path (None) are skipped.
 """
 
 import gc
@@ -28,15 +28,13 @@ from typing import Any
 
 import numpy as np
 import torch
-from jaxtyping import Float32
 
 from retracker.data import safe_pickle
 from retracker.data.cache import DiskCache
-from retracker.data.recordings import Pairs, PosedView, read_depth_to_fit, read_image_to_fit, read_size
-from retracker.data.safe_pickle import reason_of
+from retracker.data.recordings import Pairs, PosedView, evenly_spaced, read_depth, read_size, read_view
+from retracker.data.safe_pickle import parsing
 from retracker.data.storage import Storage
 from retracker.geometry.camera import scale_intrinsics
-from retracker.media.depth import MILLIMETRE, read_depth_h5, read_depth_png
 
 OVERLAP_BIN = re.compile(r"_\d\.\d+_\d\.\d+$")  # LoFTR splits a scene: 0015_0.1_0.3, 0015_0.3_0.5
 D2_NET_PARTS = ("image_paths", "depth_paths", "intrinsics", "poses", "overlap_matrix", "scale_ratio_matrix")
@@ -47,11 +45,11 @@ class IndexFiles:
     """Which index files of a data set are used, and which of their pairs."""
 
     folder: str  # below the root
-    scenes: str | None  # a text file that names them, one a line; None: all in the folder
+    scenes: str | None  # a text file that names them, one per line; None: all in the folder
     without: Sequence[str]  # scenes that are left out, in all their overlap bins
     min_overlap: float | int
     max_overlap: float | int
-    max_pairs: int | None  # of one file, spread evenly over it; None: all
+    max_pairs: int | None  # per file, evenly spaced; None: all
 
     def __post_init__(self) -> None:
         if not self.min_overlap <= self.max_overlap or (self.max_pairs is not None and self.max_pairs < 1):
@@ -59,9 +57,9 @@ class IndexFiles:
                 f"index: expected min_overlap <= max_overlap and max_pairs of at least 1, "
                 f"got {self.min_overlap}, {self.max_overlap} and {self.max_pairs}"
             )
-        # As a number, 0015 is another scene, and would be trained on.
-        words = not isinstance(self.without, str) and isinstance(self.without, Sequence)
-        if not words or not all(isinstance(scene, str) for scene in self.without):
+        # yaml reads an unquoted 0015 as a number, and the scene would be trained on.
+        is_list = not isinstance(self.without, str) and isinstance(self.without, Sequence)
+        if not is_list or not all(isinstance(scene, str) for scene in self.without):
             raise ValueError(f"index.without: expected a list of names in quotes, got {self.without!r}")
 
 
@@ -83,8 +81,8 @@ class IndexedPairs(Pairs):
     Raises ValueError if no pair is left.
     """
 
-    label = ""  # of the data set
-    cached_as = "pair infos"
+    label = ""  # names the data set in its samples
+    cached_as = "pair infos"  # tells its index from others in the cache
 
     def __init__(
         self, root: str, images: str, index: IndexFiles, size: int, cache: DiskCache | None = None
@@ -111,7 +109,7 @@ class IndexedPairs(Pairs):
         return read_pair_infos(path, index)
 
     def _read_scenes(self, files: Sequence[str], index: IndexFiles) -> list[SceneInfo]:
-        """Unpickling is what takes long: the cache keeps what was read, as one array of bytes."""
+        """Unpickling is slow, so the cache keeps each result, packed into one array of bytes."""
 
         def packed(path: Path) -> np.ndarray:
             buffer = io.BytesIO()
@@ -119,7 +117,7 @@ class IndexedPairs(Pairs):
             return np.frombuffer(buffer.getvalue(), np.uint8)
 
         label = f"{self.cached_as} {index.min_overlap} {index.max_overlap} {index.max_pairs}"
-        # An index is millions of small objects without cycles: looking for them takes 40 % of the time.
+        # An index is millions of small objects without cycles: collecting garbage takes 40 % of the time.
         collects = gc.isenabled()
         gc.disable()
         try:
@@ -145,30 +143,24 @@ class IndexedPairs(Pairs):
         return self.posed(number, *self.paths(number))
 
     def paths(self, view: int | np.integer) -> tuple[str, str]:
-        """Where the image and the depth of a view lie below the root."""
+        """The paths of a view's image and depth, relative to the root."""
         stored = (self.images[view], self.depths[view])
         image, depth = (str(PurePosixPath(self.folder, path.decode())) for path in stored)
         return image, depth
 
     def posed(self, view: int | np.integer, image_path: str, depth_path: str) -> PosedView:
-        """A view from its files, with the camera that the index has for it."""
-        image = read_image_to_fit(self.storage, image_path, self.size)
-        intrinsics = scale_intrinsics(
-            torch.from_numpy(self.intrinsics[view]), read_size(self.storage, image_path), image.shape[:2]
-        )
-        return PosedView(
-            image=image,
-            depth=read_depth_to_fit(self.storage, depth_path, read_depth, *image.shape[:2]),
-            intrinsics=intrinsics,
-            pose=torch.from_numpy(self.poses[view]),
-        )
+        """A view from these files, with its camera from the index."""
+        image, depth = read_view(self.storage, image_path, depth_path, self.size)
+        camera, pose = torch.from_numpy(self.intrinsics[view]), torch.from_numpy(self.poses[view])
+        intrinsics = scale_intrinsics(camera, read_size(self.storage, image_path), depth.shape)
+        return PosedView(image=image, depth=depth, intrinsics=intrinsics, pose=pose)
 
 
 class MegaDepth(IndexedPairs):
     """Pairs of MegaDepth. The unit of depth and poses is each scene's own.
 
-    Where an undistorted image is missing, MegaDepth's own (``dense0/imgs``) is taken if it is as large as
-    the depth map, for which the intrinsics hold; else ValueError.
+    A missing undistorted image is replaced by MegaDepth's own (``dense0/imgs``), which must be as large as
+    the depth map, or the intrinsics would not hold.
     """
 
     label = "megadepth"
@@ -235,37 +227,31 @@ class ScanNetPP(IndexedPairs):
     label = "scannetpp"
 
 
-def read_depth(path: Path) -> Float32[np.ndarray, "H W"]:
-    """Depth in the unit of the poses: .h5 as it stands, .png in millimetres."""
-    return read_depth_png(path, MILLIMETRE) if path.suffix == ".png" else read_depth_h5(path, "depth")
-
-
 def _index_files(storage: Storage, index: IndexFiles) -> list[str]:
-    """Those that the list names (with or without a suffix), or all of the folder."""
-    there = {
+    """The index files that the list of scenes names (with or without a suffix), or all in the folder."""
+    files = {
         PurePosixPath(name).stem: f"{index.folder}/{name}"
         for name in storage.names(index.folder)
         if name.endswith((".npz", ".npy"))
     }
-    stems = list(there)
+    stems = list(files)
     if index.scenes:
         try:
             lines = storage.load(index.scenes, Path.read_text).splitlines()
         except FileNotFoundError as error:
+            advice = f"index.scenes=null takes all of {index.folder}"
             raise FileNotFoundError(
-                f"{storage.where(index.scenes)}: no such list of scenes (index.scenes=null takes all of "
-                f"{index.folder})"
+                f"{storage.where(index.scenes)}: no such list of scenes ({advice})"
             ) from error
         stems = [line.split()[0].removesuffix(".npz") for line in lines if line.strip()]
         if not stems:
             raise ValueError(f"{storage.where(index.scenes)}: names no scene")
     stems = [stem for stem in stems if _scene_of(stem) not in index.without]
-    missing = [stem for stem in stems if stem not in there]
-    if missing:
+    if missing := [stem for stem in stems if stem not in files]:
         raise FileNotFoundError(f"{storage.where(index.folder)}: has no index of scene {missing[0]}")
     if not stems:
         raise ValueError(f"{storage.where(index.folder)}: has no index of pairs (<scene>.npz or .npy)")
-    return [there[stem] for stem in stems]
+    return [files[stem] for stem in stems]
 
 
 def _scene_of(stem: str) -> str:
@@ -275,7 +261,7 @@ def _scene_of(stem: str) -> str:
 def read_pair_infos(path: Path, index: IndexFiles) -> SceneInfo:
     """An index of LoFTR or DKM."""
     content = safe_pickle.load(path)
-    try:
+    with parsing(path, "is no index of LoFTR or DKM"):
         if "pair_infos" in content:
             infos = content["pair_infos"]
             pairs = np.array([tuple(info[0]) for info in infos], np.int64).reshape(-1, 2)
@@ -285,33 +271,27 @@ def read_pair_infos(path: Path, index: IndexFiles) -> SceneInfo:
             overlaps = np.asarray(content["overlaps"], np.float64)
         chosen = pairs[(overlaps >= index.min_overlap) & (overlaps <= index.max_overlap)]
         return _scene_info(content, chosen, index.max_pairs)
-    except (LookupError, TypeError, ValueError) as error:
-        raise ValueError(f"{path}: is no index of LoFTR or DKM ({reason_of(error)})") from error
 
 
 def read_overlap_matrix(path: Path, index: IndexFiles, max_scale_ratio: float | int) -> SceneInfo:
     """A scene of D2-Net. An overlap is a share of view i, so that of (i, j) is not that of (j, i)."""
-    content = safe_pickle.load(path, D2_NET_PARTS)  # which holds millions of points, too
-    try:
+    content = safe_pickle.load(path, D2_NET_PARTS)  # the rest is millions of points
+    with parsing(path, "is no scene of D2-Net"):
         overlap = np.asarray(content["overlap_matrix"], np.float64)
         ratio = np.asarray(content["scale_ratio_matrix"], np.float64)
-        fine = (overlap >= index.min_overlap) & (overlap <= index.max_overlap)
-        np.fill_diagonal(fine, val=False)
-        fine &= (ratio <= max_scale_ratio) & (ratio * max_scale_ratio >= 1)
-        return _scene_info(content, np.argwhere(fine), index.max_pairs)
-    except (LookupError, TypeError, ValueError) as error:
-        raise ValueError(f"{path}: is no scene of D2-Net ({reason_of(error)})") from error
+        chosen = (overlap >= index.min_overlap) & (overlap <= index.max_overlap)
+        np.fill_diagonal(chosen, val=False)
+        chosen &= (ratio <= max_scale_ratio) & (ratio * max_scale_ratio >= 1)
+        return _scene_info(content, np.argwhere(chosen), index.max_pairs)
 
 
 def _scene_info(content: Mapping[str, Any], pairs: np.ndarray, max_pairs: int | None) -> SceneInfo:
-    """Pairs of views that have files, at most so many, and the views that they use."""
+    """Up to ``max_pairs`` of the pairs whose views have files, and these views."""
     images, depths = content["image_paths"], content["depth_paths"]
     if pairs.size and not 0 <= pairs.min() <= pairs.max() < len(images):
         raise ValueError(f"pairs of views {pairs.min()} to {pairs.max()} among {len(images)}")
     usable = np.array([None not in files for files in zip(images, depths, strict=True)], bool)
-    pairs = pairs[usable[pairs].all(1)] if pairs.size else pairs.reshape(0, 2)
-    if max_pairs is not None and len(pairs) > max_pairs:
-        pairs = pairs[np.linspace(0, len(pairs) - 1, max_pairs).astype(int)]
+    pairs = evenly_spaced(pairs[usable[pairs].all(1)], max_pairs)
     used, renumbered = np.unique(pairs, return_inverse=True)
     folder = str(content.get("dataset_name", ""))
 

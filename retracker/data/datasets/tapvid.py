@@ -7,8 +7,8 @@
 
 A video is a dict of video (T,H,W,3) uint8 or T JPEG files, points (N,T,2) and occluded (N,T). Points are
 raster in [0, 1]: (1, 1) is the lower right corner, so that they are multiplied by (W, H) and nothing else.
-Where a point is occluded nobody knows its position. The pickles hold gigabytes: they are memory-mapped, and
-of a video only the frames asked for are read.
+Occluded points have no position. The pickles hold gigabytes: they are memory-mapped, and only the requested
+frames are read.
 """
 
 import re
@@ -31,18 +31,18 @@ from retracker.data.storage import Storage
 from retracker.media.image import decode_frame
 from retracker.types import VideoSample
 
-FILES = {  # of each set: its usual folder, and how its files are called
+FILES = {  # of each set: its usual folder, and the pattern of its file names
     "davis": ("tapvid_davis", r"tapvid_davis\.pkl"),
     "rgb_stacking": ("tapvid_rgb_stacking", r"tapvid_rgb_stacking\.pkl"),
     "kinetics": ("tapvid_kinetics", r"\d{4}_of_\d{4}\.pkl"),
     "robotap": ("robotap", r"robotap_split\d+\.pkl"),
 }
-HELD = 32  # frames of a file that are held in memory at once, beside those that were asked for
+RESIDENT_FRAMES = 32  # of a mapped file, before their pages are released
 
 
 @dataclass(frozen=True)
 class Video:
-    """Where one video lies."""
+    """Where one video is stored."""
 
     file: str
     key: str | int
@@ -86,7 +86,7 @@ class TapVid(Recordings):
         return self.videos[index].num_frames
 
     def title(self, index: int) -> str:
-        """What the set calls a video; where it gives no name, its file and its place there."""
+        """The name of a video, or its file and number if it has none."""
         video = self.videos[index]
         return video.key if isinstance(video.key, str) else f"{Path(video.file).stem}/{video.key:04d}"
 
@@ -96,16 +96,13 @@ class TapVid(Recordings):
         return f"{self.storage.where(video.file)}: video {video.key!r}"
 
     def read(self, index: int, frames: Sequence[int]) -> VideoSample:
-        found = self.annotated(index, frames)
-        size = np.array([found.video.shape[-1], found.video.shape[-2]])
-        visible = torch.from_numpy(~found.hidden)
-        return labelled_clip(
-            found.video,
-            torch.from_numpy((found.points * size).astype(np.float32)),
-            visible,
-            located=visible,
-            name=f"tapvid/{self.subset}/{self.title(index)}",
+        found, name = self.annotated(index, frames), f"tapvid/{self.subset}/{self.title(index)}"
+        height, width = found.video.shape[-2:]
+        tracks, visible = (
+            torch.from_numpy(found.points * [width, height]).float(),
+            torch.from_numpy(~found.hidden),
         )
+        return labelled_clip(found.video, tracks, visible, located=visible, name=name)
 
     def annotated(
         self, index: int, frames: Sequence[int], fit: Callable[[np.ndarray], np.ndarray] | None = None
@@ -139,7 +136,7 @@ def _read_video(path: Path, key: str | int, frames: list[int], fit: Callable | N
         if frame.shape != shape:
             raise ValueError(f"{path}: video {key!r} has frames of more than one size")
         cv2.split(shown, list(video[number]))  # a third of the time of numpy's copy
-        if isinstance(stored, np.ndarray) and number % HELD == HELD - 1:
+        if isinstance(stored, np.ndarray) and (number + 1) % RESIDENT_FRAMES == 0:
             release_pages(stored)
     points = points[:, frames].swapaxes(0, 1).astype(np.float64)
     return Annotated(video=torch.from_numpy(video), points=points, hidden=hidden.astype(bool))
@@ -156,7 +153,7 @@ def _decoded(frame: Any, where: str) -> UInt8[np.ndarray, "H W 3"]:
 
 
 def _parts(path: Path, videos: Any, key: str | int) -> tuple[Any, np.ndarray, np.ndarray]:
-    """Frames, points and occlusion of a video, whole, but not read yet."""
+    """Frames, points and occlusion of a video, still memory-mapped."""
     try:
         video, points, occluded = (videos[key][name] for name in ("video", "points", "occluded"))
         lengths = {len(video), points.shape[1], occluded.shape[1]}

@@ -40,8 +40,8 @@ class TracksFolder(FrameFolders):
         return super().num_frames(index) or self.storage.load(self.clips[index].images, count_frames)
 
     def stored(self, path: str) -> Stored:
-        there = self.storage.load(path, npz_names)
-        names = ["visible", *(name for name in ("labelled", "located") if name in there)]
+        keys = self.storage.load(path, npz_names)
+        names = ["visible", *(name for name in ("labelled", "located") if name in keys)]
         tracks, *masks = self.storage.arrays(path, ["tracks", *names])
         return Stored(tracks=tracks, masks=dict(zip(names, masks, strict=True)))
 
@@ -49,20 +49,20 @@ class TracksFolder(FrameFolders):
 def _find(storage: Storage, folder: str) -> Iterator[Clip]:
     names = [name for name in storage.names(folder) if not name.startswith(".")]
     videos = {PurePosixPath(name).stem: name for name in reversed(names) if name.lower().endswith(VIDEOS)}
-    there = set(names)
+    present = set(names)
     for name in names:
         path, stem = f"{folder}/{name}".lstrip("/"), name.removesuffix(LABELS)
-        video = stem if stem in there else videos.get(stem)
+        video = stem if stem in present else videos.get(stem)
         if stem != name and video is not None:
             yield Clip(path.removesuffix(LABELS), f"{folder}/{video}".lstrip("/"), path)
-        elif f"{name}{LABELS}" not in there and may_be_folder(name):
+        elif f"{name}{LABELS}" not in present and may_be_folder(name):
             yield from _find(storage, path)
 
 
 class Movi(TracksFolder):
     """One split of Kubric's MOVi-E, MOVi-F or panning MOVi-E, as ``tools/convert_movi.py`` writes it.
 
-    Tracks are derived from depth and cameras, and all is labelled, also where a point is hidden.
+    Tracks are derived from depth and cameras, and are labelled also where a point is hidden.
     """
 
     def __init__(self, root: str, name: str, split: str, cache: DiskCache | None = None) -> None:
@@ -82,7 +82,7 @@ class PseudoLabels(TracksFolder):
 
     def __init__(self, root: str, *, hidden: bool, cache: DiskCache | None = None) -> None:
         super().__init__(root, cache)
-        self.name, self.hidden = "pseudo_labels", hidden  # losses know by the name that labels are not exact
+        self.name, self.hidden = "pseudo_labels", hidden  # losses recognise inexact labels by this name
 
     def read(self, index: int, frames: Sequence[int]) -> VideoSample:
         sample = super().read(index, frames)
