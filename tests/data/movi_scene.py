@@ -1,9 +1,10 @@
 """A small world like Kubric's, ray-cast in numpy: every label that MOVi stores, and the truth behind it."""
 
 from dataclasses import dataclass
+from functools import cache
 
 import numpy as np
-from convert_movi import CORNERS, FULL, MoviClip
+from convert_movi import CORNERS, FULL
 from scipy.spatial.transform import Rotation
 
 DOME = 14.0  # radius
@@ -77,8 +78,9 @@ def meet(box, t, eye, ray):
     return distance, -np.sign(way) * (enter == enter.max(-1, keepdims=True)) @ box.turn[t].T
 
 
+@cache
 def record(world, step=1):
-    """The clip that Kubric would store; ``step`` keeps the labels of every step-th pixel only."""
+    """An example as tensorflow_datasets gives it; ``step`` keeps the labels of every step-th pixel only."""
     frames, height, width = len(world.eye), world.height // step, world.width // step
     x, y = np.meshgrid(np.arange(width), np.arange(height))
     sample = ((step - 1) // 2 + 0.5) / step
@@ -93,34 +95,17 @@ def record(world, step=1):
     corners = [(CORNERS * 2 * b.half) @ b.turn.swapaxes(1, 2) + b.xyz[:, None] for b in world.boxes]
     shape = (frames, height, width)
     shade = ((segment * 37 + x.ravel() * 3 + y.ravel() * 5) % 256)[..., None] * np.ones(3)
-    return MoviClip(
-        video=shade.reshape(*shape, 3).astype(np.uint8),
-        segments=segment.reshape(shape).astype(np.uint8),
-        depth=whole((distance - low) / (high - low)).reshape(shape),
-        depth_range=np.array([low, high], np.float32),
-        coordinates=whole(place + 0.5).reshape(*shape, 3),
-        normals=whole(normal / 2 + 0.5).reshape(*shape, 3),
-        boxes=np.stack(corners).astype(np.float32),
-        turns=np.stack([quaternion(box.turn) for box in world.boxes]),
-        camera_xyz=world.eye.astype(np.float32),
-        camera_turn=quaternion(world.view),
-        focal=world.focal,
-        sample=sample,
-    )
-
-
-def example_of(clip):
-    """The same as tensorflow_datasets hands it over (as_numpy), with what the tool does not read left out."""
-    camera = {"focal_length": np.float32(clip.focal * 32), "sensor_width": np.float32(32)}
+    camera = {"focal_length": np.float32(world.focal * 32), "sensor_width": np.float32(32)}
+    turns = np.stack([quaternion(box.turn) for box in world.boxes])
     return {
-        "metadata": {"depth_range": clip.depth_range},
-        "camera": camera | {"positions": clip.camera_xyz, "quaternions": clip.camera_turn},
-        "instances": {"bboxes_3d": clip.boxes, "quaternions": clip.turns},
-        "video": clip.video,
-        "segmentations": clip.segments[..., None],
-        "depth": clip.depth[..., None],
-        "normal": clip.normals,
-        "object_coordinates": clip.coordinates,
+        "metadata": {"depth_range": np.float32([low, high])},
+        "camera": camera | {"positions": np.float32(world.eye), "quaternions": quaternion(world.view)},
+        "instances": {"bboxes_3d": np.float32(corners), "quaternions": turns},
+        "video": shade.reshape(*shape, 3).astype(np.uint8),
+        "segmentations": segment.reshape(*shape, 1).astype(np.uint8),
+        "depth": whole((distance - low) / (high - low)).reshape(*shape, 1),
+        "normal": whole(normal / 2 + 0.5).reshape(*shape, 3),
+        "object_coordinates": whole(place + 0.5).reshape(*shape, 3),
     }
 
 
@@ -145,6 +130,7 @@ def looking(eye, at):
     return np.stack([right, np.cross(back, right), back], axis=-1)
 
 
+@cache
 def usual(frames=12, height=64, width=96, *, around=False, shift=0.0):
     """Three boxes that move and turn, before a camera that moves, or turns right around."""
     time = np.linspace(0, 1, frames)[:, None]

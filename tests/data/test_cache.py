@@ -25,26 +25,19 @@ def content_of(key):
     return random.Random(key).randbytes(1000 + len(key) * 1000)
 
 
-class Maker:
-    """Writes the bytes of a key and counts how often; slowly, in pieces, if asked."""
+def get(cache, key, pause=0.0, load=Path.read_bytes):
+    """How often the entry was made for this call: 0 is a hit. It is written in pieces, slowly if asked."""
+    made, content = [], content_of(key)
 
-    def __init__(self, key, pause=0.0):
-        self.key, self.pause, self.times = key, pause, 0
-
-    def __call__(self, path):
-        self.times += 1
-        content = content_of(self.key)
+    def make(path):
+        made.append(path)
         with path.open("wb", buffering=0) as file:
             for start in range(0, len(content), 500):
                 file.write(content[start : start + 500])
-                time.sleep(self.pause)
+                time.sleep(pause)
 
-
-def get(cache, key, pause=0.0):
-    """How often it was made for this call: 0 is a hit."""
-    make = Maker(key, pause)
-    assert cache.get(key, make, Path.read_bytes) == content_of(key)
-    return make.times
+    assert cache.get(key, make, load) == content
+    return len(made)
 
 
 def files(cache):
@@ -61,11 +54,8 @@ def test_what_was_made_is_not_made_again(cache):
     assert [get(cache, key) for key in ("a.png", "b", "b")] == [1, 1, 0]
     assert get(pickle.loads(pickle.dumps(cache)), "b") == 0
     assert ".png" in {path.suffix for path in files(cache)}
-
-    def outer(path):
-        path.write_bytes(cache.get("c", Maker("c"), Path.read_bytes)[::-1])
-
-    assert cache.get("outer", outer, Path.read_bytes) == content_of("c")[::-1] and get(cache, "c") == 0
+    cache.get("outer", lambda path: path.write_bytes(bytes(get(cache, "c"))), Path.read_bytes)  # nested
+    assert get(cache, "c") == 0
 
 
 def test_a_limit_of_nothing_keeps_nothing_and_a_senseless_one_is_refused(tmp_path):
@@ -78,7 +68,7 @@ def test_a_limit_of_nothing_keeps_nothing_and_a_senseless_one_is_refused(tmp_pat
 
 def test_the_least_recently_used_goes_first_and_a_map_outlives_its_entry(cache):
     assert [get(cache, key) for key in "abcde"] == [1] * 5
-    mapped = cache.get("b", Maker("b"), lambda path: np.memmap(path, mode="r"))
+    mapped = cache.get("b", Path.touch, lambda path: np.memmap(path, mode="r"))
     assert get(cache, "a") == 0
     assert get(cache, "f") == 1  # 12 kB: down to 9
     assert sum(path.stat().st_size for path in files(cache)) == 8000
@@ -90,22 +80,17 @@ def test_the_least_recently_used_goes_first_and_a_map_outlives_its_entry(cache):
     assert mapped.tobytes() == content_of("b")
 
 
-@pytest.mark.parametrize("damage", ["cut", "longer", "empty", "garbage", "vanished"])
-def test_a_torn_or_vanished_entry_is_made_again(cache, damage):
+@pytest.mark.parametrize("damaged", [b"short", bytes(2001), b"", bytes(2000), None], ids=range(5))
+def test_a_damaged_or_vanished_entry_is_made_again(cache, damaged):
     def load(path):
-        content = path.read_bytes()
-        if content != content_of("key"):
+        if path.read_bytes() == bytes(2000):  # the size reveals the others
             raise ValueError(f"{path}: is damaged")
-        return content
+        return path.read_bytes()
 
-    make = Maker("key")
-    cache.get("key", make, load)
+    get(cache, "a")
     (entry,) = files(cache)
-    whole = entry.read_bytes()
-    torn = {"cut": whole[:-1], "longer": whole + b"x", "empty": b"", "garbage": bytes(len(whole))}
-    entry.unlink() if damage == "vanished" else entry.write_bytes(torn[damage])
-    assert cache.get("key", make, load) == cache.get("key", make, load) == whole and make.times == 2
-    assert len(files(cache)) == 1
+    entry.unlink() if damaged is None else entry.write_bytes(damaged)
+    assert [get(cache, "a", load=load) for _ in range(2)] == [1, 0] and len(files(cache)) == 1
 
 
 def test_errors_are_those_of_the_caller_and_leave_nothing(cache):
@@ -116,7 +101,7 @@ def test_errors_are_those_of_the_caller_and_leave_nothing(cache):
     def broken(path):
         raise OSError(errno.EIO, "Input/output error", str(path))
 
-    for make, load in ((fail, Path.read_bytes), (Maker("a"), fail), (broken, Path.read_bytes)):
+    for make, load in ((fail, Path.read_bytes), (Path.touch, fail), (broken, Path.read_bytes)):
         with pytest.raises((ValueError, OSError), match="nonsense: is broken|Input/output error"):
             cache.get("a", make, load)
     assert files(cache) == [] and get(cache, "a") == 1
@@ -124,13 +109,12 @@ def test_errors_are_those_of_the_caller_and_leave_nothing(cache):
 
 def test_a_full_disk_is_told_once_and_work_goes_on_without(cache):
     def full(path):
+        path.write_bytes(b"data")
         if cache.folder in path.parents:
-            path.write_bytes(b"half")
             raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
-        Maker("a")(path)
 
     with pytest.warns(UserWarning, match="no room left") as warned:
-        assert cache.get("a", full, Path.read_bytes) == cache.get("a", full, Path.read_bytes)
+        assert cache.get("a", full, Path.read_bytes) == cache.get("a", full, Path.read_bytes) == b"data"
     assert len(warned) == 1 and files(cache) == []
 
 
@@ -160,34 +144,25 @@ def test_leftovers_of_the_dead_are_swept_and_those_of_the_living_are_not(cache):
     assert sorted(made) == [0, 0, 1]  # those who want the same wait for one
 
 
-def hammer(folder, seed, seconds, failures):
+def hammer(folder, seed, times):
     """Ask for few keys under a tiny limit; each answer must be what the key stands for."""
-    cache, rng = DiskCache(folder, limit_gb=8 * KILOBYTE), random.Random(seed)
-    end = time.monotonic() + seconds
-    with warnings.catch_warnings():
-        warnings.simplefilter("error")
-        while time.monotonic() < end:
-            try:
-                get(cache, rng.choice("abcdef"))
-            except BaseException as error:
-                failures.put(repr(error))
-                raise
+    warnings.simplefilter("error")
+    cache = DiskCache(folder, limit_gb=8 * KILOBYTE)
+    for key in random.Random(seed).choices("abcdef", k=times):
+        get(cache, key)
 
 
-@pytest.mark.parametrize("killed", [False, True])
-def test_many_processes_share_few_keys_and_little_room_and_may_be_killed_at_any_moment(tmp_path, killed):
-    failures, rng = FORK.SimpleQueue(), random.Random(0)
-    for key in "ghi" if killed else "g":
-        arguments = [(str(tmp_path), seed, 30 if killed else 0.5, failures) for seed in range(3)]
-        processes = [FORK.Process(target=hammer, args=given) for given in arguments]
+def test_many_processes_share_few_keys_and_little_room_and_may_be_killed_at_any_moment(tmp_path):
+    for key, lifetime in (("g", None), ("h", 0.03), ("i", 0.1)):
+        times = 10**5 if lifetime else 100
+        processes = [FORK.Process(target=hammer, args=(str(tmp_path), seed, times)) for seed in range(3)]
         [process.start() for process in processes]
-        if killed:
-            time.sleep(rng.uniform(0.02, 0.15))
-            [os.kill(process.pid, signal.SIGKILL) for process in processes]
-        for process in processes:
-            process.join()
-            assert process.exitcode == (-signal.SIGKILL if killed else 0), failures.get()
-        # What is new sweeps, and evicts what a killed process could no more.
+        if lifetime:
+            time.sleep(lifetime)
+            [process.kill() for process in processes]
+        [process.join() for process in processes]
+        assert [process.exitcode for process in processes] == [-signal.SIGKILL if lifetime else 0] * 3
+        # A new entry sweeps, and completes the eviction of a killed process.
         cache = DiskCache(str(tmp_path), limit_gb=8 * KILOBYTE)
         assert get(cache, key) == 1
         assert sum(p.stat().st_size for p in files(cache)) <= min(int((tmp_path / "total").read_text()), 8000)

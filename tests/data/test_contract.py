@@ -30,24 +30,15 @@ SIZE = 96  # the long side of the truths
 
 
 @pytest.fixture(scope="module")
-def truths():
-    return [rendered(seed) for seed in (11, 12)]
+def truths(layout):
+    return [rendered(11), rendered(12)] if isinstance(layout, layouts.Layout) else [still(13), still(17)]
 
 
 @pytest.fixture(scope="module")
-def scenes():
-    return [still(seed) for seed in (13, 17)]
-
-
-@pytest.fixture(scope="module")
-def tree(layout, truths, scenes, tmp_path_factory):
+def tree(layout, truths, tmp_path_factory):
     root = tmp_path_factory.mktemp("data") / "root"
-    layout.write(root, truths if isinstance(layout, layouts.Layout) else scenes)
+    layout.write(root, truths)
     return root
-
-
-def opened(layout, root):
-    return layout.open(root) if isinstance(layout, layouts.Layout) else layout.open(root, SIZE)
 
 
 def layouts_of(*known):
@@ -56,12 +47,12 @@ def layouts_of(*known):
 
 
 @layouts_of(*LAYOUTS)
-def test_recordings_are_the_truth(layout, tree, truths):
+def test_recordings_are_the_truth_with_consistent_labels_and_so_is_any_window(layout, tree, truths):
     clips = layout.open(tree)
     assert isinstance(clips, Recordings) and len(clips) == len(truths)
-    assert len({clips[index].name for index in range(len(clips))}) == len(clips)
-    for index, truth in enumerate(truths):
-        sample = clips[index]
+    samples = list(clips)
+    assert samples[0].name != samples[1].name
+    for index, (sample, truth) in enumerate(zip(samples, truths, strict=True)):
         assert clips.num_frames(index) == len(sample.video) == len(truth.video)
         assert sample.name.startswith(f"{layout.config}/")
         difference = (sample.video.float() - truth.video.float()).abs()
@@ -75,29 +66,24 @@ def test_recordings_are_the_truth(layout, tree, truths):
         size = tracks.new_tensor([truth.video.shape[-1], truth.video.shape[-2]])
         inner = ((tracks > 0.05) & (tracks < size - 0.05)).all(-1) | ~visible
         assert torch.equal(sample.visible & inner, visible & inner)
-
-
-@layouts_of(*LAYOUTS)
-def test_labels_are_consistent_and_any_frames_are_those_of_the_whole(layout, tree):
-    clips = layout.open(tree)
-    sample, part = clips[1], clips.read(1, FRAMES)
     assert sample.tracks.isfinite().all() and sample.tracks.dtype == torch.float32
     assert (sample.labelled & sample.located & in_frame(sample.tracks, sample.video))[sample.visible].all()
     points = torch.arange(sample.tracks.shape[1])
     assert sample.visible[sample.queries.frame, points].all()
     assert torch.equal(sample.tracks[sample.queries.frame, points], sample.queries.xy)
-    seen = sample.visible[FRAMES].any(0)
+    part, seen = clips.read(1, FRAMES), sample.visible[FRAMES].any(0)
     for name in ("tracks", "visible"):
         assert torch.equal(getattr(part, name), getattr(sample, name)[FRAMES][:, seen])
     assert torch.equal(part.video, sample.video[FRAMES])
 
 
 @layouts_of(*PAIR_LAYOUTS)
-def test_pairs_are_the_truth(layout, tree, scenes):
+def test_pairs_are_the_truth(layout, tree, truths):
     pairs = layout.open(tree, SIZE)
-    assert isinstance(pairs, Pairs) and len(pairs) == len(scenes)
+    assert isinstance(pairs, Pairs) and len(pairs) == len(truths)
     assert tuple(pairs.scene(index) for index in range(2)) == layout.scenes
-    for index, truth in enumerate(scenes):
+    depth_error, flow_error = (5.1e-4, 2e-3) if layout.millimetres else (1e-6, 1e-5)
+    for index, truth in enumerate(truths):
         pair, (first, second) = pairs[index], pair_layouts.FRAMES
         height, width = truth.video.shape[-2:]
         assert pair.name.startswith(f"{layout.config}/")
@@ -106,7 +92,7 @@ def test_pairs_are_the_truth(layout, tree, scenes):
         for image, depth, t in ((pair.image0, pair.depth0, first), (pair.image1, pair.depth1, second)):
             assert (image[:, :height, :width].float() - truth.video[t].float()).abs().mean() < 2  # jpg
             assert depth[:height, :width].all() and not depth[height:].any() and not image[:, height:].any()
-            assert (depth[:height, :width] - truth.depth[t]).abs().max() <= layout.depth_error
+            assert (depth[:height, :width] - truth.depth[t]).abs().max() <= depth_error
         pose = truth.poses[second] @ torch.linalg.inv(truth.poses[first])
         torch.testing.assert_close(pair.pose_0to1, pose, atol=1e-5, rtol=0)
         torch.testing.assert_close(pair.intrinsics0, truth.intrinsics[first], atol=1e-9, rtol=0)
@@ -114,49 +100,48 @@ def test_pairs_are_the_truth(layout, tree, scenes):
         valid = flow.valid[1, :height, :width]
         assert valid.float().mean() > 0.5 and not (valid & ~expected.valid[0]).any()
         error = (flow.displacement[1, :height, :width] - expected.displacement[0]).norm(dim=-1)
-        assert error[valid].max() < layout.flow_error
+        assert error[valid].max() < flow_error
 
 
 @layouts_of(*PAIR_LAYOUTS)
-def test_views_are_resized_and_a_negative_shows_two_scenes(layout, tree, scenes):
+def test_views_are_resized_and_a_negative_shows_two_scenes(layout, tree, truths):
     pairs = layout.open(tree, 48)
     pair, negative = pairs[0], pairs.negative(0, 1)
     assert pair.size0.tolist() == [32, 48] and pair.image0.shape == (3, 48, 48)
     half = torch.diag(torch.tensor([0.5, 0.5, 1.0], dtype=torch.float64))
-    torch.testing.assert_close(pair.intrinsics0, half @ scenes[0].intrinsics[pair_layouts.FRAMES[0]])
+    torch.testing.assert_close(pair.intrinsics0, half @ truths[0].intrinsics[pair_layouts.FRAMES[0]])
     assert torch.equal(negative.image0, pair.image0) and torch.equal(negative.image1, pairs[1].image1)
     assert torch.equal(negative.depth0, pair.depth0) and not negative.depth1.any()
     with pytest.raises(ValueError, match="both show"):
         pairs.negative(1, 1)
 
 
+def assert_named(read, name, kinds=(OSError, ValueError)):
+    with pytest.raises(kinds, match=name) as caught:
+        read()
+    assert "\n" not in str(caught.value)
+
+
+def damaged(path):
+    """Cut a file, then garble it; restore it afterwards."""
+    content = path.read_bytes()
+    for damage in (content[: len(content) // 2], b"nonsense" * 20):
+        yield path.write_bytes(damage)
+    path.write_bytes(content)
+
+
 @layouts_of(*LAYOUTS, *PAIR_LAYOUTS)
 def test_a_wrong_root_or_a_broken_file_is_named_and_the_others_are_read(layout, tree, tmp_path):
-    (tmp_path / "empty").mkdir()
-    dataset = opened(layout, tree)
-    whole, broken = dataset[1], layout.a_file(tree)
+    dataset, of_pairs = layout.open(tree), isinstance(layout, pair_layouts.PairLayout)
+    whole, file = dataset[1], tree / layout.a_file if of_pairs else layout.a_file(tree)
     assert same(pickle.loads(pickle.dumps(dataset))[1], whole)  # as in a worker
-    with pytest.raises(IndexError):
-        dataset[len(dataset)]
-    cases = [(lambda root=tmp_path / name: opened(layout, root), None, name) for name in ("nowhere", "empty")]
-    content = broken.read_bytes()
-    damages = (content[: len(content) // 2], b"nonsense" * 20, None)
-    cases += [(lambda: dataset[0], damage, f"{broken.name}|{broken.parent.name}") for damage in damages]
-    for read, damage, name in cases:
-        broken.write_bytes(damage) if damage else broken.unlink(missing_ok=True)
-        with pytest.raises((OSError, ValueError), match=name) as caught:
-            read()
-        assert "\n" not in str(caught.value) and same(dataset[1], whole)
-    broken.write_bytes(content)
-
-
-@layouts_of(*PAIR_LAYOUTS)
-def test_a_broken_index_is_named(layout, tree):
-    index = layout.an_index(tree)
-    content = index.read_bytes()
-    for damage in (content[: len(content) // 2], b"nonsense" * 20):
-        index.write_bytes(damage)
-        with pytest.raises(ValueError, match=index.name) as caught:
-            layout.open(tree, SIZE)
-        assert "\n" not in str(caught.value)
-    index.write_bytes(content)
+    assert_named(lambda: dataset[len(dataset)], "of a data set of 2", IndexError)
+    for _ in damaged(file):
+        assert_named(lambda: dataset[0], f"{file.name}|{file.parent.name}")
+        file.unlink()
+        assert_named(lambda: dataset[0], f"{file.name}|{file.parent.name}")
+        assert same(dataset[1], whole)
+    assert_named(lambda: layout.open(tmp_path / "nowhere"), "nowhere")
+    assert_named(lambda: layout.open(tmp_path), tmp_path.name)  # empty
+    for _ in damaged(tree / layout.an_index) if of_pairs else ():
+        assert_named(lambda: layout.open(tree), layout.an_index, ValueError)

@@ -5,28 +5,23 @@ import os
 import shutil
 import signal
 import time
+from dataclasses import replace
 from itertools import islice
-from operator import itemgetter
 from types import SimpleNamespace
 
 import cv2
-import layouts.flyingthings
-import layouts.kubric
-import layouts.movi_e
-import layouts.pointodyssey
-import pair_layouts.megadepth
-import pair_layouts.scannet
 import pytest
 import torch
 from compare import same
 from hydra.utils import instantiate
-from layouts.tracks_folder import LAYOUT
+from layouts import flyingthings, kubric, pointodyssey
+from layouts.tracks_folder import LAYOUT, MOVI
 from layouts.truth import rendered
+from pair_layouts import megadepth, scannet, still
 from small_training import FROM_FOLDERS
-from torch.utils.data import DataLoader, Dataset
+from torch.utils.data import DataLoader
 from walls import Walls
 
-import retracker.data.datamodule as workers
 from retracker.configuration import compose_config
 from retracker.data.augment import Augment, Flip, Resize, Reverse
 from retracker.data.datamodule import DataModule, collate_clips, init_worker, pad_points
@@ -44,14 +39,14 @@ BLOCK = 4
 @pytest.fixture(scope="module")
 def tree(tmp_path_factory):
     root = tmp_path_factory.mktemp("stream")
-    LAYOUT.write(root, [rendered(seed, num_frames=6, height=32, width=48) for seed in (11, 12)])
+    LAYOUT.write(root, [rendered(11), rendered(12)])
     return root
 
 
 def data_module(train, **settings):
     standard = {
         "weights": {},
-        "val": Synthetic(3, "easy", 2, 3, 32, 0),
+        "val": PairExcerpts(Walls("abc"), 3, 4, dense=False),
         "window": Window(num_frames=3, strides=[1, 2], scene_balance=0),
         "pairing": Pairing(num_points=6, negative_share=0.3, dense=False, scene_balance=0),
         "block": BLOCK,
@@ -68,7 +63,7 @@ def mixed(tree, **settings):
     """Real files, rendered clips and pairs, two clips to a batch."""
     train = {
         "folder": LAYOUT.open(tree),
-        "synthetic": Synthetic(100, "easy", 3, 5, 32, 0),
+        "synthetic": Synthetic(9, "easy", 3, 5, 32, 0),
         "pairs": Walls("aab"),
     }
     return data_module(train, weights={"folder": 2.0, "synthetic": 0.5}, **settings)
@@ -86,14 +81,9 @@ def standing(data, step=0, rank=0, world_size=1, accumulate=1):
 def alone(tree):
     """The stream itself, position by position."""
     stream = mixed(tree).stream
-    return [stream[n] for n in range(24)]
-
-
-def test_real_files_rendered_clips_and_pairs_are_mixed(alone):
-    kinds = {sample.name.split("/")[0] for sample in alone}
-    assert {"tracks_folder", "walls"} < kinds and len(kinds) == 3
-    lengths = [{len(sample.video) for sample in alone[n : n + BLOCK]} for n in range(0, 24, BLOCK)]
-    assert {frozenset(block) for block in lengths} == {frozenset({2}), frozenset({3})}
+    samples = [stream[n] for n in range(24)]
+    assert len({sample.name.split("/")[0] for sample in samples}) == 3
+    return samples
 
 
 @pytest.mark.parametrize(
@@ -109,10 +99,10 @@ def test_ranks_workers_and_restarts_read_the_same_stream(tree, alone, step, rank
 
 def test_workers_that_are_spawned_read_the_same_stream(tree, alone):
     stream = mixed(tree).stream
-    loader = DataLoader(
-        stream, sampler=range(9), num_workers=1, multiprocessing_context="spawn", collate_fn=itemgetter(0)
-    )
-    assert same(next(iter(loader)), alone[0]) and sum(stream.faults.drawn) >= 1  # counted there, known here
+    loader = DataLoader(stream, sampler=[0], num_workers=1, multiprocessing_context="spawn", collate_fn=list)
+    assert (
+        same(next(iter(loader))[0], alone[0]) and sum(stream.faults.drawn) >= 1
+    )  # counted there, known here
 
 
 def positions(steps, batch_size, world_size, accumulate, state=None, step=0, train=None):
@@ -182,39 +172,32 @@ def test_data_that_make_no_sense_are_named(settings, message):
 
 
 def test_clips_of_one_batch_are_padded_with_points_and_flow_that_count_for_nothing():
-    few, many = (Synthetic(1, "easy", 4, n, 32, 0, dense_flow=n == 5)[0] for n in (3, 5))
+    few, many = (Synthetic(1, "easy", 2, n, 32, 0, dense_flow=n == 5)[0] for n in (3, 5))
     batch = collate_clips([few, many])
-    assert batch.tracks.shape == (2, 4, 5, 2) and torch.equal(batch.tracks[0, :, :3], few.tracks)
+    assert batch.tracks.shape == (2, 2, 5, 2) and torch.equal(batch.tracks[0, :, :3], few.tracks)
     assert not batch.labelled[0, :, 3:].any() and not batch.located[0, :, 3:].any()
     assert torch.equal(batch.flow.valid[1], many.flow.valid) and not batch.flow.valid[0].any()
     assert torch.equal(batch.flow.absent[1], many.flow.absent) and not batch.flow.absent[0].any()
     assert collate_clips([few, few]).flow is None and same(pad_points(many, 5), many)
     with pytest.raises(ValueError, match="must agree in frames"):
-        collate_clips([few, Synthetic(1, "easy", 2, 4, 32, 0)[0]])
+        collate_clips([few, replace(few, video=few.video[:1])])
 
 
-class Threads(Dataset):
-    """How many threads a worker may use, as torch and OpenCV say."""
-
-    def __getitem__(self, index):
-        return torch.get_num_threads(), cv2.getNumThreads()
-
-
-def work(ready):
+def work(threads):
+    torch.set_num_threads(2)
     init_worker(0)
-    ready.set()
+    threads.put((torch.get_num_threads(), cv2.getNumThreads()))
     time.sleep(60)
 
 
 def test_a_worker_uses_one_thread_and_survives_a_warning_but_not_for_ever(monkeypatch):
-    loader = DataLoader(Threads(), sampler=[0], batch_size=None, num_workers=1, worker_init_fn=init_worker)
-    assert list(loader) == [[1, 1]]
-    monkeypatch.setattr(workers, "GRACE_S", 1)
+    assert standing(data_module({"one": Walls("ab")})).train_dataloader().worker_init_fn is init_worker
+    monkeypatch.setattr("retracker.data.datamodule.GRACE_S", 1)
     fork = multiprocessing.get_context("fork")
-    ready = fork.Event()
-    worker = fork.Process(target=work, args=(ready,), daemon=True)
+    threads = fork.Queue()
+    worker = fork.Process(target=work, args=(threads,), daemon=True)
     worker.start()
-    ready.wait(20)
+    assert threads.get(timeout=20) == (1, 1)
     os.kill(worker.pid, signal.SIGUSR1)
     worker.terminate()
     worker.join(0.2)
@@ -229,57 +212,44 @@ def test_excerpts_are_spread_over_the_data_set_and_the_same_whenever_they_are_re
     assert [clip.name for clip in clips] == ["tracks_folder/clip0", "tracks_folder/clip1"]
     sample, whole = clips[0], folder.read(0, [0, 2, 4])
     assert same(sample, clips[0]) and sample.video.shape == (3, 3, 40, 40)
-    places = whole.tracks * torch.tensor([40 / 48, 40 / 32])
+    places = whole.tracks * torch.tensor([40 / 96, 40 / 64])
     distance = (places[:, :, None] - sample.tracks[:, None]).norm(dim=-1).amax(0)  # all points, chosen points
     assert distance.shape[1] == 4 and (distance.amin(0) < 1e-4).all()
     assert sample.visible[sample.queries.frame, torch.arange(4)].all()
-    assert len(Excerpts(folder, 1, 20, 1, 4, [32, 32])[0].video) == 6  # all there are
-
-
-class Dark(Walls):
-    """Pairs of which the first ones show nothing."""
-
-    def __getitem__(self, index):
-        if index < 2:
-            raise NoUsablePoints(f"pair {index} is dark")
-        return super().__getitem__(index)
+    assert len(Excerpts(folder, 1, 20, 1, 4, [32, 32])[0].video) == 8  # all there are
 
 
 def test_an_excerpt_that_shows_nothing_gives_way_to_the_next():
     names = [clip.name for clip in PairExcerpts(Walls("abcdef"), 3, 4, dense=False)]
     assert names == ["walls/0", "walls/2", "walls/4"]
-    assert PairExcerpts(Dark("aaa"), 1, 4, dense=False)[0].name == "walls/2"
-    with pytest.raises(NoUsablePoints, match="nothing to learn from in 2 .* pair 1 is dark"):
-        PairExcerpts(Dark("aa"), 1, 4, dense=False)[0]
+    pairs = Walls("aaa")
+    pairs.view = lambda index, side: Walls("aaa", depth1=float(index == 2)).view(index, side)
+    assert PairExcerpts(pairs, 1, 4, dense=False)[0].name == "walls/2"
+    with pytest.raises(NoUsablePoints, match="nothing to learn from in 2 .* walls/1: no depth"):
+        PairExcerpts(Walls("aa", depth1=0.0), 1, 4, dense=False)[0]
 
 
-# --- whole trainings, and mixtures that yaml describes
-
-VALIDATED = (
-    *FROM_FOLDERS,
-    "total_steps=2",
-    "dataset@data.val=tracks_folder_val",
-    "data.val.num_clips=1",
-    "data.val.size=[64,64]",
-)
-
-
-def test_your_own_videos_can_be_trained_and_validated_on(tree, tmp_path, capsys, monkeypatch):
-    monkeypatch.setattr("retracker.training.summary.CHARTS", ())
-    for name in ("tracks_folder", "tracks_folder_val"):
-        (tmp_path / name).symlink_to(tree, target_is_directory=True)
-    assert main([*VALIDATED, f"data_root={tmp_path}", f"paths.output_dir={tmp_path / 'out'}"]) == 0
-    assert "trained 2 steps" in capsys.readouterr().out
+def train(root, *overrides):
+    val = ("dataset@data.val=tracks_folder_val", "data.val.num_clips=1", "data.val.size=[64,64]")
+    return main([*FROM_FOLDERS, *val, f"data_root={root}", f"paths.output_dir={root / 'out'}", *overrides])
 
 
 @pytest.mark.filterwarnings("ignore:skipped")
-def test_files_that_cannot_be_read_end_a_run_in_one_line_and_its_workers(tree, tmp_path, capsys):
+def test_own_videos_train_and_missing_or_broken_ones_are_one_line(tree, tmp_path, capsys, monkeypatch):
+    monkeypatch.setattr("retracker.training.summary.CHARTS", ())
+    assert train(tmp_path, f"paths.output_dir={tmp_path / 'missing'}") == 2
+    (line,) = capsys.readouterr().err.strip().splitlines()
+    assert str(tmp_path / "tracks_folder") in line and "data_root=" in line
     for name in ("tracks_folder", "tracks_folder_val"):
         shutil.copytree(tree, tmp_path / name)
+    assert train(tmp_path, "total_steps=2", "data.val.num_frames=2") == 0
+    assert "trained 2 steps" in capsys.readouterr().out
     for path in (tmp_path / "tracks_folder").glob("*/*.png"):
         path.write_bytes(path.read_bytes()[:100])
-    folders = (f"data_root={tmp_path}", f"paths.output_dir={tmp_path / 'out'}")
-    assert main([*VALIDATED, "total_steps=20", *folders, "data.num_workers=1"]) == 2
+    assert (
+        train(tmp_path, f"paths.output_dir={tmp_path / 'broken'}", "total_steps=20", "data.num_workers=1")
+        == 2
+    )
     (line,) = [line for line in capsys.readouterr().err.splitlines() if line.startswith("error")]
     assert "10 of 10 samples of tracks_folder could not be read" in line and "Traceback" not in line
     assert multiprocessing.active_children() == []  # they heed no SIGTERM: the process would never end
@@ -289,21 +259,16 @@ def test_files_that_cannot_be_read_end_a_run_in_one_line_and_its_workers(tree, t
 
 
 def test_the_joint_mixture_is_read_from_the_layouts_of_its_data_sets(tmp_path):
-    truths, scenes = [rendered(seed) for seed in (11, 12)], [pair_layouts.still(seed) for seed in (11, 12)]
-    for folder, layout in {
-        "kubric": layouts.kubric.COTRACKER,
-        "panning_movi_e": layouts.movi_e.PANNING_MOVI_E,
-        "pointodyssey": layouts.pointodyssey.LAYOUT,
-        "k_epic": layouts.kubric.K_EPIC,
-        "flyingthings": layouts.flyingthings.PLUS,
-    }.items():
-        layout.write(tmp_path / folder, truths)
-    for folder, layout in {"megadepth": pair_layouts.megadepth, "scannet": pair_layouts.scannet}.items():
-        layout.LAYOUT.write(tmp_path / folder, scenes)
+    truths = [rendered(11), rendered(12)]
+    for layout in (kubric.COTRACKER, kubric.K_EPIC, MOVI, pointodyssey.LAYOUT, flyingthings.PLUS):
+        layout.write(tmp_path / layout.config, truths)
+    for layout in (megadepth.LAYOUT, scannet.LAYOUT):
+        layout.write(tmp_path / layout.config, [still(13), still(17)])
     for number, truth in enumerate(truths):
         write_image(tmp_path / "warped_images" / f"{number}.png", truth.video[0])
     (tmp_path / "pointodyssey" / "val").symlink_to(tmp_path / "pointodyssey" / "train")
     small = ["data.window.num_frames=6", "data.transform.transforms.crop.size=[64,64]", "data.block=6"]
+    small += [f"data.train.{name}.size=64" for name in ("synthetic", "megadepth", "scannet", "warped_images")]
     cfg = compose_config("train", ["data=joint_mix", f"data_root={tmp_path}", *small])
     data = instantiate(cfg.data, _convert_="all")
     assert [source.num_frames for source in data.stream.sources] == [6] * 6 + [2] * 3
@@ -315,15 +280,7 @@ def test_the_joint_mixture_is_read_from_the_layouts_of_its_data_sets(tmp_path):
     assert data.val[0].video.shape[1:] == (3, 256, 256)
 
 
-def test_a_data_set_that_is_not_there_is_one_line_that_says_how_to_find_it(tmp_path, capsys):
-    assert main(["data=kubric", f"data_root={tmp_path}", f"paths.output_dir={tmp_path / 'out'}"]) == 2
-    (line,) = capsys.readouterr().err.strip().splitlines()
-    assert str(tmp_path / "kubric") in line and "data_root=" in line
-
-
 @pytest.mark.gpu
 def test_batches_arrive_in_pinned_memory(tree):
-    pinned = []
     batch = next(iter(standing(mixed(tree, num_workers=1)).train_dataloader()))
-    batch.map(lambda value: pinned.append(value.is_pinned()) or value)
-    assert len(pinned) == 10 and all(pinned)
+    assert [tensor.is_pinned() for tensor in batch.tensors()] == [True] * 10

@@ -1,12 +1,15 @@
 """FlyingThings: names, starts, sides and float16, and tracks chained from flow against exact ones."""
 
+from functools import partial
+
 import numpy as np
 import pytest
 import torch
+from layouts import open_config
 from layouts.flyingthings import always_visible, exact_flow, write_flow, write_pfm, write_trajectories
 from layouts.truth import positions_of, rendered
 
-from retracker.data.datasets.flyingthings import FlyingThings, FlyingThingsFlow, chain_flow, grid
+from retracker.data.datasets.flyingthings import chain_flow, grid
 from retracker.data.recordings import NoUsablePoints
 
 SIZE = (64, 96)
@@ -21,13 +24,7 @@ def truth():
     return rendered(11, num_frames=10, height=32, width=48)
 
 
-def trajectories(root):
-    return FlyingThings(str(root), split="TRAIN", sides=["left", "right"])
-
-
-def chained(root, **settings):
-    settings = {"split": "TRAIN", "sides": ["left"], "spacing": 8, "every": 3} | settings
-    return FlyingThingsFlow(str(root), **settings)
+trajectories, chained = partial(open_config, "flyingthings"), partial(open_config, "flyingthings_flow")
 
 
 def test_each_start_is_a_recording_of_pixel_centres(tmp_path, truth):
@@ -67,7 +64,7 @@ def test_frames_may_lie_in_the_folder_of_the_original_and_each_camera_has_its_le
     write_flow(tmp_path, [truth])
     (tmp_path / "frames_cleanpass_webp").rename(tmp_path / "frames_cleanpass")
     (tmp_path / "frames_cleanpass/TRAIN/A/0000/left/.DS_Store").write_bytes(b"0")
-    few, many = chained(tmp_path, every=20)[0], chained(tmp_path, sides=["left", "right"])[0]
+    few, many = chained(tmp_path, every=20)[0], chained(tmp_path)[0]
     assert few.queries.frame.unique().tolist() == [0] and len(few.video) == 10
     assert len(many.queries.frame.unique()) > 1 and many.tracks.shape[1] == 4 * few.tracks.shape[1]
     for folder in [*tmp_path.rglob("left")]:

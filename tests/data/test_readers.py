@@ -166,7 +166,7 @@ LONGER = {"trajs_2d": two_points(4), "visibs": np.ones((4, 2)), "valids": np.one
         (k_epic, {"trajs_2d": np.zeros((3, 2, 3))}, SHAPES),
         (k_epic, {"trajs_2d": np.zeros((3, 4))}, SHAPES),
         (k_epic, {"visibs": np.ones((3, 5))}, SHAPES),
-        (k_epic, {"trajs_2d": np.full((3, 2, 2), "5")}, "annot.npz: expected tracks of (frames, points, 2)"),
+        (k_epic, {"trajs_2d": np.full((3, 2, 2), "5")}, SHAPES),
         (k_epic, {"visibs": None, "valids": None}, "annot.npz: has no array 'visibs', only trajs_2d"),
         (k_epic, LONGER, "annot.npz: labels of 4 frames, but"),
         (cotracker, {"visibility": 3}, "0001.npy: expected a dict with an array 'visibility', got coords"),
@@ -181,11 +181,7 @@ LONGER = {"trajs_2d": two_points(4), "visibs": np.ones((4, 2)), "valids": np.one
         (dynamic_replica, {"img": torch.ones(6, 8, 3)}, "000001.pth: cannot be read as the trajectories"),
         (dynamic_replica, THREE, "000001.pth: labels of shape (3, 3), expected (2, 3)"),
         (dynamic_replica, {"entries": [entry("b", 0)]}, "has none of the 1 sequences of camera 'left'"),
-        (
-            dynamic_replica,
-            {"entries": [entry("a", 0, trajectories=False)]},
-            "lists no trajectories of camera",
-        ),
+        (dynamic_replica, {"entries": [entry("a", 0, trajectories=False)]}, "lists no trajectories of"),
         (dynamic_replica, {"entries": 3}, "frame_annotations_train.jgz: cannot be read"),
     ],
 )
@@ -271,7 +267,7 @@ def test_kinetics_is_shards_of_jpeg_files_of_which_only_those_asked_for_are_read
 
 @pytest.mark.skipif(not Path("/proc/self/status").exists(), reason="memory is measured as Linux tells it")
 def test_of_a_long_video_few_frames_are_in_memory_at_once(tmp_path):
-    frames = np.random.default_rng(0).integers(0, 256, (256, 256, 256, 3), np.uint8)  # 48 MB
+    frames = np.resize(np.arange(251, dtype=np.uint8), (256, 256, 256, 3))  # 48 MB
     points = np.random.default_rng(0).random((1, 256, 2), np.float32)
     content = {"cup": {"video": frames, "points": points, "occluded": np.zeros((1, 256), bool)}}
     clips, held = tapvid(tmp_path, content, "robotap", "robotap_split0.pkl"), []

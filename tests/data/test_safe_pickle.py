@@ -115,9 +115,6 @@ def test_a_pickle_of_python_2_gives_text_for_ascii_and_bytes_for_the_rest(writte
     same(loads(written, "old.pkl"), content)
 
 
-# --- what is refused
-
-
 class Call:
     """Pickled, it is a call."""
 
@@ -243,6 +240,7 @@ def test_a_cut_or_garbled_file_is_named(tmp_path, suffix):
     for one in garbled:
         one[rng.integers(len(whole))] = rng.integers(256)
     for damaged in [whole[:end] for end in range(0, len(whole), 97)] + garbled:
+        path.unlink(missing_ok=True)  # some file systems flush a file that is overwritten
         path.write_bytes(damaged)
         for read in (load, load_mapped) if suffix != "npz" else (load,):
             try:  # whatever one wrong byte does, it is data or a ValueError

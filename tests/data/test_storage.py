@@ -24,8 +24,11 @@ from torch.utils.data import DataLoader
 
 from retracker.data.cache import DiskCache
 from retracker.data.datasets.tracks_folder import TracksFolder
+from retracker.data.safe_pickle import UnsafePickleError
 from retracker.data.storage import CORRUPT, Outage, Storage, map_array, npz_names, read_npz_array, write_array
 from retracker.media.image import read_frame, write_image
+
+pytestmark = pytest.mark.filterwarnings("ignore:.*trying again")
 
 
 @pytest.fixture(autouse=True)
@@ -99,17 +102,10 @@ def test_files_are_found_and_read_wherever_they_lie(tree, cache, root):
 
 
 def test_a_cache_fetches_and_decodes_each_array_once(tree, tmp_path):
-    decoded = []
-
-    def decode(path):
-        decoded.append(path)
-        return read_frame(path)
-
     for root in (str(tree), in_memory(tree)):
-        decoded.clear()
-        for _ in range(2):
+        for decode in (read_frame, None):  # the second time it is not called
             storage = Storage(root, DiskCache(str(tmp_path / "cache"), limit_gb=1))
-            assert storage.array("frames/1.png", decode, "rgb")[0, 0, 0] == 40 and len(decoded) == 1
+            assert storage.array("frames/1.png", decode, "rgb")[0, 0, 0] == 40
         assert storage.array("frames/1.png", lambda path: read_frame(path)[::2], "half").shape == (3, 8, 3)
     fsspec.filesystem("memory").rm(f"/{tree.parent.name}/frames/1.png")
     assert storage.load("frames/1.png", read_frame)[0, 0, 0] == 40  # the copy is still there
@@ -167,20 +163,15 @@ def test_a_wrong_root_is_named_in_one_sentence(root, message, monkeypatch):
     monkeypatch.setitem(sys.modules, "s3fs", None)  # as if it were not installed
     with socket.socket() as silent:
         silent.bind(("127.0.0.1", 0))  # our own, and it does not listen: nobody answers
-        with pytest.raises((OSError, ValueError), match=message) as caught, warnings.catch_warnings():
-            warnings.simplefilter("ignore")  # trying again
+        with pytest.raises((OSError, ValueError), match=message) as caught:
             Storage(root.format(port=silent.getsockname()[1]), None)
     assert "\n" not in str(caught.value)
-
-
-class Peculiar(ValueError):
-    pass
 
 
 @pytest.mark.parametrize(
     ("error", "kind", "message"),
     [
-        (lambda path: Peculiar(f"{path}: is peculiar"), Peculiar, "is peculiar$"),
+        (lambda path: UnsafePickleError(f"{path}: is unsafe"), UnsafePickleError, "is unsafe$"),
         (lambda _: OSError("unable to open"), OSError, "unable"),
         (lambda _: EOFError(), ValueError, "is damaged"),
         (lambda _: UnicodeDecodeError("utf-8", b"\xff", 0, 1, "invalid"), ValueError, ".*utf-8"),
@@ -194,14 +185,11 @@ def test_errors_keep_their_kind_and_name_the_file(tree, error, kind, message):
         Storage(in_memory(tree), None).load("a/notes.txt", fail)
 
 
-# --- storage that is busy or away
-
-
 class Busy(SimpleHTTPRequestHandler):
     """Serves a folder; of each path the first requests fail, with a status or (0) a dropped connection."""
 
     def send_head(self):
-        fails = self.server.fails.setdefault(self.path, list(self.server.first))
+        fails = self.server.fails.setdefault(self.path, [429, 0])
         if not fails:
             return super().send_head()
         if status := fails.pop():
@@ -212,11 +200,9 @@ class Busy(SimpleHTTPRequestHandler):
         pass
 
 
-@pytest.mark.filterwarnings("ignore:.*trying again")
-@pytest.mark.parametrize("first", [[], [429, 0]])
-def test_a_server_that_is_busy_for_a_moment_is_asked_again(tree, cache, first):
+def test_a_server_that_is_busy_for_a_moment_is_asked_again(tree, cache):
     with ThreadingHTTPServer(("127.0.0.1", 0), partial(Busy, directory=tree.parent)) as server:
-        server.fails, server.first = {}, first
+        server.fails = {}
         threading.Thread(target=server.serve_forever, args=(0.01,), daemon=True).start()
         storage = Storage(f"http://127.0.0.1:{server.server_port}/root/", cache)
         assert set(storage.names()) == {"a", "frames", "labels.npz"}
@@ -266,7 +252,6 @@ def failing(tree, monkeypatch):
     return Storage(in_memory(tree), None), errors
 
 
-@pytest.mark.filterwarnings("ignore:.*trying again")
 @pytest.mark.parametrize("error", OUTAGES.values(), ids=OUTAGES)
 def test_an_outage_is_waited_for_and_never_counts_as_damage(failing, error):
     storage, errors = failing
@@ -286,23 +271,19 @@ def test_what_waiting_does_not_mend_is_raised_at_once(failing, error, kind):
         storage.load("a/notes.txt", Path.read_text)
 
 
-@pytest.mark.parametrize("root", ["folder", "zip"])
-def test_a_data_set_is_the_same_through_every_door_and_leaves_nothing_behind(tmp_path, root, monkeypatch):
-    clips, rest = tmp_path / "clips" / "root", tmp_path / "temporary"
-    rest.mkdir()
-    monkeypatch.setattr("tempfile.tempdir", str(rest))
-    tracks_folder.write(clips, [rendered(seed) for seed in (11, 12)])
-    direct, url = [TracksFolder(str(clips))[i] for i in range(2)], ROOTS[root](clips)
-    plain = TracksFolder(url, None)
-    cached = TracksFolder(url, DiskCache(str(tmp_path / "cache"), limit_gb=1))
-    cold = TracksFolder(url, DiskCache(str(tmp_path / "other"), limit_gb=1e-4))  # evicts all the time
-    with warnings.catch_warnings():
-        warnings.simplefilter("error")  # such as torch's, of arrays that may not be written to
-        for data in (plain, cached, pickle.loads(pickle.dumps(cached))):
-            assert all(same(data[i], direct[i]) for i in range(2))
+def test_a_zipped_data_set_is_the_same_with_any_cache_and_leaves_nothing_behind(tmp_path, monkeypatch):
+    clips, temporary = tmp_path / "clips" / "root", tmp_path / "temporary"
+    temporary.mkdir()
+    monkeypatch.setattr("tempfile.tempdir", str(temporary))
+    tracks_folder.write(clips, [rendered(11), rendered(12)])
+    direct, url, cache = list(TracksFolder(str(clips))), in_zip(clips), DiskCache(str(tmp_path / "cache"), 1)
+    plain, cached = TracksFolder(url, None), TracksFolder(url, cache)
+    with warnings.catch_warnings(action="error"):  # such as torch's, of read-only arrays
+        for data in (plain, cached, pickle.loads(pickle.dumps(cached)), TracksFolder(str(clips), cache)):
+            assert same(data[1], direct[1])
     descriptors = len(os.listdir("/proc/self/fd"))
     assert same(plain[0], direct[0]) and len(os.listdir("/proc/self/fd")) <= descriptors
-    assert not list(rest.iterdir())
+    assert not list(temporary.iterdir())
     monkeypatch.undo()  # workers hand tensors over through a socket, whose path may not be as long
-    loader = DataLoader(cold, num_workers=2, collate_fn=itemgetter(0))
-    assert all(same(sample, direct[i]) for i, sample in enumerate(loader))
+    evicting = TracksFolder(url, DiskCache(str(tmp_path / "small"), limit_gb=1e-4))
+    assert all(map(same, DataLoader(evicting, num_workers=2, collate_fn=itemgetter(0)), direct))

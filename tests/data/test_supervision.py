@@ -6,7 +6,6 @@ import numpy as np
 import pytest
 import torch
 from pair_layouts import still, true_flow, true_places
-from walls import Walls
 
 from retracker.data.recordings import DEPTH_EDGE, NoUsablePoints
 from retracker.data.supervision import negative_clip, query_points, supervised_clip, warp_by_depth
@@ -20,18 +19,9 @@ TOLERANCE = 0.05
 def pair_of(depth0, depth1, camera0, camera1, pose):
     """Two views of one size, the second one grey level brighter."""
     image, size = torch.zeros(3, *depth0.shape, dtype=torch.uint8), torch.tensor(depth0.shape)
-    return PairSample(
-        image0=image,
-        image1=image + 1,
-        size0=size,
-        size1=size,
-        depth0=depth0,
-        depth1=depth1,
-        intrinsics0=camera0,
-        intrinsics1=camera1,
-        pose_0to1=pose,
-        name="pair",
-    )
+    first = {"image0": image, "size0": size, "depth0": depth0, "intrinsics0": camera0}
+    second = {"image1": image + 1, "size1": size, "depth1": depth1, "intrinsics1": camera1}
+    return PairSample(**first, **second, pose_0to1=pose, name="pair")
 
 
 def rendered_pair(truth, size=(HEIGHT, WIDTH)):
@@ -45,7 +35,7 @@ def pixel_centres(height=HEIGHT, width=WIDTH):
     return torch.cartesian_prod(torch.arange(height) + 0.5, torch.arange(width) + 0.5).flip(-1)
 
 
-@pytest.mark.parametrize("seed", [11, 13])
+@pytest.mark.parametrize("seed", [13, 17])
 def test_labels_and_dense_flow_are_those_of_the_rendered_scene(seed):
     truth = still(seed)
     pair, true = rendered_pair(truth), true_flow(truth)
@@ -72,7 +62,7 @@ def test_labels_and_dense_flow_are_those_of_the_rendered_scene(seed):
 
 @pytest.mark.parametrize("size", [(128, 192), (43, 64)])
 def test_resized_views_tell_the_same(size):
-    truth = still(11)
+    truth = still(17)
     clip = supervised_clip(rendered_pair(truth, size), pixel_centres(*size), dense=False)
     ratio = torch.tensor([size[1] / WIDTH, size[0] / HEIGHT])
     places, seen = true_places(truth, pixel_centres(*size) / ratio)
@@ -138,9 +128,7 @@ def test_a_point_moves_by_the_parallax_and_must_lie_in_view_0():
 
 
 def test_dense_flow_says_what_is_absent_and_nothing_of_padding():
-    pose = torch.eye(4, dtype=torch.float64)
-    pose[0, 3] = -5 * 2.0 / 10.0  # all moves 5 px to the left
-    pair = replace(Walls("ab")[0], pose_0to1=pose, size0=torch.tensor([12, 10]))
+    pair = replace(wall(x=0.2), size0=torch.tensor([12, 10]))  # all moves 5 px to the left
     flow = supervised_clip(pair, torch.tensor([[8.0, 8.0]]), dense=True).flow
     assert flow.absent[1, :12, :5].all() and not flow.absent[1, :, 5:].any() and not flow.absent[0].any()
     # A pixel whose place is at the border itself has no four depths around it: nothing is known of it.

@@ -3,8 +3,7 @@ import json
 
 import torch
 
-from layouts import Layout
-from retracker.data.datasets.dynamic_replica import DynamicReplica
+from layouts import configured
 
 
 def write(root, truths):
@@ -24,21 +23,10 @@ def write(root, truths):
             }
             torch.save(stored, root / "train" / path)
             for camera, trajectories in (("left", {"path": path}), ("right", None)):
-                entry = {
-                    "sequence_name": name,
-                    "camera_name": camera,
-                    "frame_number": t,
-                    "depth": {"path": ""},
-                }
-                entries.append(entry | {"trajectories": trajectories})
+                entry = {"sequence_name": name, "camera_name": camera, "frame_number": t}
+                entries.append(entry | {"depth": {"path": ""}, "trajectories": trajectories})
     with gzip.open(root / "train" / "frame_annotations_train.jgz", "wt", encoding="utf-8") as file:
         json.dump(entries, file)
 
 
-LAYOUT = Layout(
-    config="dynamic_replica",
-    write=write,
-    open=lambda root: DynamicReplica(str(root), split="train", camera="left"),
-    tolerance=0.0,
-    a_file=lambda root: root / "train" / "009850-3_obj_source_left" / "trajectories" / "000000.pth",
-)
+LAYOUT = configured("dynamic_replica", write, "train/009850-3_obj_source_left/trajectories/000000.pth")

@@ -8,9 +8,8 @@ import numpy as np
 import torch
 from PIL import Image
 
-from layouts import Layout
+from layouts import configured
 from layouts.truth import Truth, positions_of
-from retracker.data.datasets.flyingthings import FlyingThings, FlyingThingsFlow
 from retracker.data.synthetic.scene import pixel_centres
 from retracker.types import VideoSample
 
@@ -30,19 +29,18 @@ def write_frames(root: Path, truths: list[Truth]) -> None:
         folder = root / "frames_cleanpass_webp" / "TRAIN" / "A" / f"{index:04d}" / "left"
         folder.mkdir(parents=True)
         for t, frame in enumerate(truth.video):
-            Image.fromarray(frame.permute(1, 2, 0).numpy()).save(
-                folder / f"{FIRST + t:04d}.webp", lossless=True
-            )
+            image = Image.fromarray(frame.permute(1, 2, 0).numpy())
+            image.save(folder / f"{FIRST + t:04d}.webp", lossless=True, method=0)
 
 
-def write_trajectories(root: Path, truths: list[Truth], start: int = 0) -> None:
+def write_trajectories(root: Path, truths: list[Truth]) -> None:
     """As PIPs: 8 frames, float16, pixel indices (so the centre of a pixel is a whole number)."""
     write_frames(root, truths)
     for index, truth in enumerate(truths):
         folder = root / "trajs_ad" / "TRAIN" / "A" / f"{index:04d}" / "left"
         folder.mkdir(parents=True)
-        tracks = always_visible(truth).tracks[start : start + 8].numpy() - 0.5
-        np.savez(folder / f"trajs_at_{start}.npz", trajs=tracks.astype(np.float16))
+        tracks = always_visible(truth).tracks[:8].numpy() - 0.5
+        np.savez(folder / "trajs_at_0.npz", trajs=tracks.astype(np.float16))
 
 
 def write_flow(root: Path, truths: list[Truth]) -> None:
@@ -55,12 +53,9 @@ def write_flow(root: Path, truths: list[Truth]) -> None:
             # The last frame has flow into the future, too, and the first into the past: it leads nowhere.
             for name, other in (("Future", min(t + 1, last)), ("Past", max(t - 1, 0))):
                 path = f"into_{name.lower()}/left/OpticalFlowInto{name}_{number}_L.pfm"
-                flow = np.concatenate(
-                    [exact_flow(truth, t, other), np.zeros((*truth.depth.shape[1:], 1))], -1
-                )
-                write_pfm(root / "optical_flow" / sequence / path, flow.astype(np.float32))
-            surface = truth.segment[t].numpy().astype(np.float32)
-            write_pfm(root / "object_index" / sequence / "left" / f"{number}.pfm", surface)
+                flow = np.pad(exact_flow(truth, t, other), [(0, 0), (0, 0), (0, 1)])
+                write_pfm(root / "optical_flow" / sequence / path, flow)
+            write_pfm(root / "object_index" / sequence / "left" / f"{number}.pfm", truth.segment[t].numpy())
 
 
 def always_visible(truth: Truth) -> Truth:
@@ -89,21 +84,17 @@ def of_the_chains(truth: Truth, sample: VideoSample) -> Truth:
     return replace(truth, tracks=tracks, visible=torch.where(sample.labelled, seen, sample.visible))
 
 
-PLUS = Layout(
-    config="flyingthings",
-    write=write_trajectories,
-    open=lambda root: FlyingThings(str(root), split="TRAIN", sides=["left"]),
+PLUS = configured(
+    "flyingthings",
+    write_trajectories,
+    "trajs_ad/TRAIN/A/0000/left/trajs_at_0.npz",
     tolerance=0.045,  # float16 between 64 and 128 px: half a step of 1/16 px in x and in y
-    a_file=lambda root: root / "trajs_ad" / "TRAIN" / "A" / "0000" / "left" / "trajs_at_0.npz",
     truth_of=lambda truth, _: always_visible(truth),
 )
-FLOW = Layout(
-    config="flyingthings_flow",
-    write=write_flow,
-    open=lambda root: FlyingThingsFlow(str(root), split="TRAIN", sides=["left"], spacing=4, every=3),
+FLOW = configured(
+    "flyingthings_flow",
+    write_flow,
+    "optical_flow/TRAIN/A/0000/into_past/left/OpticalFlowIntoPast_0009_L.pfm",
     tolerance=0.35,  # 0.05 px for each of up to seven steps: flow bends between the pixels it is known at
-    a_file=lambda root: (
-        root / "optical_flow/TRAIN/A/0000/into_past/left" / f"OpticalFlowIntoPast_{FIRST + 3:04d}_L.pfm"
-    ),
     truth_of=of_the_chains,
 )

@@ -1,8 +1,7 @@
 import numpy as np
 from PIL import Image
 
-from layouts import Layout
-from retracker.data.datasets.kubric import KEpic, Kubric
+from layouts import configured
 
 
 def write_frames(folder, truth, pattern="{:03d}.png"):
@@ -11,9 +10,9 @@ def write_frames(folder, truth, pattern="{:03d}.png"):
         Image.fromarray(frame).save(folder / pattern.format(t), quality=98)
 
 
-def write_cotracker(root, truths, folder="{:04d}"):
+def write_cotracker(root, truths):
     for index, truth in enumerate(truths):
-        name = folder.format(index)
+        name = f"{index:04d}"
         write_frames(root / name / "frames", truth)
         labels = {
             "coords": truth.tracks.transpose(0, 1).numpy().astype(np.float64),
@@ -41,37 +40,10 @@ def write_k_epic(root, truths):
     for index, truth in enumerate(truths):
         folder = root / "train" / f"P0{index}_01"
         write_frames(folder / "rgbs", truth, "frame_{:010d}.jpg")
-        np.savez_compressed(
-            folder / "annot.npz",
-            trajs_2d=truth.tracks.numpy(),
-            visibs=truth.visible.numpy().astype(np.uint8),
-            valids=np.ones(truth.visible.shape, np.uint8),
-        )
+        visible = truth.visible.numpy().astype(np.uint8)
+        np.savez_compressed(folder / "annot.npz", trajs_2d=truth.tracks, visibs=visible, valids=visible | 1)
 
 
-def open_kubric(root):
-    return Kubric(str(root), split=None)
-
-
-COTRACKER = Layout(
-    config="kubric",
-    write=write_cotracker,
-    open=open_kubric,
-    tolerance=0.0,
-    a_file=lambda root: root / "0000" / "0000.npy",
-)
-ALLTRACKER = Layout(
-    config="kubric",
-    write=write_alltracker,
-    open=open_kubric,
-    tolerance=0.0,
-    a_file=lambda root: root / "chunk_00" / "0000" / "annot.npy",
-)
-K_EPIC = Layout(
-    config="k_epic",
-    write=write_k_epic,
-    open=lambda root: KEpic(str(root), split="train"),
-    tolerance=0.0,
-    a_file=lambda root: root / "train" / "P00_01" / "rgbs" / "frame_0000000000.jpg",
-    lossless=False,
-)
+COTRACKER = configured("kubric", write_cotracker, "0000/0000.npy")
+ALLTRACKER = configured("kubric", write_alltracker, "chunk_00/0000/annot.npy")
+K_EPIC = configured("k_epic", write_k_epic, "train/P00_01/rgbs/frame_0000000000.jpg", lossless=False)

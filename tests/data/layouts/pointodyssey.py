@@ -1,8 +1,7 @@
 import numpy as np
 
-from layouts import Layout
+from layouts import configured
 from layouts.kubric import write_frames
-from retracker.data.datasets.pointodyssey import PointOdyssey
 
 
 def write(root, truths):
@@ -20,11 +19,4 @@ def write(root, truths):
         )
 
 
-LAYOUT = Layout(
-    config="pointodyssey",
-    write=write,
-    open=lambda root: PointOdyssey(str(root), split="train"),
-    tolerance=0.0,
-    a_file=lambda root: root / "train" / "scene0" / "anno.npz",
-    lossless=False,
-)
+LAYOUT = configured("pointodyssey", write, "train/scene0/anno.npz", lossless=False)

@@ -4,8 +4,7 @@ from io import BytesIO
 import numpy as np
 from PIL import Image
 
-from layouts import Layout
-from retracker.data.datasets.tapvid import TapVid
+from layouts import configured
 
 
 def as_video(truth, jpeg=False):
@@ -35,9 +34,7 @@ def write_davis(root, truths):
 
 
 def write_rgb_stacking(root, truths):
-    write_pickle(
-        root / "tapvid_rgb_stacking" / "tapvid_rgb_stacking.pkl", [as_video(truth) for truth in truths]
-    )
+    write_pickle(root / "tapvid_rgb_stacking/tapvid_rgb_stacking.pkl", [as_video(truth) for truth in truths])
 
 
 def write_robotap(root, truths):
@@ -51,14 +48,8 @@ def write_kinetics(root, truths):
 
 
 def layout(subset, write, file, **more):
-    return Layout(
-        config="tapvid",
-        write=write,
-        open=lambda root: TapVid(str(root), subset=subset),
-        tolerance=1e-5,  # px: points are stored as float32 in [0, 1]
-        a_file=lambda root: root / file,
-        **more,
-    )
+    """Points are stored as float32 in [0, 1]."""
+    return configured("tapvid", write, file, {"subset": subset}, tolerance=1e-5, **more)
 
 
 ROBOTAP = layout("robotap", write_robotap, "robotap/robotap_split0.pkl")

@@ -1,23 +1,22 @@
 import numpy as np
+from convert_movi import write_clip
 
-from layouts import Layout
-from retracker.data.datasets.tracks_folder import TracksFolder
-from retracker.media.image import write_image
+from layouts import configured
+from layouts.kubric import write_frames
 
 
 def write(root, truths):
     for index, truth in enumerate(truths):
-        for t, frame in enumerate(truth.video):
-            write_image(root / f"clip{index}" / f"{t:03d}.png", frame)
-        np.savez_compressed(
-            root / f"clip{index}.npz", tracks=truth.tracks.numpy(), visible=truth.visible.numpy()
-        )
+        write_frames(root / f"clip{index}", truth)
+        np.savez_compressed(root / f"clip{index}.npz", tracks=truth.tracks, visible=truth.visible)
 
 
-LAYOUT = Layout(
-    config="tracks_folder",
-    write=write,
-    open=lambda root: TracksFolder(str(root)),
-    tolerance=0.0,
-    a_file=lambda root: root / "clip0" / "000.png",
-)
+def write_movi(root, truths):
+    """By the tool itself."""
+    for index, truth in enumerate(truths):
+        video = truth.video.permute(0, 2, 3, 1).numpy()
+        write_clip(root / "train" / f"{index:05d}", video, truth.tracks.numpy(), truth.visible.numpy())
+
+
+LAYOUT = configured("tracks_folder", write, "clip0/000.png")
+MOVI = configured("panning_movi_e", write_movi, "train/00000.npz")

@@ -10,16 +10,7 @@ from torch import Tensor
 from retracker.data.synthetic import ClipSettings
 from retracker.data.synthetic.clip import sample_clip
 from retracker.data.synthetic.render import render_frames
-from retracker.data.synthetic.scene import (
-    Scene,
-    Sensor,
-    matvec,
-    pixel_centres,
-    pose,
-    raycast,
-    rotation,
-    trace_points,
-)
+from retracker.data.synthetic.scene import Scene, Sensor, pixel_centres, pose, raycast, rotation, trace_points
 
 
 @dataclass(frozen=True, kw_only=True, eq=False)
@@ -37,27 +28,18 @@ class Truth:
 
 
 @cache
-def rendered(
-    seed: int,
-    *,
-    difficulty: str = "medium",
-    num_frames: int = 8,
-    num_points: int = 32,
-    height: int = 64,
-    width: int = 96,
-    static: bool = False,
-) -> Truth:
-    """The clip of one seed, without blur or noise. ``static``: nothing but the camera moves, so that depth
-    and poses say all about its motion (its tracks are left as they were)."""
+def rendered(seed, *, difficulty="medium", num_frames=8, num_points=32, height=64, width=96, static=False):
+    """The clip of one seed, without blur or noise. ``static``: only the camera moves, without zooming, so
+    that depth and poses explain all motion; its tracks are then meaningless."""
     settings = ClipSettings(
         difficulty=difficulty, num_frames=num_frames, num_points=num_points, height=height, width=width
     )
     scene, _, tracks, visible = sample_clip(seed, settings)
-    scene = with_ideal_sensor(frozen(scene) if static else scene)
-    return truth_of(scene, tracks, visible)
-
-
-def truth_of(scene: Scene, tracks: Tensor, visible: Tensor) -> Truth:
+    if static:
+        surfaces = [each.sped_up(0.0) for each in scene.surfaces if not each.occluder]
+        amplitude = scene.camera.amplitude * (torch.arange(7) < 6)[:, None]  # the last channel is the zoom
+        scene = replace(scene, surfaces=surfaces, camera=replace(scene.camera, amplitude=amplitude))
+    scene = with_ideal_sensor(scene)
     depth, points = raycast(pose(scene, scene.time), *pixel_centres(scene))
     view = scene.camera.at(scene.time)  # T 7
     intrinsics = torch.eye(3, dtype=torch.float64).repeat(len(view), 1, 1)
@@ -65,7 +47,7 @@ def truth_of(scene: Scene, tracks: Tensor, visible: Tensor) -> Truth:
     intrinsics[:, :2, 2] = torch.tensor([scene.width, scene.height]) / 2
     poses = torch.eye(4, dtype=torch.float64).repeat(len(view), 1, 1)
     poses[:, :3, :3] = rotation(view[:, :3]).mT
-    poses[:, :3, 3] = -matvec(poses[:, :3, :3], view[:, 3:6])
+    poses[:, :3, 3] = -(poses[:, :3, :3] * view[:, None, 3:6]).sum(-1)
     return Truth(
         video=render_frames(scene),
         tracks=tracks,
@@ -90,8 +72,3 @@ def positions_of(truth: Truth, source: int, xy: Tensor, target: int) -> tuple[Te
 def with_ideal_sensor(scene: Scene) -> Scene:
     """The same scene taken by a perfect camera: no blur, no change of brightness, no noise."""
     return replace(scene, sensor=Sensor(gain=torch.ones_like(scene.sensor.gain)))
-
-
-def frozen(scene: Scene) -> Scene:
-    """The same scene with its objects standing where they are in the first frame, and without occluders."""
-    return replace(scene, surfaces=[each.sped_up(0.0) for each in scene.surfaces if not each.occluder])

@@ -1,54 +1,49 @@
 """Small trees in the exact layout of each data set of posed pairs, from rendered scenes that stand still.
 
-One module per layout; ``test_contract.py`` runs every ``LAYOUT``. Scene i is truth i, of
-which frames ``FRAMES`` make pair i; whatever else a layout lists must be left out by the reader.
+``test_contract.py`` runs every ``PairLayout``. Scene i is truth i, whose ``FRAMES`` make pair i; the reader
+must leave out whatever else a layout lists.
 """
 
 from collections.abc import Callable
-from dataclasses import dataclass, replace
-from functools import cache
+from dataclasses import dataclass, field
 from pathlib import Path
 
 import h5py
 import numpy as np
 import torch
-from layouts.truth import Truth, positions_of, rendered, truth_of
+from layouts import open_config
+from layouts.truth import Truth, positions_of, rendered
 from PIL import Image
 
-from retracker.data.recordings import Pairs
 from retracker.data.synthetic.scene import scene_flow
 from retracker.types import DenseFlow
 
 FRAMES = (0, 5)
 
 
-@dataclass(frozen=True, kw_only=True)
+@dataclass(frozen=True)
 class PairLayout:
-    """How one data set lies on disk, how it is opened, and how well its labels survive the format."""
+    """How one data set is written and opened, and how well its labels survive the format."""
 
     config: str  # of configs/dataset
     write: Callable[[Path, list[Truth]], None]
-    open: Callable[[Path, int], Pairs]  # root and size; otherwise with its usual settings
-    depth_error: float  # the most, in the truth's unit
-    flow_error: float  # px, the most between warped pixels and the truth
     scenes: tuple[str, str]  # of the two truths
-    a_file: Callable[[Path], Path]  # a file that pair 0 needs, for breaking it
-    an_index: Callable[[Path], Path]  # of scene 0
+    a_file: str  # that pair 0 needs, for breaking it
+    an_index: str  # of scene 0
+    settings: dict = field(default_factory=dict)  # that differ from the yaml's
+    millimetres: bool = False  # depth is rounded to them, not to float32
+
+    def open(self, root, size=96, **settings):
+        return open_config(self.config, root, size=size, **self.settings | settings)
 
 
-@cache
 def still(seed: int) -> Truth:
-    """A rendered scene that stands still, seen by a camera that does not zoom: ScanNet's cannot."""
-    truth = rendered(seed, static=True)
-    camera = truth.scene.camera
-    steady = torch.tensor([1.0] * 6 + [0.0], dtype=torch.float64)  # the last channel is the zoom
-    scene = replace(truth.scene, camera=replace(camera, amplitude=camera.amplitude * steady[:, None]))
-    return truth_of(scene, truth.tracks, truth.visible)
+    return rendered(seed, static=True)
 
 
-def true_flow(truth: Truth, source: int = FRAMES[0], target: int = FRAMES[1]) -> DenseFlow:
-    """From every pixel centre of one frame to another, exact: displacement 1 H W 2, valid 1 H W."""
-    return scene_flow(truth.scene, source, [target])
+def true_flow(truth: Truth) -> DenseFlow:
+    """From every pixel centre of the pair's first frame to its second: displacement 1 H W 2, valid 1 H W."""
+    return scene_flow(truth.scene, FRAMES[0], [FRAMES[1]])
 
 
 def true_places(truth: Truth, xy: torch.Tensor, source: int = FRAMES[0], target: int = FRAMES[1]) -> tuple:

@@ -4,7 +4,6 @@ import numpy as np
 
 from pair_layouts import PairLayout
 from pair_layouts.megadepth import SCENES, as_objects, scene_info
-from retracker.data.datasets.megadepth import IndexFiles, MegaDepthD2Net
 
 SCALE = 3.0  # between the two views that overlap but are not used
 
@@ -31,25 +30,7 @@ def write(root, truths):
         )
 
 
-def index(**changed):
-    usual = {
-        "folder": "scene_info",
-        "scenes": None,
-        "without": [],
-        "min_overlap": 0.1,
-        "max_overlap": 1.0,
-        "max_pairs": None,
-    }
-    return IndexFiles(**usual | changed)
-
-
+IMAGE = "Undistorted_SfM/0001/images/0.jpg"
 LAYOUT = PairLayout(
-    config="megadepth_d2net",
-    write=write,
-    open=lambda root, size: MegaDepthD2Net(str(root), "", index(), float("inf"), size),
-    depth_error=1e-6,
-    flow_error=1e-5,
-    scenes=SCENES,
-    a_file=lambda root: root / "Undistorted_SfM" / SCENES[0] / "images" / "0.jpg",
-    an_index=lambda root: root / "scene_info" / f"{SCENES[0]}.npz",
+    "megadepth_d2net", write, SCENES, IMAGE, "scene_info/0001.npz", {"index": {"scenes": None}}
 )

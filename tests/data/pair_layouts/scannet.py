@@ -3,7 +3,6 @@
 import numpy as np
 
 from pair_layouts import FRAMES, PairLayout, rgb, write_jpg, write_millimetres
-from retracker.data.datasets.scannet import ScanIndex, ScanNet
 
 SCANS = ("scene0000_00", "scene0012_01")
 
@@ -21,32 +20,11 @@ def write(root, truths):
             np.savetxt(root / "train" / scan / "pose" / f"{t}.txt", back, fmt="%.6f")
         scene, number = int(scan[5:9]), int(scan[10:])
         names = [[scene, number, *FRAMES], [scene, number, *FRAMES[::-1]]]
-        np.savez(
-            index / f"{scan}.npz",
-            name=np.array(names, np.uint16),
-            score=np.array([0.6, 0.4], np.float16),  # only the first is above 0.4
-        )
+        score = np.float16([0.6, 0.4])  # only the first is above 0.4
+        np.savez(index / f"{scan}.npz", name=np.uint16(names), score=score)
         cameras[scan] = truth.intrinsics[FRAMES[0]].numpy() - [[0, 0, 0.5], [0, 0, 0.5], [0, 0, 0]]
     np.savez(root / "index" / "intrinsics.npz", **cameras)
 
 
-def scans(**changed):
-    usual = {
-        "folder": "index/scene_data/train",
-        "intrinsics": "index/intrinsics.npz",
-        "min_score": 0.4001,  # float16 holds 0.4 as a little less
-        "max_pairs": 100,
-    }
-    return ScanIndex(**usual | changed)
-
-
-LAYOUT = PairLayout(
-    config="scannet",
-    write=write,
-    open=lambda root, size: ScanNet(str(root), "train", scans(), size),
-    depth_error=5.1e-4,  # half a millimetre
-    flow_error=2e-3,
-    scenes=("scene0000", "scene0012"),
-    a_file=lambda root: root / "train" / SCANS[0] / "pose" / "0.txt",
-    an_index=lambda root: root / "index" / "scene_data" / "train" / f"{SCANS[0]}.npz",
-)
+POSE, INDEX = "train/scene0000_00/pose/0.txt", "index/scene_data/train/scene0000_00.npz"
+LAYOUT = PairLayout("scannet", write, ("scene0000", "scene0012"), POSE, INDEX, millimetres=True)
