@@ -9,20 +9,19 @@ import sys
 
 from retracker.__main__ import main as run_command_line
 
-if __name__ == "__main__":  # which looks at the arguments before what is below is imported: seconds later
+if __name__ == "__main__":  # it checks the arguments first: the imports below take seconds
     sys.exit(run_command_line(["eval", *sys.argv[1:]]))
 
-import contextlib
 import hashlib
 import io
 import json
 import os
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import ExitStack, contextmanager, redirect_stderr, suppress
 from datetime import timedelta
-from functools import partial
 from pathlib import Path
 from types import MappingProxyType, UnionType
-from typing import Any, TypeVar
+from typing import Any
 
 import cv2
 import numpy as np
@@ -32,20 +31,14 @@ from hydra.utils import get_class, instantiate
 from omegaconf import DictConfig, ListConfig
 from rich.console import Console
 
-from retracker.benchmarks import protocol, report
+from retracker.benchmarks import report
 from retracker.benchmarks.peer_nets import UNTRAINED
-from retracker.benchmarks.protocol import Benchmark, NamedMethod, Results
-from retracker.benchmarks.runner import Plan, Ranks, Store, collect, draw_worst, run, slug
+from retracker.benchmarks.protocol import Benchmark, find_files
+from retracker.benchmarks.runner import Evaluation, slug
 from retracker.commands.methods import choices, methods_of, versions
-from retracker.commands.shell import INTERRUPTED, progress_bar
-from retracker.configuration import (
-    EVERY,
-    MISTAKES,
-    compose_config,
-    one_line,
-    run_command,
-    to_dict,
-)
+from retracker.commands.shell import INTERRUPTED, progress_bar, say
+from retracker.configuration import EVERY, MISTAKES, compose_config, one_line, run_command, to_dict
+from retracker.data.storage import Storage
 from retracker.inference.frames import check_probability
 from retracker.media.files import write_text
 
@@ -71,54 +64,46 @@ TYPES: Mapping[str, tuple[type | UnionType, str]] = MappingProxyType(
     }
 )
 AT_LEAST = MappingProxyType({"threads": 1, "limit": 1, "worst": 0})
-Done = TypeVar("Done")
 
 
 def main(argv: Sequence[str] | None = None) -> int:
     """Evaluate as the overrides say; returns the exit code (2 after a user's mistake, told in one line)."""
-    first = os.environ.get("RANK", "0") == "0"
-    with contextlib.nullcontext() if first else contextlib.redirect_stderr(io.StringIO()):
+    with ExitStack() as stack:
+        if os.environ.get("RANK", "0") != "0":
+            stack.enter_context(redirect_stderr(io.StringIO()))
         try:
-            with all_ranks() as ranks:
-                code = run_command(partial(command, ranks=ranks), argv)
-                # torchrun kills all processes when one ends with an error: the first must have told its own.
-                synchronised(ranks, lambda: None)
-                return code
+            if os.environ.get("WORLD_SIZE", "1") != "1":
+                dist.init_process_group("gloo", timeout=TIMEOUT)
+                stack.callback(dist.destroy_process_group)
+            # torchrun kills all processes when one fails, so all wait until the first has printed its error.
+            with synchronised():
+                return run_command(command, argv)
         except KeyboardInterrupt:
             sys.stderr.write("error: interrupted; the same command goes on from here\n")
             return INTERRUPTED
 
 
-@contextlib.contextmanager
-def all_ranks() -> Iterator[Ranks]:
-    """The processes that torchrun started, connected over gloo; else this one."""
-    if os.environ.get("WORLD_SIZE", "1") == "1":
-        yield Ranks()
-        return
-    dist.init_process_group("gloo", timeout=TIMEOUT)
-    try:
-        yield Ranks(rank=dist.get_rank(), world_size=dist.get_world_size())
-    finally:
-        dist.destroy_process_group()
+def rank_and_world_size() -> tuple[int, int]:
+    """This process's number among those that torchrun started, and how many they are."""
+    return (dist.get_rank(), dist.get_world_size()) if dist.is_initialized() else (0, 1)
 
 
-def synchronised(ranks: Ranks, work: Callable[[], Done]) -> Done:
-    """Do this process's work and wait for the others; a user's mistake in one of them is raised in all."""
-    error = None
+@contextmanager
+def synchronised() -> Iterator[None]:
+    """Wait for all processes at the end of the block; a user's mistake in one of them is raised in all."""
+    errors: list[str | None] = [None] * rank_and_world_size()[1]
     try:
-        done = work()
+        yield
     except MISTAKES as mistake:
-        error = one_line(mistake)
-    errors = [error] * ranks.world_size
-    if ranks.world_size > 1:
-        dist.all_gather_object(errors, error)
-    for message in errors:
-        if message is not None:
-            raise ValueError(message)
-    return done
+        errors[0] = one_line(mistake)
+    if len(errors) > 1:
+        dist.all_gather_object(errors, errors[0])
+    for error in errors:
+        if error is not None:
+            raise ValueError(error)
 
 
-def command(overrides: Sequence[str], ranks: Ranks) -> None:
+def command(overrides: Sequence[str]) -> None:
     """One benchmark, or all that are found."""
     given = [override for override in overrides if override != EVERY]
     cfg = compose_config("eval", given)
@@ -131,9 +116,9 @@ def command(overrides: Sequence[str], ranks: Ranks) -> None:
                 "(visible_threshold=P and match_threshold=P take the place of its thresholds)"
             )
     if EVERY in overrides:
-        evaluate_all(given, cfg, ranks)
+        evaluate_all(given, cfg)
     else:
-        evaluate(cfg, ranks)
+        evaluate(cfg)
 
 
 def check_settings(cfg: DictConfig) -> None:
@@ -150,167 +135,153 @@ def check_settings(cfg: DictConfig) -> None:
         raise ValueError("independence: expected at least 1 video and 1 point")
 
 
-def evaluate(cfg: DictConfig, ranks: Ranks) -> Results:
+def evaluate(cfg: DictConfig) -> tuple[Benchmark, report.Results]:
     """All methods on ``cfg.benchmark``: prints the table, writes the files, and returns the results.
 
     Raises ValueError or OSError for a user's mistake, such as an unknown baseline or a broken file.
     """
-
-    def prepare() -> tuple[Benchmark, list[NamedMethod], Plan, Store]:
-        torch.set_num_threads(cfg.threads)
-        cv2.setNumThreads(cfg.threads)
-        benchmark: Benchmark = instantiate(cfg.benchmark, _convert_="all")
-        plan, methods = plan_of(cfg, benchmark), methods_of(cfg, benchmark)
-        identity = identity_of(cfg, benchmark, methods)
-        store = Store(directory_of(cfg, methods[-1], identity), keep_predictions=cfg.save_predictions)
-        if ranks.first:
-            store.claim(identity, overwrite=cfg.overwrite)
-        return benchmark, methods, plan, store
-
-    def gather() -> Results:
-        results = collect(benchmark, methods, store, plan, versions())
-        if ranks.first:
-            publish(results, methods[-1], plan, store.directory, cfg.worst)
-        return results
-
-    benchmark, methods, plan, store = synchronised(ranks, prepare)
-    title = benchmark.name + (f" (1 of {ranks.world_size} processes)" if ranks.world_size > 1 else "")
-    with store, progress_bar(title, len(methods) * len(ranks.share(plan.indices))) as progress:
-        synchronised(ranks, partial(run, benchmark, methods, store, plan, ranks, progress))
-    return synchronised(ranks, gather)
+    rank, world_size = rank_and_world_size()
+    with ExitStack() as lock:
+        with synchronised():
+            evaluation = prepare(cfg)
+            if rank == 0:
+                lock.enter_context(evaluation.claim(overwrite=cfg.overwrite))
+        title = evaluation.benchmark.name + (f" (1 of {world_size} processes)" if world_size > 1 else "")
+        total = len(evaluation.methods) * len(evaluation.indices[rank::world_size])
+        with progress_bar(title, total) as progress, synchronised():
+            evaluation.run(rank, world_size, progress)
+        with synchronised():
+            results = [evaluation.result(method) for method in evaluation.methods]
+            if rank == 0:
+                write_results(evaluation, results, cfg.worst)
+    return evaluation.benchmark, results
 
 
-def evaluate_all(overrides: Sequence[str], cfg: DictConfig, ranks: Ranks) -> None:
+def prepare(cfg: DictConfig) -> Evaluation:
+    """The evaluation that ``cfg`` describes."""
+    torch.set_num_threads(cfg.threads)
+    cv2.setNumThreads(cfg.threads)
+    benchmark: Benchmark = instantiate(cfg.benchmark, _convert_="all")
+    if not len(benchmark):
+        raise ValueError(f"{benchmark.name}: has no item to evaluate")
+    if cfg.check_independence and benchmark.kind != "tracker":
+        raise ValueError(f"check_independence: {benchmark.name} has no queries that could depend on others")
+    indices = subsample(range(len(benchmark)), cfg.limit or len(benchmark))
+    checked = subsample(indices, cfg.independence.videos) if cfg.check_independence else []
+    methods, settings = methods_of(cfg, benchmark), to_dict(cfg.benchmark)
+    if "root" in settings and "://" not in settings["root"]:
+        settings["root"] = os.path.abspath(settings["root"])
+    identity = {
+        "benchmark": settings,
+        "protocol": benchmark.protocol,
+        "items": len(benchmark),
+        "files": file_identities(cfg.data_root, settings["needs"]) if "needs" in settings else [],
+        "threads": cfg.threads,
+        "contestants": {method.name: method.settings for method in methods},
+        "versions": versions(),
+    }
+    # The folder's name does not depend on the baselines, so that more can be added later.
+    name = Path(cfg.ckpt).stem if "ckpt" in methods[-1].settings else methods[-1].name
+    return Evaluation(
+        benchmark=benchmark,
+        methods=methods,
+        directory=output_dir(cfg, cfg.name, name, identity | {"contestants": methods[-1].settings}),
+        indices=indices,
+        points_alone=dict.fromkeys(checked, cfg.independence.points),
+        keep_predictions=cfg.save_predictions,
+        identity=identity,
+    )
+
+
+def subsample(indices: Sequence[int], count: int) -> list[int]:
+    """``count`` of the indices (or all), spread evenly."""
+    places = np.linspace(0, len(indices) - 1, min(count, len(indices))).round().astype(int)
+    return [indices[place] for place in places]
+
+
+def file_identities(root: str, patterns: Sequence[str]) -> list[str]:
+    """Name, size and time of each matching file, to notice when it changes."""
+    storage = Storage(root, None)
+    identities = find_files(storage, patterns)
+    for place, path in enumerate(identities):
+        with suppress(ValueError):  # a folder has its name only
+            identities[place] = storage.identity(path)
+    return identities
+
+
+def output_dir(cfg: DictConfig, parent: str, name: str, content: Any) -> Path:
+    """``paths.output_dir``, or else a folder below ``outputs`` whose name has a digest of ``content``."""
+    if cfg.paths.output_dir is not None:
+        return Path(cfg.paths.output_dir)
+    digest = hashlib.sha256(json.dumps(content, sort_keys=True).encode()).hexdigest()
+    return Path(cfg.outputs) / parent / f"{slug(name)}-{digest[:10]}"
+
+
+def write_results(evaluation: Evaluation, results: report.Results, worst: int) -> None:
+    """Print the table, write results.json, table.md, curves.png and timing.json, and draw the worst items."""
+    benchmark, directory = evaluation.benchmark, evaluation.directory
+    terminal().print(report.table_of(benchmark, results))  # first: it is seen even if nothing can be written
+    speeds = {result.name: {"per_second": result.per_second} for result in results}
+    write_text(directory / "results.json", json.dumps(evaluation.as_json(results), indent=1) + "\n")
+    write_text(directory / "table.md", report.markdown_of(benchmark, results))
+    write_text(directory / "timing.json", json.dumps(speeds) + "\n")
+    if benchmark.curves:
+        report.write_benchmark_curves(benchmark, results, directory / "curves.png")
+    say(str(directory / "results.json"))
+    for path in evaluation.draw_worst(results[-1], worst) if worst else ():
+        say(str(path))
+
+
+def evaluate_all(overrides: Sequence[str], cfg: DictConfig) -> None:
     """Every benchmark whose files exist, one after the other, and one table of all of them.
 
     Raises ValueError at the end if any failed.
     """
-    configs, absent = synchronised(ranks, partial(configs_of_all, overrides, cfg))
+    with synchronised():
+        configs, absent = configs_of_all(overrides, cfg)
     done, failed = [], {}
     for name, one in configs.items():
         try:
-            done.append(evaluate(one, ranks))
+            done.append(evaluate(one))
         except MISTAKES as error:
             failed[name] = one_line(error)
-    if ranks.first:
-        publish_overview(done, cfg)
-        for name, needs in absent.items():
-            sys.stdout.write(f"{name}: not in {cfg.data_root} ({' or '.join(needs)})\n")
-        for name, mistake in failed.items():
-            sys.stderr.write(f"{name}: {mistake}\n")
+    if rank_and_world_size()[0] == 0:
+        if done:
+            settings = {key: value for key, value in to_dict(cfg).items() if key != "paths"}  # has a date
+            path = output_dir(cfg, "eval_all", Path(cfg.ckpt).stem, settings) / "overview.md"
+            table, markdown = report.overview_of(done)
+            terminal().print(table)
+            write_text(path, markdown)
+            say(str(path))
+        sys.stdout.writelines(absent)
+        sys.stderr.writelines(f"{name}: {mistake}\n" for name, mistake in failed.items())
     if failed:
         raise ValueError(f"{', '.join(failed)}: could not be evaluated, see above")
 
 
-def configs_of_all(
-    overrides: Sequence[str], common: DictConfig
-) -> tuple[dict[str, DictConfig], dict[str, list[str]]]:
-    """The configuration of each benchmark whose files exist, and which files the others lack."""
+def configs_of_all(overrides: Sequence[str], common: DictConfig) -> tuple[dict[str, DictConfig], list[str]]:
+    """The configuration of each benchmark whose files exist, and a message for each other one."""
     known = {kind: choices(kind) for kind in ("tracker", "matcher")}
     for name in common.baselines or ():
         if not any(name in names for names in known.values()):
             there = "; ".join(f"{kind}s: {', '.join(names)}" for kind, names in known.items())
             raise ValueError(f"baselines: there is no {name!r}; there are {there}")
-    configs, absent = {}, {}
+    configs, absent = {}, []
     for name in choices("benchmark"):
         cfg = compose_config("eval", [*overrides, f"benchmark={name}"])
-        needs = cfg.benchmark.get("needs")  # what is rendered needs none
-        if needs and not protocol.found(cfg.data_root, needs):
-            absent[name] = list(needs)
+        needs = cfg.benchmark.get("needs")  # rendered benchmarks need none
+        if needs and not find_files(Storage(cfg.data_root, None), needs):
+            absent.append(f"{name}: not in {cfg.data_root} ({' or '.join(needs)})\n")
             continue
         if common.paths.output_dir is not None:
             cfg.paths.output_dir = f"{common.paths.output_dir}/{name}"
         kind = getattr(get_class(cfg.benchmark._target_), "kind")  # noqa: B009
-        if cfg.baselines:  # those of its kind, or else the usual ones
+        if cfg.baselines:  # those of its kind, or else the default ones
             cfg.baselines = [baseline for baseline in cfg.baselines if baseline in known[kind]] or None
         if kind == "matcher":  # these are for videos
             cfg.rotations, cfg.check_independence = [0], False
         configs[name] = cfg
     return configs, absent
-
-
-def plan_of(cfg: DictConfig, benchmark: Benchmark) -> Plan:
-    """Which items are evaluated, and on which of them independence is checked; both spread evenly."""
-
-    def spread(indices: Sequence[int], count: int) -> list[int]:
-        places = np.linspace(0, len(indices) - 1, min(count, len(indices))).round().astype(int)
-        return [indices[place] for place in places]
-
-    if not len(benchmark):
-        raise ValueError(f"{benchmark.name}: has no item to evaluate")
-    indices = spread(range(len(benchmark)), cfg.limit or len(benchmark))
-    if not cfg.check_independence:
-        return Plan(indices=indices)
-    if benchmark.kind != "tracker":
-        raise ValueError(f"check_independence: {benchmark.name} has no queries that could depend on others")
-    alone = spread(indices, cfg.independence.videos)
-    return Plan(indices=indices, alone=alone, points_alone=cfg.independence.points)
-
-
-def identity_of(cfg: DictConfig, benchmark: Benchmark, methods: Sequence[NamedMethod]) -> dict[str, Any]:
-    """Everything that the record of an item depends on."""
-    settings = to_dict(cfg.benchmark)
-    if "root" in settings and "://" not in settings["root"]:
-        settings["root"] = os.path.abspath(settings["root"])
-    return {
-        "benchmark": settings,
-        "protocol": dict(benchmark.protocol),
-        "items": len(benchmark),
-        "files": protocol.identities(cfg.data_root, settings["needs"]) if "needs" in settings else [],
-        "threads": cfg.threads,
-        "contestants": {method.name: dict(method.settings) for method in methods},
-        "versions": versions(),
-    }
-
-
-def directory_of(cfg: DictConfig, chosen: NamedMethod, identity: dict[str, Any]) -> Path:
-    """The folder of results: as given, or named after all that the chosen method's results depend on.
-
-    So baselines may be added later.
-    """
-    if cfg.paths.output_dir is not None:
-        return Path(cfg.paths.output_dir)
-    name = Path(cfg.ckpt).stem if "ckpt" in chosen.settings else chosen.name
-    return Path(cfg.outputs) / cfg.name / with_digest(name, identity | {"contestants": dict(chosen.settings)})
-
-
-def with_digest(name: str, content: Any) -> str:
-    """A file name that differs with the content."""
-    digest = hashlib.sha256(json.dumps(content, sort_keys=True).encode()).hexdigest()
-    return f"{slug(name)}-{digest[:10]}"
-
-
-def publish(results: Results, chosen: NamedMethod, plan: Plan, directory: Path, worst: int) -> None:
-    """Print the table, write results.json, table.md, curves.png and timing.json, and draw the worst items."""
-    published = report.load_published()
-    terminal().print(report.table_of(results, published))  # first: it is seen even if nothing can be written
-    speeds = {result.name: {"per_second": result.per_second} for result in results.methods}
-    write_text(directory / "results.json", json.dumps(protocol.as_json(results), indent=1) + "\n")
-    write_text(directory / "table.md", report.markdown_of(results, published))
-    write_text(directory / "timing.json", json.dumps(speeds) + "\n")
-    if results.benchmark.curves:
-        report.write_benchmark_curves(results, directory / "curves.png")
-    sys.stdout.write(f"{directory / 'results.json'}\n")
-    if worst:
-        scores = results.methods[-1].scores
-        for path in draw_worst(results.benchmark, chosen, plan, scores, worst, directory / "worst"):
-            sys.stdout.write(f"{path}\n")
-
-
-def publish_overview(done: Sequence[Results], cfg: DictConfig) -> None:
-    """Print and write the one table of all benchmarks."""
-    if not done:
-        return
-    if cfg.paths.output_dir is not None:
-        directory = Path(cfg.paths.output_dir)
-    else:
-        settings = to_dict(cfg)
-        del settings["paths"]  # which has the time
-        directory = Path(cfg.outputs) / "eval_all" / with_digest(Path(cfg.ckpt).stem, settings)
-    table, markdown = report.overview_of(done, report.load_published())
-    terminal().print(table)
-    write_text(directory / "overview.md", markdown)
-    sys.stdout.write(f"{directory / 'overview.md'}\n")
 
 
 def terminal() -> Console:

@@ -1,36 +1,34 @@
-"""python tools/calibration.py [--ckpt tiny] [--quick] [--out calibration.png]: is confidence what it says?
+"""python tools/calibration.py [--ckpt tiny] [--quick] [--out calibration.png]: is confidence calibrated?
 
-On synthetic_val, whose clips neither training nor tools/fit_thresholds.py has seen, as users track: in each
-frame after its birth a point's confidence should be the probability that it is visible and was found within 8
-px (at 256 scale). Prints, of all clips and of each group, the expected calibration error over 15 bins of
-equal width and the Brier score (both better if lower), and draws the reliability diagram.
+Tracks synthetic_val, whose clips neither training nor tools/fit_thresholds.py has seen. In each frame after
+its query, a point's confidence should be the probability that it is visible and found within 8 px (at 256
+scale). Prints the expected calibration error over 15 bins of equal width and the Brier score (lower is better
+for both), of each group and of all clips, and draws the reliability diagram.
 """
 
 import argparse
 import sys
 from collections.abc import Mapping
+from itertools import cycle
 from pathlib import Path
 
 import torch
-from matplotlib.axes import Axes
 from matplotlib.figure import Figure
 from matplotlib.ticker import PercentFormatter
 from rich.console import Console
 from rich.progress import track as progress
 from rich.table import Table
-from torch import Tensor, nn
 
+from retracker.benchmarks.tracking import queries_txy
 from retracker.commands.arguments import OneLineParser
 from retracker.commands.shell import exit_code, load_model, say
 from retracker.data.datasets.synthetic import SyntheticVal
 from retracker.data.synthetic.content import DIFFICULTIES
 from retracker.inference.tracking import track
-from retracker.metrics.tracks import Reliability, brier, is_correct, reliability
-from retracker.types import VideoSample
+from retracker.metrics.tracks import Reliability, after_query, brier, is_correct, reliability
 from retracker.visualize.curves import CHOSEN, GREY, OTHERS, clean_axes, write_figure
 
 NUM_BINS = 15
-Answers = tuple[Tensor, Tensor]  # confidence, and whether it came true: M of each
 
 
 def main(argv: list[str] | None = None) -> int:
@@ -45,82 +43,52 @@ def main(argv: list[str] | None = None) -> int:
 
 def run(arguments: argparse.Namespace) -> None:
     net, clips = load_model(arguments.ckpt, "cpu"), SyntheticVal(DIFFICULTIES, quick=arguments.quick)
-    found: dict[str, list[Answers]] = {}
-    shown = progress(range(len(clips)), console=Console(stderr=True), transient=True)
-    for index in shown:
-        found.setdefault(clips.clips[index][0], []).append(answers(net, clips[index]))
-    report(found, arguments)
-
-
-def answers(net: nn.Module, sample: VideoSample) -> Answers:
-    """All answers in frames after each point's birth."""
-    queries = torch.cat([sample.queries.frame[:, None].float(), sample.queries.xy], dim=-1)
-    result = track(net, sample.video, queries)
-    after = torch.arange(len(sample.video))[:, None] > sample.queries.frame
-    return result.confidence[after], is_correct(sample, result.tracks)[after]
-
-
-def report(found: dict[str, list[Answers]], arguments: argparse.Namespace) -> None:
-    groups = {name: together(parts) for name, parts in found.items()}
-    whole = together(list(groups.values()))
+    answers: dict[str, list] = {}  # by group: of each clip the confidences, and which were correct
+    for index in progress(range(len(clips)), console=Console(stderr=True), transient=True):
+        clip = clips[index]
+        found, counted = track(net, clip.video, queries_txy(clip)), after_query(clip)
+        answer = found.confidence[counted], is_correct(clip, found.tracks)[counted]
+        answers.setdefault(clips.clips[index][0], []).append(answer)
+    answers["all"] = [answer for of_group in answers.values() for answer in of_group]
     table = Table(
-        "clips", "answers", "expected calibration error", "Brier score", "mean confidence", "came true"
+        "clips", "answers", "expected calibration error", "Brier score", "mean confidence", "accuracy"
     )
-    for name, (confidence, truth) in {**groups, "all": whole}.items():
-        error = reliability(confidence, truth, NUM_BINS).error
-        said, came = confidence.mean().item(), truth.float().mean().item()
-        scores = (error, brier(confidence, truth), said, came)
-        table.add_row(name, str(len(truth)), *(f"{value:.4f}" for value in scores))
+    bins, briers = {}, {}
+    for name, of_group in answers.items():
+        confidence, correct = (torch.cat(parts) for parts in zip(*of_group, strict=True))
+        bins[name], briers[name] = reliability(confidence, correct, NUM_BINS), brier(confidence, correct)
+        scores = (bins[name].error, briers[name], confidence.mean(), correct.float().mean())
+        table.add_row(name, str(len(correct)), *(f"{value:.4f}" for value in scores))
     Console().print(table)
-    measured = reliability(*whole, NUM_BINS)
-    title = f"synthetic_val: calibration error {measured.error:.3f}, Brier {brier(*whole):.3f}"
-    lines = {name: reliability(*parts, NUM_BINS) for name, parts in groups.items()}
-    write_reliability(arguments.out, title, measured, lines)
-    say(str(arguments.out))
-
-
-def together(parts: list[Answers]) -> Answers:
-    confidence, truth = (torch.cat(values) for values in zip(*parts, strict=True))
-    return confidence, truth
+    whole = bins.pop("all")
+    title = f"synthetic_val: calibration error {whole.error:.3f}, Brier {briers['all']:.3f}"
+    say(str(write_reliability(arguments.out, title, whole, bins)))
 
 
 def write_reliability(path: Path, title: str, whole: Reliability, groups: Mapping[str, Reliability]) -> Path:
     """Draw a reliability diagram into a PNG: all answers as bars, groups as lines, and a histogram."""
+    filled, width = whole.count > 0, 1 / len(whole.count)
+    left, bar = width * torch.arange(len(whole.count)), {"width": 0.92 * width, "align": "edge"}
+    accuracy, gap = whole.accuracy[filled], (whole.confidence - whole.accuracy)[filled]
 
     def draw(figure: Figure) -> None:
         upper, lower = figure.subplots(2, 1, sharex=True, height_ratios=[3.2, 1])
-        draw_diagram(upper, whole, groups)
-        width, shares = 1 / len(whole.count), whole.count / whole.count.sum()
-        left = [width * index for index in range(len(whole.count))]
-        lower.bar(left, shares.tolist(), 0.92 * width, align="edge", color=GREY, alpha=0.7)
-        lower.set_xlim(0, 1)
-        lower.set_xlabel("confidence")
-        lower.set_ylabel(f"share of {int(whole.count.sum()):,}")
-        for axis in (lower.xaxis, lower.yaxis):
+        upper.bar(left[filled], accuracy, color=OTHERS[0], alpha=0.30, label="accuracy", **bar)
+        upper.bar(left[filled], gap, bottom=accuracy, color=CHOSEN, alpha=0.35, label="gap", **bar)
+        upper.plot([0, 1], [0, 1], color=GREY, linewidth=1.2, linestyle="--")
+        for (name, bins), colour in zip(groups.items(), cycle(OTHERS[1:])):
+            x, y = (values[bins.count > 0] for values in (bins.confidence, bins.accuracy))
+            upper.plot(x, y, color=colour, marker="o", markersize=3, linewidth=1.1, label=name)
+        upper.set(ylabel="visible, and within 8 px", ylim=(0, 1))
+        upper.legend(fontsize=9, frameon=False, loc="upper left")
+        lower.bar(left, whole.count / whole.count.sum(), color=GREY, alpha=0.7, **bar)
+        lower.set(xlim=(0, 1), xlabel="confidence", ylabel=f"share of {int(whole.count.sum()):,}")
+        for axis in (upper.yaxis, lower.xaxis, lower.yaxis):
             axis.set_major_formatter(PercentFormatter(xmax=1, decimals=0))
+        clean_axes(upper)
         clean_axes(lower)
 
     return write_figure(path, title, (6.0, 6.6), draw)
-
-
-def draw_diagram(axes: Axes, whole: Reliability, groups: Mapping[str, Reliability]) -> None:
-    """Bars of what came true, the gap to the confidence, and the diagonal where both agree."""
-    filled, width = whole.count > 0, 1 / len(whole.count)
-    left = (width * torch.arange(len(whole.count)))[filled].tolist()
-    came, gap = whole.accuracy[filled].tolist(), (whole.confidence - whole.accuracy)[filled].tolist()
-    bar = {"width": 0.92 * width, "align": "edge"}
-    axes.bar(left, came, color=OTHERS[0], alpha=0.30, label="came true", **bar)
-    axes.bar(left, gap, bottom=came, color=CHOSEN, alpha=0.35, label="gap to the confidence", **bar)
-    axes.plot([0, 1], [0, 1], color=GREY, linewidth=1.2, linestyle="--")
-    for index, (name, bins) in enumerate(groups.items()):
-        x, y = (values[bins.count > 0].tolist() for values in (bins.confidence, bins.accuracy))
-        colour = OTHERS[1 + index % (len(OTHERS) - 1)]
-        axes.plot(x, y, color=colour, marker="o", markersize=3, linewidth=1.1, label=name)
-    axes.set_ylabel("visible, and within 8 px")
-    axes.set_ylim(0, 1)
-    axes.yaxis.set_major_formatter(PercentFormatter(xmax=1, decimals=0))
-    clean_axes(axes)
-    axes.legend(fontsize=9, frameon=False, loc="upper left")
 
 
 if __name__ == "__main__":

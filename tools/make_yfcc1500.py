@@ -39,29 +39,23 @@ def main(argv: list[str] | None = None) -> int:
 
 
 def run(pairs: Path, out: Path) -> None:
-    for scene, of_scene in chosen(pairs).items():
-        with replacing(out / f"{scene}.npz") as partial:
-            partial.write_bytes(pickle.dumps(packed(of_scene), protocol=4))
-        say(f"{out / scene}.npz: {len(of_scene)} pairs")
-
-
-def chosen(path: Path) -> dict[str, list[ListedPair]]:
-    """The first pairs of each scene. Raises ValueError if a scene has too few, or is not one of the four."""
+    """Raises ValueError, before anything is written, unless the list has enough pairs of the four scenes."""
     of_scene: dict[str, list[ListedPair]] = defaultdict(list)
-    for pair in read_pair_list(path):
+    for pair in read_pair_list(pairs):
         of_scene[pair.scene].append(pair)
     if set(of_scene) != set(SCENES):
-        raise ValueError(f"{path}: expected pairs of {', '.join(SCENES)}, got {', '.join(sorted(of_scene))}")
+        raise ValueError(f"{pairs}: expected pairs of {', '.join(SCENES)}, got {', '.join(sorted(of_scene))}")
     for scene in SCENES:
-        if len(of_scene[scene]) < PAIRS:
-            raise ValueError(
-                f"{path}: expected at least {PAIRS} pairs of {scene}, got {len(of_scene[scene])}"
-            )
-    return {scene: of_scene[scene][:PAIRS] for scene in SCENES}
+        if (count := len(of_scene[scene])) < PAIRS:
+            raise ValueError(f"{pairs}: expected at least {PAIRS} pairs of {scene}, got {count}")
+    for scene in SCENES:
+        with replacing(out / f"{scene}.npz") as partial:
+            partial.write_bytes(pickle.dumps(packed(of_scene[scene][:PAIRS]), protocol=4))
+        say(f"{out / scene}.npz: {PAIRS} pairs")
 
 
 def packed(pairs: Sequence[ListedPair]) -> dict[str, object]:
-    """Plain lists: pickled arrays ask for the numpy that wrote them."""
+    """Plain lists: pickled arrays depend on the version of numpy."""
     return {
         "dataset_name": "yfcc",
         "image_paths": [path for pair in pairs for path in pair.paths],

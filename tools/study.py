@@ -1,10 +1,9 @@
-"""python tools/study.py [--steps 300] [--only NAME ...] [--opencv-doc FOLDER]: what does each part do?
+"""python tools/study.py [--steps 300] [--only NAME ...] [--opencv-doc FOLDER]: an ablation study.
 
-Trains the tiny net from XFeat's weights alone, once as it is and once for each change, all for as many
-steps on the same stream of rendered clips. Measures what each net finds, not sharpened, on synthetic_val and
-on pairs of photographs with known truth. What is there already is not made again, so that it can be stopped
-and go on.
-Prints a Markdown table: the numbers of "as it is", and how far those of the others lie from them.
+Trains the tiny net from XFeat's weights, once as it is and once for each change, all for the same number of
+steps on the same stream of rendered clips. Evaluates each net, without sub-pixel refinement, on synthetic_val
+and on image pairs with ground truth. Finished variants are skipped, so the study can be resumed.
+Prints a Markdown table: the numbers of "as it is", and the differences of all others from them.
 """
 
 import argparse
@@ -17,11 +16,12 @@ from pathlib import Path
 
 from retracker.commands.arguments import OneLineParser
 from retracker.configuration import run_command
+from retracker.media.files import write_text
 
 ROOT = Path(__file__).parents[1]
 BASE = "as it is"
 CLIPS = "data.train.synthetic"
-# Each change, in words of its own and in Hydra's.
+# The name of each variant, which is also that of its folder, and its overrides.
 VARIANTS: dict[str, tuple[str, ...]] = {
     BASE: (),
     "as it is, another seed": ("seed=1",),
@@ -59,20 +59,21 @@ def run(words: Sequence[str]) -> None:
     )
     parser.add_argument("--opencv-doc", type=Path, help="examples/data of OpenCV's documentation: graf, aloe")
     parser.add_argument("--out", type=Path, default=Path("outputs/study"))
-    parser.add_argument("--also", nargs="+", default=[], metavar="OVERRIDE", help="of each, as compile=true")
-    parser.add_argument("--table", action="store_true", help="only print what there is")
+    parser.add_argument("--also", nargs="+", default=[], metavar="OVERRIDE", help="for all, as compile=true")
+    parser.add_argument("--table", action="store_true", help="only print the finished variants")
     arguments = parser.parse_args(words)
     for name in arguments.only:
         if name not in VARIANTS:
             raise ValueError(f"--only: {name!r} is unknown; there are {', '.join(VARIANTS)}")
         if not arguments.table:
             study(name, arguments)
-    rows = {name: read(arguments.out / folder_of(name)) for name in VARIANTS}
-    sys.stdout.write(table({name: row for name, row in rows.items() if row}, arguments.steps))
+    files = {name: arguments.out / folder_of(name) / "scores.json" for name in VARIANTS}
+    rows = {name: json.loads(file.read_text()) for name, file in files.items() if file.exists()}
+    sys.stdout.write(table(rows, arguments.steps))
 
 
 def study(name: str, arguments: argparse.Namespace) -> None:
-    """Train and measure one variant, as far as that is not done yet."""
+    """Train and measure one variant, unless it is finished."""
     folder = arguments.out / folder_of(name)
     if (folder / "scores.json").exists():
         return
@@ -82,11 +83,11 @@ def study(name: str, arguments: argparse.Namespace) -> None:
     fixed += (f"total_steps={arguments.steps}", "module.ema_decay=0.98", "resume=auto", out, *arguments.also)
     call("-m", "retracker.train", *fixed, *VARIANTS[name])
     weights = folder / "train" / "checkpoints" / "last.ckpt"
-    call("-m", "retracker.eval", "benchmark=synthetic_val", f"ckpt={weights}", "baselines=[]", "worst=0",
-         "tracker.method.subpixel=false", f"paths.output_dir={folder}/eval")  # fmt: skip
+    fixed = ("benchmark=synthetic_val", "baselines=[]", "worst=0", "tracker.method.subpixel=false")
+    call("-m", "retracker.eval", *fixed, f"ckpt={weights}", f"paths.output_dir={folder}/eval")
     doc = [] if arguments.opencv_doc is None else ["--opencv-doc", str(arguments.opencv_doc)]
-    call(str(ROOT / "tools" / "transfer.py"), "--ckpt", str(weights), "--out", f"{folder}/transfer",
-         "--no-subpixel", *doc)  # fmt: skip
+    transfer = str(ROOT / "tools" / "transfer.py")
+    call(transfer, "--ckpt", str(weights), "--out", f"{folder}/transfer", "--no-subpixel", *doc)
     write_scores(folder)
 
 
@@ -99,24 +100,17 @@ def call(*words: str) -> None:
 
 
 def write_scores(folder: Path) -> None:
-    """What the table shows of a variant, in percent: scores.json, complete or not there at all."""
+    """Write scores.json: what the table shows of a variant, in percent."""
     means = json.loads((folder / "eval" / "results.json").read_text())["contestants"]["ReTracker"]["means"]
     scores = {f"AJ {group}": 100 * means[group]["average_jaccard"] for group in GROUPS}
     scores |= {title: 100 * means["all"][key] for title, key in OF_ALL.items()}
     pairs = json.loads((folder / "transfer" / "results.json").read_text())["pairs"]
     scores |= {name: trackers["ReTracker"]["delta_avg"] for name, trackers in pairs.items()}
-    part = folder / "scores.part"
-    part.write_text(json.dumps(scores, indent=2) + "\n")
-    part.replace(folder / "scores.json")
+    write_text(folder / "scores.json", json.dumps(scores, indent=2) + "\n")
 
 
 def folder_of(name: str) -> str:
     return "".join(letter if letter.isalnum() else "_" for letter in name)
-
-
-def read(folder: Path) -> dict[str, float]:
-    path = folder / "scores.json"
-    return json.loads(path.read_text()) if path.exists() else {}
 
 
 def table(rows: Mapping[str, Mapping[str, float]], steps: int) -> str:

@@ -20,7 +20,7 @@ import json
 import math
 import re
 import sys
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Mapping
 from functools import partial
 from pathlib import Path
 
@@ -33,10 +33,11 @@ from rich.table import Table
 from torch import Tensor
 
 from retracker.benchmarks.baselines import stay
-from retracker.benchmarks.protocol import Tracker
+from retracker.benchmarks.protocol import Tracker, size_of
 from retracker.checkpoint import load
 from retracker.commands.arguments import OneLineParser
 from retracker.commands.methods import load_method
+from retracker.commands.shell import check_positive
 from retracker.configuration import config_dir, run_command
 from retracker.geometry.coords import rescale
 from retracker.geometry.homography import from_indices, transform
@@ -46,11 +47,11 @@ from retracker.labelling.labeller import Cycle, cycle
 from retracker.media.files import write_text
 from retracker.media.image import read_frame, read_image, write_image
 from retracker.media.video import read_frames
+from retracker.metrics.tapvid import THRESHOLDS
 from retracker.visualize.drawing import join_horizontally, to_array, to_image
 from retracker.visualize.tracks import TrackPainter
 
 RASTER = (256, 256)
-THRESHOLDS = (1.0, 2.0, 4.0, 8.0, 16.0)  # px of the raster
 STILL = 1.0  # px of the clip
 SHOWN = 4  # frames of a clip that are drawn
 GAP_PX = 6
@@ -67,30 +68,27 @@ def main(argv: list[str] | None = None) -> int:
 def run(words: list[str]) -> None:
     arguments = parse(words)
     torch.set_num_threads(arguments.threads)
-    trackers = load_trackers(arguments)
-    for name in arguments.clips:
-        _, still = query_points(frames_of(name, 0), arguments)  # tracking takes minutes: rather now than then
-        if arguments.still and not still.any():
-            raise ValueError(f"{name}: --still: no point of the grid lies in these parts")
-    cycles = {}
-    for name in arguments.clips:
-        video = frames_of(name, arguments.frames)
-        points, still = query_points(video, arguments)
-        title = Path(name.partition("@")[0]).stem + (" from " + name.partition("@")[2] if "@" in name else "")
-        found = {method: cycle(tracker, video, points) for method, tracker in trackers.items()}
-        cycles[title] = {method: scores_of(one, still) for method, one in found.items()}
-        write_image(arguments.out / f"{title.replace(' ', '_')}.png", picture(video, found))
-    pairs = {
-        name: {
-            method: measure_pair(a, b, truth, tracker, arguments.grid) for method, tracker in trackers.items()
-        }
-        for name, (a, b, truth) in pairs_with_truth(arguments.opencv_doc).items()
+    options = {"image_size": arguments.image_size, "subpixel": not arguments.no_subpixel}
+    trackers: dict[str, Tracker] = {
+        "stay": stay,
+        "lucas_kanade": load_method(OmegaConf.load(config_dir() / "tracker" / "lucas_kanade.yaml")).method,
+        "ReTracker": partial(track, load(arguments.ckpt), **options),
     }
+    queries = {name: query_points(name, arguments) for name in arguments.clips}  # mistakes show at once
+    clips, pairs = {}, {}
+    for name, (points, still) in queries.items():
+        path, at, start = name.partition("@")
+        video, title = frames_of(name, arguments.frames), Path(path).stem + (f" from {start}" if at else "")
+        found = {method: cycle(tracker, video, points) for method, tracker in trackers.items()}
+        clips[title] = {method: scores_of(one, still) for method, one in found.items()}
+        write_image(arguments.out / f"{title.replace(' ', '_')}.png", picture(video, found))
+    for name, pair in pairs_with_truth(arguments.opencv_doc).items():
+        pairs[name] = {method: measure_pair(*pair, one, arguments.grid) for method, one in trackers.items()}
     console = Console(width=None if sys.stdout.isatty() else WIDTH)
-    for title, rows in (("clips, forward and back", cycles), ("pairs with known truth", pairs)):
+    for title, rows in (("clips, forward and back", clips), ("pairs with known truth", pairs)):
         if rows:
             console.print(table_of(title, rows))
-    scores = as_json({"clips": cycles, "pairs": pairs})
+    scores = as_json({"clips": clips, "pairs": pairs})
     write_text(arguments.out / "results.json", json.dumps(scores, indent=2) + "\n")
     console.print(f"pictures and results.json: {arguments.out}")
 
@@ -100,10 +98,10 @@ def parse(words: list[str]) -> argparse.Namespace:
     parser.add_argument("clips", nargs="*", help="video files; clip.mp4@120 starts at frame 120")
     parser.add_argument("--ckpt", default="tiny")
     parser.add_argument("--frames", type=int, default=48, help="how far forward, in frames (default: 48)")
-    parser.add_argument("--grid", type=int, default=16, help="points a side (default: 16)")
-    parser.add_argument("--image-size", type=int, help="px: the net works on about the square of it")
-    parser.add_argument("--no-subpixel", action="store_true", help="positions as the net found them")
-    still = "px: a part of all clips in which nothing moves and nothing passes; may be given several times"
+    parser.add_argument("--grid", type=int, default=16, help="points per side (default: 16)")
+    parser.add_argument("--image-size", type=int, help="working size: about N x N px")
+    parser.add_argument("--no-subpixel", action="store_true", help="skip sub-pixel refinement")
+    still = "px: a region of all clips that is static and never occluded; may be repeated"
     options = {"action": "append", "default": [], "type": rectangle, "metavar": "X0,Y0,X1,Y1"}
     parser.add_argument("--still", help=still, **options)
     parser.add_argument("--opencv-doc", type=Path, help="examples/data of OpenCV's documentation: graf, aloe")
@@ -112,8 +110,7 @@ def parse(words: list[str]) -> argparse.Namespace:
     arguments = parser.parse_args(words)
     if arguments.frames < 1 or arguments.grid < 1:
         raise ValueError("--frames and --grid must be at least 1")
-    if arguments.image_size is not None and arguments.image_size < 1:
-        raise ValueError(f"--image-size: expected a positive number, got {arguments.image_size}")
+    check_positive("--image-size", arguments.image_size)
     if arguments.still and not arguments.clips:
         raise ValueError("--still: of clips, and none is given")
     return arguments
@@ -127,14 +124,6 @@ def rectangle(text: str) -> Tensor:
     return torch.tensor(numbers).reshape(2, 2)
 
 
-def load_trackers(arguments: argparse.Namespace) -> dict[str, Tracker]:
-    """The baselines and ReTracker, by name."""
-    net = load(arguments.ckpt)
-    ours = partial(track, net, image_size=arguments.image_size, subpixel=not arguments.no_subpixel)
-    baseline = load_method(OmegaConf.load(config_dir() / "tracker" / "lucas_kanade.yaml"))
-    return {"stay": stay, "lucas_kanade": baseline.method, "ReTracker": ours}
-
-
 def frames_of(name: str, steps: int) -> Tensor:
     """The frames ``first`` to ``first + steps`` of a video given as path@first, T 3 H W uint8."""
     path, at, start = name.partition("@")
@@ -144,22 +133,19 @@ def frames_of(name: str, steps: int) -> Tensor:
     return read_frames(path, range(int(start), int(start) + steps + 1))
 
 
-def query_points(video: Tensor, arguments: argparse.Namespace) -> tuple[Tensor, Tensor]:
-    """The points (N, 2) that are tracked through a clip, and which of them stand still."""
-    points = grid_points(video.shape[-2], video.shape[-1], arguments.grid)
-    return points, in_parts(points, arguments.still)
-
-
-def in_parts(points: Tensor, parts: Sequence[Tensor]) -> Tensor:
-    """Which points (N, 2) lie in one of the rectangles."""
-    inside = torch.zeros(len(points), dtype=torch.bool)
-    for low, high in parts:
-        inside |= ((points >= low) & (points < high)).all(-1)
-    return inside
+def query_points(name: str, arguments: argparse.Namespace) -> tuple[Tensor, Tensor]:
+    """The points (N, 2) that are tracked through a clip, and which of them lie in a static region."""
+    points = grid_points(*size_of(frames_of(name, 0)), arguments.grid)
+    still = torch.zeros(len(points), dtype=torch.bool)
+    for low, high in arguments.still:
+        still |= ((points >= low) & (points < high)).all(-1)
+    if arguments.still and not still.any():
+        raise ValueError(f"{name}: --still: no point of the grid lies in these parts")
+    return points, still
 
 
 def scores_of(found: Cycle, still: Tensor) -> dict[str, float]:
-    """Of all points; and, of those that began where nothing moves, how far off the way forward ends."""
+    """Cycle consistency of all points, and the drift of static points after the forward pass."""
     scores = found.scores()
     if not still.any():
         return scores
@@ -170,7 +156,7 @@ def scores_of(found: Cycle, still: Tensor) -> dict[str, float]:
 
 
 def as_json(scores: object) -> object:
-    """Nested mappings with null for what is infinite or not measured: JSON has no words for them."""
+    """Nested mappings with null for what is infinite or not measured: JSON has no such numbers."""
     if isinstance(scores, Mapping):
         return {key: as_json(value) for key, value in scores.items()}
     return scores if math.isfinite(scores) else None
@@ -180,13 +166,12 @@ def measure_pair(
     image_a: Tensor, image_b: Tensor, truth: Truth, tracker: Tracker, grid: int
 ) -> dict[str, float]:
     """Shares of points found closer than each threshold, and their mean, in percent."""
-    points = grid_points(image_a.shape[-2], image_a.shape[-1], grid)
+    points = grid_points(*size_of(image_a), grid)
     where, known = truth(points)
-    size = torch.tensor([image_b.shape[-1], image_b.shape[-2]])
-    known = known & ((where >= 0) & (where < size)).all(-1)
+    known = known & ((where >= 0) & (where < torch.tensor(size_of(image_b)[::-1]))).all(-1)
     video = torch.stack([image_a, image_b])
     found = tracker(video, torch.cat([torch.zeros(len(points), 1), points], dim=1)).tracks[-1]
-    a, b = (rescale(x[known].float(), tuple(image_b.shape[-2:]), RASTER) for x in (found, where))
+    a, b = (rescale(x[known].float(), size_of(image_b), RASTER) for x in (found, where))
     shares = {f"<{t:g} px %": 100 * ((a - b).norm(dim=-1) < t).float().mean().item() for t in THRESHOLDS}
     return {"points": int(known.sum()), "delta_avg": sum(shares.values()) / len(shares)} | shares
 
@@ -230,7 +215,7 @@ def opencv_matrix(path: Path) -> Tensor:
 
 
 def picture(video: Tensor, found: Mapping[str, Cycle]) -> Tensor:
-    """Frames from first to last with what each tracker but "stay" says, a row each."""
+    """Frames from first to last with the tracks of each tracker but "stay", a row each."""
     times = torch.linspace(0, len(video) - 1, SHOWN).round().long().tolist()
     rows = []
     for method, result in found.items():
@@ -251,7 +236,7 @@ def table_of(title: str, rows: Mapping[str, Mapping[str, Mapping[str, float]]]) 
 
 
 def shown(column: str, value: float) -> str:
-    """Counts, shares and distances with the digits that they deserve."""
+    """Counts, shares and distances with suitable precision."""
     if isinstance(value, int):
         return str(value)
     return f"{value:.2f}" if column.endswith(" px") else f"{value:.1f}"

@@ -1,1 +1,1 @@
-"""Benchmarks: their clips, their protocol, their score. Each is given a tracker as a plain callable."""
+"""Benchmarks, their protocols and baselines. Trackers and matchers are given to them as plain callables."""

@@ -12,7 +12,7 @@ import torch
 from jaxtyping import Float, UInt8
 from torch import Tensor
 
-from retracker.benchmarks.protocol import Matched, Tracked, Tracker, size_of
+from retracker.benchmarks.protocol import Matched, Tracked, Tracker, keypoint_matches, size_of
 from retracker.data.features import Extractor
 from retracker.geometry.coords import sample_image
 from retracker.types import LocalFeatures, where
@@ -39,7 +39,7 @@ def stay(video: UInt8[Tensor, "T 3 H W"], queries: Float[Tensor, "N 3"]) -> Trac
 class LucasKanadeSettings:
     """Settings of ``lucas_kanade``."""
 
-    window: int  # px, a side of the patch that is aligned
+    window: int  # px, side of the patch that is aligned
     pyramid: int  # levels above the frame itself
     round_trip: float | int  # px: tracked forward and back, a point must return this close to its start
     patience: int  # frames in which a lost point is searched for; 0: never
@@ -54,7 +54,7 @@ def lucas_kanade(
     A lost point keeps its last position and is searched for by its last visible patch.
     """
     frames: dict[int, np.ndarray] = {}  # those in which a lost point may have been visible last
-    born = queries[:, 0].long().numpy()
+    start = queries[:, 0].long().numpy()
     xy = queries[:, 1:].numpy().astype(np.float32).copy()
     last_visible = np.full(len(queries), -1)
     tracks, visible = [], []
@@ -66,7 +66,7 @@ def lucas_kanade(
                 good &= _ncc(frames[last], frame, xy[chosen], moved, settings.window) > settings.likeness
             xy[chosen[good]] = moved[good]
             last_visible[chosen[good]] = t
-        last_visible[born == t] = t
+        last_visible[start == t] = t
         frames[t] = frame
         frames.pop(t - 1 - settings.patience, None)
         tracks.append(torch.from_numpy(xy.copy()))
@@ -74,13 +74,13 @@ def lucas_kanade(
     return _tracked(tracks, visible)
 
 
-def _tracked(tracks: Sequence[Tensor], visible: Sequence[Tensor]) -> Tracked:
-    shown = torch.stack(list(visible))
-    return Tracked(tracks=torch.stack(list(tracks)), visible=shown, confidence=shown.float())
+def _tracked(tracks: list[Tensor], visible: list[Tensor]) -> Tracked:
+    mask = torch.stack(visible)
+    return Tracked(tracks=torch.stack(tracks), visible=mask, confidence=mask.float())
 
 
 def opencv_grey(image: UInt8[Tensor, "3 H W"]) -> np.ndarray:
-    """An RGB image in shades of grey, as OpenCV wants it."""
+    """An RGB image as a greyscale array for OpenCV."""
     return cv2.cvtColor(np.ascontiguousarray(image.permute(1, 2, 0).cpu().numpy()), cv2.COLOR_RGB2GRAY)
 
 
@@ -90,10 +90,10 @@ def _align(
     """Where points (N, 2) of the source are in the target, and whether tracking back confirms it (N)."""
     window = (settings.window, settings.window)
     flow = partial(cv2.calcOpticalFlowPyrLK, winSize=window, maxLevel=settings.pyramid)
-    start = xy[:, None] - np.float32(HALF)  # N 1 2, as OpenCV wants them
-    forward, found, _ = flow(source, target, start, None)
+    origin = xy[:, None] - np.float32(HALF)  # N 1 2, as OpenCV expects
+    forward, found, _ = flow(source, target, origin, None)
     back, returned, _ = flow(target, source, forward, None)
-    error = np.linalg.norm(back - start, axis=-1)[:, 0]
+    error = np.linalg.norm(back - origin, axis=-1)[:, 0]
     moved = forward[:, 0] + np.float32(HALF)
     inside = ((moved >= 0) & (moved < target.shape[::-1])).all(axis=-1)
     both = (found[:, 0] == 1) & (returned[:, 0] == 1)
@@ -128,8 +128,8 @@ def dis_flow(
         flow = torch.from_numpy(dis.calc(source, target, None)).permute(2, 0, 1)
         return sample_image(flow[None], xy[None])[0]
 
-    born, xy = queries[:, 0].long(), queries[:, 1:].float()
-    now = torch.zeros(len(queries), dtype=torch.bool)
+    start, xy = queries[:, 0].long(), queries[:, 1:].float()
+    alive = torch.zeros(len(queries), dtype=torch.bool)
     tracks, visible = [], []
     for t, frame in enumerate(map(opencv_grey, video)):
         if t > 0:
@@ -138,11 +138,11 @@ def dis_flow(
             moved = xy + forward
             returned = (forward + flow_at(frame, last, moved)).norm(dim=-1) < round_trip
             inside = ((moved >= 0) & (moved < moved.new_tensor(frame.shape[::-1]))).all(dim=-1)
-            now = now & inside & returned
-            xy = torch.where((born < t)[:, None], moved, xy)
-        now = now | (born == t)
+            alive = alive & inside & returned
+            xy = torch.where((start < t)[:, None], moved, xy)
+        alive = alive | (start == t)
         tracks.append(xy)
-        visible.append(now)
+        visible.append(alive)
     return _tracked(tracks, visible)
 
 
@@ -165,11 +165,11 @@ def sift(
         strength = np.array([keypoint.response for keypoint in keypoints])
         order = np.argsort(-strength, kind="stable")[:max_keypoints]  # OpenCV keeps more if some are equal
         xy = torch.tensor([keypoint.pt for keypoint in keypoints]).reshape(-1, 2)
-        numbers = torch.zeros(0, 128) if found is None else torch.from_numpy(found)
+        values = torch.zeros(0, 128) if found is None else torch.from_numpy(found)
         if root:
-            numbers = (numbers / numbers.sum(dim=1, keepdim=True).clamp(min=1e-12)).sqrt()
+            values = (values / values.sum(dim=1, keepdim=True).clamp(min=1e-12)).sqrt()
         points.append(xy[order] + HALF)
-        descriptors.append(numbers[order])
+        descriptors.append(values[order])
     return match_nearest(points[0], points[1], torch.cdist(descriptors[0], descriptors[1]), ratio)
 
 
@@ -192,32 +192,25 @@ def match_nearest(
         mutual = distance.argmin(dim=0)[index[:, 0]] == torch.arange(len(distance))
         index0 = (mutual if ratio is None else mutual & (ratios < ratio)).nonzero()[:, 0]
         index1 = index[index0, 0]
-    return Matched(
-        points0=keypoints0[index0],
-        points1=keypoints1[index1],
-        confidence=1 - ratios[index0],
-        keypoints0=keypoints0,
-        keypoints1=keypoints1,
-    )
+    return keypoint_matches([keypoints0, keypoints1], [index0, index1], 1 - ratios[index0])
 
 
+@dataclass(frozen=True)
 class LocalMatcher:
     """Mutual nearest neighbours of an extractor's descriptors, rewritten by a booster if there is one.
 
     Bits (-1 and +1) are compared by Hamming distance, unit vectors by Euclidean distance.
     """
 
-    def __init__(
-        self,
-        extractor: Extractor,
-        booster: Callable[[LocalFeatures], Tensor] | None,
-        ratio: float | int | None,
-    ) -> None:
-        if ratio is not None and not 0 < ratio <= 1:
+    extractor: Extractor
+    booster: Callable[[LocalFeatures], Tensor] | None
+    ratio: float | int | None  # of Lowe's test; None: no test
+
+    def __post_init__(self) -> None:
+        if self.ratio is not None and not 0 < self.ratio <= 1:
             raise ValueError(
-                f"ratio: expected a share of a distance, above 0 and up to 1, or null; got {ratio}"
+                f"ratio: expected a share of a distance, above 0 and up to 1, or null; got {self.ratio}"
             )
-        self.extractor, self.booster, self.ratio = extractor, booster, ratio
 
     def __call__(self, image0: UInt8[Tensor, "3 H0 W0"], image1: UInt8[Tensor, "3 H1 W1"]) -> Matched:
         features0, features1 = (self._features(image) for image in (image0, image1))

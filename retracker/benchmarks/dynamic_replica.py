@@ -5,7 +5,7 @@ from the official evaluator:
 
 * A point outside the frame in frame 0 is queried on the border; the official one queries outside.
 * It draws 256 points anew in each run, without a fixed seed; ``choose: even`` takes every n-th point,
-  ``choose: random`` is one such draw. As there, points that are seldom visible are left out afterwards.
+  ``choose: random`` is one such draw. As there, points that are rarely visible are left out afterwards.
 * A video without hidden points has no delta on hidden points and is left out of its mean; officially it
   counts as 0.
 """
@@ -16,15 +16,14 @@ import numpy as np
 import torch
 
 from retracker.benchmarks import tracking
-from retracker.benchmarks.protocol import Column, Curve, Tracked, check_found, columns_at
+from retracker.benchmarks.protocol import Column, Curve, Tracked, columns_at, locate
 from retracker.data.datasets.dynamic_replica import DynamicReplica
-from retracker.data.storage import Storage
 from retracker.metrics.tapvid import THRESHOLDS
 from retracker.metrics.tracks import survival
 from retracker.types import VideoSample
 
 CAMERA = "left"
-SELDOM = 10  # frames: a point that is visible in no more is left out
+RARELY = 10  # frames: a point that is visible in no more is left out
 LOST = 50  # in units of the metric: a point that is farther off has not survived
 CHOICES = ("even", "random")
 GROUPS = {"visible": "visible points", "occluded": "hidden points", "all": "all points"}
@@ -58,8 +57,9 @@ class DynamicReplicaBenchmark(tracking.LongVideoBenchmark):
         if choose not in CHOICES:
             raise ValueError(f"choose: expected {' or '.join(CHOICES)}, got {choose!r}")
         self.name, self.frames, self.points, self.choose = name, frames, points, choose
-        *top, split, _ = check_found(root, needs, self.title).split("/")
-        self.sequences = DynamicReplica(Storage(root, None).where("/".join(top)), split, CAMERA)
+        storage, index = locate(root, needs, self.title)
+        *top, split, _ = index.split("/")
+        self.sequences = DynamicReplica(storage.where("/".join(top)), split, CAMERA)
         self.items = [film.name for film in self.sequences.films]
         self.protocol = {
             "split": split,
@@ -70,7 +70,7 @@ class DynamicReplicaBenchmark(tracking.LongVideoBenchmark):
             "queries": "each point where it is in frame 0",
             "queries_outside": "asked for on the border (official: outside)",
             "points": f"{points}, choice: {choose} (official: random, seed not fixed); of those, the ones "
-            f"visible in more than {SELDOM} frames",
+            f"visible in more than {RARELY} frames",
             "visible": "as stored, and 0 <= x <= W-1 and 0 <= y <= H-1",
             "metric_unit": "x: (W-1)/255 px, y: (H-1)/255 px",
             "thresholds": list(THRESHOLDS),
@@ -94,10 +94,9 @@ class DynamicReplicaBenchmark(tracking.LongVideoBenchmark):
         last = np.array([video.shape[-1] - 1, video.shape[-2] - 1])
         inside = ((tracks >= 0) & (tracks <= last)).all(-1)
         visible = (stored[..., 2] > 0.5) & located & inside
-        often = visible.sum(0) > SELDOM
+        often = visible.sum(0) > RARELY
         visible, located, tracks = (part[:, often] for part in (visible, located, tracks))
-        everywhere = np.ones_like(located)
-        return self.sample(index, video, torch.from_numpy(tracks), visible, everywhere, located)
+        return self.first_frame_clip(index, video, torch.from_numpy(tracks), visible=visible, located=located)
 
     def score(self, item: VideoSample, answer: Tracked) -> dict[str, float]:
         """Shares in [0, 1]."""

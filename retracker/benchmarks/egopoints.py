@@ -1,6 +1,6 @@
 """EgoPoints as its authors evaluate it: hand-annotated points in kitchens that leave the view and return.
 
-Delta is measured where a position was annotated, at two sets of thresholds. Further metrics tell whether the
+Delta is measured where a position was annotated, at two sets of thresholds. Other metrics measure whether the
 tracker places a point inside the frame where it is in view, and outside where it is not, and how many
 positions it finds after the point was last out of view. As in the official code, that last metric counts the
 tracker's positions from the last frame in which it rightly placed the point outside, but divides by the
@@ -15,16 +15,15 @@ from dataclasses import dataclass
 
 import numpy as np
 import torch
-from jaxtyping import Bool, Float
+from jaxtyping import Bool
 from torch import Tensor
 
 from retracker.benchmarks import tracking
-from retracker.benchmarks.protocol import Column, Curve, Tracked, check_found, columns_at
+from retracker.benchmarks.protocol import Column, Curve, Tracked, columns_at, locate
 from retracker.data.datasets.egopoints import EgoPoints
 from retracker.data.datasets.frames import to_bool
-from retracker.data.storage import Storage
 from retracker.metrics.tapvid import THRESHOLDS
-from retracker.metrics.tracks import median_trajectory_error, share, share_within
+from retracker.metrics.tracks import Distances, Mask, median_trajectory_error, share, share_within
 from retracker.types import VideoSample
 
 STAR = (8, 16, 24)  # px: the thresholds of delta* and of re-identification
@@ -65,8 +64,8 @@ class EgoPointsBenchmark(tracking.LongVideoBenchmark):
     def __init__(self, name: str, root: str, needs: Sequence[str], resolution: tracking.Resolution) -> None:
         self.name, self.resolution = name, tracking.parse_resolution(resolution)
         self.title = f"EgoPoints, {tracking.size_text(self.resolution)}"
-        *top, _, _ = check_found(root, needs, self.title).split("/")
-        self.clips = EgoPoints(Storage(root, None).where("/".join(top)))
+        storage, labels = locate(root, needs, self.title)
+        self.clips = EgoPoints(storage.where("/".join(labels.split("/")[:-2])))
         self.items = [clip.folder for clip in self.clips.clips]
         self.protocol = {
             "sequences": len(self.clips),
@@ -96,9 +95,8 @@ class EgoPointsBenchmark(tracking.LongVideoBenchmark):
         finite = np.isfinite(stored.tracks).all(-1)
         located = masks["valids"] & finite
         tracks = tracking.resized_tracks(np.where(finite[..., None], stored.tracks, 0), native, video)
-        clip = self.sample(
-            index, video, tracks, visible=masks["visibs"], labelled=masks["vis_valids"], located=located
-        )
+        labels = {"visible": masks["visibs"], "labelled": masks["vis_valids"], "located": located}
+        clip = self.first_frame_clip(index, video, tracks, **labels)
         outside, occluded = (torch.from_numpy(masks[name]) for name in ("out_of_view", "occluded"))
         beside = tracks.new_tensor([-video.shape[-1], -video.shape[-2]])
         placed = torch.where((outside & ~clip.located)[..., None], beside, tracks)
@@ -127,12 +125,7 @@ class EgoPointsBenchmark(tracking.LongVideoBenchmark):
         }
 
 
-def _reidentified(
-    distance: Float[np.ndarray, "T N"],
-    valid: Bool[np.ndarray, "T N"],
-    outside: Bool[np.ndarray, "T N"],
-    found_outside: Bool[np.ndarray, "T N"],
-) -> float:
+def _reidentified(distance: Distances, valid: Mask, outside: Mask, found_outside: Mask) -> float:
     if not outside[1:].any():
         return float("nan")
     wanted = (valid & (_frames_since_last(outside) > 0))[1:]
@@ -141,7 +134,7 @@ def _reidentified(
     return sum(shares) / len(shares)
 
 
-def _frames_since_last(mask: Bool[np.ndarray, "T N"]) -> np.ndarray:
+def _frames_since_last(mask: Mask) -> np.ndarray:
     """How many frames ago each point's mask was set for the last time; negative before, and if never."""
     length = len(mask)
     last = np.where(mask.any(0), length - 1 - mask[::-1].argmax(0), 2 * length)

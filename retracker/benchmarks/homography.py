@@ -1,7 +1,8 @@
 """Homography benchmarks: protocols, estimation and scores."""
 
 from abc import ABC
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 from math import isnan, nan
 from statistics import mean, median
@@ -14,16 +15,9 @@ from jaxtyping import Float, Float64
 from torch import Tensor
 
 from retracker.benchmarks.matching import ImagePair, PairBenchmark, Resize
-from retracker.benchmarks.protocol import Column, Curve, Matched, Scores, Summary, columns_at
-from retracker.benchmarks.solvers import (
-    Matrix,
-    NoSolutionError,
-    OpenCVHomography,
-    Points,
-    PoseLibHomography,
-    direct_linear,
-)
-from retracker.geometry.homography import for_indices, from_indices
+from retracker.benchmarks.protocol import Column, Curve, Matched, Scores, columns_at
+from retracker.benchmarks.solvers import NoSolutionError, OpenCVHomography, PoseLibHomography, direct_linear
+from retracker.geometry.homography import for_indices
 from retracker.metrics import matching as metrics
 from retracker.metrics.pose import pose_auc
 
@@ -81,7 +75,7 @@ class HomographyProtocol:
             )
 
     def describe(self) -> dict[str, Any]:
-        """Everything that the numbers depend on; json."""
+        """Everything that the numbers depend on, for results.json."""
         unit = f"image 1, its short side taken for {self.unit_side}"
         return {
             "preset": self.name,
@@ -96,10 +90,6 @@ class HomographyProtocol:
             "auc_px": list(self.auc_px),
             "linear": self.linear,
         }
-
-    def truth(self, matrix: Float64[Tensor, "3 3"]) -> Float64[Tensor, "3 3"]:
-        """The homography of a file, in raster px."""
-        return from_indices(matrix) if self.official_points == "indices" else matrix
 
     def selection(self, confidence: Float64[np.ndarray, " M"]) -> np.ndarray:
         """Which matches the estimator is given, in their own order unless they are drawn."""
@@ -143,39 +133,49 @@ class PlaneBenchmark(PairBenchmark[PlanePair], ABC):
         )
 
     def score(self, item: PlanePair, answer: Matched) -> Scores:
-        """The corner error in px, how close to none that is in [0, 1], and the shares of correct matches."""
+        """The corner error in px, its closeness to zero in [0, 1], and the shares of correct matches."""
         (points0, points1, *keypoints), truth, sizes = self._as_matched(item, answer)
-        errors = self._corner_errors(points0, points1, answer.confidence.double().numpy(), truth, sizes)
+        # Homographies are estimated and compared in the pixel convention of the official code.
+        rules, confidence = self.rules, answer.confidence.double().numpy()
+        origin, failure = ORIGINS[rules.official_points], FAILURES[rules.failure]
+        xy0, xy1, chosen = points0 - origin, points1 - origin, rules.selection(confidence)
+        true = (for_indices(truth) if rules.official_points == "indices" else truth).numpy()
+        height, width = (side - 2 * origin for side in sizes[0])
+        unit = min(sizes[1]) / rules.unit_side if rules.unit_side else 1.0
+        robust, inliers, linear = failure, np.zeros(0, bool), failure
+        with suppress(NoSolutionError):
+            robust, inliers = rules.solver(xy0[chosen], xy1[chosen], rules.threshold_px * unit)
+        error = metrics.mean_corner_error(robust, true, width, height) / unit
+        scores = {"corner_error": error, "inliers": float(inliers.sum())}
+        if rules.linear:
+            with suppress(NoSolutionError):
+                linear = direct_linear(xy0, xy1, confidence)
+            scores["linear_corner_error"] = metrics.mean_corner_error(linear, true, width, height) / unit
+
         shares = metrics.matching_accuracy(metrics.transfer_errors(points0, points1, truth.numpy()), MMA_PX)
-        scores = [nan] * len(SHOWN_PX)
+        matched = [nan] * len(SHOWN_PX)
         if keypoints:
-            scores = metrics.matching_score((points0, points1), keypoints, truth.numpy(), sizes, SHOWN_PX)
-        return {
-            **errors,
-            "closeness": 1 - min(errors["corner_error"], FAR_PX) / FAR_PX,
-            "matches": float(len(answer.points0)),
+            matched = metrics.matching_score((points0, points1), keypoints, truth.numpy(), sizes, SHOWN_PX)
+        return scores | {
+            "closeness": 1 - min(error, FAR_PX) / FAR_PX,
+            "matches": float(len(points0)),
             **{f"mma_{px}": share for px, share in zip(MMA_PX, shares, strict=True)},
-            **{f"matching_score_{px}": score for px, score in zip(SHOWN_PX, scores, strict=True)},
+            **{f"matching_score_{px}": share for px, share in zip(SHOWN_PX, matched, strict=True)},
         }
 
-    def summarise(self, scores: Mapping[str, Scores]) -> Summary:
-        """Areas over the corner errors of all pairs, and means."""
-        names = next(iter(scores.values()))
-        of_pairs = {name: [of_pair[name] for of_pair in scores.values()] for name in names}
-        values: dict[str, float] = {"median_corner_error": median(of_pairs["corner_error"])}
-        undefined: dict[str, Sequence[str]] = {}
+    def summarise(self, scores: Sequence[Scores]) -> Scores:
+        """AUCs over the corner errors of all pairs, and means."""
+        of_pairs = {name: [pair[name] for pair in scores] for name in scores[0]}
+        values = {"median_corner_error": median(of_pairs["corner_error"])}
         for prefix in ("", "linear_") if self.rules.linear else ("",):
             for px in self.rules.auc_px:
                 [values[f"{prefix}exact_auc_{px}px"]] = pose_auc(of_pairs[f"{prefix}corner_error"], [px])
         for px in MMA_PX:
             values[f"corners_within_{px}"] = float(np.mean(np.array(of_pairs["corner_error"]) <= px))
-        shares = [*(f"mma_{px}" for px in MMA_PX), *(f"matching_score_{px}" for px in SHOWN_PX)]
+        shares = [name for name in of_pairs if name.startswith(("mma_", "matching_score_"))]
         for metric in ("matches", "inliers", "closeness", *shares):
-            known = [value for value in of_pairs[metric] if not isnan(value)]
-            values[metric] = mean(known) if known else nan
-            if len(known) < len(scores):
-                undefined[metric] = [name for name, of_pair in scores.items() if isnan(of_pair[metric])]
-        return Summary(values=values, undefined=undefined)
+            values[metric] = mean([value for value in of_pairs[metric] if not isnan(value)] or [nan])
+        return values
 
     def correctness(self, item: PlanePair, answer: Matched) -> Float[Tensor, " M"]:
         (points0, points1, *_), truth, _ = self._as_matched(item, answer)
@@ -184,7 +184,7 @@ class PlaneBenchmark(PairBenchmark[PlanePair], ABC):
 
     def _as_matched(
         self, item: PlanePair, answer: Matched
-    ) -> tuple[list[Points], Float64[Tensor, "3 3"], tuple[tuple[int, int], tuple[int, int]]]:
+    ) -> tuple[list[metrics.Points], Float64[Tensor, "3 3"], tuple[tuple[int, int], tuple[int, int]]]:
         """Points and keypoints (if there are any) of both images, homography and sizes (height, width):
         in raster px of what the matcher saw."""
         size0, size1 = (self.resize.size(*size) for size in item.sizes)
@@ -197,33 +197,3 @@ class PlaneBenchmark(PairBenchmark[PlanePair], ABC):
             parts += [(answer.keypoints0, scale0), (answer.keypoints1, scale1)]
         points = [(xy.double() * scale[:2]).numpy() for xy, scale in parts]
         return points, scale1.diag() @ item.homography @ (1 / scale0).diag(), (size0, size1)
-
-    def _corner_errors(
-        self,
-        points0: Points,
-        points1: Points,
-        confidence: Float64[np.ndarray, " M"],
-        truth: Float64[Tensor, "3 3"],
-        sizes: tuple[tuple[int, int], tuple[int, int]],
-    ) -> dict[str, float]:
-        """The mean corner error in px and the number of inliers, in the pixels of the official code."""
-        rules = self.rules
-        origin = ORIGINS[rules.official_points]
-        points0, points1 = points0 - origin, points1 - origin
-        true: Matrix = (for_indices(truth) if rules.official_points == "indices" else truth).numpy()
-        corners = metrics.corners_of(sizes[0][1] - 2 * origin, sizes[0][0] - 2 * origin)
-        unit = min(sizes[1]) / rules.unit_side if rules.unit_side else 1.0
-        chosen = rules.selection(confidence)
-        try:
-            matrix, inliers = rules.solver(points0[chosen], points1[chosen], rules.threshold_px * unit)
-        except NoSolutionError:
-            matrix, inliers = FAILURES[rules.failure], np.zeros(0, bool)
-        error = metrics.mean_corner_error(matrix, true, corners) / unit
-        errors = {"corner_error": error, "inliers": float(inliers.sum())}
-        if rules.linear:
-            try:
-                matrix = direct_linear(points0, points1, confidence)
-            except NoSolutionError:
-                matrix = FAILURES[rules.failure]
-            errors["linear_corner_error"] = metrics.mean_corner_error(matrix, true, corners) / unit
-        return errors

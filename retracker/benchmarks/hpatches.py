@@ -1,9 +1,9 @@
-"""HPatches: planes under other light or from elsewhere. Homographies, and the share of correct matches.
+"""HPatches: planar scenes under changes of illumination or viewpoint; homographies and MMA.
 
     hpatches-sequences-release/<i_ or v_ and a name>/{1..6}.ppm, H_1_2 .. H_1_6
 
 Image 1 is matched with each other one. i_: the light changes; v_: the view. The homography of a file maps
-image 1 to the other; in which pixels is up to the preset, see homography.py.
+image 1 to the other; the preset decides in which pixel convention, see homography.py.
 """
 
 from collections.abc import Sequence
@@ -15,8 +15,8 @@ from jaxtyping import Float64
 
 from retracker.benchmarks.homography import HomographyProtocol, PlaneBenchmark, PlanePair
 from retracker.benchmarks.matching import load_image
-from retracker.benchmarks.protocol import check_found
-from retracker.data.storage import Storage
+from retracker.benchmarks.protocol import locate
+from retracker.geometry.homography import from_indices
 
 GROUPS = {"i": "illumination", "v": "viewpoint"}
 OTHERS = (2, 3, 4, 5, 6)  # what image 1 is matched with
@@ -41,37 +41,34 @@ class HPatches(PlaneBenchmark):
         if protocol is None:
             raise ValueError(f"protocol {preset} does not say how homographies are measured")
         super().__init__(name, "HPatches", protocol)
-        self.storage = Storage(root, None)
-        self.folder = check_found(root, needs, "HPatches").rsplit("/", 2)[0]
+        self.storage, file = locate(root, needs, "HPatches")
+        self.folder = file.rsplit("/", 2)[0]
         names = self.storage.names(self.folder)
-        sequences_there = [place for place in names if place[:2] in ("i_", "v_") and place not in out]
+        present = [place for place in names if place[:2] in ("i_", "v_") and place not in out]
         where = self.storage.where(self.folder)
-        if not sequences_there:
+        if not present:
             raise ValueError(f"{where}: has no sequence i_... or v_... to be evaluated")
         files = [*(f"{number}.ppm" for number in (1, *OTHERS)), *(f"H_1_{other}" for other in OTHERS)]
-        for sequence in sequences_there:
+        for sequence in present:
             missing = sorted(set(files) - set(self.storage.names(f"{self.folder}/{sequence}")))
             if missing:
                 raise ValueError(
                     f"{where}/{sequence}: expected 1.ppm to 6.ppm and H_1_2 to H_1_6, has no {missing[0]}"
                 )
-        self.pairs = [(sequence, other) for sequence in sequences_there for other in OTHERS]
+        self.pairs = [(sequence, other) for sequence in present for other in OTHERS]
         self.items = [f"{sequence}/1-{other}" for sequence, other in self.pairs]
         self.groups = [GROUPS[sequence[0]] for sequence, _ in self.pairs]
-        found = f"{len(sequences_there)} of {sequences}"
-        self.title += "" if len(sequences_there) == sequences else f" ({found} sequences)"
+        found = f"{len(present)} of {sequences}"
+        self.title += "" if len(present) == sequences else f" ({found} sequences)"
         self.protocol |= {"sequences": found, "left_out": sorted(out)}
 
     def read(self, index: int) -> PlanePair:
         sequence, other = self.pairs[index]
         folder = f"{self.folder}/{sequence}"
         image0, image1 = (load_image(self.storage, f"{folder}/{number}.ppm") for number in (1, other))
-        matrix = self.storage.load(f"{folder}/H_1_{other}", read_homography)
-        return PlanePair(
-            images=(image0, image1),
-            homography=self.rules.truth(torch.from_numpy(matrix)),
-            name=f"{self.name}/{self.items[index]}",
-        )
+        matrix = torch.from_numpy(self.storage.load(f"{folder}/H_1_{other}", read_homography))
+        raster = from_indices(matrix) if self.rules.official_points == "indices" else matrix
+        return PlanePair(images=(image0, image1), homography=raster, name=f"{self.name}/{self.items[index]}")
 
 
 def read_homography(path: Path) -> Float64[np.ndarray, "3 3"]:

@@ -79,7 +79,7 @@ class Resize:
         return torch.from_numpy(resized).permute(2, 0, 1).contiguous()
 
     def describe(self) -> str:
-        """The rule in words, for the records."""
+        """The rule in words, for results.json."""
         by = f", multiples of {self.multiple}" if self.multiple > 1 else ""
         if self.px is None:
             return f"stored size{by}"
@@ -116,7 +116,7 @@ class PairBenchmark(Benchmark[Pair, Matched], ABC):
     """Pairs of images, which matchers see resized."""
 
     kind = "matcher"
-    usual_baselines = ("sift",)
+    default_baselines = ("sift",)
     ranked_by = "closeness"
     resize: Resize
 
@@ -159,7 +159,7 @@ class PairBenchmark(Benchmark[Pair, Matched], ABC):
         drawn = draw_matches(
             small0, small1, points0, points1, self.correctness(item, answer), legend="correct"
         )
-        file = Path(f"{path}.png")  # names of items may contain dots
+        file = Path(f"{path}.png")
         write_image(file, drawn)
         return file
 

@@ -7,7 +7,6 @@ Its intrinsics are COLMAP's, in raster px of the stored image, though LoFTR's co
 indices (see pose.py). Depth is not needed.
 """
 
-import math
 from collections.abc import Sequence
 from functools import partial
 from pathlib import PurePosixPath
@@ -16,9 +15,8 @@ import numpy as np
 import torch
 
 from retracker.benchmarks.pose import FileCamera, PoseBenchmark, PosedPair, PoseProtocol, load_pair
-from retracker.benchmarks.protocol import check_found
+from retracker.benchmarks.protocol import locate
 from retracker.data.datasets.megadepth import IndexFiles, read_pair_infos
-from retracker.data.storage import Storage
 
 TITLE = "MegaDepth-1500"
 
@@ -36,14 +34,10 @@ class MegaDepth1500(PoseBenchmark):
         protocol: PoseProtocol,
     ) -> None:
         super().__init__(name, TITLE, protocol)
-        self.storage, folder = Storage(root, None), str(PurePosixPath(check_found(root, needs, TITLE)).parent)
+        self.storage, first = locate(root, needs, TITLE)
+        folder = str(PurePosixPath(first).parent)
         every_pair = IndexFiles(
-            folder=folder,
-            scenes=None,
-            without=[],
-            min_overlap=-math.inf,
-            max_overlap=math.inf,
-            max_pairs=None,
+            folder=folder, scenes=None, without=[], min_overlap=-np.inf, max_overlap=np.inf, max_pairs=None
         )
         self.pairs, self.items, self.groups = [], [], []
         for scene in scenes:  # and bin of overlap

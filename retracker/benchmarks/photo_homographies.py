@@ -1,4 +1,4 @@
-"""Photographs under random homographies and in other light: rendered, so that the truth is exact."""
+"""Photographs under random homographies and illumination changes: rendered, so the ground truth is exact."""
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
@@ -21,7 +21,7 @@ QUICK_PAIRS = 2  # of each photograph and group
 FINER = 4  # supersampling factor; with less, edges alias
 LARGEST = 2  # times a view's size: larger photographs are reduced to it, or samples would lie too far apart
 ATTEMPTS = 200  # views drawn until both show enough
-PROBES = 16  # points a side of the grid by which that is judged
+PROBES = 16  # points per side of the grid that measures it
 ON_PHOTOGRAPH = 0.85  # of each view; the rest shows the photograph mirrored at its border
 OVERLAP = 0.35  # at least this share of each view is in the other one
 
@@ -99,11 +99,8 @@ class PhotoHomographies(PlaneBenchmark):
         image0, image1 = (
             relight(render_view(plane, view, self.view_size), change.light, rng) for view in views
         )
-        return PlanePair(
-            images=(image0, image1),
-            homography=homography_between(views),
-            name=f"{self.name}/{self.items[index]}",
-        )
+        matrix, name = torch.linalg.inv(views[1]) @ views[0], f"{self.name}/{self.items[index]}"
+        return PlanePair(images=(image0, image1), homography=matrix / matrix[2, 2], name=name)
 
 
 def draw_views(
@@ -140,12 +137,6 @@ def _share_inside(
     return float(inside.double().mean(-1).min())
 
 
-def homography_between(views: Float64[Tensor, "2 3 3"]) -> Float64[Tensor, "3 3"]:
-    """From raster px of view 0 to those of view 1; its last entry is 1."""
-    matrix = torch.linalg.inv(views[1]) @ views[0]
-    return matrix / matrix[2, 2]
-
-
 def render_view(
     photograph: Float32[np.ndarray, "H W 3"],
     view: Float64[Tensor, "3 3"],
@@ -176,5 +167,5 @@ def relight(
     gradient = 1 + slope * light.slope * (x * np.cos(turn) + y * np.sin(turn))
     gain = (1 + brightness * light.brightness) * (1 + light.tint * np.array(tint))
     levels = view * gain * gradient[..., None] + rng.normal(0, light.noise, view.shape)
-    seen = cv2.LUT(levels.round().clip(0, 255).astype(np.uint8), gamma_table((1 + light.gamma) ** gamma))
-    return as_video([seen])[0]
+    image = cv2.LUT(levels.round().clip(0, 255).astype(np.uint8), gamma_table((1 + light.gamma) ** gamma))
+    return as_video([image])[0]

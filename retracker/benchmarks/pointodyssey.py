@@ -14,10 +14,9 @@ import numpy as np
 from jaxtyping import Bool, Float
 
 from retracker.benchmarks import tracking
-from retracker.benchmarks.protocol import Column, Curve, Tracked, check_found, columns_at
+from retracker.benchmarks.protocol import Column, Curve, Tracked, columns_at, locate
 from retracker.data.datasets.frames import Stored
 from retracker.data.datasets.pointodyssey import PointOdyssey
-from retracker.data.storage import Storage
 from retracker.metrics.tapvid import THRESHOLDS
 from retracker.metrics.tracks import RETURNS, median_trajectory_error, redetection_jaccard, survival
 from retracker.types import VideoSample
@@ -57,8 +56,9 @@ class PointOdysseyBenchmark(tracking.LongVideoBenchmark):
     ) -> None:
         self.name, self.points, self.resolution = name, points, tracking.parse_resolution(resolution)
         self.title = f"PointOdyssey, {tracking.size_text(self.resolution)}"
-        *top, split, _, _ = check_found(root, needs, self.title).split("/")
-        self.clips = PointOdyssey(Storage(root, None).where("/".join(top)), split)
+        storage, labels = locate(root, needs, self.title)
+        *top, split, _, _ = labels.split("/")
+        self.clips = PointOdyssey(storage.where("/".join(top)), split)
         self.items = [clip.folder.removeprefix(f"{split}/") for clip in self.clips.clips]
         self.protocol = {
             "split": split,
@@ -85,8 +85,8 @@ class PointOdysseyBenchmark(tracking.LongVideoBenchmark):
     def read(self, index: int) -> VideoSample:
         video, native, stored = tracking.load_video(self.clips, index, self.resolution)
         tracks, visible, valid = self._evaluated(stored, native)
-        shown = tracking.resized_tracks(tracks, native, video)
-        return self.sample(index, video, shown, visible=visible, labelled=valid, located=valid)
+        resized = tracking.resized_tracks(tracks, native, video)
+        return self.first_frame_clip(index, video, resized, visible=visible, labelled=valid, located=valid)
 
     def score(self, item: VideoSample, answer: Tracked) -> dict[str, float]:
         """Shares in [0, 1] and errors in px."""

@@ -2,11 +2,10 @@
 
 import math
 from abc import ABC
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from statistics import median
-from types import MappingProxyType
 from typing import Any, ClassVar
 
 import numpy as np
@@ -15,8 +14,8 @@ from jaxtyping import Float, Float64
 from torch import Tensor
 
 from retracker.benchmarks.matching import ImagePair, PairBenchmark, Resize, load_image
-from retracker.benchmarks.protocol import Column, Curve, Matched, Scores, Summary, columns_at, size_of
-from retracker.benchmarks.solvers import NoSolutionError, OpenCV, PoseLib
+from retracker.benchmarks.protocol import Column, Curve, Matched, Scores, columns_at, size_of
+from retracker.benchmarks.solvers import Cameras, Matrix, NoSolutionError, OpenCV, Points, PoseLib
 from retracker.data.storage import Storage
 from retracker.geometry.camera import relative_pose, scale_intrinsics, turn_image, turn_intrinsics, turn_pose
 from retracker.geometry.coords import rescale
@@ -29,11 +28,8 @@ ROUNDING = 1e-2  # of a rotation's determinant: some files have few digits
 CENTRE = (0.2, 0.8)  # of the image: a principal point outside belongs to an image of another size
 WORST = 180.0  # degrees: the error of a failure where pairs are ranked
 SEED = 0  # of samples and shuffles, for each pair
-DISTANCES: Mapping[str, Callable] = MappingProxyType(
-    {"squared": metrics.squared_symmetric_distance, "mean": metrics.mean_symmetric_distance}
-)
 OFFICIAL_POINTS = ("indices", "frame_indices", "raster")
-SolverInput = tuple[Float64[np.ndarray, "M 2"], Float64[np.ndarray, "3 3"]]  # points and their intrinsics
+SolverInput = tuple[Points, Matrix]  # points and their intrinsics
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -45,7 +41,9 @@ class FileCamera:
     turns: int = 0  # quarter turns that set the stored image upright
     size: tuple[int, int] | None = None  # height and width that they are for; None: those of the image
 
-    def resized(self, size: tuple[int, int], frame: tuple[float, float]) -> Float64[Tensor, "3 3"]:
+    def resized(
+        self, size: tuple[int, int], frame: tuple[float | int, float | int]
+    ) -> Float64[Tensor, "3 3"]:
         """Those of the upright image of (height, width) ``size`` at another one, by SuperGlue's arithmetic.
 
         It scales by a pure ratio, whatever the intrinsics count from, and then turns by pixel indices. The
@@ -67,10 +65,10 @@ class PosedPair(ImagePair):
     pose_0to1: Float64[Tensor, "4 4"]  # from the camera frame of view 0 to that of view 1; length unknown
 
 
-# ``pixels`` of a protocol says in which px points and cameras reach the solver, and precision:
+# ``pixels`` of a protocol is the pixel convention of points and cameras for the solver and for precision:
 #
 #     exact     raster points and raster intrinsics, so that exact correspondences score 100
-#     official  what the official code has for the same matches, so that its numbers are met to the digit
+#     official  what the official code has for the same matches, to reproduce its numbers to the digit
 #
 # Official codes scale the intrinsics of the file by a pure ratio, whether they count from the corner of the
 # corner pixel (MegaDepth) or from its centre (ScanNet, YFCC). LoFTR and SuperGlue combine them with pixel
@@ -100,25 +98,20 @@ class Conditions:
                 f"got {self.official_points}"
             )
 
-    def frame_size(self, height: int, width: int) -> tuple[float, float]:
-        """Height and width of the frame in which pose is solved; not rounded, as nothing is drawn in it."""
-        if self.frame is None:
-            height, width = self.image.size(height, width)
-            return float(height), float(width)
-        factors = self.frame.factors(height, width)
-        return height * factors[0], width * factors[1]
-
     def solver_input(
         self, xy: Tensor, intrinsics: Tensor, camera: FileCamera, size: tuple[int, int], pixels: str
     ) -> SolverInput:
         """Raster px of an image of (height, width) ``size``, and its camera, as the solver is given them."""
-        frame = self.frame_size(*size)
+        shown = self.image.size(*size)
+        frame: tuple[float | int, float | int] = shown
+        if self.frame is not None:  # not rounded, as no image is made at that size
+            by_height, by_width = self.frame.factors(*size)
+            frame = size[0] * by_height, size[1] * by_width
         if pixels == "exact" or self.official_points == "raster":
             return rescale(xy, size, frame).numpy(), scale_intrinsics(intrinsics, size, frame).numpy()
         if self.official_points == "frame_indices":
             points = rescale(xy, size, frame) - 0.5
         else:
-            shown = self.image.size(*size)
             points = rescale(rescale(xy, size, shown) - 0.5, shown, frame)
         return points.numpy(), camera.resized(size, frame).numpy()
 
@@ -146,7 +139,8 @@ class PoseProtocol:
             "at least one run": self.runs > 0,
             "shuffle for more than one run, which would all be the same": self.shuffle or self.runs == 1,
             "samples of at least 1 or null": self.samples is None or self.samples > 0,
-            f"distance {' or '.join(DISTANCES)}": self.distance in DISTANCES,
+            "distance squared or mean": self.distance in ("squared", "mean"),
+            "scannet_cameras files or relative": self.scannet_cameras in ("files", "relative"),
             "pixels exact or official": self.pixels in ("exact", "official"),
             "failure_deg of at least 90": self.failure_deg >= 90,
         }
@@ -163,7 +157,7 @@ class PoseProtocol:
         return f"{self.name}{official}: {self.solver.name}, {best}{thresholds} px"
 
     def describe(self, conditions: Conditions) -> dict[str, Any]:
-        """Everything that the numbers depend on; json."""
+        """Everything that the numbers depend on, for results.json."""
         official = {"official_points": conditions.official_points} if self.pixels == "official" else {}
         return {
             "preset": self.name,
@@ -223,20 +217,14 @@ class PoseBenchmark(PairBenchmark[PosedPair], ABC):
     def score(self, item: PosedPair, answer: Matched) -> Scores:
         """Pose errors in degrees of each run and threshold, and their median."""
         (points0, camera0), (points1, camera1) = self._solver_inputs(item, answer)
-        true, failure = item.pose_0to1.numpy(), float(self.rules.failure_deg)
-        errors: dict[str, tuple[float, float, int]] = {}  # rotation, translation, number of inliers
-        for run, chosen in enumerate(self.rules.selections(len(points0))):
-            for threshold in self.rules.thresholds_px:
-                found = failure, failure, 0
-                with suppress(NoSolutionError):
-                    pose = self.rules.solver(points0[chosen], points1[chosen], (camera0, camera1), threshold)
-                    rotation = metrics.rotation_error(pose.rotation, true[:3, :3])
-                    translation = metrics.translation_error(pose.translation, true[:3, 3])
-                    found = rotation, translation, int(pose.inliers.sum())
-                errors[error_key(threshold, run)] = found
+        errors = {
+            error_key(px, run): self._errors(item, points0[chosen], points1[chosen], (camera0, camera1), px)
+            for run, chosen in enumerate(self.rules.selections(len(points0)))
+            for px in self.rules.thresholds_px
+        }
         rotations, translations, inliers = zip(*errors.values(), strict=True)
         pose_errors = dict(zip(errors, map(max, rotations, translations), strict=True))
-        precision = metrics.precision(self.distances(item, answer), self.conditions.epipolar_threshold)
+        precise = self.distances(item, answer) < self.conditions.epipolar_threshold
         return {
             "pose_error": median(pose_errors.values()),
             "rotation_error": median(rotations),
@@ -245,16 +233,27 @@ class PoseBenchmark(PairBenchmark[PosedPair], ABC):
             "solved": float(np.mean(np.array(inliers) > 0)),
             "matches": float(len(points0)),
             "inliers": float(np.mean(inliers)),
-            "epipolar_precision": precision,
+            "epipolar_precision": float(precise.mean()) if len(precise) else 0.0,  # as in all protocols
             **pose_errors,
         }
 
-    def summarise(self, scores: Mapping[str, Scores]) -> Summary:
-        """Areas over the pooled errors of all pairs and runs; of several thresholds the best one's."""
-        runs = range(self.rules.runs)
+    def _errors(
+        self, item: PosedPair, points0: Points, points1: Points, cameras: Cameras, threshold_px: float | int
+    ) -> tuple[float, float, int]:
+        """Rotation and translation error (degrees) of one run of the solver, and its number of inliers."""
+        true = item.pose_0to1.numpy()
+        with suppress(NoSolutionError):
+            rotation, translation, inliers = self.rules.solver(points0, points1, cameras, threshold_px)
+            if np.isfinite(rotation).all() and np.isfinite(translation).all():
+                angle = metrics.rotation_error(rotation, true[:3, :3])
+                return angle, metrics.translation_error(translation, true[:3, 3]), int(inliers.sum())
+        return float(self.rules.failure_deg), float(self.rules.failure_deg), 0
+
+    def summarise(self, scores: Sequence[Scores]) -> Scores:
+        """AUCs over the pooled errors of all pairs and runs, at the best of the solver's thresholds."""
         pooled = {
-            threshold: [of_pair[error_key(threshold, run)] for of_pair in scores.values() for run in runs]
-            for threshold in self.rules.thresholds_px
+            px: [pair[error_key(px, run)] for pair in scores for run in range(self.rules.runs)]
+            for px in self.rules.thresholds_px
         }
         threshold = max(pooled, key=lambda px: sum(metrics.pose_auc(pooled[px])))
         errors = pooled[threshold]
@@ -263,10 +262,9 @@ class PoseBenchmark(PairBenchmark[PosedPair], ABC):
             [values[f"exact_auc_{degrees}"]] = metrics.pose_auc(errors, [degrees])
             [values[f"approximate_auc_{degrees}"]] = metrics.approximate_pose_auc(errors, [degrees])
         for metric in ("solved", "matches", "inliers", "epipolar_precision"):
-            values[metric] = float(np.mean([of_pair[metric] for of_pair in scores.values()]))
-        values["median_pose_error"] = median(of_pair["pose_error"] for of_pair in scores.values())
-        values["threshold_px"] = float(threshold)
-        return Summary(values=values, undefined={})
+            values[metric] = float(np.mean([pair[metric] for pair in scores]))
+        values["median_pose_error"] = median(pair["pose_error"] for pair in scores)
+        return values | {"threshold_px": float(threshold)}
 
     def correctness(self, item: PosedPair, answer: Matched) -> Float[Tensor, " M"]:
         allowed = self.conditions.epipolar_threshold
@@ -276,19 +274,16 @@ class PoseBenchmark(PairBenchmark[PosedPair], ABC):
     def distances(self, item: PosedPair, answer: Matched) -> Float64[np.ndarray, " M"]:
         """From matches to their true epipolar lines, as precision counts it."""
         xy0, xy1 = (metrics.normalised(*view) for view in self._solver_inputs(item, answer))
-        return DISTANCES[self.rules.distance](xy0, xy1, metrics.essential_matrix(item.pose_0to1.numpy()))
+        essential = metrics.essential_matrix(item.pose_0to1.numpy())
+        return metrics.epipolar_distance(xy0, xy1, essential, self.rules.distance)
 
     def _solver_inputs(self, item: PosedPair, answer: Matched) -> list[SolverInput]:
-        points = (answer.points0.double(), answer.points1.double())
-        return [
-            self.conditions.solver_input(xy, intrinsics, camera, size, self.rules.pixels)
-            for xy, intrinsics, camera, size in zip(
-                points, item.intrinsics, item.file_cameras, item.sizes, strict=True
-            )
-        ]
+        points = answer.points0.double(), answer.points1.double()
+        views = zip(points, item.intrinsics, item.file_cameras, item.sizes, strict=True)
+        return [self.conditions.solver_input(*view, self.rules.pixels) for view in views]
 
 
-def error_key(threshold_px: float, run: int) -> str:
+def error_key(threshold_px: float | int, run: int) -> str:
     """The score that holds a pair's pose error of one run at one threshold."""
     return f"pose_error_{threshold_px:g}px_run{run + 1}"
 

@@ -2,8 +2,9 @@
 
 import math
 import re
-from collections.abc import Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass, field
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass, field, replace
+from functools import cache
 from pathlib import Path
 from typing import Any
 
@@ -13,258 +14,255 @@ from rich.console import Console
 from rich.table import Table
 from rich.text import Text
 
-from retracker.benchmarks.protocol import ALL, Benchmark, Column, Independence, MethodResult, Results
-from retracker.visualize.curves import Panel
-from retracker.visualize.curves import write_curves as write_png
+from retracker.benchmarks.protocol import Benchmark, Column, Scores
+from retracker.benchmarks.runner import ALL, MethodResult
+from retracker.visualize.curves import Panel, write_curves
 
 PUBLISHED = Path(__file__).with_name("published.yaml")
-MOST = 10  # comparable published rows on the terminal; a file has all
-NAME_WIDTH = 32  # columns of the terminal; if less are left for names, headings are broken into lines
-MIN_NAME_WIDTH = 20  # and if less than these, the last metrics are left to the file
+UNLISTED = {"none": "none are listed for this benchmark"}  # for one that the file does not have
+MAX_PUBLISHED = 10  # comparable published rows on the terminal; a file has all
+BEST_ONLINE = 4  # in the overview: published methods that answer each frame at once, as ReTracker does
+NAME_WIDTH = 32  # columns of the terminal; with fewer left for names, headings are wrapped
+MIN_NAME_WIDTH = 20  # and with fewer than these, the last metrics are left to the file
 BREAKS = r"(?<=\w)(?=@)|(?<=\w)_| "  # as in AUC@20, delta_avg and <1 px
-STYLES = {"heading": "italic", "measured": "", "chosen": "bold", "published": "dim"}
-EMPHASIS = {"heading": "*{}*", "measured": "{}", "chosen": "**{}**", "published": "{}"}
-UNKNOWN = "–"
-DEPENDENT = "†"  # behind a name: see the footnote
+STYLES = {"heading": "italic", "baseline": "", "evaluated": "bold", "published": "dim"}  # of rows
+EMPHASIS = {"heading": "*", "evaluated": "**"}  # the same in markdown
+DEPENDENT = "†"  # after a name: see the footnote
 RULE = "its answer for a point depends on other points: not a valid entry by the benchmark's rules"
-ITEMS = {"tracker": "videos", "matcher": "pairs"}
-SPEEDS = {"tracker": "frames/s", "matcher": "pairs/s"}
+UNITS = {"tracker": ("video", "frames/s"), "matcher": ("pair", "pairs/s")}  # of items and of speed
 THRESHOLDS = ("visible_threshold", "match_threshold")  # settings that are shown if they are given
-BEST_ONLINE = 4  # of the published methods that answer each frame at once, as ReTracker does
-
-
-@dataclass(frozen=True, kw_only=True)
-class Published:
-    """One method's published numbers on one benchmark."""
-
-    method: str
-    values: Mapping[str, float]  # by metric; percentages where the benchmark shows the metric in percent
-    sources: Sequence[str]
-    requires: Mapping[str, Any] = field(default_factory=dict)  # of a run's protocol, to be comparable
-    category: str | None = None  # why no run is comparable at all
-    year: int | None = None
-    online: str | None = None  # "frame", "windows" or "offline"
-    depends: bool = False  # the answer for a point depends on the other points
-
-    def difference(self, protocol: Mapping[str, Any]) -> str | None:
-        """Why the numbers are not comparable with a run under ``protocol``; None if they are."""
-        reasons = [self.category] if self.category else []
-        for key, value in self.requires.items():
-            allowed = value if isinstance(value, list) else [value]
-            if protocol.get(key) not in allowed:
-                reasons.append(f"{key} {' or '.join(map(str, allowed))}")
-        return ", ".join(reasons) or None
-
-    @property
-    def label(self) -> str:
-        """The method with year, whether it is online, and the mark of dependent points."""
-        online = {"frame": "online", "windows": "in windows"}.get(self.online or "")
-        facts = ", ".join(str(fact) for fact in (self.year, online) if fact)
-        return self.method + DEPENDENT * self.depends + (f" ({facts})" if facts else "")
-
-
-@dataclass(frozen=True, kw_only=True)
-class Listing:
-    """What is published for one benchmark."""
-
-    rows: Sequence[Published] = ()
-    none: str | None = None  # why there is nothing
-
-
-def load_published() -> dict[str, Listing]:
-    """The numbers of published.yaml by benchmark; the file explains its keys."""
-    loader = getattr(yaml, "CSafeLoader", yaml.SafeLoader)  # seven times as fast where it was built
-    content = yaml.load(PUBLISHED.read_text(encoding="utf-8"), Loader=loader)
-    sources = {name: f"{source['kind']}: {source['where']}" for name, source in content["sources"].items()}
-
-    def published(row: dict[str, Any], shared: dict[str, Any]) -> Published:
-        values = zip(row.get("metrics", shared["metrics"]), row["values"], strict=True)
-        return Published(
-            method=row["method"],
-            values={metric: float(value) for metric, value in values if value is not None},
-            sources=[sources[name] for name in row["source"]],
-            requires={**shared.get("requires", {}), **row.get("requires", {})},
-            **{key: row[key] for key in ("category", "year", "online", "depends") if key in row},
-        )
-
-    return {
-        name: Listing(none=entry.get("none"), rows=[published(row, entry) for row in entry.get("rows", ())])
-        for name, entry in content["benchmarks"].items()
-    }
+Results = Sequence[MethodResult]  # baselines, then the method that is evaluated
 
 
 @dataclass(frozen=True)
 class Row:
-    """One line of a benchmark's table."""
+    """One line of a table: a heading, a method that was run here, or published numbers."""
 
+    kind: str  # a key of STYLES
     name: str
-    kind: str  # a key of STYLES; a heading has a name only
-    values: Sequence[str] = ()  # in the order of the columns
+    values: Scores = field(default_factory=dict)  # as shown: fractions in percent
     speed: str = ""
-    source: str = ""
+    origin: str = ""  # "here", or citations such as "[1, 2]"
+    entry: Mapping[str, Any] = field(default_factory=dict)  # of published.yaml
+    comparable: bool = True  # obtained under this run's protocol
+
+    def cells(self, columns: Sequence[Column]) -> list[str]:
+        """Its value in each column."""
+
+        def text(column: Column) -> str:
+            value = self.values.get(column.metric, math.nan)
+            return "–" if math.isnan(value) else f"{value:.1f}" if column.percent else _three_digits(value)
+
+        return ["" if self.kind == "heading" else text(column) for column in columns]
 
 
-def table_of(results: Results, published: Mapping[str, Listing], width: int = 120) -> Table:
+def table_of(benchmark: Benchmark, results: Results, width: int = 120) -> Table:
     """A run's table for a terminal so many columns wide."""
-    benchmark, endless = results.benchmark, Console(width=10_000)  # which squeezes no column
-    rows, notes = _rows(results, published.get(benchmark.name), most=MOST)
+    rows, notes = _contents(benchmark, results, limit=MAX_PUBLISHED)
     names = [column.heading for column in benchmark.columns]
-    broken = [re.sub(BREAKS, "\n", name) for name in names]
-    layouts = [(names, NAME_WIDTH), *((broken[:n], MIN_NAME_WIDTH) for n in range(len(names), 0, -1))]
+    wrapped = [re.sub(BREAKS, "\n", name) for name in names]
+    layouts = [(names, NAME_WIDTH), *((wrapped[:n], MIN_NAME_WIDTH) for n in range(len(names), 0, -1))]
     for headings, name_width in layouts:
         count = len(headings)
         missing = [f"no room here for {', '.join(names[count:])}: see table.md"] if names[count:] else []
-        table = _terminal_table(_title(results), _protocol(benchmark), [*notes, *missing])
+        table = _terminal_table(_title(benchmark, results), _protocol(benchmark), [*notes, *missing])
         table.add_column("", min_width=name_width)
-        for heading in (*headings, SPEEDS[benchmark.kind], "from"):
+        for heading in (*headings, UNITS[benchmark.kind][1], "from"):
             table.add_column(Text(heading), justify="right", no_wrap=True)
-        for row, following in zip(rows, [*rows[1:], None], strict=True):
-            last = following is None or following.kind == "heading"
-            cells = (row.name, *(row.values or [""] * count)[:count], row.speed, row.source)
-            table.add_row(*map(Text, cells), style=STYLES[row.kind], end_section=last)
-        if endless.measure(table).minimum <= width:
+        for row in rows:
+            if row.kind == "heading":
+                table.add_section()
+            cells = (row.name, *row.cells(benchmark.columns[:count]), row.speed, row.origin)
+            table.add_row(*map(Text, cells), style=STYLES[row.kind])
+        if Console(width=10_000).measure(table).minimum <= width:  # so wide that it squeezes no column
             break
     return table
 
 
-def markdown_of(results: Results, published: Mapping[str, Listing]) -> str:
+def markdown_of(benchmark: Benchmark, results: Results) -> str:
     """A run's table for a file: with all published rows, and without speed, which differs from run to run."""
-    rows, notes = _rows(results, published.get(results.benchmark.name))
-    names = [column.heading for column in results.benchmark.columns]
-    empty = [""] * len(names)
-    body = [[EMPHASIS[row.kind].format(row.name), *(row.values or empty), row.source] for row in rows]
-    table = _markdown_table(["", *names, "from"], "l" + "r" * (len(names) + 1), body)
-    return _document(_title(results), _protocol(results.benchmark), table, notes)
+    rows, notes = _contents(benchmark, results, limit=None)
+    headings = ["", *(column.heading for column in benchmark.columns), "from"]
+    rule = ["---", *["---:"] * (len(headings) - 1)]
+    body = [[_emphasised(row), *row.cells(benchmark.columns), row.origin] for row in rows]
+    return _document(_title(benchmark, results), _protocol(benchmark), [headings, rule, *body], notes)
 
 
-def overview_of(runs: Sequence[Results], published: Mapping[str, Listing]) -> tuple[Table, str]:
+def overview_of(runs: Sequence[tuple[Benchmark, Results]]) -> tuple[Table, str]:
     """The main numbers of many benchmarks in one table, for the terminal and as markdown."""
-    cite, lines, shown = Citations(), [], []  # lines: cells, and a key of STYLES
-    weights: dict[str, None] = {}
-    notes: list[str] = []
-    for results in runs:
-        benchmark, columns = results.benchmark, results.benchmark.headline
-        about = [_title(results), " / ".join(column.heading for column in columns)]
-        for result in results.methods:
-            kind = "chosen" if result is results.methods[-1] else "measured"
-            values = " / ".join(_measured(column, result) for column in columns)
-            lines.append(([*about, _name(result), values, "here"], kind))
-        for entry in best_published(benchmark, published.get(benchmark.name, Listing()).rows):
-            values = " / ".join(_published(column, entry) for column in columns)
-            lines.append(([*about, entry.label, values, cite(entry)], "published"))
-            shown.append(entry)
-        weights |= dict.fromkeys(_weights(results))
-        notes += [f"{benchmark.title}: {note}" for note in _notes(results)]
-    choice = (
+    rows, about = [], []  # about: the title and the columns of each row's benchmark
+    for benchmark, results in runs:
+        section = _measured(benchmark, results, ALL) + _best_published(benchmark)
+        rows += section
+        about += [(_title(benchmark, results), benchmark.headline)] * len(section)
+    rows, references = _cited(rows)
+    notes = [
+        *dict.fromkeys(note for _, results in runs for note in _weights(results)),
+        *(f"{benchmark.title}: {note}" for benchmark, results in runs for note in _notes(benchmark, results)),
+        *_dependence_note(rows),
         f"published: the best of all and the best {BEST_ONLINE} online ones (where there is such a thing) "
-        f"under the same protocol; every number that was found is in the benchmark's own table.md"
-    )
-    notes = [*weights, *notes, *_dependent(shown), choice, *cite.notes()]
-    headings = ("benchmark", "metrics", "method", "values", "from")
-    table = _terminal_table("all benchmarks", "", notes)
+        f"under the same protocol; every number that was found is in the benchmark's own table.md",
+        *references,
+    ]
+    headings = ["benchmark", "metrics", "method", "values", "from"]
+    table, lines = _terminal_table("all benchmarks", "", notes), [headings, ["---"] * len(headings)]
     for heading in headings:
         table.add_column(heading, no_wrap=heading in ("values", "from"))
-    about, body = [], []
-    for index, (cells, kind) in enumerate(lines):
-        last = index + 1 == len(lines) or lines[index + 1][0][0] != cells[0]
-        shown_cells = [*(("", "") if cells[:2] == about else cells[:2]), *cells[2:]]
-        table.add_row(*map(Text, shown_cells), style=STYLES[kind], end_section=last)
-        about = cells[:2]
-        body.append([*about, EMPHASIS[kind].format(cells[2]), *cells[3:]])
-    return table, _document("all benchmarks", "", _markdown_table(headings, "lllll", body), notes)
+    for row, (title, columns) in zip(rows, about, strict=True):
+        first = title != lines[-1][0]  # of its benchmark
+        if first:
+            table.add_section()
+        left = [title, " / ".join(column.heading for column in columns)]
+        right = [" / ".join(row.cells(columns)), row.origin]
+        table.add_row(*map(Text, [*(left if first else ["", ""]), row.name, *right]), style=STYLES[row.kind])
+        lines.append([*left, _emphasised(row), *right])
+    return table, _document("all benchmarks", "", lines, notes)
 
 
-def write_benchmark_curves(results: Results, path: Path) -> Path:
+def write_benchmark_curves(benchmark: Benchmark, results: Results, path: Path) -> Path:
     """The benchmark's curves with a line for each method, as a PNG."""
     panels = []
-    for curve in results.benchmark.curves:
+    for curve in benchmark.curves:
         metrics = [curve.metric.format(threshold) for threshold in curve.thresholds]
-        lines = {
-            result.name: [result.summaries[ALL].values.get(metric, math.nan) for metric in metrics]
-            for result in results.methods
-        }
+        lines = {result.name: [result.means[ALL].get(m, math.nan) for m in metrics] for result in results}
         panels.append(Panel(title=curve.title, thresholds=curve.thresholds, unit=curve.unit, lines=lines))
-    return write_png(path, _title(results), panels)
+    return write_curves(path, _title(benchmark, results), panels)
 
 
-class Citations:
-    """Numbers for sources, in the order in which they are first cited."""
-
-    def __init__(self) -> None:
-        self.numbers: dict[str, int] = {}
-
-    def __call__(self, row: Published) -> str:
-        """The sources of a row, such as "[1, 2]"."""
-        cited = [self.numbers.setdefault(source, len(self.numbers) + 1) for source in row.sources]
-        return f"[{', '.join(map(str, cited))}]"
-
-    def notes(self) -> list[str]:
-        return [f"[{number}] {source}" for source, number in self.numbers.items()]
+@cache
+def load_published() -> dict[str, Any]:
+    """The content of published.yaml, which explains its keys."""
+    loader = getattr(yaml, "CSafeLoader", yaml.SafeLoader)  # seven times as fast where it was built
+    return yaml.load(PUBLISHED.read_text(encoding="utf-8"), Loader=loader)
 
 
-def _rows(results: Results, listing: Listing | None, most: int | None = None) -> tuple[list[Row], list[str]]:
-    """The lines and footnotes of a run's table.
-
-    The ``most`` best comparable published rows are shown, and half as many others; None: all.
-    """
-    benchmark, cite, rows, shown = results.benchmark, Citations(), [], []
-    groups = list(results.methods[0].summaries) if results.methods else []
-    for group in groups:
-        if len(groups) > 1:
-            count = sum(group in (ALL, name) for name in results.groups.values())
-            rows.append(Row(f"{group} ({_count(count, ITEMS[benchmark.kind])})", "heading"))
-        for result in results.methods:
-            values = [_measured(column, result, group) for column in benchmark.columns]
-            speed = "" if group != ALL or result.per_second is None else _plain(result.per_second)
-            kind = "chosen" if result is results.methods[-1] else "measured"
-            rows.append(Row(_name(result), kind, values, speed, "here"))
-    fitting = [
-        row
-        for row in _best_first(listing.rows if listing else (), benchmark.headline[0])
-        if any(column.metric in row.values for column in benchmark.columns)
-    ]
-    alike = [row for row in fitting if row.difference(benchmark.protocol) is None]
-    others = [row for row in fitting if row.difference(benchmark.protocol) is not None]
-    bands = {"published": alike[:most], "published, not comparable": others[: most and most // 2]}
-    for heading, band in bands.items():
-        rows += [Row(heading, "heading")] if band else []
-        for row in band:
-            difference = row.difference(benchmark.protocol)
-            name = row.label + (f": {difference}" if difference else "")
-            values = [_published(column, row) for column in benchmark.columns]
-            rows.append(Row(name, "published", values, source=cite(row)))
-            shown.append(row)
-    notes = [*_weights(results), *_notes(results), *_dependent(shown)]
-    if listing is None or listing.none:
-        why = listing.none if listing else "none are listed for this benchmark"
-        notes.append(f"published numbers: {why}")
-    elif len(fitting) > len(shown):
-        notes.append(f"{len(fitting) - len(shown)} more published rows are in table.md")
-    return rows, notes + cite.notes()
-
-
-def best_published(benchmark: Benchmark, rows: Iterable[Published]) -> list[Published]:
-    """The best comparable row, and the best online ones; each method once."""
+def published_rows(benchmark: Benchmark) -> list[Row]:
+    """The published numbers of a benchmark, the best first; names say why some are not comparable."""
+    content, rows = load_published(), []
+    listing = content["benchmarks"].get(benchmark.name, UNLISTED)
+    for entry in listing.get("rows", ()):
+        reasons = [entry["category"]] if "category" in entry else []
+        for key, value in (listing.get("requires", {}) | entry.get("requires", {})).items():
+            allowed = value if isinstance(value, list) else [value]
+            if benchmark.protocol.get(key) not in allowed:
+                reasons.append(f"{key} {' or '.join(map(str, allowed))}")
+        online = {"frame": "online", "windows": "in windows"}.get(entry.get("online"))
+        facts = ", ".join(str(fact) for fact in (entry.get("year"), online) if fact)
+        name = entry["method"] + DEPENDENT * entry.get("depends", False) + (f" ({facts})" if facts else "")
+        name += f": {', '.join(reasons)}" if reasons else ""
+        listed = zip(entry.get("metrics", listing["metrics"]), entry["values"], strict=True)
+        values = {metric: float(value) for metric, value in listed if value is not None}
+        rows.append(Row("published", name, values, entry=entry, comparable=not reasons))
     main = benchmark.headline[0]
-    methods: dict[str, Published] = {}
-    for row in _best_first(rows, main):
-        if main.metric in row.values and row.difference(benchmark.protocol) is None:
-            methods.setdefault(row.method, row)
+    sign = -1.0 if main.better == "higher" else 1.0
+    return sorted(rows, key=lambda row: sign * row.values.get(main.metric, sign * math.inf))
+
+
+def _best_published(benchmark: Benchmark) -> list[Row]:
+    """The best comparable row, and the best online ones; each method once."""
+    methods: dict[str, Row] = {}
+    for row in published_rows(benchmark):
+        if row.comparable and benchmark.headline[0].metric in row.values:
+            methods.setdefault(row.entry["method"], row)
     ranked = list(methods.values())
-    online = [row for row in ranked if row.online in ("frame", None)][:BEST_ONLINE]
+    online = [row for row in ranked if row.entry.get("online", "frame") == "frame"][:BEST_ONLINE]
     return [row for row in ranked if row is ranked[0] or row in online]
 
 
-def _best_first(rows: Iterable[Published], column: Column) -> list[Published]:
-    sign = -1.0 if column.better == "higher" else 1.0
-    return sorted(rows, key=lambda row: sign * row.values.get(column.metric, sign * math.inf))
+def _measured(benchmark: Benchmark, results: Results, group: str) -> list[Row]:
+    """A row for each method; the name is marked if its answers for points depend on one another."""
+    percent, rows = {column.metric for column in benchmark.columns if column.percent}, []
+    for result in results:
+        kind = "evaluated" if result is results[-1] else "baseline"
+        name = result.name + (DEPENDENT if result.independence and not result.independence["passed"] else "")
+        values = {metric: 100 * x if metric in percent else x for metric, x in result.means[group].items()}
+        speed = _three_digits(result.per_second) if result.per_second and group == ALL else ""
+        rows.append(Row(kind, name, values, speed, "here"))
+    return rows
 
 
-def _title(results: Results) -> str:
+def _contents(benchmark: Benchmark, results: Results, limit: int | None) -> tuple[list[Row], list[str]]:
+    """The rows and footnotes of a run's table.
+
+    The ``limit`` best comparable published rows are shown, and half as many others; None: all.
+    """
+    rows = []
+    for group in results[0].means:
+        if len(results[0].means) > 1:
+            count = sum(group in (ALL, name) for name in results[0].groups.values())
+            rows.append(Row("heading", f"{group} ({_count(count, UNITS[benchmark.kind][0])})"))
+        rows += _measured(benchmark, results, group)
+    metrics = {column.metric for column in benchmark.columns}
+    published = [row for row in published_rows(benchmark) if metrics & set(row.values)]
+    comparable = [row for row in published if row.comparable][:limit]
+    others = [row for row in published if not row.comparable][: limit and limit // 2]
+    for heading, section in (("published", comparable), ("published, not comparable", others)):
+        rows += [Row("heading", heading), *section] if section else []
+    notes = [*_weights(results), *_notes(benchmark, results), *_dependence_note(rows)]
+    if reason := load_published()["benchmarks"].get(benchmark.name, UNLISTED).get("none"):
+        notes.append(f"published numbers: {reason}")
+    if hidden := len(published) - len(comparable) - len(others):
+        notes.append(f"{hidden} more published rows are in table.md")
+    rows, references = _cited(rows)
+    return rows, notes + references
+
+
+def _cited(rows: Sequence[Row]) -> tuple[list[Row], list[str]]:
+    """The rows with numbers for their sources, in the order of first citation, and the references."""
+    numbers: dict[str, int] = {}
+    cited = []
+    for row in rows:
+        own = [numbers.setdefault(source, len(numbers) + 1) for source in row.entry.get("source", ())]
+        cited.append(replace(row, origin=str(own)) if own else row)
+    sources = load_published()["sources"]
+    return cited, ["[{}] {kind}: {where}".format(n, **sources[name]) for name, n in numbers.items()]
+
+
+def _dependence_note(rows: Sequence[Row]) -> list[str]:
+    note = f"{DEPENDENT} of a published method: {RULE} (from reading its code)"
+    return [note] if any(row.entry.get("depends") for row in rows) else []
+
+
+def _weights(results: Results) -> Iterator[str]:
+    """Which weights the methods have."""
+    for result in results:
+        settings = result.settings
+        if "sha256" in settings:
+            parts = [settings["ckpt"], f"sha256 {settings['sha256'][:12]}", settings.get("precision")]
+            parts += [f"{key} {settings[key]:g}" for key in THRESHOLDS if settings.get(key) is not None]
+            yield f"{result.name}: {', '.join(part for part in parts if part)}"
+
+
+def _notes(benchmark: Benchmark, results: Results) -> Iterator[str]:
+    """Which methods passed the independence check, and what could not be measured."""
+    headings = {column.metric: column.heading for column in benchmark.columns}
+    gaps: dict[tuple[str, ...], dict[str, list[str]]] = {}  # by items without a value: metrics, methods
+    for result in results:
+        if check := result.independence:
+            points, videos = _count(check["points_of_each"], "point"), _count(check["videos"], "video")
+            px, name = check["largest_px_at_256"], result.name
+            moved = "visible in one answer only" if px is None else f"largest difference {px:.2g} px"
+            passed, failed = f"passed the independence check: {name}", f"{DEPENDENT} {name}: {RULE}"
+            outcome = passed if check["passed"] else failed
+            yield f"{outcome} ({points} of each of {videos} asked for alone: {moved})"
+        for metric, items in result.undefined.items():
+            if metric in headings:
+                gaps.setdefault(tuple(items), {}).setdefault(headings[metric], []).append(result.name)
+    for missing, metrics in gaps.items():
+        methods = dict.fromkeys(name for names in metrics.values() for name in names)
+        of = "" if len(methods) == len(results) else f" of {', '.join(methods)}"
+        yield (
+            f"{', '.join(metrics)}{of}: undefined on {len(missing)} of {len(results[0].scores)} "
+            f"{UNITS[benchmark.kind][0]}s, which are left out of the mean "
+            f"({', '.join(missing[:3])}{', ...' if len(missing) > 3 else ''})"
+        )
+
+
+def _title(benchmark: Benchmark, results: Results) -> str:
     """The benchmark and how many items were evaluated: "5 of 30 videos"."""
-    evaluated, whole, items = len(results.groups), len(results.benchmark), ITEMS[results.benchmark.kind]
-    count = f"{evaluated} of {whole} {items}" if evaluated < whole else _count(evaluated, items)
-    return f"{results.benchmark.title}: {count}"
+    evaluated = len(results[0].scores)
+    part = f"{evaluated} of " if evaluated < len(benchmark) else ""
+    return f"{benchmark.title}: {part}{_count(len(benchmark), UNITS[benchmark.kind][0])}"
 
 
 def _protocol(benchmark: Benchmark) -> str:
@@ -276,74 +274,17 @@ def _protocol(benchmark: Benchmark) -> str:
     return "; ".join(f"{key}: {text(value)}" for key, value in benchmark.protocol.items())
 
 
-def _measured(column: Column, result: MethodResult, group: str = ALL) -> str:
-    value = result.summaries[group].values.get(column.metric, math.nan)
-    return UNKNOWN if math.isnan(value) else f"{100 * value:.1f}" if column.percent else _plain(value)
-
-
-def _published(column: Column, row: Published) -> str:
-    value = row.values.get(column.metric)
-    return UNKNOWN if value is None else f"{value:.1f}" if column.percent else _plain(value)
-
-
-def _plain(value: float) -> str:
-    """A number with some three digits."""
+def _three_digits(value: float) -> str:
     return f"{value:.2f}" if abs(value) < 10 else f"{value:.1f}" if abs(value) < 1000 else f"{value:.0f}"
 
 
-def _count(count: int, items: str) -> str:
-    return f"{count} {items.removesuffix('s') if count == 1 else items}"
+def _count(count: int, noun: str) -> str:
+    return f"{count} {noun}" if count == 1 else f"{count} {noun}s"
 
 
-def _name(result: MethodResult) -> str:
-    """A method's name, marked if its answers for points depend on one another."""
-    dependent = result.independence is not None and not result.independence.passed
-    return result.name + DEPENDENT * dependent
-
-
-def _dependent(shown: Sequence[Published]) -> list[str]:
-    note = f"{DEPENDENT} of a published method: {RULE} (from reading its code)"
-    return [note] if any(row.depends for row in shown) else []
-
-
-def _weights(results: Results) -> Iterator[str]:
-    """Which weights the methods have."""
-    for result in results.methods:
-        settings = result.settings
-        if "sha256" in settings:
-            parts = [settings["ckpt"], f"sha256 {settings['sha256'][:12]}", settings.get("precision")]
-            parts += [f"{key} {settings[key]:g}" for key in THRESHOLDS if settings.get(key) is not None]
-            yield f"{result.name}: {', '.join(part for part in parts if part)}"
-
-
-def _notes(results: Results) -> Iterator[str]:
-    """Which methods passed the check of independence, and what could not be measured."""
-
-    def text(check: Independence) -> str:
-        points, videos = _count(check.points_of_each, "points"), _count(check.videos, "videos")
-        largest = check.largest_px_at_256
-        moved = "visible in one answer only" if largest is None else f"largest difference {largest:.2g} px"
-        return f"{points} of each of {videos} asked for alone: {moved}"
-
-    for result in results.methods:
-        if result.independence is not None:
-            passed = f"passed the independence check: {result.name}"
-            failed = f"{DEPENDENT} {result.name}: {RULE}"
-            yield f"{passed if result.independence.passed else failed} ({text(result.independence)})"
-    headings = {column.metric: column.heading for column in results.benchmark.columns}
-    gaps: dict[tuple[str, ...], dict[str, list[str]]] = {}  # by items without a value: metrics, methods
-    for result in results.methods:
-        for metric, items in result.summaries[ALL].undefined.items():
-            if metric in headings:
-                gaps.setdefault(tuple(items), {}).setdefault(headings[metric], []).append(result.name)
-    for items, metrics in gaps.items():
-        methods = dict.fromkeys(name for names in metrics.values() for name in names)
-        of = "" if len(methods) == len(results.methods) else f" of {', '.join(methods)}"
-        yield (
-            f"{', '.join(metrics)}{of}: undefined on {len(items)} of {len(results.groups)} "
-            f"{ITEMS[results.benchmark.kind]}, which are left out of the mean "
-            f"({', '.join(items[:3])}{', ...' if len(items) > 3 else ''})"
-        )
+def _emphasised(row: Row) -> str:
+    stars = EMPHASIS.get(row.kind, "")
+    return stars + row.name + stars
 
 
 def _terminal_table(title: str, protocol: str, notes: Sequence[str]) -> Table:
@@ -359,13 +300,8 @@ def _terminal_table(title: str, protocol: str, notes: Sequence[str]) -> Table:
     )
 
 
-def _markdown_table(headings: Sequence[str], sides: str, rows: Sequence[Sequence[str]]) -> str:
-    """``sides``: l or r for each column."""
-    rule = ["---:" if side == "r" else "---" for side in sides]
-    lines = [headings, rule, *([cell.replace("|", "\\|") for cell in row] for row in rows)]
-    return "\n".join(f"| {' | '.join(line)} |" for line in lines)
-
-
-def _document(title: str, protocol: str, table: str, notes: Sequence[str]) -> str:
-    parts = [f"## {title}", protocol, table, "\n".join(f"- {note}" for note in notes)]
+def _document(title: str, protocol: str, lines: Sequence[Sequence[str]], notes: Sequence[str]) -> str:
+    """Markdown: a heading, a paragraph, a table of the cells in ``lines``, and a list."""
+    table = ["| " + " | ".join(cell.replace("|", "\\|") for cell in line) + " |" for line in lines]
+    parts = [f"## {title}", protocol, "\n".join(table), "\n".join(f"- {note}" for note in notes)]
     return "\n\n".join(part for part in parts if part) + "\n"

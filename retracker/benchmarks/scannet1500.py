@@ -15,10 +15,9 @@ import numpy as np
 import torch
 
 from retracker.benchmarks.pose import FileCamera, PoseBenchmark, PosedPair, PoseProtocol, load_pair
-from retracker.benchmarks.protocol import check_found
+from retracker.benchmarks.protocol import locate
 from retracker.data import safe_pickle
 from retracker.data.datasets.scannet import read_intrinsics, read_matrix
-from retracker.data.storage import Storage
 
 TITLE = "ScanNet-1500"
 
@@ -32,7 +31,7 @@ class ScanNet1500(PoseBenchmark):
         self, name: str, root: str, needs: Sequence[str], scans: Sequence[str], protocol: PoseProtocol
     ) -> None:
         super().__init__(name, TITLE, protocol)
-        self.storage, index = Storage(root, None), check_found(root, needs, TITLE)
+        self.storage, index = locate(root, needs, TITLE)
         self.where, folder = self.storage.where(index), PurePosixPath(index).parent
         pairs, self.poses = self.storage.load(index, read_test_pairs)
         self.pairs = [(f"scene{scene:04d}_{scan:02d}", *frames) for scene, scan, *frames in pairs]

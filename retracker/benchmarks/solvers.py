@@ -7,8 +7,8 @@ raises NoSolutionError if there is none. ``describe`` names all else that its re
 import importlib
 import importlib.util
 from collections.abc import Callable, Mapping
+from contextlib import suppress
 from dataclasses import dataclass
-from functools import partial
 from types import MappingProxyType
 from typing import Any
 
@@ -24,26 +24,14 @@ Points = Float64[np.ndarray, "M 2"]
 Matrix = Float64[np.ndarray, "3 3"]
 Cameras = tuple[Matrix, Matrix]  # the intrinsics of both views
 Inliers = Bool[np.ndarray, " M"]
+Pose = tuple[Matrix, Float64[np.ndarray, "3"], Inliers]  # x1 = R x0 + t in camera frames, t up to scale
 
 
 class NoSolutionError(ValueError):
     """Correspondences that no model was found for: they count as a failure."""
 
 
-@dataclass(frozen=True, kw_only=True)
-class Pose:
-    """x1 = R x0 + t in camera frames, t up to its length."""
-
-    rotation: Matrix
-    translation: Float64[np.ndarray, "3"]
-    inliers: Inliers
-
-    def __post_init__(self) -> None:
-        if not (np.isfinite(self.rotation).all() and np.isfinite(self.translation).all()):
-            raise NoSolutionError("a pose that is not finite")
-
-
-# By what a threshold in px is divided for normalised points. SuperGlue's and LoFTR's code takes fx of view 0
+# The focal length that normalises a threshold in px. SuperGlue's and LoFTR's code takes fx of view 0
 # and fy of view 1, each twice; RoMa, DKM and glue-factory average all four focal lengths.
 FOCALS: Mapping[str, Callable[[Matrix, Matrix], float]] = MappingProxyType(
     {
@@ -79,30 +67,21 @@ class OpenCV:
         check_count(points0, 5)
         xy0, xy1 = normalised(points0, cameras[0]), normalised(points1, cameras[1])
         threshold = threshold_px / FOCALS[self.focal](*cameras)
-        try:
+        best, most = None, 0
+        with suppress(cv2.error):  # of degenerate points
             essentials, mask = cv2.findEssentialMat(
                 xy0, xy1, np.eye(3), method=METHODS[self.method], prob=self.confidence, threshold=threshold
             )
-            return best_pose(essentials, mask, xy0, xy1)
-        except cv2.error as error:
-            raise NoSolutionError(str(error).splitlines()[0]) from error
-
-
-def best_pose(essentials: np.ndarray | None, mask: np.ndarray, xy0: Points, xy1: Points) -> Pose:
-    """The pose with most inliers over all 3 x 3 blocks: five points alone have up to ten solutions.
-
-    recoverPose narrows the mask that it is given, from block to block; so it does in the official code.
-    """
-    best, most = None, 0
-    for block in [] if essentials is None else np.split(essentials, len(essentials) // 3):
-        # The official codes pass 1e9 for how far points may lie, but cv2 takes it for the array to put R in.
-        # So points beyond 50 baselines do not count.
-        count, rotation, translation, _ = cv2.recoverPose(block, xy0, xy1, np.eye(3), mask=mask)
-        if count > most:
-            most, best = count, (rotation, translation[:, 0], mask.ravel() > 0)
-    if best is None:
-        raise NoSolutionError("no essential matrix with a point in front of both cameras")
-    return Pose(rotation=best[0], translation=best[1], inliers=best[2])
+            # Five points have up to ten solutions. As in the official codes, recoverPose narrows the mask
+            # from one to the next, and ignores points beyond 50 baselines: they pass 1e9 as that limit, but
+            # cv2 takes it for the array to put R in.
+            for essential in [] if essentials is None else essentials.reshape(-1, 3, 3):
+                count, rotation, translation, _ = cv2.recoverPose(essential, xy0, xy1, np.eye(3), mask=mask)
+                if count > most:
+                    most, best = count, (rotation, translation[:, 0], mask.ravel() > 0)
+        if best is None:
+            raise NoSolutionError("no essential matrix with a point in front of both cameras")
+        return best
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -135,7 +114,7 @@ class PoseLib(LORansac):
         pose, found = poselib.estimate_relative_pose(points0, points1, *pinholes, settings)
         if pose is None or not found["num_inliers"] or not np.any(pose.t):
             raise NoSolutionError("poselib found no inlier")
-        return Pose(rotation=pose.R, translation=pose.t, inliers=np.array(found["inliers"], bool))
+        return pose.R, pose.t, np.array(found["inliers"], bool)
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -159,14 +138,12 @@ class OpenCVHomography:
 
     def __call__(self, points0: Points, points1: Points, threshold_px: float) -> tuple[Matrix, Inliers]:
         check_count(points0, 4)
-        estimate = partial(cv2.findHomography, maxIters=self.max_iterations, confidence=self.confidence)
-        try:
-            matrix, mask = estimate(points0, points1, cv2.RANSAC, threshold_px)
-        except cv2.error as error:
-            raise NoSolutionError(str(error).splitlines()[0]) from error
-        if matrix is None:
-            raise NoSolutionError("cv2 found none")
-        return matrix, mask.ravel() > 0
+        options: dict[str, Any] = {"maxIters": self.max_iterations, "confidence": self.confidence}
+        with suppress(cv2.error):  # of degenerate points
+            matrix, mask = cv2.findHomography(points0, points1, cv2.RANSAC, threshold_px, **options)
+            if matrix is not None:
+                return matrix, mask.ravel() > 0
+        raise NoSolutionError("cv2 found no homography")
 
 
 class PoseLibHomography(LORansac):
@@ -185,9 +162,9 @@ class PoseLibHomography(LORansac):
 def direct_linear(points0: Points, points1: Points, weights: Float64[np.ndarray, " M"]) -> Matrix:
     """The homography of the weighted direct linear transform: least squares over all matches, wrong ones too.
 
-    It is glue-factory's second estimator, which tells how trustworthy confidences are, in kornia's earlier
+    It is glue-factory's second estimator, which measures how good the confidences are, in kornia's earlier
     version, where the normalisation is not weighted. Raises NoSolutionError for fewer than four matches with
-    a weight, or if all points of an image are one.
+    a weight, or if all points of an image coincide.
     """
     check_count(points0[weights > 0], 4)
     centring0, centring1 = _centring(points0), _centring(points1)
@@ -205,7 +182,7 @@ def _centring(points: Points) -> Matrix:
     mean = points.mean(axis=0)
     distance = np.linalg.norm(points - mean, axis=1).mean()
     if not distance > 0:
-        raise NoSolutionError("all points of an image are one")
+        raise NoSolutionError("all points of an image coincide")
     scale = np.sqrt(2) / distance
     return np.array([[scale, 0, -scale * mean[0]], [0, scale, -scale * mean[1]], [0, 0, 1]])
 

@@ -1,4 +1,4 @@
-"""The embedded benchmarks: rendered videos and pairs with exact ground truth, in three difficulties."""
+"""Benchmarks that need no files: rendered videos and pairs with exact ground truth, in three difficulties."""
 
 from collections.abc import Sequence
 from dataclasses import replace

@@ -6,53 +6,39 @@ float64, and points outside the frame are as visible as the file says.
 
 from collections import Counter
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import PurePosixPath
 
 import numpy as np
 import torch
 from jaxtyping import Bool, Float64, UInt8
-from torch import Tensor
 
-from retracker.benchmarks.protocol import Scores, Tracked, check_found, size_of
+from retracker.benchmarks.protocol import Scores, Tracked, locate, size_of
 from retracker.benchmarks.tracking import (
     AJ_RD,
-    METRIC_SIZE,
     STRIDE,
     Resolution,
     TrackBenchmark,
-    at_metric_size,
     parse_resolution,
     size_text,
     spread_evenly,
     tapvid_protocol,
+    with_points,
 )
 from retracker.data.datasets.kubric import Kubric
 from retracker.data.datasets.tapvid import TapVid
-from retracker.data.storage import Storage
 from retracker.geometry.coords import rescale
 from retracker.media.image import as_video, resize_lanczos
-from retracker.metrics.tracks import RETURNS, redetection_jaccard
+from retracker.metrics.tracks import METRIC_SIZE, RETURNS, at_metric_size, redetection_jaccard
 from retracker.types import Queries, VideoSample
 
-FAR = 1.5  # frame sizes from its centre: twice as far as annotators err
-
-
-@dataclass(frozen=True)
-class PublicSet:
-    """A set as it was published."""
-
-    title: str
-    num_videos: int
-    files: tuple[str, ...]
-
-
-PUBLIC = {
-    "davis": PublicSet("TAP-Vid DAVIS", 30, ("tapvid_davis.pkl",)),
-    "rgb_stacking": PublicSet("TAP-Vid RGB-Stacking", 50, ("tapvid_rgb_stacking.pkl",)),
+FAR = 1.5  # frame sizes from the frame's centre: twice as far as any annotation lies
+PUBLIC = {  # title, number of videos and files of each set as it was published
+    "davis": ("TAP-Vid DAVIS", 30, ["tapvid_davis.pkl"]),
+    "rgb_stacking": ("TAP-Vid RGB-Stacking", 50, ["tapvid_rgb_stacking.pkl"]),
     # Videos vanish from YouTube: 1,144 of Kinetics are commonly available.
-    "kinetics": PublicSet("TAP-Vid Kinetics", 1189, tuple(f"{i:04d}_of_0010.pkl" for i in range(10))),
-    "robotap": PublicSet("RoboTAP", 265, tuple(f"robotap_split{i}.pkl" for i in range(5))),
+    "kinetics": ("TAP-Vid Kinetics", 1189, [f"{i:04d}_of_0010.pkl" for i in range(10)]),
+    "robotap": ("RoboTAP", 265, [f"robotap_split{i}.pkl" for i in range(5)]),
 }
 
 
@@ -84,34 +70,30 @@ class TapVidBenchmark(ResizedBenchmark):
     ) -> None:
         if subset not in PUBLIC:
             raise ValueError(f"{name}: expected as subset one of {', '.join(PUBLIC)}, got {subset!r}")
-        self.subset, self.query_mode, public = subset, query_mode, PUBLIC[subset]
-        super().__init__(name, f"{public.title}, {query_mode}", resolution)
-        file = check_found(root, needs, public.title)
-        self.clips = TapVid(Storage(root, None).where(file.rpartition("/")[0]), subset)
+        self.subset, self.query_mode = subset, query_mode
+        title, num_videos, public_files = PUBLIC[subset]
+        super().__init__(name, f"{title}, {query_mode}", resolution)
+        storage, file = locate(root, needs, title)
+        self.clips = TapVid(storage.where(file.rpartition("/")[0]), subset)
         if not len(self.clips):
             raise ValueError(f"{self.clips.storage.where(self.clips.files[0])}: has no videos")
         files = [PurePosixPath(video.file).stem for video in self.clips.videos]
-        titles = [self.clips.title(index) for index in range(len(self.clips))]
-        shared = Counter(titles)  # a file's name tells videos of one title apart
-        self.items = [
-            f"{file}/{title}" if shared[title] > 1 else title
-            for file, title in zip(files, titles, strict=True)
-        ]
+        names = [self.clips.title(index) for index in range(len(self.clips))]
+        count = Counter(names)  # a file's name tells videos of one name apart
+        self.items = [f"{file}/{n}" if count[n] > 1 else n for file, n in zip(files, names, strict=True)]
         self.groups = files if subset == "robotap" else ()
-        there = [PurePosixPath(path).name for path in self.clips.files]
-        others = sorted(set(there) - set(public.files))
-        if others:
+        there = {PurePosixPath(path).name for path in self.clips.files}
+        if others := there - set(public_files):
             raise ValueError(
-                f"{self.clips.storage.where(others[0])}: is not of {public.title}, whose files are "
-                f"{public.files[0]} to {public.files[-1]}"
+                f"{self.clips.storage.where(min(others))}: is not of {title}, whose files are "
+                f"{public_files[0]} to {public_files[-1]}"
             )
-        self.protocol["videos"] = f"{len(self)} of {public.num_videos}"
-        if len(there) < len(public.files):
-            self.protocol["missing_files"] = ", ".join(file for file in public.files if file not in there)
-        if len(self) != public.num_videos:
+        self.protocol["videos"] = f"{len(self)} of {num_videos}"
+        if missing := [file for file in public_files if file not in there]:
+            self.protocol["missing_files"] = ", ".join(missing)
+        if len(self) != num_videos:
             self.title += f" ({self.protocol['videos']} videos)"
-        self.has_returns = subset == "robotap" and query_mode == "first"  # of long videos AJ_RD is published
-        if self.has_returns:
+        if subset == "robotap" and query_mode == "first":  # AJ_RD is published for long videos
             self.columns = (*self.columns, AJ_RD)
             self.protocol["AJ_RD"] = RETURNS
 
@@ -143,9 +125,9 @@ class TapVidBenchmark(ResizedBenchmark):
     def score(self, item: VideoSample, answer: Tracked) -> Scores:
         """TAP-Vid's metrics; for RoboTAP also Jaccard after re-detection."""
         scores = super().score(item, answer)
-        if not self.has_returns:
+        if AJ_RD not in self.columns:
             return scores
-        error = at_metric_size(answer.tracks - item.tracks, item).norm(dim=-1).numpy()
+        error = at_metric_size(answer.tracks - item.tracks, item.video).norm(dim=-1).numpy()
         returns = redetection_jaccard(error, answer.visible.numpy(), item.visible.numpy())
         return {**scores, AJ_RD.metric: returns[AJ_RD.metric]}
 
@@ -192,7 +174,8 @@ class KubricBenchmark(ResizedBenchmark):
             raise ValueError(f"{name}: expected max_tracks of 1 or more, got {max_tracks}")
         super().__init__(name, "CoTracker-Kubric validation", resolution)
         self.max_tracks = max_tracks
-        self.clips = Kubric(Storage(root, None).where(check_found(root, needs, self.title)), split=None)
+        storage, folder = locate(root, needs, self.title)
+        self.clips = Kubric(storage.where(folder), split=None)
         self.items = [clip.folder for clip in self.clips.clips]
         self.protocol |= {
             "tracks": f"at most {max_tracks}, spread evenly over those labelled in every frame",
@@ -206,22 +189,11 @@ class KubricBenchmark(ResizedBenchmark):
         if not len(usable):
             where = self.clips.storage.where(self.clips.clips[index].labels)
             raise ValueError(f"{where}: has no track that is labelled in every frame")
-        chosen = usable[spread_evenly(len(usable), self.max_tracks)]
+        kept = with_points(clip, usable[spread_evenly(len(usable), self.max_tracks)].tolist())
         video = as_video([self.resize(frame) for frame in clip.video.permute(0, 2, 3, 1).numpy()])
-
-        def resized(xy: Tensor) -> Tensor:
-            return rescale(xy, size_of(clip.video), size_of(video))
-
-        return KubricClip(
-            video=video,
-            queries=Queries(xy=resized(clip.queries.xy[chosen]), frame=clip.queries.frame[chosen]),
-            tracks=resized(clip.tracks[:, chosen]),
-            visible=clip.visible[:, chosen],
-            labelled=clip.labelled[:, chosen],
-            located=clip.located[:, chosen],
-            name=clip.name,
-            tracks_left_out=clip.tracks.shape[1] - len(usable),
-        )
+        xy, tracks = (rescale(x, size_of(clip.video), size_of(video)) for x in (kept.queries.xy, kept.tracks))
+        resized = replace(kept, video=video, queries=replace(kept.queries, xy=xy), tracks=tracks)
+        return KubricClip(**vars(resized), tracks_left_out=clip.tracks.shape[1] - len(usable))
 
     def score(self, item: VideoSample, answer: Tracked) -> Scores:
         """TAP-Vid's metrics, and how many tracks are missing because their labels have gaps."""

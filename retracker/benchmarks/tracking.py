@@ -6,11 +6,12 @@ from dataclasses import replace
 from functools import partial
 from pathlib import Path
 from types import MappingProxyType
+from typing import Any
 
 import cv2
 import numpy as np
 import torch
-from jaxtyping import Bool, Float, Int, UInt8
+from jaxtyping import Float, Int, UInt8
 from torch import Tensor
 
 from retracker.benchmarks.protocol import (
@@ -27,12 +28,18 @@ from retracker.data.datasets.frames import FrameFolders, Stored
 from retracker.geometry.coords import rescale
 from retracker.media.image import read_frame
 from retracker.media.video import write_video
-from retracker.metrics.tapvid import THRESHOLDS, compute_tapvid_metrics
-from retracker.metrics.tracks import share_within
+from retracker.metrics.tapvid import THRESHOLDS
+from retracker.metrics.tracks import (
+    METRIC_SIZE,
+    Distances,
+    Mask,
+    at_metric_size,
+    share_within,
+    tapvid_metrics,
+)
 from retracker.types import Queries, VideoSample, where
 from retracker.visualize.panels import draw_side_by_side
 
-METRIC_SIZE = 256  # px: TAP-Vid measures in a 256 x 256 raster, whatever size the tracker saw
 UNIT = f"px at {METRIC_SIZE} x {METRIC_SIZE}"
 DRAWN_POINTS = 128  # more would hide the video, and one another
 DRAWN_FRAMES = 240  # of a long video
@@ -53,15 +60,16 @@ AJ = Column("AJ", "average_jaccard")
 DELTA = Column("delta_avg", "average_pts_within_thresh")
 OA = Column("OA", "occlusion_accuracy")
 AJ_RD = Column("AJ_RD", "average_jaccard_redetection")
-ANSWER = ("tracks", "visible", "confidence")  # the parts of an answer,
-LABELS = ("tracks", "visible", "labelled", "located")  # and those of a sample with axes T N
+ANSWER = ("tracks", "visible", "confidence")  # the fields of an answer
+MASKS = ("visible", "labelled", "located")
+LABELS = ("tracks", *MASKS)  # the fields of a sample with axes T N
 
 
 class TrackBenchmark(Benchmark[VideoSample, Tracked], ABC):
     """Videos with a query (``sample.queries``) for each track, scored with TAP-Vid's metrics."""
 
     kind = "tracker"
-    usual_baselines = ("stay", "lucas_kanade")
+    default_baselines = ("stay", "lucas_kanade")
     query_mode = "first"  # or "strided": points are also tracked back in time
     columns: Sequence[Column] = (AJ, DELTA, OA, *columns_at(THRESHOLDS, "<{} px", "pts_within_{}"))
     headline: Sequence[Column] = (AJ, DELTA, OA)
@@ -71,20 +79,28 @@ class TrackBenchmark(Benchmark[VideoSample, Tracked], ABC):
     )
     ranked_by = AJ.metric
 
-    def size(self, item: VideoSample) -> int:
-        return len(item.video)
+    def first_frame_clip(
+        self, index: int, video: UInt8[Tensor, "T 3 H W"], tracks: Float[Tensor, "T N 2"], **masks: Mask
+    ) -> VideoSample:
+        """An item whose points are all queried in frame 0.
+
+        ``masks`` are ``visible`` and, unless they hold everywhere, ``labelled`` and ``located``.
+        """
+        everywhere = np.ones_like(masks["visible"])
+        labels: dict[str, Any] = {part: torch.from_numpy(masks.get(part, everywhere)) for part in MASKS}
+        queries = Queries(xy=tracks[0], frame=torch.zeros(tracks.shape[1], dtype=torch.long))
+        name = f"{self.name}/{self.items[index]}"
+        return VideoSample(video=video, queries=queries, tracks=tracks, name=name, **labels)
 
     def run_method(self, method: Tracker, item: VideoSample) -> Tracked:
-        """The tracks of all queries at once, checked in each direction of time."""
-
-        def track(video: UInt8[Tensor, "T 3 H W"], queries: Float[Tensor, "N 3"]) -> Tracked:
-            found = method(video, queries)  # perhaps a TrackResult, which holds more
-            answer = Tracked(**{part: getattr(found, part).detach().cpu() for part in ANSWER})
-            check_answer(item, answer)
-            return answer
-
-        tracker = both_directions(track) if self.query_mode == "strided" else track
-        return tracker(item.video, queries_txy(item))
+        """The tracks of all queries at once; strided ones are also tracked back, on the reversed video."""
+        queries, length = queries_txy(item), len(item.video)
+        forward = checked_answer(method(item.video, queries), item)
+        if self.query_mode != "strided":
+            return forward
+        mirrored = torch.cat([length - 1 - queries[:, :1], queries[:, 1:]], dim=-1)
+        backward = checked_answer(method(item.video.flip(0), mirrored), item).map(lambda x: x.flip(0))
+        return where(torch.arange(length)[:, None] < queries[:, 0], backward, forward)
 
     def score(self, item: VideoSample, answer: Tracked) -> Scores:
         return score_clip(item, answer, self.query_mode)
@@ -105,7 +121,7 @@ class TrackBenchmark(Benchmark[VideoSample, Tracked], ABC):
         drawn = draw_side_by_side(
             item.video, *(part[:, points] for part in parts), first_frame=item.queries.frame[points]
         )
-        file = Path(f"{path}.mp4")  # names of items may contain dots
+        file = Path(f"{path}.mp4")
         write_video(file, drawn, FRAMES_PER_SECOND)
         return file
 
@@ -118,11 +134,9 @@ class TrackBenchmark(Benchmark[VideoSample, Tracked], ABC):
         """
         errors = [0.0]
         for n in spread_evenly(item.tracks.shape[1], points).tolist():
-            one = slice(n, n + 1)
-            labels = {part: getattr(item, part)[:, one] for part in LABELS}
-            alone = track(replace(item, queries=item.queries.map(lambda x, one=one: x[one]), **labels))
-            moved = at_metric_size(alone.tracks - answer.tracks[:, one], item)
-            same = torch.equal(alone.visible, answer.visible[:, one])
+            alone = track(with_points(item, [n]))
+            moved = at_metric_size(alone.tracks - answer.tracks[:, [n]], item.video)
+            same = torch.equal(alone.visible, answer.visible[:, [n]])
             errors.append(float(moved.norm(dim=-1).max()) if same else float("inf"))
         return max(errors)
 
@@ -132,17 +146,10 @@ def spread_evenly(length: int, count: int) -> Int[Tensor, " n"]:
     return torch.linspace(0, length - 1, min(count, length)).round().long()
 
 
-def both_directions(tracker: Tracker) -> Tracker:
-    """A tracker that also follows each point back from its query, on the reversed video."""
-
-    def track(video: Tensor, queries: Float[Tensor, "N 3"]) -> Tracked:
-        last = len(video) - 1
-        forward = tracker(video, queries)
-        mirrored = torch.cat([last - queries[:, :1], queries[:, 1:]], dim=-1)
-        backward = tracker(video.flip(0), mirrored).map(lambda x: x.flip(0))
-        return where(torch.arange(last + 1)[:, None] < queries[None, :, 0], backward, forward)
-
-    return track
+def with_points(sample: VideoSample, points: list[int]) -> VideoSample:
+    """A clip with only some of its points."""
+    labels = {part: getattr(sample, part)[:, points] for part in LABELS}
+    return replace(sample, queries=sample.queries.map(lambda x: x[points]), **labels)
 
 
 def score_clip(sample: VideoSample, tracked: Tracked, query_mode: str = "first") -> dict[str, float]:
@@ -152,21 +159,7 @@ def score_clip(sample: VideoSample, tracked: Tracked, query_mode: str = "first")
     """
     if not sample.labelled.all() or (sample.visible & ~sample.located).any():
         raise ValueError(f"{sample.name}: ground truth is incomplete, TAP-Vid metrics need all of it")
-    time, xy = sample.queries.frame[:, None].double(), at_metric_size(sample.queries.xy, sample)
-    scores = compute_tapvid_metrics(
-        torch.cat([time, xy.flip(-1)], dim=-1).numpy()[None],  # 1 N 3: t, y, x
-        ~sample.visible.T.numpy()[None],  # T N -> 1 N T
-        at_metric_size(sample.tracks, sample).transpose(0, 1).numpy()[None],  # T N 2 -> 1 N T 2
-        ~tracked.visible.T.numpy()[None],
-        at_metric_size(tracked.tracks, sample).transpose(0, 1).numpy()[None],
-        query_mode,
-    )
-    return {name: float(value[0]) for name, value in scores.items()}
-
-
-def at_metric_size(xy: Float[Tensor, "*B 2"], sample: VideoSample) -> Float[Tensor, "*B 2"]:
-    """Points or distances in px of a video, in px at 256 x 256, in double precision."""
-    return rescale(xy.double(), size_of(sample.video), (METRIC_SIZE, METRIC_SIZE))
+    return tapvid_metrics(sample, tracked, query_mode)
 
 
 def queries_txy(sample: VideoSample) -> Float[Tensor, "N 3"]:
@@ -180,8 +173,9 @@ def queries_txy(sample: VideoSample) -> Float[Tensor, "N 3"]:
     return torch.cat([sample.queries.frame[:, None].float(), inside], dim=-1)
 
 
-def check_answer(sample: VideoSample, answer: Tracked) -> None:
-    """Raise ValueError unless the answer has the shape of the labels and is finite."""
+def checked_answer(found: Any, sample: VideoSample) -> Tracked:
+    """A tracker's result on the CPU. Raises ValueError unless it is finite and shaped like the labels."""
+    answer = Tracked(**{part: getattr(found, part).detach().cpu() for part in ANSWER})  # it may hold more
     shape = tuple(sample.visible.shape)
     shapes = [tuple(getattr(answer, part).shape) for part in ANSWER]
     if shapes != [(*shape, 2), shape, shape]:
@@ -193,6 +187,7 @@ def check_answer(sample: VideoSample, answer: Tracked) -> None:
         raise ValueError(f"{sample.name}: expected visible as true or false, got {answer.visible.dtype}")
     if not answer.tracks.isfinite().all():
         raise ValueError(f"{sample.name}: the tracker returned positions that are not finite")
+    return answer
 
 
 def tapvid_protocol(query_mode: str) -> dict[str, str]:
@@ -231,30 +226,7 @@ def size_text(size: tuple[int, int] | None) -> str:
 
 
 class LongVideoBenchmark(TrackBenchmark, ABC):
-    """Points of frame 0, tracked to the end of a video.
-
-    Distances are taken as the official evaluators do, to the bit.
-    """
-
-    def sample(
-        self,
-        index: int,
-        video: UInt8[Tensor, "T 3 H W"],
-        tracks: Float[Tensor, "T N 2"],
-        visible: Bool[np.ndarray, "T N"],
-        labelled: Bool[np.ndarray, "T N"],
-        located: Bool[np.ndarray, "T N"],
-    ) -> VideoSample:
-        """A clip whose points are all queried in frame 0."""
-        return VideoSample(
-            video=video,
-            queries=Queries(xy=tracks[0], frame=torch.zeros(tracks.shape[1], dtype=torch.long)),
-            tracks=tracks,
-            visible=torch.from_numpy(visible),
-            labelled=torch.from_numpy(labelled),
-            located=torch.from_numpy(located),
-            name=f"{self.name}/{self.items[index]}",
-        )
+    """Points of frame 0, tracked to the end of a long video."""
 
     def run_method(self, method: Tracker, item: VideoSample) -> Tracked:
         """The tracks of all points; a video may have none."""
@@ -263,7 +235,7 @@ class LongVideoBenchmark(TrackBenchmark, ABC):
         return Tracked(tracks=item.tracks, visible=item.visible, confidence=item.visible.float())
 
     def picture(self, item: VideoSample, answer: Tracked, path: Path) -> Path:
-        """An mp4 of some hundred frames: memory has no room for a second copy of all."""
+        """An mp4 of a few hundred frames: a second copy of all would not fit in memory."""
         frames = torch.from_numpy(evenly(len(item.video), DRAWN_FRAMES))
         parts = {name: getattr(item, name)[frames] for name in ("video", *LABELS)}
         return super().picture(replace(item, **parts), answer.map(lambda x: x[frames]), path)
@@ -295,12 +267,10 @@ def evenly(length: int, count: int) -> Int[np.ndarray, " n"]:
     return np.linspace(0, length - 1, min(length, count)).astype(np.int64)
 
 
-def position_errors(
-    item: VideoSample, answer: Tracked, unit: tuple[float, float] | None = None
-) -> Float[np.ndarray, "T N"]:
+def position_errors(item: VideoSample, answer: Tracked, unit: tuple[float, float] | None = None) -> Distances:
     """Errors at 256 x 256, or in units of ``unit`` (x, y) px; infinite where the truth has no position.
 
-    In single precision and in the official order of operations, so that ties at a threshold fall alike.
+    In single precision and in the official order of operations, so that ties at a threshold agree.
     """
     height, width = size_of(item.video)
     scale = torch.tensor(unit or (width / METRIC_SIZE, height / METRIC_SIZE))
@@ -308,9 +278,7 @@ def position_errors(
     return distance.masked_fill(~item.located, torch.inf).numpy()
 
 
-def deltas(
-    distance: Float[np.ndarray, "T N"], counted: Bool[np.ndarray, "T N"], which: str
-) -> dict[str, float]:
+def deltas(distance: Distances, counted: Mask, which: str) -> dict[str, float]:
     """``delta_<which>``, and the shares at TAP-Vid's thresholds that it is the mean of."""
     shares = {f"pts_within_{t}_{which}": share_within(distance, counted, t) for t in THRESHOLDS}
     return {f"delta_{which}": sum(shares.values()) / len(shares), **shares}

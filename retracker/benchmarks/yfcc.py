@@ -9,7 +9,7 @@ upright, each with the camera that would have taken it so; the files' own EXIF i
 those of the stored images, by pixel indices: (0, 0) is the centre of the upper-left pixel.
 """
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path, PurePosixPath
 
@@ -25,9 +25,8 @@ from retracker.benchmarks.pose import (
     check_pose,
     load_pair,
 )
-from retracker.benchmarks.protocol import check_found, found
+from retracker.benchmarks.protocol import find_files, locate
 from retracker.data import safe_pickle
-from retracker.data.storage import Storage
 from retracker.media.text_tables import open_text
 
 PUBLIC = 4000  # pairs, 1,000 of each scene
@@ -35,7 +34,7 @@ FIELDS = 38
 PACKED = ("image_paths", "intrinsics", "poses", "pair_infos")
 
 
-@dataclass(frozen=True, kw_only=True)
+@dataclass(frozen=True)
 class ListedPair:
     """Two stored images, and the motion from the camera frame of the first to that of the second."""
 
@@ -43,6 +42,16 @@ class ListedPair:
     turns: Sequence[int]  # 0 to 3, for numpy.rot90
     intrinsics: Float64[np.ndarray, "2 3 3"]  # by pixel indices
     pose_0to1: Float64[np.ndarray, "4 4"]
+    where: str  # in the list, for messages
+
+    def __post_init__(self) -> None:
+        turns, cameras, where = self.turns, self.intrinsics, self.where
+        if not all(0 <= turn <= 3 for turn in turns):
+            raise ValueError(f"{where}: expected turns of 0 to 3 quarters, got {turns[0]} and {turns[1]}")
+        finite, focal = np.isfinite(cameras).all(), cameras[:, [0, 1], [0, 1]]
+        if not finite or (focal <= 0).any() or (cameras[:, 2] != [0, 0, 1]).any():
+            raise ValueError(f"{where}: expected cameras [f 0 c; 0 f c; 0 0 1], all finite")
+        check_pose(self.pose_0to1, where)
 
     @property
     def scene(self) -> str:
@@ -68,9 +77,8 @@ class YFCC(PoseBenchmark):
         protocol: PoseProtocol,
     ) -> None:
         super().__init__(name, title, protocol)
-        self.storage = Storage(root, None)
-        check_found(root, needs, title)
-        lists = next(paths for pattern in needs if (paths := found(root, [pattern])))
+        self.storage, _ = locate(root, needs, title)
+        lists = next(paths for pattern in needs if (paths := find_files(self.storage, [pattern])))
         self.pairs = [pair for path in lists for pair in self.storage.load(path, read_pair_list)]
         first = self.pairs[0].paths[0]
         there = [folder for folder in images if self.storage.exists(str(PurePosixPath(folder, first)))]
@@ -102,14 +110,13 @@ class YFCC(PoseBenchmark):
 
 def read_pair_list(path: Path) -> list[ListedPair]:
     """The pairs of a list of either kind. Raises ValueError, naming file and place, if it is none."""
-    pairs = _read_packed(path) if path.suffix == ".npz" else _read_lines(path)
+    pairs = list(_read_packed(path) if path.suffix == ".npz" else _read_lines(path))
     if not pairs:
         raise ValueError(f"{path}: lists no pair")
     return pairs
 
 
-def _read_lines(path: Path) -> list[ListedPair]:
-    pairs = []
+def _read_lines(path: Path) -> Iterator[ListedPair]:
     with open_text(path, f"text file, expected lines of text with {FIELDS} fields") as file:
         for number, line in enumerate(file, 1):
             fields, where = line.split(), f"{path}: line {number}"
@@ -123,16 +130,14 @@ def _read_lines(path: Path) -> list[ListedPair]:
             except ValueError as error:
                 raise ValueError(f"{where}: expected numbers behind both paths ({error})") from error
             cameras, pose_0to1 = numbers[:18].reshape(2, 3, 3), numbers[18:].reshape(4, 4)
-            pairs.append(_checked(fields[:2], turns, cameras, pose_0to1, where))
-    return pairs
+            yield ListedPair(fields[:2], turns, cameras, pose_0to1, where)
 
 
-def _read_packed(path: Path) -> list[ListedPair]:
+def _read_packed(path: Path) -> Iterator[ListedPair]:
     content = safe_pickle.load(path)
     missing = [name for name in PACKED if not isinstance(content, Mapping) or name not in content]
     if missing:
         raise ValueError(f"{path}: expected a dict of pairs and views, which has no {missing[0]}")
-    pairs = []
     for number, info in enumerate(content["pair_infos"]):
         where = f"{path}: pair {number}"
         try:
@@ -144,17 +149,4 @@ def _read_packed(path: Path) -> list[ListedPair]:
             pose_0to1 = pose1 @ np.linalg.inv(pose0)
         except (LookupError, TypeError, ValueError) as error:  # a singular pose is a ValueError, too
             raise ValueError(f"{where}: is no pair of two views with cameras and poses ({error})") from error
-        pairs.append(_checked(paths, turns, cameras, pose_0to1, where))
-    return pairs
-
-
-def _checked(
-    paths: list[str], turns: list[int], cameras: np.ndarray, pose_0to1: np.ndarray, where: str
-) -> ListedPair:
-    if not all(0 <= turn <= 3 for turn in turns):
-        raise ValueError(f"{where}: expected turns of 0 to 3 quarters, got {turns[0]} and {turns[1]}")
-    finite, focal = np.isfinite(cameras).all(), cameras[:, [0, 1], [0, 1]]
-    if not finite or (focal <= 0).any() or (cameras[:, 2] != [0, 0, 1]).any():
-        raise ValueError(f"{where}: expected cameras [f 0 c; 0 f c; 0 0 1], all finite")
-    check_pose(pose_0to1, where)
-    return ListedPair(paths=paths, turns=turns, intrinsics=cameras, pose_0to1=pose_0to1)
+        yield ListedPair(paths, turns, cameras, pose_0to1, where)

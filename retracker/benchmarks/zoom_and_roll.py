@@ -15,11 +15,11 @@ from retracker.benchmarks.tracking import AJ, DELTA, OA, TrackBenchmark, tapvid_
 from retracker.data.pictures import Photographs
 from retracker.geometry.homography import affine, transform, turned
 from retracker.media.image import as_video
-from retracker.types import Queries, VideoSample
+from retracker.types import VideoSample
 
 SIZE = (384, 512)  # height and width of the frames
 NUM_FRAMES, QUICK_FRAMES, NUM_POINTS = 100, 25, 64
-PHOTO = 640  # px, side of a photograph on the wall, which a frame at scale 1 shows about one of
+PHOTO = 640  # px, side of a photograph on the wall; a frame at scale 1 shows about one
 CORNER_QUALITY, CORNER_DISTANCE = 0.02, 12  # of Shi-Tomasi corners; elsewhere positions are ambiguous
 MARGIN = 16  # px: points this near to the border of the last frame are left out
 NEAR = 2.0  # px
@@ -71,16 +71,8 @@ class ZoomAndRoll(TrackBenchmark):
         limit = torch.tensor([SIZE[1], SIZE[0]])
         kept = ((tracks[-1] >= MARGIN) & (tracks[-1] <= limit - MARGIN)).all(-1).nonzero()[:, 0][:NUM_POINTS]
         tracks = tracks[:, kept].float()
-        visible = ((tracks >= 0) & (tracks < limit)).all(-1)
-        return VideoSample(
-            video=as_video(frames),
-            queries=Queries(xy=tracks[0], frame=torch.zeros(len(kept), dtype=torch.long)),
-            tracks=tracks,
-            visible=visible,
-            labelled=torch.ones_like(visible),
-            located=torch.ones_like(visible),
-            name=f"{self.name}/{self.items[index]}",
-        )
+        visible = ((tracks >= 0) & (tracks < limit)).all(-1).numpy()
+        return self.first_frame_clip(index, as_video(frames), tracks, visible=visible)
 
     def score(self, item: VideoSample, answer: Tracked) -> Scores:
         error = (answer.tracks[-1] - item.tracks[-1]).norm(dim=-1)
@@ -94,7 +86,7 @@ def photo_wall(first: int) -> Float32[np.ndarray, "H W 3"]:
         cv2.resize(photographs.read(i), (PHOTO, PHOTO), interpolation=cv2.INTER_AREA)
         for i in range(len(photographs))
     ]
-    # Each row goes on two further, so that no photograph has itself as a neighbour.
+    # Each row is shifted by two, so that no photograph has itself as a neighbour.
     rows = [[squares[(first + column + 2 * row) % len(squares)] for column in steps] for row in steps]
     return np.concatenate([np.concatenate(row, axis=1) for row in rows]).astype(np.float32)
 

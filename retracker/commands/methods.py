@@ -31,6 +31,7 @@ from retracker.benchmarks.pose import DEGREES, PoseBenchmark
 from retracker.benchmarks.protocol import Benchmark, Matched, NamedMethod, Scores, Tracked, Tracker
 from retracker.benchmarks.runner import SEED
 from retracker.configuration import compose_config, config_dir, to_dict
+from retracker.data.storage import Storage
 from retracker.inference.frames import check_tracker
 from retracker.inference.matching import grid_points, match, places_of
 from retracker.inference.tracking import track
@@ -40,7 +41,7 @@ from retracker.types import LocalFeatures
 PRECISIONS = MappingProxyType({"fp32": False, "bf16": True})  # whether autocast is on
 NOT_RECORDED = ("_partial_", "device", "cache_dir")  # where a method runs does not matter
 REAL, EMBEDDED = "yfcc1500", "synthetic_pose"  # benchmarks that ``auto`` chooses from
-KEPT = 64  # pairs in memory: the embedded ones need not be rendered at each validation
+KEPT = 64  # pairs kept in memory, so that they are not rendered again at each validation
 LIBRARIES = ("retracker", "torch", "numpy", "opencv-python-headless", "pillow", "timm", "kornia", "poselib")
 
 
@@ -91,7 +92,7 @@ def _trained(path: Path, written: int, place: str) -> nn.Module:
 
 @lru_cache(maxsize=1)
 def _untrained(parts: str, place: str) -> nn.Module:
-    """A net before its first step: random head, pretrained backbone."""
+    """A net before training: random head, pretrained backbone."""
     model, pretrained, cache_dir, seed = json.loads(parts)
     torch.manual_seed(seed)
     net = checkpoint.build_net(model)
@@ -131,7 +132,7 @@ class RetrackerMatcher(NetMethod):
     """ReTracker as a matcher of corners, or of a grid of points."""
 
     corners: int | None  # at most so many; None: a grid
-    grid: int  # points a side, without corners
+    grid: int  # points per side, without corners
     round_trip: float | int | None  # px at the net's size: matched back, a point must return this close
     both: bool  # also match points of image 1 to image 0
     subpixel: bool  # refine positions by least-squares patch alignment
@@ -180,24 +181,24 @@ class LoadedBooster:
 
 def methods_of(cfg: DictConfig, benchmark: Benchmark) -> list[NamedMethod]:
     """The baselines, then the method that is evaluated. Raises ValueError for an unknown baseline."""
-    chosen, turns = load_method(cfg[benchmark.kind]), list(cfg.rotations)
+    kind = benchmark.kind
+    chosen, turns = load_method(cfg[kind]), list(cfg.rotations)
     if turns != [0]:
-        if benchmark.kind != "tracker":
+        if kind != "tracker":
             raise ValueError(f"rotations: {benchmark.name} has pairs of images, and only videos are rotated")
         chosen = NamedMethod(
             name=f"{chosen.name} x {len(turns)} rotations",
             method=rotated(cast(Tracker, chosen.method), turns),
             settings={**chosen.settings, "rotations": turns},
         )
-    names, known = benchmark.usual_baselines if cfg.baselines is None else cfg.baselines, {}
-    for name in dict.fromkeys(names):
-        if name not in choices(benchmark.kind):
-            there = ", ".join(choices(benchmark.kind))
-            raise ValueError(f"baselines: there is no {benchmark.kind} {name!r}; there are {there}")
+    known, baselines = choices(kind), []
+    for name in dict.fromkeys(benchmark.default_baselines if cfg.baselines is None else cfg.baselines):
+        if name not in known:
+            raise ValueError(f"baselines: there is no {kind} {name!r}; there are {', '.join(known)}")
         whole = cfg.copy()  # the baseline's yaml refers to keys of it
-        whole[benchmark.kind] = OmegaConf.load(config_dir() / benchmark.kind / f"{name}.yaml")
-        known[name] = load_method(whole[benchmark.kind])
-    return [*(baseline for baseline in known.values() if baseline.name != chosen.name), chosen]
+        whole[kind] = OmegaConf.load(config_dir() / kind / f"{name}.yaml")
+        baselines.append(load_method(whole[kind]))
+    return [*(baseline for baseline in baselines if baseline.name != chosen.name), chosen]
 
 
 def choices(group: str) -> list[str]:
@@ -207,18 +208,14 @@ def choices(group: str) -> list[str]:
 
 def load_method(node: DictConfig) -> NamedMethod:
     """The method that a yaml of configs/tracker or configs/matcher describes."""
-    return replace(instantiate(to_dict(node), _convert_="all"), settings=settings_of(node))
-
-
-def settings_of(node: DictConfig) -> dict[str, Any]:
-    """Everything that a method is built from; files by name and content, not by path."""
-    settings = to_dict(node.method)
+    method, settings = instantiate(to_dict(node), _convert_="all"), to_dict(node.method)
     if settings.get("ckpt", UNTRAINED) != UNTRAINED:  # a checkpoint carries its own
         settings = {k: v for k, v in settings.items() if k not in ("model", "pretrained", "seed")}
-    return _portable(settings)
+    return replace(method, settings=_portable(settings))
 
 
 def _portable(value: Any) -> Any:
+    """Settings that are the same on any machine: files by name and content, not by path."""
     if isinstance(value, Mapping):
         parts = {key: _portable(part) for key, part in value.items() if key not in NOT_RECORDED}
         for key in ("ckpt", "weights"):
@@ -259,7 +256,7 @@ def versions() -> dict[str, str]:
 class PoseScores:
     """Relative pose of a net in training, on ``num_pairs`` of a benchmark's pairs, spread evenly over it.
 
-    A grid of points (``grid`` a side) of view 0 is matched to view 1 and back.
+    A grid of points (``grid`` per side) of view 0 is matched to view 1 and back.
     """
 
     def __init__(self, benchmark: PoseBenchmark, num_pairs: int, grid: int) -> None:
@@ -288,8 +285,7 @@ class PoseScores:
 
     def summarise(self, scores: Mapping[int, Scores]) -> Scores:
         """Exact AUC in [0, 1], precision of the matches and their number."""
-        named = {self.benchmark.items[self.indices[index]]: of_pair for index, of_pair in scores.items()}
-        values = self.benchmark.summarise(named).values
+        values = self.benchmark.summarise(list(scores.values()))
         areas = {f"AUC@{degrees}": values[f"exact_auc_{degrees}"] for degrees in DEGREES}
         return areas | {"precision": values["epipolar_precision"], "matches": values["matches"]}
 
@@ -297,13 +293,13 @@ class PoseScores:
 def pose_validation(benchmark: str, data_root: str, num_pairs: int, grid: int) -> Any:
     """A ``PoseValidation`` callback that scores relative pose at each validation.
 
-    ``benchmark`` auto is YFCC1500 if ``data_root`` has its list, else the embedded pairs.
+    ``benchmark`` auto is YFCC1500 if ``data_root`` has its list, else the rendered pairs.
     """
     if benchmark == "auto":
-        try:
-            benchmark = REAL if protocol.found(data_root, _config(REAL, data_root).needs) else EMBEDDED
-        except FileNotFoundError:  # there is no such folder
-            benchmark = EMBEDDED
+        benchmark = EMBEDDED
+        with suppress(FileNotFoundError):  # there is no such folder
+            if protocol.find_files(Storage(data_root, None), _config(REAL, data_root).needs):
+                benchmark = REAL
     # Imported here: Lightning would double the start-up time of every evaluation.
     validation = importlib.import_module("retracker.training.validation")
     return validation.PoseValidation(PoseScores(_made(benchmark, data_root), num_pairs, grid))
@@ -312,7 +308,7 @@ def pose_validation(benchmark: str, data_root: str, num_pairs: int, grid: int) -
 def _made(benchmark: str, data_root: str) -> PoseBenchmark:
     try:
         made = instantiate(_config(benchmark, data_root), _convert_="all")
-    except InstantiationException as error:  # which says in three lines what its cause says in one
+    except InstantiationException as error:  # its cause says the same in one line
         raise ValueError(f"pose.benchmark {benchmark}: {error.__cause__ or error}") from None
     if not isinstance(made, PoseBenchmark):
         raise ValueError(f"pose.benchmark: expected one of posed pairs of views, got {benchmark}")

@@ -59,26 +59,13 @@ def matching_score(
     return [float(share) for share in np.mean(shares, axis=0)]
 
 
-def mean_corner_error(estimate: Homography, truth: Homography, corners: Points) -> float:
-    """The mean distance between the corners under two homographies; infinite if one goes to the horizon."""
+def mean_corner_error(
+    estimate: Homography, truth: Homography, width: float | int, height: float | int
+) -> float:
+    """The mean distance between an image's corners under two homographies; infinite at the horizon."""
+    corners = np.array([[0, 0], [0, height], [width, 0], [width, height]], np.float64)
     distances = np.linalg.norm(warp_points(truth, corners) - warp_points(estimate, corners), axis=1)
     return float(np.mean(distances)) if np.isfinite(distances).all() else float("inf")
-
-
-def corners_of(width: float | int, height: float | int) -> Float64[np.ndarray, "4 2"]:
-    """The corners of a rectangle from (0, 0)."""
-    return np.array([[0, 0], [0, height], [width, 0], [width, height]], np.float64)
-
-
-def mutual_nearest(
-    distance: Float[Tensor, "B N M"], rows: Bool[Tensor, "B N"], columns: Bool[Tensor, "B M"]
-) -> Bool[Tensor, "B N M"]:
-    """Which pairs are nearest neighbours in both directions, among the rows and columns that count."""
-    counted = rows[..., None] & columns[:, None]
-    distance = torch.where(counted, distance, torch.inf)
-    forward, back = distance.argmin(-1, keepdim=True), distance.argmin(-2, keepdim=True)
-    nothing = torch.zeros_like(counted)
-    return counted & nothing.scatter(-1, forward, value=True) & nothing.scatter(-2, back, value=True)
 
 
 def mutual_accuracy(
@@ -88,7 +75,10 @@ def mutual_accuracy(
 
     A keypoint that is not visible in the other image is matched wrongly (D2-Net's matching accuracy).
     """
-    matched = mutual_nearest(distance, pair.features0.present, pair.features1.present)
+    present = pair.features0.present[..., None] & pair.features1.present[:, None]
+    distance, nothing = torch.where(present, distance, torch.inf), torch.zeros_like(present)
+    forward, back = (nothing.scatter(dim, distance.argmin(dim, keepdim=True), value=True) for dim in (-1, -2))
+    matched = present & forward & back
     error = (pair.moved0[:, :, None] - pair.features1.xy[:, None]).norm(dim=-1)
     correct = matched & pair.known0[..., None] & (error <= threshold)
     return correct.sum((1, 2)) / matched.sum((1, 2)).clamp(min=1)

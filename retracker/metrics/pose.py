@@ -15,7 +15,7 @@ def pose_auc(errors_deg: Errors, thresholds: Sequence[float | int] = (5, 10, 20)
     """The exact area under recall over error, up to each threshold and divided by it: in [0, 1].
 
     The curve of SuperGlue and LoFTR: straight lines from (0, 0) through (k-th smallest error, k / n), and
-    level behind the last error below the threshold. A failure is an infinite error, and counts in n.
+    flat after the last error below the threshold. A failure is an infinite error, and counts in n.
     Raises ValueError if there is no error, one is NaN or negative, or a threshold is not positive.
     """
     if not all(threshold > 0 for threshold in thresholds):
@@ -72,7 +72,7 @@ def translation_error(found: Float[np.ndarray, "3"], true: Float[np.ndarray, "3"
 
 
 def essential_matrix(pose_0to1: Float[np.ndarray, "4 4"]) -> Matrix:
-    """The matrix E with x1^T E x0 = 0 for what both views see: [t]_x R."""
+    """The matrix E with x1^T E x0 = 0 for corresponding points: [t]_x R."""
     x, y, z = pose_0to1[:3, 3]
     return np.array([[0, -z, y], [z, 0, -x], [-y, x, 0]]) @ pose_0to1[:3, :3]
 
@@ -82,27 +82,16 @@ def normalised(xy: Points, intrinsics: Matrix) -> Points:
     return (xy - intrinsics[[0, 1], [2, 2]]) / intrinsics[[0, 1], [0, 1]]
 
 
-def squared_symmetric_distance(xy0: Points, xy1: Points, essential: Matrix) -> Float[np.ndarray, " N"]:
-    """The sum of squared distances of normalised points to both epipolar lines (SuperGlue, LoFTR)."""
-    product, square0, square1 = _epipolar_parts(xy0, xy1, essential)
-    with np.errstate(divide="ignore", invalid="ignore"):  # NaN at an epipole
-        return product**2 * (1 / square0 + 1 / square1)
+def epipolar_distance(xy0: Points, xy1: Points, essential: Matrix, kind: str) -> Float[np.ndarray, " N"]:
+    """From matches of normalised points to both epipolar lines; NaN at an epipole.
 
-
-def mean_symmetric_distance(xy0: Points, xy1: Points, essential: Matrix) -> Float[np.ndarray, " N"]:
-    """The mean of the distances to both epipolar lines, not squared (glue-factory)."""
-    product, square0, square1 = _epipolar_parts(xy0, xy1, essential)
-    with np.errstate(divide="ignore", invalid="ignore"):
-        return np.abs(product) * (1 / np.sqrt(square0) + 1 / np.sqrt(square1)) / 2
-
-
-def _epipolar_parts(xy0: np.ndarray, xy1: np.ndarray, essential: np.ndarray) -> tuple[np.ndarray, ...]:
-    """x1^T E x0, and the squared lengths of the normals of the lines in view 1 and view 0."""
+    "squared" is the sum of both squared distances (SuperGlue, LoFTR), "mean" the mean of both (glue-factory).
+    """
     point0, point1 = (np.concatenate([xy, np.ones_like(xy[:, :1])], -1) for xy in (xy0, xy1))
     line1, line0 = point0 @ essential.T, point1 @ essential
-    return (point1 * line1).sum(-1), (line1[:, :2] ** 2).sum(-1), (line0[:, :2] ** 2).sum(-1)
-
-
-def precision(distances: Float[np.ndarray, " N"], threshold: float) -> float:
-    """The share of matches closer than the threshold; 0 without matches, as in all protocols."""
-    return float(np.mean(distances < threshold)) if len(distances) else 0.0
+    product = (point1 * line1).sum(-1)  # x1^T E x0
+    square1, square0 = ((line[:, :2] ** 2).sum(-1) for line in (line1, line0))  # of the lines' normals
+    with np.errstate(divide="ignore", invalid="ignore"):
+        if kind == "squared":
+            return product**2 * (1 / square1 + 1 / square0)
+        return np.abs(product) * (1 / np.sqrt(square1) + 1 / np.sqrt(square0)) / 2

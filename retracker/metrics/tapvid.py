@@ -1,4 +1,4 @@
-"""The TAP-Vid metrics: a drop-in for the benchmark's own function that is also right for batches."""
+"""The TAP-Vid metrics: a drop-in replacement for the official function that also handles batches."""
 
 from collections.abc import Mapping
 
@@ -37,7 +37,7 @@ def compute_tapvid_metrics(
             is unknown, or a position that counts is not finite.
     """
     _check_shapes(query_points, gt_occluded, gt_tracks, pred_occluded, pred_tracks)
-    visible, said_visible = ~_binary(gt_occluded, "gt_occluded"), ~_binary(pred_occluded, "pred_occluded")
+    visible, pred_visible = ~_binary(gt_occluded, "gt_occluded"), ~_binary(pred_occluded, "pred_occluded")
     counts = _counted_frames(query_points, gt_tracks.shape[2], query_mode)
     for name, tracks in (("gt_tracks", gt_tracks), ("pred_tracks", pred_tracks)):
         bad = np.argwhere(counts & visible & ~np.isfinite(tracks).all(-1))
@@ -50,15 +50,15 @@ def compute_tapvid_metrics(
         with np.errstate(invalid="ignore", divide="ignore"):  # 0 / 0 is NaN by the protocol
             return hits.sum(axes) / total.sum(axes)
 
-    metrics = {"occlusion_accuracy": share((said_visible == visible) & counts, counts)}
+    metrics = {"occlusion_accuracy": share((pred_visible == visible) & counts, counts)}
     squared = np.square(pred_tracks - gt_tracks).sum(-1)
     for threshold in THRESHOLDS:
         within = squared < threshold**2
-        false_positive = said_visible & ~(visible & within) & counts
+        false_positive = pred_visible & ~(visible & within) & counts
         metrics[f"pts_within_{threshold}"] = share(within & visible & counts, visible & counts)
         # Not a mask: a visible point found too far away counts as a miss and as a false positive.
         wanted = (visible & counts).astype(np.int64) + false_positive
-        metrics[f"jaccard_{threshold}"] = share(within & visible & said_visible & counts, wanted)
+        metrics[f"jaccard_{threshold}"] = share(within & visible & pred_visible & counts, wanted)
     for name, parts in (("average_jaccard", "jaccard"), ("average_pts_within_thresh", "pts_within")):
         metrics[name] = np.mean(np.stack([metrics[f"{parts}_{t}"] for t in THRESHOLDS], axis=-1), axis=-1)
     return metrics
@@ -68,11 +68,13 @@ def _counted_frames(query_points: np.ndarray, num_frames: int, query_mode: str) 
     """Which (B, N, T) entries are scored; the query frame never is."""
     if query_mode not in ("first", "strided"):
         raise ValueError(f"unknown query mode {query_mode!r}: expected one of first, strided")
-    born = np.round(query_points[..., 0]).astype(np.int64)[..., None]
-    if born.size and not (0 <= born.min() and born.max() < num_frames):
-        raise ValueError(f"query frames {born.min()}..{born.max()} do not fit a video of {num_frames} frames")
+    start = np.round(query_points[..., 0]).astype(np.int64)[..., None]
+    if start.size and not (0 <= start.min() and start.max() < num_frames):
+        raise ValueError(
+            f"query frames {start.min()}..{start.max()} do not fit a video of {num_frames} frames"
+        )
     frame = np.arange(num_frames)
-    return frame > born if query_mode == "first" else frame != born
+    return frame > start if query_mode == "first" else frame != start
 
 
 def _check_shapes(query_points, gt_occluded, gt_tracks, pred_occluded, pred_tracks) -> None:

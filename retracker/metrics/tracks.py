@@ -1,18 +1,19 @@
-"""Accuracy of tracks beside TAP-Vid's metrics, over long videos above all, and calibration of confidences."""
+"""Metrics of tracks: TAP-Vid's on tensors, PCK, those of long videos, and calibration of confidences."""
 
 from dataclasses import dataclass
+from operator import itemgetter
 
 import numpy as np
 import torch
 from jaxtyping import Bool, Float, Int
 from torch import Tensor
 
-from retracker.geometry.coords import scale_256
+from retracker.geometry.coords import rescale, scale_256
 from retracker.metrics.tapvid import THRESHOLDS, compute_tapvid_metrics
-from retracker.types import Prediction, VideoSample
+from retracker.types import Tracks, VideoSample
 
 PCK_PIXELS = (1, 3, 5)
-TAPVID_SIZE = 256.0  # px: the protocol resizes frames to 256 x 256, whatever their aspect
+METRIC_SIZE = 256  # px: TAP-Vid measures in a 256 x 256 raster, whatever size the tracker saw
 TAPVID_NAMES = {"delta_avg": "average_pts_within_thresh", "AJ": "average_jaccard", "OA": "occlusion_accuracy"}
 ABSENCES = (1, 4, 16, 64, 256)  # frames
 RETURNS = (  # for protocols
@@ -22,22 +23,60 @@ RETURNS = (  # for protocols
 )
 Distances = Float[np.ndarray, "T N"]  # between prediction and truth, px
 Mask = Bool[np.ndarray, "T N"]
-Tracks = Float[Tensor, "B T N 2"]  # px
 SURE_PIXELS = 8.0  # at 256 x 256: what ``confidence`` promises
 
 
-def end_point_error(tracks: Tracks, truth: Tracks, counted: Bool[Tensor, "B T N"]) -> Float[Tensor, " B"]:
-    """Mean distance in pixels over the counted points of each clip; NaN if none counts."""
-    return (tracks.float() - truth.float()).norm(dim=-1).where(counted, 0.0).sum((1, 2)) / counted.sum((1, 2))
+def at_metric_size(xy: Float[Tensor, "*B 2"], video: Tensor) -> Float[Tensor, "*B 2"]:
+    """Points or distances in px of a video, in px at 256 x 256, in double precision."""
+    return rescale(xy.detach().cpu().double(), (video.shape[-2], video.shape[-1]), (METRIC_SIZE, METRIC_SIZE))
 
 
-def pck(tracks: Tracks, truth: Tracks, counted: Bool[Tensor, "B T N"], pixels: float) -> Float[Tensor, " B"]:
-    """Share of each clip's counted points that lie closer than ``pixels``; NaN if none counts."""
-    close = (tracks.float() - truth.float()).norm(dim=-1) < pixels
-    return (close & counted).float().sum((1, 2)) / counted.sum((1, 2))
+def tapvid_metrics(
+    truth: VideoSample, answer: Tracks, query_mode: str, points: Bool[Tensor, " N"] | slice = slice(None)
+) -> dict[str, float]:
+    """TAP-Vid's metrics of one clip (T N), over some of its points; NaN where nothing counts."""
+    yx = at_metric_size(truth.queries.xy, truth.video).flip(-1)
+    arrays = [torch.cat([truth.queries.frame.cpu()[:, None], yx], dim=-1)]
+    for part in (truth, answer):  # T N -> N T
+        arrays += [~part.visible.cpu().T, at_metric_size(part.tracks, truth.video).transpose(0, 1)]
+    queries, occluded, tracks, pred_occluded, pred_tracks = (x[points].numpy()[None] for x in arrays)
+    scores = compute_tapvid_metrics(queries, occluded, tracks, pred_occluded, pred_tracks, query_mode)
+    return {name: float(value[0]) for name, value in scores.items()}
 
 
-def redetection_jaccard(distance: Distances, said_visible: Mask, visible: Mask) -> dict[str, float]:
+def tapvid_scores(prediction: Tracks, truth: VideoSample) -> dict[str, Tensor]:
+    """delta_avg, AJ and OA of each clip (B) in TAP-Vid's "first" mode; NaN for a clip without visible points.
+
+    TAP-Vid has complete labels: points with an unknown position or visibility after their query are left out.
+    """
+    known = truth.labelled & (truth.located | ~truth.visible) | ~after_query(truth)
+    complete, clips = (known.all(1) & truth.labelled.any(1)).cpu(), []
+    answers = Tracks(tracks=prediction.tracks, visible=prediction.visible, confidence=prediction.confidence)
+    for clip, points in enumerate(complete):
+        of_clip = itemgetter(clip)
+        clips.append(tapvid_metrics(truth.map(of_clip), answers.map(of_clip), "first", points))
+    return {name: torch.tensor([scores[key] for scores in clips]) for name, key in TAPVID_NAMES.items()}
+
+
+def pck_scores(prediction: Tracks, truth: VideoSample) -> dict[str, Tensor]:
+    """PCK and end-point error (px of this video) of each clip (B); NaN for a clip without visible points."""
+    counted, error = tracked(truth), (prediction.tracks.float() - truth.tracks.float()).norm(dim=-1)
+    parts = {f"PCK@{px}": (error < px).float() for px in PCK_PIXELS} | {"EPE": error}
+    return {name: x.where(counted, 0.0).sum((1, 2)) / counted.sum((1, 2)) for name, x in parts.items()}
+
+
+def tracked(truth: VideoSample) -> Bool[Tensor, "B T N"]:
+    """Visible points after their query, with a known position."""
+    return truth.visible & truth.located & after_query(truth)
+
+
+def after_query(truth: VideoSample) -> Bool[Tensor, "*B T N"]:
+    """The frames that follow each point's query."""
+    frame = torch.arange(truth.visible.shape[-2], device=truth.visible.device)
+    return frame[:, None] > truth.queries.frame[..., None, :]
+
+
+def redetection_jaccard(distance: Distances, pred_visible: Mask, visible: Mask) -> dict[str, float]:
     """TAPNext++'s AJ_RD: Jaccard from a point's return to the end of the video, over returns and thresholds.
 
     A return is a visible frame after hidden ones, longer than any earlier absence of the point; one that is
@@ -47,30 +86,28 @@ def redetection_jaccard(distance: Distances, said_visible: Mask, visible: Mask) 
     Returns ``redetection_<d>``, over absences of d frames or more, and ``average_jaccard_redetection``, the
     mean of those; NaN without returns.
     """
-    absence = absences(visible)
-    longest = np.maximum.accumulate(absence, axis=0)
-    before = np.concatenate([np.zeros_like(longest[:1]), longest[:-1]])
+    # For how many frames each point was hidden right before a frame in which it returns; elsewhere 0.
+    frame = np.arange(len(visible))[:, None]
+    absence = np.where(visible, frame - 1 - _largest_before(np.where(visible, frame, -1), -1), 0)
+    is_return = absence > _largest_before(absence, 0)
     of_thresholds = []
     for threshold in THRESHOLDS:
         correct = (distance <= threshold) & visible
         # A point that is visible, but found too far away, is both a miss and a false positive.
-        wanted = visible.astype(np.int64) + (said_visible & ~correct)
-        hits, total = (np.cumsum(part[::-1], axis=0)[::-1] for part in (correct & said_visible, wanted))
+        wanted = visible.astype(np.int64) + (pred_visible & ~correct)
+        hits, total = (np.cumsum(part[::-1], axis=0)[::-1] for part in (correct & pred_visible, wanted))
         of_thresholds.append(hits / np.maximum(total, 1))  # total is never 0 where a point returns
     jaccard, metrics = np.mean(of_thresholds, axis=0), {}
     for least in ABSENCES:
-        chosen = jaccard[(absence > before) & (absence >= least)]
+        chosen = jaccard[is_return & (absence >= least)]
         metrics[f"redetection_{least}"] = float(chosen.mean()) if chosen.size else float("nan")
     known = [value for value in metrics.values() if not np.isnan(value)]
     return metrics | {"average_jaccard_redetection": sum(known) / len(known) if known else float("nan")}
 
 
-def absences(visible: Mask) -> Int[np.ndarray, "T N"]:
-    """For how many frames each point was hidden right before a frame in which it returns; elsewhere 0."""
-    frame = np.arange(len(visible))[:, None]
-    last_visible = np.maximum.accumulate(np.where(visible, frame, -1), axis=0)
-    before = np.concatenate([np.full_like(last_visible[:1], -1), last_visible[:-1]])
-    return np.where(visible, frame - 1 - before, 0)
+def _largest_before(values: Int[np.ndarray, "T N"], first: int) -> Int[np.ndarray, "T N"]:
+    """The largest value of all earlier frames; ``first`` in frame 0."""
+    return np.concatenate([np.full_like(values[:1], first), np.maximum.accumulate(values, axis=0)[:-1]])
 
 
 def share_within(distance: Distances, counted: Mask, threshold: float | int) -> float:
@@ -141,40 +178,3 @@ def is_correct(sample: VideoSample, tracks: Float[Tensor, "T N 2"]) -> Bool[Tens
     """Whether each point is visible and found within the promised distance."""
     reach = SURE_PIXELS * scale_256(sample.video)
     return sample.visible & ((tracks - sample.tracks).norm(dim=-1) < reach)
-
-
-def tracked(truth: VideoSample) -> Bool[Tensor, "B T N"]:
-    """Visible points after their query, with a known position."""
-    frame = torch.arange(truth.visible.shape[1], device=truth.visible.device)[None, :, None]
-    return truth.visible & truth.located & (frame > truth.queries.frame[:, None])
-
-
-def pck_scores(prediction: Prediction, truth: VideoSample) -> dict[str, Tensor]:
-    """PCK and end-point error (px of this video) of each clip (B); NaN for a clip without visible points."""
-    counted = tracked(truth)
-    scores = {f"PCK@{k}": pck(prediction.tracks, truth.tracks, counted, float(k)) for k in PCK_PIXELS}
-    return scores | {"EPE": end_point_error(prediction.tracks, truth.tracks, counted)}
-
-
-def tapvid_scores(prediction: Prediction, truth: VideoSample) -> dict[str, Tensor]:
-    """delta_avg, AJ and OA of each clip (B) in TAP-Vid's "first" mode; NaN for a clip without visible points.
-
-    TAP-Vid has complete labels: points with an unknown position or visibility after their query are left out.
-    """
-    frame = torch.arange(truth.visible.shape[1], device=truth.visible.device)[None, :, None]
-    known = truth.labelled & (truth.located | ~truth.visible) | (frame <= truth.queries.frame[:, None])
-    complete = (known.all(1) & truth.labelled.any(1)).cpu()
-    height, width = truth.video.shape[-2:]
-    ratio = torch.tensor([TAPVID_SIZE / width, TAPVID_SIZE / height], dtype=torch.float64)
-    queries = torch.cat([truth.queries.frame.cpu()[..., None], (truth.queries.xy.cpu() * ratio).flip(-1)], -1)
-    visible, found_visible = (x.visible.cpu().transpose(1, 2) for x in (truth, prediction))  # B N T
-    xy, found_xy = (x.tracks.detach().cpu().transpose(1, 2) * ratio for x in (truth, prediction))  # B N T 2
-    clips = []
-    for clip, points in enumerate(complete):
-        arrays = (queries, ~visible, xy, ~found_visible, found_xy)
-        asked, hidden, true, predicted_hidden, predicted = (x[clip, points].numpy()[None] for x in arrays)
-        clips.append(compute_tapvid_metrics(asked, hidden, true, predicted_hidden, predicted, "first"))
-    return {
-        name: torch.tensor([float(scores[official][0]) for scores in clips])
-        for name, official in TAPVID_NAMES.items()
-    }
