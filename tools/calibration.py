@@ -12,6 +12,7 @@ from collections.abc import Mapping
 from itertools import cycle
 from pathlib import Path
 
+import numpy as np
 import torch
 from matplotlib.figure import Figure
 from matplotlib.ticker import PercentFormatter
@@ -67,9 +68,9 @@ def run(arguments: argparse.Namespace) -> None:
 
 def write_reliability(path: Path, title: str, whole: Reliability, groups: Mapping[str, Reliability]) -> Path:
     """Draw a reliability diagram into a PNG: all answers as bars, groups as lines, and a histogram."""
-    filled, width = whole.count > 0, 1 / len(whole.count)
-    left, bar = width * torch.arange(len(whole.count)), {"width": 0.92 * width, "align": "edge"}
-    accuracy, gap = whole.accuracy[filled], (whole.confidence - whole.accuracy)[filled]
+    filled, width = whole.count.numpy() > 0, 1 / len(whole.count)
+    left, bar = width * np.arange(len(whole.count)), {"width": 0.92 * width, "align": "edge"}
+    accuracy, gap = (values.numpy()[filled] for values in (whole.accuracy, whole.confidence - whole.accuracy))
 
     def draw(figure: Figure) -> None:
         upper, lower = figure.subplots(2, 1, sharex=True, height_ratios=[3.2, 1])
@@ -77,11 +78,11 @@ def write_reliability(path: Path, title: str, whole: Reliability, groups: Mappin
         upper.bar(left[filled], gap, bottom=accuracy, color=CHOSEN, alpha=0.35, label="gap", **bar)
         upper.plot([0, 1], [0, 1], color=GREY, linewidth=1.2, linestyle="--")
         for (name, bins), colour in zip(groups.items(), cycle(OTHERS[1:])):
-            x, y = (values[bins.count > 0] for values in (bins.confidence, bins.accuracy))
+            x, y = (values[bins.count > 0].numpy() for values in (bins.confidence, bins.accuracy))
             upper.plot(x, y, color=colour, marker="o", markersize=3, linewidth=1.1, label=name)
         upper.set(ylabel="visible, and within 8 px", ylim=(0, 1))
         upper.legend(fontsize=9, frameon=False, loc="upper left")
-        lower.bar(left, whole.count / whole.count.sum(), color=GREY, alpha=0.7, **bar)
+        lower.bar(left, (whole.count / whole.count.sum()).numpy(), color=GREY, alpha=0.7, **bar)
         lower.set(xlim=(0, 1), xlabel="confidence", ylabel=f"share of {int(whole.count.sum()):,}")
         for axis in (upper.yaxis, lower.xaxis, lower.yaxis):
             axis.set_major_formatter(PercentFormatter(xmax=1, decimals=0))

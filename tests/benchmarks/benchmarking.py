@@ -1,9 +1,7 @@
-"""Benchmarks as the command opens them, methods that know the truth, and results made by hand."""
+"""Benchmarks and methods as the command builds them, methods that know the truth, and toy benchmarks."""
 
 from functools import cache
-from pathlib import Path
 
-import cv2
 import numpy as np
 import torch
 from hydra import compose, initialize_config_dir
@@ -11,111 +9,98 @@ from hydra.errors import InstantiationException
 from hydra.utils import instantiate
 from omegaconf import OmegaConf
 
-from retracker.benchmarks.pose import FileCamera, PoseBenchmark, PosedPair
-from retracker.benchmarks.protocol import (
-    Matched,
-    MethodResult,
-    NamedMethod,
-    Results,
-    Tracked,
-    size_of,
-    summarise_groups,
-)
+from retracker.benchmarks.pose import PosedPair
+from retracker.benchmarks.protocol import Matched, Tracked, size_of
 from retracker.benchmarks.tracking import TrackBenchmark
-from retracker.configuration import to_dict
-from retracker.geometry.camera import project, unproject
-from retracker.geometry.camera import rigid_transform as move
+from retracker.commands.methods import load_method
+from retracker.configuration import config_dir, to_dict
+from retracker.geometry.camera import project, rigid_transform, unproject
 from retracker.geometry.coords import rescale
 from retracker.geometry.homography import transform
 from retracker.types import Queries, VideoSample
 
-CONFIGS = Path(__file__).parents[2] / "configs"
+
+@cache
+def composed(*choices):
+    with initialize_config_dir(str(config_dir()), version_base="1.3"):
+        return OmegaConf.to_container(compose("eval", ["~matcher", "~tracker", *choices]))
+
+
+def configured(group, cfg, overrides):
+    """A part of a configuration. Further groups are read from their files: composing takes too long."""
+    cfg, values = dict(cfg), []
+    for word in overrides:
+        key, _, choice = word.partition("=")
+        if key in ("protocol", "tracker", "matcher"):
+            cfg[key] = OmegaConf.load(config_dir() / key / f"{choice}.yaml")
+        else:
+            values.append(word)
+    cfg = OmegaConf.create(cfg)
+    cfg.merge_with_dotlist(values)
+    return cfg[group]
 
 
 @cache
-def composed(*overrides):
-    """The configuration of an evaluation; composing takes longer than most tests."""
-    with initialize_config_dir(str(CONFIGS), version_base="1.3"):
-        return compose("eval", ["data_root=somewhere", *overrides])
-
-
-def configured(*overrides):
-    """A copy of the configuration. Only choices of groups are composed; other keys are set afterwards."""
-    groups = [word for word in overrides if (CONFIGS / word.partition("=")[0].lstrip("~")).is_dir()]
-    values = [word for word in overrides if word not in groups]
-    return OmegaConf.merge(composed(*groups), OmegaConf.from_dotlist(values))
+def settings_of(name, *overrides):
+    cfg = composed("~model", f"benchmark={name}") | {"data_root": "somewhere"}
+    return to_dict(configured("benchmark", cfg, overrides))
 
 
 def open_benchmark(name, root="nowhere", *overrides):
     """What ``benchmark=<name> data_root=<root>`` stands for. Raises what its constructor raises."""
-    cfg = configured("~matcher", "~tracker", "~model", f"benchmark={name}", f"data_root={root}", *overrides)
+    settings = settings_of(name, *overrides)
     try:
-        return instantiate(to_dict(cfg.benchmark), _convert_="all")
+        return instantiate(settings | ({"root": str(root)} if "root" in settings else {}), _convert_="all")
     except InstantiationException as error:
         raise error.__cause__ from None
 
 
+def named_method(kind, name, *overrides):
+    """The tracker or matcher of a yaml, with its name and settings."""
+    return load_method(configured(kind, composed("~benchmark", "~protocol"), [f"{kind}={name}", *overrides]))
+
+
 def method(kind, name, *overrides):
-    """The tracker or matcher of a yaml, as it is evaluated."""
-    cfg = configured("device=cpu", f"{kind}={name}", *overrides)
-    return instantiate(to_dict(cfg[kind]), _convert_="all").method
+    return named_method(kind, name, "device=cpu", *overrides).method
 
 
-def evaluate(benchmark, method_of, indices=None):
-    """The scores of some items (or all) by name; ``method_of`` an item is the method for it."""
-    scores = {}
-    for index in range(len(benchmark)) if indices is None else indices:
-        item = benchmark.read(index)
-        cv2.setRNGSeed(0)
-        answer = benchmark.run_method(method_of(item), item)
-        scores[benchmark.items[index]] = benchmark.score(item, answer)
-    return scores
+def score(benchmark, index=0, method=None):
+    """The scores of an item, for a method or else for the truth."""
+    item = benchmark.read(index)
+    return benchmark.score(item, benchmark.run_method(method or truth(item), item))
 
 
 def truth(item, noise=0.0):
-    """A method that knows an item; of pairs, matches may be off by some noise (px of image 1)."""
-    return true_tracks(item) if isinstance(item, VideoSample) else true_matches(item, noise)
-
-
-def true_tracks(item):
-    def track(video, queries):
-        assert len(video) == len(item.tracks) and len(queries) == item.tracks.shape[1]
-        answer = Tracked(tracks=item.tracks.float(), visible=item.visible, confidence=item.visible.float())
-        return answer if torch.equal(video, item.video) else answer.map(lambda x: x.flip(0))
-
-    return track
-
-
-def true_matches(item, noise=0.0, count=300):
-    generator = torch.Generator().manual_seed(0)
-    height, width = item.sizes[0]
-    points0 = torch.rand(count, 2, generator=generator, dtype=torch.float64) * torch.tensor([width, height])
+    """A method that knows an item; of pairs, 300 matches that may be off by some noise (px of image 1)."""
+    if isinstance(item, VideoSample):
+        answer = tracked(item.tracks.float(), item.visible)
+        return lambda video, _: answer if torch.equal(video, item.video) else answer.map(lambda x: x.flip(0))
+    random = {"generator": torch.Generator().manual_seed(0), "dtype": torch.float64}
+    points0 = torch.rand(300, 2, **random) * torch.tensor(item.sizes[0][::-1])
     if isinstance(item, PosedPair):  # of points some baselines away
-        depth = item.pose_0to1[:3, 3].norm() * (3 + 5 * torch.rand(count, generator=generator))
-        there = move(item.pose_0to1, unproject(points0, depth.double(), item.intrinsics[0]))
+        depth = item.pose_0to1[:3, 3].norm() * (3 + 5 * torch.rand(300, **random))
+        there = rigid_transform(item.pose_0to1, unproject(points0, depth, item.intrinsics[0]))
         points1, depth1 = project(there, item.intrinsics[1])
         points0, points1 = points0[depth1 > 0], points1[depth1 > 0]
     else:
         points1, _ = transform(item.homography, points0)
-    points1 = points1 + noise * torch.randn(points1.shape, generator=generator, dtype=torch.float64)
+    return knowing(item, points0, points1 + noise * torch.randn(points1.shape, **random))
 
-    def match(image0, image1):
-        shown0, shown1 = (
-            rescale(xy, size, size_of(image)).float()
-            for xy, size, image in zip((points0, points1), item.sizes, (image0, image1), strict=True)
-        )
-        confidence = torch.linspace(0, 1, len(shown0))
-        return Matched(
-            points0=shown0, points1=shown1, confidence=confidence, keypoints0=shown0, keypoints1=shown1
-        )
+
+def knowing(item, *points):
+    """A matcher that finds these points (px of the stored images), the last with the highest confidence."""
+
+    def match(*images):
+        views = zip(points, item.sizes, images, strict=True)
+        xy0, xy1 = (rescale(torch.as_tensor(xy), size, size_of(image)).float() for xy, size, image in views)
+        confidence = torch.linspace(0, 1, len(xy0))
+        return Matched(points0=xy0, points1=xy1, confidence=confidence, keypoints0=xy0, keypoints1=xy1)
 
     return match
 
 
-def matched(points0, points1):
-    points0, points1 = (
-        torch.as_tensor(np.asarray(xy, np.float64).reshape(-1, 2)) for xy in (points0, points1)
-    )
+def matched(*points):
+    points0, points1 = (torch.as_tensor(np.asarray(xy, np.float64).reshape(-1, 2)) for xy in points)
     return Matched(points0=points0, points1=points1, confidence=torch.ones(len(points0)))
 
 
@@ -123,27 +108,29 @@ def no_match(*_):
     return matched([], [])
 
 
-# Small clips made by hand, and trackers whose scores are known.
+def tracked(tracks, visible=None):
+    """A tracker's answer; by default visible everywhere."""
+    visible = torch.ones(tracks.shape[:2], dtype=torch.bool) if visible is None else visible
+    return Tracked(tracks=tracks, visible=visible, confidence=visible.float())
 
 
-def clip(tracks, visible, *, name="toy/0", size=256, **labels):
+def still(video, queries):
+    """Every point where it was queried, visible, in every frame."""
+    return tracked(queries[None, :, 1:].repeat(len(video), 1, 1))
+
+
+def clip(tracks, *, name="toy/0", size=256, **labels):
     """A black clip of one point per column of ``tracks`` (T N 2), each queried in frame 0."""
-    tracks, visible = torch.as_tensor(tracks, dtype=torch.float32), torch.as_tensor(visible)
-    known = torch.ones_like(visible)
-    return VideoSample(
-        video=torch.zeros(len(tracks), 3, size, size, dtype=torch.uint8),
-        queries=Queries(xy=tracks[0], frame=torch.zeros(tracks.shape[1], dtype=torch.long)),
-        tracks=tracks,
-        visible=visible,
-        name=name,
-        **{"labelled": known, "located": known} | labels,
-    )
+    tracks = torch.as_tensor(tracks, dtype=torch.float32)
+    everywhere = dict.fromkeys(("visible", "labelled", "located"), torch.ones(tracks.shape[:2], dtype=bool))
+    video = torch.zeros(len(tracks), 3, size, size, dtype=torch.uint8)
+    queries = Queries(xy=tracks[0], frame=torch.zeros(tracks.shape[1], dtype=torch.long))
+    return VideoSample(video=video, tracks=tracks, name=name, **{"queries": queries} | everywhere | labels)
 
 
 def drift(pixels_per_frame, num_frames=4, **options):
     """Two visible points, of which one moves to the right."""
-    tracks = [[[10.0 + pixels_per_frame * t, 20.0], [30.0, 40.0]] for t in range(num_frames)]
-    return clip(tracks, [[True, True]] * num_frames, **options)
+    return clip([[[10.0 + pixels_per_frame * t, 20.0], [30.0, 40.0]] for t in range(num_frames)], **options)
 
 
 class Toy(TrackBenchmark):
@@ -157,104 +144,3 @@ class Toy(TrackBenchmark):
     def read(self, index):
         self.reads.append(index)
         return self.clips[index]
-
-
-def still(video, queries):
-    """Every point where it was queried, visible, in every frame."""
-    tracks = queries[None, :, 1:].repeat(len(video), 1, 1)
-    visible = torch.ones(tracks.shape[:2], dtype=torch.bool)
-    return Tracked(tracks=tracks, visible=visible, confidence=visible.float())
-
-
-def named(method=still, name="still", **settings):
-    return NamedMethod(name=name, method=method, settings=settings)
-
-
-# Points seen by two cameras.
-
-CAMERAS = (
-    np.array([[500.0, 0, 320], [0, 520, 240], [0, 0, 1]]),
-    np.array([[610.0, 0, 300], [0, 600, 250], [0, 0, 1]]),
-)
-SIZES = ((480, 640), (500, 600))  # height and width of the images
-MOTION = np.eye(4)
-MOTION[:3, :3] = cv2.Rodrigues(np.array([0.05, 0.2, -0.1]))[0]
-MOTION[:3, 3] = [1.0, 0.1, 0.2]
-
-
-def seen(count=200, *, seed=0, noise_px=0.0, wrong=0.0, far=1.0):
-    """Where points are seen (px) in both views; some moved by noise, a share of them wrong.
-
-    They lie about six baselines away, or ``far`` times as far.
-    """
-    random = np.random.default_rng(seed)
-    there = far * (random.uniform(-1.5, 1.5, (count, 3)) + [0, 0, 6])
-    moved = there @ MOTION[:3, :3].T + MOTION[:3, 3]
-    points0, points1 = (
-        (xyz @ camera.T)[:, :2] / xyz[:, 2:] for xyz, camera in zip((there, moved), CAMERAS, strict=True)
-    )
-    points1 = points1 + noise_px * random.standard_normal(points1.shape)
-    lost = random.random(count) < wrong
-    points1[lost] = random.uniform([0, 0], [600, 500], (lost.sum(), 2))
-    return points0, points1
-
-
-def posed_pair(name="a/b"):
-    """Grey images for those cameras."""
-    image0, image1 = (torch.full((3, *size), 128, dtype=torch.uint8) for size in SIZES)
-    camera0, camera1 = (FileCamera(intrinsics=torch.from_numpy(camera)) for camera in CAMERAS)
-    return PosedPair(
-        images=(image0, image1),
-        intrinsics=(camera0.intrinsics, camera1.intrinsics),
-        file_cameras=(camera0, camera1),
-        pose_0to1=torch.from_numpy(MOTION),
-        name=name,
-    )
-
-
-# Results of benchmarks that were never run: scores that a test chooses.
-
-
-class Videos(TrackBenchmark):
-    """A name, a protocol, and TAP-Vid's columns."""
-
-    name = "tapvid_davis"
-    title = "TAP-Vid DAVIS, first"
-    protocol = {"query_mode": "first", "input": "256 x 256"}
-    items = [f"clip{index}" for index in range(30)]
-
-    def read(self, index):
-        raise AssertionError(f"reports are made of scores alone, yet item {index} was read")
-
-
-class Pairs(Videos):
-    """As MegaDepth-1500: areas, and counts that are no percentages."""
-
-    kind = "matcher"
-    name = "megadepth1500"
-    title = "MegaDepth-1500 (roma: opencv, 0.5 px)"
-    protocol = {"preset": "roma", "thresholds_px": [0.5], "shuffle": True, "samples": None}
-    headline, columns = PoseBenchmark.headline, PoseBenchmark.columns
-
-
-def scores(benchmark, value, count=30, **others):
-    """The same value for every metric of every item, but for ``others``: by metric, one for each item."""
-    metrics = [column.metric for column in benchmark.columns]
-    return {f"clip{i}": {m: others[m][i] if m in others else value for m in metrics} for i in range(count)}
-
-
-def result(benchmark, name, scores, *, groups=None, independence=None, per_second=None, settings=None):
-    groups = groups or dict.fromkeys(scores, "all")
-    return MethodResult(
-        name=name,
-        settings=settings or {},
-        scores=scores,
-        summaries=summarise_groups(benchmark, scores, groups),
-        independence=independence,
-        per_second=per_second,
-    )
-
-
-def results(benchmark, *methods, groups=None):
-    groups = groups or dict.fromkeys(methods[0].scores, "all")
-    return Results(benchmark=benchmark, groups=groups, methods=methods, versions={})

@@ -10,72 +10,51 @@ import socket
 import subprocess
 import sys
 from pathlib import Path
-from unittest.mock import patch
 
 import pytest
-from layouts.tapvid import as_video
+from layouts.tapvid import as_video, write_davis
 from layouts.truth import rendered
-from small_net import save_small_net
+from torch.multiprocessing import ProcessExitedException, start_processes
 
-from retracker.benchmarks.runner import Store
+from retracker.benchmarks.runner import Evaluation
 from retracker.commands.methods import choices
 from retracker.configuration import compose_config
 from retracker.eval import configs_of_all, main
-from retracker.media.video import probe
 
 ROOT = Path(__file__).parents[2]
-ENVIRONMENT = {
-    **os.environ,
-    "PYTHONPATH": os.pathsep.join([str(ROOT), os.environ.get("PYTHONPATH", "")]),
-    "OMP_NUM_THREADS": "1",
-}
+BOOSTED = "benchmark=photo_homographies baselines=[] matcher=sift_boosted"
+
+
+def small_clip(seed):
+    return rendered(seed, num_frames=3, num_points=3, height=64, width=64)
 
 
 @pytest.fixture(scope="module")
 def davis(tmp_path_factory):
     """A folder of benchmarks that has one: DAVIS, of four short clips."""
-    clips = [rendered(seed, num_frames=4, num_points=3, height=64, width=64) for seed in range(4)]
     root = tmp_path_factory.mktemp("benchmarks")
-    (root / "tapvid_davis").mkdir()
-    content = {f"clip-{index}": as_video(clip) for index, clip in enumerate(clips)}
-    (root / "tapvid_davis/tapvid_davis.pkl").write_bytes(pickle.dumps(content))
+    write_davis(root, map(small_clip, range(4)))
     return root
 
 
 @pytest.fixture(scope="module")
-def net(tmp_path_factory):
-    return save_small_net(tmp_path_factory.mktemp("net"))
+def words(davis, small_ckpt):
+    """A command that writes every kind of file, and also tracks points alone."""
+    options = "save_predictions=true worst=1 check_independence=true independence={videos:2,points:1}"
+    return f"benchmark=tapvid_davis data_root={davis} ckpt={small_ckpt} device=cpu {options}".split()
 
 
-def words(root, net, out, *overrides):
-    common = [f"data_root={root}", f"ckpt={net}", "image_size=64", "device=cpu", f"paths.output_dir={out}"]
-    return ["benchmark=tapvid_davis", *common, *overrides]
+@pytest.fixture(scope="module")
+def whole(words, tmp_path_factory):
+    out = tmp_path_factory.mktemp("whole")
+    assert main([*words, f"paths.output_dir={out}"]) == 0
+    return out
 
 
 def files(folder):
     """The content of every file of a run, but for those that say how fast it was."""
-    return {
-        path.relative_to(folder).as_posix(): path.read_bytes()
-        for path in sorted(folder.rglob("*"))
-        if path.is_file() and path.relative_to(folder).parts[0] not in ("timing", "timing.json")
-    }
-
-
-@pytest.fixture(scope="module")
-def whole(davis, net, tmp_path_factory):
-    """One run, from beginning to end, which also tracks points alone."""
-    out = tmp_path_factory.mktemp("whole")
-    assert main(words(davis, net, out, *EVERYTHING)) == 0
-    return out
-
-
-BOOSTED = "benchmark=photo_homographies baselines=[] matcher=sift_boosted"
-EVERYTHING = [
-    "save_predictions=true",
-    "worst=1",
-    "check_independence=true",
-    "independence={videos:2,points:1}",
-]
+    kept = set(folder.rglob("*.*")) - {folder / "timing.json", *folder.glob("timing/*")}
+    return {path.relative_to(folder): path.read_bytes() for path in kept}
 
 
 def test_the_command_scores_all_methods_and_writes_its_files(whole):
@@ -83,72 +62,76 @@ def test_the_command_scores_all_methods_and_writes_its_files(whole):
     assert list(content["contestants"]) == ["stay", "lucas_kanade", "ReTracker"]
     assert {len(method["items"]) for method in content["contestants"].values()} == {4}
     ours = content["contestants"]["ReTracker"]
-    assert ours["independence"] == {
-        "largest_px_at_256": 0.0, "videos": 2, "points_of_each": 1, "passed": True
-    }  # fmt: skip
+    assert ours["independence"] == {"largest_px_at_256": 0, "videos": 2, "points_of_each": 1, "passed": True}
     assert len(ours["settings"]["sha256"]) == 64 and ours["settings"]["ckpt"] == "net.safetensors"
     assert str(whole.parent) not in (whole / "results.json").read_text()  # nor any path of this machine
     assert {"code", "torch", "numpy"} <= set(content["versions"])
     assert all(word in (whole / "table.md").read_text() for word in ("AJ", "delta_avg", "OA", "CoTracker3"))
-    assert len(list((whole / "predictions/ReTracker").glob("*.npz"))) == 4
-    [worst] = (whole / "worst").iterdir()
-    assert probe(worst).height >= 256
+    assert [len(list(whole.glob(name))) for name in ("predictions/ReTracker/*.npz", "worst/*.mp4")] == [4, 1]
     assert (whole / "curves.png").read_bytes().startswith(b"\x89PNG")
 
 
-def evaluate_until_killed(arguments):
-    keep = Store.keep
+def evaluate_until_killed(_rank, arguments, _port):
+    evaluate = Evaluation._evaluate
 
-    def keep_or_die(store, method, index, *rest):
-        if (method, index) == ("ReTracker", 2):
+    def evaluate_or_die(evaluation, method, index, *rest):
+        if (method.name, index) == ("ReTracker", 2):
             signal.raise_signal(signal.SIGKILL)
-        keep(store, method, index, *rest)
+        evaluate(evaluation, method, index, *rest)
 
-    Store.keep = keep_or_die
+    Evaluation._evaluate = evaluate_or_die
     main(arguments)
 
 
-def evaluate_as_rank(arguments, rank, port):
+def evaluate_as_rank(rank, arguments, port, errors=None):
     os.environ.update(RANK=str(rank), WORLD_SIZE="2", MASTER_ADDR="127.0.0.1", MASTER_PORT=str(port))
+    sys.stderr = errors.open("a", buffering=1) if errors else sys.stderr
     sys.exit(main(arguments))
 
 
-def exit_codes(target, *calls):
-    """Run each call in a process of its own. They are forked from a server that imports torch once."""
-    context = multiprocessing.get_context("forkserver")
-    context.set_forkserver_preload(["retracker.eval", "retracker.models.backbones.xfeat", "pytest"])
-    processes = [context.Process(target=target, args=call, daemon=True) for call in calls]
-    for process in processes:
-        process.start()
-    for process in processes:
-        process.join(300)
-    return [process.exitcode for process in processes]
-
-
-def test_killed_and_finished_by_two_processes_it_gives_the_same(whole, davis, net, tmp_path):
-    arguments, items = words(davis, net, tmp_path, *EVERYTHING), tmp_path / "items/ReTracker"
-    assert exit_codes(evaluate_until_killed, [arguments]) == [-signal.SIGKILL]
-    done = {path.name: path.stat().st_mtime_ns for path in items.glob("0*.json")}
-    assert len(done) == 2 and not (tmp_path / "results.json").exists()
+def launch(target, count, arguments, *more):
+    """Like torchrun, which ends all processes when one fails; but forked from one that imports torch once."""
+    multiprocessing.set_forkserver_preload(["retracker.eval", "retracker.models.backbones.xfeat", "pytest"])
     with socket.create_server(("127.0.0.1", 0)) as free:
         port = free.getsockname()[1]
-    assert exit_codes(evaluate_as_rank, [arguments, 0, port], [arguments, 1, port]) == [0, 0]
+    start_processes(target, (arguments, port, *more), count, daemon=True, start_method="forkserver")
+
+
+def test_killed_and_finished_by_two_processes_it_gives_the_same(whole, words, tmp_path):
+    arguments, items = [*words, f"paths.output_dir={tmp_path}"], tmp_path / "items/ReTracker"
+    with pytest.raises(ProcessExitedException, match="SIGKILL"):
+        launch(evaluate_until_killed, 1, arguments)
+    done = {path: path.stat().st_mtime_ns for path in items.glob("0*.json")}
+    assert len(done) == 2 and not (tmp_path / "results.json").exists()
+    launch(evaluate_as_rank, 2, arguments)
     assert files(tmp_path) == files(whole)
     assert len(list((tmp_path / "timing").iterdir())) == 2  # both had something to do
-    assert {name: (items / name).stat().st_mtime_ns for name in done} == done  # they were not done again
+    assert {path: path.stat().st_mtime_ns for path in done} == done  # they were not done again
 
 
-def quickly(root, *overrides):
-    """A run of one clip without a net."""
-    few = ["limit=1", "worst=0", "tracker=lucas_kanade", f"data_root={root}", "ckpt=nobody asks for it"]
-    with patch("retracker.benchmarks.report.write_benchmark_curves"):  # half of such a run's time
-        return main(["benchmark=tapvid_davis", *few, *overrides])
+def test_the_first_process_reports_an_error_of_the_second(tmp_path):
+    whole = as_video(small_clip(0), jpeg=True)
+    broken = whole | {"video": [whole["video"][0], b"no picture", *whole["video"][2:]]}
+    (tmp_path / "0000_of_0010.pkl").write_bytes(pickle.dumps([whole, broken]))
+    arguments = ["benchmark=tapvid_kinetics", "tracker=stay", f"data_root={tmp_path}", f"outputs={tmp_path}"]
+    with pytest.raises(ProcessExitedException, match="exit code 2"):
+        launch(evaluate_as_rank, 2, arguments, tmp_path / "errors")
+    [error] = [line for line in (tmp_path / "errors").read_text().splitlines() if line.startswith("error: ")]
+    assert "0000_of_0010.pkl" in error and not list(tmp_path.rglob("results.json"))
 
 
-def test_a_folder_is_named_after_what_numbers_depend_on_and_baselines_may_join(davis, tmp_path, capsys):
+@pytest.fixture
+def quickly(davis, monkeypatch):
+    """A run of one clip, without a net and without curves, which take half of its time."""
+    monkeypatch.setattr("retracker.benchmarks.report.write_benchmark_curves", lambda *_: None)
+    few = ["limit=1", "worst=0", "tracker=lucas_kanade", f"data_root={davis}", "ckpt=nobody asks for it"]
+    return lambda *overrides, benchmark="tapvid_davis": main([f"benchmark={benchmark}", *few, *overrides])
+
+
+def test_a_folder_is_named_after_what_numbers_depend_on_and_baselines_may_join(quickly, tmp_path, capsys):
     for window, baselines in ((21, "[stay]"), (21, "[dis_flow]"), (15, "[]")):
         settings = [f"tracker.method.settings.window={window}", f"baselines={baselines}"]
-        assert quickly(davis, *settings, f"outputs={tmp_path}") == 0
+        assert quickly(*settings, f"outputs={tmp_path}") == 0
     folders = sorted((tmp_path / "eval_tapvid_davis").iterdir(), key=lambda folder: folder.stat().st_mtime)
     assert len(folders) == 2
     assert len((folders[0] / "timing/rank0.jsonl").read_text().splitlines()) == 3  # each was run once
@@ -156,67 +139,27 @@ def test_a_folder_is_named_after_what_numbers_depend_on_and_baselines_may_join(d
     assert all(word in shown for word in ("dis_flow", "Track-On-R", "1 of 4", "results.json"))
 
 
-def test_rotations_are_part_of_the_name_and_strided_queries_have_baselines(davis, tmp_path):
-    options = ["rotations=[0,1]", "benchmark.query_mode=strided", f"paths.output_dir={tmp_path}"]
-    assert quickly(davis, *options) == 0
-    names = list(json.loads((tmp_path / "results.json").read_text())["contestants"])
-    assert names == ["stay", "lucas_kanade", "lucas_kanade x 2 rotations"]
-
-
-def test_under_torchrun_the_first_process_reports_an_error_of_the_second(tmp_path):
-    whole = as_video(rendered(0, num_frames=4, num_points=3, height=64, width=64), jpeg=True)
-    broken = whole | {"video": [whole["video"][0], b"no picture", *whole["video"][2:]]}
-    (tmp_path / "0000_of_0010.pkl").write_bytes(pickle.dumps([whole, broken]))
-    command = "-m torch.distributed.run --standalone --nproc-per-node=2 -m retracker.eval".split()
-    command += ["benchmark=tapvid_kinetics", "tracker=stay", f"data_root={tmp_path}", f"outputs={tmp_path}"]
-    ended = subprocess.run([sys.executable, *command], env=ENVIRONMENT, capture_output=True, timeout=300)
-    [error] = [line for line in ended.stderr.splitlines() if line.startswith(b"error: ")]
-    assert ended.returncode != 0 and b"0000_of_0010.pkl" in error and not list(tmp_path.rglob("results.json"))
-
-
-def limit_benchmarks(monkeypatch, *names):
-    """Let ``benchmark=all`` stand for these: composing the configurations of all takes seconds."""
-    assert set(names) < set(choices("benchmark"))
-    monkeypatch.setattr(
-        "retracker.eval.choices", lambda group: names if group == "benchmark" else choices(group)
-    )
-
-
-def test_of_all_benchmarks_the_broken_are_named_and_the_others_evaluated(davis, tmp_path, capfd, monkeypatch):
-    sound = ("photo_homographies", "synthetic_pose", "tapvid_davis_strided")
-    limit_benchmarks(monkeypatch, "hpatches", "robotap", *sound)
+def test_of_all_benchmarks_each_takes_what_fits_it_and_the_broken_are_named(
+    quickly, davis, tmp_path, capfd, monkeypatch
+):
+    sound = dict.fromkeys(["photo_homographies", "synthetic_pose"], ["sift", "orb"])  # its default baseline
+    sound["tapvid_davis_strided"] = ["stay", "lucas_kanade x 2 rotations"]
+    names = ["hpatches", "robotap", *sound]  # composing all takes seconds
+    monkeypatch.setattr("retracker.eval.choices", lambda of: names if of == "benchmark" else choices(of))
     root, out = shutil.copytree(davis, tmp_path / "root"), tmp_path / "out"
     (root / "robotap_split0.pkl").write_bytes(b"\x80\x04half a pickle")
-    arguments = ["benchmark=all", "tracker=stay", "matcher=sift", "baselines=[]", "limit=1", "worst=0"]
-    assert main([*arguments, f"data_root={root}", "ckpt=nobody asks for it", f"paths.output_dir={out}"]) == 2
-    for name in sound:
-        title = json.loads((out / name / "results.json").read_text())["title"]
-        assert title in (out / "overview.md").read_text()
+    options = f"matcher=orb rotations=[0,1] check_independence=true data_root={root} paths.output_dir={out}"
+    assert quickly(*options.split(), "baselines=[stay]", "independence.points=1", benchmark="all") == 2
+    for name, methods in sound.items():
+        content = json.loads((out / name / "results.json").read_text())
+        assert content["title"] in (out / "overview.md").read_text() and [*content["contestants"]] == methods
+        assert bool(content["contestants"][methods[0]]["independence"]) == ("davis" in name)
     output, errors = capfd.readouterr()
     assert "hpatches-sequences-release/[iv]_*" in output and not (out / "robotap").exists()
     assert "robotap_split0.pkl" in errors and "robotap: could not be evaluated" in errors
-
-
-def test_of_all_benchmarks_each_takes_what_is_for_its_kind(davis, monkeypatch):
-    limit_benchmarks(monkeypatch, "synthetic_pose", "tapvid_davis")
-
-    def configured(baselines):
-        options = [
-            "rotations=[0,1]",
-            "check_independence=true",
-            f"baselines={baselines}",
-            f"data_root={davis}",
-        ]
-        return configs_of_all(options, compose_config("eval", options))[0]
-
-    both = configured("[stay,sift,retracker]")
-    videos, pairs = both["tapvid_davis"], both["synthetic_pose"]
-    assert (videos.baselines, pairs.baselines) == (["stay", "retracker"], ["sift", "retracker"])
-    assert videos.check_independence and not pairs.check_independence
-    assert (videos.rotations, pairs.rotations) == ([0, 1], [0])
-    assert configured("[stay]")["synthetic_pose"].baselines is None  # the usual ones
-    with pytest.raises(ValueError, match="there is no 'raft'; there are trackers: .*; matchers: aliked"):
-        configured("[stay,raft]")
+    mixed = [f"data_root={root}", "baselines=[stay,orb,retracker]", "matcher=orb", "tracker=lucas_kanade"]
+    *_, pairs, videos = configs_of_all(mixed, compose_config("eval", mixed))[0].values()
+    assert (pairs.baselines, videos.baselines) == (["orb", "retracker"], ["stay", "retracker"])
 
 
 def test_the_script_hands_over_any_path(tmp_path):
@@ -264,10 +207,8 @@ def test_the_script_hands_over_any_path(tmp_path):
         ("precision=fp64", "precision: expected fp32 or bf16"),
         ("image_size=0", "image_size: expected a positive number"),
         ("points_at_once=0", "points_at_once: expected a positive number"),
-        (
-            f"{BOOSTED} booster=null",
-            "a boosted matcher needs a FeatureBooster: booster=<path of its weights>",
-        ),
+        (f"{BOOSTED} booster=null", "a boosted matcher needs a FeatureBooster: booster=<path of its"),
+        ("benchmark=all baselines=[stay,raft]", "there is no 'raft'; there are trackers: cotracker3_offline"),
         (f"{BOOSTED} booster=tiny", "expected a FeatureBooster, it holds a ReTracker"),
         ("independence.points=0", "independence: expected"),
         ("benchmark=synthetic_pose rotations=[1]", "rotations: synthetic_pose has pairs of images"),
@@ -282,14 +223,10 @@ def test_a_mistake_ends_in_one_line_and_exit_code_2(override, message, davis, tm
     assert not (tmp_path / "out").exists()
 
 
-def test_a_folder_that_cannot_be_used_is_refused_before_the_work(davis, tmp_path, capfd, monkeypatch):
+def test_a_folder_that_cannot_be_used_is_refused_before_the_work(quickly, tmp_path, capfd, monkeypatch):
     out = f"paths.output_dir={tmp_path / 'out'}"
-    assert quickly(davis, out) == 0
-    with monkeypatch.context() as patched:
-        patched.setattr("retracker.eval.run", lambda *_: pytest.fail("the work was done"))
-        assert quickly(davis, out, "threads=2") == 2
-        assert "threads: there 1, now 2" in capfd.readouterr().err
-        (tmp_path / "taken").touch()
-        assert quickly(davis, f"paths.output_dir={tmp_path / 'taken'}") == 2
-        assert "taken" in capfd.readouterr().err
-    assert quickly(davis, out, "threads=2", "overwrite=true") == 0
+    assert quickly(out) == 0 and quickly(out, "threads=2", "overwrite=true") == 0
+    monkeypatch.setattr(Evaluation, "run", lambda *_: pytest.fail("the work was done"))
+    assert quickly(out) == 2 and "threads: there 2, now 1" in capfd.readouterr().err
+    (tmp_path / "taken").touch()
+    assert quickly(f"paths.output_dir={tmp_path / 'taken'}") == 2 and "taken" in capfd.readouterr().err

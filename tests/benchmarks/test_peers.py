@@ -7,25 +7,17 @@ import pytest
 import torch
 from benchmarking import method
 
-from retracker.benchmarks.peer_nets import CoTrackerSettings, cotracker, load_predictor, support_points
+from retracker.benchmarks.peer_nets import CoTrackerSettings, load_predictor, support_points
 
-SETTINGS = CoTrackerSettings(
-    single_point=True, global_grid=5, local_grid=8, local_extent=50, iterations=6, threshold=0.6
-)
-MODELS = ["cotracker3_offline", "cotracker3_online"]
 # A "tracker" that says of every query where the light is (in indices of the pixels it sees), how bright it
 # is, and moves all of it by ``bias`` for each point it is asked for together with.
 HUBCONF = """
-import urllib.error
 import torch
 
 class Light(torch.nn.Module):
-    window_len = 8
-
     def __init__(self):
         super().__init__()
         self.bias = torch.nn.Parameter(torch.zeros(2))
-        self.state = None
 
     def init_video_online_processing(self):
         self.state, self.start = [], 0
@@ -33,9 +25,9 @@ class Light(torch.nn.Module):
     def forward(self, video, queries, iters, is_online=False):
         assert iters == 6 and video.shape[0] == queries.shape[0] == 1 and video.shape[-2:] == (48, 64)
         if is_online:  # windows of eight frames, four apart; a window may be cut short by the end only
-            assert video.shape[1] <= self.window_len and len(self.state) <= self.start + self.window_len // 2
+            assert video.shape[1] <= 8 and len(self.state) <= self.start + 4
             self.state = self.state[: self.start] + list(video[0])
-            self.start += self.window_len // 2
+            self.start += 4
             video = torch.stack(self.state)[None]
         light = video[0].mean(1)
         y, x = torch.meshgrid(torch.arange(48.0), torch.arange(64.0), indexing="ij")
@@ -47,22 +39,17 @@ class Light(torch.nn.Module):
         return coords, seen, torch.full_like(seen, 0.9), None
 
 class Predictor(torch.nn.Module):
-    interp_shape = (48, 64)
-
-    def __init__(self, pretrained):
+    def __init__(self, pretrained, step):
         super().__init__()
-        self.model = Light()
+        self.model, self.step, self.interp_shape = Light(), step, (48, 64)
         if pretrained:
-            raise urllib.error.URLError("no network")
-
-class OnlinePredictor(Predictor):
-    step = 4
+            raise RuntimeError("no network\\nand no cache")
 
 def cotracker3_offline(*, pretrained=True, **kwargs):
-    return Predictor(pretrained)
+    return Predictor(pretrained, step=None)
 
 def cotracker3_online(*, pretrained=True, **kwargs):
-    return OnlinePredictor(pretrained)
+    return Predictor(pretrained, step=4)
 """
 
 
@@ -91,8 +78,8 @@ def light(num_frames, dark=()):
     return video.byte()[:, None].expand(-1, 3, -1, -1).contiguous(), centres
 
 
-@pytest.mark.parametrize("name", MODELS)
-def test_positions_are_raster_pixels_of_the_video_in_every_frame(repository, name):
+@pytest.mark.parametrize("name", ["cotracker3_offline", "cotracker3_online"])
+def test_positions_are_raster_pixels_and_visibility_is_weighted_by_confidence(repository, name):
     tracker, queries = loaded(repository, name), torch.tensor([[0.0, 40.0, 30.0], [0.0, 5.0, 8.0]])
     for num_frames in (1, 3, 4, 8, 9, 21):  # one video leaves nothing behind for the next
         video, centres = light(num_frames)
@@ -100,12 +87,8 @@ def test_positions_are_raster_pixels_of_the_video_in_every_frame(repository, nam
         expected = centres[:, None].expand(-1, 2, -1)
         torch.testing.assert_close(tracker(video, queries).tracks, expected, atol=0.05, rtol=0)
     assert tracker(video, torch.zeros(0, 3)).tracks.shape == (21, 0, 2)
-
-
-@pytest.mark.parametrize("name", MODELS)
-def test_a_point_is_visible_where_visibility_times_confidence_says_so(repository, name):
-    video, query = light(10, dark=(3, 4))[0], torch.tensor([[0.0, 40.0, 30.0]])
-    answer = loaded(repository, name)(video, query)
+    video, query = light(10, dark=(3, 4))[0], queries[:1]
+    answer = tracker(video, query)
     assert answer.visible[:, 0].tolist() == [t not in (3, 4) for t in range(10)]
     assert 0.8 < answer.confidence[0, 0] <= 0.9
     assert not loaded(repository, name, threshold=0.95)(video, query).visible.any()
@@ -122,7 +105,9 @@ def test_points_are_tracked_alone_or_together_beside_their_support(repository, s
 
 
 def test_support_points_are_those_of_its_own_evaluation():
-    points = support_points(torch.tensor([[3.0, 100.0, 60.0]]), (384, 512), SETTINGS)
+    grids = {"global_grid": 5, "local_grid": 8, "local_extent": 50}
+    settings = CoTrackerSettings(single_point=True, iterations=6, threshold=0.6, **grids)
+    points = support_points(torch.tensor([[3.0, 100.0, 60.0]]), (384, 512), settings)
     assert points.shape == (64 + 25, 3) and not points[:, 0].any()  # all of them start in frame 0
     margin, local, whole = 50 / 64, points[:64, 1:].unflatten(0, (8, 8)), points[64:, 1:].unflatten(0, (5, 5))
     np.testing.assert_allclose(local[0, :, 0], np.linspace(75 + margin, 125 - margin, 8), rtol=1e-5)
@@ -134,7 +119,7 @@ def test_support_points_are_those_of_its_own_evaluation():
 @pytest.mark.parametrize(
     ("changed", "message"),
     [
-        ({"checkpoint": None}, r"cannot load cotracker3_offline from local .*no network"),
+        ({}, r"cannot load cotracker3_offline from local .*no network and no cache"),
         ({"model": "cotracker9"}, "cannot load cotracker9 from local"),
         ({"repository": "elsewhere"}, r"cannot load .* from local .*elsewhere"),
         ({"checkpoint": "nothing.pth"}, r"no checkpoint .*nothing\.pth"),
@@ -149,21 +134,7 @@ def test_what_cannot_be_loaded_is_told_in_one_sentence(repository, monkeypatch, 
     (repository / "torn.pth").write_bytes((repository / "weights.pth").read_bytes()[:100])
     torch.save({"speed": torch.zeros(2)}, "other.pth")
     torch.save(Path("not data, but a call"), "call.pth")
-    options = {
-        "model": "cotracker3_offline",
-        "repository": ".",
-        "source": "local",
-        "checkpoint": "weights.pth",
-    }
+    options = {"model": "cotracker3_offline", "repository": ".", "source": "local", "checkpoint": None}
     with pytest.raises((ValueError, OSError), match=message) as caught:
         load_predictor(**options | changed)
     assert "\n" not in str(caught.value)
-
-
-def test_without_a_network_the_reason_is_told(monkeypatch):
-    def unreachable(*_, **__):
-        raise RuntimeError("It looks like there is no internet connection\nand the repo is not in the cache")
-
-    monkeypatch.setattr(torch.hub, "load", unreachable)
-    with pytest.raises(OSError, match=r"cannot load cotracker3_online from github a/b: .*connection and"):
-        cotracker("cotracker3_online", "a/b", "github", None, SETTINGS, "cpu")

@@ -1,140 +1,93 @@
 """Homographies: corner errors as official codes compute them, matching scores, and rendered photographs."""
 
-import importlib.util
 from dataclasses import replace
 
 import cv2
 import numpy as np
 import pytest
 import torch
-from benchmarking import evaluate, matched, no_match, open_benchmark, truth
-from planes import SIZE, TILTED, write_hpatches
+from benchmark_files import SHIFT, TILTED
+from benchmarking import matched, no_match, open_benchmark, score, truth
 
-from retracker.benchmarks.photo_homographies import (
-    Light,
-    draw_views,
-    homography_between,
-    relight,
-    render_view,
-)
+from retracker.benchmarks.photo_homographies import Light, draw_views, relight, render_view
 from retracker.benchmarks.solvers import NoSolutionError, PoseLibHomography, direct_linear
 from retracker.data.pictures import Warping
 from retracker.geometry.homography import transform
-
-PRESETS = ["loftr", "roma", "gluefactory_opencv"]
-PRESETS += ["gluefactory_poselib"] * (importlib.util.find_spec("poselib") is not None)
+from retracker.metrics.matching import warp_points
 
 
-@pytest.fixture(scope="module")
-def root(tmp_path_factory):
-    root = tmp_path_factory.mktemp("hpatches")
-    write_hpatches(root)
-    return root
+@pytest.fixture
+def hpatches(root_of):
+    def under(preset, *overrides):
+        pytest.importorskip("poselib" if "poselib" in preset else "cv2")
+        return open_benchmark("hpatches", root_of("hpatches"), f"protocol={preset}", *overrides)
+
+    return under
 
 
-def in_place(*images):
-    """Everything stays where it is, in px of the image shown."""
-    height, width = images[0].shape[-2:]
-    xy = torch.cartesian_prod(torch.linspace(0, width, 12), torch.linspace(0, height, 12))
-    return matched(xy, xy)
-
-
-@pytest.mark.parametrize("preset", PRESETS)
-def test_the_truth_scores_100_and_no_match_nothing_under_every_preset(root, preset):
-    benchmark = open_benchmark("hpatches", root, f"protocol={preset}")
-    found = benchmark.summarise(evaluate(benchmark, truth)).values
-    shares = [found[column.metric] for column in benchmark.columns if column.percent]
-    assert (
-        shares == pytest.approx([1] * len(shares), abs=5e-5) and found["inliers"] == found["matches"] == 300
-    )
-    scores = evaluate(benchmark, lambda _: no_match)
-    found = benchmark.summarise(scores).values
+@pytest.mark.parametrize("preset", ["loftr", "roma", "gluefactory_opencv", "gluefactory_poselib"])
+def test_the_truth_scores_100_and_no_match_nothing_under_every_preset(hpatches, preset):
+    benchmark = hpatches(preset)
+    found = benchmark.summarise([score(benchmark, index) for index in (0, 7)])
+    assert all(found[c.metric] == pytest.approx(1 if c.percent else 300, abs=5e-5) for c in benchmark.columns)
+    scores = score(benchmark, 7, no_match)
+    found = benchmark.summarise([scores])
     assert {found[column.metric] for column in benchmark.columns if "M.score" not in column.heading} == {0.0}
-    error = scores["v_abstract/1-4"]["corner_error"]
-    assert error == float("inf") if preset != "roma" else 100 < error < 1000
+    assert scores["corner_error"] == np.inf if preset != "roma" else 100 < scores["corner_error"] < 1000
 
 
-def test_a_homography_that_stays_is_off_by_the_shift(root):
-    # All corners move by (6, 8): 10 px of an image whose short side is 240, not 480.
-    for preset, mma in (("roma", 1.0), ("loftr", 0.0)):  # in px as stored, and of the enlarged image
-        benchmark = open_benchmark("hpatches", root, f"protocol={preset}")
-        scores = evaluate(benchmark, lambda _: in_place, [0])
-        pair = scores["i_ajuntament/1-2"]
-        assert pair["corner_error"] == pytest.approx(20, abs=1e-3) and pair["closeness"] == 0
-        assert pair["mma_10"] == mma and pair["inliers"] == 144
-        summary = benchmark.summarise(scores)  # a matcher without keypoints has no matching score
-        assert summary.undefined["matching_score_3"] == list(scores)
+@pytest.mark.parametrize(("preset", "mma"), [("roma", 1.0), ("loftr", 0.0)])  # px as stored, and as enlarged
+def test_the_identity_is_off_by_the_shift(hpatches, preset, mma):
+    """All corners move by (6, 8): 10 px of an image whose short side is 240, not 480."""
+    xy = torch.cartesian_prod(torch.linspace(0, 320, 12), torch.linspace(0, 240, 12))
+    pair = score(hpatches(preset), 0, lambda *_: matched(xy, xy))
+    assert pair["corner_error"] == pytest.approx(20, abs=1e-3) and pair["closeness"] == 0
+    assert pair["mma_10"] == mma and pair["inliers"] == 144
+    assert np.isnan(pair["matching_score_3"])  # it has no keypoints
 
 
 def roma_error(points0, points1, matrix):
-    """As RoMa's benchmark computes it, from raster points."""
-    height, width = SIZE
-    found, _ = cv2.findHomography(
-        points0 - np.float32(0.5),
-        points1 - np.float32(0.5),
-        method=cv2.RANSAC,
-        confidence=0.99999,
-        ransacReprojThreshold=3 * min(width, height) / 480,
-    )
-    corners = np.array([[0, 0, 1], [0, height - 1, 1], [width - 1, 0, 1], [width - 1, height - 1, 1]])
-    true, ours = corners @ matrix.T, corners @ found.T
-    apart = true[:, :2] / true[:, 2:] - ours[:, :2] / ours[:, 2:]
-    return np.linalg.norm(apart, axis=1).mean() / (min(width, height) / 480)
+    """As RoMa's benchmark computes it, from raster points; the short side is 240 px, half of 480."""
+    found, _ = cv2.findHomography(points0 - 0.5, points1 - 0.5, cv2.RANSAC, 3 / 2, confidence=0.99999)
+    return 2 * corner_error(found, matrix, 319, 239)
 
 
 def gluefactory_error(points0, points1, matrix):
     """As glue-factory computes it, from points in the resized images: here twice as large."""
-    scale = np.diag([2.0, 2.0, 1.0])
-    matrix = scale @ matrix @ np.linalg.inv(scale)
     found, _ = cv2.findHomography(points0, points1, cv2.RANSAC, 0.5, maxIters=3000, confidence=0.995)
-    total = 0
-    for corner in ([0, 0, 1], [640, 0, 1], [640, 480, 1], [0, 480, 1]):
-        true, ours = matrix @ corner, found @ corner
-        total += np.sqrt(((true[:2] / true[2] - ours[:2] / ours[2]) ** 2).sum())
-    return total / 4
+    return corner_error(found, np.diag([2, 2, 1]) @ matrix @ np.diag([0.5, 0.5, 1]), 640, 480)
 
 
-@pytest.mark.parametrize(
-    ("preset", "official"), [("roma", roma_error), ("gluefactory_opencv", gluefactory_error)]
-)
-def test_corner_errors_are_those_of_the_official_computation(root, preset, official):
-    benchmark = open_benchmark("hpatches", root, f"protocol={preset}")
-    for index in (0, 5):
-        item, given = benchmark.read(index), []
-
-        def match(image0, image1, item=item, given=given):
-            answer = truth(item, noise=2.0)(image0, image1)
-            wrong = torch.rand(60, 2, generator=torch.Generator().manual_seed(1)) * 200
-            given.append(replace(answer, points1=torch.cat([wrong, answer.points1[60:]])))
-            return given[-1]
-
-        score = benchmark.score(item, benchmark.run_method(match, item))
-        matrix = np.loadtxt(
-            root / "hpatches-sequences-release" / benchmark.items[index].split("/")[0] / "H_1_2"
-        )
-        expected = official(given[0].points0.numpy(), given[0].points1.numpy(), matrix)
-        assert 0.1 < score["corner_error"] < 60 and score["corner_error"] == pytest.approx(expected, rel=1e-9)
+def corner_error(found, matrix, width, height):
+    corners = np.array([[0, 0, 1], [0, height, 1], [width, 0, 1], [width, height, 1]])
+    true, ours = corners @ matrix.T, corners @ found.T
+    return np.linalg.norm(true[:, :2] / true[:, 2:] - ours[:, :2] / ours[:, 2:], axis=1).mean()
 
 
-def test_only_the_surest_matches_are_solved_with(root):
-    benchmark = open_benchmark("hpatches", root, "protocol=loftr", "protocol.homography.max_matches=50")
+@pytest.mark.parametrize("preset", ["roma", "gluefactory_opencv"])
+@pytest.mark.parametrize(("index", "matrix"), [(0, SHIFT), (5, TILTED)])
+def test_corner_errors_are_those_of_the_official_computation(hpatches, preset, index, matrix):
+    benchmark, official = hpatches(preset), roma_error if preset == "roma" else gluefactory_error
+    item = benchmark.read(index)
+    answer = truth(item, noise=2.0)(*map(benchmark.resize, item.images))
+    answer.points1[:60] = torch.rand(60, 2, generator=torch.Generator().manual_seed(1)) * 200
+    error = score(benchmark, index, lambda *_: answer)["corner_error"]
+    expected = official(answer.points0.numpy(), answer.points1.numpy(), matrix)
+    assert 0.1 < error < 60 and error == pytest.approx(expected, rel=1e-9)
 
-    def match(item):
-        def answer(image0, image1):
-            exact = truth(item)(image0, image1)  # the surest are last
-            return replace(exact, points1=exact.points1 + 30.0 * (torch.arange(300) < 250)[:, None])
 
-        return answer
-
-    [score] = evaluate(benchmark, match, [0]).values()
-    assert score["corner_error"] < 1e-3 and score["inliers"] == 50 and score["matches"] == 300
+def test_only_the_most_confident_matches_are_solved_with(hpatches):
+    benchmark = hpatches("loftr", "protocol.homography.max_matches=50")
+    item = benchmark.read(0)
+    answer = truth(item)(*map(benchmark.resize, item.images))
+    answer.points1[:250] += 30.0
+    found = score(benchmark, 0, lambda *_: answer)
+    assert found["corner_error"] < 1e-3 and found["inliers"] == 50 and found["matches"] == 300
 
 
 def test_the_linear_fit_weighs_matches_by_confidence():
-    rng = np.random.default_rng(0)
-    points0 = rng.uniform(0, 300, (40, 2))
-    moved = np.concatenate([points0, np.ones((40, 1))], 1) @ TILTED.T
-    points1, weights = moved[:, :2] / moved[:, 2:], (np.arange(40) >= 10).astype(float)
+    points0 = np.random.default_rng(0).uniform(0, 300, (40, 2))
+    points1, weights = warp_points(TILTED, points0), (np.arange(40) >= 10).astype(float)
     points1[:10] += 50
     found = direct_linear(points0, points1, weights)
     np.testing.assert_allclose(found / found[2, 2], TILTED, atol=1e-7)
@@ -163,8 +116,7 @@ DARK = Light(brightness=0, slope=0, tint=0, gamma=0, noise=0)
 
 
 def centres(height, width):
-    y, x = np.mgrid[:height, :width] + 0.5
-    return torch.from_numpy(np.stack([x, y], axis=-1).reshape(-1, 2))
+    return torch.from_numpy(np.dstack(np.meshgrid(np.arange(width), np.arange(height))).reshape(-1, 2) + 0.5)
 
 
 def test_each_pixel_shows_the_place_that_its_centre_is_taken_to():
@@ -178,7 +130,7 @@ def test_each_pixel_shows_the_place_that_its_centre_is_taken_to():
         inner = ((place > 8) & (place < torch.tensor([242, 182]))).all(-1).numpy()
         error = (image0.reshape(-1, 2) - place.numpy())[inner]
         assert inner.sum() > 2000 and np.abs(error.mean(axis=0)).max() < 0.01 and np.abs(error).max() < 0.1
-        there, _ = transform(homography_between(views), centres(*VIEW))
+        there, _ = transform(torch.linalg.inv(views[1]) @ views[0], centres(*VIEW))
         seen = cv2.remap(image1, (there.float().numpy() - 0.5)[:, None], None, cv2.INTER_LINEAR)[:, 0]
         inner &= ((there > 2) & (there < torch.tensor([78, 58]))).all(-1).numpy()
         assert np.abs((seen - image0.reshape(-1, 2))[inner].mean(axis=0)).max() < 0.05
@@ -193,7 +145,8 @@ def test_a_pattern_too_fine_for_a_view_turns_grey_and_an_edge_stays_sharp():
     assert np.abs(render_view(edge, torch.eye(3, dtype=torch.float64), VIEW) - edge).max() < 30
 
 
-def test_warps_that_leave_the_photograph_are_refused():
+def test_warps_that_leave_the_photograph_are_refused(monkeypatch):
+    monkeypatch.setattr("retracker.benchmarks.photo_homographies.ATTEMPTS", 10)
     with pytest.raises(ValueError, match="no two views of a photograph show it and each other.*warp it less"):
         draw_views((300, 450), (240, 320), replace(STRONG, shift=9), np.random.default_rng(0))
 
@@ -214,6 +167,7 @@ def test_any_folder_of_photographs_can_be_used(tmp_path):
     for name in ("b.png", "deeper/a.jpg"):
         cv2.imwrite(str(tmp_path / name), np.random.default_rng(0).integers(0, 255, (300, 400, 3), np.uint8))
     (tmp_path / "notes.txt").write_text("no photograph")
-    benchmark = open_benchmark("photo_homographies", "nowhere", f"benchmark.folder={tmp_path}")
+    options = f"benchmark.folder={tmp_path}", "benchmark.size=[80,60]"
+    benchmark = open_benchmark("photo_homographies", "nowhere", *options)
     assert len(benchmark) == 40 and benchmark.items[0] == "moderate/b.png/0"
-    assert benchmark.read(39).images[1].shape == (3, 240, 320)
+    assert benchmark.read(39).images[1].shape == (3, *VIEW)

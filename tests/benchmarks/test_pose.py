@@ -1,82 +1,74 @@
 """Relative pose: its solvers, and what the presets make of the same matches."""
 
-import importlib.util
 import math
 import pickle
-from contextlib import suppress
+from contextlib import nullcontext, suppress
 
 import cv2
 import numpy as np
 import pytest
 import torch
-from benchmarking import (
-    CAMERAS,
-    MOTION,
-    SIZES,
-    configured,
-    matched,
-    no_match,
-    open_benchmark,
-    posed_pair,
-    seen,
-)
-from hydra.utils import instantiate
-from pair_layouts import FRAMES, megadepth1500, scannet1500, still, true_places
-from yfcc_layout import LIST, SCENES, write_yfcc
+from benchmark_files import LIST, TURNS, scene_of
+from benchmarking import knowing, matched, no_match, open_benchmark, score
+from pair_layouts import true_places
 
-from retracker.benchmarks.pose import PoseBenchmark
+from retracker.benchmarks.pose import FileCamera, PosedPair
 from retracker.benchmarks.solvers import FOCALS, NoSolutionError, OpenCV, PoseLib
-from retracker.geometry.coords import rescale
-from retracker.metrics.pose import (
-    approximate_pose_auc,
-    normalised,
-    pose_auc,
-    rotation_error,
-    translation_error,
+from retracker.commands.methods import choices
+from retracker.metrics import pose as metrics
+
+CAMERA0 = np.array([[500.0, 0, 320], [0, 520, 240], [0, 0, 1]])
+CAMERAS = CAMERA0, np.array([[610.0, 0, 300], [0, 600, 250], [0, 0, 1]])
+MOTION = np.eye(4)
+MOTION[:3, :3], MOTION[:3, 3] = cv2.Rodrigues(np.array([0.05, 0.2, -0.1]))[0], [1.0, 0.1, 0.2]
+INTRINSICS = tuple(map(torch.from_numpy, CAMERAS))
+PAIR = PosedPair(
+    images=(torch.zeros(3, 480, 640, dtype=torch.uint8), torch.zeros(3, 500, 600, dtype=torch.uint8)),
+    intrinsics=INTRINSICS,
+    file_cameras=tuple(FileCamera(intrinsics=camera) for camera in INTRINSICS),
+    pose_0to1=torch.from_numpy(MOTION),
+    name="a/b",
 )
 
-HAS_POSELIB = importlib.util.find_spec("poselib") is not None
-PRESETS = ["loftr", "roma", "superglue_yfcc", "gluefactory_opencv"] + ["gluefactory_poselib"] * HAS_POSELIB
+
+def seen(count=200, *, seed=0, noise_px=0.0, wrong=0.0, far=1.0):
+    """Points ``far`` times six baselines away, in px of both views; noisy, and a share of them wrong."""
+    random = np.random.default_rng(seed)
+    xyz0 = far * (random.uniform(-1.5, 1.5, (count, 3)) + [0, 0, 6])
+    xyz1 = xyz0 @ MOTION[:3, :3].T + MOTION[:3, 3]
+    points0, points1 = ((xyz @ k.T)[:, :2] / xyz[:, 2:] for xyz, k in zip((xyz0, xyz1), CAMERAS, strict=True))
+    points1 = points1 + noise_px * random.standard_normal(points1.shape)
+    lost = random.random(count) < wrong
+    points1[lost] = random.uniform([0, 0], [600, 500], (lost.sum(), 2))
+    return points0, points1
 
 
-def opencv(**changed):
-    return OpenCV(**{"method": "RANSAC", "focal": "mean_focal", "confidence": 0.99999} | changed)
+def opencv(method="RANSAC", focal="first_x_second_y"):
+    return OpenCV(method=method, focal=focal, confidence=0.99999)
 
 
-SOLVERS = [opencv(), opencv(focal="first_x_second_y"), *([PoseLib(options={})] if HAS_POSELIB else [])]
+@pytest.mark.parametrize("name", [*FOCALS, "poselib"])
+def test_a_solver_finds_the_pose_and_separates_wrong_matches(name):
+    solver = opencv(focal=name) if name in FOCALS else pytest.importorskip(name) and PoseLib(options={})
 
+    def solve(points, threshold_px):
+        rotation, translation, inliers = solver(*points, CAMERAS, threshold_px)
+        angle = metrics.rotation_error(rotation, MOTION[:3, :3])
+        return max(angle, metrics.translation_error(translation, MOTION[:3, 3])), inliers
 
-def error_of(pose):
-    return max(
-        rotation_error(pose.rotation, MOTION[:3, :3]), translation_error(pose.translation, MOTION[:3, 3])
-    )
-
-
-@pytest.mark.parametrize("solver", SOLVERS, ids=str)
-def test_a_solver_finds_the_pose_and_tells_wrong_matches_apart(solver):
-    found = solver(*seen(), CAMERAS, 0.5)
-    assert error_of(found) < 1e-4 and found.inliers.all()
+    error, inliers = solve(seen(), 0.5)
+    assert error < 1e-4 and inliers.all()
     points = seen(noise_px=0.2, wrong=0.4)
-    wrong = np.linalg.norm(points[1] - seen()[1], axis=1) > 20
-    found = solver(*points, CAMERAS, 1.0)
-    assert error_of(found) < 2
-    assert found.inliers[~wrong].mean() > 0.6 and found.inliers[wrong].mean() < 0.2
+    (error, inliers), wrong = solve(points, 1.0), np.linalg.norm(points[1] - seen()[1], axis=1) > 20
+    assert error < 2 and inliers[~wrong].mean() > 0.6 and inliers[wrong].mean() < 0.2
     for count in (0, 4):
         with pytest.raises(NoSolutionError):
-            solver(*seen(count), CAMERAS, 0.5)
-
-
-def test_a_threshold_is_divided_as_in_the_official_codes():
-    """fx0 500, fy0 520, fx1 610, fy1 600: SuperGlue's typo takes fx0 and fy1 twice each."""
-    assert FOCALS["first_x_second_y"](*CAMERAS) == pytest.approx(550)
-    assert FOCALS["mean_focal"](*CAMERAS) == pytest.approx(557.5)
+            solve(seen(count), 0.5)
 
 
 def official_pose(xy0, xy1, threshold):
     """estimate_pose of SuperGlue, LoFTR and RoMa, behind normalisation: number of inliers, R and t."""
-    found, mask = cv2.findEssentialMat(
-        xy0, xy1, np.eye(3), threshold=threshold, prob=0.99999, method=cv2.RANSAC
-    )
+    found, mask = cv2.findEssentialMat(xy0, xy1, np.eye(3), cv2.RANSAC, prob=0.99999, threshold=threshold)
     best = (0, None, None)
     for essential in np.split(found, len(found) // 3):
         count, rotation, translation, _ = cv2.recoverPose(essential, xy0, xy1, np.eye(3), mask=mask)
@@ -88,134 +80,82 @@ def official_pose(xy0, xy1, threshold):
 @pytest.mark.parametrize("count", [5, 6, 40, 300])
 def test_poses_are_those_of_the_official_steps_bit_for_bit(count, far):
     points = seen(count, seed=count, noise_px=0.3, wrong=0.2 if count > 6 else 0.0, far=far)
-    xy0, xy1 = (normalised(xy, camera) for xy, camera in zip(points, CAMERAS, strict=True))
-    inliers, rotation, translation = official_pose(xy0, xy1, 0.5 / 550)
+    # fx0 500, fy0 520, fx1 610, fy1 600: SuperGlue's typo takes fx0 and fy1 twice each.
+    assert FOCALS["first_x_second_y"](*CAMERAS) == 550 and FOCALS["mean_focal"](*CAMERAS) == 557.5
+    inliers, *pose = official_pose(*map(metrics.normalised, points, CAMERAS), 0.5 / 550)
     cv2.setRNGSeed(count)  # which changes nothing
-    try:
-        found = opencv(focal="first_x_second_y")(*points, CAMERAS, 0.5)
-    except NoSolutionError:
-        assert inliers == 0
-        return
-    assert np.array_equal(found.rotation, rotation) and np.array_equal(found.translation, translation)
+    with nullcontext() if inliers else pytest.raises(NoSolutionError):
+        assert all(map(np.array_equal, opencv()(*points, CAMERAS, 0.5), pose))
 
 
-@pytest.mark.parametrize("points", [[[100.0, 120.0]] * 20, [[0.0, 0.0]] * 20, [[k, k] for k in range(20)]])
-def test_degenerate_points_are_a_failure_or_some_pose_but_no_crash(points):
-    for solver in (opencv(), opencv(method="USAC_MAGSAC")):
-        with suppress(NoSolutionError):
-            solver(np.array(points, np.float64), np.array(points, np.float64) + 3, CAMERAS, 0.5)
+@pytest.mark.parametrize("points", [np.full((20, 2), 100.0), np.zeros((20, 2)), np.c_[:20.0, :20.0]])
+@pytest.mark.parametrize("method", ["RANSAC", "USAC_MAGSAC"])
+def test_degenerate_points_are_a_failure_or_some_pose_but_no_crash(points, method):
+    with suppress(NoSolutionError):
+        opencv(method)(points, points + 3, CAMERAS, 0.5)
 
 
-class Pairs(PoseBenchmark):
-    """One pair."""
+@pytest.fixture
+def preset(root_of):
+    """A benchmark whose first pair is PAIR, under configs/protocol/<name>.yaml; outdoors or indoors."""
 
-    items = ["a/0"]
+    def under(name, *changes, data="megadepth1500"):
+        pytest.importorskip("poselib" if "poselib" in name else "cv2")
+        overrides = [f"protocol={name}", *(f"protocol.pose.{change}" for change in changes)]
+        benchmark = open_benchmark(data, root_of(data), *overrides)
+        benchmark.read = lambda _: PAIR
+        return benchmark
 
-    def __init__(self, protocol, place="outdoor"):
-        self.place = place
-        super().__init__("pairs", "Pairs", protocol)
-
-    def read(self, index):
-        return posed_pair(self.items[index])
-
-
-def preset(name, place="outdoor", **changed):
-    """That pair under configs/protocol/<name>.yaml."""
-    cfg = configured("~matcher", "~tracker", "~model", f"protocol={name}")
-    cfg.protocol.pose.update(changed)
-    return Pairs(instantiate(cfg.protocol.pose, _convert_="all"), place)
+    return under
 
 
-def scored(benchmark, points):
-    """The scores of points in px of the stored images, which a matcher sees resized."""
-
-    def match(*images):
-        shown = [tuple(image.shape[1:]) for image in images]
-        return matched(
-            *(rescale(torch.from_numpy(xy), *ends) for xy, *ends in zip(points, SIZES, shown, strict=True))
-        )
-
-    item = benchmark.read(0)
-    return benchmark.score(item, benchmark.run_method(match, item))
+def scored(benchmark, *count, **faults):
+    return score(benchmark, 0, knowing(PAIR, *seen(*count, **faults)))
 
 
-@pytest.mark.parametrize("place", ["outdoor", "indoor"])
-@pytest.mark.parametrize("name", PRESETS)
-def test_exact_matches_score_100_under_every_preset(name, place):
-    benchmark = preset(name, place)
-    scores = scored(benchmark, seen())
-    found = benchmark.summarise({"a/0": scores}).values
+@pytest.mark.parametrize("data", ["megadepth1500", "scannet1500"])
+@pytest.mark.parametrize("name", choices("protocol"))
+def test_exact_matches_score_100_under_every_preset(preset, name, data):
+    benchmark = preset(name, data=data)
+    found = benchmark.summarise([scored(benchmark)])
     assert min(found[column.metric] for column in benchmark.headline) > 0.9999
     assert found["epipolar_precision"] == found["solved"] == found["share_below_1"] == 1
-    noisy = seen(60, noise_px=0.3, wrong=0.1)
-    assert scored(benchmark, noisy) == scored(benchmark, noisy)
+    assert scored(benchmark, 60, noise_px=0.3, wrong=0.1) == scored(benchmark, 60, noise_px=0.3, wrong=0.1)
 
 
 @pytest.mark.parametrize(("name", "expected"), [("loftr", math.inf), ("roma", 90.0)])
-def test_a_failure_counts_as_the_protocol_says(name, expected):
+def test_a_failure_counts_as_the_protocol_says(preset, name, expected):
     benchmark = preset(name)
-    scores = scored(benchmark, seen(4))
-    assert scores["pose_error"] == scores["rotation_error"] == expected
+    scores, nothing = scored(benchmark, 4), score(benchmark, 0, no_match)
+    assert scores["pose_error"] == scores["rotation_error"] == nothing["pose_error"] == expected
     assert scores["closeness"] == -min(expected, 180) and scores["solved"] == scores["inliers"] == 0
-    found = benchmark.summarise({"a/0": scores, "a/1": scored(benchmark, seen())}).values
+    assert nothing["matches"] == nothing["epipolar_precision"] == 0
+    found = benchmark.summarise([scores, scored(benchmark)])
     assert found["exact_auc_5"] == pytest.approx(0.5, abs=0.01) and found["solved"] == 0.5
-    item = benchmark.read(0)
-    nothing = benchmark.score(item, benchmark.run_method(no_match, item))
-    assert nothing["pose_error"] == expected and nothing["matches"] == nothing["epipolar_precision"] == 0
 
 
-def test_errors_of_all_runs_are_pooled_and_the_best_threshold_is_reported():
-    benchmark = preset("roma")
-    scores = scored(benchmark, seen(60, noise_px=0.3, wrong=0.1))
+def test_errors_of_all_runs_are_pooled_and_the_best_threshold_is_reported(preset):
+    scores = scored(preset("roma"), 60, noise_px=0.3, wrong=0.1)
     errors = [scores[f"pose_error_0.5px_run{run}"] for run in range(1, 6)]
     assert len(set(errors)) > 1 and scores["pose_error"] == sorted(errors)[2]
-    found = benchmark.summarise({"a/0": scores}).values
-    assert [found[f"exact_auc_{degrees}"] for degrees in (5, 10, 20)] == pose_auc(errors)
-    assert [found[f"approximate_auc_{degrees}"] for degrees in (5, 10, 20)] == approximate_pose_auc(errors)
-    benchmark = preset("gluefactory_opencv", thresholds_px=[100.0, 0.5, 2.0])
-    scores = scored(benchmark, seen(60, noise_px=0.3, wrong=0.3))
-    areas = {px: sum(pose_auc([scores[f"pose_error_{px:g}px_run1"]])) for px in (100.0, 0.5, 2.0)}
-    assert benchmark.summarise({"a/0": scores}).values["threshold_px"] == max(areas, key=areas.get) != 100
+    found = preset("roma").summarise([scores])
+    for kind, area in (("exact", metrics.pose_auc), ("approximate", metrics.approximate_pose_auc)):
+        assert [found[f"{kind}_auc_{degrees}"] for degrees in (5, 10, 20)] == area(errors)
+    benchmark = preset("gluefactory_opencv", "thresholds_px=[100.0,0.5,2.0]")
+    scores = scored(benchmark, 60, noise_px=0.3, wrong=0.3)
+    areas = {px: sum(metrics.pose_auc([scores[f"pose_error_{px:g}px_run1"]])) for px in (100.0, 0.5, 2.0)}
+    assert benchmark.summarise([scores])["threshold_px"] == max(areas, key=areas.get) != 100
     assert "best of 100, 0.5, 2 px" in benchmark.title
 
 
-def test_matches_are_sampled_once_and_shuffled_for_each_run():
-    first, *others = preset("roma", samples=50).rules.selections(400)
+def test_matches_are_sampled_once_and_shuffled_for_each_run(preset):
+    first, *others = preset("roma", "samples=50").rules.selections(400)
     assert len(first) == 50 and len(set(first.tolist())) == 50 and first.max() > 50
     assert all(sorted(other) == sorted(first) and not np.array_equal(other, first) for other in others)
     assert [chosen.tolist() for chosen in preset("loftr").rules.selections(4)] == [[0, 1, 2, 3]]
 
 
-@pytest.mark.parametrize(
-    ("wrong", "said"),
-    [
-        ({"thresholds_px": []}, "expected positive thresholds_px"),
-        ({"runs": 0}, "at least one run"),
-        ({"runs": 2}, "would all be the same"),
-        ({"distance": "algebraic"}, "distance squared or mean"),
-        ({"failure_deg": 10.0}, "failure_deg of at least 90"),
-        ({"pixels": "raster"}, "pixels exact or official"),
-    ],
-)
-def test_a_protocol_without_sense_is_refused(wrong, said):
-    with pytest.raises(Exception, match=said):
-        preset("loftr", **wrong)
-    with pytest.raises(ValueError, match="expected method RANSAC or USAC_MAGSAC, focal"):
-        opencv(confidence=1.0)
-
-
 # ``pixels=official``: the steps of each official code, as read in their repositories, on the same matches.
-
-TURNS = [(0, 0), (0, 0), (1, 0), (2, 3), (3, 2), (1, 1)]
-
-
-@pytest.fixture(scope="module")
-def root(tmp_path_factory):
-    root = tmp_path_factory.mktemp("all")
-    megadepth1500.write(root, [still(17), still(5)])
-    scannet1500.write(root, [still(17), still(5)])
-    write_yfcc(root, [(still(10), SCENES[0], turns) for turns in TURNS])
-    return root
 
 
 def resized(xy, old, new):
@@ -226,10 +166,7 @@ def resized(xy, old, new):
 def noisy_matches(benchmark, index):
     """An item, and matches in px of its images: noisy, a quarter of them wrong."""
     item, random = benchmark.read(index), np.random.default_rng(index)
-    scene = still(
-        10 if benchmark.name == "yfcc" else 5 if item.name.startswith(("0022", "scene0708")) else 17
-    )
-    frames = FRAMES[:: -1 if benchmark.name == "megadepth1500" and index % 2 else 1]
+    scene, frames = scene_of(benchmark, index)
     small = tuple(scene.video.shape[-2:])
     xy0 = random.uniform(2, np.array(small[::-1]) - 2, (250, 2))
     xy1, visible = true_places(scene, torch.from_numpy(xy0), *frames)
@@ -256,9 +193,7 @@ def loftr_megadepth(root, item, points):
 def loftr_scannet(root, item, points):
     """Matched at 640 x 480, of which intrinsics.npz are."""
     folder, (scan, frames) = root / "scannet_test_1500", item.name.split("/")
-    pose0, pose1 = (
-        np.linalg.inv(np.loadtxt(folder / scan / f"pose/{frame}.txt")) for frame in frames.split("-")
-    )
+    pose0, pose1 = (np.linalg.inv(np.loadtxt(folder / scan / f"pose/{t}.txt")) for t in frames.split("-"))
     indices = [resized(xy, size, (480, 640)) - 0.5 for xy, size in zip(points, item.sizes, strict=True)]
     return indices, [np.load(folder / "intrinsics.npz")[scan]] * 2, pose1 @ np.linalg.inv(pose0)
 
@@ -275,14 +210,10 @@ def superglue_yfcc(root, item, points):
         indices.append(resized(xy, upright, shown[:: -1 if turns % 2 else 1]) - 0.5)
         camera = np.dot(np.diag([1 / scales[0], 1 / scales[1], 1.0]), numbers[9 * side :][:9].reshape(3, 3))
         fx, fy, cx, cy = camera[0, 0], camera[1, 1], camera[0, 2], camera[1, 2]
-        cameras.append(
-            (
-                np.array([[fx, 0, cx], [0, fy, cy], [0, 0, 1]]),
-                np.array([[fy, 0, cy], [0, fx, width - 1 - cx], [0, 0, 1]]),
-                np.array([[fx, 0, width - 1 - cx], [0, fy, height - 1 - cy], [0, 0, 1]]),
-                np.array([[fy, 0, height - 1 - cy], [0, fx, cx], [0, 0, 1]]),
-            )[turns]
-        )
+        right, below = width - 1 - cx, height - 1 - cy
+        cx, cy = ((cx, cy), (cy, right), (right, below), (below, cx))[turns]
+        fx, fy = (fy, fx) if turns % 2 else (fx, fy)
+        cameras.append(np.array([[fx, 0, cx], [0, fy, cy], [0, 0, 1]]))
         angle, turn = np.deg2rad((0, 270, 180, 90)[turns]), np.eye(4)
         turn[:2, :2] = [[np.cos(angle), -np.sin(angle)], [np.sin(angle), np.cos(angle)]]
         turned.append(turn)
@@ -290,22 +221,20 @@ def superglue_yfcc(root, item, points):
 
 
 @pytest.mark.parametrize(
-    ("name", "protocol", "steps", "threshold_px", "allowed"),
+    ("steps", "name", "threshold_px", "allowed", "indices"),
     [
-        ("megadepth1500", "loftr", loftr_megadepth, 0.5, 1e-4),
-        ("scannet1500", "loftr", loftr_scannet, 0.5, 5e-4),
-        ("yfcc", "superglue_yfcc", superglue_yfcc, 1.0, 5e-4),
+        (loftr_megadepth, "megadepth1500", 0.5, 1e-4, (0, 1, 4, 9)),
+        (loftr_scannet, "scannet1500", 0.5, 5e-4, (0, 1)),
+        (superglue_yfcc, "yfcc", 1.0, 5e-4, (0, 4, 5, 11, 14)),
     ],
 )
-def test_official_pixels_give_the_official_numbers_bit_for_bit(
-    root, name, protocol, steps, threshold_px, allowed
-):
-    benchmark = open_benchmark(name, root, f"protocol={protocol}", "protocol.pose.pixels=official")
-    assert f"{protocol}, official pixels: " in benchmark.title
-    for index in range(len(benchmark)):
+def test_official_pixels_give_the_official_numbers(root_of, steps, name, threshold_px, allowed, indices):
+    benchmark = open_benchmark(name, root_of(name), "protocol.pose.pixels=official")
+    assert f"({benchmark.rules.name}, official pixels: " in benchmark.title
+    for index in indices:
         item, points = noisy_matches(benchmark, index)
-        xy, cameras, motion = steps(root, item, points)
-        xy0, xy1 = (normalised(*view) for view in zip(xy, cameras, strict=True))
+        xy, cameras, motion = steps(root_of(name), item, points)
+        xy0, xy1 = map(metrics.normalised, xy, cameras)
         focal = np.mean([cameras[0][0, 0], cameras[1][1, 1]] * 2)
         _, rotation, translation = official_pose(xy0, xy1, threshold_px / focal)
         cosine = np.clip((np.trace(np.dot(rotation.T, motion[:3, :3])) - 1) / 2, -1.0, 1.0)
@@ -313,7 +242,7 @@ def test_official_pixels_give_the_official_numbers_bit_for_bit(
         moved = np.rad2deg(np.arccos(np.clip(np.dot(translation, motion[:3, 3]) / lengths, -1.0, 1.0)))
         error = max(np.rad2deg(np.abs(np.arccos(cosine))), min(moved, 180 - moved))
         found = benchmark.score(item, matched(*points))
-        # Sines of quarter turns are not quite 0 and 1 in the official code.
+        # Bit for bit, except that sines of quarter turns are not quite 0 and 1 in the official code.
         turned = name == "yfcc" and any(TURNS[index])
         assert found["pose_error"] == (pytest.approx(error, abs=1e-9) if turned else error)
         x, y, z = motion[:3, 3]

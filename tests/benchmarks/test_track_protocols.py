@@ -2,50 +2,40 @@
 
 import math
 import pickle
+import shutil
 from dataclasses import replace
+from io import BytesIO
 
 import numpy as np
 import pytest
 import torch
-from benchmarking import clip, evaluate, open_benchmark, still, truth
+from benchmark_files import films, tapvid_clip
+from benchmarking import Toy, clip, drift, open_benchmark, score, still, tracked
 from layouts.tapvid import as_jpeg
 from layouts.tiny import two_points, write_pictures
+from numpy.testing import assert_allclose
 from PIL import Image
-from test_benchmark_contract import films, write_ego, write_test, write_valid
-from test_broken_files import tapvid_clip
 
 from retracker.benchmarks.egopoints import EgoClip
-from retracker.benchmarks.protocol import Tracked
-from retracker.benchmarks.tracking import both_directions, queries_txy
+from retracker.benchmarks.tracking import queries_txy
 from retracker.media.video import count_frames
 from retracker.metrics.tapvid import THRESHOLDS
+from retracker.types import Queries
+
+NATIVE = "benchmark.resolution=native"
 
 
-def davis(root, *videos, **options):
-    (root / "tapvid_davis.pkl").write_bytes(pickle.dumps({f"goat{n}": one for n, one in enumerate(videos)}))
-    return open_benchmark(
-        "tapvid_davis", root, *(f"benchmark.{key}={value}" for key, value in options.items())
-    )
-
-
-def answer_of(tracks, visible):
-    """Tracks (N T 2) and visibility (N T) as an answer."""
-    visible = torch.as_tensor(visible).T
-    tracks = torch.as_tensor(tracks, dtype=torch.float32).transpose(0, 1)
-    return Tracked(tracks=tracks, visible=visible, confidence=visible.float())
-
-
-# TAP-Vid
+def davis(root, video, *overrides, count=1):
+    (root / "tapvid_davis.pkl").write_bytes(pickle.dumps({f"goat{n}": video for n in range(count)}))
+    return open_benchmark("tapvid_davis", root, *overrides)
 
 
 def test_truth_is_the_stored_number_times_256_and_frames_are_resized_by_pil(tmp_path):
     points = np.random.default_rng(0).random((3, 3, 2), np.float32)
-    stored = tapvid_clip(
-        points=points, video=np.random.default_rng(1).integers(0, 256, (3, 300, 270, 3), np.uint8)
-    )
-    item = davis(tmp_path, stored).read(0)
+    video = np.random.default_rng(1).integers(0, 256, (3, 300, 270, 3), np.uint8)
+    item = davis(tmp_path, tapvid_clip(points=points, video=video)).read(0)
     np.testing.assert_array_equal(item.tracks.numpy(), 256 * points[:2].swapaxes(0, 1).astype(np.float64))
-    resized = Image.fromarray(stored["video"][1]).resize((256, 256), Image.Resampling.LANCZOS)
+    resized = Image.fromarray(video[1]).resize((256, 256), Image.Resampling.LANCZOS)
     np.testing.assert_array_equal(item.video[1].permute(1, 2, 0).numpy(), np.array(resized))
     assert item.queries.frame.tolist() == [0, 1] and torch.equal(item.located, item.visible)
 
@@ -53,9 +43,8 @@ def test_truth_is_the_stored_number_times_256_and_frames_are_resized_by_pil(tmp_
 def test_jpeg_frames_are_decoded_as_pil_does(tmp_path):
     jpegs = [as_jpeg(frame) for frame in tapvid_clip()["video"]]
     (tmp_path / "0000_of_0010.pkl").write_bytes(pickle.dumps([tapvid_clip(video=np.array(jpegs))]))
-    (tmp_path / "0.jpg").write_bytes(jpegs[1])
-    given = open_benchmark("tapvid_kinetics", tmp_path, "benchmark.resolution=native").read(0).video[1]
-    np.testing.assert_array_equal(given.permute(1, 2, 0).numpy(), np.array(Image.open(tmp_path / "0.jpg")))
+    given = open_benchmark("tapvid_kinetics", tmp_path, NATIVE).read(0).video[1]
+    assert np.array_equal(given.permute(1, 2, 0), Image.open(BytesIO(jpegs[1])))
 
 
 def test_strided_queries_come_frame_by_frame(tmp_path):
@@ -63,13 +52,13 @@ def test_strided_queries_come_frame_by_frame(tmp_path):
     points, hidden = rng.random((7, 13, 2), np.float32), rng.random((7, 13)) < 0.4
     expected = [(frame, point) for frame in (0, 5, 10) for point in range(7) if not hidden[point, frame]]
     stored = tapvid_clip(num_frames=13, points=points, occluded=hidden)
-    item = davis(tmp_path, stored, query_mode="strided").read(0)
-    assert item.queries.frame.tolist() == [frame for frame, _ in expected]
-    for query, (frame, point) in enumerate(expected):
-        whole = 256 * points[point].astype(np.float64)
-        np.testing.assert_array_equal(item.queries.xy[query].numpy(), whole[frame])
-        np.testing.assert_array_equal(item.tracks[:, query].numpy(), whole)
-        np.testing.assert_array_equal(item.visible[:, query].numpy(), ~hidden[point])
+    item = davis(tmp_path, stored, "benchmark.query_mode=strided").read(0)
+    frames, chosen = np.transpose(expected)
+    tracks = 256 * points.astype(np.float64)
+    assert np.array_equal(item.queries.frame, frames)
+    assert np.array_equal(item.queries.xy, tracks[chosen, frames])
+    assert np.array_equal(item.tracks.transpose(0, 1), tracks[chosen])
+    assert np.array_equal(item.visible.T, ~hidden[chosen])
 
 
 def test_a_point_outside_the_frame_is_queried_on_its_border_and_a_hidden_one_may_be_nowhere(tmp_path):
@@ -81,12 +70,9 @@ def test_a_point_outside_the_frame_is_queried_on_its_border_and_a_hidden_one_may
     assert item.tracks.isfinite().all() and not item.located[0, 1]
 
 
-@pytest.mark.parametrize(
-    ("resolution", "size"), [("native", (6, 8)), ("512", (512, 512)), ("[10,20]", (10, 20))]
-)
-def test_another_input_size_is_a_category_of_its_own(tmp_path, resolution, size):
-    assert davis(tmp_path, tapvid_clip()).protocol["category"] == "standard"
-    benchmark = davis(tmp_path, tapvid_clip(), resolution=resolution)
+@pytest.mark.parametrize(("given", "size"), [("native", (6, 8)), ("512", (512, 512)), ("[10,20]", (10, 20))])
+def test_another_input_size_is_a_category_of_its_own(tmp_path, given, size):
+    benchmark = davis(tmp_path, tapvid_clip(), f"benchmark.resolution={given}")
     assert f"{benchmark.protocol['input']} input" in benchmark.title
     assert "not to be compared" in benchmark.protocol["category"]
     item = benchmark.read(0)
@@ -94,7 +80,8 @@ def test_another_input_size_is_a_category_of_its_own(tmp_path, resolution, size)
 
 
 def test_a_set_that_is_not_whole_says_so(tmp_path):
-    whole = davis(tmp_path, *[tapvid_clip()] * 30)
+    whole = davis(tmp_path, tapvid_clip(), count=30)
+    assert whole.protocol["category"] == "standard"
     assert whole.title == "TAP-Vid DAVIS, first" and "missing_files" not in whole.protocol
     for split, keys in ((0, ("cup", "ball")), (3, ("cup", "box"))):
         content = pickle.dumps({key: tapvid_clip() for key in keys})
@@ -108,8 +95,7 @@ def test_still_points_score_as_computed_by_hand(tmp_path):
     x = np.array([[100.0, 100, 100, 100], [50, 53, 56, 59]])  # one stands still, one moves by 3 px a frame
     points = np.stack([x, np.full_like(x, 80.0)], -1) / 256
     hidden = np.array([[0, 0, 0, 0], [0, 0, 1, 0]], bool)
-    benchmark = davis(tmp_path, tapvid_clip(4, points=points, occluded=hidden))
-    [scores] = evaluate(benchmark, lambda _: still).values()
+    scores = score(davis(tmp_path, tapvid_clip(4, points=points, occluded=hidden)), 0, still)
     assert scores["occlusion_accuracy"] == 5 / 6
     # 3 + 2 visible points count; the mover is 3 and 9 px off in those, and visible where it should not be.
     assert [scores[f"pts_within_{t}"] for t in THRESHOLDS] == [3 / 5, 3 / 5, 4 / 5, 4 / 5, 1.0]
@@ -122,10 +108,10 @@ def test_a_native_answer_is_measured_at_256(tmp_path, native_px, inside):
     points = np.random.default_rng(0).integers(0, 128, (5, 4, 2)) / 128
     frames = np.zeros((4, 64, 128, 3), np.uint8)
     stored = tapvid_clip(video=frames, points=points, occluded=np.zeros((5, 4), bool))
-    benchmark = davis(tmp_path, stored, resolution="native")
+    benchmark = davis(tmp_path, stored, NATIVE)
     item = benchmark.read(0)
     for off in ([native_px, 0], [0, native_px / 2]):  # 64 px high: a quarter of a pixel is one at 256
-        answer = answer_of(item.tracks.transpose(0, 1).numpy() + off, np.ones((5, 4), bool))
+        answer = tracked(item.tracks.float() + torch.tensor(off))
         assert benchmark.score(item, answer)["pts_within_1"] == inside
 
 
@@ -136,10 +122,9 @@ def test_robotap_also_measures_points_that_return(tmp_path):
     (tmp_path / "robotap_split0.pkl").write_bytes(pickle.dumps({"v": stored}))
     benchmark = open_benchmark("robotap", tmp_path)
     item = benchmark.read(0)
-    answer = truth(item)(item.video, queries_txy(item))
+    answer = tracked(item.tracks.float(), item.visible)
     answer.tracks[5, 0, 0] += 16.5  # px
-    scores = benchmark.score(item, answer)
-    assert scores["average_jaccard_redetection"] == pytest.approx(1 / 3, abs=1e-15)
+    assert benchmark.score(item, answer)["average_jaccard_redetection"] == pytest.approx(1 / 3, abs=1e-15)
     assert benchmark.columns[-1].heading == "AJ_RD" and "AJ_RD" in benchmark.protocol
 
 
@@ -151,22 +136,22 @@ def test_kubric_leaves_out_tracks_with_gaps_and_hides_points_outside_the_frame(t
     valid[1, 2], visible[:2, 5], tracks[1, 0, 0] = False, False, -1.0
     labels = {"point_xys": tracks, "point_visibs": visible, "point_xys_valid": valid}
     np.save(folder / "annot.npy", labels, allow_pickle=True)
-    size = ("benchmark.max_tracks=3", "benchmark.resolution=native")
-    benchmark = open_benchmark("kubric_val", tmp_path, *size)
+    benchmark = open_benchmark("kubric_val", tmp_path, "benchmark.max_tracks=3", NATIVE)
     item = benchmark.read(0)
-    np.testing.assert_allclose(item.tracks.numpy(), tracks[:, [0, 3, 5]], atol=1e-6)  # of 0, 1, 3, 4, 5
+    assert_allclose(item.tracks.numpy(), tracks[:, [0, 3, 5]], atol=1e-6)  # of 0, 1, 3, 4, 5
     assert item.queries.frame.tolist() == [0, 0, 2] and item.visible[:, 0].tolist() == [True, False, True]
-    assert benchmark.score(item, truth(item)(item.video, queries_txy(item)))["tracks_left_out"] == 1
-
-
-# PointOdyssey, EgoPoints, Dynamic Replica
+    assert score(benchmark)["tracks_left_out"] == 1
+    valid[2] = False
+    np.save(folder / "annot.npy", labels, allow_pickle=True)
+    with pytest.raises(ValueError, match="0001/annot.npy: has no track that is labelled in every frame"):
+        open_benchmark("kubric_val", tmp_path).read(0)
 
 
 def write_odyssey(root, tracks, file="anno.npz", **arrays):
     folder = root / "pointodyssey/test/ani"
     write_pictures(folder / "rgbs", [f"rgb_{t:05d}.jpg" for t in range(len(tracks))], 54, 96)
     np.savez(folder / file, trajs_2d=tracks.astype(np.float32), **arrays)
-    return open_benchmark("pointodyssey", root, "benchmark.resolution=native")
+    return open_benchmark("pointodyssey", root, NATIVE)
 
 
 def test_pointodyssey_leaves_out_bad_points(tmp_path):
@@ -194,8 +179,7 @@ def test_pointodyssey_takes_256_points_at_even_steps_of_any_release(tmp_path):
 
 def test_a_video_without_points_is_not_tracked_and_measures_nothing(tmp_path):
     benchmark = write_odyssey(tmp_path, np.full((5, 4, 2), 20.0), visibs=np.ones((5, 4)))  # good in 5 frames
-    [scores] = evaluate(benchmark, lambda _: lambda *_: pytest.fail("asked")).values()
-    assert all(math.isnan(value) for value in scores.values())
+    assert all(map(math.isnan, score(benchmark, 0, lambda *_: pytest.fail("asked")).values()))
 
 
 def test_egopoints_places_points_out_of_view_beside_the_frame(tmp_path):
@@ -205,31 +189,28 @@ def test_egopoints_places_points_out_of_view_beside_the_frame(tmp_path):
     masks |= {"vis_valids": [1] * 5, "occluded": [0] * 5}
     full = {name: np.repeat(np.array(mask, float)[:, None], 2, 1) for name, mask in masks.items()}
     np.savez(folder / "annot.npz", trajs_2d=two_points(5), **full)
-    item = open_benchmark("egopoints", tmp_path, "benchmark.resolution=native").read(0)
+    item = open_benchmark("egopoints", tmp_path, NATIVE).read(0)
     assert item.tracks[2].tolist() == [[-64.0, -48.0]] * 2  # unless its position is known
     assert item.tracks[3].tolist() == [[2.25, 2.25], [5.25, 2.25]]
 
 
-def test_dynamic_replica_chooses_points_before_it_leaves_out_those_seldom_visible(tmp_path):
-    write_valid(tmp_path)
-    film = films()[0]
-    item = open_benchmark("dynamic_replica", tmp_path, "benchmark.points=9").read(0)
-    wanted = film.tracks[:, [0, 3, 7, 11, 15, 19, 23, 27, 31]]  # of 32, rounded down
-    assert 0 < item.tracks.shape[1] and item.visible.sum(0).min() > 10
+def test_dynamic_replica_chooses_points_before_it_leaves_out_those_rarely_visible(root_of, tmp_path):
+    root = shutil.copytree(root_of("dynamic_replica"), tmp_path / "root")
+
+    def read(*settings):
+        return open_benchmark("dynamic_replica", root, *(f"benchmark.{word}" for word in settings)).read(0)
+
+    item, wanted = read("points=9"), films()[0].tracks[:, [0, 3, 7, 11, 15, 19, 23, 27, 31]]  # rounded down
+    assert 0 < item.tracks.shape[1] and item.visible.sum(0).min() > 10 and len(read("frames=12").video) == 12
     assert all((wanted == track[:, None]).all(-1).all(0).any() for track in item.tracks.unbind(1))
-    assert len(open_benchmark("dynamic_replica", tmp_path, "benchmark.frames=12").read(0).video) == 12
-    random = ("benchmark.points=20", "benchmark.choose=random")
-    drawn = [open_benchmark("dynamic_replica", tmp_path, *random).read(0).tracks for _ in range(2)]
-    assert torch.equal(*drawn)
-
-
-@pytest.fixture(scope="module")
-def long_videos(tmp_path_factory):
-    """Benchmarks of long videos by name, to score clips that are made here."""
-    root = tmp_path_factory.mktemp("films")
-    for write in (write_test, write_ego, write_valid):
-        write(root)
-    return {name: open_benchmark(name, root) for name in ("pointodyssey", "egopoints", "dynamic_replica")}
+    assert torch.equal(*(read("points=20", "choose=random").tracks for _ in range(2)))
+    # A position that is not a number is a miss.
+    path = next(root.glob("*/valid/009850-3*/trajectories/000007.pth"))
+    frame = torch.load(path)
+    frame["traj_2d"][:, 0] = torch.nan
+    torch.save(frame, path)
+    item = read()
+    assert not item.located[7].any() and not item.visible[7].any() and item.tracks.isfinite().all()
 
 
 def mask(*tracks):
@@ -237,105 +218,68 @@ def mask(*tracks):
     return torch.tensor([[letter == "x" for letter in track] for track in tracks]).T
 
 
-def ego_clip(tracks, **masks):
+def ego_clip(tracks, out_of_view, occluded, **labels):
     """A clip of 512 x 512, where a unit is 2 px across."""
-    everywhere = torch.ones(len(tracks), len(tracks[0]), dtype=torch.bool)
-    labels = {"out_of_view": ~everywhere, "occluded": ~everywhere} | masks
-    extra = {name: labels.pop(name) for name in ("out_of_view", "occluded")}
-    return EgoClip(**vars(clip(tracks, labels.pop("visible", everywhere), size=512, **labels)), **extra)
+    return EgoClip(**vars(clip(tracks, size=512, **labels)), out_of_view=out_of_view, occluded=occluded)
 
 
-# Points that stay where they are queried: what of them is found.
-BY_HAND = {
+@pytest.fixture
+def checker(root_of):
+    """Gives a function that asserts what a benchmark scores for points that stay at their queries."""
+
+    def of(name, item):
+        scores = open_benchmark(name, root_of(name)).score(item, still(item.video, queries_txy(item)))
+        return lambda **known: assert_allclose([scores[m] for m in known], [*known.values()], rtol=1e-15)
+
+    return of
+
+
+def test_pointodyssey_scores_as_computed_by_hand(checker):
     # One point moves 10 px a frame and is hidden in frames 2 and 3, one stands still and is not valid in 1.
     # Frames 1 to 5: errors 10, 20 ... 50 and four times 0. Of returns, only that of the second is found.
-    "pointodyssey": (
-        lambda: clip(
-            [[[10.0 + 10 * t, 20.0], [30.0, 40.0]] for t in range(6)],
-            mask("xx..xx", "x.xxxx"),
-            located=mask("xxxxxx", "x.xxxx"),
-        ),
-        {
-            "pts_within_8_avg": 4 / 9,
-            "pts_within_16_avg": 5 / 9,
-            "delta_visible": (4 * 4 / 7 + 5 / 7) / 5,
-            "survival_16": (2 + 6) / 12,
-            "survival_50": 1.0,  # 50 is not beyond 50
-            "median_error": (25 + 0) / 2,  # of 0, 10 ... 50
-            "median_error_visible": (25 + 0) / 2,  # of 0, 10, 40, 50
-            "redetection_1": 1 / 2,
-            "redetection_4": math.nan,
-        },
-    ),
+    item = drift(10, 6, visible=mask("xx..xx", "x.xxxx"), located=mask("xxxxxx", "x.xxxx"))
+    check = checker("pointodyssey", item)
+    check(pts_within_8_avg=4 / 9, pts_within_16_avg=5 / 9, delta_visible=(4 * 4 / 7 + 5 / 7) / 5)
+    check(survival_16=(2 + 6) / 12, survival_50=1.0)  # 50 is not beyond 50
+    check(median_error=25 / 2, median_error_visible=25 / 2)  # of 0, 10 ... 50, and of 0, 10, 40, 50
+    check(redetection_1=1 / 2, redetection_4=math.nan)
+
+
+def test_egopoints_scores_as_computed_by_hand(checker):
     # A point moves 8 px a frame, is out of view in frame 2 and back in 3; another stands still, once hidden.
     # Errors of frames 1, 3, 4 in units of 2 px: 4, 12, 16 and three times 0.
-    "egopoints": (
-        lambda: ego_clip(
-            [[[100.0 + 8 * t, 100.0], [200.0, 200.0]] for t in range(5)],
-            visible=mask("xx.xx", "xx.xx"),
-            labelled=mask("xxxxx", "xx..x"),
-            located=mask("xx.xx", "xx.xx"),
-            out_of_view=mask("..x..", "....."),
-            occluded=mask(".....", "..x.."),
-        ),
-        {
-            "pts_within_4_avg": 3 / 6,
-            "delta_avg": 3 / 5,
-            "delta_star": (4 / 6 + 5 / 6 + 6 / 6) / 3,
-            "in_view_accuracy": 1.0,
-            "out_of_view_accuracy": 0.0,
-            "delta_reidentified": 0.0,  # it never took the point to be out of view
-            "occlusion_accuracy": 7 / 8,  # wrong in frame 2 of the first point
-            "median_error": (8 + 0) / 2,  # of 0, 4, 12, 16
-        },
-    ),
+    tracks, shown = [[[100.0 + 8 * t, 100.0], [200.0, 200.0]] for t in range(5)], mask("xx.xx", "xx.xx")
+    labels = {"visible": shown, "labelled": mask("xxxxx", "xx..x"), "located": shown}
+    item = ego_clip(tracks, out_of_view=mask("..x..", "....."), occluded=mask(".....", "..x.."), **labels)
+    check = checker("egopoints", item)
+    check(pts_within_4_avg=3 / 6, delta_avg=3 / 5, delta_star=(4 / 6 + 5 / 6 + 6 / 6) / 3, median_error=8 / 2)
+    check(in_view_accuracy=1.0, out_of_view_accuracy=0.0, delta_reidentified=0.0)  # never placed outside
+    check(occlusion_accuracy=7 / 8)  # wrong in frame 2 of the first point
+
+
+def test_dynamic_replica_scores_as_computed_by_hand(checker):
     # 256 px: a unit is a pixel. One point moves 20 px a frame and is hidden in frame 2, one stands still and
     # is first visible in frame 1: what counts of it are frames 2 and 3.
-    "dynamic_replica": (
-        lambda: clip([[[10.0 + 20 * t, 20.0], [30.0, 40.0]] for t in range(4)], mask("xx.x", ".xxx")),
-        {
-            "delta_visible": 2 / 4,
-            "delta_occluded": 0.0,
-            "delta_all": 2 / 5,
-            "survival_50": (3 + 4) / 8,  # 60 px off in frame 3; 40 px in frame 2, where it is hidden
-        },
-    ),
-}
+    check = checker("dynamic_replica", drift(20, visible=mask("xx.x", ".xxx")))
+    check(delta_visible=2 / 4, delta_occluded=0.0, delta_all=2 / 5)
+    check(survival_50=(3 + 4) / 8)  # 60 px off in frame 3; 40 px in frame 2, where it is hidden
 
 
-@pytest.mark.parametrize("name", BY_HAND)
-def test_long_videos_score_as_computed_by_hand(long_videos, name):
-    item, expected = BY_HAND[name][0](), BY_HAND[name][1]
-    scores = long_videos[name].score(item, long_videos[name].run_method(still, item))
-    assert {key: scores[key] for key in expected} == pytest.approx(expected, abs=1e-15, nan_ok=True)
+@pytest.mark.parametrize(("x", "expected"), [((-1, 600), 2 / 3), ((-1, 100), 2 / 3), ((100, 512), 0)])
+def test_a_point_is_reidentified_only_if_it_was_placed_out_of_view(root_of, x, expected):
+    # It is out of view in frames 1 and 2, where it is placed at x; the border is in view. Then it is
+    # 15 px off at 384 x 512, across and down.
+    item = ego_clip([[[100.0, 100.0]]] * 5, mask(".xx.."), mask("....."), located=mask("x..xx"))
+    tracks = torch.tensor([[100.0, 100], [x[0], 100], [x[1], 100], [115, 100], [100, 120]])
+    found = open_benchmark("egopoints", root_of("egopoints")).score(item, tracked(tracks[:, None]))
+    assert found["delta_reidentified"] == pytest.approx(expected, abs=1e-15)
 
 
-def test_a_point_is_reidentified_only_if_it_was_known_to_be_out_of_view(long_videos):
-    # The only point is out of view in frames 1 and 2. 384 x 512: 512 px across are 512, 512 px down are 384.
-    item = ego_clip([[[100.0, 100.0]]] * 5, located=mask("x..xx"), out_of_view=mask(".xx.."))
-
-    def scored(first, second):
-        """With its position in frames 1 and 2."""
-        answer = truth(item)(item.video, queries_txy(item))
-        answer = replace(answer, tracks=answer.tracks.clone())
-        answer.tracks[1, 0, 0], answer.tracks[2, 0, 0] = first, second
-        answer.tracks[3, 0] += torch.tensor([15.0, 0.0])  # within 16
-        answer.tracks[4, 0] += torch.tensor([0.0, 20.0])  # 15 px
-        return long_videos["egopoints"].score(item, answer)["delta_reidentified"]
-
-    assert scored(-1.0, 600.0) == scored(-1.0, 100.0) == pytest.approx((0 + 1 + 1) / 3, abs=1e-15)
-    assert scored(100.0, 512.0) == 0.0  # the border is in view
-
-
-def test_of_a_long_video_some_frames_are_drawn(long_videos, tmp_path, monkeypatch):
+def test_of_a_long_video_some_frames_are_drawn(root_of, tmp_path, monkeypatch):
     monkeypatch.setattr("retracker.benchmarks.tracking.DRAWN_FRAMES", 6)
-    benchmark = long_videos["pointodyssey"]
-    item = clip(torch.rand(60, 3, 2) * 64, torch.ones(60, 3, dtype=torch.bool), size=64)
-    path = benchmark.picture(item, benchmark.run_method(still, item), tmp_path / "film_0.1")
+    benchmark, item = open_benchmark("pointodyssey", root_of("pointodyssey")), drift(0.5, 60, size=64)
+    path = benchmark.picture(item, tracked(item.tracks), tmp_path / "film_0.1")
     assert path.name == "film_0.1.mp4" and count_frames(path) == 6
-
-
-# Answers
 
 
 @pytest.mark.parametrize(
@@ -346,20 +290,17 @@ def test_of_a_long_video_some_frames_are_drawn(long_videos, tmp_path, monkeypatc
         (lambda a: replace(a, tracks=a.tracks / 0), "not finite"),
     ],
 )
-def test_a_malformed_answer_is_refused(long_videos, malformed, told):
-    item = clip([[[10.0, 20.0], [30.0, 40.0]]] * 4, [[True, True]] * 4)
+def test_a_malformed_answer_is_refused(malformed, told):
     with pytest.raises(ValueError, match=f"toy/0: .*{told}"):
-        long_videos["pointodyssey"].run_method(lambda *asked: malformed(still(*asked)), item)
+        Toy([]).run_method(lambda *asked: malformed(still(*asked)), drift(0.0))
 
 
 def test_strided_queries_are_tracked_in_both_directions():
     def right(video, queries):
         """One pixel a frame to the right, and hidden before."""
-        step = torch.arange(len(video))[:, None] - queries[None, :, 0]
-        tracks = queries[None, :, 1:] + torch.stack([step.clamp(min=0), torch.zeros_like(step)], dim=-1)
-        return Tracked(tracks=tracks, visible=step >= 0, confidence=(step >= 0).float())
+        step = torch.arange(len(video))[:, None] - queries[:, 0]
+        return tracked(queries[:, 1:] + step.clamp(min=0)[..., None] * torch.tensor([1, 0]), step >= 0)
 
-    video = torch.zeros(4, 3, 8, 8, dtype=torch.uint8)
-    answer = both_directions(right)(video, torch.tensor([[2.0, 12.0, 20.0], [0.0, 5.0, 5.0]]))
-    assert answer.visible.all()
-    assert answer.tracks[..., 0].T.tolist() == [[14.0, 13.0, 12.0, 13.0], [5.0, 6.0, 7.0, 8.0]]
+    queries = Queries(xy=torch.tensor([[12.0, 20.0], [5.0, 5.0]]), frame=torch.tensor([2, 0]))
+    answer = Toy([], query_mode="strided").run_method(right, drift(0.0, queries=queries))
+    assert answer.visible.all() and answer.tracks[..., 0].T.tolist() == [[14, 13, 12, 13], [5, 6, 7, 8]]
