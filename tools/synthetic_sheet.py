@@ -3,6 +3,7 @@
 from pathlib import Path
 
 import torch
+from einops import rearrange
 from jaxtyping import UInt8
 from torch import Tensor
 
@@ -10,7 +11,7 @@ from retracker.commands.arguments import OneLineParser
 from retracker.data.synthetic import ClipSettings
 from retracker.data.synthetic.clip import render_one
 from retracker.media.image import write_image
-from retracker.types import VideoSample, stack
+from retracker.types import VideoSample
 
 DOT = 1  # radius, px
 
@@ -27,38 +28,24 @@ def main() -> None:
     parser.add_argument("--points", type=int, default=24)
     parser.add_argument("--plain", action="store_true", help="no dots")
     arguments = parser.parse_args()
-    settings = ClipSettings(
-        difficulty=arguments.difficulty,
-        num_frames=arguments.frames,
-        num_points=arguments.points,
-        height=arguments.size,
-        width=arguments.size,
-    )
-    sample = stack([render_one(arguments.seed + index, settings) for index in range(arguments.clips)])
+    size = arguments.size
+    settings = ClipSettings(arguments.difficulty, arguments.frames, arguments.points, size, size)
     picked = torch.linspace(0, arguments.frames - 1, arguments.columns).round().long()
-    rows = [sheet_row(sample, clip, picked, dots=not arguments.plain) for clip in range(arguments.clips)]
-    write_image(arguments.out, torch.cat(rows, dim=1))
+    clips = [render_one(arguments.seed + index, settings) for index in range(arguments.clips)]
+    videos = [clip.video if arguments.plain else with_dots(clip) for clip in clips]
+    write_image(arguments.out, rearrange(torch.stack(videos)[:, picked], "b t c h w -> c (b h) (t w)"))
 
 
-def sheet_row(sample: VideoSample, clip: int, picked: Tensor, *, dots: bool) -> UInt8[Tensor, "3 H W"]:
-    """Some frames of one clip side by side; a dot per point, filled where visible, dark where hidden."""
-    frames = sample.video[clip, picked].clone()
-    colours = (
-        torch.rand(sample.tracks.shape[2], 3, generator=torch.Generator().manual_seed(0)) * 205 + 50
-    ).byte()
-    if dots:
-        for frame, time in zip(frames, picked.tolist(), strict=True):
-            _draw_dots(frame, sample.tracks[clip, time], sample.visible[clip, time], colours)
-    return torch.cat(list(frames), dim=2)
-
-
-def _draw_dots(frame: UInt8[Tensor, "3 H W"], xy: Tensor, visible: Tensor, colours: Tensor) -> None:
-    height, width = frame.shape[1:]
-    for (x, y), seen, colour in zip(xy.long().tolist(), visible.tolist(), colours, strict=True):
-        if DOT <= x < width - DOT and DOT <= y < height - DOT:
-            patch = frame[:, y - DOT : y + DOT + 1, x - DOT : x + DOT + 1]
-            patch[:] = 0
-            (patch if seen else patch[:, 1:2, 1:2])[:] = colour[:, None, None]
+def with_dots(clip: VideoSample) -> UInt8[Tensor, "T 3 H W"]:
+    """The frames with a dot per point: filled where it is visible, dark where it is hidden."""
+    video, (height, width) = clip.video.clone(), clip.video.shape[-2:]
+    colours = torch.rand(clip.tracks.shape[1], 3, generator=torch.Generator().manual_seed(0)) * 205 + 50
+    for frame, points, flags in zip(video, clip.tracks.long().tolist(), clip.visible, strict=True):
+        for (x, y), visible, colour in zip(points, flags, colours.byte(), strict=True):
+            if DOT <= x < width - DOT and DOT <= y < height - DOT:
+                patch = frame[:, y - DOT : y + DOT + 1, x - DOT : x + DOT + 1].zero_()
+                (patch if visible else patch[:, 1:2, 1:2])[:] = colour[:, None, None]
+    return video
 
 
 if __name__ == "__main__":

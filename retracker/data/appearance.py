@@ -1,7 +1,8 @@
 """Photometric augmentation: colour jitter, blur, noise, compression and random erasing."""
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
+from functools import partial
 from math import inf
 from typing import TypeVar
 
@@ -11,15 +12,17 @@ import torch
 from jaxtyping import Bool, Float, Int, UInt8
 from torch import Tensor
 
-from retracker.data.augment import has_supervision
+from retracker.data.augment import has_supervision, pixel_grid
+from retracker.data.recordings import in_frame
 from retracker.media.image import as_video
 from retracker.types import VideoSample
 
+Frame = UInt8[np.ndarray, "H W 3"]  # RGB
 Number = TypeVar("Number", int, float)
 GREY = np.array([0.299, 0.587, 0.114])  # luma of R, G, B (ITU-R BT.601)
 # RGB -> luma and two axes of colour (NTSC's YIQ), in whose plane a rotation is a change of hue.
 YIQ = np.array([GREY, [0.5959, -0.2746, -0.3213], [0.2115, -0.5227, 0.3112]])
-SHIFT = 32  # px: the grain of one frame is that of another, moved by up to this
+SHIFT = 32  # px: all frames share one field of noise, each shifted by up to this
 MAX_SPEED = 0.1  # of the frame's width and height: what a patch moves at most from frame to frame
 STILL_SHARE = 0.5  # of the patches
 
@@ -54,16 +57,16 @@ class Colour:
         amounts = (apart if rng.random() < self.independent else course.clip(-1, 1)) * self.ranges  # T 5
         colourless = rng.random() < self.grey
         mean = float(sample.video.float().mean())
-        frames = []
-        for planes, (brightness, contrast, saturation, hue, gamma) in zip(
-            sample.video.numpy(), amounts, strict=True
-        ):
+
+        def jitter(t: int, frame: Frame) -> Frame:
+            brightness, contrast, saturation, hue, gamma = amounts[t]
             matrix = colour_matrix(0.0 if colourless else 1 + saturation, hue)
             gain = (1 + brightness) * (1 + contrast)
             offset = -contrast * (1 + brightness) * mean  # contrast keeps the clip's mean
-            frame = cv2.transform(cv2.merge(list(planes)), np.c_[gain * matrix, matrix.sum(1) * offset])
-            frames.append(frame if gamma == 0 else cv2.LUT(frame, gamma_table(np.exp(gamma))))
-        return replace(sample, video=as_video(frames))
+            frame = cv2.transform(frame, np.c_[gain * matrix, matrix.sum(1) * offset])
+            return frame if gamma == 0 else cv2.LUT(frame, gamma_table(np.exp(gamma)))
+
+        return map_frames(sample, jitter)
 
 
 class Blur:
@@ -75,15 +78,9 @@ class Blur:
     def __call__(self, sample: VideoSample, rng: np.random.Generator) -> VideoSample:
         if rng.random() >= self.share:
             return sample
-        first, last = rng.uniform(*self.sigma, 2)
-        frames = sample.video.numpy()
-        blurred = np.empty_like(frames)
-        for sigma, planes, targets in zip(
-            np.linspace(first, last, len(frames)), frames, blurred, strict=True
-        ):
-            for plane, target in zip(planes, targets, strict=True):
-                cv2.GaussianBlur(plane, (0, 0), max(sigma, 0.01), dst=target, borderType=cv2.BORDER_REPLICATE)
-        return replace(sample, video=torch.from_numpy(blurred))
+        sigma = np.linspace(*rng.uniform(*self.sigma, 2), num=len(sample.video)).clip(min=0.01)
+        blur = partial(cv2.GaussianBlur, ksize=(0, 0), borderType=cv2.BORDER_REPLICATE)
+        return map_frames(sample, lambda t, frame: blur(frame, sigmaX=sigma[t]))
 
 
 class Grain:
@@ -95,16 +92,13 @@ class Grain:
     def __call__(self, sample: VideoSample, rng: np.random.Generator) -> VideoSample:
         if rng.random() >= self.share:
             return sample
-        frames = sample.video.numpy()
-        _, _, height, width = frames.shape
-        grain = rng.standard_normal((3, height + SHIFT, width + SHIFT), dtype=np.float32)
-        grain = np.rint(grain * rng.uniform(*self.sigma)).astype(np.int16)
-        grainy = np.empty_like(frames)
-        corners = rng.integers(0, SHIFT, (len(frames), 2))
-        for planes, targets, (top, left) in zip(frames, grainy, corners, strict=True):
-            noise = grain[:, top : top + height, left : left + width]
-            np.clip(planes + noise, 0, 255, out=targets, casting="unsafe")
-        return replace(sample, video=torch.from_numpy(grainy))
+        video = sample.video.numpy().copy()
+        _, _, height, width = video.shape
+        noise = rng.standard_normal((3, height + SHIFT, width + SHIFT), dtype=np.float32)
+        noise = np.rint(noise * rng.uniform(*self.sigma)).astype(np.int16)
+        for frame, (top, left) in zip(video, rng.integers(0, SHIFT, (len(video), 2)), strict=True):
+            frame[:] = (frame + noise[:, top : top + height, left : left + width]).clip(0, 255)
+        return replace(sample, video=torch.from_numpy(video))
 
 
 class Compress:
@@ -116,9 +110,8 @@ class Compress:
     def __call__(self, sample: VideoSample, rng: np.random.Generator) -> VideoSample:
         if rng.random() >= self.share:
             return sample
-        quality = int(rng.integers(self.quality[0], self.quality[1] + 1))
-        frames = [as_jpeg(cv2.merge(list(planes)), quality) for planes in sample.video.numpy()]
-        return replace(sample, video=as_video(frames))
+        quality = int(rng.integers(*self.quality, endpoint=True))
+        return map_frames(sample, lambda _, frame: as_jpeg(frame, quality))
 
 
 class Shrink:
@@ -132,16 +125,23 @@ class Shrink:
         if rng.random() >= self.share:
             return sample
         height, width = sample.video.shape[-2:]
-        scale, quality = rng.uniform(*self.scale), int(rng.integers(self.quality[0], self.quality[1] + 1))
+        scale, quality = rng.uniform(*self.scale), int(rng.integers(*self.quality, endpoint=True))
         small = (max(1, round(width * scale)), max(1, round(height * scale)))
-        frames = []
-        for planes in sample.video.numpy():
-            frame = as_jpeg(cv2.resize(cv2.merge(list(planes)), small, interpolation=cv2.INTER_AREA), quality)
-            frames.append(cv2.resize(frame, (width, height), interpolation=cv2.INTER_LINEAR))
-        return replace(sample, video=as_video(frames))
+
+        def degrade(_: int, frame: Frame) -> Frame:
+            frame = as_jpeg(cv2.resize(frame, small, interpolation=cv2.INTER_AREA), quality)
+            return cv2.resize(frame, (width, height), interpolation=cv2.INTER_LINEAR)
+
+        return map_frames(sample, degrade)
 
 
-def as_jpeg(frame: UInt8[np.ndarray, "H W 3"], quality: int) -> UInt8[np.ndarray, "H W 3"]:
+def map_frames(sample: VideoSample, change: Callable[[int, Frame], Frame]) -> VideoSample:
+    """The clip with each frame replaced by ``change(t, frame)``."""
+    frames = [change(t, cv2.merge(list(planes))) for t, planes in enumerate(sample.video.numpy())]
+    return replace(sample, video=as_video(frames))
+
+
+def as_jpeg(frame: Frame, quality: int) -> Frame:
     """An RGB frame after JPEG compression."""
     _, code = cv2.imencode(".jpg", frame[..., ::-1], [cv2.IMWRITE_JPEG_QUALITY, quality])  # B, G, R
     return np.asarray(cv2.imdecode(code, cv2.IMREAD_COLOR))[..., ::-1]
@@ -150,8 +150,8 @@ def as_jpeg(frame: UInt8[np.ndarray, "H W 3"], quality: int) -> UInt8[np.ndarray
 def colour_matrix(saturation: float, hue: float) -> Float[np.ndarray, "3 3"]:
     """Rotate hue by radians, then scale the distance from grey; luma stays as it is."""
     cos, sin = np.cos(hue), np.sin(hue)
-    turned = np.linalg.inv(YIQ) @ np.array([[1, 0, 0], [0, cos, -sin], [0, sin, cos]]) @ YIQ
-    return saturation * turned + (1 - saturation) * GREY
+    rotated = np.linalg.inv(YIQ) @ np.array([[1, 0, 0], [0, cos, -sin], [0, sin, cos]]) @ YIQ
+    return saturation * rotated + (1 - saturation) * GREY
 
 
 def gamma_table(gamma: float) -> UInt8[np.ndarray, "256"]:
@@ -175,20 +175,18 @@ class Patch:
 
     picture: UInt8[Tensor, "3 h w"]
     corner: Int[Tensor, "T 2"]  # its upper-left one, px; it may lie outside the frame
-    there: Bool[Tensor, " T"]  # in which frames it is
+    present: Bool[Tensor, " T"]
 
     def covers(self, xy: Float[Tensor, "T N 2"]) -> Bool[Tensor, "T N"]:
         """Which points, raster px of each frame, lie under it."""
-        _, height, width = self.picture.shape
-        within = xy - self.corner[:, None]
-        return self.there[:, None] & ((within >= 0) & (within < within.new_tensor([width, height]))).all(-1)
+        return self.present[:, None] & in_frame(xy - self.corner[:, None], self.picture[None])
 
 
 class Erase:
-    """Cover, with probability ``share``, up to ``most`` places, each ``side`` (lowest, highest share of the
-    frame's width and height) large and there for up to ``lasting`` frames, still or moving.
+    """With probability ``share``, paste up to ``most`` static or moving occluders, each for up to ``lasting``
+    frames. ``side``: their lowest and highest share of the frame's width and height.
 
-    They show noise, one colour or a piece of another place. Frame 0 stays whole, as most points are queried
+    They show noise, one colour or a crop of the frame. Frame 0 stays whole, as most points are queried
     in it. A clip that would lose its last point stays as it is.
     """
 
@@ -226,7 +224,7 @@ class Erase:
         return Patch(
             picture=picture,
             corner=torch.from_numpy(np.rint(centre - size / 2).astype(int)),
-            there=torch.from_numpy((age >= 0) & (age < rng.integers(1, self.lasting + 1))),
+            present=torch.from_numpy((age >= 0) & (age < rng.integers(1, self.lasting + 1))),
         )
 
 
@@ -235,7 +233,7 @@ def covered(sample: VideoSample, patches: Sequence[Patch]) -> VideoSample:
     video = sample.video.clone()
     for patch in patches:
         _, height, width = patch.picture.shape
-        for t in patch.there.nonzero()[:, 0].tolist():
+        for t in patch.present.nonzero()[:, 0].tolist():
             left, top = patch.corner[t].tolist()
             part = patch.picture[:, max(0, -top) :, max(0, -left) :]
             target = video[t, :, max(0, top) : max(0, top + height), max(0, left) : max(0, left + width)]
@@ -244,8 +242,7 @@ def covered(sample: VideoSample, patches: Sequence[Patch]) -> VideoSample:
     flow = sample.flow
     if flow is not None:
         _, height, width = flow.valid.shape
-        y, x = torch.meshgrid(torch.arange(height), torch.arange(width), indexing="ij")
-        there = (torch.stack([x, y], dim=-1) + 0.5 + flow.displacement).flatten(1, 2)  # T P 2
-        below = torch.stack([patch.covers(there) for patch in patches]).any(0).unflatten(1, (height, width))
+        targets = pixel_grid(height, width) + flow.displacement.flatten(1, 2)  # T P 2
+        below = torch.stack([patch.covers(targets) for patch in patches]).any(0).unflatten(1, (height, width))
         flow = replace(flow, valid=flow.valid & ~below, absent=flow.absent | (flow.valid & below))
     return replace(sample, video=video, visible=sample.visible & ~hidden, flow=flow)

@@ -14,15 +14,15 @@ from jaxtyping import Bool, Float, Int, UInt8
 from torch import Tensor
 
 from retracker.data.recordings import FARTHEST, NoUsablePoints, earliest, in_frame, positions
-from retracker.geometry.coords import flip_horizontally
+from retracker.geometry.coords import cell_centres
 from retracker.geometry.homography import affine, for_indices, jacobian, transform, turned
-from retracker.types import DenseFlow, Queries, VideoSample
+from retracker.types import DenseFlow, Grid, Queries, VideoSample
 
 Transform = Callable[[VideoSample, np.random.Generator], VideoSample]
 MARGIN = 2  # cells around what a view shows, for interpolation
-LARGEST_CELL = 64  # px averaged into one; a view that shrinks more is all but a dot
+LARGEST_CELL = 64  # px averaged into one; bounds the work for degenerate views
 SAME_SURFACE = 1.0  # px: flow that differs by more between neighbours may cross the edge of an object
-FAST = 0.05  # of a frame's longer side: a point seen farther from its start counts as moving
+FAST = 0.05  # of a frame's longer side: a point visible farther from its start counts as moving
 
 
 class Augment:
@@ -54,9 +54,21 @@ class Flip:
         self.horizontal, self.vertical = horizontal, vertical
 
     def __call__(self, sample: VideoSample, rng: np.random.Generator) -> VideoSample:
-        across, down = rng.random(2) < (self.horizontal, self.vertical)
-        sample = mirror(sample) if across else sample
-        return transpose(mirror(transpose(sample))) if down else sample
+        for axis in np.flatnonzero(rng.random(2) < (self.horizontal, self.vertical)).tolist():
+            sample = mirror(sample, axis)
+        return sample
+
+
+def mirror(sample: VideoSample, axis: int) -> VideoSample:
+    """Mirror x (axis 0) or y (1). A point at 0 becomes hidden: the opposite border is outside the frame."""
+    flow, dim, tracks = sample.flow, -1 - axis, sample.tracks.clone()
+    if flow is not None:
+        displacement = flow.displacement.flip(dim - 1)
+        displacement[..., axis] *= -1
+        flow = DenseFlow(displacement=displacement, valid=flow.valid.flip(dim), absent=flow.absent.flip(dim))
+    tracks[..., axis] = sample.video.shape[dim] - tracks[..., axis]
+    visible = sample.visible & in_frame(tracks, sample.video)
+    return replace(sample, video=sample.video.flip(dim), tracks=tracks, visible=visible, flow=flow)
 
 
 class Reverse:
@@ -73,26 +85,6 @@ class Reverse:
         queries = replace(sample.queries, frame=torch.zeros_like(sample.queries.frame))
         backwards = replace(sample.map(lambda value: value.flip(0)), queries=queries)
         return backwards if has_supervision(backwards).any() else sample
-
-
-def mirror(sample: VideoSample) -> VideoSample:
-    """The clip seen in a mirror. A point on the left border is hidden then: the right one is outside."""
-    flow = sample.flow
-    if flow is not None:
-        change = flow.displacement.flip(-2) * flow.displacement.new_tensor([-1.0, 1.0])
-        flow = DenseFlow(displacement=change, valid=flow.valid.flip(-1), absent=flow.absent.flip(-1))
-    tracks = flip_horizontally(sample.tracks, sample.video.shape[-1])
-    visible = sample.visible & in_frame(tracks, sample.video)
-    return replace(sample, video=sample.video.flip(-1), tracks=tracks, visible=visible, flow=flow)
-
-
-def transpose(sample: VideoSample) -> VideoSample:
-    """The clip with x and y exchanged."""
-    flow = sample.flow
-    if flow is not None:
-        change = flow.displacement.transpose(-3, -2).flip(-1)
-        flow = DenseFlow(displacement=change, valid=flow.valid.mT, absent=flow.absent.mT)
-    return replace(sample, video=sample.video.mT.contiguous(), tracks=sample.tracks.flip(-1), flow=flow)
 
 
 class Crop:
@@ -136,7 +128,7 @@ class Crop:
             centre = start[3:] + 2 * half * self.pan * rng.uniform(-1, 1, 2)
             end = np.array([zoom, *start[1:3], *np.clip(centre, frame / 2 - room, frame / 2 + room)])
         views = start + np.linspace(0, 1, num_frames)[:, None] * (end - start)  # T 5
-        middle = np.array([self.size[1], self.size[0]]) / 2
+        middle = np.array(self.size[::-1]) / 2
         scale = torch.from_numpy(middle / self._half_size(views[:, 0], views[:, 1], frame))
         angle, centres = torch.from_numpy(views[:, 2]), torch.from_numpy(views[:, 3:])
         return warp_clip(sample, affine(turned(angle, scale), centres, torch.from_numpy(middle)), self.size)
@@ -152,7 +144,7 @@ class Crop:
         self, zoom: np.ndarray | float, stretch: np.ndarray | float, frame: Int[np.ndarray, "2"]
     ) -> Float[np.ndarray, "*T 2"]:
         """Half the width and height of a view, in old pixels."""
-        size = np.array([self.size[1], self.size[0]])
+        size = np.array(self.size[::-1])
         fitting = size * (frame / size).min()  # the largest view without stretch
         shorter = np.stack([np.maximum(stretch, 0), np.maximum(-stretch, 0)], axis=-1)
         return fitting / 2 * np.exp(-np.asarray(zoom)[..., None] - shorter)
@@ -206,7 +198,7 @@ def warp_frames(
     corners, ahead = transform(torch.linalg.inv(matrices), corners)  # T 4 2, in old pixels
     # How many old pixels, along x and along y, a new one covers at the middle of each view.
     step = jacobian(matrices, corners.mean(1)[:, None])[:, 0].norm(dim=-2)  # T 2
-    if len(matrices) > 2:  # one for all frames: a sharpness that switches in mid-clip would be seen
+    if len(matrices) > 2:  # one for all frames: sharpness must not change in mid-clip
         step = step.log().mean(0).exp().expand_as(step)
     cell = (1 / step).round().clamp(1, LARGEST_CELL).long()
     # The part of each old frame that is needed; all of it if a corner lies behind the horizon.
@@ -219,12 +211,12 @@ def warp_frames(
     for t in (low < high).all(-1).nonzero()[:, 0].tolist():
         (left, top), (right, bottom), (across, down) = (x[t].tolist() for x in (low, high, cell))
         for plane, target in zip(old[t], new[t], strict=True):
-            part = averaged(plane[top:bottom, left:right], across, down)
+            part = average_pool(plane[top:bottom, left:right], across, down)
             cv2.warpPerspective(part, index_maps[t], (width, height), dst=target, flags=cv2.INTER_LINEAR)
     return torch.from_numpy(new)
 
 
-def averaged(plane: UInt8[np.ndarray, "H W *C"], across: int, down: int) -> UInt8[np.ndarray, "h w *C"]:
+def average_pool(plane: UInt8[np.ndarray, "H W *C"], across: int, down: int) -> UInt8[np.ndarray, "h w *C"]:
     """The mean of each cell of pixels; the last row and column are repeated to fill theirs."""
     if across == down == 1:
         return plane
@@ -237,8 +229,7 @@ def averaged(plane: UInt8[np.ndarray, "H W *C"], across: int, down: int) -> UInt
 def warp_flow(flow: DenseFlow, matrices: Float[Tensor, "T 3 3"], size: tuple[int, int]) -> DenseFlow:
     """Dense flow between the new frames; unknown for what was not in the old frame 0. What leaves the new
     frames is known to be absent there."""
-    y, x = torch.meshgrid(torch.arange(size[0]), torch.arange(size[1]), indexing="ij")
-    centres = torch.stack([x, y], dim=-1).reshape(-1, 2) + 0.5  # P 2
+    centres = pixel_grid(*size)
     start, ahead = transform(torch.linalg.inv(matrices[0]), centres)
     old_limit, limit = torch.tensor([flow.valid.shape[2], flow.valid.shape[1]]), torch.tensor(size[::-1])
     was_inside = ahead & ((start >= 0) & (start < old_limit)).all(-1)
@@ -246,10 +237,10 @@ def warp_flow(flow: DenseFlow, matrices: Float[Tensor, "T 3 3"], size: tuple[int
     frames = []
     for t, matrix in enumerate(matrices):
         change, known = interpolate_flow(flow.displacement[t], flow.valid[t], start)
-        there, in_front = transform(matrix, start + change)
+        end, in_front = transform(matrix, start + change)
         known = known & ahead
-        valid = known & ((there >= 0) & (there < limit)).all(-1) & in_front
-        displacement = torch.where(valid[:, None], there - centres, 0.0).float()
+        valid = known & ((end >= 0) & (end < limit)).all(-1) & in_front
+        displacement = torch.where(valid[:, None], end - centres, 0.0).float()
         frames.append((displacement, valid, (known & ~valid) | was_absent[t]))
     displacement, valid, absent = (torch.stack(part).unflatten(1, size) for part in zip(*frames, strict=True))
     return DenseFlow(displacement=displacement, valid=valid, absent=absent)
@@ -272,6 +263,11 @@ def interpolate_flow(
     mixed = (weight[..., None] * four).sum(0)
     inside = ((xy >= 0) & (xy < limit)).all(-1)
     return torch.where(smooth[:, None], mixed, nearest), inside & valid.flatten()[own]
+
+
+def pixel_grid(height: int, width: int) -> Float[Tensor, "P 2"]:
+    """The centres of a frame's pixels, row by row."""
+    return cell_centres(Grid(rows=height, columns=width, stride=1.0, offset=0.5), torch.device("cpu"))
 
 
 def pixel_index(xy: Float[Tensor, "*B 2"], limit: Int[Tensor, "2"]) -> Int[Tensor, "*B"]:
@@ -340,8 +336,8 @@ class ChoosePoints:
         early = possible & (frame <= self.last_birth * (num_frames - 1))
         drawn = torch.where(early, torch.from_numpy(rng.random((num_frames, num_points))), -1.0).argmax(0)
         chosen = torch.where(early.any(0), drawn, earliest(possible))
-        at_once = torch.from_numpy(rng.random(num_points) < self.first_frame)
-        return torch.where(possible[0] & at_once, 0, chosen)
+        in_first = torch.from_numpy(rng.random(num_points) < self.first_frame)
+        return torch.where(possible[0] & in_first, 0, chosen)
 
 
 def select_points(sample: VideoSample, points: Int[Tensor, " M"]) -> VideoSample:
@@ -350,11 +346,9 @@ def select_points(sample: VideoSample, points: Int[Tensor, " M"]) -> VideoSample
 
 
 def map_points(sample: VideoSample, change: Callable[[Tensor, int], Tensor]) -> VideoSample:
-    """The clip with ``change`` of each tensor that has an axis of points, and of that axis."""
-    labels: dict[str, Any] = {
-        name: change(getattr(sample, name), 1) for name in ("tracks", "visible", "labelled", "located")
-    }
+    """Apply ``change(tensor, axis)`` to each tensor of a clip that has an axis of points."""
+    names = ("tracks", "visible", "labelled", "located")
+    labels: dict[str, Any] = {name: change(getattr(sample, name), 1) for name in names}
+    queries = sample.queries.map(lambda values: change(values, 0))
     noise = None if sample.noise is None else sample.noise.map(lambda values: change(values, 1))
-    return replace(
-        sample, queries=sample.queries.map(lambda values: change(values, 0)), noise=noise, **labels
-    )
+    return replace(sample, queries=queries, noise=noise, **labels)

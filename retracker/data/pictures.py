@@ -1,7 +1,7 @@
 """Clips from single pictures, each warped along a smooth random path: labels are exact without depth."""
 
 from abc import ABC, abstractmethod
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path, PurePosixPath
 
@@ -12,17 +12,18 @@ from jaxtyping import Bool, Float, Int, UInt8
 from torch import Tensor
 from torch.utils.data import Dataset
 
-from retracker.data.augment import Transform, averaged
+from retracker.data.augment import Transform, average_pool, pixel_grid
 from retracker.data.cache import DiskCache
 from retracker.data.datasets.frames import VIDEOS
 from retracker.data.recordings import labelled_clip
 from retracker.data.storage import Storage
 from retracker.data.synthetic.textures import HELD_OUT, TEXTURES, photograph
 from retracker.geometry.homography import PlaneWarp, affine, thin_plate_moves, thin_plate_spline, turned
-from retracker.media.image import read_frame
+from retracker.media.image import as_video, read_frame
 from retracker.media.video import count_frames, read_frames
 from retracker.types import DenseFlow, VideoSample
 
+Frames = slice | Int[Tensor, " F"]
 CONTROLS = 4  # points of the spline along each side of the frame
 REACH = 0.5  # of the frame's side: positions are solved for up to here beyond it
 SLOPE_GRID = 33  # points per side at which the spline's gradient is checked
@@ -31,18 +32,19 @@ CANDIDATES = 4  # times as many points are drawn, since the picture does not fil
 OUTSIDE = -1e4  # px: where nothing of the picture is
 IMAGES = (".png", ".jpg", ".jpeg", ".webp", ".bmp", ".tif", ".tiff", ".ppm", ".pgm")
 MAX_FRAME = 200  # frames into a video: all before the one that is used must be decoded
-WARPS = 2  # these clips have random numbers of their own, not the stream's of the same position
+WARPS = 2  # part of the seed: keeps these random numbers apart from the stream's
 
 
 class PictureSet(ABC):
     """Numbered pictures. Reading one raises OSError or ValueError, naming the file, if it is broken."""
 
-    @abstractmethod
-    def __len__(self) -> int: ...
+    names: Sequence[str]
 
-    @abstractmethod
+    def __len__(self) -> int:
+        return len(self.names)
+
     def name(self, index: int) -> str:
-        """Enough to find the picture again."""
+        return self.names[index]
 
     @abstractmethod
     def read(self, index: int) -> UInt8[np.ndarray, "H W 3"]:
@@ -53,17 +55,11 @@ class Photographs(PictureSet):
     """The photographs of scikit-image: those ``held_out`` for matching benchmarks, or the others."""
 
     def __init__(self, *, held_out: bool) -> None:
-        self.names = HELD_OUT if held_out else TEXTURES
-
-    def __len__(self) -> int:
-        return len(self.names)
-
-    def name(self, index: int) -> str:
-        return f"scikit-image/{self.names[index]}"
+        self.names = [f"scikit-image/{file}" for file in (HELD_OUT if held_out else TEXTURES)]
 
     def read(self, index: int) -> UInt8[np.ndarray, "H W 3"]:
-        shades = photograph(self.names[index]).permute(1, 2, 0).numpy()
-        return np.rint(shades * 255).astype(np.uint8)
+        picture = photograph(PurePosixPath(self.names[index]).name).permute(1, 2, 0).numpy()
+        return np.rint(picture * 255).astype(np.uint8)
 
 
 class PictureFolder(PictureSet):
@@ -71,18 +67,12 @@ class PictureFolder(PictureSet):
 
     def __init__(self, root: str, cache: DiskCache | None = None) -> None:
         self.storage = Storage(root, cache)
-        self.files = [file for file in find_files(self.storage) if file.lower().endswith(IMAGES)]
-        if not self.files:
+        self.names = [file for file in find_files(self.storage) if file.lower().endswith(IMAGES)]
+        if not self.names:
             raise ValueError(f"{root}: has no image ({' '.join(IMAGES)})")
 
-    def __len__(self) -> int:
-        return len(self.files)
-
-    def name(self, index: int) -> str:
-        return self.files[index]
-
     def read(self, index: int) -> UInt8[np.ndarray, "H W 3"]:
-        return self.storage.array(self.files[index], read_frame, "rgb")
+        return self.storage.array(self.names[index], read_frame, "rgb")
 
 
 def find_files(storage: Storage, folder: str = "") -> Iterator[str]:
@@ -116,6 +106,7 @@ class Warping:
             )
 
 
+@dataclass(eq=False)
 class WarpedImages(Dataset[VideoSample]):
     """``length`` clips of square frames, the n-th a pure function of the seed, n and the files' names.
 
@@ -126,31 +117,29 @@ class WarpedImages(Dataset[VideoSample]):
     OSError or ValueError, naming the file, and NoUsablePoints where no point is ever visible.
     """
 
-    def __init__(  # noqa: PLR0913  a yaml's keys, one for one
-        self,
-        root: str,
-        length: int,
-        num_frames: int,
-        num_points: int,
-        size: int,
-        seed: int,
-        warping: Warping,
-        looks: Transform,
-        *,
-        dense_flow: bool,
-        cache: DiskCache | None = None,
-    ) -> None:
-        if length < 1 or num_frames < 2 or num_points < 1 or size < 1:
+    root: str
+    length: int
+    num_frames: int
+    num_points: int
+    size: int
+    seed: int
+    warping: Warping
+    looks: Transform
+    dense_flow: bool
+    cache: DiskCache | None = None
+
+    def __post_init__(self) -> None:
+        if min(self.length, self.num_frames - 1, self.num_points, self.size) < 1:
             raise ValueError(
                 "warped images need a length, num_points and size of at least 1 and 2 frames, "
-                f"got {length}, {num_points}, {size} and {num_frames}"
+                f"got {self.length}, {self.num_points}, {self.size} and {self.num_frames}"
             )
-        self.storage = Storage(root, cache)
+        self.storage = Storage(self.root, self.cache)
         self.files = list(find_files(self.storage))
         if not self.files:
-            raise ValueError(f"{root}: has no image ({' '.join(IMAGES)}) and no video ({' '.join(VIDEOS)})")
-        self.length, self.num_frames, self.num_points, self.size = length, num_frames, num_points, size
-        self.seed, self.warping, self.looks, self.dense_flow = seed, warping, looks, dense_flow
+            raise ValueError(
+                f"{self.root}: has no image ({' '.join(IMAGES)}) and no video ({' '.join(VIDEOS)})"
+            )
 
     def __len__(self) -> int:
         return self.length
@@ -169,37 +158,90 @@ class WarpedImages(Dataset[VideoSample]):
                 return read_frames(file, [frame])[0].permute(1, 2, 0).contiguous().numpy()
 
             picture = self.storage.array(path, decode, f"rgb of frame {frame}")
-        size = (picture.shape[0], picture.shape[1])
-        warp = sample_warp(size, self.num_frames, self.warping, rng)
-        tracks, located = sample_tracks(warp, size, self.num_points, rng)
-        video, name = render_warp(picture, warp, self.size), f"warped_images/{path}#{index}"
+        warped = sample_warp(picture, self.num_frames, self.warping, rng)
+        tracks, located = warped.sample_tracks(self.num_points, rng)
+        video, name = warped.render(self.size), f"warped_images/{path}#{index}"
         sample = labelled_clip(video, tracks * self.size, located, located=located, name=name)
-        flow = flow_of_warp(warp, size, self.size) if self.dense_flow else None
-        return self.looks(replace(sample, flow=flow), rng)
+        return self.looks(replace(sample, flow=warped.flow(self.size) if self.dense_flow else None), rng)
 
 
-# A frame is square and has its own coordinates from here on: (0, 0) to (1, 1). Those of the picture are
-# raster pixels.
+@dataclass(frozen=True)
+class WarpedPicture:
+    """A picture as T square frames show it. Positions run from 0 to 1 in a frame, in px in the picture."""
+
+    picture: UInt8[np.ndarray, "H W 3"]
+    warp: PlaneWarp  # from each frame to the picture
+
+    def to_picture(
+        self, frames: Frames, xy: Float[Tensor, "*#F N 2"]
+    ) -> tuple[Float[Tensor, "F N 2"], Bool[Tensor, "F N"]]:
+        """Where points of some frames lie in the picture, and whether they do."""
+        source, ahead = self._select(frames).source(xy)
+        return source, ahead & ((source >= 0) & (source < source.new_tensor(self.picture.shape[1::-1]))).all(
+            -1
+        )
+
+    def to_frames(
+        self, frames: Frames, source: Float[Tensor, "*#F N 2"]
+    ) -> tuple[Float[Tensor, "F N 2"], Bool[Tensor, "F N"]]:
+        """Where points of the picture lie in some frames, and whether that is known: not far outside."""
+        xy, found = self._select(frames).find(source)
+        return xy, found & ((xy > -REACH) & (xy < 1 + REACH)).all(-1)
+
+    def sample_tracks(
+        self, num_points: int, rng: np.random.Generator
+    ) -> tuple[Float[Tensor, "T N 2"], Bool[Tensor, "T N"]]:
+        """Tracks of random points of random frames, and where their positions are known."""
+        num = CANDIDATES * num_points
+        frames = torch.from_numpy(rng.integers(len(self.warp.homography), size=num))
+        source, inside = self.to_picture(frames, torch.from_numpy(rng.uniform(0, 1, (num, 1, 2))))
+        return self.to_frames(slice(None), source[inside][:num_points])
+
+    def render(self, size: int) -> UInt8[Tensor, "T 3 size size"]:
+        """The frames, each resampled once; beyond the picture they are black."""
+        # Single precision is enough here (1e-3 px), and twice as fast.
+        source, ahead = self.warp.map(Tensor.float).source((pixel_grid(size, size).double() / size).float())
+        cell = max(1, round(float(source[0].diff(dim=0)[: size - 1].norm(dim=-1).median())))
+        smaller = average_pool(self.picture, cell, cell)
+        maps = torch.where(ahead[..., None], source / cell - 0.5, OUTSIDE).reshape(-1, size, size, 2).numpy()
+        return as_video([cv2.remap(smaller, positions, None, cv2.INTER_LINEAR) for positions in maps])
+
+    def flow(self, size: int) -> DenseFlow:
+        """The flow of every pixel of frame 0 that shows the picture; one that leaves a frame is absent."""
+        start = pixel_grid(size, size).double() / size
+        source, in_picture = self.to_picture(slice(0, 1), start)
+        xy, found = self.to_frames(slice(1, None), source)
+        xy, known = torch.cat([start[None], xy]), torch.cat([in_picture, found & in_picture])  # T P
+        valid = known & ((xy >= 0) & (xy < 1)).all(-1)
+        displacement = (torch.where(valid[..., None], xy - start, 0.0) * size).float()
+        return DenseFlow(
+            displacement=displacement.reshape(-1, size, size, 2),
+            valid=valid.reshape(-1, size, size),
+            absent=(known & ~valid).reshape(-1, size, size),
+        )
+
+    def _select(self, frames: Frames) -> PlaneWarp:
+        return replace(self.warp, spline=self.warp.spline[frames], homography=self.warp.homography[frames])
 
 
 def sample_warp(
-    picture: tuple[int, int], num_frames: int, warping: Warping, rng: np.random.Generator
-) -> PlaneWarp:
-    """A random warp from each frame of a clip to an image of (height, width)."""
-    size = torch.tensor([picture[1], picture[0]], dtype=torch.float64)
+    picture: UInt8[np.ndarray, "H W 3"], num_frames: int, warping: Warping, rng: np.random.Generator
+) -> WarpedPicture:
+    """A picture under a random homography and thin-plate spline in each frame."""
+    size = torch.tensor(picture.shape[1::-1], dtype=torch.float64)
     side = size.min() / warping.zoom ** rng.uniform(0, 1)  # what a frame shows when nothing is warped
     centre = size / 2 + (size - side) / 2 * torch.from_numpy(rng.uniform(-1, 1, 2))
     steps = torch.linspace(0, 1, CONTROLS, dtype=torch.float64)
     centres = torch.cartesian_prod(steps, steps)
     bends = path(num_frames, 2 * len(centres), rng).unflatten(1, (-1, 2)) * warping.bend
     spline = thin_plate_spline(centres, bends)
-    # Weaker where its gradient could reach 1: then two positions might show the same.
+    # Weaker where its gradient could reach 1, at which the picture would fold over.
     steps = torch.linspace(-REACH, 1 + REACH, SLOPE_GRID, dtype=torch.float64)
     _, slope = thin_plate_moves(torch.cartesian_prod(steps, steps), centres, spline)  # T P 2 2
     spline = spline * (MAX_SLOPE / slope.flatten(2).norm(dim=-1).max()).clamp(max=1)
     placed = affine(torch.eye(2, dtype=torch.float64) * side, torch.zeros(2, dtype=torch.float64), centre)
     homography = placed @ homographies(path(num_frames, 7, rng), warping)
-    return PlaneWarp(centres=centres, spline=spline, homography=homography)
+    return WarpedPicture(picture, PlaneWarp(centres=centres, spline=spline, homography=homography))
 
 
 def path(num_frames: int, num: int, rng: np.random.Generator) -> Float[Tensor, "T num"]:
@@ -222,69 +264,3 @@ def homographies(amounts: Float[Tensor, "T 7"], warping: Warping) -> Float[Tenso
     tilted = torch.eye(3, dtype=torch.float64).repeat(len(amounts), 1, 1)
     tilted[:, 2, :2] = amounts[:, 5:] * warping.tilt
     return affine(linear, torch.zeros_like(half), amounts[:, 3:5] * warping.shift) @ tilted @ middle
-
-
-def sample_tracks(
-    warp: PlaneWarp, picture: tuple[int, int], num_points: int, rng: np.random.Generator
-) -> tuple[Float[Tensor, "T N 2"], Bool[Tensor, "T N"]]:
-    """Tracks of random points of random frames, and where their positions are known."""
-    num = CANDIDATES * num_points
-    frame = torch.from_numpy(rng.integers(len(warp.homography), size=num))
-    position = torch.from_numpy(rng.uniform(0, 1, (num, 1, 2)))
-    source, shown = select_frames(warp, frame).source(position)
-    kept = (shown & in_picture(source, picture))[:, 0].nonzero()[:num_points, 0]
-    return locate(warp, source[kept, 0])
-
-
-def locate(
-    warp: PlaneWarp, source: Float[Tensor, "*#T N 2"]
-) -> tuple[Float[Tensor, "*T N 2"], Bool[Tensor, "*T N"]]:
-    """Positions of image points in each frame, and whether they are known: not far outside the frame."""
-    there, found = warp.find(source)
-    return there, found & ((there > -REACH) & (there < 1 + REACH)).all(-1)
-
-
-def render_warp(
-    picture: UInt8[np.ndarray, "H W 3"], warp: PlaneWarp, size: int
-) -> UInt8[Tensor, "T 3 size size"]:
-    """The frames, each resampled once; beyond the picture they are black."""
-    # Single precision is enough here (1e-3 px), and twice as fast.
-    source, ahead = warp.map(Tensor.float).source(centres_of_pixels(size).float())  # T P 2
-    cell = max(1, round(float(source[0].diff(dim=0)[: size - 1].norm(dim=-1).median())))
-    smaller = averaged(picture, cell, cell)
-    maps = torch.where(ahead[..., None], source / cell - 0.5, OUTSIDE).reshape(-1, size, size, 2).numpy()
-    frames = [cv2.remap(smaller, positions, None, cv2.INTER_LINEAR) for positions in maps]
-    return torch.from_numpy(np.stack(frames)).permute(0, 3, 1, 2).contiguous()
-
-
-def flow_of_warp(warp: PlaneWarp, picture: tuple[int, int], size: int) -> DenseFlow:
-    """Where every pixel of frame 0 that shows the picture goes; one found beyond a frame is absent there."""
-    positions = centres_of_pixels(size)
-    source, ahead = select_frames(warp, slice(0, 1)).source(positions)
-    there, found = locate(select_frames(warp, slice(1, None)), source)
-    there = torch.cat([positions[None], there])
-    known = torch.cat([torch.ones_like(ahead), found]) & ahead & in_picture(source, picture)
-    shown = ((there >= 0) & (there < 1)).all(-1)
-    valid = known & shown
-    change = torch.where(valid[..., None], there - positions, 0.0) * size
-    return DenseFlow(
-        displacement=change.reshape(-1, size, size, 2).float(),
-        valid=valid.reshape(-1, size, size),
-        absent=(known & ~shown).reshape(-1, size, size),
-    )
-
-
-def select_frames(warp: PlaneWarp, chosen: slice | Int[Tensor, " M"]) -> PlaneWarp:
-    """The warp of some frames."""
-    return replace(warp, spline=warp.spline[chosen], homography=warp.homography[chosen])
-
-
-def centres_of_pixels(size: int) -> Float[Tensor, "P 2"]:
-    """The centres of a frame's pixels, row by row, in its own coordinates."""
-    steps = (torch.arange(size, dtype=torch.float64) + 0.5) / size
-    return torch.cartesian_prod(steps, steps).flip(-1)
-
-
-def in_picture(source: Float[Tensor, "*B 2"], picture: tuple[int, int]) -> Bool[Tensor, "*B"]:
-    """Whether positions lie in a picture of (height, width)."""
-    return ((source >= 0) & (source < source.new_tensor([picture[1], picture[0]]))).all(-1)

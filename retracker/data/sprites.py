@@ -24,7 +24,7 @@ from retracker.media.video import count_frames, read_frames
 from retracker.types import Queries, VideoSample
 
 Picture = UInt8[np.ndarray, "_ _ 3"]
-SPRITES = 4  # these clips have random numbers of their own, not the stream's of the same position
+SPRITES = 4  # part of the seed: keeps these random numbers apart from the stream's
 STILLS, FURTHEST = 5, 200  # frames of each video that serve as pictures, from among its first ones
 SHORT_SIDE = 400  # px: larger pictures are shrunk
 KEPT_FILES = 128  # decoded, in each worker
@@ -37,7 +37,7 @@ FIGURE_SHARE, FIRST_FRAME_SHARE = 0.65, 0.8  # of the queries
 class Sprite:
     """One layer in all T frames. Its own coordinates (u, v) run from -1 to 1 across its mask."""
 
-    texture: Picture  # goes on beyond its border as in a mirror
+    texture: Picture  # mirrored beyond its border
     texels: Float[np.ndarray, "2"]  # per unit of u and v
     mask: Float[np.ndarray, "K K"] | None  # None: the background, which has no outline
     pose: Float[np.ndarray, "T 2 3"]  # affine, to px of the frame
@@ -61,12 +61,12 @@ class Sprite:
         return np.stack([u, v, np.ones_like(u)], axis=-1) @ self.pose[t].T
 
     def unroll(self, t: int, u: np.ndarray) -> np.ndarray:
-        """From u to the way around the cylinder, which is the same for a point in all frames."""
+        """From u to the arc length around the cylinder, which is the same for a point in all frames."""
         return np.arcsin((u * self.roundness).clip(-1, 1)) / self.roundness + float(self.spin[t])
 
-    def roll(self, t: int, way: np.ndarray) -> np.ndarray:
+    def roll(self, t: int, arc: np.ndarray) -> np.ndarray:
         """The inverse of ``unroll``; what has turned away stays just beyond the outline."""
-        return np.sin(((way - self.spin[t]) * self.roundness).clip(-np.pi / 2, np.pi / 2)) / self.roundness
+        return np.sin(((arc - self.spin[t]) * self.roundness).clip(-np.pi / 2, np.pi / 2)) / self.roundness
 
     def opacity(self, u: np.ndarray, v: np.ndarray) -> np.ndarray:
         return np.ones_like(u) if self.mask is None else _read(self.mask, u, v, cv2.BORDER_CONSTANT)
@@ -155,10 +155,10 @@ def sample_sprites(
     for _ in range(rng.integers(2, 5)):
         followed = rng.random() < 0.6  # by the camera
         centre = rng.uniform(-0.35, 0.35, 2) * size + _wander(time, 3.0, rng, 2) + (not followed) * pan
-        source, liveliness = picture(), rng.uniform(0.3, 1.3)
-        for linear, place in _skeleton(time, centre, liveliness, rng):
+        source, activity = picture(), rng.uniform(0.3, 1.3)
+        for linear, place in _skeleton(time, centre, activity, rng):
             texture = _texture(source if rng.random() < 0.7 else picture(), 112, rng)
-            part = _sprite(texture, _blob(rng), filmed(linear, place), time, liveliness, rng)
+            part = _sprite(texture, _blob(rng), filmed(linear, place), time, activity, rng)
             sprites.append(replace(part, figure=True))
     for _ in range(rng.choice(3, p=(0.55, 0.3, 0.15))):
         centre = rng.uniform(-0.5, 0.5, 2) * size + pan * rng.uniform(1.3, 2.2) + _wander(time, 2.0, rng, 2)
@@ -168,12 +168,12 @@ def sample_sprites(
 
 
 def _skeleton(
-    time: np.ndarray, centre: np.ndarray, liveliness: float, rng: Generator
+    time: np.ndarray, centre: np.ndarray, activity: float, rng: Generator
 ) -> list[tuple[np.ndarray, np.ndarray]]:
     """Linear maps (T 2 2) and centres (T 2) of a body and its limbs of two bones each, in random order."""
     radius = _log_uniform(rng, 16, 75)
     growth = np.exp(_wander(time, 0.015, rng).clip(-0.7, 0.7))[:, None, None]
-    body = _deformation(time, liveliness, rng) * growth * radius
+    body = _deformation(time, activity, rng) * growth * radius
     extent = np.array([rng.uniform(0.5, 1.0), 1.0])
     parts = [(body * extent, centre)]
     for _ in range(rng.integers(4)):
@@ -181,8 +181,8 @@ def _skeleton(
         joint = centre + body @ (0.6 * extent * [-np.sin(angle[0]), np.cos(angle[0])])
         bone = rng.uniform((0.17, 0.45), (0.38, 0.8))
         for _ in range(2):
-            angle = angle + rng.normal(0, 0.5) + _wander(time, 0.06 * liveliness, rng)
-            linear = body @ _linear(angle, _wander(time, 0.015 * liveliness, rng, 2)) * bone
+            angle = angle + rng.normal(0, 0.5) + _wander(time, 0.06 * activity, rng)
+            linear = body @ _linear(angle, _wander(time, 0.015 * activity, rng, 2)) * bone
             parts.append((linear, joint + 0.7 * linear[..., 1]))
             joint = joint + 1.4 * linear[..., 1]
     return [parts[i] for i in rng.permutation(len(parts))]
@@ -193,15 +193,14 @@ def _sprite(
     mask: np.ndarray | None,
     pose: np.ndarray,
     time: np.ndarray,
-    liveliness: float,
+    activity: float,
     rng: Generator,
 ) -> Sprite:
-    """A sprite that bends, spins and changes its shading the more, the greater its ``liveliness``."""
+    """A sprite that bends, spins and changes its shading the more, the greater its ``activity``."""
     phase = rng.uniform(0, 2 * np.pi, 2) + _wander(time, 0.15, rng, 2)
-    shears = rng.uniform(0, 0.15, 2) * liveliness, rng.uniform(1, 4, 2), phase
-    shading = _wander(time, rng.uniform(0.002, 0.01 + 0.04 * liveliness), rng, 64) + _wander(
-        time, 0.01, rng, 1
-    )
+    shears = rng.uniform(0, 0.15, 2) * activity, rng.uniform(1, 4, 2), phase
+    flicker = _wander(time, rng.uniform(0.002, 0.01 + 0.04 * activity), rng, 64)
+    shading = (flicker + _wander(time, 0.01, rng, 1)).reshape(-1, 8, 8)
     spins = mask is not None and rng.random() < 0.6
     return Sprite(
         texture=texture,
@@ -210,10 +209,8 @@ def _sprite(
         pose=pose,
         bend=np.stack(np.broadcast_arrays(*shears), axis=-1),
         roundness=rng.uniform(0.6, 0.98) if spins else 1e-3,
-        spin=spins * _wander(time, 0.04 * liveliness, rng),
-        light=np.exp(0.5 * np.tanh(2 * shading) + rng.uniform(-0.4, 0.1))
-        .reshape(-1, 8, 8)
-        .astype(np.float32),
+        spin=spins * _wander(time, 0.04 * activity, rng),
+        light=np.exp(0.5 * np.tanh(2 * shading) + rng.uniform(-0.4, 0.1)).astype(np.float32),
     )
 
 
@@ -231,10 +228,10 @@ def _linear(angle: np.ndarray, log_scale: np.ndarray) -> Float[np.ndarray, "T 2 
     return np.stack([cos, -sin, sin, cos], axis=-1).reshape(-1, 2, 2) * np.exp(np.tanh(log_scale))[:, None]
 
 
-def _deformation(time: np.ndarray, liveliness: float, rng: Generator) -> Float[np.ndarray, "T 2 2"]:
+def _deformation(time: np.ndarray, activity: float, rng: Generator) -> Float[np.ndarray, "T 2 2"]:
     """Rotation and foreshortening, often about upright."""
-    angle = rng.normal(0, rng.choice((0.1, 2.0))) + _wander(time, 0.025 * liveliness, rng)
-    return _linear(angle, _wander(time, 0.018 * liveliness, rng, 2))
+    angle = rng.normal(0, rng.choice((0.1, 2.0))) + _wander(time, 0.025 * activity, rng)
+    return _linear(angle, _wander(time, 0.018 * activity, rng, 2))
 
 
 def _log_uniform(rng: Generator, low: float | int, high: float | int) -> float:
@@ -242,7 +239,7 @@ def _log_uniform(rng: Generator, low: float | int, high: float | int) -> float:
 
 
 def _texture(picture: Picture, side: int, rng: Generator) -> Picture:
-    """A piece of up to ``side`` px, shrunk: of a few the one with most contrast, as films show much wall."""
+    """A downscaled crop of up to ``side`` px: of three the one with most contrast, as many are flat."""
     shrink = rng.uniform(1.0, 2.0 if side < SHORT_SIDE else 1.3)
     height, width = (min(length, round(side * shrink)) for length in picture.shape[:2])
     room = picture.shape[0] - height + 1, picture.shape[1] - width + 1
@@ -342,8 +339,8 @@ def trace(
     for index, first in set(zip(own.tolist(), birth.tolist(), strict=True)):
         sprite, points = sprites[index], (own == index) & (birth == first)
         u, v = sprite.locate(first, *xy[points].T)
-        way = sprite.unroll(first, u)
-        tracks[:, points] = [sprite.project(t, sprite.roll(t, way), v) for t in times.tolist()]
+        arc = sprite.unroll(first, u)
+        tracks[:, points] = [sprite.project(t, sprite.roll(t, arc), v) for t in times.tolist()]
     tracks[birth, np.arange(len(xy))] = xy
     pixel = tracks.clip(0, size - 1).astype(int)
     return tracks, owners[times[:, None], pixel[..., 1], pixel[..., 0]] == own

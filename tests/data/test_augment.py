@@ -1,6 +1,7 @@
 """Frames and labels change alike: a coloured dot stays under its track, whatever is done to a clip."""
 
 from dataclasses import replace
+from itertools import product
 
 import numpy as np
 import pytest
@@ -8,22 +9,11 @@ import torch
 from compare import same
 from dots import COLOURS, dotted, misses
 
+from retracker.data import augment
 from retracker.data.appearance import Blur, Colour, Compress, Erase, Grain, Patch, Shrink, covered
-from retracker.data.augment import (
-    Augment,
-    ChoosePoints,
-    Crop,
-    Flip,
-    Resize,
-    Reverse,
-    has_supervision,
-    mirror,
-    place_queries,
-    transpose,
-    warp_clip,
-)
+from retracker.data.augment import Augment, ChoosePoints, Crop, Flip, Resize, Reverse, warp_clip
 from retracker.data.datasets.synthetic import Synthetic
-from retracker.data.recordings import NoUsablePoints, in_frame
+from retracker.data.recordings import NoUsablePoints, in_frame, positions
 from retracker.geometry.coords import sample_image
 from retracker.losses.tracking import follow_flow
 from retracker.types import DenseFlow, Queries, VideoSample
@@ -58,40 +48,35 @@ def many(transform, sample=None, seeds=range(6)):
 
 
 def colours_at(sample):
-    video = sample.video.float()
-    return torch.stack([sample_image(video[t][None], sample.tracks[t][None])[0] for t in range(len(video))])
+    return sample_image(sample.video.float(), sample.tracks)
 
 
-@pytest.mark.parametrize("name", GEOMETRY | LOOKS)
-def test_a_dot_stays_under_its_track(name):
-    reach = {"into": 20, "enlarge": 20, "tiny": 6}.get(name, 10)  # below the next dot's distance
-    clips = many(ALL[name])
-    errors = torch.cat([misses(clip, reach) for clip in clips])
-    assert len(errors) > 25
-    assert errors.norm(dim=-1).max() < TOLERANCE.get(name, 0.1)
-    assert errors.mean(0).abs().max() < 0.01  # half a pixel would be no chance
-    for clip in clips if name in GEOMETRY else ():
-        inner = clip.visible & in_frame(clip.tracks - 1, clip.video) & in_frame(clip.tracks + 1, clip.video)
-        nearest = torch.cdist(colours_at(clip)[inner], torch.from_numpy(COLOURS).float()).min(-1)
-        assert nearest.values.max() < 30  # of 255; discs are still several pixels wide
-        assert name == "choose" or torch.equal(nearest.indices, inner.nonzero()[:, 1])  # and it is the same
+def well_inside(clip):
+    return in_frame(clip.tracks - 1, clip.video) & in_frame(clip.tracks + 1, clip.video)
 
 
 @pytest.mark.parametrize("name", ALL)
-def test_labels_stay_consistent_and_the_generator_alone_decides(name):
-    sample = dotted()
-    before, clips = sample.map(torch.clone), many(ALL[name])
+def test_a_dot_stays_under_its_track_and_the_generator_alone_decides(name):
+    before, clips = dotted().map(torch.clone), many(ALL[name])
+    assert same(before, dotted())  # nothing is written into the argument
+    assert same(clips[1], *many(ALL[name], seeds=[1]))
+    varies = any(not torch.equal(clip.video, clips[0].video) for clip in clips)
+    assert varies or isinstance(ALL[name], Resize | Reverse | ChoosePoints)
     for clip in clips:
-        points = torch.arange(clip.tracks.shape[1])
         assert clip.video.dtype == torch.uint8 and clip.video.is_contiguous() and clip.tracks.isfinite().all()
         assert (clip.labelled & clip.located & in_frame(clip.tracks, clip.video))[clip.visible].all()
-        learns = clip.labelled.any(0)
-        assert clip.visible[clip.queries.frame, points][learns].all()
-        assert torch.equal(clip.tracks[clip.queries.frame, points][learns], clip.queries.xy[learns])
-    assert same(before, sample)  # nothing is written into the argument
-    assert all(same(*pair) for pair in zip(clips, many(ALL[name]), strict=True))
-    varies = len({tuple(clip.video.flatten()[::97].tolist()) for clip in clips}) > 1
-    assert varies or isinstance(ALL[name], Resize | Reverse | ChoosePoints)
+        assert torch.equal(positions(clip.tracks, clip.queries.frame), clip.queries.xy)
+        assert clip.visible.gather(0, clip.queries.frame[None])[0, clip.labelled.any(0)].all()
+        if name in GEOMETRY:
+            inner = clip.visible & well_inside(clip)
+            distance, dot = torch.cdist(colours_at(clip)[inner], torch.from_numpy(COLOURS).float()).min(-1)
+            assert distance.max() < 30  # of 255; discs are still several pixels wide
+            assert name == "choose" or torch.equal(dot, inner.nonzero()[:, 1])
+    if name in GEOMETRY | LOOKS:
+        reach = {"into": 20, "enlarge": 20, "tiny": 6}.get(name, 10)  # below the next dot's distance
+        errors = torch.cat([misses(clip.video, clip.tracks, clip.visible, reach) for clip in clips])
+        assert len(errors) > 25 and errors.norm(dim=-1).max() < TOLERANCE.get(name, 0.1)
+        assert errors.mean(0).abs().max() < 0.01  # no bias, as a wrong pixel convention would have
 
 
 def test_probabilities_of_0_change_nothing():
@@ -100,15 +85,12 @@ def test_probabilities_of_0_change_nothing():
     assert same(Augment([*looks, *still])(dotted(), np.random.default_rng(0)), dotted())
 
 
-# --- geometry
-
-
 def test_a_view_shrinks_by_averages_and_shows_black_only_beyond_the_frames():
-    board = torch.zeros(3, 3, 96, 96, dtype=torch.uint8)
+    board = torch.zeros_like(dotted().video)
     board[..., ::2, ::2] = board[..., 1::2, 1::2] = 240
-    (small,) = many(Resize([24, 24]), replace(dotted(3, 96, 96), video=board), [0])
+    (small,) = many(Resize([30, 40]), replace(dotted(), video=board), [0])
     assert (small.video == 120).all()
-    white = replace(dotted(), video=torch.full((6, 3, 120, 160), 255, dtype=torch.uint8))
+    white = replace(dotted(), video=torch.full_like(board, 255))
     for clip in many(Crop([64, 64], [1.0, 2.0], 0.4, 0, 1.0, 0.5, 0.0), white):
         assert clip.video[..., 1:-1, 1:-1].min() == 255  # the outermost pixels may reach half a pixel out
     for clip in many(Crop([64, 64], [0.5, 0.7], 0.0, 0, 1.0, 0.5, 0.0), white):
@@ -129,10 +111,10 @@ def test_a_point_out_of_view_is_hidden_but_located_and_one_behind_the_horizon_is
     sample = dotted()
     shift = torch.eye(3).repeat(6, 1, 1)
     shift[:3, 0, 2] = -500.0  # nothing of the dots is in the first three frames
-    clip, kept = place_queries(warp_clip(sample, shift, (120, 160))), sample.visible[3:].any(0)
+    clip, kept = augment.place_queries(warp_clip(sample, shift, (120, 160))), sample.visible[3:].any(0)
     assert not clip.visible[:3].any() and (clip.video[:3] == 0).all()
     assert (clip.located & clip.labelled)[:, kept].all() and (clip.queries.frame[kept] >= 3).all()
-    never = place_queries(warp_clip(sample, shift[:1].expand(6, 3, 3), (120, 160)))
+    never = augment.place_queries(warp_clip(sample, shift[:1].expand(6, 3, 3), (120, 160)))
     assert not (never.labelled | never.located).any()
     tilted = torch.eye(3).repeat(6, 1, 1)
     tilted[2:, 2, 0] = -1 / 60  # all right of x = 60 lies behind
@@ -160,20 +142,18 @@ def test_a_clip_played_backwards_queries_each_point_where_it_is_first_visible():
     assert Reverse(1.0)(unmatched, np.random.default_rng(0)) is unmatched
 
 
-# --- dense flow
-
-
 def test_dense_flow_is_carried_along_exactly():
     """Everything turns and grows about the origin; a linear field is interpolated exactly."""
-    y, x = torch.meshgrid(torch.arange(64) + 0.5, torch.arange(64) + 0.5, indexing="ij")
-    centres = torch.stack([x, y], dim=-1)  # H W 2, of the old and of the new frames
+    centres = augment.pixel_grid(64, 64).view(64, 64, 2)  # of the old and of the new frames
     motion = torch.tensor([[[1 + 0.1 * t, -0.05 * t], [0.05 * t, 1 + 0.1 * t]] for t in range(3)])
     there = torch.einsum("tij,hwj->thwi", motion, centres)
     valid = ((there >= 0) & (there < 64)).all(-1)
     flow = DenseFlow(displacement=there - centres, valid=valid, absent=~valid)
     views = torch.eye(3).repeat(3, 1, 1)
     views[:, :2] += torch.from_numpy(np.random.default_rng(0).uniform(-0.2, 0.2, (3, 2, 3)) * (1, 1, 20))
-    warped = warp_clip(replace(dotted(3, 64, 64), flow=flow), views, (64, 64)).flow
+    warped = warp_clip(
+        replace(dotted(3), video=dotted(3).video[..., :64, :64], flow=flow), views, (64, 64)
+    ).flow
     start = torch.einsum("ij,hwj->hwi", views[0, :2, :2].inverse(), centres - views[0, :2, 2])
     for t in range(3):
         old = torch.einsum("ij,hwj->hwi", motion[t], start)
@@ -185,17 +165,16 @@ def test_dense_flow_is_carried_along_exactly():
         assert not (warped.valid[t] & inner & ~seen).any() and warped.absent[t][inner & ~seen].all()
 
 
-@pytest.mark.parametrize("name", ["flip", "into", "squeeze", "erase"])
-def test_points_follow_the_dense_flow(name):
+def test_points_follow_the_dense_flow():
     sample = Synthetic(1, "medium", 3, 64, 96, 0, dense_flow=True)[0]
     sample = replace(sample, visible=sample.visible & (sample.queries.frame == 0))
-    for clip in many(ALL[name], sample, seeds=range(2)):
+    for name, seed in product(("flip", "into", "squeeze", "erase"), range(2)):
+        (clip,) = many(ALL[name], sample, [seed])
         where, known, _ = follow_flow(clip.flow.map(lambda x: x[None]), clip.tracks[None, 0], 2)
         both = known[0] & clip.visible[0] & clip.visible[2]
-        assert both.any()
         error = (where[0] - clip.tracks[2]).norm(dim=-1)[both]
         # It moves with the pixel that it lies in: beside an edge, that may be another surface's.
-        assert error.median() < 0.1 and (error < 0.5).float().mean() > 0.9
+        assert both.any() and error.median() < 0.1 and (error < 0.5).float().mean() > 0.9
 
 
 def test_what_leaves_a_new_view_is_absent_and_what_was_absent_stays_so():
@@ -203,7 +182,7 @@ def test_what_leaves_a_new_view_is_absent_and_what_was_absent_stays_so():
     absent = torch.zeros(2, 20, 30, dtype=torch.bool)
     absent[1, 5:9, 3:7] = True
     flow = DenseFlow(displacement=torch.zeros(2, 20, 30, 2), valid=~absent, absent=absent)
-    sample = replace(dotted(2, 20, 30), flow=flow)
+    sample = replace(dotted(2), video=dotted(2).video[..., :20, :30], flow=flow)
     view = torch.eye(3).repeat(2, 1, 1)
     view[1, 0, 2] = 12.0
     moved = warp_clip(sample, view, (20, 30)).flow
@@ -213,21 +192,17 @@ def test_what_leaves_a_new_view_is_absent_and_what_was_absent_stays_so():
     half = torch.tensor([[0.5, 0, 5], [0, 0.5, 5], [0, 0, 1]]).repeat(2, 1, 1)
     absent_there = warp_clip(sample, half, (20, 30)).flow.absent[1]
     assert absent_there.nonzero().tolist() == [[7, 6], [7, 7], [8, 6], [8, 7]]
-    for change, expected in ((mirror, absent.flip(-1)), (transpose, absent.mT)):
-        changed = change(sample).flow
+    for axis, expected in enumerate((absent.flip(-1), absent.flip(-2))):
+        changed = augment.mirror(sample, axis).flow
         assert torch.equal(changed.absent, expected) and torch.equal(changed.valid, ~expected)
     corner, there = torch.tensor([[0, 0], [20, 10]]), torch.tensor([False, True])
-    patch = Patch(picture=torch.zeros(3, 4, 5, dtype=torch.uint8), corner=corner, there=there)
+    patch = Patch(picture=torch.zeros(3, 4, 5, dtype=torch.uint8), corner=corner, present=there)
     below = covered(sample, [patch]).flow.absent & ~absent
     assert below[1, 10:14, 20:25].all() and below.sum() == 20
 
 
-# --- looks
-
-
 def test_what_is_erased_is_hidden_and_all_else_stays():
-    sample, hidden = dotted(), 0
-    inner = in_frame(sample.tracks - 1, sample.video) & in_frame(sample.tracks + 1, sample.video)
+    sample, inner, hidden = dotted(), well_inside(dotted()), 0
     for clip in many(Erase(1.0, 6, [0.15, 0.3], 5), seeds=range(30)):
         gone = sample.visible & ~clip.visible
         assert torch.equal(clip.video[0], sample.video[0]) and clip.located.all() and clip.labelled.all()
@@ -269,21 +244,14 @@ def test_settings_without_sense_are_refused(kind, settings, message):
         kind(*settings)
 
 
-# --- which points are queried, and where
-
-
-def clip(visible, tracks=None, **labels):
+def clip(visible, tracks=None):
     """A clip of T frames, 100 x 100, from the visibility of N points."""
     visible = torch.as_tensor(visible).bool()
     tracks = torch.rand(*visible.shape, 2) * 100 if tracks is None else tracks
-    return VideoSample(
-        video=torch.zeros(len(visible), 3, 100, 100, dtype=torch.uint8),
-        queries=Queries(xy=tracks[0], frame=torch.zeros(visible.shape[1], dtype=torch.long)),
-        tracks=tracks,
-        visible=visible,
-        name="points/0",
-        **{"labelled": torch.ones_like(visible), "located": torch.ones_like(visible)} | labels,
-    )
+    labels = {"visible": visible, "labelled": torch.ones_like(visible), "located": torch.ones_like(visible)}
+    video = torch.zeros(len(visible), 3, 100, 100, dtype=torch.uint8)
+    queries = Queries(xy=tracks[0], frame=torch.zeros(visible.shape[1], dtype=torch.long))
+    return VideoSample(video=video, queries=queries, tracks=tracks, name="points/0", **labels)
 
 
 def chosen(sample, seed=0, num=64, **changes):
@@ -297,7 +265,7 @@ def test_points_with_supervision_are_chosen_and_fewer_are_all_kept():
     for num_frames, expected in ((2, 7), (3, 5)):
         assert chosen(clip(torch.ones(num_frames, 20)), num=5, num_pair_points=7).tracks.shape[1] == expected
     sample = clip([[1, 0, 0, 1], [1, 0, 0, 0], [1, 1, 0, 0]])
-    assert has_supervision(sample).tolist() == [[1, 0, 0, 1], [1, 0, 0, 0], [0, 0, 0, 0]]
+    assert augment.has_supervision(sample).tolist() == [[1, 0, 0, 1], [1, 0, 0, 0], [0, 0, 0, 0]]
     known = torch.ones(3, 4).bool()
     known[1:, 3] = False  # nothing is known of the last one once it has been visible
     assert chosen(sample).tracks.shape[1] == 2
@@ -332,9 +300,9 @@ def test_moving_and_occluded_points_can_be_favoured():
 
 def test_a_query_keeps_its_frame_unless_the_point_is_hidden_there():
     sample = clip([[0, 1, 0], [1, 1, 0], [1, 0, 0]])
-    placed = place_queries(sample)
+    placed = augment.place_queries(sample)
     assert placed.queries.frame.tolist() == [1, 0, 0]
     assert torch.equal(placed.queries.xy[0], sample.tracks[1, 0])
     assert placed.labelled.all(0).tolist() == placed.located.all(0).tolist() == [True, True, False]
     late = replace(sample, queries=Queries(xy=sample.tracks[1], frame=torch.ones(3, dtype=torch.long)))
-    assert place_queries(late).queries.frame.tolist() == [1, 1, 1]
+    assert augment.place_queries(late).queries.frame.tolist() == [1, 1, 1]

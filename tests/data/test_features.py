@@ -14,30 +14,19 @@ from pair_layouts import still
 from PIL import Image
 from walls import Walls
 
+from retracker.data import features
+from retracker.data.augment import Augment
 from retracker.data.datamodule import FeatureDataModule
 from retracker.data.datasets.synthetic import SyntheticPosed
-from retracker.data.features import (
-    FeatureFiles,
-    FeatureSource,
-    FixedPairs,
-    OnTheFly,
-    Orb,
-    PosedViews,
-    Sift,
-    Views,
-    WarpedViews,
-    collate_pairs,
-)
+from retracker.data.features import FeatureFiles, FeatureSource, OnTheFly, Orb, PosedViews, Sift, WarpedViews
 from retracker.data.pictures import PictureSet, Warping
 from retracker.data.recordings import NoUsablePoints
 from retracker.data.stream import CorruptSample
+from retracker.geometry.coords import sample_image
 from retracker.host import DataFault
+from retracker.media.image import as_video
 
 WARPING = Warping(zoom=1.5, turn=30, scale=0.3, stretch=0.2, shift=0.1, tilt=0.15, bend=0.02)
-
-
-def unchanged(sample, rng):  # noqa: ARG001
-    return sample
 
 
 def rng(*seeds):
@@ -47,14 +36,8 @@ def rng(*seeds):
 class Noise(PictureSet):
     """Pictures of smoothed noise: places can be told by their colours. ``broken`` ones cannot be read."""
 
-    def __init__(self, number=2, broken=()):
-        self.number, self.broken = number, broken
-
-    def __len__(self):
-        return self.number
-
-    def name(self, index):
-        return f"noise {index}"
+    def __init__(self, number, broken):
+        self.names, self.broken = [f"noise {index}" for index in range(number)], broken
 
     def read(self, index):
         if index in self.broken:
@@ -62,14 +45,8 @@ class Noise(PictureSet):
         return cv2.resize(rng(index).integers(0, 256, (24, 32, 3), np.uint8), (256, 192))
 
 
-@pytest.fixture
-def warped():
-    return WarpedViews(Noise(), 128, WARPING, unchanged)
-
-
-@pytest.fixture(scope="module")
-def posed():
-    return SyntheticPosed(length=3, difficulty="easy", size=96, seed=3)
+def warped(number=2, broken=(), size=128, **changes):
+    return WarpedViews(Noise(number, broken), size, replace(WARPING, **changes), Augment([]))
 
 
 def grid(side, step):
@@ -77,51 +54,45 @@ def grid(side, step):
     return torch.cartesian_prod(steps, steps)
 
 
-def colours(image, xy):
-    """What an image shows at places (N 2, px)."""
-    place = (xy / image.shape[-1] * 2 - 1)[None, None].float()
-    return torch.nn.functional.grid_sample(image[None].float(), place, align_corners=False)[0, :, 0].T
+def colours(view, xy):
+    return sample_image(view.pixels[None].float(), xy[None].float())[0]
 
 
-def test_what_a_warped_view_shows_is_where_it_is_said_to_be_and_back_again(warped):
-    views, xy = warped.draw(rng(0)), grid(128, 8)
-    there, known = views.warp_0to1(xy)
+def test_a_point_of_a_warped_view_has_its_colour_in_the_other_and_leads_back():
+    (view0, view1, _), xy = warped().draw(rng(0)), grid(128, 8)
+    there, known = view0.to_other(xy)
     assert known.sum() > 50 and ((there[known] >= 0) & (there[known] < 128)).all()
-    error = (colours(views.picture0.pixels, xy) - colours(views.picture1.pixels, there)).abs().mean(-1)
-    assert error[known].median() < 4  # grey levels
-    assert (colours(views.picture0.pixels, xy) - colours(views.picture1.pixels, xy)).abs().mean() > 20
-    again, seen = views.warp_1to0(there[known].float())
+    assert (colours(view0, xy) - colours(view1, there)).abs().mean(-1)[known].median() < 4  # grey levels
+    assert (colours(view0, xy) - colours(view1, xy)).abs().mean() > 20
+    again, seen = view1.to_other(there[known].float())
     assert seen.all() and (again - xy[known]).abs().max() < 1e-3
 
 
 def test_beyond_a_picture_another_one_is_seen_and_has_no_match():
-    wide, black = replace(WARPING, zoom=1, shift=0.5, turn=180), []
+    black = []
     for number in (1, 2):
-        views = [WarpedViews(Noise(number), 128, wide, unchanged).draw(rng(0, n)) for n in range(8)]
-        black.append(sum(int((view.picture0.pixels.amax(0) == 0).sum()) for view in views))
-        assert not all(view.warp_0to1(grid(128, 8))[1].all() for view in views)
+        views = [warped(number, zoom=1, shift=0.5, turn=180).draw(rng(0, n))[0] for n in range(8)]
+        black.append(sum(int((view.pixels.amax(0) == 0).sum()) for view in views))
+        assert not all(view.to_other(grid(128, 8))[1].all() for view in views)
     assert black[1] < 0.7 * black[0]  # half of the time it is the same picture that is drawn
 
 
-def test_crops_of_posed_pairs_show_a_common_point_and_agree_with_the_whole_views(posed):
-    whole, crops = (PosedViews(posed, crop, 0.05, 0.0).draw(rng(4)) for crop in (512, 64))  # of one pair
-    corners = []
-    for full, part in ((whole.picture0, crops.picture0), (whole.picture1, crops.picture1)):
+def test_crops_of_posed_pairs_show_a_common_point_and_agree_with_the_whole_views():
+    posed, corners, xy = SyntheticPosed(length=3, difficulty="easy", size=96, seed=3), [], grid(64, 5)
+    whole, crops = (PosedViews(posed, crop, 0.05, 0.0).draw(rng(4))[:2] for crop in (512, 64))  # of one pair
+    for full, part in zip(whole, crops, strict=True):
         windows = full.pixels.unfold(1, 64, 1).unfold(2, 64, 1)  # 3 33 33 64 64
-        ((y, x),) = (windows == part.pixels[:, None, None]).all(-1).all(-1).all(0).nonzero()
-        corners.append(torch.tensor([x, y]))
-    xy = grid(64, 5)
-    there, known = crops.warp_0to1(xy)
-    expected, seen = whole.warp_0to1(xy + corners[0])
+        corners += (windows == part.pixels[:, None, None]).all(-1).all(-1).all(0).nonzero().flip(-1)
+    (there, known), (expected, seen) = crops[0].to_other(xy), whole[0].to_other(xy + corners[0])
     inside = ((expected - corners[1] >= 0) & (expected - corners[1] < 64)).all(-1)
-    assert known.sum() > 20 and torch.equal(known, seen & inside)
+    assert len(corners) == 2 and known.sum() > 20 and torch.equal(known, seen & inside)
     assert (seen & ~inside).any()  # what only the rest of the view shows has no match in its crop
     torch.testing.assert_close(there[known], (expected - corners[1])[known])
-    again, back = crops.warp_1to0(there[known].clamp(0, 63.9).float())
+    again, back = crops[1].to_other(there[known].clamp(0, 63.9).float())
     assert back.sum() > 10 and (again - xy[known])[back].norm(dim=-1).median() < 0.05
 
 
-def test_features_of_files_lie_where_the_pixels_of_a_crop_are(tmp_path, warped):
+def test_features_of_files_lie_where_the_pixels_of_a_crop_are(tmp_path):
     """A keypoint at every fourth pixel of the stored image, its descriptor the colour that is there."""
     layout = pair_layouts.megadepth_d2net.LAYOUT
     layout.write(tmp_path, [still(seed) for seed in (11, 12)])
@@ -131,93 +102,74 @@ def test_features_of_files_lie_where_the_pixels_of_a_crop_are(tmp_path, warped):
     for image in tmp_path.rglob("images/*.jpg"):
         pixels = np.asarray(Image.open(image).convert("RGB")).astype(np.float32)
         index = np.stack(np.mgrid[1 : pixels.shape[0] : 4, 1 : pixels.shape[1] : 4], -1).reshape(-1, 2)
-        np.savez(
-            image.with_suffix(".dots.npz"),
-            keypoints=index[:, ::-1].astype(np.float32),
-            scores=np.linspace(1, 0, len(index), dtype=np.float32),
-            descriptors=pixels[index[:, 0], index[:, 1]] + 1,
-        )
-    picture = views.draw(rng(1)).picture0
-    features = FeatureFiles(".dots.npz", 1000, 0)(picture)
-    assert features.size.tolist() == [32, 32] and 20 < len(features.xy) < 1000
-    assert ((features.xy >= 0) & (features.xy < 32)).all()
-    shown = torch.nn.functional.normalize(colours(picture.pixels, features.xy) + 1, dim=-1)
-    assert (shown * features.descriptors).sum(-1).median() > 0.99
-    assert FeatureFiles(".dots.npz", 7, 0)(picture).xy.shape == (7, 2)
+        arrays = {"keypoints": index[:, ::-1].astype(np.float32), "scores": np.linspace(1, 0, len(index))}
+        np.savez(image.with_suffix(".dots.npz"), **arrays, descriptors=pixels[*index.T] + 1)
+    view = views.draw(rng(1))[0]
+    found = FeatureFiles(".dots.npz", 1000, 0)(view)
+    assert found.size.tolist() == [32, 32] and 20 < len(found.xy) < 1000
+    assert ((found.xy >= 0) & (found.xy < 32)).all()
+    assert torch.cosine_similarity(colours(view, found.xy) + 1, found.descriptors).median() > 0.99
+    assert FeatureFiles(".dots.npz", 7, 0)(view).xy.shape == (7, 2)
     with pytest.raises(DataFault, match="these pictures are made"):
-        FeatureFiles(".dots.npz", 10, 0)(warped.draw(rng(0)).picture0)
+        FeatureFiles(".dots.npz", 10, 0)(warped().draw(rng(0))[0])
 
 
 def test_a_pair_of_features_says_where_its_keypoints_go_and_a_batch_is_padded():
-    warped = WarpedViews(Noise(), 128, replace(WARPING, shift=0.4), unchanged)
-    small, large = pairs = [FeatureSource(warped, OnTheFly(Sift(n)), 4).draw(rng(2)) for n in (20, 40)]
-    there, known = warped.draw(rng(2)).warp_0to1(large.features0.xy)
+    views = warped(shift=0.4)
+    small, large = pairs = [FeatureSource(views, OnTheFly(Sift(n)), 4).draw(rng(2)) for n in (20, 40)]
+    there, known = views.draw(rng(2))[0].to_other(large.features0.xy)
     assert (large.known0 == known).all() and known.any() and not known.all()
     torch.testing.assert_close(large.moved0, torch.where(known[:, None], there, 0.0).float())
     # Much of what one image has and the other shows is found there, too.
     assert (torch.cdist(large.moved0[known], large.features1.xy).amin(-1) < 3).float().mean() > 0.3
-    batch = collate_pairs(pairs)
+    batch = features.collate_pairs(pairs)
     assert batch.moved0.shape == (2, 40, 2) and batch.features1.descriptors.shape == (2, 40, 128)
     assert batch.features0.present.sum(-1).tolist() == [20, 40] and not batch.known0[0, 20:].any()
     assert torch.equal(batch.features0.xy[0, :20], small.features0.xy) and batch.name[0] == small.name
     with pytest.raises(NoUsablePoints, match="fewer than 1000"):
-        FeatureSource(warped, OnTheFly(Sift(40)), 1000).draw(rng(0))
+        FeatureSource(views, OnTheFly(Sift(40)), 1000).draw(rng(0))
 
 
 def data_module(views, num_workers=0):
-    data = FeatureDataModule(
-        train={"noise": views},
-        weights={},
-        val=views,
-        val_pairs=3,
-        val_seed=9,
-        extractor=OnTheFly(Orb(30)),
-        min_known=1,
-        batch_size=2,
-        num_workers=num_workers,
-        seed=7,
-    )
+    val = {"val": views, "val_pairs": 3, "val_seed": 9}
+    loading = {"batch_size": 2, "num_workers": num_workers, "seed": 7}
+    data = FeatureDataModule({"noise": views}, {}, extractor=OnTheFly(Orb(30)), min_known=1, **val, **loading)
     data.trainer = SimpleNamespace(world_size=2, global_rank=1, global_step=3, accumulate_grad_batches=1)
     return data
 
 
-def test_a_rank_reads_on_from_where_the_run_stands_and_validates_on_fixed_pairs(warped):
-    batch = next(iter(data_module(warped, num_workers=1).train_dataloader()))
+def test_a_rank_reads_on_from_where_the_run_stands_and_validates_on_fixed_pairs():
+    batch = next(iter(data_module(warped(), num_workers=1).train_dataloader()))
     # Three steps of two ranks with two pairs each lie behind; this is the second rank.
-    stream = data_module(warped).stream
-    assert same(batch, collate_pairs([stream[13], stream[15]]))
-    batches = list(data_module(warped).val_dataloader())  # pairs 1 and, to fill up, 0 again
-    fixed = FixedPairs(FeatureSource(warped, OnTheFly(Orb(30)), 1), 3, 9)
-    assert len(batches) == 2 and same(batches[0], collate_pairs([fixed[1]]))
+    stream = data_module(warped()).stream
+    assert same(batch, features.collate_pairs([stream[13], stream[15]]))
+    batches = list(data_module(warped()).val_dataloader())  # pairs 1 and, to fill up, 0 again
+    fixed = features.FixedPairs(FeatureSource(warped(), OnTheFly(Orb(30)), 1), 3, 9)
+    assert len(batches) == 2 and same(batches[0], features.collate_pairs([fixed[1]]))
     assert not batches[1].known0.any() and (batches[1].features0.xy[0] == fixed[0].features0.xy).all()
 
 
 @pytest.mark.filterwarnings("ignore:skipped")
 def test_broken_pictures_are_replaced_and_many_stop():
-    class Nowhere(Views):
-        def draw(self, rng):  # noqa: ARG002
-            raise NoUsablePoints("nowhere: nothing to see")
-
-    data = data_module(WarpedViews(Noise(3, broken=[0]), 96, WARPING, unchanged))
+    data = data_module(warped(3, broken=[0], size=96))
     with pytest.raises(DataFault, match="some/file.jpg"):
         [data.stream[n] for n in range(400)]
     assert sum(data.stream.faults.drawn) > sum(data.stream.faults.corrupt) + 3
     data.val.samples.length = 30
     with pytest.raises(DataFault, match="data.val: .*some/file.jpg"):
         [data.val[n] for n in range(30)]
+    apart = PosedViews(Walls("a", depth1=20.0), crop=8, tolerance=0.05, scene_balance=0.0)  # no common point
     with pytest.raises(DataFault, match="noise: nothing to learn from in 100 draws"):
-        data_module(Nowhere()).stream[0]
-    with pytest.raises(NoUsablePoints, match="no point"):  # view 1 sees something far behind
-        PosedViews(Walls("a", depth1=20.0), crop=8, tolerance=0.05, scene_balance=0.0).draw(rng(0))
+        data_module(apart).stream[0]
 
 
 @pytest.mark.parametrize(
     ("kind", "settings"),
     [
-        (WarpedViews, (Noise(), 0, WARPING, unchanged)),
+        (warped, (1, (), 0)),
         (PosedViews, (Walls("a"), 0, 0.05, 0)),
         (FeatureFiles, ("superpoint.h5", 10, 0)),
-        (FeatureSource, (WarpedViews(Noise(), 8, WARPING, unchanged), OnTheFly(Orb(3)), 0)),
+        (FeatureSource, (warped(), OnTheFly(Orb(3)), 0)),
         (Sift, (0,)),
     ],
 )
@@ -226,13 +178,9 @@ def test_settings_that_make_no_sense_are_refused(kind, settings):
         kind(*settings)
 
 
-# --- OpenCV's keypoints
-
-
 def photograph(height=300, width=353):
     """Of sizes that no level of a pyramid divides."""
-    picture = np.ascontiguousarray(skimage.data.astronaut()[:height, :width])
-    return torch.from_numpy(picture).permute(2, 0, 1).contiguous()
+    return as_video([skimage.data.astronaut()[:height, :width]])[0]
 
 
 def nearest(features0, features1):
@@ -253,7 +201,7 @@ def test_keypoints_turn_and_shrink_with_their_picture(kind):
         assert level.sum() > 10 and error[level].mean(0).abs().max() < 0.05
     picture = photograph(400, 400)
     half = cv2.resize(picture.permute(1, 2, 0).numpy(), (200, 200), interpolation=cv2.INTER_AREA)
-    found, smaller = extractor(picture), extractor(torch.from_numpy(half).permute(2, 0, 1))
+    found, smaller = extractor(picture), extractor(as_video([half])[0])
     error = 2 * smaller.xy[nearest(found, smaller)] - found.xy
     alike = error.norm(dim=1) < 3
     # Half a pixel of convention would be half a pixel here; ORB finds whole pixels of each level only.

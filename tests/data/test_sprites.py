@@ -2,6 +2,7 @@
 
 from dataclasses import replace
 
+import cv2
 import numpy as np
 import pytest
 import torch
@@ -20,9 +21,7 @@ def test_a_visible_point_keeps_its_colour_and_an_occluded_one_does_not(seed, shu
     rng = np.random.default_rng(seed)
 
     def clouds():
-        return np.array(
-            Image.fromarray(rng.integers(256, size=(16, 16, 3), dtype=np.uint8)).resize((300, 300))
-        )
+        return cv2.resize(rng.integers(256, size=(16, 16, 3), dtype=np.uint8), (300, 300))
 
     sprites = sample_sprites(clouds, np.arange(3) * 3.0, 160, rng)
     sprites = [replace(sprite, light=np.ones_like(sprite.light)) for sprite in sprites]
@@ -46,18 +45,14 @@ def test_a_clip_is_a_function_of_seed_index_and_pictures(shape, tmp_path):
     clips = replace(CLIPS, root=str(tmp_path))
     clip = clips[1]
     assert same(clip, replace(clips)[1]) and clip.video.shape == (4, 3, 64, 64)
-    assert not any(
-        torch.equal(clip.video, other.video) for other in (clips[0], CLIPS[1], replace(clips, seed=1)[1])
-    )
+    for other in (clips[0], CLIPS[1], replace(clips, seed=1)[1]):
+        assert not torch.equal(clip.video, other.video)
     assert torch.equal(clip.queries.xy, positions(clip.tracks, clip.queries.frame))
     assert clip.visible[clip.queries.frame, torch.arange(20)].all()
 
 
 def test_mistakes_are_named(tmp_path):
-    for change, words in (
-        ({"num_frames": 1}, "2 frames"),
-        ({"pace": [2.0, 1.0]}, "pace"),
-        ({"root": str(tmp_path)}, "no image"),
-    ):
+    mistakes = {"2 frames": {"num_frames": 1}, "pace": {"pace": [2, 1]}, "no image": {"root": str(tmp_path)}}
+    for words, change in mistakes.items():
         with pytest.raises(ValueError, match=words):
             replace(CLIPS, **change)

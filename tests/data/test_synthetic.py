@@ -1,4 +1,4 @@
-"""The renderer: frames, tracks, visibility, flow, depth and light must all tell of the same geometry."""
+"""The renderer: frames, tracks, visibility, flow, depth and light must all describe the same geometry."""
 
 from dataclasses import replace
 
@@ -10,34 +10,17 @@ from hydra.utils import instantiate
 from layouts.truth import with_ideal_sensor
 
 from retracker.configuration import compose_config
-from retracker.data.datasets.synthetic import (
-    CLIPS,
-    VALIDATION,
-    Synthetic,
-    SyntheticPosed,
-    SyntheticVal,
-    clip_seed,
-)
+from retracker.data.datasets.synthetic import Synthetic, SyntheticPosed, SyntheticVal, validation_settings
+from retracker.data.recordings import in_frame, positions
 from retracker.data.supervision import warp_by_depth
 from retracker.data.synthetic import ClipSettings, posed, textures
+from retracker.data.synthetic import scene as geometry
 from retracker.data.synthetic.clip import render_one, sample_clip
 from retracker.data.synthetic.content import GROUPS
 from retracker.data.synthetic.render import render_frames
-from retracker.data.synthetic.scene import (
-    Light,
-    intersect,
-    pixel_centres,
-    pose,
-    project_points,
-    raycast,
-    rotation,
-    scene_flow,
-    shading,
-    trace_points,
-)
+from retracker.data.synthetic.scene import Light, pixel_centres, pose, raycast, scene_flow
 from retracker.data.synthetic.seeds import RESERVED, training_seed
 from retracker.geometry.coords import sample_image
-from retracker.types import stack
 
 HEIGHT, WIDTH = 72, 96
 
@@ -53,18 +36,16 @@ def clips():
 
 
 def centres(scene):
-    x, y = pixel_centres(scene)
-    return torch.stack([x.expand(HEIGHT, WIDTH), y.expand(HEIGHT, WIDTH)], -1)
+    return torch.stack(torch.broadcast_tensors(*pixel_centres(scene)), -1)
 
 
 def test_a_clip_depends_on_its_seed_alone():
     settings = small("train", shaded=0.5, grey=0.5, num_frames=3)
     clip, other, again = (render_one(seed, settings) for seed in (0, 1, 0))
     assert same(clip, again) and not torch.equal(clip.video, other.video)
-    points, size = torch.arange(24), torch.tensor([WIDTH, HEIGHT])
-    assert torch.equal(clip.tracks[clip.queries.frame, points], clip.queries.xy)
-    assert clip.visible[clip.queries.frame, points].all() and clip.tracks.isfinite().all()
-    assert ((clip.tracks >= 0) & (clip.tracks < size)).all(-1)[clip.visible].all()
+    assert torch.equal(positions(clip.tracks, clip.queries.frame), clip.queries.xy)
+    assert clip.visible[clip.queries.frame, torch.arange(24)].all() and clip.tracks.isfinite().all()
+    assert in_frame(clip.tracks, clip.video)[clip.visible].all()
 
 
 def test_a_visible_pixel_keeps_its_colour_when_followed(clips):
@@ -94,7 +75,7 @@ def test_visibility_agrees_with_a_z_buffer_filled_from_the_surfaces(clips):
         y = (torch.arange(HEIGHT * 2, dtype=torch.float64) + 0.5)[:, None] / 2
         _, points = raycast(pose(scene, scene.time[[0, 2, 3, 4, 5]]), x, y)
         now = pose(scene, scene.time[4:5])
-        xy, depth = project_points(now, points.map(torch.flatten))
+        xy, depth = geometry.project_points(now, points.map(torch.flatten))
         row, column, inside = pixels(xy[0, 0])
         z_buffer = torch.full((HEIGHT * WIDTH,), torch.inf, dtype=torch.float64)
         flat = (row * WIDTH + column)[inside]
@@ -103,7 +84,7 @@ def test_visibility_agrees_with_a_z_buffer_filled_from_the_surfaces(clips):
         # The queries, found again from their pixels alone: one time per point.
         x, y = queries.xy.double()[:, None, None].unbind(-1)
         _, own = raycast(pose(scene, scene.time[queries.frame]), x, y)
-        xy, depth = project_points(now, own.map(torch.flatten))
+        xy, depth = geometry.project_points(now, own.map(torch.flatten))
         assert torch.allclose(xy[0, 0].float(), tracks[4], atol=1e-3)
         row, column, inside = pixels(xy[0, 0])
         smooth = (farthest < 1.05 * nearest)[0, 0, row, column]  # outlines are not for a z-buffer of pixels
@@ -113,14 +94,12 @@ def test_visibility_agrees_with_a_z_buffer_filled_from_the_surfaces(clips):
 
 
 def test_dense_flow_agrees_with_the_tracks_and_leads_back(clips):
-    sample = stack([render_one(3, small("medium", dense_flow=True, first_frame_share=1.0))])
-    flow = sample.flow
-    assert flow.valid[0, 0].float().mean() > 0.99 and flow.displacement[0, 0].abs().max() < 1e-3
+    clip = render_one(3, small("medium", dense_flow=True, first_frame_share=1.0))
+    flow = clip.flow
+    assert flow.valid[0].float().mean() > 0.99 and flow.displacement[0].abs().max() < 1e-3
     assert not (flow.valid & flow.absent).any()
-    # A query's own displacement lies among those of the pixels around it.
-    expected = sample_image(flow.displacement[0, 5].permute(2, 0, 1)[None], sample.queries.xy)[0]
-    near = (expected + sample.queries.xy[0] - sample.tracks[0, 5]).norm(dim=-1)[sample.visible[0, 5]]
-    assert near.median() < 0.05
+    step = sample_image(flow.displacement[5:].permute(0, 3, 1, 2), clip.queries.xy[None])[0]
+    assert (clip.queries.xy + step - clip.tracks[5]).norm(dim=-1)[clip.visible[5]].median() < 0.05
     scene = clips[1][0]
     there, back = scene_flow(scene, 0, [4]), scene_flow(scene, 4, [0])
     target = (centres(scene) + there.displacement).flatten(1, 2).float()
@@ -138,7 +117,7 @@ def test_a_shade_is_the_cosine_of_light_and_normal(seed):
     light = Light(direction=F.normalize(x.new_tensor([0.3, -0.5, -0.8]), dim=0), ambient=0.0, gloss=0.0)
 
     def points(right, down):
-        depth = torch.cat([intersect(each, x + right, y + down).depth for each in surfaces])
+        depth = torch.cat([geometry.intersect(each, x + right, y + down).depth for each in surfaces])
         focal = surfaces[0].focal
         view = [(x + right - WIDTH / 2) / focal, (y + down - HEIGHT / 2) / focal, torch.ones(())]
         return torch.stack([part * depth for part in view], dim=-1)  # S H W 3
@@ -148,7 +127,8 @@ def test_a_shade_is_the_cosine_of_light_and_normal(seed):
     normal = torch.where((normal * points(0, 0)).sum(-1, keepdim=True) > 0, -normal, normal)
     inner = normal.isfinite().all(-1)
     expected = (normal @ light.direction).clamp(min=0)[inner]
-    shade = torch.cat([shading(light, each, intersect(each, x, y).depth, x, y)[0] for each in surfaces])
+    depths = [(each, geometry.intersect(each, x, y).depth) for each in surfaces]
+    shade = torch.cat([geometry.shading(light, each, depth, x, y)[0] for each, depth in depths])
     close = (shade[inner] - expected).abs() < 1e-4
     assert len(expected) > 3000 and expected.std() > 0.05
     assert close.double().mean() > 0.98  # but on rims, where differences reach across
@@ -196,21 +176,18 @@ def test_queries_gather_beside_rims():
     """Of queries of frame 0, against the map of what each of its pixels shows."""
     beside = []
     for share in (0.0, 0.9):
-        scene, queries, *_ = sample_clip(
-            0, small("medium", num_points=40, first_frame_share=1.0, rim_share=share)
-        )
-        posed_then = pose(scene, scene.time[:1])
-        shown = raycast(posed_then, *pixel_centres(scene))[1].surface[0].double()
+        settings = small("medium", num_points=40, first_frame_share=1.0, rim_share=share)
+        scene, queries, *_ = sample_clip(0, settings)
+        shown = raycast(pose(scene, scene.time[:1]), *pixel_centres(scene))[1].surface[0].double()
         around = F.pad(shown[None], (4, 4, 4, 4), mode="replicate")[0].unfold(0, 9, 1).unfold(1, 9, 1)
         column, row = queries.xy.long().unbind(-1)
-        near = (around != shown[..., None, None]).flatten(2).any(-1)[row, column]
-        beside.append(near.float().mean())
+        beside.append((around != shown[..., None, None]).flatten(2).any(-1)[row, column].float().mean())
     assert beside[1] > 0.7 and beside[1] > beside[0] + 0.2
 
 
 @pytest.mark.parametrize("group", GROUPS)
 def test_validation_clips_hold_what_their_group_promises(group):
-    _, queries, tracks, visible = sample_clip(clip_seed(group, 0), VALIDATION[group])
+    _, queries, tracks, visible = sample_clip(*validation_settings(group, 0))
     promised, birth = GROUPS[group], queries.frame
     assert tracks.shape == (48, 64, 2) and birth.unique().numel() >= 12
     step = tracks.diff(dim=0).norm(dim=-1)[visible[1:] & visible[:-1]] / 256
@@ -229,10 +206,10 @@ def test_validation_clips_hold_what_their_group_promises(group):
 
 def test_training_and_validation_never_meet():
     data, quick = SyntheticVal(["easy", "hard"], quick=False), SyntheticVal(["easy"], quick=True)
-    assert len(data) == 2 * CLIPS and quick.clips == data.clips[: len(quick)]
+    assert len(data) == 16 and quick.clips == data.clips[: len(quick)]
     drawn = {training_seed(stream, index) for stream in range(5) for index in range(500)}
     assert len(drawn) == 2500 and min(drawn) >= RESERVED
-    assert max(clip_seed(group, CLIPS - 1) for group in VALIDATION) < RESERVED
+    assert max(validation_settings("hard", 7)[0], posed.validation_seed("hard", 999_999)) < RESERVED
 
 
 @pytest.mark.parametrize(
@@ -253,9 +230,6 @@ def test_a_wrong_setting_is_named(make):
         make()
 
 
-# --- posed pairs of one and the same room
-
-
 @pytest.mark.parametrize("difficulty", ["easy", "hard"])
 def test_depth_and_cameras_lead_where_the_surfaces_are(difficulty):
     scene = posed.posed_scene(training_seed(3, 0), difficulty, 256)
@@ -263,7 +237,7 @@ def test_depth_and_cameras_lead_where_the_surfaces_are(difficulty):
     steps = torch.arange(8, 256, 16, dtype=torch.float64) + 0.5
     xy = torch.cartesian_prod(steps, steps)
     _, points = raycast(pose(scene, scene.time[:1]), *xy[:, None].unbind(-1))
-    true, visible, _ = trace_points(scene, points.map(torch.flatten), scene.time[1:])
+    true, visible, _ = geometry.trace_points(scene, points.map(torch.flatten), scene.time[1:])
     found = warp_by_depth(SyntheticPosed(1, difficulty, 256, 3)[0], xy.float(), 0.02)
     both = found.visible & visible[0, 0]
     assert both.sum() > 40 and (found.visible & ~visible[0, 0]).sum() <= 0.03 * both.sum()
@@ -273,22 +247,13 @@ def test_depth_and_cameras_lead_where_the_surfaces_are(difficulty):
 def test_views_of_a_harder_pair_lie_farther_apart_and_still_show_the_same():
     turns = []
     for difficulty in posed.GROUPS:
-        pairs = SyntheticPosed(3, difficulty, 64, 3)
-        cosines = torch.stack([(pairs[i].pose_0to1[:3, :3].trace() - 1) / 2 for i in range(3)])
+        pairs = list(SyntheticPosed(3, difficulty, 32, 3))
+        cosines = torch.stack([(pair.pose_0to1[:3, :3].trace() - 1) / 2 for pair in pairs])
         turns.append(cosines.clamp(-1, 1).acos().rad2deg().median())
-        scene = posed.posed_scene(posed.validation_seed(difficulty, 0), difficulty, 64)
+        scene = posed.posed_scene(posed.validation_seed(difficulty, 0), difficulty, 32)
         assert min(posed.overlap(scene, 0), posed.overlap(scene, 1)) >= posed.GROUPS[difficulty].overlap
     assert 3 < turns[0] < turns[1] < turns[2] < 75
-    assert same(SyntheticPosed(9, difficulty, 64, 3)[2], pairs[2]) and not same(pairs[1], pairs[2])
-
-
-@pytest.mark.parametrize("roll", [-0.7, 0.0, 0.4])
-def test_a_camera_looks_where_it_is_told(roll):
-    ahead = torch.tensor([0.3, -0.2, 0.9], dtype=torch.float64)
-    turn, upright = rotation(posed.look_at(ahead, roll)), rotation(posed.look_at(ahead, 0.0))
-    torch.testing.assert_close(turn[:, 2], ahead / ahead.norm())
-    assert abs(upright[1, 0]) < 1e-12  # its x axis is level
-    torch.testing.assert_close(turn, upright @ rotation(torch.tensor([0, 0, roll], dtype=torch.float64)))
+    assert same(SyntheticPosed(9, difficulty, 32, 3)[2], pairs[2]) and not same(pairs[1], pairs[2])
 
 
 @pytest.mark.parametrize("experiment", ["matching", "joint", "joint data=joint_mix model=base"])

@@ -1,65 +1,40 @@
 """Rendered clips and posed pairs: the n-th is a pure function of seed and n, nothing is stored."""
 
 from collections.abc import Sequence
-from dataclasses import KW_ONLY, dataclass, replace
+from dataclasses import replace
 from functools import lru_cache
+from typing import Any
 
 from torch.utils.data import Dataset
 
 from retracker.data.recordings import Pairs, PosedView
-from retracker.data.synthetic import ClipSettings
 from retracker.data.synthetic.clip import render_one
-from retracker.data.synthetic.content import DIFFICULTIES
-from retracker.data.synthetic.posed import GROUPS, posed_view
-from retracker.data.synthetic.seeds import RESERVED, training_seed
-from retracker.data.synthetic.textures import PHOTO_SHARE
+from retracker.data.synthetic.content import DIFFICULTIES, ClipSettings
+from retracker.data.synthetic.posed import posed_view
+from retracker.data.synthetic.seeds import training_seed
 from retracker.types import VideoSample
 
 CLIPS, QUICK_CLIPS = 8, 2  # of each group of the validation set
-FIRST_SEED = 1_000_000  # of the range below RESERVED that is the validation set's; one million per group
-VALIDATION = {
-    group: ClipSettings(
-        difficulty=group,
-        num_frames=48,
-        num_points=64,
-        height=256,
-        width=256,
-        first_frame_share=0.25,
-        last_birth=0.6,
-        strict=True,
-    )
-    for group in DIFFICULTIES
-}
+FIRST_SEED = 1_000_000  # of validation, below seeds.RESERVED; one million per group
 
 
-@dataclass(eq=False)
 class Synthetic(Dataset[VideoSample]):
-    """``length`` unbatched training clips, as many as one likes. More fields: ClipSettings."""
+    """``length`` training clips of size x size px. ``options``: further fields of ClipSettings."""
 
-    length: int
-    difficulty: str
-    num_frames: int
-    num_points: int
-    size: int
-    seed: int
-    _: KW_ONLY
-    frame_stride: float = 1.0
-    dense_flow: bool = False
-    rim_share: float | int = 0.0
-    photometric: bool = True
-    spare_held_out: bool = False
-    photo_share: float | int = PHOTO_SHARE
-    shaded: float | int = 0.0
-    grey: float | int = 0.0
-    locked: float | int = 0.0
-    weak: float | int | None = None
-    weak_walls: float | int = 0.4
-
-    def __post_init__(self) -> None:
-        if self.length < 1:
-            raise ValueError(f"a synthetic dataset needs a length of at least 1, got {self.length}")
-        own = {name: value for name, value in vars(self).items() if name not in ("length", "size", "seed")}
-        self.settings = ClipSettings(height=self.size, width=self.size, **own)
+    def __init__(
+        self,
+        length: int,
+        difficulty: str,
+        num_frames: int,
+        num_points: int,
+        size: int,
+        seed: int,
+        **options: Any,
+    ) -> None:
+        if length < 1:
+            raise ValueError(f"a synthetic dataset needs a length of at least 1, got {length}")
+        self.length, self.num_frames, self.seed = length, num_frames, seed
+        self.settings = ClipSettings(difficulty, num_frames, num_points, size, size, **options)
 
     def __len__(self) -> int:
         return self.length
@@ -89,31 +64,27 @@ class SyntheticVal(Dataset[VideoSample]):
         return _validation_clip(*self.clips[index])
 
 
-def clip_seed(group: str, index: int) -> int:
-    """The fixed seed of one validation clip, below every training seed."""
-    seed = FIRST_SEED * (1 + DIFFICULTIES.index(group)) + index
-    assert seed < RESERVED
-    return seed
-
-
 @lru_cache(maxsize=len(DIFFICULTIES) * CLIPS)
 def _validation_clip(group: str, index: int) -> VideoSample:
-    sample = render_one(clip_seed(group, index), VALIDATION[group])
-    return replace(sample, name=f"synthetic_val/{group}-{index}")
+    return replace(render_one(*validation_settings(group, index)), name=f"synthetic_val/{group}-{index}")
+
+
+def validation_settings(group: str, index: int) -> tuple[int, ClipSettings]:
+    """The seed of a validation clip, which is below every training seed, and its settings."""
+    settings = ClipSettings(group, num_frames=48, num_points=64, height=256, width=256, strict=True)
+    seed = FIRST_SEED * (1 + DIFFICULTIES.index(group)) + index
+    return seed, replace(settings, first_frame_share=0.25, last_birth=0.6)
 
 
 class SyntheticPosed(Pairs):
-    """``length`` pairs of views, each of a scene of its own, size x size px.
-
-    ``difficulty``: easy, medium, hard, or train for a mixture of the three.
-    """
+    """``length`` pairs of size x size px, each of a scene of its own; ``difficulty``: as of ClipSettings."""
 
     def __init__(self, length: int, difficulty: str, size: int, seed: int) -> None:
         super().__init__(size)
-        if length < 1 or difficulty not in (*GROUPS, "train"):
+        if length < 1 or difficulty not in (*DIFFICULTIES, "train"):
             raise ValueError(
-                f"posed pairs need a length of at least 1 and a difficulty of {', '.join(GROUPS)} or train, "
-                f"got {length} and {difficulty!r}"
+                f"posed pairs need a length of at least 1 and a difficulty of {', '.join(DIFFICULTIES)} "
+                f"or train, got {length} and {difficulty!r}"
             )
         self.length, self.difficulty, self.seed = length, difficulty, seed
 

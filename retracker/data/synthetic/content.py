@@ -8,19 +8,29 @@ from dataclasses import dataclass, replace
 from math import cos, pi, sin
 
 import torch
+from jaxtyping import Float
+from torch import Tensor
 
-from retracker.data.synthetic.scene import Light, Ripple, Sensor, Surface, Waves
+from retracker.data.synthetic.scene import (
+    Light,
+    Ripple,
+    Scene,
+    Sensor,
+    Surface,
+    Waves,
+    pose,
+    raycast,
+    trace_points,
+)
 from retracker.data.synthetic.seeds import SeededRandom
-from retracker.data.synthetic.textures import PHOTO_SHARE
+from retracker.data.synthetic.textures import PHOTO_SHARE, PHOTOGRAPHS, TEXTURES, draw_texture
 
 SWINGS = 2  # sinusoids per channel
 BACKGROUND_DEPTH = 10.0
 # Yaw, pitch, roll (rad), x, y, z (world) and log-zoom, at excursion 1.
 CAMERA_REACH = (0.22, 0.16, 0.35, 1.3, 0.9, 0.7, 0.3)
 TILE = 1.5  # side of a texture, in frame widths
-AMBIENT = (0.25, 0.7)  # what reaches a surface that is turned away from the light
-GLOSS = (0.0, 0.5)  # of full white, in the middle of a highlight
-GLOSSY = 0.4  # of the lit scenes have highlights
+STILL = 1e-6  # px per frame: slower motion is rounding, as of a wall before a static camera
 DIFFICULTIES = ("easy", "medium", "hard")
 SHARES = (
     "first_frame_share", "last_birth", "object_share", "rim_share", "photo_share",
@@ -32,7 +42,7 @@ SHARES = (
 class Difficulty:
     """The ranges a clip of one difficulty is drawn from; lengths are shares of the frame's width."""
 
-    speed: float  # no tracked point moves farther than this in one frame while it is seen
+    speed: float  # no tracked point moves farther than this in one frame while it is visible
     objects: tuple[int, int]  # how many independent objects, those that pass close to the camera included
     occluders: tuple[int, int]  # how many of the objects pass close to the camera
     occlusion: tuple[int, int]  # frames that such a pass hides a point for
@@ -46,7 +56,7 @@ class Difficulty:
     weak: float  # probability that a surface has hardly any texture
 
 
-@dataclass(frozen=True, kw_only=True)
+@dataclass(frozen=True)
 class ClipSettings:
     """One kind of synthetic clip. ``train`` mixes the three difficulties, chosen by each clip's seed."""
 
@@ -59,16 +69,16 @@ class ClipSettings:
     first_frame_share: float = 0.5  # of the queries, born in frame 0
     last_birth: float = 0.5  # the latest other birth, as a share of the clip
     object_share: float = 0.5  # of the queries, on objects (where there are enough)
-    rim_share: float | int = 0.0  # of the queries, beside the rim of a surface, on either side (likewise)
+    rim_share: float | int = 0.0  # of the queries, beside an occlusion boundary (likewise)
     photometric: bool = True  # blur, brightness change and noise
     dense_flow: bool = False  # add the displacement of every pixel of frame 0
-    spare_held_out: bool = False  # show no photograph that matchers are measured on (textures.HELD_OUT)
-    photo_share: float | int = PHOTO_SHARE  # of the textures, pieces of photographs; the rest is drawn
+    spare_held_out: bool = False  # exclude the photographs of matching benchmarks (textures.HELD_OUT)
+    photo_share: float | int = PHOTO_SHARE  # of the textures, crops of photographs; the rest is procedural
     shaded: float | int = 0.0  # probability that a light shades the surfaces, sometimes with highlights
     grey: float | int = 0.0  # probability that the clip is greyscale
     locked: float | int = 0.0  # probability that the camera stands still
     weak: float | int | None = None  # chance of a surface with hardly any texture; None: the difficulty's
-    weak_walls: float | int = 0.4  # of that chance, a wall's share: little is left to follow on weak walls
+    weak_walls: float | int = 0.4  # factor of that chance for walls: weak ones leave little to track
     strict: bool = False  # draw again until the difficulty's occlusions and returns are really there
 
     def __post_init__(self) -> None:
@@ -86,10 +96,8 @@ class ClipSettings:
                 raise ValueError(f"synthetic {name}: expected a share from 0 to 1, got {share}")
 
 
-def sample_scene(
-    settings: ClipSettings, difficulty: Difficulty, rng: SeededRandom
-) -> tuple[list[Surface], Waves, float]:
-    """The surfaces of one clip, the camera's path, and its focal length in px."""
+def sample_scene(settings: ClipSettings, difficulty: Difficulty, rng: SeededRandom) -> Scene:
+    """A random scene, as fast as its difficulty asks for."""
     focal = rng.uniform(0.9, 1.3)  # in widths
     objects = rng.integer(*difficulty.objects)
     passing = min(objects, rng.integer(*difficulty.occluders))
@@ -97,10 +105,43 @@ def sample_scene(
     for _ in range(objects - passing):
         surfaces.append(foreground_object(focal, settings.width, difficulty.nonrigid, rng))
     surfaces += [_occluder(focal, settings, difficulty, rng) for _ in range(passing)]
-    return surfaces, _camera(settings, difficulty, rng), focal * settings.width
+    tile = round(TILE * max(settings.width, settings.height))
+    photographs = TEXTURES if settings.spare_held_out else PHOTOGRAPHS
+    weak = difficulty.weak if settings.weak is None else settings.weak
+    chances = [weak if surface.foreground else weak * settings.weak_walls for surface in surfaces]
+    scene = Scene(
+        camera=_camera(settings, difficulty, rng),
+        focal=focal * settings.width,
+        textures=[draw_texture(tile, chance, rng, photographs, settings.photo_share) for chance in chances],
+        surfaces=shift_textures(surfaces, rng),
+        sensor=_sensor(settings, difficulty, rng),
+        light=_light(rng) if settings.shaded > 0 and rng.chance(settings.shaded) else None,
+        time=torch.arange(settings.num_frames, dtype=torch.float64) * settings.frame_stride,
+        height=settings.height,
+        width=settings.width,
+    )
+    speed = rng.uniform(0.35, 0.9) * difficulty.speed * settings.width
+    for _ in range(2):  # motion in the image is only nearly proportional to the factor
+        factor = float((speed / _image_speed(scene).clamp(min=1e-3)).clamp(0.05, 8))
+        surfaces = [surface if surface.occluder else surface.sped_up(factor) for surface in scene.surfaces]
+        scene = replace(scene, surfaces=surfaces, camera=scene.camera.sped_up(factor))
+    return scene
 
 
-def sample_sensor(settings: ClipSettings, difficulty: Difficulty, rng: SeededRandom) -> Sensor:
+def _image_speed(scene: Scene) -> Float[Tensor, ""]:
+    """A high percentile of the speed of moving points, px per frame, over a grid in six frames."""
+    steps = (torch.arange(8, dtype=torch.float64) + 0.5) / 8
+    times = scene.time[torch.linspace(0, len(scene.time) - 1, 6).long()]
+    _, points = raycast(pose(scene, times), steps * scene.width, steps[:, None] * scene.height)  # 6 8 8
+    twice = points.map(lambda value: value.repeat(2, 1, 1))
+    xy, visible, _ = trace_points(scene, twice, torch.cat([times, times + 1]))
+    occluder = torch.tensor([surface.occluder for surface in scene.surfaces])[points.surface]
+    speed = (xy[6:] - xy[:6]).norm(dim=-1)
+    speed = speed[~occluder & visible[:6] & visible[6:] & (speed > STILL)]
+    return speed.quantile(0.96) if len(speed) else torch.tensor(1.0)
+
+
+def _sensor(settings: ClipSettings, difficulty: Difficulty, rng: SeededRandom) -> Sensor:
     """Blur, brightness and noise of one clip."""
     # Brightness follows a sine with jumps; no two frames differ by more than the difficulty allows.
     frames = torch.arange(settings.num_frames)
@@ -113,8 +154,7 @@ def sample_sensor(settings: ClipSettings, difficulty: Difficulty, rng: SeededRan
     course = course - (course.amax(0) + course.amin(0)) / 2
     spread = (course.amax(0) - course.amin(0)).amax().clamp(min=1e-6)
     gain = 1 + course / spread * rng.uniform(0, difficulty.exposure)
-    blurred = rng.chance(difficulty.blurred)
-    shutter = rng.uniform(0.3, 1.0) * difficulty.shutter if blurred else 0.0
+    shutter = rng.uniform(0.3, 1.0) * difficulty.shutter if rng.chance(difficulty.blurred) else 0.0
     noise = rng.uniform(0.0, difficulty.noise)
     if not settings.photometric:
         gain, shutter, noise = torch.ones_like(gain), 0.0, 0.0
@@ -122,12 +162,12 @@ def sample_sensor(settings: ClipSettings, difficulty: Difficulty, rng: SeededRan
     return Sensor(gain=gain, shutter=shutter, noise=noise, noise_seed=seed, grey=grey)
 
 
-def sample_light(rng: SeededRandom) -> Light:
+def _light(rng: SeededRandom) -> Light:
     """A light somewhere behind the camera, to one side."""
     direction = torch.tensor([*rng.uniforms(2, -1.2, 1.2).tolist(), -1.0], dtype=torch.float64)
-    gloss = rng.uniform(*GLOSS) if rng.chance(GLOSSY) else 0.0
+    gloss = rng.uniform(0.0, 0.5) if rng.chance(0.4) else 0.0
     direction = direction / direction.square().sum().sqrt()
-    return Light(direction=direction, ambient=rng.uniform(*AMBIENT), gloss=gloss)
+    return Light(direction=direction, ambient=rng.uniform(0.25, 0.7), gloss=gloss)
 
 
 def shift_textures(surfaces: Sequence[Surface], rng: SeededRandom) -> list[Surface]:
@@ -147,7 +187,7 @@ def trajectory(base: Sequence, swings: Mapping[int, list], drift: Mapping[int, f
 
 
 def _swing(amplitude: float, rng: SeededRandom) -> list[tuple[float, float, float]]:
-    """A smooth wandering: a slow sinusoid and a smaller, quick one. The scene's pace is set later."""
+    """Smooth random motion: a slow sinusoid and a smaller, fast one. ``sample_scene`` scales its speed."""
     slow = rng.uniform(0.06, 0.16)
     quick = slow * rng.uniform(2.0, 3.2)
     return [
@@ -158,8 +198,8 @@ def _swing(amplitude: float, rng: SeededRandom) -> list[tuple[float, float, floa
 
 def _camera(settings: ClipSettings, difficulty: Difficulty, rng: SeededRandom) -> Waves:
     reach = [reach * difficulty.excursion * rng.uniform(0.0, 1.0) for reach in CAMERA_REACH]
-    favourite = rng.integer(0, 4)  # one kind of motion is always strong, unless it is locked
-    reach[favourite] = CAMERA_REACH[favourite] * difficulty.excursion * rng.uniform(0.7, 1.0)
+    dominant = rng.integer(0, 4)  # one kind of motion is always strong, unless it is locked
+    reach[dominant] = CAMERA_REACH[dominant] * difficulty.excursion * rng.uniform(0.7, 1.0)
     swings = {channel: _swing(amplitude, rng) for channel, amplitude in enumerate(reach)}
     locked = settings.locked > 0 and rng.chance(settings.locked)
     return trajectory([0] * len(reach), {} if locked else swings, {})
@@ -196,7 +236,7 @@ def _outline(rng: SeededRandom) -> tuple[float, float, float]:
 
 
 def foreground_object(focal: float, width: int, nonrigid: float, rng: SeededRandom) -> Surface:
-    """An ellipsoid or a cut-out sheet somewhere in front of the wall, going its own way."""
+    """An ellipsoid or a cut-out sheet in front of the wall, with a motion of its own."""
     depth = rng.uniform(4.0, 7.0)
     unit = depth / focal  # the frame's width at that depth
     radius = unit * rng.uniform(0.09, 0.22)
@@ -215,8 +255,7 @@ def foreground_object(focal: float, width: int, nonrigid: float, rng: SeededRand
         start = rng.uniforms(3, -0.6, 0.6).tolist()
         motion = trajectory([*base, *start, 0, 0, 0, 0, 0], swings, turns)
         return Surface(motion=motion, ellipsoid=True, scale=scale, density=density * 1.3)
-    swings |= {3: _swing(rng.uniform(0.0, 0.6), rng), 4: _swing(rng.uniform(0.0, 0.6), rng)}
-    swings |= {5: _swing(rng.uniform(0.0, 0.9), rng)}
+    swings |= {axis: _swing(rng.uniform(0.0, most), rng) for axis, most in ((3, 0.6), (4, 0.6), (5, 0.9))}
     bend = [rng.uniform(-0.7, 0.7), rng.uniform(-0.7, 0.7)] if rng.chance(0.6) else [0.0, 0.0]
     ripple = Ripple()
     if rng.chance(nonrigid):
@@ -229,7 +268,7 @@ def foreground_object(focal: float, width: int, nonrigid: float, rng: SeededRand
 def _occluder(focal: float, settings: ClipSettings, difficulty: Difficulty, rng: SeededRandom) -> Surface:
     """Something close to the camera that sweeps across the view and back, hiding each point for a few frames.
 
-    Its pace is in frames, not the scene's: how long it hides a point is its width over its speed.
+    It is not sped up with the scene: how long it hides a point is its width over its speed.
     """
     depth = rng.uniform(2.0, 2.6)
     unit = depth / focal

@@ -25,13 +25,13 @@ from retracker.data.synthetic.scene import (
     rotation,
     trace_points,
 )
-from retracker.data.synthetic.seeds import RESERVED, SeededRandom
-from retracker.data.synthetic.textures import TEXTURES, draw_texture
+from retracker.data.synthetic.seeds import SeededRandom
+from retracker.data.synthetic.textures import PHOTO_SHARE, TEXTURES, draw_texture
 
 SHARPNESS = 0.7  # texels per pixel at the usual distance: fewer than 1, or what is seen from afar aliases
-ATTEMPTS = 60  # scenes drawn until both views show enough of the same
-PROBES = 16  # points a side of the grid by which that is judged
-FIRST_SEED = 20_000_000  # of validation, below RESERVED; one million per group
+ATTEMPTS = 60  # scenes drawn until the views overlap enough
+PROBES = 16  # points a side of the grid on which overlap is measured
+FIRST_SEED = 20_000_000  # of validation, below seeds.RESERVED; one million per group
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -67,40 +67,31 @@ def posed_view(seed: int, difficulty: str, size: int, side: int) -> PosedView:
     intrinsics = torch.eye(3, dtype=torch.float64)
     intrinsics[[0, 1], [0, 1]] = scene.focal * zoom.exp()
     intrinsics[:2, 2] = size / 2
-    return PosedView(
-        image=render_frames(replace(scene, time=time, sensor=sensor))[0]
-        .permute(1, 2, 0)
-        .contiguous()
-        .numpy(),
-        depth=torch.where(depth.isfinite(), depth, 0.0)[0].float().numpy(),
-        intrinsics=intrinsics,
-        pose=matrix,
-    )
+    image = render_frames(replace(scene, time=time, sensor=sensor))[0].permute(1, 2, 0).contiguous()
+    depth = torch.where(depth.isfinite(), depth, 0.0)[0].float()
+    return PosedView(image=image.numpy(), depth=depth.numpy(), intrinsics=intrinsics, pose=matrix)
 
 
 def validation_seed(group: str, index: int) -> int:
     """The fixed seed of a pair of validation, which no training ever uses."""
-    seed = FIRST_SEED + 1_000_000 * list(GROUPS).index(group) + index
-    assert seed < RESERVED
-    return seed
+    return FIRST_SEED + 1_000_000 * list(GROUPS).index(group) + index
 
 
 @lru_cache(maxsize=4)
 def posed_scene(seed: int, difficulty: str, size: int) -> Scene:
     """The scene of a pair, filmed at time 0 from view 0 and at time 1 from view 1."""
-    best, most = None, -1.0
+    attempts = []
     for attempt in range(ATTEMPTS):
         rng = SeededRandom(seed, attempt)
         baseline = GROUPS[rng.pick(list(GROUPS)) if difficulty == "train" else difficulty]
         scene = _geometry(baseline, size, rng)
         shared = min(overlap(scene, 0), overlap(scene, 1))
-        if shared > most:
-            best, most = (scene, baseline, rng), shared
+        attempts.append((shared, scene, baseline, rng))
         if shared >= baseline.overlap:
             break
-    assert best is not None
-    scene, baseline, rng = best
-    textures = [draw_texture(round(TILE * size), baseline.weak, rng, TEXTURES) for _ in scene.surfaces]
+    _, scene, baseline, rng = max(attempts, key=lambda attempt: attempt[0])
+    tile = round(TILE * size)
+    textures = [draw_texture(tile, baseline.weak, rng, TEXTURES, PHOTO_SHARE) for _ in scene.surfaces]
     return replace(scene, textures=textures)
 
 
@@ -109,7 +100,7 @@ def _geometry(baseline: Baseline, size: int, rng: SeededRandom) -> Scene:
     focal = rng.uniform(0.9, 1.2)  # in widths
     surfaces = background(focal * SHARPNESS, size, 0.0, rng)
     for _ in range(rng.integer(4, 7)):
-        # At rest, turned any way and not as close to the cameras as it may come in a clip.
+        # At rest, randomly rotated, and farther from the cameras than in a clip.
         surface = foreground_object(focal * SHARPNESS, size, 0.0, rng)
         x, y, z, _, _, roll, *rest = surface.motion.base.tolist()
         position = [1.3 * x, 1.3 * y, z + rng.uniform(0.5, 2.5)]
@@ -124,43 +115,40 @@ def _geometry(baseline: Baseline, size: int, rng: SeededRandom) -> Scene:
         surfaces=surfaces,
         textures=(),
         sensor=Sensor(gain=gain, noise=rng.uniform(0.0, baseline.noise), noise_seed=rng.integer(0, 2**62)),
-        time=torch.tensor([0.0, 1.0], dtype=torch.float64),
+        time=_vector(0, 1),
         height=size,
         width=size,
     )
 
 
 def _camera(baseline: Baseline, rng: SeededRandom) -> Waves:
-    """Two places on a sphere around what is looked at; between them, time 0 to 1, a straight line."""
-    target = torch.tensor(
-        [rng.uniform(-0.4, 0.4), rng.uniform(-0.3, 0.3), rng.uniform(6.5, 7.5)], dtype=torch.float64
-    )
+    """Two viewpoints on a sphere around the scene, joined by a straight line from time 0 to 1."""
+    target = _vector(rng.uniform(-0.4, 0.4), rng.uniform(-0.3, 0.3), rng.uniform(6.5, 7.5))
     turn, heading = radians(rng.uniform(*baseline.turn)), rng.uniform(-0.35, 0.35)
-    way, middle = rng.sign(), rng.uniform(-0.15, 0.15)
+    direction, middle = rng.sign(), rng.uniform(-0.15, 0.15)
     views = []
     for side in (-0.5, 0.5):
-        yaw, pitch = middle + way * side * turn * cos(heading), 0.5 * side * turn * sin(heading)
+        yaw, pitch = middle + direction * side * turn * cos(heading), 0.5 * side * turn * sin(heading)
         distance = 6.5 * baseline.zoom ** rng.uniform(-1, 0.3)
-        ahead = torch.tensor([sin(yaw) * cos(pitch), sin(pitch), cos(yaw) * cos(pitch)], dtype=torch.float64)
-        position = target - distance * ahead
-        aim = target + torch.tensor([rng.uniform(-0.5, 0.5) for _ in range(3)], dtype=torch.float64)
+        position = target - distance * _vector(sin(yaw) * cos(pitch), sin(pitch), cos(yaw) * cos(pitch))
+        aim = target + _vector(*(rng.uniform(-0.5, 0.5) for _ in range(3)))
         angles = look_at(aim - position, radians(rng.uniform(-baseline.roll, baseline.roll)))
-        zoom = torch.tensor([rng.uniform(-0.5, 0.5)], dtype=torch.float64)
-        views.append(
-            torch.cat([angles, position, zoom * torch.tensor(baseline.zoom, dtype=torch.float64).log()])
-        )
+        views.append(torch.cat([angles, position, rng.uniform(-0.5, 0.5) * _vector(baseline.zoom).log()]))
     return replace(trajectory(views[0].tolist(), {}, {}), drift=views[1] - views[0])
 
 
 def look_at(ahead: Float[Tensor, "3"], roll: float) -> Float[Tensor, "3"]:
     """Yaw, pitch and roll (as ``rotation`` has them) of a camera that looks ``ahead`` and is then rolled."""
     ahead = ahead / ahead.norm()
-    right = torch.linalg.cross(torch.tensor([0.0, 1.0, 0.0], dtype=ahead.dtype), ahead)
+    right = torch.linalg.cross(_vector(0, 1, 0), ahead)
     right = right / right.norm()
     upright = torch.stack([right, torch.linalg.cross(ahead, right), ahead], dim=1)  # camera -> world
-    matrix = (upright @ rotation(torch.tensor([0.0, 0.0, roll], dtype=ahead.dtype))).tolist()
-    yaw, pitch = atan2(-matrix[2][0], matrix[2][2]), asin(matrix[2][1])
-    return torch.tensor([yaw, pitch, atan2(-matrix[0][1], matrix[1][1])], dtype=ahead.dtype)
+    matrix = (upright @ rotation(_vector(0, 0, roll))).tolist()
+    return _vector(atan2(-matrix[2][0], matrix[2][2]), asin(matrix[2][1]), atan2(-matrix[0][1], matrix[1][1]))
+
+
+def _vector(*values: float | int) -> Float[Tensor, " _"]:
+    return torch.tensor(values, dtype=torch.float64)
 
 
 def overlap(scene: Scene, side: int) -> float:

@@ -81,8 +81,8 @@ class Light:
     """A directional light that moves with the camera."""
 
     direction: Float[Tensor, "3"]  # unit vector from the scene to the light, in the camera's frame
-    ambient: float
-    gloss: float
+    ambient: float  # the share of the light that reaches a surface which faces away from it
+    gloss: float  # share of full white in the middle of a highlight
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -113,7 +113,7 @@ class Scene:
 
 @dataclass(frozen=True, kw_only=True)
 class Material(TensorStruct):
-    """Points that stick to surfaces."""
+    """Material points: each stays at its coordinates (u, v) on a surface."""
 
     surface: Int[Tensor, "*A"]
     u: Float[Tensor, "*A"]
@@ -226,7 +226,7 @@ def pose(scene: Scene, time: Float[Tensor, " F"]) -> list[Posed]:
 
 
 def rotation(angles: Float[Tensor, "*A 3"]) -> Float[Tensor, "*A 3 3"]:
-    """The matrix that turns by yaw (about y), then pitch (about x), then roll (about z); radians."""
+    """The matrix that rotates by yaw (about y), then pitch (about x), then roll (about z); radians."""
     (cy, cp, cr), (sy, sp, sr) = angles.cos().unbind(-1), angles.sin().unbind(-1)
     rows = [
         torch.stack([cr * cy - sr * sp * sy, -sr * cp, cr * sy + sr * sp * cy], dim=-1),

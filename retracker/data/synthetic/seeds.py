@@ -1,4 +1,4 @@
-"""Seeds of training and validation, which never meet, and the random numbers that scenes are drawn with."""
+"""Disjoint seeds for training and validation, and the random numbers that scenes are drawn with."""
 
 from collections.abc import Sequence
 from typing import TypeVar

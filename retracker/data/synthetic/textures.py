@@ -13,13 +13,8 @@ from torch import Tensor
 from retracker.data.synthetic.seeds import SeededRandom
 from retracker.media.image import read_image
 
-HELD_OUT = (
-    "astronaut.png",
-    "camera.png",
-    "chelsea.png",
-    "coffee.png",
-    "rocket.jpg",
-)  # to measure matchers on
+# Matchers are benchmarked on these.
+HELD_OUT = ("astronaut.png", "camera.png", "chelsea.png", "coffee.png", "rocket.jpg")
 TEXTURES = (
     "brick.png", "coins.png", "grass.png", "gravel.png", "hubble_deep_field.jpg", "ihc.png", "moon.png",
     "motorcycle_left.png", "page.png", "retina.jpg",
@@ -30,16 +25,12 @@ PHOTO_SHARE = 0.55  # of the textures
 
 
 def draw_texture(
-    size: int,
-    weak: float,
-    rng: SeededRandom,
-    photographs: Sequence[str] = PHOTOGRAPHS,
-    photo_share: float | int = PHOTO_SHARE,
+    size: int, weak: float, rng: SeededRandom, photographs: Sequence[str], photo_share: float | int
 ) -> UInt8[Tensor, "3 K K"]:
     """A square texture: nearly blank with probability ``weak``, else often a piece of a photograph."""
     if rng.chance(weak):  # smooth and nearly flat, like a wall or the sky
-        base = rng.uniforms(3, 0.2, 0.8)[:, None, None]
-        slow = _noise(size, size / 10, 0.4, rng) * rng.uniforms(3, 0.01, 0.05)[:, None, None]
+        base = _colour(rng, 0.2, 0.8)
+        slow = _noise(size, size / 10, 0.4, rng) * _colour(rng, 0.01, 0.05)
         texture = _grain(base + slow, rng, 0.008)
     elif rng.chance(photo_share):
         texture = _photograph(size, photographs, rng)
@@ -66,7 +57,7 @@ def _photograph(size: int, photographs: Sequence[str], rng: SeededRandom) -> Flo
     piece = F.interpolate(piece[None], size=(size, size), mode="bilinear", antialias=side > size)[0]
     if rng.chance(0.5):
         piece = piece.flip(-1)
-    tint = rng.uniforms(3, 0.75, 1.1)[:, None, None]
+    tint = _colour(rng, 0.75, 1.1)
     return _grain(piece ** rng.uniform(0.7, 1.3) * tint, rng, 0.04)
 
 
@@ -92,7 +83,7 @@ def _clouds(size: int, rng: SeededRandom) -> Float[Tensor, "3 K K"]:
     values = 0.5 + 0.28 * _noise(size, rng.uniform(2.0, 5.0), rng.uniform(0.55, 0.95), rng)
     count = rng.integer(2, 5)
     colours = rng.uniforms(3 * count, 0.02, 0.98).view(3, count)
-    # Most things are not neon: draw colours towards their grey, keeping their brightness.
+    # Real surfaces are rarely saturated: move colours towards grey, keeping their brightness.
     colours = colours.mean(0) + (colours - colours.mean(0)) * rng.uniform(0.2, 1.0)
     if (colours.amax(1) - colours.amin(1)).max() < 0.45:
         colours[:, 0], colours[:, 1] = 0.1, 0.9
@@ -103,7 +94,7 @@ def _clouds(size: int, rng: SeededRandom) -> Float[Tensor, "3 K K"]:
 
 
 def _axes(size: int, rng: SeededRandom, bend: float) -> tuple[Tensor, Tensor]:
-    """Coordinates over the tile, turned and gently bent, in tiles."""
+    """Rotated and gently bent coordinates, in units of the texture's side."""
     angle = rng.uniforms(1, 0.0, 6.2832)
     steps = torch.linspace(-0.5, 0.5, size)
     x, y = steps[None, :], steps[:, None]
@@ -118,14 +109,14 @@ def _soft_step(values: Tensor, softness: float) -> Tensor:
     return (values / softness).clamp(-1, 1) * 0.5 + 0.5
 
 
-def _flat_colour(rng: SeededRandom) -> Float[Tensor, "3 1 1"]:
-    return rng.uniforms(3, 0.05, 0.95)[:, None, None]
+def _colour(rng: SeededRandom, low: float = 0.05, high: float = 0.95) -> Float[Tensor, "3 1 1"]:
+    return rng.uniforms(3, low, high)[:, None, None]
 
 
 def _two_materials(mask: Float[Tensor, "K K"], rng: SeededRandom) -> Float[Tensor, "3 K K"]:
     """Clouds, and one grainy colour where ``mask`` is 1."""
     size = mask.shape[-1]
-    return _clouds(size, rng) * (1 - mask) + _grain(_flat_colour(rng).expand(3, size, size), rng, 0.08) * mask
+    return _clouds(size, rng) * (1 - mask) + _grain(_colour(rng).expand(3, size, size), rng, 0.08) * mask
 
 
 def _stripes(size: int, rng: SeededRandom) -> Float[Tensor, "3 K K"]:
@@ -156,5 +147,5 @@ def _confetti(size: int, rng: SeededRandom) -> Float[Tensor, "3 K K"]:
         spot = 0.3 - ((u * cells) % 1 - 0.5).square() - ((v * cells) % 1 - 0.5).square()
         kept = _soft_step(_noise(size, size / 16, 0.9, rng), 0.1)
         kept = kept * _soft_step(spot - rng.uniform(0.12, 0.24), 0.02)
-        texture = texture * (1 - kept) + _flat_colour(rng) * kept
+        texture = texture * (1 - kept) + _colour(rng) * kept
     return _grain(texture, rng, 0.03)
