@@ -1,7 +1,7 @@
 """Learn from unlabelled videos: label them with several trackers, check the labels, fine-tune on them.
 
 python tools/self_train.py control                               # how good labels are where truth is known
-python tools/self_train.py label FILMS... --out LABELS           # can be stopped, and goes on
+python tools/self_train.py label FILMS... --out LABELS           # can be interrupted and continued
 retracker data check tracks_folder LABELS/train                  # look at them
 python -m retracker.train +experiment=self_training labels=LABELS
 python tools/self_train.py compare LABELS --trackers tiny,runs/best.ckpt
@@ -13,8 +13,8 @@ import json
 import os
 import sys
 from collections import Counter, defaultdict
-from collections.abc import Mapping, Sequence
-from dataclasses import asdict, replace
+from collections.abc import Sequence
+from dataclasses import replace
 from pathlib import Path
 
 import torch
@@ -43,10 +43,10 @@ from retracker.data.datasets.tracks_folder import TracksFolder
 from retracker.geometry.coords import scale_256
 from retracker.inference.matching import grid_points
 from retracker.inference.tracking import track
-from retracker.labelling.agreement import VERDICTS, Agreement, Checks, agree, track_both_ways
-from retracker.labelling.films import PARTS, Cutting, Film, LabelFolder, as_film
-from retracker.labelling.labeller import Labeller, Recipe, cycle
-from retracker.media.files import existing_file, replacing
+from retracker.labelling.agreement import VERDICTS, Agreement, Checks, agree, as_queries, track_both_ways
+from retracker.labelling.films import Cutting
+from retracker.labelling.labeller import Labeller, Recipe, cycle, folder_name, read_json
+from retracker.media.files import existing_file, write_text
 from retracker.media.sources import pictures_in, videos_in
 from retracker.types import VideoSample
 
@@ -56,18 +56,10 @@ SEED = 27182818  # of control: far from any training run's, and from what thresh
 WITHIN = (1.0, 2.0, 4.0, 8.0)  # px at 256 scale; compare leaves out the last
 MOST_CLIPS = 32  # compared
 OUTCOMES = ("kept", "static", "blank", "too few points")  # of a clip
-REASONS = {
-    "kept": "labelled",
-    "unseen": "no teacher sees the point",
-    "no way back": "tracked back, it does not return",
-    "too few": "too few teachers confirm it",
-    "disputed": "teachers disagree",
-    "short": "the point is confirmed in too few frames",
-}
 
 
 def main(argv: list[str] | None = None) -> int:
-    """Do what the first word says; returns the exit code."""
+    """Run the action that the first word names; returns the exit code."""
     parser = OneLineParser(prog="self_train", description=__doc__)
     parser.add_argument("action", choices=("label", "control", "compare", "run"))
     parser.add_argument("words", nargs=argparse.REMAINDER, help="self_train ACTION --help says more")
@@ -77,33 +69,38 @@ def main(argv: list[str] | None = None) -> int:
 
 def act(action: str, words: list[str]) -> None:
     """Parse the arguments of one action and do it."""
-    parser = OneLineParser(
-        prog=f"self_train {action}", formatter_class=argparse.ArgumentDefaultsHelpFormatter
-    )
+    defaults_shown = argparse.ArgumentDefaultsHelpFormatter
+    parser = OneLineParser(prog=f"self_train {action}", formatter_class=defaults_shown)
     add = parser.add_argument
     add("--device", default="auto")
     add("--threads", type=int, default=1)
     if action == "control":
-        add_control_arguments(parser)
+        add("--teachers", default=TEACHERS)
+        add("--groups", default="medium,hard")
+        add("--clips", type=int, default=4, help="of each group")
+        add("--points", type=int, default=128)
+        add("--frames", type=int, default=24)
+        add_rule_arguments(parser)
         control(parser.parse_args(words))
     elif action == "compare":
-        add_compare_arguments(parser)
+        add("labels", type=Path, help="what label wrote")
+        add("--trackers", default="lucas_kanade,tiny", help="as --teachers of label")
+        add("--clips", type=int, default=MOST_CLIPS, help="held-out clips, spread evenly")
+        add("--grid", type=int, default=16, help="points a side")
+        add("--json", type=Path, help="also write the numbers there")
         compare(parser.parse_args(words))
     elif action == "label":
-        add_label_arguments(parser)
-        add("--out", type=Path, required=True, help="the folder of labels")
-        arguments = parser.parse_args(words)
-        label(arguments, arguments.out)
+        add_label_arguments(parser, out="the folder of labels")
+        label(parser.parse_args(words))
     else:
-        add_label_arguments(parser)
-        add("--out", type=Path, required=True, help="folder of labels, training and results")
+        add_label_arguments(parser, out="folder of labels, training and results")
         add("--steps", type=int, default=1000)
         add("--ckpt", default="tiny", help="the weights to start from")
         add("--grid", type=int, default=16, help="points a side, tracked forth and back")
         run(*parser.parse_known_args(words))
 
 
-def add_label_arguments(parser: argparse.ArgumentParser) -> None:
+def add_label_arguments(parser: argparse.ArgumentParser, out: str) -> None:
     add = parser.add_argument
     add("videos", nargs="+", help="films, folders of frames, or folders of those, at any depth")
     add("--teachers", default=TEACHERS, help="packaged names, paths, peers; @px: working size")
@@ -117,6 +114,7 @@ def add_label_arguments(parser: argparse.ArgumentParser) -> None:
     add("--part", default="1/1", help="this process's share of the films, such as 3/16")
     add("--seed", type=int, default=0)
     add_rule_arguments(parser)
+    add("--out", type=Path, required=True, help=out)
 
 
 def add_rule_arguments(parser: argparse.ArgumentParser) -> None:
@@ -129,23 +127,12 @@ def add_rule_arguments(parser: argparse.ArgumentParser) -> None:
     add("--least-frames", type=int, default=6, help="that a point must be confirmed in")
 
 
-def add_control_arguments(parser: argparse.ArgumentParser) -> None:
-    add = parser.add_argument
-    add("--teachers", default=TEACHERS)
-    add("--groups", default="medium,hard")
-    add("--clips", type=int, default=4, help="of each group")
-    add("--points", type=int, default=128)
-    add("--frames", type=int, default=24)
-    add_rule_arguments(parser)
-
-
-def add_compare_arguments(parser: argparse.ArgumentParser) -> None:
-    add = parser.add_argument
-    add("labels", type=Path, help="what label wrote")
-    add("--trackers", default="lucas_kanade,tiny", help="as --teachers of label")
-    add("--clips", type=int, default=MOST_CLIPS, help="held-out clips, spread evenly")
-    add("--grid", type=int, default=16, help="points a side")
-    add("--json", type=Path, help="also write the numbers there")
+def rules_of(arguments: argparse.Namespace) -> tuple[Checks, Agreement]:
+    quorum = arguments.quorum or len(teacher_names(arguments.teachers)) // 2 + 1
+    return (
+        Checks(cycle_px=arguments.cycle, confidence=arguments.confidence, attempts=3),
+        Agreement(agree_px=arguments.agree, quorum=quorum, least_frames=arguments.least_frames),
+    )
 
 
 def run(arguments: argparse.Namespace, overrides: Sequence[str]) -> None:
@@ -155,10 +142,10 @@ def run(arguments: argparse.Namespace, overrides: Sequence[str]) -> None:
     if unknown:
         raise ValueError(f"{unknown[0]}: no such option; overrides of the training are words such as a.b=c")
     labels, training = arguments.out / "labels", arguments.out / "training"
-    label(arguments, labels)
-    if not any(labels.glob(f"{PARTS[0]}/*/*.npz")):
-        raise ValueError(f"{labels}: nothing was kept to train on; the account above says why")
-    validated = any(labels.glob(f"{PARTS[1]}/*/*.npz"))
+    label(argparse.Namespace(**vars(arguments) | {"out": labels}))
+    if not any(labels.glob("train/*/*.npz")):
+        raise ValueError(f"{labels}: nothing was kept to train on; the table above says why")
+    validated = any(labels.glob("held_out/*/*.npz"))
     last = training / "checkpoints" / "last.ckpt"
     if (
         checkpoint.newest_valid(last.parent) != last
@@ -184,38 +171,14 @@ def run(arguments: argparse.Namespace, overrides: Sequence[str]) -> None:
         return
     trackers = f"lucas_kanade,{arguments.ckpt},{last}"
     compared = {"labels": labels, "clips": MOST_CLIPS, "trackers": trackers, "json": results}
-    compare(argparse.Namespace(**{**vars(arguments), **compared}))
+    compare(argparse.Namespace(**vars(arguments) | compared))
 
 
-# label: pseudo-labels for videos, resumable, with an account of what was kept.
-
-
-def label(arguments: argparse.Namespace, root: Path) -> None:
-    """Label all films that are not labelled yet. Damaged ones are named; raises ValueError if all are."""
+def label(arguments: argparse.Namespace) -> None:
+    """Label all videos that are not labelled yet. Damaged ones are named; raises ValueError if all are."""
     torch.set_num_threads(arguments.threads)
-    recipe = recipe_of(arguments)
-    films = share_of(films_in(arguments.videos), arguments.part)
-    teachers = teachers_of(arguments.teachers, arguments.device)
-    check_folder("--out", root)
-    settings = {teacher.name: dict(teacher.settings) for teacher in teachers}
-    folder = LabelFolder(root, {"teachers": settings, **asdict(recipe)})
-    labeller = Labeller({teacher.name: teacher.method for teacher in teachers}, recipe, folder)
-    damaged = []
-    with progress_bar("labelling", None, "clips") as progress:
-        for film in films:
-            try:
-                labeller.label(film, progress)
-            except (ValueError, OSError) as error:
-                complain("self_train label", error)
-                damaged.append(film)
-    report(folder, len(films), damaged)
-    if films and len(damaged) == len(films):
-        raise ValueError(f"none of the {len(films)} films could be labelled to its end")
-
-
-def recipe_of(arguments: argparse.Namespace) -> Recipe:
-    """Raises ValueError for a number that makes no sense."""
-    return Recipe(
+    checks, agreement = rules_of(arguments)
+    recipe = Recipe(
         cutting=Cutting(num_frames=arguments.frames, stride=arguments.stride or arguments.frames),
         points=arguments.points,
         most_clips=arguments.clips,
@@ -223,28 +186,35 @@ def recipe_of(arguments: argparse.Namespace) -> Recipe:
         size=arguments.size,
         least_points=max(1, arguments.points // 16),
         held_out=arguments.held_out,
-        checks=checks_of(arguments),
-        agreement=agreement_of(arguments, len(teacher_names(arguments.teachers))),
+        checks=checks,
+        agreement=agreement,
         seed=arguments.seed,
     )
+    films = films_in(arguments.videos, arguments.part)
+    teachers = teachers_of(arguments.teachers, arguments.device)
+    check_folder("--out", arguments.out)
+    labeller, damaged = Labeller(teachers, recipe, arguments.out), []
+    with progress_bar("labelling", None, "clips") as progress:
+        for film in films:
+            try:
+                labeller.label(film, progress)
+            except (ValueError, OSError) as error:
+                complain("self_train label", error)
+                damaged.append(film.name)
+    report(arguments.out, len(films), damaged)
+    if films and len(damaged) == len(films):
+        raise ValueError(f"none of the {len(films)} films could be labelled to its end")
 
 
-def checks_of(arguments: argparse.Namespace) -> Checks:
-    return Checks(cycle_px=arguments.cycle, confidence=arguments.confidence, attempts=3)
-
-
-def agreement_of(arguments: argparse.Namespace, num_teachers: int) -> Agreement:
-    quorum = arguments.quorum or num_teachers // 2 + 1
-    return Agreement(agree_px=arguments.agree, quorum=quorum, least_frames=arguments.least_frames)
-
-
-def films_in(given: Sequence[str]) -> list[Film]:
-    """Every film below what is given, each content once. Raises ValueError or OSError if there is none."""
-    paths = [path for name in given for path in film_paths(Path(name))]
-    films = {film.name: film for film in map(as_film, paths)}
+def films_in(given: Sequence[str], part: str) -> list[Path]:
+    """A ``part``, such as 3/16, of the videos below the given paths, without duplicates."""
+    films = {folder_name(path): path for name in given for path in film_paths(Path(name))}
     if not films:
         raise ValueError(f"{', '.join(given)}: holds no film and no folder of frames")
-    return list(films.values())
+    number, _, total = part.partition("/")
+    if not (number.isdecimal() and total.isdecimal() and 1 <= int(number) <= int(total)):
+        raise ValueError(f"--part: expected a share such as 3/16, got {part!r}")
+    return list(films.values())[int(number) - 1 :: int(total)]
 
 
 def film_paths(path: Path) -> list[Path]:
@@ -259,42 +229,31 @@ def film_paths(path: Path) -> list[Path]:
     return [*films, *(film for folder in folders for film in film_paths(folder))]
 
 
-def share_of(films: list[Film], part: str) -> list[Film]:
-    """Every n-th film. Raises ValueError unless ``part`` is such as 3/16."""
-    number, slash, total = part.partition("/")
-    if not (slash and number.isdecimal() and total.isdecimal() and 1 <= int(number) <= int(total)):
-        raise ValueError(f"--part: expected a share such as 3/16, got {part!r}")
-    return films[int(number) - 1 :: int(total)]
-
-
-def report(folder: LabelFolder, num_films: int, damaged: Sequence[Film]) -> None:
-    """Say what there is now, of this run and those before it."""
-    broken = f", {len(damaged)} damaged: {', '.join(f.path.name for f in damaged)}" if damaged else ""
-    say(f"{num_films} films, {len(folder.records('films'))} done to their end in all{broken}")
+def report(root: Path, num_films: int, damaged: Sequence[str]) -> None:
+    """Print the statistics of all labels in a folder, those of earlier runs included."""
+    broken = f", {len(damaged)} damaged: {', '.join(damaged)}" if damaged else ""
+    done = [read_json(path) for path in root.glob("films/*.json")]
+    say(f"{num_films} films, {len(done)} done to their end in all{broken}")
     table = Table("part", "clips", *OUTCOMES, "points", "kept points")
-    places: Counter[str] = Counter()
-    for part in PARTS:
-        records = folder.records(part)
+    verdicts: Counter[str] = Counter()
+    for part in ("train", "held_out"):
+        records = [read_json(path) for path in (root / part).rglob("*.json")]
         outcomes = Counter(record["outcome"] for record in records)
         for record in records:
-            places.update(record.get("places", {}))
+            verdicts.update(record.get("places", {}))
         points = [sum(record.get(key, 0) for record in records) for key in ("points", "kept points")]
         table.add_row(part, *map(str, [len(records), *(outcomes[name] for name in OUTCOMES), *points]))
     Console(width=110, highlight=False).print(table)
-    total = sum(places.values())
-    if total:
-        shares = "; ".join(f"{REASONS[name]} {places[name] / total:.1%}" for name in VERDICTS)
-        say(f"of {total} places (points x frames): {shares}")
-    say(f"labels: {folder.root}{os.sep}{{{','.join(PARTS)}}} (retracker data check tracks_folder ...)")
-
-
-# The trackers that label: our own checkpoints, and those of configs/tracker, by name.
+    if total := verdicts.total():
+        shares = "; ".join(f"{meaning} {verdicts[name] / total:.1%}" for name, meaning in VERDICTS.items())
+        say(f"of {total} positions (points x frames): {shares}")
+    say(f"labels: {root}{os.sep}{{train,held_out}} (retracker data check tracks_folder ...)")
 
 
 def teachers_of(words: str, device: str) -> list[NamedMethod]:
     """The trackers that a list such as ``tiny,tiny@384,lucas_kanade,runs/last.ckpt`` names.
 
-    Raises ValueError or OSError, in one sentence, for one that there is not or that cannot be loaded.
+    Raises ValueError or OSError, for one that is unknown or cannot be loaded.
     """
     return [teacher(name, device) for name in teacher_names(words)]
 
@@ -343,21 +302,18 @@ def peer(path: Path, device: str) -> NamedMethod:
         raise
 
 
-# control: how good pseudo-labels are where the truth is known, filter by filter.
-
-
 def control(arguments: argparse.Namespace) -> None:
-    """Label rendered clips at points with true tracks, and print for each filter what is left and right."""
+    """Label rendered clips at points with true tracks, and print each filter's yield and accuracy."""
     for name in ("clips", "points", "frames"):
         check_positive(f"--{name}", getattr(arguments, name))
     torch.set_num_threads(arguments.threads)
     teachers = teachers_of(arguments.teachers, arguments.device)
     for group in arguments.groups.split(","):
         data = Synthetic(arguments.clips, group, arguments.frames, arguments.points, 256, SEED)
-        tallies: dict[str, Tensor] = defaultdict(lambda: torch.zeros(3 + len(WITHIN), dtype=torch.float64))
+        tallies: dict[str, Tensor] = defaultdict(lambda: torch.zeros(3 + len(WITHIN), dtype=torch.long))
         with progress_bar(group, len(data), "clips") as progress:
             for index in range(len(data)):
-                for name, tally in tally_clip(data[index], teachers, arguments).items():
+                for name, tally in tally_clip(data[index], teachers, *rules_of(arguments)).items():
                     tallies[name] += tally
                 progress()
         headings = ("labels", "yield", "right kind", *(f"<{px:g} px" for px in WITHIN))
@@ -366,27 +322,25 @@ def control(arguments: argparse.Namespace) -> None:
             labels, true, *close, possible = total.tolist()
             shares = [100 * labels / max(possible, 1), *(100 * n / max(labels, 1) for n in (true, *close))]
             shown = shares[:2] if name.endswith("hidden") else shares  # hidden points have no position
-            table.add_row(name, f"{labels:.0f}", *(f"{share:.1f}" for share in shown))
+            table.add_row(name, str(labels), *(f"{share:.1f}" for share in shown))
         Console(width=110).print(table)
 
 
 def tally_clip(
-    sample: VideoSample, teachers: Sequence[NamedMethod], arguments: argparse.Namespace
+    sample: VideoSample, teachers: Sequence[NamedMethod], checks: Checks, rule: Agreement
 ) -> dict[str, Tensor]:
     """For each filter, how many labels there are, are really visible, lie within each distance of the truth,
     and how many there could be."""
-    queries = torch.cat([sample.queries.frame[:, None].float(), sample.queries.xy], dim=-1)
-    scale, rule = scale_256(sample.video), agreement_of(arguments, len(teachers))
-    times = torch.arange(len(sample.video))[:, None]
-    possible = (sample.visible & (times != sample.queries.frame)).sum()
+    queries, scale = as_queries(sample.queries.frame, sample.queries.xy), scale_256(sample.video)
+    counted = torch.arange(len(sample.video))[:, None] != sample.queries.frame
+    visible = sample.visible & counted
 
     def tally(tracks: Tensor, labelled: Tensor) -> Tensor:
-        labelled = labelled & (times != sample.queries.frame)
         distance = (tracks - sample.tracks).norm(dim=-1) / scale
-        close = [(labelled & sample.visible & (distance < px)).sum() for px in WITHIN]
-        return torch.tensor([labelled.sum(), (labelled & sample.visible).sum(), *close, possible]).double()
+        close = [labelled & visible & (distance < px) for px in WITHIN]
+        return torch.stack([labelled & counted, labelled & visible, *close, visible]).sum((1, 2))
 
-    found = {t.name: track_both_ways(t.method, sample.video, queries, checks_of(arguments)) for t in teachers}
+    found = {t.name: track_both_ways(t.method, sample.video, queries, checks) for t in teachers}
     tallies = {}
     for name, tracked in found.items():
         tallies[f"{name}: seen"] = tally(tracked.tracks, tracked.visible)
@@ -396,11 +350,8 @@ def tally_clip(
         tallies[f"quorum {quorum}"] = tally(labels.tracks, labels.located)
         hidden, truth = labels.labelled & ~labels.visible, ~sample.visible
         counts = [hidden.sum(), (hidden & truth).sum(), *[0] * len(WITHIN), truth.sum()]
-        tallies[f"quorum {quorum}: hidden"] = torch.tensor(counts).double()
+        tallies[f"quorum {quorum}: hidden"] = torch.tensor(counts)
     return tallies
-
-
-# compare: what training on pseudo-labels has changed.
 
 
 def compare(arguments: argparse.Namespace) -> None:
@@ -408,7 +359,7 @@ def compare(arguments: argparse.Namespace) -> None:
     for name in ("clips", "grid"):
         check_positive(f"--{name}", getattr(arguments, name))
     torch.set_num_threads(arguments.threads)
-    clips = TracksFolder(str(arguments.labels / PARTS[1]))
+    clips = TracksFolder(str(arguments.labels / "held_out"))
     trackers = teachers_of(arguments.trackers, arguments.device)
     chosen = torch.linspace(0, len(clips) - 1, min(arguments.clips, len(clips))).round().long().tolist()
     found: dict[str, list[dict[str, float]]] = defaultdict(list)
@@ -433,8 +384,7 @@ def compare(arguments: argparse.Namespace) -> None:
     Console(width=110).print(table)
     if arguments.json is not None:
         check_folder("--json", arguments.json.parent)
-        with replacing(arguments.json) as partial:
-            partial.write_text(json.dumps(means, indent=2) + "\n")
+        write_text(arguments.json, json.dumps(means, indent=2) + "\n")
         say(f"wrote {arguments.json}")
 
 
@@ -442,20 +392,17 @@ def measure(tracker: NamedMethod, sample: VideoSample, grid: int) -> dict[str, f
     """One clip's scores: of a grid of points forth and back, and the shares of points near their labels."""
     points = grid_points(sample.video.shape[-2], sample.video.shape[-1], grid)
     scores = cycle(tracker.method, sample.video, points).scores()
-    queries = torch.cat([sample.queries.frame[:, None].float(), sample.queries.xy], dim=-1)
-    found = tracker.method(sample.video, queries)
+    found = tracker.method(sample.video, as_queries(sample.queries.frame, sample.queries.xy))
     compared = sample.located & (torch.arange(len(sample.video))[:, None] > sample.queries.frame)
     distance = (found.tracks - sample.tracks).norm(dim=-1)[compared] / scale_256(sample.video)
     near = {f"<{px:g} px of label %": 100 * (distance < px).float().mean().item() for px in WITHIN[:3]}
     return scores | near
 
 
-def mean_scores(clips: Sequence[Mapping[str, float]]) -> dict[str, float]:
+def mean_scores(clips: Sequence[dict[str, float]]) -> dict[str, float]:
     """Means over clips, each where it is defined."""
-    return {
-        key: torch.tensor([clip[key] for clip in clips], dtype=torch.float64).nanmean().item()
-        for key in clips[0]
-    }
+    scores = torch.tensor([list(clip.values()) for clip in clips], dtype=torch.float64)
+    return {key: column.nanmean().item() for key, column in zip(clips[0], scores.T, strict=True)}
 
 
 if __name__ == "__main__":

@@ -4,22 +4,28 @@ A teacher tracks a point from its query to both ends of the clip, and back from 
 visible. Only the part of a track that leads back to the query is verified.
 """
 
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass
 
 import torch
+import torch.nn.functional as F
 from jaxtyping import Bool, Float, Int, UInt8
 from torch import Tensor
 
-from retracker.benchmarks.protocol import Tracked
+from retracker.benchmarks.protocol import Tracked, Tracker
 from retracker.data.recordings import in_frame
 from retracker.geometry.coords import scale_256
 from retracker.types import TensorStruct, stack, where
 
-# (video UInt8[T 3 H W], queries Float[N 3] = (t, x, y) px) -> Tracked; it need not track back in time
-Teacher = Callable[[Tensor, Tensor], Tracked]
 # Why a position is kept or rejected; the first that applies counts.
-VERDICTS = ("kept", "short", "unseen", "no way back", "too few", "disputed")
+VERDICTS = {
+    "kept": "labelled",
+    "short": "the point is confirmed in too few frames",
+    "unseen": "no teacher sees the point",
+    "no way back": "tracked back, it does not return",
+    "too few": "too few teachers confirm it",
+    "disputed": "teachers disagree",
+}
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -77,9 +83,7 @@ class TeacherTracks(TensorStruct):
 def agree(teachers: Sequence[TeacherTracks], rule: Agreement, scale: float) -> tuple[Labels, dict[str, int]]:
     """The labels of all points, and how many of the T x N positions have each of the VERDICTS.
 
-    ``scale`` is px of the clip per px at 256 scale. "short": labelled in too few frames; "unseen": visible to
-    no teacher; "no way back": verified by none; "too few": by fewer than the quorum; "disputed": teachers
-    disagree. Rejected points are located in no frame.
+    ``scale`` is px of the clip per px at 256 scale. Rejected points are located in no frame.
     """
     found = stack(teachers)
     verified, tracks = found.verified, found.tracks.float()  # K T N
@@ -103,16 +107,16 @@ def agree(teachers: Sequence[TeacherTracks], rule: Agreement, scale: float) -> t
 
 
 def track_both_ways(
-    teacher: Teacher, video: UInt8[Tensor, "T 3 H W"], queries: Float[Tensor, "N 3"], checks: Checks
+    teacher: Tracker, video: UInt8[Tensor, "T 3 H W"], queries: Float[Tensor, "N 3"], checks: Checks
 ) -> TeacherTracks:
     """Let a teacher track queries (t, x, y) to both ends of a clip, and check its answer."""
-    ahead = _track_checked(teacher, video, queries, checks)
-    back = _track_checked(teacher, video.flip(0), _reversed(queries, len(video)), checks)
-    times, birth = torch.arange(len(video))[:, None], queries[:, 0].long()
+    times, birth, xy = torch.arange(len(video))[:, None], queries[:, 0].long(), queries[:, 1:]
+    ahead = _track_checked(teacher, video, birth, xy, checks)
+    back = _track_checked(teacher, video.flip(0), len(video) - 1 - birth, xy, checks)
     merged = where(times < birth, back.map(lambda x: x.flip(0)), ahead)
     own = times == birth
     return TeacherTracks(
-        tracks=torch.where(own[..., None], queries[:, 1:].float(), merged.tracks),
+        tracks=torch.where(own[..., None], xy.float(), merged.tracks),
         visible=merged.visible | own,
         # A query alone confirms nothing.
         verified=torch.where(own, (merged.verified & ~own).any(0), merged.verified),
@@ -120,10 +124,11 @@ def track_both_ways(
     )
 
 
-def _track_checked(teacher: Teacher, video: Tensor, queries: Tensor, checks: Checks) -> TeacherTracks:
+def _track_checked(
+    teacher: Tracker, video: Tensor, birth: Tensor, xy: Tensor, checks: Checks
+) -> TeacherTracks:
     """From each query to the end of the video; frames before the query mean nothing."""
-    found = teacher(video, queries)
-    times, birth = torch.arange(len(video))[:, None], queries[:, 0].long()
+    found, times = teacher(video, as_queries(birth, xy)), torch.arange(len(video))[:, None]
     confident = found.visible & (found.confidence >= checks.confidence)
     visible = confident & in_frame(found.tracks, video) & (times > birth)
     verified, hidden = torch.zeros_like(visible), torch.zeros_like(visible)
@@ -134,8 +139,8 @@ def _track_checked(teacher: Teacher, video: Tensor, queries: Tensor, checks: Che
         if not len(n):
             break
         first, last, points = birth[n], turn[n], torch.arange(len(n))
-        back = _track_back(teacher, video, found.tracks[last, n], first, last)
-        returned = (back.tracks[first, points] - queries[n, 1:]).norm(dim=-1) <= tolerance
+        back = _track_back(teacher, video, last, found.tracks[last, n], int(first.min()))
+        returned = (back.tracks[first, points] - xy[n]).norm(dim=-1) <= tolerance
         returned &= back.visible[first, points]
         between = (times > first) & (times <= last) & returned
         close = (back.tracks - found.tracks[:, n]).norm(dim=-1) <= tolerance
@@ -146,29 +151,16 @@ def _track_checked(teacher: Teacher, video: Tensor, queries: Tensor, checks: Che
     return TeacherTracks(tracks=found.tracks, visible=visible, verified=verified, hidden=hidden)
 
 
-def _track_back(
-    teacher: Teacher,
-    video: Tensor,
-    xy: Float[Tensor, "N 2"],
-    first: Int[Tensor, " N"],
-    last: Int[Tensor, " N"],
-) -> Tracked:
-    """Track backward from each point's position ``xy`` in its last frame to its first."""
-    start, stop = int(first.min()), int(last.max()) + 1  # other frames are not needed
-    queries = torch.cat([(last - start)[:, None].to(xy), xy], dim=-1)
-    found = teacher(video[start:stop].flip(0), _reversed(queries, stop - start)).map(lambda x: x.flip(0))
-
-    def padded(x: Tensor) -> Tensor:
-        whole = x.new_zeros(len(video), *x.shape[1:])
-        whole[start:stop] = x
-        return whole
-
-    return found.map(padded)
+def _track_back(teacher: Tracker, video: Tensor, frame: Tensor, xy: Tensor, start: int) -> Tracked:
+    """Track points backward from their frames to frame ``start``; other frames are filled with zeros."""
+    stop = int(frame.max()) + 1
+    found = teacher(video[start:stop].flip(0), as_queries(stop - 1 - frame, xy))
+    return found.map(lambda x: F.pad(x.flip(0), (0, 0) * (x.ndim - 1) + (start, len(video) - stop)))
 
 
-def _reversed(queries: Float[Tensor, "N 3"], num_frames: int) -> Float[Tensor, "N 3"]:
-    """The same queries in the video played backwards."""
-    return torch.cat([num_frames - 1 - queries[:, :1], queries[:, 1:]], dim=-1)
+def as_queries(frame: Int[Tensor, " N"] | int, xy: Float[Tensor, "N 2"]) -> Float[Tensor, "N 3"]:
+    """Rows (t, x, y), as trackers take them."""
+    return torch.cat([torch.as_tensor(frame).to(xy).expand(len(xy))[:, None], xy], dim=-1)
 
 
 def _last(mask: Bool[Tensor, "T N"]) -> Int[Tensor, " N"]:

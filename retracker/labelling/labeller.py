@@ -1,7 +1,9 @@
 """Pseudo-labelling of videos: choosing queries, running the teachers, and measuring cycle consistency."""
 
-from collections.abc import Callable, Mapping
-from dataclasses import dataclass, replace
+import hashlib
+import json
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import asdict, dataclass, replace
 from pathlib import Path
 
 import cv2
@@ -10,33 +12,20 @@ import torch
 from jaxtyping import Bool, Float, UInt8
 from torch import Tensor
 
-from retracker.benchmarks.protocol import Tracked, Tracker
+from retracker.benchmarks.protocol import NamedMethod, Tracked, Tracker
 from retracker.data.recordings import in_frame
 from retracker.geometry.coords import rescale, scale_256
 from retracker.inference.frames import finest_size, resize
 from retracker.inference.matching import corner_points, grid_points
-from retracker.labelling.agreement import (
-    Agreement,
-    Checks,
-    Labels,
-    Teacher,
-    agree,
-    track_both_ways,
-)
-from retracker.labelling.films import (
-    PARTS,
-    Cutting,
-    Film,
-    FilmClip,
-    LabelFolder,
-    cut_film,
-    save_clip,
-    write_json,
-)
-from retracker.media.sources import open_frames
-from retracker.media.video import count_frames
+from retracker.labelling.agreement import Agreement, Checks, Labels, agree, as_queries, track_both_ways
+from retracker.labelling.films import Cutting, cut_film
+from retracker.media.files import write_npz, write_text
+from retracker.media.sources import open_frames, pictures_in
+from retracker.media.video import count_frames, write_video
 from retracker.visualize.drawing import to_array
 
+HASHED_BYTES = 2**16  # at both ends of a video's file: they identify it
+FPS = 12.0  # of clips whose video has no frame rate
 CORNERS, MOVING = 0.5, 0.25  # shares of the points; the rest is spread evenly
 OVERSAMPLING = 3  # times as many corners are found as are taken: the strongest alone would cluster
 QUERY_TIMES = (0.0, 0.33, 0.67)  # where in a clip queries are, as shares of it
@@ -54,69 +43,90 @@ class Recipe:
 
     cutting: Cutting
     points: int  # queries of each clip
-    most_clips: int | None  # of each part of a film, spread evenly over it; None: all
+    most_clips: int | None  # of each part of a video, spread evenly over it; None: all
     max_size: int  # px: the longer side of frames as teachers see them; smaller ones stay as they are
     size: int  # px: the side of a square with as many pixels as a stored clip; smaller ones stay as they are
     least_points: int  # a clip with fewer is not kept
-    held_out: float  # share of each film, at its end, that is kept for validation
+    held_out: float  # share of each video, at its end, that is kept for validation
     checks: Checks
     agreement: Agreement
     seed: int
 
     def __post_init__(self) -> None:
-        if min(self.points, self.max_size, self.size, self.least_points, self.most_clips or 1) < 1:
+        clips = 1 if self.most_clips is None else self.most_clips
+        if min(self.points, self.max_size, self.size, self.least_points, clips) < 1:
             raise ValueError("points, clips, max_size, size and least_points must be at least 1")
         if not 0 <= self.held_out < 1:
             raise ValueError(f"held_out: expected a share from 0 to below 1, got {self.held_out}")
 
 
 class Labeller:
-    """Cuts videos into clips and writes those that its teachers can label; finished work is skipped."""
+    """Cuts videos into clips and writes their labels as ``tracks_folder`` reads them; skips finished work.
 
-    def __init__(self, teachers: Mapping[str, Teacher], recipe: Recipe, folder: LabelFolder) -> None:
-        if recipe.agreement.quorum > len(teachers):
-            raise ValueError(
-                f"quorum: {recipe.agreement.quorum} teachers cannot agree where there are {len(teachers)}"
-            )
-        self.teachers, self.recipe, self.folder = dict(teachers), recipe, folder
+    <root>/settings.json                  what all labels were made with; other settings raise ValueError
+    <root>/train/<video>/000120.mp4 .npz  the clip from frame 120 on, and its labels
+    <root>/train/<video>/000120.json      the clip's statistics, also if it was rejected
+    <root>/held_out/<video>/...           the same, of the end of each video
+    <root>/films/<video>.json             the video is done
+    """
 
-    def label(self, film: Film, progress: Callable[[], None]) -> None:
-        """Label a film, calling ``progress`` after each clip.
+    def __init__(self, teachers: Sequence[NamedMethod], recipe: Recipe, root: Path) -> None:
+        self.teachers = {teacher.name: teacher.method for teacher in teachers}
+        self.recipe, self.root, quorum = recipe, root, recipe.agreement.quorum
+        if quorum > len(self.teachers):
+            raise ValueError(f"quorum: {quorum} teachers cannot agree where there are {len(self.teachers)}")
+        described = {teacher.name: dict(teacher.settings) for teacher in teachers}
+        settings = json.loads(json.dumps({"teachers": described, **asdict(recipe)}))
+        if not (root / "settings.json").exists():
+            write_json(root / "settings.json", settings)
+        stored = read_json(root / "settings.json")
+        for key in settings | stored:
+            if stored.get(key) != settings.get(key):
+                raise ValueError(
+                    f"{root}: holds labels made with {key}={_brief(stored.get(key))}, "
+                    f"not {_brief(settings.get(key))}: name another folder, or the same settings"
+                )
+
+    def label(self, path: Path, progress: Callable[[], None]) -> None:
+        """Label a video or a folder of frames, calling ``progress`` after each clip.
 
         Raises ValueError or OSError where it is damaged; clips before that are kept.
         """
-        if self.folder.film_record(film).exists():
+        name, recipe = folder_name(path), self.recipe
+        done = self.root / "films" / f"{name}.json"
+        if done.exists():
             return
-        source, recipe = open_frames(film.path), self.recipe
-        total = source.declared() if film.path.is_dir() else count_frames(film.path) or None
+        source = open_frames(path)
+        total = source.declared() if path.is_dir() else count_frames(path) or None
         border = None if total is None else round((1 - recipe.held_out) * total)
         frames = (
             (time, resize(frame, finest_size((frame.shape[1], frame.shape[2]), recipe.max_size)))
             for time, frame in source.timed()
         )
-        spans = {PARTS[0]: (0, border or 0), PARTS[1]: (border or 0, total or 0)}
-        taken = dict.fromkeys(PARTS, 0)
-        for clip in cut_film(frames, recipe.cutting, frozenset() if border is None else frozenset({border})):
-            part = PARTS[border is not None and clip.first >= border]
+        spans = {"train": (0, border or 0), "held_out": (border or 0, total or 0)}
+        taken = dict.fromkeys(spans, 0)
+        for first, clip, skip in cut_film(frames, recipe.cutting, border):
+            part = "train" if border is None or first < border else "held_out"
             if recipe.most_clips is not None:
                 start, stop = spans[part]
                 spacing = (stop - start) / recipe.most_clips
-                if taken[part] >= recipe.most_clips or clip.first - start < taken[part] * spacing:
+                if taken[part] >= recipe.most_clips or first - start < taken[part] * spacing:
                     continue
-            taken[part] += not clip.skip_reason
-            path = self.folder.clip_record(film, part, clip.first)
-            if not path.exists():
-                shown = {"film": film.path.name, "first": clip.first, "frames": len(clip.frames)}
-                write_json(path, shown | self._label_clip(film, clip, source.fps, path))
+            taken[part] += not skip
+            file = self.root / part / name / f"{first:06d}.json"
+            if not file.exists():
+                rng = np.random.default_rng((recipe.seed, int(name.rpartition("-")[2], 16), first))
+                record: dict[str, object] = {"film": path.name, "first": first, "frames": len(clip)}
+                record |= {"outcome": skip} if skip else self._label_clip(clip, source.fps, file, rng)
+                write_json(file, record)
             progress()
-        write_json(self.folder.film_record(film), {"film": film.path.name, "frames": total})
+        write_json(done, {"film": path.name, "frames": total})
 
-    def _label_clip(self, film: Film, clip: FilmClip, fps: float | None, path: Path) -> dict[str, object]:
-        """Label a clip, write it beside ``path`` unless it is rejected, and return its statistics."""
-        if clip.skip_reason:
-            return {"outcome": clip.skip_reason}
-        recipe, video = self.recipe, torch.stack(clip.frames)
-        rng = np.random.default_rng((recipe.seed, film.seed, clip.first))
+    def _label_clip(
+        self, frames: Sequence[Tensor], fps: float | None, file: Path, rng: np.random.Generator
+    ) -> Mapping[str, object]:
+        """Label a clip, write it beside ``file`` unless it is rejected, and return its statistics."""
+        recipe, video = self.recipe, torch.stack(list(frames))
         queries = choose_queries(video, recipe.points, rng)
         if not len(queries):
             return {"points": 0, "kept points": 0, "places": {}, "outcome": "too few points"}
@@ -126,9 +136,49 @@ class Labeller:
         record = {"points": len(queries), "kept points": int(kept.sum()), "places": verdicts}
         if kept.sum() < recipe.least_points:
             return record | {"outcome": "too few points"}
-        small, labels = shrink_clip(video, labels.map(lambda x: x[:, kept]), recipe.size)
-        save_clip(path, small, fps, labels)
+        video, labels = shrink_clip(video, labels.map(lambda x: x[:, kept]), recipe.size)
+        write_video(file.with_suffix(".mp4"), video, fps or FPS)
+        # The labels come last: readers ignore a clip without them.
+        write_npz(file.with_suffix(".npz"), **{name: value.numpy() for name, value in vars(labels).items()})
         return record | {"outcome": "kept"}
+
+
+def folder_name(path: Path) -> str:
+    """The name of a video's labels: its own, and a hash of its content. Raises FileNotFoundError."""
+    if not path.exists():
+        raise FileNotFoundError(f"{path}: no such file or folder")
+    if path.is_dir():
+        pictures = pictures_in(path)
+        content = "\n".join(picture.name for picture in pictures).encode()
+        content += pictures[0].read_bytes() if pictures else b""
+    else:
+        size = path.stat().st_size
+        with path.open("rb") as file:
+            content = str(size).encode() + file.read(HASHED_BYTES)
+            file.seek(max(0, size - HASHED_BYTES))
+            content += file.read(HASHED_BYTES)
+    stem = "".join(c if c.isalnum() or c in "-_ " else "_" for c in path.stem) or "film"
+    return f"{stem}-{hashlib.sha256(content).hexdigest()[:8]}"
+
+
+def read_json(path: Path) -> dict:
+    """Raises ValueError, naming the file, if it is damaged."""
+    try:
+        return json.loads(path.read_text())
+    except ValueError as error:
+        raise ValueError(f"{path}: is damaged ({error}); remove it, and label again") from error
+
+
+def write_json(path: Path, record: Mapping[str, object]) -> None:
+    write_text(path, json.dumps(record, indent=1) + "\n")
+
+
+def _brief(setting: object) -> str:
+    """A setting for an error message; a mapping as its keys and a digest."""
+    if not isinstance(setting, Mapping):
+        return str(setting)
+    digest = hashlib.sha256(json.dumps(setting, sort_keys=True).encode()).hexdigest()[:6]
+    return f"{','.join(setting)} ({digest})"
 
 
 def shrink_clip(
@@ -152,11 +202,8 @@ def choose_queries(
     births = ((np.array(QUERY_TIMES) + jitter).clip(0, 1) * (len(video) - 1)).round().astype(int)
     births[0] = 0  # as in benchmarks
     shares = np.diff(np.linspace(0, count, len(births) + 1).round().astype(int))
-    queries = []
-    for t, share in zip(births.tolist(), shares.tolist(), strict=True):
-        xy = _choose_points(video, t, share, rng)
-        queries.append(torch.cat([torch.full((len(xy), 1), float(t)), xy], dim=-1))
-    return torch.cat(queries)
+    frames = zip(births.tolist(), shares.tolist(), strict=True)
+    return torch.cat([as_queries(t, _choose_points(video, t, share, rng)) for t, share in frames])
 
 
 def _choose_points(
@@ -170,7 +217,7 @@ def _choose_points(
     corners = corner_points(video[t], OVERSAMPLING * max(1, num_corners))
     corners = corners[torch.from_numpy(rng.permutation(len(corners))[:num_corners])]
     # Centres of different pixels, by motion. Squared: a little noise over a large background must not
-    # outweigh somebody who walks there.
+    # outweigh a small moving object.
     weight = (textured * residual_motion(video, t) ** 2).ravel().astype(float)
     num_moving = min(round(MOVING * count), int(np.count_nonzero(weight)))
     chosen = np.zeros(0, int)
@@ -237,21 +284,19 @@ class Cycle:
             "survived %": 100 * survived.float().mean().item(),
             "of textured %": 100 * survived[self.textured].float().mean().item(),
             "kept %": 100 * self.kept.float().mean().item(),
-            "cycle error px": self.error[self.kept].median().item() if self.kept.any() else float("nan"),
+            "cycle error px": self.error[self.kept].median().item(),
             "half within px": torch.where(self.kept, self.error, torch.inf).median().item(),
             "of all px": self.error.mean().item(),  # lost ones too: the same points for every tracker
-            "moved px": moved[self.kept].median().item() if self.kept.any() else float("nan"),
+            "moved px": moved[self.kept].median().item(),
         }
 
 
 def cycle(tracker: Tracker, video: UInt8[Tensor, "T 3 H W"], points: Float[Tensor, "N 2"]) -> Cycle:
     """Track points (px) of the first frame to the last one and, from what was found there, back."""
-    there = tracker(video, torch.cat([torch.zeros(len(points), 1), points], dim=1))
-    limit = torch.tensor([video.shape[-1], video.shape[-2]])
-    end = there.tracks[-1]
-    inside = in_frame(end, video)
-    start = torch.where(inside[:, None], end, limit / 2)
-    back = tracker(video.flip(0), torch.cat([torch.zeros(len(points), 1), start], dim=1))
+    there = tracker(video, as_queries(0, points))
+    inside = in_frame(there.tracks[-1], video)
+    middle = torch.tensor([video.shape[-1], video.shape[-2]]) / 2
+    back = tracker(video.flip(0), as_queries(0, torch.where(inside[:, None], there.tracks[-1], middle)))
     kept = there.visible[-1] & inside & back.visible[-1]
     error = (back.tracks[-1] - points).norm(dim=-1)
     column, row = points.long().unbind(-1)

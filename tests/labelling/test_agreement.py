@@ -1,4 +1,4 @@
-"""When a teacher is believed, and what several of them come to: computed by hand."""
+"""The cycle check of one teacher, and the consensus of several: computed by hand."""
 
 from dataclasses import replace
 
@@ -6,7 +6,7 @@ import pytest
 import torch
 
 from retracker.labelling.agreement import VERDICTS, Agreement, Checks, TeacherTracks, agree, track_both_ways
-from tests.labelling.toys import SIDE, blank, numbered, stays, teacher
+from tests.labelling.toys import numbered, teacher
 
 RULE = Agreement(agree_px=1.0, quorum=2, least_frames=2)
 ALONE = replace(RULE, quorum=1)
@@ -34,26 +34,22 @@ def answer(x, verified=None, hidden=()):
         ([answer([0, 1, 1]), answer([0, 1, 1], [0, 1])], RULE, 1.0, [1, 1, 0], {"kept": 2, "too few": 1}),
         ([answer([0, 1, 1]), answer([0, 1, 1], [0, 1])], ALONE, 1.0, [1, 1, 1], {"kept": 3}),
         ([answer([0, 5, 10]), answer([0, 5, 20])], ALONE, 1.0, [1, 1, 0], {"kept": 2, "disputed": 1}),
-        (
-            [answer([0, 1, 2, 3], verified=[0, 1])],
-            replace(ALONE, least_frames=3),
-            *(1.0, [0, 0, 0, 0], {"no way back": 2, "short": 2}),
-        ),
+        ([answer([0, 1, 2], [0])], ALONE, 1.0, [0, 0, 0], {"no way back": 2, "short": 1}),
     ],
 )
-def test_a_place_counts_where_enough_teachers_agree(answers, rule, scale, located, verdicts):
+def test_a_position_counts_where_enough_teachers_agree(answers, rule, scale, located, verdicts):
     labels, counts = agree(answers, rule, scale)
     assert labels.located[:, 0].int().tolist() == located and not labels.tracks[~labels.located].any()
     assert counts == dict.fromkeys(VERDICTS, 0) | verdicts
 
 
-def test_a_place_is_the_mean_of_those_near_the_median():
+def test_a_position_is_the_mean_of_those_near_the_median():
     labels, _ = agree([answer([0, 10]), answer([0, 11]), answer([0, 50])], RULE, 1.0)
     assert labels.tracks[:, 0, 0].tolist() == [0.0, 10.5]  # 50 is far from the median, 11
     assert labels.visible.all() and labels.labelled.all()
 
 
-def test_hidden_is_labelled_only_between_places_and_where_enough_agree():
+def test_hidden_is_labelled_only_between_positions_and_where_enough_agree():
     both = [answer([0] * 5, verified=[0, 1, 3], hidden=[2, 4]) for _ in range(2)]
     labels, _ = agree(both, RULE, 1.0)
     assert labels.labelled[:, 0].tolist() == [True, True, True, True, False]
@@ -62,20 +58,16 @@ def test_hidden_is_labelled_only_between_places_and_where_enough_agree():
         assert not agree(others, RULE, 1.0)[0].labelled[2].any()
 
 
-def frames_of(mask):
-    return mask[:, 0].nonzero()[:, 0].tolist()
-
-
 def moves(video, queries):
     """By 2 px a frame, in a film whose frames say when they are."""
     when = video[:, 0, 0, 0].float()
     moved = 2.0 * (when[:, None] - when[queries[:, 0].long()])
     tracks = queries[:, 1:] + torch.stack([moved, torch.zeros_like(moved)], dim=-1)
-    return replace(teacher(stays)(video, queries), tracks=tracks)
+    return replace(teacher()(video, queries), tracks=tracks)
 
 
 def blinks(video, queries):
-    found = teacher(stays)(video, queries)
+    found = teacher()(video, queries)
     gone = torch.isin(video[:, 0, 0, 0], torch.tensor([3, 4], dtype=torch.uint8))
     return replace(found, visible=found.visible & ~gone[:, None])
 
@@ -90,10 +82,6 @@ def drifts(query, s, px=1.0):
     return [query[1] + px * abs(s - query[0]), query[2]]
 
 
-def outside(query, s):
-    return [query[1] + 60 * s, query[2]]
-
-
 @pytest.mark.parametrize(
     ("method", "attempts", "visible", "verified", "hidden"),
     [
@@ -102,17 +90,16 @@ def outside(query, s):
         (teacher(jumps), 3, range(9), range(5), []),
         (teacher(drifts), 3, range(9), [], []),  # tried from frames 8, 4 and 2
         (teacher(drifts), 4, range(9), [0, 1], []),  # and 1, which returns 2 px beside
-        (teacher(outside), 3, range(3), [], []),
-        (teacher(stays, confidence=0.4), 3, [0], [], []),
+        (teacher(lambda q, s: [q[1] + 60 * s, q[2]]), 3, range(3), [], []),  # leaves the frame
+        (teacher(confidence=0.4), 3, [0], [], []),
         # After the last frame that shows it nothing is known to be hidden.
-        (teacher(stays, seen=lambda q, s: s < 5 or q[0] > 0), 3, range(5), range(5), []),
+        (teacher(seen=lambda q, s: s < 5 or q[0] > 0), 3, range(5), range(5), []),
     ],
 )
-def test_a_teacher_is_believed_as_far_as_it_finds_back(method, attempts, visible, verified, hidden):
+def test_a_teacher_is_verified_as_far_as_it_tracks_back(method, attempts, visible, verified, hidden):
     found = track_both_ways(method, numbered(9), QUERY, replace(CHECKS, attempts=attempts))
-    assert frames_of(found.visible) == list(visible)
-    assert frames_of(found.verified) == list(verified)
-    assert frames_of(found.hidden) == hidden
+    frames = [mask.nonzero()[:, 0].tolist() for mask in (found.visible, found.verified, found.hidden)]
+    assert frames == [list(visible), list(verified), hidden]
 
 
 def test_points_are_tracked_both_ways_and_judged_one_by_one():
@@ -120,30 +107,19 @@ def test_points_are_tracked_both_ways_and_judged_one_by_one():
     found = track_both_ways(moves, numbered(8), queries, CHECKS)
     assert found.verified.all()
     torch.testing.assert_close(found.tracks[:, 0, 0], 100 + 2.0 * (torch.arange(8.0) - 3))
-
-    def one_drifts(query, s):
-        return drifts(query, s, 9.0) if query[2] == 50 else query[1:]
-
-    found = track_both_ways(teacher(one_drifts), blank(6), queries, CHECKS)
+    one_drifts = teacher(lambda query, s: drifts(query, s, 9.0 if query[2] == 50 else 0.0))
+    found = track_both_ways(one_drifts, numbered(6), queries, CHECKS)
     assert not found.verified[:, 0].any() and found.verified[:, 1].all()
 
 
 def test_the_tolerance_grows_with_the_frame():
     """Back 8 px beside the query: too much at 256 px, fine at 4 times that."""
     method = teacher(lambda query, s: drifts(query, s, 2.0))
-    assert not track_both_ways(method, blank(3), QUERY, CHECKS).verified[2].any()
-    assert track_both_ways(method, blank(3, 4 * SIDE), QUERY, CHECKS).verified.all()
+    assert not track_both_ways(method, numbered(3), QUERY, CHECKS).verified[2].any()
+    assert track_both_ways(method, numbered(3, 1024), QUERY, CHECKS).verified.all()
 
 
-@pytest.mark.parametrize(
-    ("settings", "wrong"),
-    [
-        (RULE, {"agree_px": 0.0}),
-        (RULE, {"least_frames": 1}),
-        (CHECKS, {"confidence": 1.5}),
-        (CHECKS, {"attempts": 0}),
-    ],
-)
-def test_settings_that_make_no_sense_are_refused(settings, wrong):
+@pytest.mark.parametrize("wrong", [{"agree_px": 0}, {"least_frames": 1}, {"confidence": 2}, {"attempts": 0}])
+def test_settings_that_make_no_sense_are_refused(wrong):
     with pytest.raises(ValueError, match="at least 1"):
-        replace(settings, **wrong)
+        replace(RULE if hasattr(RULE, *wrong) else CHECKS, **wrong)

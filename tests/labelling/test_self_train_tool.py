@@ -10,13 +10,7 @@ from retracker.checkpoint import load
 from retracker.media.image import write_image
 from tests.labelling.toys import film, pan
 
-SMALL = (
-    "--teachers=lucas_kanade",
-    "--frames=6",
-    "--points=24",
-    "--least-frames=3",
-    "--held-out=0.5",
-)
+SMALL = ("--teachers=lucas_kanade", "--frames=6", "--points=24", "--least-frames=3", "--held-out=0.5")
 BRIEF = (
     "+debug=fast",
     "~callbacks.pictures",
@@ -37,11 +31,13 @@ BRIEF = (
 
 @pytest.fixture
 def films(tmp_path):
-    folder = tmp_path / "films"
-    (folder / "more").mkdir(parents=True)
-    film(folder / "a.mp4", pan(12, seed=0))
-    film(folder / "more" / "b.mp4", pan(12, seed=1))
-    return folder
+    film(tmp_path / "films" / "a.mp4", pan(12, seed=0))
+    film(tmp_path / "films" / "more" / "b.mp4", pan(12, seed=1))
+    return tmp_path / "films"
+
+
+def label(films, *words):
+    return self_train.main(["label", str(films), "--out", str(films.parent / "out"), *SMALL, *words])
 
 
 def test_films_become_labels_and_labels_become_weights(tmp_path, films, capsys, monkeypatch):
@@ -64,51 +60,34 @@ def test_films_become_labels_and_labels_become_weights(tmp_path, films, capsys, 
     assert {path: path.stat().st_mtime_ns for path in before} == before
 
 
-def test_the_share_of_a_process_is_every_nth_film(tmp_path, films):
-    for part, done in (("3/3", 0), ("1/2", 1), ("2/2", 2)):  # of two films, a third process gets none
-        assert (
-            self_train.main(["label", str(films), "--out", str(tmp_path / "out"), *SMALL, "--part", part])
-            == 0
-        )
-        assert len(list((tmp_path / "out" / "films").glob("*.json"))) == done
+def test_a_part_is_every_nth_film_and_a_broken_one_is_named(tmp_path, films, capsys):
+    for part, done in (("3/3", 0), ("1/2", 1)):  # of two films, a third process gets none
+        assert label(films, "--part", part) == 0 and len(list(tmp_path.glob("out/films/*.json"))) == done
+    (films / "zz_broken.mp4").write_bytes(b"no film")
+    assert label(films, "--part", "2/2") == 2  # a, zz_broken, more/b: it is this part's only one
+    assert label(films) == 0
+    said = capsys.readouterr()
+    assert "zz_broken.mp4" in said.err and "3 films, 2 done to their end in all, 1 damaged" in said.out
 
 
-def test_a_broken_film_is_named_and_the_others_are_labelled(tmp_path, films, capsys):
-    (films / "broken.mp4").write_bytes(b"no film")
-    assert self_train.main(["label", str(films), "--out", str(tmp_path / "out"), *SMALL]) == 0
-    captured = capsys.readouterr()
-    assert "broken.mp4" in captured.err and "3 films, 2 done to their end in all, 1 damaged" in captured.out
-
-
-@pytest.mark.parametrize(
-    ("words", "message"),
-    [
-        (["--teachers", "nobody"], "no checkpoint 'nobody'"),
-        (["--teachers", ","], "at least one"),
-        (["--teachers", "lucas_kanade", "--quorum", "2"], "2 teachers cannot agree"),
-        (["--part", "3/2"], "a share such as 3/16"),
-        (["--frames", "1"], "at least 2 frames"),
-        (["--held-out", "1"], "a share from 0"),
-    ],
-)
-def test_a_mistake_is_one_line(tmp_path, films, capsys, words, message):
-    asked = ["label", str(films), "--out", str(tmp_path / "out"), "--teachers", "lucas_kanade", *words]
-    assert self_train.main(asked) == 2
-    said = capsys.readouterr().err
-    assert message in said and said.count("\n") == 1
-
-
-def test_nothing_to_label_is_told(tmp_path, capsys):
-    assert self_train.main(["label", str(tmp_path), "--out", str(tmp_path / "out"), *SMALL]) == 2
-    assert "holds no film" in capsys.readouterr().err
-    assert self_train.main(["label", str(tmp_path / "gone"), "--out", str(tmp_path / "out"), *SMALL]) == 2
-    assert "no such file" in capsys.readouterr().err
-
-
-def test_a_folder_of_films_and_pictures_is_ambiguous(tmp_path, films, capsys):
-    write_image(films / "poster.png", pan(1)[0])
-    assert self_train.main(["label", str(films), "--out", str(tmp_path / "out"), *SMALL]) == 2
-    assert "holds films and pictures" in capsys.readouterr().err
+def test_a_mistake_is_one_line_and_leaves_no_settings_behind(tmp_path, films, capsys):
+    (tmp_path / "empty").mkdir()
+    write_image(film(tmp_path / "mixed" / "a.mp4", pan(2)).with_name("poster.png"), pan(1)[0])
+    for message, words in {
+        "no checkpoint 'nobody'": [films, "--teachers=nobody"],
+        "at least one": [films, "--teachers=,"],
+        "2 teachers cannot agree where there are 1": [films, "--quorum=2"],
+        "a share such as 3/16": [films, "--part=3/2"],
+        "at least 2 frames": [films, "--frames=1"],
+        "must be at least 1": [films, "--clips=0"],
+        "a share from 0": [films, "--held-out=1"],
+        "holds no film": [tmp_path / "empty"],
+        "no such file": [tmp_path / "gone"],
+        "holds films and pictures": [tmp_path / "mixed"],
+    }.items():
+        assert label(*words) == 2 and not list(tmp_path.glob("out/*"))
+        said = capsys.readouterr().err
+        assert message in said and said.count("\n") == 1
 
 
 def test_labels_are_measured_against_the_truth_of_rendered_clips(capsys):

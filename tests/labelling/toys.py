@@ -5,37 +5,25 @@ import numpy as np
 import torch
 
 from retracker.benchmarks.protocol import Tracked
+from retracker.media.image import as_video
 from retracker.media.video import write_video
 
-SIDE = 256  # px: a clip of this size has a scale of 1
+
+def numbered(num_frames, side=256):
+    """A clip whose frames are as bright as their number; at 256 px its scale is 1."""
+    return torch.arange(num_frames, dtype=torch.uint8).view(-1, 1, 1, 1).expand(-1, 3, side, side)
 
 
-def blank(num_frames, side=SIDE):
-    return torch.zeros(num_frames, 3, side, side, dtype=torch.uint8)
-
-
-def numbered(num_frames):
-    """A clip whose frames are as bright as their number."""
-    return blank(num_frames) + torch.arange(num_frames, dtype=torch.uint8)[:, None, None, None]
-
-
-def teacher(place, seen=None, confidence=1.0):
-    """A tracker that says of a query (t, x, y) that in frame s of its video it is at ``place(query, s)``."""
+def teacher(place=lambda query, _: query[1:], seen=lambda *_: True, confidence=1.0):
+    """A tracker that puts a query (t, x, y) at ``place(query, s)`` in frame s of its video."""
 
     def track(video, queries):
-        tracks = torch.zeros(len(video), len(queries), 2)
-        visible = torch.zeros(len(video), len(queries), dtype=torch.bool)
-        for n, query in enumerate(queries.tolist()):
-            for s in range(len(video)):
-                tracks[s, n] = torch.tensor(place(query, s))
-                visible[s, n] = s >= query[0] and (seen is None or seen(query, s))
-        return Tracked(tracks=tracks, visible=visible, confidence=visible.float() * confidence)
+        frames, queries = range(len(video)), queries.tolist()
+        tracks = torch.tensor([[place(query, s) for query in queries] for s in frames])
+        visible = torch.tensor([[s >= query[0] and seen(query, s) for query in queries] for s in frames])
+        return Tracked(tracks=tracks, visible=visible, confidence=visible * confidence)
 
     return track
-
-
-def stays(query, _):
-    return query[1:]
 
 
 def texture(height, width, seed=0):
@@ -51,8 +39,7 @@ def pan(num_frames, size=(64, 80), step=1, seed=0):
     """A view that slides over a texture by ``step`` px a frame, T 3 H W."""
     height, width = size
     picture = texture(height, width + step * num_frames, seed)
-    frames = [picture[:, t * step : t * step + width] for t in range(num_frames)]
-    return torch.from_numpy(np.stack(frames)).permute(0, 3, 1, 2).contiguous()
+    return as_video([picture[:, t * step : t * step + width] for t in range(num_frames)])
 
 
 def film(path, *shots):
