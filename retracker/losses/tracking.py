@@ -11,7 +11,7 @@ from jaxtyping import Bool, Float, Int
 from torch import Tensor, nn
 
 from retracker.geometry.coords import cell_index, scale_256
-from retracker.types import DenseFlow, Prediction, VideoSample
+from retracker.types import DenseFlow, Grid, Prediction, VideoSample
 
 Term = Callable[[Prediction, VideoSample], Tensor]
 SURE_PIXELS = 8.0  # at 256 scale: a point closer than this counts as found (contract of ``confidence``)
@@ -60,14 +60,13 @@ def coarse_focal(
     prediction: Prediction, truth: VideoSample, gamma: float, negative_weight: float
 ) -> Float[Tensor, ""]:
     """Coarse matching: focal loss over cells and dustbin. Visible and hidden points are averaged apart."""
-    values, inside = [], []
-    for t, frame in enumerate(prediction.frames):
-        cell, in_grid = cell_index(frame.grid, truth.tracks[:, t])
-        target = torch.where(truth.visible[:, t], cell, frame.grid.rows * frame.grid.columns)
-        values.append(focal(frame.cells, target, gamma))
-        inside.append(in_grid)
-    loss, known = torch.stack(values, dim=1), supervised(prediction) & truth.labelled  # B T N
-    positive = clip_mean(loss, known & truth.visible & truth.located & torch.stack(inside, dim=1))
+    frames = [
+        cell_focal(frame.cells, frame.grid, truth.tracks[:, t], truth.visible[:, t], gamma)
+        for t, frame in enumerate(prediction.frames)
+    ]
+    loss, in_cell = (torch.stack(part, dim=1) for part in zip(*frames, strict=True))  # B T N
+    known = supervised(prediction) & truth.labelled
+    positive = clip_mean(loss, known & in_cell & truth.located)
     return positive + negative_weight * clip_mean(loss, known & ~truth.visible)
 
 
@@ -90,10 +89,7 @@ def anchor_focal(
         if t == 0 or frame.anchor_cells is None or truth.flow is None:
             continue
         xy, known, absent = follow_flow(truth.flow, anchor_grid(truth, frame.anchor_cells.shape[1]), t)
-        cell, inside = cell_index(frame.grid, xy)
-        visible = known & inside
-        target = torch.where(visible, cell, frame.grid.rows * frame.grid.columns)
-        values = focal(frame.anchor_cells, target, gamma)
+        values, visible = cell_focal(frame.anchor_cells, frame.grid, xy, known, gamma)
         positive = largest(values, visible, hardest, visible.shape[-1])
         limit = torch.where(visible.any(-1), positive.sum(-1), visible.shape[-1])
         negative = largest(values, absent, hardest, limit)
@@ -184,8 +180,8 @@ def where_exact(
 ) -> Float[Tensor, ""]:
     """A term without the visibility labels of the data sets ``taught``, which are pseudo-labelled.
 
-    A teacher labels what it sees: a student of that alone would learn that all is visible and found. So
-    CoTracker3 (Karaev et al., 2024) learns no visibility from pseudo-labels.
+    Teachers label what they see, so a student would learn that every point is visible and found. CoTracker3
+    (Karaev et al., 2024) learns no visibility from pseudo-labels either.
     """
     exact = torch.tensor([name.partition("/")[0] not in taught for name in truth.name])
     labelled = truth.labelled & exact.to(truth.labelled.device)[:, None, None]
@@ -207,12 +203,18 @@ def clip_mean(values: Float[Tensor, " B *rest"], counted: Bool[Tensor, " B *rest
     return (total / counted.sum(axes).clamp(min=1)).mean()
 
 
-def focal(
-    logits: Float[Tensor, "*B classes"], target: Int[Tensor, "*B"], gamma: float
-) -> Float[Tensor, "*B"]:
-    """Cross-entropy, less where already right: ``-(1 - p) ** gamma * log p`` (Lin et al. 2017, eq. 4)."""
+def cell_focal(
+    logits: Float[Tensor, "B N classes"],
+    grid: Grid,
+    xy: Float[Tensor, "B N 2"],
+    visible: Bool[Tensor, "B N"],
+    gamma: float | int,
+) -> tuple[Float[Tensor, "B N"], Bool[Tensor, "B N"]]:
+    """The focal loss (Lin et al. 2017, eq. 4) against each point's cell or the dustbin; which have a cell."""
+    cell, inside = cell_index(grid, xy)
+    target = torch.where(visible & inside, cell, grid.rows * grid.columns)
     log_p = logits.float().log_softmax(-1).gather(-1, target[..., None])[..., 0]
-    return -((1 - log_p.exp()) ** gamma) * log_p
+    return -((1 - log_p.exp()) ** gamma) * log_p, visible & inside
 
 
 def anchor_grid(truth: VideoSample, num: int) -> Float[Tensor, "B A 2"]:

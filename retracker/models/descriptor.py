@@ -2,6 +2,7 @@
 
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
+from itertools import pairwise
 from types import MappingProxyType
 from typing import cast
 
@@ -89,7 +90,7 @@ class KeypointEncoder(nn.Module):
 
 
 class DescriptorEncoder(nn.Module):
-    """What is added to a descriptor from itself."""
+    """The residual MLP of self-boosting."""
 
     def __init__(self, channels: int, hidden: Sequence[int]) -> None:
         super().__init__()
@@ -173,7 +174,7 @@ class FeedForward(nn.Module):
 
 def _mlp(sizes: Sequence[int]) -> nn.Sequential:
     layers: list[nn.Module] = []
-    for a, b in zip(sizes[:-1], sizes[1:], strict=True):
+    for a, b in pairwise(sizes):
         layers += [nn.Linear(a, b), nn.ReLU()]
     return nn.Sequential(*layers[:-1])
 
@@ -233,10 +234,9 @@ PRESETS: Mapping[str, Preset] = MappingProxyType(
 
 @torch.no_grad()
 def init_identity(booster: FeatureBooster) -> None:
-    """Let an untrained booster return the descriptors it is given, normalised over their channels.
+    """Initialise a booster to return its input, normalised over channels: random ones stay worse for long.
 
-    All that its parts add starts at zero, and the projection as the identity, if as many numbers come out as
-    go in. New networks start from random projections, which stay worse than their input for long.
+    Every residual branch starts at zero, and the final projection, if it is square, as the identity.
     """
     for module in booster.modules():
         if isinstance(module, KeypointEncoder | DescriptorEncoder):
@@ -261,24 +261,22 @@ def boost(booster: FeatureBooster, features: LocalFeatures) -> Float[Tensor, "*B
         width = booster.kenc.keypoint_size - 2  # x and y
         widths.append(("geometry", width, "{} numbers of geometry per keypoint"))
     for name, width, expected in widths:
-        if (came := getattr(features, name).shape[-1]) != width:
-            raise ValueError(f"expected {expected.format(width)}, as this booster reads, got {came}")
+        if (found := getattr(features, name).shape[-1]) != width:
+            raise ValueError(f"expected {expected.format(width)}, as this booster reads, got {found}")
     for name in ("descriptors", "geometry", "xy"):
         broken = ~getattr(features, name).isfinite().all(-1) & features.present
-        if broken.any():  # one alone would spread over its whole image
+        if broken.any():  # a single one would spread to all of its image
             raise ValueError(
                 f"{name} of {int(broken.sum())} of {int(features.present.sum())} keypoints are not finite"
             )
     inputs = booster_inputs(features)
-    if features.xy.ndim == 3:
-        return booster(*inputs)
-    return booster(*(x[None] for x in inputs))[0]
+    return booster(*inputs) if features.xy.ndim == 3 else booster(*(x[None] for x in inputs))[0]
 
 
 def booster_inputs(
     features: LocalFeatures,
 ) -> tuple[Float[Tensor, "*B K D"], Float[Tensor, "*B K G"], Bool[Tensor, "*B K"]]:
-    """Features as a booster reads them: descriptors, normalised position beside geometry, which are there."""
+    """The arguments of a booster: descriptors, normalised positions with geometry, and the mask."""
     keypoints = torch.cat([normalise_keypoints(features.xy, features.size), features.geometry], dim=-1)
     return features.descriptors, keypoints, features.present
 
@@ -293,12 +291,11 @@ class Unboosted(nn.Module):
     """The backbone's descriptors as they are: what a tracker without a booster has in its place."""
 
     def forward(self, pyramid: FeaturePyramid) -> FeaturePyramid:
-        """The pyramid that came in."""
         return pyramid
 
 
 class GridBooster(nn.Module):
-    """A booster inside the tracker: its set is all cells of one level of one frame, so points stay apart.
+    """A booster inside the tracker: it boosts the cells of one level of a frame, so points stay independent.
 
     The correction starts at zero, so training starts from the backbone's own map. ``booster`` takes (x, y) as
     keypoints, keeps the number of channels and must not normalise.

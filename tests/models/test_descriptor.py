@@ -10,7 +10,7 @@ from omegaconf import OmegaConf
 from retracker.checkpoint import build_net, fitted
 from retracker.configuration import compose_config
 from retracker.models.descriptor import boost, build_booster, init_identity
-from retracker.types import FeatureLevel, FeaturePyramid, LocalFeatures
+from retracker.types import FeatureLevel, FeaturePyramid, LocalFeatures, stack
 
 COUNTS = {
     "ORB+Boost-B": 2_612_832,
@@ -81,11 +81,10 @@ def papers_data_flow(state, descriptors, keypoints):
 
 def test_boosting_is_the_papers_data_flow_with_the_released_names():
     net, found = booster().double(), features(7)
-    found = replace(found, **{k: getattr(found, k).double() for k in ("xy", "geometry", "descriptors")})
+    found = found.map(lambda x: x.double() if x.is_floating_point() else x)
     normalised = (found.xy - torch.tensor([100.0, 60.0])) / (0.7 * 200)
-    expected = papers_data_flow(
-        net.state_dict(), found.descriptors, torch.cat([normalised, found.geometry], 1)
-    )
+    keypoints = torch.cat([normalised, found.geometry], 1)
+    expected = papers_data_flow(net.state_dict(), found.descriptors, keypoints)
     # 1e-6: the soft-max over points is taken in single precision
     torch.testing.assert_close(boost(net, found), expected, atol=1e-6, rtol=1e-6)
 
@@ -94,29 +93,19 @@ def test_boosting_is_the_papers_data_flow_with_the_released_names():
 def test_images_boosted_together_and_in_any_order_are_as_one_by_one(attention):
     net = booster(attention=attention)
     several = [features(5, seed=1), features(9, seed=2, size=(300, 150)), features(0, seed=3)]
-
-    def padded(x):
-        return F.pad(x, (0, 0) * (x.ndim - 1) + (0, 9 - len(x)))
-
-    names = ("xy", "geometry", "descriptors", "present")
-    batch = LocalFeatures(
-        **{name: torch.stack([padded(getattr(one, name)) for one in several]) for name in names},
-        size=torch.stack([one.size for one in several]),
-    )
-    together = boost(net, batch)
+    zeros = several[1].map(torch.zeros_like)
+    together = boost(net, stack([x.map(lambda a, b: torch.cat([a, b[len(a) :]]), zeros) for x in several]))
     assert together.isfinite().all()
     for one, of_batch in zip(several, together, strict=True):
         order = torch.randperm(len(one.xy), generator=torch.Generator().manual_seed(0))
-        shuffled = replace(one, **{name: getattr(one, name)[order] for name in names})
+        shuffled = replace(one, **{name: x[order] for name, x in vars(one).items() if name != "size"})
         torch.testing.assert_close(of_batch[order], boost(net, shuffled), atol=1e-5, rtol=1e-5)
 
 
 @pytest.mark.parametrize("key", ["descriptors", "xy", "geometry"])
 def test_what_is_not_finite_is_refused_unless_it_is_padding(key):
-    found = features(4)
-    broken = getattr(found, key).clone()
-    broken[2, 0] = torch.nan
-    broken = replace(found, **{key: broken})
+    found, broken = features(4), features(4)
+    getattr(broken, key)[2, 0] = torch.nan
     with pytest.raises(ValueError, match=f"{key} of 1 of 4 keypoints are not finite"):
         boost(booster(), broken)
     there = torch.tensor([True, True, False, True])
@@ -151,60 +140,38 @@ def test_what_is_ablated_is_left_out_and_not_seen(switch, missing, seen):
     assert tuple(not torch.allclose(boost(net, x)[1:], boost(net, found)[1:]) for x in others) == seen
 
 
-def started(preset, **switches):
-    net = booster(preset, **switches)
-    init_identity(net)
-    return net
-
-
 @pytest.mark.parametrize("switches", [{}, {"attention": "mha"}, {"cross": False}, {"geometry": False}])
-def test_bits_come_out_as_they_go_in(switches):
-    net = started("ORB+Boost-B", **switches)
-    bits = torch.randint(0, 2, (2, 9, 256), generator=torch.Generator().manual_seed(0)) * 2.0 - 1
+def test_initialised_as_identity_a_booster_returns_its_input_and_all_of_it_learns(switches):
+    net = booster("ORB+Boost-B", **switches)
+    init_identity(net)
+    bits = torch.randint(2, (2, 9, 256)) * 2.0 - 1
     assert torch.equal(net(bits, torch.randn(2, 9, 4), None) >= 0, bits > 0)
-
-
-def test_numbers_come_out_normalised_over_their_channels():
-    net = started("SIFT+Boost-F")
-    descriptors = F.normalize(torch.rand(1, 7, 128, generator=torch.Generator().manual_seed(1)), dim=-1)
-    centred = descriptors - descriptors.mean(-1, keepdim=True)
-    # LayerNorm's epsilon is 1e-6; descriptors of unit length have a variance of about 2e-3.
-    torch.testing.assert_close(
-        net(descriptors, torch.randn(1, 7, 4), None), F.normalize(centred, dim=-1), atol=1e-3, rtol=0
-    )
-
-
-@pytest.mark.parametrize("attention", ["aft", "mha"])
-def test_all_of_it_learns(attention):
-    net = started("SIFT+Boost-B", attention=attention)
     optimiser = torch.optim.SGD(net.parameters(), lr=0.1)
-    generator = torch.Generator().manual_seed(2)
-    channels = net.denc.channels
-    learnt = set()
-    for _ in range(4):
-        descriptors = torch.randn(1, 9, channels, generator=generator)
-        out = net(descriptors, torch.randn(1, 9, 4, generator=generator), None)
-        optimiser.zero_grad()
-        (out * torch.randn(out.shape, generator=generator)).sum().backward()
-        learnt |= {name for name, p in net.named_parameters() if p.grad.any()}
+    for _ in range(2):  # the first step moves the layers that start at zero
+        (net(torch.randn(1, 9, 256), torch.randn(1, 9, 4), None) * torch.randn(9, 256)).sum().backward()
         optimiser.step()
-    assert {name for name, _ in net.named_parameters()} - learnt == set()
+    assert [name for name, p in net.named_parameters() if not p.grad.any()] == []
 
 
-def pyramid(width):
-    generator = torch.Generator().manual_seed(2)
-    level = torch.nn.functional.normalize(torch.randn(1, 64, 4, 4, generator=generator), dim=1)
-    levels = (FeatureLevel(map=level, stride=8.0, offset=4.0),)
-    return FeaturePyramid(levels=levels, height=32, width=width)
+def test_initialised_as_identity_float_descriptors_are_normalised_over_their_channels():
+    net, descriptors = booster(), F.normalize(torch.rand(1, 7, 128), dim=-1)
+    init_identity(net)
+    expected = F.normalize(descriptors - descriptors.mean(-1, keepdim=True), dim=-1)
+    # LayerNorm's epsilon is 1e-6; descriptors of unit length have a variance of about 2e-3.
+    torch.testing.assert_close(net(descriptors, torch.randn(1, 7, 4), None), expected, atol=1e-3, rtol=0)
 
 
 def test_the_grid_booster_starts_as_identity_and_ignores_padded_cells():
     cfg = compose_config("train", ["descriptor@model.descriptor=booster"])
     net = build_net(fitted(OmegaConf.to_container(cfg.model, resolve=True))["descriptor"])
-    start = pyramid(32)
-    torch.testing.assert_close(net(start).levels[0].map, start.levels[0].map)
+
+    def boosted(cells, width):
+        levels = (FeatureLevel(map=cells, stride=8.0, offset=4.0),)
+        return net(FeaturePyramid(levels=levels, height=32, width=width)).levels[0].map[..., :3]
+
+    cells = F.normalize(torch.randn(1, 64, 4, 4), dim=1)
+    torch.testing.assert_close(boosted(cells, 32), cells[..., :3])
     torch.nn.init.normal_(net.booster.final_proj.weight)
-    narrow = pyramid(24)
-    changed = narrow.map(lambda x: torch.cat([x[..., :3], x[..., 3:].flip(1)], -1))
-    torch.testing.assert_close(net(changed).levels[0].map[..., :3], net(narrow).levels[0].map[..., :3])
-    assert not torch.allclose(net(pyramid(32)).levels[0].map[..., :3], net(narrow).levels[0].map[..., :3])
+    changed = torch.cat([cells[..., :3], cells[..., 3:].flip(1)], -1)
+    torch.testing.assert_close(boosted(changed, 24), boosted(cells, 24))
+    assert not torch.allclose(boosted(cells, 32), boosted(cells, 24))

@@ -80,12 +80,8 @@ class CnnBody(nn.Module):
 
     def weight_target(self) -> WeightTarget:
         """The network, which ImageNet classifiers of the same name fit."""
-        return WeightTarget(
-            name=self.model_name,
-            module=self.network,
-            convert=self._convert,
-            hub_id=find_hub_id(self.model_name),
-        )
+        hub_id = find_hub_id(self.model_name)
+        return WeightTarget(name=self.model_name, module=self.network, convert=self._convert, hub_id=hub_id)
 
     def _convert(self, state: dict[str, Tensor]) -> dict[str, Tensor]:
         # timm flattens VGG's `features.0` to `features_0`; later stages and the classifier are cut off.
