@@ -2,7 +2,6 @@
 
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
-from functools import partial
 from math import inf
 from typing import TypeVar
 
@@ -78,9 +77,12 @@ class Blur:
     def __call__(self, sample: VideoSample, rng: np.random.Generator) -> VideoSample:
         if rng.random() >= self.share:
             return sample
-        sigma = np.linspace(*rng.uniform(*self.sigma, 2), num=len(sample.video)).clip(min=0.01)
-        blur = partial(cv2.GaussianBlur, ksize=(0, 0), borderType=cv2.BORDER_REPLICATE)
-        return map_frames(sample, lambda t, frame: blur(frame, sigmaX=sigma[t]))
+        frames, (first, last) = sample.video.numpy(), rng.uniform(*self.sigma, 2)
+        blurred = np.empty_like(frames)
+        for t, sigma in enumerate(np.linspace(first, last, len(frames))):
+            for plane, target in zip(frames[t], blurred[t], strict=True):  # twice as fast as map_frames
+                cv2.GaussianBlur(plane, (0, 0), max(sigma, 0.01), dst=target, borderType=cv2.BORDER_REPLICATE)
+        return replace(sample, video=torch.from_numpy(blurred))
 
 
 class Grain:
@@ -92,13 +94,16 @@ class Grain:
     def __call__(self, sample: VideoSample, rng: np.random.Generator) -> VideoSample:
         if rng.random() >= self.share:
             return sample
-        video = sample.video.numpy().copy()
-        _, _, height, width = video.shape
-        noise = rng.standard_normal((3, height + SHIFT, width + SHIFT), dtype=np.float32)
-        noise = np.rint(noise * rng.uniform(*self.sigma)).astype(np.int16)
-        for frame, (top, left) in zip(video, rng.integers(0, SHIFT, (len(video), 2)), strict=True):
-            frame[:] = (frame + noise[:, top : top + height, left : left + width]).clip(0, 255)
-        return replace(sample, video=torch.from_numpy(video))
+        frames = sample.video.numpy()
+        _, _, height, width = frames.shape
+        grain = rng.standard_normal((3, height + SHIFT, width + SHIFT), dtype=np.float32)
+        grain = np.rint(grain * rng.uniform(*self.sigma)).astype(np.int16)
+        grainy = np.empty_like(frames)
+        corners = rng.integers(0, SHIFT, (len(frames), 2))
+        for planes, targets, (top, left) in zip(frames, grainy, corners, strict=True):
+            noise = grain[:, top : top + height, left : left + width]
+            np.clip(planes + noise, 0, 255, out=targets, casting="unsafe")
+        return replace(sample, video=torch.from_numpy(grainy))
 
 
 class Compress:

@@ -5,6 +5,7 @@ import json
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import asdict, dataclass, replace
 from pathlib import Path
+from typing import cast
 
 import cv2
 import numpy as np
@@ -71,7 +72,7 @@ class Labeller:
     """
 
     def __init__(self, teachers: Sequence[NamedMethod], recipe: Recipe, root: Path) -> None:
-        self.teachers = {teacher.name: teacher.method for teacher in teachers}
+        self.teachers = {teacher.name: cast(Tracker, teacher.method) for teacher in teachers}
         self.recipe, self.root, quorum = recipe, root, recipe.agreement.quorum
         if quorum > len(self.teachers):
             raise ValueError(f"quorum: {quorum} teachers cannot agree where there are {len(self.teachers)}")
