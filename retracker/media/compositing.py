@@ -1,21 +1,20 @@
 """Tracks as compositors and match-movers import them: keys where a point is visible, else gaps.
 
 Each writer states its program's conventions. All of them count from a corner of the picture, as we do, and
-not from the centre of a pixel; in most it is the lower left corner.
+not from the centre of a pixel; in most it is the lower left corner. Four decimals are finer than any track.
 """
 
 import json
 from collections.abc import Iterator
-from dataclasses import dataclass
+from typing import NamedTuple
 
 import numpy as np
 from jaxtyping import Float, Int
 
-from retracker.media.track_files import distinct_names
+from retracker.media.track_files import distinct_names, frame_numbers
 from retracker.media.video import UNKNOWN_FPS
 from retracker.types import TrackResult
 
-DIGITS = 4  # of px: finer than any track
 ESCAPED = str.maketrans({letter: f"\\{letter}" for letter in '\\"{}[]$'})  # of Tcl, in which Nuke writes
 # Nuke's columns of a track: type, whether it is saved, width, name.
 NUKE_COLUMNS = (
@@ -31,127 +30,103 @@ NUKE_COLUMNS = (
 NUKE_REST = "{} {} 1 0 0 {} 1 0 -16 -16 16 16 -32 -32 32 32" + 11 * " {}"
 
 
-@dataclass(frozen=True, kw_only=True)
-class Keys:
-    """The keyframes of one point: the frames in which it is visible."""
+class Keyframes(NamedTuple):
+    """One point in the frames in which it is visible."""
 
     name: str  # unique
     frames: Int[np.ndarray, " K"]  # from 0 on
     xy: Float[np.ndarray, "K 2"]  # px
-    stride: int  # step between tracked frames
+    runs: list[range]  # of consecutive tracked frames
 
-    @property
-    def runs(self) -> list[range]:
-        """The frame ranges in which the point is visible."""
-        breaks = np.flatnonzero(np.diff(self.frames) > self.stride)
-        starts, ends = self.frames[[0, *(breaks + 1)]], self.frames[[*breaks, -1]]
-        return [
-            range(start, end + self.stride) for start, end in zip(starts.tolist(), ends.tolist(), strict=True)
-        ]
+    def keys(self) -> Iterator[tuple[int, float, float]]:
+        return zip(self.frames.tolist(), *self.xy.T.tolist(), strict=True)
 
 
-def after_effects_lines(result: TrackResult, _video: str) -> list[str]:
+def after_effects(result: TrackResult, _video: str) -> str:
     """Keyframes to be pasted onto a layer, or, of several points, onto as many layers.
 
     After Effects counts frames from 0 on and px from the upper left corner.
     """
-    height, width = video_size(result)
-    fps = (result.fps or float(UNKNOWN_FPS)) * stride_of(result)  # of the video, not of what was tracked
+    (height, width), points = _keyframes(result)
+    fps = (result.fps or float(UNKNOWN_FPS)) * _stride(result)  # of the video, not of what was tracked
     about = {"Units Per Second": f"{fps:.6g}", "Source Width": width, "Source Height": height}
     about |= {"Source Pixel Aspect Ratio": 1, "Comp Pixel Aspect Ratio": 1}
     lines = ["Adobe After Effects 8.0 Keyframe Data", "", *(f"\t{key}\t{about[key]}" for key in about)]
-    points = list(visible_keys(result))
-    for keys in points:
+    for point in points:
         lines += ["", *(["Layer"] if len(points) > 1 else []), "Transform\tPosition"]
         lines += ["\tFrame\tX pixels\tY pixels\tZ pixels\t"]
-        lines += [
-            f"\t{t}\t{x:.{DIGITS}f}\t{y:.{DIGITS}f}\t0\t"
-            for t, (x, y) in zip(keys.frames, keys.xy, strict=True)
-        ]
-    return [*lines, "", "", "End of Keyframe Data"]
+        lines += [f"\t{t}\t{x:.4f}\t{y:.4f}\t0\t" for t, x, y in point.keys()]
+    return "\n".join([*lines, "", "", "End of Keyframe Data"])
 
 
-def after_effects_script_lines(result: TrackResult, video: str) -> list[str]:
+def after_effects_script(result: TrackResult, video: str) -> str:
     """A script that adds a null object for each point to the composition that is open."""
-    height, width = video_size(result)
-    points = [
-        {"name": keys.name, "frames": keys.frames.tolist(), "xy": keys.xy.round(DIGITS).tolist()}
-        for keys in visible_keys(result)
-    ]
-    return [AFTER_EFFECTS % (json.dumps(video), width, height, json.dumps(points))]
+    (height, width), points = _keyframes(result)
+    layers = [{"name": p.name, "frames": p.frames.tolist(), "xy": p.xy.round(4).tolist()} for p in points]
+    return AFTER_EFFECTS % (json.dumps(video), width, height, json.dumps(layers))
 
 
-def nuke_lines(result: TrackResult, _video: str) -> list[str]:
+def nuke(result: TrackResult, _video: str) -> str:
     """A Tracker node. A track is switched off where its point is hidden.
 
     Nuke counts frames of videos from 1 on and px from the lower left corner.
     """
-    height, _ = video_size(result)
-    names = [column.split()[-1].replace("enable", "e") for column in NUKE_COLUMNS]  # that people see
-    columns = " ".join(f"{{ {column} {name} 1 }}" for column, name in zip(NUKE_COLUMNS, names, strict=True))
+    (height, _), points = _keyframes(result)
+    labels = {column: column.split()[-1].replace("enable", "e") for column in NUKE_COLUMNS}
+    columns = " ".join(f"{{ {column} {label} 1 }}" for column, label in labels.items())
     rows = []
-    for keys in visible_keys(result):
-        on = "x0 0 " + " ".join(f"x{run.start + 1} 1 x{run.stop + 1} 0" for run in keys.runs)
-        x, y = (
-            " ".join(f"x{t + 1} {place:.{DIGITS}f}" for t, place in zip(keys.frames, places, strict=True))
-            for places in (keys.xy[:, 0], height - keys.xy[:, 1])
-        )
-        name = keys.name.translate(ESCAPED)
-        rows.append(f' {{ {{curve K {on}}} "{name}" {{curve L {x}}} {{curve L {y}}} {NUKE_REST} }}')
+    for point in points:
+        on = "x0 0 " + " ".join(f"x{run.start + 1} 1 x{run.stop + 1} 0" for run in point.runs)
+        xs = " ".join(f"x{t + 1} {x:.4f}" for t, x, _ in point.keys())
+        ys = " ".join(f"x{t + 1} {height - y:.4f}" for t, _, y in point.keys())
+        name = point.name.translate(ESCAPED)
+        rows.append(f' {{ {{curve K {on}}} "{name}" {{curve L {xs}}} {{curve L {ys}}} {NUKE_REST} }}')
     tracks = [f"tracks {{ {{ 1 {len(NUKE_COLUMNS)} {len(rows)} }}", f"{{ {columns} }}", "{", *rows, "} }"]
-    return ["Tracker4 {", "inputs 0", *tracks, "name ReTracker", "}"]
+    return "\n".join(["Tracker4 {", "inputs 0", *tracks, "name ReTracker", "}"])
 
 
-def equalizer_lines(result: TrackResult, _video: str) -> list[str]:
-    """How many points; then of each its name, colour, number of keys, and the keys: frame, x, y.
+def equalizer(result: TrackResult, _video: str) -> str:
+    """The number of points; then of each its name, colour, number of keys, and the keys: frame, x, y.
 
     3DEqualizer counts frames from 1 on and px from the lower left corner.
     """
-    height, _ = video_size(result)
-    points = list(visible_keys(result))
+    (height, _), points = _keyframes(result)
     lines = [str(len(points))]
-    for keys in points:
-        lines += [keys.name, "0", str(len(keys.frames))]
-        lines += [
-            f"{t + 1} {x:.{DIGITS}f} {height - y:.{DIGITS}f}"
-            for t, (x, y) in zip(keys.frames, keys.xy, strict=True)
-        ]
-    return lines
+    for point in points:
+        lines += [point.name, "0", str(len(point.frames))]
+        lines += [f"{t + 1} {x:.4f} {height - y:.4f}" for t, x, y in point.keys()]
+    return "\n".join(lines)
 
 
-def blender_lines(result: TrackResult, video: str) -> list[str]:
+def blender(result: TrackResult, video: str) -> str:
     """A script that adds the points to the movie clip as tracks; where a point is hidden, its marker is off.
 
-    Blender counts frames from 1 on and shares of the picture's sides from the lower left corner.
+    Blender counts frames from 1 on and fractions of the picture's sides from the lower left corner.
     """
-    height, width = video_size(result)
-    points = []
-    for keys in visible_keys(result):
-        x, y = (keys.xy / (width, height) * (1, -1) + (0, 1)).round(8).T.tolist()
-        markers = list(zip((keys.frames + 1).tolist(), x, y, strict=True))
-        points.append((keys.name, markers, [run.stop + 1 for run in keys.runs]))
-    rows = [f"    {ascii(point)}," for point in points]
-    return [BLENDER % (ascii(str(video)), "\n".join(rows))]
+    (height, width), points = _keyframes(result)
+    rows = []
+    for point in points:
+        fractions = (point.xy / (width, height) * (1, -1) + (0, 1)).round(8)
+        markers = [(t + 1, x, y) for t, x, y in point._replace(xy=fractions).keys()]
+        rows.append(f"    {ascii((point.name, markers, [run.stop + 1 for run in point.runs]))},")
+    return BLENDER % (ascii(str(video)), "\n".join(rows))
 
 
-def visible_keys(result: TrackResult) -> Iterator[Keys]:
-    """The keyframes of each point that is ever visible."""
-    frames = np.arange(len(result.tracks)) if result.frames is None else result.frames.numpy()
-    stride = stride_of(result)
-    seen = (result.visible & result.tracks.isfinite().all(-1)).numpy()
-    tracks = result.tracks.double().numpy()
-    for n, name in enumerate(distinct_names(result)):
-        if seen[:, n].any():
-            yield Keys(name=name, frames=frames[seen[:, n]], xy=tracks[seen[:, n], n], stride=stride)
-
-
-def video_size(result: TrackResult) -> tuple[int, int]:
+def _keyframes(result: TrackResult) -> tuple[tuple[int, int], list[Keyframes]]:
+    """The video's (height, width), and each point that is ever visible."""
     if result.size is None:
         raise ValueError("needs the size of the video's frames, which a .csv does not hold")
-    return result.size
+    visible = (result.visible & result.tracks.isfinite().all(-1)).numpy()
+    numbers, stride, points = np.array(frame_numbers(result)), _stride(result), []
+    for n, name in enumerate(distinct_names(result)):
+        frames, xy = numbers[visible[:, n]], result.tracks[visible[:, n], n].double().numpy()
+        if len(frames):
+            parts = np.split(frames, 1 + np.flatnonzero(np.diff(frames) > stride))
+            points.append(Keyframes(name, frames, xy, [range(part[0], part[-1] + stride) for part in parts]))
+    return result.size, points
 
 
-def stride_of(result: TrackResult) -> int:
+def _stride(result: TrackResult) -> int:
     """The step between tracked frames."""
     return 1 if result.frames is None or len(result.frames) < 2 else int(result.frames.diff().min())
 

@@ -12,50 +12,39 @@ from torch import Tensor
 from retracker.media.files import BROKEN_ARCHIVE, existing_file, write_npz
 from retracker.types import LocalFeatures
 
-CENTRE = 0.5  # what we call the centre of the upper-left pixel; detectors that report indices call it 0
+CENTRE = 0.5  # of the upper-left pixel; detectors that report pixel indices put it at 0
 OUTSIDE = 1.0  # px: how far a keypoint may lie outside its image
 
 
 def read_features(path: str | Path, size: tuple[int, int], pixel_centre: float | int) -> LocalFeatures:
-    """The features of an image of ``size`` (height, width), the strongest first; see ``parse_features``."""
+    """The features of an image of ``size`` (height, width), the strongest first.
+
+    ``keypoints`` (N,2) are x and y; further columns, or ``geometry`` (N,G), or ``scores`` (N) are their other
+    attributes. ``descriptors`` (N,D) or (D,N) are numbers, which are normalised, or packed bits.
+    ``pixel_centre`` is the detector's centre of the upper-left pixel, 0 or 0.5, unless the file states it.
+    """
     path = existing_file(path)
     try:
         with np.load(path, allow_pickle=False) as archive:
-            arrays = {name: archive[name] for name in archive.files}
+            arrays = {"pixel_centre": np.array(pixel_centre), **archive}
+            there = ", ".join(sorted(archive)) or "nothing"
     except (*BROKEN_ARCHIVE, KeyError, OSError, ValueError, TypeError) as error:
         raise ValueError(f"{path}: expected an .npz file of features, cannot be read as one") from error
-    return parse_features(arrays, str(path), size, pixel_centre)
-
-
-def parse_features(
-    arrays: Mapping[str, np.ndarray], where: str, size: tuple[int, int], pixel_centre: float | int
-) -> LocalFeatures:
-    """Features of N keypoints from a detector's arrays; ``where`` names them in messages.
-
-    ``keypoints`` (N,2) are x and y; further columns, or ``geometry`` (N,G), or ``scores`` (N) are what the
-    detector says beyond that. ``descriptors`` (N,D) or (D,N) are numbers, brought to unit length, or bytes
-    of bits. ``pixel_centre`` is what the detector calls the centre of the upper-left pixel: 0 or 0.5; an
-    entry of this name overrules it.
-    """
-    missing = [name for name in ("keypoints", "descriptors") if name not in arrays]
-    if missing:
-        there = ", ".join(sorted(arrays)) or "nothing"
-        raise ValueError(f"{where}: expected keypoints and descriptors, {missing[0]} is missing from {there}")
-    keypoints = _numbers(arrays, "keypoints", where)
-    if keypoints.ndim != 2 or keypoints.shape[1] not in (2, 3, 4):
-        raise ValueError(f"{where}: expected keypoints (N,2), (N,3) or (N,4), got {keypoints.shape}")
-    geometry, strength = _geometry(arrays, keypoints, where)
-    order = np.argsort(-strength, kind="stable")
-    centre = arrays.get("pixel_centre", np.array(pixel_centre))
-    if centre.shape != () or centre.dtype.kind not in "fiu" or float(centre) not in (0.0, CENTRE):
-        raise ValueError(f"{where}: expected 0 or {CENTRE} for pixel_centre, got {centre}")
-    xy = keypoints[:, :2] + np.float32(CENTRE - float(centre))
-    _check_inside(xy, arrays, where, size)
+    for name in ("keypoints", "descriptors"):
+        if name not in arrays:
+            raise ValueError(f"{path}: expected keypoints and descriptors, {name} is missing from {there}")
+    try:
+        xy, geometry, scores = _keypoints(arrays)
+        _check_inside(xy, arrays.get("size", np.array(size)).reshape(-1).tolist(), size)
+        descriptors = _descriptors(arrays, len(xy))
+    except ValueError as error:
+        raise ValueError(f"{path}: {error}") from error
+    order = np.argsort(-scores, kind="stable")
     return LocalFeatures(
         xy=torch.from_numpy(xy[order]),
         geometry=torch.from_numpy(geometry[order]),
-        descriptors=_descriptors(arrays, len(keypoints), where)[torch.from_numpy(order)],
-        present=torch.ones(len(keypoints), dtype=torch.bool),
+        descriptors=descriptors[torch.from_numpy(order)],
+        present=torch.ones(len(xy), dtype=torch.bool),
         size=torch.tensor(size),
     )
 
@@ -90,58 +79,52 @@ def unpack_bits(packed: UInt8[Tensor, "*B bytes"]) -> Float[Tensor, "*B D"]:
     return torch.from_numpy(bits).float() * 2 - 1
 
 
-def _numbers(arrays: Mapping[str, np.ndarray], name: str, where: str) -> np.ndarray:
-    values = arrays[name]
-    if values.dtype.kind not in "fiu":
-        raise ValueError(f"{where}: expected numbers in {name}, got {values.dtype}")
-    values = values.astype(np.float32)
-    broken = int((~np.isfinite(values)).sum())
-    if broken:
-        raise ValueError(f"{where}: expected finite {name}, {broken} of {values.size} numbers are not")
+def _numbers(arrays: Mapping[str, np.ndarray], name: str) -> np.ndarray:
+    if arrays[name].dtype.kind not in "fiu":
+        raise ValueError(f"expected numbers in {name}, got {arrays[name].dtype}")
+    values = arrays[name].astype(np.float32)
+    if broken := (~np.isfinite(values)).sum():
+        raise ValueError(f"expected finite {name}, {broken} of {values.size} numbers are not")
     return values
 
 
-def _geometry(
-    arrays: Mapping[str, np.ndarray], keypoints: np.ndarray, where: str
-) -> tuple[np.ndarray, np.ndarray]:
-    """Keypoint attributes besides the position (N,G), and scores (N)."""
+def _keypoints(arrays: Mapping[str, np.ndarray]) -> tuple[np.ndarray, np.ndarray, np.ndarray]:
+    """Positions (N,2) in raster px, other attributes (N,G), and scores (N)."""
+    keypoints, centre = _numbers(arrays, "keypoints"), arrays["pixel_centre"]
+    if keypoints.ndim != 2 or keypoints.shape[1] not in (2, 3, 4):
+        raise ValueError(f"expected keypoints (N,2), (N,3) or (N,4), got {keypoints.shape}")
     num = len(keypoints)
-    scores = _numbers(arrays, "scores", where).reshape(-1) if "scores" in arrays else None
-    geometry = _numbers(arrays, "geometry", where) if "geometry" in arrays else keypoints[:, 2:]
+    scores = _numbers(arrays, "scores").reshape(-1) if "scores" in arrays else None
+    geometry = _numbers(arrays, "geometry") if "geometry" in arrays else keypoints[:, 2:]
     if geometry.shape == (num, 0) and scores is not None:
         geometry = scores[:, None]
-    if geometry.ndim != 2 or {len(geometry), num if scores is None else len(scores)} != {num}:
-        raise ValueError(f"{where}: expected geometry and scores of {num} keypoints, got another number")
+    if geometry.ndim != 2 or len(geometry) != num or (scores is not None and len(scores) != num):
+        raise ValueError(f"expected geometry and scores of {num} keypoints, got another number")
     if scores is None:
         scores = geometry[:, 0] if geometry.shape[1] == 1 else np.zeros(num, np.float32)
-    return geometry, scores
+    if centre.shape != () or centre.dtype.kind not in "fiu" or float(centre) not in (0.0, CENTRE):
+        raise ValueError(f"expected 0 or {CENTRE} for pixel_centre, got {centre}")
+    return keypoints[:, :2] + np.float32(CENTRE - float(centre)), geometry, scores
 
 
-def _descriptors(arrays: Mapping[str, np.ndarray], num: int, where: str) -> Tensor:
-    """Descriptors (N,D) of unit length, or of -1 and +1."""
+def _descriptors(arrays: Mapping[str, np.ndarray], num: int) -> Float[Tensor, "N D"]:
+    """Descriptors of unit length, or of -1 and +1."""
     values = arrays["descriptors"]
     if values.ndim != 2 or num not in values.shape:
-        got = f"got {values.shape}"
-        raise ValueError(f"{where}: expected descriptors (N,D) or (D,N) of {num} keypoints, {got}")
-    if values.dtype == np.uint8 and bool(np.all(arrays.get("binary", True))):
-        return unpack_bits(torch.from_numpy(values if len(values) == num else values.T.copy()))
-    numbers = torch.from_numpy(_numbers(arrays, "descriptors", where))
-    columns = len(numbers) != num  # (D,N), as SuperPoint's are
-    if numbers.shape == (num, num):  # which are unit vectors?
+        raise ValueError(f"expected descriptors (N,D) or (D,N) of {num} keypoints, got {values.shape}")
+    transposed = len(values) != num  # (D,N), as SuperPoint's are
+    if values.dtype == np.uint8 and np.all(arrays.get("binary", True)):
+        return unpack_bits(torch.from_numpy(values.T.copy() if transposed else values))
+    numbers = torch.from_numpy(_numbers(arrays, "descriptors"))
+    if numbers.shape == (num, num):  # then the descriptors are whichever are closer to unit length
         columns, rows = ((numbers.norm(dim=dim) - 1).abs().sum() for dim in (0, 1))
-        columns = bool(columns < rows)
-    return F.normalize(numbers.T if columns else numbers, dim=-1)
+        transposed = bool(columns < rows)
+    return F.normalize(numbers.T if transposed else numbers, dim=-1)
 
 
-def _check_inside(
-    xy: np.ndarray, arrays: Mapping[str, np.ndarray], where: str, size: tuple[int, int]
-) -> None:
-    if "size" in arrays and tuple(arrays["size"].reshape(-1).tolist()) != tuple(size):
-        came = "x".join(map(str, arrays["size"].reshape(-1).tolist()))
-        raise ValueError(f"{where}: expected features of an image of {size[0]}x{size[1]} px, got {came}")
-    outside = int(((xy < -OUTSIDE) | (xy > np.array([size[1], size[0]]) + OUTSIDE)).any(axis=1).sum())
-    if outside:
-        raise ValueError(
-            f"{where}: {outside} of {len(xy)} keypoints lie outside the image of "
-            f"{size[0]}x{size[1]} px (height x width)"
-        )
+def _check_inside(xy: Float[np.ndarray, "N 2"], stored_size: list[int], size: tuple[int, int]) -> None:
+    image = f"image of {size[0]}x{size[1]} px"
+    if stored_size != list(size):
+        raise ValueError(f"expected features of an {image}, got {'x'.join(map(str, stored_size))}")
+    if outside := ((xy < -OUTSIDE) | (xy > np.flip(size) + OUTSIDE)).any(axis=1).sum():
+        raise ValueError(f"{outside} of {len(xy)} keypoints lie outside the {image} (height x width)")

@@ -1,39 +1,35 @@
-"""Still images on disk <-> RGB tensors, and short animations."""
+"""Images on disk <-> RGB tensors: photos, masks, multi-page TIFFs, frames of data sets, and GIFs."""
 
 import re
+import struct
 from collections.abc import Iterable, Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import closing, contextmanager
 from io import BytesIO
+from itertools import accumulate
+from math import prod
 from pathlib import Path
+from typing import Any
 
 import cv2
 import numpy as np
+import tifffile
 import torch
 from jaxtyping import Bool, UInt8
 from PIL import Image, UnidentifiedImageError
 from PIL.ImageFile import ImageFile
+from PIL.TiffImagePlugin import STRIPBYTECOUNTS, STRIPOFFSETS, ImageFileDirectory_v2
+from tifffile import PHOTOMETRIC
 from torch import Tensor
 
 from retracker.media.files import existing_file, replacing
-from retracker.media.tiff import TiffPages, is_tiff
 
 PNG_END = b"IEND\xaeB`\x82"
 LARGEST = 2**29  # px: 32,768 x 16,384; a network needs some 20 bytes of memory for each
 DEEP_GREY = frozenset("I I;16 I;16B I;16L F".split())  # PIL's modes of deep grey, which it would clip at 255
 DEEP_COLOUR = re.compile(r";16|65535")  # in what PIL is to decode: it would keep the upper 8 bits alone
-ORIENTATION = 0x0112  # EXIF's tag
-TURNS = (
-    0,
-    0,
-    0,
-    2,
-    2,
-    1,
-    3,
-    3,
-    1,
-)  # counter-clockwise quarter turns, by orientation; some are mirrored first
-MIRRORED = (2, 4, 5, 7)
+ORIENTATION = 274  # the tag, in EXIF and TIFF
+TURNS = {3: 2, 4: 2, 5: 1, 6: 3, 7: 3, 8: 1}  # counter-clockwise quarter turns, by orientation
+MIRRORED = (2, 4, 5, 7)  # orientations that are mirrored before they are turned
 RAW_ENDINGS = frozenset("3fr arw cr2 cr3 dng erf nef nrw orf pef raf rw2 srw x3f".split())
 SAVE_AS = "save or export it as PNG or JPEG"
 FOREIGN = (  # signatures of unsupported formats, and their messages
@@ -47,6 +43,11 @@ FOREIGN = (  # signatures of unsupported formats, and their messages
     (rb"version https://git-lfs", "is a Git LFS pointer, not the picture itself (git lfs pull fetches it)"),
     (rb"....ftyp|\x1a\x45\xdf\xa3|RIFF....AVI ", "is a video, not a picture"),
 )
+TIFF_SIGNATURES = (b"II*\0", b"MM\0*", b"II+\0", b"MM\0+")  # in both byte orders; + is BigTIFF
+TIFF_ERRORS = (ValueError, OSError, LookupError, TypeError, struct.error)  # raised for damaged files
+TIFFFILE_CODECS = (1, 8, 32946)  # compressions that tifffile decodes by itself: none and deflate
+# Tags that say how a page's pixels are stored, but not where.
+STORAGE_TAGS = (256, 257, 258, 259, 262, 266, 277, 278, 284, 317, 320, 322, 323, 338, 339, 347, 530)
 
 
 def read_image(path: str | Path) -> UInt8[Tensor, "3 H W"]:
@@ -74,20 +75,11 @@ def read_mask(path: str | Path) -> Bool[Tensor, "H W"]:
 
 
 def read_pixels(path: str | Path) -> np.ndarray:
-    """An image, upright, of the type in which it is stored: (H, W) or (H, W, RGB), perhaps with alpha."""
+    """An image, upright, in its stored dtype: (H, W) or (H, W, RGB), perhaps with alpha."""
     path = existing_file(path)
     if path.suffix.lower()[1:] in RAW_ENDINGS:  # PIL would read the thumbnail
         raise ValueError(f"{path}: is a camera's raw file, which is not read; {SAVE_AS}")
-    return read_page(TiffPages(path), 0) if is_tiff(path) else _decode(path, str(path))
-
-
-def read_page(pages: TiffPages, index: int) -> np.ndarray:
-    """A page of a TIFF as ``read_pixels`` gives images."""
-    where = f"{pages.path}, page {index}"
-    planes = [
-        _decode(BytesIO(plane), where) if isinstance(plane, bytes) else plane for plane in pages.planes(index)
-    ]
-    return _upright(planes[0] if len(planes) == 1 else np.stack(planes, axis=-1), pages.orientation)
+    return TiffPages(path)[0] if is_tiff(path) else _decode(path, str(path))
 
 
 def value_range(frames: Iterable[np.ndarray]) -> tuple[float, float]:
@@ -109,8 +101,6 @@ def value_range(frames: Iterable[np.ndarray]) -> tuple[float, float]:
 
 def to_bytes(pixels: np.ndarray, span: tuple[float, float]) -> UInt8[np.ndarray, "..."]:
     """Scale ``span`` to 0..255 and clip."""
-    if pixels.dtype == np.uint8:
-        return pixels
     if pixels.dtype.kind not in "buif":
         raise ValueError(f"expected pixels that are numbers, got {pixels.dtype}")
     low, high = span
@@ -144,7 +134,7 @@ def _split(pixels: np.ndarray) -> tuple[np.ndarray, np.ndarray | None]:
 def _upright(pixels: np.ndarray, orientation: int) -> np.ndarray:
     """Apply an EXIF orientation."""
     mirrored = pixels[:, ::-1] if orientation in MIRRORED else pixels
-    return np.rot90(mirrored, TURNS[orientation] if 0 < orientation < len(TURNS) else 0)
+    return np.rot90(mirrored, TURNS.get(orientation, 0))
 
 
 def _decode(file: Path | BytesIO, where: str) -> np.ndarray:
@@ -185,6 +175,98 @@ def _opened(file: Path | BytesIO, where: str) -> Iterator[ImageFile]:
         Image.MAX_IMAGE_PIXELS = allowed
 
 
+def is_tiff(path: Path) -> bool:
+    """Whether a file begins as a TIFF."""
+    with path.open("rb") as file:
+        return file.read(4) in TIFF_SIGNATURES
+
+
+class TiffPages(Sequence):
+    """The frames of a TIFF of any bit depth, as ``read_pixels`` gives images; closed between reads."""
+
+    def __init__(self, path: Path) -> None:
+        self.path = path
+        try:
+            with tifffile.TiffFile(path, _multifile=False) as tiff:  # a folder names its files itself
+                self._file, self._series, self._key = tiff, tiff.series[0], tiff.series[0].keyframe
+                self._orientation = int(self._key.tags.valueof(ORIENTATION, 1))
+                tiff.filehandle.seek(tiff.pages.next_page_offset or 0)
+                if any(tiff.filehandle.read(tiff.tiff.offsetsize)):  # there should be another page
+                    raise ValueError(f"it ends too early, after page {len(tiff.pages) - 1}")
+        except TIFF_ERRORS as error:
+            raise ValueError(f"{path}: cannot be read as a TIFF ({error})") from error
+        sides, axes = self._series.shape[: self._series.ndim - self._key.ndim], self._series.axes
+        numbers = np.arange(prod(sides)).reshape(sides)
+        if len(sides) <= 1:
+            self._planes: np.ndarray = numbers.reshape(-1, 1)
+        elif len(sides) == 2 and "C" in axes[:2] and sides[axes.index("C")] == 3:  # a page for each colour
+            self._planes = np.moveaxis(numbers, axes.index("C"), -1)
+        else:
+            shape = " x ".join(f"{side} ({axis})" for side, axis in zip(sides, axes, strict=False))
+            raise ValueError(
+                f"{path}: holds {shape} pages, expected a film; save one channel, one slice deep"
+            )
+
+    def __len__(self) -> int:
+        return len(self._planes)
+
+    def __getitem__(self, index: Any) -> Any:
+        key, where = self._key, f"{self.path}, page {index}"
+        plain = key.compression in TIFFFILE_CODECS and key.photometric <= PHOTOMETRIC.RGB
+        by_tifffile = (plain and key.bitspersample >= 8) or key.planarconfig != 1
+        numbers, read = self._planes[index].tolist(), self._pixels if by_tifffile else self._single_page
+        try:
+            with closing(self._file.filehandle) as file:
+                file.open()
+                stored = [read(number) for number in numbers]
+        except TIFF_ERRORS as error:
+            raise ValueError(f"{self.path}: page {index} cannot be read ({error})") from error
+        planes = [_decode(plane, where) if isinstance(plane, BytesIO) else plane for plane in stored]
+        return _upright(planes[0] if len(planes) == 1 else np.stack(planes, axis=-1), self._orientation)
+
+    def _pixels(self, number: int) -> np.ndarray:
+        """A page, without channels that are neither colours nor alpha, such as infrared."""
+        key, start = self._key, self._series.dataoffset
+        if start is None or key.dtype is None:
+            pixels = self._page(number).asarray()
+        else:  # ImageJ's large videos have one page, followed by the pixels of all frames
+            stored = np.dtype(f"{self._file.byteorder}{key.dtype.char}")
+            pixels = np.fromfile(self.path, stored, key.size, offset=start + number * key.nbytes)
+            if len(pixels) < key.size:
+                raise ValueError("the file ends too early")
+            pixels = pixels.reshape(key.shape).astype(key.dtype, copy=False)
+        if key.photometric == PHOTOMETRIC.MINISWHITE:
+            pixels = pixels.max() - pixels if pixels.dtype.kind == "f" else ~pixels
+        if pixels.ndim == 2:
+            return pixels
+        pixels = np.moveaxis(pixels, 0, -1) if key.axes == "SYX" else pixels
+        is_rgb, has_alpha = key.photometric == PHOTOMETRIC.RGB, key.extrasamples[:1] in ((1,), (2,))
+        if not is_rgb and not has_alpha:
+            raise ValueError(f"it has {pixels.shape[-1]} channels, expected one, or RGB")
+        return pixels[..., : (3 if is_rgb else 1) + has_alpha]
+
+    def _single_page(self, number: int) -> BytesIO:
+        """A page, still compressed, as a TIFF of its own, for Pillow to decode."""
+        page, content = self._page(number), BytesIO()
+        tags = ImageFileDirectory_v2(prefix=b"II" if self._file.byteorder == "<" else b"MM")
+        for tag in page.aspage().tags:
+            if tag.code in STORAGE_TAGS:
+                is_array = isinstance(tag.value, np.ndarray)
+                tags[tag.code] = tuple(tag.value.ravel().tolist()) if is_array else tag.value
+        tags[STRIPBYTECOUNTS] = page.databytecounts
+        tags[STRIPOFFSETS] = tuple(accumulate(page.databytecounts[:-1], initial=0))  # from the tags' end
+        tags.save(content)
+        for start, size in zip(page.dataoffsets, page.databytecounts, strict=True):
+            self._file.filehandle.seek(start)
+            content.write(self._file.filehandle.read(size))
+        return content
+
+    def _page(self, number: int) -> tifffile.TiffPage | tifffile.TiffFrame:
+        page = self._series.pages[number]
+        assert page is not None  # only series of several files have gaps
+        return page
+
+
 def write_image(path: str | Path, image: UInt8[Tensor, "3 H W"]) -> None:
     """Write an RGB image; the suffix (.png, .jpg, ...) names the format."""
     check_image_name(path)
@@ -206,9 +288,8 @@ def read_frame(path: str | Path) -> UInt8[np.ndarray, "H W 3"]:
 
 def decode_frame(content: bytes | memoryview, where: str) -> UInt8[np.ndarray, "H W 3"]:
     """Decode a stored frame that is already in memory; ``where`` names it in messages."""
-    return cv2.cvtColor(
-        decode_pixels(content, where, cv2.IMREAD_COLOR | cv2.IMREAD_IGNORE_ORIENTATION), cv2.COLOR_BGR2RGB
-    )
+    bgr = decode_pixels(content, where, cv2.IMREAD_COLOR | cv2.IMREAD_IGNORE_ORIENTATION)
+    return cv2.cvtColor(bgr, cv2.COLOR_BGR2RGB)
 
 
 def decode_pixels(content: bytes | memoryview, where: str, flags: int) -> np.ndarray:
@@ -236,21 +317,15 @@ def as_video(frames: Sequence[np.ndarray]) -> UInt8[Tensor, "T 3 H W"]:
     return torch.from_numpy(video)
 
 
-def resize_lanczos(
-    image: UInt8[np.ndarray, "H W 3"], size: tuple[int, int]
-) -> UInt8[np.ndarray, "height width 3"]:
-    """An image at another (height, width), by the filter that benchmarks prescribe: PIL's Lanczos, on bytes.
-
-    One that has that size already is returned as it is.
-    """
+def resize_lanczos(image: UInt8[np.ndarray, "H W 3"], size: tuple[int, int]) -> UInt8[np.ndarray, "h w 3"]:
+    """Resize to (height, width) with the filter that benchmarks prescribe: PIL's Lanczos, on bytes."""
     if image.shape[:2] == size:
         return image
-    height, width = size
-    return np.asarray(Image.fromarray(image).resize((width, height), Image.Resampling.LANCZOS))
+    return np.asarray(Image.fromarray(image).resize(size[::-1], Image.Resampling.LANCZOS))
 
 
 def image_size(path: str | Path) -> tuple[int, int]:
-    """Height and width of an image as it lies in the file, from its header alone."""
+    """Height and width of an image as it is stored, from its header alone."""
     with _opened(existing_file(path), str(path)) as image:
         return image.height, image.width
 

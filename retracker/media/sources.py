@@ -9,14 +9,14 @@ from fractions import Fraction
 from functools import cached_property
 from itertools import chain, islice
 from pathlib import Path
+from typing import Any
 
 import numpy as np
 import torch
 from jaxtyping import UInt8
 from torch import Tensor
 
-from retracker.media.image import read_page, read_pixels, to_bytes, to_rgb, value_range
-from retracker.media.tiff import TiffPages, is_tiff
+from retracker.media.image import TiffPages, is_tiff, read_pixels, to_bytes, to_rgb, value_range
 from retracker.media.video import SQUARE, count_frames, iterate_timed, probe, read_frames
 
 PICTURE_ENDINGS = frozenset(
@@ -44,9 +44,8 @@ class Window:
 
     def __post_init__(self) -> None:
         if self.start < 0 or self.stride < 1:
-            raise ValueError(
-                f"expected a start from 0 and a stride from 1, got start {self.start}, stride {self.stride}"
-            )
+            got = f"got start {self.start}, stride {self.stride}"
+            raise ValueError(f"expected a start from 0 and a stride from 1, {got}")
         if self.end is not None and self.end <= self.start:
             raise ValueError(f"expected an end after the start ({self.start}), got {self.end}")
 
@@ -136,107 +135,73 @@ class VideoFile(FrameSource):
         return self.window.count(count_frames(self.path) if exact else self._info.num_frames)
 
 
-class StoredFrames(FrameSource):
-    """Random-access frames of any dtype, all scaled to uint8 alike."""
+class FrameArray(FrameSource):
+    """An array, or a sequence of frames (see ``rgb``) or of (time, frame); any dtype, all scaled alike."""
 
-    @abstractmethod
-    def pixels(self, number: int) -> np.ndarray:
-        """A frame, counted in the whole source: (H, W) or (H, W, C), as it is stored."""
-
-    @abstractmethod
-    def __len__(self) -> int:
-        """How many frames the whole source has."""
+    def __init__(self, video: Tensor | np.ndarray | Sequence, window: Window = WHOLE) -> None:
+        if isinstance(video, (Tensor, np.ndarray)):
+            shape = tuple(video.shape)
+            if len(shape) not in (3, 4) or (len(shape) == 3 and 3 in shape):
+                raise ValueError(f"expected a video of shape (T, 3, H, W) or (T, H, W, 3), got {shape}")
+        self._video, self.where, self.window = video, "the video", window
 
     def timed(self) -> Iterator[TimedFrame]:
-        return ((None, self._frame(self.window.number(index))) for index in range(self.declared()))
+        return map(self._timed_frame, range(self.declared()))
 
     def read(self, indices: Sequence[int]) -> UInt8[Tensor, "T 3 H W"]:
-        return torch.stack([self._frame(self.window.number(index)) for index in indices])
+        return torch.stack([self._timed_frame(index)[1] for index in indices])
 
     def declared(self, *, exact: bool = False) -> int:  # noqa: ARG002 -- it always is
-        return self.window.count(len(self))
+        return self.window.count(len(self._video))
 
-    def _frame(self, number: int) -> Frame:
-        return to_rgb(self._bytes(self.pixels(number)))
+    def _stored(self, number: int) -> tuple[float | None, Any]:
+        """The time and the pixels of a frame, counted in the whole source."""
+        return _with_time(self._video[number])
 
-    def _bytes(self, pixels: np.ndarray) -> np.ndarray:
-        return pixels if pixels.dtype == np.uint8 else to_bytes(pixels, self._span)
+    def _rgb(self, frame: Any) -> Frame:
+        return rgb(frame)
+
+    def _timed_frame(self, index: int) -> TimedFrame:
+        time, frame = self._stored(self.window.number(index))
+        is_uint8 = str(frame.dtype).endswith("uint8")  # of either library
+        return time, self._rgb(frame if is_uint8 else to_bytes(_to_numpy(frame), self._levels))
 
     @cached_property
-    def _span(self) -> tuple[float, float]:
+    def _levels(self) -> tuple[float, float]:
         """Black and white levels, sampled from the whole video so that all windows agree."""
-        frames = []
-        for number in sorted({round(share * (len(self) - 1) / (SAMPLES - 1)) for share in range(SAMPLES)}):
+        frames, last = [], len(self._video) - 1
+        for number in sorted({round(sample * last / (SAMPLES - 1)) for sample in range(SAMPLES)}):
             with suppress(ValueError, OSError):  # raised again if that frame is read
-                frames.append(self.pixels(number))
+                frames.append(_to_numpy(self._stored(number)[1]))
         return value_range([frame for frame in frames if frame.dtype != np.uint8])
 
 
-class PictureFiles(StoredFrames):
+class ImageFiles(FrameArray):
     """An image sequence, or a multi-page TIFF."""
 
-    def __init__(self, where: str | Path, files: Sequence[Path], window: Window = WHOLE) -> None:
+    def __init__(self, where: str | Path, files: Sequence[Path], window: Window) -> None:
         if not files:
             raise ValueError(f"{where}: holds no picture and no video")
-        self._files, self.window = files, window
-        self._pages = TiffPages(files[0]) if len(files) == 1 and is_tiff(files[0]) else None
-        self.where = str(where if self._pages is None else files[0])
-
-    def __len__(self) -> int:
-        return len(self._files if self._pages is None else self._pages)
+        self._files, self._is_stack = files, len(files) == 1 and is_tiff(files[0])
+        super().__init__(TiffPages(files[0]) if self._is_stack else files, window)
+        self.where = str(files[0] if self._is_stack else where)
 
     def name(self, index: int) -> str:
-        return super().name(index) if self._pages else str(self._files[self.window.number(index)])
+        return super().name(index) if self._is_stack else str(self._files[self.window.number(index)])
 
-    def pixels(self, number: int) -> np.ndarray:
-        if self._pages is not None:
-            return read_page(self._pages, number)
+    def _stored(self, number: int) -> tuple[float | None, Any]:
+        if self._is_stack:
+            return super()._stored(number)
         path = self._files[number]
-        if not is_tiff(path):
-            return read_pixels(path)
-        pages = TiffPages(path)
+        pages = TiffPages(path) if is_tiff(path) else [read_pixels(path)]
         if len(pages) > 1:
             raise ValueError(
                 f"{path}: is a film of {len(pages)} pages; name it, not a folder of several files"
             )
-        return read_page(pages, 0)
+        return None, pages[0]
 
-
-class FrameArray(StoredFrames):
-    """Frames in memory, as one array or a sequence of frames (see ``rgb``), of any type of numbers."""
-
-    def __init__(self, video: Tensor | np.ndarray | Sequence, window: Window = WHOLE) -> None:
-        self.where, self.window = "the video", window
-        if isinstance(video, (Tensor, np.ndarray)) and (
-            video.ndim not in (3, 4) or (video.ndim == 3 and 3 in video.shape)
-        ):
-            raise ValueError(
-                f"expected a video of shape (T, 3, H, W) or (T, H, W, 3), got {tuple(video.shape)}"
-            )
-        self._video = video
-
-    def __len__(self) -> int:
-        return len(self._video)
-
-    def timed(self) -> Iterator[TimedFrame]:
-        numbers = (self.window.number(index) for index in range(self.declared()))
-        return ((self._item(number)[0], self._frame(number)) for number in numbers)
-
-    def pixels(self, number: int) -> np.ndarray:
-        _, frame = self._item(number)
-        if not isinstance(frame, Tensor):
-            return np.asarray(frame)
-        known = frame.float() if frame.dtype == torch.bfloat16 else frame  # numpy has no such type
-        return known.detach().cpu().numpy()
-
-    def _frame(self, number: int) -> Frame:
-        _, frame = self._item(number)
-        is_uint8 = str(frame.dtype).endswith("uint8")  # of either library
-        return rgb(frame if is_uint8 else self._bytes(self.pixels(number)))
-
-    def _item(self, number: int) -> tuple[float | None, Tensor | np.ndarray]:
-        item = self._video[number]
-        return item if isinstance(item, tuple) else (None, item)
+    def _rgb(self, frame: np.ndarray) -> Frame:
+        return to_rgb(frame)
 
 
 class FrameStream(FrameSource):
@@ -246,10 +211,10 @@ class FrameStream(FrameSource):
 
     def __init__(self, frames: Iterable, window: Window = WHOLE, where: str = "the video") -> None:
         self.where, self.window = where, window
-        self._frames = map(_timed, window.take(frames))
+        self._frames = ((time, rgb(frame)) for time, frame in map(_with_time, window.take(frames)))
         self._kept: list[Tensor] = []
-        self._to_keep, self._passed = 0, False
-        self._next: list[TimedFrame] = []  # looked at, and not passed on yet
+        self._to_keep, self._consumed = 0, False
+        self._next: list[TimedFrame] = []  # peeked at, and not yielded yet
 
     def keep(self, count: int) -> None:
         self._to_keep = count
@@ -259,9 +224,9 @@ class FrameStream(FrameSource):
         return self._next[0][1] if self._next else None
 
     def timed(self) -> Iterator[TimedFrame]:
-        if self._passed:
+        if self._consumed:
             raise ValueError(f"{self.where}: its frames can be read only once")
-        self._passed = True
+        self._consumed = True
         for time, frame in chain(self._next, self._frames):
             if len(self._kept) < self._to_keep:
                 self._kept.append(frame.clone())  # cameras write each frame into the same memory
@@ -282,27 +247,25 @@ def open_frames(
     if isinstance(video, (str, Path)):
         path = Path(video)
         if path.is_dir():
-            return PictureFiles(video, pictures_in(path), window)
-        is_film = path.is_file() and is_tiff(path)
-        return PictureFiles(video, [path], window) if is_film else VideoFile(video, window)
+            return ImageFiles(video, pictures_in(path), window)
+        is_stack = path.is_file() and is_tiff(path)
+        return ImageFiles(video, [path], window) if is_stack else VideoFile(video, window)
     if isinstance(video, (Tensor, np.ndarray, Sequence)):
         return FrameArray(video, window)
     return FrameStream(video, window)
 
 
 def rgb(frame: Tensor | np.ndarray) -> Frame:
-    """A uint8 frame, (3,H,W) or (H,W,3), as the former; also grey ones, (H,W), (1,H,W) or (H,W,1), and ones
-    with alpha, (4,H,W) or (H,W,4), which is dropped.
-    """
+    """A uint8 frame, channels first or last, as (3,H,W); it may be grey, or have alpha, which is dropped."""
     if isinstance(frame, np.ndarray) and (min(frame.strides, default=0) < 0 or not frame.flags.writeable):
         frame = frame.copy()  # torch does not support negative strides, and warns of read-only memory
     frame = torch.as_tensor(frame)
     shape = tuple(frame.shape)
     if frame.dtype == torch.uint8 and 0 not in shape:
         if len(shape) == 2:
-            return frame.expand(3, *shape)
+            return frame.expand(3, -1, -1)
         if len(shape) == 3 and shape[0] in CHANNELS:
-            return frame.expand(3, *shape[1:]) if shape[0] == 1 else frame[:3]
+            return frame[:3].expand(3, -1, -1)
         if len(shape) == 3 and shape[-1] in CHANNELS:
             return rgb(frame.permute(2, 0, 1))
     raise ValueError(
@@ -331,6 +294,12 @@ def _files_in(folder: str | Path, endings: frozenset[str]) -> list[Path]:
     return sorted((path for path in paths if path.is_file() and not path.name.startswith(".")), key=key)
 
 
-def _timed(item: Tensor | np.ndarray | TimedFrame) -> TimedFrame:
-    time, frame = item if isinstance(item, tuple) else (None, item)
-    return time, rgb(frame)
+def _with_time(item: Any) -> tuple[float | None, Any]:
+    return item if isinstance(item, tuple) else (None, item)
+
+
+def _to_numpy(frame: Tensor | np.ndarray) -> np.ndarray:
+    if not isinstance(frame, Tensor):
+        return np.asarray(frame)
+    supported = frame.float() if frame.dtype == torch.bfloat16 else frame  # numpy has no such type
+    return supported.numpy(force=True)

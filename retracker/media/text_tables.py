@@ -4,9 +4,11 @@ import csv
 import io
 import math
 import re
-from collections.abc import Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass, field, replace
+from array import array
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import dataclass, replace
 from itertools import chain, islice
+from operator import itemgetter
 from pathlib import Path
 from sys import intern
 from typing import Any
@@ -16,7 +18,7 @@ from jaxtyping import Float64, Int64
 
 from retracker.media.files import existing_file
 
-MARKS = ((b"\xef\xbb\xbf", "utf-8-sig"), (b"\xff\xfe", "utf-16"), (b"\xfe\xff", "utf-16"))
+BYTE_ORDER_MARKS = ((b"\xef\xbb\xbf", "utf-8-sig"), (b"\xff\xfe", "utf-16"), (b"\xfe\xff", "utf-16"))
 NO_TEXT = re.compile(r"[\x00-\x08\x0e-\x19]")
 TOP = 50  # lines in which the header is looked for: titles and comments may stand above it
 CHUNK = 500  # rows that are held as text: as many as stay in the cache
@@ -25,7 +27,6 @@ COMMENTS = ("#", "sep=")  # the latter tells Excel the delimiter
 FRAME = ("frame", "t")  # where a table has both, t may be seconds
 MISSING = frozenset({"", "na", "n/a", "#n/a", "#nv", "<na>", "null", "none", "-"})
 TRUTH = {"true": 1.0, "false": 0.0, "wahr": 1.0, "falsch": 0.0, "vrai": 1.0, "faux": 0.0}  # Excel translates
-LOGICAL = ("visible",)  # the columns that may say so
 FORMULA = re.compile(r"'*[=+\-@\t\r]")  # what spreadsheets compute, unless there is an apostrophe before it
 
 
@@ -44,7 +45,7 @@ def open_text(
 ) -> io.TextIOWrapper:
     """A file in UTF-8, UTF-16 or else ``code_page``. Raises ValueError for another encoding, or no text."""
     content = existing_file(path).read_bytes()
-    encoding = next((name for mark, name in MARKS if content.startswith(mark)), "utf-8")
+    encoding = next((name for mark, name in BYTE_ORDER_MARKS if content.startswith(mark)), "utf-8")
     try:
         binary = NO_TEXT.search(content.decode(encoding))
     except UnicodeDecodeError as error:
@@ -59,14 +60,12 @@ def open_text(
     return io.TextIOWrapper(io.BytesIO(content), encoding, errors, newline=newline)
 
 
-def guarded(words: str) -> str:
+def escape_formula(words: str) -> str:
     """Escape a cell that a spreadsheet would evaluate as a formula."""
     return f"'{words}" if FORMULA.match(words) else words
 
 
-def unguarded(cell: str) -> str:
-    """The inverse of ``guarded``."""
-    cell = cell.strip()
+def _unescape_formula(cell: str) -> str:
     return cell[1:] if cell.startswith("'") and FORMULA.match(cell) else cell
 
 
@@ -95,20 +94,9 @@ def read_number_table(
         top = list(islice(file, TOP))
         try:
             layout = _layout(top, tuple(columns), optional, bare=bare)
-            words = {name: layout.names.index(name) for name in texts if name in layout.names}
-            layout = replace(layout, texts=words)
-            parts = list(_parts(chain(top[layout.start :], file), layout))
+            return _read_rows(chain(top[layout.start :], file), layout, texts)
         except (csv.Error, ValueError) as error:
             raise ValueError(f"{path}, {error}") from error
-    none = np.empty(0)
-    return NumberTable(
-        columns={
-            name: np.concatenate([none, *(part[name] for _, part, _ in parts)]) for name in layout.places
-        },
-        texts={name: [cell for *_, part in parts for cell in part[name]] for name in layout.texts},
-        lines=np.concatenate([none, *(lines for lines, *_ in parts)]).astype(np.int64),
-        names=layout.names,
-    )
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -118,7 +106,6 @@ class _Layout:
     columns: tuple[str, ...]  # that each row must hold
     names: tuple[str, ...]  # of all columns
     places: dict[str, int]  # of the columns of numbers to read
-    texts: dict[str, int] = field(default_factory=dict)  # and of those of words
     delimiter: str
     start: int  # lines above the first row
 
@@ -129,26 +116,26 @@ class _Layout:
             return None
         return row[:width] + [""] * (width - len(row))
 
-    def numbers(self, name: str, cells: Sequence[str]) -> Sequence[float | None] | np.ndarray:
-        """The numbers of a column; None for a cell that holds none."""
+    def numbers(self, name: str, rows: Sequence[Any]) -> list[Any]:
+        """A column of fitted rows as floats; None for a cell that holds no number."""
+        cells = list(map(itemgetter(self.places[name]), rows))
         try:
-            return np.fromiter(map(float, cells), np.float64, len(cells))
+            return list(map(float, cells))
         except ValueError:
             # In a table delimited by commas, one in a number may separate thousands.
             comma = self.delimiter != "," and any("," in cell for cell in cells)
-            words = TRUTH if name in LOGICAL else {}
-            known = {cell: _number(cell.strip().lower(), words, comma=comma) for cell in set(cells)}
+            known = {cell: _number(cell.strip().lower(), name, comma=comma) for cell in set(cells)}
             return [known[cell] for cell in cells]
 
 
-def _number(cell: str, words: Mapping[str, float], *, comma: bool) -> float | None:
+def _number(cell: str, column: str, *, comma: bool) -> float | None:
     """None if it is no number, or has a point beside decimal commas."""
     if cell in MISSING:
         return math.nan
-    if comma:
-        cell = cell.replace(".", "?").replace(",", ".")
+    if column == "visible" and cell in TRUTH:
+        return TRUTH[cell]
     try:
-        return words[cell] if cell in words else float(cell)
+        return float(cell.replace(".", "?").replace(",", ".") if comma else cell)
     except ValueError:
         return None
 
@@ -167,7 +154,7 @@ def _layout(top: list[str], columns: tuple[str, ...], optional: Sequence[str], *
     for delimiter in (layout.delimiter, *DELIMITERS):
         found = replace(layout, delimiter=delimiter)
         row = found.fitted(_cells(first, delimiter))
-        if row and not any(None in found.numbers(name, [row[place]]) for name, place in found.places.items()):
+        if row and not any(None in found.numbers(name, [row]) for name in found.places):
             return found
     return layout
 
@@ -178,18 +165,19 @@ def _headers(top: list[str], columns: tuple[str, ...], optional: Sequence[str]) 
         for delimiter in DELIMITERS:
             # numpy.savetxt writes a # before them.
             names = tuple(cell.strip().lower() for cell in _cells(line.lstrip("# "), delimiter))
-            there = [name for name in (*columns, *optional) if _aliases(names, name)]
-            places = {name: names.index(_aliases(names, name)[0]) for name in there}
+            places = {name: at for name in (*columns, *optional) if (at := _place(names, name)) is not None}
             if places.keys() >= set(columns):
                 yield _Layout(columns=columns, names=names, places=places, delimiter=delimiter, start=start)
 
 
-def _aliases(names: tuple[str, ...], name: str) -> list[str]:
-    """A column's names in a header, the preferred one first. Raises ValueError for a duplicate."""
-    there = [other for other in (FRAME if name in FRAME else (name,)) if other in names]
-    if there and names.count(there[0]) > 1:
-        raise ValueError(f"header: expected one column {there[0]}, got {names.count(there[0])}")
-    return there
+def _place(header: tuple[str, ...], name: str) -> int | None:
+    """The index of a column, under the first of its names there. Raises ValueError for a duplicate."""
+    for alias in FRAME if name in FRAME else (name,):
+        if header.count(alias) > 1:
+            raise ValueError(f"header: expected one column {alias}, got {header.count(alias)}")
+        if alias in header:
+            return header.index(alias)
+    return None
 
 
 def _cells(line: str, delimiter: str) -> list[str]:
@@ -207,31 +195,28 @@ def _reader(lines: Iterable[str], delimiter: str) -> Any:
     return csv.reader(lines, delimiter=delimiter, skipinitialspace=not blanks, strict=True)
 
 
-def _parts(
-    lines: Iterable[str], layout: _Layout
-) -> Iterator[tuple[Int64[np.ndarray, " n"], dict[str, Float64[np.ndarray, " n"]], dict[str, list[str]]]]:
-    """Chunks of rows: their lines in the file, their numbers, and their words."""
-    reader, width = _reader(lines, layout.delimiter), len(layout.names)
+def _read_rows(text: Iterable[str], layout: _Layout, texts: Sequence[str]) -> NumberTable:
+    """Parse the lines below the header, in chunks."""
+    reader, width = _reader(text, layout.delimiter), len(layout.names)
+    lines, numbers = array("q"), {name: array("d") for name in layout.places}
+    words: dict[str, list[str]] = {name: [] for name in texts if name in layout.names}
+
+    def checked(values: list[Any], where: str = "") -> list[Any]:
+        """Raise ValueError for the first row of the chunk whose value is None."""
+        if None in values:
+            line, row = list(rows.items())[values.index(None)]
+            got = layout.delimiter.join(row)[:80]
+            raise ValueError(f"line {line}: {expected(layout.columns)}, got {got!r}{where}")
+        return values
+
     while chunk := [(layout.start + reader.line_num, row) for row in islice(reader, CHUNK)]:
         rows = {n: row for n, row in chunk if "".join(row).strip() and not row[0].startswith(COMMENTS)}
-        if not rows:
-            continue
-        fitted = [row if len(row) == width else layout.fitted(row) for row in rows.values()]
-        _check(rows, fitted, layout)
-        cells = list(zip(*fitted, strict=True))
-        numbers = {name: layout.numbers(name, cells[place]) for name, place in layout.places.items()}
-        for name, values in numbers.items():
-            _check(rows, values, layout, f" in column {layout.names[layout.places[name]]}")
-        # Interned: a column holds the same few words again and again.
-        words = {name: [intern(unguarded(cell)) for cell in cells[at]] for name, at in layout.texts.items()}
-        yield np.array(list(rows)), {name: np.array(values) for name, values in numbers.items()}, words
-
-
-def _check(
-    rows: dict[int, list[str]], found: Sequence | np.ndarray, layout: _Layout, where: str = ""
-) -> None:
-    """Raise ValueError naming the first row that is None in ``found``."""
-    if None in found:
-        line, row = list(rows.items())[list(found).index(None)]
-        got = layout.delimiter.join(row)[:80]
-        raise ValueError(f"line {line}: {expected(layout.columns)}, got {got!r}{where}")
+        lines.extend(rows)
+        fitted = checked([row if len(row) == width else layout.fitted(row) for row in rows.values()])
+        for name, place in layout.places.items():
+            numbers[name].fromlist(checked(layout.numbers(name, fitted), f" in column {layout.names[place]}"))
+        for name, cells in words.items():  # interned: a column repeats the same few words
+            place = layout.names.index(name)
+            cells += [intern(_unescape_formula(row[place].strip())) for row in fitted]
+    columns = {name: np.asarray(values) for name, values in numbers.items()}
+    return NumberTable(columns=columns, texts=words, lines=np.fromiter(lines, np.int64), names=layout.names)

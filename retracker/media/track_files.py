@@ -1,8 +1,8 @@
-"""Tracks on disk: everything in one .npz, a long .csv, or the .csv that DeepLabCut's tools read."""
+"""Tracks on disk: everything in one .npz, a .csv with a row per frame and point, or a rerun recording."""
 
 import csv
 import importlib
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
 from itertools import chain, count
 from pathlib import Path
@@ -14,13 +14,11 @@ from jaxtyping import Float, Float64, Int, Int64, UInt8
 from torch import Tensor
 
 from retracker.media.files import existing_file, open_npz, replacing, write_npz
-from retracker.media.text_tables import NumberTable, guarded, read_number_table
+from retracker.media.text_tables import NumberTable, escape_formula, read_number_table
 from retracker.types import TrackResult
 
 COLUMNS = ("frame", "id", "x", "y", "visible", "confidence", "time")
-NAME = "name"  # the column behind them, if points have names
-ARRAYS = "tracks visible confidence queries fps times frames ids size labelled located".split()  # of an .npz
-SCORER = "retracker"  # the annotator, in DeepLabCut's files
+NAME = "name"  # the last column, if points have names
 MAX_EXACT_INT = 2**53  # in float64
 MAX_ENTRIES = 20_000_000  # frames times points of tracks that are nearly all missing
 TRAIL = 12  # frames
@@ -38,52 +36,39 @@ def write_tracks_csv(
 ) -> None:
     """One line per frame and point: frame,id,x,y,visible,confidence,time; px, s; unknown ones are empty.
 
-    Numbers have all digits that they need to be read back to the bit. Names of points are a last column,
-    behind those that are ``measured``, such as speeds.
+    numpy's scalars print the fewest digits that are read back to the bit. ``measured`` are further columns,
+    such as speeds; names of points come last.
     """
     measured = measured or {}
-    values = np.stack([np.zeros(result.visible.shape), *(column.numpy() for column in measured.values())], -1)
+    columns = [x.numpy() for x in (result.tracks, result.visible, result.confidence, *measured.values())]
     ids = range(result.tracks.shape[1]) if result.ids is None else result.ids.tolist()
-    names = [()] * len(ids) if result.names is None else [(guarded(name),) for name in result.names]
+    names = [()] * len(ids) if result.names is None else [(escape_formula(name),) for name in result.names]
     # Excel recognises UTF-8 only by a byte order mark.
     encoding = "utf-8" if "".join(result.names or ()).isascii() else "utf-8-sig"
     with replacing(path) as partial, partial.open("w", newline="", encoding=encoding) as file:
         writer = csv.writer(file)
         writer.writerow((*COLUMNS, *measured, *([] if result.names is None else [NAME])))
-        for t, (frame, tracks, visible, confidence) in enumerate(_frames(result)):
+        for t, frame in enumerate(frame_numbers(result)):
             time = "" if result.times is None else repr(result.times[t].item())
-            for point, xy, is_visible, score, more, name in zip(
-                ids, tracks, visible, confidence, values[t, :, 1:], names, strict=True
-            ):
+            rows = zip(ids, names, *(column[t] for column in columns), strict=True)
+            for point, name, xy, visible, confidence, *values in rows:
                 x, y = ("", "") if np.isnan(xy).any() else xy
-                further = ["" if np.isnan(value) else f"{value:.6g}" for value in more]
-                writer.writerow((frame, point, x, y, int(is_visible), score, time, *further, *name))
+                further = ["" if np.isnan(value) else f"{value:.6g}" for value in values]
+                writer.writerow((frame, point, x, y, int(visible), confidence, time, *further, *name))
 
 
-def write_tracks_deeplabcut(path: Path, result: TrackResult) -> None:
-    """One line per frame, three columns (x, y, likelihood) per point, under DeepLabCut's three headings.
-
-    Its integer coordinates are the centres of pixels, half a pixel less than ours.
-    """
-    names = [name for name in distinct_names(result) for _ in range(3)]
-    with replacing(path) as partial, partial.open("w", newline="", encoding="utf-8") as file:
-        writer = csv.writer(file)
-        writer.writerow(["scorer", *[SCORER] * len(names)])
-        writer.writerow(["bodyparts", *names])
-        writer.writerow(["coords", *["x", "y", "likelihood"] * result.tracks.shape[1]])
-        for frame, tracks, _, confidence in _frames(result):
-            cells = zip(tracks, confidence, strict=True)
-            writer.writerow([frame, *[cell for (x, y), score in cells for cell in (x - 0.5, y - 0.5, score)]])
+def frame_numbers(result: TrackResult) -> Sequence[int]:
+    """The video's number of each tracked frame."""
+    return range(len(result.tracks)) if result.frames is None else result.frames.tolist()
 
 
 def distinct_names(result: TrackResult) -> list[str]:
     """A unique single-line name for each point."""
-    given = result.names or [""] * result.tracks.shape[1]
     taken: dict[str, None] = {}
-    for n, name in enumerate(given):
+    for n, name in enumerate(result.names or [""] * result.tracks.shape[1]):
         first = " ".join(name.split()) or f"point{n}"
-        others = (f"{first}_{again}" for again in count(2))
-        taken[next(word for word in chain([first], others) if word not in taken)] = None
+        candidates = chain([first], (f"{first}_{again}" for again in count(2)))
+        taken[next(word for word in candidates if word not in taken)] = None
     return list(taken)
 
 
@@ -122,36 +107,30 @@ def evenly_spaced(result: TrackResult) -> TrackResult:
     return _fill_gaps(replace(result, **spread))
 
 
-def _frames(result: TrackResult) -> Iterator[tuple[int, np.ndarray, np.ndarray, np.ndarray]]:
-    """Frame by frame; numpy's scalars print the fewest digits that are read back as the same number."""
-    numbers = range(len(result.tracks)) if result.frames is None else result.frames.tolist()
-    answers = (result.tracks, result.visible, result.confidence)
-    return zip(numbers, *(values.numpy() for values in answers), strict=True)
-
-
 def _read_npz(archive: Mapping[str, np.ndarray]) -> TrackResult:
-    stored = {name: torch.from_numpy(archive[name]) for name in ARRAYS if name in archive}
-    names = tuple(map(str, archive["names"])) if "names" in archive else None
-    tracks, visible = stored["tracks"].float(), stored["visible"].bool()
+    def stored(name: str, default: Tensor | None = None) -> Tensor:
+        return torch.from_numpy(archive[name]) if default is None or name in archive else default
+
+    tracks, visible = stored("tracks").float(), stored("visible").bool()
     # Labels have no confidence, but may say where visibility (labelled) and position (located) are known.
-    visible = visible & stored.get("labelled", visible).bool()
-    confidence = stored.get("confidence", visible).float()
+    visible = visible & stored("labelled", visible).bool()
+    confidence = stored("confidence", visible).float()
     if visible.ndim != 2 or tracks.shape != (*visible.shape, 2) or confidence.shape != visible.shape:
         raise ValueError(f"tracks {tuple(tracks.shape)} and visible {tuple(visible.shape)} do not agree")
-    for name, axis in (("times", 0), ("frames", 0), ("queries", 1), ("ids", 1)):
-        if name in stored and len(stored[name]) != tracks.shape[axis]:
-            raise ValueError(f"{name}: expected {tracks.shape[axis]}, got {len(stored[name])}")
-    if names is not None and len(names) != tracks.shape[1]:
-        raise ValueError(f"names: expected {tracks.shape[1]}, got {len(names)}")
-    if "located" in stored:
-        tracks = tracks.where(stored["located"].bool()[..., None], torch.nan)
-    known: dict[str, Any] = {"names": names}
-    known |= {name: stored[name].double() for name in ("times", "queries") if name in stored}
-    known |= {name: stored[name].long() for name in ("frames", "ids") if name in stored}
-    if "size" in stored:
-        height, width = stored["size"].tolist()
+    if "located" in archive:
+        tracks = tracks.where(stored("located").bool()[..., None], torch.nan)
+    known: dict[str, Any] = {name: stored(name).double() for name in ("times", "queries") if name in archive}
+    known |= {name: stored(name).long() for name in ("frames", "ids") if name in archive}
+    if "names" in archive:
+        known["names"] = tuple(map(str, archive["names"]))
+    for name, values in known.items():
+        expected = tracks.shape[0 if name in ("times", "frames") else 1]
+        if len(values) != expected:
+            raise ValueError(f"{name}: expected {expected}, got {len(values)}")
+    if "size" in archive:
+        height, width = stored("size").tolist()
         known["size"] = int(height), int(width)
-    fps = float(stored["fps"]) if "fps" in stored else None
+    fps = float(stored("fps")) if "fps" in archive else None
     return _fill_gaps(TrackResult(tracks=tracks, visible=visible, confidence=confidence, fps=fps, **known))
 
 

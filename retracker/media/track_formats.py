@@ -1,5 +1,6 @@
 """The file formats of tracks: one table for the command line, ``TrackResult.save`` and the demo."""
 
+import csv
 import importlib
 import importlib.util
 from collections.abc import Callable
@@ -11,21 +12,17 @@ import numpy as np
 
 from retracker.media import compositing
 from retracker.media.files import replacing, write_text
-from retracker.media.track_files import (
-    distinct_names,
-    write_tracks_csv,
-    write_tracks_deeplabcut,
-    write_tracks_npz,
-)
+from retracker.media.track_files import distinct_names, frame_numbers, write_tracks_csv, write_tracks_npz
 from retracker.types import TrackResult
 
-PIXEL_CENTRE = 0.5  # of the upper-left pixel, which SLEAP calls (0, 0)
+PIXEL_CENTRE = 0.5  # of the upper-left pixel, which DeepLabCut and SLEAP call (0, 0)
+SCORER = "retracker"  # the annotator, in DeepLabCut's files
 
 
 class TrackFormat(NamedTuple):
     ending: str  # of the file's name
     title: str  # in the demo's menu
-    lines: Callable[[TrackResult, str], list[str]] | None = None  # of a text format, given the video's name
+    text: Callable[[TrackResult, str], str] | None = None  # of a text format, given the video's name
 
 
 TRACK_FORMATS = MappingProxyType(
@@ -35,12 +32,12 @@ TRACK_FORMATS = MappingProxyType(
         "deeplabcut": TrackFormat("_deeplabcut.csv", "DeepLabCut"),
         "slp": TrackFormat(".slp", "SLEAP"),
         "aftereffects": TrackFormat(
-            "_aftereffects.txt", "After Effects keyframes", compositing.after_effects_lines
+            "_aftereffects.txt", "After Effects keyframes", compositing.after_effects
         ),
-        "jsx": TrackFormat(".jsx", "After Effects script", compositing.after_effects_script_lines),
-        "nuke": TrackFormat(".nk", "Nuke", compositing.nuke_lines),
-        "3dequalizer": TrackFormat("_3de.txt", "3DEqualizer", compositing.equalizer_lines),
-        "blender": TrackFormat("_blender.py", "Blender", compositing.blender_lines),
+        "jsx": TrackFormat(".jsx", "After Effects script", compositing.after_effects_script),
+        "nuke": TrackFormat(".nk", "Nuke", compositing.nuke),
+        "3dequalizer": TrackFormat("_3de.txt", "3DEqualizer", compositing.equalizer),
+        "blender": TrackFormat("_blender.py", "Blender", compositing.blender),
         "mp4": TrackFormat(".mp4", "film with the tracks (MP4)"),
         "rrd": TrackFormat(".rrd", "rerun"),
     }
@@ -67,21 +64,33 @@ def write_tracks(path: Path, result: TrackResult, kind: str, video: str = "") ->
     elif kind == "csv":
         write_tracks_csv(path, result)
     elif kind == "deeplabcut":
-        write_tracks_deeplabcut(path, result)
+        _write_deeplabcut(path, result)
     elif kind == "slp":
-        write_sleap(path, result, video)
+        _write_sleap(path, result, video)
     else:
-        lines = TRACK_FORMATS[kind].lines
-        assert lines is not None, f"{kind} needs frames"
-        write_text(path, "\n".join(lines(result, video)) + "\n")
+        text = TRACK_FORMATS[kind].text
+        assert text is not None, f"{kind} needs frames"
+        write_text(path, text(result, video) + "\n")
 
 
-def write_sleap(path: Path, result: TrackResult, video: str) -> None:
+def _write_deeplabcut(path: Path, result: TrackResult) -> None:
+    """One row per frame, three columns (x, y, likelihood) per point, under DeepLabCut's three headings."""
+    names = [name for name in distinct_names(result) for _ in range(3)]
+    cells = np.dstack([result.tracks - PIXEL_CENTRE, result.confidence])  # T N 3
+    with replacing(path) as partial, partial.open("w", newline="", encoding="utf-8") as file:
+        writer = csv.writer(file)
+        writer.writerow(["scorer", *[SCORER] * len(names)])
+        writer.writerow(["bodyparts", *names])
+        writer.writerow(["coords", *["x", "y", "likelihood"] * result.tracks.shape[1]])
+        writer.writerows([frame, *row.flat] for frame, row in zip(frame_numbers(result), cells, strict=True))
+
+
+def _write_sleap(path: Path, result: TrackResult, video: str) -> None:
     """One predicted instance in each frame, whose nodes are the points; hidden ones are missing."""
     sleap = importlib.import_module("sleap_io")
     skeleton = sleap.Skeleton(distinct_names(result))
     film, animal = sleap.Video(video, open_backend=False), sleap.Track("animal")
-    frames = range(len(result.tracks)) if result.frames is None else result.frames.tolist()
+    frames = frame_numbers(result)
     xy = np.where(result.visible[..., None], result.tracks.double() - PIXEL_CENTRE, np.nan)
     labelled = []
     for frame, points, scores in zip(frames, xy, result.confidence.double().numpy(), strict=True):

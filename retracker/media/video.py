@@ -15,6 +15,7 @@ from typing import Any, NamedTuple
 import av
 import numpy as np
 import torch
+from av.container import InputContainer
 from av.sidedata.sidedata import Type as SideData
 from av.stream import Disposition
 from av.video.frame import PictureType
@@ -26,8 +27,8 @@ from retracker.media.files import existing_file, replacing
 
 SQUARE = Fraction(1)  # the width of a pixel by its height
 UNKNOWN_FPS = Fraction(25)  # for the rare container that does not say
-# Else the same frames do not always give the same file: x264's vector code for its macroblock tree rounds by
-# where its buffers happen to lie.
+# Without it the same frames do not always give the same file: how x264's SIMD macroblock tree rounds depends
+# on the alignment of its buffers.
 REPEATABLE = "cpu-independent=1"
 CONSTANT_QUALITY = "18"  # x264's scale, lower is better; at 18 most people see no loss
 SEEK_BEHIND = 30  # frames: up to here, decoding from the start is faster than seeking
@@ -35,12 +36,12 @@ SEEK_BEHIND = 30  # frames: up to here, decoding from the start is faster than s
 ONE_FRAME_A_PACKET = tuple("apng av1 ffv1 h264 hevc libdav1d mjpeg mpeg1video mpeg2video prores vp9".split())
 STILL_IMAGE = Disposition.attached_pic | Disposition.timed_thumbnails
 LOOK_AHEAD = 20  # packets that are read to tell video streams from cover images
-LONGEST_GAP = 10.0  # s: where streams may begin anew, FFmpeg takes a longer one for another recording
+LONGEST_GAP = 10.0  # s: in formats that allow discontinuities, FFmpeg takes a longer gap for one
 BT_709 = 1  # the code of that standard's matrix, primaries and transfer curve: what browsers assume
 LIMITED_RANGE = 1
 TICK = Fraction(1, 90_000)  # s, of files whose frames have times of their own (as in MPEG-2)
 
-Decoded = tuple[av.VideoStream, av.VideoFrame, bool]  # the last: whether it stands in for one that is lost
+Decoded = tuple[av.VideoStream, av.VideoFrame, bool]  # the bool: whether it replaces a lost frame
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -51,7 +52,7 @@ class VideoInfo:
     width: int
     fps: float
     num_frames: int | None  # as its index declares (if fragmented: of the first fragment); None without one
-    pixel_aspect: Fraction = SQUARE  # a pixel's width by its height, upright
+    pixel_aspect: Fraction  # a pixel's width by its height, upright
 
 
 def read_video(path: str | Path, max_frames: int | None = None) -> tuple[UInt8[Tensor, "T 3 H W"], float]:
@@ -62,7 +63,7 @@ def read_video(path: str | Path, max_frames: int | None = None) -> tuple[UInt8[T
 def read_frames(path: str | Path, frames: Sequence[int]) -> UInt8[Tensor, "T 3 H W"]:
     """Read some frames of a video, in the order given: those that ``read_video`` gives under these numbers.
 
-    Decodes from the last key frame that serves, if the file tells which one that is, else from the start.
+    Seeks to the key frame before them if the file numbers its frames reliably, else decodes from the start.
     """
     wanted, last = set(frames), max(frames)
     found = _frames_from_key(path, wanted) if min(wanted) > SEEK_BEHIND else {}
@@ -79,12 +80,26 @@ def iterate_video(path: str | Path) -> Iterator[UInt8[Tensor, "3 H W"]]:
 
 
 def iterate_timed(path: str | Path) -> Iterator[tuple[float, UInt8[Tensor, "3 H W"]]]:
-    """Yield (timestamp in s, frame); timestamps increase strictly."""
+    """Yield (timestamp in s, frame); timestamps increase strictly, also if the file's are missing or jump."""
     # PyAV's shared reformatter has threads, and would hang in a forked process.
-    colours, clock = VideoReformatter(), None
+    colours = VideoReformatter()
+    time, last_stamp, shift = None, 0.0, 0.0
     for stream, frame, repeated in _decode(path):
-        clock = clock or _Clock(stream)
-        yield clock.read(frame, repeated=repeated), _to_tensor(frame, colours)
+        if time is None:
+            form, step = stream.container.format, 1 / float(_rate(stream))
+            may_restart = form.flags & av.format.Flags.ts_discont.value  # type: ignore[operator]  # an int
+            is_avi, longest_gap = form.name == "avi", LONGEST_GAP if may_restart else inf
+        ticks = frame.dts if is_avi else frame.pts  # AVI stores only the decoding order
+        if repeated or ticks is None or frame.time_base is None:
+            time = 0.0 if time is None else time + step
+        else:
+            stamp = float(ticks * frame.time_base)
+            if time is not None and not 0 <= stamp - last_stamp <= longest_gap:  # another recording begins
+                shift = time + step - stamp
+            # A tenth of a step later is soon enough for the next frame to be on time.
+            time = stamp if time is None else max(stamp + shift, time + step / 10)
+            last_stamp = stamp
+        yield time, _to_tensor(frame, colours)
 
 
 def probe(path: str | Path) -> VideoInfo:
@@ -94,13 +109,8 @@ def probe(path: str | Path) -> VideoInfo:
         height, width, aspect = first.height, first.width, stream.sample_aspect_ratio or SQUARE
         if _orientation(first)[0]:
             height, width, aspect = width, height, 1 / aspect
-        return VideoInfo(
-            height=height,
-            width=width,
-            fps=float(_rate(stream)),
-            num_frames=stream.frames or None,
-            pixel_aspect=aspect,
-        )
+        fps, count = float(_rate(stream)), stream.frames or None
+        return VideoInfo(height=height, width=width, fps=fps, num_frames=count, pixel_aspect=aspect)
 
 
 def count_frames(path: str | Path) -> int:
@@ -178,7 +188,7 @@ class VideoWriter:
         picture = av.VideoFrame.from_ndarray(pixels, format="rgb24")
         picture = self._colours.reformat(picture, format="yuv420p", dst_colorspace=Colorspace.ITU709)
         if time_s is not None:
-            # MP4 holds times that grow and no others.
+            # MP4 needs strictly increasing timestamps.
             self._ticks = max(self._ticks + 1, round((time_s - self._start) / TICK))
             picture.time_base, picture.pts = TICK, self._ticks
         self._container.mux(self._stream.encode(picture))
@@ -296,7 +306,7 @@ def _decode_damaged(path: str | Path) -> Iterator[Decoded]:
                 if last is None:
                     why = "it is cut off" if packets and packets[-1].is_cut else "no frame can be decoded"
                     raise ValueError(f"{path}: cannot be read as a video ({why})")
-                t = count + failed  # where the file does not tell
+                t = count + failed  # if packets have no usable timestamps
                 if times:
                     t = max(count, number.get(frame.pts, count) if frame else len(times))
                 if last is frame and not failed:  # a recording that begins in mid-stream
@@ -323,7 +333,7 @@ def _warn_of_damage(path: str | Path, damaged: list[int]) -> None:
 
 
 def _decode_packets(
-    container: av.container.InputContainer, stream: av.VideoStream
+    container: InputContainer, stream: av.VideoStream
 ) -> Iterator[tuple[av.VideoFrame | None, int]]:
     """Yield each frame, and finally None, with the number of packets that failed since the previous one."""
     stream.codec_context.thread_count, failed = 1, 0
@@ -340,7 +350,7 @@ def _decode_packets(
 
 
 @contextmanager
-def _open(path: str | Path) -> Iterator[tuple[av.container.InputContainer, av.VideoStream]]:
+def _open(path: str | Path) -> Iterator[tuple[InputContainer, av.VideoStream]]:
     """A container and its video stream; FFmpeg's errors, also in the body, become ValueError."""
     # An absolute path: FFmpeg would read "12:" of 12:30.mp4 as a protocol.
     name = str(existing_file(path).resolve())
@@ -350,13 +360,13 @@ def _open(path: str | Path) -> Iterator[tuple[av.container.InputContainer, av.Vi
                 raise ValueError(f"{path}: cannot be read as a video (it is text)")
             if not container.streams.video:
                 raise ValueError(f"{path}: holds no video stream")
-            films = [stream for stream in container.streams.video if not stream.disposition & STILL_IMAGE]
-            if not films:
+            videos = [stream for stream in container.streams.video if not stream.disposition & STILL_IMAGE]
+            if not videos:
                 raise ValueError(f"{path}: holds no film, only a still picture (a cover or a thumbnail)")
-            film = films[0] if len(films) == 1 else _main_stream(name, films)
-            if film.codec_context is None:
+            video = videos[0] if len(videos) == 1 else _main_stream(name, videos)
+            if video.codec_context is None:
                 raise ValueError(f"{path}: its video codec is not known")
-            yield container, film
+            yield container, video
     except av.error.FFmpegError as error:
         reason = (error.strerror or type(error).__name__).lower()
         with open(name, "rb") as file:
@@ -365,48 +375,17 @@ def _open(path: str | Path) -> Iterator[tuple[av.container.InputContainer, av.Vi
         raise ValueError(f"{path}: cannot be read as a video ({reason})") from error
 
 
-def _main_stream(name: str, films: list[av.VideoStream]) -> av.VideoStream:
+def _main_stream(name: str, streams: list[av.VideoStream]) -> av.VideoStream:
     """The stream that moves, if only one does; else that marked as default, or the largest."""
     with av.open(name) as ahead:
         packets = islice(ahead.demux(ahead.streams.video), LOOK_AHEAD)
         count = Counter(packet.stream_index for packet in packets if packet.size)
 
-    def rank(film: av.VideoStream) -> tuple[bool, bool, int]:
-        is_default = bool(film.disposition & Disposition.default)
-        return count[film.index] > 1, is_default, film.width * film.height
+    def rank(stream: av.VideoStream) -> tuple[bool, bool, int]:
+        is_default = bool(stream.disposition & Disposition.default)
+        return count[stream.index] > 1, is_default, stream.width * stream.height
 
-    return max(films, key=rank)
-
-
-class _Clock:
-    """Strictly increasing timestamps (s), also where those of the file are missing or jump."""
-
-    def __init__(self, stream: av.VideoStream) -> None:
-        form = stream.container.format
-        self._step = 1 / float(_rate(stream))
-        self._has_times = form.name != "avi"  # AVI stores only the decoding order
-        restarts = form.flags & av.format.Flags.ts_discont.value  # type: ignore[operator]  # an int
-        self._longest = LONGEST_GAP if restarts else inf
-        self._stamp = self._shift = 0.0
-        self._last: float | None = None
-
-    def read(self, frame: av.VideoFrame, *, repeated: bool) -> float:
-        """The time of the next frame; if ``repeated``, another frame stands in for it."""
-        ticks = frame.pts if self._has_times else frame.dts
-        following = 0.0 if self._last is None else self._last + self._step
-        if repeated or ticks is None or frame.time_base is None:
-            self._last = following
-            return following
-        stamp = float(ticks * frame.time_base)
-        if self._last is None:
-            self._last = stamp
-        else:
-            if not 0 <= stamp - self._stamp <= self._longest:  # another recording begins
-                self._shift = following - stamp
-            # A tenth of a step later is soon enough for the next frame to be on time.
-            self._last = max(stamp + self._shift, self._last + self._step / 10)
-        self._stamp = stamp
-        return self._last
+    return max(streams, key=rank)
 
 
 def _rate(stream: av.VideoStream) -> Fraction:

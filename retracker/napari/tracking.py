@@ -1,4 +1,4 @@
-"""Following points through the film of a napari layer, without napari itself.
+"""Following points through the video of a napari layer, without napari itself.
 
 napari's points are (frame, y, x), with whole numbers at the centres of pixels; ReTracker's are (x, y), with
 whole numbers at their corners.
@@ -16,7 +16,7 @@ from torch import Tensor, nn
 from retracker.inference.frames import inside
 from retracker.inference.matching import Matches, match
 from retracker.inference.tracking import OnlineTracker
-from retracker.media.cuts import SURE, differ, shared_structure, thumbnail
+from retracker.media.cuts import CONFIDENT, differ, shared_structure, thumbnail
 from retracker.media.sources import FrameArray
 from retracker.types import FrameTracks, Tracks
 
@@ -65,10 +65,10 @@ def track_points(
 ) -> Tracks:
     """Find points, given in the first of some frames (raster px), in all of them, one after another.
 
-    ``numbers`` say which frames of the film, in any order. A frame that is far apart from the one before is
+    ``numbers`` say which frames of the video, in any order. A frame that is far apart from the one before is
     also matched with the first. Points go on from their matches if these are more confident, and are hidden
-    from there until they are found surely. Points outside the frame are hidden everywhere. ``progress`` is
-    told how many frames of how many are done; once ``stop`` returns True, the tracks end.
+    from there until they are found confidently. Points outside the frame are hidden everywhere.
+    ``progress`` gets the frames done and their total; once ``stop`` returns True, the tracks end.
     """
     frames, tracker, hidden = FrameArray(film), OnlineTracker(model), torch.zeros(len(xy))
     answers, lost = [Tracks(tracks=xy, visible=hidden.bool(), confidence=hidden)], hidden.bool()
@@ -83,7 +83,7 @@ def track_points(
         jumped = asked[far_apart(before, frame, answers[-1].tracks[asked])]
         if len(jumped):
             matches = match(model, first, frame, xy[jumped])
-            matches, lost[jumped] = matches[matches.confidence > SURE], True
+            matches, lost[jumped] = matches[matches.confidence > CONFIDENT], True
             rows = torch.cat([rows, jumped[matches.index]])
             found = step_with_matches(tracker, frame, matches, rows)
         else:
@@ -91,7 +91,7 @@ def track_points(
         here = answers[0].map(Tensor.clone)
         for name in ("tracks", "visible", "confidence"):
             getattr(here, name)[rows[found.ids]] = getattr(found, name)
-        lost, before = lost & (here.confidence <= SURE), frame
+        lost, before = lost & (here.confidence <= CONFIDENT), frame
         answers.append(replace(here, visible=here.visible & ~lost))
         progress(done, len(numbers))
     given, *others = answers
