@@ -19,13 +19,13 @@ SIZE = (5.6, 4.2)  # inches, of a panel
 CHOSEN, GREY = "#c2410c", "#64748b"
 OTHERS = ("#1d4ed8", "#15803d", "#7e22ce", "#a16207", "#0e7490", "#be185d")
 MARKS = ("s", "^", "D", "v", "P", "X")
-MAX_TICKS = 8  # on the axis of thresholds, each one or every ...
-STEPS = (1, 2, 5, 10, 20, 50, 100, 1000)
+MAX_TICKS = 8  # on the axis of thresholds
+STEPS = (1, 2, 5, 10, 20, 50, 100, 1000)  # every so many thresholds may get a tick
 LARGEST_STEP = 1.8  # between thresholds: where they grow faster than this, the axis is logarithmic
 POINTS = 240  # of a line over steps: more are not seen
 LONG = 40  # points from which on such a line has no dots
-NOISY = 3  # times its own height that it goes up and down, from which on it is smoothed
-SMOOTH = 0.9
+NOISY = 3  # total variation over range, from which on it is smoothed
+SMOOTH = 0.9  # decay of the moving average
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -129,7 +129,8 @@ def draw_chart(axes: Axes, chart: Chart) -> None:
         colour = (CHOSEN, *OTHERS)[index % (1 + len(OTHERS))]
         label = f"{name} {values[-1]:,.0f}" if abs(values[-1]) >= 100 else f"{name} {values[-1]:.3g}"
         some = slice(None, None, ceil(len(values) / POINTS))
-        if len(values) >= LONG and is_noisy(values):
+        variation = sum(abs(after - before) for before, after in pairwise(values))
+        if len(values) >= LONG and variation > NOISY * (max(values) - min(values)):
             axes.plot(steps[some], values[some], color=colour, linewidth=0.8, alpha=0.3)
             values = smoothed(values)
         marker = "o" if len(values) < LONG else ""
@@ -141,12 +142,6 @@ def draw_chart(axes: Axes, chart: Chart) -> None:
     axes.set_title(chart.title, fontsize=11, loc="left")
     clean_axes(axes)
     axes.legend(*axes.get_legend_handles_labels(), fontsize=9, framealpha=0.85, edgecolor="none")
-
-
-def is_noisy(values: Sequence[float]) -> bool:
-    """Whether a curve's total variation is large against its range."""
-    way = sum(abs(after - before) for before, after in pairwise(values))
-    return way > NOISY * (max(values) - min(values))
 
 
 def smoothed(values: Sequence[float]) -> list[float]:

@@ -1,18 +1,23 @@
-"""Pictures as RGB arrays: conversion, sizes, text, colours, and antialiased marks at sub-pixel positions."""
+"""Pictures as RGB arrays: conversion, sizes, text, colours, and antialiased marks at sub-pixel positions.
 
-from collections.abc import Iterable, Sequence
+Text is drawn in place, as in OpenCV: a copy of the frame for each label would be slow.
+"""
+
+from collections.abc import Sequence
 from functools import cache
 
 import cv2
 import numpy as np
 import torch
-from jaxtyping import Bool, Float, Shaped, UInt8
+from jaxtyping import Bool, Float, Int, Shaped, UInt8
+from numpy.typing import ArrayLike
 from PIL import Image, ImageDraw, ImageFont
 from torch import Tensor
 
+Picture = UInt8[np.ndarray, "_h _w 3"]  # RGB
 Colour = tuple[int, int, int]
 Position = Sequence[float | int] | Float[np.ndarray, "2"]  # (x, y), raster px
-INK, PAPER = (16, 16, 20), (245, 245, 245)
+INK, PAPER, WHITE = (16, 16, 20), (245, 245, 245), (255, 255, 255)
 PANEL = (24, 24, 28)  # below text, and between pictures in a grid
 GAP_PX = 8  # between pictures
 LUMA = np.array([0.299, 0.587, 0.114])
@@ -38,31 +43,30 @@ DISTINCT: tuple[Colour, ...] = (
 )
 
 
-def to_array(image: UInt8[Tensor, "3 h w"]) -> UInt8[np.ndarray, "h w 3"]:
+def to_array(image: UInt8[Tensor, "3 h w"]) -> Picture:
     """A writable copy of an image, channels last, as OpenCV wants it."""
     return np.array(image.detach().cpu().permute(1, 2, 0).numpy(), order="C")
 
 
-def to_image(array: UInt8[np.ndarray, "h w 3"]) -> UInt8[Tensor, "3 h w"]:
+def to_image(array: Picture) -> UInt8[Tensor, "3 h w"]:
     return torch.from_numpy(np.ascontiguousarray(array.transpose(2, 0, 1)))
 
 
-def resized(image: UInt8[np.ndarray, "h w 3"], factor: float | int) -> UInt8[np.ndarray, "h2 w2 3"]:
+def resized(image: Picture, factor: float | int) -> Picture:
     """An image enlarged or reduced."""
     height, width = (max(1, round(factor * side)) for side in image.shape[:2])
     how = cv2.INTER_AREA if factor < 1 else cv2.INTER_CUBIC
     return cv2.resize(image, (width, height), interpolation=how)
 
 
-def dim(image: UInt8[np.ndarray, "h w 3"], strength: float | int) -> UInt8[np.ndarray, "h w 3"]:
-    """Fade an image towards its dark grey version, so that marks stand out; 0 leaves it as it is."""
-    grey = cv2.cvtColor(cv2.cvtColor(image, cv2.COLOR_RGB2GRAY), cv2.COLOR_GRAY2RGB)
-    return cv2.addWeighted(image, 1 - strength, grey, 0.35 * strength, 0)
+def backdrop(image: UInt8[Tensor, "3 H W"], zoom: int, dimming: float | int) -> Picture:
+    """An image enlarged, and faded towards its dark grey version (0: not at all), so that marks stand out."""
+    zoomed = resized(to_array(image), zoom)
+    grey = cv2.cvtColor(cv2.cvtColor(zoomed, cv2.COLOR_RGB2GRAY), cv2.COLOR_GRAY2RGB)
+    return cv2.addWeighted(zoomed, 1 - dimming, grey, 0.35 * dimming, 0)
 
 
-def join_horizontally(
-    pictures: Sequence[UInt8[np.ndarray, "_ _ 3"]], gap: int = GAP_PX, colour: Colour = (255, 255, 255)
-) -> UInt8[np.ndarray, "h w 3"]:
+def join_horizontally(pictures: Sequence[Picture], gap: int = GAP_PX, colour: Colour = WHITE) -> Picture:
     """Images side by side, aligned at the top."""
     height = max(len(picture) for picture in pictures)
     width = sum(picture.shape[1] for picture in pictures) + gap * (len(pictures) - 1)
@@ -72,6 +76,11 @@ def join_horizontally(
         sheet[: len(picture), left : left + picture.shape[1]] = picture
         left += picture.shape[1] + gap
     return sheet
+
+
+def join_vertically(pictures: Sequence[Picture], gap: int = 0) -> Picture:
+    """Images below one another, aligned at the left, on a dark background."""
+    return join_horizontally([picture.swapaxes(0, 1) for picture in pictures], gap, PANEL).swapaxes(0, 1)
 
 
 def mark_size(height: int, width: int) -> float:
@@ -100,26 +109,15 @@ def hues(hue: Float[np.ndarray, " n"], saturation: int, value: int) -> UInt8[np.
     return cv2.cvtColor(tint[None].astype(np.uint8), cv2.COLOR_HSV2RGB)[0] if len(hue) else tint.astype("u1")
 
 
-def text(
-    image: UInt8[np.ndarray, "h w 3"], xy: Position, words: str, size: float | int, *, anchor: str = "la"
-) -> UInt8[np.ndarray, "h w 3"]:
-    """A copy of ``image`` with a line of light text, outlined in dark; ``anchor`` as PIL names it."""
-    return texts(image, [(xy, words)], size, anchor=anchor)
-
-
-def texts(
-    image: UInt8[np.ndarray, "h w 3"],
-    lines: Iterable[tuple[Position, str]],
-    size: float | int,
-    *,
-    anchor: str = "la",
-) -> UInt8[np.ndarray, "h w 3"]:
-    """As ``text``, for several (position, text) pairs."""
-    picture, font = Image.fromarray(image), _font(max(1, round(size)))
-    draw, stroke = ImageDraw.Draw(picture), max(1, round(size / 12))
-    for (x, y), words in lines:
-        draw.text((x, y), words, PAPER, font, anchor, stroke_width=stroke, stroke_fill=INK)
-    return np.array(picture)
+def text(image: Picture, xy: Position, words: str, size: float | int, *, anchor: str = "la") -> None:
+    """Write a line of light text, outlined in dark, into ``image``; ``anchor`` as PIL names it."""
+    (x, y), stroke = xy, max(1, round(size / 12))
+    top = max(0, int(y - 2 * size))
+    band = image[top : int(y + 2 * size) + 2]  # PIL works on a copy: a narrow one is fast
+    picture, font = Image.fromarray(band), _font(max(1, round(size)))
+    draw = ImageDraw.Draw(picture)
+    draw.text((x, y - top), words, PAPER, font, anchor, stroke_width=stroke, stroke_fill=INK)
+    band[:] = picture
 
 
 def text_width(words: str, size: float | int) -> float:
@@ -132,15 +130,14 @@ def _font(size: int) -> ImageFont.FreeTypeFont | ImageFont.ImageFont:
     return ImageFont.load_default(size)
 
 
-def caption(words: str, width: int, size: float | int) -> UInt8[np.ndarray, "h w 3"]:
+def caption(words: str, width: int, size: float | int) -> Picture:
     """A dark strip with a line of text, to stand above or below a picture of that width."""
     strip = np.full((round(1.8 * size), width, 3), PANEL, np.uint8)
-    return text(strip, (size / 2, len(strip) / 2), words, min(size, width / 16), anchor="lm")
+    text(strip, (size / 2, len(strip) / 2), words, min(size, width / 16), anchor="lm")
+    return strip
 
 
-def colour_scale(
-    colours: Shaped[np.ndarray, "k 3"], ends: tuple[str, str], size: float | int
-) -> UInt8[np.ndarray, "h w 3"]:
+def colour_scale(colours: Shaped[np.ndarray, "k 3"], ends: tuple[str, str], size: float | int) -> Picture:
     """A colour bar with labelled ends, as high as a ``caption`` of that size."""
     length, gap, height = round(6 * size), 0.6 * size, round(1.8 * size)
     left = round(2 * gap + text_width(ends[0], size))
@@ -148,8 +145,9 @@ def colour_scale(
     panel = np.full((height, width, 3), PANEL, np.uint8)
     shown = colours[np.linspace(0, len(colours) - 1, length).round().astype(int)]
     panel[round(0.32 * height) : round(0.68 * height), left : left + length] = shown
-    panel = text(panel, (gap, height / 2), ends[0], size, anchor="lm")
-    return text(panel, (width - gap, height / 2), ends[1], size, anchor="rm")
+    text(panel, (gap, height / 2), ends[0], size, anchor="lm")
+    text(panel, (width - gap, height / 2), ends[1], size, anchor="rm")
+    return panel
 
 
 class Layer:
@@ -157,43 +155,37 @@ class Layer:
 
     def __init__(self, height: int, width: int) -> None:
         self.size = (height, width)
-        self._sheet = np.zeros(
-            (SUPERSAMPLE * height, SUPERSAMPLE * width, 4), np.uint8
-        )  # RGB times opacity, opacity
+        self._sheet = np.zeros((SUPERSAMPLE * height, SUPERSAMPLE * width, 4), np.uint8)  # premultiplied
 
     def lines(
         self,
         ends: Float[np.ndarray, "n 2 2"],  # raster px
-        radius: Float[np.ndarray, " _"],  # px, half the width; one for all, or one each
-        opacity: Float[np.ndarray, " _"],  # 0..1
-        colour: Float[np.ndarray, "_ 3"],  # 0..255
+        radius: float | Float[np.ndarray, " n"],  # px, half the width
+        opacity: float | Float[np.ndarray, " n"],  # 0..1
+        colour: Colour | Float[np.ndarray, "n 3"],  # 0..255
         rim: float | int = 0,  # px
     ) -> None:
         """Draw many lines: where they cross, the most opaque is on top."""
-        radius, opacity = (np.broadcast_to(values, len(ends)) for values in (radius, opacity))
-        order = np.argsort(opacity, kind="stable")
-        places = _fixed(ends)[order].tolist()
-        colours = np.broadcast_to(colour, (len(ends), 3))
-        passes = [(radius, opacity, colours)]
-        if rim:
-            passes.insert(0, (radius + rim, LINE_RIM_OPACITY * opacity, _rims(colours)))
-        for half, share, tint in passes:
-            widths = (2 * SUPERSAMPLE * half[order] - 1).round().clip(min=1).astype(int).tolist()
-            inks = _premultiplied(tint, share)[order].tolist()
+        order = np.argsort(np.broadcast_to(opacity, len(ends)), kind="stable")
+        radii, opacities = (np.broadcast_to(values, len(ends))[order] for values in (radius, opacity))
+        colours, places = np.broadcast_to(colour, (len(ends), 3))[order], _fixed(ends)[order].tolist()
+        rims = [(radii + rim, _premultiplied(_rims(colours), LINE_RIM_OPACITY * opacities))] if rim else []
+        for half, inks in [*rims, (radii, _premultiplied(colours, opacities))]:
+            widths = (2 * SUPERSAMPLE * half - 1).round().clip(min=1).astype(int).tolist()
             for (start, end), width, ink in zip(places, widths, inks, strict=True):
                 cv2.line(self._sheet, start, end, ink, width, cv2.LINE_AA, SHIFT)
 
-    def dot(self, xy: Position, radius: float, colour: Colour | np.ndarray) -> None:
+    def dot(self, xy: Position, radius: float, colour: ArrayLike) -> None:
         """Draw a filled disc with a rim."""
         rim = max(0.8, RIM * radius)
-        self._circle(xy, radius + rim, _rims(np.array(colour, float)), RIM_OPACITY)
-        self._circle(xy, radius, np.array(colour, float), 1.0)
+        self._circle(xy, radius + rim, _rims(colour), RIM_OPACITY)
+        self._circle(xy, radius, colour, 1.0)
 
-    def ring(self, xy: Position, radius: float, colour: Colour | np.ndarray) -> None:
+    def ring(self, xy: Position, radius: float, colour: ArrayLike) -> None:
         """Draw a hollow circle with a fine rim on both sides."""
         half, rim = max(0.5, 0.17 * radius), max(0.8, 0.6 * RIM * radius)
-        self._circle(xy, radius, _rims(np.array(colour, float)), RIM_OPACITY, half + rim)
-        self._circle(xy, radius, np.array(colour, float), 1.0, half)
+        self._circle(xy, radius, _rims(colour), RIM_OPACITY, half + rim)
+        self._circle(xy, radius, colour, 1.0, half)
 
     def points(
         self,
@@ -210,41 +202,39 @@ class Layer:
             mark(places[n], radius, colours[n])
 
     def _circle(
-        self, xy: Position, radius: float, colour: np.ndarray, opacity: float, half: float | None = None
+        self, xy: Position, radius: float, colour: ArrayLike, opacity: float, half: float | None = None
     ) -> None:
-        """A disc, or a ring of half a width."""
+        """A disc, or a ring whose line is twice as wide as ``half``."""
         centre = _fixed(np.asarray(xy, float)).tolist()
         thickness = -1 if half is None else max(1, round(2 * SUPERSAMPLE * half - 1))
         reach = round((SUPERSAMPLE * radius - (0.25 if half is None else 0)) * 2**SHIFT)
-        ink = _premultiplied(colour, np.array(opacity)).tolist()
-        cv2.circle(self._sheet, centre, reach, ink, thickness, cv2.LINE_AA, SHIFT)
+        cv2.circle(self._sheet, centre, reach, _premultiplied(colour, opacity), thickness, cv2.LINE_AA, SHIFT)
 
-    def onto(self, image: UInt8[np.ndarray, "h w 3"]) -> UInt8[np.ndarray, "h w 3"]:
+    def onto(self, image: Picture) -> Picture:
         """A copy of ``image`` with the layer on top."""
         sheet = cv2.resize(self._sheet, self.size[::-1], interpolation=cv2.INTER_AREA)
-        marked = np.nonzero(sheet[..., 3])
-        ink, result = sheet[marked].astype(np.float32), image.copy()
-        result[marked] = (result[marked] * (1 - ink[:, 3:] / 255) + ink[:, :3]).round().clip(0, 255)
-        return result
+        transparency = cv2.cvtColor(255 - sheet[..., 3], cv2.COLOR_GRAY2RGB)
+        behind = cv2.multiply(image, transparency, scale=1 / 255)
+        return cv2.add(behind, cv2.cvtColor(sheet, cv2.COLOR_RGBA2RGB))
 
 
 def link_views(
-    views: Sequence[UInt8[np.ndarray, "_ _ 3"]],
+    views: Sequence[Picture],
     places: Float[np.ndarray, "2 n 2"],  # raster px of each view
     visible: Bool[np.ndarray, "2 n"],
     colours: Float[np.ndarray, "n 3"],
     radius: float,
     hidden: str = "ring",
-) -> UInt8[np.ndarray, "h w 3"]:
+) -> Picture:
     """Two views side by side with marks, and lines between those of points that are visible in both."""
     sheet, right = join_horizontally(views), views[0].shape[1] + GAP_PX
     lines, both = Layer(*sheet.shape[:2]), visible.all(0)
     ends = np.stack([places[0], places[1] + np.array([right, 0.0])], axis=1)  # n 2 2
-    opacity = min(0.75, 60 / max(1, len(colours)))  # of many, none hides the pictures
-    lines.lines(ends[both], np.array([max(0.5, 0.2 * radius)]), np.array([opacity]), colours[both])
+    opacity = min(0.75, 60 / max(1, len(colours)))  # many lines are fainter, not to hide the pictures
+    lines.lines(ends[both], max(0.5, 0.2 * radius), opacity, colours[both])
     sheet = lines.onto(sheet)
     for left, view, xy, seen in zip((0, right), views, places, visible, strict=True):
-        marks = Layer(*view.shape[:2])  # which end where their view ends
+        marks = Layer(*view.shape[:2])  # clipped to their own view
         marks.points(xy, seen, colours, radius, hidden)
         part = sheet[: len(view), left : left + view.shape[1]]
         part[:] = marks.onto(part)
@@ -256,13 +246,12 @@ def _fixed(xy: Float[np.ndarray, "*B 2"]) -> np.ndarray:
     return ((SUPERSAMPLE * xy.clip(-FAR_PX, FAR_PX) - 0.5) * 2**SHIFT).round().astype(int)
 
 
-def _premultiplied(
-    colour: Float[np.ndarray, "*B 3"], opacity: Float[np.ndarray, "*B"]
-) -> Float[np.ndarray, "*B 4"]:
+def _premultiplied(colour: ArrayLike, opacity: ArrayLike) -> list:
+    """RGB (*B 3) times opacity (*B), and the opacity, as lists for OpenCV."""
     share = np.asarray(opacity)[..., None]
-    return np.concatenate([colour * share, 255 * share], axis=-1)
+    return np.concatenate([np.multiply(colour, share), 255 * share], axis=-1).tolist()
 
 
-def _rims(colours: Float[np.ndarray, "*B 3"]) -> Float[np.ndarray, "*B 3"]:
+def _rims(colours: ArrayLike) -> Int[np.ndarray, "*B 3"]:
     """Dark for a light colour, light for a dark one."""
-    return np.where((colours @ LUMA > DARK)[..., None], np.array(INK, float), np.array(PAPER, float))
+    return np.where((np.matmul(colours, LUMA) > DARK)[..., None], INK, PAPER)

@@ -15,9 +15,10 @@ from retracker.visualize.colouring import ramp
 from retracker.visualize.drawing import (
     Colour,
     Layer,
+    Picture,
+    backdrop,
     caption,
     colour_scale,
-    dim,
     hues,
     join_horizontally,
     link_views,
@@ -31,10 +32,10 @@ from retracker.visualize.drawing import (
 
 MAX_LINES = 200
 INLIER, OUTLIER = (70, 225, 95), (245, 70, 60)
-HEIGHTS = (360, 960)  # px: lowest and highest of a picture for people
+HEIGHTS = (360, 960)  # px: lowest and highest of a displayed image
 WIDEST = 2.0  # of its height
 READABLE_PX = 320  # views are enlarged until they are at least this high
-GOOD_PX, BAD_PX = 1.0, 5.0  # errors from which a line is no longer quite green, and quite red
+GOOD_PX, BAD_PX = 1.0, 5.0  # a line is green up to the first error, and red from the second
 UNKNOWN = 40.0  # grey level: where the warp is not certain at all
 FOUND, TRUE = (255, 255, 255), (96, 255, 128)
 
@@ -91,7 +92,7 @@ def draw_match_errors(
 
     Points are in raster px of their own view, errors in those of view 1.
     """
-    zoom = max(1, ceil(READABLE_PX / min(image0.shape[-2], image1.shape[-2])))
+    zoom = ceil(READABLE_PX / min(image0.shape[-2], image1.shape[-2]))
     error = (found1 - true1).norm(dim=-1).detach().cpu()
     chosen = _selection(-error, max_lines)
     colours = confidence_colours((BAD_PX - error[chosen].numpy()) / (BAD_PX - GOOD_PX))
@@ -116,7 +117,7 @@ def readable_height(*images: UInt8[Tensor, "3 _H _W"]) -> int:
 
 
 def confidence_colours(confidence: Float[np.ndarray, " n"]) -> Float[np.ndarray, "n 3"]:
-    """Red for 0 over yellow to green for 1."""
+    """Red for 0 through yellow to green for 1."""
     return hues(60 * np.clip(confidence, 0, 1), saturation=200, value=245).astype(float)
 
 
@@ -137,9 +138,9 @@ def _with_lines(
     chosen: Int[Tensor, " n"],
     colours: Float[np.ndarray, "n 3"],
     zoom: int = 1,
-) -> np.ndarray:
+) -> Picture:
     """Both images on one sheet and a line for each match that is chosen."""
-    views = [dim(resized(to_array(image), zoom), 0.3) for image in images]
+    views = [backdrop(image, zoom, 0.3) for image in images]
     places = zoom * np.stack([xy.detach().cpu().double()[chosen].numpy() for xy in points])
     radius = 0.6 * max(mark_size(*view.shape[:2]) for view in views)
     return link_views(views, places, np.ones(places.shape[:2], bool), colours, radius)
@@ -149,8 +150,8 @@ def _with_lines(
 
 
 def _with_scale(
-    picture: np.ndarray, words: str, colours: Shaped[np.ndarray, "k 3"], ends: tuple[str, str]
-) -> np.ndarray:
+    picture: Picture, words: str, colours: Shaped[np.ndarray, "k 3"], ends: tuple[str, str]
+) -> Picture:
     """Append a caption with a colour bar."""
     width, size = picture.shape[1], _letter_size(picture)
     strip, scale = caption(words, width, size), colour_scale(colours, ends, size)[:, :width]
@@ -158,20 +159,20 @@ def _with_scale(
     return np.concatenate([picture, strip])
 
 
-def _with_entries(picture: np.ndarray, words: str, entries: Mapping[str, Colour]) -> np.ndarray:
+def _with_entries(picture: Picture, words: str, entries: Mapping[str, Colour]) -> Picture:
     """Append a caption with a legend."""
     width, size = picture.shape[1], _letter_size(picture)
     strip = caption(words, width, size)
     right, middle, marks = width - size / 2, len(strip) / 2, Layer(*strip.shape[:2])
     for label, colour in reversed(list(entries.items())):
-        strip = text(strip, (right, middle), label, size, anchor="rm")
+        text(strip, (right, middle), label, size, anchor="rm")
         right -= text_width(label, size) + 0.6 * size
         marks.dot((right, middle), 0.3 * size, colour)
         right -= 1.2 * size
     return np.concatenate([picture, marks.onto(strip)])
 
 
-def _letter_size(picture: np.ndarray) -> float:
+def _letter_size(picture: Picture) -> float:
     return max(14.0, 0.035 * len(picture))
 
 
@@ -198,9 +199,8 @@ def draw_warp(
         "certainty (0 black, 1 yellow)": _heat(certainty.numpy()),
     }
     size = max(11.0, 0.033 * height)
-    return to_image(
-        join_horizontally([np.concatenate([x, caption(words, width, size)]) for words, x in panels.items()])
-    )
+    captioned = [np.concatenate([panel, caption(words, width, size)]) for words, panel in panels.items()]
+    return to_image(join_horizontally(captioned))
 
 
 def draw_point_maps(
@@ -210,7 +210,7 @@ def draw_point_maps(
 
     Where a map is NaN nothing is known, and the view is left grey. Names stand below.
     """
-    view = dim(resized(to_array(image), max(1, ceil(READABLE_PX / image.shape[-2]))), 0.7)
+    view = backdrop(image, ceil(READABLE_PX / image.shape[-2]), 0.7)
     scale, panels = ramp(cv2.COLORMAP_VIRIDIS, np.linspace(0, 1, 64)), []
     for name, values in maps.items():
         cells = values.detach().cpu().float().numpy()
@@ -234,8 +234,8 @@ def draw_heat_map(
     ``cells`` are the logits of the grid's cells, row by row, without the dustbin; colours show their softmax
     relative to the best cell. The tracker puts the point at ``found_xy``; it is at ``true_xy`` (raster px).
     """
-    zoom = max(1, ceil(READABLE_PX / image.shape[-2]))
-    canvas = dim(resized(to_array(image), zoom), 0.75)
+    zoom = ceil(READABLE_PX / image.shape[-2])
+    canvas = backdrop(image, zoom, 0.75)
     height, width = canvas.shape[:2]
     probability = cells.detach().float().softmax(0).reshape(grid.rows, grid.columns).cpu().numpy()
     share = (probability / probability.max()) ** 0.5  # the root shows the runners-up, too
@@ -254,6 +254,6 @@ def draw_heat_map(
     return to_image(_with_entries(layer.onto(canvas), words, {"found": FOUND, "truth": TRUE}))
 
 
-def _heat(share: Float[np.ndarray, "h w"]) -> UInt8[np.ndarray, "h w 3"]:
+def _heat(share: Float[np.ndarray, "h w"]) -> Picture:
     """From black for 0 to yellow for 1."""
     return cv2.applyColorMap((255 * share.clip(0, 1)).astype(np.uint8), cv2.COLORMAP_INFERNO)[..., ::-1]

@@ -1,7 +1,7 @@
 """Multi-panel pictures: trackers beside ground truth, match lines, contact sheets."""
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from math import ceil
 
 import numpy as np
@@ -10,13 +10,14 @@ from jaxtyping import Bool, Float, Int, UInt8
 from torch import Tensor
 
 from retracker.geometry.coords import rescale
-from retracker.types import Queries, VideoSample
+from retracker.types import VideoSample
 from retracker.visualize.drawing import (
     GAP_PX,
     PANEL,
-    Layer,
+    Picture,
     caption,
     join_horizontally,
+    join_vertically,
     link_views,
     mark_size,
     rainbow,
@@ -28,8 +29,7 @@ from retracker.visualize.drawing import (
 )
 from retracker.visualize.tracks import TrackPainter, TrackStyle, readable_zoom
 
-ERROR_COLOUR = np.array([255.0, 56.0, 56.0])
-MIN_SHAPE = 1.15  # width over height of a sheet of several tiles
+MIN_ASPECT = 1.15  # width over height of a sheet of several tiles
 MAX_LINES = 80  # more hide the pictures
 SHEET_PX = 1800  # width of a contact sheet
 COLUMNS, PAIRS = 5, 2  # frames of a clip, or pairs side by side
@@ -48,20 +48,11 @@ class SideBySide:
 
     def draw(self, image: UInt8[Tensor, "3 H W"], t: int) -> UInt8[Tensor, "3 high wide"]:
         """All panels for the video's frame ``t``."""
-        tiles = []
-        for title, painter in self.panels.items():
-            canvas = painter.background(image)
-            layer = Layer(*canvas.shape[:2])
-            painter.add(layer, t)
-            if self.truth is not None:
-                known = self.truth.scene.visible[t] & (painter.scene.first <= t)
-                ends = np.stack([painter.scene.tracks[t, known], self.truth.scene.tracks[t, known]], axis=1)
-                width = max(0.8, mark_size(*layer.size) / 5)
-                layer.lines(ends, np.array([width]), np.array([0.95]), ERROR_COLOUR[None])
-            tiles.append(_titled(painter.annotate(layer.onto(canvas), t), title))
+        truth = None if self.truth is None else self.truth.scene
+        tiles = [_titled(painter.paint(image, t, truth), title) for title, painter in self.panels.items()]
         if self.truth is not None:
-            tiles.append(_titled(to_array(self.truth.draw(image, t)), "truth"))
-        return to_image(in_grid(tiles))
+            tiles.append(_titled(self.truth.paint(image, t), "truth"))
+        return _grid(tiles)
 
 
 def draw_side_by_side(
@@ -87,35 +78,27 @@ def draw_side_by_side(
 
 def picture_sheet(pictures: list[UInt8[Tensor, "3 H W"]], titles: list[str]) -> UInt8[Tensor, "3 high wide"]:
     """Pictures of one size on one sheet, each with a title."""
-    tiles = [_titled(to_array(p), title, "ld") for p, title in zip(pictures, titles, strict=True)]
-    return to_image(in_grid(tiles))
+    return _grid([_titled(to_array(p), title, "ld") for p, title in zip(pictures, titles, strict=True)])
 
 
-def in_grid(tiles: list[UInt8[np.ndarray, "h w 3"]]) -> UInt8[np.ndarray, "high wide 3"]:
-    """Tiles of one size on a sheet: two in a row, more as they fit a screen."""
-    height, width = tiles[0].shape[:2]
-    columns = num_columns(len(tiles), height, width)
-    rows = ceil(len(tiles) / columns)
-    shape = (rows * (height + GAP_PX) - GAP_PX, columns * (width + GAP_PX) - GAP_PX, 3)
-    sheet = np.full(shape, PANEL, np.uint8)
-    for index, tile in enumerate(tiles):
-        row, column = divmod(index, columns)
-        top, left = row * (height + GAP_PX), column * (width + GAP_PX)
-        sheet[top : top + height, left : left + width] = tile
-    return sheet
+def _grid(tiles: list[Picture]) -> UInt8[Tensor, "3 high wide"]:
+    """Tiles of one size on a sheet: two side by side, more in the shape of a screen."""
+    count, (height, width) = len(tiles), tiles[0].shape[:2]
+    columns = count if count <= 2 else ceil((MIN_ASPECT * count * height / width) ** 0.5)
+    return to_image(join_vertically(_rows(tiles, columns), GAP_PX))
 
 
-def num_columns(count: int, height: int, width: int) -> int:
-    """In how many columns ``count`` tiles of a size are laid out: two side by side, more as fits a screen."""
-    return count if count <= 2 else min(count, ceil((MIN_SHAPE * count * height / width) ** 0.5))
+def _rows(tiles: list[Picture], columns: int) -> list[Picture]:
+    return [join_horizontally(tiles[i : i + columns], colour=PANEL) for i in range(0, len(tiles), columns)]
 
 
-def _titled(tile: UInt8[np.ndarray, "h w 3"], title: str, corner: str = "la") -> UInt8[np.ndarray, "h w 3"]:
-    """With a title in the upper (la) or lower left (ld) corner."""
+def _titled(tile: Picture, title: str, corner: str = "la") -> Picture:
+    """Write a title into the upper (la) or lower left (ld) corner of a tile, and return it."""
     height, width = tile.shape[:2]
     size = max(12.0, 0.05 * height)
     y = size / 2 if corner == "la" else height - size / 2
-    return text(tile, (size / 2, y), _shortened(title, size, width - size), size, anchor=corner)
+    text(tile, (size / 2, y), _shortened(title, size, width - size), size, anchor=corner)
+    return tile
 
 
 def _shortened(words: str, size: float, width: float) -> str:
@@ -128,8 +111,7 @@ def _shortened(words: str, size: float, width: float) -> str:
 class MatchLines:
     """Draws lines from a reference frame of a video to each other one.
 
-    Points are those that are visible in the reference; of more than ``MAX_LINES`` a selection. ``numbers``
-    are what frames are called; their positions, if not given.
+    Points are those that are visible in the reference, at most ``MAX_LINES``. ``numbers`` label the frames.
     """
 
     def __init__(
@@ -140,7 +122,7 @@ class MatchLines:
         numbers: Sequence[int] | None = None,
     ) -> None:
         self.painter, self.reference_t = painter, reference_t
-        self._numbers = range(len(painter.scene.tracks)) if numbers is None else numbers
+        self._numbers = numbers or range(len(painter.scene.tracks))
         self._reference = painter.background(reference)
         known = np.flatnonzero(painter.scene.visible[reference_t])
         # A seeded random subset: every n-th point of a grid would form stripes.
@@ -151,14 +133,13 @@ class MatchLines:
         painter, scene, times = self.painter, self.painter.scene, (self.reference_t, t)
         height, width = self._reference.shape[:2]
         views, some = [self._reference, painter.background(image)], np.ix_(np.array(times), self.points)
-        colours = scene.shade(painter.style.colour, t, t, (height, width))[0, self.points]
-        radius = painter.style.size * mark_size(height, width)
-        hidden = painter.style.hidden
+        colours = scene.shade(t, t, (height, width))[0, self.points]
+        radius, hidden = painter.style.size * mark_size(height, width), painter.style.hidden
         canvas = link_views(views, scene.tracks[some], scene.visible[some], colours, radius, hidden)
         for left, time in zip((0, width + GAP_PX), times, strict=True):
-            view = canvas[:, left : left + width]
-            view[:] = _titled(view, f"frame {self._numbers[time]}")
-        return to_image(painter.with_legend(canvas))
+            _titled(canvas[:, left : left + width], f"frame {self._numbers[time]}")
+        painter.add_legend(canvas)
+        return to_image(canvas)
 
 
 def reference_frame(painter: TrackPainter) -> int:
@@ -177,19 +158,15 @@ def contact_sheet(
 
     A clip of two frames is a pair: its views stand side by side, lines leading from points to their matches.
     """
-    width = (SHEET_PX - (PAIRS - 1) * GAP_PX) // PAIRS
-    rows = [caption(heading, SHEET_PX, 1.3 * TITLE_PX)]
-    rows += [_titled_row(clip, _strip(clip, most_points), SHEET_PX) for clip in clips if not is_pair(clip)]
-    pairs = [_titled_row(clip, _pair(clip, most_points, width), width) for clip in clips if is_pair(clip)]
-    for start in range(0, len(pairs), PAIRS):
-        rows.append(_to_width(join_horizontally(pairs[start : start + PAIRS], colour=PANEL), SHEET_PX))
-    return to_image(np.concatenate([*rows, caption(LEGEND, SHEET_PX, TITLE_PX)]))
+    strips = [_strip(clip, most_points) for clip in clips if not is_pair(clip)]
+    pairs = _rows([_pair(clip, most_points) for clip in clips if is_pair(clip)], PAIRS)
+    top, bottom = caption(heading, SHEET_PX, 1.3 * TITLE_PX), caption(LEGEND, SHEET_PX, TITLE_PX)
+    return to_image(join_vertically([top, join_vertically([*strips, *pairs, bottom], GAP_PX)]))
 
 
 def draw_clip(clip: VideoSample, most_points: int, zoom: int) -> UInt8[Tensor, "T 3 high wide"]:
     """Every frame of an unbatched clip with its labels, enlarged by a whole factor."""
-    shown = _drawable(clip, most_points)
-    painter = TrackPainter(shown.tracks, shown.visible, shown.queries.frame, TrackStyle(zoom=zoom))
+    painter = TrackPainter(*_some_points(clip, most_points), TrackStyle(zoom=zoom))
     return torch.stack([painter.draw(frame, t) for t, frame in enumerate(clip.video)])
 
 
@@ -198,70 +175,57 @@ def is_pair(clip: VideoSample) -> bool:
     return len(clip.video) == 2
 
 
-def _strip(clip: VideoSample, most_points: int) -> UInt8[np.ndarray, "h w 3"]:
+def _strip(clip: VideoSample, most_points: int) -> Picture:
     """Some frames side by side."""
-    side = (SHEET_PX - (COLUMNS - 1) * GAP_PX) // COLUMNS
-    times = torch.linspace(0, len(clip.video) - 1, min(COLUMNS, len(clip.video))).round().long()
-    frames, shown = _fitting(clip.video[times], side), _drawable(clip, most_points)
-    tracks = rescale(shown.tracks, _size(clip.video), _size(frames))
-    painter = TrackPainter(tracks, shown.visible, shown.queries.frame)
-    tiles = [to_array(painter.draw(frame, t)) for frame, t in zip(frames, times.tolist(), strict=True)]
-    return join_horizontally(
-        [_titled(x, str(t), "ld") for x, t in zip(tiles, times.tolist(), strict=True)], colour=PANEL
-    )
+    num_frames, _, height, width = clip.video.shape
+    factor = _tile_width(SHEET_PX, COLUMNS) / max(height, width)
+    frames = {t: resized(to_array(clip.video[t]), factor) for t in _spread(num_frames, COLUMNS).tolist()}
+    tracks, visible, first = _some_points(clip, most_points)
+    painter = TrackPainter(rescale(tracks, (height, width), frames[0].shape[:2]), visible, first)
+    tiles = [_titled(painter.paint(to_image(frame), t), str(t), "ld") for t, frame in frames.items()]
+    points = f"{clip.visible.shape[1]} points, {clip.visible.float().mean():.0%} visible"
+    facts = f"    {num_frames} frames of {width} x {height}, {points}"
+    return _named(join_horizontally(tiles, colour=PANEL), str(clip.name), facts, SHEET_PX)
 
 
-def _pair(clip: VideoSample, most_points: int, width: int) -> UInt8[np.ndarray, "h w 3"]:
-    """Two views side by side with their matches; what pads them at the right and the bottom is left out."""
-    light = clip.video.amax((0, 1)) > 0  # H W
-    rows, columns = (light.any(axis).nonzero() for axis in (1, 0))
-    size = (int(rows.max()) + 1, int(columns.max()) + 1) if light.any() else _size(clip.video)
-    views = _fitting(clip.video[..., : size[0], : size[1]], (width - GAP_PX) // 2)
-    shown = _drawable(clip, most_points)
-    places = rescale(shown.tracks, size, _size(views)).double().numpy()
-    colours = np.array(rainbow(places[0], *_size(views)), float).reshape(-1, 3)
-    radius = 1.2 * mark_size(*_size(views))
-    return link_views([to_array(view) for view in views], places, shown.visible.numpy(), colours, radius)
+def _pair(clip: VideoSample, most_points: int) -> Picture:
+    """Two views side by side with their matches, without their black padding at the right and the bottom."""
+    light, (height, width) = (clip.video.amax((0, 1)) > 0).nonzero(), clip.video.shape[-2:]
+    if len(light):
+        height, width = (light.amax(0) + 1).tolist()
+    pair_px = _tile_width(SHEET_PX, PAIRS)
+    factor = _tile_width(pair_px, 2) / max(height, width)
+    views = [resized(to_array(view[:, :height, :width]), factor) for view in clip.video]
+    size, (tracks, visible, _) = views[0].shape[:2], _some_points(clip, most_points)
+    places = rescale(tracks, (height, width), size).double().numpy()
+    colours = np.array(rainbow(places[0], *size), float).reshape(-1, 3)
+    picture = link_views(views, places, visible.numpy(), colours, 1.2 * mark_size(*size))
+    overlap = clip.visible[1].sum() / clip.labelled[1].sum().clamp(min=1)
+    facts = f"    {clip.visible.shape[1]} points, overlap {overlap:.0%}"
+    return _named(picture, str(clip.name), facts, pair_px)
 
 
-def _drawable(clip: VideoSample, most_points: int) -> VideoSample:
-    """The clip with a subset of its points; in videos, from the half that is visible longest."""
+def _some_points(
+    clip: VideoSample, most: int
+) -> tuple[Float[Tensor, "T n 2"], Bool[Tensor, "T n"], Int[Tensor, " n"]]:
+    """Tracks, visibility and query frames of a subset; in videos, from the half that is visible longest."""
     order = clip.visible.sum(0).argsort(descending=True, stable=True)
-    order = order if is_pair(clip) else order[: max(most_points, len(order) // 2)]
-    some = torch.linspace(0, len(order) - 1, min(most_points, len(order))).round().long()
-    points = order[some] if len(order) else order
-    return replace(
-        clip,
-        queries=Queries(xy=clip.queries.xy[points], frame=clip.queries.frame[points]),
-        tracks=torch.where(clip.located[..., None], clip.tracks, NOWHERE)[:, points],
-        **{name: getattr(clip, name)[:, points] for name in ("visible", "labelled", "located")},
-    )
+    order = order if is_pair(clip) else order[: max(most, len(order) // 2)]
+    points = order[_spread(len(order), most)]
+    tracks = torch.where(clip.located[..., None], clip.tracks, NOWHERE)
+    return tracks[:, points], clip.visible[:, points], clip.queries.frame[points]
 
 
-def _fitting(frames: UInt8[Tensor, "T 3 H W"], side: int) -> UInt8[Tensor, "T 3 h w"]:
-    """The frames as large as fits a square of ``side`` px."""
-    factor = side / max(_size(frames))
-    return torch.stack([to_image(resized(to_array(frame), factor)) for frame in frames])
+def _spread(count: int, most: int) -> Int[Tensor, " n"]:
+    """At most so many evenly spaced indices."""
+    return torch.linspace(0, count - 1, min(most, count)).round().long()
 
 
-def _size(frames: UInt8[Tensor, "T 3 H W"]) -> tuple[int, int]:
-    return frames.shape[-2], frames.shape[-1]
+def _tile_width(width: int, columns: int) -> int:
+    return (width - (columns - 1) * GAP_PX) // columns
 
 
-def _titled_row(clip: VideoSample, picture: np.ndarray, width: int) -> np.ndarray:
-    """A picture under a line with the clip's name and its numbers."""
-    (height, wide), points = _size(clip.video), f"{clip.visible.shape[1]} points"
-    if is_pair(clip):
-        overlap = clip.visible[1].sum() / clip.labelled[1].sum().clamp(min=1)
-        facts = f"    {points}, overlap {overlap:.0%}"
-    else:
-        share = clip.visible.float().mean().item()
-        facts = f"    {len(clip.video)} frames of {wide} x {height}, {points}, {share:.0%} visible"
-    name = _shortened(str(clip.name), TITLE_PX, width - TITLE_PX - text_width(facts, TITLE_PX))
-    gap = np.full((GAP_PX, width, 3), PANEL, np.uint8)
-    return np.concatenate([caption(name + facts, width, TITLE_PX), _to_width(picture, width), gap])
-
-
-def _to_width(picture: np.ndarray, width: int) -> np.ndarray:
-    right = np.full((len(picture), width - picture.shape[1], 3), PANEL, np.uint8)
-    return np.concatenate([picture, right], axis=1)
+def _named(picture: Picture, name: str, facts: str, width: int) -> Picture:
+    """A picture under a caption, in which the name gives way to the facts."""
+    name = _shortened(name, TITLE_PX, width - TITLE_PX - text_width(facts, TITLE_PX))
+    return join_vertically([caption(name + facts, width, TITLE_PX), picture])

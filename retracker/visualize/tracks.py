@@ -8,22 +8,22 @@ import numpy as np
 from jaxtyping import Bool, Float, Int, UInt8
 from torch import Tensor
 
-from retracker.visualize.colouring import COLOURS, CameraMotion, DrawnTracks, with_legend
+from retracker.visualize.colouring import COLOURS, CameraMotion, DrawnTracks
 from retracker.visualize.drawing import (
     DISTINCT,
     Layer,
-    dim,
+    Picture,
+    backdrop,
     mark_size,
-    resized,
+    text,
     text_width,
-    texts,
-    to_array,
     to_image,
 )
 
 HEAD, TAIL = 0.42, 0.16  # half the width of a trail at its newest and at its oldest end, in radii of a mark
 STRONGEST = 0.9  # opacity of a trail's newest end
 FAINTEST = 0.3  # opacity of the oldest end of a trail that goes back to birth; others fade away
+ERROR_COLOUR = (255, 56, 56)
 SMALLEST_TEXT = 11  # px
 SHORTEST_PX = 0.05  # what moves less leaves no trail
 HIDDEN = ("ring", "dot", "skip")  # a hidden point is hollow, as a visible one, or has neither mark nor trail
@@ -44,11 +44,10 @@ class TrackStyle:
     legend: bool = True  # colour legend and point ids
 
     def __post_init__(self) -> None:
-        trail = self.trail is None or self.trail >= 0
         for name, fine, expected in (
             ("hidden", self.hidden in HIDDEN, f"one of {', '.join(HIDDEN)}"),
             ("colour", self.colour in COLOURS, f"one of {', '.join(COLOURS)}"),
-            ("trail", trail, "a number of frames"),
+            ("trail", self.trail is None or self.trail >= 0, "a number of frames"),
             ("dimming", 0 <= self.dimming <= 1, "a share from 0 to 1"),
             ("zoom", self.zoom >= 1, "a whole factor from 1 on"),
             ("size", 0 < self.size < inf, "a positive factor"),
@@ -78,76 +77,67 @@ class TrackPainter:
         self.style = style or TrackStyle()
         if self.style.colour == "confidence" and confidence is None:
             raise ValueError("colour by confidence: expected confidence beside the tracks, got none")
-        zoom, num_frames = self.style.zoom, len(tracks)
-        first = np.zeros(tracks.shape[1], int) if first_frame is None else first_frame.cpu().numpy()
+        zoom, (num_frames, num_points) = self.style.zoom, visible.shape
+        first = np.zeros(num_points, int) if first_frame is None else first_frame.cpu().numpy()
         if anchors is None:
             birth = first.clip(0, max(0, num_frames - 1))
-            anchors = tracks[birth, np.arange(len(birth))] if num_frames else tracks.new_zeros(0, 2)
-        places = zoom * tracks.detach().cpu().double().numpy()
-        seen = visible.detach().cpu().numpy() & (first <= np.arange(num_frames)[:, None])
+            anchors = tracks[birth, np.arange(num_points)] if num_frames else tracks.new_zeros(0, 2)
+        places = zoom * tracks.double().numpy(force=True)
+        seen = visible.cpu().numpy() & (first <= np.arange(num_frames)[:, None])
         self.scene = DrawnTracks(
             tracks=places,
             visible=seen,
             first=first,
-            anchors=zoom * anchors.detach().cpu().double().numpy(),
+            anchors=zoom * anchors.double().numpy(force=True),
+            colour=self.style.colour,
             zoom=zoom,
-            confidence=None if confidence is None else confidence.detach().cpu().double().numpy(),
+            confidence=None if confidence is None else confidence.double().numpy(force=True),
             camera=CameraMotion(places, seen, unit=zoom) if self.style.compensate else None,
         )
 
     def draw(self, image: UInt8[Tensor, "3 H W"], t: int) -> UInt8[Tensor, "3 h w"]:
         """The video's frame ``t``, enlarged by the style's zoom, with every point that is born by then."""
-        canvas = self.background(image)
-        layer = Layer(*canvas.shape[:2])
-        self.add(layer, t)
-        return to_image(self.annotate(layer.onto(canvas), t))
+        return to_image(self.paint(image, t))
 
-    def background(self, image: UInt8[Tensor, "3 H W"]) -> UInt8[np.ndarray, "h w 3"]:
-        """The zoomed and dimmed frame."""
-        return dim(resized(to_array(image), self.style.zoom), self.style.dimming)
-
-    def annotate(self, drawn: UInt8[np.ndarray, "h w 3"], t: int) -> UInt8[np.ndarray, "h w 3"]:
-        """Add the legend and, if points are few, their ids."""
-        if self.style.legend and 1 < len(self.ids) <= len(DISTINCT):
-            height, width = drawn.shape[:2]
-            away = 1.2 * self.style.size * mark_size(height, width)
-            size = max(SMALLEST_TEXT, 3 * away)
-            shown = self._present(t) & (self.scene.visible[t] | (self.style.hidden != "skip"))
-            x, y = np.where(shown[:, None], self.scene.tracks[t], -1).T
-            marks = [
-                ((min(x[n] + away, width - text_width(name, size)), max(y[n] - away, size)), name)
-                for n, name in enumerate(map(str, self.ids))
-                if 0 <= x[n] <= width and 0 <= y[n] <= height
-            ]
-            drawn = texts(drawn, marks, size, anchor="lb")
-        return self.with_legend(drawn)
-
-    def with_legend(self, drawn: UInt8[np.ndarray, "h w 3"]) -> UInt8[np.ndarray, "h w 3"]:
-        style = self.style
-        return with_legend(drawn, self.scene, style.colour, style.trail) if style.legend else drawn
-
-    def add(self, layer: Layer, t: int) -> None:
-        """Draw the points of frame ``t`` and their trails."""
-        scene, style = self.scene, self.style
+    def paint(self, image: UInt8[Tensor, "3 H W"], t: int, truth: DrawnTracks | None = None) -> Picture:
+        """As ``draw``, channels last; red lines lead from the points to where they are in ``truth``."""
+        scene, style, canvas = self.scene, self.style, self.background(image)
+        layer, mark = Layer(*canvas.shape[:2]), mark_size(*canvas.shape[:2])
         reach = t if style.trail is None else style.trail
         oldest = int(min(t, max(t - reach, scene.first.min(initial=t), 0)))
-        colours = scene.shade(style.colour, oldest, t, layer.size)  # K N 3
-        radius = style.size * mark_size(*layer.size)
+        colours, radius = scene.shade(oldest, t, layer.size), style.size * mark
         if oldest < t:
             self._add_trails(layer, np.arange(oldest, t + 1), colours, radius)
-        born = self._present(t)
-        places, visible = scene.tracks[t, born], scene.visible[t, born]
-        layer.points(places, visible, colours[-1, born], radius, style.hidden)
+        xy, visible = scene.tracks[t], scene.visible[t]
+        born = (scene.first <= t) & ~np.isnan(xy).any(-1)
+        layer.points(xy[born], visible[born], colours[-1, born], radius, style.hidden)
+        if truth is not None:
+            errors = np.stack([xy, truth.tracks[t]], axis=1)[born & truth.visible[t]]
+            layer.lines(errors, max(0.8, mark / 5), 0.95, ERROR_COLOUR)
+        canvas = layer.onto(canvas)
+        if style.legend and 1 < len(self.ids) <= len(DISTINCT):
+            self._add_ids(canvas, xy, born & (visible | (style.hidden != "skip")))
+        self.add_legend(canvas)
+        return canvas
 
-    def _present(self, t: int) -> Bool[np.ndarray, " N"]:
-        return (self.scene.first <= t) & ~np.isnan(self.scene.tracks[t]).any(-1)
+    def background(self, image: UInt8[Tensor, "3 H W"]) -> Picture:
+        return backdrop(image, self.style.zoom, self.style.dimming)
+
+    def add_legend(self, canvas: Picture) -> None:
+        if self.style.legend:
+            self.scene.add_legend(canvas, self.style.trail)
+
+    def _add_ids(self, canvas: Picture, xy: Float[np.ndarray, "N 2"], shown: Bool[np.ndarray, " N"]) -> None:
+        height, width = canvas.shape[:2]
+        away = 1.2 * self.style.size * mark_size(height, width)
+        size = max(SMALLEST_TEXT, 3 * away)
+        for name, (x, y), is_shown in zip(map(str, self.ids), xy, shown, strict=True):
+            if is_shown and 0 <= x <= width and 0 <= y <= height:
+                place = min(x + away, width - text_width(name, size)), max(y - away, size)
+                text(canvas, place, name, size, anchor="lb")
 
     def _add_trails(
-        self,
-        layer: Layer,
-        frames: Int[np.ndarray, " K"],
-        colours: Float[np.ndarray, "K N 3"],
-        radius: float,
+        self, layer: Layer, frames: Int[np.ndarray, " K"], colours: Float[np.ndarray, "K N 3"], radius: float
     ) -> None:
         scene, trail, now = self.scene, self.style.trail, int(frames[-1])
         paths = np.stack([scene.compensated(t, now) for t in frames.tolist()])  # K N 2
@@ -172,4 +162,4 @@ class TrackPainter:
 
 def readable_zoom(height: int) -> int:
     """The whole factor by which frames of that height are enlarged so that marks do not cover them."""
-    return max(1, ceil(READABLE_PX / height))
+    return ceil(READABLE_PX / height)
