@@ -1,5 +1,6 @@
 """Archives that nobody can read: every reader of .npz files says so in a sentence that names the file."""
 
+import re
 from functools import partial
 
 import numpy as np
@@ -28,52 +29,35 @@ ARRAYS = {
 }
 
 
-def names_and_first_array(path):
-    return read_npz_array(path, npz_names(path)[0])
-
-
 INDEX = IndexFiles(folder=".", scenes=None, without=(), min_overlap=0.0, max_overlap=1.0, max_pairs=None)
 READERS = {
     "queries": read_queries,
     "D2-Net": partial(read_overlap_matrix, index=INDEX, max_scale_ratio=2.0),
     "tracks": read_tracks,
     "features": partial(read_features, size=(8, 8), pixel_centre=0.5),
-    "arrays": names_and_first_array,
+    "arrays": lambda path: read_npz_array(path, npz_names(path)[0]),
     "pickles": safe_pickle.load,
 }
 
 
-def encrypted(content):
-    """APPNOTE.TXT 4.4.4: bit 0 of the flags of each local header, and of the central directory's."""
-    for signature, flags in ((b"PK\x03\x04", 6), (b"PK\x01\x02", 8)):
-        at = content.find(signature)
-        while at >= 0:
-            content[at + flags] |= 1
-            at = content.find(signature, at + 4)
+LOCAL, CENTRAL, END = b"PK\x03\x04", b"PK\x01\x02", b"PK\x05\x06"
+DAMAGE = {  # what is added to a byte of each header, by its signature and offset (APPNOTE.TXT)
+    "encrypted": [(LOCAL, 6, 1), (CENTRAL, 8, 1)],  # 4.4.4
+    "unknown compression": [(LOCAL, 8, 97), (CENTRAL, 10, 97)],  # 4.4.5: WavPack
+    "misplaced directory": [(END, 18, 16)],  # 4.3.16: all entries then lie before the start of the file
+}
 
 
-def strangely_compressed(content):
-    """4.4.5: method 97 (WavPack), which Python does not know."""
-    for signature, method in ((b"PK\x03\x04", 8), (b"PK\x01\x02", 10)):
-        at = content.find(signature)
-        while at >= 0:
-            content[at + method] = 97
-            at = content.find(signature, at + 4)
-
-
-def misplaced(content):
-    """4.3.16: the central directory said to be farther on than it is, so that all lies before the start."""
-    content[content.rfind(b"PK\x05\x06") + 18] += 16
-
-
-@pytest.mark.parametrize("damage", [encrypted, strangely_compressed, misplaced])
+@pytest.mark.parametrize("damage", DAMAGE)
 @pytest.mark.parametrize("read", READERS.values(), ids=READERS)
 def test_a_broken_archive_is_named(read, damage, tmp_path):
     path = tmp_path / "broken.npz"
     np.savez(path, **ARRAYS)
     read(path)
     content = bytearray(path.read_bytes())
-    damage(content)
+    for signature, offset, added in DAMAGE[damage]:
+        for header in re.finditer(signature, path.read_bytes()):
+            content[header.start() + offset] += added
     path.write_bytes(content)
     with pytest.raises(ValueError, match=r"broken\.npz"):
         read(path)

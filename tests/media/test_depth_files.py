@@ -63,13 +63,11 @@ def test_the_bottom_row_comes_first_in_a_pfm(tmp_path, header):
 
 
 READERS = {
-    "a.png": (
-        partial(read_depth_png, unit=MILLIMETRE),
-        partial(write_png, values=RNG.integers(0, 65536, (64, 64), np.uint16)),
-    ),
-    "a.h5": (partial(read_depth_h5, key="depth"), partial(write_h5, values=RNG.random((64, 64)))),
-    "a.pfm": (read_pfm, partial(write_pfm, image=DEPTH)),
+    "a.png": partial(read_depth_png, unit=MILLIMETRE),
+    "a.h5": partial(read_depth_h5, key="depth"),
+    "a.pfm": read_pfm,
 }
+WRITERS = {"a.png": write_png, "a.h5": write_h5, "a.pfm": write_pfm}
 BROKEN = {
     "cut in half": lambda content: content[: len(content) // 2],
     "cut at the end": lambda content: content[: -len(content) // 50],
@@ -82,13 +80,13 @@ BROKEN = {
 @pytest.mark.parametrize("damage", BROKEN)
 @pytest.mark.parametrize("name", READERS)
 def test_a_broken_file_is_named_in_one_sentence(tmp_path, name, damage, capfd):
-    (read, write), path = READERS[name], tmp_path / name
-    write(path)
+    read, path = READERS[name], tmp_path / name
+    WRITERS[name](path, RNG.integers(0, 65536, (64, 64), np.uint16))
     read(path)
     path.write_bytes(BROKEN[damage](path.read_bytes()))
     with pytest.raises(ValueError, match=name) as caught:
         read(path)
-    assert "\n" not in str(caught.value) and capfd.readouterr() == ("", "")  # libpng has a voice of its own
+    assert "\n" not in str(caught.value) and capfd.readouterr() == ("", "")  # libpng would write to stderr
     path.unlink()
     with pytest.raises(FileNotFoundError, match=name):
         read(path)
@@ -109,4 +107,4 @@ def test_a_broken_file_is_named_in_one_sentence(tmp_path, name, damage, capfd):
 def test_what_holds_something_else_is_refused(tmp_path, name, write):
     write(tmp_path / name)
     with pytest.raises(ValueError, match=name):
-        READERS[name][0](tmp_path / name)
+        READERS[name](tmp_path / name)

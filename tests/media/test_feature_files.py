@@ -5,7 +5,7 @@ import pytest
 import torch
 import torch.nn.functional as F
 
-from retracker.media.features import parse_features, read_features, write_features
+from retracker.media.features import read_features, write_features
 from retracker.types import LocalFeatures
 
 SIZE = (60, 80)
@@ -22,11 +22,16 @@ def arrays(num=5, **changed):
     } | changed
 
 
-def parse(found, pixel_centre=0):
-    return parse_features(found, "here.npz", SIZE, pixel_centre)
+@pytest.fixture
+def parse(tmp_path):
+    def read(stored, pixel_centre=0):
+        np.savez(tmp_path / "here.npz", **stored)
+        return read_features(tmp_path / "here.npz", SIZE, pixel_centre)
+
+    return read
 
 
-def test_the_strongest_come_first_with_their_score_as_geometry():
+def test_the_strongest_come_first_with_their_score_as_geometry(parse):
     given, order = arrays(scores=np.float32([0.2, 0.9, 0.1, 0.5, 0.4])), [1, 3, 4, 0, 2]
     found = parse(given)
     torch.testing.assert_close(found.geometry, torch.tensor([[0.9], [0.5], [0.4], [0.2], [0.1]]))
@@ -36,7 +41,7 @@ def test_the_strongest_come_first_with_their_score_as_geometry():
 
 
 @pytest.mark.parametrize("num", [5, 8, 12])
-def test_descriptors_may_be_columns_of_any_length(num):
+def test_descriptors_may_be_columns_of_any_length(parse, num):
     given = arrays(num)  # 8 keypoints with 8 numbers: a square, told by what is of unit length
     columns = given | {"descriptors": given["descriptors"].T.copy()}
     torch.testing.assert_close(parse(columns).descriptors, parse(given).descriptors)
@@ -45,14 +50,11 @@ def test_descriptors_may_be_columns_of_any_length(num):
         torch.testing.assert_close(parse(longer).descriptors, parse(given).descriptors, atol=1e-3, rtol=0)
 
 
-def test_further_columns_of_keypoints_are_their_geometry_and_bytes_are_bits():
+def test_further_columns_of_keypoints_are_their_geometry_and_bytes_are_bits(parse):
     turned = np.concatenate([arrays()["keypoints"], np.full((5, 2), 3.0)], axis=1)
     assert torch.equal(parse(arrays(keypoints=turned)).geometry, torch.full((5, 2), 3.0))
-    scored = {
-        "keypoints": np.float32([[3, 4, 0.1], [5, 6, 0.7]]),
-        "descriptors": np.full((2, 1), 3, np.uint8),
-    }
-    found = parse(scored, pixel_centre=0.5)
+    scored, bits = np.float32([[3, 4, 0.1], [5, 6, 0.7]]), np.full((2, 1), 3, np.uint8)
+    found = parse({"keypoints": scored, "descriptors": bits}, pixel_centre=0.5)
     torch.testing.assert_close(found.xy, torch.tensor([[5.0, 6.0], [3.0, 4.0]]))
     torch.testing.assert_close(found.geometry, torch.tensor([[0.7], [0.1]]))
     assert found.descriptors[0].tolist() == [1, 1, -1, -1, -1, -1, -1, -1]
@@ -88,7 +90,7 @@ def test_what_is_written_is_read_again(num, binary, tmp_path):
         (arrays(descriptors=np.zeros((6, 8))), r"of 5 keypoints, got \(6, 8\)"),
         (arrays(descriptors=np.array([["a"] * 8] * 5)), "expected numbers in descriptors"),
         (
-            arrays(descriptors=np.float32([[np.nan] + 7 * [0]] * 5)),
+            arrays(descriptors=np.where(np.eye(5, 8), np.nan, 0)),
             "finite descriptors, 5 of 40 numbers are not",
         ),
         (arrays(keypoints=np.full((5, 2), 70.0)), "5 of 5 keypoints lie outside the image of 60x80"),
@@ -98,8 +100,8 @@ def test_what_is_written_is_read_again(num, binary, tmp_path):
         (arrays(pixel_centre=np.array(np.nan)), "expected 0 or 0.5 for pixel_centre, got nan"),
     ],
 )
-def test_features_that_cannot_be_are_refused_by_the_files_name(given, complaint):
-    with pytest.raises(ValueError, match=f"^here.npz: .*{complaint}"):
+def test_features_that_cannot_be_are_refused_by_the_files_name(parse, given, complaint):
+    with pytest.raises(ValueError, match=f"here.npz: .*{complaint}"):
         parse(given)
 
 

@@ -8,39 +8,37 @@ from PIL import Image
 
 from retracker.media.image import write_image
 from retracker.media.sources import FrameStream, VideoFile, Window, open_frames, pictures_in, rgb, videos_in
-from retracker.media.video import VideoWriter, iterate_timed, read_video, write_video
+from retracker.media.video import iterate_timed, read_video, write_video
 
 VIDEO = torch.randint(0, 255, (7, 3, 16, 24), dtype=torch.uint8, generator=torch.Generator().manual_seed(0))
 
 
-@pytest.fixture
-def sources(tmp_path):
-    """A function: the same seven frames from everywhere, through a window."""
+@pytest.fixture(scope="module")
+def folder(tmp_path_factory):
+    """The same seven frames as a video and as images."""
+    tmp_path = tmp_path_factory.mktemp("sources")
     write_video(tmp_path / "clip.mp4", VIDEO, fps=8)
     decoded, _ = read_video(tmp_path / "clip.mp4")
     for t, frame in enumerate(decoded):  # 7 to 13: letters would order otherwise
         write_image(tmp_path / "frames" / f"frame_{t + 7}.png", frame)
     (tmp_path / "frames" / "notes.txt").write_text("not a picture")
     (tmp_path / "frames" / ".hidden.png").write_text("no picture either")
-    everywhere = [
-        lambda: tmp_path / "clip.mp4",
-        lambda: str(tmp_path / "frames"),
-        lambda: decoded,
-        lambda: decoded.permute(0, 2, 3, 1).numpy()[::-1][::-1],
-        lambda: list(decoded),
-        lambda: iter(decoded),
-    ]
-    return decoded, lambda window: [open_frames(video(), window) for video in everywhere]
+    return tmp_path
+
+
+def sources(folder, window):
+    decoded, _ = read_video(folder / "clip.mp4")
+    in_memory = decoded, decoded.permute(0, 2, 3, 1).numpy(), list(decoded), iter(decoded)
+    return [open_frames(video, window) for video in (folder / "clip.mp4", str(folder / "frames"), *in_memory)]
 
 
 @pytest.mark.parametrize(
     "window", [Window(), Window(start=2), Window(end=5), Window(start=1, end=6, stride=2), Window(stride=10)]
 )
-def test_every_source_gives_the_frames_of_its_window(sources, window):
-    decoded, open_all = sources
-    expected = decoded[window.start : window.end : window.stride]
+def test_every_source_gives_the_frames_of_its_window(folder, window):
+    expected = read_video(folder / "clip.mp4")[0][window.start : window.end : window.stride]
     assert window.count(7) == len(expected) and window.number(0) == window.start
-    for source in open_all(window):
+    for source in sources(folder, window):
         assert source.size() == (16, 24) and source.declared() in (None, len(expected))
         source.keep(len(expected))
         assert torch.equal(torch.stack(list(source)), expected)
@@ -60,11 +58,11 @@ def test_a_source_keeps_its_own_window_and_a_list_may_have_times():
     assert torch.equal(timed.read([1])[0], VIDEO[1])
 
 
-def test_a_window_of_nothing_is_refused(sources):
+def test_a_window_of_nothing_is_refused(folder):
     for wrong in ({"start": -1}, {"stride": 0}, {"start": 3, "end": 3}):
         with pytest.raises(ValueError, match="expected"):
             Window(**wrong)
-    for source in sources[1](Window(start=50)):
+    for source in sources(folder, Window(start=50)):
         with pytest.raises(ValueError, match="has no frame 50"):
             source.size()
 
@@ -84,13 +82,12 @@ def test_frames_of_any_channels_are_colours():
         open_frames(VIDEO[0])  # one frame, not three grey ones
 
 
-@pytest.mark.usefixtures("sources")
-def test_folders_tell_pictures_and_videos_apart(tmp_path):
+def test_folders_tell_pictures_and_videos_apart(folder, tmp_path):
     names = "a.3gp a.flv a.m2ts a.mpg a.mxf a.vob b.H264 b.dv b.mjpeg b.rm c.wmv clip.mp4".split()
     for name in [*names, "notes.txt", "song.mp3"]:
         (tmp_path / name).touch()
     assert [path.name for path in videos_in(tmp_path)] == names
-    assert [path.stem for path in pictures_in(tmp_path / "frames")] == [f"frame_{t}" for t in range(7, 14)]
+    assert [path.stem for path in pictures_in(folder / "frames")] == [f"frame_{t}" for t in range(7, 14)]
     (tmp_path / "empty").mkdir()
     with pytest.raises(ValueError, match="empty: holds no picture and no video"):
         open_frames(tmp_path / "empty")
@@ -101,15 +98,13 @@ def test_folders_tell_pictures_and_videos_apart(tmp_path):
 
 def test_times_of_an_uneven_film_are_kept(tmp_path):
     times = [0.0, 0.04, 0.1, 0.12, 0.5, 0.52, 1.0]
-    with VideoWriter(tmp_path / "uneven.mp4", 25) as writer:
-        for time, frame in zip(times, VIDEO, strict=True):
-            writer.write(frame, 3.0 + time)  # what counts is the time since the first
+    write_video(tmp_path / "uneven.mp4", VIDEO, 25, [3.0 + time for time in times])  # counted from the first
     np.testing.assert_allclose([time for time, _ in iterate_timed(tmp_path / "uneven.mp4")], times, atol=1e-4)
     source = VideoFile(tmp_path / "uneven.mp4", Window(start=2, stride=2))
     np.testing.assert_allclose([time for time, _ in source.timed()], times[2::2], atol=1e-4)
 
 
-# Films in TIFF, whoever wrote them
+# Multi-page TIFFs
 
 
 FILM = (np.mgrid[:24, :32].sum(0) * 4 + 5 * np.arange(6)[:, None, None]).astype(np.uint8)  # 0 to 241
@@ -123,10 +118,7 @@ TIFFS = {  # by tifffile, but for the last two
     "BigTIFF": (DEEP, {"bigtiff": True}),
     "big-endian, deflate": (DEEP, {"byteorder": ">", "compression": "zlib", "predictor": True}),
     "shares": (FILM / np.float32(255), {}),
-    "deep colours, planar": (
-        PLANES.astype(np.uint16) * 257,
-        {"photometric": "rgb", "planarconfig": "separate"},
-    ),
+    "deep colours, planar": (PLANES * np.uint16(257), {"photometric": "rgb", "planarconfig": "separate"}),
     "white is zero": (255 - FILM, {"photometric": "miniswhite"}),
     "LZW": (DEEP, {"compression": "tiff_lzw"}),
     "LZW, colours": (COLOURS, {"compression": "tiff_lzw"}),

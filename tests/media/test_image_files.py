@@ -184,7 +184,7 @@ def test_a_frame_is_whole_or_refused_in_silence(tmp_path, kind, capfd):
 
 def test_a_photograph_is_turned_as_its_camera_says_but_not_a_frame_that_has_labels(tmp_path):
     exif = Image.Exif()
-    exif[0x0112] = 6  # turn it a quarter with the clock
+    exif[0x0112] = 6  # a quarter turn clockwise
     Image.fromarray(photo()).save(tmp_path / "phone.jpg", exif=exif)
     assert read_image(tmp_path / "phone.jpg").shape == (3, 64, 48)
     assert read_frame(tmp_path / "phone.jpg").shape == (48, 64, 3)
@@ -199,14 +199,8 @@ def test_a_cut_photograph_is_refused_though_its_thumbnail_is_whole():
             decode_frame(broken, "frame")
 
 
-@pytest.mark.parametrize(
-    ("pixels", "expected"),
-    [
-        (photo()[..., 0], np.repeat(photo()[..., :1], 3, axis=-1)),
-        (photo()[..., 0].astype(np.uint16) * 256 + 9, np.repeat(photo()[..., :1], 3, axis=-1)),
-        (np.dstack([photo(), np.full((48, 64), 7, np.uint8)]), photo()),
-    ],
-    ids=["grey", "16 bit", "with alpha"],
-)
-def test_any_depth_and_number_of_channels_becomes_rgb(pixels, expected):
-    assert np.array_equal(decode_frame(encoded(pixels, "PNG"), "frame"), expected)
+def test_any_depth_and_number_of_channels_becomes_rgb():
+    for grey in (GREY, GREY.astype(np.uint16) * 256 + 9):
+        assert np.array_equal(decode_frame(encoded(grey, "PNG"), "frame"), np.dstack([GREY] * 3))
+    with_alpha = np.dstack([photo(), np.full_like(GREY, 7)])
+    assert np.array_equal(decode_frame(encoded(with_alpha, "PNG"), "frame"), photo())

@@ -7,14 +7,8 @@ import numpy as np
 import pytest
 import torch
 
-from retracker.media.track_files import (
-    COLUMNS,
-    evenly_spaced,
-    read_tracks,
-    write_tracks_csv,
-    write_tracks_deeplabcut,
-    write_tracks_npz,
-)
+from retracker.media.track_files import COLUMNS, evenly_spaced, read_tracks
+from retracker.media.track_formats import TRACK_FORMATS, write_tracks
 from retracker.types import TrackResult
 
 QUERIES = torch.tensor([[0, 1.5, 2.5], [2, 10.25, 3.75]], dtype=torch.float64)
@@ -35,6 +29,25 @@ def result():
     )
 
 
+@pytest.fixture
+def save(tmp_path):
+    def write(result, kind):
+        path = tmp_path / f"tracks{TRACK_FORMATS[kind].ending}"
+        write_tracks(path, result, kind, "clip.mp4")
+        return path
+
+    return write
+
+
+def rows_of(path):
+    return list(csv.reader(path.open(encoding="utf-8-sig", newline="")))
+
+
+def read_rows(folder, rows, *further_columns):
+    (folder / "tracks.csv").write_text("\n".join([",".join([*COLUMNS, *further_columns]), *rows]))
+    return read_tracks(folder / "tracks.csv")
+
+
 def same(one, other):
     assert one.names == other.names
     for name in ("tracks", "visible", "confidence", "times", "ids"):
@@ -43,42 +56,33 @@ def same(one, other):
     assert (one.size, one.fps) == (other.size, other.fps)
 
 
-def test_tracks_come_back_to_the_bit(result, tmp_path):
+def test_tracks_come_back_to_the_bit(result, save):
     unknown = TrackResult(tracks=result.tracks, visible=result.visible, confidence=result.confidence)
     for given in (result, unknown, replace(result, ids=torch.tensor([3, 7]))):
-        write_tracks_npz(tmp_path / "tracks.npz", replace(given, queries=QUERIES), "clip.mp4")
-        write_tracks_csv(tmp_path / "tracks.csv", given)
-        same(read_tracks(tmp_path / "tracks.npz"), given)
-        same(read_tracks(tmp_path / "tracks.csv"), replace(given, size=None, fps=None))
-    with np.load(tmp_path / "tracks.npz") as stored:
+        same(read_tracks(save(given, "npz")), given)
+        same(read_tracks(save(given, "csv")), replace(given, size=None, fps=None))
+    with np.load(save(replace(result, queries=QUERIES), "npz")) as stored:
         assert (stored["queries"] == QUERIES.numpy()).all() and str(stored["video"]) == "clip.mp4"
 
 
 NAMES = ("nose, left", 'the "tail"', "", "Größe\n鼻 🐭", "=1+1", "'-2", "'", "-", "3")
 
 
-def test_names_stay_text(tmp_path):
+def test_names_stay_text(save):
     tracks = torch.rand(2, len(NAMES), 2)
     given = TrackResult(tracks=tracks, visible=tracks[..., 0] > 0, confidence=tracks[..., 1], names=NAMES)
-    write_tracks_npz(tmp_path / "tracks.npz", given, "clip.mp4")
-    write_tracks_csv(tmp_path / "tracks.csv", given)
-    assert read_tracks(tmp_path / "tracks.npz").names == read_tracks(tmp_path / "tracks.csv").names == NAMES
+    assert read_tracks(save(given, "npz")).names == read_tracks(save(given, "csv")).names == NAMES
     assert given.labels == [*NAMES[:2], "2", *NAMES[3:]]
-    cells = [row["name"] for row in csv.DictReader((tmp_path / "tracks.csv").open(encoding="utf-8-sig"))]
-    assert [cell for cell in cells if cell[:1] in ("=", "-")] == []  # Excel would compute them
+    assert not any(row[-1][:1] in ("=", "-") for row in rows_of(save(given, "csv")))  # Excel's formulas
     twice = replace(given, names=("nose", "nose", "", "nose_2", "nose", *NAMES[5:]))
-    write_tracks_deeplabcut(tmp_path / "tracks.csv", twice)
-    parts = list(csv.reader((tmp_path / "tracks.csv").open()))[1][1::3]
-    assert parts[:5] == ["nose", "nose_2", "point2", "nose_2_2", "nose_3"]
+    assert rows_of(save(twice, "deeplabcut"))[1][1:16:3] == ["nose", "nose_2", "point2", "nose_2_2", "nose_3"]
 
 
 def test_a_point_has_one_name(tmp_path):
     rows = ["0,7,1,1,1,1,0,", "0,9,5,5,1,1,0,tail", "1,7,6,6,1,1,1,nose", "1,9,3,3,1,1,4,"]
-    (tmp_path / "tracks.csv").write_text("\n".join([",".join([*COLUMNS, "Name"]), *rows]))
-    assert read_tracks(tmp_path / "tracks.csv").names == ("nose", "tail")
-    (tmp_path / "tracks.csv").write_text("\n".join([",".join([*COLUMNS, "name"]), *rows, "2,9,3,3,1,1,,ear"]))
+    assert read_rows(tmp_path, rows, "Name").names == ("nose", "tail")
     with pytest.raises(ValueError, match="line 6: calls a point 'ear' that is 'tail' in line 3"):
-        read_tracks(tmp_path / "tracks.csv")
+        read_rows(tmp_path, [*rows, "2,9,3,3,1,1,,ear"], "name")
 
 
 def indexed(rows):
@@ -110,21 +114,15 @@ def german(rows):
         (lambda rows: [[name.title() + " " for name in rows[0]], *rows[:0:-1]], ",", "utf-8"),
     ],
 )
-def test_a_table_that_others_have_saved_again_holds_the_same_tracks(
-    result, tmp_path, edit, delimiter, encoding
-):
-    write_tracks_csv(tmp_path / "tracks.csv", result)
-    with (tmp_path / "tracks.csv").open() as file:
-        rows = edit(list(csv.reader(file)))
+def test_a_table_saved_by_other_programs_is_the_same(result, save, tmp_path, edit, delimiter, encoding):
     with (tmp_path / "again.csv").open("w", newline="", encoding=encoding) as file:
-        csv.writer(file, delimiter=delimiter).writerows(rows)
+        csv.writer(file, delimiter=delimiter).writerows(edit(rows_of(save(result, "csv"))))
     same(read_tracks(tmp_path / "again.csv"), replace(result, size=None, fps=None))
 
 
 def test_points_whose_rows_or_positions_are_missing_are_hidden_and_do_not_move(tmp_path):
     rows = ["0,7,1,1,1,1,0", "0,9,5,5,1,1,0", "1,9,6,6,1,1,1", "4,7,3,3,1,1,4", "4,9,,,1,1,4"]
-    (tmp_path / "tracks.csv").write_text("\n".join([",".join(COLUMNS), *rows]))
-    found = read_tracks(tmp_path / "tracks.csv")
+    found = read_rows(tmp_path, rows)
     assert found.frames.tolist() == [0, 1, 4] and found.ids.tolist() == [7, 9]
     assert found.tracks[..., 0].T.tolist() == [[1, 1, 3], [5, 6, 6]]
     assert found.visible.T.tolist() == [[True, False, True], [True, True, False]]
@@ -151,9 +149,8 @@ def test_points_whose_rows_or_positions_are_missing_are_hidden_and_do_not_move(t
     ],
 )
 def test_an_ambiguous_table_is_refused_by_its_line(tmp_path, rows, message):
-    (tmp_path / "tracks.csv").write_text("\n".join([",".join(COLUMNS), *rows]))
     with pytest.raises(ValueError, match=message):
-        read_tracks(tmp_path / "tracks.csv")
+        read_rows(tmp_path, rows)
 
 
 def test_labels_of_a_film_are_tracks(tmp_path):
@@ -168,14 +165,12 @@ def test_labels_of_a_film_are_tracks(tmp_path):
     assert found.tracks.eq(5).all() and found.visible.tolist() == [[True, True], [False, False], [True, True]]
 
 
-def test_other_programs_find_what_they_expect(result, tmp_path):
+def test_other_programs_find_what_they_expect(result, save):
     tracks = result.tracks.clone()
     tracks[:2, 1] = torch.nan
-    write_tracks_csv(tmp_path / "tracks.csv", replace(result, tracks=tracks))
-    lines = list(csv.DictReader((tmp_path / "tracks.csv").open()))
-    assert [line["frame"] for line in lines if not line["x"] + line["y"]] == ["0", "1"]
-    write_tracks_deeplabcut(tmp_path / "tracks.csv", result)
-    rows = list(csv.reader((tmp_path / "tracks.csv").open()))
+    rows = rows_of(save(replace(result, tracks=tracks), "csv"))
+    assert [frame for frame, _, x, y, *_ in rows if not x + y] == ["0", "1"]
+    rows = rows_of(save(result, "deeplabcut"))
     assert rows[0] == ["scorer"] + 6 * ["retracker"]
     assert rows[1] == ["bodyparts"] + 3 * ["point0"] + 3 * ["point1"]
     assert rows[2] == ["coords"] + 2 * ["x", "y", "likelihood"]

@@ -13,17 +13,16 @@ from av.stream import Disposition
 from retracker.inference.frames import with_square_pixels
 from retracker.media import video as video_module
 from retracker.media.camera import open_camera
-from retracker.media.video import (
-    VideoWriter,
-    count_frames,
-    iterate_timed,
-    probe,
-    read_frames,
-    read_video,
-    write_video,
-)
+from retracker.media.video import count_frames, iterate_timed, probe, read_frames, read_video, write_video
 
-H264 = ("libx264", "yuv420p", {"x264-params": "keyint=20:min-keyint=20:scenecut=0:bframes=2"})
+
+def x264(options):
+    quick = "subme=1:me=dia:trellis=0"
+    return "libx264", "yuv420p", {"x264-params": f"{quick}:keyint=20:min-keyint=20:scenecut=0:{options}"}
+
+
+H264 = x264("bframes=2")
+VP9 = ("libvpx-vp9", "yuv420p", {"g": "20", "cpu-used": "8", "deadline": "realtime"})
 JPEG = ("mjpeg", "yuvj420p", {})
 TICK = Fraction(1, 10_000)
 
@@ -108,9 +107,8 @@ def test_a_failed_write_leaves_the_old_video_and_nothing_else(tmp_path):
     assert not list(tmp_path.iterdir())
     write_video(path, video, fps=10)
     before = path.read_bytes()
-    with pytest.raises(ValueError, match="expected frames of"), VideoWriter(path, 10) as writer:
-        writer.write(video[0])
-        writer.write(video[0, :, :, :30])
+    with pytest.raises(ValueError, match="expected frames of"):
+        write_video(path, [video[0], video[0, :, :, :30]], fps=10)
     assert path.read_bytes() == before and list(tmp_path.iterdir()) == [path]
 
 
@@ -154,7 +152,7 @@ def test_a_film_is_turned_and_mirrored_as_players_do(tmp_path, degrees, mirrored
     picture[:, :24, :32], picture[:, 24:, :32] = 255, 120
     turn = {"prepare": lambda stream: stream.set_display_rotation(degrees, hflip=mirrored)}
     path = encode(tmp_path / "a.mp4", (*H264, picture), **turn)
-    expected = np.rot90(picture[0], round(degrees / 90))  # against the clock
+    expected = np.rot90(picture[0], round(degrees / 90))  # counter-clockwise
     expected = np.ascontiguousarray(expected[:, ::-1] if mirrored else expected).transpose(2, 0, 1)
     found = read_video(path)[0][0].numpy()
     assert found.shape == expected.shape and np.abs(found.astype(int) - expected).mean() < 4
@@ -162,11 +160,8 @@ def test_a_film_is_turned_and_mirrored_as_players_do(tmp_path, degrees, mirrored
 
 
 def test_wide_pixels_keep_their_shape(tmp_path):
-    path = encode(
-        tmp_path / "dvd.mp4",
-        (*H264, numbered(2)),
-        prepare=lambda stream: setattr(stream, "sample_aspect_ratio", Fraction(16, 11)),
-    )
+    wide = {"prepare": lambda stream: setattr(stream, "sample_aspect_ratio", Fraction(16, 11))}
+    path = encode(tmp_path / "dvd.mp4", (*H264, numbered(2)), **wide)
     assert probe(path).pixel_aspect == Fraction(16, 11)
     frame = read_video(path)[0][0]
     assert frame.shape == (3, 48, 64)  # tracks are in stored pixels
@@ -178,7 +173,7 @@ def test_wide_pixels_keep_their_shape(tmp_path):
 def test_times_always_grow_and_can_be_written(tmp_path, kind):
     if kind == "twins":  # within one thousandth of a second
         path = encode(tmp_path / "a.mkv", (*JPEG, numbered(6)), times=[0, 400, 800, 802, 804, 1200])
-    elif kind == "avi":  # which has no times of showing
+    elif kind == "avi":  # which has no presentation times
         path = encode(tmp_path / "a.avi", (*H264, numbered(30)))
     elif kind == "raw":  # which has none at all
         path = encode(tmp_path / "a.h264", (*H264, numbered(7)), format="h264")
@@ -189,9 +184,7 @@ def test_times_always_grow_and_can_be_written(tmp_path, kind):
     assert all(a < b for a, b in pairwise(times)) and len(times) == count_frames(path)
     if kind in ("joined", "avi"):
         np.testing.assert_allclose(np.diff(times), 0.04, atol=1e-3)
-    with VideoWriter(tmp_path / "drawn.mp4", 25) as writer:
-        for time, frame in zip(times, frames, strict=True):
-            writer.write(frame, round(time, 3))
+    write_video(tmp_path / "drawn.mp4", frames, 25, [round(time, 3) for time in times])
     assert len(read_video(tmp_path / "drawn.mp4")[0]) == len(times)
 
 
@@ -213,9 +206,9 @@ def damage(path, which):
     ("name", "film"),
     [
         ("a.mp4", H264),
-        ("a.mkv", ("libx265", "yuv420p", {"x265-params": "keyint=20:log-level=none"})),
+        ("a.mkv", ("libx265", "yuv420p", {"preset": "superfast", "x265-params": "keyint=20:log-level=none"})),
         ("a.avi", JPEG),
-        ("a.webm", ("libvpx-vp9", "yuv420p", {"g": "20"})),
+        ("a.webm", VP9),
         ("a.mov", ("prores_ks", "yuv422p10le", {})),
     ],
 )
@@ -235,6 +228,7 @@ def test_a_damaged_packet_costs_its_frames_and_nothing_else(tmp_path, name, film
             assert torch.equal(read_frames(path, [t])[0], frames[t])
 
 
+@pytest.mark.filterwarnings("ignore:.*(damaged frames|is cut off)")
 def test_a_film_that_is_cut_off_is_read_as_far_as_it_goes(tmp_path):
     path = encode(tmp_path / "a.mp4", (*H264, numbered(60)), options={"movflags": "+faststart"})
     path.write_bytes(path.read_bytes()[: path.stat().st_size * 3 // 4])
@@ -321,12 +315,7 @@ def test_frames_of_fragmented_and_trimmed_files_are_those_that_are_shown(tmp_pat
     assert count_frames(trimmed) == len(read_video(trimmed)[0]) == 35
 
 
-def x264(options):
-    return "libx264", "yuv420p", {"x264-params": f"keyint=20:min-keyint=20:scenecut=0:{options}"}
-
-
-VP9 = ("libvpx-vp9", "yuv420p", {"g": "20", "cpu-used": "8", "deadline": "realtime"})
-VP8 = ("libvpx", "yuv420p", {"g": "20", "auto-alt-ref": "1", "lag-in-frames": "16"})
+VP8 = ("libvpx", "yuv420p", {"g": "20", "auto-alt-ref": "1", "lag-in-frames": "16", "cpu-used": "5"})
 UNEVEN = [400 * t + 150 * (t % 3) for t in range(90)]
 ENCODINGS = {  # file, film, times, whether a key frame before the window is used
     "B frames": ("a.mp4", x264("bframes=3"), None, True),

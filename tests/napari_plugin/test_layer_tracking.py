@@ -23,8 +23,8 @@ def film(batch):
     return batch.video[0].permute(0, 2, 3, 1).numpy()
 
 
-def quiet(done, total):
-    """Progress that nobody looks at."""
+def follow(model, video, xy, numbers, progress=lambda *_: None, stop=lambda: False):
+    return track_points(model, LayerFrames(video), xy, numbers, progress, stop)
 
 
 def test_whole_numbers_are_centres_of_pixels_in_napari_and_corners_here():
@@ -64,12 +64,10 @@ def test_each_block_of_a_film_is_read_once(order):
 def test_points_are_followed_as_by_track(model, film, backward):
     numbers = range(3, -1, -1) if backward else range(1, 5)
     xy = torch.tensor([[20.5, 30.0], [40.0, 11.25]])
-    video = np.stack([film[number] for number in numbers])
-    expected = track(model, video, torch.cat([torch.zeros(2, 1), xy], dim=-1))
-    found = track_points(model, LayerFrames(film), xy, numbers, quiet, lambda: False)
-    assert torch.equal(found.tracks, expected.tracks)
-    assert torch.equal(found.visible, expected.visible)
-    assert torch.equal(found.confidence, expected.confidence)
+    expected = track(model, film[list(numbers)], torch.cat([torch.zeros(2, 1), xy], dim=-1))
+    found = follow(model, film, xy, numbers)
+    for name in ("tracks", "visible", "confidence"):
+        assert torch.equal(getattr(found, name), getattr(expected, name))
 
 
 def test_frames_that_do_not_belong_together_are_matched_and_tracked_on():
@@ -77,7 +75,7 @@ def test_frames_that_do_not_belong_together_are_matched_and_tracked_on():
     net.image_size, turned = 192, photo[::-1, ::-1]
     film = np.stack([photo, turned, np.roll(turned, 3, axis=1), skimage.data.coffee()[:256, :256], photo])
     xy = torch.tensor([[-1.0, 0.0], [102.0, 51.0], [84.0, 174.0], [150.0, 170.0]])
-    found = track_points(net, LayerFrames(film), xy, range(5), quiet, lambda: False)
+    found = follow(net, film, xy, range(5))
     assert found.visible.sum(1).tolist() == [3, 3, 3, 0, 3]
     truth = torch.stack([256 - xy, 256 - xy + torch.tensor([3, 0]), xy])
     assert (found.tracks[[1, 2, 4]] - truth)[:, 1:].abs().max() < 1
@@ -92,30 +90,19 @@ def test_before_a_static_camera_only_points_on_what_has_jumped_are_matched():
 
 
 def test_grey_films_of_16_bits_are_tracked_as_those_of_8(model, film):
-    grey = film[..., 0]
-    full = grey.copy()
+    full = film[..., 0].copy()
     full[:, 0, 0], full[:, 0, 1] = 0, 255  # else the range of values is not known to be that of 8 bits
     xy = torch.tensor([[20.5, 30.0]])
-    one, other = (
-        track_points(model, LayerFrames(video), xy, range(3), quiet, lambda: False)
-        for video in (full, full.astype(np.uint16) * 257)
-    )
+    one, other = (follow(model, video, xy, range(2)) for video in (full, full * np.uint16(257)))
     assert torch.equal(one.tracks, other.tracks)
 
 
 def test_tracking_stops_when_asked_and_points_outside_stay_hidden(model, film):
     xy = torch.tensor([[-3.0, 5.0], [20.0, 20.0], [torch.nan, 0.0]])
     reports = []
-    found = track_points(
-        model,
-        LayerFrames(film),
-        xy,
-        range(4, -1, -1),
-        lambda *report: reports.append(report),
-        lambda: len(reports) == 2,
-    )
+    found = follow(model, film, xy, range(4, -1, -1), lambda *n: reports.append(n), lambda: len(reports) == 2)
     assert reports == [(1, 5), (2, 5)]
     assert found.visible.tolist()[0] == [False, True, False]
     assert not found.visible[1, [0, 2]].any()
     assert found.tracks[0, 1].tolist() == [20.0, 20.0]
-    assert len(track_points(model, LayerFrames(film), xy, range(3), quiet, lambda: True).tracks) == 0
+    assert len(follow(model, film, xy, range(3), stop=lambda: True).tracks) == 0

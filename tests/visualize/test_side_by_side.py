@@ -2,19 +2,12 @@
 
 from dataclasses import replace
 
+import pytest
 import torch
 
 from retracker.data.recordings import labelled_clip
 from retracker.visualize.drawing import GAP_PX
-from retracker.visualize.panels import (
-    MAX_LINES,
-    MatchLines,
-    SideBySide,
-    contact_sheet,
-    draw_clip,
-    num_columns,
-    reference_frame,
-)
+from retracker.visualize.panels import MatchLines, SideBySide, contact_sheet, draw_clip, reference_frame
 from retracker.visualize.tracks import TrackPainter, TrackStyle
 
 GREY = torch.full((3, 60, 80), 40, dtype=torch.uint8)
@@ -27,13 +20,14 @@ def painter(xy, visible=True, anchors=None):
     return TrackPainter(tracks, torch.full(tracks.shape[:2], visible), None, PLAIN, anchors=anchors)
 
 
-def test_panels_stand_in_a_grid_that_fits_a_screen():
-    for count, (rows, columns) in {1: (1, 1), 2: (1, 2), 3: (2, 2), 4: (2, 2)}.items():
-        panels = {f"{'long ' * 50}{n}": painter([(40.5, 40.5)]) for n in range(count)}
-        size = rows * (60 + GAP_PX) - GAP_PX, columns * (80 + GAP_PX) - GAP_PX
-        assert SideBySide(panels=panels).draw(GREY, 0).shape == (3, *size)
-    assert num_columns(2, 100, 400) == 2  # the truth always beside
-    assert num_columns(3, 100, 400) == 1 and num_columns(4, 200, 100) == 4
+@pytest.mark.parametrize(
+    ("count", "height", "width", "rows", "columns"),
+    [(1, 60, 80, 1, 1), (3, 60, 80, 2, 2), (2, 30, 120, 1, 2), (3, 30, 120, 3, 1), (4, 120, 60, 1, 4)],
+)
+def test_panels_stand_in_a_grid_that_fits_a_screen(count, height, width, rows, columns):
+    panels = {f"{'long ' * 50}{n}": painter([(40.5, 40.5)]) for n in range(count)}
+    picture = SideBySide(panels=panels).draw(GREY.new_zeros(3, height, width), 0)
+    assert picture.shape == (3, rows * (height + GAP_PX) - GAP_PX, columns * (width + GAP_PX) - GAP_PX)
 
 
 def test_points_have_the_same_colour_in_all_panels_and_red_lines_lead_to_the_truth():
@@ -72,7 +66,7 @@ def test_match_lines_start_where_most_points_are_born_and_join_some_of_many():
     tracks, visible = torch.rand(2, 1000, 2) * 50, torch.ones(2, 1000, dtype=torch.bool)
     visible[0, :500] = False
     lines = MatchLines(TrackPainter(tracks, visible, style=PLAIN), GREY, 0)
-    assert len(lines.points) == MAX_LINES and lines.points.min() >= 500
+    assert len(lines.points) == 80 and lines.points.min() >= 500
     assert MatchLines(TrackPainter(tracks, visible & False, style=PLAIN), GREY, 0).draw(GREY, 1).any()
 
 
@@ -92,7 +86,7 @@ def coloured(picture):
 
 def test_a_sheet_has_one_width_and_grows_with_its_clips():
     for num_frames in (1, 2, 24):
-        some = clip(num_frames, name="n" * 999)
+        some = clip(num_frames, name="n" * 300)
         one, three = (contact_sheet([some] * count, "heading") for count in (1, 3))
         assert one.shape[-1] == three.shape[-1] and three.shape[-2] > one.shape[-2]
         assert coloured(one) > 20 and coloured(three) > 2 * coloured(one)

@@ -7,7 +7,7 @@ import numpy as np
 import pytest
 import torch
 
-from retracker.visualize.spacetime import DEPTH, DISTANCE, TILT, TURNS, SpaceTime, Viewpoint
+from retracker.visualize.spacetime import DISTANCE, TILT, TURNS, SpaceTime
 from retracker.visualize.tracks import TrackPainter, TrackStyle
 
 HEIGHT, WIDTH, FRAMES = 60, 80, 9
@@ -30,20 +30,18 @@ def still(x=40.0, y=10.0):
 
 def where(scene, turn, x, y, frame):
     """The pixel (column, row) that shows raster px (x, y) of a frame."""
-    eye = Viewpoint(turn=turn, zoom=scene._zoom, middle=tuple(scene._middle))
-    place = np.array([(x - WIDTH / 2) / WIDTH, (y - HEIGHT / 2) / WIDTH, DEPTH * (frame / 8 - 0.5)])
-    return np.floor(eye.project(place[None])[0][0]).astype(int).tolist()
+    places, _ = scene.project(np.array([[x, y]], float), np.array([frame]), turn)
+    return np.floor(places[0]).astype(int).tolist()
 
 
-def test_the_eye_sees_as_worked_out_by_hand():
-    places = np.array([[0.0, 0.0, 0.0], [0.5, 0.0, 0.0], [0.0, 0.0, 1.0]])
-    xy, scale = Viewpoint(turn=0.0, zoom=100.0, middle=(7.0, 9.0)).project(places)
-    far = cos(radians(TILT))
-    high = 9 - 100 * sin(radians(TILT)) * DISTANCE / (DISTANCE + far)
-    np.testing.assert_allclose(xy, [[7, 9], [57, 9], [7, high]])
-    np.testing.assert_allclose(scale, [100, 100, 100 * DISTANCE / (DISTANCE + far)])
-    aside, _ = Viewpoint(turn=60.0).project(places)
-    assert aside[2, 0] == pytest.approx(sin(radians(60)) * DISTANCE / (DISTANCE + cos(radians(60)) * far))
+@pytest.mark.parametrize("turn", [0.0, 60.0])
+def test_the_projection_is_as_worked_out_by_hand(turn):
+    """The block's centre, the right edge of the middle frame, and the centre of the last one."""
+    scene, yaw, tilt = block(), radians(turn), radians(TILT)
+    xy, scale = scene.project(np.array([[40.0, 30], [80, 30], [40, 30]]), np.array([4, 4, 8]), turn)
+    across, along = np.array([[0, cos(yaw) / 2, sin(yaw)], [0, -sin(yaw) / 2, cos(yaw)]])
+    np.testing.assert_allclose(scale, DISTANCE / (DISTANCE + along * cos(tilt)))
+    np.testing.assert_allclose((xy - xy[0]).T / scene._zoom, scale * [across, -along * sin(tilt)], atol=1e-12)
 
 
 @pytest.mark.parametrize("turn", [0.0, 40.0, 75.0])

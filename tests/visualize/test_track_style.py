@@ -101,8 +101,8 @@ def test_colours_tell_confidence_time_direction_and_distance():
     left = painted(both[0].flip(0), both[1], 4, colour="motion", trail=0)[:, 30, 40].tolist()
     assert right[:, 10, 10].tolist() == [255, 255, 255] and right[0, 30, 40] > 180 > 60 > right[1, 30, 40]
     assert left[0] == 0 and left[2] > 150
-    scene = TrackPainter(tracks, visible, torch.tensor([3])).scene
-    assert scene.travel[:, 0, 0].tolist() == pytest.approx([0, 0, 0, 0, 8, 16, 24, 32, 40])
+    travel, _ = TrackPainter(tracks, visible, torch.tensor([3]), TrackStyle(colour="travel")).scene.flow
+    assert travel[:, 0, 0].tolist() == pytest.approx([0, 0, 0, 0, 8, 16, 24, 32, 40])
 
 
 @pytest.mark.parametrize("colour", COLOURS[1:])
@@ -204,7 +204,7 @@ def test_a_camera_stands_still_where_few_points_say_otherwise():
     for paths in (tracks, chaos):
         motion = CameraMotion(paths, np.ones((10, 60), bool), unit=1)
         np.testing.assert_allclose(motion.compensate(paths[0], 0, 9), paths[0], atol=1e-9)
-    assert estimate_motion(chaos[0, :7], chaos[1, :7])[1] == 0
+    assert estimate_motion(chaos[0, :7], chaos[1, :7], unit=1)[1] == 0
 
 
 def test_a_camera_that_pans_leaves_no_trails_but_those_of_what_moves():
