@@ -10,12 +10,12 @@ import cv2
 import numpy as np
 import torch
 from jaxtyping import Bool, Float, Int, Shaped, UInt8
-from numpy.typing import ArrayLike
 from PIL import Image, ImageDraw, ImageFont
 from torch import Tensor
 
 Picture = UInt8[np.ndarray, "_h _w 3"]  # RGB
 Colour = tuple[int, int, int]
+Colours = Colour | Shaped[np.ndarray, "... 3"]  # one or many; RGB 0..255
 Position = Sequence[float | int] | Float[np.ndarray, "2"]  # (x, y), raster px
 INK, PAPER, WHITE = (16, 16, 20), (245, 245, 245), (255, 255, 255)
 PANEL = (24, 24, 28)  # below text, and between pictures in a grid
@@ -175,13 +175,13 @@ class Layer:
             for (start, end), width, ink in zip(places, widths, inks, strict=True):
                 cv2.line(self._sheet, start, end, ink, width, cv2.LINE_AA, SHIFT)
 
-    def dot(self, xy: Position, radius: float, colour: ArrayLike) -> None:
+    def dot(self, xy: Position, radius: float, colour: Colours) -> None:
         """Draw a filled disc with a rim."""
         rim = max(0.8, RIM * radius)
         self._circle(xy, radius + rim, _rims(colour), RIM_OPACITY)
         self._circle(xy, radius, colour, 1.0)
 
-    def ring(self, xy: Position, radius: float, colour: ArrayLike) -> None:
+    def ring(self, xy: Position, radius: float, colour: Colours) -> None:
         """Draw a hollow circle with a fine rim on both sides."""
         half, rim = max(0.5, 0.17 * radius), max(0.8, 0.6 * RIM * radius)
         self._circle(xy, radius, _rims(colour), RIM_OPACITY, half + rim)
@@ -202,7 +202,7 @@ class Layer:
             mark(places[n], radius, colours[n])
 
     def _circle(
-        self, xy: Position, radius: float, colour: ArrayLike, opacity: float, half: float | None = None
+        self, xy: Position, radius: float, colour: Colours, opacity: float, half: float | None = None
     ) -> None:
         """A disc, or a ring whose line is twice as wide as ``half``."""
         centre = _fixed(np.asarray(xy, float)).tolist()
@@ -246,12 +246,12 @@ def _fixed(xy: Float[np.ndarray, "*B 2"]) -> np.ndarray:
     return ((SUPERSAMPLE * xy.clip(-FAR_PX, FAR_PX) - 0.5) * 2**SHIFT).round().astype(int)
 
 
-def _premultiplied(colour: ArrayLike, opacity: ArrayLike) -> list:
+def _premultiplied(colour: Colours, opacity: float | Float[np.ndarray, "..."]) -> list:
     """RGB (*B 3) times opacity (*B), and the opacity, as lists for OpenCV."""
     share = np.asarray(opacity)[..., None]
     return np.concatenate([np.multiply(colour, share), 255 * share], axis=-1).tolist()
 
 
-def _rims(colours: ArrayLike) -> Int[np.ndarray, "*B 3"]:
+def _rims(colours: Colours) -> Int[np.ndarray, "*B 3"]:
     """Dark for a light colour, light for a dark one."""
     return np.where((np.matmul(colours, LUMA) > DARK)[..., None], INK, PAPER)
