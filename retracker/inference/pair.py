@@ -3,7 +3,7 @@
 from collections.abc import Iterator
 from dataclasses import dataclass, replace
 from itertools import chain
-from math import radians
+from math import prod, radians
 
 import cv2
 import torch
@@ -29,26 +29,24 @@ from retracker.inference.verification import MAX_ITERATIONS
 from retracker.models.tracker import above_threshold
 from retracker.types import TensorStruct, where
 
-SAME_SIZE = 1.1  # sizes that differ by no more count as one
-LARGEST_ZOOM = 2.0  # of a side against its own working size: more costs too much, less shows too little
-PROBES = 11  # points a side
-FIT_PROBES = 14  # points a side, two groups: a homography is fitted to their matches, and judged by them
-INLIER_SHARE = 0.015  # of an image's side: generous, for scenes are not flat
-FEWEST_INLIERS = 10
-LEAST_DISTORTION = 0.15  # by which a homography must differ from a shift: the network copes with less
-MOST_DISTORTION = 8.0  # factor by which a plausible homography stretches or shrinks
+SAME_SIZE = 1.1  # sizes within this factor count as equal
+MAX_ZOOM = 2.0  # of a side against its own working size: more costs too much, less shows too little
+SCALE_PROBES = 11  # points a side
+FIT_PROBES = 14  # points a side, two groups: a homography is fitted to their matches, and scored by them
+INLIER_SHARE = 0.015  # of an image's side: generous, since scenes are not flat
+MIN_INLIERS = 10
+MIN_DISTORTION = 0.15  # by which a homography must differ from a shift: the network copes with less
+MAX_DISTORTION = 8.0  # factor by which a plausible homography stretches or shrinks
 WELL_MATCHED = 0.5  # mean confidence in the overlap, from which no further homography is tried
-LEAST_SCORE = 3.0  # confident probes: so many are found in unrelated images, too
-REFITS, LEAST_GAIN = (
-    2,
-    1.03,
-)  # a homography is fitted again to its own matches while their score grows so much
-MARGIN = 0.3  # by which a match in the view as it is must be more confident than that in the warped one
+MIN_SCORE = 3.0  # confident probes: so many are found in unrelated images, too
+REFITS, MIN_GAIN = 2, 1.03  # a homography is refitted to its own matches while their score grows so much
+MARGIN = 0.3  # by which a match in the plain view must be more confident than that in the warped one
 ALIASED = 1.5  # an image that a warp shrinks more is resized first
-TILTS_TRIED = 3  # those with most matches
-UNKEPT = ("", 0)  # the key of a view that no encoder keeps
+UNCACHED = ("", 0)  # the key of a view that no encoder keeps
 SIFT_SIZE, SIFT_KEYPOINTS, SIFT_RATIO = 640, 2000, 0.85
 TILT, TILT_DEGREES = 2.2, (0, 90, 45, 135)  # foreshortening that is simulated for SIFT, and its directions
+TILTS_TRIED = 3  # those with most matches
+
 Homography = Float64[Tensor, "3 3"]  # from raster px of the first view to those of the second
 
 
@@ -61,112 +59,99 @@ class PairMatches(TensorStruct):
     confidence: Float[Tensor, " N"]  # in [0, 1]
 
 
-@dataclass(frozen=True, kw_only=True)
-class PairScale:
-    """One scale at which to look for points of the first view in the second."""
-
-    encoded: EncodedView  # of the second view
-    moved: bool  # whether points are first looked for at the same share of the frame, not the same px
-
-
 class EncodedPair:
-    """A pair of views, encoded as a clip of two frames; ``find`` looks for points of the first in the second.
+    """Two views, encoded as a clip of two frames; ``find`` looks for points of the first in the second.
 
     A network that has learnt from videos expects its second frame to show things about as large as the first,
     and a point near where it was. Two images of different shape, each brought to the same area, break both: a
     portrait cut out of a landscape appears enlarged, and positions of the one may lie outside the other. So
     images of different shape or number of pixels are tried at each sensible scale, on a fixed grid of points,
     and the scale with the highest confidence is kept: it does not depend on the points asked for.
+
+    With a ``homography`` the network sees the second view warped onto the first; positions stay px of the
+    second view itself.
     """
 
-    def __init__(self, encoder: ImageEncoder, first: View, second: View) -> None:
-        self.net = encoder.model
+    def __init__(
+        self, encoder: ImageEncoder, first: View, second: View, homography: Homography | None = None
+    ) -> None:
+        self.net, self.second, self.homography = encoder.model, second, homography
         self.own_threshold = min(self.net.match_threshold, self.net.visible_threshold)
+        if homography is not None:
+            second = View(image=warp_image(second.image, homography, first.size), key=UNCACHED)
         self.images, own = (first.image, second.image), encoder.own_size(second)
-        self.sizes = second.size, own
-        self.first = encoder.encode(first, encoder.own_size(first))
+        self.source = encoder.encode(first, encoder.own_size(first))
+
         # Beside its own working size: that at which both images are scaled alike.
-        area, area_a, area_b = (size[0] * size[1] for size in (own, first.size, second.size))
-        factor = (self.first.net_size[0] * self.first.net_size[1] / area_a) ** 0.5 * (area_b / area) ** 0.5
-        factor = min(LARGEST_ZOOM, max(1 / LARGEST_ZOOM, factor))
+        factor = prod(self.source.net_size) / prod(first.size)
+        factor = min(MAX_ZOOM, max(1 / MAX_ZOOM, factor**0.5 * (prod(second.size) / prod(own)) ** 0.5))
         scaled = max(SHORTEST_PX, round(factor * own[0])), max(SHORTEST_PX, round(factor * own[1]))
         scales = [
-            PairScale(encoded=encoder.encode(second, small), moved=moved)
-            for small in ([own] if _same_size(scaled, own) else [own, scaled])
-            for moved in ((False,) if _same_size(small, self.first.net_size) else (False, True))
+            (encoder.encode(second, size), relative)
+            for size in ([own] if _same_size(scaled, own) else [own, scaled])
+            for relative in ([False] if _same_size(size, self.source.net_size) else [False, True])
         ]
 
-        def confidence(scale: PairScale) -> float:
+        def confidence(scale: tuple[EncodedView, bool]) -> float:
             # By the network's own threshold: another one is to choose among matches, not to move them.
-            found = self._find(grid_points(*self.first.net_size, PROBES), scale, self.own_threshold)
+            found = self._find(grid_points(*self.source.net_size, SCALE_PROBES), self.own_threshold, *scale)
             return found.confidence[found.matched].double().sum().item()
 
-        self.scale = scales[0] if len(scales) == 1 else max(scales, key=confidence)
+        self.target, self.relative = scales[0] if len(scales) == 1 else max(scales, key=confidence)
 
     def find(self, xy: Float[Tensor, "N 2"], threshold: float | int) -> PairMatches:
         """Look for points of the first view (px)."""
-        return self._find(rescale(xy, self.first.size, self.first.net_size), self.scale, threshold)
+        xy = rescale(xy, self.source.size, self.source.net_size)
+        found = self._find(xy, threshold, self.target, self.relative)
+        xy, valid = self._unwarp(found.xy)
+        return PairMatches(xy=xy, matched=found.matched & valid, confidence=found.confidence * valid)
 
     def refine(self, xy: Float[Tensor, "N 2"], found: Float[Tensor, "N 2"]) -> Float[Tensor, "N 2"]:
         """Refine where points were ``found`` in the second view (px) by least-squares matching."""
-        working = self.first.net_size, self.scale.encoded.net_size
-        refined = refine_subpixel(self.images, (xy, found), working).xy
-        return torch.where(inside(refined, self.scale.encoded.size)[:, None], refined, found)
+        start = found if self.homography is None else transform(self.homography.inverse(), found)[0]
+        refined = refine_subpixel(self.images, (xy, start), (self.source.net_size, self.target.net_size)).xy
+        refined, valid = self._unwarp(refined.where(inside(refined, self.target.size)[:, None], start))
+        return refined.where(valid[:, None], found)
 
-    def _find(self, xy: Float[Tensor, "N 2"], scale: PairScale, threshold: float | int) -> PairMatches:
-        """Look for points of the first view's working size at one scale."""
+    def _unwarp(self, xy: Float[Tensor, "N 2"]) -> tuple[Float[Tensor, "N 2"], Bool[Tensor, " N"]]:
+        """From px of the warped view to those of the second view, and whether they lie in it."""
+        if self.homography is None:
+            return xy, torch.ones(len(xy), dtype=torch.bool)
+        xy, ahead = transform(self.homography, xy)
+        return xy.float(), ahead & inside(xy, self.second.size)
+
+    def _find(
+        self, xy: Float[Tensor, "N 2"], threshold: float | int, target: EncodedView, relative: bool
+    ) -> PairMatches:
+        """Look for points (px of the source's working size) in the second view at one scale.
+
+        ``relative``: the search starts at the same fraction of the frame instead of the same px.
+        """
+        device, groups = self.source.features.levels[0].map.device, []
         with torch.inference_mode():
-            parts = [self._find_group(some, scale, threshold) for some in xy.split(GROUP_SIZE)]
-        found = parts[0].map(lambda *values: torch.cat(values), *parts[1:])
-        matched = found.matched & self.first.has_texture(xy) & scale.encoded.has_texture(found.xy)
-        # Clones made outside of inference mode are ordinary tensors, which users may write into.
-        there = rescale(found.xy, scale.encoded.net_size, scale.encoded.size).clone()
-        return PairMatches(
-            xy=there, matched=matched & inside(there, scale.encoded.size), confidence=found.confidence.clone()
-        )
-
-    def _find_group(self, xy: Float[Tensor, "n 2"], scale: PairScale, threshold: float | int) -> PairMatches:
-        """Up to ``GROUP_SIZE`` points, px of the working sizes; always as many slots, as in tracking."""
-        device = self.first.features.levels[0].map.device
-        start = torch.zeros(1, GROUP_SIZE, 2)
-        start[0, : len(xy)] = xy
-        start, born = start.to(device), (torch.arange(GROUP_SIZE) < len(xy))[None].to(device)
-        _, state = self.net.step(self.first.features, None, start, born)
-        if scale.moved:
-            last = rescale(state.last.xy, self.first.net_size, scale.encoded.net_size)
-            state = replace(state, last=replace(state.last, xy=last))
-        frame, _ = self.net.step(scale.encoded.features, state, start, torch.zeros_like(born))
-        matched = above_threshold(frame.refined[-1], threshold)[0]
-        found = PairMatches(xy=frame.xy[0].float(), matched=matched, confidence=frame.confidence[0].float())
-        return found.map(lambda x: x.cpu()[: len(xy)])
+            for group in xy.split(GROUP_SIZE):  # padded to the same size, as in tracking
+                start = F.pad(group, (0, 0, 0, GROUP_SIZE - len(group)))[None].to(device)
+                born = (torch.arange(GROUP_SIZE) < len(group))[None].to(device)
+                _, state = self.net.step(self.source.features, None, start, born)
+                if relative:
+                    last = rescale(state.last.xy, self.source.net_size, target.net_size)
+                    state = replace(state, last=replace(state.last, xy=last))
+                frame, _ = self.net.step(target.features, state, start, torch.zeros_like(born))
+                groups.append((frame.xy, above_threshold(frame.refined[-1], threshold), frame.confidence))
+        # Outside of inference mode, so that these are ordinary tensors, which users may write into.
+        found, matched, confidence = (torch.cat(x, 1)[0, : len(xy)].cpu() for x in zip(*groups, strict=True))
+        matched = matched & self.source.has_texture(xy) & target.has_texture(found)
+        found = rescale(found.float(), target.net_size, target.size)
+        matched &= inside(found, target.size)
+        return PairMatches(xy=found, matched=matched, confidence=confidence.float())
 
 
 def _same_size(size: Size, other: Size) -> bool:
     return all(max(a, b) <= SAME_SIZE * min(a, b) for a, b in zip(size, other, strict=True))
 
 
-@dataclass(frozen=True)
-class Rectification:
-    """The first view, paired with the second one warped onto it."""
-
-    pair: EncodedPair
-    homography: Homography
-    size: Size  # of the second view itself
-
-    def find(self, xy: Float[Tensor, "N 2"], threshold: float | int) -> PairMatches:
-        """Look for points of the first view; positions are px of the second view itself."""
-        found = self.pair.find(xy, threshold)
-        there, shown = self.unwarp(found.xy)
-        return PairMatches(xy=there, matched=found.matched & shown, confidence=found.confidence * shown)
-
-    def unwarp(self, xy: Float[Tensor, "N 2"]) -> tuple[Float[Tensor, "N 2"], Bool[Tensor, " N"]]:
-        """From px of the warped view to those of the view itself, and whether they lie in it."""
-        there, ahead = transform(self.homography, xy)
-        return there.float(), ahead & inside(there, self.size)
-
-
 class RectifiedPair:
-    """A pair of views that may be far apart.
+    """Two views that may be far apart.
 
     The network's features do not survive much rotation, zoom or foreshortening. So the second view is also
     warped onto the first, by the homography under which the network is most confident of a fixed grid of
@@ -174,22 +159,15 @@ class RectifiedPair:
     """
 
     def __init__(
-        self,
-        encoder: ImageEncoder,
-        first: View,
-        second: View,
-        threshold: float | int | None,
-        *,
-        rectify: bool,
+        self, encoder: ImageEncoder, first: View, second: View, threshold: float | int | None, rectify: bool
     ) -> None:
-        self._encoder, self._views = encoder, (first, second)
-        self._probes = grid_points(*first.size, FIT_PROBES)
+        self._first, self._second, self._probes = first, second, grid_points(*first.size, FIT_PROBES)
         self.plain = EncodedPair(encoder, first, second)
         self.threshold = self.plain.own_threshold if threshold is None else threshold
-        self.rectification = self._search() if rectify else None
+        self.rectification = self._search(encoder) if rectify else None
 
     def find(self, xy: Float[Tensor, "N 2"]) -> tuple[PairMatches, Bool[Tensor, " N"]]:
-        """Look for points of the first view (px); also tells which were found in the warped view."""
+        """Look for points of the first view (px); also returns which were found in the warped view."""
         plain = self.plain.find(xy, self.threshold)
         if self.rectification is None:
             return plain, torch.zeros_like(plain.matched)
@@ -204,50 +182,44 @@ class RectifiedPair:
         refined = found.clone()
         refined[~rectified] = self.plain.refine(xy[~rectified], found[~rectified])
         if self.rectification is not None:
-            warped, _ = transform(self.rectification.homography.inverse(), found[rectified])
-            there, shown = self.rectification.unwarp(self.rectification.pair.refine(xy[rectified], warped))
-            refined[rectified] = torch.where(shown[:, None], there, found[rectified])
+            refined[rectified] = self.rectification.refine(xy[rectified], found[rectified])
         return refined
 
-    def _search(self) -> Rectification | None:
-        """The best rectification; None if the views need none, or none helps."""
-        first, second = self._views
-        most, own = self._probe(self.plain)
-        if own is not None and most >= self._enough(own) and self._distortion(own) < LEAST_DISTORTION:
+    def _search(self, encoder: ImageEncoder) -> EncodedPair | None:
+        """The pair under the homography that helps most; None if the views need none, or none helps."""
+        score, own = self._probe(self.plain)
+        if own is not None and self._well_matched(score, own) and self._distortion(own) < MIN_DISTORTION:
             return None
-        best, most = None, max(most, LEAST_SCORE)
-        for homography in chain([own], sift_homographies(first, second)):
+        best, best_score, done = None, max(score, MIN_SCORE), False
+        for homography in chain([own], sift_homographies(self._first, self._second)):
             for _ in range(1 + REFITS):
                 if homography is None:
                     break
-                warped = View(image=warp_image(second.image, homography, first.size), key=UNKEPT)
-                tried = Rectification(EncodedPair(self._encoder, first, warped), homography, second.size)
-                score, homography = self._probe(tried)
-                if score <= LEAST_GAIN * most:
+                pair = EncodedPair(encoder, self._first, self._second, homography)
+                score, refitted = self._probe(pair)
+                if score <= MIN_GAIN * best_score:
                     break
-                best, most = tried, score
-            if best is not None and most >= self._enough(best.homography):
+                best, best_score, done = pair, score, self._well_matched(score, homography)
+                homography = refitted
+            if done:
                 break
         return best
 
-    def _probe(self, pair: EncodedPair | Rectification) -> tuple[float, Homography | None]:
+    def _probe(self, pair: EncodedPair) -> tuple[float, Homography | None]:
         """About how many probes are found with confidence, and the homography that fits their matches."""
-        found = pair.find(self._probes, self.plain.own_threshold)
-        first, second = self._views
-        fitted = fit_homography(self._probes[found.matched], found.xy[found.matched], first.size, second.size)
-        return found.confidence[found.matched].square().sum().item(), fitted
+        found = pair.find(self._probes, pair.own_threshold)
+        a, b, confidence = (x[found.matched] for x in (self._probes, found.xy, found.confidence))
+        return confidence.square().sum().item(), fit_homography(a, b, self._first.size, self._second.size)
 
-    def _enough(self, homography: Homography) -> float:
-        """The score from which views with the overlap of this homography count as well matched."""
-        there, ahead = transform(homography, self._probes)
-        return max(
-            float(FEWEST_INLIERS), WELL_MATCHED * int((ahead & inside(there, self._views[1].size)).sum())
-        )
+    def _well_matched(self, score: float, homography: Homography) -> bool:
+        """Whether a score is high for views that overlap as the homography says."""
+        xy, ahead = transform(homography, self._probes)
+        return score >= max(MIN_INLIERS, WELL_MATCHED * int((ahead & inside(xy, self._second.size)).sum()))
 
     def _distortion(self, homography: Homography) -> float:
         """How far a homography typically is from a shift, between the working sizes."""
-        to_a, to_b = (zoom(view.size, view.net_size) for view in (self.plain.first, self.plain.scale.encoded))
-        steps = to_b[:, None] * jacobian(homography, self._probes) / to_a
+        zoom_a, zoom_b = (zoom(view.size, view.net_size) for view in (self.plain.source, self.plain.target))
+        steps = zoom_b[:, None] * jacobian(homography, self._probes) / zoom_a
         return (steps - torch.eye(2)).abs().amax((-2, -1)).median().item()
 
 
@@ -255,19 +227,19 @@ def fit_homography(
     a: Float[Tensor, "M 2"], b: Float[Tensor, "M 2"], size_a: Size, size_b: Size
 ) -> Homography | None:
     """The homography that most matches roughly agree on; None if few do, or it mirrors or collapses them."""
-    if len(a) < FEWEST_INLIERS:
+    if len(a) < MIN_INLIERS:
         return None
     side_a, side_b = ((height * width) ** 0.5 for height, width in (size_a, size_b))
     matrix, inliers = cv2.findHomography(
         a.numpy(), b.numpy(), cv2.USAC_MAGSAC, INLIER_SHARE * side_b, maxIters=MAX_ITERATIONS
     )
-    if matrix is None or inliers.sum() < FEWEST_INLIERS:
+    if matrix is None or inliers.sum() < MIN_INLIERS:
         return None
     middle = a[torch.from_numpy(inliers.ravel() > 0)].double().mean(0, keepdim=True)
     homography = torch.from_numpy(matrix)
-    homography = homography / (middle[0] @ homography[2, :2] + homography[2, 2])  # before the horizon
+    homography = homography / (middle[0] @ homography[2, :2] + homography[2, 2])  # this side of the horizon
     step = jacobian(homography, middle)[0] * side_a / side_b
-    if not step.det() > 0 or torch.linalg.svdvals(step).log().abs().max().exp() > MOST_DISTORTION:
+    if not step.det() > 0 or torch.linalg.svdvals(step).log().abs().max().exp() > MAX_DISTORTION:
         return None
     return homography
 
@@ -277,7 +249,7 @@ def sift_homographies(first: View, second: View) -> Iterator[Homography | None]:
     foreshortened (as in ASIFT, Morel & Yu 2009). Each is computed when it is asked for."""
 
     def matches(one: tuple[Tensor, Tensor], other: tuple[Tensor, Tensor]) -> Float[Tensor, "2 M 2"]:
-        if min(len(one[0]), len(other[0])) < FEWEST_INLIERS:
+        if min(len(one[0]), len(other[0])) < MIN_INLIERS:
             return torch.zeros(2, 0, 2)
         distances = torch.cdist(one[1], other[1])
         two, index = distances.topk(2, largest=False)
@@ -317,10 +289,8 @@ def warp_image(image: UInt8[Tensor, "3 H W"], homography: Homography, size: Size
     shrink = jacobian(homography, shown).det().abs().sqrt().median().item() if len(shown) else 1.0
     if shrink > ALIASED:
         small = max(1, round(own[0] / shrink)), max(1, round(own[1] / shrink))
-        image, homography = (
-            resize(image, small),
-            F.pad(zoom(own, small), (0, 1), value=1)[:, None] * homography,
-        )
+        image = resize(image, small)
+        homography = F.pad(zoom(own, small), (0, 1), value=1)[:, None] * homography
     pixels, flags = image.permute(1, 2, 0).contiguous().cpu().numpy(), cv2.INTER_LINEAR | cv2.WARP_INVERSE_MAP
     matrix = for_indices(homography).numpy()
     warped = cv2.warpPerspective(pixels, matrix, size[::-1], flags=flags, borderValue=cv2.mean(pixels))

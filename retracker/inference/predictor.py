@@ -1,6 +1,6 @@
 """ReTracker behind the call signatures of co-tracker's predictors."""
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from pathlib import Path
 
 import torch
@@ -14,7 +14,7 @@ from retracker.inference.tracking import ClipTracker, Dense, Layout, OnlineTrack
 from retracker.models.tracker import ReTracker
 from retracker.types import Tracks
 
-POINTS_AT_ONCE = 4096  # of the dense mode, whose points remember some 60 KB each
+POINTS_AT_ONCE = 4096  # of the dense mode, whose points take some 60 KB each
 
 
 class CoTrackerPredictor(nn.Module):
@@ -57,17 +57,15 @@ class CoTrackerPredictor(nn.Module):
         grid_query_frame: int = 0,
         backward_tracking: bool = False,
     ) -> tuple[Float[Tensor, "B T N 2"], Bool[Tensor, "B T N"]]:
-        """Track through a batch of videos with values 0..255: positions, and whether each point is visible.
+        """Track through a batch of videos with values 0..255: positions and visibility.
 
         The points are either ``queries`` (t, x, y), or a regular grid of ``grid_size`` a side in frame
         ``grid_query_frame``, kept only where ``segm_mask`` (B, 1, H, W) is above 0.5 if there is one (then B
         = 1), or all pixels of that frame. Raises what ``retracker.track`` raises.
         """
-        if queries is None and grid_size > 0:
-            queries = _grid_queries(video, segm_mask, grid_size, grid_query_frame)
-        asked: Sequence[Tensor | Layout] = (
-            len(video) * [Dense(frame=grid_query_frame)] if queries is None else _each(queries, len(video))
-        )
+        asked: Iterable[Tensor | Layout] = len(video) * [Dense(frame=grid_query_frame)]
+        if queries is not None or grid_size > 0:
+            asked = _queries(video, queries, grid_size, grid_query_frame, segm_mask)
         results = [
             track(self.model, clip, points, backward=backward_tracking, points_per_chunk=POINTS_AT_ONCE)
             for clip, points in zip(_as_uint8(video), asked, strict=True)
@@ -82,7 +80,7 @@ class CoTrackerOnlinePredictor(nn.Module):
     given the next chunk: it starts ``step`` frames after the previous one did, and is ``2 * step`` frames
     long (the last may be shorter). It returns the tracks in all frames so far.
 
-    What differs, beside what does in ``CoTrackerPredictor``: frames that came before are not tracked again,
+    It differs as ``CoTrackerPredictor`` does. In addition, the frames of an overlap are not tracked again,
     so tracks never change; ``retracker.OnlineTracker`` gives the same without chunks and their delay. Queries
     in later frames are tracked from there on.
     """
@@ -111,7 +109,7 @@ class CoTrackerOnlinePredictor(nn.Module):
         grid_query_frame: int = 0,
         add_support_grid: bool = False,  # noqa: ARG002
     ) -> tuple[Float[Tensor, "B F N 2"] | None, Bool[Tensor, "B F N"] | None]:
-        """Begin a video, or track through its next chunk (values 0..255): positions, and who is visible.
+        """Begin a video, or track through its next chunk (values 0..255): positions and visibility.
 
         The points are ``queries`` (t, x, y) or a grid, as in ``CoTrackerPredictor``, given with the first
         step. Raises ValueError if there are neither, for a query that is wrong, for a chunk that leaves
@@ -120,17 +118,14 @@ class CoTrackerOnlinePredictor(nn.Module):
         if is_first_step:
             if queries is None and grid_size < 1:
                 raise ValueError("expected queries or a grid_size of at least 1, got neither")
-            if queries is None:
-                queries = _grid_queries(video_chunk, None, grid_size, grid_query_frame)
-            size = (video_chunk.shape[-2], video_chunk.shape[-1])
-            asked = [parse_queries(points, size) for points in _each(queries, len(video_chunk))]
+            queries = _queries(video_chunk, queries, grid_size, grid_query_frame)
+            asked = [parse_queries(one, (video_chunk.shape[-2], video_chunk.shape[-1])) for one in queries]
             self._streams = [ClipTracker(OnlineTracker(self.model), points) for points in asked]
             self._start = self._num_frames = 0
             return None, None
         if len(self._streams) != len(video_chunk):
-            raise ValueError(
-                f"expected a first step with {len(video_chunk)} videos before, it had {len(self._streams)}"
-            )
+            expected = f"expected a first step with {len(video_chunk)} videos before"
+            raise ValueError(f"{expected}, it had {len(self._streams)}")
         if self._start > self._num_frames:
             expected = f"expected a chunk that begins by frame {self._num_frames}"
             raise ValueError(f"{expected}, got one from frame {self._start}")
@@ -152,10 +147,25 @@ def _net(model: nn.Module | str | Path | None, checkpoint: str | Path | None) ->
     return check_tracker(load(source), str(source))
 
 
-def _each(queries: Num[Tensor, "_ N 3"], batch: int) -> Sequence[Tensor]:
-    if queries.ndim != 3 or queries.shape[0] != batch or queries.shape[2] != 3:
-        raise ValueError(f"expected queries of shape ({batch}, N, 3) = (t, x, y), got {tuple(queries.shape)}")
-    return list(queries)
+def _queries(
+    video: Tensor, given: Tensor | None, grid_size: int, frame: int, segm_mask: Tensor | None = None
+) -> Num[Tensor, "B N 3"]:
+    """The queries (t, x, y) of each video: those given, else a grid."""
+    batch, (height, width) = len(video), video.shape[-2:]
+    if given is not None:
+        if given.ndim != 3 or given.shape[0] != batch or given.shape[2] != 3:
+            shape = tuple(given.shape)
+            raise ValueError(f"expected queries of shape ({batch}, N, 3) = (t, x, y), got {shape}")
+        return given
+    points = grid_with_margin(height, width, grid_size)
+    if segm_mask is not None:
+        if batch != 1 or segm_mask.ndim != 4 or segm_mask.shape[:2] != (1, 1):
+            got = f"{batch} and {tuple(segm_mask.shape)}"
+            raise ValueError(f"expected one video and a segm_mask of shape (1, 1, H, W), got {got}")
+        mask = F.interpolate(segm_mask.float().cpu(), (height, width), mode="nearest-exact")[0, 0] > 0.5
+        column, row = points.long().unbind(-1)  # the margin keeps all points inside
+        points = points[mask[row, column]]
+    return F.pad(points, (1, 0), value=frame).expand(batch, -1, -1)
 
 
 def _as_uint8(video: Num[Tensor, "B T 3 H W"]) -> UInt8[Tensor, "B T 3 H W"]:
@@ -165,9 +175,8 @@ def _as_uint8(video: Num[Tensor, "B T 3 H W"]) -> UInt8[Tensor, "B T 3 H W"]:
 def _batch(
     results: Sequence[Tracks], device: torch.device
 ) -> tuple[Float[Tensor, "B T N 2"], Bool[Tensor, "B T N"]]:
-    tracks = torch.stack([result.tracks for result in results])
-    visible = torch.stack([result.visible for result in results])
-    return tracks.to(device), visible.to(device)
+    tracks, visible = zip(*((result.tracks, result.visible) for result in results), strict=True)
+    return torch.stack(tracks).to(device), torch.stack(visible).to(device)
 
 
 def grid_with_margin(height: int, width: int, count: int) -> Float[Tensor, "N 2"]:
@@ -180,21 +189,3 @@ def grid_with_margin(height: int, width: int, count: int) -> Float[Tensor, "N 2"
     margins = [(min(width / 64, side / 4), side) for side in (width, height)]
     x, y = (torch.linspace(margin, side - margin, count) for margin, side in margins)
     return torch.stack(torch.meshgrid(x, y, indexing="xy"), dim=-1).reshape(-1, 2)
-
-
-def _grid_queries(
-    video: Tensor, segm_mask: Tensor | None, grid_size: int, frame: int
-) -> Float[Tensor, "B N 3"]:
-    batch, (height, width) = len(video), video.shape[-2:]
-    points = grid_with_margin(height, width, grid_size)
-    if segm_mask is not None:
-        if batch != 1 or segm_mask.ndim != 4 or segm_mask.shape[:2] != (1, 1):
-            raise ValueError(
-                f"expected one video and a segm_mask of shape (1, 1, H, W), "
-                f"got {batch} and {tuple(segm_mask.shape)}"
-            )
-        mask = F.interpolate(segm_mask.float().cpu(), (height, width), mode="nearest-exact")[0, 0] > 0.5
-        column, row = points.long().unbind(-1)  # the margin keeps all points inside
-        points = points[mask[row, column]]
-    queries = torch.cat([torch.full_like(points[:, :1], frame), points], dim=-1)
-    return queries.expand(batch, -1, -1)

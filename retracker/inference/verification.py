@@ -1,8 +1,8 @@
-"""Which matches agree on one geometry: a homography, a fundamental matrix, or an essential one.
+"""Geometric verification: a homography, fundamental or essential matrix, and its inliers.
 
-The estimators are OpenCV's and PoseLib's; inliers are counted here, alike for all: by the distance to where a
-homography puts a point, or by Sampson's distance (Hartley and Zisserman, Multiple View Geometry, section
-11.4.3). Benchmarks have solvers of their own, as their protocols prescribe.
+The estimators are OpenCV's and PoseLib's; inliers are counted here, alike for all: by the transfer error of
+a homography, or by the Sampson distance (Hartley and Zisserman, Multiple View Geometry, section 11.4.3).
+Benchmarks have solvers of their own, as their protocols prescribe.
 """
 
 import importlib
@@ -20,14 +20,14 @@ from torch import Tensor
 
 from retracker.types import TensorStruct
 
-# How many matches fit a matrix of each kind whatever they are: only more than that are evidence.
+# Minimal samples: any so many matches fit a matrix of the kind, so only more are evidence.
 SAMPLE_SIZE = MappingProxyType({"homography": 4, "fundamental": 7, "essential": 5})
 OPENCV = MappingProxyType({"magsac": cv2.USAC_MAGSAC, "ransac": cv2.RANSAC})
 SOLVERS = (*OPENCV, "poselib")
 THRESHOLD_PX = 3.0
 CONFIDENCE = 0.9999
 MAX_ITERATIONS = 10_000
-LEAST_SCALE = 1e-12  # a homography's last entry, which is made 1: less sends the image's corner to infinity
+MIN_SCALE = 1e-12  # a homography's last entry, which is made 1: less sends the image's corner to infinity
 UNSCORED = np.finfo(np.float64).max  # PoseLib's score of no model, whose matrix is uninitialised memory
 
 Points = Float64[np.ndarray, "M 2"]
@@ -36,12 +36,12 @@ Camera = Sequence[float | int]  # fx, fy, cx, cy in raster px: the upper-left pi
 
 
 class NoGeometryError(ValueError):
-    """Matches that no geometry was found for: too few, or they agree on nothing."""
+    """No geometry fits the matches, or they are too few."""
 
 
 @dataclass(frozen=True, kw_only=True)
 class Geometry(TensorStruct):
-    """What matches agree on.
+    """A two-view geometry and its inliers.
 
     A homography takes points of image a to image b; for the others b^T matrix a = 0, a and b in raster px, or
     for an essential matrix in normalised camera coordinates.
@@ -74,31 +74,27 @@ def verify(
     Raises NoGeometryError where there is none, and ValueError for an unknown kind or solver, cameras that are
     missing, or PoseLib that is not installed.
     """
-    check_question(kind, solver, threshold_px, cameras)
+    check_options(kind, solver, threshold_px, cameras)
     a, b = (points.detach().cpu().double().numpy() for points in (points_a, points_b))
-    fewest, threshold = SAMPLE_SIZE[kind] + 1, float(threshold_px)
-    if len(a) < fewest:
-        raise NoGeometryError(
-            f"{len(a)} matches, expected at least {fewest}: any {SAMPLE_SIZE[kind]} agree on one"
-        )
+    sample, threshold = SAMPLE_SIZE[kind], float(threshold_px)
+    if len(a) <= sample:
+        raise NoGeometryError(f"{len(a)} matches, expected at least {sample + 1}: any {sample} agree on one")
     rotation = translation = None
     try:
         if kind == "essential" and cameras is not None:
             rotation, translation = _pose(a, b, cameras, solver, threshold)
             x, y, z = translation
             matrix = np.array([[0, -z, y], [z, 0, -x], [-y, x, 0]]) @ rotation
-            to_a, to_b = (
-                np.linalg.inv(np.array([[fx, 0, cx], [0, fy, cy], [0, 0, 1]], np.float64))
-                for fx, fy, cx, cy in cameras
-            )
-            residuals = _sampson(to_b.T @ matrix @ to_a, a, b)
+            intrinsics = [[[fx, 0, cx], [0, fy, cy], [0, 0, 1]] for fx, fy, cx, cy in cameras]
+            to_a, to_b = np.linalg.inv(np.array(intrinsics, np.float64))
+            residuals = _sampson_distance(to_b.T @ matrix @ to_a, a, b)
         else:
             matrix = _matrix(a, b, kind, solver, threshold)
-            residuals = _transfer(matrix, a, b) if kind == "homography" else _sampson(matrix, a, b)
+            residuals = (_transfer_error if kind == "homography" else _sampson_distance)(matrix, a, b)
     except cv2.error as error:  # OpenCV's complaint about matches that allow no answer
         raise NoGeometryError(f"OpenCV: {' '.join(str(error.err).split())}") from error
     inliers = residuals < threshold
-    if inliers.sum() < fewest:
+    if inliers.sum() <= sample:
         raise NoGeometryError(f"{len(a)} matches agree on no {kind} geometry")
     return Geometry(
         kind=kind,
@@ -111,7 +107,7 @@ def verify(
     )
 
 
-def check_question(
+def check_options(
     kind: str, solver: str, threshold_px: float | int, cameras: tuple[Camera, Camera] | None
 ) -> None:
     """Raise ValueError, in one sentence, for arguments that ``verify`` refuses."""
@@ -133,9 +129,9 @@ def check_question(
 def _matrix(a: Points, b: Points, kind: str, solver: str, threshold: float) -> Matrix:
     """A homography or a fundamental matrix."""
     if solver == "poselib" and kind == "homography":
-        matrix = _by_poselib("estimate_homography", a, b, {"max_reproj_error": threshold})
+        matrix = _poselib("estimate_homography", a, b, {"max_reproj_error": threshold})
     elif solver == "poselib":
-        matrix = _by_poselib("estimate_fundamental", a, b, {"max_epipolar_error": threshold})
+        matrix = _poselib("estimate_fundamental", a, b, {"max_epipolar_error": threshold})
     elif kind == "homography":
         matrix, _ = cv2.findHomography(
             a, b, OPENCV[solver], threshold, maxIters=MAX_ITERATIONS, confidence=CONFIDENCE
@@ -143,7 +139,7 @@ def _matrix(a: Points, b: Points, kind: str, solver: str, threshold: float) -> M
     else:
         matrix, _ = cv2.findFundamentalMat(a, b, OPENCV[solver], threshold, CONFIDENCE, MAX_ITERATIONS)
     matrix = np.zeros((3, 3)) if matrix is None else np.array(matrix[:3], np.float64)  # it may hold three
-    unbounded = kind == "homography" and abs(matrix[2, 2]) < LEAST_SCALE
+    unbounded = kind == "homography" and abs(matrix[2, 2]) < MIN_SCALE
     if not np.isfinite(matrix).all() or not matrix.any() or unbounded:
         raise NoGeometryError("the matches agree on no geometry")
     return matrix
@@ -155,7 +151,7 @@ def _pose(
     """Rotation and direction of the motion from camera a to camera b."""
     if solver == "poselib":
         models = [{"model": "PINHOLE", "width": -1, "height": -1, "params": list(c)} for c in cameras]
-        pose = _by_poselib("estimate_relative_pose", a, b, *models, {"max_epipolar_error": threshold})
+        pose = _poselib("estimate_relative_pose", a, b, *models, {"max_epipolar_error": threshold})
         rotation, translation = np.array(pose.R), np.array(pose.t)
     else:
         a, b = ((xy - c[2:]) / c[:2] for xy, c in zip((a, b), map(np.array, cameras), strict=True))
@@ -176,30 +172,25 @@ def _pose(
     return rotation, translation / length
 
 
-def _by_poselib(name: str, *arguments: object) -> Any:
-    """What one of its functions estimates."""
+def _poselib(name: str, *arguments: object) -> Any:
+    """The model that a function of PoseLib estimates."""
     estimate, found = getattr(importlib.import_module("poselib"), name)(*arguments)
     if not found["num_inliers"] or found.get("model_score", 0.0) >= UNSCORED:
         raise NoGeometryError("the matches agree on no geometry")
     return estimate
 
 
-def _transfer(matrix: Matrix, a: Points, b: Points) -> Float64[np.ndarray, " M"]:
+def _transfer_error(matrix: Matrix, a: Points, b: Points) -> Float64[np.ndarray, " M"]:
     """The distance of each transferred point from its match, px of image b; infinite behind the horizon."""
-    there = _homogeneous(a) @ matrix.T
-    there = there * np.sign(np.median(there[:, 2]))  # a matrix means as much as its negative
-    ahead = there[:, 2] > 0
-    depth = np.where(ahead, there[:, 2], 1.0)
-    return np.where(ahead, np.linalg.norm(there[:, :2] / depth[:, None] - b, axis=1), np.inf)
+    moved = np.insert(a, 2, 1.0, axis=1) @ matrix.T
+    ahead = moved[:, 2] * np.sign(np.median(moved[:, 2])) > 0  # a matrix and its negative are the same map
+    depth = np.where(ahead, moved[:, 2], 1.0)
+    return np.where(ahead, np.linalg.norm(moved[:, :2] / depth[:, None] - b, axis=1), np.inf)
 
 
-def _sampson(matrix: Matrix, a: Points, b: Points) -> Float64[np.ndarray, " M"]:
+def _sampson_distance(matrix: Matrix, a: Points, b: Points) -> Float64[np.ndarray, " M"]:
     """First-order distance of each match from the nearest one that fulfils b^T matrix a = 0, px."""
-    line_b, line_a = _homogeneous(a) @ matrix.T, _homogeneous(b) @ matrix
-    product = np.abs((_homogeneous(b) * line_b).sum(axis=1))
+    a, b = np.insert(a, 2, 1.0, axis=1), np.insert(b, 2, 1.0, axis=1)
+    line_b, line_a = a @ matrix.T, b @ matrix
     slope = np.sqrt((line_a[:, :2] ** 2).sum(axis=1) + (line_b[:, :2] ** 2).sum(axis=1))
-    return product / np.maximum(slope, np.finfo(np.float64).tiny)
-
-
-def _homogeneous(points: Points) -> Float64[np.ndarray, "M 3"]:
-    return np.concatenate([points, np.ones((len(points), 1))], axis=1)
+    return np.abs((b * line_b).sum(axis=1)) / np.maximum(slope, np.finfo(np.float64).tiny)

@@ -6,6 +6,7 @@ import threading
 import weakref
 from itertools import cycle
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 import torch
@@ -16,15 +17,6 @@ from retracker.media.video import write_video
 
 EXAMPLE = Path(__file__).parents[2] / "examples" / "camera.py"
 SOON = 60.0  # s: only a test that fails waits so long
-
-
-class Clock:
-    """Time that passes when told to."""
-
-    now = 0.0
-
-    def __call__(self):
-        return self.now
 
 
 class Bursts:
@@ -74,20 +66,20 @@ def test_the_latest_frame_of_each_burst_is_tracked_and_the_others_are_counted(mo
 
 
 def test_latency_runs_from_when_a_frame_came_to_its_answer(tracker, sample):
-    source, clock = Bursts(sample.video, [1] * 5), Clock()
+    source, clock = Bursts(sample.video, [1] * 5), Mock()
     with LiveTracker(tracker, source, clock=clock) as live:
         answers = iter(live)
         assert live.report().latency_s is None
         for t, wait in enumerate((0.1, 0.2, 0.3, 0.4, 1.4)):
-            clock.now = 10.0 * t
+            clock.return_value = 10.0 * t
             source.go()
-            clock.now += wait
+            clock.return_value += wait
             assert next(answers).latency_s == pytest.approx(wait)
     report = live.report()
     assert report.latency_s == pytest.approx(0.3)
     assert report.latency_late_s == pytest.approx(1.2)  # 95 % of the way through five values, interpolated
     assert report.fps == pytest.approx(4 / 41.3)
-    assert "latency 300 ms (95 of 100 at most 1200 ms)" in str(report)
+    assert "latency 300 ms (95th percentile 1200 ms)" in str(report)
 
 
 def test_one_frame_is_held_however_many_come(tracker, sample):

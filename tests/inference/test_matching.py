@@ -5,23 +5,17 @@ import os
 import pytest
 import skimage.data
 import torch
+from small_net import small_net
 
 import retracker
 from retracker.inference import frames
-from retracker.inference.frames import ImageEncoder, textured
-from retracker.inference.matching import (
-    PairMatcher,
-    Warp,
-    balanced_sample,
-    corner_points,
-    grid_points,
-    match,
-    tile_centres,
-    warp,
-)
+from retracker.inference.frames import ImageEncoder, grid_points, textured, tile_centres
+from retracker.inference.matching import PairMatcher, Warp, balanced_sample, corner_points, match, warp
 from retracker.inference.pair import EncodedPair
 from retracker.inference.tracking import track
 from retracker.media.image import write_image
+
+PHOTO = torch.from_numpy(skimage.data.astronaut()).permute(2, 0, 1)  # 512 x 512 px
 
 
 @pytest.fixture(scope="module")
@@ -29,17 +23,10 @@ def tiny():
     return retracker.load("tiny")
 
 
-@pytest.fixture(scope="module")
-def photo():
-    """A photograph of 512 x 512 px. UInt8[3 H W]"""
-    return torch.from_numpy(skimage.data.astronaut()).permute(2, 0, 1)
-
-
 @pytest.fixture
-def bold(model):
-    """The net with random weights, which calls every point visible."""
-    model.visible_threshold = -1.0
-    return model
+def net():
+    """What ``model`` is made of: a small net that calls every point visible."""
+    return small_net()
 
 
 @pytest.fixture
@@ -48,39 +35,39 @@ def pair(sample):
 
 
 @pytest.fixture
-def encoded(bold, monkeypatch):
+def encoded(model, monkeypatch):
     """A list that grows with the size of each image that the model encodes."""
-    encode, seen = bold.encode, []
-    monkeypatch.setattr(bold, "encode", lambda images: (seen.append(images.shape[-2:]), encode(images))[1])
+    encode, seen = model.encode, []
+    monkeypatch.setattr(model, "encode", lambda images: (seen.append(images.shape[-2:]), encode(images))[1])
     return seen
 
 
-def test_matching_is_a_clip_of_two_frames(bold, pair, tmp_path):
+def test_matching_is_a_clip_of_two_frames(model, pair, tmp_path):
     points = grid_points(64, 64, 4)
     for name, image in zip("ab", pair, strict=True):
         write_image(tmp_path / f"{name}.png", image)
-    found = match(bold, tmp_path / "a.png", tmp_path / "b.png", grid=4, subpixel=False)
-    clip = track(bold, torch.stack(pair), torch.cat([torch.zeros(16, 1), points], dim=-1), subpixel=False)
+    found = match(model, tmp_path / "a.png", tmp_path / "b.png", grid=4, subpixel=False)
+    clip = track(model, torch.stack(pair), torch.cat([torch.zeros(16, 1), points], dim=-1), subpixel=False)
     assert len(found) and torch.equal(found.points_a, points[found.index])
     assert torch.equal(found.points_b, clip.tracks[1, found.index])
     assert torch.equal(found.confidence, clip.confidence[1, found.index])
 
 
-def test_a_mutual_match_of_given_points_is_a_match_that_leads_back(bold, pair):
+def test_a_mutual_match_of_given_points_is_a_match_that_leads_back(model, pair):
     points = grid_points(64, 64, 6)
-    there = match(bold, *pair, points, subpixel=False)  # what leads back is what the net says
-    back = match(bold, *pair[::-1], there.points_b, subpixel=False)
+    there = match(model, *pair, points, subpixel=False)  # what leads back is what the net says
+    back = match(model, *pair[::-1], there.points_b, subpixel=False)
     apart = (back.points_b - there.points_a[back.index]).norm(dim=-1)
     limit = apart.median().item()
-    mutual = match(bold, *pair, points, mutual=True, round_trip_px=limit, subpixel=False)
+    mutual = match(model, *pair, points, mutual=True, round_trip_px=limit, subpixel=False)
     assert mutual.index.tolist() == there.index[back.index[apart < limit]].tolist()
     assert 0 < len(mutual) < len(there)
 
 
 @pytest.mark.parametrize("places", [{"grid": 5}, {"corners": 30}])
-def test_a_mutual_match_takes_points_of_both_images(bold, pair, places):
-    asked = places | {"mutual": True, "round_trip_px": 1e3}
-    forth, back = match(bold, *pair, **asked), match(bold, *pair[::-1], **asked)
+def test_a_mutual_match_takes_points_of_both_images(model, pair, places):
+    asked = places | {"mutual": True, "round_trip_px": 1e3, "rectify": False}
+    forth, back = match(model, *pair, **asked), match(model, *pair[::-1], **asked)
     of_a, of_b = (corner_points(x, 30) if "corners" in places else grid_points(64, 64, 5) for x in pair)
     ours = forth.index < len(of_a)
     assert ours.any() and torch.equal(forth.points_a[ours], of_a[forth.index[ours]])
@@ -94,16 +81,16 @@ def test_a_mutual_match_takes_points_of_both_images(bold, pair, places):
     [(slice(None), slice(128, 384), 30), (slice(170, 298), slice(None), 15)],
     ids=["another shape", "a narrow strip"],
 )
-def test_a_crop_is_matched_at_one_scale(tiny, photo, rows, columns, least):
-    found = match(tiny, photo, photo[:, rows, columns], grid=11)
+def test_a_crop_is_matched_at_one_scale(tiny, rows, columns, least):
+    found = match(tiny, PHOTO, PHOTO[:, rows, columns], grid=11, rectify=False)
     shift = torch.tensor([-(columns.start or 0.0), -(rows.start or 0.0)])
     assert ((found.points_b - found.points_a - shift).norm(dim=-1) < 4).sum() >= least
 
 
-def test_the_scale_does_not_depend_on_the_points_asked_for(bold, pair):
+def test_the_scale_does_not_depend_on_the_points_asked_for(model, pair):
     a, b = pair[0], pair[1][:, :30]
     points = grid_points(64, 64, 5)
-    together, alone = match(bold, a, b, points), match(bold, a, b, points[[7]])
+    together, alone = match(model, a, b, points), match(model, a, b, points[[7]])
     assert 7 in together.index and torch.equal(together.points_b[together.index == 7], alone.points_b)
 
 
@@ -116,21 +103,21 @@ def test_the_scale_does_not_depend_on_the_points_asked_for(bold, pair):
         ((1000, 1000), {(64, 64), (128, 128)}),  # no more than twice the side
     ],
 )
-def test_another_image_is_tried_at_its_own_size_and_at_the_same_scale(bold, encoded, size, sizes):
-    encoder = ImageEncoder(bold, None, kept_images=0)
+def test_another_image_is_tried_at_its_own_size_and_at_the_same_scale(model, encoded, size, sizes):
+    encoder = ImageEncoder(model, None, kept_images=0)
     views = [encoder.open(torch.zeros(3, *each, dtype=torch.uint8)) for each in ((64, 64), size)]
     EncodedPair(encoder, *views)
     assert set(encoded[1:]) == sizes and len(encoded) == 1 + len(sizes)
 
 
-def test_only_what_has_texture_is_matched(bold, pair):
+def test_only_what_has_texture_is_matched(model, pair):
     grey = torch.full((3, 64, 64), 128, dtype=torch.uint8)
     grey[:, ::2] += 1  # as a JPEG leaves it
     for a, b in ((grey, grey), (grey, pair[0]), (pair[0], grey)):
-        assert len(match(bold, a, b, grid=4)) == 0
+        assert len(match(model, a, b, grid=4)) == 0
     half = pair[0].clone()
     half[:, :, :40] = 90
-    found = match(bold, half, half, grid_points(64, 64, 8))
+    found = match(model, half, half, grid_points(64, 64, 8))
     assert (found.points_a[:, 0] > 40 - frames.SURROUNDINGS_PX).all() and len(found)
     frame = torch.full((3, 100, 120), 50, dtype=torch.uint8)
     frame[1, 40, 60] = 53  # one pixel in one channel
@@ -140,9 +127,9 @@ def test_only_what_has_texture_is_matched(bold, pair):
     assert not textured(frame).any()
 
 
-def test_images_smaller_than_a_few_cells_can_be_matched(bold, pair):
+def test_images_smaller_than_a_few_cells_can_be_matched(model, pair):
     for height, width in ((5, 7), (1, 1)):
-        found = match(bold, pair[0], pair[1][:, :height, :width], grid=3)
+        found = match(model, pair[0], pair[1][:, :height, :width], grid=3)
         assert ((found.points_b >= 0) & (found.points_b <= torch.tensor([width, height]))).all()
 
 
@@ -160,7 +147,7 @@ def test_corners_are_the_corners_of_what_is_drawn_strongest_first():
 def test_a_threshold_decides_what_is_matched_and_moves_no_match(model, pair, mutual):
     a, b = pair[0], pair[1][:, :40]  # of another shape: there are several scales
     points = [[20.0, 20.0], [30.0, 12.0], [12.0, 30.0], [40.0, 20.0]]
-    asked = {"points": points, "mutual": mutual, "round_trip_px": 100}
+    asked = {"points": points, "mutual": mutual, "round_trip_px": 100, "rectify": not mutual}
     model.visible_threshold = 2.0
     every, own = match(model, a, b, match_threshold=0, **asked), match(model, a, b, **asked)
     assert len(every) > 0 == len(match(model, a, b, match_threshold=1, **asked))
@@ -171,14 +158,11 @@ def test_a_threshold_decides_what_is_matched_and_moves_no_match(model, pair, mut
     assert len(match(model, a, b, **asked)) == 0
 
 
-# Images that come again
-
-
-def test_a_file_is_encoded_once_until_others_came_or_it_changed(bold, sample, tmp_path, encoded):
+def test_a_file_is_encoded_once_until_others_came_or_it_changed(model, sample, tmp_path, encoded):
     paths = [tmp_path / f"{index}.png" for index in range(3)]
     for path, frame in zip(paths, sample.video, strict=False):
         write_image(path, frame)
-    matcher = PairMatcher(bold, kept_images=2, rectify=False)
+    matcher = PairMatcher(model, kept_images=2, rectify=False)
     first, again = (matcher.match(paths[0], paths[1], grid=2, mutual=True) for _ in range(2))
     assert len(encoded) == 2 and torch.equal(first.points_b, again.points_b)
     matcher.match(paths[0], paths[2], grid=2)
@@ -188,9 +172,6 @@ def test_a_file_is_encoded_once_until_others_came_or_it_changed(bold, sample, tm
     write_image(paths[0], sample.video[5])
     os.utime(paths[0], ns=(1, 1))
     assert torch.equal(matcher.encoder.open(paths[0]).image, sample.video[5])
-
-
-# Samples
 
 
 def test_a_sample_takes_certain_matches_that_spread_over_the_scene():
@@ -208,13 +189,11 @@ def test_a_sample_takes_certain_matches_that_spread_over_the_scene():
     assert all(300 not in balanced_sample(ends, torch.ones(301), num=150, seed=seed) for seed in range(5))
 
 
-def test_a_sample_is_a_function_of_its_seed(bold, pair):
-    found = [match(bold, *pair, grid=8, num=20, seed=seed).index.tolist() for seed in (4, 4, 5)]
+def test_a_sample_is_a_function_of_its_seed(model, pair):
+    matcher = PairMatcher(model, rectify=False)
+    found = [matcher.match(*pair, grid=8, num=20, seed=seed).index.tolist() for seed in (4, 4, 5)]
     assert found[0] == found[1] == sorted(found[0]) != found[2] and len(found[2]) == 20
     assert balanced_sample(torch.rand(5, 4), torch.rand(5), num=5, seed=0).tolist() == [0, 1, 2, 3, 4]
-
-
-# Dense warps
 
 
 def made_warp(flow, certainty):
@@ -239,13 +218,13 @@ def test_a_warp_between_two_tiles_is_halfway_unless_one_is_unknown():
         assert dense.certainty[0, 1] == certainty.mean()
 
 
-def test_a_warp_stays_on_its_own_image_and_is_uncertain_without_texture(tiny, photo, bold, pair):
-    found = warp(tiny, photo, photo, grid=8, image_size=128)
+def test_a_warp_stays_on_its_own_image_and_is_uncertain_without_texture(tiny, model, pair):
+    found = warp(tiny, PHOTO, PHOTO, grid=8, image_size=128)
     sure = found.certainty > 0.5
     assert sure.float().mean() > 0.9 and found.flow[sure].norm(dim=-1).median() < 2
-    found = warp(bold, pair[0], torch.full((3, 50, 70), 9, dtype=torch.uint8), grid=4)
+    found = warp(model, pair[0], torch.full((3, 50, 70), 9, dtype=torch.uint8), grid=4)
     assert (found.certainty == 0).all() and found.positions.isfinite().all()
     assert (found.size_a, found.size_b) == ((64, 64), (50, 70))
-    every, none = (warp(bold, *pair, grid=4, match_threshold=limit) for limit in (0, 1))
+    every, none = (warp(model, *pair, grid=4, match_threshold=limit) for limit in (0, 1))
     assert torch.equal(every.positions, none.positions)
     assert every.certainty.any() and not none.certainty.any()

@@ -8,7 +8,7 @@ import torch
 from retracker.inference.motion import Scale, measure
 from retracker.types import TrackResult
 
-HEIGHT = 100
+HEIGHT, METRES = 100, Scale(unit_per_px=1.0, unit="m")
 
 
 def result_of(xy, *, hidden=(), times=None, fps=10.0):
@@ -21,32 +21,28 @@ def result_of(xy, *, hidden=(), times=None, fps=10.0):
     )
 
 
+def close(found, expected):
+    torch.testing.assert_close(found[:, 0], torch.tensor(expected).double(), equal_nan=True)
+
+
 def test_a_runner_at_five_metres_a_second():
     scale = Scale.between((10.0, 50.0), (60.0, 50.0), 2.0, "m")  # 25 px are a metre
     motion = measure(result_of([[12.5 * t, 80] for t in range(6)]), scale)
-    torch.testing.assert_close(motion.xy[:, 0], torch.tensor([[0.5 * t, 0.8] for t in range(6)]).double())
-    torch.testing.assert_close(motion.speed[:, 0], torch.full((6,), 5.0).double())
-    torch.testing.assert_close(motion.path[:, 0], 0.5 * torch.arange(6).double())
+    close(motion.xy, [[0.5 * t, 0.8] for t in range(6)])
+    close(motion.speed, [5] * 6)
+    close(motion.path, [0.5 * t for t in range(6)])
     assert list(motion.columns) == ["x_m", "y_m", "path_m", "speed_m_per_s"]
 
 
 def test_a_point_that_vanishes_goes_straight_on_and_has_no_speed_meanwhile():
-    result = result_of([[0, 0], [3, 4], [99, 99], [9, 12], [9, 12]], hidden=[2])
-    motion = measure(result, Scale(unit_per_px=1.0, unit="cm"))
-    torch.testing.assert_close(
-        motion.speed[:, 0], torch.tensor([50, 50, math.nan, 0, 0]).double(), equal_nan=True
-    )
-    torch.testing.assert_close(
-        motion.path[:, 0], torch.tensor([0, 5, math.nan, 15, 15]).double(), equal_nan=True
-    )
+    motion = measure(result_of([[0, 0], [3, 4], [99, 99], [9, 12], [9, 12]], hidden=[2]), METRES)
+    close(motion.speed, [50, 50, math.nan, 0, 0])
+    close(motion.path, [0, 5, math.nan, 15, 15])
 
 
 def test_speeds_follow_the_times_of_the_frames():
     times = [0.0, 0.1, 0.4, 0.5]
-    motion = measure(
-        result_of([[100 * time, 0] for time in times], times=times), Scale(unit_per_px=0.5, unit="mm")
-    )
-    torch.testing.assert_close(motion.speed[:, 0], torch.full((4,), 50.0).double())
+    close(measure(result_of([[100 * time, 0] for time in times], times=times), METRES).speed, [100] * 4)
 
 
 def test_a_pendulum_swings_at_the_speed_of_its_formula():
@@ -60,7 +56,7 @@ def test_a_pendulum_swings_at_the_speed_of_its_formula():
 
 def test_noise_of_a_fast_camera_does_not_add_up():
     noise = 0.1 * torch.randn(1000, 2, generator=torch.Generator().manual_seed(0))
-    motion = measure(result_of((50 + noise).tolist(), fps=250.0), Scale(unit_per_px=1.0, unit="mm"))
+    motion = measure(result_of((50 + noise).tolist(), fps=250.0), METRES)
     assert motion.path[-1].item() < 15  # the steps add up to about 180
 
 
@@ -70,7 +66,7 @@ def test_noise_of_a_fast_camera_does_not_add_up():
         (lambda: Scale.between((1.0, 1.0), (1.0, 1.5), 2.0, "m"), "at least 1 px apart"),
         (lambda: Scale.between((1.0, 1.0), (9.0, 1.0), -2.0, "m"), "positive length"),
         (lambda: Scale(unit_per_px=1.0, unit="feet"), "expected one of"),
-        (lambda: measure(result_of([[1, 1]], fps=None), Scale(unit_per_px=1.0, unit="m")), "times"),
+        (lambda: measure(result_of([[1, 1]], fps=None), METRES), "times"),
     ],
 )
 def test_what_gives_no_scale_is_said(make, words):

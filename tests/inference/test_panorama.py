@@ -22,7 +22,7 @@ def test_pictures_lie_where_they_were_cut_out():
 
 
 def test_a_large_panorama_is_made_smaller(monkeypatch):
-    monkeypatch.setattr("retracker.inference.panorama.MOST_PX", VIEW.shape[0] * VIEW.shape[1] // 4)
+    monkeypatch.setattr("retracker.inference.panorama.MAX_PIXELS", VIEW.shape[0] * VIEW.shape[1] // 4)
     assert stitch([VIEW[:, :300], VIEW[:, 200:]], [moved(-200, 0)]).shape == (90, 240, 3)
 
 

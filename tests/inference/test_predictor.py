@@ -2,11 +2,20 @@
 
 import pytest
 import torch
+from small_net import small_net
 
 from retracker.checkpoint import load, save_safetensors
 from retracker.inference import predictor
 from retracker.inference.predictor import CoTrackerOnlinePredictor, CoTrackerPredictor, grid_with_margin
 from retracker.inference.tracking import track
+
+
+@pytest.fixture
+def net():
+    """What ``model`` is made of: these tests do not depend on its size."""
+    net = small_net()
+    net.visible_threshold = 0.2
+    return net
 
 
 @pytest.fixture
@@ -67,22 +76,13 @@ def test_a_checkpoint_is_loaded_by_either_name_and_windows_are_taken(tmp_path):
         CoTrackerPredictor(checkpoint=tmp_path / "scaled_offline.pth")
 
 
-def demo(online, frames, **points):
-    """What co-tracker's online_demo.py does: the window of frames grows, and goes in by halves."""
-    window, first = [], True
-    answers = []
-
-    def process(some):
-        chunk = torch.stack(some[-online.step * 2 :]).float()[None]
-        return online(chunk, is_first_step=first, **(points if first else {}))
-
-    for i, frame in enumerate(frames):
-        if i % online.step == 0 and i != 0:
-            answers.append(process(window))
-            first = False
-        window.append(frame)
-    answers.append(process(window[-(i % online.step) - online.step - 1 :]))
-    return answers
+def demo(online, video, queries):
+    """The answers to the calls that co-tracker's online_demo.py makes: chunks overlap by half."""
+    step, last = online.step, len(video) - 1
+    chunks = [video[:end][-2 * step :] for end in range(step, len(video), step)]
+    chunks.append(video[-(last % step) - step - 1 :])
+    first = online(chunks[0][None].float(), is_first_step=True, queries=queries)
+    return first, *(online(chunk[None].float()) for chunk in chunks[1:])
 
 
 @pytest.mark.parametrize("num_frames", [5, 6, 7, 8])
