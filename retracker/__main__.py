@@ -5,24 +5,21 @@ import os
 import sys
 from collections.abc import Sequence
 from importlib.metadata import version
-from types import MappingProxyType
 
 from retracker.commands.arguments import PARSE, did_you_mean
 from retracker.configuration import EVERY, compose_config, run_command
 from retracker.host import MISTAKE
 
-COMMANDS = MappingProxyType(
-    {
-        "train": "train a network, e.g. train +experiment=tracking",
-        "eval": "measure a checkpoint, e.g. eval benchmark=synthetic_val ckpt=tiny",
-        "track": "follow points through a video",
-        "visualize": "draw tracks onto their video, also side by side",
-        "match": "find the points of one image in another",
-        "boost": "strengthen the descriptors of images",
-        "demo": "a local page: click points in a video, watch them tracked",
-        "data": "check a data set, or look at one clip of it",
-    }
-)
+COMMANDS = {
+    "train": "train a network, e.g. train +experiment=tracking",
+    "eval": "evaluate a checkpoint, e.g. eval benchmark=synthetic_val ckpt=tiny",
+    "track": "track points through a video",
+    "visualize": "draw tracks onto their video, also side by side",
+    "match": "find the points of one image in another",
+    "boost": "boost the descriptors of images",
+    "demo": "a local page: click points in a video, watch them tracked",
+    "data": "check a data set, or look at one clip of it",
+}
 
 
 def main(argv: Sequence[str] | None = None) -> int:

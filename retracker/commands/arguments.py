@@ -3,19 +3,15 @@
 import argparse
 import re
 import sys
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Iterable, Sequence
 from difflib import get_close_matches
 from pathlib import Path
-from types import MappingProxyType
 from typing import Any, NoReturn
 
 from retracker.host import MISTAKE
 
 # Copies of constants whose modules import torch; tests/commands/test_arguments.py keeps them equal.
-TRACK_FORMATS = (
-    *("npz", "csv", "deeplabcut", "slp", "aftereffects", "jsx", "nuke", "3dequalizer", "blender"),
-    *("mp4", "rrd"),
-)
+TRACK_FORMATS = tuple("npz csv deeplabcut slp aftereffects jsx nuke 3dequalizer blender mp4 rrd".split())
 MATCH_FORMATS = ("npz", "png")
 COLOURS = ("point", "time", "confidence", "motion", "travel")
 HIDDEN = ("ring", "dot", "skip")
@@ -30,13 +26,12 @@ DEFAULT_SPACING = 8  # px
 SHEET_FRAMES = 6
 TRAIL = "12"
 FILE = "file"  # --descriptor for precomputed features
-ACTIONS = MappingProxyType(
-    {
-        "list": "show the known data sets",
-        "check": "report missing and broken files and label statistics; draw a contact sheet",
-        "sample": "write one clip with its labels drawn",
-    }
-)
+ACTIONS = {
+    "list": "show the known data sets",
+    "check": "report missing and broken files and label statistics; draw a contact sheet",
+    "sample": "write one clip with its labels drawn",
+}
+NO_SUBPIXEL = "skip sub-pixel refinement: faster, less precise"
 OVERRIDE = re.compile(r"[a-z_][\w.]*=")
 
 
@@ -72,27 +67,24 @@ def _add_output(parser: OneLineParser, formats: tuple[str, ...], default: str) -
     add("--out", type=Path, default=Path("."), help="folder for the files (default: this one)")
 
 
-def _add_points(parser: OneLineParser) -> None:
+def parse_track(argv: Sequence[str] | None) -> argparse.Namespace:
+    parser = OneLineParser(prog="retracker track", description="Track points through videos.")
     add = parser.add_argument
+    add("video", nargs="+", help="a video, a folder of its frames or of videos, a camera's number, or a URL")
+
     points = parser.add_mutually_exclusive_group().add_argument
     points("--queries", type=Path, metavar="FILE", help=".csv of lines t,x,y (frame, px), or .npz of tracks")
-    points("--points", metavar="'T,X,Y;...'", help="the queries themselves")
+    points("--points", metavar="'T,X,Y;...'", help="queries as frame,x,y")
     points("--grid", type=int, metavar="N", help=f"N x N points (default: {DEFAULT_GRID})")
     points("--dense", type=int, metavar="PX", help="points PX px apart; 1: every pixel")
     mask = "points where a picture of the frame's size is neither black nor transparent"
     points("--mask", type=Path, metavar="IMAGE", help=mask)
-    add("--spacing", type=int, metavar="PX", help=f"of points in a mask (default: {DEFAULT_SPACING})")
+    add("--spacing", type=int, metavar="PX", help=f"between points in a mask (default: {DEFAULT_SPACING})")
     add("--names", metavar="A,B,...", help="names of the points, in their order")
     scale = "a known length: 120px=30cm, or x,y;x,y=30cm; adds positions and speeds to the .csv"
     add("--scale", metavar="PX=LENGTH", help=scale)
     add("--grid-frame", type=int, metavar="T", help="the frame of a grid or a mask (default: the first)")
 
-
-def parse_track(argv: Sequence[str] | None) -> argparse.Namespace:
-    parser = OneLineParser(prog="retracker track", description="Track points through videos.")
-    add = parser.add_argument
-    add("video", nargs="+", help="a video, a folder of its frames or of videos, a camera's number, or a URL")
-    _add_points(parser)
     add("--backward", action="store_true", help="also track backward from each query")
     add("--scenes", action="store_true", help="track nothing; list the scenes between hard cuts")
     add("--start", type=int, default=0, help="the first frame (default: 0)")
@@ -101,8 +93,8 @@ def parse_track(argv: Sequence[str] | None) -> argparse.Namespace:
     add("--max-frames", type=int, help="stop after this many frames")
     add("--max-size", type=int, metavar="N", help="longest frame side for refinement and drawing")
     add("--points-per-chunk", type=int, metavar="N", help="track at most N points at a time")
-    add("--precision", choices=("fp32", "bf16"), default="fp32", help="of the network")
-    add("--no-subpixel", action="store_true", help="no sub-pixel refinement: quicker, less precise")
+    add("--precision", choices=("fp32", "bf16"), default="fp32", help="the network's precision")
+    add("--no-subpixel", dest="subpixel", action="store_false", help=NO_SUBPIXEL)
     visible = "minimum probability for a visible point, in [0, 1] (default: the model's)"
     add("--visible-threshold", type=float, metavar="P", help=visible)
     add("--compile", action="store_true", help="torch.compile: may be faster, after minutes of compiling")
@@ -114,10 +106,10 @@ def parse_track(argv: Sequence[str] | None) -> argparse.Namespace:
 def _add_geometry(parser: OneLineParser) -> None:
     add = parser.add_argument
     add("--geometry", choices=GEOMETRIES, help="verify matches with this two-view model")
-    add("--solver", choices=SOLVERS, help=f"of the geometry (default: {SOLVERS[0]})")
-    add("--threshold", type=float, metavar="PX", help=f"of its inliers (default: {THRESHOLD_PX:g})")
-    add("--camera-a", metavar="FX,FY,CX,CY", help="px; for an essential matrix")
-    add("--camera-b", metavar="FX,FY,CX,CY", help="(default: that of A)")
+    add("--solver", choices=SOLVERS, help=f"the robust estimator (default: {SOLVERS[0]})")
+    add("--threshold", type=float, metavar="PX", help=f"the inlier threshold (default: {THRESHOLD_PX:g})")
+    add("--camera-a", metavar="FX,FY,CX,CY", help="intrinsics in px, for an essential matrix")
+    add("--camera-b", metavar="FX,FY,CX,CY", help="intrinsics of B (default: those of A)")
 
 
 def parse_match(argv: Sequence[str] | None) -> argparse.Namespace:
@@ -130,19 +122,19 @@ def parse_match(argv: Sequence[str] | None) -> argparse.Namespace:
     points("--grid", type=int, help=f"points a side (default: {MATCH_GRID})")
     points("--corners", type=int, metavar="N", help="up to N corners instead: best for a pose")
     points("--queries", type=Path, metavar="CSV", help="a file of lines x,y (px of A)")
-    points("--points", metavar="'X,Y;...'", help="the points themselves")
+    points("--points", metavar="'X,Y;...'", help="points of A, in px")
     add("--mutual", action="store_true", help="match in both directions, keep consistent matches")
-    add("--no-subpixel", action="store_true", help="no sub-pixel refinement: quicker, less precise")
-    add("--no-rectify", action="store_true", help="do not warp views that are far apart: quicker")
+    add("--no-subpixel", dest="subpixel", action="store_false", help=NO_SUBPIXEL)
+    add("--no-rectify", dest="rectify", action="store_false", help="do not warp far-apart views: faster")
     threshold = "minimum probability of a match, in [0, 1] (default: the model's)"
     add("--match-threshold", type=float, metavar="P", help=threshold)
     add("--num", type=int, help="sample this many confident matches, spread over the scene")
-    add("--seed", type=int, default=0, help="of that sample (default: 0)")
+    add("--seed", type=int, default=0, help="the seed of that sample (default: 0)")
     _add_geometry(parser)
     stitch = "write only a panorama: of A, B and further pictures, each of which overlaps the one before"
     add("--stitch", type=Path, nargs="*", metavar="MORE", help=stitch)
     add("--warp", action="store_true", help="also a semi-dense warp: flow and certainty")
-    add("--warp-grid", type=int, help=f"its tiles a side (default: {WARP_GRID})")
+    add("--warp-grid", type=int, help=f"tiles a side of that warp (default: {WARP_GRID})")
     _add_model(parser)
     _add_output(parser, MATCH_FORMATS, default="npz,png")
     arguments = parser.parse_args(argv)
@@ -154,7 +146,7 @@ def parse_match(argv: Sequence[str] | None) -> argparse.Namespace:
 
 
 def parse_visualize(argv: Sequence[str] | None) -> argparse.Namespace:
-    about = "Draw tracks onto their video, one or several beside each other."
+    about = "Draw tracks onto their video; several files side by side."
     parser = OneLineParser(prog="retracker visualize", description=about)
     add = parser.add_argument
     add("video", type=Path, help="the video, or folder of its frames, that was tracked")
@@ -166,15 +158,15 @@ def parse_visualize(argv: Sequence[str] | None) -> argparse.Namespace:
     add("--colour", "--color", choices=COLOURS, default="point", help=colour)
     add("--compensate", action="store_true", help="remove camera motion from the trails")
     add("--lines", action="store_true", help="match lines from the query frame to the others")
-    block = "K frames as sheets behind one another, and the whole paths between them"
+    block = "a space-time plot: K frames as stacked sheets, with the tracks between them"
     add("--spacetime", type=int, metavar="K", help=block)
-    turn = "degrees from which --spacetime is seen; a film swings between two (default: 40; film: 15,65)"
+    turn = "degrees from which --spacetime is seen; a video swings between two (default: 40, or 15,65)"
     add("--turn", metavar="A[,B]", help=turn)
     add("--dim", "--dimming", type=float, default=0.25, help="fade the video, 0..1")
-    add("--zoom", type=int, help="a whole factor (default: enough to see small films)")
-    add("--size", type=float, default=1.0, help="of marks and trails, as a factor")
-    add("--no-legend", action="store_true", help="no colour legend and no point ids")
-    add("--titles", metavar="A,B", help="of the panels (default: names of the files)")
+    add("--zoom", type=int, help="integer zoom (default: enough to see small videos)")
+    add("--size", type=float, default=1.0, help="scale of marks and trails")
+    add("--no-legend", dest="legend", action="store_false", help="no colour legend and no point ids")
+    add("--titles", metavar="A,B", help="panel titles (default: the file names)")
     add("--start", type=int, help="the first frame that is drawn")
     add("--end", type=int, help="the frame before which to stop")
     shown = parser.add_mutually_exclusive_group().add_argument
@@ -186,7 +178,7 @@ def parse_visualize(argv: Sequence[str] | None) -> argparse.Namespace:
 
 
 def parse_boost(argv: Sequence[str] | None) -> argparse.Namespace:
-    about = "Strengthen the descriptors of images by FeatureBooster."
+    about = "Boost the descriptors of images with FeatureBooster."
     parser = OneLineParser(prog="retracker boost", description=about)
     add = parser.add_argument
     add("images", type=Path, nargs="+", metavar="IMAGE")
@@ -194,12 +186,12 @@ def parse_boost(argv: Sequence[str] | None) -> argparse.Namespace:
     add("--descriptor", choices=(*EXTRACTORS, FILE), required=True, help=finder)
     booster = "the booster (required): of retracker train +experiment=booster, or a released .pth"
     add("--ckpt", metavar="FILE", help=booster)
-    add("--out", type=Path, default=Path("."), help="folder for what is written")
-    add("--max-keypoints", type=int, default=2048, metavar="N", help="the strongest N")
+    add("--out", type=Path, default=Path("."), help="folder for the files")
+    add("--max-keypoints", type=int, default=2048, metavar="N", help="keep the strongest N")
     add("--device", default="auto", help="auto, cpu, cuda, cuda:1, ...")
-    add("--features", type=Path, metavar="DIR", help="where files of features are (default: by the images)")
-    add("--suffix", default=".npz", help="those of x.jpg are in x<SUFFIX> (default: .npz)")
-    centre = "the coordinate that they give the centre of the upper-left pixel (default: 0)"
+    add("--features", type=Path, metavar="DIR", help="folder of precomputed features (default: the image's)")
+    add("--suffix", default=".npz", help="features of x.jpg are in x<SUFFIX> (default: .npz)")
+    centre = "the coordinate of the upper-left pixel's centre in those files (default: 0)"
     add("--pixel-centre", type=float, choices=(0.0, 0.5), default=0.0, help=centre)
     return parser.parse_args(argv)
 
@@ -208,12 +200,12 @@ def parse_demo(argv: Sequence[str] | None) -> argparse.Namespace:
     about = "Click points in a video and watch them tracked."
     parser = OneLineParser(prog="retracker demo", description=about)
     add = parser.add_argument
-    add("video", type=Path, nargs="?", help="opened from the start (default: choose on the page)")
+    add("video", type=Path, nargs="?", help="the video to open (default: choose on the page)")
     _add_model(parser)
     add("--host", default="127.0.0.1", help="the address to listen on (default: 127.0.0.1)")
-    add("--port", type=int, default=7860, help="0: any that is free (default: 7860)")
-    add("--max-upload-mb", type=int, default=500, metavar="N", help="default: 500")
-    add("--no-browser", action="store_true", help="open no browser")
+    add("--port", type=int, default=7860, help="0: any free port (default: 7860)")
+    add("--max-upload-mb", type=int, default=500, metavar="N", help="upload limit (default: 500)")
+    add("--no-browser", action="store_true", help="do not open a browser")
     return parser.parse_args(argv)
 
 
@@ -241,9 +233,9 @@ def parse_data(argv: Sequence[str] | None) -> argparse.Namespace:
 def _add_data_options(parser: OneLineParser, action: str) -> None:
     add = parser.add_argument
     add("dataset", help="a name that 'retracker data list' shows")
-    root = "the folder or URL it lies in (default: where a training would look), and changes of its yaml"
+    root = "its folder or URL (default: where training looks), and overrides of its yaml"
     add("words", nargs="*", metavar="root key=value", help=root)
-    add("--frames", type=int, default=24, help="how many to read, of each recording (default: 24)")
+    add("--frames", type=int, default=24, help="frames to read of each recording (default: 24)")
     if action == "sample":
         add("--index", type=int, default=0, help="which recording, clip or pair (default: 0)")
         add("--start", type=int, default=0, help="first frame (default: 0)")
@@ -252,19 +244,17 @@ def _add_data_options(parser: OneLineParser, action: str) -> None:
     how_many = parser.add_mutually_exclusive_group()
     how_many.add_argument("--max", type=int, default=50, help="recordings to read (default: 50)")
     how_many.add_argument("--all", action="store_true", help="read every recording")
-    add("--whole", action="store_true", help="read all frames of each, so many at a time")
+    add("--whole", action="store_true", help="read all frames of each, --frames at a time")
     add("--out", type=Path, metavar="PNG", help="contact sheet (default: check_<dataset>.png)")
     add("--json", type=Path, help="also write all numbers into this file")
     add("--seed", type=int, default=0, help="chooses what is read (default: 0)")
 
 
-PARSE: MappingProxyType[str, Callable[[Sequence[str] | None], argparse.Namespace]] = MappingProxyType(
-    {
-        "track": parse_track,
-        "visualize": parse_visualize,
-        "match": parse_match,
-        "boost": parse_boost,
-        "demo": parse_demo,
-        "data": parse_data,
-    }
-)
+PARSE = {
+    "track": parse_track,
+    "visualize": parse_visualize,
+    "match": parse_match,
+    "boost": parse_boost,
+    "demo": parse_demo,
+    "data": parse_data,
+}

@@ -1,21 +1,18 @@
-"""``retracker boost``: find the keypoints of images and boost_features their descriptors (FeatureBooster)."""
+"""``retracker boost``: find the keypoints of images and boost their descriptors with FeatureBooster."""
 
-import argparse
+from argparse import Namespace
 from collections import Counter
-from collections.abc import Callable, Mapping
+from collections.abc import Callable
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
-from types import MappingProxyType
 
 import torch
-from jaxtyping import UInt8
-from torch import Tensor
 
 from retracker.checkpoint import load_booster
+from retracker.commands import shell
 from retracker.commands.arguments import FILE
-from retracker.commands.shell import check_folder, check_positive, complain, find_device, say
 from retracker.data.features import Extractor, Orb, Sift
-from retracker.host import MISTAKE
 from retracker.media.features import read_features, write_features
 from retracker.media.image import read_image
 from retracker.models.backbones.xfeat import XFeatKeypoints
@@ -23,46 +20,44 @@ from retracker.models.descriptor import FeatureBooster, boost
 from retracker.pretrained import load_installed
 from retracker.types import LocalFeatures
 
-PROGRAM = "retracker boost"
 NO_BOOSTER = (
     "--ckpt: expected the weights of a FeatureBooster for these descriptors, since none are packaged: "
     "a .ckpt of retracker train +experiment=booster, or a .pth that FeatureBooster's authors published"
 )
 
 
-def run(arguments: argparse.Namespace) -> int:
-    """Boost each image; failures are reported and do not stop the others. Returns the exit code."""
-    check_folder("--out", arguments.out)
-    check_positive("--max-keypoints", arguments.max_keypoints)
-    name, count = Counter(path.stem for path in arguments.images).most_common(1)[0]
-    if count > 1:
-        raise ValueError(f"{count} of the images are called {name!r}: they would be written to one file")
-    if arguments.ckpt is None:
-        raise ValueError(NO_BOOSTER)
-    descriptor = arguments.descriptor
-    booster = load_booster(arguments.ckpt).to(find_device(arguments.device))
-    extract = None if descriptor == FILE else EXTRACTORS[descriptor](arguments.max_keypoints)
+def run(args: Namespace) -> int:
+    """Boost each image; one that fails does not stop the others. Returns the exit code."""
+    shell.check_folder("--out", args.out)
+    shell.check_positive("--max-keypoints", args.max_keypoints)
+    name, count = Counter(path.stem for path in args.images).most_common(1)[0]
+    shell.refuse(
+        (count > 1, f"{count} of the images are called {name!r}: they would be written to one file"),
+        (args.ckpt is None, NO_BOOSTER),
+    )
+    booster = load_booster(args.ckpt).to(shell.find_device(args.device))
+    extract = None if args.descriptor == FILE else EXTRACTORS[args.descriptor](args.max_keypoints)
     if extract is not None:
-        nothing = extract(torch.zeros(3, 64, 64, dtype=torch.uint8))  # no keypoints, but their widths
-        boost_features(
-            booster, nothing, f"--ckpt {arguments.ckpt} does not go with --descriptor {descriptor}"
-        )
-    failed = 0
-    for path in arguments.images:
-        written = arguments.out / f"{path.stem}_{descriptor}_boosted.npz"
-        try:
-            image = read_image(path)
-            features = read_stored(image, path, arguments) if extract is None else extract(image)
-            boosted = boost_features(booster, features, str(path))
-        except (ValueError, OSError) as error:
-            complain(PROGRAM, error)
-            failed += 1
-            continue
-        write_features(written, boosted, binary=booster.binary, image=str(path), detector=descriptor)
-        empty = "no keypoints, the image shows nothing that could be found again; wrote"
-        count = len(boosted.xy)
-        say(f"{path}: {count} keypoints boosted, wrote {written}" if count else f"{path}: {empty} {written}")
-    return MISTAKE if failed else 0
+        empty = extract(torch.zeros(3, 64, 64, dtype=torch.uint8))  # no keypoints, but their widths
+        boost_features(booster, empty, f"--ckpt {args.ckpt} does not go with --descriptor {args.descriptor}")
+    actions = (partial(boost_image, args, booster, extract, path) for path in args.images)
+    return max(shell.attempt("retracker boost", action) for action in actions)
+
+
+def boost_image(args: Namespace, booster: FeatureBooster, extract: Extractor | None, path: Path) -> None:
+    """Write the boosted features of an image; without ``extract``, of its strongest precomputed ones."""
+    image, out = read_image(path), args.out / f"{path.stem}_{args.descriptor}_boosted.npz"
+    if extract is None:
+        stored = (args.features or path.parent) / f"{path.stem}{args.suffix}"
+        features = read_features(stored, (image.shape[-2], image.shape[-1]), args.pixel_centre)
+        arrays = shell.pick(features, "xy", "geometry", "descriptors", "present")
+        features = replace(features, **{name: x[: args.max_keypoints] for name, x in arrays.items()})
+    else:
+        features = extract(image)
+    boosted = boost_features(booster, features, str(path))
+    write_features(out, boosted, binary=booster.binary, image=str(path), detector=args.descriptor)
+    done = f"{len(boosted.xy)} keypoints boosted" if len(boosted.xy) else "no keypoints found"
+    shell.say(f"{path}: {done}, wrote {out}")
 
 
 def boost_features(booster: FeatureBooster, features: LocalFeatures, name: str) -> LocalFeatures:
@@ -75,15 +70,6 @@ def boost_features(booster: FeatureBooster, features: LocalFeatures, name: str) 
     return replace(features, descriptors=descriptors)
 
 
-def read_stored(image: UInt8[Tensor, "3 H W"], path: Path, arguments: argparse.Namespace) -> LocalFeatures:
-    """The strongest precomputed features of the image at ``path``."""
-    stored = (arguments.features or path.parent) / f"{path.stem}{arguments.suffix}"
-    features = read_features(stored, (image.shape[-2], image.shape[-1]), arguments.pixel_centre)
-    best = slice(arguments.max_keypoints)
-    names = ("xy", "geometry", "descriptors", "present")
-    return replace(features, **{name: getattr(features, name)[best] for name in names})
-
-
 def xfeat(max_keypoints: int) -> XFeatKeypoints:
     """XFeat with its released weights; FileNotFoundError if the package that carries them is missing."""
     detector = XFeatKeypoints(max_keypoints).eval()
@@ -92,6 +78,4 @@ def xfeat(max_keypoints: int) -> XFeatKeypoints:
     return detector
 
 
-EXTRACTORS: Mapping[str, Callable[[int], Extractor]] = MappingProxyType(
-    {"sift": Sift, "orb": Orb, "xfeat": xfeat}
-)
+EXTRACTORS: dict[str, Callable[[int], Extractor]] = {"sift": Sift, "orb": Orb, "xfeat": xfeat}

@@ -7,14 +7,16 @@ import signal
 import sys
 import time
 import warnings
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from argparse import Namespace
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from pathlib import Path
-from types import FrameType
+from threading import Event
+from typing import Any
 
 import torch
 from rich.console import Console
-from rich.progress import BarColumn, MofNCompleteColumn, Progress, TextColumn, TimeRemainingColumn
+from rich.progress import BarColumn, MofNCompleteColumn, Progress, TimeRemainingColumn
 from torch import nn
 
 from retracker.checkpoint import load
@@ -41,37 +43,36 @@ MEMORY_KEYS = (
 
 
 def exit_code(program: str, action: Callable[[], int | None]) -> int:
-    """Run a command, which may return an exit code; a mistake of its user becomes one line and code 2."""
+    """Run a command, which may return an exit code; its warnings, errors and Ctrl-C become one line each."""
     usual, warnings.formatwarning = warnings.formatwarning, lambda message, *_: f"{program}: {message}\n"
     try:
-        with naming_memory_errors():
-            return action() or 0
-    except (ValueError, OSError) as error:
-        complain(program, error)
-        return MISTAKE
-    except (RunFailed, Outage) as error:
-        complain(program, error)
-        return FAILURE
+        return attempt(program, action)
     except KeyboardInterrupt:
-        sys.stderr.write(f"{program}: interrupted; nothing half-written is left\n")
+        complain(program, "interrupted; nothing half-written is left")
         return INTERRUPTED
     finally:
         warnings.formatwarning = usual
 
 
-@contextmanager
-def naming_memory_errors(where: str = "") -> Iterator[None]:
-    """Turn out-of-memory errors into a one-line RunFailed."""
+def attempt(program: str, action: Callable[[], int | None], where: str = "") -> int:
+    """Run a command, or one of its items; returns its exit code, which is 2 for a user's mistake.
+
+    ``where`` names the item if memory runs out: other errors do so themselves.
+    """
     try:
-        yield
+        return action() or 0
+    except (ValueError, OSError, RunFailed, Outage) as error:
+        complain(program, error)
+        return MISTAKE if isinstance(error, ValueError | OSError) else FAILURE
     except (RuntimeError, MemoryError) as error:
         if not out_of_memory(error):
             raise
-        what = f" ({error})" if str(error) else ""
-        raise RunFailed(f"{where}out of memory{what}; lower sizes, or points at a time") from error
+        detail = f" ({error})" if str(error) else ""
+        complain(program, f"{where}out of memory{detail}; lower sizes, or points at a time")
+        return FAILURE
 
 
-def complain(program: str, error: Exception) -> None:
+def complain(program: str, error: Exception | str) -> None:
     """Print an error in one line on stderr."""
     sys.stderr.write(f"{program}: {' '.join(str(error).split())}\n")
 
@@ -81,13 +82,24 @@ def say(line: str) -> None:
     sys.stdout.write(f"{line}\n")
 
 
-def parse_formats(text: str, known: tuple[str, ...]) -> tuple[str, ...]:
+def pick(source: object, *names: str) -> dict[str, Any]:
+    """Some attributes, as keyword arguments."""
+    return {name: getattr(source, name) for name in names}
+
+
+def refuse(*rules: tuple[object, str]) -> None:
+    """Raise ValueError with the message of the first (condition, message) whose condition holds."""
+    for broken, message in rules:
+        if broken:
+            raise ValueError(message)
+
+
+def parse_formats(text: str, known: Collection[str]) -> tuple[str, ...]:
     """The formats named in ``--save``; raises ValueError for one that is not known."""
     formats = tuple(dict.fromkeys(part.strip() for part in text.split(",") if part.strip()))
     unknown = [name for name in formats if name not in known]
     if unknown or not formats:
-        named = unknown[0] if unknown else text
-        raise ValueError(f"--save: expected some of {', '.join(known)}, got {named!r}")
+        raise ValueError(f"--save: expected some of {', '.join(known)}, got {(unknown or [text])[0]!r}")
     return formats
 
 
@@ -115,18 +127,18 @@ def check_positive(option: str, value: int | None) -> None:
         raise ValueError(f"{option}: expected a positive number, got {value}")
 
 
-def check_image_size(value: int | None) -> None:
-    """Raise ValueError for a working size of only a few feature cells."""
-    if value is not None and value < SHORTEST_PX:
-        raise ValueError(f"--image-size: expected {SHORTEST_PX} px or more, got {value}")
+def check_numbers(args: Namespace, *positive: str) -> None:
+    """Raise ValueError if one of these options is not positive, or --image-size only a few feature cells."""
+    for name, value in pick(args, *positive).items():
+        check_positive(f"--{name.replace('_', '-')}", value)
+    if args.image_size is not None and args.image_size < SHORTEST_PX:
+        raise ValueError(f"--image-size: expected {SHORTEST_PX} px or more, got {args.image_size}")
 
 
 def load_model(ckpt: str, device: str) -> nn.Module:
     """Load a tracker onto the device; raises ValueError if it is none or if there is no such device."""
-    place = find_device(device)
-    net = load(ckpt)
-    check_tracker(net, ckpt)
-    return net.to(place)
+    target = find_device(device)
+    return check_tracker(load(ckpt), ckpt).to(target)
 
 
 def find_device(device: str) -> torch.device:
@@ -155,13 +167,11 @@ def progress_bar(title: str, total: int | None, unit: str = "items") -> Iterator
     Yields what to call after each step.
     """
     console = Console(stderr=True)
-    speed = TextColumn("{task.fields[speed]}")
-    columns = (TextColumn("{task.description}"), BarColumn(), MofNCompleteColumn(), speed)
+    speed = "{task.fields[speed]}"
+    columns = "{task.description}", BarColumn(), MofNCompleteColumn(), speed, TimeRemainingColumn()
     started = reported = time.monotonic()
     done = 0
-    with Progress(
-        *columns, TimeRemainingColumn(), console=console, disable=not console.is_terminal, transient=True
-    ) as progress:
+    with Progress(*columns, console=console, disable=not console.is_terminal, transient=True) as progress:
         task = progress.add_task(title, total=total, speed="")
 
         def step() -> None:
@@ -189,16 +199,15 @@ def with_progress(frames: Iterable, title: str, total: int | None) -> Iterator:
 @contextmanager
 def interruptible() -> Iterator[Callable[[], bool]]:
     """Yield a function that returns True after the first Ctrl-C; the second raises KeyboardInterrupt."""
-    signals: list[int] = []
+    pressed = Event()
 
-    def on_signal(number: int, frame: FrameType | None) -> None:
-        if signals:
-            signal.default_int_handler(number, frame)
-        signals.append(number)
+    def on_first(*_: object) -> None:
+        signal.signal(signal.SIGINT, signal.default_int_handler)
+        pressed.set()
 
-    before = signal.signal(signal.SIGINT, on_signal)
+    before = signal.signal(signal.SIGINT, on_first)
     try:
-        yield lambda: bool(signals)
+        yield pressed.is_set
     finally:
         signal.signal(signal.SIGINT, before)
 

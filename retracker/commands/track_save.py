@@ -1,17 +1,15 @@
 """The output files of ``retracker track`` and ``TrackResult.save``."""
 
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from dataclasses import replace
 from itertools import islice
 from pathlib import Path
 from typing import Any
 
 import numpy as np
-import torch
-from av.error import FFmpegError
 
-from retracker.commands.shell import say, with_progress
-from retracker.inference.frames import finest_size, resize, with_square_pixels
+from retracker.commands.shell import with_progress
+from retracker.inference.frames import Size, finest_size, format_size, resize, with_square_pixels
 from retracker.inference.motion import Scale, measure
 from retracker.media.sources import FrameSource, Window, open_frames
 from retracker.media.track_files import write_rrd, write_tracks_csv
@@ -21,7 +19,7 @@ from retracker.types import TrackResult
 from retracker.visualize.drawing import rainbow
 from retracker.visualize.tracks import TrackPainter, TrackStyle, readable_zoom
 
-EVEN = 2e-3  # s: containers round times to thousandths
+TIME_TOLERANCE_S = 2e-3  # s: containers round times to thousandths
 
 
 def save_tracks(
@@ -56,21 +54,6 @@ def save_tracks(
     write_video(path, drawn, result.fps or float(UNKNOWN_FPS), uneven_times(result))
 
 
-def save_all(save: Callable[[Path, str], None], stem: Path, formats: Sequence[str]) -> None:
-    """Write ``<stem>.npz`` and so on. Raises ValueError at the end, naming the files that failed."""
-    failures = []
-    for kind in sorted(formats, key=WITH_VIDEO.__contains__):  # videos last: they are slow, and fail most
-        path = stem.with_name(stem.name + TRACK_FORMATS[kind].ending)
-        try:
-            save(path, kind)
-            say(f"wrote {path}")
-        except (ValueError, OSError, RuntimeError, MemoryError, FFmpegError) as error:
-            reason = getattr(error, "strerror", None) or str(error) or "out of memory"
-            failures.append(f"{path}: cannot be written ({reason})")
-    if failures:
-        raise ValueError("; ".join(failures))
-
-
 def save_result(result: TrackResult, paths: Sequence[str | Path], video: Any = None) -> None:
     """``TrackResult.save``: the ending of each path chooses its format."""
     kinds = {known.ending: kind for kind, known in TRACK_FORMATS.items()}
@@ -90,36 +73,29 @@ def uneven_times(result: TrackResult) -> list[float] | None:
     """Timestamps (s) if the frame rate is variable, else None."""
     if result.times is None or result.fps is None or len(result.times) < 2:
         return None
-    even = ((result.times.diff() - 1 / result.fps).abs() < EVEN).all()
+    even = ((result.times.diff() - 1 / result.fps).abs() < TIME_TOLERANCE_S).all()
     return None if even else result.times.tolist()
 
 
-def window_of(result: TrackResult) -> Window:
-    """Which frames of the video were tracked. Raises ValueError if they do not lie evenly."""
-    num_frames, numbers = len(result.tracks), result.frames
-    if numbers is None:
-        return Window(end=num_frames)
-    start, stride = int(numbers[0]), int(numbers[1] - numbers[0]) if len(numbers) > 1 else 1
-    end = start + stride * num_frames
-    window = Window(start=start, end=end, stride=max(1, stride))
-    if not torch.equal(numbers, torch.arange(start, end, window.stride)):
-        raise ValueError(f"expected tracks of evenly spaced frames, got frames {numbers.tolist()[:9]} ...")
-    return window
-
-
-def source_of(result: TrackResult, video: Any, name: str = "the tracks") -> FrameSource:
-    """The frames that were tracked. Raises ValueError if the tracks belong to another video."""
-    source = open_frames(video, window_of(result))
-    check_size(result, source, name)
-    num_frames, there = len(result.tracks), source.declared(exact=True)
-    if there is not None and there < num_frames:
-        raise ValueError(f"{name}: has {num_frames} frames, more than the {there} of {source.where}")
+def source_of(result: TrackResult, video: Any, name: str | Path = "the tracks") -> FrameSource:
+    """The frames that were tracked. Raises ValueError if they lie unevenly, or this is another video."""
+    num_frames, window = len(result.tracks), Window(end=len(result.tracks))
+    if result.frames is not None:
+        frames = result.frames.tolist()
+        start, stride = frames[0], max(1, frames[1] - frames[0]) if num_frames > 1 else 1
+        window = Window(start=start, end=start + stride * num_frames, stride=stride)
+        if frames != list(map(window.number, range(num_frames))):
+            raise ValueError(f"expected tracks of evenly spaced frames, got frames {frames[:9]} ...")
+    source = open_frames(video, window)
+    check_size(result.size, source, name)
+    available = source.declared(exact=True)
+    if available is not None and available < num_frames:
+        raise ValueError(f"{name}: has {num_frames} frames, more than the {available} of {source.where}")
     return source
 
 
-def check_size(result: TrackResult, source: FrameSource, name: str) -> None:
-    """Raise ValueError if the tracks are of a video of another size."""
-    height, width = source.size()
-    if result.size is not None and result.size != (height, width):
-        own = f"{result.size[1]} x {result.size[0]} px"
-        raise ValueError(f"{name}: belongs to a video of {own}, but {source.where} has {width} x {height}")
+def check_size(size: Size | None, source: FrameSource, name: str | Path) -> None:
+    """Raise ValueError if a file's frame size is known, and is not that of the source."""
+    if size is not None and size != source.size():
+        sizes = f"{format_size(size)}, but {source.where} has {format_size(source.size())}"
+        raise ValueError(f"{name}: belongs to a video of {sizes}")

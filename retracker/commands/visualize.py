@@ -1,7 +1,7 @@
-"""``retracker visualize``: draw tracks onto their video, one or several beside each other."""
+"""``retracker visualize`` and ``TrackResult.draw``: draw tracks onto their video."""
 
-import argparse
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from argparse import Namespace
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
 from itertools import islice
 from math import cos, pi
@@ -12,13 +12,8 @@ import torch
 from jaxtyping import UInt8
 from torch import Tensor
 
+from retracker.commands import shell
 from retracker.commands.arguments import SHEET_FRAMES, TRAIL
-from retracker.commands.shell import (
-    check_positive,
-    parse_numbers,
-    say,
-    with_progress,
-)
 from retracker.commands.track_save import check_size, source_of, uneven_times
 from retracker.inference.frames import with_square_pixels
 from retracker.media.image import check_image_name, write_animation, write_image
@@ -30,142 +25,137 @@ from retracker.visualize.panels import MatchLines, SideBySide, picture_sheet, re
 from retracker.visualize.spacetime import TURNS, SpaceTime
 from retracker.visualize.tracks import TrackPainter, TrackStyle, readable_zoom
 
-MAX_GIF_FRAMES = 300  # all are held in memory
-TURN, SWING = (40.0, 40.0), (15.0, 65.0)  # degrees, of a picture and of a video
-FPS, FILM_FRAMES = 20.0, 80  # of a video of space and time: there and back
-PICTURE_PX, FILM_PX = 1600, 960  # longer side
-MAX_SHEETS = 40  # all lie in memory
+MAX_GIF_FRAMES, MAX_SHEETS = 300, 40  # all are held in memory
+# Of a space-time plot, as a picture and as a video that swings there and back.
+PICTURE_TURN, VIDEO_TURN = "40", "15,65"  # degrees
+PICTURE_PX, VIDEO_PX = 1600, 960  # longer side
+VIDEO_FPS, VIDEO_FRAMES = 20.0, 80
+
+Overlay = TrackPainter | SideBySide | MatchLines  # has draw(frame, t)
 
 
-def run(arguments: argparse.Namespace) -> None:
-    """Draw as the arguments say. Raises ValueError for a user's mistake."""
-    name = "visualized.mp4" if arguments.spacetime is None else "spacetime.png"
-    out = arguments.out or Path(f"{arguments.video.stem}_{name}")
-    check_options(arguments, out)
-    titles, turns = panel_titles(arguments), chosen_turns(arguments.turn, film=is_video(out))
-    results = read_all([*arguments.tracks, *filter(None, [arguments.truth])])
-    first = results[arguments.tracks[0]]
-    source = source_of(first, arguments.video, str(arguments.tracks[0]))
+def run(args: Namespace) -> None:
+    """Raises ValueError for a user's mistake."""
+    out = args.out or Path(f"{args.video.stem}_{'spacetime.png' if args.spacetime else 'visualized.mp4'}")
+    check_arguments(args, out)
+    titles, turns = panel_titles(args), chosen_turns(args.turn, out)
+    results = read_all([*args.tracks, *filter(None, [args.truth])])
+    first = results[args.tracks[0]]
+    source = source_of(first, args.video, args.tracks[0])
     for path, result in results.items():
-        check_size(result, source, str(path))
-    span = chosen_span(arguments, source.window, len(first.tracks))
-    style = chosen_style(arguments, readable_zoom(source.size()[0]))
-    if arguments.spacetime is not None:
-        write_spacetime(out, first, style, source, span, arguments.spacetime, turns)
-    else:
-        picture = chosen_picture(arguments, results, style, titles, source)
-        write_drawing(out, picture, first, source, span, arguments.sheet or SHEET_FRAMES)
-    say(f"wrote {out}")
+        check_size(result.size, source, path)
+    span, style = chosen_span(args, source.window, len(first.tracks)), chosen_style(args, source)
+    if args.spacetime:
+        write_spacetime(out, first, style, source, span, args.spacetime, turns)
+        return shell.say(f"wrote {out}")
+
+    painters = [painter_of(results[path], style, first) for path in args.tracks]
+    overlay: Overlay = painters[0]
+    if args.lines:
+        t, numbers = reference_frame(painters[0]), list(map(source.window.number, range(len(first.tracks))))
+        overlay = MatchLines(painters[0], source.read([t])[0], t, numbers)
+    elif titles:
+        # The truth may know points before their queries.
+        truth = args.truth and painter_of(results[args.truth], style, first, first.first_frame)
+        overlay = SideBySide(panels=dict(zip(titles, painters, strict=True)), truth=truth)
+    write_overlay(out, overlay, first, source, span, args.sheet or SHEET_FRAMES)
+    shell.say(f"wrote {out}")
 
 
 def draw_result(result: TrackResult, video: Any, path: str | Path, **style: Any) -> None:
     """What ``TrackResult.draw`` does."""
-    result = evenly_spaced(result)
-    out, source = Path(path), source_of(result, video)
+    out, result = Path(path), evenly_spaced(result)
+    source = source_of(result, video)
     if not is_video(out):
         check_image_name(out)
-    own = TrackStyle(**{"zoom": readable_zoom(source.size()[0]), **style})
-    write_drawing(out, painter_of(result, own, result), result, source, (0, len(result.tracks)), SHEET_FRAMES)
+    painter = painter_of(result, TrackStyle(**{"zoom": readable_zoom(source.size()[0]), **style}), result)
+    write_overlay(out, painter, result, source, range(len(result.tracks)), SHEET_FRAMES)
 
 
 def is_video(out: Path) -> bool:
-    """Whether the output is a video rather than an image."""
     return out.suffix.lower() in (".mp4", ".gif")
 
 
 # Options. Each function raises ValueError for invalid or conflicting ones.
 
 
-def check_options(arguments: argparse.Namespace, out: Path) -> None:
+def check_arguments(args: Namespace, out: Path) -> None:
     """The checks that need no file."""
-    check_positive("--sheet", arguments.sheet)
-    num_files, block = len(arguments.tracks), arguments.spacetime
-    read = [path.resolve() for path in (arguments.video, *arguments.tracks, arguments.truth) if path]
+    shell.check_positive("--sheet", args.sheet)
+    num_files, sheets = len(args.tracks), args.spacetime
+    inputs = [path.resolve() for path in (args.video, *args.tracks, args.truth) if path]
     picture = f"expected --out with the name of a picture such as .png, got {out}"
-    others = ("frame", "sheet", "lines", "truth", "compensate", "titles", "trail", "zoom")
-    beside = [name for name in others if block is not None and getattr(arguments, name) not in (None, False)]
-    lines = arguments.lines and (num_files > 1 or arguments.truth)
-    size = block is not None and not 2 <= block <= MAX_SHEETS
-    for wrong, message in (
-        (lines, "--lines: expected one file of tracks and no --truth"),
-        (out.resolve() in read, f"--out: {out} is read, and would be overwritten"),
-        (is_video(out) and arguments.frame is not None, f"--frame: {picture}"),
-        (is_video(out) and arguments.sheet is not None, f"--sheet: {picture}"),
-        (arguments.turn and block is None, "--turn: expected --spacetime beside it"),
-        (beside, f"--spacetime: expected no --{' and no --'.join(beside)} beside it"),
-        (size, f"--spacetime: expected 2 to {MAX_SHEETS} frames, got {block}"),
-        (block and num_files > 1, f"--spacetime: expected one file of tracks, got {num_files}"),
-    ):
-        if wrong:
-            raise ValueError(message)
+    shell.refuse(
+        (args.lines and (num_files > 1 or args.truth), "--lines: expected one file of tracks and no --truth"),
+        (out.resolve() in inputs, f"--out: {out} is read, and would be overwritten"),
+        (is_video(out) and args.frame is not None, f"--frame: {picture}"),
+        (is_video(out) and args.sheet, f"--sheet: {picture}"),
+        (args.turn and sheets is None, "--turn: needs --spacetime"),
+    )
+    if sheets is not None:
+        others = shell.pick(args, "frame", "sheet", "lines", "truth", "compensate", "titles", "trail", "zoom")
+        given = [name for name, value in others.items() if value is not None and value is not False]
+        shell.refuse(
+            (given, f"--spacetime: expected no --{' and no --'.join(given)} beside it"),
+            (not 2 <= sheets <= MAX_SHEETS, f"--spacetime: expected 2 to {MAX_SHEETS} frames, got {sheets}"),
+            (num_files > 1, f"--spacetime: expected one file of tracks, got {num_files}"),
+        )
     if not is_video(out):
         check_image_name(out)
 
 
-def panel_titles(arguments: argparse.Namespace) -> list[str] | None:
-    """One for each file of tracks; None where the picture needs none."""
-    if arguments.titles is not None:
-        titles = [title.strip() for title in arguments.titles.split(",")]
-        if len(titles) != len(arguments.tracks):
-            raise ValueError(f"--titles: expected {len(arguments.tracks)}, got {len(titles)}")
-        if len(set(titles)) < len(titles):
-            raise ValueError(f"--titles: expected different ones, got {arguments.titles!r}")
+def panel_titles(args: Namespace) -> list[str]:
+    """One for each file of tracks; none if there are no panels."""
+    if args.titles is not None:
+        titles = [title.strip() for title in args.titles.split(",")]
+        shell.refuse(
+            (len(titles) != len(args.tracks), f"--titles: expected {len(args.tracks)}, got {len(titles)}"),
+            (len(set(titles)) < len(titles), f"--titles: expected different ones, got {args.titles!r}"),
+        )
         return titles
-    if len(arguments.tracks) == 1:
-        return None if arguments.truth is None else ["tracks"]
-    stems = [path.stem for path in arguments.tracks]
-    return stems if len(set(stems)) == len(stems) else [str(path) for path in arguments.tracks]
+    if len(args.tracks) == 1:
+        return ["tracks"] if args.truth else []
+    stems = [path.stem for path in args.tracks]
+    return stems if len(set(stems)) == len(stems) else [str(path) for path in args.tracks]
 
 
-def chosen_turns(text: str | None, *, film: bool) -> tuple[float, float]:
+def chosen_turns(text: str | None, out: Path) -> tuple[float, float]:
     """The range of viewing angles of a space-time plot, in degrees."""
-    if text is None:
-        return SWING if film else TURN
-    turns = parse_numbers(text)
-    low, high = TURNS
-    fits = len(turns) == (2 if film else 1) and all(low <= turn <= high for turn in turns)
-    if not fits or (film and turns[0] >= turns[1]):
-        wanted = "two angles, A < B," if film else "an angle"
+    video, (low, high) = is_video(out), TURNS
+    turns = shell.parse_numbers((VIDEO_TURN if video else PICTURE_TURN) if text is None else text)
+    if len(turns) != 1 + video or not low <= turns[0] <= turns[-1] <= high or len(set(turns)) < len(turns):
+        wanted = "two angles, A < B," if video else "an angle"
         raise ValueError(f"--turn: expected {wanted} from {low:g} to {high:g}, got {text!r}")
     return turns[0], turns[-1]
 
 
-def chosen_span(arguments: argparse.Namespace, window: Window, num_frames: int) -> tuple[int, int]:
-    """Start and exclusive end of the frames to draw, as indices into the window."""
+def chosen_span(args: Namespace, window: Window, num_frames: int) -> range:
+    """The frames to draw, as indices into the window."""
     last = window.number(num_frames - 1)
-    if arguments.frame is not None:
-        index, rest = divmod(arguments.frame - window.start, window.stride)
-        if rest or not 0 <= index < num_frames:
-            which = f"{num_frames} frames with tracks, every {window.stride} from {window.start} to {last}"
-            raise ValueError(f"--frame: expected one of the {which}, got {arguments.frame}")
-        return index, index + 1
-    start = window.start if arguments.start is None else arguments.start
-    end = last + 1 if arguments.end is None else arguments.end
+    if args.frame is not None:
+        if args.frame not in range(window.start, last + 1, window.stride):
+            tracked = f"{num_frames} frames with tracks, every {window.stride} from {window.start} to {last}"
+            raise ValueError(f"--frame: expected one of the {tracked}, got {args.frame}")
+        return range(window.count(args.frame), window.count(args.frame + 1))
+    start = window.start if args.start is None else args.start
+    end = last + 1 if args.end is None else args.end
     if not window.start <= start < end <= last + 1:
         expected = f"{window.start} <= start < end <= {last + 1}"
         raise ValueError(f"--start, --end: expected {expected}, got {start} and {end}")
-    first, stop = window.count(start), window.count(end)
-    if first == stop:
+    if window.count(start) == window.count(end):
         raise ValueError(f"--start, --end: no frame from {start} to {end - 1} was tracked")
-    return first, stop
+    return range(window.count(start), window.count(end))
 
 
-def chosen_style(arguments: argparse.Namespace, zoom: int) -> TrackStyle:
-    trail = TRAIL if arguments.trail is None else arguments.trail
+def chosen_style(args: Namespace, source: FrameSource) -> TrackStyle:
+    trail = TRAIL if args.trail is None else args.trail
     if trail != "all" and not trail.isdecimal():
         raise ValueError(f"--trail: expected a number of frames or all, got {trail!r}")
+    zoom = readable_zoom(source.size()[0]) if args.zoom is None else args.zoom
+    style = shell.pick(args, "size", "hidden", "colour", "compensate", "legend")
     try:
-        return TrackStyle(
-            trail=None if trail == "all" else int(trail),
-            dimming=arguments.dim,
-            zoom=zoom if arguments.zoom is None else arguments.zoom,
-            size=arguments.size,
-            hidden=arguments.hidden,
-            colour=arguments.colour,
-            compensate=arguments.compensate,
-            legend=not arguments.no_legend,
-        )
-    except ValueError as error:
+        return TrackStyle(trail=None if trail == "all" else int(trail), dimming=args.dim, zoom=zoom, **style)
+    except ValueError as error:  # begins with the name of the field
         raise ValueError(f"--{error}") from error
 
 
@@ -188,105 +178,47 @@ def read_all(paths: Sequence[Path]) -> dict[Path, TrackResult]:
     return results
 
 
-# Drawing. An overlay has draw(frame, t).
-
-Overlay = TrackPainter | SideBySide | MatchLines
-
-
-def chosen_picture(
-    arguments: argparse.Namespace,
-    results: Mapping[Path, TrackResult],
-    style: TrackStyle,
-    titles: list[str] | None,
-    source: FrameSource,
-) -> Overlay:
-    """The overlay to draw: tracks, side-by-side panels, or match lines."""
-    first = results[arguments.tracks[0]]
-    painters = [painter_of(results[path], style, first) for path in arguments.tracks]
-    if arguments.lines:
-        reference = reference_frame(painters[0])
-        numbers = [source.window.number(t) for t in range(len(first.tracks))]
-        return MatchLines(painters[0], source.read([reference])[0], reference, numbers)
-    if titles is None:
-        return painters[0]
-    truth = None
-    if arguments.truth is not None:  # it may know points before their queries
-        truth = painter_of(results[arguments.truth], style, first, first.first_frame)
-    return SideBySide(panels=dict(zip(titles, painters, strict=True)), truth=truth)
+# Drawing.
 
 
 def painter_of(
     result: TrackResult, style: TrackStyle, first: TrackResult, births: Tensor | None = None
 ) -> TrackPainter:
     """Colours follow the positions in the ``first`` result, so that they agree across panels."""
-    places = first.first_frame.clamp(max=len(first.tracks) - 1)[None, :, None].expand(1, -1, 2)
-    anchors = first.tracks.gather(0, places)[0]
+    t = first.first_frame.clamp(max=len(first.tracks) - 1)
+    anchors = first.tracks[t, torch.arange(len(t))]
     births = result.first_frame if births is None else births
     return TrackPainter(result.tracks, result.visible, births, style, result.confidence, anchors, result.ids)
 
 
-def write_drawing(
-    out: Path,
-    picture: Overlay,
-    result: TrackResult,
-    source: FrameSource,
-    span: tuple[int, int],
-    num_tiles: int,
+def write_overlay(
+    out: Path, overlay: Overlay, result: TrackResult, source: FrameSource, span: range, num_tiles: int
 ) -> None:
-    """Write an MP4, a GIF or a contact sheet, by the file's suffix."""
+    """Write an MP4, a GIF, or a picture of up to ``num_tiles`` frames, by the file's suffix."""
+
+    def draw(frames: Iterable[Tensor], times: Sequence[int]) -> Iterator[UInt8[Tensor, "3 high wide"]]:
+        frames = iter(frames)
+        for t in shell.with_progress(times, "drawing", len(times)):
+            if (frame := next(frames, None)) is None:
+                raise ValueError(f"{source.where}: ends before frame {source.window.number(times[-1])}")
+            yield with_square_pixels(overlay.draw(frame, t), source.pixel_aspect)
+
     if not is_video(out):
-        return write_picture(out, picture, source, span, num_tiles)
-    if out.suffix.lower() == ".gif" and span[1] - span[0] > MAX_GIF_FRAMES:
+        # Lines from a frame to itself say nothing.
+        skipped = overlay.reference_t if isinstance(overlay, MatchLines) and len(span) > 1 else None
+        times = subsample([t for t in span if t != skipped], num_tiles)
+        tiles = list(draw(source.read(times), times))
+        titles = [f"frame {source.window.number(t)}" for t in times]
+        return write_image(out, tiles[0] if len(tiles) == 1 else picture_sheet(tiles, titles))
+    if out.suffix.lower() == ".gif" and len(span) > MAX_GIF_FRAMES:
         raise ValueError(f"{out}: expected at most {MAX_GIF_FRAMES} frames in a GIF (see --start and --end)")
-    fps, times = result.fps, result.times
+    fps = result.fps
     if fps is None:  # a .csv holds only times
-        step = 0.0 if times is None or len(times) < 2 else times.diff().median().item()
+        step = 0.0 if result.times is None or len(result.times) < 2 else result.times.diff().median().item()
         fps = 1 / step if step > 0 else (source.fps or float(UNKNOWN_FPS)) / source.window.stride
     uneven = uneven_times(replace(result, fps=fps))
-    write_gif_or_mp4(out, draw_frames(picture, source, span), fps, uneven and uneven[slice(*span)])
-
-
-def draw_frames(
-    picture: Overlay, source: FrameSource, span: tuple[int, int]
-) -> Iterator[UInt8[Tensor, "3 high wide"]]:
-    """Draw frames lazily."""
-    t = span[0]
-    for frame in with_progress(islice(source, *span), "drawing", span[1] - span[0]):
-        yield with_square_pixels(picture.draw(frame, t), source.pixel_aspect)
-        t += 1
-    if t < span[1]:
-        raise ValueError(f"{source.where}: ends before frame {source.window.number(span[1] - 1)}")
-
-
-def write_gif_or_mp4(
-    out: Path, frames: Iterable[UInt8[Tensor, "3 high wide"]], fps: float, times: list[float] | None = None
-) -> None:
-    """A GIF, whose frames come at an even rate, or an MP4."""
-    if out.suffix.lower() == ".gif":
-        return write_animation(out, frames, fps)
-    write_video(out, frames, fps, times)
-
-
-def write_picture(
-    out: Path, picture: Overlay, source: FrameSource, span: tuple[int, int], num_tiles: int
-) -> None:
-    """One frame, or some on a contact sheet, spread evenly over the span."""
-    times = list(range(*span))
-    if isinstance(picture, MatchLines) and len(times) > 1:  # lines from a frame to itself say nothing
-        times = [t for t in times if t != picture.reference_t]
-    times = subsample(times, num_tiles)
-    tiles = [
-        with_square_pixels(picture.draw(frame, t), source.pixel_aspect)
-        for frame, t in zip(source.read(times), times, strict=True)
-    ]
-    titles = [f"frame {source.window.number(t)}" for t in times]
-    write_image(out, tiles[0] if len(tiles) == 1 else picture_sheet(tiles, titles))
-
-
-def subsample(times: Sequence[int], most: int) -> list[int]:
-    """At most ``most`` evenly spaced entries."""
-    chosen = torch.linspace(0, len(times) - 1, min(most, len(times))).round().long().tolist()
-    return [times[index] for index in chosen]
+    frames = draw(islice(source, span.start, None), span)
+    write_gif_or_mp4(out, frames, fps, uneven and uneven[span.start : span.stop])
 
 
 def write_spacetime(
@@ -294,20 +226,32 @@ def write_spacetime(
     result: TrackResult,
     style: TrackStyle,
     source: FrameSource,
-    span: tuple[int, int],
-    sheets: int,
+    span: range,
+    num_sheets: int,
     turns: tuple[float, float],
 ) -> None:
-    """Write a space-time plot, or a video in which it rotates."""
-    first, end = span
-    if end - first < 2:
-        raise ValueError(f"--spacetime: expected two frames or more of the film, got {end - first}")
-    times = subsample(range(*span), sheets)
-    painter = painter_of(result, replace(style, trail=end - 1 - first, zoom=1), result)
-    block = SpaceTime(painter, source.read(times), times, turns, FILM_PX if is_video(out) else PICTURE_PX)
+    """Write a space-time plot, or a video in which it swings between two angles."""
+    if len(span) < 2:
+        raise ValueError(f"--spacetime: expected two frames or more of the video, got {len(span)}")
+    times, (low, high) = subsample(span, num_sheets), turns
+    painter = painter_of(result, replace(style, trail=len(span) - 1, zoom=1), result)
+    plot = SpaceTime(painter, source.read(times), times, turns, VIDEO_PX if is_video(out) else PICTURE_PX)
     if not is_video(out):
-        return write_image(out, block.draw(turns[0]))
-    # There and back, slowly at the ends.
-    shares = [(1 - cos(2 * pi * index / FILM_FRAMES)) / 2 for index in range(FILM_FRAMES)]
-    angles = [min(turns[0] + share * (turns[1] - turns[0]), turns[1]) for share in shares]
-    write_gif_or_mp4(out, map(block.draw, with_progress(angles, "drawing", FILM_FRAMES)), FPS)
+        return write_image(out, plot.draw(low))
+    shares = [(1 - cos(2 * pi * t / VIDEO_FRAMES)) / 2 for t in range(VIDEO_FRAMES)]  # slow at the ends
+    angles = [min(low + share * (high - low), high) for share in shares]
+    write_gif_or_mp4(out, map(plot.draw, shell.with_progress(angles, "drawing", VIDEO_FRAMES)), VIDEO_FPS)
+
+
+def write_gif_or_mp4(
+    out: Path, frames: Iterable[UInt8[Tensor, "3 high wide"]], fps: float, times: list[float] | None = None
+) -> None:
+    """Only an MP4 keeps uneven ``times``."""
+    if out.suffix.lower() == ".gif":
+        return write_animation(out, frames, fps)
+    write_video(out, frames, fps, times)
+
+
+def subsample(times: Sequence[int], count: int) -> list[int]:
+    """At most ``count`` evenly spaced entries."""
+    return [times[n] for n in torch.linspace(0, len(times) - 1, min(count, len(times))).round().long()]

@@ -1,9 +1,11 @@
-"""Uploaded videos, and tracks to be downloaded: as tables, for other programs, or drawn onto the video."""
+"""The names and types of uploads, and downloads: tracks as tables, for other programs, or drawn."""
 
 import re
-from collections.abc import AsyncIterator, Sequence
+from collections import deque
+from collections.abc import Iterable
+from contextlib import suppress
 from dataclasses import replace
-from itertools import islice
+from http import HTTPStatus
 from pathlib import Path
 from secrets import token_hex
 
@@ -12,19 +14,19 @@ import torch
 from jaxtyping import Bool
 from torch import Tensor
 
-from retracker.demo.points import ABSENT, BUSY, TOO_LARGE, Point, UserError, naming
-from retracker.demo.session import Session
+from retracker.demo.points import UserError, naming
+from retracker.demo.session import Session, Work
 from retracker.inference.frames import with_square_pixels
 from retracker.inference.motion import measure
 from retracker.media.track_files import write_rrd, write_tracks_csv
 from retracker.media.track_formats import TRACK_FORMATS, is_installed, write_tracks
-from retracker.media.video import VideoWriter, probe
+from retracker.media.video import VideoWriter
 from retracker.types import TrackResult
 from retracker.visualize.tracks import TrackPainter, TrackStyle
 
 HEAD_BYTES = 512
-# What containers begin with. Playlists (.m3u8, ffconcat, .mpd ...) are none of them: these are texts that
-# make FFmpeg open whatever files and addresses they name.
+# What containers begin with. Playlists (.m3u8, ffconcat, .mpd ...) are not among them: they would make
+# FFmpeg open whatever files and addresses they name.
 SIGNATURES = {
     "mp4": rb".{4}(ftyp|moov|mdat|wide|free|skip|pnot)",
     "mkv": rb"\x1aE\xdf\xa3",  # also WebM
@@ -50,27 +52,7 @@ def display_name(given: str) -> str:
     return shown[-80:] or "video"
 
 
-async def receive(
-    chunks: AsyncIterator[bytes], declared: str | None, folder: Path, name: str, most_megabytes: int
-) -> Path:
-    """Store an upload in ``folder``. Raises UserError if it is too large, or neither video nor project."""
-    limit, path = most_megabytes * 2**20, folder / "upload"
-    large = UserError(f"{name}: is larger than {most_megabytes} MB, which is the limit here", TOO_LARGE)
-    if declared is not None and declared.isdigit() and int(declared) > limit:
-        raise large
-    count = 0
-    with path.open("wb") as file:
-        async for chunk in chunks:
-            count += len(chunk)
-            if count > limit:
-                raise large
-            file.write(chunk)
-    if not count:
-        raise UserError(f"{name}: is empty (0 bytes)")
-    return with_ending(path, name)
-
-
-def with_ending(path: Path, name: str) -> Path:
+def with_suffix(path: Path, name: str) -> Path:
     """Give a file the suffix of its signature; raises UserError if it is neither video nor project."""
     with path.open("rb") as file:
         head = file.read(HEAD_BYTES)
@@ -84,76 +66,67 @@ def with_ending(path: Path, name: str) -> Path:
 def write_download(session: Session, kind: str, style: TrackStyle | None = None) -> Path:
     """A new file in the session's folder, for the caller to delete. Raises UserError if there is no point."""
     if kind not in FORMATS:
-        raise UserError(f"expected one of {', '.join(FORMATS)}, got {kind!r}", ABSENT)
+        raise UserError(f"expected one of {', '.join(FORMATS)}, got {kind!r}", HTTPStatus.NOT_FOUND)
     if not session.points:
-        raise UserError("there are no points yet", BUSY)
+        raise UserError("there are no points yet", HTTPStatus.CONFLICT)
+    if len(session.times) < session.work.span.stop:
+        with suppress(ValueError, OSError):  # then the times of the packets are used
+            deque(session.decode(session.work.span), maxlen=0)
     path = session.folder / f"{token_hex(8)}{FORMATS[kind].ending}"
     with naming(session.clip.path, session.clip.name):
-        session.decode_times()
         with session.lock:
-            points, span = list(session.points.values()), session.work.span
-            result, known = result_of(session)
+            clip, work, (result, known) = session.clip, session.work, result_of(session, session.points)
         with_gaps = replace(result, tracks=result.tracks.where(known[..., None], torch.nan))
         if kind == "csv":
-            ruler = session.work.ruler
-            measured = measure(with_gaps, session.scale_of(ruler)).columns if ruler else None
+            measured = measure(with_gaps, clip.scale(work.ruler)).columns if work.ruler else None
             write_tracks_csv(path, with_gaps, measured)
-        elif kind == "mp4":
-            write_mp4(path, session, with_gaps, points, span, style)
         elif kind == "rrd":
-            frames = (frame for _, frame in islice(session.timed_frames(), span.start, span.stop))
-            write_rrd(path, result, frames, np.array([point.colour for point in points], np.uint8))
+            colours = np.array([point.colour for point in work.points.values()], np.uint8)
+            write_rrd(path, result, (frame for _, frame in session.decode(work.span)), colours)
+        elif kind == "mp4":
+            write_mp4(path, session, work, with_gaps, style)
         else:
-            write_tracks(path, result, kind, session.clip.name)
+            write_tracks(path, result, kind, clip.name)
     return path
 
 
 def write_mp4(
-    path: Path,
-    session: Session,
-    result: TrackResult,
-    points: list[Point],
-    span: range,
-    style: TrackStyle | None,
+    path: Path, session: Session, work: Work, result: TrackResult, style: TrackStyle | None
 ) -> None:
     """Draw the tracks in the page's colours; trails break at corrections."""
-    painter = TrackPainter(result.tracks, result.visible, style=style)
-    painter.ids = result.labels
-    corrected = np.zeros(result.visible.shape, bool)
+    points, span, corrected = work.points.values(), work.span, np.zeros(result.visible.shape, bool)
     for n, point in enumerate(points):
         corrected[[anchor.t - span.start for anchor in point.anchors[1:] if anchor.t in span], n] = True
+    painter = TrackPainter(result.tracks, result.visible, style=style)
+    painter.ids = result.labels
     colours = np.array([point.colour for point in points], float)
     painter.scene = replace(painter.scene, colours=colours, jumps=corrected)
-    aspect = probe(session.clip.path).pixel_aspect
     with VideoWriter(path, session.clip.fps) as writer:
-        for t, (time, frame) in enumerate(islice(session.timed_frames(), span.start, span.stop)):
-            writer.write(with_square_pixels(painter.draw(frame, t), aspect), time)
+        for t, frame in session.decode(span):
+            drawn = with_square_pixels(painter.draw(frame, t - span.start), session.clip.pixel_aspect)
+            writer.write(drawn, session.times[t])
 
 
-def result_of(session: Session, keys: Sequence[int] | None = None) -> tuple[TrackResult, Bool[Tensor, "T N"]]:
-    """The chosen frames as a TrackResult, and a mask of known positions.
+def result_of(session: Session, keys: Iterable[int]) -> tuple[TrackResult, Bool[Tensor, "T N"]]:
+    """Some points in the chosen frames, and where their positions are known.
 
     Unknown positions repeat the last known one (else the first), hidden and with confidence 0.
     """
-    points = [session.points[key] for key in (session.points if keys is None else keys)]
-    clip, span = session.clip, session.work.span
-    names = ("xy", "visible", "confidence", "known")
-    xy, visible, confidence, known = (np.stack([getattr(p, name) for p in points], axis=1) for name in names)
-    last = np.maximum.accumulate(np.where(known, np.arange(len(known))[:, None], -1))
-    last = np.where(last < 0, known.argmax(0), last)  # T N
-    shown = dict(enumerate(clip.times or ())) | session.times
-    times = [shown[t] for t in span if t in shown]
-    chosen = slice(span.start, span.stop)
+    points, clip, span = [session.points[key] for key in keys], session.clip, session.work.span
+    tracks = np.stack([point.track for point in points], axis=1)  # T N
+    last = np.maximum.accumulate(np.where(tracks["known"], np.arange(len(tracks))[:, None], -1))
+    last = np.where(last < 0, tracks["known"].argmax(0), last)[span]
+    known, times = tracks["known"][span], dict(enumerate(clip.times or ())) | session.times
     result = TrackResult(
-        tracks=torch.from_numpy(np.take_along_axis(xy, last[chosen, :, None], axis=0)),
-        visible=torch.from_numpy((visible & known)[chosen]),
-        confidence=torch.from_numpy(np.where(known, confidence, np.float32(0))[chosen]),
+        tracks=torch.from_numpy(np.take_along_axis(tracks["tracks"], last[..., None], axis=0)),
+        visible=torch.from_numpy(tracks["visible"][span] & known),
+        confidence=torch.from_numpy(np.where(known, tracks["confidence"][span], np.float32(0))),
         size=clip.size,
         fps=clip.fps,
-        times=torch.tensor(times, dtype=torch.float64) if len(times) == len(span) else None,
+        times=torch.tensor([times[t] for t in span], dtype=torch.float64) if span[-1] in times else None,
         frames=None if len(span) == clip.num_frames else torch.tensor(span),
         queries=torch.tensor([point.anchors[0] for point in points], dtype=torch.float64),
         ids=torch.tensor([point.key for point in points]),
         names=tuple(point.name for point in points) if any(point.name for point in points) else None,
     )
-    return result, torch.from_numpy(known[chosen])
+    return result, torch.from_numpy(known)

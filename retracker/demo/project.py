@@ -4,9 +4,10 @@ import json
 import zipfile
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import contextmanager
-from dataclasses import replace
 from hashlib import file_digest
+from http import HTTPStatus
 from math import isfinite
+from operator import index
 from pathlib import Path
 from secrets import token_hex
 from shutil import copyfile, copyfileobj
@@ -14,19 +15,15 @@ from typing import Any
 
 import numpy as np
 
-from retracker.demo.points import BUSY, Point, UserError, checked_anchor, checked_name
-from retracker.demo.session import Ruler, Session, UploadedVideo, Work
+from retracker.demo.points import MAX_NAME, TRACK, TRACK_FIELDS, Point, UserError, checked_name
+from retracker.demo.session import Clip, Session, Work
 from retracker.media.files import BROKEN_ARCHIVE, archive_read
 
-ENDING = ".retracker"
+SUFFIX = ".retracker"
 VERSION = 1
-MISSING = 424  # HTTP Failed Dependency
-ABOUT, TRACKS, FILM = "project.json", "tracks.npz", "film"  # in the archive; the video has its ending, too
-ARRAYS = {"tracks": "xy", "visible": "visible", "confidence": "confidence", "known": "known"}
-KINDS = {"xy": np.float32, "visible": np.bool_, "confidence": np.float32, "known": np.bool_}
-LONGEST_ABOUT = 64 * 2**20  # bytes
-BYTES_A_POSITION = 14  # of all arrays, uncompressed
-MEGABYTE = 2**20
+ABOUT, TRACKS, VIDEO = "project.json", "tracks.npz", "film"  # in the archive; the video has its suffix, too
+ARRAYS = (*TRACK_FIELDS, "known")
+MAX_ABOUT_BYTES = 64 * 2**20
 # What parsing malformed content may raise.
 UNREADABLE = (KeyError, TypeError, ValueError, AttributeError, OverflowError, MemoryError, *BROKEN_ARCHIVE)
 
@@ -37,44 +34,37 @@ def write_project(session: Session, settings: Mapping[str, Any], limit: int) -> 
     It does if the whole has no more than ``limit`` bytes.
     """
     with session.lock:
-        clip, work = session.clip, session.work
-        points = list(work.points.values())
-        arrays: dict[str, Any] = {
-            name: np.stack([getattr(point, own) for point in points], axis=1)
-            for name, own in ARRAYS.items()
-            if points
-        }
-    arrays |= {"ids": [p.key for p in points], "names": [p.name for p in points], "size": clip.size}
+        clip, work, points = session.clip, session.work, list(session.points.values())
+        arrays = {name: np.stack([point.track[name] for point in points], 1) for name in ARRAYS if points}
+    labels: dict[str, Any] = {
+        "ids": [p.key for p in points],
+        "names": [p.name for p in points],
+        "size": clip.size,
+    }
+    video = {"name": clip.name, "bytes": clip.path.stat().st_size, "sha256": digest_of(clip.path)}
     about = {
         "format": "retracker project",
         "version": VERSION,
-        "film": video_identity(clip),
+        "film": video | {"width": clip.size[1], "height": clip.size[0], "num_frames": clip.num_frames},
         "frames": [work.span[0], work.span[-1]],
         "ruler": work.ruler and work.ruler._asdict(),
         "points": [{"id": p.key, "name": p.name, "hue": p.hue, "anchors": p.anchors} for p in points],
         "settings": settings,
     }
-    path = session.folder / f"{token_hex(8)}{ENDING}"
-    complete = clip.path.stat().st_size + max_bytes(clip.num_frames, len(points)) <= limit
+    path = session.folder / f"{token_hex(8)}{SUFFIX}"
+    with_video = clip.path.stat().st_size + max_bytes(clip.num_frames, len(points)) <= limit
     with zipfile.ZipFile(path, "w") as archive:
         archive.writestr(ABOUT, json.dumps(about, indent=1, ensure_ascii=False), zipfile.ZIP_DEFLATED)
         with archive.open(TRACKS, "w") as file:
-            np.savez_compressed(file, **arrays)
-        if complete:
-            archive.write(clip.path, FILM + clip.path.suffix)
-    return path, complete
+            np.savez_compressed(file, **arrays | labels)
+        if with_video:
+            archive.write(clip.path, VIDEO + clip.path.suffix)
+    return path, with_video
 
 
 def max_bytes(num_frames: int, num_points: int) -> int:
     """An upper bound on a project's size without the video."""
-    return BYTES_A_POSITION * num_frames * num_points + 2**10 * num_points + 2**16
-
-
-def video_identity(clip: UploadedVideo) -> dict[str, Any]:
-    """The metadata by which a project recognises its video."""
-    height, width = clip.size
-    about = {"name": clip.name, "bytes": clip.path.stat().st_size, "sha256": digest_of(clip.path)}
-    return about | {"width": width, "height": height, "num_frames": clip.num_frames}
+    return TRACK.itemsize * num_frames * num_points + 2**10 * num_points + 2**16
 
 
 def digest_of(path: Path) -> str:
@@ -88,13 +78,13 @@ class Project:
     def __init__(self, path: Path, name: str) -> None:
         self._path, self._name = path, name
         with self._reading() as archive:
-            if archive.getinfo(ABOUT).file_size > LONGEST_ABOUT:
+            if archive.getinfo(ABOUT).file_size > MAX_ABOUT_BYTES:
                 raise ValueError("its description is too long")
             self._about = json.loads(archive.read(ABOUT))
-            version, self._film = self._about["version"], self._about["film"]
+            version, self._video = self._about["version"], self._about["film"]
             if version > VERSION:
                 raise UserError(f"{name}: was saved by a newer ReTracker (version {version} of the format)")
-            self.film_name = checked_name(self._film["name"][-60:])
+            self.video_name = checked_name(self._video["name"][-MAX_NAME:])
             self.settings = dict(self._about["settings"])
 
     @contextmanager
@@ -108,68 +98,61 @@ class Project:
         except UNREADABLE as error:
             raise UserError(f"{self._name}: is no project of ReTracker, or is damaged") from error
 
-    def extract_video(self, folder: Path, open_films: Iterable[Path]) -> Path:
-        """The video in ``folder``, out of the project or else copied from one of ``open_films``.
+    def extract_video(self, folder: Path, open_videos: Iterable[Path]) -> Path:
+        """The video in ``folder``, out of the project or else copied from one of ``open_videos``.
 
-        Raises UserError of status ``MISSING`` if it is in neither.
+        Raises UserError (Failed Dependency) if it is in neither.
         """
         with self._reading() as archive:
-            inside = next((one for one in archive.infolist() if Path(one.filename).stem == FILM), None)
+            inside = next((one for one in archive.infolist() if Path(one.filename).stem == VIDEO), None)
             if inside is not None:
-                with archive.open(inside) as source, (folder / FILM).open("wb") as target:
+                with archive.open(inside) as source, (folder / VIDEO).open("wb") as target:
                     copyfileobj(source, target)
-                return folder / FILM
-            size, digest = int(self._film["bytes"]), self._film["sha256"]
-        for path in open_films:
+                return folder / VIDEO
+            size, digest = int(self._video["bytes"]), self._video["sha256"]
+        for path in open_videos:
             if path.exists() and path.stat().st_size == size and digest_of(path) == digest:
-                return Path(copyfile(path, folder / FILM))
-        which = f"{self.film_name} ({max(0.1, size / MEGABYTE):.1f} MB)"
-        raise UserError(f"{self._name}: was saved without its film. Open {which}, too", MISSING)
+                return Path(copyfile(path, folder / VIDEO))
+        which = f"{self.video_name} ({max(0.1, size / 2**20):.1f} MB)"
+        message = f"{self._name}: was saved without its video. Open {which}, too"
+        raise UserError(message, HTTPStatus.FAILED_DEPENDENCY)
 
-    def work_on(self, clip: UploadedVideo) -> tuple[Work, str]:
+    def work_on(self, clip: Clip) -> tuple[Work, str]:
         """The saved work, and a warning if the video's hash differs. Raises UserError if its shape does."""
         with self._reading() as archive:
-            width, height, num_frames = (int(self._film[name]) for name in ("width", "height", "num_frames"))
+            width, height, num_frames = (int(self._video[name]) for name in ("width", "height", "num_frames"))
             if (height, width, num_frames) != (*clip.size, clip.num_frames):
-                expected = f"{self.film_name} with {width} x {height} px and {num_frames} frames"
+                expected = f"{self.video_name} with {width} x {height} px and {num_frames} frames"
                 got = f"{clip.size[1]} x {clip.size[0]} px and {clip.num_frames}"
-                raise UserError(f"{clip.name}: {self._name} belongs to {expected}; this has {got}", BUSY)
+                message = f"{clip.name}: {self._name} belongs to {expected}; this has {got}"
+                raise UserError(message, HTTPStatus.CONFLICT)
             points = self._points(archive, clip)
             first, last = map(int, self._about["frames"])
             if not 0 <= first <= last < num_frames:
-                raise ValueError("its chosen frames are not in the film")
-            ruler = self._about["ruler"] and ruler_of(self._about["ruler"], clip)
-        same = self._film["sha256"] == digest_of(clip.path)
-        remark = f"{clip.name} is another file than {self.film_name}, of the same size and length"
+                raise ValueError("its chosen frames are not in the video")
+            ruler = self._about["ruler"] and clip.ruler(**self._about["ruler"])
+        same = self._video["sha256"] == digest_of(clip.path)
+        remark = f"{clip.name} is another file than {self.video_name}, of the same size and length"
         return Work(points=points, span=range(first, last + 1), ruler=ruler), "" if same else remark
 
-    def _points(self, archive: zipfile.ZipFile, clip: UploadedVideo) -> dict[int, Point]:
+    def _points(self, archive: zipfile.ZipFile, clip: Clip) -> dict[int, Point]:
         entries = self._about["points"]
         if not entries:
             return {}
-        shape = (clip.num_frames, len(entries))
+        tracks = np.zeros((len(entries), clip.num_frames), TRACK)
         with archive.open(TRACKS) as file, np.load(file, allow_pickle=False) as stored:
-            if sum(one.file_size for one in stored.zip.infolist()) > max_bytes(*shape):
-                raise ValueError("its tracks are longer than its film")
-            arrays = {own: stored[name].astype(KINDS[own]) for name, own in ARRAYS.items()}
-        for own, values in arrays.items():
-            if values.shape != ((*shape, 2) if own == "xy" else shape) or not np.isfinite(values).all():
-                raise ValueError("its tracks do not fit its points")
+            if sum(one.file_size for one in stored.zip.infolist()) > max_bytes(clip.num_frames, len(entries)):
+                raise ValueError("its tracks are longer than its video")
+            for name in ARRAYS:
+                values = stored[name].swapaxes(0, 1).astype(tracks[name].dtype)  # N T
+                if values.shape != tracks[name].shape or not np.isfinite(values).all():
+                    raise ValueError("its tracks do not fit its points")
+                tracks[name] = values
         points: dict[int, Point] = {}
-        for n, one in enumerate(entries):
-            places = ((t, list(map(float, xy))) for t, *xy in one["anchors"])
-            anchors = [checked_anchor(t, xy, clip.size, clip.num_frames) for t, xy in places]
-            key, hue = int(one["id"]), float(one["hue"])
-            if key < 1 or key in points or not isfinite(hue):
-                raise ValueError(f"point {n} cannot be used")
-            placed = Point.create(key, hue, anchors[0], clip.num_frames)
-            placed = replace(placed, anchors=tuple(sorted(anchors)), name=checked_name(one["name"]))
-            points[key] = replace(placed, **{own: values[:, n].copy() for own, values in arrays.items()})
+        for entry, track in zip(entries, tracks, strict=True):
+            key, hue = int(entry["id"]), float(entry["hue"])
+            anchors = tuple(sorted(clip.anchor(index(t), float(x), float(y)) for t, x, y in entry["anchors"]))
+            if key < 1 or key in points or not isfinite(hue) or not anchors:
+                raise ValueError(f"point {key} cannot be used")
+            points[key] = Point(key, hue, anchors, track, checked_name(entry["name"]))
         return points
-
-
-def ruler_of(entries: Mapping[str, Any], clip: UploadedVideo) -> Ruler:
-    """Parse a ruler; raises UserError if it lies outside the frame."""
-    ends = (list(map(float, entries[name])) for name in ("start", "end"))
-    (_, *start), (_, *end) = (checked_anchor(0, xy, clip.size, 1) for xy in ends)
-    return Ruler((start[0], start[1]), (end[0], end[1]), float(entries["length"]), str(entries["unit"]))

@@ -1,15 +1,20 @@
-"""The demo's HTTP server."""
+"""The demo's HTTP server and its JSON API."""
 
+import json
 import re
-from collections.abc import AsyncIterator, Callable, Coroutine, Mapping, Sequence
-from contextlib import asynccontextmanager
+from collections.abc import AsyncIterator, Callable, Sequence
+from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass
+from functools import partial
+from http import HTTPStatus
+from math import isfinite
 from pathlib import Path
 from socket import socket
 from tempfile import TemporaryDirectory
 from typing import Any
 from urllib.parse import urlsplit
 
+import numpy as np
 import uvicorn
 from jaxtyping import Float
 from starlette.applications import Starlette
@@ -18,26 +23,25 @@ from starlette.concurrency import run_in_threadpool
 from starlette.convertors import IntegerConvertor, register_url_convertor
 from starlette.datastructures import Headers, MutableHeaders
 from starlette.exceptions import HTTPException
-from starlette.middleware import Middleware
 from starlette.requests import Request
 from starlette.responses import FileResponse, JSONResponse, Response
-from starlette.routing import BaseRoute, Mount, Route
+from starlette.routing import Mount, Route
 from starlette.staticfiles import StaticFiles
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 from torch import Tensor, nn
 
-from retracker.demo import messages
-from retracker.demo.files import FORMATS, display_name, receive, with_ending, write_download
-from retracker.demo.messages import MAX_DIGITS, Body, changed_points, count_of, json_body, progress_of
-from retracker.demo.points import ABSENT, UserError, checked_name, naming
-from retracker.demo.project import ENDING, Project, write_project
-from retracker.demo.session import Session, Sessions, UploadedVideo, open_clip
+from retracker.demo.files import FORMATS, display_name, result_of, with_suffix, write_download
+from retracker.demo.points import Point, UserError, checked_name, naming, track_json
+from retracker.demo.project import SUFFIX, Project, write_project
+from retracker.demo.session import Clip, Session, Sessions, open_clip
 from retracker.demo.worker import Worker
+from retracker.inference.motion import measure
 from retracker.visualize.tracks import TrackStyle
 
 PAGE = Path(__file__).parent / "page"
-LONGEST_TABLE = 64 * 2**20  # bytes
-FORBIDDEN, FAILED = 403, 500
+MAX_JSON_MB, MAX_TABLE_MB = 1, 64
+TOO_LARGE = HTTPStatus.REQUEST_ENTITY_TOO_LARGE
+MAX_CURVES = 12  # at once
 # The page needs nothing from anywhere else, and no other site may frame it or write to it.
 HEADERS = {
     "content-security-policy": "default-src 'none'; script-src 'self'; style-src 'self'; "
@@ -48,203 +52,185 @@ HEADERS = {
     "referrer-policy": "no-referrer",
     "x-content-type-options": "nosniff",
 }
-MAX_CURVES = 12  # at once
 
-Queries = Float[Tensor, "N 3"]  # (t, x, y)
-Change = Callable[[Session, Mapping[str, Any], Body], None]  # session, path parameters, body
-
-
-class NumberConvertor(IntegerConvertor):
-    """A path parameter with a limited number of digits: int() refuses thousands."""
-
-    regex = f"[0-9]{{1,{MAX_DIGITS}}}"
+Json = dict[str, Any]
+Edit = Callable[[Session, Json], None]  # is given the request's body and the parameters of its path
 
 
-register_url_convertor("number", NumberConvertor())
+class Number(IntegerConvertor):
+    """A number in a URL, with a limited number of digits: int() refuses thousands."""
+
+    regex = "[0-9]{1,19}"
 
 
-@dataclass(frozen=True, kw_only=True)
-class Settings:
-    """What the server is started with."""
+register_url_convertor("number", Number())
+
+
+@dataclass(kw_only=True)
+class Demo:
+    """The server: ``app`` is its ASGI application, which stops tracking and deletes its files on shutdown."""
 
     net: nn.Module
-    image_size: int | None = None  # px; None: the net's own
-    max_upload_mb: int = 500
+    image_size: int | None  # px; None: the net's own
+    max_upload_mb: int
     hosts: frozenset[str] | None  # names it may be reached under; None: any
-    clip: UploadedVideo | None = None  # opened from the start
-    example: Callable[[Path], str] | None = None  # writes a video to try the page with; returns its name
-    read_points: Callable[[Path], tuple[Queries, Sequence[str] | None]] | None = None  # and their names
+    clip: Clip | None  # opened from the start
+    write_example: Callable[[Path], str]  # writes a video to try the page with; returns its name
+    read_points: Callable[[Path], tuple[Float[Tensor, "N 3"], Sequence[str] | None]]  # (t, x, y), and names
 
-
-class Demo:
-    """The endpoints."""
-
-    def __init__(self, settings: Settings, folder: TemporaryDirectory) -> None:
-        self._settings, self._folder = settings, folder
-        self._first: str | None = None
-        self._sessions = Sessions(Path(folder.name))
-        self._worker = Worker(settings.net, settings.image_size)
-        if settings.clip is not None:
+    def __post_init__(self) -> None:
+        folder = TemporaryDirectory(prefix="retracker-demo-", ignore_cleanup_errors=True)
+        self._sessions, self._worker = Sessions(Path(folder.name)), Worker(self.net, self.image_size)
+        self._first = None
+        if self.clip is not None:
             with self._sessions.new_folder() as own:
-                self._first = self._sessions.add(settings.clip, own)
+                self._first = self._sessions.add(self.clip, own)
 
-    def close(self) -> None:
-        """Stop tracking and delete all that was written."""
-        self._worker.close()
-        self._folder.cleanup()
+        @asynccontextmanager
+        async def lifespan(_: Starlette) -> AsyncIterator[None]:
+            yield
+            self._worker.close()
+            folder.cleanup()
 
-    def routes(self) -> list[BaseRoute]:
-        one = "/api/sessions/{session}"
-        point = one + "/points/{point:number}"
-        return [
+        endpoints: dict[tuple[str, str], Callable] = {  # of one session
+            ("GET", ""): lambda request: self._state(request.path_params["session"]),
+            ("DELETE", ""): self.close_session,
+            ("GET", "/frames/{t:number}"): self.frame,
+            ("POST", "/points/table"): self.load_points,
+            ("POST", "/track"): self.track,
+            ("POST", "/cancel"): self.cancel,
+            ("GET", "/progress"): self.progress,
+            ("GET", "/motion"): self.motion,
+            ("GET", "/download/{kind}"): self.download,
+            ("POST", "/project"): self.save_project,
+            ("PUT", "/project"): self.load_project,
+        } | {route: partial(self.edit, edit) for route, edit in EDITS.items()}
+        routes = [
             Route("/", lambda _: FileResponse(PAGE / "index.html")),
             Mount("/page", StaticFiles(directory=PAGE)),
             Route("/api/hello", self.hello),
             Route("/api/example", self.example, methods=["POST"]),
             Route("/api/sessions", self.upload, methods=["POST"]),
-            Route(one, lambda request: self._state(request.path_params["session"])),
-            Route(one, self.close_session, methods=["DELETE"]),
-            Route(one + "/frames/{t:number}", self.frame),
-            Route(one + "/points", self._changing(messages.add_points, reads=True), methods=["POST"]),
-            Route(one + "/points", self._changing(lambda s, *_: s.clear()), methods=["DELETE"]),
-            Route(point, self._changing(messages.correct_point, reads=True), methods=["PUT"]),
-            Route(point, self._changing(lambda s, at, _: s.remove(at["point"])), methods=["DELETE"]),
-            Route(point + "/name", self._changing(messages.rename_point, reads=True), methods=["PUT"]),
-            Route(one + "/span", self._changing(messages.set_span, reads=True), methods=["PUT"]),
-            Route(one + "/points/table", self.load_points, methods=["POST"]),
-            Route(one + "/undo", self._changing(lambda s, *_: s.undo()), methods=["POST"]),
-            Route(one + "/redo", self._changing(lambda s, *_: s.redo()), methods=["POST"]),
-            Route(one + "/ruler", self._changing(messages.set_ruler, reads=True), methods=["PUT"]),
-            Route(one + "/motion", self.motion),
-            Route(one + "/track", self.track, methods=["POST"]),
-            Route(one + "/cancel", self.cancel, methods=["POST"]),
-            Route(one + "/progress", self.progress),
-            Route(one + "/download/{kind}", self.download),
-            Route(one + "/project", self.save, methods=["POST"]),
-            Route(one + "/project", self.restore, methods=["PUT"]),
         ]
+        for (method, path), endpoint in endpoints.items():
+            routes.append(Route("/api/sessions/{session}" + path, endpoint, methods=[method]))
+        errors: dict = dict.fromkeys((UserError, HTTPException, Exception), error_response)
+        self.app = Starlette(routes=routes, exception_handlers=errors, lifespan=lifespan)
+        self.app.add_middleware(OriginCheck, hosts=self.hosts)
+
+    def serve(self, listening: socket) -> None:
+        """Serve on a listening socket until Ctrl-C."""
+        config = uvicorn.Config(
+            self.app, log_level="warning", access_log=False, server_header=False, timeout_graceful_shutdown=2
+        )
+        uvicorn.Server(config).run(sockets=[listening])
 
     def hello(self, _: Request) -> Response:
-        return JSONResponse(
-            {
-                "session": self._first if self._first in self._sessions else None,
-                "max_upload_mb": self._settings.max_upload_mb,
-                "example": self._settings.example is not None,
-                "formats": {kind: known.title for kind, known in FORMATS.items()},
-                "full": self._sessions.full,  # another video closes one that was worked on
-            }
-        )
+        formats = {kind: known.title for kind, known in FORMATS.items()}
+        limits = {"max_upload_mb": self.max_upload_mb, "full": self._sessions.full}
+        first = self._first if self._first in self._sessions else None
+        return JSONResponse({"session": first, "formats": formats, **limits})
+
+    def example(self, _: Request) -> Response:
+        with self._sessions.new_folder() as folder:
+            path = folder / "upload.mp4"
+            return self._state(self._sessions.add(open_clip(path, self.write_example(path)), folder))
 
     async def upload(self, request: Request) -> Response:
-        name, declared = upload_name(request), request.headers.get("content-length")
+        """Open a session for a video, or for a project with all that is in it."""
         with self._sessions.new_folder() as folder:
-            path = await receive(request.stream(), declared, folder, name, self._settings.max_upload_mb)
-            key = await run_in_threadpool(self._open, path, name, folder)
-        return self._state(key)
+            path, name = await receive(request, folder / "upload", self.max_upload_mb)
+            return self._state(await run_in_threadpool(self._open, with_suffix(path, name), name))
 
-    def _open(self, path: Path, name: str, folder: Path) -> str:
-        """A session for a video, or for a project with all that is in it."""
-        if path.suffix != ENDING:
-            return self._sessions.add(open_clip(path, name), folder)
+    def _open(self, path: Path, name: str) -> str:
+        if path.suffix != SUFFIX:
+            return self._sessions.add(open_clip(path, name), path.parent)
         project = Project(path, name)
-        film = with_ending(project.extract_video(folder, self._sessions.films), project.film_name)
-        clip = open_clip(film, project.film_name)
+        video = project.extract_video(path.parent, self._sessions.videos)
+        clip = open_clip(with_suffix(video, project.video_name), project.video_name)
         work, _ = project.work_on(clip)
         path.unlink()
-        key = self._sessions.add(clip, folder)
+        key = self._sessions.add(clip, path.parent)
         self._sessions[key].restore(work, project.settings)
         return key
 
-    async def load_points(self, request: Request) -> Response:
-        """Add the points of a table (t, x, y and perhaps name), or of saved tracks."""
-        session, name = self._session(request), upload_name(request)
-        if self._settings.read_points is None:
-            raise UserError("no tables are read here", ABSENT)
-        with TemporaryDirectory(dir=session.folder) as folder:
-            path = Path(folder, "table.npz" if name.lower().endswith(".npz") else "table.csv")
-            path.write_bytes(await messages.read_body(request, LONGEST_TABLE))
-            with naming(path, name):
-                queries, names = await run_in_threadpool(self._settings.read_points, path)
-        with session.lock:
-            before, since = session.points, session.revision
-            rows = [(int(t) if t % 1 == 0 else -1, x, y) for t, x, y in queries.tolist()]
-            session.add_queries(rows, names and [checked_name(one) for one in names])
-            return JSONResponse({"since": since, **changed_points(session, before)})
-
-    async def restore(self, request: Request) -> Response:
-        """Load a project without a video into an open session."""
-        session, name = self._session(request), upload_name(request)
-        with TemporaryDirectory(dir=session.folder) as folder:
-            path = await receive(request.stream(), None, Path(folder), name, self._settings.max_upload_mb)
-            project = await run_in_threadpool(Project, path, name)
-            work, remark = await run_in_threadpool(project.work_on, session.clip)
-        session.restore(work, project.settings)
-        return JSONResponse({"remark": remark})
-
-    async def save(self, request: Request) -> Response:
-        session, body = self._session(request), await json_body(request)
-        limit = self._settings.max_upload_mb * 2**20 if body.get("film") is True else 0
-        settings = body.get("settings")
-        if not isinstance(settings, dict):
-            raise UserError("settings: expected an object")
-        with naming(session.clip.path, session.clip.name):
-            path, complete = await run_in_threadpool(write_project, session, dict(settings), limit)
-        return send_and_delete(path, session, ENDING, {"retracker-film": str(int(complete))})
-
-    def example(self, _: Request) -> Response:
-        if self._settings.example is None:
-            raise UserError("there is no example here", ABSENT)
-        with self._sessions.new_folder() as folder:
-            path = folder / "upload.mp4"
-            name = self._settings.example(path)
-            key = self._sessions.add(open_clip(path, name), folder)
-        return self._state(key)
-
     def close_session(self, request: Request) -> Response:
         key = request.path_params["session"]
-        # The video it was started with and those that were worked on stay, for pages that come back.
-        if key != self._first and key in self._sessions and not any(self._sessions[key].history.values()):
+        # The video it was started with and those that were edited stay, for pages that come back.
+        if key != self._first and key in self._sessions and not self._sessions[key].edited:
             self._sessions.close(key)
         return JSONResponse({})
 
     def frame(self, request: Request) -> Response:
         session = self._session(request)
-        with naming(session.clip.path, session.clip.name):
-            picture = session.frames.jpeg(request.path_params["t"], session.clip.num_frames)
-        keeping = {"cache-control": "private, max-age=3600, immutable"}
-        return Response(picture, media_type="image/jpeg", headers=keeping)
+        jpeg = session.frames.jpeg(session.clip, request.path_params["t"])
+        cached = {"cache-control": "private, max-age=3600, immutable"}
+        return Response(jpeg, headers=cached, media_type="image/jpeg")
+
+    async def edit(self, edit: Edit, request: Request) -> Response:
+        session, body = self._session(request), await json_body(request)
+        return apply(session, lambda: edit(session, body | request.path_params))
+
+    async def load_points(self, request: Request) -> Response:
+        """Add the points of a table (t, x, y and perhaps name), or of saved tracks."""
+        session = self._session(request)
+        with TemporaryDirectory(dir=session.folder) as folder:
+            path, name = await receive(request, Path(folder, "table.csv"), MAX_TABLE_MB)
+            path = path.rename(path.with_suffix(".npz")) if name.lower().endswith(".npz") else path
+            with naming(path, name):
+                rows, names = await run_in_threadpool(self.read_points, path)
+        queries = [session.clip.anchor(int(t) if t % 1 == 0 else -1, x, y) for t, x, y in rows.tolist()]
+        return apply(session, lambda: session.add_queries(queries, list(map(checked_name, names or ()))))
 
     async def track(self, request: Request) -> Response:
         session, body = self._session(request), await json_body(request)
         self._worker.start(session, backward=body.get("backward") is True)
-        return JSONResponse(progress_of(session, since=0))
+        return JSONResponse(progress_of(session))
 
     def cancel(self, request: Request) -> Response:
-        session = self._session(request)
-        with session.lock:
-            session.job.cancel()
+        self._session(request).job.cancel()
         return JSONResponse({})
 
     def progress(self, request: Request) -> Response:
-        since = count_of(request.query_params.get("since", "0"))
-        return JSONResponse(progress_of(self._session(request), since=since or 0))
+        return JSONResponse(progress_of(self._session(request), query_numbers(request, "since", 0)[0]))
 
     def motion(self, request: Request) -> Response:
-        """The curves of some points."""
+        """Positions, path and speed of some points, from the first chosen frame on; null where hidden."""
         session = self._session(request)
-        keys = [int(key) for key in request.query_params.get("points", "").split(",") if count_of(key)]
-        return JSONResponse(messages.motion_of(session, keys[:MAX_CURVES]))
+        with session.lock:
+            keys = [key for key in query_numbers(request, "points")[:MAX_CURVES] if key in session.points]
+            work, result = session.work, result_of(session, keys)[0] if keys else None
+        scale = session.clip.scale(work.ruler)
+        curves = measure(result, scale).curves if result else {}
+        points = {key: {name: plotted(x[:, n]) for name, x in curves.items()} for n, key in enumerate(keys)}
+        return JSONResponse({"unit": scale.unit, "first": work.span.start, "points": points})
 
     def download(self, request: Request) -> Response:
+        """The tracks as a file; a video is drawn as the page shows it."""
         session, kind = self._session(request), request.path_params["kind"]
-        trail, hidden = count_of(request.query_params.get("trail", "")), request.query_params.get("hidden")
-        style = TrackStyle(  # as the page shows its points
-            trail=TrackStyle.trail if trail is None else trail,
-            dimming=0,
-            hidden="skip" if hidden == "0" else "ring",
-        )
-        path = write_download(session, kind, style)
+        trail = query_numbers(request, "trail", TrackStyle.trail)[0]
+        hidden = "skip" if request.query_params.get("hidden") == "0" else "ring"
+        path = write_download(session, kind, TrackStyle(trail=trail, dimming=0, hidden=hidden))
         return send_and_delete(path, session, f"_tracks{FORMATS[kind].ending}")
+
+    async def save_project(self, request: Request) -> Response:
+        session, body = self._session(request), await json_body(request)
+        if not isinstance(body.get("settings"), dict):
+            raise UserError("settings: expected an object")
+        limit = self.max_upload_mb * 2**20 if body.get("film") is True else 0
+        with naming(session.clip.path, session.clip.name):
+            path, with_video = await run_in_threadpool(write_project, session, body["settings"], limit)
+        return send_and_delete(path, session, SUFFIX, {"retracker-film": str(int(with_video))})
+
+    async def load_project(self, request: Request) -> Response:
+        """Load a project without a video into an open session."""
+        session = self._session(request)
+        with TemporaryDirectory(dir=session.folder) as folder:
+            upload = await receive(request, Path(folder, "upload"), self.max_upload_mb)
+            project = await run_in_threadpool(Project, *upload)
+            work, remark = await run_in_threadpool(project.work_on, session.clip)
+        session.restore(work, project.settings)
+        return JSONResponse({"remark": remark})
 
     def _session(self, request: Request) -> Session:
         return self._sessions[request.path_params["session"]]
@@ -253,30 +239,141 @@ class Demo:
         """All that a page needs to show a session."""
         session = self._sessions[key]
         with session.lock:
-            clip = session.clip
-            about = {"name": clip.name, "width": clip.size[1], "height": clip.size[0], "fps": clip.fps}
-            about |= {"pixel_aspect": clip.pixel_aspect, "times": clip.times}
-            about |= {"settings": session.settings}
-            points = {"num_frames": clip.num_frames, **changed_points(session, {})}
-        return JSONResponse({"session": key, **about, **points, "job": progress_of(session, since=0)})
-
-    def _changing(
-        self, change: Change, *, reads: bool = False
-    ) -> Callable[[Request], Coroutine[Any, Any, Response]]:
-        """An endpoint that applies an edit and returns the changed points; ``reads``: it has a body."""
-
-        async def endpoint(request: Request) -> Response:
-            session, body = self._session(request), await json_body(request) if reads else {}
-            with session.lock:
-                before, since = session.points, session.revision
-                change(session, request.path_params, body)
-                return JSONResponse({"since": since, **changed_points(session, before)})
-
-        return endpoint
+            clip, state = session.clip, {"session": key, "settings": session.settings, **changes(session, {})}
+        video = {"name": clip.name, "height": clip.size[0], "width": clip.size[1], "times": clip.times}
+        video |= {"num_frames": clip.num_frames, "fps": clip.fps, "pixel_aspect": float(clip.pixel_aspect)}
+        return JSONResponse(state | video | {"job": progress_of(session)})
 
 
-def upload_name(request: Request) -> str:
-    return display_name(request.query_params.get("name", ""))
+# Edits.
+
+
+def add_points(session: Session, body: Json) -> None:
+    if "grid" in body:
+        session.add_grid(integer(body, "t"), integer(body, "grid"))
+    else:
+        session.add(integer(body, "t"), positions(body.get("points")))
+
+
+def correct_point(session: Session, body: Json) -> None:
+    session.correct(body["point"], integer(body, "t"), *positions([body.get("xy")]))
+
+
+def rename_point(session: Session, body: Json) -> None:
+    session.rename(body["point"], checked_name(body.get("name")))
+
+
+def set_ruler(session: Session, body: Json) -> None:
+    """Without ``ends``, measure in px."""
+    if "ends" not in body:
+        return session.edit(ruler=None)
+    ends, length = positions(body["ends"]), body.get("length")
+    if len(ends) != 2 or type(length) not in (int, float):
+        raise UserError("expected two ends and their distance")
+    session.edit(ruler=session.clip.ruler(ends[0], ends[1], body["length"], str(body.get("unit"))))
+
+
+EDITS: dict[tuple[str, str], Edit] = {
+    ("POST", "/points"): add_points,
+    ("DELETE", "/points"): lambda session, _: session.edit(points={}),
+    ("PUT", "/points/{point:number}"): correct_point,
+    ("DELETE", "/points/{point:number}"): lambda session, body: session.remove(body["point"]),
+    ("PUT", "/points/{point:number}/name"): rename_point,
+    ("PUT", "/span"): lambda session, body: session.set_span(integer(body, "first"), integer(body, "last")),
+    ("PUT", "/ruler"): set_ruler,
+    ("POST", "/undo"): lambda session, _: session.revert("undo"),
+    ("POST", "/redo"): lambda session, _: session.revert("redo"),
+}
+
+
+def apply(session: Session, edit: Callable[[], None]) -> Response:
+    """Make an edit, and respond with what changed ``since`` the previous revision."""
+    with session.lock:
+        before, since = session.points, session.revision
+        edit()
+        return JSONResponse({"since": since, **changes(session, before)})
+
+
+# Requests. Each function raises UserError for an invalid one.
+
+
+async def body_chunks(request: Request, max_mb: int, name: str) -> AsyncIterator[bytes]:
+    too_large = UserError(f"{name}: is larger than {max_mb} MB, which is the limit here", TOO_LARGE)
+    length, declared = 0, request.headers.get("content-length", "")
+    if declared.isdigit() and int(declared) > max_mb * 2**20:
+        raise too_large
+    async for chunk in request.stream():
+        if (length := length + len(chunk)) > max_mb * 2**20:
+            raise too_large
+        yield chunk
+
+
+async def receive(request: Request, path: Path, max_mb: int) -> tuple[Path, str]:
+    """Store an upload at ``path``; returns that and the upload's display name."""
+    name = display_name(request.query_params.get("name", ""))
+    with path.open("wb") as file:
+        async for chunk in body_chunks(request, max_mb, name):
+            file.write(chunk)
+    if not path.stat().st_size:
+        raise UserError(f"{name}: is empty (0 bytes)")
+    return path, name
+
+
+async def json_body(request: Request) -> Json:
+    """The body as an object, which is empty if there is no body."""
+    content = b"".join([chunk async for chunk in body_chunks(request, MAX_JSON_MB, "this request")])
+    with suppress(ValueError, RecursionError):  # no JSON, no UTF-8, nested too deeply
+        if isinstance(body := json.loads(content or b"{}"), dict):
+            return body
+    raise UserError("expected a JSON object")
+
+
+def integer(body: Json, name: str) -> int:
+    if type(body.get(name)) is not int:
+        raise UserError(f"{name}: expected a whole number")
+    return body[name]
+
+
+def positions(value: Any) -> list[list[float]]:
+    with suppress(TypeError, ValueError, OverflowError):  # no pairs, or integers beyond any float
+        if value and all(type(number) in (int, float) for pair in value for number in pair):
+            return [[float(x), float(y)] for x, y in value]
+    raise UserError("points: expected pairs of numbers [x, y]")
+
+
+def query_numbers(request: Request, name: str, *default: Any) -> list[int]:
+    """The comma-separated numbers of a query parameter; anything else in it is ignored."""
+    words = request.query_params.get(name, "").split(",")
+    return [int(word) for word in words if re.fullmatch(Number.regex, word)] or list(default)
+
+
+# Responses.
+
+
+def changes(session: Session, before: dict[int, Point]) -> Json:
+    """The state of the work, with the tracks of only those points that changed."""
+    changed, work = [], session.work
+    for point in (point for key, point in work.points.items() if before.get(key) is not point):
+        frames = np.flatnonzero(point.track["known"])
+        about = {"id": point.key, "name": point.name, "colour": point.colour, "anchors": point.anchors}
+        changed.append({**about, "t": frames.tolist(), **track_json(point.track[frames])})
+    return {
+        "order": list(work.points),
+        "changed": changed,
+        "span": [work.span[0], work.span[-1]],
+        "ruler": work.ruler and work.ruler._asdict(),
+        "revision": session.revision,
+        **{direction: bool(steps) for direction, steps in session.history.items()},
+    }
+
+
+def plotted(curve: Float[Tensor, " T"]) -> list[float | None]:
+    """Rounded for a plot; JSON has no NaN."""
+    return [float(f"{value:.5g}") if isfinite(value) else None for value in curve.tolist()]
+
+
+def progress_of(session: Session, since: int = 0) -> Json:
+    return session.job.poll(since) | {"revision": session.revision, "num_frames": session.clip.num_frames}
 
 
 def send_and_delete(path: Path, session: Session, ending: str, headers: dict | None = None) -> Response:
@@ -286,37 +383,13 @@ def send_and_delete(path: Path, session: Session, ending: str, headers: dict | N
     return FileResponse(path, filename=stem + ending, headers=headers, background=delete)
 
 
-def build_app(settings: Settings) -> Starlette:
-    """The application; on shutdown it stops tracking and deletes its folder."""
-    demo = Demo(settings, TemporaryDirectory(prefix="retracker-demo-", ignore_cleanup_errors=True))
-
-    @asynccontextmanager
-    async def lifespan(_: Starlette) -> AsyncIterator[None]:
-        yield
-        demo.close()
-
-    async def refuse(_: Request, error: Exception) -> Response:
-        if isinstance(error, UserError):
-            return JSONResponse({"error": str(error)}, error.status)
-        if isinstance(error, HTTPException):
-            return JSONResponse({"error": error.detail}, error.status_code)
-        words = f"the server failed ({type(error).__name__}); its terminal says more"
-        return JSONResponse({"error": words}, FAILED)
-
-    return Starlette(
-        routes=demo.routes(),
-        middleware=[Middleware(OriginCheck, hosts=settings.hosts)],
-        exception_handlers={UserError: refuse, HTTPException: refuse, FAILED: refuse},
-        lifespan=lifespan,
-    )
-
-
-def serve(app: Starlette, listening: socket) -> None:
-    """Serve on a listening socket until Ctrl-C."""
-    config = uvicorn.Config(
-        app, log_level="warning", access_log=False, server_header=False, timeout_graceful_shutdown=2
-    )
-    uvicorn.Server(config).run(sockets=[listening])
+async def error_response(_: Request, error: Exception) -> Response:
+    if isinstance(error, UserError):
+        return JSONResponse({"error": str(error)}, error.status)
+    if isinstance(error, HTTPException):
+        return JSONResponse({"error": error.detail}, error.status_code)
+    message = f"the server failed ({type(error).__name__}); its terminal says more"
+    return JSONResponse({"error": message}, HTTPStatus.INTERNAL_SERVER_ERROR)
 
 
 class OriginCheck:
@@ -326,33 +399,26 @@ class OriginCheck:
         self._app, self._hosts = app, hosts
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
-        async def send_guarded(message: Message) -> None:
+        async def send_with_headers(message: Message) -> None:
             if message["type"] == "http.response.start":
                 headers = MutableHeaders(scope=message)
                 headers.update(HEADERS)
                 headers.setdefault("cache-control", "no-store")
             await send(message)
 
-        if scope["type"] != "http":
-            await self._app(scope, receive, send)
-            return
-        reason = self._objection(scope["method"], Headers(scope=scope))
-        app = self._app if reason is None else JSONResponse({"error": reason}, FORBIDDEN)
-        await app(scope, receive, send_guarded)
+        reason = self._objection(scope["method"], Headers(scope=scope)) if scope["type"] == "http" else None
+        app = self._app if reason is None else JSONResponse({"error": reason}, HTTPStatus.FORBIDDEN)
+        await app(scope, receive, send_with_headers)
 
     def _objection(self, method: str, headers: Headers) -> str | None:
-        host = headers.get("host", "")
-        try:
+        host, name = headers.get("host", ""), None
+        with suppress(ValueError):  # no host at all, such as "[half"
             name = urlsplit(f"//{host}").hostname
-        except ValueError:  # no host at all, such as "[half"
-            name = None
         if self._hosts is not None and name not in self._hosts:
             return "this page is not reached under that name"
-        if method in ("GET", "HEAD"):
-            return None
         # Browsers write this one, and no page can. It holds behind a proxy, too, which may send its own Host.
         site, origin = headers.get("sec-fetch-site"), headers.get("origin")
         own = origin is None or origin.partition("://")[2] == host
-        if site == "same-origin" or (site in (None, "none") and own):
+        if method in ("GET", "HEAD") or site == "same-origin" or (site in (None, "none") and own):
             return None
         return "another site's page may change nothing here"

@@ -4,9 +4,11 @@ import shutil
 from collections import OrderedDict
 from collections.abc import Iterable, Iterator, Sequence
 from concurrent.futures import Future
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager
 from dataclasses import dataclass, replace
-from itertools import islice
+from fractions import Fraction
+from http import HTTPStatus
+from itertools import islice, zip_longest
 from pathlib import Path
 from secrets import token_urlsafe
 from threading import Lock, RLock
@@ -18,37 +20,37 @@ import numpy as np
 from jaxtyping import UInt8
 from torch import Tensor
 
-from retracker.demo.points import (
-    ABSENT,
-    BUSY,
-    GOLDEN_DEGREES,
-    GRID_HUES,
-    Point,
-    Segment,
-    UserError,
-    checked_anchor,
-    naming,
-)
-from retracker.inference.frames import format_size
-from retracker.inference.matching import grid_points
+from retracker.demo.points import Anchor, Point, Segment, UserError, naming
+from retracker.inference.frames import finest_size, format_size, grid_points
 from retracker.inference.motion import Scale
 from retracker.media.video import iterate_timed, probe, read_frames, scan_packets
 
 MAX_SESSIONS = 8
-MAX_UNDONE = 100
-MAX_POSITIONS = 5_000_000  # points times frames, of about 14 bytes
+MAX_UNDO = 100
+MAX_POSITIONS = 5_000_000  # points times frames, of 14 bytes each
 MAX_PIXELS = 8192 * 4608
-LARGEST_GRID = 40  # points a side
-LONGEST_PX = 1280  # of a picture; positions stay in px of the video
-KEPT_BYTES = 48 * 2**20  # of JPEG
-RUN_BYTES, LONGEST_RUN = 64 * 2**20, 16  # of raw frames decoded in one go
-FORGOTTEN_S = 5.0  # a page asks more often, and one in a hidden tab once a second
+MAX_GRID = 40  # points a side
+GOLDEN_ANGLE = 137.508  # degrees: hues that follow one another at this angle stay far apart
+GRID_HUES = 300.0  # degrees: a grid's hues go with the position, and stop before they wrap around
+JPEG_PX = 1280  # longer side of the frames that the page shows; positions stay in px of the video
+CACHE_BYTES = 48 * 2**20  # of JPEG
+BATCH_BYTES = 64 * 2**20  # of raw frames that are decoded at once
+POLL_TIMEOUT_S = 5.0  # a page polls more often; in a hidden tab once a second
+MAX_SENT_FRAMES = 200  # in one response
+RATE_FRAMES = 20  # over which the frame rate is measured
 
-Points = dict[int, Point]
+
+class Ruler(NamedTuple):
+    """A known length in the picture, and its ends (px)."""
+
+    start: Sequence[float]
+    end: Sequence[float]
+    length: float
+    unit: str
 
 
 @dataclass(frozen=True, kw_only=True)
-class UploadedVideo:
+class Clip:
     """A session's video file and its metadata."""
 
     path: Path
@@ -56,39 +58,68 @@ class UploadedVideo:
     size: tuple[int, int]  # height and width, px
     fps: float
     num_frames: int
-    times: tuple[float, ...] | None = None  # s, when frames are shown, as the file declares them
-    pixel_aspect: float = 1.0  # a pixel's width by its height
+    times: tuple[float, ...] | None  # s, as the packets declare them
+    pixel_aspect: Fraction  # a pixel's width by its height
+
+    def batch_size(self, most: int) -> int:
+        """How many frames to decode at once."""
+        return min(most, max(1, BATCH_BYTES // (3 * self.size[0] * self.size[1])))
+
+    def check_frame(self, t: int, status: int = HTTPStatus.BAD_REQUEST) -> None:
+        if not 0 <= t < self.num_frames:
+            last = self.num_frames - 1
+            raise UserError(f"there is no frame {t}: the video's frames are 0 to {last}", status)
+
+    def anchor(self, t: int, x: float, y: float) -> Anchor:
+        """Raises UserError if it lies outside the video."""
+        self.check_frame(t)
+        if not (0 <= x <= self.size[1] and 0 <= y <= self.size[0]):  # also for NaN
+            raise UserError(f"the point ({x:g}, {y:g}) lies outside the frame of {format_size(self.size)}")
+        return Anchor(t, float(x), float(y))
+
+    def ruler(self, start: Sequence[float], end: Sequence[float], length: float, unit: str) -> Ruler:
+        """Raises UserError if it lies outside the frame, or gives no scale."""
+        ruler = Ruler(self.anchor(0, *start)[1:], self.anchor(0, *end)[1:], float(length), str(unit))
+        try:
+            self.scale(ruler)
+        except ValueError as error:
+            raise UserError(str(error)) from error
+        return ruler
+
+    def scale(self, ruler: Ruler | None) -> Scale:
+        """The scale of a ruler, or px without one."""
+        if ruler is None:
+            return Scale(unit_per_px=1.0, unit="px", pixel_aspect=float(self.pixel_aspect))
+        return Scale.between(*ruler, float(self.pixel_aspect))
 
 
-def open_clip(path: Path, name: str) -> UploadedVideo:
+def open_clip(path: Path, name: str) -> Clip:
     """Probe a video; raises UserError if it is unreadable or too large."""
     with naming(path, name):
-        info = probe(path)
-        num_frames, times = scan_packets(path)
+        info, (num_frames, times) = probe(path), scan_packets(path)
     size = (info.height, info.width)
     if info.height * info.width > MAX_PIXELS:
         raise UserError(f"{name}: frames of {format_size(size)} are larger than this page can show")
-    return UploadedVideo(
+    return Clip(
         path=path,
         name=name,
         size=size,
         fps=info.fps,
         num_frames=max(1, num_frames),
         times=tuple(times) if times and len(times) == num_frames else None,
-        pixel_aspect=float(info.pixel_aspect),
+        pixel_aspect=info.pixel_aspect,
     )
 
 
 class Job:
-    """One run over the frames: the thread that tracks appends to it, and requests read it."""
+    """One run of the tracker over ``total`` frames: the worker appends to it, and requests read it."""
 
     def __init__(self, total: int) -> None:
-        self._total = total
-        self._done: list[tuple[float, dict[str, Any]]] = []  # s, and a frame for the page
-        self._asked = monotonic()
+        self.future: Future[None] = Future()  # completed by the worker
         self.stopped = False
-        self.cuts: frozenset[int] = frozenset()  # the first frames behind hard cuts
-        self.future: Future[None] = Future()  # its own ending, set by the worker
+        self.cuts: frozenset[int] = frozenset()  # the first frames after hard cuts
+        self._total, self._polled = total, monotonic()
+        self._frames: list[tuple[float, dict[str, Any]]] = []  # when each was done (s), and its tracks
 
     @property
     def active(self) -> bool:
@@ -97,245 +128,188 @@ class Job:
     @property
     def watched(self) -> bool:
         """Whether a page has polled it recently."""
-        return monotonic() - self._asked < FORGOTTEN_S
+        return monotonic() - self._polled < POLL_TIMEOUT_S
 
     def cancel(self) -> None:
-        """End before the next frame, or before the first; what is found stays."""
+        """End before the next frame; what was tracked stays."""
         self.stopped = True
         self.future.cancel()
 
     def advance(self, found: dict[str, Any]) -> None:
-        """One more frame is done."""
-        self._done.append((monotonic(), found))
+        self._frames.append((monotonic(), found))
 
-    def found_since(self, start: int, most: int) -> list[dict[str, Any]]:
-        """The results from the ``start``-th finished frame on; counts as a poll."""
-        self._asked = monotonic()
-        return [found for _, found in self._done[start : start + most]]
-
-    def pace(self) -> dict[str, float | int | None]:
-        """Progress, recent frame rate and time left; the last two are None at first."""
-        done, rate = len(self._done), None
-        if done > 1:
-            first = max(0, done - 20)
-            rate = (done - 1 - first) / max(self._done[done - 1][0] - self._done[first][0], 1e-6)
-        left = None if rate is None else (self._total - done) / rate
-        return {"done": done, "total": self._total, "per_second": rate, "seconds_left": left}
-
-
-class Ruler(NamedTuple):
-    """A length that is known in the picture: its ends (px), and how long it is."""
-
-    start: tuple[float, float]
-    end: tuple[float, float]
-    length: float
-    unit: str
+    def poll(self, since: int) -> dict[str, Any]:
+        """Status, speed, and the tracks from the ``since``-th finished frame on."""
+        self._polled, message = monotonic(), None
+        # The status before the frames: once it says done, all of them are there.
+        if self.active:
+            condition = "running" if self.future.running() else "waiting"
+        elif self.future.cancelled() or (error := self.future.exception()) is None:
+            condition = "cancelled" if self.stopped else "done"
+        else:
+            unexpected = f"tracking failed ({type(error).__name__})"
+            condition, message = "failed", str(error) if isinstance(error, UserError) else unexpected
+        found = [tracks for _, tracks in self._frames[since : since + MAX_SENT_FRAMES]]
+        done, times = len(self._frames), [time for time, _ in self._frames[-RATE_FRAMES:]]
+        rate = (len(times) - 1) / max(times[-1] - times[0], 1e-6) if len(times) > 1 else None
+        return {
+            "condition": condition,
+            "error": message,
+            "found": found,
+            "next": since + len(found),
+            "cuts": sorted(self.cuts),
+            "done": done,
+            "total": self._total,
+            "per_second": rate,
+            "seconds_left": rate and (self._total - done) / rate,
+        }
 
 
 @dataclass(frozen=True, kw_only=True)
 class Work:
     """The state that undo and redo restore."""
 
-    points: Points
+    points: dict[int, Point]
     span: range  # the frames to track and to save
     ruler: Ruler | None = None
 
 
 class Session:
-    """The work on one clip. Methods that change it raise UserError while points are being tracked."""
+    """The work on one clip. Edit it with ``lock`` held; edits raise UserError while points are tracked."""
 
-    def __init__(self, clip: UploadedVideo, folder: Path) -> None:
+    def __init__(self, clip: Clip, folder: Path) -> None:
         self.clip, self.folder, self.job = clip, folder, Job(0)
         self.job.future.set_result(None)
-        self.frames = FrameStore(clip.path, clip.size)
-        self.lock = RLock()  # held for each look at, and change of, the points
+        self.frames, self.lock = FrameCache(), RLock()
         self.work = Work(points={}, span=range(clip.num_frames))
-        self.revision = 0  # grows with each change and each start of tracking, for pages that show the same
-        self.settings: dict[str, Any] = {}  # of the page, as a project remembers them
-        self.times: dict[int, float] = {}  # s, when frames are shown, of those that were decoded
+        self.revision = 0  # counts edits and starts of tracking, so that other tabs notice them
+        self.settings: dict[str, Any] = {}  # of the page, as a project stores them
+        self.times: dict[int, float] = {}  # s, of the frames that were decoded
+        self.history: dict[str, list[Work]] = {"undo": [], "redo": []}
         self._next_key = 1
-        self._undo: list[Work] = []
-        self._redo: list[Work] = []
 
     @property
-    def points(self) -> Points:
+    def points(self) -> dict[int, Point]:
         return self.work.points
+
+    @property
+    def edited(self) -> bool:
+        return any(self.history.values())
 
     def restore(self, work: Work, settings: dict[str, Any]) -> None:
         """Load a project's state. Raises UserError if there are points already."""
-        self.scale_of(work.ruler)
         with self.lock:
-            if self.points or any(self.history.values()):
-                raise UserError("there are points already: open the project for itself", BUSY)
+            if self.points or self.edited:
+                raise UserError("there are points already: open the project by itself", HTTPStatus.CONFLICT)
             self.work, self.settings, self.revision = work, settings, self.revision + 1
             self._next_key = max(work.points, default=0) + 1
 
-    def add(self, t: int, places: Sequence[list[float]], hues: Sequence[float] | None = None) -> None:
-        """Add points (px) in frame ``t``; by default, consecutive ones get distant hues."""
-        self.add_queries([(t, x, y) for x, y in places], hues=hues)
+    def add(self, t: int, positions: Iterable[Sequence[float]], hues: Sequence[float] = ()) -> None:
+        """Add points (px) in frame ``t``."""
+        self.add_queries([self.clip.anchor(t, *xy) for xy in positions], hues=hues)
+
+    def add_grid(self, t: int, side: int) -> None:
+        """Add ``side`` x ``side`` points in frame ``t``, coloured by position."""
+        if not 1 <= side <= MAX_GRID:
+            raise UserError(f"a grid has 1 to {MAX_GRID} points a side, not {side}")
+        height, width = self.clip.size
+        positions = grid_points(height, width, side).tolist()
+        self.add(t, positions, [GRID_HUES * (0.75 * y / height + 0.25 * x / width) for x, y in positions])
 
     def add_queries(
-        self,
-        queries: Iterable[tuple[int, float, float]],
-        names: Sequence[str] | None = None,
-        hues: Sequence[float] | None = None,
+        self, queries: list[Anchor], names: Sequence[str] = (), hues: Sequence[float] = ()
     ) -> None:
-        """Add points (t, x, y); a repeated name corrects the point of that name."""
-        num_frames = self.clip.num_frames
-        anchors = [checked_anchor(t, [x, y], self.clip.size, num_frames) for t, x, y in queries]
-        with self._changing() as points:
-            most, called = MAX_POSITIONS // num_frames, {p.name: key for key, p in points.items() if p.name}
-            if len(points) + len(anchors) > most:
-                raise UserError(f"in a video of {num_frames} frames there can be {most} points")
-            for index, anchor in enumerate(anchors):
-                name, key = "" if names is None else names[index], self._next_key
-                if name in called:
-                    points[called[name]] = points[called[name]].corrected(anchor)
-                    continue
-                hue = (190 + GOLDEN_DEGREES * key) % 360 if hues is None else hues[index]
-                points[key] = replace(Point.create(key, hue, anchor, num_frames), name=name)
-                called |= {name: key} if name else {}
-                self._next_key += 1
+        """Add points, by default of distant hues; a repeated name corrects the point of that name."""
+        num_frames, points, key = self.clip.num_frames, dict(self.points), self._next_key
+        if len(points) + len(queries) > (most := MAX_POSITIONS // num_frames):
+            raise UserError(f"in a video of {num_frames} frames there can be {most} points")
+        keys = {point.name: point.key for point in points.values()}
+        for anchor, name, hue in zip_longest(queries, names, hues):
+            if name and name in keys:
+                points[keys[name]] = points[keys[name]].corrected(anchor)
+            else:
+                hue = (190 + GOLDEN_ANGLE * key) % 360 if hue is None else hue
+                points[key] = replace(Point.create(key, hue, anchor, num_frames), name=name or "")
+                keys[name], key = key, key + 1
+        self.edit(points=points)
+        self._next_key = key
 
-    def add_grid(self, t: int, count: int) -> None:
-        """Add ``count`` x ``count`` points in frame ``t``, coloured by position."""
-        if not 1 <= count <= LARGEST_GRID:
-            raise UserError(f"a grid has 1 to {LARGEST_GRID} points a side, not {count}")
-        height, width = self.clip.size
-        places = grid_points(height, width, count).tolist()
-        self.add(t, places, [GRID_HUES * (0.75 * y / height + 0.25 * x / width) for x, y in places])
-
-    def correct(self, key: int, t: int, xy: list[float]) -> None:
+    def correct(self, key: int, t: int, xy: Sequence[float]) -> None:
         """Set a point's position in frame ``t``; it will be tracked again up to its next anchor."""
-        anchor = checked_anchor(t, xy, self.clip.size, self.clip.num_frames)
-        with self._changing() as points:
-            points[key] = self._point(key).corrected(anchor)
+        self.edit(points=self.points | {key: self._point(key).corrected(self.clip.anchor(t, *xy))})
 
     def rename(self, key: int, name: str) -> None:
-        """Give a point a name that no other has; an empty one takes it away."""
-        with self._changing() as points:
-            if name and any(point.name == name for point in points.values() if point.key != key):
-                raise UserError(f"there is already a point {name}", BUSY)
-            points[key] = replace(self._point(key), name=name)
+        """Give a point a name that no other has; an empty one removes it."""
+        if name and any(point.name == name and point.key != key for point in self.points.values()):
+            raise UserError(f"there is already a point {name}", HTTPStatus.CONFLICT)
+        self.edit(points=self.points | {key: replace(self._point(key), name=name)})
 
     def remove(self, key: int) -> None:
-        with self._changing() as points:
-            del points[self._point(key).key]
-
-    def clear(self) -> None:
-        with self._changing() as points:
-            points.clear()
+        removed = self._point(key)
+        self.edit(points={point.key: point for point in self.points.values() if point is not removed})
 
     def set_span(self, first: int, last: int) -> None:
-        """Choose the frames to track and to save; what is tracked of others is kept."""
-        num_frames = self.clip.num_frames
-        if not 0 <= first <= last < num_frames:
-            raise UserError(
-                f"expected a first and a last frame of 0 to {num_frames - 1}, got {first} to {last}"
-            )
-        with self._idle():
-            self._commit(replace(self.work, span=range(first, last + 1)))
+        """Choose the frames to track and to save; tracks in other frames are kept."""
+        end = self.clip.num_frames - 1
+        if not 0 <= first <= last <= end:
+            raise UserError(f"expected a first and a last frame of 0 to {end}, got {first} to {last}")
+        self.edit(span=range(first, last + 1))
 
-    def set_ruler(self, ruler: Ruler | None) -> None:
-        """Measure by this length from now on, or in px."""
-        with self._idle():
-            self.scale_of(ruler)
-            self._commit(replace(self.work, ruler=ruler))
+    def edit(self, **changes: Any) -> None:
+        """Change fields of the work, as one step that can be undone."""
+        self._check_idle()
+        self.history = {"undo": [*self.history["undo"], self.work][-MAX_UNDO:], "redo": []}
+        self.work, self.revision = replace(self.work, **changes), self.revision + 1
 
-    def scale_of(self, ruler: Ruler | None) -> Scale:
-        """The scale of a ruler, or px without one. Raises UserError for an invalid ruler."""
-        aspect = self.clip.pixel_aspect
-        if ruler is None:
-            return Scale(unit_per_px=1.0, unit="px", pixel_aspect=aspect)
-        try:
-            return Scale.between(*ruler, pixel_aspect=aspect)
-        except ValueError as error:
-            raise UserError(str(error)) from error
-
-    def undo(self) -> None:
-        """Undo the last edit; points that it did not touch keep their tracks."""
-        self._exchange(self._undo, self._redo, "undo")
-
-    def redo(self) -> None:
-        """Redo the last undone edit."""
-        self._exchange(self._redo, self._undo, "redo")
-
-    @property
-    def history(self) -> dict[str, bool]:
-        """Whether there is something to undo, and to redo."""
-        return {"undo": bool(self._undo), "redo": bool(self._redo)}
+    def revert(self, direction: str) -> None:
+        """Take one step of "undo" or "redo"; points that it does not touch keep their tracks."""
+        self._check_idle()
+        if not self.history[direction]:
+            raise UserError(f"there is nothing to {direction}", HTTPStatus.CONFLICT)
+        work = self.history[direction].pop()
+        self.history["redo" if direction == "undo" else "undo"].append(self.work)
+        points = {key: point.with_track_of(self.points.get(key)) for key, point in work.points.items()}
+        self.work, self.revision = replace(work, points=points), self.revision + 1
 
     def open_segments(self, *, backward: bool) -> list[Segment]:
-        """All that is left to be tracked."""
-        with self.lock:
-            points, span = self.points.values(), self.work.span
-            return [segment for point in points for segment in point.open_segments(span, backward=backward)]
+        """All that is left to be tracked in one direction."""
+        points, span = self.points.values(), self.work.span
+        return [segment for point in points for segment in point.open_segments(span, backward=backward)]
 
     def shorten(self, num_frames: int) -> None:
         """Truncate to the frames that can be decoded: some videos have packets without a frame."""
 
         def cut(work: Work) -> Work:
-            within = {key: point for key, point in work.points.items() if point.anchors[0].t < num_frames}
-            points = {key: point.shortened(num_frames) for key, point in within.items()}
+            points = {
+                key: replace(point, anchors=anchors, track=point.track[:num_frames])
+                for key, point in work.points.items()
+                if (anchors := tuple(anchor for anchor in point.anchors if anchor.t < num_frames))
+            }
             span = range(work.span.start, min(work.span.stop, num_frames))
             return replace(work, points=points, span=span or range(num_frames))
 
         with self.lock:
             self.clip, self.revision = replace(self.clip, num_frames=num_frames), self.revision + 1
-            self._undo, self._redo = list(map(cut, self._undo)), list(map(cut, self._redo))
+            self.history = {direction: list(map(cut, steps)) for direction, steps in self.history.items()}
             self.work = cut(self.work)
 
-    def decode_times(self) -> None:
-        """Decode the chosen frames for their timestamps; if that fails, those of the packets are used."""
-        span = self.work.span
-        if not self.times.keys() >= set(span):
-            with suppress(ValueError, OSError):
-                num_frames = sum(1 for _ in islice(self.timed_frames(), span.stop))
-                if num_frames < span.stop:
-                    self.shorten(num_frames)
-
-    def timed_frames(self) -> Iterator[tuple[float, UInt8[Tensor, "3 H W"]]]:
-        """Yield (timestamp in s, frame), and record the timestamps."""
-        for t, (time, frame) in enumerate(iterate_timed(self.clip.path)):
+    def decode(self, span: range) -> Iterator[tuple[int, UInt8[Tensor, "3 H W"]]]:
+        """Yield the numbered frames of a span, and record their times. Shortens a clip that ends before."""
+        for t, (time, frame) in enumerate(islice(iterate_timed(self.clip.path), span.stop)):
             self.times[t] = time
-            yield time, frame
+            if t in span:
+                yield t, frame
+        if len(self.times) < span.stop:
+            self.shorten(len(self.times))
 
     def _point(self, key: int) -> Point:
         if key not in self.points:
-            raise UserError(f"there is no point {key}", ABSENT)
+            raise UserError(f"there is no point {key}", HTTPStatus.NOT_FOUND)
         return self.points[key]
 
-    @contextmanager
-    def _changing(self) -> Iterator[Points]:
-        """Yield a copy of the points, and commit it unless the body raises."""
-        with self._idle():
-            points = dict(self.points)
-            yield points
-            self._commit(replace(self.work, points=points))
-
-    def _commit(self, work: Work) -> None:
-        """Make ``work`` the current state, as an undo step."""
-        self._undo, self._redo = [*self._undo[1 - MAX_UNDONE :], self.work], []
-        self.work, self.revision = work, self.revision + 1
-
-    def _exchange(self, source: list[Work], target: list[Work], word: str) -> None:
-        """Go to the last work of ``source`` and remember the present one in ``target``."""
-        with self._idle():
-            if not source:
-                raise UserError(f"there is nothing to {word}", BUSY)
-            now, other = self.points, source.pop()
-            target.append(self.work)
-            self.revision += 1
-            points = {key: point.with_track_of(now.get(key)) for key, point in other.points.items()}
-            self.work = replace(other, points=points)
-
-    @contextmanager
-    def _idle(self) -> Iterator[None]:
-        """Hold the lock for an edit."""
-        with self.lock:
-            if self.job.active:
-                raise UserError("points cannot be changed while they are being tracked: cancel first", BUSY)
-            yield
+    def _check_idle(self) -> None:
+        if self.job.active:
+            raise UserError("points cannot be changed while tracking: cancel first", HTTPStatus.CONFLICT)
 
 
 class Sessions:
@@ -352,13 +326,13 @@ class Sessions:
         """Raises UserError if there is no such session (any more)."""
         with self._lock:
             if key not in self._sessions:
-                raise UserError("this video is no longer here: load it again", ABSENT)
+                raise UserError("this video is no longer here: load it again", HTTPStatus.NOT_FOUND)
             self._sessions.move_to_end(key)
             return self._sessions[key]
 
     @contextmanager
     def new_folder(self) -> Iterator[Path]:
-        """An empty folder of its own, gone again if the body raises."""
+        """An empty folder for a session, deleted if the body raises."""
         folder = self._folder / token_urlsafe(12)
         folder.mkdir(parents=True)
         try:
@@ -367,79 +341,68 @@ class Sessions:
             shutil.rmtree(folder, ignore_errors=True)
             raise
 
-    def add(self, clip: UploadedVideo, folder: Path) -> str:
-        """A session for a clip; returns its key."""
-        key, session = token_urlsafe(24), Session(clip, folder)
+    def add(self, clip: Clip, folder: Path) -> str:
+        """Open a session; returns its key."""
+        key = token_urlsafe(24)
         with self._lock:
-            leaving = self._next_to_go() if len(self._sessions) >= MAX_SESSIONS else None
-            self._sessions[key] = session
-        if leaving is not None:
-            self.close(leaving)
+            by_priority = sorted(self._sessions, key=lambda other: self._sessions[other].edited)
+            self._sessions[key] = Session(clip, folder)
+        if len(by_priority) >= MAX_SESSIONS:
+            self.close(by_priority[0])
         return key
 
-    @property
-    def films(self) -> list[Path]:
-        with self._lock:
-            return [session.clip.path for session in self._sessions.values()]
-
-    @property
-    def full(self) -> bool:
-        """Whether the next session closes one with changes."""
-        with self._lock:
-            full = len(self._sessions) >= MAX_SESSIONS
-            return full and any(self._sessions[self._next_to_go()].history.values())
-
-    def _next_to_go(self) -> str:
-        unchanged = (key for key, one in self._sessions.items() if not any(one.history.values()))
-        return next(unchanged, next(iter(self._sessions)))
-
     def close(self, key: str) -> None:
-        """Stop a session's work and delete what it has on disk."""
+        """Cancel a session's job and delete its files, if there is such a session."""
         with self._lock:
             session = self._sessions.pop(key, None)
         if session is not None:
             session.job.cancel()
             shutil.rmtree(session.folder, ignore_errors=True)
 
+    @property
+    def videos(self) -> list[Path]:
+        with self._lock:
+            return [session.clip.path for session in self._sessions.values()]
 
-class FrameStore:
+    @property
+    def full(self) -> bool:
+        """Whether opening another session closes one that was edited."""
+        with self._lock:
+            return len(self._sessions) >= MAX_SESSIONS and all(one.edited for one in self._sessions.values())
+
+
+class FrameCache:
     """An LRU cache of a video's frames as JPEG; neighbouring frames are decoded together."""
 
-    def __init__(self, path: Path, size: tuple[int, int]) -> None:
-        self._path, self._lock = path, Lock()
-        self._kept: OrderedDict[int, bytes] = OrderedDict()
-        self._run = int(np.clip(RUN_BYTES // (3 * size[0] * size[1]), 1, LONGEST_RUN))
+    BATCH = 16  # frames, at most
 
-    def jpeg(self, t: int, num_frames: int) -> bytes:
-        """Frame ``t`` of so many; raises UserError if there is none, and what ``read_frames`` raises."""
-        if not 0 <= t < num_frames:
-            raise UserError(f"there is no frame {t}: the video's frames are 0 to {num_frames - 1}", ABSENT)
-        with self._lock:  # a request for a neighbour, meanwhile, finds it here afterwards
-            if t not in self._kept:
-                start = t - t % self._run
-                run = range(start, min(start + self._run, num_frames))
+    def __init__(self) -> None:
+        self._lock = RLock()
+        self._jpegs: OrderedDict[int, bytes] = OrderedDict()
+
+    def jpeg(self, clip: Clip, t: int) -> bytes:
+        """Frame ``t``; raises UserError if there is none, or it cannot be read."""
+        clip.check_frame(t, HTTPStatus.NOT_FOUND)
+        with self._lock, naming(clip.path, clip.name):  # a request for a neighbour waits, and finds it here
+            if t not in self._jpegs:
+                size = clip.batch_size(self.BATCH)
+                batch = range(clip.num_frames)[t - t % size :][:size]
                 try:
-                    frames = read_frames(self._path, run)
-                except ValueError:  # the video ends within the run, before it says so
-                    run, frames = range(t, t + 1), read_frames(self._path, [t])
-                for number, frame in zip(run, frames, strict=True):
-                    self._keep(number, frame)
-            self._kept.move_to_end(t)
-            return self._kept[t]
+                    frames = read_frames(clip.path, batch)
+                except ValueError:  # the video ends earlier than it declares
+                    batch, frames = range(t, t + 1), read_frames(clip.path, [t])
+                for number, frame in zip(batch, frames, strict=True):
+                    self.put(number, frame)
+            self._jpegs.move_to_end(t)
+            return self._jpegs[t]
 
-    def offer(self, t: int, frame: UInt8[Tensor, "3 H W"]) -> None:
-        """Keep a frame that was decoded anyway."""
+    def put(self, t: int, frame: UInt8[Tensor, "3 H W"]) -> None:
         with self._lock:
-            if t not in self._kept:
-                self._keep(t, frame)
-
-    def _keep(self, t: int, frame: UInt8[Tensor, "3 H W"]) -> None:
-        pixels = np.ascontiguousarray(frame.flip(0).permute(1, 2, 0).numpy())  # H W 3, blue first
-        scale = LONGEST_PX / max(pixels.shape[:2])
-        if scale < 1:
-            height, width = (max(1, round(scale * side)) for side in pixels.shape[:2])
+            if t in self._jpegs:
+                return
+            pixels = np.ascontiguousarray(frame.flip(0).permute(1, 2, 0).numpy())  # H W 3, BGR
+            height, width = finest_size((pixels.shape[0], pixels.shape[1]), JPEG_PX)
             pixels = cv2.resize(pixels, (width, height), interpolation=cv2.INTER_AREA)
-        self._kept[t] = cv2.imencode(".jpg", pixels, [cv2.IMWRITE_JPEG_QUALITY, 90])[1].tobytes()
-        self._kept.move_to_end(t)
-        while len(self._kept) > self._run and sum(map(len, self._kept.values())) > KEPT_BYTES:
-            self._kept.popitem(last=False)
+            self._jpegs[t] = cv2.imencode(".jpg", pixels, [cv2.IMWRITE_JPEG_QUALITY, 90])[1].tobytes()
+            while len(self._jpegs) > self.BATCH and sum(map(len, self._jpegs.values())) > CACHE_BYTES:
+                self._jpegs.popitem(last=False)

@@ -1,28 +1,23 @@
-"""Tracking in one thread in the background: jobs take turns, because they share a network and a device."""
+"""Tracking in one background thread: jobs take turns, because they share a network and a device."""
 
-import sys
 import traceback
-from collections.abc import Iterable, Iterator
-from concurrent.futures import Future, ThreadPoolExecutor, wait
-from functools import partial
-from itertools import islice
-from typing import Any
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor, wait
+from http import HTTPStatus
 
 import numpy as np
 import torch
 from jaxtyping import UInt8
 from torch import Tensor, nn
 
-from retracker.demo.points import BUSY, Segment, UserError, naming
-from retracker.demo.session import Job, Session
+from retracker.demo.points import TRACK, TRACK_FIELDS, Segment, UserError, naming, track_json
+from retracker.demo.session import Clip, Job, Session
 from retracker.inference.tracking import OnlineTracker
 from retracker.media.cuts import CutFinder, visible_across_cuts
 from retracker.media.video import read_frames
-from retracker.types import FrameTracks, Tracks
+from retracker.types import Tracks
 
-RUN_BYTES, LONGEST_RUN = 64 * 2**20, 32  # of raw frames read in one go on the way back
-
-NumberedFrames = Iterable[tuple[int, UInt8[Tensor, "3 H W"]]]
+BACKWARD_BATCH = 32  # frames, at most
 
 
 class Worker:
@@ -36,18 +31,16 @@ class Worker:
     def start(self, session: Session, *, backward: bool) -> None:
         """Track a session's open segments; raises UserError if there are none, or a job is running."""
         with session.lock:
-            segments = session.open_segments(backward=backward)
             if session.job.active:
-                raise UserError("these points are being tracked already", BUSY)
-            if not segments:
-                raise UserError("there is nothing to track: every point is known in every frame", BUSY)
-            passes = [[one for one in segments if one.forward], [one for one in segments if not one.forward]]
-            passes = [some for some in passes if some]
-            job = session.job = Job(sum(len(frame_span(some)) for some in passes))
+                raise UserError("these points are being tracked already", HTTPStatus.CONFLICT)
+            directions = [False, True] if backward else [False]
+            passes = [segments for back in directions if (segments := session.open_segments(backward=back))]
+            if not passes:
+                raise UserError("there is nothing to track: all points are known", HTTPStatus.CONFLICT)
+            job = session.job = Job(sum(len(frame_span(segments)) for segments in passes))
             session.revision += 1
             self._jobs = [other for other in self._jobs if other.active] + [job]
-        job.future.add_done_callback(report_failure)
-        self._advance(job, self._steps(session, passes))
+        self._executor.submit(self._take_turn, job, self._steps(session, passes))
 
     def close(self) -> None:
         """Stop at the next frame, and wait for that."""
@@ -56,126 +49,89 @@ class Worker:
         wait([job.future for job in self._jobs])
         self._executor.shutdown()
 
-    def _advance(self, job: Job, steps: Iterator[None]) -> None:
-        """Queue a job's next frame; its callback queues the one after."""
-        self._executor.submit(self._step, job, steps).add_done_callback(partial(self._go_on, job, steps))
-
-    def _step(self, job: Job, steps: Iterator[None]) -> bool:
-        """Whether the job goes on after this turn."""
-        if not (job.watched or job.stopped) and any(one.watched and one.active for one in self._jobs):
-            return True
-        return next(steps, job) is not job
-
-    def _go_on(self, job: Job, steps: Iterator[None], step: Future[bool]) -> None:
-        error = step.exception()
-        if error is not None:
+    def _take_turn(self, job: Job, steps: Iterator[int]) -> None:
+        """Track a job's next frame, unless it has to wait, and queue the one after."""
+        waits = not (job.watched or job.stopped) and any(one.watched and one.active for one in self._jobs)
+        try:
+            if waits or next(steps, None) is not None:
+                self._executor.submit(self._take_turn, job, steps)
+            elif not job.future.cancelled():
+                job.future.set_result(None)
+        except BaseException as error:  # noqa: BLE001 -- the page reports it
+            if not isinstance(error, UserError):
+                traceback.print_exception(error)
             job.future.set_exception(error)
-        elif step.result():
-            self._advance(job, steps)
-        elif not job.future.cancelled():
-            job.future.set_result(None)
 
-    def _steps(self, session: Session, passes: list[list[Segment]]) -> Iterator[None]:
-        """The work of a session's job; it pauses after each frame."""
-        clip, job = session.clip, session.job
+    def _steps(self, session: Session, passes: list[list[Segment]]) -> Iterator[int]:
+        """The work of a session's job; yields the number of each frame that is done."""
+        job = session.job
         if not job.future.set_running_or_notify_cancel():
             return
         for segments in passes:
-            span = frame_span(segments)
-            if segments[0].forward:
-                frames = enumerate(frame for _, frame in session.timed_frames())
-                numbered: NumberedFrames = islice(frames, span.start, span.stop)
-            else:
-                numbered = read_backwards(session, span)
-            last, shots = span.start, CutFinder()
-            with naming(clip.path, clip.name):
+            span, shots, done = frame_span(segments), CutFinder(), []
+            frames = session.decode(span) if span.step > 0 else decode_backward(session.clip, span)
+            tracked: dict[int, Segment] = {}
+            with naming(session.clip.path, session.clip.name):
                 tracker = OnlineTracker(self._net, self._image_size)
-                for last, frame, found, keys in track_segments(tracker, numbered, segments):
-                    session.frames.offer(last, frame)
-                    job.advance(record(session, last, found, keys))
+                for t, frame in frames:
+                    tracked = track_frame(session, tracker, t, frame, segments, tracked)
+                    session.frames.put(t, frame)
                     shots.see(frame)
-                    yield
+                    done.append(t)
+                    yield t
                     if job.stopped:
                         break
-            hide_behind_cuts(session, segments, span[: span.index(last) + 1], shots.cuts)
+            if shots.cuts:
+                hide_after_cuts(session, segments, done, shots.cuts)
             if job.stopped:
                 return
-            if segments[0].forward and last < span[-1]:
-                session.shorten(last + 1)
-
-
-def track_segments(
-    tracker: OnlineTracker, frames: NumberedFrames, segments: list[Segment]
-) -> Iterator[tuple[int, Tensor, FrameTracks, list[int]]]:
-    """Track each segment from its start to before its end through frames in either order of time.
-
-    Yields each frame with its number, what is found in it, and the keys of its points.
-    """
-    tracked: dict[int, Segment] = {}  # by the tracker's ids
-    for t, frame in frames:
-        tracker.remove_queries([number for number, one in tracked.items() if one.end == t])
-        tracked = {number: one for number, one in tracked.items() if one.end != t}
-        starting = [one for one in segments if one.start.t == t]
-        if starting:
-            ids = tracker.add_queries([[one.start.x, one.start.y] for one in starting])
-            tracked |= dict(zip(ids.tolist(), starting, strict=True))
-        found = tracker.step(frame)
-        yield t, frame, found, [tracked[number].key for number in found.ids.tolist()]
 
 
 def frame_span(segments: list[Segment]) -> range:
-    """The frames to look at, in that order."""
-    if segments[0].forward:
-        return range(min(one.start.t for one in segments), max(one.end for one in segments))
-    return range(max(one.start.t for one in segments), min(one.end for one in segments), -1)
+    """The frames that segments of one direction need, in that direction."""
+    starts, ends = [one.start.t for one in segments], [one.end for one in segments]
+    return range(min(starts), max(ends)) if ends[0] > starts[0] else range(max(starts), min(ends), -1)
 
 
-def read_backwards(session: Session, span: range) -> NumberedFrames:
-    """Frames from the last to the first, some at a time: a whole video would not fit into memory."""
-    height, width = session.clip.size
-    step = min(LONGEST_RUN, max(1, RUN_BYTES // (3 * height * width)))
-    for begin in range(0, len(span), step):
-        some = span[begin : begin + step]
-        yield from zip(some, read_frames(session.clip.path, some), strict=True)
+def decode_backward(clip: Clip, span: range) -> Iterator[tuple[int, UInt8[Tensor, "3 H W"]]]:
+    """Numbered frames from the last to the first, in batches: a whole video would not fit into memory."""
+    size = clip.batch_size(BACKWARD_BATCH)
+    for batch in (span[start : start + size] for start in range(0, len(span), size)):
+        yield from zip(batch, read_frames(clip.path, batch), strict=True)
 
 
-def record(session: Session, t: int, found: FrameTracks, keys: list[int]) -> dict[str, Any]:
-    """Write one frame to the points' tracks, which cannot change meanwhile. Returns it for the page."""
-    tracks, confidence = found.tracks.numpy(), found.confidence.numpy()
-    visible = found.visible.tolist()
+def track_frame(
+    session: Session,
+    tracker: OnlineTracker,
+    t: int,
+    frame: UInt8[Tensor, "3 H W"],
+    segments: list[Segment],
+    tracked: dict[int, Segment],  # by the tracker's ids
+) -> dict[int, Segment]:
+    """Write frame ``t`` of the segments that contain it, and report it to the job; returns those segments."""
+    tracker.remove_queries([n for n, one in tracked.items() if one.end == t])
+    tracked = {n: one for n, one in tracked.items() if one.end != t}
+    if starting := [one for one in segments if one.start.t == t]:
+        ids = tracker.add_queries([[one.start.x, one.start.y] for one in starting])
+        tracked |= zip(ids.tolist(), starting, strict=True)
+    found = tracker.step(frame)
+    keys, entries = [tracked[n].key for n in found.ids.tolist()], np.ones(len(found.ids), TRACK)  # all known
+    for name in TRACK_FIELDS:
+        entries[name] = getattr(found, name).numpy()
     with session.lock:
-        for key, xy, seen, sure in zip(keys, tracks, visible, confidence, strict=True):
-            session.points[key].record(t, xy, seen, float(sure))
-    return {"t": t, "ids": keys, "visible": visible} | rounded(tracks, confidence)
+        for key, entry in zip(keys, entries, strict=True):
+            session.points[key].track[t] = entry
+    session.job.advance({"t": t, "ids": keys, **track_json(entries)})
+    return tracked
 
 
-def hide_behind_cuts(session: Session, segments: list[Segment], done: range, cuts: list[int]) -> None:
+def hide_after_cuts(session: Session, segments: list[Segment], done: list[int], cuts: list[int]) -> None:
     """Hide points after cuts (indices into ``done``) until they are confidently re-detected."""
-    if not cuts:
-        return
     with session.lock:
         session.job.cuts |= {max(done[cut - 1], done[cut]) for cut in cuts}
         for key, start, end in (one for one in segments if one.start.t in done):
-            first, point = done.index(start.t), session.points[key]
-            times = list(done[first : first + abs(end - start.t)])
-            xy, visible, confidence = (
-                torch.from_numpy(x[times])[:, None] for x in (point.xy, point.visible, point.confidence)
-            )
-            found = Tracks(tracks=xy, visible=visible, confidence=confidence)
+            first, track = done.index(start.t), session.points[key].track
+            times = done[first : first + abs(end - start.t)]
+            found = Tracks(**{name: torch.from_numpy(track[name][times])[:, None] for name in TRACK_FIELDS})
             own = [cut - first for cut in cuts if 0 < cut - first < len(times)]
-            point.visible[times] = visible_across_cuts(found, torch.tensor([0]), own)[:, 0].numpy()
-
-
-def rounded(xy: np.ndarray, confidence: np.ndarray) -> dict[str, list]:
-    """Round for display."""
-    return {
-        "xy": np.round(xy.astype(np.float64), 2).tolist(),
-        "confidence": np.round(confidence.astype(np.float64), 3).tolist(),
-    }
-
-
-def report_failure(future: Future[None]) -> None:
-    """Print the traceback of an unexpected error."""
-    error = None if future.cancelled() else future.exception()
-    if error is not None and not isinstance(error, UserError):
-        sys.stderr.write("".join(traceback.format_exception(error)))
+            track["visible"][times] = visible_across_cuts(found, torch.tensor([0]), own)[:, 0].numpy()

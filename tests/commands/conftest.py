@@ -6,6 +6,7 @@ from dataclasses import replace
 import numpy as np
 import pytest
 import torch
+import torch.nn.functional as F
 from safetensors.torch import save_file
 from small_net import save_small_net
 
@@ -16,6 +17,14 @@ from retracker.media.image import write_image
 from retracker.media.track_files import write_tracks_csv, write_tracks_npz
 from retracker.media.video import read_video, write_video
 from retracker.types import TrackResult
+
+TEXTS = dict.fromkeys(("text.mp4", "text.png", "broken.npz"), "PK not a zip") | {
+    "bad.csv": "t,x,y\n0,5,5\n0,x,3\n",
+    "blank.csv": "t,x,y\n",
+    "txy.csv": "0,5,5\n",
+    "pairs.txt": "a.png b.png\n",
+    "blank.txt": "\n# nothing yet\n",
+}
 
 
 @pytest.fixture(scope="session")
@@ -32,22 +41,18 @@ def ingredients(tmp_path_factory):
     write_image(folder / "grey.png", torch.full((3, 64, 64), 77, dtype=torch.uint8))
     write_video(folder / "film.mp4", sample.video[:6, :, :48], fps=8)
     write_tracks(folder, sample)
-    write_recordings(folder / "clips")
-    for name in ("text.mp4", "text.png", "broken.npz"):
-        (folder / name).write_text("PK not a zip")
     (folder / "empty").mkdir()
+    for name, text in TEXTS.items():
+        (folder / name).write_text(text)
+    write_image(folder / "corner.png", F.pad(torch.full((3, 2, 2), 255, dtype=torch.uint8), (0, 62, 0, 62)))
+    recordings = Synthetic(length=2, difficulty="medium", num_frames=8, num_points=20, size=64, seed=0)
+    for index, clip in enumerate(recordings):
+        for t, frame in enumerate(clip.video):
+            write_image(folder / f"clips/clip{index}/{t:03d}.png", frame)
+        np.savez(folder / f"clips/clip{index}.npz", tracks=clip.tracks.numpy(), visible=clip.visible.numpy())
     save_small_net(folder)
     save_file({"weight": torch.zeros(2)}, folder / "foreign.safetensors")
     return folder
-
-
-def write_recordings(folder):
-    data = Synthetic(length=2, difficulty="medium", num_frames=8, num_points=20, size=64, seed=0)
-    for index in range(2):
-        for t, frame in enumerate(data[index].video):
-            write_image(folder / f"clip{index}" / f"{t:03d}.png", frame)
-        tracks, visible = data[index].tracks.numpy(), data[index].visible.numpy()
-        np.savez(folder / f"clip{index}.npz", tracks=tracks, visible=visible)
 
 
 def write_tracks(folder, sample):

@@ -14,26 +14,17 @@ from retracker.inference import matching, verification
 from retracker.visualize import colouring, tracks
 
 
-@pytest.mark.parametrize(
-    ("said", "is_"),
-    [
-        (arguments.TRACK_FORMATS, tuple(track_save.TRACK_FORMATS)),
-        (arguments.COLOURS, colouring.COLOURS),
-        (arguments.HIDDEN, tracks.HIDDEN),
-        (arguments.EXTRACTORS, tuple(boost.EXTRACTORS)),
-        (arguments.GEOMETRIES, tuple(verification.SAMPLE_SIZE)),
-        (arguments.SOLVERS, verification.SOLVERS),
-        (arguments.THRESHOLD_PX, verification.THRESHOLD_PX),
-        (arguments.MATCH_GRID, matching.DEFAULT_GRID),
-        (arguments.WARP_GRID, matching.DEFAULT_WARP_GRID),
-    ],
-)
-def test_the_help_names_what_there_is(said, is_):
-    assert said == is_
+def test_the_parsers_copies_of_constants_are_equal():
+    assert arguments.TRACK_FORMATS == tuple(track_save.TRACK_FORMATS)
+    assert (arguments.COLOURS, arguments.HIDDEN) == (colouring.COLOURS, tracks.HIDDEN)
+    assert arguments.EXTRACTORS == tuple(boost.EXTRACTORS)
+    assert arguments.GEOMETRIES == tuple(verification.SAMPLE_SIZE)
+    assert (arguments.SOLVERS, arguments.THRESHOLD_PX) == (verification.SOLVERS, verification.THRESHOLD_PX)
+    assert (arguments.MATCH_GRID, arguments.WARP_GRID) == (matching.DEFAULT_GRID, matching.DEFAULT_WARP_GRID)
 
 
 @pytest.mark.parametrize(
-    ("words", "code", "told"),
+    ("words", "code", "answer"),
     [
         (["-m", "retracker", "--version"], 0, "retracker 0."),
         (["-m", "retracker", "help", "track"], 0, "usage: retracker track"),
@@ -45,21 +36,19 @@ def test_the_help_names_what_there_is(said, is_):
         (["-m", "retracker.eval", "benchmark=all", "quik=true"], 2, "did you mean quick?"),
     ],
 )
-def test_a_question_or_a_typo_is_answered_without_loading_torch(words, code, told):
+def test_a_question_or_a_typo_is_answered_without_loading_torch(words, code, answer):
     done = subprocess.run([sys.executable, "-X", "importtime", *words], capture_output=True, text=True)
     errors = [line for line in done.stderr.splitlines() if not line.startswith("import time:")]
-    assert done.returncode == code and told in done.stdout + "".join(errors)
+    assert done.returncode == code and answer in done.stdout + "".join(errors)
     assert len(errors) == (code == 2) and not re.search(r"\| +torch$", done.stderr, re.MULTILINE)
 
 
 @pytest.mark.parametrize("command", COMMANDS)
 def test_every_command_has_help(command, capsys):
-    try:
-        code = main([command, "--help"])
-    except SystemExit as leaving:
-        code = leaving.code
+    with pytest.raises(SystemExit, match="0"):
+        sys.exit(main([command, "--help"]))
     captured = capsys.readouterr()
-    assert code == 0 and captured.out.startswith(f"usage: retracker {command}") and not captured.err
+    assert captured.out.startswith(f"usage: retracker {command}") and not captured.err
     assert main([]) == 0 and command in capsys.readouterr().out
 
 

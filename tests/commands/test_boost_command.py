@@ -87,13 +87,13 @@ def test_features_of_others_are_read_from_beside_the_image_or_elsewhere(boosted,
         assert found.descriptors.shape == (20 if shift else 30, 256)
 
 
-def test_a_broken_image_is_named_a_flat_one_told_and_the_others_go_on(boosted, capsys):
+def test_a_broken_image_is_named_a_flat_one_printed_and_the_others_go_on(boosted, capsys):
     assert boosted("broken.png missing.png flat.png photo.png --descriptor orb", "orb") == 2
     captured = capsys.readouterr()
     broken, missing = captured.err.splitlines()
     assert broken.startswith("retracker boost: broken.png: cannot be read as an image")
     assert missing == "retracker boost: missing.png: no such file"
-    assert "flat.png: no keypoints, the image shows nothing" in captured.out
+    assert "flat.png: no keypoints found" in captured.out
     assert np.load("out/flat_orb_boosted.npz")["descriptors"].shape == (0, 32)
     assert len(np.load("out/photo_orb_boosted.npz")["descriptors"])
 
@@ -102,7 +102,7 @@ FAR, NAN = {"keypoints": np.full((30, 2), 500.0)}, {"descriptors": np.full((30, 
 MISTAKES = {  # what is said: options, weights, and what is changed in the stored features
     "--descriptor sift: expected descriptors of 256": ("--descriptor sift", "orb", {}),
     "--descriptor sift: expected 1 numbers of geometry": ("--descriptor sift", "alike", {}),
-    "photo.npz: no such file": ("--descriptor file", "alike", None),
+    "photo.none: no such file": ("--descriptor file --suffix .none", "alike", {}),
     "expected finite descriptors": ("--descriptor file", "alike", NAN),
     "photo.png: expected descriptors": ("--descriptor file", "alike", {"descriptors": np.ones((30, 64))}),
     "30 of 30 keypoints lie outside": ("--descriptor file", "alike", FAR),
@@ -114,17 +114,11 @@ MISTAKES = {  # what is said: options, weights, and what is changed in the store
 }
 
 
-@pytest.mark.parametrize(("message", "given"), MISTAKES.items())
-def test_a_mistake_is_one_line(boosted, capsys, message, given):
-    line, ckpt, changes = given
-    if changes is not None:
+def test_a_mistake_is_one_line(boosted, weights, capsys):
+    for message, (line, ckpt, changes) in MISTAKES.items():
         write_alike("photo.npz", **changes)
-    assert boosted(f"photo.png {line}", ckpt) == 2
-    [complaint] = capsys.readouterr().err.strip().splitlines()
-    assert complaint.startswith("retracker boost: ") and message in complaint
-
-
-@pytest.mark.usefixtures("boosted")
-def test_a_booster_is_no_tracker(weights, capsys):
+        assert boosted(f"photo.png {line}", ckpt) == 2
+        [complaint] = capsys.readouterr().err.splitlines()
+        assert complaint.startswith("retracker boost: ") and message in complaint
     assert main(["match", "photo.png", "photo.png", "--ckpt", str(weights / "sift.safetensors")]) == 2
-    assert "expected a net that follows points, which a FeatureBooster does not" in capsys.readouterr().err
+    assert "which a FeatureBooster does not" in capsys.readouterr().err

@@ -3,24 +3,15 @@
 import importlib.util
 import shutil
 from functools import partial
+from pathlib import Path
+from unittest.mock import Mock
 
-import numpy as np
 import pytest
-import torch
 
 from retracker.commands import shell
 from retracker.configuration import run_command
 from retracker.host import FAILURE, Outage
-from retracker.media.image import write_image
 
-FILES = {
-    "bad.csv": "t,x,y\n0,5,5\n0,x,3\n",
-    "blank.csv": "t,x,y\n",
-    "tracks.csv": "frame,id,x,y,visible,confidence,time\n0,0,3,3,1,1,0.0\n",
-    "pairs.txt": "a.png b.png\n",
-    "blank.txt": "\n# nothing yet\n",
-    "txy.csv": "0,5,5\n",
-}
 TRACK = {
     "": "required: video",
     "nowhere.mp4": "nowhere.mp4: no such file",
@@ -41,15 +32,15 @@ TRACK = {
     "clip.mp4 --queries blank.csv": "blank.csv: holds no queries",
     "clip.mp4 --queries clip.mp4": "clip.mp4: is not a text file",
     "clip.mp4 --queries broken.npz": "broken.npz: holds no array of queries",
-    "clip.mp4 --queries tracks.csv": "tracks.csv: holds tracks; the queries of that run are in its .npz",
-    "clip.mp4 --queries other.npz": "belongs to a video of 48 x 32 px, but clip.mp4 has 64 x 64 px",
+    "clip.mp4 --queries good.csv": "good.csv: holds tracks; the queries of that run are in its .npz",
+    "clip.mp4 --queries good.npz": "belongs to a video of 64 x 48 px, but clip.mp4 has 64 x 64 px",
     "clip.mp4 --grid 0": "grid of at least 1",
     "clip.mp4 --grid x": "--grid: invalid int value",
     "clip.mp4 --grid 2 --points 0,1,1": "not allowed with",
     "clip.mp4 --grid 2 --grid-frame -1": "whole frame number from 0 to 2147483647, got -1",
     "clip.mp4 --dense 0": "expected a spacing of at least 1 px, got 0",
     "clip.mp4 --spacing 3": "--spacing: is for --mask",
-    "clip.mp4 --mask mask.png --spacing 99": "the mask holds none of the points",
+    "clip.mp4 --mask corner.png --spacing 99": "the mask holds none of the points",
     "clip.mp4 --save npz,gif": "--save: expected some of npz, csv, ",
     "clip.mp4 --max-frames 0": "--max-frames: expected a positive number, got 0",
     "clip.mp4 --stride 0": "--stride: expected a positive number, got 0",
@@ -62,6 +53,8 @@ TRACK = {
     "clip.mp4 --ckpt nowhere.ckpt": "nowhere.ckpt",
     "clip.mp4 --ckpt text.mp4": "text.mp4: ",
     "clip.mp4 --ckpt foreign.safetensors": "foreign.safetensors: not a ReTracker checkpoint",
+    "clip.mp4 --grid 1 --names a,b": "--names: expected one for each of the 1 points, got 2",
+    "clip.mp4 --scale 32px=2m --save npz": "--scale: adds columns to a table",
     "clip.mp4 --frob": "unrecognized arguments: --frob",
 }
 MATCH = {
@@ -83,9 +76,9 @@ MATCH = {
     "a.png b.png --grid -3": "--grid: expected a positive number, got -3",
     "a.png b.png --match-threshold 2": "--match-threshold: expected a number from 0 to 1, got 2",
     "a.png b.png --warp --warp-grid -1": "--warp-grid: expected a positive number, got -1",
-    "a.png b.png --warp-grid 4": "--warp-grid: of --warp, which is not given",
-    "a.png b.png --threshold 2": "--threshold: of --geometry, which is not given",
-    "a.png b.png --solver ransac": "--solver: of --geometry, which is not given",
+    "a.png b.png --warp-grid 4": "--warp-grid: needs --warp",
+    "a.png b.png --threshold 2": "--threshold: needs --geometry",
+    "a.png b.png --solver ransac": "--solver: needs --geometry",
     "a.png b.png --geometry affine": "argument --geometry: invalid choice: 'affine'",
     "a.png b.png --geometry essential": "expected --camera-a fx,fy,cx,cy",
     "a.png b.png --camera-a 1,1,1,1": "expected only with --geometry essential",
@@ -117,12 +110,13 @@ VISUALIZE = {
     "film.mp4 good.npz --start 4 --end 4": "--start, --end: expected 0 <= start < end <= 6",
     "film.mp4 good.npz --spacetime 1": "--spacetime: expected 2 to 40 frames, got 1",
     "film.mp4 good.npz --spacetime 3 --lines": "--spacetime: expected no --lines",
+    "film.mp4 good.npz --spacetime 3 --zoom 0": "--spacetime: expected no --zoom",
     "film.mp4 good.npz worse.npz --spacetime 3": "expected one file of tracks, got 2",
-    "film.mp4 good.npz --spacetime 3 --start 5": "two frames or more of the film",
+    "film.mp4 good.npz --spacetime 3 --start 5": "two frames or more of the video",
     "film.mp4 good.npz --spacetime 3 --turn 95": "--turn: expected an angle from 0 to",
     "film.mp4 good.npz --spacetime 3 --turn left": "--turn: expected an angle",
     "film.mp4 good.npz --spacetime 3 --turn 40 --out a.gif": "expected two angles",
-    "film.mp4 good.npz --turn 30": "--turn: expected --spacetime beside it",
+    "film.mp4 good.npz --turn 30": "--turn: needs --spacetime",
     "film.mp4 good.npz --titles a,b": "--titles: expected 1, got 2",
     "film.mp4 good.npz worse.npz --titles a,a": "--titles: expected different ones",
     "film.mp4 good.npz --out film.avi": "film.avi: expected the suffix of an image format",
@@ -160,20 +154,12 @@ def only_line(capsys):
     return lines[0]
 
 
-@pytest.mark.parametrize(
-    ("line", "message"),
-    [(f"{name} {words}", message) for name, rows in ALL.items() for words, message in rows.items()],
-)
-def test_a_mistake_is_one_line(folder, run, capsys, line, message):
-    for name, text in FILES.items():
-        (folder / name).write_text(text)
-    np.savez(folder / "other.npz", queries=np.ones((1, 3)), size=np.array([32, 48]))
-    mask = torch.zeros(3, 64, 64, dtype=torch.uint8)
-    mask[:, :2, :2] = 255
-    write_image(folder / "mask.png", mask)
-    before = {path for path in folder.rglob("*") if path.is_file()}
-    assert run(line) == 2 and message in only_line(capsys)
-    assert {path for path in folder.rglob("*") if path.is_file()} == before
+@pytest.mark.parametrize("command", ALL)
+def test_a_mistake_is_one_line(folder, run, capsys, command):
+    before = set(filter(Path.is_file, folder.rglob("*")))
+    for line, message in ALL[command].items():
+        assert run(f"{command} {line}") == 2 and message in only_line(capsys), line
+        assert set(filter(Path.is_file, folder.rglob("*"))) == before, line
 
 
 def test_what_is_not_installed_is_named(run, capsys, monkeypatch):
@@ -186,20 +172,13 @@ def test_what_is_not_installed_is_named(run, capsys, monkeypatch):
 
 
 def test_an_outage_is_one_line_and_no_mistake_of_the_users(capsys):
-    def fail(*_):
-        raise Outage("s3://bucket/x: storage does not answer")
-
+    fail = Mock(side_effect=Outage("s3://bucket/x: storage does not answer"))
     for end in (partial(run_command, fail, []), partial(shell.exit_code, "retracker data", fail)):
-        assert end() == FAILURE
-        assert "storage does not answer" in only_line(capsys)
+        assert end() == FAILURE and "storage does not answer" in only_line(capsys)
 
 
-def test_memory_that_is_at_an_end_is_one_line_without_a_password(run, capsys, monkeypatch):
-    def too_much(*_, **__):
-        raise RuntimeError(
-            "[enforce fail] DefaultCPUAllocator: can't allocate memory: 119999957472 bytes\nat"
-        )
-
+def test_running_out_of_memory_is_one_line_without_a_password(run, capsys, monkeypatch):
+    too_much = Mock(side_effect=RuntimeError("DefaultCPUAllocator: can't allocate memory: 1199 bytes\nat"))
     monkeypatch.setattr("retracker.commands.track.track", too_much)
     assert run("track clip.mp4 --grid 2") == 1
     assert "retracker track: clip.mp4: out of memory (" in only_line(capsys)

@@ -8,7 +8,7 @@ from retracker.commands.match import read_pairs, stems
 from retracker.media.image import read_image
 
 
-def test_given_points_are_matched_written_and_told(folder, run, capsys):
+def test_given_points_are_matched_written_and_printed(folder, run, capsys):
     (folder / "points.csv").write_text("x,y\n10.5,20\n\n30,40.25\n")
     found = []
     for source in ("--points 10.5,20;30,40.25", "--queries points.csv"):
@@ -22,9 +22,7 @@ def test_given_points_are_matched_written_and_told(folder, run, capsys):
     np.testing.assert_array_equal(*found)
     lines = capsys.readouterr().out.splitlines()
     for row, (x, y) in zip(arrays["index"], found[0], strict=True):
-        assert lines[1 + row].startswith(
-            f"({('10.5, 20', '30, 40.25')[row]}): ({x:.2f}, {y:.2f}), confidence"
-        )
+        assert lines[1 + row].startswith(f"({given[row, 0]:g}, {given[row, 1]:g}): ({x:.2f}, {y:.2f}), conf")
 
 
 @pytest.mark.parametrize(
@@ -43,7 +41,7 @@ def test_options_say_which_matches_are_kept(run, options, fewest, most):
     assert read_image("out/a_3_matches.png").shape[-1] > 2 * 64
 
 
-def test_a_geometry_is_told_written_and_drawn(run, capsys):
+def test_a_geometry_is_printed_written_and_drawn(run, capsys):
     assert run("match a.png a.png --grid 6 --geometry homography --threshold 60") == 0
     arrays = np.load("out/a_a_matches.npz")
     assert f"{arrays['inliers'].sum()} inliers (homography, magsac, 60 px)" in capsys.readouterr().out
@@ -73,7 +71,7 @@ def test_a_warp_is_written_and_drawn(run):
     assert width > 3 * 360 and height > 360
 
 
-def test_an_image_of_one_colour_is_told_and_no_mistake(run, capsys):
+def test_an_image_of_one_colour_is_printed_and_no_mistake(run, capsys):
     assert run("match grey.png a.png --points 5,6 --geometry homography --warp --warp-grid 2") == 0
     output = capsys.readouterr().out
     assert "0 matches of grey.png in a.png" in output and "(5, 6): not found\n" in output
@@ -95,7 +93,6 @@ def test_a_list_goes_on_after_a_broken_pair_and_says_so(folder, run, capsys):
     assert "expected two images, A B, got 1" in errors[2] and "3 of 6 pairs matched" in captured.out
     written = sorted(path.name for path in (folder / "out").iterdir())
     assert written == ["a_b_2_matches.npz", "a_b_matches.npz", "b_a_matches.npz"]
-    (folder / "pairs.txt").write_text("a.png b.png\n")
     assert run("match --pairs pairs.txt --grid 2 --save npz --no-rectify") == 0
 
 

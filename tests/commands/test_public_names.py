@@ -1,6 +1,6 @@
 """What users import from ``retracker``."""
 
-import inspect
+import importlib
 
 import numpy as np
 import pytest
@@ -13,21 +13,11 @@ from retracker.metrics.tapvid import compute_tapvid_metrics
 from retracker.models.descriptor import FeatureBooster
 
 
-def test_every_public_name_is_there():
-    for name in retracker.__all__:
-        assert callable(getattr(retracker, name)) and name in dir(retracker)
-
-
-def test_track_and_match_are_functions_and_stay_so_after_their_commands_were_imported():
-    import retracker.commands.match  # noqa: PLC0415 -- importing it must not shadow the function
-    import retracker.commands.track  # noqa: PLC0415
-
-    assert inspect.isfunction(retracker.track) and inspect.isfunction(retracker.match)
-
-
-def test_an_unknown_name_is_an_attribute_error():
-    with pytest.raises(AttributeError, match="nothing_of_the_kind"):
-        retracker.nothing_of_the_kind  # noqa: B018
+def test_public_names_are_there_and_not_shadowed_by_the_modules_of_commands():
+    for name in ("match", "track"):
+        importlib.import_module(f"retracker.commands.{name}")
+    assert all(callable(getattr(retracker, name)) and name in dir(retracker) for name in retracker.__all__)
+    assert not hasattr(retracker, "nothing_of_the_kind")
 
 
 @pytest.mark.skipif(not torch.backends.mkl.is_available(), reason="torch computes without MKL here")

@@ -3,14 +3,8 @@
 import numpy as np
 import pytest
 
-from retracker.commands.tables import (
-    POSITION,
-    parse_names,
-    parse_points,
-    parse_scale,
-    read_names,
-    read_queries,
-)
+from retracker.commands import tables
+from retracker.commands.tables import POSITION, parse_scale, read_queries
 
 QUERIES = [[0, 120.5, 64.25], [12, 300, 200.5]]
 
@@ -62,7 +56,7 @@ def test_points_of_an_image_are_read_the_same_way(tmp_path):
     (tmp_path / "german.csv").write_text("y;x\n64,25;120,5\n200,5;300")
     for name in ("xy.txt", "german.csv"):
         assert read_queries(tmp_path / name, POSITION).tolist() == [row[1:] for row in QUERIES]
-    assert parse_points(" 0, 120.5, 64.25;\n12,300,200.5; ").tolist() == QUERIES
+    assert tables.parse_points(" 0, 120.5, 64.25;\n12,300,200.5; ").tolist() == QUERIES
 
 
 @pytest.mark.parametrize(
@@ -77,31 +71,15 @@ def test_points_of_an_image_are_read_the_same_way(tmp_path):
 )
 def test_a_table_of_queries_may_name_its_points(tmp_path, text, encoding, names):
     (tmp_path / "q.csv").write_bytes(text.encode(encoding))
-    assert read_names(tmp_path / "q.csv") == names
+    assert tables.read_names(tmp_path / "q.csv") == names
     assert len(read_queries(tmp_path / "q.csv")) == len(names or "1")
 
 
-def test_names_on_the_command_line_are_parted_by_commas():
-    assert parse_names(' nose, "tail, tip",,=1+1') == ("nose", "tail, tip", "", "=1+1")
-
-
-@pytest.mark.parametrize(
-    ("text", "unit_per_px", "unit"),
-    [
-        ("120px=30cm", 0.25, "cm"),
-        (" 100 px = 2.5 m ", 0.025, "m"),
-        ("10,20;13,24=10um", 2.0, "µm"),
-        ("10,20 ; 13,24=10 µm", 2.0, "µm"),
-    ],
-)
-def test_a_scale_is_a_known_length(text, unit_per_px, unit):
-    scale = parse_scale(text)
-    assert (scale.unit_per_px, scale.unit) == (pytest.approx(unit_per_px), unit)
-
-
-@pytest.mark.parametrize(
-    "text", ["30cm", "120px=30", "120px=30 feet", "0px=3cm", "1,2=3cm", "9px=0cm", "px=1.1.1m"]
-)
-def test_what_is_no_scale_is_shown_one(text):
-    with pytest.raises(ValueError, match=r"--scale: expected 120px=30cm, or x,y;x,y=30cm, got"):
-        parse_scale(text)
+def test_names_and_scales_on_the_command_line():
+    assert tables.parse_names(' nose, "tail, tip",,=1+1') == ("nose", "tail, tip", "", "=1+1")
+    texts = ["120px=30cm", " 100 px = 2.5 m ", "10,20;13,24=10um", "10,20 ; 13,24=10 µm"]
+    scales = [(scale.unit_per_px, scale.unit) for scale in map(parse_scale, texts)]
+    assert scales == [(0.25, "cm"), (0.025, "m"), (2, "µm"), (2, "µm")]
+    for text in ("30cm", "9px=3", "9px=3 feet", "0px=3cm", "1,2=3cm", "9px=0cm", "px=1.1.1m", "1,2,3;4,5=3m"):
+        with pytest.raises(ValueError, match=r"--scale: expected 120px=30cm, or x,y;x,y=30cm, got"):
+            parse_scale(text)

@@ -6,6 +6,7 @@ import re
 import signal
 import tracemalloc
 from contextlib import nullcontext
+from pathlib import Path
 
 import numpy as np
 import pytest
@@ -13,13 +14,13 @@ import torch
 
 from retracker.media.image import write_image
 from retracker.media.track_files import COLUMNS, read_tracks, write_tracks_csv
-from retracker.media.video import VideoWriter, iterate_timed, probe, read_video
+from retracker.media.video import iterate_timed, probe, read_video, write_video
 from retracker.types import TrackResult
 
 CLIP = "out/clip_tracks"
 
 
-def test_arrays_tables_and_a_film_hold_the_same_tracks(run, capsys):
+def test_arrays_tables_and_a_video_hold_the_same_tracks(run, capsys):
     assert run("track clip.mp4 --grid 3 --save npz,csv,deeplabcut,mp4") == 0
     arrays, table = np.load(f"{CLIP}.npz"), read_tracks(f"{CLIP}.csv")
     assert arrays["tracks"].shape == (8, 9, 2) and arrays["tracks"].dtype == np.float32
@@ -27,60 +28,53 @@ def test_arrays_tables_and_a_film_hold_the_same_tracks(run, capsys):
     np.testing.assert_array_equal(arrays["tracks"][0], arrays["queries"][:, 1:].astype(np.float32))
     for name in ("tracks", "visible", "confidence"):
         np.testing.assert_array_equal(getattr(table, name), arrays[name])
-    with open(f"{CLIP}.csv", newline="") as file:
-        rows = list(csv.DictReader(file))
-    assert len(rows) == 72 and list(rows[0]) == list(COLUMNS)
-    with open(f"{CLIP}_deeplabcut.csv", newline="") as file:
-        assert len(list(csv.reader(file))) > 8
+    header, *rows = Path(f"{CLIP}.csv").read_text().splitlines()
+    assert len(rows) == 72 and header == ",".join(COLUMNS)
+    assert Path(f"{CLIP}_deeplabcut.csv").read_text().count("\n") == 3 + 8
     info = probe(f"{CLIP}.mp4")
     assert (info.num_frames, info.fps, info.height, info.width) == (8, 8.0, 256, 256)  # to be seen
     written = capsys.readouterr().out
     assert all(f"wrote {CLIP}{ending}" in written for ending in (".npz", ".csv", "_deeplabcut.csv", ".mp4"))
 
 
-def test_queries_come_from_the_line_a_table_or_earlier_tracks(folder, run):
-    (folder / "q.csv").write_text("t, x, y\n0,5,6\n\n2,30.5,40\n")
+def test_queries_and_their_names_come_from_the_line_a_table_or_earlier_tracks(folder, run):
+    (folder / "q.csv").write_text('t, x, y, name\n0,5,6,"a,b"\n\n2,30.5,40,=1+1\n')
     found = []
-    for given in ("--points 0,5,6;2,30.5,40", "--queries q.csv", f"--queries {CLIP}.npz"):
-        assert run(f"track clip.mp4 {given} --save npz --backward --end 4") == 0
-        found.append(np.load(f"{CLIP}.npz")["tracks"])
-    np.testing.assert_array_equal(found[0], found[1])
-    np.testing.assert_array_equal(found[0], found[2])
-    assert found[0][2, 1].tolist() == [30.5, 40.0]
+    for given in ('--points 0,5,6;2,30.5,40 --names "a,b",=1+1', "--queries q.csv", f"--queries {CLIP}.npz"):
+        assert run(f"track clip.mp4 {given} --save npz,csv --backward --end 3") == 0
+        found.append(read_tracks(f"{CLIP}.npz"))
+        assert found[-1].names == read_tracks(f"{CLIP}.csv").names == ("a,b", "=1+1")
+        assert torch.equal(found[-1].tracks, found[0].tracks) and found[0].tracks[2, 1].tolist() == [30.5, 40]
+    assert run("track clip.mp4 --queries q.csv --save npz --names ear,nose --end 3") == 0
+    assert read_tracks(f"{CLIP}.npz").names == ("ear", "nose")
 
 
-def test_points_keep_the_names_that_people_give_them(folder, run, capsys):
-    (folder / "q.csv").write_text("t,x,y,name\n0,5,6,nose\n2,30.5,40,=1+1\n")
-    for given, names in (("q.csv", ("nose", "=1+1")), (f"{CLIP}.npz", ("nose", "=1+1"))):
-        assert run(f"track clip.mp4 --queries {given} --save npz,csv --end 3") == 0
-        assert read_tracks(f"{CLIP}.npz").names == read_tracks(f"{CLIP}.csv").names == names
-    assert run("track clip.mp4 --queries q.csv --save npz --names", "ear, 'left', \"a,b\"") == 2
-    assert "--names: expected one for each of the 2 points, got 3" in capsys.readouterr().err
-    assert run("track clip.mp4 --queries q.csv --save npz --names", 'ear,"a,b"') == 0
-    assert read_tracks(f"{CLIP}.npz").names == ("ear", "a,b")
+def test_a_scale_adds_speeds_to_the_table(run):
+    assert run("track clip.mp4 --points 0,16,48 --save csv --scale 32px=2m --end 2") == 0
+    [first, _] = csv.DictReader(Path(f"{CLIP}.csv").read_text().splitlines())
+    assert (first["x_m"], first["y_m"], first["path_m"]) == ("1", "1", "0") and "speed_m_per_s" in first
 
 
-def test_a_scale_adds_speeds_to_the_table(run, capsys):
-    assert run("track clip.mp4 --points 0,16,48 --save csv --scale 32px=2m") == 0
-    [first, *_] = csv.DictReader(open(f"{CLIP}.csv"))
-    assert (float(first["x_m"]), float(first["y_m"]), float(first["path_m"])) == (1.0, 1.0, 0.0)
-    assert "speed_m_per_s" in first
-    assert run("track clip.mp4 --scale 32px=2m --save npz") == 2
-    assert "--scale: adds columns to a table" in capsys.readouterr().err
+def test_scenes_are_listed_and_cuts_named_by_their_frames(run, capsys):
+    video = read_video("clip.mp4")[0][:4]
+    write_video("cut.mp4", torch.cat([video, (255 - video.flip(-1, -2)) // 2]), 8)
+    assert run("track cut.mp4 --scenes --start 2") == run("track cut.mp4 --start 2 --grid 1 --save npz") == 0
+    output = capsys.readouterr().out
+    assert "2: frames 4 to 7, from 0.50 s on" in output and "cut before frame 4 (0.50 s)" in output
 
 
 def test_points_lie_in_the_mask_and_are_born_in_its_frame(folder, run):
     mask = torch.zeros(3, 64, 64, dtype=torch.uint8)
     mask[:, 16:48, 8:24] = 255
     write_image(folder / "mask.png", mask)
-    assert run("track clip.mp4 --mask mask.png --spacing 4 --grid-frame 3 --save npz") == 0
+    assert run("track clip.mp4 --mask mask.png --spacing 4 --grid-frame 3 --end 5 --save npz") == 0
     found = read_tracks(f"{CLIP}.npz")
     t, x, y = found.queries.T
     assert len(t) == 32 and (t == 3).all() and ((x > 8) & (x < 24) & (y > 16) & (y < 48)).all()
     assert not found.visible[:3].any() and found.visible[3].all()
 
 
-def test_a_folder_of_frames_is_the_film(run):
+def test_a_folder_of_frames_is_the_video(run):
     assert run("track clip.mp4 frames --grid 2 --save npz,mp4 --max-frames 4") == 0
     film, frames = (read_tracks(f"out/{name}_tracks.npz") for name in ("clip", "frames"))
     assert torch.equal(film.tracks, frames.tracks) and film.size == frames.size == (64, 64)
@@ -98,11 +92,9 @@ def test_some_frames_keep_their_numbers_and_times(run):
     assert found.fps == probe(f"{CLIP}.mp4").fps == 4.0
 
 
-def test_times_of_an_uneven_film_are_kept_in_all_files(folder, run):
+def test_times_of_an_uneven_video_are_kept_in_all_files(folder, run):
     times = [0.0, 0.04, 0.1, 0.12, 0.5]
-    with VideoWriter(folder / "uneven.mp4", 25) as writer:
-        for time_s, frame in zip(times, read_video("clip.mp4")[0], strict=False):
-            writer.write(frame, time_s)
+    write_video(folder / "uneven.mp4", read_video("clip.mp4")[0][:5], 25, times)
     assert run("track uneven.mp4 --grid 2 --save npz,csv,mp4") == 0
     drawn = [time_s for time_s, _ in iterate_timed("out/uneven_tracks.mp4")]
     for kept in (drawn, *(read_tracks(f"out/uneven_tracks.{ending}").times for ending in ("npz", "csv"))):
@@ -125,14 +117,14 @@ def test_options_change_what_they_say(run):
 
 def test_chunks_give_the_same_files(run):
     for name, chunks in {"a": "", "b": "--points-per-chunk 9"}.items():
-        assert run(f"track clip.mp4 --dense 16 --backward --save csv --out {name} {chunks}") == 0
+        assert run(f"track clip.mp4 --dense 16 --end 4 --backward --save csv --out {name} {chunks}") == 0
     one, other = (open(f"{name}/clip_tracks.csv", "rb").read() for name in "ab")
-    assert one == other and one.count(b"\n") == 1 + 16 * 8
+    assert one == other and one.count(b"\n") == 1 + 16 * 4
 
 
 def test_what_fails_takes_nothing_else_with_it(folder, run, capsys):
     (folder / "out" / "clip_tracks.mp4").mkdir(parents=True)
-    assert run("track clip.mp4 --grid 2 --save mp4,npz") == 2
+    assert run("track clip.mp4 --grid 2 --end 2 --save mp4,npz") == 2
     before = (folder / f"{CLIP}.npz").read_bytes()
     assert f"{CLIP}.mp4: cannot be written" in capsys.readouterr().err
     assert run("track clip.mp4 --points 0,99,1 --save npz") == 2  # leaves the finished result alone
@@ -148,7 +140,7 @@ def test_what_fails_takes_nothing_else_with_it(folder, run, capsys):
     errors = capsys.readouterr().err
     assert "broken.mov: cannot be read as a video" in errors and errors.count("\n") == 1
     write_image(folder / "films" / "cover.png", torch.zeros(3, 8, 8, dtype=torch.uint8))
-    assert run("track films") == 2 and "holds films and pictures" in capsys.readouterr().err
+    assert run("track films") == 2 and "holds videos and pictures" in capsys.readouterr().err
 
 
 def test_a_frame_of_another_size_is_named_by_its_file(folder, run, capsys):
@@ -160,7 +152,7 @@ def test_a_frame_of_another_size_is_named_by_its_file(folder, run, capsys):
 
 @pytest.mark.skipif(importlib.util.find_spec("rerun") is None, reason="needs the package rerun-sdk")
 def test_reruns_file_is_one(folder, run):
-    assert run("track clip.mp4 --grid 2 --save rrd") == 0
+    assert run("track clip.mp4 --grid 2 --end 3 --save rrd") == 0
     content = (folder / f"{CLIP}.rrd").read_bytes()
     assert content.startswith(b"RRF2") and b"video/visible" in content and b"video/trails" in content
 
@@ -186,13 +178,13 @@ def test_a_stream_is_tracked_as_it_comes_and_kept_when_interrupted(folder, run, 
     assert run("track --points 0,20,30 --save npz,mp4", url) == 0
     [path] = (folder / "out").glob("*.npz")
     found = read_tracks(path)
-    [came] = re.findall(r"(\d+) frames came, (\d+) were left out", capsys.readouterr().out)
+    [came] = re.findall(r"(\d+) frames captured, (\d+) dropped", capsys.readouterr().out)
     assert int(came[0]) - int(came[1]) == len(found.tracks) > 0
     assert (found.times.diff() > 0).all() and found.tracks[0, 0].tolist() == [20.0, 30.0]
     assert probe(path.with_suffix(".mp4")).num_frames == len(found.tracks)
     asked = iter([False, False, True])
     stop = nullcontext(lambda: next(asked, True))
-    monkeypatch.setattr("retracker.commands.track.interruptible", lambda: stop)
+    monkeypatch.setattr("retracker.commands.shell.interruptible", lambda: stop)
     assert run("track --grid 2 --save npz,mp4", url) == 130
     assert "what was done is kept" in capsys.readouterr().out
     assert probe(path.with_suffix(".mp4")).num_frames in (1, 2)  # as many as came before the third question

@@ -30,29 +30,27 @@ def same(*pictures):
         "--lines",
     ],
 )
-def test_the_npz_and_the_csv_of_a_clip_give_the_same_film(folder, run, options):
+def test_the_npz_and_the_csv_of_a_clip_give_the_same_video(folder, run, options):
     for ending in ("npz", "csv"):
         assert run(f"visualize film.mp4 good.{ending} {options} --out {ending}.mp4") == 0
     assert (folder / "npz.mp4").read_bytes() == (folder / "csv.mp4").read_bytes()
     assert (probe("npz.mp4").num_frames, probe("npz.mp4").fps) == (6, 8)
 
 
-@pytest.mark.parametrize("some", ["--end 3", "--start 1 --end 6 --stride 2"])
-def test_it_draws_what_track_draws(run, some, capsys):
-    assert run(f"track clip.mp4 --grid 3 --save npz,csv,mp4 {some}") == 0
-    for ending in ("npz", "csv"):
-        assert run(f"visualize clip.mp4 out/clip_tracks.{ending} --out again.mp4") == 0
-        assert torch.equal(read_video("again.mp4")[0], read_video("out/clip_tracks.mp4")[0])
-    if "--stride" in some:
-        assert run("visualize clip.mp4 out/clip_tracks.csv --start 3 --out part.mp4") == 0
-        assert probe("part.mp4").num_frames == 2
-        assert run("visualize clip.mp4 out/clip_tracks.csv --frame 4 --out four.png") == 2
-        assert "every 2 from 1 to 5, got 4" in capsys.readouterr().err
-        assert run("visualize clip.mp4 out/clip_tracks.csv --start 2 --end 3 --out none.gif") == 2
-        assert "no frame from 2 to 2 was tracked" in capsys.readouterr().err
+def test_it_draws_what_track_draws(run, capsys):
+    for window in ("--end 3", "--start 1 --end 6 --stride 2"):
+        assert run(f"track clip.mp4 --grid 3 --save npz,csv,mp4 {window}") == 0
+        for ending in ("npz", "csv"):
+            assert run(f"visualize clip.mp4 out/clip_tracks.{ending} --out again.mp4") == 0
+            assert torch.equal(read_video("again.mp4")[0], read_video("out/clip_tracks.mp4")[0])
+    draw = "visualize clip.mp4 out/clip_tracks.csv"
+    assert run(f"{draw} --start 3 --out part.mp4") == 0 and probe("part.mp4").num_frames == 2
+    assert run(f"{draw} --frame 4 --out four.png") == run(f"{draw} --start 2 --end 3 --out none.gif") == 2
+    first, second = capsys.readouterr().err.splitlines()
+    assert "every 2 from 1 to 5, got 4" in first and "no frame from 2 to 2 was tracked" in second
 
 
-def test_a_part_is_a_film_a_picture_or_a_sheet(run, capsys):
+def test_a_part_is_a_video_a_picture_or_a_sheet(run, capsys):
     assert run("visualize film.mp4 good.npz --start 2 --end 5") == 0
     assert capsys.readouterr().out == "wrote film_visualized.mp4\n"
     assert probe("film_visualized.mp4").num_frames == 3
@@ -79,8 +77,8 @@ def test_several_trackers_stand_beside_each_other_and_the_truth(run):
     assert probe("film2.mp4").width == 2 * 64 + GAP_PX
 
 
-def test_space_and_time_is_a_picture_or_a_film_that_swings(run, monkeypatch):
-    for name, value in {"FILM_FRAMES": 6, "FILM_PX": 240, "PICTURE_PX": 400}.items():
+def test_space_and_time_is_a_picture_or_a_video_that_swings(run, monkeypatch):
+    for name, value in {"VIDEO_FRAMES": 6, "VIDEO_PX": 240, "PICTURE_PX": 400}.items():
         monkeypatch.setattr(f"retracker.commands.visualize.{name}", value)
     block = "visualize film.mp4 good.npz --spacetime 3"
     assert run(block) == run(f"{block} --turn 40 --out forty.png") == 0
@@ -94,11 +92,9 @@ def test_space_and_time_is_a_picture_or_a_film_that_swings(run, monkeypatch):
         assert gif.n_frames == 6
 
 
-def test_a_long_film_is_not_held_in_memory_and_refused_as_a_gif(run, capsys):
+def test_a_long_video_is_not_held_in_memory_and_refused_as_a_gif(run, capsys):
     def film(num_frames, size):
-        write_video(
-            "long.mp4", torch.zeros(1, 3, *size, dtype=torch.uint8).expand(num_frames, -1, -1, -1), 30
-        )
+        write_video("long.mp4", num_frames * [torch.zeros(3, *size, dtype=torch.uint8)], 30)
         seen = torch.ones(num_frames, 4, dtype=torch.bool)
         result = TrackResult(tracks=torch.rand(num_frames, 4, 2) * 9, visible=seen, confidence=seen.float())
         write_tracks_csv(Path("long.csv"), result)
@@ -128,18 +124,16 @@ def test_a_result_is_saved_and_drawn_from_python_as_the_commands_do_it(folder, r
 
 
 @pytest.mark.usefixtures("folder")
-@pytest.mark.parametrize(
-    ("act", "message"),
-    [
-        (lambda result: result.save("a.txt"), r"a\.txt: expected a name that ends in \.npz, "),
-        (lambda result: result.save("a.mp4"), r"a\.mp4: shows the video, too: expected it as video="),
-        (lambda result: result.draw(torch.zeros(6, 3, 9, 9, dtype=torch.uint8), "a.png"), "64 x 48 px"),
-        (lambda result: result.draw("film.mp4", "a.txt"), r"a\.txt"),
-    ],
-)
-def test_what_cannot_be_saved_or_drawn_is_told(act, message):
-    with pytest.raises(ValueError, match=message):
-        act(read_tracks("good.npz"))
+def test_what_cannot_be_saved_or_drawn_is_refused():
+    result = read_tracks("good.npz")
+    for act, message in [
+        (lambda: result.save("a.txt"), r"a\.txt: expected a name that ends in \.npz, "),
+        (lambda: result.save("a.mp4"), r"a\.mp4: shows the video, too: expected it as video="),
+        (lambda: result.draw(torch.zeros(6, 3, 9, 9, dtype=torch.uint8), "a.png"), "64 x 48 px"),
+        (lambda: result.draw("film.mp4", "a.txt"), r"a\.txt"),
+    ]:
+        with pytest.raises(ValueError, match=message):
+            act()
 
 
 def test_tracks_that_were_filtered_and_plain_labels_are_drawn(folder, run):

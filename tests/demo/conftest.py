@@ -1,16 +1,16 @@
-"""A server of the demo in this process, with a small clip and a tiny net of random weights."""
+"""Servers of the demo in this process, with a small clip and a small net of random weights."""
 
 import time
-from types import SimpleNamespace
+from contextlib import ExitStack
 
 import pytest
+import torch
 from small_net import small_net
 
 from retracker.commands.tables import read_names, read_queries
 from retracker.data.datasets.synthetic import Synthetic
-from retracker.media.video import write_video
-
-NUM_FRAMES = 6
+from retracker.media.track_files import read_tracks
+from retracker.media.video import read_video, write_video
 
 
 @pytest.fixture(scope="session")
@@ -20,53 +20,84 @@ def net():
 
 @pytest.fixture(scope="session")
 def clip(tmp_path_factory):
-    """A video file of ``NUM_FRAMES`` frames of 128 x 96 px."""
+    """street.mp4 of 6 frames of 128 x 96 px; beside it cut.mp4, which goes on with another shot."""
     path = tmp_path_factory.mktemp("clips") / "street.mp4"
-    video = Synthetic(length=1, difficulty="easy", num_frames=NUM_FRAMES, num_points=2, size=128, seed=0)[
-        0
-    ].video
-    write_video(path, video[..., :96, :], fps=8)
+    [sample] = Synthetic(length=1, difficulty="easy", num_frames=6, num_points=2, size=128, seed=0)
+    write_video(path, sample.video[..., :96, :], fps=8)
+    video = read_video(path)[0]
+    write_video(path.with_name("cut.mp4"), torch.cat([video, (255 - video.flip(-1, -2)) // 2]), fps=8)
     return path
 
 
 @pytest.fixture
-def client(net):
-    """A browser without a window, and the settings of the server it talks to."""
-    pytest.importorskip("uvicorn", reason="the demo's web server is not installed")
-    testclient = pytest.importorskip("starlette.testclient", reason="needs starlette and httpx")
-    from retracker.demo.server import Settings, build_app  # noqa: PLC0415 -- needs the optional packages
+def make_app(net):
+    pytest.importorskip("starlette")
+    pytest.importorskip("uvicorn")
+    from retracker.demo.server import Demo  # noqa: PLC0415 -- needs the optional packages
 
-    settings = Settings(
-        net=net,
-        max_upload_mb=1,
-        hosts=frozenset({"localhost"}),
-        read_points=lambda path: (read_queries(path), read_names(path)),
-    )
-    with testclient.TestClient(build_app(settings), base_url="http://localhost:7860") as client:
-        yield client
+    def read_points(path):
+        return read_queries(path), read_names(path)
+
+    same = {"image_size": None, "max_upload_mb": 1, "write_example": None, "read_points": read_points}
+    return lambda hosts, clip=None: Demo(net=net, hosts=hosts, clip=clip, **same).app
 
 
 @pytest.fixture
-def page(client, clip):
-    """What the page does with the clip open: ask(method, path, body) -> the reply's JSON."""
-    key = client.post("/api/sessions?name=street.mp4", content=clip.read_bytes()).json()["session"]
+def connect(make_app):
+    """Starts a server that runs until the test ends, and returns its client."""
+    client = pytest.importorskip("starlette.testclient", reason="needs httpx").TestClient
+    with ExitStack() as stack:
+        yield lambda hosts: stack.enter_context(client(make_app(hosts), base_url="http://localhost:7860"))
 
-    def ask(method, path="", body=None, status=200):
-        reply = client.request(method, f"/api/sessions/{key}{path}", json=body)
+
+@pytest.fixture
+def client(connect):
+    return connect(frozenset({"localhost"}))
+
+
+class Page:
+    """The requests that the page makes about one video."""
+
+    def __init__(self, client, video, folder):
+        self.client, self.folder = client, folder
+        reply = client.post("/api/sessions", params={"name": video.name}, content=video.read_bytes())
+        self.url = f"/api/sessions/{reply.json()['session']}"
+
+    def ask(self, method, path="", status=200, **body):
+        reply = self.client.request(method, self.url + path, json=body)
         assert reply.status_code == status, reply.text
         return reply.json()
 
-    def track(*, backward=False):
-        ask("POST", "/track", {"backward": backward})
-        while (progress := ask("GET", "/progress"))["condition"] in ("waiting", "running"):
+    def add(self, t, *points):
+        return self.ask("POST", "/points", t=t, points=points)
+
+    def correct(self, key, t, xy):
+        [point] = self.ask("PUT", f"/points/{key}", t=t, xy=xy)["changed"]
+        return point
+
+    def track(self, *, backward=False):
+        self.ask("POST", "/track", backward=backward)
+        return self.wait()
+
+    def wait(self):
+        while (progress := self.ask("GET", "/progress"))["condition"] in ("waiting", "running"):
             time.sleep(0.02)
         return progress
 
-    def download(kind, folder):
-        reply = client.get(f"/api/sessions/{key}/download/{kind}")
-        assert reply.status_code == 200, reply.text
-        path = folder / f"tracks.{kind}"
-        path.write_bytes(reply.content)
+    def download(self, kind):
+        path = self.folder / f"tracks.{kind}"
+        path.write_bytes(self.client.get(f"{self.url}/download/{kind}").raise_for_status().content)
         return path
 
-    return SimpleNamespace(key=key, ask=ask, track=track, download=download, client=client)
+    def tracks(self, kind="npz"):
+        return read_tracks(self.download(kind))
+
+
+@pytest.fixture
+def open_page(client, tmp_path):
+    return lambda video, client=client: Page(client, video, tmp_path)
+
+
+@pytest.fixture
+def page(open_page, clip):
+    return open_page(clip)

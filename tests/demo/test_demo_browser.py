@@ -1,104 +1,114 @@
-"""The page in a real browser: a person loads a video, clicks, tracks, corrects, and takes the tracks home."""
+"""The page in a real browser: a user loads a video, clicks, tracks, corrects, and downloads the tracks."""
 
 import shutil
 import socket
 import threading
-from types import SimpleNamespace
 
 import numpy as np
 import pytest
 import torch
 
 from retracker.media.track_files import read_tracks
-from retracker.media.video import VideoWriter, probe, read_video, write_video
+from retracker.media.video import probe, write_video
 
-NUM_FRAMES = 6  # of the clip
 WIDTH, HEIGHT = 128, 96
 MARGIN = 12  # px of the canvas around a frame that fits
 BROWSERS = ("chromium", "chromium-browser", "google-chrome", "google-chrome-stable")
-PATIENCE_MS = 120_000  # where many tests share a processor
 
 
 @pytest.fixture(scope="module")
 def chromium():
-    """A browser without a window."""
     playwright = pytest.importorskip("playwright.sync_api", reason="needs playwright to drive a browser")
     path = next(filter(None, map(shutil.which, BROWSERS)), None)
     if path is None:
         pytest.skip(f"needs a browser: none of {', '.join(BROWSERS)} is installed")
-    with playwright.sync_playwright() as driver:
-        browser = driver.chromium.launch(executable_path=path, args=["--no-sandbox"])
+    with playwright.sync_playwright() as driver, driver.chromium.launch(executable_path=path) as browser:
         yield browser
-        browser.close()
 
 
 @pytest.fixture
-def address(net):
+def address(make_app):
     """Where a real server listens, as long as the test runs."""
-    uvicorn = pytest.importorskip("uvicorn", reason="the demo's web server is not installed")
-    pytest.importorskip("starlette", reason="the demo's web server is not installed")
-    from retracker.demo.server import Settings, build_app  # noqa: PLC0415 -- needs the optional packages
-
-    app = build_app(Settings(net=net, max_upload_mb=1, hosts=frozenset({"127.0.0.1"})))
-    server = uvicorn.Server(uvicorn.Config(app, log_level="warning"))
+    uvicorn = pytest.importorskip("uvicorn")
+    server = uvicorn.Server(uvicorn.Config(make_app(frozenset({"127.0.0.1"})), log_level="warning"))
     with socket.create_server(("127.0.0.1", 0)) as listening:
         thread = threading.Thread(target=server.run, kwargs={"sockets": [listening]})
         thread.start()
-        yield f"http://127.0.0.1:{listening.getsockname()[1]}"
+        yield f"http://127.0.0.1:{listening.getsockname()[1]}/"
         server.should_exit = True
         thread.join(timeout=30)
 
 
 @pytest.fixture
-def tab(chromium, address):
-    """The page, open; what it asked for and what went wrong in it."""
-    context = chromium.new_context(viewport={"width": 1100, "height": 760})
-    page = context.new_page()
-    page.set_default_timeout(PATIENCE_MS)
-    seen = SimpleNamespace(page=page, address=address, requests=[], errors=[])
-    page.on("request", lambda request: seen.requests.append(request.url))
-    page.on("pageerror", lambda error: seen.errors.append(str(error)))
-    page.on("console", lambda line: seen.errors.append(line.text) if line.type == "error" else None)
-    page.goto(address)
-    yield seen
-    context.close()
+def errors():
+    return []
 
 
 @pytest.fixture
-def opened(tab, clip):
-    """The page with the clip loaded."""
-    tab.page.set_input_files("#file", clip)
-    tab.page.wait_for_selector('#stage[data-frame="0"]')
-    yield tab.page
-    assert tab.errors == []
+def page(chromium, address, clip, errors):
+    """The page with the clip loaded. No tab may log an error, or ask another host for anything."""
+    with chromium.new_context(viewport={"width": 1100, "height": 760}) as context:
+        context.set_default_timeout(120_000)  # ms: many tests may share a processor
+        context.on("request", lambda sent: address in sent.url or errors.append(sent.url))
+        context.on("weberror", lambda raised: errors.append(str(raised.error)))
+        context.on("console", lambda line: line.type == "error" and errors.append(line.text))
+        page = context.new_page()
+        page.goto(address)
+        load(page, clip)
+        yield page
+    assert errors == []
 
 
-def place(page, x, y):
-    """Where on the screen a position (px of the video) is when the frame fits."""
+def load(page, video):
+    page.set_input_files("#file", video)
+    wait(page, f"#clip-name:has-text('{video.name}')", '#stage[data-frame="0"]')
+
+
+def wait(page, *selectors):
+    for selector in selectors:
+        page.wait_for_selector(selector)
+
+
+def press(page, *keys):
+    for key in keys:
+        page.keyboard.press(key)
+
+
+def on_screen(page, x, y):
+    """Where a position (px of the video) is when the frame fits."""
     box = page.locator("#stage").bounding_box()
     scale = min((box["width"] - 2 * MARGIN) / WIDTH, (box["height"] - 2 * MARGIN) / HEIGHT)
     left, top = box["x"] + box["width"] / 2, box["y"] + box["height"] / 2
     return left + (x - WIDTH / 2) * scale, top + (y - HEIGHT / 2) * scale
 
 
-def held(page):
-    """The points as the server has them."""
-    key = page.url.split("#")[1]
-    return page.request.get(f"{page.url.split('#')[0]}api/sessions/{key}").json()["changed"]
+def click(page, x, y, num_points):
+    """Click into the frame, after which there are so many points."""
+    page.bring_to_front()
+    page.mouse.click(*on_screen(page, x, y))
+    wait_for_points(page, num_points)
 
 
 def wait_for_points(page, count):
-    page.wait_for_selector(f"#rows tr:nth-child({count})")
-    assert page.locator("#rows tr").count() == count
+    wait(page, f"#rows tr:nth-child({count}):last-child")
+
+
+def on_server(page):
+    return page.request.get(page.url.replace("#", "api/sessions/")).json()["changed"]
 
 
 def track(page):
     page.click("#track")
-    page.wait_for_selector("#track:visible:disabled")
-    assert page.inner_text("#track") == "All tracked"
+    wait(page, "#track:visible:disabled:has-text('All tracked')")
 
 
-def saved(page, kind, folder):
+def go(page, t):
+    page.fill("#frame", str(t))
+    page.press("#frame", "Enter")
+    wait(page, f'#stage[data-frame="{t}"]')
+
+
+def download(page, kind, folder):
     with page.expect_download() as waiting:
         page.select_option("#kind", kind)
         page.click("#download")
@@ -107,211 +117,129 @@ def saved(page, kind, folder):
     return folder / f"tracks.{kind}"
 
 
-def go(page, t):
-    page.fill("#frame", str(t))
-    page.press("#frame", "Enter")
-    page.wait_for_selector(f'#stage[data-frame="{t}"]')
-
-
-def test_a_person_clicks_tracks_corrects_and_takes_the_tracks_home(tab, opened, tmp_path):
-    page = opened
+def test_points_are_clicked_tracked_corrected_and_downloaded(page, tmp_path):
     assert "128 × 96 px · 6 frames · 8 frames/s" in page.inner_text("#clip")
-    click_two_points_and_a_grid(page)
+    click(page, 40, 30, 1)
+    press(page, "ArrowRight")
+    wait(page, '#stage[data-frame="1"]')
+    click(page, 100, 70, 2)
     track(page)
-    page.wait_for_selector(f'#stage[data-frame="{NUM_FRAMES - 1}"]')  # watched live
-    before = read_tracks(saved(page, "npz", tmp_path))
-    drag_the_second_point_in_frame_3(page, before.tracks[3, 1].tolist())
-    track(page)
-    after, csv = read_tracks(saved(page, "npz", tmp_path)), read_tracks(saved(page, "csv", tmp_path))
-    others = [0, 2, 3, 4, 5]
-    assert torch.equal(after.tracks[:, others], before.tracks[:, others])
-    assert torch.equal(after.tracks[:3, 1], before.tracks[:3, 1])
-    known = after.confidence > 0
-    assert torch.equal(csv.tracks[known], after.tracks[known]) and torch.equal(csv.visible, after.visible)
-    for n, point in enumerate(held(page)):
-        np.testing.assert_allclose(after.tracks[point["t"], n], point["xy"], atol=0.006)  # in hundredths
-    film = probe(saved(page, "mp4", tmp_path))
-    assert (film.width, film.height, film.num_frames) == (WIDTH, HEIGHT, NUM_FRAMES)
-    page.reload()
-    wait_for_points(page, 6)  # a page that is loaded again finds its video
-    requested = {url.split("/", 3)[2] for url in tab.requests if not url.startswith("blob:")}
-    assert requested == {tab.address.removeprefix("http://")}
+    wait(page, '#stage[data-frame="5"]')  # the page follows the tracker
+    before = read_tracks(download(page, "npz", tmp_path))
+    np.testing.assert_allclose(before.queries, [[0, 40, 30], [1, 100, 70]], atol=0.2)
 
-
-def click_two_points_and_a_grid(page):
-    """The first in frame 0, the others in frame 1."""
-    page.mouse.click(*place(page, 40, 30))
-    wait_for_points(page, 1)
-    page.keyboard.press("ArrowRight")
-    page.wait_for_selector('#stage[data-frame="1"]')
-    page.mouse.click(*place(page, 100, 70))
-    wait_for_points(page, 2)
-    page.click("#more summary")
-    page.fill("#grid-size", "2")
-    page.click("#grid")
-    wait_for_points(page, 6)
-    anchors = [point["anchors"][0] for point in held(page)]
-    assert [anchor[0] for anchor in anchors] == [0, 1, 1, 1, 1, 1]
-    np.testing.assert_allclose([anchor[1:] for anchor in anchors[:2]], [[40, 30], [100, 70]], atol=0.2)
-
-
-def drag_the_second_point_in_frame_3(page, start):
     go(page, 3)
-    page.locator("#rows tr").nth(1).click()
-    page.mouse.move(*place(page, *start))
+    page.mouse.move(*on_screen(page, *before.tracks[3, 1].tolist()))
     page.mouse.down()
-    page.mouse.move(*place(page, 60, 50), steps=3)
+    page.mouse.move(*on_screen(page, 60, 50), steps=3)
     page.mouse.up()
-    page.wait_for_selector("#track:enabled")
-    assert page.inner_text("#track") == "Track 1 point"
-    corrected = held(page)[1]
-    assert [anchor[0] for anchor in corrected["anchors"]] == [1, 3]
-    np.testing.assert_allclose(corrected["anchors"][1][1:], [60, 50], atol=0.5)
-
-
-def test_a_file_that_is_no_video_is_refused_in_words_and_the_next_one_works(tab, clip, tmp_path):
-    page = tab.page
-    (tmp_path / "notes.mov").write_text("no video")
-    page.set_input_files("#file", tmp_path / "notes.mov")
-    page.wait_for_selector("#toast.bad")
-    assert "notes.mov: is no video" in page.inner_text("#toast")
-    (tmp_path / "large.mp4").write_bytes(b"x" * (2**20 + 1))
-    page.set_input_files("#file", tmp_path / "large.mp4")
-    page.wait_for_selector("#toast:has-text('large.mp4 is larger than 1 MB')")
-    page.set_input_files("#file", clip)
-    page.wait_for_selector('#stage[data-frame="0"]')
-
-
-def test_a_click_in_a_zoomed_frame_lands_where_it_is_aimed(opened):
-    page, at = opened, place(opened, 30, 60)
-    page.mouse.move(*at)
-    page.mouse.wheel(0, -1000)
-    page.wait_for_selector("#zoom-fit:has-text('495')")
-    page.mouse.click(*at)
-    wait_for_points(page, 1)
-    page.keyboard.press("Control+z")
-    page.wait_for_selector("#no-points:visible")
-    page.mouse.click(*at)
-    wait_for_points(page, 1)
-    np.testing.assert_allclose(held(page)[0]["anchors"][0], [0, 30, 60], atol=0.1)
-
-
-def test_two_tabs_show_the_same_points_and_another_video_leaves_them_there(tab, opened, clip, tmp_path):
-    page, other = opened, opened.context.new_page()
-    other.on("pageerror", lambda error: tab.errors.append(str(error)))
-    other.goto(page.url)
-    other.wait_for_selector('#stage[data-frame="0"]')
-    other.mouse.click(*place(other, 40, 30))
-    wait_for_points(other, 1)
-    page.bring_to_front()
-    page.mouse.click(*place(page, 100, 70))
+    wait(page, "#track:enabled:has-text('Track 1 point')")
+    np.testing.assert_allclose(on_server(page)[1]["anchors"], [[1, 100, 70], [3, 60, 50]], atol=0.5)
+    track(page)
+    after = read_tracks(download(page, "csv", tmp_path))
+    assert torch.equal(after.tracks[:, 0], before.tracks[:, 0])
+    assert torch.equal(after.tracks[:3], before.tracks[:3])
+    for n, point in enumerate(on_server(page)):
+        np.testing.assert_allclose(after.tracks[point["t"], n], point["xy"], atol=0.006)  # in hundredths
+    video = probe(download(page, "mp4", tmp_path))
+    assert (video.width, video.height, video.num_frames) == (WIDTH, HEIGHT, 6)
+    page.reload()
     wait_for_points(page, 2)
+
+
+def test_tabs_share_their_points_and_another_video_leaves_them_there(page, address, clip):
+    other = page.context.new_page()
+    other.goto(page.url)
+    wait(other, '#stage[data-frame="0"]')
+    click(other, 40, 30, 1)
+    click(page, 100, 70, 2)
     other.bring_to_front()
     wait_for_points(other, 2)
-    shutil.copy(clip, tmp_path / "other.mp4")
-    page.set_input_files("#file", tmp_path / "other.mp4")
-    page.wait_for_selector("#clip-name:has-text('other.mp4')")
-    page.wait_for_selector("#no-points:visible")
+    load(page, clip.with_stem("cut"))
+    click(page, 40, 30, 1)
+    track(page)
+    wait(page, "#toast:has-text('Cut before frame 6')")
+    assert not any(on_server(page)[0]["visible"][6:])
     page.go_back()
     wait_for_points(page, 2)
     page.goto("about:blank")
-    page.goto(tab.address)  # as after the tab was closed
+    page.goto(address)  # as after the tab was closed
     wait_for_points(page, 2)
 
 
-def test_a_shorter_video_opens_over_the_last_frame_of_a_longer_one(opened, tmp_path):
-    go(opened, NUM_FRAMES - 1)
-    with VideoWriter(tmp_path / "short.mp4", 25) as writer:
-        for time in (0.0, 0.1, 0.5):  # uneven
-            writer.write(torch.zeros(3, HEIGHT, WIDTH, dtype=torch.uint8), time)
-    opened.set_input_files("#file", tmp_path / "short.mp4")
-    opened.wait_for_selector("#last:has-text('/ 2')")
-    opened.wait_for_selector('#stage[data-frame="0"]')
-    assert opened.input_value("#frame") == "0" and opened.inner_text("#time").strip() == "· 0.00 s"
+def test_after_files_that_are_refused_a_shorter_video_opens_and_can_be_zoomed(page, errors, tmp_path):
+    go(page, 5)
+    for name, size, words in (("a.mov", 9, ": is no video"), ("b.mp4", 2**20 + 1, " is larger than 1 MB")):
+        (tmp_path / name).write_bytes(b"x" * size)
+        page.set_input_files("#file", tmp_path / name)
+        wait(page, f"#toast.bad:has-text('{name}{words}')")
+    assert "400" in errors.pop()  # the browser logs the refused upload
+    write_video(tmp_path / "short.mp4", torch.zeros(3, 3, HEIGHT, WIDTH).byte(), 25, times=[0, 0.1, 0.5])
+    load(page, tmp_path / "short.mp4")
+    assert (page.input_value("#frame"), page.inner_text("#last")) == ("0", "/ 2")
+    assert page.inner_text("#time").strip() == "· 0.00 s"
+
+    page.mouse.move(*on_screen(page, 30, 60))
+    page.mouse.wheel(0, -1000)
+    wait(page, "#zoom-fit:has-text('495')")
+    click(page, 30, 60, 1)
+    press(page, "Control+z")
+    wait(page, "#no-points:visible")
+    click(page, 30, 60, 1)
+    np.testing.assert_allclose(on_server(page)[0]["anchors"], [[0, 30, 60]], atol=0.1)
 
 
-def test_keys_mean_the_video_whatever_was_used_before(opened):
-    page = opened
-    page.click("#more summary")
-    page.fill("#grid-size", "1")
-    for count, used in enumerate(["#scrubber", "#trail", "#hidden", "#zoom-in", "#grid-size"], 1):
-        page.click(used)
-        page.keyboard.press("gG"[count % 2])
-        wait_for_points(page, count)
-    page.click("#undo")
-    page.wait_for_selector("#rows tr:nth-child(5)", state="detached")
-    page.keyboard.press("Control+Shift+Z")
-    wait_for_points(page, 5)
-    page.keyboard.press("Space")
-    page.wait_for_selector(f'#stage[data-frame="{NUM_FRAMES - 1}"]')
-
-
-def test_points_are_named_and_moved_by_keys(opened):
-    page = opened
-    for at in ((40, 30), (100, 70)):
-        page.mouse.click(*place(page, *at))
-    wait_for_points(page, 2)
-    page.keyboard.press("n")
-    page.keyboard.type("left <b>gt")  # letters that are keys elsewhere
-    page.keyboard.press("Enter")
+def test_keys_name_and_move_points_and_reach_the_video_whatever_was_used_before(page):
+    click(page, 40, 30, 1)
+    click(page, 100, 70, 2)
+    press(page, "n")
+    page.keyboard.type("left <b>gt\n")  # letters that are keys elsewhere
     page.locator("#rows input").first.fill("nose")
-    page.locator("#rows input").first.press("Enter")
-    page.wait_for_selector("#strip-label:has-text('nose')")
-    for key in ("ArrowDown", "ArrowLeft", "Shift+ArrowRight", "Alt+ArrowUp"):
-        page.keyboard.press(key)
-    page.keyboard.press("Enter")
+    press(page, "Enter")
+    wait(page, "#strip-label:has-text('nose')")
+    press(page, "ArrowDown", "ArrowLeft", "Shift+ArrowRight", "Alt+ArrowUp", "Enter")
     page.wait_for_selector("#task:empty", state="attached")
-    page.keyboard.press("ArrowRight")  # a frame on, as nothing is in hand
-    page.wait_for_selector('#stage[data-frame="1"]')
-    [nose, left] = held(page)
+    press(page, "ArrowRight")  # a frame on, as no point is being moved
+    wait(page, '#stage[data-frame="1"]')
+    [nose, left] = on_server(page)
     assert (nose["name"], left["name"]) == ("nose", "left <b>gt")
     np.testing.assert_allclose(nose["anchors"], [[0, 49, 30.9]], atol=0.2)
 
-
-def test_only_the_chosen_frames_are_tracked(opened):
-    page = opened
-    page.mouse.click(*place(page, 40, 30))
-    wait_for_points(page, 1)
-    for t, key in ((2, "i"), (4, "o")):
-        go(page, t)
-        page.keyboard.press(key)
-    page.wait_for_selector("#span-label:has-text('frames 2 – 4')")
-    track(page)
-    assert held(page)[0]["t"] == [0, 1, 2, 3, 4]
-    page.locator("#final").focus()
-    page.keyboard.press("End")
-    page.wait_for_selector("#track:has-text('Track 1 point')")
-    page.click("#span-label")
-    page.wait_for_selector("#span-label", state="hidden")
+    page.click("#more summary")
+    page.fill("#grid-size", "1")
+    for count, used in enumerate(["#zoom-in", "#scrubber", "#trail", "#hidden", "#grid-size"], 3):
+        page.click(used)
+        press(page, "gG"[count % 2])
+        wait_for_points(page, count)
+    assert on_server(page)[2]["anchors"] == [[1, 64, 48]]
+    page.click("#undo")
+    wait_for_points(page, 6)
+    press(page, "Control+Shift+Z")
+    wait_for_points(page, 7)
+    press(page, "Space")
+    wait(page, '#stage[data-frame="5"]')
     page.click("#show-keys")
     assert "next uncertain frame" in page.inner_text("#keys")
 
 
-def test_two_clicks_on_a_known_length_give_a_speed(opened):
-    page = opened
-    page.mouse.click(*place(page, 40, 30))
-    wait_for_points(page, 1)
-    page.keyboard.press("m")
-    for at in ((20, 80), (84, 80)):
-        page.mouse.click(*place(page, *at))
-    page.keyboard.type("1.6")
-    page.keyboard.press("Enter")
-    page.wait_for_selector("#measure:has-text('Change scale')")
+def test_a_known_length_gives_a_speed_in_the_chosen_frames(page):
+    click(page, 40, 30, 1)
+    press(page, "m")
+    click(page, 20, 80, 1)
+    click(page, 84, 80, 1)
+    page.keyboard.type("1.6\n")
+    wait(page, "#measure:has-text('Change scale')")
+    for t, key in ((2, "i"), (4, "o")):
+        go(page, t)
+        press(page, key)
+    wait(page, "#span-label:has-text('frames 2 – 4')")
     track(page)
-    page.wait_for_selector("#strip-label:has-text('m/s')")
-    wait_for_points(page, 1)  # no click on the length has put another
+    wait(page, "#strip-label:has-text('m/s')")
+    assert [point["t"] for point in on_server(page)] == [[0, 1, 2, 3, 4]]
+    page.press("#final", "End")
+    wait(page, "#track:has-text('Track 1 point')")
+    page.click("#span-label")
+    page.wait_for_selector("#span-label", state="hidden")
     page.select_option("#quantity", "x")
     go(page, 0)
-    page.wait_for_selector("#strip-label:has-text('1.00 m ')")  # 40 px
-
-
-def test_a_cut_is_named_and_the_point_hidden_behind_it(tab, clip, tmp_path):
-    page, (video, _) = tab.page, read_video(clip)
-    write_video(tmp_path / "cut.mp4", torch.cat([video, (255 - video.flip(-1, -2)) // 2]), fps=8)
-    page.set_input_files("#file", tmp_path / "cut.mp4")
-    page.wait_for_selector('#stage[data-frame="0"]')
-    page.mouse.click(*place(page, 40, 30))
-    wait_for_points(page, 1)
-    track(page)
-    page.wait_for_selector(f"#toast:has-text('Cut before frame {NUM_FRAMES}')")
-    assert not any(held(page)[0]["visible"][NUM_FRAMES:]) and tab.errors == []
+    wait(page, "#strip-label:has-text('1.00 m ')")  # 40 px

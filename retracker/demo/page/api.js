@@ -1,4 +1,5 @@
-// What the page asks the server for, by relative addresses: a proxy may put the page into a folder. A refusal becomes an Error whose message is the server's sentence.
+// Requests to the server, by relative addresses: a proxy may put the page into a folder.
+// A refusal becomes an Error with the server's message.
 
 const FAILED = "The server failed; its terminal says more";
 let session = null;
@@ -13,7 +14,7 @@ export async function call(method, path, body) {
     options.body = JSON.stringify(body);
     options.headers = { "content-type": "application/json" };
   }
-  return answer(await reach(path, options));
+  return answer(await fetchOrFail(path, options));
 }
 
 export function own(method, path = "", body = undefined) {
@@ -25,21 +26,21 @@ export function framePath(t) {
 }
 
 export async function download(kind, { trail, hidden }) {
-  await keep(await reach(`api/sessions/${session}/download/${kind}?trail=${trail}&hidden=${Number(hidden)}`, {}), kind);
+  await saveAs(await fetchOrFail(`api/sessions/${session}/download/${kind}?trail=${trail}&hidden=${Number(hidden)}`, {}), kind);
 }
 
-// Returns whether the film is in it.
+// Returns whether the video is in it.
 export async function saveProject(settings, film) {
   const headers = { "content-type": "application/json" };
   const body = JSON.stringify({ settings, film });
-  const reply = await reach(`api/sessions/${session}/project`, { method: "POST", headers, body });
-  await keep(reply, "retracker");
+  const reply = await fetchOrFail(`api/sessions/${session}/project`, { method: "POST", headers, body });
+  await saveAs(reply, "retracker");
   return reply.headers.get("retracker-film") === "1";
 }
 
 // Send a file as it is.
 export async function send(method, path, file) {
-  return answer(await reach(`${path}?name=${encodeURIComponent(file.name)}`, { method, body: file }));
+  return answer(await fetchOrFail(`${path}?name=${encodeURIComponent(file.name)}`, { method, body: file }));
 }
 
 export function sendOwn(method, path, file) {
@@ -47,7 +48,7 @@ export function sendOwn(method, path, file) {
 }
 
 // Let the browser save an answer under its name.
-async function keep(reply, kind) {
+async function saveAs(reply, kind) {
   if (!reply.ok) await answer(reply);
   const named = /filename="([^"]+)"/.exec(reply.headers.get("content-disposition") ?? "");
   const encoded = /filename\*=utf-8''([^;]+)/i.exec(reply.headers.get("content-disposition") ?? "");
@@ -72,7 +73,7 @@ export function upload(file, onShare) {
   });
 }
 
-async function reach(path, options) {
+async function fetchOrFail(path, options) {
   try {
     return await fetch(path, options);
   } catch {
@@ -81,11 +82,11 @@ async function reach(path, options) {
 }
 
 async function answer(reply) {
-  const told = await reply.json().catch(() => ({}));
-  if (!reply.ok) throw refusal(told, reply.status);
-  return told;
+  const body = await reply.json().catch(() => ({}));
+  if (!reply.ok) throw refusal(body, reply.status);
+  return body;
 }
 
-function refusal(told, status) {
-  return Object.assign(new Error(told?.error ?? FAILED), { status });
+function refusal(body, status) {
+  return Object.assign(new Error(body?.error ?? FAILED), { status });
 }

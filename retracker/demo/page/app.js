@@ -1,11 +1,11 @@
-// The page: which video is open, what each button does, and what is to be seen.
+// The page: the open video, the actions of buttons and keys, and rendering.
 
 import { call, download, own, saveProject, send, sendOwn, upload, use } from "./api.js";
 import { describe, listen } from "./keys.js";
 import { Motion, summary, written } from "./motion.js";
 import { Nudge } from "./nudge.js";
 import { Player } from "./player.js";
-import { nextDoubt, Points } from "./points.js";
+import { nextUncertain, Points } from "./points.js";
 import { Ruler } from "./ruler.js";
 import { Span } from "./span.js";
 import { Stage } from "./stage.js";
@@ -17,18 +17,18 @@ import { Welcome } from "./welcome.js";
 const $ = (id) => document.getElementById(id);
 const TOAST_MS = 6000;
 const MEGABYTE = 2 ** 20;
-const [NEEDS_FILM, OTHER_FILM] = [424, 409]; // the status of a project that was saved without its film
+const [NEEDS_VIDEO, OTHER_VIDEO] = [424, 409]; // the status of a project that was saved without its video
 const JUMP = 10; // frames, and px
 const FINE = 0.1; // px
-const LOOK_MS = 1500; // how often the page looks for what another tab has done to its points
-const NOTHING = Number.MAX_SAFE_INTEGER; // of what was found, when only the revision is asked for
+const POLL_MS = 1500; // how often the page looks for what another tab has done to its points
+const NO_FRAMES = Number.MAX_SAFE_INTEGER; // as `since`: only the revision is asked for
 
 let clip = null; // what the server says of the open video
 let points = new Points(0);
-let told = { revision: 0, undo: false, redo: false, span: [0, 0], ruler: null }; // with the points
+let work = { revision: 0, undo: false, redo: false, span: [0, 0], ruler: null }; // the server's last reply about the work
 let selected = null;
-let project = null; // a file that waits for its film
-let recorded = 0; // frames, by which measured curves get old
+let project = null; // a file that waits for its video
+let recorded = 0; // frames received; measured curves are stale when it changes
 let shown = 0; // the frame on the canvas: its picture comes after it is asked for
 
 const stage = new Stage($("stage"), {
@@ -53,7 +53,7 @@ const player = new Player({
     document.body.classList.toggle("playing", playing);
     $("play").setAttribute("aria-label", playing ? "Pause" : "Play");
   },
-  failed: (error) => tell(error.message, { bad: true }),
+  failed: (error) => toast(error.message, { bad: true }),
 });
 const strip = new Strip($("strip"), (t) => go(t));
 const table = new Table($("rows"), {
@@ -68,7 +68,7 @@ const span = new Span({
   set: (first, last) => setSpan(first, last),
 });
 const ruler = new Ruler({ changed: () => render(), set: (answer) => setRuler(answer) });
-const motion = new Motion({ measured: () => render(), failed: (error) => tell(error.message, { bad: true }) });
+const motion = new Motion({ measured: () => render(), failed: (error) => toast(error.message, { bad: true }) });
 const tracking = new Tracking({
   found: (answers) => {
     for (const found of answers) points.record(found);
@@ -77,11 +77,11 @@ const tracking = new Tracking({
     render();
   },
   ended: (progress) => {
-    if (progress.condition === "failed") tell(progress.error, { bad: true });
+    if (progress.condition === "failed") toast(progress.error, { bad: true });
     if (progress.num_frames !== clip.num_frames) reopen();
     else if (progress.cuts.length) own("GET").then(take).then(() => render());
     if (progress.cuts.length && progress.condition !== "failed") {
-      tell(`Cut before frame ${progress.cuts.join(", ")}: points are hidden behind it until they are found surely`);
+      toast(`Cut before frame ${progress.cuts.join(", ")}: after a cut, points are hidden until they are confidently re-detected`);
     }
     render();
   },
@@ -106,17 +106,17 @@ async function open(load) {
     }
     const state = await load();
     const left = clip?.session;
-    if (told.undo || told.redo) history.pushState(null, "", `#${state.session}`);
+    if (work.undo || work.redo) history.pushState(null, "", `#${state.session}`);
     else if (left) call("DELETE", `api/sessions/${left}`).catch(() => {});
     show(state);
     project = null;
   } catch (error) {
-    if (project && [NEEDS_FILM, OTHER_FILM].includes(error.status)) {
-      welcome.invite("Now its film", error.message, { later: true });
+    if (project && [NEEDS_VIDEO, OTHER_VIDEO].includes(error.status)) {
+      welcome.invite("Open the project's video", error.message, { later: true });
       return;
     }
     leaveProject();
-    tell(error.message, { bad: true });
+    toast(error.message, { bad: true });
   }
 }
 
@@ -133,7 +133,7 @@ function show(state) {
   player.open(state.num_frames, state.fps, state.times);
   motion.clear();
   tracking.stop();
-  [clip, points, told, selected, shown] = [state, new Points(state.num_frames), state, null, 0];
+  [clip, points, work, selected, shown] = [state, new Points(state.num_frames), state, null, 0];
   history.replaceState(null, "", `#${state.session}`);
   memory().session = state.session;
   welcome.close();
@@ -179,7 +179,7 @@ async function openFile(file) {
   }
   const most = welcome.hello.max_upload_mb;
   if (file.size > most * MEGABYTE) {
-    tell(`${file.name} is larger than ${most} MB, which is the limit here`, { bad: true });
+    toast(`${file.name} is larger than ${most} MB, which is the limit here`, { bad: true });
     return;
   }
   const wait = (share) => welcome.waitFor(share < 1 ? "Uploading" : "Reading the video", file.name, { share });
@@ -190,7 +190,7 @@ async function openFile(file) {
     const state = await upload(file, wait);
     if (isProject || !project) return state;
     const { remark } = await send("PUT", `api/sessions/${state.session}/project`, project);
-    if (remark) tell(remark);
+    if (remark) toast(remark);
     return call("GET", `api/sessions/${state.session}`);
   });
 }
@@ -198,11 +198,11 @@ async function openFile(file) {
 // Points of a table become points of the open video.
 async function loadPoints(file) {
   if (!clip) {
-    tell(`Open the video first, then ${file.name}`, { bad: true });
+    toast(`Open the video first, then ${file.name}`, { bad: true });
     return;
   }
   const changed = await change(() => sendOwn("POST", "/points/table", file));
-  if (changed) tell(`${changed.length} ${changed.length === 1 ? "point" : "points"} of ${file.name}`);
+  if (changed) toast(`${changed.length} ${changed.length === 1 ? "point" : "points"} of ${file.name}`);
 }
 
 // What a project remembers of the page.
@@ -214,13 +214,13 @@ async function saveAll() {
   const settings = Object.fromEntries(Object.entries(SETTINGS).map(([id, property]) => [id, $(id)[property]]));
   try {
     const complete = await saveProject(settings, $("with-film").checked);
-    tell(complete ? "Saved with the film" : `Saved without the film: keep ${clip.name} beside it`);
+    toast(complete ? "Saved with the video" : `Saved without the video: keep ${clip.name} beside it`);
   } catch (error) {
-    tell(error.message, { bad: true });
+    toast(error.message, { bad: true });
   }
 }
 
-// Somebody wants this frame: no film, no tracking may take it away again.
+// Go to a frame and stay there: playback and following the tracker stop.
 function go(t) {
   player.pause();
   if (nudge.held) nudge.end();
@@ -232,12 +232,12 @@ function go(t) {
 
 async function change(ask) {
   if (tracking.active) {
-    tell("Cancel tracking before you change points");
+    toast("Cancel tracking before you change points");
     return null;
   }
   try {
     const reply = await ask();
-    if (reply.since !== told.revision) { // another tab was quicker
+    if (reply.since !== work.revision) { // another tab was quicker
       await catchUp();
       return null;
     }
@@ -247,14 +247,14 @@ async function change(ask) {
     render();
     return changed;
   } catch (error) {
-    tell(error.message, { bad: error.status !== 409 });
+    toast(error.message, { bad: error.status !== 409 });
     return null;
   }
 }
 
 async function catchUp() {
   const state = await own("GET");
-  if (state.session !== clip.session || state.revision < told.revision) return;
+  if (state.session !== clip.session || state.revision < work.revision) return;
   if (state.num_frames !== clip.num_frames) {
     show(state);
     return;
@@ -264,15 +264,15 @@ async function catchUp() {
   render();
 }
 
-async function lookAround() {
+async function pollRevision() {
   if (!clip || tracking.active || document.hidden) return;
-  const { revision } = await own("GET", `/progress?since=${NOTHING}`);
-  if (revision > told.revision && !tracking.active) await catchUp();
+  const { revision } = await own("GET", `/progress?since=${NO_FRAMES}`);
+  if (revision > work.revision && !tracking.active) await catchUp();
 }
 
 function take(reply) {
   const changed = points.take(reply);
-  told = reply;
+  work = reply;
   player.span = reply.span;
   if (!points.get(selected)) selected = null;
   if (!points.get(nudge.held?.id)) nudge.held = null;
@@ -284,7 +284,7 @@ function take(reply) {
 async function correct(id, { x, y }, t) {
   const again = points.get(id).count > 1;
   const changed = await change(() => own("PUT", `/points/${id}`, { t, xy: [x, y] }));
-  if (changed && again) tell(`${points.get(id).title} is put right in frame ${t}: Track goes on from there`);
+  if (changed && again) toast(`${points.get(id).title} is corrected in frame ${t}: Track continues from there`);
 }
 
 function setSpan(first, last) {
@@ -297,11 +297,11 @@ async function setRuler(answer) {
   render();
 }
 
-// Take the selected point in hand, for the arrow keys.
+// Start moving the selected point with the arrow keys.
 function hold() {
   const point = points.get(selected);
   if (tracking.active || !point) return false;
-  if (!point.known(shown)) tell(`${point.title} is not tracked in this frame`);
+  if (!point.known(shown)) toast(`${point.title} is not tracked in this frame`);
   else nudge.take(point, shown);
   return true;
 }
@@ -323,11 +323,11 @@ function step(event, key) {
 }
 
 // Go to where the selected point, or any, gets uncertain, vanishes or comes back.
-function seekDoubt(direction) {
+function seekUncertain(direction) {
   const some = selected === null ? points.list : [points.get(selected)];
-  const found = nextDoubt(some, player.wanted, direction, told.span);
+  const found = nextUncertain(some, player.wanted, direction, work.span);
   if (found) go(found.t);
-  tell(found ? found.words : `No uncertain frame ${direction > 0 ? "after" : "before"} this one`);
+  toast(found ? found.words : `No uncertain frame ${direction > 0 ? "after" : "before"} this one`);
 }
 
 function select(id, { reveal = false } = {}) {
@@ -343,10 +343,10 @@ async function startTracking() {
   player.pause();
   try {
     const progress = await own("POST", "/track", { backward: $("backward").checked });
-    told.revision = progress.revision;
+    work.revision = progress.revision;
     tracking.watch(progress);
   } catch (error) {
-    tell(error.message, { bad: error.status !== 409 });
+    toast(error.message, { bad: error.status !== 409 });
   }
   render();
 }
@@ -358,19 +358,19 @@ async function save() {
   try {
     await download($("kind").value, { trail: $("trail").value, hidden: $("hidden").checked });
   } catch (error) {
-    tell(error.message, { bad: true });
+    toast(error.message, { bad: true });
   }
   saving = false;
   render();
 }
 
-// ---- what is to be seen
+// ---- rendering
 
 function render(picture) {
   const list = points.list;
   const look = { points: list, selected, t: shown };
   const curves = measured(list);
-  const known = told.ruler && curves ? told.ruler : null;
+  const known = work.ruler && curves ? work.ruler : null;
   const ends = ruler.ends ?? (known ? [known.start, known.end] : null);
   stage.show(picture, {
     placing: ruler.placing,
@@ -379,25 +379,25 @@ function render(picture) {
     ...look, trail: Number($("trail").value), hidden: $("hidden").checked, locked: tracking.active, held: nudge.held,
   });
   $("task").replaceChildren(...task());
-  strip.show({ ...look, numFrames: clip?.num_frames ?? 1, span: told.span, curves });
-  span.show(told.span, !clip || tracking.active);
+  strip.show({ ...look, numFrames: clip?.num_frames ?? 1, span: work.span, curves });
+  span.show(work.span, !clip || tracking.active);
   const quantity = $("quantity").value;
   table.show(list, shown, selected, tracking.active, curves && ((point) => written(motion.at(point.id, quantity, shown))));
   $("value-title").textContent = curves ? `${quantity}, ${curves.unit}` : "confidence";
   $("strip-label").textContent = legend(points.get(selected) ?? (list.length === 1 ? list[0] : null), quantity, curves);
-  $("measure").textContent = told.ruler ? "Change scale" : "Set scale";
+  $("measure").textContent = work.ruler ? "Change scale" : "Set scale";
   $("measure").disabled = !clip || tracking.active;
   $("time").textContent = clip ? `· ${player.timeOf(shown).toFixed(2)} s` : "";
   $("count").textContent = list.length || "";
   $("no-points").hidden = list.length > 0;
-  const open = points.numOpen(told.span, $("backward").checked);
+  const open = points.numOpen(work.span, $("backward").checked);
   $("track").textContent = open ? `Track ${open === 1 ? "1 point" : `${open} points`}` : list.length ? "All tracked" : "Track";
   $("track").disabled = !open || tracking.active;
   $("track").hidden = tracking.active;
   $("cancel").hidden = !tracking.active;
   for (const id of ["grid", "backward"]) $(id).disabled = !clip || tracking.active;
-  $("undo").disabled = !told.undo || tracking.active;
-  $("redo").disabled = !told.redo || tracking.active;
+  $("undo").disabled = !work.undo || tracking.active;
+  $("redo").disabled = !work.redo || tracking.active;
   $("clear").disabled = !list.length || tracking.active;
   $("doubt").disabled = !list.some((point) => point.count > 1);
   $("download").disabled = !list.length || saving;
@@ -409,9 +409,9 @@ function measured(list) {
   const quantity = $("quantity").value;
   $("strip-box").classList.toggle("tall", quantity !== "confidence");
   if (!clip || quantity === "confidence") return null;
-  motion.want(list, selected, `${told.revision} ${recorded}`, tracking.active);
+  motion.want(list, selected, `${work.revision} ${recorded}`, tracking.active);
   const lines = list.map((point) => ({ point, values: motion.curve(point.id, quantity) }));
-  return { unit: motion.unitOf(quantity), first: motion.told.first, lines: lines.filter(({ values }) => values.length) };
+  return { unit: motion.unitOf(quantity), first: motion.curves.first, lines: lines.filter(({ values }) => values.length) };
 }
 
 function legend(point, quantity, curves) {
@@ -420,36 +420,36 @@ function legend(point, quantity, curves) {
   const all = summary(motion.curve(point.id, quantity));
   if (!all) return `of ${point.title}: not tracked yet`;
   const now = `${point.title}: ${written(motion.at(point.id, quantity, shown))} ${curves.unit}`;
-  const most = `most ${written(all.most)}`;
+  const most = `max ${written(all.most)}`;
   if (quantity === "path") return now;
-  return `${now} · ${most} · ${quantity === "speed" ? `mean ${written(all.mean)}` : `least ${written(all.least)}`}`;
+  return `${now} · ${most} · ${quantity === "speed" ? `mean ${written(all.mean)}` : `min ${written(all.least)}`}`;
 }
 
-// What the hand is to do next, over the frame.
+// The hint over the frame: what to do next.
 function task() {
   if (ruler.placing) return [ruler.task];
   if (nudge.held) return [`Arrows move ${nudge.held.title} by 1 px, with Shift 10, with Alt 0.1. Enter ends`];
-  if (clip && !points.map.size) return ["Click what you want to follow"];
+  if (clip && !points.map.size) return ["Click what you want to track"];
   return [];
 }
 
 let fading = 0;
-function tell(text, { bad = false } = {}) {
+function toast(text, { bad = false } = {}) {
   $("toast").textContent = text;
   $("toast").className = bad ? "bad" : "";
   clearTimeout(fading);
   fading = setTimeout(() => { $("toast").textContent = ""; }, TOAST_MS);
 }
 
-// ---- hands on
+// ---- keys and buttons
 
 const KEYS = [
-  ["Film", [
+  ["Video", [
     [[" "], "play or pause", () => player.toggle()],
     [["ArrowLeft", "ArrowRight"], "a frame back or on; with Shift ten", step],
     [["Home", "End"], "first or last frame", (_, key) => go(key === "Home" ? 0 : clip.num_frames)],
-    [["u"], "next uncertain frame of the selected point, or of all; with Shift the one before", (event) => seekDoubt(event.shiftKey ? -1 : 1)],
-    [["i", "o"], "first or last frame to track: this one", (_, key) => setSpan(...(key === "i" ? [shown, Math.max(shown, told.span[1])] : [Math.min(shown, told.span[0]), shown]))],
+    [["u"], "next uncertain frame of the selected point, or of all; with Shift the one before", (event) => seekUncertain(event.shiftKey ? -1 : 1)],
+    [["i", "o"], "first or last frame to track: this one", (_, key) => setSpan(...(key === "i" ? [shown, Math.max(shown, work.span[1])] : [Math.min(shown, work.span[0]), shown]))],
     [["+", "-", "0"], "zoom in, out, fit", (_, key) => (key === "0" ? stage.fit() : stage.zoomBy(key === "+" ? 1.5 : 1 / 1.5))],
   ]],
   ["Selected point", [
@@ -457,7 +457,7 @@ const KEYS = [
     [["ArrowUp", "ArrowDown"], "move it by 1 px, then with all arrows; Shift: 10 px, Alt: 0.1 px", move],
     [["Enter"], "begin or end moving it", () => (nudge.held ? nudge.end() : hold())],
     [["Delete", "Backspace"], "remove it", () => selected !== null && change(() => own("DELETE", `/points/${selected}`))],
-    [["Escape"], "let it go", () => (ruler.ends ? ruler.close() : nudge.held ? nudge.end() : select(null))],
+    [["Escape"], "deselect it", () => (ruler.ends ? ruler.close() : nudge.held ? nudge.end() : select(null))],
   ]],
   ["Work", [
     [["t"], "track", () => startTracking()],
@@ -472,7 +472,7 @@ const KEYS = [
 listen(KEYS, () => clip && !$("keys").open && !document.body.classList.contains("empty"));
 describe(KEYS, $("keys-list"));
 
-// A hand that has pressed a button or moved a slider is done with it: the next key means the video.
+// Buttons and sliders give up the focus after use, so that keys go to the video.
 document.addEventListener("pointerup", () => setTimeout(() => {
   const { activeElement: used } = document;
   if (used?.matches("button, summary, input:not([type=number], [type=text])")) used.blur();
@@ -487,12 +487,12 @@ const clicks = {
   redo: () => change(() => own("POST", "/redo")),
   clear: () => change(() => own("DELETE", "/points")),
   track: startTracking,
-  cancel: () => own("POST", "/cancel").catch((error) => tell(error.message, { bad: true })),
+  cancel: () => own("POST", "/cancel").catch((error) => toast(error.message, { bad: true })),
   download: save,
   save: saveAll,
   later: leaveProject,
-  measure: () => ruler.begin(told.ruler),
-  doubt: () => seekDoubt(1),
+  measure: () => ruler.begin(work.ruler),
+  doubt: () => seekUncertain(1),
   "span-label": () => setSpan(0, clip.num_frames - 1),
   "show-keys": () => $("keys").showModal(),
   "zoom-in": () => stage.zoomBy(1.5),
@@ -519,18 +519,18 @@ async function start() {
       if (await visit(key).then(() => true, gone)) return;
     }
   } catch (error) {
-    tell(error.message, { bad: true });
+    toast(error.message, { bad: true });
   }
   history.replaceState(null, "", location.pathname);
 }
 
-// Of videos that are no longer there only the one that the address names is worth a word.
+// A video that is gone is reported only if the address names it.
 function gone(error) {
-  if (error.status !== 404 || location.hash) tell(error.message, { bad: true });
+  if (error.status !== 404 || location.hash) toast(error.message, { bad: true });
   history.replaceState(null, "", location.pathname);
   return false;
 }
 
 addEventListener("popstate", () => location.hash && visit(location.hash.slice(1)).catch(gone));
-setInterval(() => lookAround().catch(() => {}), LOOK_MS);
+setInterval(() => pollRevision().catch(() => {}), POLL_MS);
 start();

@@ -1,4 +1,4 @@
-// What each key does: one list, for the hand on the keyboard and for the page that shows it.
+// What each key does: one list, for the key handler and for the help dialog.
 
 const SHOWN = { ArrowLeft: "←", ArrowRight: "→", ArrowUp: "↑", ArrowDown: "↓", " ": "Space", Escape: "Esc", "-": "−" };
 // Keys that what has the focus needs itself; all others mean the video.
@@ -19,7 +19,7 @@ export function listen(groups, ready) {
     const types = target.matches("input[type=text]");
     if (types && key === "Escape") target.value = target.defaultValue;
     if ((types && key === "Escape") || (target.matches("input[type=number], input[type=text]") && key === "Enter")) {
-      target.blur(); // which tells its new value
+      target.blur(); // which fires its change event
       event.preventDefault();
       if (target.id === "grid-size") document.getElementById("grid").click();
       return;

@@ -6,14 +6,14 @@ const MOST = 12; // curves at once
 const PAUSE_MS = 700; // between two requests while points are tracked
 
 export class Motion {
-  // `hand` is told: measured() when there are new curves, failed(error)
-  constructor(hand) {
-    this.hand = hand;
+  // Callbacks in `on`: measured() when there are new curves, failed(error)
+  constructor(on) {
+    this.on = on;
     this.clear();
   }
 
   clear() {
-    this.told = { unit: "px", first: 0, points: {} };
+    this.curves = { unit: "px", first: 0, points: {} };
     this.stamp = "";
     this.asked = 0;
     this.busy = false;
@@ -26,29 +26,29 @@ export class Motion {
     if (this.busy || stamp === this.stamp || (tracking && performance.now() - this.asked < PAUSE_MS)) return;
     [this.busy, this.stamp, this.asked] = [true, stamp, performance.now()];
     try {
-      this.told = await own("GET", `/motion?points=${some}`);
+      this.curves = await own("GET", `/motion?points=${some}`);
     } catch (error) {
-      this.hand.failed(error);
+      this.on.failed(error);
     }
     this.busy = false;
-    this.hand.measured();
+    this.on.measured();
   }
 
   unitOf(quantity) {
-    return quantity === "speed" ? `${this.told.unit}/s` : this.told.unit;
+    return quantity === "speed" ? `${this.curves.unit}/s` : this.curves.unit;
   }
 
   // The values of a point, from the first chosen frame on.
   curve(id, quantity) {
-    return this.told.points[id]?.[quantity] ?? [];
+    return this.curves.points[id]?.[quantity] ?? [];
   }
 
   at(id, quantity, t) {
-    return this.curve(id, quantity)[t - this.told.first] ?? null;
+    return this.curve(id, quantity)[t - this.curves.first] ?? null;
   }
 }
 
-// Three digits or more: what a film can tell.
+// Three digits or more: what a video can resolve.
 export function written(value) {
   if (value === null) return "–";
   const size = Math.abs(value);

@@ -3,16 +3,16 @@
 const PAUSE_MS = 600;
 
 export class Nudge {
-  // `hand` is told: moved() at each step, correct(id, xy, t) after a pause
-  constructor(hand) {
-    this.hand = hand;
+  // Callbacks in `on`: moved() at each step, correct(id, xy, t) after a pause
+  constructor(on) {
+    this.on = on;
     this.held = null; // { id, t, x, y, moved }
   }
 
-  // Take the point in hand where it is in frame t.
+  // Start moving the point from where it is in frame t.
   take(point, t) {
     this.held = { id: point.id, title: point.title, t, x: point.x[t], y: point.y[t], moved: false };
-    this.hand.moved();
+    this.on.moved();
   }
 
   by(x, y, { width, height }) {
@@ -22,22 +22,22 @@ export class Nudge {
     held.moved = true;
     clearTimeout(this.waiting);
     this.waiting = setTimeout(() => this.keep(), PAUSE_MS);
-    this.hand.moved();
+    this.on.moved();
   }
 
-  // Correct the point now; it stays in hand.
+  // Correct the point now; it can be moved further.
   async keep() {
     clearTimeout(this.waiting);
     const { held } = this;
     if (!held?.moved) return;
     held.moved = false;
-    await this.hand.correct(held.id, { x: held.x, y: held.y }, held.t);
+    await this.on.correct(held.id, { x: held.x, y: held.y }, held.t);
   }
 
   async end() {
     const kept = this.keep();
     this.held = null;
-    this.hand.moved();
+    this.on.moved();
     await kept;
   }
 }

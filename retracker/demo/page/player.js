@@ -2,13 +2,13 @@
 
 import { Frames } from "./frames.js";
 
-const AHEAD = 8; // frames fetched before they are shown in a film that plays
-const LATE_MS = 100; // by so much a film may lag before it gives up catching up
+const AHEAD = 8; // frames fetched before they are shown in a video that plays
+const LATE_MS = 100; // by so much a video may lag before it gives up catching up
 
 export class Player {
-  // `hand` is told: wanted(t) at once, show(picture, t) when its picture is there, state(playing), failed(error)
-  constructor(hand) {
-    this.hand = hand;
+  // Callbacks in `on`: wanted(t) at once, show(picture, t) when its picture is there, state(playing), failed(error)
+  constructor(on) {
+    this.on = on;
     this.frames = new Frames();
     this.open(0, 1);
   }
@@ -26,25 +26,25 @@ export class Player {
   async seek(t) {
     if (!this.numFrames) return;
     this.wanted = Math.min(this.numFrames - 1, Math.max(0, Math.round(t) || 0));
-    this.hand.wanted(this.wanted);
+    this.on.wanted(this.wanted);
     const asked = this.wanted;
     try {
       const picture = await this.frames.get(asked);
-      if (asked === this.wanted) this.hand.show(picture, asked);
+      if (asked === this.wanted) this.on.show(picture, asked);
     } catch (error) {
       this.pause();
-      this.hand.failed(error);
+      this.on.failed(error);
     }
   }
 
   pause() {
     this.playing = false;
-    this.hand.state(false);
+    this.on.state(false);
   }
 
   async play() {
     this.playing = true;
-    this.hand.state(true);
+    this.on.state(true);
     // Within the frames to track, or beyond them if it starts there.
     if (this.wanted === this.span[1] || this.wanted === this.numFrames - 1) await this.seek(this.span[0]);
     const last = this.wanted < this.span[1] ? this.span[1] : this.numFrames - 1;

@@ -2,31 +2,31 @@
 
 const KNOWN = 1;
 const VISIBLE = 2;
-export const LOW = 0.5; // confidence: below, a visible point is doubtful
+export const LOW = 0.5; // confidence: below, a visible point is uncertain
 
 export class Point {
-  constructor(told, numFrames) {
-    this.id = told.id;
-    this.name = told.name;
-    this.rgb = told.colour.join(" ");
-    this.anchors = told.anchors.map(([t, x, y]) => ({ t, x, y }));
+  constructor(data, numFrames) {
+    this.id = data.id;
+    this.name = data.name;
+    this.rgb = data.colour.join(" ");
+    this.anchors = data.anchors.map(([t, x, y]) => ({ t, x, y }));
     this.x = new Float32Array(numFrames);
     this.y = new Float32Array(numFrames);
-    this.sure = new Float32Array(numFrames);
+    this.confidence = new Float32Array(numFrames);
     this.flags = new Uint8Array(numFrames);
     this.sum = 0;
     this.count = 0;
-    told.t.forEach((t, i) => this.put(t, told.xy[i], told.visible[i], told.confidence[i]));
+    data.t.forEach((t, i) => this.put(t, data.xy[i], data.visible[i], data.confidence[i]));
   }
 
   put(t, [x, y], visible, confidence) {
     if (this.flags[t] & KNOWN) {
-      this.sum -= this.sure[t];
+      this.sum -= this.confidence[t];
       this.count -= 1;
     }
     this.x[t] = x;
     this.y[t] = y;
-    this.sure[t] = confidence;
+    this.confidence[t] = confidence;
     this.flags[t] = KNOWN | (visible ? VISIBLE : 0);
     this.sum += confidence;
     this.count += 1;
@@ -63,13 +63,13 @@ export class Point {
     return false;
   }
 
-  // What is new and doubtful about frame t, in words; empty if nothing is.
+  // What is new and uncertain about frame t, in words; empty if nothing is.
   doubt(t) {
     if (!this.known(t) || this.anchored(t)) return "";
     const before = t > 0 && this.known(t - 1);
     if (before && this.visible(t) !== this.visible(t - 1)) return this.visible(t) ? "is seen again" : "is hidden";
-    const unsure = (frame) => this.visible(frame) && this.sure[frame] < LOW;
-    return unsure(t) && !(before && unsure(t - 1)) ? `is uncertain (${this.sure[t].toFixed(2)})` : "";
+    const unsure = (frame) => this.visible(frame) && this.confidence[frame] < LOW;
+    return unsure(t) && !(before && unsure(t - 1)) ? `is uncertain (${this.confidence[t].toFixed(2)})` : "";
   }
 
   colour(alpha = 1) {
@@ -84,7 +84,7 @@ export class Points {
   }
 
   take({ order, changed }) {
-    const renewed = new Map(changed.map((told) => [told.id, new Point(told, this.numFrames)]));
+    const renewed = new Map(changed.map((data) => [data.id, new Point(data, this.numFrames)]));
     this.map = new Map(order.map((id) => [id, renewed.get(id) ?? this.map.get(id)]));
     return [...renewed.keys()];
   }
@@ -108,12 +108,12 @@ export class Points {
   }
 }
 
-// The next frame from t on, forwards (1) or back (-1) within the span, in which a point gets doubtful; null if none does.
-export function nextDoubt(points, t, direction, [first, last]) {
+// The next frame from t on, forwards (1) or back (-1) within the span, in which a point gets uncertain; null if none does.
+export function nextUncertain(points, t, direction, [first, last]) {
   for (let frame = t + direction; frame >= first && frame <= last; frame += direction) {
-    const doubtful = points.filter((point) => point.doubt(frame));
-    const rest = doubtful.length > 1 ? `, and ${doubtful.length - 1} more` : "";
-    if (doubtful.length) return { t: frame, words: `${doubtful[0].title} ${doubtful[0].doubt(frame)}${rest}` };
+    const uncertain = points.filter((point) => point.doubt(frame));
+    const rest = uncertain.length > 1 ? `, and ${uncertain.length - 1} more` : "";
+    if (uncertain.length) return { t: frame, words: `${uncertain[0].title} ${uncertain[0].doubt(frame)}${rest}` };
   }
   return null;
 }

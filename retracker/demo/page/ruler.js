@@ -3,9 +3,9 @@
 const $ = (id) => document.getElementById(id);
 
 export class Ruler {
-  // `hand` is told: changed() at each step, set({ ends, length, unit }) in the end, or set({}) to measure in px
-  constructor(hand) {
-    this.hand = hand;
+  // Callbacks in `on`: changed() at each step, set({ ends, length, unit }) in the end, or set({}) to measure in px
+  constructor(on) {
+    this.on = on;
     this.ends = null; // those that were clicked; null: none is wanted
     $("ruler-set").addEventListener("click", () => this.finish());
     $("ruler-remove").addEventListener("click", () => this.close({}));
@@ -32,7 +32,7 @@ export class Ruler {
     $("ruler-form").hidden = true;
     $("ruler-remove").hidden = !known;
     if (known) [$("ruler-length").value, $("ruler-unit").value] = [known.length, known.unit];
-    this.hand.changed();
+    this.on.changed();
   }
 
   click({ x, y }) {
@@ -41,7 +41,7 @@ export class Ruler {
       $("ruler-form").hidden = false;
       $("ruler-length").select();
     }
-    this.hand.changed();
+    this.on.changed();
   }
 
   finish() {
@@ -53,7 +53,7 @@ export class Ruler {
   close(answer = null) {
     this.ends = null;
     $("ruler-form").hidden = true;
-    if (answer) this.hand.set(answer);
-    this.hand.changed();
+    if (answer) this.on.set(answer);
+    this.on.changed();
   }
 }

@@ -3,13 +3,13 @@
 const $ = (id) => document.getElementById(id);
 
 export class Span {
-  // `hand` is told: moving(first, last) while a handle is held, set(first, last) when it is let go
-  constructor(hand) {
-    this.hand = hand;
+  // Callbacks in `on`: moving(first, last) while a handle is held, set(first, last) when it is let go
+  constructor(on) {
+    this.on = on;
     this.open(1);
     for (const id of ["first", "final"]) {
-      $(id).addEventListener("input", () => this.hand.moving(...this.read(id)));
-      $(id).addEventListener("change", () => this.hand.set(...this.read(id)));
+      $(id).addEventListener("input", () => this.on.moving(...this.read(id)));
+      $(id).addEventListener("change", () => this.on.set(...this.read(id)));
     }
   }
 

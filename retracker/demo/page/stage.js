@@ -1,18 +1,18 @@
-// The frame on its canvas: zoom and pan, and what a hand does to the points.
+// The frame on its canvas: zoom and pan, and clicking and dragging points.
 
 import { drawPoints, drawRuler } from "./marks.js";
 
 const MARGIN = 12; // px around the frame that fits
 const REACH = 12; // px: a click this close to a point means that point
-const TREMBLE = 4; // px: a hand that moves less has clicked
+const MIN_DRAG = 4; // px: a shorter drag is a click
 const MOST_ZOOM = 40;
 const SHOW_PIXELS = 5; // px of the screen per px of the picture, from where on its pixels stay sharp
 
 export class Stage {
-  // `hand` is told: add(xy), place(xy) of a ruler's end, correct(id, xy), select(id or null), look(xy or null), zoomed(zoom)
-  constructor(canvas, hand) {
+  // Callbacks in `on`: add(xy), place(xy) of a ruler's end, correct(id, xy), select(id or null), look(xy or null), zoomed(zoom)
+  constructor(canvas, on) {
     this.canvas = canvas;
-    this.hand = hand;
+    this.on = on;
     this.look = { points: [], t: 0, selected: null, trail: 20, hidden: true, locked: false };
     this.size = { width: 1, height: 1 };
     this.aspect = 1;
@@ -48,7 +48,7 @@ export class Stage {
   fit() {
     this.zoom = 1;
     this.centre = { x: this.size.width / 2, y: this.size.height / 2 };
-    this.hand.zoomed(1);
+    this.on.zoomed(1);
     this.redraw();
   }
 
@@ -58,7 +58,7 @@ export class Stage {
     this.zoom = Math.min(MOST_ZOOM, Math.max(1, this.zoom * factor));
     const after = this.toVideo(at);
     this.panBy(before.x - after.x, before.y - after.y);
-    this.hand.zoomed(this.zoom);
+    this.on.zoomed(this.zoom);
   }
 
   panBy(x, y) {
@@ -116,7 +116,7 @@ export class Stage {
     const at = { x: event.offsetX, y: event.offsetY };
     const point = event.button === 0 && !event.shiftKey && !this.look.placing ? this.pointAt(at) : null;
     this.press = { start: at, at, point, moved: false, button: event.button, shift: event.shiftKey, t: this.look.t };
-    if (point) this.hand.select(point.id);
+    if (point) this.on.select(point.id);
   }
 
   move(event) {
@@ -128,21 +128,21 @@ export class Stage {
       this.pointer = here;
       this.hover = point?.id ?? null;
       this.canvas.style.cursor = point ? (this.look.locked ? "pointer" : "move") : "crosshair";
-      this.hand.look(this.inside(here) ? here : null);
+      this.on.look(this.inside(here) ? here : null);
       this.redraw();
       return;
     }
-    press.moved ||= Math.hypot(at.x - press.start.x, at.y - press.start.y) > TREMBLE;
+    press.moved ||= Math.hypot(at.x - press.start.x, at.y - press.start.y) > MIN_DRAG;
     if (press.moved && !press.point) {
       this.canvas.style.cursor = "grabbing";
       this.panBy((press.at.x - at.x) / this.scale.x, (press.at.y - at.y) / this.scale.y);
     }
     press.at = at;
-    if (this.dragged) this.hand.look(this.dragged);
+    if (this.dragged) this.on.look(this.dragged);
     this.redraw();
   }
 
-  // Where the point in hand is now, px of the video; null if none is being moved.
+  // Where the dragged point is, px of the video; null if none is being moved.
   get dragged() {
     const press = this.press;
     if (!press?.point || !press.moved || this.look.locked) return null;
@@ -158,13 +158,13 @@ export class Stage {
     const dragged = this.dragged;
     this.release();
     if (dragged) {
-      this.hand.correct(press.point.id, dragged, press.t);
+      this.on.correct(press.point.id, dragged, press.t);
     } else if (!press.moved && press.button === 0 && !press.point) {
       const here = this.toVideo({ x: event.offsetX, y: event.offsetY });
-      if (this.look.placing) this.inside(here) && this.hand.place(here);
-      else if (!this.inside(here)) this.hand.select(null);
-      else if (press.shift && this.look.selected !== null) this.hand.correct(this.look.selected, here, press.t);
-      else this.hand.add(here, press.t);
+      if (this.look.placing) this.inside(here) && this.on.place(here);
+      else if (!this.inside(here)) this.on.select(null);
+      else if (press.shift && this.look.selected !== null) this.on.correct(this.look.selected, here, press.t);
+      else this.on.add(here, press.t);
     }
   }
 
@@ -176,7 +176,7 @@ export class Stage {
 
   leave() {
     this.hover = null;
-    this.hand.look(null);
+    this.on.look(null);
     this.redraw();
   }
 

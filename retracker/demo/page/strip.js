@@ -91,9 +91,9 @@ function drawOne(context, point, numFrames, place) {
   for (let frame = 0; frame < numFrames; frame += 1) {
     if (!point.known(frame)) continue;
     context.fillStyle = point.visible(frame) ? point.colour(0.55) : "rgb(157 166 181 / .22)";
-    column(context, frame, point.sure[frame], place);
+    column(context, frame, point.confidence[frame], place);
   }
-  curve(context, numFrames, place, (frame) => (point.known(frame) ? point.sure[frame] : null), point.colour());
+  curve(context, numFrames, place, (frame) => (point.known(frame) ? point.confidence[frame] : null), point.colour());
   for (const anchor of point.anchors) diamond(context, place.x(anchor.t), 7, point.colour());
 }
 
@@ -104,7 +104,7 @@ function drawAll(context, points, numFrames, place) {
   for (const point of points) {
     for (let frame = 0; frame < numFrames; frame += 1) {
       if (!point.known(frame)) continue;
-      sums[frame] += point.sure[frame];
+      sums[frame] += point.confidence[frame];
       counts[frame] += 1;
     }
   }

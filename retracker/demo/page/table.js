@@ -3,22 +3,22 @@
 import { LOW } from "./points.js";
 
 export class Table {
-  // `hand` is told: select(id), toggle(id), rename(id, name), remove(id)
-  constructor(body, hand) {
+  // Callbacks in `on`: select(id), toggle(id), rename(id, name), remove(id)
+  constructor(body, on) {
     this.body = body;
     this.rows = new Map(); // id -> the row's elements
     const idOf = (event) => Number(event.target.closest("tr").dataset.id);
     body.addEventListener("click", (event) => {
-      if (event.target.closest(".remove")) hand.remove(idOf(event));
-      else if (event.target.matches("input")) hand.select(idOf(event));
-      else if (event.target.closest("tr")) hand.toggle(idOf(event));
+      if (event.target.closest(".remove")) on.remove(idOf(event));
+      else if (event.target.matches("input")) on.select(idOf(event));
+      else if (event.target.closest("tr")) on.toggle(idOf(event));
     });
     // The first click on a name selects the point, and keys still mean the video; the second edits the name.
     body.addEventListener("mousedown", (event) => {
       if (event.target.matches("tr:not(.selected) input")) event.preventDefault();
     });
-    body.addEventListener("focusin", (event) => event.target.matches("input") && hand.select(idOf(event)));
-    body.addEventListener("change", (event) => hand.rename(idOf(event), event.target.value));
+    body.addEventListener("focusin", (event) => event.target.matches("input") && on.select(idOf(event)));
+    body.addEventListener("change", (event) => on.rename(idOf(event), event.target.value));
   }
 
   // Make rows for the points there are, in their order.
@@ -43,7 +43,7 @@ export class Table {
       set(cells.now, "className", `now ${state}`);
       set(cells.now, "title", words);
       cells.now.setAttribute("aria-label", words);
-      const sure = known ? point.sure[t] : 0;
+      const sure = known ? point.confidence[t] : 0;
       cells.fill.style.width = `${Math.round(100 * sure)}%`;
       set(cells.fill, "className", sure < LOW ? "fill low" : "fill");
       set(cells.bar, "hidden", value !== null);

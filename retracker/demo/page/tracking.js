@@ -5,9 +5,9 @@ import { own } from "./api.js";
 const PAUSE_MS = 120;
 
 export class Tracking {
-  // `hand` is told: found(answers) as they come, ended(progress) once
-  constructor(hand) {
-    this.hand = hand;
+  // Callbacks in `on`: found(answers) as they come, ended(progress) once
+  constructor(on) {
+    this.on = on;
     this.watched = 0; // which job is watched: an older one's answers are no longer wanted
     this.active = false;
     this.bar = document.getElementById("bar");
@@ -30,7 +30,7 @@ export class Tracking {
     this.show(progress);
     try {
       while (running(progress)) {
-        if (progress.found.length) this.hand.found(progress.found);
+        if (progress.found.length) this.on.found(progress.found);
         else await new Promise((resolve) => setTimeout(resolve, PAUSE_MS));
         if (mine !== this.watched) return;
         progress = await own("GET", `/progress?since=${progress.next}`);
@@ -42,7 +42,7 @@ export class Tracking {
       this.show(progress);
     }
     this.active = false;
-    this.hand.ended(progress);
+    this.on.ended(progress);
   }
 
   show(progress) {

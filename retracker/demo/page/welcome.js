@@ -1,27 +1,27 @@
-// What is to be seen before there is a video, and how one gets in: chosen, dropped, or rendered as an example.
+// The welcome screen: a video is chosen, dropped, or taken from the example.
 
 const $ = (id) => document.getElementById(id);
 
 export class Welcome {
-  // `hand` is told: file(file), example()
-  constructor(hand) {
-    this.hello = { max_upload_mb: 0, example: false };
+  // Callbacks in `on`: file(file), example()
+  constructor(on) {
+    this.hello = { max_upload_mb: 0 };
     for (const id of ["open", "choose"]) $(id).addEventListener("click", () => $("file").click());
-    $("example").addEventListener("click", () => hand.example());
+    $("example").addEventListener("click", () => on.example());
     $("file").addEventListener("change", () => {
-      if ($("file").files.length) hand.file($("file").files[0]);
+      if ($("file").files.length) on.file($("file").files[0]);
       $("file").value = ""; // so that the same file can be chosen again
     });
-    takeDrops((file) => hand.file(file));
+    takeDrops((file) => on.file(file));
   }
 
-  invite(title = "Drop a video here", text = "then click the points to follow", { later = false } = {}) {
+  invite(title = "Drop a video here", text = "then click the points to track", { later = false } = {}) {
     document.body.classList.add("empty");
     $("welcome-title").textContent = title;
     $("welcome-text").textContent = text;
     $("limits").textContent = `Up to ${this.hello.max_upload_mb} MB. It stays on the machine that runs this page.`;
     $("welcome-buttons").hidden = $("limits").hidden = false;
-    $("example").hidden = !this.hello.example || later;
+    $("example").hidden = later;
     $("later").hidden = !later;
     $("upload").hidden = true;
   }
