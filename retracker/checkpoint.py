@@ -18,10 +18,8 @@ from safetensors.torch import save as serialise
 from torch import Tensor, nn
 
 from retracker.checkpoint_files import clear_unfinished as clear_unfinished
-from retracker.checkpoint_files import commit_file, unfinished_name
+from retracker.checkpoint_files import committing, verify
 from retracker.checkpoint_files import newest_valid as newest_valid
-from retracker.checkpoint_files import verify as verify
-from retracker.checkpoint_files import verify_once as verify_once
 from retracker.checkpoint_files import write_atomically as write_atomically
 from retracker.models.descriptor import PRESETS, FeatureBooster, build_booster
 from retracker.moved import current_target
@@ -39,6 +37,7 @@ OPTIONAL_LAYERS = (
     ("refiner", "peaks"),
     ("choice", "redetect"),
 )
+INFERENCE_ONLY = {"follow_patches", "motion_layers"}  # keys of a net that do not matter in training
 PREFIX = "net."  # what Lightning puts before the names of our net's tensors
 
 
@@ -47,7 +46,7 @@ def load(source: str | Path) -> nn.Module:
 
     The net is on the CPU, in eval mode, in float32; ``net.config`` is the dict that rebuilds it. Averaged
     (EMA) weights are preferred where the file has them. Raises FileNotFoundError if there is no such file,
-    ValueError if it is torn, is not a ReTracker checkpoint, or does not fit its own configuration.
+    ValueError if it is damaged, is not a ReTracker checkpoint, or does not fit its own configuration.
     """
     path = resolve(source)
     read = _read_safetensors if path.suffix == ".safetensors" else _read_lightning
@@ -58,7 +57,7 @@ def load_booster(source: str | Path) -> FeatureBooster:
     """A FeatureBooster from a source that ``load`` takes, or from a file of the paper's authors.
 
     The net is on the CPU, in eval mode; ``net.config`` rebuilds it. Raises FileNotFoundError if there is no
-    such file, ValueError if it is torn or holds no booster of a known shape.
+    such file, ValueError if it is damaged or holds no booster of a known shape.
     """
     path = resolve(source)
     content = None if path.suffix == ".safetensors" else read_torch(path)
@@ -114,15 +113,8 @@ def save_safetensors(net: nn.Module, config: Mapping, path: str | Path, *, half:
             if tensors[key].isinf().any() and not value.isinf().any():
                 raise ValueError(f"{key} does not fit in float16 (largest value {value.abs().max():.3g})")
     plain = json.dumps(config, default=lambda part: dict(part) if isinstance(part, Mapping) else list(part))
-    blob = serialise(tensors, metadata={"format": "retracker", "config": plain})
-    path = Path(path)
-    path.parent.mkdir(parents=True, exist_ok=True)
-    unfinished = unfinished_name(path)
-    try:
-        unfinished.write_bytes(blob)
-        commit_file(unfinished, path)
-    finally:
-        unfinished.unlink(missing_ok=True)
+    with committing(Path(path)) as unfinished:
+        unfinished.write_bytes(serialise(tensors, metadata={"format": "retracker", "config": plain}))
 
 
 def build_net(config: Mapping) -> nn.Module:
@@ -139,7 +131,7 @@ def build_net(config: Mapping) -> nn.Module:
 
 
 def fitted(config: Mapping) -> dict:
-    """A tracker's configuration with all numbers that it leaves to its backbone; any other as it is.
+    """A tracker's configuration, completed with the numbers that follow from its backbone; others as is.
 
     ``channels`` that are null become those of the level that is matched, and one number of iterations becomes
     one for each level.
@@ -175,12 +167,12 @@ def with_layers_of(config: Mapping, stored: Mapping) -> dict:
 
 
 def tracker_tensors(net: nn.Module) -> dict[str, Tensor]:
-    """The tensors to go on training from: all but the verifier's, which has learnt these ones' mistakes."""
+    """The tensors to fine-tune from: all but the verifier's, which only suits the present weights."""
     return {key: x for key, x in net.state_dict().items() if not key.startswith("verifier.")}
 
 
 def _with_channels(value: object, channels: int) -> object:
-    """Nested mappings in which each number of channels that is null is stated."""
+    """Nested mappings with ``channels`` filled in wherever it is null."""
     if not isinstance(value, Mapping):
         return value
     unset = [key for key in ("channels", "out_channels") if value.get(key, channels) is None]
@@ -220,30 +212,28 @@ def _find(target: object, where: str) -> Callable[..., object]:
         found = getattr(importlib.import_module(module_name), name, None)
     except ModuleNotFoundError as error:
         raise ValueError(f"{where}: there is no {target!r} (no module {error.name!r})") from error
-    # What a module of ours merely imported (torch, os) is as foreign as what it could have imported.
+    # Names that one of our modules merely imports (torch, os) are foreign, too.
     if not callable(found) or not getattr(found, "__module__", "").startswith(MODELS):
         raise ValueError(f"{where}: there is no class {name!r} in {module_name}")
     return found
 
 
-def same_net(config: Any, kept: Any) -> bool:
-    """Whether the configuration ``kept``, which may be older, is that of the same net as ``config``.
+def same_net(config: Any, stored: Any) -> bool:
+    """Whether the configuration ``stored``, which may be older, is that of the same net as ``config``.
 
     It may lack keys that are newer than it: then ``config`` must have the default of that parameter.
     """
-    if isinstance(config, str) and isinstance(kept, str):
-        return current_target(config) == current_target(kept)
-    if not (isinstance(config, Mapping) and isinstance(kept, Mapping)):
-        return config == kept
-    added = (
-        config.keys() - kept.keys() - {"follow_patches", "motion_layers"}
-    )  # these do not matter in training
+    if isinstance(config, str) and isinstance(stored, str):
+        return current_target(config) == current_target(stored)
+    if not (isinstance(config, Mapping) and isinstance(stored, Mapping)):
+        return config == stored
+    added = config.keys() - stored.keys() - INFERENCE_ONLY
     target = config.get("_target_")
     defaults = inspect.signature(_find(target, "config")).parameters if added and target else {}
     return (
-        kept.keys() <= config.keys()
+        stored.keys() <= config.keys()
         and all(key in defaults and defaults[key].default == config[key] for key in added)
-        and all(same_net(config[key], kept[key]) for key in kept)
+        and all(same_net(config[key], stored[key]) for key in stored)
     )
 
 

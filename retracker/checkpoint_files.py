@@ -1,4 +1,4 @@
-"""Checkpoints as files: written whole or not at all, with their hash inside, rotated, and found again.
+"""Checkpoints as files: written atomically with their hash inside, rotated, and found again.
 
 The hash is the comment of the zip archive that torch writes (``unzip -z last.ckpt`` shows it): it is renamed
 and copied with its file.
@@ -9,7 +9,8 @@ import os
 import re
 import warnings
 import zipfile
-from contextlib import suppress
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
 from itertools import pairwise
 from math import inf
 from pathlib import Path
@@ -30,36 +31,42 @@ VERIFIED: set[tuple[Path, int, int]] = set()  # path, size and time of files tha
 
 
 def write_atomically(checkpoint: object, path: str | Path, *, keep: int = 1) -> None:
-    """Save with torch under a temporary name, read it back, then rename: ``path`` is never half a file.
+    """Save with torch, add the hash, and check that the file loads before it replaces ``path``.
 
-    Of what was there the last ``keep - 1`` stay, as last.1.ckpt (the newest), last.2.ckpt and so on. Raises
-    ValueError if what was written cannot be loaded again, OSError if it cannot be written; the files at
-    ``path`` then stay as they were, and nothing is left behind.
+    The previous ``keep - 1`` files stay, as last.1.ckpt (the newest), last.2.ckpt and so on. Raises
+    ValueError if the file does not load, OSError if it cannot be written; nothing has changed then.
     """
-    path = Path(path)
-    path.parent.mkdir(parents=True, exist_ok=True)
-    unfinished = unfinished_name(path)
-    try:
-        with unfinished.open("wb") as file:
+    with committing(Path(path)) as unfinished:
+        with unfinished.open("w+b") as file:
             try:
                 torch.save(checkpoint, file)
             except RuntimeError as error:  # torch's own, in place of the OSError of a full disk
                 raise (error.__context__ if isinstance(error.__context__, OSError) else error) from None
-        with unfinished.open("r+b") as file:
-            size = unfinished.stat().st_size - LENGTH  # it ends in the length of its comment, which is 0
+            size = file.seek(-LENGTH, os.SEEK_END)  # without the length of its comment, which is 0
             comment = MARK + hash_of(file, size)
-            file.seek(size)
             file.write(len(comment).to_bytes(LENGTH, "little") + comment)
         read_torch(unfinished, mmap=True)
-        rotate_files(path, keep)
-        commit_file(unfinished, path)
+        rotate_files(Path(path), keep)
+
+
+@contextmanager
+def committing(path: Path) -> Iterator[Path]:
+    """Yield a temporary path that is flushed to disk and renamed to ``path`` unless the body raises."""
+    path.parent.mkdir(parents=True, exist_ok=True)
+    unfinished = path.with_name(f".{path.name}.{os.getpid()}.unfinished")
+    try:
+        yield unfinished
+        flush(unfinished)
+        os.replace(unfinished, path)
+        with suppress(OSError):  # not every file system can flush a folder
+            flush(path.parent)
     finally:
-        with suppress(OSError):  # of a folder that cannot be written to either
+        with suppress(OSError):  # the folder may not be writable
             unfinished.unlink(missing_ok=True)
 
 
 def verify(path: Path) -> None:
-    """Raise ValueError if a file is not what was saved; one without a hash (another program's) may be."""
+    """Raise ValueError if a file is not what was saved; another program's file, without a hash, passes."""
     size = path.stat().st_size
     with path.open("rb") as file:
         is_zip = file.read(len(ZIP_START)) == ZIP_START
@@ -70,7 +77,6 @@ def verify(path: Path) -> None:
             if is_zip and not plain:
                 raise ValueError(f"{path}: damaged: it was cut off or added to after it was saved")
             return
-        file.seek(0)
         if hash_of(file, size - LENGTH - COMMENT) != end[LENGTH + len(MARK) :]:
             raise ValueError(f"{path}: damaged: its content is not what was saved (its hash differs)")
 
@@ -95,9 +101,9 @@ def is_truncated(path: Path) -> bool:
 
 
 def newest_valid(directory: str | Path) -> Path | None:
-    """The .ckpt file of the most steps that can be loaded whole, or None if there is none to resume from.
+    """The intact .ckpt file with the most steps, or None if there is none to resume from.
 
-    Damaged files are passed over with a warning that names them. Raises OSError if one could not be read.
+    Damaged files are skipped with a warning that names them. Raises OSError if one could not be read.
     """
     found, damaged = survey(directory)
     for fault in damaged.values():
@@ -106,31 +112,30 @@ def newest_valid(directory: str | Path) -> Path | None:
 
 
 def survey(directory: str | Path) -> tuple[Path | None, dict[Path, str]]:
-    """What ``newest_valid`` finds, and what is wrong with each damaged file that it passed over.
+    """What ``newest_valid`` finds, and what is wrong with each damaged file that it skipped.
 
-    Of as many steps last.ckpt comes first, then last.1.ckpt and so on, best.ckpt, and the newest:
-    times alone are not those of writing where files were copied.
+    With equal steps last.ckpt comes first, then last.1.ckpt and so on, then the newest of the others:
+    copying changes the times of files.
     """
-    steps: dict[Path, int] = {}
-    damaged: dict[Path, str] = {}
-    for path in newest_first(directory):
-        with suppress(FileNotFoundError):  # rotated meanwhile
-            try:
-                steps[path] = steps_of(path)
-            except ValueError as error:
-                damaged[path] = str(error)
+    order, damaged = [], {}
 
-    def rank(path: Path) -> tuple[int, float | int]:
-        last = LAST.fullmatch(path.name)
-        return -steps[path], int(last[1] or 0) if last else inf
+    @contextmanager
+    def noting_damage(path: Path) -> Iterator[None]:
+        try:
+            yield
+        except FileNotFoundError:
+            pass  # rotated meanwhile
+        except ValueError as error:
+            damaged[path] = str(error)
 
-    for path in sorted(steps, key=rank):  # stable: then by time
-        with suppress(FileNotFoundError):
-            try:
-                verify_once(path)
-                return path, damaged
-            except ValueError as error:
-                damaged[path] = str(error)
+    for path in sorted(Path(directory).glob("*.ckpt")):
+        age = int(last[1] or 0) if (last := LAST.fullmatch(path.name)) else inf
+        with noting_damage(path):
+            order.append((-steps_of(path), age, -path.stat().st_mtime_ns, path))
+    for *_, path in sorted(order):
+        with noting_damage(path):
+            verify_once(path)
+            return path, damaged
     return None, damaged
 
 
@@ -147,15 +152,6 @@ def steps_of(path: Path) -> int:
     return found if isinstance(found, int) else 0
 
 
-def newest_first(directory: str | Path) -> list[Path]:
-    """The .ckpt files of a folder; of two names of one file the one that is replaced last."""
-    times = {}
-    for path in sorted(Path(directory).glob("*.ckpt"), key=lambda path: len(path.name)):
-        with suppress(FileNotFoundError):
-            times[path] = path.stat().st_mtime_ns
-    return sorted(times, key=lambda path: -times[path])
-
-
 def clear_unfinished(directory: str | Path) -> list[Path]:
     """Remove and return the files that runs were writing when they were killed."""
     left = list(Path(directory).glob(".*.unfinished"))
@@ -164,40 +160,27 @@ def clear_unfinished(directory: str | Path) -> list[Path]:
     return left
 
 
-def unfinished_name(path: Path) -> Path:
-    """Where a file is written until it is whole: two processes never write to one."""
-    return path.with_name(f".{path.name}.{os.getpid()}.unfinished")
-
-
 def rotate_files(path: Path, keep: int) -> None:
     """Rename last.1.ckpt to last.2.ckpt and so on, and link last.ckpt as last.1.ckpt until it is replaced."""
-    names = [path, *(path.with_name(f"{path.stem}.{age}{path.suffix}") for age in range(1, keep))]
-    for newer, older in reversed(list(pairwise(names)) if path.exists() else []):
-        if newer != path:
-            if newer.exists():
+    names = [path.with_stem(f"{path.stem}.{age}") for age in range(1, keep)]
+    if names and path.exists():
+        for newer, older in reversed(list(pairwise(names))):
+            with suppress(FileNotFoundError):
                 newer.replace(older)
-            continue
         try:
-            older.unlink(missing_ok=True)
-            older.hardlink_to(path)
+            names[0].unlink(missing_ok=True)
+            names[0].hardlink_to(path)
         except OSError:  # a file system without hard links
-            path.replace(older)
+            path.replace(names[0])
     for spare in path.parent.glob(f"{path.stem}.*{path.suffix}"):
         age = spare.name.removeprefix(f"{path.stem}.").removesuffix(path.suffix)
         if age.isdecimal() and int(age) >= keep:  # more were kept before
             spare.unlink(missing_ok=True)
 
 
-def commit_file(unfinished: Path, path: Path) -> None:
-    """Flush a finished file to disk, then give it its name."""
-    flush(unfinished)
-    os.replace(unfinished, path)
-    with suppress(OSError):  # not every file system knows how to flush a folder
-        flush(path.parent)
-
-
 def hash_of(file: BinaryIO, size: int) -> bytes:
-    """The hash of the first so many bytes of a file, as hexadecimal digits."""
+    """The hash of the first ``size`` bytes of a file, as hexadecimal digits; the file is left there."""
+    file.seek(0)
     found = hashlib.sha256()
     while size > 0 and (part := file.read(min(CHUNK, size))):
         found.update(part)

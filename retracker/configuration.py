@@ -41,7 +41,7 @@ NESTED_GROUPS = MappingProxyType(
 
 
 class HelpAsked(Exception):
-    """The user asked for help, which is the message, instead of a run."""
+    """The user asked for help instead of a run; the message is the help text."""
 
 
 class RunFailed(Exception):

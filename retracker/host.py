@@ -10,13 +10,14 @@ from pathlib import Path
 
 # Exit codes. After all but MISTAKE another start may help.
 FAILURE = 1
-MISTAKE = 2  # a user's: one line says which
+MISTAKE = 2  # a user error, explained in one line
 HUNG = 70  # ended by the watchdog
 STOPPED = 75  # stopped by a signal and saved (EX_TEMPFAIL of sysexits.h)
+MEGABYTE = 2**20
 
 
 class DataFault(RuntimeError):
-    """The data are such that a run must stop. ``str`` is one line, unless it crossed from a worker."""
+    """A fault in the data that stops a run. The message is one line, unless it comes from a worker."""
 
 
 class Outage(DataFault):
@@ -24,10 +25,15 @@ class Outage(DataFault):
 
 
 def die_with_parent(number: signal.Signals) -> None:
-    """Get a signal when the parent process dies (Linux), or what a killed run leaves would write on."""
+    """Get a signal when the parent process dies (Linux), so that no orphan of a killed run keeps writing."""
     if sys.platform == "linux":
         pr_set_pdeathsig = 1  # prctl.h
         ctypes.CDLL(None).prctl(pr_set_pdeathsig, number)
+
+
+def num_cores() -> int:
+    """The number of cores that this process may use."""
+    return len(os.sched_getaffinity(0)) if hasattr(os, "sched_getaffinity") else os.cpu_count() or 1
 
 
 def flush(path: Path) -> None:

@@ -62,7 +62,7 @@ def load_backbone_weights(net: nn.Module, source: str, cache_dir: Path | None) -
 
 def load_installed(target: WeightTarget) -> None:
     """Fill a module with the weights of its installed package; FileNotFoundError if that is missing."""
-    path = _in_package(target) or _in_folder(target, _default_cache())
+    path = _installed(target, _default_cache())
     if path is None:
         raise FileNotFoundError(
             f"no weights for {target.name}: neither is the package {target.package} installed, nor is there "
@@ -84,7 +84,7 @@ def read_torch(path: Path, *, mmap: bool = False) -> object:
             f"{path}: refused: it is damaged, or holds objects other than tensors and plain values"
         ) from error
     except DAMAGED as error:
-        # Of damaged files torch seeks to impossible places: EINVAL.
+        # In damaged files torch seeks to impossible offsets: EINVAL.
         if isinstance(error, OSError) and error.errno not in (None, errno.EINVAL):
             raise
         if "unable to mmap" in str(error):  # there is no memory left to map it to, or its disk has gone
@@ -93,8 +93,7 @@ def read_torch(path: Path, *, mmap: bool = False) -> object:
 
 
 def _load_auto(target: WeightTarget, cache_dir: Path) -> str:
-    local = _in_package(target) or _in_folder(target, cache_dir)
-    if local is not None:
+    if local := _installed(target, cache_dir):
         return _fit(target, local)
     if target.hub_id is None and target.url is None:
         warnings.warn(
@@ -106,13 +105,14 @@ def _load_auto(target: WeightTarget, cache_dir: Path) -> str:
     return _fit(target, _download(target, cache_dir))
 
 
-def _in_package(target: WeightTarget) -> Path | None:
-    # find_spec locates a top-level package without running its code.
-    spec = None if target.package is None else importlib.util.find_spec(target.package)
-    if spec is None or not spec.submodule_search_locations:
-        return None
-    path = Path(spec.submodule_search_locations[0]) / "weights" / f"{target.name}.pt"
-    return path if path.is_file() else None
+def _installed(target: WeightTarget, cache_dir: Path) -> Path | None:
+    """The weights in the target's package, else in the cache."""
+    spec = importlib.util.find_spec(target.package) if target.package else None  # does not run its code
+    if spec and spec.submodule_search_locations:
+        path = Path(spec.submodule_search_locations[0]) / "weights" / f"{target.name}.pt"
+        if path.is_file():
+            return path
+    return _in_folder(target, cache_dir)
 
 
 def _in_folder(target: WeightTarget, folder: Path) -> Path | None:
@@ -154,7 +154,7 @@ def _fit(target: WeightTarget, path: Path) -> str:
 
 
 def check_fit(own: Mapping[str, Tensor], tensors: Mapping[str, Tensor], complaint: str) -> None:
-    """Raise ValueError, the complaint and what differs, unless names and shapes are those of ``own``."""
+    """Raise ValueError with ``complaint`` and the differences unless names and shapes match ``own``."""
     shapes = [
         f"{key} {tuple(tensors[key].shape)} instead of {tuple(own[key].shape)}"
         for key in own
@@ -171,7 +171,7 @@ def check_fit(own: Mapping[str, Tensor], tensors: Mapping[str, Tensor], complain
 
 
 def enumerate_names(names: Iterable[str]) -> str:
-    """The names in a row, the first few of many."""
+    """The names separated by commas; of many, only the first few."""
     names = sorted(map(str, names))
     more = f" and {len(names) - SHOWN} more" if len(names) > SHOWN else ""
     return ", ".join(names[:SHOWN]) + more

@@ -1,4 +1,4 @@
-"""Which checkpoint a training resumes from, and that it does not overwrite those of another run."""
+"""Find the checkpoint that a training resumes from, and keep it from overwriting those of another run."""
 
 import logging
 from collections.abc import Iterator, Mapping
@@ -10,22 +10,12 @@ import torch
 from omegaconf import DictConfig
 from pytorch_lightning.utilities import rank_zero_only
 
-from retracker.checkpoint import (
-    PREFIX,
-    build_net,
-    check_fit,
-    fitted,
-    newest_valid,
-    read_torch,
-    resolve,
-    same_net,
-    verify_once,
-    with_layers_of,
-)
-from retracker.checkpoint_files import LAST, is_truncated, steps_of, survey
+from retracker.checkpoint import PREFIX, build_net, fitted, resolve, same_net, with_layers_of
+from retracker.checkpoint_files import LAST, is_truncated, newest_valid, steps_of, survey, verify_once
 from retracker.configuration import RunFailed, to_dict
+from retracker.pretrained import check_fit, read_torch
 from retracker.training.module import trainable
-from retracker.training.run_record import FILE, read_record
+from retracker.training.summary import read_record
 
 log = logging.getLogger(__name__)
 NEEDED = (  # keys of a checkpoint: Lightning's and those of NetModule
@@ -82,7 +72,7 @@ def newest_intact(directory: Path) -> Path | None:
 
 def latest_from(path: Path, directory: Path) -> Path:
     """``path``, or a newer checkpoint of this run if it was resumed from ``path`` before."""
-    record = read_record(directory.parent / FILE)
+    record = read_record(directory.parent)
     starts = record["starts"] if record else []
     sources = [Path(start["folder"], start["resumed_from"]) for start in starts if start["resumed_from"]]
     if path.resolve() not in [source.resolve() for source in sources]:
@@ -135,9 +125,9 @@ def run_to_resume(cfg: DictConfig) -> Path | None:
 def last_active(run: Path) -> float:
     """When a run last wrote its record, in s since 1970; without one, the time of its newest checkpoint.
 
-    The times of files that were copied are newer.
+    The record is preferred because copying changes the times of files.
     """
-    if record := read_record(run / FILE):
+    if record := read_record(run):
         start = record["starts"][-1]
         return datetime.fromisoformat(start["ended"] or start["started"]).timestamp()
     return max(path.stat().st_mtime for path in (run / "checkpoints").glob("*.ckpt*"))

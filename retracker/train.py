@@ -1,7 +1,7 @@
 """Train: ``python -m retracker.train +experiment=tracking [hydra overrides]``.
 
-Exit codes: 0 done; 2 a user's mistake; 75 stopped by a signal and saved; anything else: broken off. After the
-last two resume=auto continues from the newest checkpoint.
+Exit codes: 0 done; 2 a user's mistake; 75 stopped by a signal and saved; anything else: crashed. After the
+last two, resume=auto continues from the newest checkpoint.
 """
 
 import sys
@@ -49,9 +49,9 @@ from retracker.checkpoint import (
 from retracker.commands.shell import memory_advice, out_of_memory
 from retracker.configuration import RunFailed, compose_config, dotted, run_command, to_dict
 from retracker.data.datamodule import FeatureDataModule, StreamModule
-from retracker.host import FAILURE, MISTAKE, STOPPED, DataFault, Outage, die_with_parent
+from retracker.host import FAILURE, MISTAKE, STOPPED, DataFault, Outage, die_with_parent, num_cores
 from retracker.launch import DATE, REQUEUES
-from retracker.launch.place import run_id, trainer_settings
+from retracker.launch.place import choose_precision, run_id, trainer_settings
 from retracker.launch.processes import recorded
 from retracker.losses.booster import BoosterLoss
 from retracker.models.attention import choose_kernel
@@ -63,16 +63,15 @@ from retracker.training.callbacks import Checkpoints, Preempted
 from retracker.training.module import NetModule, keep_global_batch
 from retracker.training.pictures import MatchPictures, Pictures
 from retracker.training.run_record import RunRecord
-from retracker.training.summary import write_summary
 from retracker.training.validation import HeldOutLabels, PoseValidation
 
 log = logging.getLogger(__name__)
 FOR_BOOSTERS = (FeatureBooster, BoosterModule, BoosterLoss, FeatureDataModule)  # all others: for trackers
 TRACKER_CALLBACKS = (Pictures, MatchPictures, PoseValidation, HeldOutLabels)
 IGNORED_WARNINGS = (
-    r".*module\(s\) in eval mode.*",  # frozen parts are meant to be
+    r".*module\(s\) in eval mode.*",  # frozen parts
     r".*LeafSpec.*",
-    r".*when logging on epoch level in distributed setting.*",  # what we log is of all processes already
+    r".*when logging on epoch level in distributed setting.*",  # logged values are already reduced
     r".*torch.distributed.nn.functional.all_gather is deprecated.*",
 )
 
@@ -97,8 +96,7 @@ def train(cfg: DictConfig) -> pl.Trainer:
     except Preempted:
         pass  # see training_exit_code
     except (RuntimeError, MemoryError) as error:
-        if explained := explain_error(error, data, cfg):
-            raise explained from None
+        explain_error(error, data, cfg)
         raise
     return trainer
 
@@ -111,8 +109,7 @@ def set_up_process(cfg: DictConfig) -> None:
         warn_of_shared_store()
     pl.seed_everything(cfg.seed, workers=True, verbose=False)
     if "OMP_NUM_THREADS" not in os.environ:
-        cores = len(os.sched_getaffinity(0)) if hasattr(os, "sched_getaffinity") else os.cpu_count() or 1
-        own = cores // int(os.environ.get("LOCAL_WORLD_SIZE", 1))
+        own = num_cores() // int(os.environ.get("LOCAL_WORLD_SIZE", 1))
         torch.set_num_threads(max(1, own - cfg.data.num_workers))  # more would compete with the data workers
     torch.set_float32_matmul_precision("high")
     try:  # let glibc keep freed memory: 12 % less time per step on a CPU
@@ -152,7 +149,7 @@ def build_data(cfg: DictConfig) -> pl.LightningDataModule:
 
 
 def build_module(cfg: DictConfig, *, fresh: bool, resume: str | None = None) -> NetModule:
-    """The net and how it is trained; ``fresh``: with initial weights, else those of ``resume`` follow."""
+    """The net and how it is trained. ``fresh`` loads initial weights; Lightning loads those of ``resume``."""
     net_config = fitted(to_dict(cfg.model))
     if resume is not None:
         checkpoint: Any = read_torch(Path(resume), mmap=True)
@@ -220,7 +217,7 @@ def check_kinds(parts: Mapping[str, type]) -> None:
 
 
 def build_callbacks(cfg: DictConfig, net: nn.Module) -> list[pl.Callback]:
-    """Raises ValueError for callbacks that need a tracker if the net is none."""
+    """Raises ValueError for callbacks that need a tracker if the net is not one."""
     chosen = {name: instantiate(callback, _convert_="all") for name, callback in cfg.callbacks.items()}
     wrong = [f"callbacks.{name}" for name, each in chosen.items() if isinstance(each, TRACKER_CALLBACKS)]
     if wrong and not isinstance(net, ReTracker):
@@ -228,15 +225,12 @@ def build_callbacks(cfg: DictConfig, net: nn.Module) -> list[pl.Callback]:
             f"{', '.join(wrong)}: only for trackers, and the net is a {type(net).__name__}; "
             "choose callbacks=booster"
         )
-    return [*chosen.values(), RunRecord(cfg.paths.output_dir, to_dict(cfg), write_summary)]
+    return [*chosen.values(), RunRecord(cfg.paths.output_dir, to_dict(cfg))]
 
 
 def build_trainer(cfg: DictConfig, callbacks: list[pl.Callback], logger: object) -> pl.Trainer:
     """Lightning's trainer; torchrun and SLURM decide the number of devices and nodes."""
-    precision = cfg.trainer.precision
-    if precision == "auto":
-        on_gpu = torch.cuda.is_available() and cfg.trainer.accelerator in ("auto", "gpu", "cuda")
-        precision = "bf16-mixed" if on_gpu else "32-true"
+    precision = choose_precision(cfg.trainer.precision, cfg.trainer.accelerator)
     own = {"callbacks": callbacks, "logger": logger, "precision": precision}
     trainer = instantiate(cfg.trainer, _convert_="all", **own, **trainer_settings(os.environ))
     if isinstance(trainer.strategy, DDPStrategy):
@@ -250,18 +244,17 @@ def build_trainer(cfg: DictConfig, callbacks: list[pl.Callback], logger: object)
     return trainer
 
 
-def explain_error(error: Exception, data: StreamModule, cfg: DictConfig) -> Exception | None:
-    """What to raise instead of an error that ended training; None for an unknown one."""
+def explain_error(error: Exception, data: StreamModule, cfg: DictConfig) -> None:
+    """Raise a one-line error in place of one that ended training, if its cause is known."""
     if isinstance(error, Outage | DataFault):
-        # From a data worker, the message ends in a traceback, and the name of the error.
+        # From a data worker the message is a traceback, whose last line starts with the error's name.
         name = f"{type(error).__module__}.{type(error).__name__}: "
         message = str(error).strip().splitlines()[-1].removeprefix(name)
-        return RunFailed(message) if isinstance(error, Outage) else ValueError(message)
+        raise (RunFailed if isinstance(error, Outage) else ValueError)(message) from None
     if data.deaths:
-        return RunFailed(data.deaths)
+        raise RunFailed(data.deaths) from None
     if out_of_memory(error):
-        return ValueError(memory_advice(error, dict(dotted(to_dict(cfg)))))
-    return None
+        raise ValueError(memory_advice(error, dict(dotted(to_dict(cfg))))) from None
 
 
 def training_exit_code(trainer: pl.Trainer) -> int:
@@ -273,7 +266,7 @@ def training_exit_code(trainer: pl.Trainer) -> int:
     started_by_us = isinstance(getattr(trainer.strategy, "cluster_environment", None), LightningEnvironment)
     if started_by_us and not trainer.is_global_zero:
         return 0
-    return FAILURE if any(each.num_failures for each in stopped) else STOPPED  # failures: it is not saved
+    return FAILURE if any(each.num_failures for each in stopped) else STOPPED  # failures: not saved
 
 
 def main(argv: Sequence[str] | None = None) -> int:

@@ -6,8 +6,9 @@ import sys
 import zipfile
 from pathlib import Path
 
+import matplotlib
 import pytest
-from small_training import CHECKED, CLIPS
+from small_training import CLIPS, SMALL_NET
 
 ROOT = Path(__file__).parents[1]
 SOURCES = ("setup.py", "pyproject.toml", "README.md", "LICENSE", "retracker", "configs")
@@ -30,8 +31,8 @@ def wheel(tmp_path_factory):
 def target(wheel, tmp_path_factory):
     """A folder with nothing but the wheel's contents."""
     folder = tmp_path_factory.mktemp("target")
-    pip = [sys.executable, "-m", "pip", "install", "--quiet", "--no-deps", "--target", folder, wheel]
-    subprocess.run(pip, check=True)
+    pip = [sys.executable, "-m", "pip", "install", "--quiet", "--no-deps", "--no-compile"]
+    subprocess.run([*pip, "--target", folder, wheel], check=True)
     return folder
 
 
@@ -42,6 +43,7 @@ def python(target, tmp_path):
     def run(*arguments):
         environment = {"PYTHONPATH": str(target), "HOME": str(tmp_path), "PYTHONDONTWRITEBYTECODE": "1"}
         environment["OMP_NUM_THREADS"] = "1"  # more would wait for one another where tests run in parallel
+        environment["MPLCONFIGDIR"] = matplotlib.get_cachedir()  # else it lists all fonts again
         command = [sys.executable, *arguments]
         return subprocess.run(command, cwd=tmp_path, env=environment, capture_output=True, text=True)
 
@@ -64,10 +66,14 @@ def test_the_wheel_holds_code_configs_weights_and_the_mark_of_types(wheel):
 
 def test_it_trains_from_any_directory_and_leaves_its_own_alone(python, target, tmp_path):
     before = set(target.rglob("*"))
-    brief = (*CLIPS, *CHECKED, "total_steps=1", "trainer.val_check_interval=1", "trainer.log_every_n_steps=9")
-    run = python(
-        "-m", "retracker.train", "+experiment=tracking", "+debug=fast", *brief, "paths.output_dir=out"
+    brief = (
+        *CLIPS,
+        *SMALL_NET,
+        "total_steps=1",
+        "trainer.limit_val_batches=0",
+        "trainer.log_every_n_steps=9",
     )
+    run = python("-m", "retracker.train", "+debug=fast", *brief, "paths.output_dir=out")
     assert run.returncode == 0, run.stderr
     assert (tmp_path / "out/checkpoints/last.ckpt").is_file() and (tmp_path / "out/summary.html").is_file()
     assert set(target.rglob("*")) == before

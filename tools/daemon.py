@@ -11,7 +11,6 @@ import argparse
 import fcntl
 import json
 import logging
-import logging.handlers
 import os
 import re
 import shlex
@@ -20,21 +19,21 @@ import subprocess
 import sys
 import threading
 import time
-from collections.abc import Iterator, Mapping, Sequence
-from contextlib import contextmanager, suppress
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from dataclasses import asdict, dataclass, replace
+from logging.handlers import RotatingFileHandler
 from pathlib import Path
 from typing import IO
 
-from kill_process import descendants, send, still_running
+from kill_process import descendants, kill, send, still_running, wait_until
 
 from retracker import host
 from retracker.commands.arguments import OneLineParser
 from retracker.configuration import run_command
-from retracker.launch import DATE
-from retracker.launch.processes import ALIVE, DAEMON, ELSEWHERE, KEPT_BY, ProcessRecord, records, remove_stale
+from retracker.launch import DATE, processes
+from retracker.launch.processes import ALIVE, DAEMON, ELSEWHERE, ProcessRecord, records
 
-MEGABYTE = 2**20
 START_TIMEOUT = 60  # s for a daemon to start: on a busy machine Python takes long
 ORPHAN_TIMEOUT = 3  # s for processes that outlive the command
 STEP = re.compile(r"\bstep (\d+)/\d+|\btrained (\d+) steps")  # in the log of a training
@@ -62,7 +61,7 @@ def main(argv: Sequence[str] | None = None) -> int:
 def run(words: Sequence[str]) -> None:
     at = list(words).index("--") if "--" in words else len(words)
     own, command = list(words[:at]), list(words[at + 1 :])
-    arguments = parser().parse_args(own)
+    arguments = parse(own)
     folder = Path(os.environ.get("RETRACKER_DAEMONS", "outputs/daemons")) / arguments.name
     if arguments.action in ("start", "run") and not command:
         raise ValueError(f"{arguments.action}: expected a command: {arguments.action} NAME -- COMMAND ...")
@@ -79,21 +78,20 @@ def run(words: Sequence[str]) -> None:
     sys.stdout.write(report(folder))
 
 
-def parser() -> argparse.ArgumentParser:
-    made = OneLineParser(prog="daemon", description=__doc__)
-    made.add_argument("action", choices=["start", "stop", "status", "run"])
-    made.add_argument("name", help="of the run: letters, digits, dots, dashes and underscores")
-    made.add_argument("--pause", type=float, default=5, metavar="S", help="after the first failure")
-    made.add_argument("--longest", type=float, default=600, metavar="S", help="longest pause")
-    made.add_argument(
-        "--healthy", type=float, default=1800, metavar="S", help="a run this long resets the pause"
-    )
-    made.add_argument("--failures", type=int, default=5, help="within --window after which it gives up")
-    made.add_argument("--window", type=float, default=6 * 3600, metavar="S")
-    made.add_argument("--grace", type=float, default=120, metavar="S", help="to save in when stopped")
-    made.add_argument("--log-mb", type=float, default=20, help="size at which a new log is started")
-    made.add_argument("--logs", type=int, default=5, help="old logs to keep")
-    return made
+def parse(words: Sequence[str]) -> argparse.Namespace:
+    parser = OneLineParser(prog="daemon", description=__doc__)
+    add = parser.add_argument
+    add("action", choices=["start", "stop", "status", "run"])
+    add("name", help="of the run: letters, digits, dots, dashes and underscores")
+    add("--pause", type=float, default=5, metavar="S", help="after the first failure")
+    add("--longest", type=float, default=600, metavar="S", help="longest pause")
+    add("--healthy", type=float, default=1800, metavar="S", help="a run this long resets the pause")
+    add("--failures", type=int, default=5, help="it gives up after this many within --window")
+    add("--window", type=float, default=6 * 3600, metavar="S")
+    add("--grace", type=float, default=120, metavar="S", help="time to save when stopped")
+    add("--log-mb", type=float, default=20, help="size at which a new log is started")
+    add("--logs", type=int, default=5, help="old logs to keep")
+    return parser.parse_args(words)
 
 
 def start(folder: Path, own: Sequence[str], command: Sequence[str]) -> None:
@@ -105,13 +103,11 @@ def start(folder: Path, own: Sequence[str], command: Sequence[str]) -> None:
     status.unlink(missing_ok=True)  # of an earlier daemon
     words = [sys.executable, __file__, "run", *own[1:], "--", *command]
     with (folder / "daemon.out").open("w") as out:
-        made = subprocess.Popen(
+        new = subprocess.Popen(
             words, stdin=subprocess.DEVNULL, stdout=out, stderr=out, start_new_session=True
         )
-    deadline = time.monotonic() + START_TIMEOUT
-    while not status.exists() and made.poll() is None and time.monotonic() < deadline:
-        time.sleep(0.1)
-    if made.poll() not in (None, 0, 1):  # 1: it has run and given up already
+    wait_until(lambda: status.exists() or new.poll() is not None, START_TIMEOUT)
+    if new.poll() not in (None, 0, 1):  # 1: it has run and given up already
         raise ValueError((folder / "daemon.out").read_text().strip().removeprefix("error: "))
 
 
@@ -121,14 +117,8 @@ def stop(folder: Path, grace: float) -> None:
     if daemon is None:
         raise ValueError(f"{folder.name}: no daemon is running: {read_status(folder).state}")
     send(daemon.pid, daemon.start_ticks or 0, signal.SIGTERM)
-    deadline = time.monotonic() + grace + START_TIMEOUT
-    while running_daemon(folder) is not None:
-        if time.monotonic() > deadline:
-            waited = grace + START_TIMEOUT
-            raise ValueError(
-                f"{folder.name}: still running after {waited:g} s: tools/kill_process.py {folder}"
-            )
-        time.sleep(0.1)
+    if not wait_until(lambda: daemon.state != ALIVE, limit := grace + START_TIMEOUT):
+        raise ValueError(f"{folder.name}: still running after {limit:g} s: tools/kill_process.py {folder}")
 
 
 def report(folder: Path) -> str:
@@ -154,45 +144,47 @@ def report(folder: Path) -> str:
 
 
 class Daemon:
-    """Keep one command running, with the options of ``parser``; the lock in ``folder`` excludes others."""
+    """Keep one command running, with the options of ``parse``; the lock in ``folder`` excludes others."""
 
     def __init__(self, folder: Path, command: Sequence[str], options: argparse.Namespace) -> None:
         self.folder, self.command, self.options = folder, list(command), options
         self.stopping, self.writing = threading.Event(), threading.Lock()
         self.status = Status(WAITING, "", self.command, time.time())
+        size = int(options.log_mb * host.MEGABYTE)
+        self.log = RotatingFileHandler(folder / "log", maxBytes=size, backupCount=options.logs, delay=True)
 
     def run(self) -> Status:
         """Restart the command until it succeeds, is stopped or fails too often; returns the last status."""
-        options = self.options
-        environ = {DATE: options.name, **os.environ}
-        with locked(self.folder):
-            log = logging.handlers.RotatingFileHandler(
-                self.folder / "log",
-                maxBytes=int(options.log_mb * MEGABYTE),
-                backupCount=options.logs,
-                delay=True,
-            )
-            remove_stale(self.folder)
-            ProcessRecord.of(DAEMON, os.getpid()).write(self.folder)
+        self.folder.mkdir(parents=True, exist_ok=True)
+        with (self.folder / "lock").open("w") as lock:
+            try:
+                fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
+            except BlockingIOError:
+                raise ValueError(already_running(self.folder)) from None
+            processes.remove_stale(self.folder)
+            record = ProcessRecord.of(DAEMON, os.getpid())
+            record.write(self.folder)
             for number in (signal.SIGTERM, signal.SIGINT):
                 signal.signal(number, lambda *_: self.stopping.set())
-            failures: list[float] = []  # times
-            in_a_row = 0
-            while True:
-                began = time.time()
-                code = self._run_once(log, environ)
-                healthy = time.time() - began >= options.healthy or code == host.STOPPED
-                in_a_row = 1 if healthy else in_a_row + 1
-                failures = [when for when in failures if when > time.time() - options.window]
-                failures += [] if healthy else [time.time()]
-                end = self._verdict(code, len(failures))
-                if end is not None:
-                    return self._update(*end, last_exit=code)
-                pause = min(options.longest, options.pause * 2 ** (in_a_row - 1))
-                self._update(WAITING, f"restarts in {pause:g} s after exit code {code}", last_exit=code)
-                if self.stopping.wait(pause):
-                    return self._update(STOPPED, "by a signal")
-                self.status = replace(self.status, restarts=self.status.restarts + 1)
+            own = {processes.DAEMON_RECORD: json.dumps(asdict(record))}
+            return self._restart_loop({DATE: self.options.name, **os.environ, **own})
+
+    def _restart_loop(self, environ: Mapping[str, str]) -> Status:
+        options, failures, in_a_row = self.options, [], 0  # failures: their times
+        while True:
+            began = time.time()
+            code = self._run_once(environ)
+            healthy = time.time() - began >= options.healthy or code == host.STOPPED
+            in_a_row = 1 if healthy else in_a_row + 1
+            failures = [when for when in failures if when > time.time() - options.window]
+            failures += [] if healthy else [time.time()]
+            if end := self._verdict(code, len(failures)):
+                return self._update(*end, last_exit=code)
+            pause = min(options.longest, options.pause * 2 ** (in_a_row - 1))
+            self._update(WAITING, f"restarts in {pause:g} s after exit code {code}", last_exit=code)
+            if self.stopping.wait(pause):
+                return self._update(STOPPED, "by a signal")
+            self.status = replace(self.status, restarts=self.status.restarts + 1)
 
     def _verdict(self, code: int, num_failures: int) -> tuple[str, str] | None:
         """The final state and its reason; None if the command is to be restarted."""
@@ -207,11 +199,11 @@ class Daemon:
             return GAVE_UP, f"{within}, the last with exit code {code}"
         return None
 
-    def _run_once(self, log: logging.Handler, environ: Mapping[str, str]) -> int:
-        """Run the command in a session of its own, with its output in ``log``; returns its exit code."""
+    def _run_once(self, environ: Mapping[str, str]) -> int:
+        """Run the command in a session of its own, with its output in the log; returns its exit code."""
         child = subprocess.Popen(
             self.command,
-            env={**environ, KEPT_BY: json.dumps(asdict(ProcessRecord.of(DAEMON, os.getpid())))},
+            env=environ,
             stdin=subprocess.DEVNULL,
             stdout=subprocess.PIPE,
             stderr=subprocess.STDOUT,
@@ -221,7 +213,7 @@ class Daemon:
             errors="replace",
         )
         self._update(RUNNING, "")
-        reader = threading.Thread(target=self._copy, args=(child.stdout, log), daemon=True)
+        reader = threading.Thread(target=self._copy, args=(child.stdout,), daemon=True)
         reader.start()
         while child.poll() is None:
             if self.stopping.wait(0.2):
@@ -233,22 +225,18 @@ class Daemon:
         """Ask the command to stop; kill it and its descendants if they take too long."""
         everybody = descendants(os.getpid())
         child.send_signal(signal.SIGTERM)
-        deadline, ended = time.monotonic() + self.options.grace, False
-        while still_running(everybody) and time.monotonic() < deadline:
-            if not ended and child.poll() is not None:
-                deadline, ended = time.monotonic() + ORPHAN_TIMEOUT, True
-            time.sleep(0.1)
-        for pid, ticks in still_running(everybody).items():
-            send(pid, ticks, signal.SIGKILL)
+        if wait_until(lambda: child.poll() is not None, self.options.grace):
+            wait_until(lambda: not still_running(everybody), ORPHAN_TIMEOUT)
+        kill(everybody)
         child.wait()
 
-    def _copy(self, lines: IO[str], log: logging.Handler) -> None:
+    def _copy(self, lines: IO[str]) -> None:
         """Copy the output until it ends, whatever happens: a full pipe would block the command.
 
         The handler ignores errors of its file.
         """
         for line in lines:
-            log.emit(logging.makeLogRecord({"msg": line.rstrip("\n")}))
+            self.log.emit(logging.makeLogRecord({"msg": line.rstrip("\n")}))
             if found := STEP.search(line):
                 with self.writing:
                     self.status = replace(self.status, last_step=int(found[1] or found[2]))
@@ -263,19 +251,9 @@ class Daemon:
 
     def _write(self) -> None:
         with suppress(OSError):  # a full disk must not end the command
-            write_status(self.folder, self.status)
-
-
-@contextmanager
-def locked(folder: Path) -> Iterator[None]:
-    """Hold the lock of a folder; raises ValueError if another daemon does."""
-    folder.mkdir(parents=True, exist_ok=True)
-    with (folder / "lock").open("w") as file:
-        try:
-            fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
-        except BlockingIOError:
-            raise ValueError(already_running(folder)) from None
-        yield
+            unfinished = self.folder / "status.part"
+            unfinished.write_text(json.dumps(asdict(self.status), indent=2) + "\n")
+            unfinished.replace(self.folder / "status.json")
 
 
 def already_running(folder: Path) -> str:
@@ -295,12 +273,6 @@ def other_hosts(folder: Path) -> list[str]:
 
 def running_daemon(folder: Path) -> ProcessRecord | None:
     return next((each for each in records(folder) if each.role == DAEMON and each.state == ALIVE), None)
-
-
-def write_status(folder: Path, status: Status) -> None:
-    unfinished = folder / "status.part"
-    unfinished.write_text(json.dumps(asdict(status), indent=2) + "\n")
-    unfinished.replace(folder / "status.json")
 
 
 def read_status(folder: Path) -> Status:

@@ -1,9 +1,9 @@
 """python tools/fault_drill.py [--faults 20] [--seed 0] [--out drill] [--table FILE.md]: does a run survive?
 
-Trains the smallest real configuration on two processes twice: once undisturbed, and once while it is hit by
-faults at random moments and started again whenever it is down. Then the clips that each process learnt from,
-step by step, and the final weights, averages and optimiser must be those of the undisturbed run, bit by bit,
-and no checkpoint may ever have been unreadable. Prints what happened as a table; exit code 1 if that fails.
+Trains the smallest real configuration on two processes twice: once undisturbed, and once hit by faults at
+random moments and restarted whenever it is down. The clips of each process and step, and the final weights,
+averages and optimiser must then equal those of the undisturbed run, bit by bit, and no checkpoint may ever
+have been unreadable. Prints a table of what happened; exit code 1 if any of this fails.
 """
 
 import json
@@ -14,20 +14,20 @@ import signal
 import subprocess
 import sys
 import time
-from collections.abc import Callable, Sequence
-from contextlib import suppress
-from dataclasses import astuple, dataclass
+from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 
 import torch
-from rich.console import Console
+from kill_process import descendants, kill, send, still_running, wait_until
 
-from retracker.checkpoint import read_torch, verify
-from retracker.checkpoint_files import newest_first
+from retracker.checkpoint_files import verify
 from retracker.commands.arguments import OneLineParser
+from retracker.commands.shell import say
 from retracker.configuration import RunFailed, run_command
+from retracker.launch.processes import ALIVE, TRAIN, records, start_ticks
+from retracker.pretrained import read_torch
 
-PATIENCE = 400  # s until a run must have gone on
+TIMEOUT = 400  # s within which a run must make progress
 SETTING = (
     *("+experiment=tracking", "pretrained=none", "logger=csv", "~callbacks.pictures", "resume=auto"),
     *("trainer.accelerator=cpu", "trainer.devices=2", "trainer.strategy=ddp", "trainer.limit_val_batches=1"),
@@ -41,59 +41,65 @@ SETTING = (
 ENVIRONMENT = {
     "OMP_NUM_THREADS": "1",
     "RETRACKER_DATE": "drill",
-    # Else the processes of a restart read in the store where those before them could be reached.
+    # Else restarted processes read the addresses of their predecessors from the store.
     "TORCH_DISABLE_SHARE_RDZV_TCP_STORE": "1",
 }
 STEPS_PER_FAULT = 8
-DISK = 2**20  # bytes that a file may have while the disk is "full"
-SAID_FULL = "the checkpoint could not be written"
+FULL_DISK = 2**20  # bytes that a file may have while the disk is "full"
+SAVE_FAILED = "the checkpoint could not be written"
 RESUMED = "resume=auto: "
 COLUMNS = ("#", "fault", "in step", "went on from", "steps again", "seconds to the next step", "verdict")
 
 
-# The trace of a run: which clips each process has trained on, step by step.
+def run(arguments: Sequence[str]) -> None:
+    parser = OneLineParser(prog="fault_drill", description=__doc__)
+    parser.add_argument("--faults", type=int, default=20)
+    parser.add_argument("--seed", type=int, default=0)
+    parser.add_argument("--out", type=Path, default=Path("drill"))
+    parser.add_argument("--table", type=Path, help="also write the table to this file")
+    args = parser.parse_args(arguments)
+    if args.out.exists():
+        raise ValueError(f"{args.out}: is there already; name another folder, or remove it")
+    rng, total_steps = random.Random(args.seed), STEPS_PER_FAULT * args.faults
+    reference, job = (Job(args.out.resolve() / name, total_steps) for name in ("undisturbed", "hit"))
+    order = [
+        name for _ in range(0, args.faults, len(FAULTS)) for name in rng.sample(list(FAULTS), len(FAULTS))
+    ]
+    rows = []
+    try:
+        reference.wait(lambda: False, "the end of the undisturbed run")
+        for number, fault in enumerate(order[: args.faults], start=1):
+            rows.append((number, fault, *hit(job, reference, number, fault, rng)))
+            say(" | ".join(map(str, rows[-1])))
+        job.wait(lambda: False, "the end")
+        wrong = [*problems(job, reference), *final_problems(job, reference)]
+        wrong += [verdict for *_, verdict in rows if verdict != "exact"]
+    finally:
+        reference.kill()
+        job.kill()
+        if args.table is not None:
+            args.table.write_text(markdown(rows))
+    say(markdown(rows))
+    if wrong:
+        raise RunFailed("; ".join(wrong))
+    say(
+        f"{total_steps} steps, {len(rows)} faults, {job.num_launches} starts of torchrun: stream, weights, "
+        "averages and optimiser are those of the undisturbed run, bit by bit"
+    )
 
 
-def effective_steps(path: Path) -> dict[int, list[str]]:
-    """The clips of each step behind the final weights: a restart repeats the steps after its checkpoint."""
-    steps: dict[int, list[str]] = {}
-    for line in read_trace(path):
-        if "start" in line:
-            steps = {step: clips for step, clips in steps.items() if step <= line["start"]}
-        else:
-            steps.setdefault(line["step"], []).extend(line["clips"])
-    return steps
-
-
-def read_trace(path: Path) -> list[dict]:
-    """All complete lines; the last one may be cut off."""
-    lines = path.read_text().splitlines() if path.exists() else []
-    return [json.loads(line) for line in lines if line.endswith("}")]
-
-
-# The job: a small elastic training of two processes.
+def markdown(rows: Sequence[tuple]) -> str:
+    return "".join(f"| {' | '.join(map(str, row))} |\n" for row in (COLUMNS, ["---"] * len(COLUMNS), *rows))
 
 
 class Job:
-    """An elastic run of two processes that writes to ``out``, started again whenever it is down."""
+    """An elastic run of two processes that writes to ``out``, restarted whenever it is down."""
 
     def __init__(self, out: Path, total_steps: int) -> None:
-        self.out, self.total_steps = out, total_steps
+        self.out, self.checkpoints, self.total_steps = out, out / "checkpoints", total_steps
         self.agent: subprocess.Popen | None = None
-        self.starts = 0
+        self.num_launches = 0
         out.mkdir(parents=True)
-
-    @property
-    def log(self) -> str:
-        return (self.out / "job.log").read_text(errors="replace")
-
-    @property
-    def checkpoints(self) -> Path:
-        return self.out / "checkpoints"
-
-    @property
-    def trace(self) -> list[dict]:
-        return read_trace(self.out / "trace" / "rank0.jsonl")
 
     def start(self) -> None:
         """Start torchrun on a port of its own; it restarts its workers a few times itself."""
@@ -107,47 +113,49 @@ class Job:
                 stderr=subprocess.STDOUT,
                 env=os.environ | ENVIRONMENT,
             )
-        self.starts += 1
+        self.num_launches += 1
 
-    def keep_up(self) -> bool:
-        """Start it if it is down; True once it has come to its end."""
-        if self.agent is None or self.agent.poll() not in (None, 0):
-            self.start()
-        return self.agent.poll() == 0
+    def wait(self, until: Callable[[], object], what: str) -> None:
+        """Keep the job running until a condition holds, or until it has finished."""
 
-    def wait(self, until: Callable[[], bool], what: str) -> None:
-        """Keep the job up until something is so, or until it has come to its end."""
-        end = time.monotonic() + PATIENCE
-        while not until():
-            if time.monotonic() > end:
-                raise RunFailed(f"{what} did not happen in {PATIENCE} s: see {self.out / 'job.log'}")
-            if self.keep_up():
-                return
-            time.sleep(0.05)
+        def done() -> bool:
+            if until():
+                return True
+            if self.agent is None or self.agent.poll() not in (None, 0):
+                self.start()
+            return self.agent.poll() == 0
 
-    def ranks(self) -> list[int]:
-        """The processes of the ranks, in order."""
-        found = {environment(pid).get("RANK"): pid for pid in children(self.agent.pid)}
-        return [found[rank] for rank in ("0", "1") if rank in found]
-
-    def data_workers(self) -> list[int]:
-        """All forks of the ranks."""
-        return [pid for rank in self.ranks() for pid in children(rank) if command(pid) == command(rank)]
+        if not wait_until(done, TIMEOUT):
+            raise RunFailed(f"{what} did not happen in {TIMEOUT} s: see {self.out / 'job.log'}")
 
     def kill(self) -> None:
         """End everything at once, as a power cut does."""
-        if self.agent is None or self.agent.poll() is not None:
-            return
-        pids = [self.agent.pid, *self.ranks()]
-        for pid in pids:
-            send(pid, signal.SIGKILL)
-        self.agent.wait()
-        gone(pids)
+        if self.agent is not None and self.agent.poll() is None:
+            kill({self.agent.pid: start_ticks(self.agent.pid)} | descendants(self.agent.pid))
+            self.agent.wait()
 
+    def log(self) -> str:
+        return (self.out / "job.log").read_text(errors="replace")
 
-def children(pid: int) -> list[int]:
-    path = Path(f"/proc/{pid}/task/{pid}/children")
-    return [int(word) for word in path.read_text().split()] if path.exists() else []
+    def trace(self, rank: int = 0) -> list[dict]:
+        return read_trace(self.out / "trace" / f"rank{rank}.jsonl")
+
+    def starts(self) -> list[int]:
+        """The step from which each start has trained."""
+        return [line["start"] for line in self.trace() if "start" in line]
+
+    def step(self) -> int:
+        """The step that is under way; 0 right after a start."""
+        return trace[-1].get("step", 0) if (trace := self.trace()) else 0
+
+    def ranks(self) -> list[int]:
+        """The pids of the training processes, by rank."""
+        found = [each for each in records(self.out) if each.role == TRAIN and each.state == ALIVE]
+        return [each.pid for each in sorted(found, key=lambda each: each.rank)]
+
+    def data_workers(self) -> list[int]:
+        """The pids of all forks of the ranks."""
+        return [pid for rank in self.ranks() for pid in descendants(rank) if command(pid) == command(rank)]
 
 
 def command(pid: int) -> bytes:
@@ -155,112 +163,70 @@ def command(pid: int) -> bytes:
     return path.read_bytes() if path.exists() else b""
 
 
-def environment(pid: int) -> dict[str, str]:
-    path = Path(f"/proc/{pid}/environ")
-    entries = path.read_bytes().decode(errors="replace").split("\0") if path.exists() else []
-    return dict(entry.split("=", 1) for entry in entries if "=" in entry)
+def hit(job: Job, reference: Job, number: int, fault: str, rng: random.Random) -> tuple:
+    """Cause a fault after a few steps, and wait until training goes on; returns the last five COLUMNS."""
+    target = [0, *job.starts()][-1] + rng.randint(2, STEPS_PER_FAULT - 1)
+    job.wait(lambda: job.step() >= target, f"step {target}")
+    time.sleep(rng.uniform(0.0, 0.5))
+    step, num_starts, log_length = job.step(), len(job.starts()), len(job.log())
+    if job.agent.poll() == 0:
+        raise RunFailed(f"the run was over before fault {number}: more steps are needed")
+    begun, restarts = time.time(), FAULTS[fault] is not fill_disk
+    damaged = FAULTS[fault](job, rng)
+    if restarts:
+        job.wait(lambda: len(job.starts()) > num_starts, "a new start")
+    job.wait(lambda: job.step() and job.trace()[-1]["time"] > begun, "another step")
+    seconds = round(time.time() - begun, 1)
+    start = job.starts()[-1] if len(job.starts()) > num_starts else step
+    source = f"{resumed_from(job.log()[log_length:])} (step {start})" if restarts else "it went on"
+    verdict = "; ".join(problems(job, reference, damaged)) or "exact"
+    return step, source, max(0, step - start), seconds, verdict
 
 
-def send(pid: int, number: int) -> None:
-    with suppress(ProcessLookupError):  # it was faster
-        os.kill(pid, number)
+def problems(job: Job, reference: Job, damaged: Path | None = None) -> Iterator[str]:
+    """What is wrong with the checkpoints, apart from the one ``damaged`` on purpose, and with the stream."""
+    for path in sorted(set(job.checkpoints.glob("*.ckpt")) - {damaged}):
+        try:
+            verify(path)
+            read_torch(path)
+        except FileNotFoundError:  # replaced meanwhile
+            continue
+        except ValueError as error:
+            yield str(error)
+    for rank in (0, 1):
+        steps, expected = effective_steps(job.trace(rank)), effective_steps(reference.trace(rank))
+        if wrong := [step for step, clips in steps.items() if expected[step] != clips]:
+            yield f"rank {rank}: other clips in steps {wrong}"
+        if gaps := set(range(1, max(steps, default=0) + 1)) - steps.keys():
+            yield f"rank {rank}: no steps {sorted(gaps)}"
 
 
-def gone(pids: Sequence[int]) -> None:
-    """Wait until nothing of a killed run can write any more."""
-    end = time.monotonic() + PATIENCE
-    while any(command(pid) for pid in pids):
-        if time.monotonic() > end:
-            raise RunFailed(f"processes {pids} outlive the agent that started them")
-        time.sleep(0.02)
+def final_problems(job: Job, reference: Job) -> Iterator[str]:
+    """How the end of a job differs from that of the undisturbed one."""
+    found, expected = (read_torch(each.checkpoints / "last.ckpt") for each in (job, reference))
+    for part in ("state_dict", "ema_state_dict", "optimizer_states", "lr_schedulers", "global_step"):
+        if not same(found[part], expected[part]):
+            yield f"{part} of the end differs"
+    for rank in (0, 1):
+        if len(effective_steps(job.trace(rank))) != job.total_steps:
+            yield f"rank {rank} did not take each step"
 
 
-# The drill.
+def effective_steps(trace: Sequence[dict]) -> dict[int, list[str]]:
+    """The clips of each step behind the final weights: a restart repeats the steps after its checkpoint."""
+    steps: dict[int, list[str]] = {}
+    for line in trace:
+        if "start" in line:
+            steps = {step: clips for step, clips in steps.items() if step <= line["start"]}
+        else:
+            steps.setdefault(line["step"], []).extend(line["clips"])
+    return steps
 
 
-@dataclass(frozen=True)
-class Row:
-    """What one fault did."""
-
-    number: int
-    fault: str
-    step: int  # that was under way
-    source: str
-    again: int  # steps that were begun before and had to be taken again
-    seconds: float
-    verdict: str
-
-
-class Drill:
-    """Hit a job by faults, one after the other, and see whether it goes on as the undisturbed one went."""
-
-    def __init__(self, job: Job, undisturbed: Job, rng: random.Random) -> None:
-        self.job, self.undisturbed, self.rng = job, undisturbed, rng
-
-    def hit(self, number: int, fault: str) -> Row:
-        """Do one thing to the job once it has gone a few steps, and wait until it learns again."""
-        job, since = self.job, self._start() + self.rng.randint(2, STEPS_PER_FAULT - 1)
-        job.wait(lambda: self._step() >= since, f"step {since}")
-        time.sleep(self.rng.uniform(0.0, 0.5))
-        step, starts, said = self._step(), self._num_starts(), len(job.log)
-        if job.agent.poll() == 0:
-            raise RunFailed(f"the run was over before fault {number}: more steps are needed")
-        begun = time.time()
-        damaged = FAULTS[fault](job, self.rng)
-        if fault != FULL:
-            job.wait(lambda: self._num_starts() > starts, "a new start")
-        job.wait(lambda: job.trace[-1].get("step", 0) and job.trace[-1]["time"] > begun, "another step")
-        seconds = time.time() - begun
-        start = self._start() if self._num_starts() > starts else step
-        source = f"{resumed_from(job.log[said:])} (step {start})" if fault != FULL else "it went on"
-        verdict = "; ".join(self._complaints(damaged)) or "exact"
-        return Row(number, fault, step, source, max(0, step - start), round(seconds, 1), verdict)
-
-    def finish(self) -> list[str]:
-        """Let the job come to its end; what is not as in the undisturbed run then."""
-        self.job.wait(lambda: False, "the end")
-        ends = [read_torch(job.checkpoints / "last.ckpt") for job in (self.job, self.undisturbed)]
-        parts = ("state_dict", "ema_state_dict", "optimizer_states", "lr_schedulers", "global_step")
-        differ = [part for part in parts if not same(ends[0][part], ends[1][part])]
-        missing = [r for r in (0, 1) if len(self._counted(self.job, r)) != self.job.total_steps]
-        return [
-            *self._complaints(None),
-            *(f"{part} of the end differs" for part in differ),
-            *(f"rank {rank} did not take each step" for rank in missing),
-        ]
-
-    def _complaints(self, damaged: Path | None) -> list[str]:
-        """What is wrong with the checkpoints there are, and with the stream so far."""
-        said = []
-        for path in sorted(self.job.checkpoints.glob("*.ckpt")):
-            try:
-                verify(path)
-                read_torch(path)
-            except FileNotFoundError:  # replaced meanwhile
-                continue
-            except ValueError as error:
-                said += [] if path == damaged else [str(error)]
-        for rank in (0, 1):
-            whole = self._counted(self.undisturbed, rank)
-            steps = self._counted(self.job, rank)
-            wrong = [step for step, clips in steps.items() if whole[step] != clips]
-            gaps = set(range(1, max(steps, default=0) + 1)) - steps.keys()
-            said += [f"rank {rank}: other clips in steps {wrong}"] if wrong else []
-            said += [f"rank {rank}: no steps {sorted(gaps)}"] if gaps else []
-        return said
-
-    def _counted(self, job: Job, rank: int) -> dict[int, list[str]]:
-        return effective_steps(job.out / "trace" / f"rank{rank}.jsonl")
-
-    def _num_starts(self) -> int:
-        return sum("start" in line for line in self.job.trace)
-
-    def _start(self) -> int:
-        return next((line["start"] for line in reversed(self.job.trace) if "start" in line), 0)
-
-    def _step(self) -> int:
-        trace = self.job.trace
-        return trace[-1].get("step", 0) if trace else 0
+def read_trace(path: Path) -> list[dict]:
+    """The complete lines that StreamTrace wrote; the last one may be cut off."""
+    lines = path.read_text().splitlines() if path.exists() else []
+    return [json.loads(line) for line in lines if line.endswith("}")]
 
 
 def same(one: object, other: object) -> bool:
@@ -275,126 +241,76 @@ def same(one: object, other: object) -> bool:
 
 
 def resumed_from(log: str) -> str:
-    """The name of the last file that a start said it goes on from."""
+    """The name of the last file that a start resumed from."""
     said = [line.partition(RESUMED)[2] for line in log.splitlines() if RESUMED in line]
     named = [words for words in said if not words.startswith("passed over")]
     return Path(named[-1]).name if named and named[-1].endswith(".ckpt") else "nothing"
 
 
-# Each fault is done to a running job; what it returns, if anything, are files that it damaged.
+# The faults. Each returns the file that it has damaged, if any.
 
 
-def kill_worker(job: Job, rng: random.Random) -> None:
-    send(rng.choice(job.ranks()), signal.SIGKILL)
+def signal_all(pids: Sequence[int], number: signal.Signals) -> None:
+    for pid in pids:
+        send(pid, start_ticks(pid), number)
 
 
-def kill_agent(job: Job, rng: random.Random) -> None:  # noqa: ARG001  all faults are called alike
-    ranks = job.ranks()
-    send(job.agent.pid, signal.SIGKILL)
+def signal_one(among: Callable[[Job], list[int]], number: signal.Signals) -> Callable[..., None]:
+    """The fault that signals a random one of some processes."""
+    return lambda job, rng: signal_all([rng.choice(among(job))], number)
+
+
+def terminate_all(job: Job, _: random.Random) -> None:
+    signal_all([job.agent.pid, *job.ranks(), *job.data_workers()], signal.SIGTERM)
+
+
+def kill_agent(job: Job, _: random.Random) -> None:
+    ranks = {pid: start_ticks(pid) for pid in job.ranks()}
+    job.agent.kill()
     job.agent.wait()
-    gone(ranks)
+    if not wait_until(lambda: not still_running(ranks), TIMEOUT):
+        raise RunFailed(f"processes {list(ranks)} outlive the agent that started them")
 
 
-def terminate_all(job: Job, rng: random.Random) -> None:  # noqa: ARG001
-    for pid in (job.agent.pid, *job.ranks(), *job.data_workers()):
-        send(pid, signal.SIGTERM)
-
-
-def warn_one(job: Job, rng: random.Random) -> None:
-    send(rng.choice(job.ranks()), signal.SIGUSR1)
-
-
-def fill_disk(job: Job, rng: random.Random) -> None:  # noqa: ARG001
-    """No file of the process that saves may grow, until it has said that it could not save."""
-    rank, before = job.ranks()[0], job.log.count(SAID_FULL)
-    resource.prlimit(rank, resource.RLIMIT_FSIZE, (DISK, resource.RLIM_INFINITY))
-    job.wait(lambda: job.log.count(SAID_FULL) > before, "a failed save")
+def fill_disk(job: Job, _: random.Random) -> None:
+    """No file of the process that saves may grow, until it has reported a failed save."""
+    rank, before = job.ranks()[0], job.log().count(SAVE_FAILED)
+    resource.prlimit(rank, resource.RLIMIT_FSIZE, (FULL_DISK, resource.RLIM_INFINITY))
+    job.wait(lambda: job.log().count(SAVE_FAILED) > before, "a failed save")
     resource.prlimit(rank, resource.RLIMIT_FSIZE, (resource.RLIM_INFINITY, resource.RLIM_INFINITY))
 
 
-def newest(job: Job) -> Path:
-    """End everything, and name the newest of the last checkpoints (last.ckpt, unless it was put aside)."""
+def newest_after_kill(job: Job) -> Path:
+    """Kill the job; returns last.ckpt, or the one before it if that was renamed as damaged."""
     job.kill()
-    return next(path for path in newest_first(job.checkpoints) if path.name.startswith("last"))
+    return min(job.checkpoints.glob("last*.ckpt"), key=lambda path: (len(path.name), path.name))
 
 
 def truncate(job: Job, rng: random.Random) -> Path:
-    path = newest(job)
+    path = newest_after_kill(job)
     os.truncate(path, rng.randrange(path.stat().st_size))
     return path
 
 
-def flip_byte(job: Job, rng: random.Random) -> Path:
-    path = newest(job)
+def flip_bit(job: Job, rng: random.Random) -> Path:
+    path = newest_after_kill(job)
     content = bytearray(path.read_bytes())
     content[rng.randrange(len(content))] ^= 1 << rng.randrange(8)
     path.write_bytes(content)
     return path
 
 
-def kill_data_worker(job: Job, rng: random.Random) -> None:
-    send(rng.choice(job.data_workers()), signal.SIGKILL)
-
-
-def stop_rank(job: Job, rng: random.Random) -> None:
-    send(rng.choice(job.ranks()), signal.SIGSTOP)
-
-
 FAULTS = {
-    "SIGKILL to a worker": kill_worker,
+    "SIGKILL to a worker": signal_one(Job.ranks, signal.SIGKILL),
     "SIGTERM to all": terminate_all,
     "newest checkpoint truncated while down": truncate,
-    "SIGSTOP of one rank": stop_rank,
+    "SIGSTOP of one rank": signal_one(Job.ranks, signal.SIGSTOP),
     "SIGKILL to the agent": kill_agent,
     "disk full while saving": fill_disk,
-    "SIGKILL to a data worker": kill_data_worker,
-    "SIGUSR1 to one rank": warn_one,
-    "a bit of the newest checkpoint flipped while down": flip_byte,
+    "SIGKILL to a data worker": signal_one(Job.data_workers, signal.SIGKILL),
+    "SIGUSR1 to one rank": signal_one(Job.ranks, signal.SIGUSR1),
+    "a bit of the newest checkpoint flipped while down": flip_bit,
 }
-
-FULL = "disk full while saving"
-
-
-def markdown(rows: Sequence[Row]) -> str:
-    """The table."""
-    lines_ = [COLUMNS, ("---",) * len(COLUMNS), *(astuple(row) for row in rows)]
-    return "".join(f"| {' | '.join(map(str, line))} |\n" for line in lines_)
-
-
-def run(arguments: Sequence[str]) -> None:
-    parser = OneLineParser(prog="fault_drill", description=__doc__)
-    parser.add_argument("--faults", type=int, default=20)
-    parser.add_argument("--seed", type=int, default=0)
-    parser.add_argument("--out", type=Path, default=Path("drill"))
-    parser.add_argument("--table", type=Path, help="also write the table to this file")
-    args = parser.parse_args(arguments)
-    if args.out.exists():
-        raise ValueError(f"{args.out}: is there already; name another folder, or remove it")
-    console, rng = Console(soft_wrap=True, highlight=False), random.Random(args.seed)
-    total_steps = STEPS_PER_FAULT * args.faults
-    jobs = [Job(args.out.resolve() / name, total_steps) for name in ("undisturbed", "hit")]
-    rounds = range(0, args.faults, len(FAULTS))
-    order = [name for _ in rounds for name in rng.sample(list(FAULTS), len(FAULTS))]
-    rows, drill = [], Drill(jobs[1], jobs[0], rng)
-    try:
-        jobs[0].wait(lambda: False, "the end of the undisturbed run")
-        for number, fault in enumerate(order[: args.faults], start=1):
-            rows.append(drill.hit(number, fault))
-            console.print(" | ".join(map(str, astuple(rows[-1]))))
-        wrong = [*drill.finish(), *(row.verdict for row in rows if row.verdict != "exact")]
-    finally:
-        for job in jobs:
-            job.kill()
-        if args.table is not None:
-            args.table.write_text(markdown(rows))
-    console.print(markdown(rows))
-    if wrong:
-        raise RunFailed("; ".join(wrong))
-    console.print(
-        f"{total_steps} steps, {len(rows)} faults, {jobs[1].starts} starts of torchrun: stream, weights, "
-        "averages and optimiser are those of the undisturbed run, bit by bit"
-    )
-
 
 if __name__ == "__main__":
     sys.exit(run_command(run))

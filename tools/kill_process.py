@@ -9,27 +9,19 @@ import os
 import signal
 import sys
 import time
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
 from pathlib import Path
 
 from retracker.commands.arguments import OneLineParser
 from retracker.configuration import run_command
-from retracker.launch.processes import (
-    AGENT,
-    ALIVE,
-    DAEMON,
-    ELSEWHERE,
-    FOLDER,
-    TRAIN,
-    ProcessRecord,
-    records,
-    start_ticks,
-)
+from retracker.launch import processes
+from retracker.launch.processes import ALIVE, ELSEWHERE, ProcessRecord, records, start_ticks
 
 WAIT = 120  # s: for a checkpoint of a large net on a slow file system
-POLL = 0.2  # s
+POLL = 0.1  # s
 KILL_WAIT = 10  # s: a process killed during a disk access ends later
-FROM_THE_TOP = (DAEMON, AGENT, TRAIN)  # each forwards SIGTERM to those below
+ROLES = (processes.DAEMON, processes.AGENT, processes.TRAIN)  # each starts the next, and forwards SIGTERM
 
 
 def main(argv: Sequence[str] | None = None) -> int:
@@ -44,11 +36,9 @@ def run(words: Sequence[str]) -> None:
     parser.add_argument("--now", action="store_true", help="kill at once, without saving")
     parser.add_argument("--wait", type=float, default=WAIT, help="seconds to save and stop in")
     arguments = parser.parse_args(words)
-    if not (arguments.run_dir / FOLDER).is_dir():
-        raise ValueError(
-            f"{arguments.run_dir}: not a run with recorded processes: expected {arguments.run_dir / FOLDER}"
-        )
-    known = from_the_top(records(arguments.run_dir))
+    if not (folder := arguments.run_dir / processes.FOLDER).is_dir():
+        raise ValueError(f"{arguments.run_dir}: not a run with recorded processes: expected {folder}")
+    known = sorted(records(arguments.run_dir), key=lambda each: (ROLES.index(each.role), each.rank))
     if arguments.list:
         for each in known:
             below = len(descendants(each.pid)) if each.state == ALIVE else 0
@@ -58,8 +48,9 @@ def run(words: Sequence[str]) -> None:
             )
         sys.stdout.write(f"{len(known)} records\n")
         return
-    found, killed = end(arguments.run_dir, 0 if arguments.now else arguments.wait)
-    for each in from_the_top(found):
+    found = [each for each in known if each.state == ALIVE]
+    killed = end(found, 0 if arguments.now else arguments.wait)
+    for each in found:
         rank = f"rank {each.rank} " if each.rank >= 0 else ""
         how = "killed" if each.pid in killed else "stopped"
         sys.stdout.write(f"{each.role} {rank}pid {each.pid}: {how}\n")
@@ -71,85 +62,74 @@ def run(words: Sequence[str]) -> None:
         sys.exit(1)
 
 
-def end(run: Path, wait: float) -> tuple[list[ProcessRecord], dict[int, int]]:
-    """End a run, and kill what is left after ``wait`` seconds; returns all it found, and those killed."""
-    found = [each for each in records(run) if each.state == ALIVE]
-    everybody = family(found)
-    if wait > 0:
-        for pid in uppermost(found):
-            send(pid, everybody[pid], signal.SIGTERM)
-    deadline = time.monotonic() + wait
-    while still_running(everybody) and time.monotonic() < deadline:
-        time.sleep(POLL)
-        everybody |= family(each for each in found if each.state == ALIVE)  # those started meanwhile
-    killed = still_running(everybody)
-    for pid in (*[each.pid for each in from_the_top(found) if each.pid in killed], *killed):
-        send(pid, everybody[pid], signal.SIGKILL)
-    deadline = time.monotonic() + KILL_WAIT
-    while still_running(killed) and time.monotonic() < deadline:
-        time.sleep(POLL)
-    return found, killed
-
-
-def uppermost(found: Iterable[ProcessRecord]) -> list[int]:
-    """The recorded processes that no other one started: a second SIGTERM would keep torchrun from waiting."""
-    below: set[int] = set()
-    top = []
-    for each in from_the_top(found):
-        if each.pid not in below:
-            top.append(each.pid)
-        below |= descendants(each.pid).keys()
-    return top
-
-
-def from_the_top(found: Iterable[ProcessRecord]) -> list[ProcessRecord]:
-    """Sorted so that those that restart others come first."""
-    return sorted(found, key=lambda each: (FROM_THE_TOP.index(each.role), each.rank))
-
-
-def family(found: Iterable[ProcessRecord]) -> dict[int, int]:
-    """Recorded processes and all their descendants, as {pid: start ticks}."""
-    members: dict[int, int] = {}
+def end(found: Sequence[ProcessRecord], wait: float) -> dict[int, int]:
+    """Stop processes, sorted by ROLES; after ``wait`` seconds kill what is left of them, and return that."""
+    topmost, everybody = [], {}
     for each in found:
-        members |= {each.pid: each.start_ticks or 0} | descendants(each.pid)
-    return members
+        if each.pid not in everybody:  # no other one started it
+            topmost.append(each.pid)
+            everybody |= family(each)
+    for pid in topmost if wait > 0 else ():  # a second SIGTERM would keep torchrun from waiting
+        send(pid, everybody[pid], signal.SIGTERM)
+
+    def all_ended() -> bool:
+        for each in found:
+            everybody.update(family(each) if each.state == ALIVE else {})  # those started meanwhile
+        return not still_running(everybody)
+
+    wait_until(all_ended, wait)
+    return kill(everybody)
+
+
+def kill(members: Mapping[int, int]) -> dict[int, int]:
+    """Kill those that still run, parents first, and wait until they have ended; returns them."""
+    killed = still_running(members)
+    for pid, ticks in killed.items():
+        send(pid, ticks, signal.SIGKILL)
+    wait_until(lambda: not still_running(killed), KILL_WAIT)
+    return killed
+
+
+def wait_until(condition: Callable[[], object], seconds: float) -> bool:
+    """Poll until the condition holds; returns False if the time ran out first."""
+    deadline = time.monotonic() + seconds
+    while not condition():
+        if time.monotonic() >= deadline:
+            return False
+        time.sleep(POLL)
+    return True
+
+
+def family(record: ProcessRecord) -> dict[int, int]:
+    """A recorded process and its descendants, as {pid: start ticks}."""
+    return {record.pid: record.start_ticks or 0} | descendants(record.pid)
 
 
 def descendants(pid: int) -> dict[int, int]:
-    """The children of a process, their children, and so on, as {pid: start ticks}."""
+    """The children of a process, then their children, and so on, as {pid: start ticks}."""
     parents = {}
     for folder in Path("/proc").glob("[0-9]*"):
-        try:
+        with suppress(FileNotFoundError, ProcessLookupError):
             parents[int(folder.name)] = int((folder / "stat").read_text().rpartition(")")[2].split()[1])
-        except (FileNotFoundError, ProcessLookupError):
-            continue
-    found: set[int] = set()
-    latest = {pid}
-    while latest:
-        latest = {child for child, parent in parents.items() if parent in latest} - found
-        found |= latest
-    return {child: ticks for child in found if (ticks := start_ticks(child)) is not None}
+    found = [pid]
+    for member in found:  # grows while it is read
+        found += [child for child, parent in parents.items() if parent == member and child not in found]
+    return {child: ticks for child in found[1:] if (ticks := start_ticks(child)) is not None}
 
 
 def still_running(members: Mapping[int, int]) -> dict[int, int]:
     return {pid: ticks for pid, ticks in members.items() if start_ticks(pid) == ticks}
 
 
-def send(pid: int, ticks: int, number: signal.Signals) -> bool:
-    """Signal a process unless its pid was reused; returns whether it was there."""
-    try:
+def send(pid: int, ticks: int, number: signal.Signals) -> None:
+    """Signal a process, unless it has ended or its pid was reused."""
+    with suppress(ProcessLookupError):
         handle = os.pidfd_open(pid)
-    except ProcessLookupError:
-        return False
-    try:
-        if start_ticks(pid) != ticks:  # checked while the handle prevents another reuse
-            return False
-        signal.pidfd_send_signal(handle, number)
-    except ProcessLookupError:
-        return False
-    finally:
-        os.close(handle)
-    return True
+        try:
+            if start_ticks(pid) == ticks:  # checked while the handle prevents another reuse
+                signal.pidfd_send_signal(handle, number)
+        finally:
+            os.close(handle)
 
 
 if __name__ == "__main__":

@@ -1,38 +1,34 @@
-"""python tools/memory_modes.py [--frames 8 16 24] [--size 256] [--set model=small]: memory for time.
+"""python tools/memory_modes.py [--frames 8 16 24] [--size 256] [--set model=small]: trade time for memory.
 
-What one training step (forward, loss, backward) takes in each way to keep less, for clips of each length.
-"kept" is in use between forward and backward, "peak" the most at any time; the net and its gradients are in
-neither. On a GPU torch.cuda tells both, and time passes on the wall. On a CPU all tensors are counted that
-operations make, and time is the processor's, which does not depend on who else uses the machine.
+Memory and time of one training step (forward, loss, backward) in each mode of activation checkpointing, for
+clips of each length. "kept" is in use between forward and backward, "peak" the most at any time; neither
+includes the net and its gradients. On a GPU torch.cuda reports both, and time is wall time. On a CPU all
+tensors that operations make are counted, and time is CPU time, which other programs hardly affect.
 """
 
 import argparse
-import json
-import subprocess
+import multiprocessing
 import sys
 import time
 import weakref
-from collections.abc import Callable
-from pathlib import Path
+from collections.abc import Callable, Sequence
+from concurrent.futures import ProcessPoolExecutor
 
 import torch
-from hydra import compose, initialize_config_dir
 from hydra.utils import instantiate
-from omegaconf import OmegaConf
 from rich.console import Console
 from rich.table import Table
-from torch import nn
 from torch.utils._python_dispatch import TorchDispatchMode
 from torch.utils._pytree import tree_leaves
 from torch.utils.weak import WeakIdKeyDictionary
 
 from retracker.checkpoint import build_net
 from retracker.commands.arguments import OneLineParser
+from retracker.configuration import compose_config, run_command, to_dict
+from retracker.host import MEGABYTE
 from retracker.types import Noise, Queries, VideoSample
 
-CONFIGS = Path(__file__).parents[1] / "configs"
-MIB = 2**20
-MODES = {  # encode, follow: frames at a time, 0: all is kept; detach_after
+MODES = {  # recompute.encode, recompute.follow, model.detach_after
     "keep all": (0, 0, 0),
     "detach_after=4": (0, 0, 4),
     "follow=1": (0, 1, 0),
@@ -43,85 +39,69 @@ MODES = {  # encode, follow: frames at a time, 0: all is kept; detach_after
 }
 
 
-def main(argv: list[str] | None = None) -> int:
-    """Measure every mode and length, and print a table; returns the exit code."""
-    arguments = parse(argv)
-    if arguments.one is not None:
-        sys.stdout.write(json.dumps(measure(arguments, *arguments.one)) + "\n")
-        return 0
-    for frames in arguments.frames:
-        found = {mode: in_a_process(arguments, mode, frames) for mode in arguments.modes}
-        show(arguments, frames, found)
-    return 0
-
-
-def parse(argv: list[str] | None) -> argparse.Namespace:
+def run(words: Sequence[str]) -> None:
     parser = OneLineParser(prog="memory_modes", description=__doc__)
     parser.add_argument("--frames", type=int, nargs="+", default=[8, 16, 24])
     parser.add_argument("--size", type=int, default=256, help="px, a side of the square frames")
     parser.add_argument("--points", type=int, default=64)
     parser.add_argument("--batch", type=int, default=1, help="clips")
     parser.add_argument("--modes", nargs="+", choices=MODES, default=list(MODES))
-    parser.add_argument("--steps", type=int, default=3, help="of which the quickest counts")
+    parser.add_argument("--steps", type=int, default=3, help="the fastest counts")
     parser.add_argument("--bf16", action="store_true", help="in mixed precision")
     parser.add_argument("--set", nargs="*", default=[], help="overrides of python -m retracker.train")
-    parser.add_argument("--one", nargs=2, help=argparse.SUPPRESS)  # mode, frames: this very process
-    return parser.parse_args(argv)
+    arguments = parser.parse_args(words)
+    for frames in arguments.frames:
+        title = f"{frames} frames of {arguments.size} px, {arguments.points} points, batch {arguments.batch}"
+        title = " ".join([title, *arguments.set])
+        table, first = Table("mode", "kept MiB", "peak MiB", "", "s a step", "", title=title), None
+        for mode in dict.fromkeys(arguments.modes):
+            # A process for each mode: memory that an earlier one has allocated would change the time.
+            with ProcessPoolExecutor(1, multiprocessing.get_context("spawn")) as process:
+                kept, peak, seconds = process.submit(measure, arguments, mode, frames).result()
+            first = first or (peak, seconds)
+            memory = (f"{kept / MEGABYTE:.0f}", f"{peak / MEGABYTE:.0f}", f"{peak / first[0]:.2f}")
+            table.add_row(mode, *memory, f"{seconds:.2f}", f"{seconds / first[1]:.2f}")
+        Console().print(table)
 
 
-def in_a_process(arguments: argparse.Namespace, mode: str, frames: int) -> dict[str, float]:
-    """One mode's numbers; memory that a process has once had it keeps, so that each has its own."""
-    told = [f"--{name}={getattr(arguments, name)}" for name in ("size", "points", "batch", "steps")]
-    told += ["--bf16"] * arguments.bf16 + ["--set", *arguments.set, "--one", mode, str(frames)]
-    done = subprocess.run([sys.executable, __file__, *told], stdout=subprocess.PIPE, text=True, check=True)
-    return json.loads(done.stdout.splitlines()[-1])
-
-
-def measure(arguments: argparse.Namespace, mode: str, frames: str) -> dict[str, float]:
-    """MiB and seconds of a step."""
-    with initialize_config_dir(str(CONFIGS), version_base="1.3"):
-        cfg = compose("train", overrides=arguments.set)
+def measure(arguments: argparse.Namespace, mode: str, frames: int) -> tuple[int, int, float]:
+    """Kept and peak bytes, and seconds, of a step."""
+    cfg, on_gpu = compose_config("train", arguments.set), torch.cuda.is_available()
+    device = "cuda" if on_gpu else "cpu"
     torch.manual_seed(0)
-    device = torch.device("cuda" if torch.cuda.is_available() else "cpu")
-    net = build_net(OmegaConf.to_container(cfg.model, resolve=True)).to(device)
+    net = build_net(to_dict(cfg.model)).to(device)
     encode, follow, net.detach_after = MODES[mode]
     net.recompute(encode=encode, follow=follow)
     loss = instantiate(cfg.module.loss, _convert_="all")
-    truth = clip(arguments, int(frames)).to(device)
-    seconds = [
-        timed(lambda: step(net, loss, truth, bf16=arguments.bf16), device) for _ in range(arguments.steps)
-    ]
-    kept, peak = in_use(
-        net, lambda between: step(net, loss, truth, bf16=arguments.bf16, between=between), device
-    )
-    return {"kept": kept / MIB, "peak": peak / MIB, "seconds": min(seconds)}
+    truth = random_clips(arguments, frames).to(device)
+
+    def step(probe: Callable[[], int]) -> int:
+        """Returns what ``probe`` reads between forward and backward."""
+        net.zero_grad(set_to_none=False)
+        with torch.autocast(device, torch.bfloat16, enabled=arguments.bf16):
+            prediction = net(truth.video, truth.queries, noise=truth.noise, true_visible=truth.visible)
+        total, _ = loss(prediction, truth, 0)
+        between = probe()
+        total.backward()
+        return between
+
+    clock, seconds = time.perf_counter if on_gpu else time.process_time, []
+    for _ in range(arguments.steps):
+        started = clock()
+        step(lambda: 0)
+        if on_gpu:
+            torch.cuda.synchronize()
+        seconds.append(clock() - started)
+    if on_gpu:
+        own = sum(x.nbytes for p in net.parameters() for x in (p, p.grad) if x is not None)
+        torch.cuda.reset_peak_memory_stats()
+        return step(torch.cuda.memory_allocated) - own, torch.cuda.max_memory_allocated() - own, min(seconds)
+    with LiveTensors() as live:
+        return step(lambda: live.now), live.most, min(seconds)
 
 
-def timed(work: Callable[[], None], device: torch.device) -> float:
-    """Seconds."""
-    clock = time.perf_counter if device.type == "cuda" else time.process_time
-    begun = clock()
-    work()
-    if device.type == "cuda":
-        torch.cuda.synchronize(device)
-    return clock() - begun
-
-
-def in_use(net: nn.Module, work: Callable[[Callable], None], device: torch.device) -> tuple[int, int]:
-    """Bytes that are in use between forward and backward, and the most, without the net and its gradients."""
-    kept: list[int] = []
-    own = sum(x.nbytes for p in net.parameters() for x in (p, p.grad) if x is not None)
-    if device.type == "cuda":
-        torch.cuda.reset_peak_memory_stats(device)
-        work(lambda: kept.append(torch.cuda.memory_allocated(device)))
-        return kept[0] - own, torch.cuda.max_memory_allocated(device) - own
-    with Live() as live:
-        work(lambda: kept.append(live.now))
-    return kept[0], live.most
-
-
-class Live(TorchDispatchMode):
-    """How many bytes of what operations have made are in use now, and at most."""
+class LiveTensors(TorchDispatchMode):
+    """Counts the bytes of the tensors that operations have made: those in use now, and the most."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -143,19 +123,7 @@ class Live(TorchDispatchMode):
         self.most = max(self.most, self.now)
 
 
-def step(
-    net: nn.Module, loss: nn.Module, truth: VideoSample, *, bf16: bool, between: Callable = lambda: None
-) -> None:
-    """Forward and backward."""
-    net.zero_grad(set_to_none=False)
-    with torch.autocast(truth.video.device.type, torch.bfloat16, enabled=bf16):
-        prediction = net(truth.video, truth.queries, noise=truth.noise, true_visible=truth.visible)
-    total, _ = loss(prediction, truth, 0)
-    between()
-    total.backward()
-
-
-def clip(arguments: argparse.Namespace, frames: int) -> VideoSample:
+def random_clips(arguments: argparse.Namespace, frames: int) -> VideoSample:
     """Random frames and tracks: memory and time do not depend on what is seen."""
     generator = torch.Generator().manual_seed(0)
     shape = (arguments.batch, frames, arguments.points)
@@ -178,17 +146,5 @@ def clip(arguments: argparse.Namespace, frames: int) -> VideoSample:
     )
 
 
-def show(arguments: argparse.Namespace, frames: int, found: dict[str, dict[str, float]]) -> None:
-    """Print the modes of clips of one length beside the first of them."""
-    first = next(iter(found.values()))
-    title = f"{frames} frames of {arguments.size} px, {arguments.points} points, batch {arguments.batch}"
-    table = Table("mode", "kept MiB", "peak MiB", "", "s a step", "", title=" ".join([title, *arguments.set]))
-    for mode, numbers in found.items():
-        peak, seconds = numbers["peak"] / first["peak"], numbers["seconds"] / first["seconds"]
-        row = (f"{numbers['kept']:.0f}", f"{numbers['peak']:.0f}", f"{peak:.2f}", f"{numbers['seconds']:.2f}")
-        table.add_row(mode, *row, f"{seconds:.2f}")
-    Console().print(table)
-
-
 if __name__ == "__main__":
-    sys.exit(main())
+    sys.exit(run_command(run))

@@ -2,7 +2,7 @@
 
 Takes the overrides of a training (default: +experiment=tracking) and checks GPUs, driver, disk, shared memory
 and an all-reduce between all processes. Under torchrun or srun every process takes part, and they compare
-revision, packages and clocks. Exit code 2 if something must be put right first; each such line says what.
+revision, packages and clocks. Exit code 2 if something must be fixed first, with a line for each problem.
 run_a100.sh calls it unless RETRACKER_SKIP_CHECKS=1.
 """
 
@@ -20,20 +20,19 @@ from pathlib import Path
 
 import torch
 from lightning_fabric.plugins.environments import SLURMEnvironment
-from omegaconf import DictConfig, ListConfig, OmegaConf
+from omegaconf import DictConfig, ListConfig
 from torch import distributed, multiprocessing
 
 from retracker.checkpoint import build_net
 from retracker.commands.arguments import OneLineParser
-from retracker.configuration import compose_config, run_command
-from retracker.host import MISTAKE, free_space, nearest
+from retracker.configuration import compose_config, run_command, to_dict
+from retracker.host import MEGABYTE, MISTAKE, free_space, nearest
 from retracker.launch import DATE
-from retracker.launch.group import Facts, differences, facts
-from retracker.launch.place import ALONE, ELASTIC, LaunchInfo, place, run_id
+from retracker.launch.group import NodeInfo, differences, node_info
+from retracker.launch.place import ALONE, ELASTIC, LaunchInfo, choose_precision, place, run_id, uses_gpu
 
 OK, WARNING, FAILURE = "ok", "warning", "FAILURE"
-GIGABYTE, MEGABYTE = 2**30, 2**20
-TIMEOUT = 60  # s that processes wait for one another
+GIGABYTE = 2**30
 MAX_CLOCK_DIFFERENCE = 5.0  # s: the newest checkpoint is chosen by its time
 FREE_SHARE = 0.9  # of a GPU's memory: with less free, another process is using it
 BYTES_PER_PARAMETER = 16  # fp32 weights, their average, and Adam's two moments
@@ -65,8 +64,8 @@ class Plan:
     precision: str
     on_gpu: bool  # there is one, and accelerator is not cpu
     needs_gpu: bool
-    num_checkpoints: int = 5  # kept at a time: the last ones, the best, and one being written
-    own_gpu: int | None = None  # under a launcher each process checks its own
+    num_checkpoints: int  # kept at a time: the last ones, the best, and one being written
+    own_gpu: int | None  # under a launcher each process checks its own
 
 
 def main(argv: Sequence[str] | None = None) -> int:
@@ -78,20 +77,21 @@ def run(words: Sequence[str]) -> None:
     parser = OneLineParser(prog="preflight", description=__doc__)
     parser.add_argument("--json", action="store_true", help="one JSON object in place of lines")
     parser.add_argument("--processes", type=int, help="of training, on this machine; default: one per GPU")
-    parser.add_argument(
-        "--timeout", type=int, default=TIMEOUT, help="seconds that processes wait for one another"
-    )
+    parser.add_argument("--timeout", type=int, default=60, help="seconds that processes wait for one another")
     arguments, overrides = parser.parse_known_args(words)
     here, date = place(os.environ), run_id(os.environ)
     if date is not None:
         os.environ[DATE] = date
     cfg = compose_config("train", overrides or ["+experiment=tracking"])
     plan = plan_of(cfg, here, arguments.processes)
-    findings, gathered = list(check_machine(plan)), [facts()]
+    findings, nodes = list(check_machine(plan)), []
     if all(finding.level != FAILURE for finding in findings):
-        gathered, found = check_processes(here, plan, arguments.timeout)
-        findings += found
-    settings = describe(cfg, here, plan, gathered[0])
+        try:
+            nodes, found = check_processes(here, plan, arguments.timeout)
+            findings += found
+        except GroupFault as error:
+            findings.append(Finding("all-reduce", FAILURE, str(error)))
+    settings = describe(cfg, here, plan, nodes[0] if nodes else node_info())
     if arguments.processes is not None:
         settings["launcher"] = "torchrun, which is next"
     first = here.rank == 0
@@ -107,7 +107,7 @@ def run(words: Sequence[str]) -> None:
 
 def plan_of(cfg: DictConfig, here: LaunchInfo, num_processes: int | None) -> Plan:
     """What the configuration needs. Raises ValueError for a model that cannot be built."""
-    on_gpu = torch.cuda.is_available() and cfg.trainer.accelerator != "cpu"
+    on_gpu = uses_gpu(cfg.trainer.accelerator)
     if num_processes is None:
         devices = cfg.trainer.devices
         if here.launcher != ALONE:
@@ -119,14 +119,13 @@ def plan_of(cfg: DictConfig, here: LaunchInfo, num_processes: int | None) -> Pla
         else:
             num_processes = torch.cuda.device_count() if on_gpu else 1
     with torch.device("meta"):
-        net = build_net(OmegaConf.to_container(cfg.model, resolve=True))
-    auto = "bf16-mixed" if on_gpu else "32-true"
+        net = build_net(to_dict(cfg.model))
     return Plan(
         output_dir=Path(cfg.paths.output_dir),
         num_processes=num_processes,
         num_workers=cfg.data.num_workers,
         num_parameters=sum(p.numel() for p in net.parameters()),
-        precision=auto if cfg.trainer.precision == "auto" else str(cfg.trainer.precision),
+        precision=str(choose_precision(cfg.trainer.precision, cfg.trainer.accelerator)),
         on_gpu=on_gpu,
         needs_gpu=cfg.trainer.accelerator in ("gpu", "cuda"),
         num_checkpoints=cfg.callbacks.checkpoints.keep + 2,
@@ -134,7 +133,7 @@ def plan_of(cfg: DictConfig, here: LaunchInfo, num_processes: int | None) -> Pla
     )
 
 
-def describe(cfg: DictConfig, here: LaunchInfo, plan: Plan, first: Facts) -> dict[str, object]:
+def describe(cfg: DictConfig, here: LaunchInfo, plan: Plan, first: NodeInfo) -> dict[str, object]:
     """What is about to run, and where."""
     num_processes = plan.num_processes if here.launcher == ALONE else here.world_size
     searching = cfg.resume == "auto" and DATE not in os.environ
@@ -196,19 +195,14 @@ def check_gpus(plan: Plan) -> Iterator[Finding]:
     elif not found:
         yield Finding("GPU", OK, "none is visible: training runs on the CPU")
     elif plan.num_processes > found:
-        yield Finding(
-            "GPU",
-            FAILURE,
-            f"{plan.num_processes} processes on this machine, and {found} GPUs visible to each: "
-            "one process per GPU; under SLURM use --gpus-per-node, not --gpus-per-task",
-        )
+        text = f"{plan.num_processes} processes on this machine, and {found} GPUs visible to each"
+        advice = "one process per GPU; under SLURM use --gpus-per-node, not --gpus-per-task"
+        yield Finding("GPU", FAILURE, f"{text}: {advice}")
     for index in range(found) if plan.own_gpu is None else range(found)[plan.own_gpu : plan.own_gpu + 1]:
         free, total = torch.cuda.mem_get_info(index)
         text = f"{index}: {torch.cuda.get_device_name(index)}, {size(free)} of {size(total)} free"
-        if free < FREE_SHARE * total:
-            yield Finding("GPU", WARNING, f"{text}: another process is using it")
-        else:
-            yield Finding("GPU", OK, text)
+        level, why = (WARNING, ": another process is using it") if free < FREE_SHARE * total else (OK, "")
+        yield Finding("GPU", level, text + why)
 
 
 def check_driver(built_for: str | None, supported: tuple[int, int] | None) -> Finding:
@@ -276,8 +270,7 @@ def check_shared_memory(plan: Plan, folder: Path) -> Finding:
     """Is there room for the batches of data workers?"""
     if not plan.num_workers or not folder.is_dir():
         return Finding("shared memory", OK, "not needed: no data workers")
-    statistics = os.statvfs(folder)
-    free, wanted = statistics.f_bavail * statistics.f_frsize, plan.num_processes * SHARED_PER_PROCESS
+    free, wanted = free_space(folder), plan.num_processes * SHARED_PER_PROCESS
     text = f"{size(free)} free in {folder} for {plan.num_processes} x {plan.num_workers} data workers"
     if free < SHARED_MINIMUM:
         advice = "give the container more (docker --ipc=host or --shm-size=8g), or use data.num_workers=0"
@@ -299,31 +292,26 @@ class GroupFault(RuntimeError):
     """The processes of a run cannot reach one another."""
 
 
-def check_processes(here: LaunchInfo, plan: Plan, timeout: int) -> tuple[list[Facts], list[Finding]]:
-    """The facts of all processes, and what follows from them."""
-    try:
-        if here.launcher == ALONE or here.world_size == 1:
-            if plan.num_processes == 1:
-                return [facts()], []
-            reduce_locally(plan.num_processes, timeout, on_gpu=plan.on_gpu)
-            return [facts()], [Finding("all-reduce", OK, f"{plan.num_processes} processes of this machine")]
-        gathered = rendezvous(here, os.environ, timeout, on_gpu=plan.on_gpu)
-    except GroupFault as error:
-        return [facts()], [Finding("all-reduce", FAILURE, str(error))]
+def check_processes(here: LaunchInfo, plan: Plan, timeout: int) -> tuple[list[NodeInfo], list[Finding]]:
+    """A launcher's processes by rank, and the findings. Raises GroupFault if they cannot meet."""
+    if here.world_size == 1:
+        if plan.num_processes == 1:
+            return [], []
+        reduce_locally(plan.num_processes, timeout, on_gpu=plan.on_gpu)
+        return [], [Finding("all-reduce", OK, f"{plan.num_processes} processes of this machine")]
+    gathered = rendezvous(here, os.environ, timeout, on_gpu=plan.on_gpu)
     hosts, clocks = dict.fromkeys(each.host for each in gathered), [each.clock for each in gathered]
     apart = max(clocks) - min(clocks)
-    late = apart > MAX_CLOCK_DIFFERENCE
+    level, advice = (WARNING, ": set them by NTP") if apart > MAX_CLOCK_DIFFERENCE else (OK, "")
     return gathered, [
         Finding("all-reduce", OK, f"{len(gathered)} processes on {', '.join(hosts)}"),
         *(Finding("same code", FAILURE, difference) for difference in differences(gathered)),
-        Finding(
-            "clocks", WARNING if late else OK, f"{apart:.1f} s apart{': set them by NTP' if late else ''}"
-        ),
+        Finding("clocks", level, f"{apart:.1f} s apart{advice}"),
     ]
 
 
-def rendezvous(here: LaunchInfo, environ: Mapping[str, str], timeout: int, *, on_gpu: bool) -> list[Facts]:
-    """All-reduce with the other processes of torchrun or SLURM; returns the facts of all, by rank."""
+def rendezvous(here: LaunchInfo, environ: Mapping[str, str], timeout: int, *, on_gpu: bool) -> list[NodeInfo]:
+    """All-reduce with the other processes of torchrun or SLURM; returns all of them, by rank."""
     local_rank = int(environ["LOCAL_RANK" if here.launcher == ELASTIC else "SLURM_LOCALID"])
     if here.launcher == ELASTIC:
         agent_store = environ.get("TORCHELASTIC_USE_AGENT_STORE") == "True"
@@ -381,8 +369,8 @@ def reduce_in_folder(rank: int, world_size: int, folder: str, timeout: int, on_g
 
 def all_reduce(
     store: distributed.Store, rank: int, world_size: int, local_rank: int, timeout: timedelta, *, on_gpu: bool
-) -> list[Facts]:
-    """Sum a tensor over all processes and gather their facts. Raises RuntimeError if the sum is wrong."""
+) -> list[NodeInfo]:
+    """Sum a tensor over all processes and describe them. Raises RuntimeError if the sum is wrong."""
     device = torch.device("cuda", local_rank) if on_gpu else torch.device("cpu")
     if on_gpu:
         torch.cuda.set_device(device)
@@ -394,8 +382,8 @@ def all_reduce(
         expected = world_size * (world_size + 1) / 2
         if not (numbers == expected).all():
             raise RuntimeError(f"the sum over ranks is {float(numbers[0])}, not {expected}")
-        gathered = [facts()] * world_size
-        distributed.all_gather_object(gathered, facts())
+        gathered = [None] * world_size
+        distributed.all_gather_object(gathered, node_info())
         return gathered
     finally:
         distributed.destroy_process_group()

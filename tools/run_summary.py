@@ -1,6 +1,6 @@
-"""python tools/run_summary.py RUN_DIR: write summary.html and summary.md of a run anew.
+"""python tools/run_summary.py RUN_DIR: write summary.html and summary.md of a run again.
 
-RUN_DIR is the output directory of a training (it holds run.json), which may still go on, or have been killed.
+RUN_DIR is the output directory of a training (it holds run.json), even a running or killed one.
 """
 
 import sys
@@ -15,13 +15,8 @@ def main(argv: list[str] | None = None) -> int:
     """Write both files; returns the exit code."""
     parser = OneLineParser(prog="run_summary", description=__doc__)
     parser.add_argument("directory", type=Path, metavar="RUN_DIR")
-    arguments = parser.parse_args(argv)
-    return exit_code("run_summary", lambda: run(arguments.directory))
-
-
-def run(directory: Path) -> int:
-    say(str(write_summary(directory)))
-    return 0
+    directory = parser.parse_args(argv).directory
+    return exit_code("run_summary", lambda: say(str(write_summary(directory))))
 
 
 if __name__ == "__main__":

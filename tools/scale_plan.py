@@ -2,7 +2,7 @@
 python tools/scale_plan.py --plan FILE gpus=8,16,64 frames=24 points=256 size=512 global_batch=64 [...]
 
 --measure times forward and backward passes, making clips, and memory on this machine's GPU (else its CPU) for
-a set of sizes, fits a price to each part of the work, and says how far predictions are off for sizes that the
+a set of sizes, fits a cost to each part of the work, and says how far predictions are off for sizes that the
 fit has not seen. Rendered clips: data=synthetic. --plan says what a step takes on a cluster of such GPUs:
 
   gpus=8,16        one line for each           batch=1         clips through one GPU at once
@@ -18,44 +18,68 @@ step times (stragglers), perfect scaling of data processes and of clips in a bat
 """
 
 import json
-import statistics
 import sys
 import time
 from collections.abc import Mapping, Sequence
+from dataclasses import asdict, dataclass
 from itertools import product
+from math import log, sqrt
 from pathlib import Path
+from statistics import median
+from typing import NamedTuple
 
+import numpy as np
 import torch
-from omegaconf import DictConfig
 from rich.console import Console
 from rich.table import Table
-from scale_model import (
-    GIB_IN_MIB,
-    OF_DATA,
-    TERMS,
-    Cluster,
-    Measured,
-    Plan,
-    Prices,
-    Size,
-    fit,
-    plan,
-)
+from scipy.optimize import nnls
 from step_cost import measure
 
 from retracker.commands.arguments import OneLineParser
 from retracker.commands.shell import say
 from retracker.configuration import compose_config, run_command
+from retracker.host import MEGABYTE
 
+# Time and memory are sums of these terms, each with a fitted cost. F: frames of all clips on one GPU, A:
+# megapixels of a frame, N: points. FA is the backbone, FAA attention over the map, FN the refiner, FNA global
+# matching.
+TERMS = ("fixed", "F", "FA", "FAA", "FN", "FNA")
+DATA_TERMS = ("fixed", "F", "FA", "FN")  # making a clip involves no attention
 PASSES = ("encode", "coarse", "refiner", "memory", "net", "loss", "forward, rest", "backward")
-CPU_SIZES = ((96, 128, 192), (4, 8), (16, 64))  # px, frames, points
-GPU_SIZES = ((256, 384, 512), (8, 16), (64, 256))
+# Sizes are (px, frames, points). All combinations of the first are fitted.
+FITTED = {"cpu": ((96, 128, 192), (4, 8), (16, 64)), "cuda": ((256, 384, 512), (8, 16), (64, 256))}
 HELD_OUT = {"cpu": ((160, 6, 32), (128, 12, 96), (224, 6, 48)), "cuda": ((448, 12, 128), (384, 24, 384))}
-DEFAULTS = {
-    **{"gpus": "8", "batch": 1, "frames": 24, "points": 256, "size": 512, "global_batch": 64},
-    **{"steps": 200_000, "workers": 8, "gpus_per_node": 8, "memory_gb": 80.0, "link_gb": 200.0},
-    **{"network_gb": 20.0, "overlap": 0.7, "speed": 1.0},
-}
+
+
+@dataclass(frozen=True)
+class Settings:
+    """The planned run, and what is assumed of the cluster; the help explains each."""
+
+    batch: int = 1
+    frames: int = 24
+    points: int = 256
+    size: int = 512
+    global_batch: int = 64
+    steps: int = 200_000
+    workers: int = 8
+    gpus_per_node: int = 8
+    memory_gb: float = 80.0
+    link_gb: float = 200.0
+    network_gb: float = 20.0
+    overlap: float = 0.7
+    speed: float = 1.0
+
+
+class Plan(NamedTuple):
+    """The seconds that a step takes, and those of its parts."""
+
+    step: float
+    compute: float
+    network: float  # of the all-reduce, what the backward pass does not hide
+    stragglers: float
+    data: float  # in which all workers of a GPU make its batch
+    memory_gib: float
+    limit: str  # the bottleneck
 
 
 def main(argv: list[str] | None = None) -> int:
@@ -72,178 +96,171 @@ def run(words: Sequence[str]) -> None:
     parser.add_argument("--processor-time", action="store_true", help="for CPUs that others use, too")
     arguments, rest = parser.parse_known_args(words)
     if arguments.plan is not None:
-        show_plans(read(arguments.plan), settings(rest))
+        try:
+            reports = json.loads(arguments.plan.read_text())["reports"]
+        except (json.JSONDecodeError, KeyError, TypeError) as error:
+            raise ValueError(
+                f"{arguments.plan}: expected what scale_plan --measure wrote ({error})"
+            ) from error
+        show_plans(reports, *parse_settings(rest))
         return
     clock = time.process_time if arguments.processor_time else time.perf_counter
-    reports = []
+    device, reports = "cuda" if torch.cuda.is_available() else "cpu", []
     arguments.measure.parent.mkdir(parents=True, exist_ok=True)
-    for size in sizes():
-        reports.append(measure(config(rest, size), arguments.repeats, clock))
-        arguments.measure.write_text(
-            json.dumps({"overrides": list(rest), "reports": reports}, indent=1) + "\n"
-        )
-        found = f"{passes(reports[-1]):.3g} s, {saved_mib(reports[-1]):.0f} MiB"
-        say("{} px, {} frames, {} points: {}".format(*size, found))
+    for px, frames, points in (*product(*FITTED[device]), *HELD_OUT[device]):
+        size = (f"size={px}", f"num_frames={frames}", f"num_points={points}")
+        overrides = [*rest, "data.batch_size=1", *(f"data.train.synthetic.{word}" for word in size)]
+        reports.append(measure(compose_config("train", overrides), arguments.repeats, clock))
+        arguments.measure.write_text(json.dumps({"overrides": rest, "reports": reports}, indent=1) + "\n")
+        cost = costs(reports[-1])
+        say(f"{px} px, {frames} frames, {points} points: {cost['passes']:.3g} s, {cost['saved']:.0f} MiB")
     show_fit(reports)
 
 
-def sizes() -> list[tuple[int, int, int]]:
-    """(px, frames, points): those that are fitted, then those that are held out."""
-    kind = "cuda" if torch.cuda.is_available() else "cpu"
-    return [*product(*(GPU_SIZES if kind == "cuda" else CPU_SIZES)), *HELD_OUT[kind]]
+def parse_settings(words: Sequence[str]) -> tuple[list[int], Settings]:
+    """The numbers of GPUs and the other settings of ``name=value`` words. Raises ValueError for a bad one."""
+    found = {"gpus": [8], **asdict(Settings())}
+    for word in words:
+        name, equals, value = word.partition("=")
+        if name not in found or not equals:
+            raise ValueError(f"{word}: expected name=value with one of {', '.join(found)}")
+        try:
+            found[name] = list(map(int, value.split(","))) if name == "gpus" else type(found[name])(value)
+        except ValueError:
+            raise ValueError(f"{word}: expected a number behind {name}=") from None
+        if np.min(found[name]) <= 0:
+            raise ValueError(f"{word}: expected a positive number")
+    return found.pop("gpus"), Settings(**found)
 
 
-def config(overrides: Sequence[str], size: tuple[int, int, int]) -> DictConfig:
-    """The training of one size."""
-    names = ("size", "num_frames", "num_points")
-    of_size = [f"data.train.synthetic.{name}={value}" for name, value in zip(names, size, strict=True)]
-    return compose_config("train", [*overrides, "data.batch_size=1", *of_size])
+def terms(clips: int, frames: int, points: int, pixels: int) -> np.ndarray:
+    """The amount of each of TERMS."""
+    f, a = clips * frames, pixels / 1e6
+    return np.array([1.0, f, f * a, f * a**2, f * points, f * points * a])
 
 
-def read(path: Path) -> list[dict]:
-    """The reports of a file that ``--measure`` wrote. Raises ValueError for another file."""
-    try:
-        return json.loads(path.read_text())["reports"]
-    except (json.JSONDecodeError, KeyError, TypeError) as error:
-        raise ValueError(f"{path}: expected what scale_plan --measure wrote ({error})") from error
+def terms_of(report: Mapping) -> np.ndarray:
+    setting = report["setting"]
+    return terms(setting["batch"], setting["frames"], setting["points"], setting["height"] * setting["width"])
 
 
-def size_of(report: Mapping) -> Size:
-    found = report["setting"]
-    names = ("frames", "points", "height", "width")
-    return Size(clips=found["batch"], **{name: found[name] for name in names})
+def size_of(report: Mapping) -> tuple[int, int, int]:
+    return report["setting"]["height"], report["setting"]["frames"], report["setting"]["points"]
 
 
-def passes(report: Mapping) -> float:
-    """Seconds of forward and backward pass."""
-    return sum(report["seconds"].get(name, 0.0) for name in PASSES)
+def is_held_out(report: Mapping) -> bool:
+    return any(size_of(report) in sizes for sizes in HELD_OUT.values())
 
 
-def making(report: Mapping) -> float:
-    """Seconds to make a clip."""
-    return report["seconds"]["data, one process"]
+def costs(report: Mapping) -> dict[str, float]:
+    """Seconds of both passes, seconds to make a clip, and MiB beside weights and optimiser."""
+    seconds, memory = report["seconds"], report["memory"]
+    if report["setting"]["device"] == "cpu":  # the peak of a process says little
+        saved = memory["saved for backward MiB"]
+    else:
+        saved = memory["peak MiB"] - memory["weights and optimiser MiB"]
+    passes = sum(seconds.get(name, 0.0) for name in PASSES)
+    return {"passes": passes, "data": seconds["data, one process"], "saved": saved}
 
 
-def saved_mib(report: Mapping) -> float:
-    """What a step needs beside weights and optimiser; on a CPU only what the backward pass waits for."""
-    found = report["memory"]
-    if report["setting"]["device"] == "cpu":
-        return found["saved for backward MiB"]
-    return found["peak MiB"] - found["weights and optimiser MiB"]
+class CostModel:
+    """Costs fitted to the reports that are not held out, by non-negative least squares on relative errors."""
 
+    def __init__(self, reports: Sequence[Mapping]) -> None:
+        self.reports = reports = [report for report in reports if not is_held_out(report)]
+        if len(reports) < len(TERMS):
+            raise ValueError(
+                f"scale plan: a fit needs at least {len(TERMS)} measured sizes, got {len(reports)}"
+            )
+        self.weights = {}  # of TERMS, for each of ``costs``
+        for name, used in (("passes", TERMS), ("data", DATA_TERMS), ("saved", TERMS)):
+            amounts = np.array([terms_of(report) for report in reports]) * np.isin(TERMS, used)
+            measured = np.array([costs(report)[name] for report in reports])
+            scale = amounts.max(axis=0).clip(1e-12)  # else weights differ by orders of magnitude
+            self.weights[name] = nnls(amounts / scale / measured[:, None], np.ones(len(reports)))[0] / scale
+        self.backward_share = median(r["seconds"]["backward"] / costs(r)["passes"] for r in reports)
+        self.update_seconds = median(r["seconds"]["optimiser"] + r["seconds"]["average"] for r in reports)
+        self.spread = median(r["spread"] for r in reports)  # of step times: standard deviation over mean
 
-def split(reports: Sequence[Mapping]) -> tuple[list[Mapping], list[Mapping]]:
-    """Reports of sizes that are fitted, and of those that are held out."""
-    hidden = {size for group in HELD_OUT.values() for size in group}
-    own = [(r["setting"]["height"], r["setting"]["frames"], r["setting"]["points"]) for r in reports]
-    seen = [report for report, size in zip(reports, own, strict=True) if size not in hidden]
-    return seen, [report for report, size in zip(reports, own, strict=True) if size in hidden]
+    def error(self, name: str, report: Mapping) -> float:
+        """The relative error of the prediction for a report."""
+        return self.weights[name] @ terms_of(report) / costs(report)[name] - 1
 
-
-def measured(reports: Sequence[Mapping]) -> Measured:
-    """The prices of everything."""
-    of = [size_of(report) for report in reports]
-    median = statistics.median
-    return Measured(
-        passes=fit(of, [passes(report) for report in reports]),
-        backward_share=median(report["seconds"]["backward"] / passes(report) for report in reports),
-        data=fit(of, [making(report) for report in reports], OF_DATA),
-        saved=fit(of, [saved_mib(report) for report in reports]),
-        update_seconds=median(r["seconds"]["optimiser"] + r["seconds"]["average"] for r in reports),
-        fixed_mib=reports[0]["memory"]["weights and optimiser MiB"],
-        reduced_mib=reports[0]["memory"]["gradients to reduce MiB"],
-        spread=median(report["spread"] for report in reports),
-    )
+    def plan(self, gpus: int, run: Settings) -> Plan:
+        """A step on this many GPUs. Raises ValueError if the batch cannot be split evenly."""
+        accumulate, rest = divmod(run.global_batch, gpus * run.batch)
+        if rest:
+            raise ValueError(
+                f"scale plan: global_batch must be a multiple of gpus x batch, {gpus} x {run.batch}, "
+                f"got {run.global_batch}"
+            )
+        amounts, memory = terms(run.batch, run.frames, run.points, run.size**2), self.reports[0]["memory"]
+        passes = self.weights["passes"] @ amounts / run.speed
+        compute, data = accumulate * passes, accumulate * self.weights["data"] @ amounts / run.workers
+        # In a ring each GPU sends and receives 2 (n - 1) / n of the gradients, over the slowest link.
+        bandwidth = 1e9 * (run.link_gb if gpus <= run.gpus_per_node else min(run.link_gb, run.network_gb))
+        all_reduce = 2 * (gpus - 1) / gpus * memory["gradients to reduce MiB"] * MEGABYTE / bandwidth
+        network = max(0.0, all_reduce - run.overlap * self.backward_share * passes)
+        # The largest of n normal values is at most sqrt(2 ln n) standard deviations above their mean.
+        stragglers = compute * self.spread * sqrt(2 * log(gpus))
+        busy = compute + network + stragglers + self.update_seconds / run.speed
+        memory_gib = (memory["weights and optimiser MiB"] + self.weights["saved"] @ amounts) / 1024
+        parts = {"computing": compute, "network": network, "stragglers": stragglers}
+        limit = "data" if data > busy else max(parts, key=parts.get)
+        limit = "memory" if memory_gib > run.memory_gb else limit
+        return Plan(max(busy, data), compute, network, stragglers, data, memory_gib, limit)
 
 
 def show_fit(reports: Sequence[Mapping]) -> None:
-    """The prices, and prediction beside measurement for each size."""
-    seen, hidden = split(reports)
-    found, console = measured(seen), Console(soft_wrap=True)
-    setting = reports[0]["setting"]
-    console.print(f"measured on {setting['device']}, {setting['precision']}; spread {found.spread:.1%}")
-    for name in ("passes", "data", "saved"):
-        prices: Prices = getattr(found, name)
-        parts = ", ".join(f"{term} {prices.of[term]:.3g}" for term in TERMS if prices.of[term])
-        console.print(f"{name}: {parts}; at worst {prices.worst:.1%} off where fitted")
-    off = [found.data.total(size_of(report)) / making(report) - 1 for report in hidden]
-    console.print("data, held out: " + ", ".join(f"{share:+.1%}" for share in off))
-    table = Table(
-        "px", "frames", "points", "", "ms measured", "predicted", "off", "MiB saved", "predicted", "off"
-    )
-    for report, held in [(r, "") for r in seen] + [(r, "held out") for r in hidden]:
-        size = size_of(report)
-        cells = [str(value) for value in (size.height, size.frames, size.points)] + [held]
-        memory = saved_mib(report)
-        for actual, guess, scale in (
-            (passes(report), found.passes.total(size), 1000),
-            (memory, found.saved.total(size), 1),
-        ):
-            cells += [f"{scale * actual:,.0f}", f"{scale * guess:,.0f}", f"{guess / actual - 1:+.1%}"]
+    """Print the fitted costs, and prediction beside measurement for each size."""
+    model, console, setting = CostModel(reports), Console(soft_wrap=True), reports[0]["setting"]
+    console.print(f"measured on {setting['device']}, {setting['precision']}; spread {model.spread:.1%}")
+    for name, weights in model.weights.items():
+        parts = ", ".join(f"{term} {cost:.3g}" for term, cost in zip(TERMS, weights, strict=True) if cost)
+        worst = max(abs(model.error(name, report)) for report in model.reports)
+        console.print(f"{name}: {parts}; at worst {worst:.1%} off where fitted")
+    errors = [model.error("data", report) for report in reports if is_held_out(report)]
+    console.print("data, held out: " + ", ".join(f"{error:+.1%}" for error in errors))
+    compared = ("predicted", "off")
+    table = Table("px", "frames", "points", "", "ms measured", *compared, "MiB saved", *compared)
+    for report in sorted(reports, key=is_held_out):
+        cells = [*map(str, size_of(report)), "held out" if is_held_out(report) else ""]
+        for name, scale in (("passes", 1000), ("saved", 1)):
+            measured, error = scale * costs(report)[name], model.error(name, report)
+            cells += [f"{measured:,.0f}", f"{measured * (1 + error):,.0f}", f"{error:+.1%}"]
         table.add_row(*cells)
     Console(width=110).print(table)
 
 
-def settings(words: Sequence[str]) -> dict:
-    """``name=value`` words over the defaults. Raises ValueError for a name that is not known."""
-    found = dict(DEFAULTS)
-    for word in words:
-        name, is_given, value = word.partition("=")
-        if name not in DEFAULTS or not is_given:
-            raise ValueError(f"{word}: expected name=value with one of {', '.join(DEFAULTS)}")
-        try:
-            found[name] = value if name == "gpus" else type(DEFAULTS[name])(value)
-            [int(part) for part in found["gpus"].split(",")]
-        except ValueError:
-            raise ValueError(f"{word}: expected a number behind {name}=") from None
-        if name != "gpus" and found[name] <= 0 or any(int(part) < 1 for part in found["gpus"].split(",")):
-            raise ValueError(f"{word}: expected a positive number")
-    return found
-
-
-def show_plans(reports: Sequence[Mapping], chosen: Mapping) -> None:
-    """A line for each number of GPUs."""
-    found = measured(split(reports)[0])
-    size = Size(
-        clips=chosen["batch"], frames=chosen["frames"], points=chosen["points"], **square(chosen["size"])
+def show_plans(reports: Sequence[Mapping], nums_gpus: Sequence[int], run: Settings) -> None:
+    """Print a line for each number of GPUs."""
+    model, console, parts = (
+        CostModel(reports),
+        Console(width=118),
+        ("compute", "network", "stragglers", "data"),
     )
-    names = ("gpus_per_node", "link_gb", "network_gb", "overlap", "workers", "memory_gb", "speed")
-    table = Table(
-        "GPUs", "clips/s", "s/step", "hours", "GiB/GPU", "compute", "network", "stragglers", "data", "limit"
-    )
-    for gpus in map(int, chosen["gpus"].split(",")):
-        cluster = Cluster(gpus=gpus, **{name: chosen[name] for name in names})
-        one = plan(found, cluster, size, chosen["global_batch"])
-        table.add_row(str(gpus), *cells_of(one, chosen))
-    console = Console(width=118)
+    table = Table("GPUs", "clips/s", "s/step", "hours", "GiB/GPU", *parts, "limit")
+    for gpus in nums_gpus:
+        plan = model.plan(gpus, run)
+        table.add_row(
+            str(gpus),
+            f"{run.global_batch / plan.step:,.1f}",
+            f"{plan.step:.3g}",
+            f"{run.steps * plan.step / 3600:,.1f}",
+            f"{plan.memory_gib:.1f}",
+            *(f"{getattr(plan, part):.3g} s" for part in parts),
+            plan.limit,
+        )
     console.print(table)
-    steps = ", ".join(f"{name}={value}" for name, value in chosen.items() if name != "gpus")
+    console.print(", ".join(f"{name}={value}" for name, value in asdict(run).items()))
     device = reports[0]["setting"]["device"]
-    console.print(
-        f"{steps}\nmeasured on: {device}; planned GPUs are taken to be {chosen['speed']:g} x as fast"
-    )
+    console.print(f"measured on: {device}; planned GPUs are taken to be {run.speed:g} x as fast")
     console.print(
         "limit data: more workers or cheaper clips; memory: fewer frames, points, px or checkpointing"
     )
-    largest = max(size_of(report).height for report in reports)
-    if chosen["size"] > largest:
+    largest = max(report["setting"]["height"] for report in reports)
+    if run.size > largest:
         console.print(f"beyond what was measured ({largest} px): an extrapolation", style="bold")
-
-
-def cells_of(one: Plan, chosen: Mapping) -> list[str]:
-    fits = one.memory_mib / GIB_IN_MIB <= chosen["memory_gb"]
-    return [
-        f"{one.clips / one.step:,.1f}",
-        f"{one.step:.3g}",
-        f"{chosen['steps'] * one.step / 3600:,.1f}",
-        f"{one.memory_mib / GIB_IN_MIB:.1f}",
-        *(f"{value:.3g} s" for value in (one.compute, one.exposed, one.straggle, one.data)),
-        one.limit if fits else "memory",
-    ]
-
-
-def square(side: int) -> dict[str, int]:
-    return {"height": side, "width": side}
 
 
 if __name__ == "__main__":

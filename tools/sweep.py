@@ -1,8 +1,8 @@
 """Train all combinations: python tools/sweep.py [options] EXPERIMENT key=value,value [key=value ...].
 
 Values are Hydra's: 1e-4,3e-4 or range(0,3). Each combination is a run of run_a100.sh with an output folder of
-its own below outputs/sweeps/NAME. The same line again goes on with what was stopped and leaves out what is
-finished, running or waiting in SLURM's queue. In the end, and with --table, it prints the best value of the
+its own below outputs/sweeps/NAME. The same line again resumes stopped runs and skips those that are
+finished, running or waiting in SLURM's queue. At the end, and with --table, it prints the best value of the
 monitored metric for each run, best first, and writes it to table.md and table.csv.
 
 On SIGTERM it stops its runs, waits until they have saved, and ends with exit code 75. If a run has failed it
@@ -13,7 +13,6 @@ import csv
 import fcntl
 import getpass
 import hashlib
-import io
 import itertools
 import os
 import shutil
@@ -27,23 +26,21 @@ from collections.abc import Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from dataclasses import dataclass
-from functools import partial
+from math import inf
 from pathlib import Path
-from typing import IO
 
 from hydra.core.override_parser.overrides_parser import OverridesParser
-from omegaconf import DictConfig
-from tensorboard.backend.event_processing.event_accumulator import EventAccumulator
 
 from retracker.commands.arguments import OneLineParser
 from retracker.commands.sites import choose, sites
 from retracker.configuration import compose_config, run_command
 from retracker.host import FAILURE, MISTAKE, STOPPED
-from retracker.launch.processes import KEPT_BY
+from retracker.launch.processes import DAEMON_RECORD
+from retracker.training.summary import read_history
 
 ROOT = Path(__file__).resolve().parents[1]
 FINISHED = "0"  # the exit code of a run that took all its steps
-SLURM_JOBS = 8  # of an array at a time, where --jobs says nothing
+SLURM_JOBS = 8  # tasks of an array that run at a time, without --jobs
 
 
 @dataclass(frozen=True)
@@ -59,6 +56,12 @@ class Run:
         """Of its last start; None if it was never started, or is running."""
         path = self.folder / "exit_code"
         return path.read_text().strip() if path.is_file() else None
+
+    @property
+    def state(self) -> str:
+        if self.exit_code is None:
+            return "not ended" if (self.folder / "words").is_file() else "not started"
+        return "finished" if self.exit_code == FINISHED else f"exit code {self.exit_code}"
 
 
 def main(argv: Sequence[str] | None = None) -> int:
@@ -82,9 +85,12 @@ def sweep(words: Sequence[str]) -> None:
     configurations = [
         compose_config("train", [site, f"+experiment={arguments.experiment}", *each]) for each in combinations
     ]
-    name = arguments.name or name_of(arguments.experiment, overrides)
+    name = arguments.name or f"{arguments.experiment}_{digest(chr(0).join(overrides), 8)}"
     folder = Path(configurations[0].paths.outputs) / "sweeps" / name
-    runs = [make_run(arguments.experiment, c, combinations, folder) for c in combinations]
+    runs, failed = (
+        [make_run(arguments.experiment, each, combinations, folder) for each in combinations],
+        set(),
+    )
     if not arguments.table:
         waiting = [each for each in runs if each.exit_code != FINISHED]
         sys.stderr.write(f"{len(runs)} runs in {folder}, {len(runs) - len(waiting)} of them finished\n")
@@ -92,11 +98,9 @@ def sweep(words: Sequence[str]) -> None:
         if arguments.slurm:
             submit(waiting, folder, arguments.sbatch.split(), arguments.jobs or SLURM_JOBS)
             return
-        codes = train_all(waiting, arguments.jobs or 1)
-    rows = sorted_rows(runs, configurations[0])
-    write_tables(folder, rows)
-    sys.stdout.write(markdown(rows))
-    failed = set() if arguments.table else codes - {0}
+        failed = LocalRuns().train_all(waiting, arguments.jobs or 1) - {0, None}
+    checkpoints = configurations[0].callbacks.checkpoints
+    write_tables(folder, sorted_rows(runs, checkpoints.monitor, checkpoints.mode))
     if failed:
         sys.exit(MISTAKE if failed == {MISTAKE} else FAILURE)
 
@@ -124,91 +128,74 @@ def make_run(experiment: str, words: Sequence[str], all_words: Sequence[Sequence
     return Run(values, [experiment, *words, f"paths.output_dir='{quoted}'", "resume=auto"], own)
 
 
-def name_of(experiment: str, overrides: Sequence[str]) -> str:
-    """The same for the same words, so that a sweep is found again."""
-    return f"{experiment}_{hashlib.sha256(chr(0).join(overrides).encode()).hexdigest()[:8]}"
+def digest(text: str, length: int) -> str:
+    return hashlib.sha256(text.encode()).hexdigest()[:length]
 
 
 def safe(value: str) -> str:
-    """The value as part of a folder's name, and no other value's."""
+    """A part of a folder's name that stands for this value and no other."""
     made = "".join(letter if letter.isalnum() or letter in "+-._" else "-" for letter in value)
-    return made if made == value else f"{made}-{hashlib.sha256(value.encode()).hexdigest()[:6]}"
+    return made if made == value else f"{made}-{digest(value, 6)}"
 
 
-class Children:
-    """The running trainings, each waited for in a thread of its own."""
+class LocalRuns:
+    """Trains runs on this machine, and waits for each in a thread of its own."""
 
     def __init__(self) -> None:
         self.stopped = False
-        self._running: set[subprocess.Popen] = set()
-        self._lock = threading.RLock()  # the signal handler calls stop() at any moment
+        self._children: list[subprocess.Popen] = []
+        self._starting = threading.RLock()  # the signal handler may run at any moment
 
-    def run(self, words: Sequence[str], log: IO[str], folder_lock: int) -> int | None:
-        """Run a command; returns its exit code, or None if the sweep was stopped before.
+    def train_all(self, runs: Sequence[Run], at_once: int) -> set[int | None]:
+        """Returns the exit codes. On SIGTERM it stops all runs, starts no more, and exits with 75."""
+        signal.signal(signal.SIGTERM, self._stop)
+        with ThreadPoolExecutor(at_once) as pool:
+            codes = set(pool.map(self._train, runs))
+        if self.stopped:
+            sys.exit(STOPPED)
+        return codes
 
-        The command inherits ``folder_lock``, and so holds it even if the sweep is killed.
-        """
-        with self._lock:
-            if self.stopped:
-                return None
-            child = subprocess.Popen(
-                words, env=own_environment(), stdout=log, stderr=log, pass_fds=[folder_lock]
-            )
-            self._running.add(child)
-        code = child.wait()
-        with self._lock:
-            self._running.remove(child)
-        return code
-
-    def stop(self, *_: object) -> None:
-        """Stop all of them and start no more; a signal handler."""
-        with self._lock:
+    def _stop(self, *_: object) -> None:
+        with self._starting:
             self.stopped = True
-            for child in self._running:
-                child.terminate()
+            for child in self._children:
+                child.terminate()  # does nothing to one that has ended
+
+    def _train(self, run: Run) -> int | None:
+        """Train one run, with its log in its folder; returns its exit code, or None if it was not started."""
+        shown = " ".join(f"{key}={value}" for key, value in run.values.items())
+        with locked(run.folder, shown) as lock:
+            with self._starting:
+                if lock is None or self.stopped:
+                    return None
+                prepare(run)
+                say(f"{shown}: {run.folder / 'log'}")
+                words = ["bash", str(ROOT / "run_a100.sh"), *run.words]
+                with (run.folder / "log").open("a") as log:
+                    # The run inherits the lock, and so holds it even if the sweep is killed.
+                    child = subprocess.Popen(
+                        words, env=environment(), stdout=log, stderr=log, pass_fds=[lock]
+                    )
+                self._children.append(child)
+            code = child.wait()
+            (run.folder / "exit_code").write_text(f"{code}\n")
+        if code:
+            say(f"{shown}: ended with exit code {code}")
+        return code
 
 
 @contextmanager
-def locked(folder: Path) -> Iterator[int | None]:
-    """Hold the lock of a folder; yields its descriptor, or None if another process holds it."""
+def locked(folder: Path, name: str) -> Iterator[int | None]:
+    """Hold the lock of a run's folder; yields its descriptor, or None if another process holds it."""
     folder.mkdir(parents=True, exist_ok=True)
     with (folder / "lock").open("a") as file:
         try:
             fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
         except BlockingIOError:
+            say(f"{name}: running already, left out")
             yield None
-            return
-        yield file.fileno()
-
-
-def train_all(runs: Sequence[Run], at_once: int) -> set[int]:
-    """Train on this machine; returns the exit codes. Exits with 75 if stopped by a signal."""
-    children = Children()
-    signal.signal(signal.SIGTERM, children.stop)
-    with ThreadPoolExecutor(at_once) as pool:
-        codes = set(pool.map(partial(train, children), runs))
-    if children.stopped:
-        sys.exit(STOPPED)
-    return {code for code in codes if code is not None}
-
-
-def train(children: Children, run: Run) -> int | None:
-    """Train one run, with its log in its folder; returns its exit code, or None if it was not started."""
-    shown = " ".join(f"{key}={value}" for key, value in run.values.items())
-    with locked(run.folder) as lock:
-        if lock is None:
-            say(f"{shown}: running already, left out")
-        if lock is None or children.stopped:
-            return None
-        prepare(run)
-        say(f"{shown}: {run.folder / 'log'}")
-        with (run.folder / "log").open("a") as log:
-            code = children.run(["bash", str(ROOT / "run_a100.sh"), *run.words], log, lock)
-        if code is not None:
-            (run.folder / "exit_code").write_text(f"{code}\n")
-        if code:
-            say(f"{shown}: ended with exit code {code}")
-        return code
+        else:
+            yield file.fileno()
 
 
 def say(line: str) -> None:
@@ -224,14 +211,9 @@ def submit(runs: Sequence[Run], folder: Path, options: Sequence[str], at_once: i
         prepare(each)
     order = folder / f"order_{time.strftime('%Y-%m-%d_%H-%M-%S')}"  # its own: an earlier array may still run
     order.write_text("".join(f"{each.folder.resolve()}\n" for each in runs))
-    words = [
-        "sbatch",
-        "--parsable",
-        f"--array=0-{len(runs) - 1}%{at_once}",
-        *options,
-        str(ROOT / "scripts" / "train.slurm"),
-    ]
-    environ = {**own_environment(), "RETRACKER_SWEEP": str(order.resolve())}
+    array = f"--array=0-{len(runs) - 1}%{at_once}"
+    words = ["sbatch", "--parsable", array, *options, str(ROOT / "scripts" / "train.slurm")]
+    environ = {**environment(), "RETRACKER_SWEEP": str(order.resolve())}
     try:
         done = subprocess.run(words, cwd=ROOT, env=environ, check=False, stdout=subprocess.PIPE, text=True)
     except FileNotFoundError:
@@ -245,9 +227,7 @@ def submit(runs: Sequence[Run], folder: Path, options: Sequence[str], at_once: i
 
 
 def is_running(run: Run) -> bool:
-    with locked(run.folder) as lock:
-        if lock is None:
-            say(f"{run.folder.name}: running already, left out")
+    with locked(run.folder, run.folder.name) as lock:
         return lock is None
 
 
@@ -268,69 +248,37 @@ def not_queued(runs: Sequence[Run]) -> list[Run]:
     return [each for each in runs if jobs.get(each.folder) not in queued]
 
 
-def own_environment() -> dict[str, str]:
+def environment() -> dict[str, str]:
     """Without the daemon that supervises this sweep: tools/kill_process.py of one run must not end it."""
-    return {name: value for name, value in os.environ.items() if name != KEPT_BY}
+    return {name: value for name, value in os.environ.items() if name != DAEMON_RECORD}
 
 
 def prepare(run: Run) -> None:
-    run.folder.mkdir(parents=True, exist_ok=True)
     (run.folder / "words").write_text("".join(f"{word}\n" for word in run.words))
     (run.folder / "exit_code").unlink(missing_ok=True)
 
 
-def sorted_rows(runs: Sequence[Run], cfg: DictConfig) -> list[dict[str, str]]:
+def sorted_rows(runs: Sequence[Run], monitor: str, mode: str) -> list[dict[str, str]]:
     """One row for each run, the best first and those without a value last."""
-    monitor, largest_first = cfg.callbacks.checkpoints.monitor, cfg.callbacks.checkpoints.mode == "max"
-    found = {i: values_of(each.folder, monitor) for i, each in enumerate(runs)}
-    best = {i: (max if largest_first else min)(values) for i, values in found.items() if values}
-    order = sorted(best, key=best.get, reverse=largest_first) + [i for i in found if i not in best]
-    return [
-        {
-            **runs[i].values,
-            f"best {monitor}": f"{best[i]:.4f}" if i in best else "",
-            "last": f"{found[i][-1]:.4f}" if found[i] else "",
-            "state": state(runs[i]),
-            "folder": runs[i].folder.name,
-        }
-        for i in order
-    ]
-
-
-def state(run: Run) -> str:
-    if run.exit_code is None:
-        return "not ended" if (run.folder / "words").is_file() else "not started"
-    return "finished" if run.exit_code == FINISHED else f"exit code {run.exit_code}"
-
-
-def values_of(folder: Path, name: str) -> list[float]:
-    """All values that a run has logged of a metric, by step; of steps taken twice, the later."""
-    by_step: dict[int, float] = {}
-    for path in sorted(folder.glob("tensorboard/**/events.*"), key=lambda path: path.stat().st_mtime):
-        events = EventAccumulator(str(path))
-        events.Reload()
-        if name in events.Tags()["scalars"]:
-            by_step |= {event.step: event.value for event in events.Scalars(name)}
-    return [by_step[step] for step in sorted(by_step)]
-
-
-def markdown(rows: Sequence[Mapping[str, str]]) -> str:
-    lines = [
-        " | ".join(rows[0]),
-        " | ".join("---" for _ in rows[0]),
-        *(" | ".join(row.values()) for row in rows),
-    ]
-    return "".join(f"| {line} |\n" for line in lines)
+    sign, ranked = -1 if mode == "max" else 1, []
+    for run in runs:
+        values = [value for _, value in read_history(run.folder).get(monitor, [])]
+        rank = min((sign * value for value in values), default=inf)
+        best, last = (f"{sign * rank:.4f}", f"{values[-1]:.4f}") if values else ("", "")
+        row = {f"best {monitor}": best, "last": last, "state": run.state, "folder": run.folder.name}
+        ranked.append((rank, {**run.values, **row}))
+    return [row for _, row in sorted(ranked, key=lambda entry: entry[0])]
 
 
 def write_tables(folder: Path, rows: Sequence[Mapping[str, str]]) -> None:
+    """Write table.md and table.csv, and print the first."""
+    header, cells = list(rows[0]), [row.values() for row in rows]
+    markdown = "".join(f"| {' | '.join(line)} |\n" for line in (header, ["---"] * len(header), *cells))
     folder.mkdir(parents=True, exist_ok=True)
-    (folder / "table.md").write_text(markdown(rows))
-    text = io.StringIO()
-    writer = csv.DictWriter(text, list(rows[0]))
-    writer.writeheader()
-    writer.writerows(rows)
-    (folder / "table.csv").write_text(text.getvalue())
+    (folder / "table.md").write_text(markdown)
+    with (folder / "table.csv").open("w", newline="") as file:
+        csv.writer(file).writerows([header, *cells])
+    sys.stdout.write(markdown)
 
 
 if __name__ == "__main__":

@@ -1,12 +1,11 @@
 """python tools/training_endurance.py [--steps 2000] [--every 50] [--out FOLDER] [hydra overrides]
 
-Does memory stay flat in a long training? Runs the real one (small clips, a worker, checkpoints, validation
-and its pictures now and then), which logs the resident memory of its main process and of the processes that
-it has started every so many steps. Then prints both, what they gained since the first quarter as MiB and as
-MiB for 1,000 steps (a line through all values from there on), and draws them. The workers of validation live
-on from the first one: memory of workers rises there, once.
+Checks that memory stays flat in a long training. Runs a real one (small clips, a worker, checkpoints,
+validations with pictures), which logs the resident memory of its main process and of its workers. Then prints
+and plots both, with their growth after the first quarter, in MiB and in MiB per 1,000 steps (a linear fit).
+The memory of workers rises once, at the first validation, whose workers stay.
 
-    python tools/training_endurance.py --read FOLDER    the same of a run that is there, or still under way
+    python tools/training_endurance.py --read FOLDER    the same for an existing run, finished or not
 """
 
 import sys
@@ -19,7 +18,7 @@ from retracker.commands.arguments import OneLineParser
 from retracker.commands.shell import check_positive, say
 from retracker.configuration import run_command
 from retracker.train import run as train
-from retracker.training.summary import Curve, read_history
+from retracker.training.summary import read_history
 from retracker.visualize.curves import Chart, write_curves
 
 SMALL = (
@@ -62,23 +61,13 @@ def report(folder: Path) -> None:
     for points in zip(*found.values(), strict=True):
         say(f"| {points[0][0]} | " + " | ".join(f"{value:.1f}" for _, value in points) + " |")
     for words, curve in found.items():
-        gained, slope = (round(value, 1) + 0.0 for value in growth(curve))  # no -0.0
-        say(f"{words}: {gained:+.1f} MiB since step {settled(curve)[0][0]}, {slope:+.1f} MiB for 1,000 steps")
+        steps, values = np.array(curve[len(curve) // 4 :]).T  # in the first quarter caches and pools fill
+        gained, slope = values[-1] - values[0], 1000 * np.polyfit(steps, values, 1)[0]
+        say(f"{words}: {gained:+z.1f} MiB since step {steps[0]:.0f}, {slope:+z.1f} MiB for 1,000 steps")
     picture = folder / "memory.png"
     panels = [Chart(title=words, lines={"MiB": curve}) for words, curve in found.items()]
     write_curves(picture, "Resident memory over the steps of a training", panels)
     say(f"{picture}")
-
-
-def settled(curve: Curve) -> Curve:
-    """All but the first quarter, in which caches and thread pools fill."""
-    return curve[len(curve) // 4 :]
-
-
-def growth(curve: Curve) -> tuple[float, float]:
-    """MiB from the first settled value to the last, and for 1,000 steps by a line through all of them."""
-    steps, values = np.array(settled(curve), dtype=float).T
-    return float(values[-1] - values[0]), float(1000 * np.polyfit(steps, values, 1)[0])
 
 
 if __name__ == "__main__":

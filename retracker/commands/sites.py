@@ -17,11 +17,6 @@ from omegaconf import OmegaConf
 from retracker.configuration import config_dir, run_command
 
 
-def main(argv: Sequence[str] | None = None) -> int:
-    """Print what was found; returns the exit code."""
-    return run_command(run, argv)
-
-
 def run(_: Sequence[str]) -> None:
     found = sites()
     name = choose(found, os.environ, socket.gethostname())
@@ -40,11 +35,10 @@ def sites() -> dict[str, Any]:
 
 def choose(found: Mapping[str, Any], environ: Mapping[str, str], host: str) -> str:
     """The name of this machine's site; raises ValueError for an unknown one, and where several fit."""
-    named = environ.get("RETRACKER_SITE")
-    if named:
+    if named := environ.get("RETRACKER_SITE"):
         if named not in found:
-            known = f"configs/paths has {', '.join(found)}"
-            raise ValueError(f"RETRACKER_SITE: there is no site {named!r}; {known}")
+            known = ", ".join(found)
+            raise ValueError(f"RETRACKER_SITE: there is no site {named!r}; configs/paths has {known}")
         return named
     by_host = [name for name, cfg in found.items() if any(fnmatch(host, p) for p in cfg.paths.hosts)]
     by_folder = [name for name, cfg in found.items() if cfg.paths.folder and Path(cfg.paths.folder).is_dir()]
@@ -56,4 +50,4 @@ def choose(found: Mapping[str, Any], environ: Mapping[str, str], host: str) -> s
 
 
 if __name__ == "__main__":
-    sys.exit(main())
+    sys.exit(run_command(run))

@@ -1,5 +1,5 @@
 # ruff: noqa: ARG002 - Lightning fixes the signatures of its hooks
-"""Do all nodes of a run have the same code and packages?"""
+"""Check that all nodes of a run have the same code and packages."""
 
 import importlib.metadata
 import socket
@@ -18,7 +18,7 @@ UNKNOWN = "unknown"  # the revision without a checkout or without git
 
 
 @dataclass(frozen=True)
-class Facts:
+class NodeInfo:
     """What the processes of a run compare."""
 
     host: str
@@ -27,8 +27,8 @@ class Facts:
     versions: Mapping[str, str]
 
 
-def facts() -> Facts:
-    """The facts of this process; the clock is read last."""
+def node_info() -> NodeInfo:
+    """Describe this process; the clock is read last."""
     versions = {}
     for name in PACKAGES:
         try:
@@ -37,13 +37,13 @@ def facts() -> Facts:
             versions[name] = "none"
     code = host.revision(Path(__file__))
     revision = str(code["revision"] or UNKNOWN)[:12] + (" with changes" if code["dirty"] else "")
-    return Facts(host=socket.gethostname(), revision=revision, versions=versions, clock=time.time())
+    return NodeInfo(host=socket.gethostname(), revision=revision, versions=versions, clock=time.time())
 
 
-def differences(gathered: Sequence[Facts]) -> list[str]:
+def differences(gathered: Sequence[NodeInfo]) -> list[str]:
     """One sentence for each difference between a host and the first one."""
     first, found = gathered[0], []
-    for other in {facts.host: facts for facts in gathered[1:]}.values():
+    for other in {node.host: node for node in gathered[1:]}.values():
         if UNKNOWN not in (other.revision, first.revision) and other.revision != first.revision:
             found.append(
                 f"{other.host} runs revision {other.revision}, {first.host} {first.revision}: "
@@ -64,12 +64,7 @@ class SameCode(pl.Callback):
 
     def on_fit_start(self, trainer: pl.Trainer, pl_module: pl.LightningModule) -> None:
         if trainer.world_size > 1:
-            refuse_differences(facts())
-
-
-def refuse_differences(own: Facts) -> None:
-    """Raise ValueError on all ranks if the facts of some host differ from those of the first."""
-    gathered = [own] * distributed.get_world_size()
-    distributed.all_gather_object(gathered, own)
-    if found := differences(gathered):
-        raise ValueError("; ".join(found))
+            gathered = [node_info()] * trainer.world_size
+            distributed.all_gather_object(gathered, gathered[0])
+            if found := differences(gathered):
+                raise ValueError("; ".join(found))

@@ -7,6 +7,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from pathlib import Path
 
+import torch
 from lightning_fabric.plugins.environments import (
     LightningEnvironment,
     SLURMEnvironment,
@@ -22,7 +23,7 @@ FIRST_SPECIAL_STEP = 4294967280  # SLURM's own step ids, as of salloc's shell an
 
 @dataclass(frozen=True)
 class LaunchInfo:
-    """This process among those of its run. Alone: the trainer starts the others, ``world_size`` is 1."""
+    """This process among those of its run. Without a launcher ``world_size`` is 1: Lightning starts more."""
 
     launcher: str
     rank: int
@@ -80,6 +81,17 @@ def trainer_settings(environ: Mapping[str, str]) -> dict[str, object]:
     # The batch script requeues the job; Lightning's handlers would also save a second checkpoint.
     own = TorchElasticEnvironment() if here.launcher == ELASTIC else SLURMEnvironment(auto_requeue=False)
     return {"devices": here.local_size, "num_nodes": here.num_nodes, "plugins": [own]}
+
+
+def uses_gpu(accelerator: str) -> bool:
+    """Whether training runs on a GPU with this ``trainer.accelerator``."""
+    return torch.cuda.is_available() and accelerator in ("auto", "gpu", "cuda")
+
+
+def choose_precision(precision: str, accelerator: str) -> str:
+    """``trainer.precision`` as Lightning takes it: auto is bf16 on a GPU."""
+    auto = "bf16-mixed" if uses_gpu(accelerator) else "32-true"
+    return auto if precision == "auto" else precision
 
 
 def run_id(environ: Mapping[str, str]) -> str | None:

@@ -8,13 +8,15 @@ import json
 import os
 import socket
 from collections.abc import Iterator, Mapping
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from dataclasses import asdict, dataclass
 from pathlib import Path
 
 FOLDER = "processes"  # in a run's output directory
 TRAIN, AGENT, DAEMON = "train", "torchrun", "daemon"
-KEPT_BY = "RETRACKER_DAEMON"  # environment variable: the record of the daemon that supervises this process
+DAEMON_RECORD = (
+    "RETRACKER_DAEMON"  # environment variable: the record of the daemon that supervises this process
+)
 ALIVE, GONE, REUSED, ELSEWHERE = "alive", "gone", "gone, its pid was reused", "on another host"
 
 
@@ -84,12 +86,10 @@ def recorded(run: Path, environ: Mapping[str, str], rank: int) -> Iterator[None]
     remove_stale(run)
     if "TORCHELASTIC_RUN_ID" in environ and start_ticks(os.getppid()) is not None:
         ProcessRecord.of(AGENT, os.getppid()).write(run)
-    try:
-        daemon = ProcessRecord(**json.loads(environ.get(KEPT_BY, "")))
-    except (TypeError, json.JSONDecodeError):
-        daemon = None
-    if daemon is not None and daemon.state == ALIVE:
-        daemon.write(run)
+    with suppress(TypeError, json.JSONDecodeError):  # there is no daemon
+        daemon = ProcessRecord(**json.loads(environ.get(DAEMON_RECORD, "")))
+        if daemon.state == ALIVE:
+            daemon.write(run)
     own = ProcessRecord.of(TRAIN, os.getpid(), rank).write(run)
     try:
         yield

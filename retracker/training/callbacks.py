@@ -15,20 +15,12 @@ import pytorch_lightning as pl
 import torch
 from pytorch_lightning.loggers import TensorBoardLogger
 from pytorch_lightning.loggers.logger import rank_zero_experiment
+from rich import progress
 from rich.console import Console
-from rich.progress import (
-    BarColumn,
-    MofNCompleteColumn,
-    Progress,
-    TextColumn,
-    TimeElapsedColumn,
-    TimeRemainingColumn,
-)
 from torch.utils._pytree import tree_leaves
 
 from retracker.checkpoint import clear_unfinished, write_atomically
-from retracker.host import HUNG, free_space
-from retracker.training.throughput import MEGABYTE
+from retracker.host import HUNG, MEGABYTE, free_space
 
 log = logging.getLogger(__name__)
 STDERR = 2  # its file descriptor: sys.stderr may be replaced
@@ -61,9 +53,9 @@ class Checkpoints(pl.Callback):
         self.best: float | None = None
         self.signalled = False  # this process got a signal
         self.stopped = False  # all processes stop because one of them did
-        self.num_failures, self._failed_at = 0, -1  # saves in a row, and the step of the last one
+        self.num_failures, self._failed_at = 0, -1  # failed saves in a row; the step of the last one
         self._saved: tuple[int, float | None] | None = None  # step and best value in last.ckpt
-        self._handlers: dict[int, Any] = {}  # of signals, before this run
+        self._handlers: dict[int, Any] = {}  # the signal handlers from before this run
         self._warned_of_monitor = False
 
     def on_fit_start(self, trainer: pl.Trainer, pl_module: pl.LightningModule) -> None:
@@ -134,9 +126,8 @@ class Checkpoints(pl.Callback):
         self._restore_handlers()
 
     def _restore_handlers(self) -> None:
-        for number, handler in self._handlers.items():
-            signal.signal(number, handler)
-        self._handlers = {}
+        while self._handlers:
+            signal.signal(*self._handlers.popitem())
 
     def state_dict(self) -> dict:
         return {"best": self.best}
@@ -177,7 +168,7 @@ class Checkpoints(pl.Callback):
 
 
 def explain_fault(fault: Exception, path: Path, state: dict) -> str:
-    """Why a state was not saved, what to do, and whether there is room for it."""
+    """Why a state was not saved, whether the disk has room for it, and what to do."""
     tensors = [part for part in tree_leaves(state) if isinstance(part, torch.Tensor)]
     free, needed = free_space(path) / MEGABYTE, sum(part.nbytes for part in tensors) / MEGABYTE
     why = f"{fault}; {free:.0f} MB are free and {needed:.0f} MB needed; "
@@ -211,7 +202,7 @@ class Watchdog(pl.Callback):
         self.timeout_s, self.slow_timeout_s = timeout_s, slow_timeout_s
         self.directory = Path(directory)
         self.poll_s = min(timeout_s / 20, 5.0)
-        self._rank, self._now, self._warm = 0, Activity("starting", 0, slow_timeout_s), False
+        self._rank, self._activity, self._warm = 0, Activity("starting", 0, slow_timeout_s), False
         self._over = threading.Event()
         self._thread: threading.Thread | None = None
 
@@ -254,7 +245,7 @@ class Watchdog(pl.Callback):
         self._stop()
 
     def _note(self, trainer: pl.Trainer, doing: str, *, slow: bool = False) -> None:
-        self._now = Activity(doing, trainer.global_step, self.slow_timeout_s if slow else self.timeout_s)
+        self._activity = Activity(doing, trainer.global_step, self.slow_timeout_s if slow else self.timeout_s)
 
     def _stop(self) -> None:
         self._over.set()
@@ -264,17 +255,17 @@ class Watchdog(pl.Callback):
         faulthandler.cancel_dump_traceback_later()
 
     def _watch(self) -> None:
-        """Measure how long the process does the same, without time in which it was suspended."""
-        seen, waited, last = self._now, 0.0, time.monotonic()
+        """Measure how long the current activity lasts, without time in which the process was suspended."""
+        activity, waited, last = self._activity, 0.0, time.monotonic()
         while not self._over.wait(self.poll_s):
             # If this thread does not run either, the C library ends the process.
             faulthandler.dump_traceback_later(2 * self.slow_timeout_s, exit=True, file=STDERR)
             now = time.monotonic()
             waited, last = waited + min(now - last, 2 * self.poll_s), now
-            if self._now is not seen:
-                seen, waited = self._now, 0.0
-            elif waited > seen.limit_s:
-                self._end(seen, waited)
+            if self._activity is not activity:
+                activity, waited = self._activity, 0.0
+            elif waited > activity.limit_s:
+                self._end(activity, waited)
 
     def _end(self, last: Activity, waited: float) -> None:
         stacks = self.directory / f"rank{self._rank}.txt"
@@ -300,19 +291,21 @@ class ProgressBar(pl.Callback):
 
     def __init__(self, metrics: Sequence[str], every_n_steps: int) -> None:
         self.metrics, self.every_n_steps = ("train/loss", *metrics), every_n_steps
-        self._progress: Progress | None = None
+        self._progress: progress.Progress | None = None
 
     def on_train_start(self, trainer: pl.Trainer, pl_module: pl.LightningModule) -> None:
         console = Console(stderr=True)
         if not trainer.is_global_zero or not console.is_terminal:
             return
-        columns = (
-            TextColumn("training"),
-            BarColumn(),
-            MofNCompleteColumn(),
-            TextColumn("{task.description}"),
+        self._progress = progress.Progress(
+            "training",
+            progress.BarColumn(),
+            progress.MofNCompleteColumn(),
+            "{task.description}",
+            progress.TimeElapsedColumn(),
+            progress.TimeRemainingColumn(),
+            console=console,
         )
-        self._progress = Progress(*columns, TimeElapsedColumn(), TimeRemainingColumn(), console=console)
         self._progress.add_task("", total=trainer.max_steps, completed=trainer.global_step)
         self._progress.start()
 

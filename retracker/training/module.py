@@ -97,10 +97,10 @@ class NetModule(pl.LightningModule, ABC):
         self.log_dict({f"train/{name}": value for name, value in means.items()})
         parameters = torch.stack([p.detach().norm() for p in self.net.parameters()])
         self.log_dict({"norm/parameters": parameters.norm(), "norm/gradient": gradient})
-        self.log_dict({f"norm_of/{name}": value for name, value in norms_of_parts(self.net).items()})
+        self.log_dict({f"norm_of/{name}": value for name, value in norms_by_part(self.net).items()})
 
     def _is_logged(self) -> bool:
-        return (self.global_step + 1) % self.trainer.log_every_n_steps == 0  # global_step: those done
+        return (self.global_step + 1) % self.trainer.log_every_n_steps == 0  # it counts finished steps
 
     def optimizer_step(self, epoch: int, batch_idx: int, optimizer, optimizer_closure=None) -> None:
         """Also update the average: callbacks save before this module's ``on_train_batch_end``."""
@@ -219,7 +219,7 @@ def trainable(net: nn.Module) -> dict[str, nn.Parameter]:
     return {name: p for name, p in net.named_parameters() if p.requires_grad}
 
 
-def norms_of_parts(net: nn.Module) -> dict[str, Float[Tensor, ""]]:
+def norms_by_part(net: nn.Module) -> dict[str, Float[Tensor, ""]]:
     """The norms of trainable weights and of gradients, for each child of a net that has some."""
     norms = {}
     for name, part in net.named_children():
@@ -245,7 +245,7 @@ class NonFiniteGuard:
     def skip_step(
         self, net: nn.Module, terms: Mapping[str, Tensor], names: tuple[str, ...], place: str
     ) -> None:
-        """Save net, terms and clip names as ``<place>.pt``. Raises NonFiniteLoss when out of patience."""
+        """Save net, terms and clip names as ``<place>.pt``. Raises NonFiniteLoss after ``patience``."""
         self.in_a_row += 1
         values = {name: float(value.detach()) for name, value in terms.items()}
         path = self.directory / f"{place}.pt"
@@ -268,10 +268,10 @@ class NonFiniteGuard:
 
 
 class ClipMeans:
-    """Means over the clips of all ranks, however batched. Values that are not finite do not count."""
+    """Means over the clips of all ranks, whatever the batch sizes. Non-finite values do not count."""
 
     def __init__(self) -> None:
-        self._sums: dict[str, tuple] = {}  # of finite values, their number, and that of all
+        self._sums: dict[str, tuple] = {}  # sum and count of finite values, count of all
 
     def add(self, values: Mapping[str, Float[Tensor, " _"]]) -> None:
         """Add one value per clip."""
@@ -289,7 +289,7 @@ class ClipMeans:
         self._sums[name] = tuple(old + new for old, new in zip(before, values, strict=True))
 
     def take(self, world_size: int, *, count_skipped: bool = False) -> dict[str, float]:
-        """The means so far, and ``<name>/skipped``, the clips without a value; then start anew.
+        """The means so far, and ``<name>/skipped``, the clips without a value; then reset.
 
         To be called on all ranks, which may have added different names.
         """

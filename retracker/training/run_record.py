@@ -10,7 +10,7 @@ import shlex
 import socket
 import sys
 import time
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
 from datetime import datetime
 from functools import cache
 from importlib.metadata import distributions
@@ -19,13 +19,12 @@ from pathlib import Path
 import pytorch_lightning as pl
 import torch
 
-from retracker.host import revision
-from retracker.media.files import replacing
+from retracker.host import num_cores, revision
+from retracker.media.files import write_text
 from retracker.training.module import of_all_ranks, step_size
+from retracker.training.summary import FORMAT, RECORD, read_record, write_summary
 
 log = logging.getLogger(__name__)
-FILE = "run.json"
-FORMAT = 1
 UPDATE_S = 60  # between updates of the file: a killed run leaves the last one
 MAX_SKIPPED = 1000  # skipped steps that are listed
 LOST = "lost: the process was killed"
@@ -37,23 +36,22 @@ JOB = (  # environment variables of schedulers
 
 
 class RunRecord(pl.Callback):
-    """Keep ``run.json`` in a run's directory, and call ``at_end`` with the directory when the run ends.
+    """Keep ``run.json`` in a run's directory, and write the summary when the run ends.
 
     Must come after the callback that saves checkpoints. A failed write does not stop the training.
     """
 
-    def __init__(self, directory: str, config: Mapping, at_end: Callable[[Path], object]) -> None:
-        self.path, self.config, self.at_end = Path(directory) / FILE, config, at_end
+    def __init__(self, directory: str, config: dict) -> None:
+        self.directory, self.config = Path(directory), config
         self._record: dict | None = None  # on rank 0, while it trains
         self._in_a_row, self._written = 0, 0.0
 
     def on_train_start(self, trainer: pl.Trainer, pl_module: pl.LightningModule) -> None:
-        here = hardware()
-        hosts = of_all_ranks(here["host"], trainer.world_size)
+        hosts = of_all_ranks(socket.gethostname(), trainer.world_size)
         self._in_a_row = pl_module.guard.in_a_row
         if trainer.is_global_zero:
-            start = start_of(trainer) | {"hosts": sorted(set(hosts)), "hardware": here}
-            self._record = add_start(read_record(self.path), dict(self.config), start)
+            start = describe_start(trainer) | {"hosts": sorted(set(hosts)), "hardware": hardware()}
+            self._record = add_start(read_record(self.directory), self.config, start)
             self._write(trainer, self._record)
 
     def on_train_batch_end(self, trainer, pl_module, outputs, batch, batch_idx) -> None:
@@ -86,7 +84,7 @@ class RunRecord(pl.Callback):
         try:
             for logger in trainer.loggers:
                 logger.save()
-            self.at_end(self.path.parent)
+            write_summary(self.directory)
         except (OSError, ValueError) as error:
             log.warning("no summary of this run: %s", error)
 
@@ -100,12 +98,12 @@ class RunRecord(pl.Callback):
         )
         self._written = time.monotonic()
         try:
-            write_record(self.path, record)
+            write_text(self.directory / RECORD, json.dumps(record, indent=1, default=str) + "\n")
         except OSError as error:
-            log.warning("%s could not be written: %s", self.path, error)
+            log.warning("%s could not be written: %s", self.directory / RECORD, error)
 
 
-def start_of(trainer: pl.Trainer) -> dict[str, object]:
+def describe_start(trainer: pl.Trainer) -> dict[str, object]:
     return {
         "started": now(),
         "ended": None,
@@ -128,12 +126,11 @@ def start_of(trainer: pl.Trainer) -> dict[str, object]:
 
 
 def add_start(before: Mapping | None, config: Mapping, start: dict) -> dict[str, object]:
-    """The record with one more start, and in it what has changed since the one ``before``."""
+    """The record with one more start, which lists what has changed since the previous one."""
     current = {"config": config, "packages": packages()}
-    starts = list(before["starts"]) if before else []
-    if starts and starts[-1]["exit"] is None:
-        starts[-1] = starts[-1] | {"exit": LOST}
+    starts = before["starts"] if before else []
     if before:
+        starts[-1]["exit"] = starts[-1]["exit"] or LOST
         start["changed"] = {name: changes(before[name], current[name]) for name in current}
     return {
         "format": FORMAT,
@@ -153,21 +150,6 @@ def changes(before: object, after: object, name: str = "") -> dict[str, list]:
             found |= changes(before.get(key), after.get(key), f"{name}.{key}".lstrip("."))
         return found
     return {} if before == after else {name: [before, after]}
-
-
-def read_record(path: Path) -> dict | None:
-    """The content of ``run.json``; None if it is missing or not readable by this version."""
-    try:
-        record = json.loads(path.read_text())
-    except (OSError, ValueError):
-        return None
-    return record if isinstance(record, dict) and record.get("format") == FORMAT else None
-
-
-def write_record(path: Path, record: Mapping) -> None:
-    """Write ``run.json`` atomically."""
-    with replacing(path) as partial:
-        partial.write_text(json.dumps(record, indent=1, default=str) + "\n")
 
 
 def now() -> str:
@@ -196,7 +178,7 @@ def hardware() -> dict[str, object]:
         "host": socket.gethostname(),
         "system": platform.platform(),
         "cpu": first_match("/proc/cpuinfo", r"model name\s*:\s*(.+)") or platform.processor(),
-        "cores": len(os.sched_getaffinity(0)) if hasattr(os, "sched_getaffinity") else os.cpu_count(),
+        "cores": num_cores(),
         "memory_gb": round(min(memory) / GIGABYTE, 1) if memory else None,
         "gpus": [{"name": gpu.name, "memory_gb": round(gpu.total_memory / GIGABYTE, 1)} for gpu in gpus],
         "driver": first_match("/proc/driver/nvidia/version", r"Kernel Module\s+(?:for \S+\s+)?(\S+)"),

@@ -1,6 +1,7 @@
-"""The summary of a run on one page: ``summary.html`` and, shorter, ``summary.md``, from the templates."""
+"""Read the record and the curves of a run, and summarise them in ``summary.html`` and ``summary.md``."""
 
 import csv
+import json
 import shlex
 from collections.abc import Iterator, Mapping, Sequence
 from datetime import datetime, timedelta
@@ -10,10 +11,9 @@ from statistics import median_high
 from jinja2 import Environment, FileSystemLoader, select_autoescape
 from tensorboard.backend.event_processing.event_accumulator import EventAccumulator
 
-from retracker.training.run_record import FILE, read_record
-from retracker.training.throughput import MEGABYTE
 from retracker.visualize.curves import Chart, chart_svg
 
+RECORD, FORMAT = "run.json", 1  # the file that RunRecord writes, and its version
 LOWER_IS_BETTER = ("EPE", "loss", "skipped")
 # Title, curves, and whether the axis starts at zero.
 CHARTS = (
@@ -67,11 +67,11 @@ def write_summary(directory: Path) -> Path:
 
 def describe(directory: Path) -> dict[str, object]:
     """The variables of both templates. Raises ValueError without a readable ``run.json``."""
-    record = read_record(directory / FILE)
+    record = read_record(directory)
     if record is None:
-        raise ValueError(f"{directory}: expected the directory of a run, with a readable {FILE} in it")
+        raise ValueError(f"{directory}: expected the directory of a run, with a readable {RECORD} in it")
     curves, versions = read_history(directory), record["packages"]
-    files = sorted((directory / "checkpoints").glob("*.ckpt"), key=lambda path: path.name)
+    files = sorted((directory / "checkpoints").glob("*.ckpt"))
     scores = list(score_rows(curves))
     return {
         "directory": directory,
@@ -88,7 +88,7 @@ def describe(directory: Path) -> dict[str, object]:
         "checkpoints": [
             (
                 str(path.relative_to(directory)),
-                f"{path.stat().st_size / MEGABYTE:.1f} MiB",
+                f"{path.stat().st_size / 2**20:.1f} MiB",
                 f"{datetime.fromtimestamp(path.stat().st_mtime):%Y-%m-%d %H:%M}",
             )
             for path in files
@@ -153,7 +153,7 @@ def draw_charts(curves: Curves, restarts: Sequence[int]) -> Iterator[str]:
 
 
 def start_row(start: Mapping) -> tuple[str, ...]:
-    """Time, steps, processes and device, revision and exit of a start."""
+    """A start's time, steps, processes and device, revision, and exit."""
     return (
         start["started"][:19].replace("T", " "),
         f"{start['first_step']} to {start['last_step']}",
@@ -198,6 +198,15 @@ def hydra_quoted(path: Path) -> str:
         return text
     escaped = text.replace("'", "\\'")
     return f"'{escaped}'"
+
+
+def read_record(directory: Path) -> dict | None:
+    """The content of ``run.json``; None if it is missing or not readable by this version."""
+    try:
+        record = json.loads((directory / RECORD).read_text())
+    except (OSError, ValueError):
+        return None
+    return record if isinstance(record, dict) and record.get("format") == FORMAT else None
 
 
 def read_history(directory: Path) -> dict[str, Curve]:

@@ -1,6 +1,7 @@
 """Further validation: on held-out films with pseudo-labels, and by the relative pose of two views."""
 
 from collections.abc import Callable, Mapping
+from functools import partial
 from math import isfinite
 from typing import Any
 
@@ -24,12 +25,12 @@ class HeldOutLabels(pl.Callback):
 
     @torch.no_grad()
     def on_validation_epoch_end(self, trainer: pl.Trainer, pl_module: TrackingModule) -> None:
-        scores: dict[int, Scores] = {}
-        for index in own_share(trainer, len(self.clips)):
+        def score(index: int) -> Scores:
             batch = stack([self.clips[index]]).to(pl_module.device)
             found = pck_scores(pl_module.predict(batch.video, batch.queries), batch)
-            scores[index] = {name: float(value) for name, value in found.items()}
-        clips = list(gathered(scores, trainer.world_size).values())
+            return {name: float(value) for name, value in found.items()}
+
+        clips = list(score_on_all_ranks(trainer, len(self.clips), score).values())
         for name in clips[0] if clips else ():
             if values := [clip[name] for clip in clips if isfinite(clip[name])]:
                 pl_module.log(f"val/films_{name}", sum(values) / len(values))
@@ -42,24 +43,18 @@ class PoseValidation(pl.Callback):
         self.scorer = scorer  # PoseScores of commands/methods.py: __len__, score and summarise
 
     def on_validation_epoch_end(self, trainer: pl.Trainer, pl_module: NetModule) -> None:
-        own = own_share(trainer, len(self.scorer))
         averaged = {f"net.{name}": weight for name, weight in pl_module.average.weights.items()}
         scoring = Scoring(pl_module.net, self.scorer.score)
-        scores = {index: functional_call(scoring, averaged, (index,)) for index in own}
-        found = self.scorer.summarise(gathered(scores, trainer.world_size))
-        pl_module.log_dict({f"val/pose_{name}": value for name, value in found.items()})
+        scores = score_on_all_ranks(trainer, len(self.scorer), partial(functional_call, scoring, averaged))
+        pl_module.log_dict({f"val/pose_{name}": x for name, x in self.scorer.summarise(scores).items()})
 
 
-def own_share(trainer: pl.Trainer, total: int) -> range:
-    """The items that this process validates; ``trainer.limit_val_batches`` limits them, too."""
+def score_on_all_ranks(trainer: pl.Trainer, total: int, score: Callable[[int], Scores]) -> dict[int, Scores]:
+    """Share ``total`` items among the ranks, up to ``limit_val_batches``; returns all scores, by index."""
     limit = trainer.limit_val_batches
     num = min(limit, total) if isinstance(limit, int) else max(1, round(limit * total))
-    return range(trainer.global_rank, num, trainer.world_size)
-
-
-def gathered(scores: Mapping[int, Scores], world_size: int) -> dict[int, Scores]:
-    """The scores of all processes, sorted by index."""
-    return dict(sorted(item for part in of_all_ranks(dict(scores), world_size) for item in part.items()))
+    own = [(index, score(index)) for index in range(trainer.global_rank, num, trainer.world_size)]
+    return dict(sorted(item for part in of_all_ranks(own, trainer.world_size) for item in part))
 
 
 class Scoring(nn.Module):

@@ -2,13 +2,13 @@
 
 import os
 import pickle
-import runpy
+from copy import deepcopy
 from importlib import resources
 from pathlib import Path
 
 import pytest
 import torch
-from omegaconf import OmegaConf
+from convert_checkpoint import main as convert
 from safetensors.torch import save_file
 
 import retracker
@@ -17,16 +17,14 @@ from retracker.benchmarks.baselines import stay
 from retracker.benchmarks.protocol import Tracked
 from retracker.benchmarks.tracking import queries_txy, score_clip
 from retracker.checkpoint import build_net, load, load_booster, same_net, save_safetensors, write_atomically
-from retracker.configuration import compose_config
+from retracker.configuration import compose_config, to_dict
 from retracker.data.datasets.synthetic import Synthetic
 from retracker.models.descriptor import PRESETS, build_booster
-
-CONVERT = runpy.run_path(str(Path(__file__).parents[2] / "tools" / "convert_checkpoint.py"))["main"]
 
 
 @pytest.fixture(scope="module")
 def config():
-    return OmegaConf.to_container(compose_config("eval", ["model=tiny"]).model, resolve=True)
+    return to_dict(compose_config("eval", ["model=tiny"]).model)
 
 
 @pytest.fixture(scope="module")
@@ -46,35 +44,29 @@ def assert_same(net, other):
     torch.testing.assert_close(dict(net.state_dict()), dict(other.state_dict()), rtol=0, atol=0)
 
 
-def test_a_net_comes_back_from_both_kinds_of_file_with_its_configuration(lightning, tiny, config, tmp_path):
-    before = OmegaConf.to_yaml(config)
-    write_atomically(lightning, tmp_path / "net.ckpt")
-    save_safetensors(tiny, config, tmp_path / "net.safetensors")
-    for name in ("net.ckpt", "net.safetensors"):
-        net = load(tmp_path / name)
-        assert_same(net, tiny)
-        assert net.config == config and OmegaConf.to_yaml(config) == before
+@pytest.mark.parametrize("name", ["net.ckpt", "net.safetensors"])
+def test_a_net_comes_back_with_its_configuration_if_it_is_whole(lightning, tiny, config, name, tmp_path):
+    path, before = tmp_path / name, deepcopy(config)
+    write_atomically(lightning, path) if name.endswith("ckpt") else save_safetensors(tiny, config, path)
+    net, size = load(path), path.stat().st_size
+    assert_same(net, tiny)
+    assert net.config == config == before
+    for share in (0.999, 0.5, 0.01, 0.0):
+        os.truncate(path, int(share * size))
+        with pytest.raises(ValueError, match=rf"\A.*{name}: .*\Z"):  # in one line
+            load(path)
 
 
 def test_half_files_are_half_as_big_and_come_back_as_float32(tmp_path):
     whole, back, half = (tmp_path / name for name in ("whole.safetensors", "back.ckpt", "half.safetensors"))
-    assert CONVERT(["tiny", str(whole)]) == CONVERT([str(whole), str(back)]) == 0
-    assert CONVERT([str(back), str(half), "--half"]) == 0
+    assert convert(["tiny", str(whole)]) == convert([str(whole), str(back)]) == 0
+    assert convert([str(back), str(half), "--half"]) == 0
     tiny, net = load("tiny"), load(half)
     assert_same(load(back), tiny)
     assert half.stat().st_size < 0.6 * whole.stat().st_size < 16 * 2**20
     assert {p.dtype for p in net.parameters()} == {torch.float32}
     for name, value in net.named_parameters():
         assert torch.equal(value, tiny.get_parameter(name).half().float()), name
-
-
-@pytest.mark.parametrize(
-    "words", [["none.ckpt", "out.safetensors"], ["tiny", "out.bin"], ["tiny", "out.ckpt", "--half"]]
-)
-def test_a_mistake_in_converting_is_one_line_and_exit_code_2(tmp_path, capsys, monkeypatch, words):
-    monkeypatch.chdir(tmp_path)
-    assert CONVERT(words) == 2
-    assert capsys.readouterr().err.count("\n") == 1 and not list(tmp_path.iterdir())
 
 
 def test_half_refuses_what_it_cannot_hold(tmp_path):
@@ -110,18 +102,6 @@ def test_files_of_another_model_are_refused(tmp_path):
     for path in tmp_path.iterdir():
         with pytest.raises(ValueError, match=f"{path.name}: not a ReTracker checkpoint"):
             load(path)
-
-
-@pytest.mark.parametrize("name", ["net.ckpt", "net.safetensors"])
-def test_a_torn_file_is_refused_in_one_sentence(lightning, tiny, config, name, tmp_path):
-    path = tmp_path / name
-    write_atomically(lightning, path) if name.endswith("ckpt") else save_safetensors(tiny, config, path)
-    size = path.stat().st_size
-    for share in (0.999, 0.5, 0.01, 0.0):
-        os.truncate(path, int(share * size))
-        with pytest.raises(ValueError, match=f"{name}: ") as caught:
-            load(path)
-        assert "\n" not in str(caught.value)
 
 
 class Payload:
@@ -179,6 +159,7 @@ def test_an_older_configuration_is_of_the_same_net_if_what_it_lacks_is_the_defau
     moved = older | {"choice": older["choice"] | {"_target_": "retracker.models.choice.Choice"}}
     assert same_net(older, older) and same_net(by_default, older) and same_net(older, moved)
     assert not same_net(chosen, older) and not same_net(older, by_default)
+    assert same_net(kept, {key: x for key, x in kept.items() if key != "follow_patches"})  # not for training
     assert not same_net(older | {"image_size": 7}, older) and not same_net(older, {})
 
 
@@ -239,12 +220,9 @@ def test_what_is_no_booster_is_refused_in_one_sentence(tmp_path):
         ("torn.pth", torn, "it lacks attn_proj.layers.2.ffn.mlp.0.weight"),
         ("best.pth", both, r"fit SuperPoint\+Boost-F and SuperPoint\+Boost-B alike; name the file"),
     ):
-        with pytest.raises(ValueError, match=f"{name}: .*{complaint}") as error:
+        with pytest.raises(ValueError, match=rf"\A.*{name}: .*{complaint}.*\Z"):
             load_booster(saved(content, tmp_path / name))
-        assert "\n" not in str(error.value)
-    with pytest.raises(
-        ValueError, match=r"tiny.safetensors: expected a FeatureBooster, it holds a ReTracker"
-    ):
+    with pytest.raises(ValueError, match="tiny.safetensors: expected a FeatureBooster, it holds a ReTracker"):
         load_booster("tiny")
 
 

@@ -1,102 +1,67 @@
-"""A plan follows from prices, and prices from what was measured."""
+"""A plan follows from fitted costs, and those from what was measured."""
 
 import json
-import runpy
 from dataclasses import replace
 from itertools import product
-from pathlib import Path
 
 import pytest
-from scale_model import TERMS, Cluster, Measured, Prices, Size, all_reduce, fit, plan
+from scale_plan import CostModel, Settings, main, show_fit, terms
 
-TOOL = Path(__file__).parents[2] / "tools" / "scale_plan.py"
-TRUE = dict(zip(TERMS, (0.02, 0.003, 0.5, 1.0, 1e-4, 2e-3), strict=True))
-SIZES = [
-    Size(clips=1, frames=frames, points=points, height=side, width=side)
-    for side, frames, points in product((96, 256, 512), (4, 16), (16, 256))
-]
-CLUSTER = Cluster(
-    gpus=8, gpus_per_node=8, link_gb=200, network_gb=20, overlap=0.5, workers=8, memory_gb=80, speed=1
-)
-ONE = Prices({**dict.fromkeys(TERMS, 0.0), "F": 0.01}, 0.0)
-MEASURED = Measured(
-    passes=ONE,
-    backward_share=0.5,
-    data=Prices({**dict.fromkeys(TERMS, 0.0), "F": 0.02}, 0.0),
-    saved=Prices({**dict.fromkeys(TERMS, 0.0), "F": 100.0}, 0.0),
-    update_seconds=0.01,
-    fixed_mib=1000.0,
-    reduced_mib=1000.0,
-    spread=0.0,
-)
-CLIP = Size(clips=1, frames=10, points=1, height=1, width=1)
+TRUE = (0.02, 0.003, 0.5, 1.0, 1e-4, 2e-3)  # s for each term
+PER_FRAME = (0, 0.01, 0, 0, 0, 0)
+RUN = Settings(frames=10, points=1, size=1, global_batch=16, overlap=0.5)  # 0.1 s a clip with PER_FRAME
 
 
-def test_prices_are_found_again_and_predict_sizes_that_were_not_measured():
-    prices = fit(SIZES, [Prices(TRUE, 0.0).total(size) for size in SIZES])
-    assert prices.of == pytest.approx(TRUE, rel=1e-6) and prices.worst < 1e-6
-    unseen = Size(clips=4, frames=24, points=1000, height=384, width=640)
-    assert prices.total(unseen) == pytest.approx(Prices(TRUE, 0.0).total(unseen))
+def reports(weights, spread=0.0):
+    """What would be measured with these costs; the last size is held out."""
+    found = []
+    for px, frames, points in (*product((96, 256, 512), (4, 16), (16, 256)), (160, 6, 32)):
+        seconds = terms(1, frames, points, px**2) @ weights
+        setting = {"batch": 1, "frames": frames, "points": points, "height": px, "width": px}
+        parts = {"data, one process": 2 * seconds, "encode": seconds / 2, "backward": seconds / 2}
+        memory = {"weights and optimiser MiB": 1048.0, "gradients to reduce MiB": 1000.0}
+        report = {"setting": setting | {"device": "cpu", "precision": "32-true"}, "spread": spread}
+        report["seconds"] = parts | {"optimiser": 0.01, "average": 0.0}
+        found.append(report | {"memory": memory | {"saved for backward MiB": 1e4 * seconds}})
+    return found
 
 
-def test_a_ring_moves_twice_the_gradients_over_its_slowest_link():
-    # 2 x 7/8 x 1000 MiB at 200 GB/s; between two nodes at 20 GB/s.
-    assert all_reduce(1000.0, CLUSTER) == pytest.approx(2 * 7 / 8 * 1000 * 2**20 / 200e9)
-    assert all_reduce(1000.0, replace(CLUSTER, gpus=16)) == pytest.approx(2 * 15 / 16 * 1000 * 2**20 / 20e9)
-    assert all_reduce(1000.0, replace(CLUSTER, gpus=1)) == 0
+def test_costs_are_found_again_and_predict_sizes_that_were_held_out(capsys):
+    measured = reports(TRUE)
+    model = CostModel(measured)
+    assert model.weights["passes"] == pytest.approx(TRUE, rel=1e-6) and measured[-1] not in model.reports
+    assert abs(model.error("passes", measured[-1])) < 1e-6
+    show_fit(measured)
+    assert "passes: fixed 0.02, F 0.003, FA 0.5, FAA 1, FN 0.0001, FNA 0.002; at" in capsys.readouterr().out
 
 
-def test_a_step_is_computing_and_what_of_the_network_does_not_hide_behind_it():
-    found = plan(MEASURED, replace(CLUSTER, gpus=16), CLIP, global_batch=16)
-    reduce = 2 * 15 / 16 * 1000 * 2**20 / 20e9  # 0.098 s; hidden: half of the backward pass, 0.025 s
-    assert found.exposed == pytest.approx(reduce - 0.025)
-    assert found.step == pytest.approx(0.1 + reduce - 0.025 + 0.01)
-    assert found.memory_mib == 2000 and found.limit == "computing"
-
-
-def test_what_does_not_fit_at_once_is_accumulated_and_must_come_out_even():
-    once, twice = (plan(MEASURED, CLUSTER, CLIP, global_batch=8 * n) for n in (1, 2))
-    assert twice.compute == 2 * once.compute and twice.memory_mib == once.memory_mib
-    with pytest.raises(ValueError, match="multiple of gpus x batch, 8 x 1, got 12"):
-        plan(MEASURED, CLUSTER, CLIP, global_batch=12)
+@pytest.mark.parametrize(("gpus", "bytes_per_second"), [(1, 200e9), (8, 200e9), (16, 20e9)])
+def test_a_step_is_computing_and_the_part_of_the_ring_that_is_not_hidden(gpus, bytes_per_second):
+    ring, model = 2 * (gpus - 1) / gpus * 1000 * 2**20 / bytes_per_second, CostModel(reports(PER_FRAME))
+    assert model.plan(gpus, replace(RUN, overlap=0)).network == pytest.approx(ring)
+    plan = model.plan(gpus, RUN)
+    assert plan.network == pytest.approx(max(0, ring - 0.025))  # hidden: half of the backward pass
+    assert plan.compute == pytest.approx(0.1 * 16 / gpus)  # what does not fit at once is accumulated
+    assert plan.step == pytest.approx(plan.compute + plan.network + 0.01)
+    assert plan.memory_gib == pytest.approx(2) and plan.limit == "computing"
 
 
 def test_more_gpus_wait_longer_for_the_slowest():
-    uneven = replace(MEASURED, spread=0.1)
-    waits = [plan(uneven, replace(CLUSTER, gpus=n), CLIP, global_batch=64).straggle for n in (1, 8, 64)]
-    shares = [wait / (64 / n * 0.1) for wait, n in zip(waits, (1, 8, 64), strict=True)]
-    assert shares[0] == 0 and shares[0] < shares[1] < shares[2]
+    plans = [CostModel(reports(PER_FRAME, spread=0.1)).plan(gpus, RUN) for gpus in (1, 4, 16)]
+    one, few, many = (plan.stragglers / plan.compute for plan in plans)
+    assert 0 == one < few < many
 
 
-def report_of(size):
-    """What would be measured if the prices were true."""
-    seconds = Prices(TRUE, 0.0).total(size)
-    parts = {"data, one process": seconds, "encode": 0.4 * seconds, "backward": 0.6 * seconds}
-    return {
-        "setting": {"device": "cpu", "precision": "32-true", "batch": 1, "frames": size.frames}
-        | {"points": size.points, "height": size.height, "width": size.width},
-        "seconds": parts | {"optimiser": 0.01, "average": 0.0},
-        "spread": 0.05,
-        "memory": {"saved for backward MiB": seconds * 1000, "weights and optimiser MiB": 50.0}
-        | {"gradients to reduce MiB": 10.0},
-    }
-
-
-@pytest.fixture
-def file(tmp_path):
-    path = tmp_path / "scale.json"
-    path.write_text(json.dumps({"overrides": [], "reports": [report_of(size) for size in SIZES]}))
-    return path
-
-
-def test_the_tool_plans_a_line_for_each_number_of_gpus(file, capsys):
-    main = runpy.run_path(str(TOOL))["main"]
-    assert main(["--plan", str(file), "gpus=8,16", "frames=24", "points=256", "size=768"]) == 0
-    said = capsys.readouterr().out
-    assert "extrapolation" in said and "computing" in said and "measured on: cpu" in said
-
-
-@pytest.mark.parametrize("word", ["gpus=0", "gpus=x", "frame=3", "size=-1", "points"])
-def test_a_mistake_in_a_plan_is_one_line_and_exit_code_2(file, word, capsys):
-    assert runpy.run_path(str(TOOL))["main"](["--plan", str(file), word]) == 2
-    assert word in capsys.readouterr().err
+@pytest.mark.parametrize(
+    ("words", "code", "expected"),
+    [
+        ("gpus=8,16 size=768", 0, ("extrapolation", "computing", "measured on: cpu")),
+        ("global_batch=12", 2, ["multiple of gpus x batch, 8 x 1, got 12"]),
+        *((word, 2, [word]) for word in ("gpus=0", "gpus=x", "frame=3", "size=-1", "points")),
+    ],
+)
+def test_the_tool_plans_or_names_a_mistake(words, code, expected, tmp_path, capsys):
+    (file := tmp_path / "scale.json").write_text(json.dumps({"reports": reports(TRUE)}))
+    assert main(["--plan", str(file), "memory_gb=9999", *words.split()]) == code
+    said = capsys.readouterr()
+    assert all(text in (said.err if code else said.out) for text in expected)

@@ -21,7 +21,7 @@ def report(tmp_path_factory):
     return path
 
 
-def test_the_parts_of_a_step_make_up_the_step(report):
+def test_the_parts_make_up_the_step_and_operations_and_memory_are_counted(report):
     found = json.loads(report.read_text())
     seconds = found["seconds"]
     parts = [seconds[name] for name in (*OUTER, "backward", "optimiser", "average")]
@@ -31,9 +31,6 @@ def test_the_parts_of_a_step_make_up_the_step(report):
     assert seconds["encode, backbone"] < seconds["encode"]
     assert found["setting"] | {"frames": 3, "points": 4, "height": 64, "width": 64} == found["setting"]
 
-
-def test_operations_and_memory_are_counted(report):
-    found = json.loads(report.read_text())
     operations, memory = found["operations"], found["memory"]
     # The backward pass of a matrix product is two of them; the frozen backbone has none.
     learnt = operations["step"] - operations["backward"] - operations["encode, backbone"]

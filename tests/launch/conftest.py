@@ -1,9 +1,11 @@
-"""What tests of launching share: a free port, and commands that end with their test."""
+"""What tests of launching share: a clean environment, a free port, and commands that end with the test."""
 
 import os
 import signal
 import socket
 import subprocess
+import sys
+from contextlib import suppress
 
 import pytest
 
@@ -27,9 +29,19 @@ def started():
 
     yield begin
     for each in begun:
-        try:
+        with suppress(ProcessLookupError):
             os.killpg(each.pid, signal.SIGKILL)
-        except ProcessLookupError:
-            continue
-        finally:
-            each.wait()
+        each.wait()
+
+
+@pytest.fixture(autouse=True)
+def clean_process(monkeypatch):
+    """No variable of a launcher or a user is set, and signal handlers that a tool sets end with the test."""
+    for name in list(os.environ):
+        if name.startswith(("RETRACKER_", "SLURM_", "SCRATCH")):
+            monkeypatch.delenv(name)
+    monkeypatch.setenv("PYTHON", sys.executable)
+    handlers = {number: signal.getsignal(number) for number in (signal.SIGTERM, signal.SIGINT)}
+    yield
+    for number, handler in handlers.items():
+        signal.signal(number, handler)

@@ -1,5 +1,6 @@
 """Fake commands, and waiting for what another process does."""
 
+import subprocess
 import time
 from pathlib import Path
 from types import SimpleNamespace
@@ -23,6 +24,11 @@ def fake_python(folder, training, checks=":"):
     return write_script(folder / "python", f'case "$*" in {cases}\nesac')
 
 
+def bash(script, *words, **how):
+    """Run a script of the repository to its end."""
+    return subprocess.run(["bash", ROOT / script, *words], capture_output=True, text=True, timeout=300, **how)
+
+
 def wait_for(condition, seconds=120):
     deadline = time.monotonic() + seconds
     while not condition():
@@ -37,7 +43,6 @@ def notes(path):
 
 def called(main, words, capsys):
     """Call a command in this process: its exit code and what it printed."""
-    capsys.readouterr()
     try:
         code = main(list(words))
     except SystemExit as ended:

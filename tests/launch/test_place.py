@@ -1,13 +1,9 @@
 """Which launcher started a process, how many take part, and what all of them call their run."""
 
 import os
+from unittest.mock import patch
 
 import pytest
-from lightning_fabric.plugins.environments import (
-    LightningEnvironment,
-    SLURMEnvironment,
-    TorchElasticEnvironment,
-)
 
 from retracker.launch.place import ALONE, ELASTIC, SLURM, place, run_id, trainer_settings
 
@@ -18,21 +14,27 @@ STEP = BATCH | {"SLURM_STEP_ID": "0", "SLURM_PROCID": "6", "SLURM_LOCALID": "2",
 
 
 @pytest.mark.parametrize(
-    ("environ", "launcher", "rank", "nodes", "each"),
+    ("environ", "launcher", "name"),
     [
-        ({}, ALONE, 0, 1, 1),
-        (BATCH, ALONE, 0, 1, 1),
-        (STEP, SLURM, 6, 2, 4),
-        (STEP | {"SLURM_JOB_NAME": "bash"}, ALONE, 0, 1, 1),
-        (STEP | {"SLURM_JOB_NAME": "bash", "SLURM_STEP_NUM_TASKS": "8"}, SLURM, 6, 2, 4),  # srun bash ...
-        (STEP | {"SLURM_STEP_ID": "4294967290"}, ALONE, 0, 1, 1),  # salloc's shell
-        (TORCHRUN, ELASTIC, 5, 2, 4),
-        (STEP | TORCHRUN, ELASTIC, 5, 2, 4),
+        ({}, ALONE, None),
+        (BATCH, ALONE, None),  # Jupyter, or a batch script without srun: it may train more than once
+        (STEP | {"SLURM_JOB_NAME": "bash"}, ALONE, None),
+        (STEP | {"SLURM_JOB_NAME": "interactive"}, ALONE, None),
+        (STEP | {"SLURM_STEP_ID": "4294967290"}, ALONE, None),  # salloc's shell
+        (STEP | {"SLURM_JOB_NAME": "bash", "SLURM_STEP_NUM_TASKS": "8"}, SLURM, "job417"),  # srun bash ...
+        (STEP | {"SLURM_RESTART_COUNT": "3"}, SLURM, "job417"),
+        (STEP | {"SLURM_ARRAY_JOB_ID": "400", "SLURM_ARRAY_TASK_ID": "7"}, SLURM, "job400_7"),
+        (STEP | {"SLURM_STEP_ID": "1"}, SLURM, "job417_step1"),  # the second of a loop over seeds
+        (TORCHRUN | {"TORCHELASTIC_RUN_ID": "a/b c"}, ELASTIC, "a_b_c"),
+        (STEP | TORCHRUN, ELASTIC, "mine"),
+        (STEP | TORCHRUN | {"RETRACKER_DATE": "yesterday"}, ELASTIC, "yesterday"),
     ],
 )
-def test_the_launcher_says_how_many_take_part(environ, launcher, rank, nodes, each):
+def test_the_launcher_gives_all_processes_their_places_and_one_name(environ, launcher, name):
+    rank_nodes_each = {ALONE: (0, 1, 1), SLURM: (6, 2, 4), ELASTIC: (5, 2, 4)}[launcher]
     here = place(environ)
-    assert (here.launcher, here.rank, here.num_nodes, here.local_size) == (launcher, rank, nodes, each)
+    assert (here.launcher, here.rank, here.num_nodes, here.local_size) == (launcher, *rank_nodes_each)
+    assert {run_id(environ | {"RANK": str(rank), "SLURM_PROCID": str(rank)}) for rank in range(8)} == {name}
 
 
 def test_nodes_with_different_numbers_of_processes_are_refused():
@@ -43,42 +45,20 @@ def test_nodes_with_different_numbers_of_processes_are_refused():
 
 
 @pytest.mark.parametrize(
-    ("environ", "devices", "nodes", "kind"),
-    [(TORCHRUN, 4, 2, TorchElasticEnvironment), (STEP, 4, 2, SLURMEnvironment)],
-)
-def test_the_trainer_is_as_large_as_the_launcher_says(environ, devices, nodes, kind, monkeypatch):
-    for name, value in environ.items():
-        monkeypatch.setenv(name, value)
-    settings = trainer_settings(os.environ)
-    [plugin] = settings["plugins"]
-    assert (settings["devices"], settings["num_nodes"]) == (devices, nodes) and isinstance(plugin, kind)
-    assert not getattr(plugin, "auto_requeue", False)  # the batch script does that
-
-
-def test_alone_the_configuration_counts_also_in_a_batch_script_without_srun():
-    assert trainer_settings({}) == {}
-    settings = trainer_settings(BATCH)
-    assert list(settings) == ["plugins"] and isinstance(settings["plugins"][0], LightningEnvironment)
-
-
-@pytest.mark.parametrize(
-    ("environ", "name"),
+    ("environ", "size", "kind"),
     [
-        ({}, None),
-        (TORCHRUN, "mine"),
-        (TORCHRUN | {"TORCHELASTIC_RUN_ID": "a/b c"}, "a_b_c"),
-        (STEP | {"SLURM_RESTART_COUNT": "3"}, "job417"),
-        (STEP | {"SLURM_ARRAY_JOB_ID": "400", "SLURM_ARRAY_TASK_ID": "7"}, "job400_7"),
-        (STEP | {"SLURM_STEP_ID": "1"}, "job417_step1"),  # of a loop over seeds: not the folder of the first
-        (STEP | {"SLURM_JOB_NAME": "interactive"}, None),
-        (BATCH, None),  # Jupyter, or a batch script that does without srun: it may train more than once
-        (STEP | TORCHRUN, "mine"),
-        (STEP | TORCHRUN | {"RETRACKER_DATE": "yesterday"}, "yesterday"),
+        ({}, {}, []),
+        (BATCH, {}, ["LightningEnvironment"]),  # without srun the configuration counts
+        (TORCHRUN, {"devices": 4, "num_nodes": 2}, ["TorchElasticEnvironment"]),
+        (STEP, {"devices": 4, "num_nodes": 2}, ["SLURMEnvironment"]),
     ],
 )
-def test_all_processes_and_starts_of_a_run_give_it_the_same_name(environ, name):
-    ranks = [environ | {"RANK": str(rank), "SLURM_PROCID": str(rank)} for rank in range(8)]
-    assert {run_id(each) for each in ranks} == {name}
+def test_the_trainer_is_as_large_as_the_launcher_says(environ, size, kind):
+    with patch.dict(os.environ, environ):
+        settings = trainer_settings(os.environ)
+    plugins = settings.pop("plugins", [])
+    assert settings == size and [type(plugin).__name__ for plugin in plugins] == kind
+    assert not any(getattr(plugin, "auto_requeue", False) for plugin in plugins)  # the batch script does that
 
 
 def test_torchrun_without_a_name_is_named_after_its_start_or_refused_on_several_nodes():

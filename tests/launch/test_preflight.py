@@ -4,27 +4,28 @@ import json
 import os
 import subprocess
 from dataclasses import replace
-from pathlib import Path
+from types import SimpleNamespace
 
 import preflight
 import pytest
 import torch
+from launch_tools import called
 from torch import distributed
 
 from retracker.configuration import compose_config
 from retracker.launch import group
-from retracker.launch.group import Facts, differences, facts, refuse_differences
+from retracker.launch.group import NodeInfo, SameCode, differences, node_info
 from retracker.launch.place import ALONE, LaunchInfo
 
 OK, WARNING, FAILURE = preflight.OK, preflight.WARNING, preflight.FAILURE
 ON_CPU = ("+experiment=tracking", "trainer.accelerator=cpu", "data.num_workers=0")
 KERNELS = ["sm_75", "sm_80", "sm_90a", "sm_120f"]
-HERE = Facts(host="a", clock=100.0, revision="abc", versions={"torch": "2.15.0", "numpy": "2.4.6"})
+HERE = NodeInfo(host="a", clock=100.0, revision="abc", versions={"torch": "2.15.0", "numpy": "2.4.6"})
 
 
 def plan(folder, **changes):
-    usual = dict(num_processes=1, num_workers=2, num_parameters=10**6, precision="32-true", on_gpu=False)
-    return preflight.Plan(output_dir=Path(folder), **usual | {"needs_gpu": False} | changes)
+    usual = dict(num_processes=1, num_workers=2, num_parameters=10**6, num_checkpoints=5, precision="32-true")
+    return preflight.Plan(folder, **usual | dict(on_gpu=False, needs_gpu=False, own_gpu=None) | changes)
 
 
 @pytest.mark.parametrize(
@@ -66,12 +67,8 @@ def test_folders_shared_memory_and_gpus(tmp_path):
     (tmp_path / "file").touch()
     found = preflight.check_writable(tmp_path / "file")
     assert found.level == FAILURE and "RETRACKER_OUTPUTS" in found.text
-    assert preflight.check_shared_memory(plan(tmp_path, num_workers=0), tmp_path).text.startswith(
-        "not needed"
-    )
-    found = preflight.check_shared_memory(
-        plan(tmp_path, num_processes=10**6), tmp_path
-    )  # no disk is as large
+    assert "not needed" in preflight.check_shared_memory(plan(tmp_path, num_workers=0), tmp_path).text
+    found = preflight.check_shared_memory(plan(tmp_path, num_processes=10**6), tmp_path)
     assert found.level == WARNING and "would be safe" in found.text
     needing = plan(tmp_path, on_gpu=torch.cuda.is_available(), needs_gpu=True, num_processes=10**3)
     assert FAILURE in {found.level for found in preflight.check_gpus(needing)}
@@ -105,8 +102,9 @@ def test_the_plan_counts_processes_and_checkpoints(overrides, place, processes, 
 
 def test_the_report_is_the_same_for_people_and_programs(tmp_path, monkeypatch, capsys):
     monkeypatch.setenv("RETRACKER_OUTPUTS", str(tmp_path))
-    assert preflight.main([*ON_CPU, "total_steps=3"]) == 0
+    assert preflight.main(["--processes", "2", *ON_CPU]) == 0
     lines = capsys.readouterr().out
+    assert "all-reduce: 2 processes of this machine" in lines
     assert preflight.main(["--json", *ON_CPU]) == 0
     report = json.loads(capsys.readouterr().out)
     assert report["processes"] == 1 and report["output_dir"].startswith(str(tmp_path))
@@ -116,33 +114,38 @@ def test_the_report_is_the_same_for_people_and_programs(tmp_path, monkeypatch, c
 
 def test_what_must_be_put_right_is_exit_code_2_and_a_line_each(tmp_path, capsys):
     (tmp_path / "taken").touch()
-    with pytest.raises(SystemExit) as ended:
-        preflight.main([*ON_CPU, f"paths.output_dir={tmp_path / 'taken'}"])
-    [line] = capsys.readouterr().err.strip().splitlines()
-    assert ended.value.code == 2 and line.startswith("error: ") and "taken: nothing can be written" in line
+    done = called(preflight.main, [*ON_CPU, f"paths.output_dir={tmp_path / 'taken'}"], capsys)
+    [line] = done.err.strip().splitlines()
+    assert done.code == 2 and line.startswith("error: ") and "taken: nothing can be written" in line
     assert preflight.main(["totl_steps=3"]) == 2
 
 
 # All processes together.
 
 
-def test_processes_of_a_machine_reduce_and_a_missing_one_is_reported(free_port):
-    preflight.reduce_locally(2, 60, on_gpu=False)
+def test_a_missing_process_is_reported(free_port):
     environ = {"TORCHELASTIC_RUN_ID": "mine", "LOCAL_RANK": "0", "MASTER_ADDR": "127.0.0.1"}
     with pytest.raises(preflight.GroupFault, match="rank 0 on .*: no all-reduce with the 1 other processes"):
         here = LaunchInfo("torchrun", 0, 2, 1)
-        preflight.rendezvous(here, environ | {"MASTER_PORT": str(free_port)}, 2, on_gpu=False)
+        preflight.rendezvous(here, environ | {"MASTER_PORT": str(free_port)}, 1, on_gpu=False)
 
 
-def meet_as_task(rank, environ):
-    here = LaunchInfo("SLURM", rank, 2, 1)
+def meet_as_task(rank, environ, store):
+    here, trainer = LaunchInfo("SLURM", rank, 2, 1), SimpleNamespace(world_size=2)
     gathered = preflight.rendezvous(here, environ | {"SLURM_LOCALID": str(rank)}, 60, on_gpu=False)
-    assert [each.host for each in gathered] == [facts().host] * 2
+    assert [each.host for each in gathered] == [node_info().host] * 2
+    distributed.init_process_group("gloo", store=distributed.FileStore(store, 2), rank=rank, world_size=2)
+    SameCode().on_fit_start(trainer, None)
+    group.node_info = lambda: replace(HERE, host=f"host{rank}", revision=f"rev{rank}")
+    with pytest.raises(ValueError, match="host1 runs revision rev1, host0 rev0"):
+        SameCode().on_fit_start(trainer, None)
 
 
-def test_the_tasks_of_a_job_meet_at_a_port_of_their_own():
+def test_the_tasks_of_a_job_meet_and_all_refuse_to_train_with_different_code(tmp_path):
     environ = {"SLURM_JOB_ID": str(os.getpid()), "MASTER_ADDR": "127.0.0.1"}  # another for each test process
-    torch.multiprocessing.start_processes(meet_as_task, args=(environ,), nprocs=2, start_method="fork")
+    torch.multiprocessing.start_processes(
+        meet_as_task, (environ, str(tmp_path / "store")), 2, start_method="fork"
+    )
 
 
 def test_a_host_with_other_code_or_packages_is_named_once():
@@ -151,19 +154,6 @@ def test_a_host_with_other_code_or_packages_is_named_once():
     assert differences([HERE, same]) == differences([HERE, unknown]) == differences([unknown, HERE]) == []
     revision, versions = differences([HERE, same, other, other])
     assert "c runs revision abd, a abc" in revision and "c has torch 2.14.0 (not 2.15.0)" in versions
-
-
-def train_other_code(rank, folder):
-    """The second of two processes has another revision."""
-    distributed.init_process_group("gloo", store=distributed.FileStore(folder, 2), rank=rank, world_size=2)
-    refuse_differences(facts())
-    with pytest.raises(ValueError, match="host1 runs revision rev1, host0 rev0"):
-        refuse_differences(replace(HERE, host=f"host{rank}", revision=f"rev{rank}"))
-
-
-def test_all_ranks_refuse_to_train_different_programs(tmp_path):
-    store = str(tmp_path / "store")
-    torch.multiprocessing.start_processes(train_other_code, args=(store,), nprocs=2, start_method="fork")
 
 
 def test_the_revision_is_that_of_the_repository_which_tracks_the_file(monkeypatch, tmp_path):
@@ -175,14 +165,14 @@ def test_the_revision_is_that_of_the_repository_which_tracks_the_file(monkeypatc
     installed.parent.mkdir()
     installed.touch()
     monkeypatch.setattr(group, "__file__", str(installed))
-    assert facts().revision == "unknown"  # no repository
+    assert node_info().revision == "unknown"  # no repository
     git("init")
     git("commit", "--allow-empty", "-m", "theirs")
-    assert facts().revision == "unknown"  # that of another project
+    assert node_info().revision == "unknown"  # that of another project
     git("add", str(installed))
     git("commit", "-m", "ours")
-    assert len(facts().revision) == 12
+    assert len(node_info().revision) == 12
     installed.write_text("changed")
-    assert facts().revision.endswith(" with changes")
+    assert node_info().revision.endswith(" with changes")
     monkeypatch.setenv("PATH", str(tmp_path))
-    assert facts().revision == "unknown"  # no git
+    assert node_info().revision == "unknown"  # no git

@@ -4,27 +4,23 @@ import json
 import os
 import signal
 import subprocess
-import sys
 from dataclasses import asdict, replace
 from pathlib import Path
+from unittest.mock import Mock
 
 import kill_process
 import pytest
-from launch_tools import wait_for
+from launch_tools import called, wait_for
 
+from retracker.launch import processes
 from retracker.launch.processes import (
     AGENT,
     ALIVE,
-    DAEMON,
-    ELSEWHERE,
     GONE,
-    KEPT_BY,
-    REUSED,
     TRAIN,
     ProcessRecord,
     recorded,
     records,
-    remove_stale,
     start_ticks,
 )
 
@@ -56,23 +52,23 @@ def test_a_training_process_is_recorded_with_its_agent_while_it_trains(tmp_path)
     ("changes", "state"),
     [
         ({}, ALIVE),
-        ({"start_ticks": 1}, REUSED),
+        ({"start_ticks": 1}, processes.REUSED),
         ({"boot": "another"}, GONE),
-        ({"host": "another"}, ELSEWHERE),
+        ({"host": "another"}, processes.ELSEWHERE),
         ({"pid": NO_PID}, GONE),
     ],
 )
 def test_a_daemon_is_recorded_only_if_it_is_that_process_here(tmp_path, start, changes, state):
     """Else kill_process could end another process with its pid."""
-    daemon = replace(ProcessRecord.of(DAEMON, start(FAMILY).pid), **changes)
+    daemon = replace(ProcessRecord.of(processes.DAEMON, start(FAMILY).pid), **changes)
     assert daemon.state == state
-    with recorded(tmp_path, {KEPT_BY: json.dumps(asdict(daemon))}, rank=0):
+    with recorded(tmp_path, {processes.DAEMON_RECORD: json.dumps(asdict(daemon))}, rank=0):
         assert (daemon in records(tmp_path)) == (state == ALIVE)
 
 
 def test_another_value_of_the_variable_is_ignored(tmp_path):
     for text in ("", "12", "12 of another version", "{}"):
-        with recorded(tmp_path, {KEPT_BY: text}, rank=0):
+        with recorded(tmp_path, {processes.DAEMON_RECORD: text}, rank=0):
             assert [each.role for each in records(tmp_path)] == [TRAIN]
 
 
@@ -82,7 +78,7 @@ def test_records_of_ended_processes_are_removed_and_other_files_named(tmp_path, 
         ProcessRecord.of(TRAIN, each.pid).write(tmp_path)
     os.killpg(dead.pid, signal.SIGKILL)
     dead.wait()
-    remove_stale(tmp_path)
+    processes.remove_stale(tmp_path)
     assert [each.pid for each in records(tmp_path)] == [alive.pid]
     (tmp_path / "processes" / "host_1.json").write_text('{"pid": 1}')
     with pytest.raises(ValueError, match="host_1.json: not the record of a process"):
@@ -97,22 +93,24 @@ def test_a_zombie_has_ended(start):
 
 def test_a_signal_never_reaches_another_process_with_the_same_pid(start):
     child = start(FAMILY)
-    assert not kill_process.send(child.pid, start_ticks(child.pid) + 1, signal.SIGKILL)
+    kill_process.send(child.pid, start_ticks(child.pid) + 1, signal.SIGKILL)
     assert child.poll() is None
-    assert kill_process.send(child.pid, start_ticks(child.pid), signal.SIGKILL)
+    kill_process.send(child.pid, start_ticks(child.pid), signal.SIGKILL)
     assert child.wait(10) == -signal.SIGKILL
 
 
-def test_one_run_is_ended_with_all_its_children_and_no_other(tmp_path, start):
+def test_one_run_is_ended_with_all_its_children_and_no_other(tmp_path, start, capsys, monkeypatch):
     own, stubborn, other = start(FAMILY), start(STUBBORN), start(FAMILY)
     children = kill_process.descendants(own.pid)
-    for folder, pid in (("own", own.pid), ("own", *children), ("own", stubborn.pid), ("other", other.pid)):
-        ProcessRecord.of(TRAIN, pid).write(tmp_path / folder)
-    uppermost = {own.pid, stubborn.pid}  # they alone get SIGTERM, and pass it on
-    assert set(kill_process.uppermost(records(tmp_path / "own"))) == uppermost
-    found, killed = kill_process.end(tmp_path / "own", wait=1.0)
-    assert {each.pid for each in found} == {*uppermost, *children}
-    assert own.pid not in killed and stubborn.pid in killed
+    for rank, pid in enumerate((own.pid, *children, stubborn.pid, other.pid)):
+        ProcessRecord.of(TRAIN, pid, rank).write(tmp_path / ("other" if pid == other.pid else "own"))
+    monkeypatch.setattr(kill_process, "send", send := Mock(wraps=kill_process.send))
+    said = called(kill_process.main, [str(tmp_path / "own"), "--wait", "1"], capsys).out
+    asked = {call.args[0] for call in send.call_args_list if call.args[2] == signal.SIGTERM}
+    assert asked == {own.pid, stubborn.pid}  # the topmost alone: they pass it on
+    assert (
+        f"pid {own.pid}: stopped" in said and f"pid {stubborn.pid}: killed" in said and "3 processes" in said
+    )
     assert own.wait(10) == -signal.SIGTERM and stubborn.wait(10) == -signal.SIGKILL
     assert children and not kill_process.still_running(children)
     assert other.poll() is None
@@ -132,18 +130,5 @@ def test_the_tool_lists_and_ends(tmp_path, start, capsys):
         assert line in capsys.readouterr().out
         child.poll()
     replace(ProcessRecord.of(TRAIN, os.getpid()), host="node7").write(tmp_path)
-    with pytest.raises(SystemExit) as ended:
-        kill_process.main([str(tmp_path)])
-    assert ended.value.code == 1 and "node7" in capsys.readouterr().err
-
-
-def test_a_child_dies_with_its_parent():
-    code = (
-        "import os, signal, subprocess, sys\n"
-        "from retracker.host import die_with_parent\n"
-        "child = subprocess.Popen(['sleep', '60'], preexec_fn=lambda: die_with_parent(signal.SIGKILL))\n"
-        "print(child.pid, flush=True)\n"
-        "os.kill(os.getpid(), signal.SIGKILL)\n"
-    )
-    done = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True)
-    wait_for(lambda: start_ticks(int(done.stdout)) is None, 10)
+    done = called(kill_process.main, [str(tmp_path)], capsys)
+    assert done.code == 1 and "node7" in done.err

@@ -2,22 +2,23 @@
 
 import os
 import shutil
-import subprocess
 
 import preflight
 import pytest
-from launch_tools import ROOT, fake_python, write_script
+from launch_tools import ROOT, bash, fake_python, write_script
 
 SLURM = {"SLURM_JOB_ID": "7123", "SLURM_NODELIST": "n[3-4]", "SLURM_JOB_NAME": "retracker"}
 EACH_GPU = SLURM | {"SLURM_STEP_ID": "0", "SLURM_NTASKS": "16", "SLURM_NTASKS_PER_NODE": "8"}
 EACH_GPU |= {"SLURM_NNODES": "2"}
 EACH_NODE = EACH_GPU | {"SLURM_NTASKS": "2", "SLURM_NTASKS_PER_NODE": "1"}
+WITHOUT_SLURM = {"RETRACKER_NNODES": "2:4", "RETRACKER_HEAD": "n9:29400", "RETRACKER_DATE": "mine"}
 TORCHRUN = {"TORCHELASTIC_RUN_ID": "mine"}
-ELASTIC = (
-    "-m retracker.launch.elastic --nnodes={} --nproc-per-node=8 "
-    "--rdzv-backend=c10d --rdzv-endpoint={} --rdzv-id={} "
-)
-GPUS = "model=base trainer=ddp data.num_workers=8 data.train.synthetic.size=512 data.val.size=512"
+BASE = "model=base trainer=ddp data.num_workers=8"
+GPUS = f"{BASE} data.train.synthetic.size=512 data.val.size=512"
+TRAINS = f"asked: -m retracker.train +experiment=tracking {GPUS}"
+RESUMES = f"asked: -m retracker.train +experiment=tracking resume=auto {GPUS}"
+ELASTIC = "asked: -m retracker.launch.elastic --nnodes={} --nproc-per-node=8 --rdzv-backend=c10d "
+ELASTIC += "--rdzv-endpoint={} --rdzv-id={} "
 
 
 @pytest.fixture
@@ -34,22 +35,18 @@ def launch(tmp_path):
 
     def call(*words, code=0, **environ):
         usual = {"PATH": f"{commands}:/usr/bin:/bin", "NUM_GPUS": "8"}
-        line = ["bash", tmp_path / "run_a100.sh", *words]
-        done = subprocess.run(line, env=usual | environ, capture_output=True, text=True)
+        done = bash(tmp_path / "run_a100.sh", *words, env=usual | environ)
         assert done.returncode == code, done.stderr
         return done.stdout.strip().splitlines()
 
     return call
 
 
-BASE = "model=base trainer=ddp data.num_workers=8"
-
-
 @pytest.mark.parametrize(
     ("line", "num_gpus", "folder", "expected"),
     [
         ("tracking", 0, "data", "model=tiny"),
-        ("tracking", 8, "none", f"{BASE} data.train.synthetic.size=512 data.val.size=512"),
+        ("tracking", 8, "none", GPUS),
         ("tracking", 8, "data", f"{BASE} data=tracking_mix data.batch_size=1"),
         ("tracking data_root=/d", 8, "none", f"{BASE} data=tracking_mix data.batch_size=1 data_root=/d"),
         ("tracking data=kubric", 8, "data", f"{BASE} data=kubric"),
@@ -60,9 +57,7 @@ BASE = "model=base trainer=ddp data.num_workers=8"
         ("booster seed=1", 0, "data", "seed=1"),
     ],
 )
-def test_model_and_data_follow_from_experiment_gpus_and_data(
-    launch, tmp_path, line, num_gpus, folder, expected
-):
+def test_model_and_data_follow_from_what_is_there(launch, tmp_path, line, num_gpus, folder, expected):
     (tmp_path / folder).mkdir()
     experiment, *words = line.split()
     last = launch(experiment, *words, NUM_GPUS=str(num_gpus))[-1]
@@ -72,27 +67,18 @@ def test_model_and_data_follow_from_experiment_gpus_and_data(
 @pytest.mark.parametrize(
     ("environ", "expected"),
     [
-        ({}, f"asked: -m retracker.train +experiment=tracking {GPUS}"),
+        ({}, TRAINS),
         (SLURM, "srun: --job-name=retracker --kill-on-bad-exit=0 --wait=60 bash run_a100.sh tracking"),
-        (EACH_GPU, f"asked: -m retracker.train +experiment=tracking resume=auto {GPUS}"),
-        (EACH_GPU | {"SLURM_JOB_NAME": "bash"}, f"asked: -m retracker.train +experiment=tracking {GPUS}"),
-        (
-            EACH_GPU | {"SLURM_JOB_NAME": "bash", "SLURM_STEP_NUM_TASKS": "16"},  # srun bash run_a100.sh
-            f"asked: -m retracker.train +experiment=tracking resume=auto {GPUS}",
-        ),
+        (EACH_GPU, RESUMES),
+        (EACH_GPU | {"SLURM_JOB_NAME": "bash"}, TRAINS),
+        (EACH_GPU | {"SLURM_JOB_NAME": "bash", "SLURM_STEP_NUM_TASKS": "16"}, RESUMES),  # srun bash ...
         (EACH_GPU | {"SLURM_STEP_ID": "4294967290"}, "srun: --job-name=retracker"),  # in salloc's shell
-        (EACH_GPU | TORCHRUN, f"asked: -m retracker.train +experiment=tracking resume=auto {GPUS}"),
-        (TORCHRUN, f"asked: -m retracker.train +experiment=tracking resume=auto {GPUS}"),
-        (
-            {"RETRACKER_DAEMON": "its record", "RETRACKER_DATE": "mine"},
-            f"asked: -m retracker.train +experiment=tracking resume=auto {GPUS}",
-        ),
-        (EACH_NODE | {"SLURM_STEP_ID": "2"}, "asked: " + ELASTIC.format(2, "n3:28625", "job7123_step2")),
-        (EACH_NODE, "asked: " + ELASTIC.format(2, "n3:28623", "job7123")),
-        (
-            {"RETRACKER_NNODES": "2:4", "RETRACKER_HEAD": "n9:29400", "RETRACKER_DATE": "mine"},
-            "asked: " + ELASTIC.format("2:4", "n9:29400", "mine"),
-        ),
+        (EACH_GPU | TORCHRUN, RESUMES),
+        (TORCHRUN, RESUMES),
+        ({"RETRACKER_DAEMON": "its record", "RETRACKER_DATE": "mine"}, RESUMES),
+        (EACH_NODE | {"SLURM_STEP_ID": "2"}, ELASTIC.format(2, "n3:28625", "job7123_step2")),
+        (EACH_NODE, ELASTIC.format(2, "n3:28623", "job7123")),
+        (WITHOUT_SLURM, ELASTIC.format("2:4", "n9:29400", "mine")),
     ],
 )
 def test_the_same_line_finds_out_where_it_is(launch, environ, expected):
@@ -118,7 +104,7 @@ def test_the_site_is_added_and_its_data_are_used_if_they_are_there(launch, tmp_p
     assert launch("tracking", "paths=mine", SITE="lab")[-1].count("paths=") == 1
 
 
-def test_a_machine_that_is_wanting_is_told_before_anything_runs_and_checks_can_be_left_out(launch):
+def test_failed_checks_stop_the_run_unless_they_are_skipped(launch):
     checks = "checks: tools/preflight.py +experiment=tracking"
     assert launch("tracking", code=2, WANTING="2")[-1].startswith(checks)
     assert launch("--skip-checks", "tracking", WANTING="2")[-1].startswith("asked: ")
@@ -139,7 +125,6 @@ def test_a_machine_that_is_wanting_is_told_before_anything_runs_and_checks_can_b
 )
 def test_mistakes_in_the_words_of_an_elastic_run_are_one_line(words, message):
     environ = {"PATH": os.environ["PATH"], "PYTHON": "true", "RETRACKER_PROCESSES": "1"}
-    command = ["bash", ROOT / "scripts" / "train_elastic.sh", *words]
-    done = subprocess.run(command, env=environ, capture_output=True, text=True)
+    done = bash("scripts/train_elastic.sh", *words, env=environ)
     [line] = done.stderr.splitlines()
     assert done.returncode == 2 and line.startswith(f"error: {message}")

@@ -3,21 +3,15 @@
 import pytest
 from omegaconf import OmegaConf
 
-from retracker.commands.sites import choose, main, sites
+from retracker.commands.sites import choose, run, sites
 from retracker.configuration import compose_config
-
-
-@pytest.fixture(autouse=True)
-def nowhere(monkeypatch):
-    for name in ("RETRACKER_DATA", "RETRACKER_OUTPUTS", "RETRACKER_SITE", "SCRATCH"):
-        monkeypatch.delenv(name, raising=False)
 
 
 def site(hosts=(), folder=""):
     return OmegaConf.create({"paths": {"hosts": list(hosts), "folder": str(folder)}})
 
 
-def test_a_site_is_named_or_recognised_by_its_hosts_or_by_a_folder(tmp_path):
+def test_a_site_is_named_or_recognised_by_its_hosts_or_a_folder_unless_several_fit(tmp_path):
     assert choose(sites(), {}, "laptop") == "default"
     found = {"default": site(), "lab": site(["gpu*.lab"]), "disk": site(folder=tmp_path)}
     found["no"] = site(folder="/-")
@@ -25,8 +19,6 @@ def test_a_site_is_named_or_recognised_by_its_hosts_or_by_a_folder(tmp_path):
     assert choose(found, {}, "laptop") == "disk"
     assert choose(found, {"RETRACKER_SITE": "no"}, "gpu7.lab") == "no"
 
-
-def test_an_unknown_site_and_one_of_two_that_fit_are_refused():
     found = {"default": site(), "a": site(["n*"]), "b": site(["*1"])}
     with pytest.raises(ValueError, match="there is no site 'c'; configs/paths has default, a, b"):
         choose(found, {"RETRACKER_SITE": "c"}, "n1")
@@ -36,7 +28,7 @@ def test_an_unknown_site_and_one_of_two_that_fit_are_refused():
 
 def test_the_scratch_site_is_recognised_by_its_folder_and_composes(tmp_path, monkeypatch, capsys):
     monkeypatch.setenv("SCRATCH", str(tmp_path))
-    assert main([]) == 0
+    run([])
     assert capsys.readouterr().out.splitlines() == ["slurm_scratch", f"{tmp_path}/retracker/data"]
     cfg = compose_config("train", ["paths=slurm_scratch", "name=n"])
     assert cfg.data_root == f"{tmp_path}/retracker/data"

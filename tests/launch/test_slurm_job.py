@@ -2,14 +2,15 @@
 
 import os
 import signal
-import subprocess
 import sys
 
 import pytest
 import torch
-from launch_tools import ROOT, fake_python, notes, wait_for, write_script
+from launch_tools import ROOT, bash, fake_python, notes, wait_for, write_script
 from small_training import CLIPS, QUICK
 
+JOB = {"SLURM_JOB_ID": "77", "SLURM_JOB_NAME": "retracker", "SLURM_SUBMIT_DIR": str(ROOT)}
+JOB |= {"SLURM_NTASKS": "2", "SLURM_NTASKS_PER_NODE": "2", "SLURM_NNODES": "1"}
 SRUN = f"""#!{sys.executable}
 import os, signal, subprocess, sys
 children = []
@@ -37,21 +38,11 @@ def job(started, tmp_path):
     python = fake_python(tmp_path, TRAINING)
 
     def submit(*words, **environ):
-        usual = {
-            "PATH": f"{tmp_path}:{os.environ['PATH']}",
-            "PYTHON": str(python),
-            "NOTES": str(tmp_path),
-            "TRAINS": "on",
-            "RETRACKER_OUTPUTS": str(tmp_path / "outputs"),
-            "SLURM_JOB_ID": "77",
-            "SLURM_JOB_NAME": "retracker",
-            "SLURM_NTASKS": "2",
-            "SLURM_NTASKS_PER_NODE": "2",
-            "SLURM_NNODES": "1",
-            "SLURM_SUBMIT_DIR": str(ROOT),
-        }
-        clean = {name: value for name, value in os.environ.items() if not name.startswith("RETRACKER_")}
-        return started("bash", str(ROOT / "scripts" / "train.slurm"), *words, env=clean | usual | environ)
+        usual = {"PATH": f"{tmp_path}:{os.environ['PATH']}", "PYTHON": str(python), "NOTES": str(tmp_path)}
+        usual |= {"TRAINS": "on", "RETRACKER_OUTPUTS": str(tmp_path / "outputs")}
+        return started(
+            "bash", ROOT / "scripts" / "train.slurm", *words, env=os.environ | JOB | usual | environ
+        )
 
     return submit
 
@@ -65,9 +56,7 @@ def job(started, tmp_path):
         (signal.SIGTERM, {"JOB_STATE": "RUNNING  None  2026-12-18T16:23:27"}, 0, ["requeue 77"]),
     ],
 )
-def test_a_signalled_job_lets_all_tasks_save_and_is_queued_again_unless_it_was_cancelled(
-    job, tmp_path, number, state, code, requeued
-):
+def test_a_signalled_job_saves_and_is_requeued_unless_cancelled(job, tmp_path, number, state, code, requeued):
     batch = job("tracking", "seed=1", **state)
     wait_for(lambda: len(notes(tmp_path / "tasks")) == 2)
     batch.send_signal(number)
@@ -90,9 +79,7 @@ def test_a_signalled_job_lets_all_tasks_save_and_is_queued_again_unless_it_was_c
         ({"TRAINS": "75", "SLURM_ARRAY_JOB_ID": "70", "SLURM_ARRAY_TASK_ID": "5"}, 0, ["requeue 70_5"]),
     ],
 )
-def test_a_job_is_queued_again_unless_it_is_done_or_something_must_be_put_right(
-    job, tmp_path, environ, code, requeued
-):
+def test_a_job_is_requeued_unless_it_is_done_or_has_a_user_error(job, tmp_path, environ, code, requeued):
     assert job("tracking", **environ).wait(60) == code
     assert notes(tmp_path / "requeues") == requeued
 
@@ -121,25 +108,15 @@ def test_a_task_of_a_sweep_trains_its_own_line(job, tmp_path):
 
 
 def test_outside_of_slurm_it_says_how_it_is_called():
-    clean = {name: value for name, value in os.environ.items() if not name.startswith("SLURM_")}
-    done = subprocess.run(
-        ["bash", ROOT / "scripts" / "train.slurm"], cwd=ROOT, env=clean, capture_output=True, text=True
-    )
+    done = bash("scripts/train.slurm", cwd=ROOT)
     assert done.returncode == 2 and "usage: sbatch" in done.stderr
 
 
 @pytest.mark.slow
 def test_a_real_training_of_two_tasks_goes_on_after_it_was_queued_again(job, tmp_path, free_port):
     small = (*QUICK, *CLIPS, "total_steps=30", "trainer.limit_val_batches=0")
-    environ = {
-        "PYTHON": sys.executable,
-        "PYTHONPATH": str(ROOT),
-        "OMP_NUM_THREADS": "1",
-        "RETRACKER_OUTPUTS": str(tmp_path / "outputs"),
-        "RETRACKER_SKIP_CHECKS": "1",
-        "MASTER_ADDR": "127.0.0.1",
-        "MASTER_PORT": str(free_port),
-    }
+    environ = {"PYTHON": sys.executable, "PYTHONPATH": str(ROOT), "OMP_NUM_THREADS": "1"}
+    environ |= {"RETRACKER_SKIP_CHECKS": "1", "MASTER_ADDR": "127.0.0.1", "MASTER_PORT": str(free_port)}
     run = tmp_path / "outputs" / "debug_fast" / "job77"
     batch = job("tracking", *small, "callbacks.checkpoints.every_n_steps=2", **environ)
     wait_for((run / "checkpoints" / "last.ckpt").exists, 600)

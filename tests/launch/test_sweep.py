@@ -4,7 +4,6 @@ import os
 import signal
 import sys
 from pathlib import Path
-from types import SimpleNamespace
 
 import pytest
 import sweep as sweep_tool
@@ -31,9 +30,7 @@ def sweep(tmp_path, monkeypatch, capsys):
     monkeypatch.setenv("NOTES", str(tmp_path))
     monkeypatch.setenv("RETRACKER_OUTPUTS", str(tmp_path / "outputs"))
     monkeypatch.setenv("RETRACKER_DAEMON", "the daemon of the sweep")
-    before = signal.getsignal(signal.SIGTERM)
-    yield lambda *words: called(sweep_tool.main, words, capsys)
-    signal.signal(signal.SIGTERM, before)
+    return lambda *words: called(sweep_tool.main, words, capsys)
 
 
 def test_every_combination_is_a_run_of_its_own():
@@ -106,19 +103,23 @@ def test_an_array_job_has_a_line_for_each_run_that_is_not_queued_or_finished(swe
 
 
 def test_the_table_has_the_best_first_and_the_later_value_of_a_repeated_step(tmp_path):
-    logged = {0: [(1, 0.2), (2, 0.4), (3, 0.3)], 1: [(1, 0.6), (2, 0.9), (2, 0.5)], 2: []}
+    logged = {0: [{1: 0.2, 2: 0.4, 3: 0.3}], 1: [{1: 0.6, 2: 0.9}, {2: 0.5}], 2: []}  # for each start
     combinations = [[f"seed={i}"] for i in logged]
     runs = [sweep_tool.make_run("tracking", words, combinations, tmp_path) for words in combinations]
-    for run, values in zip(runs, logged.values(), strict=True):
-        with SummaryWriter(str(run.folder / "tensorboard" / "v")) as writer:
-            for step, value in values:
-                writer.add_scalar("val/AJ", value, step)
-    for mode, order, best in (("max", "102", ("0.6000", "0.4000")), ("min", "012", ("0.2000", "0.5000"))):
-        checkpoints = SimpleNamespace(monitor="val/AJ", mode=mode)
-        rows = sweep_tool.sorted_rows(
-            runs, SimpleNamespace(callbacks=SimpleNamespace(checkpoints=checkpoints))
-        )
-        assert "".join(row["seed"] for row in rows) == order
-        assert tuple(row["best val/AJ"] for row in rows[:2]) == best and rows[2]["best val/AJ"] == ""
-        assert {row["seed"]: row["last"] for row in rows} == {"0": "0.3000", "1": "0.5000", "2": ""}
-    assert sweep_tool.markdown(rows).splitlines()[2].startswith("| 0 | 0.2000 | 0.3000 | not started |")
+    for run, starts in zip(runs, logged.values(), strict=True):
+        for values in starts:
+            with SummaryWriter(str(run.folder / "tensorboard" / "v")) as writer:
+                for step, value in values.items():
+                    writer.add_scalar("val/AJ", value, step)
+    rows = sweep_tool.sorted_rows(runs, "val/AJ", "max")
+    assert [(row["seed"], row["best val/AJ"]) for row in rows] == [
+        ("1", "0.6000"),
+        ("0", "0.4000"),
+        ("2", ""),
+    ]
+    sweep_tool.write_tables(tmp_path, sweep_tool.sorted_rows(runs, "val/AJ", "min"))
+    assert notes(tmp_path / "table.md")[2:] == [
+        "| 0 | 0.2000 | 0.3000 | not started | seed=0 |",
+        "| 1 | 0.5000 | 0.5000 | not started | seed=1 |",
+        "| 2 |  |  | not started | seed=2 |",
+    ]

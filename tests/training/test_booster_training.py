@@ -4,7 +4,7 @@ import pair_layouts.megadepth_d2net
 import pytest
 import torch
 from pair_layouts import still
-from training_runs import SAVE_OFTEN, assert_same, run
+from training_runs import NO_SAVING, NO_VALIDATION, assert_same, run, saved
 
 from retracker.checkpoint import build_net, load_booster, read_torch
 from retracker.configuration import compose_config, to_dict
@@ -18,14 +18,14 @@ SIFT = ("model.preset=SIFT+Boost-F", "extractor@data.extractor=sift")
 
 
 def test_a_run_leaves_a_booster_that_loads_and_resumes_exactly(tmp_path):
-    whole = run(tmp_path / "whole", SAVE_OFTEN, base=(*SMALL, *WARPED))
+    whole = run(tmp_path / "whole", base=(*SMALL, *WARPED))
     for name in ("last", "best"):
-        booster = load_booster(tmp_path / "whole" / "checkpoints" / f"{name}.ckpt")
+        booster = load_booster(saved(tmp_path / "whole", name))
         assert booster.binary and booster.final_proj.out_features == 256
-    callbacks = read_torch(tmp_path / "whole" / "checkpoints" / "last.ckpt")["callbacks"]
+    callbacks = read_torch(saved(tmp_path / "whole"))["callbacks"]
     assert any(0 <= state.get("best", -1) <= 1 for state in callbacks.values())
-    before = f"resume={tmp_path / 'whole' / 'checkpoints' / 'last.1.ckpt'}"
-    resumed = run(tmp_path / "resumed", before, base=(*SMALL, *WARPED))
+    before = f"resume={saved(tmp_path / 'whole', 'last.1')}"
+    resumed = run(tmp_path / "resumed", before, NO_VALIDATION, NO_SAVING, base=(*SMALL, *WARPED))
     assert resumed.global_step == 3
     assert_same(resumed.lightning_module.net.state_dict(), whole.lightning_module.net.state_dict())
 
@@ -38,8 +38,8 @@ def test_sift_trains_on_crops_of_megadepth_and_from_a_checkpoint(tmp_path):
     posed = ["data=booster_megadepth", f"data_root={tmp_path / 'data'}", "data.min_known=1"]
     for part in ("train.megadepth", "val"):
         posed += [f"data.{part}.pairs.size=256", f"data.{part}.crop=160"]
-    run(tmp_path, *SIFT, *posed, "trainer.max_steps=2", base=SMALL)
-    best = tmp_path / "checkpoints" / "best.ckpt"
+    run(tmp_path, *SIFT, *posed, "trainer.max_steps=1", "trainer.val_check_interval=1", base=SMALL)
+    best = saved(tmp_path, "best")
     net = build_module(compose_config("train", [*SMALL, *SIFT, f"ckpt={best}"]), fresh=True).net
     assert_same(net.state_dict(), load_booster(best).state_dict())
 

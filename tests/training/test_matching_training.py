@@ -1,10 +1,9 @@
 """Training on pairs of views: what is learnt, validated and drawn."""
 
 from types import SimpleNamespace
-from unittest.mock import Mock
+from unittest.mock import MagicMock, Mock
 
 import pytest
-import pytorch_lightning as pl
 import torch
 from small_training import PAIRS, QUICK, SMALL_NET
 from torch import nn
@@ -13,10 +12,9 @@ from training_runs import events, run
 from retracker.checkpoint import build_net, load
 from retracker.commands.methods import EMBEDDED, REAL, PoseScores, pose_validation
 from retracker.configuration import compose_config, to_dict
-from retracker.training.module import NetModule
-from retracker.training.validation import PoseValidation, gathered
+from retracker.training.validation import PoseValidation
 
-SMALL = (*QUICK, *PAIRS, *SMALL_NET, "total_steps=2", "trainer.devices=1", "callbacks.pose.num_pairs=2")
+SMALL = (*QUICK, *PAIRS, *SMALL_NET, "total_steps=2", "trainer.devices=1", "callbacks.match_pictures.grid=4")
 POSE = ("AUC@5", "AUC@10", "AUC@20", "precision", "matches")
 
 
@@ -36,57 +34,27 @@ def test_a_run_learns_from_anchors_and_leaves_pose_pictures_and_a_best_checkpoin
 @pytest.mark.slow
 def test_one_pair_is_learnt_by_heart(tmp_path):
     small = ("data.train.posed.size=128", "data.pairing.num_points=128", "module.supervision.num_anchors=256")
-    trainer = run(
-        tmp_path, *small, base=("+experiment=matching", "+debug=overfit", "trainer.accelerator=cpu")
-    )
+    trainer = run(tmp_path, *small, base=("+experiment=matching", "+debug=overfit", "trainer=cpu"))
     assert trainer.callback_metrics["val/PCK@1"] > 0.95
 
 
-class Ones:
-    """Pairs whose score is what a net makes of 1."""
-
-    def __init__(self, length):
-        self.length, self.asked = length, []
-
-    def __len__(self):
-        return self.length
-
-    def score(self, net, index):
-        self.asked.append(index)
-        return {"value": float(net.twice(torch.tensor([1.0])))}
-
-    def summarise(self, scores):
-        return {"mean": sum(one["value"] for one in scores.values()) / len(scores)}
-
-
-class Scaling(nn.Module):
-    def __init__(self):
-        super().__init__()
-        self.factor = nn.Parameter(torch.tensor(2.0))
-
-    def forward(self, x):
-        return self.factor * x
-
-    def twice(self, x):
-        return self(self(x))
-
-
-@pytest.mark.parametrize(
-    ("limit", "asked"), [(1.0, [0, 1, 2, 3]), (3, [0, 1, 2]), (9, [0, 1, 2, 3]), (0.1, [0])]
-)
-def test_averaged_weights_are_scored_on_as_many_pairs_as_validation_has(limit, asked):
-    scorer, logged, average = Ones(4), {}, SimpleNamespace(weights={"factor": torch.tensor(5.0)})
-    module = Mock(NetModule, net=Scaling(), average=average, log_dict=logged.update)
-    trainer = Mock(pl.Trainer, limit_val_batches=limit, global_rank=0, world_size=1)
-    PoseValidation(scorer).on_validation_epoch_end(trainer, module)
-    assert scorer.asked == asked and logged == {"val/pose_mean": 25.0}
-    assert module.net.factor == 2.0 and list(gathered({2: {}, 0: {}}, 1)) == [0, 2]
+@pytest.mark.parametrize(("limit", "num_pairs"), [(1.0, 4), (3, 3), (9, 4), (0.1, 1)])
+def test_averaged_weights_are_scored_on_as_many_pairs_as_validation_has(limit, num_pairs):
+    net, logged = nn.PReLU(init=2.0), {}
+    scorer = MagicMock(score=lambda net, _: net(net(-torch.ones(1))).item(), summarise=dict)
+    scorer.__len__.return_value = 4
+    average = SimpleNamespace(weights={"weight": torch.tensor([5.0])})
+    trainer = SimpleNamespace(limit_val_batches=limit, global_rank=0, world_size=1)
+    PoseValidation(scorer).on_validation_epoch_end(
+        trainer, Mock(net=net, average=average, log_dict=logged.update)
+    )
+    assert logged == {f"val/pose_{index}": -25.0 for index in range(num_pairs)} and net.weight == 2.0
 
 
 def test_a_benchmark_of_pose_is_scored_as_in_an_evaluation(tmp_path):
     odd = tmp_path / "it's = a, {root}"  # any characters
     odd.mkdir()
-    net = build_net(to_dict(compose_config("train", []).model))
+    net = build_net(to_dict(compose_config("train", SMALL_NET).model) | {"image_size": 64})
     scorer = pose_validation("auto", str(odd), num_pairs=3, grid=3).scorer
     assert isinstance(scorer, PoseScores) and scorer.benchmark.name == EMBEDDED and len(scorer) == 3
     assert scorer.indices == [0, round((len(scorer.benchmark) - 1) / 2), len(scorer.benchmark) - 1]
@@ -99,7 +67,7 @@ def test_a_benchmark_of_pose_is_scored_as_in_an_evaluation(tmp_path):
 def test_real_pairs_are_chosen_where_their_list_is(tmp_path, monkeypatch):
     made = []
     monkeypatch.setattr("retracker.commands.methods._made", lambda name, _: made.append(name))
-    monkeypatch.setattr("retracker.commands.methods.PoseScores", lambda *_: Ones(1))
+    monkeypatch.setattr("retracker.commands.methods.PoseScores", Mock())
     pose_validation("auto", str(tmp_path), num_pairs=1, grid=1)
     (tmp_path / "yfcc1500").mkdir()
     (tmp_path / "yfcc1500/reichstag.npz").touch()

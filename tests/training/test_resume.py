@@ -3,37 +3,17 @@
 import errno
 import os
 import shutil
+from unittest.mock import Mock
 
 import pytest
 import torch
-from omegaconf import OmegaConf
-from training_runs import BRIEF, NO_VALIDATION, SMALL, run
+from training_runs import BRIEF, NO_SAVING, NO_VALIDATION, SMALL, run, saved
 
-from retracker.checkpoint import build_net, fitted, load, same_net, save_safetensors, write_atomically
+from retracker.checkpoint import fitted, load, save_safetensors, write_atomically
 from retracker.configuration import RunFailed, compose_config, to_dict
 from retracker.resuming import NEEDED
-from retracker.train import build_module, checkpoint_to_resume, main, run_to_resume
+from retracker.train import build_module, checkpoint_to_resume, run_to_resume
 from retracker.training.module import trainable
-
-
-@pytest.fixture(scope="module")
-def config():
-    return to_dict(compose_config("train", []).model)
-
-
-@pytest.fixture(scope="module")
-def net(config):
-    return build_net(config)
-
-
-@pytest.fixture
-def checkpoint(config, net):
-    """What a run of the default configuration leaves, as far as is checked before Lightning loads it."""
-    return dict.fromkeys(NEEDED, 0) | {
-        "net_config": config,
-        "state_dict": {f"net.{name}": value for name, value in net.state_dict().items()},
-        "ema_state_dict": {name: p.detach() for name, p in trainable(net).items()},
-    }
 
 
 def resume(path, *overrides):
@@ -43,51 +23,22 @@ def resume(path, *overrides):
 @pytest.mark.parametrize(
     ("spoil", "overrides", "message"),
     [
-        (lambda saved: saved, ["backbone@model.backbone=resnet18_fpn"], r"lacks backbone.*also has backbone"),
-        (lambda saved: saved.pop("optimizer_states"), [], "lacks optimizer_states"),
-        (lambda saved: saved.pop("ema_state_dict"), [], "lacks ema_state_dict"),
-        (lambda saved: saved["ema_state_dict"].popitem(), [], "its averaged tensors .* it lacks "),
+        (lambda state: state, ["backbone@model.backbone=resnet18_fpn"], r"lacks backbone.*also has backbone"),
+        (lambda state: state.pop("optimizer_states"), [], "lacks optimizer_states"),
+        (lambda state: state.pop("ema_state_dict"), [], "lacks ema_state_dict"),
+        (lambda state: state["ema_state_dict"].popitem(), [], "its averaged tensors .* it lacks "),
     ],
 )
-def test_a_checkpoint_of_another_training_is_refused(checkpoint, spoil, overrides, message, tmp_path):
-    path = tmp_path / "checkpoints" / "last.ckpt"
-    path.parent.mkdir()
+def test_a_checkpoint_of_another_training_is_refused(net, spoil, overrides, message, tmp_path):
+    checkpoint = dict.fromkeys(NEEDED, 0) | {  # as far as it is checked before Lightning loads it
+        "net_config": to_dict(compose_config("train", []).model),
+        "state_dict": {f"net.{name}": value for name, value in net.state_dict().items()},
+        "ema_state_dict": {name: p.detach() for name, p in trainable(net).items()},
+    }
     spoil(checkpoint)
-    torch.save(checkpoint, path)
+    write_atomically(checkpoint, path := saved(tmp_path))
     with pytest.raises(ValueError, match=f"last.ckpt: .*{message}"):
         resume("auto" if overrides else path, f"paths.output_dir={tmp_path}", *overrides)
-
-
-@pytest.fixture(scope="module")
-def others(config, net, tmp_path_factory):
-    """A folder of files that are no checkpoints of a training."""
-    folder = tmp_path_factory.mktemp("others")
-    torch.save({"state_dict": {"weight": torch.zeros(999)}}, folder / "foreign.ckpt")
-    torch.save([1, 2], folder / "list.ckpt")
-    (folder / "torn.ckpt").write_bytes((folder / "foreign.ckpt").read_bytes()[:900])
-    (folder / "text.ckpt").write_text("e is not a checkpoint")
-    save_safetensors(net, config, folder / "net.safetensors")
-    return folder
-
-
-@pytest.mark.parametrize(
-    ("name", "message"),
-    [
-        *((f"{kind}.ckpt", f"{kind}.ckpt: ") for kind in ("torn", "text", "list", "foreign")),
-        ("net.safetensors", "net.safetensors: holds weights only"),
-        ("true", "resume: expected"),
-        ("7", "resume: expected"),
-    ],
-)
-def test_another_file_is_refused_in_one_line(others, name, message, monkeypatch, capsys):
-    monkeypatch.chdir(others)
-    assert main([f"resume={name}"]) == 2
-    last = capsys.readouterr().err.strip().splitlines()[-1]
-    assert last.startswith("error: ") and message in last
-
-
-def stale(*_, **__):
-    raise OSError(errno.ESTALE, "Stale file handle")
 
 
 def test_runs_resume_from_their_own_checkpoints_and_overwrite_no_others(tmp_path, monkeypatch):
@@ -96,13 +47,15 @@ def test_runs_resume_from_their_own_checkpoints_and_overwrite_no_others(tmp_path
 
     assert resume_in("one", "auto") is None
     run(tmp_path / "one", "trainer.max_steps=1", NO_VALIDATION)
-    first, second = (tmp_path / name / "checkpoints" / "last.ckpt" for name in ("one", "two"))
+    first, second = saved(tmp_path / "one"), saved(tmp_path / "two")
     with pytest.raises(ValueError, match="holds last.ckpt of another run: use resume=auto .*another folder"):
         run(tmp_path / "one", NO_VALIDATION)
     # A file that cannot be read at the moment is neither renamed nor passed over.
     write_atomically({"no": "training"}, first.with_name("last_good.ckpt"))
     with monkeypatch.context() as patch:
-        patch.setattr("retracker.checkpoint_files.hash_of", stale)
+        patch.setattr(
+            "retracker.checkpoint_files.hash_of", Mock(side_effect=OSError(errno.ESTALE, "Stale file handle"))
+        )
         with pytest.raises(RunFailed, match="could not be read .*Stale file handle.*start again"):
             resume_in("one", "auto")
     os.truncate(first.with_name("last_good.ckpt"), 99)
@@ -121,7 +74,7 @@ def test_resume_auto_finds_the_newest_run_of_this_name_and_net(tmp_path, monkeyp
     monkeypatch.setenv("RETRACKER_OUTPUTS", str(tmp_path))
     cfg = compose_config("train", ["+experiment=tracking", "resume=auto"])
     assert run_to_resume(cfg) is None
-    own = fitted(OmegaConf.to_container(cfg.model))
+    own = fitted(to_dict(cfg.model))
     for day, name in ((1, "good"), (2, "torn"), (3, "other_net"), (4, "empty")):
         folder = tmp_path / "tracking" / name / "checkpoints"
         folder.mkdir(parents=True)
@@ -129,7 +82,7 @@ def test_resume_auto_finds_the_newest_run_of_this_name_and_net(tmp_path, monkeyp
             net_config = own if name != "other_net" else own | {"image_size": 7}
             torch.save({"net_config": net_config, "state_dict": {}}, folder / "last.ckpt")
             os.utime(folder / "last.ckpt", (day, day))
-    torn = tmp_path / "tracking" / "torn" / "checkpoints" / "last.ckpt"
+    torn = saved(tmp_path / "tracking" / "torn")
     assert run_to_resume(cfg) == tmp_path / "tracking" / "torn"
     torn.write_bytes(torn.read_bytes()[:100])
     with pytest.warns(UserWarning, match="torn"), pytest.raises(ValueError, match="no .* of .*/torn, "):
@@ -140,11 +93,7 @@ def test_resume_auto_finds_the_newest_run_of_this_name_and_net(tmp_path, monkeyp
     assert run_to_resume(named) is None
 
 
-def test_a_run_of_the_first_release_is_of_the_same_net(config):
-    assert same_net(fitted(config), {key: x for key, x in fitted(config).items() if key != "follow_patches"})
-
-
-def test_optional_layers_start_as_nothing_and_come_with_their_weights(batch, tmp_path):
+def test_optional_layers_start_at_zero_and_come_with_their_weights(batch, tmp_path):
     layers = "+model.backbone.lateral=true", "+model.refiner.peaks=true"
     grown = build_module(compose_config("train", ["ckpt=tiny-v1", *layers]), fresh=True)
     with torch.no_grad():
@@ -152,5 +101,6 @@ def test_optional_layers_start_as_nothing_and_come_with_their_weights(batch, tmp
     torch.testing.assert_close(*tracks, atol=1e-2, rtol=0)  # the coarsest map is normalised twice
     save_safetensors(grown.net, grown.net_config, tmp_path / "grown.safetensors")
     run(tmp_path, NO_VALIDATION, f"ckpt={tmp_path}/grown.safetensors", "trainer.max_steps=1", base=BRIEF)
-    net = run(tmp_path, NO_VALIDATION, "resume=auto", "trainer.max_steps=2", base=BRIEF).lightning_module.net
+    resumed = run(tmp_path, NO_VALIDATION, NO_SAVING, "resume=auto", "trainer.max_steps=2", base=BRIEF)
+    net = resumed.lightning_module.net
     assert net.backbone.lateral.to_coarse.weight.any() and net.refiner.levels[0].peaks.weight.any()

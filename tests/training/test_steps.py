@@ -4,6 +4,7 @@
 import signal
 from collections import Counter
 from contextlib import nullcontext
+from types import SimpleNamespace
 
 import pytest
 import pytorch_lightning as pl
@@ -11,13 +12,25 @@ import torch
 from torch.overrides import TorchFunctionMode
 from torch.utils._python_dispatch import TorchDispatchMode
 from torch.utils._pytree import tree_leaves
-from training_runs import BRIEF, NO_VALIDATION, SAVE_OFTEN, Trace, assert_same, run, scalars, send, weights
+from training_runs import (
+    BRIEF,
+    NO_SAVING,
+    NO_VALIDATION,
+    SAVE_OFTEN,
+    Trace,
+    assert_same,
+    run,
+    saved,
+    scalars,
+    send,
+    weights,
+)
 
 from retracker.host import FAILURE, STOPPED
 from retracker.train import training_exit_code
 from retracker.training.callbacks import Checkpoints
 from retracker.training.module import StepSize, adapt_schedule, keep_global_batch
-from retracker.training.run_record import read_record
+from retracker.training.summary import read_record
 
 FULL_PRECISION = ("_softmax", "_log_softmax", "logsumexp", "smooth_l1_loss")
 FULL_PRECISION += ("binary_cross_entropy_with_logits",)
@@ -76,7 +89,7 @@ def test_the_host_waits_rarely_and_half_precision_is_for_layers_only(tmp_path):
     step = ("ckpt=tiny", "total_steps=3", "trainer.accumulate_grad_batches=2", "trainer.log_every_n_steps=3")
     full, mixed = Watch(Waits), Watch(lambda stepped: nullcontext() if stepped else Operations())
     run(tmp_path / "full", NO_VALIDATION, *step, callback=full, base=BRIEF)
-    step += ("trainer.precision=bf16-mixed", "trainer.max_steps=2")
+    step += ("trainer.precision=bf16-mixed", "trainer.max_steps=2", NO_SAVING)
     run(tmp_path / "mixed", NO_VALIDATION, *step, callback=mixed, base=BRIEF)
     # In each batch for the queries' frames, in each step for whether all is finite; the third step is logged.
     waits = [batch.num for batch in full.modes]
@@ -85,20 +98,18 @@ def test_the_host_waits_rarely_and_half_precision_is_for_layers_only(tmp_path):
     counts = mixed.modes[0].counts + mixed.modes[1].counts
     assert counts["addmm", torch.bfloat16] > 0 and counts["convolution", torch.bfloat16] > 0
     for name in FULL_PRECISION:
-        assert {dtype for (operation, dtype), _ in counts.items() if operation == name} == {torch.float32}, (
-            name
-        )
+        assert {dtype for operation, dtype in counts if operation == name} == {torch.float32}, name
     assert len(full.losses) == 6 and mixed.losses == pytest.approx(full.losses[:4], rel=0.1)
 
 
 def test_a_signal_ends_a_run_after_its_step_and_one_resumed_within_a_step_repeats_it(tmp_path):
     two = ("trainer.accumulate_grad_batches=2", "total_steps=3")
     whole, signalled, after = Trace(), Trace(send(signal.SIGUSR1), at=0), Trace()
-    unbroken = weights(run(tmp_path / "whole", NO_VALIDATION, *two, callback=whole))
+    unbroken = weights(run(tmp_path / "whole", NO_VALIDATION, NO_SAVING, *two, callback=whole))
     # A validation after the third batch saves within the second step, which is then repeated.
     validated = ("trainer.limit_val_batches=1", "trainer.val_check_interval=3", "trainer.max_steps=2")
     run(tmp_path / "short", *two, *validated)
-    best, again = f"resume={tmp_path / 'short' / 'checkpoints' / 'best.ckpt'}", tmp_path / "again"
+    best, again = f"resume={saved(tmp_path / 'short', 'best')}", tmp_path / "again"
     # The signal comes in the middle of that step, which is finished first, and no validation follows.
     before, later = signal.getsignal(signal.SIGUSR1), ("trainer.limit_val_batches=1", "data.num_workers=1")
     stopped = run(again, *two, *later, best, callback=signalled)
@@ -106,21 +117,21 @@ def test_a_signal_ends_a_run_after_its_step_and_one_resumed_within_a_step_repeat
     assert training_exit_code(stopped) == STOPPED == 75 and signal.getsignal(signal.SIGUSR1) == before
     next(each for each in stopped.callbacks if isinstance(each, Checkpoints)).num_failures = 1
     assert training_exit_code(stopped) == FAILURE  # it does not claim to be saved
-    record = read_record(again / "run.json")
+    record = read_record(again)
     assert record["status"] == "stopped" and "signal" in record["starts"][0]["exit"]
     assert f"resume=auto paths.output_dir={again}" in (again / "summary.md").read_text()
-    resumed = run(again, NO_VALIDATION, *two, "resume=auto", callback=after)
+    resumed = run(again, NO_VALIDATION, NO_SAVING, *two, "resume=auto", callback=after)
     assert signalled.names == whole.names[2:4] and after.names == whole.names[4:]
     assert_same(weights(resumed), unbroken)
 
 
 def test_a_run_continues_with_other_batches_as_if_nothing_had_happened(tmp_path):
     four = ("global_batch=4", "total_steps=3", "trainer.limit_val_batches=1")
-    four += ("trainer.val_check_interval=2", SAVE_OFTEN)
+    four += ("trainer.val_check_interval=2",)
     whole, after = Trace(), Trace()
-    unbroken = weights(run(tmp_path / "whole", *four, "data.batch_size=2", callback=whole))
-    first = f"resume={tmp_path / 'whole' / 'checkpoints' / 'last.2.ckpt'}"
-    resumed = run(tmp_path / "other", *four, "data.batch_size=1", first, callback=after)
+    unbroken = weights(run(tmp_path / "whole", *four, SAVE_OFTEN, "data.batch_size=2", callback=whole))
+    first = f"resume={saved(tmp_path / 'whole', 'last.2')}"
+    resumed = run(tmp_path / "other", *four, NO_SAVING, "data.batch_size=1", first, callback=after)
     assert resumed.accumulate_grad_batches == 4 and resumed.global_step == 3
     assert [clip for batch in after.names for clip in batch] == [c for b in whole.names[2:] for c in b]
     assert len(after.names) == 8 and after.validated == whole.validated == [2]
@@ -129,16 +140,7 @@ def test_a_run_continues_with_other_batches_as_if_nothing_had_happened(tmp_path)
 
 
 def trainer(world_size, accumulate=1):
-    return pl.Trainer(
-        accelerator="cpu",
-        devices=world_size,
-        strategy="ddp",
-        accumulate_grad_batches=accumulate,
-        val_check_interval=250,
-        check_val_every_n_epoch=None,
-        logger=False,
-        enable_checkpointing=False,
-    )
+    return SimpleNamespace(world_size=world_size, accumulate_grad_batches=accumulate, val_check_interval=250)
 
 
 @pytest.mark.parametrize(
@@ -152,7 +154,7 @@ def test_batches_are_accumulated_up_to_the_global_batch(world_size, before, clip
     assert given.val_check_interval == 250 * (accumulate if clips else 1)  # counts steps
 
 
-def test_what_cannot_be_dealt_out_evenly_is_refused():
+def test_what_cannot_be_split_evenly_is_refused():
     message = "multiple of the 10 clips of one batch of all processes .5 of .*, got 24"
     with pytest.raises(ValueError, match=message):
         keep_global_batch(trainer(5), 24, batch_size=2)
@@ -164,21 +166,8 @@ def counts(ready, completed):
     return {"ready": ready, "started": ready, "processed": ready, "completed": completed}
 
 
-def checkpoint(ready, completed, accumulate):
-    """Of steps of 8 clips."""
-    progress = {"current": counts(ready, completed), "total": counts(ready, completed)}
-    return {
-        "step_size": {"batch_size": 1, "accumulate": accumulate, "world_size": 8 // accumulate},
-        "loops": {"fit_loop": {"epoch_loop.batch_progress": progress}},
-        "optimizer_states": [
-            {"param_groups": [{"lr": 0.5, "initial_lr": 1.0}, {"lr": 0.05, "initial_lr": 0.1}]}
-        ],
-        "lr_schedulers": [{"base_lrs": [1.0, 0.1], "_last_lr": [0.5, 0.05]}],
-    }
-
-
 @pytest.mark.parametrize(
-    ("saved", "accumulate", "expected"),
+    ("before", "accumulate", "expected"),
     [
         ((6, 6), 2, (6, 6)),  # as before
         ((7, 7), 2, (6, 6)),  # within a step, by a validation: that step is repeated
@@ -188,17 +177,18 @@ def checkpoint(ready, completed, accumulate):
         ((7, 7), 4, (12, 12)),
     ],
 )
-def test_batches_are_counted_as_if_all_steps_had_the_new_size(saved, accumulate, expected):
-    found = checkpoint(*saved, accumulate=2)
-    adapt_schedule(found, StepSize(batch_size=1, accumulate=accumulate, world_size=2), lambda _: 1.0)
-    progress = found["loops"]["fit_loop"]["epoch_loop.batch_progress"]
+def test_batches_and_learning_rates_are_converted_to_the_new_step_size(before, accumulate, expected):
+    progress, group = {"current": counts(*before), "total": counts(*before)}, {"lr": 0.5, "initial_lr": 1.0}
+    checkpoint = {
+        "step_size": {"batch_size": 1, "accumulate": 2, "world_size": 4},
+        "loops": {"fit_loop": {"epoch_loop.batch_progress": progress}},
+        "optimizer_states": [{"param_groups": [group]}],
+        "lr_schedulers": [{"base_lrs": [1.0, 0.1], "_last_lr": [0.5, 0.05]}],
+    }
+    adapt_schedule(checkpoint, StepSize(batch_size=1, accumulate=accumulate, world_size=2), rate_factor=float)
     assert progress["current"] == progress["total"] == counts(*expected)
-
-
-def test_learning_rates_follow_the_clips_per_step():
-    found = checkpoint(6, 6, accumulate=2)
-    halved = StepSize(batch_size=1, accumulate=2, world_size=1)  # 2 clips instead of 8
-    adapt_schedule(found, halved, lambda clips: (clips / 8) ** 0.5)
-    groups = [{"lr": 0.25, "initial_lr": 0.5}, {"lr": 0.025, "initial_lr": 0.05}]
-    assert found["optimizer_states"][0]["param_groups"] == groups
-    assert found["lr_schedulers"] == [{"base_lrs": [0.5, 0.05], "_last_lr": [0.25, 0.025]}]
+    factor = 2 * accumulate / 8  # the ratio of the clips per step
+    assert group == {"lr": 0.5 * factor, "initial_lr": factor}
+    assert checkpoint["lr_schedulers"] == [
+        {"base_lrs": [factor, 0.1 * factor], "_last_lr": [0.5 * factor, 0.05 * factor]}
+    ]

@@ -17,7 +17,8 @@ from torch.utils.tensorboard.writer import SummaryWriter
 from training_runs import SMALL
 
 from retracker.configuration import compose_config
-from retracker.training.summary import read_history
+from retracker.training.run_record import changes
+from retracker.training.summary import read_history, read_record
 
 TOOLS = Path(__file__).parents[2] / "tools"
 
@@ -55,6 +56,17 @@ def test_steps_that_a_restart_repeats_replace_the_earlier_ones(tmp_path):
         file.rename(file.with_name(f"events.out.tfevents.1700000000.host.7.{counter}"))
     expected = [(step, 1.0) for step in range(1, 5)] + [(step, 2.0) for step in range(5, 9)]
     assert read_history(tmp_path) == {"train/loss": expected}
+
+
+@pytest.mark.parametrize("content", ["", "{", "[]", '{"format": 99}'])
+def test_a_record_that_cannot_be_read_counts_as_none(tmp_path, content):
+    (tmp_path / "run.json").write_text(content)
+    assert read_record(tmp_path) is None
+
+
+def test_changes_between_starts_are_named_by_their_keys():
+    before, after = {"a": {"b": 1, "c": [1]}, "d": 2}, {"a": {"b": 1, "c": [2]}, "e": 3}
+    assert changes(before, after) == {"a.c": [[1], [2]], "d": [2, None], "e": [None, 3]}
 
 
 def test_a_file_that_was_cut_off_is_read_as_far_as_it_goes(tmp_path):
@@ -113,11 +125,8 @@ def test_a_release_sees_no_photograph_that_matchers_are_measured_on(recipe):
 
 
 def test_each_variant_is_a_configuration_of_its_own():
-    found = {}
-    for name, overrides in study.VARIANTS.items():
-        cfg = compose_config("train", ["+experiment=tracking", *overrides])
-        found[name] = str((cfg.model, cfg.data, cfg.module.loss, cfg.seed))
-    assert len(set(found.values())) == len(found)
+    found = [compose_config("train", ["+experiment=tracking", *words]) for words in study.VARIANTS.values()]
+    assert len({str((cfg.model, cfg.data, cfg.module.loss, cfg.seed)) for cfg in found}) == len(found)
 
 
 def test_the_study_compares_with_the_network_as_it_is(tmp_path, capsys):
@@ -125,9 +134,8 @@ def test_the_study_compares_with_the_network_as_it_is(tmp_path, capsys):
     assert "'as it is' is missing" in capsys.readouterr().out
     for name, jaccard in (("as it is", 0.5), ("no memory patches", 0.475)):
         means = {"average_jaccard": jaccard, "average_pts_within_thresh": 0.6, "occlusion_accuracy": 0.7}
-        results = {
-            "eval": {"contestants": {"ReTracker": {"means": dict.fromkeys((*study.GROUPS, "all"), means)}}}
-        }
+        groups = dict.fromkeys((*study.GROUPS, "all"), means)
+        results = {"eval": {"contestants": {"ReTracker": {"means": groups}}}}
         results["transfer"] = {"pairs": {"motorcycle": {"ReTracker": {"delta_avg": 40.0}}}}
         folder = tmp_path / study.folder_of(name)
         for part, content in results.items():
@@ -153,7 +161,10 @@ def test_the_drill_compares_states_bit_by_bit_and_reads_what_was_resumed(tmp_pat
     again = [{"start": 1}, {"step": 2, "clips": ["c"]}, {"step": 2, "clips": ["d"]}]
     lines = [json.dumps(line) for line in first + again] + ['{"step": 3, "cli']
     (tmp_path / "trace").write_text("\n".join(lines))
-    assert fault_drill.effective_steps(tmp_path / "trace") == {1: ["a"], 2: ["c", "d"]}
+    assert fault_drill.effective_steps(fault_drill.read_trace(tmp_path / "trace")) == {
+        1: ["a"],
+        2: ["c", "d"],
+    }
     said = "resume=auto: passed over /run/last.ckpt: damaged\nx: resume=auto: /run/last.1.ckpt\n"
     assert fault_drill.resumed_from(said) == "last.1.ckpt"
     assert fault_drill.resumed_from("resume=auto: nothing to resume from, starting afresh\n") == "nothing"

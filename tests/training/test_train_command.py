@@ -1,9 +1,11 @@
-"""``python -m retracker.train``: mistakes of users, initial weights, and the note for SLURM."""
+"""``python -m retracker.train``: user errors, and initial weights."""
+
+from pathlib import Path
 
 import pytest
 import torch
 
-from retracker.checkpoint import build_net, save_safetensors
+from retracker.checkpoint import save_safetensors
 from retracker.configuration import compose_config, to_dict
 from retracker.train import build_module, main
 
@@ -18,6 +20,10 @@ BOOSTER = "+experiment=booster"
         (["data.batch_size=0"], "batch_size must be"),
         (["=3"], "override"),
         (["resume=nowhere.ckpt"], "nowhere.ckpt"),
+        *(([f"resume={kind}.ckpt"], f"{kind}.ckpt: ") for kind in ("torn", "text", "list", "foreign")),
+        (["resume=tiny"], "tiny.safetensors: holds weights only"),
+        (["resume=true"], "resume: expected"),
+        (["resume=7"], "resume: expected"),
         (["model.image_sise=3"], "image_sise"),
         (["+module.foo=1", "pretrained=none"], "'foo'"),
         (["attention=fast", "pretrained=none"], "attention kernel 'fast' is unknown; choose from auto, math"),
@@ -34,38 +40,31 @@ BOOSTER = "+experiment=booster"
         ([BOOSTER, "model.preset=orb-boost"], "orb-boost"),
         ([BOOSTER, "module.loss.near=20"], "near <= far"),
         ([BOOSTER, "data.min_known=0"], "min_known"),
-        (
-            [BOOSTER, "pretrained=some/file.pth"],
-            "a booster takes auto or none, and files by ckpt; got 'some/",
-        ),
+        ([BOOSTER, "pretrained=a.pth"], "a booster takes auto or none, and files by ckpt; got 'a.pth'"),
         ([BOOSTER, "data=booster_megadepth", "data_root=nowhere"], "nowhere"),
-        (
-            [BOOSTER, "callbacks=matching"],
-            "callbacks.pictures, callbacks.pose, callbacks.match_pictures: only",
-        ),
+        ([BOOSTER, "callbacks=matching"], "pictures, callbacks.pose, callbacks.match_pictures: only"),
     ],
 )
 def test_a_users_mistake_is_one_line_and_exit_code_2(overrides, message, capsys, tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
-    (tmp_path / "taken").touch()
+    Path("taken").touch()
+    torch.save({"state_dict": {"weight": torch.zeros(999)}}, "foreign.ckpt")
+    torch.save([1, 2], "list.ckpt")
+    Path("torn.ckpt").write_bytes(Path("foreign.ckpt").read_bytes()[:900])
+    Path("text.ckpt").write_text("e is not a checkpoint")
+    # srun hides the exit code behind a higher one of another task, so the batch script looks for this file.
+    monkeypatch.setenv("RETRACKER_REQUEUES", "requeues")
+    Path("requeues").touch()
     assert main(["trainer.accelerator=cpu", "trainer.devices=1", *overrides]) == 2
+    assert not Path("requeues").exists()
     lines = capsys.readouterr().err.strip().splitlines()
     assert message in lines[-1] and lines[-1].startswith("error: ")
     assert not any("Traceback" in line for line in lines)
     assert "Error in call to target" not in lines[-1]  # Hydra's repetition of the same
 
 
-def test_a_mistake_is_noted_where_the_batch_script_of_slurm_looks(tmp_path, monkeypatch):
-    """srun hides the exit code behind a higher one of another task."""
-    noted = tmp_path / "77"
-    noted.touch()
-    monkeypatch.setenv("RETRACKER_REQUEUES", str(noted))
-    assert main(["nonsense=1"]) == 2 and not noted.exists()
-
-
-def test_fine_tuning_starts_from_the_weights_of_a_checkpoint(tmp_path):
+def test_fine_tuning_starts_from_the_weights_of_a_checkpoint(net, tmp_path):
     path, config = tmp_path / "net.safetensors", to_dict(compose_config("train", []).model)
-    net = build_net(config)
     save_safetensors(net, config, path)
     cfg = compose_config("train", [f"ckpt={path}", f"paths.output_dir={tmp_path}"])
     torch.testing.assert_close(build_module(cfg, fresh=True).net.state_dict(), net.state_dict())

@@ -1,25 +1,26 @@
-"""Means over clips and ranks, scores, phases of a step, schedules, the average, and a misspelt monitor."""
+"""Means over clips and ranks, scores, phases of a step, schedules, the average, and callbacks."""
 
-import logging
 from dataclasses import replace
+from functools import partial
+from itertools import accumulate
 from math import nan
 from unittest.mock import Mock
 
 import pytest
 import pytorch_lightning as pl
 import torch
-from pytorch_lightning.profilers import SimpleProfiler
 from torch import nn
 
+from retracker.commands.shell import memory_advice, out_of_memory
 from retracker.data.datamodule import collate_clips, pad_points
 from retracker.data.datasets.synthetic import Synthetic
 from retracker.metrics.tracks import pck_scores, tapvid_scores
-from retracker.models.backbones.backbone import Backbone, WeightTarget
-from retracker.training.callbacks import Checkpoints, ProgressBar, Watchdog
-from retracker.training.module import ClipMeans, WeightAverage
+from retracker.models.backbones.backbone import WeightTarget
+from retracker.training.callbacks import Activity, Checkpoints, ProgressBar, Watchdog
+from retracker.training.module import MAX_SAVED_STATES, ClipMeans, NonFiniteGuard, WeightAverage
 from retracker.training.optimisation import Optimisation, cosine, exponential, onecycle
 from retracker.training.pictures import MatchPictures
-from retracker.training.throughput import Timeline, report_fetches
+from retracker.training.throughput import Timeline
 from retracker.types import Prediction
 
 # Means of a step and of a validation.
@@ -70,10 +71,8 @@ def test_padding_and_points_with_incomplete_labels_do_not_count(clip):
     labelled = clip.labelled.clone()
     labelled[-1, 4] = False
     tapvid = ("AJ", "OA", "delta_avg")
-    incomplete, without = (
-        scores_of(replace(clip, labelled=labelled)),
-        scores_of(replace(fewer, video=clip.video)),
-    )
+    incomplete = scores_of(replace(clip, labelled=labelled))
+    without = scores_of(replace(fewer, video=clip.video))
     assert all(incomplete[name] == without[name] and without[name].isfinite() for name in tapvid)
     from_query = scores_of(replace(clip, labelled=torch.arange(6)[:, None] >= clip.queries.frame))
     assert all(from_query[name] == whole[name] for name in tapvid)
@@ -90,7 +89,8 @@ def test_a_clip_without_labels_has_no_scores(clip):
 
 @pytest.mark.gpu
 def test_work_that_is_queued_on_a_gpu_counts_for_the_phase_that_queued_it():
-    timeline = Timeline(torch.device("cuda"), "forward_backward")
+    timeline = Timeline(torch.device("cuda"))
+    timeline.enter("forward_backward")
     large = torch.rand(4096, 4096, device="cuda")
     for _ in range(20):
         large = (large @ large).clamp(max=1)
@@ -99,80 +99,46 @@ def test_work_that_is_queued_on_a_gpu_counts_for_the_phase_that_queued_it():
     assert taken["forward_backward"] > taken["other"] >= 0
 
 
-def test_another_profiler_still_gets_everything(tmp_path):
-    heard, inner = [], SimpleProfiler(dirpath=tmp_path, filename="inner")
-    report_fetches(inner, lambda: heard.append("begins"), lambda: heard.append("ends"))
-    names = ("[_TrainingEpochLoop].train_dataloader_next", "run_training_batch")
-    for name in names:
-        with inner.profile(name):
-            heard.append(name)
-    assert heard == ["begins", names[0], "ends", names[1]] and set(inner.recorded_durations) == set(names)
-
-
 # Optimisation.
 
 
-def rates(schedule):
-    optimizer = torch.optim.SGD([nn.Parameter(torch.zeros(1))], lr=2.0)
-    scheduler = schedule(optimizer, total_steps=100, warmup_share=0.1, final=0.1)
-    values = []
-    for _ in range(120):
-        values.append(optimizer.param_groups[0]["lr"])
+def rates(optimizer, scheduler, num_steps):
+    for _ in range(num_steps):
+        yield optimizer.param_groups[0]["lr"]
         optimizer.step()
         scheduler.step()
-    return values
 
 
 @pytest.mark.parametrize(("schedule", "half"), [(onecycle, 0.55), (cosine, 0.55), (exponential, 0.1**0.5)])
 def test_the_rate_rises_then_falls_to_its_final_share_and_stays(schedule, half):
-    values = rates(schedule)
+    optimizer = torch.optim.SGD([nn.Parameter(torch.zeros(1))], lr=2.0)
+    values = list(rates(optimizer, schedule(optimizer, total_steps=100, warmup_share=0.1, final=0.1), 120))
     assert values[0] == pytest.approx(2.0 / 11) and values[10] == 2.0 == max(values)
     assert values[:11] == sorted(values[:11]) and values[10:] == sorted(values[10:], reverse=True)
     assert [values[i] for i in (55, 100, 119)] == pytest.approx([2 * half, 0.2, 0.2])
 
 
 def optimisation(lr_batch, power=0.5):
-    return Optimisation(
-        lambda groups: torch.optim.AdamW(groups, lr=1.0, weight_decay=0.1),
-        lambda optimizer: torch.optim.lr_scheduler.LambdaLR(optimizer, lambda step: min(1.0, (step + 1) / 4)),
-        backbone_lr_scale=0.1,
-        lr_batch=lr_batch,
-        lr_batch_power=power,
-    )
+    adamw = partial(torch.optim.AdamW, lr=1.0, weight_decay=0.1)
+    warm_up = partial(onecycle, total_steps=6, warmup_share=0.5, final=1.0)
+    return Optimisation(adamw, warm_up, backbone_lr_scale=0.1, lr_batch=lr_batch, lr_batch_power=power)
 
 
 @pytest.mark.parametrize(
     ("lr_batch", "power", "factor"), [(None, 0.5, 1), (8, 0.5, 2), (8, 1, 4), (32, 1, 1)]
 )
 def test_the_rate_is_scaled_all_along_its_schedule(lr_batch, power, factor):
-    optimizer, schedule = optimisation(lr_batch, power)(nn.Linear(2, 2), 32)
-    rates = []
-    for _ in range(5):
-        rates.append(optimizer.param_groups[0]["lr"])
-        optimizer.step()
-        schedule.step()
-    assert rates == pytest.approx([factor * share for share in (0.25, 0.5, 0.75, 1, 1)])
-
-
-class HalfPretrained(Backbone):
-    """Has released weights for one of two parts."""
-
-    def __init__(self):
-        super().__init__()
-        self.trunk, self.stem = nn.Linear(2, 2), nn.Linear(2, 2, bias=False)
-
-    def weight_targets(self):
-        return (WeightTarget(name="trunk", module=self.trunk, convert=dict),)
+    found = list(rates(*optimisation(lr_batch, power)(nn.Linear(2, 2), 32), 5))
+    assert found == pytest.approx([factor * share for share in (0.25, 0.5, 0.75, 1, 1)])
 
 
 def test_pretrained_parts_learn_more_slowly_and_vectors_are_not_decayed():
-    net = nn.Module()
-    net.backbone, net.head = HalfPretrained(), nn.Linear(2, 2)
+    backbone = nn.ModuleDict({"trunk": nn.Linear(2, 2), "stem": nn.Linear(2, 2, bias=False)})
+    backbone.weight_targets = lambda: [WeightTarget(name="trunk", module=backbone.trunk, convert=dict)]
+    net = nn.ModuleDict({"backbone": backbone, "head": nn.Linear(2, 2)})
     net.head.bias.requires_grad_(requires_grad=False)
     optimizer, _ = optimisation(lr_batch=None)(net, 8)
-    found = {
-        (group["initial_lr"], group["weight_decay"]): len(group["params"]) for group in optimizer.param_groups
-    }
+    found = {(g["initial_lr"], g["weight_decay"]): len(g["params"]) for g in optimizer.param_groups}
     assert found == {(0.1, 0.1): 1, (0.1, 0.0): 1, (1.0, 0.1): 2}
 
 
@@ -194,7 +160,6 @@ def test_the_average_follows_closely_at_first_and_slowly_later():
 
 @pytest.mark.parametrize(("measured", "times"), [({}, 0), ({"train/loss": 1.0}, 0), ({"val/loss": 1.0}, 1)])
 def test_a_monitor_that_no_validation_measures_is_reported_once(measured, times, tmp_path, caplog):
-    caplog.set_level(logging.WARNING)
     callback = Checkpoints(str(tmp_path), "val/AJ", "max", every_n_steps=1, keep=1, max_failures=1)
     lightning = Mock(pl.Trainer, callback_metrics=measured, sanity_checking=False, is_global_zero=True)
     for _ in range(2):
@@ -224,3 +189,35 @@ def test_the_progress_bar_shows_the_chosen_metrics_that_are_known():
     bar = ProgressBar(["train/PCK@1", "val/AJ", "val/pose_AUC@10"], every_n_steps=1)
     values = {"train/loss": 1.25, "train/PCK@1": 0.5, "train/EPE": 3.0, "val/AJ": 0.125}
     assert bar._text(Mock(callback_metrics=values)) == "loss 1.250  PCK@1 0.500  val AJ 0.125"
+
+
+@pytest.mark.parametrize(
+    ("waits", "ends"),
+    [([0.05] * 19, False), ([0.05] * 22, True), ([0.05, 3600.0, 0.05], False)],  # suspended for an hour
+)
+def test_the_watchdog_does_not_count_time_in_which_the_process_was_suspended(monkeypatch, waits, ends):
+    watchdog, clock = Watchdog(1.0, 1.0, "nowhere"), Mock(side_effect=accumulate(waits, initial=0.0))
+    monkeypatch.setattr("retracker.training.callbacks.time", Mock(monotonic=clock))
+    watchdog._over = Mock(wait=Mock(side_effect=[False] * len(waits) + [True]))
+    watchdog._activity, watchdog._end = Activity("waiting", 3, 1.0), Mock()
+    watchdog._watch()
+    watchdog._stop()
+    assert watchdog._end.called == ends
+
+
+def test_states_of_skipped_steps_do_not_fill_the_disk(tmp_path):
+    guard = NonFiniteGuard(patience=99, directory=str(tmp_path))
+    for step in range(MAX_SAVED_STATES + 3):
+        guard.skip_step(torch.nn.Linear(1, 1), {"loss": torch.tensor(nan)}, ("clip",), f"step{step}")
+    assert len(list(tmp_path.iterdir())) == MAX_SAVED_STATES
+
+
+def test_advice_leaves_out_what_cannot_be_lowered():
+    settings = {"data.batch_size": 1, "data.window.num_frames": 24, "recompute.encode": 0}
+    said = memory_advice(MemoryError(), settings)
+    assert said.startswith("out of memory: MemoryError. Lower") and "data.batch_size" not in said
+    assert "1. clip length: data.window.num_frames (now 24); 2. " in said
+    assert "recompute.encode (now 0)" in said
+    assert out_of_memory(torch.OutOfMemoryError("CUDA out of memory. Tried to allocate 2 GiB"))
+    assert not out_of_memory(RuntimeError("mat1 and mat2 shapes cannot be multiplied"))
+    assert not out_of_memory(ValueError("out of memory"))

@@ -1,82 +1,72 @@
-# ruff: noqa: ARG002 - Lightning fixes the signatures of its hooks
-"""Two processes and one that is given the same clips in each step: the same losses, scores and weights."""
+"""Two processes learn what one does from the same clips, and skip steps and fail together."""
 
+import os
 from dataclasses import replace
+from math import isnan
 
 import pytest
-import pytorch_lightning as pl
 import torch
 from small_training import BESIDE_PAIRS, CHECKED, CLIPS, PAIRS
 from torch import distributed
-from training_runs import assert_same, run, scalars, spawn
+from training_runs import NO_SAVING, Spoil, assert_same, hooks, run, saved, scalars, spawn, weights
 
 from retracker.data.stream import TrainingStream
+from retracker.training.summary import read_record
 
 # Adam divides gradients by their size: without eps, rounding below 1e-6 would become a whole step.
 STEADY = "+module.optimisation.optimizer.eps=1.0e-6"
-SMALL = ("+debug=fast", "ckpt=tiny", "trainer.accelerator=cpu", "trainer.limit_val_batches=1.0", STEADY)
-SMALL += ("trainer.log_every_n_steps=1",)
+COMMON = ("+debug=fast", "ckpt=tiny", "trainer.accelerator=cpu", "trainer.limit_val_batches=1.0", STEADY)
+COMMON += ("trainer.log_every_n_steps=1", "model.refiner.iterations=1")
 EASY = ("data.train.synthetic.difficulty=easy", "data.val.length=3", "~callbacks.pictures")
 TRACKING = ("+experiment=tracking", *CLIPS, *CHECKED, *EASY)
-JOINT = ("+experiment=joint", *PAIRS, *BESIDE_PAIRS, "callbacks.pose.num_pairs=3", "data.block=2")
+JOINT = ("+experiment=joint", *PAIRS, *BESIDE_PAIRS, "callbacks.pose.num_pairs=2", "data.block=2")
 JOINT += ("data.val.length=3", "callbacks.pictures.num_clips=1", "callbacks.match_pictures.num_clips=1")
+JOINT += ("callbacks.match_pictures.grid=4",)
+COLLECTIVES = (
+    "all_reduce",
+    "broadcast",
+    "barrier",
+    "all_gather",
+    "all_gather_object",
+    "broadcast_object_list",
+)
 # Clips per step, and batches per step and process.
 RUNS = {
-    "tracking": (4, 2, (*TRACKING, "total_steps=3", "trainer.val_check_interval=6")),
+    "tracking": (4, 2, (*TRACKING, "total_steps=2", "trainer.val_check_interval=4")),
     "joint": (2, 1, (*JOINT, "total_steps=4", "trainer.val_check_interval=4")),
     "long": (2, 1, (*TRACKING, "seed=2", "total_steps=9", "trainer.val_check_interval=9")),
 }
-STEPS = {"tracking": 3, "joint": 4}
+STEPS = {"tracking": 2, "joint": 4}
 
 
 def overrides_of(name, world_size):
     clips, accumulate, overrides = RUNS[name]
     return (
-        *(*SMALL, *overrides, f"trainer.devices={world_size}"),
+        *(*COMMON, *overrides, f"trainer.devices={world_size}"),
         f"trainer.strategy={'ddp' if world_size > 1 else 'auto'}",
         f"trainer.accumulate_grad_batches={accumulate}",
         f"data.batch_size={clips // accumulate // world_size}",
     )
 
 
-class Exchanges(pl.Callback):
-    """Notes the collectives of each step, beside those of DDP."""
+def train_on_this_rank(directory, name, world_size, *overrides):
+    """Save the weights, and the collectives of each batch beside those of DDP."""
+    rank, calls, per_batch = os.environ.get("LOCAL_RANK", "0"), [], []
+    note = hooks(
+        on_train_batch_start=lambda _: calls.clear(), on_train_batch_end=lambda _: per_batch.append(calls[:])
+    )
 
-    NAMES = ("all_reduce", "broadcast", "barrier", "all_gather", "all_gather_object", "broadcast_object_list")
+    def noted(collective, function):
+        return lambda *args, **options: calls.append(collective) or function(*args, **options)
 
-    def __init__(self, patch):
-        self.now, self.per_step = [], []
-        for name in self.NAMES:
-            patch.setattr(distributed, name, self.noted(name, getattr(distributed, name)))
-
-    def noted(self, name, function):
-        def called(*args, **options):
-            self.now.append(name)
-            return function(*args, **options)
-
-        return called
-
-    def on_train_batch_start(self, trainer, pl_module, batch, batch_idx):
-        self.now = []
-
-    def on_train_batch_end(self, trainer, pl_module, outputs, batch, batch_idx):
-        self.per_step.append(list(self.now))
-
-
-def run_all(rank, world_size, directory, names):
-    """Train each of these runs, and save what came of it on this rank."""
-    for name in names:
-        with pytest.MonkeyPatch.context() as patch:
-            if name == "tracking":
-                patch.setattr(
-                    TrainingStream, "with_noise", without_every_second_label(TrainingStream.with_noise)
-                )
-            exchanges = Exchanges(patch)
-            # A folder for each rank: what lies in the second one's the second one has written.
-            output = directory / f"{name}_{world_size}" / f"rank{rank}"
-            module = run(output, base=overrides_of(name, world_size), callback=exchanges).lightning_module
-        found = {"weights": module.net.state_dict(), "average": module.average.weights}
-        torch.save(found | {"exchanges": exchanges.per_step}, directory / f"{name}_{world_size}_{rank}.pt")
+    with pytest.MonkeyPatch.context() as patch:
+        for collective in COLLECTIVES:
+            patch.setattr(distributed, collective, noted(collective, getattr(distributed, collective)))
+        if name == "tracking":
+            patch.setattr(TrainingStream, "with_noise", without_every_second_label(TrainingStream.with_noise))
+        folder = directory / f"{rank}of{world_size}"  # one for each rank, to see who writes
+        trainer = run(folder, *overrides, base=overrides_of(name, world_size), callback=note)
+    torch.save((weights(trainer), per_batch), folder.with_suffix(".pt"))
 
 
 def without_every_second_label(with_noise):
@@ -87,64 +77,75 @@ def without_every_second_label(with_noise):
     return of
 
 
-@pytest.fixture(scope="module")
-def runs(tmp_path_factory):
-    """The folder of all runs, on one process and on two."""
-    directory = tmp_path_factory.mktemp("runs")
-    for world_size in (1, 2):
-        spawn(run_all, world_size, directory, tuple(STEPS))
-    return directory
-
-
-@pytest.fixture(scope="module")
-def long_losses(tmp_path_factory):
-    """Of nine steps on one process, by step."""
-    directory = tmp_path_factory.mktemp("long")
-    spawn(run_all, 1, directory, ("long",))
-    return curves(directory, "long", 1)["train/loss"]
-
-
-def left(runs, name, world_size, rank=0):
-    return torch.load(runs / f"{name}_{world_size}_{rank}.pt", weights_only=True)
-
-
-def curves(runs, name, world_size):
-    """All that is logged but time and memory."""
-    found = scalars(runs / f"{name}_{world_size}" / "rank0")
-    return {tag: curve for tag, curve in found.items() if tag.startswith(("train/", "val/", "norm/", "lr"))}
-
-
 @pytest.mark.parametrize("name", STEPS)
-def test_two_processes_log_and_learn_what_one_does(runs, name):
+def test_two_processes_log_and_learn_what_one_does_and_exchange_little(name, tmp_path):
     """Rounding differs with the number of clips in a batch, and a score of few points has steps."""
-    one, two = curves(runs, name, 1), curves(runs, name, 2)
+    train_on_this_rank(tmp_path, name, 1, NO_SAVING)
+    spawn(train_on_this_rank, 2, tmp_path, name, 2)
+    one, two = scalars(tmp_path / "0of1"), scalars(tmp_path / "0of2")
     assert one.keys() == two.keys() and {"train/PCK@5", "train/position", "val/AJ"} <= one.keys()
     assert name != "joint" or "val/pose_AUC@10" in one
     losses = list(one["train/loss"].values())
     assert len(losses) == len(set(losses)) == STEPS[name]  # no two steps are of the same clips
     assert two["train/loss"] == pytest.approx(one["train/loss"], rel=0, abs=1e-5)
-    for tag in one:
+    for tag in (tag for tag in one if tag.startswith(("train/", "val/", "norm/", "lr"))):
         assert two[tag] == pytest.approx(one[tag], rel=1e-4, abs=1e-4, nan_ok=True), tag
-    # Within a twentieth of one step of Adam, 5e-4; and both processes have the same, bit by bit.
-    alone, first, second = left(runs, name, 1), left(runs, name, 2), left(runs, name, 2, rank=1)
-    for part in ("weights", "average"):
-        torch.testing.assert_close(first[part], alone[part], rtol=0, atol=2.5e-5)
-    assert_same(second["average"], first["average"])
 
-
-@pytest.mark.parametrize("name", STEPS)
-def test_processes_exchange_one_thing_a_step_beside_gradients_and_what_is_logged(runs, name):
+    results = (torch.load(tmp_path / f"{rank}.pt", weights_only=True) for rank in ("0of1", "0of2", "1of2"))
+    (alone, no_exchanges), (first, exchanges), (second, _) = results
+    torch.testing.assert_close(first, alone, rtol=0, atol=2.5e-5)  # a twentieth of one step of Adam
+    assert_same(second, first)
     logged = ["all_gather_object", "all_gather"]  # here in every step: losses and scores, and speed
     in_between = [[]] * (RUNS[name][1] - 1)  # of a step of several batches
-    assert left(runs, name, 2)["exchanges"] == [*in_between, ["all_reduce", *logged]] * STEPS[name]
-    assert left(runs, name, 1)["exchanges"] == [[]] * (STEPS[name] * RUNS[name][1])
-    folder = runs / f"{name}_2"
-    assert (folder / "rank0" / "checkpoints" / "last.ckpt").is_file()
-    assert [path for path in folder.glob("rank1/**/*") if path.is_file()] == []  # only the first one writes
+    assert exchanges == [*in_between, ["all_reduce", *logged]] * STEPS[name]
+    assert no_exchanges == [[]] * len(exchanges)
+    assert saved(tmp_path / "0of2").is_file() and not any(
+        path.is_file() for path in tmp_path.glob("1of2/**/*")
+    )
 
 
-def go_on(_, world_size, folder, *overrides):
+def train_with_one_bad_rank(folder):
+    """The loss of one step and the gradient of the next are not finite on the second rank alone."""
+    rank, two = int(os.environ["LOCAL_RANK"]), ("trainer.devices=2", "trainer.strategy=ddp")
+    trainer = run(
+        folder, *two, "trainer.val_check_interval=4", callback=Spoil(1, gradient=2) if rank else None
+    )
+    state = trainer.optimizers[0].state_dict()["state"]
+    scores = {name: value for name, value in trainer.callback_metrics.items() if "val/" in name}
+    # The second rank has no validation clip, and yet takes part and knows the scores.
+    assert "val/AJ" in scores and all(value.isfinite().all() for value in weights(trainer).values())
+    assert (
+        {float(entry["step"]) for entry in state.values()}
+        == {trainer.lightning_module.average.num_updates}
+        == {2}
+    )
+    torch.save((weights(trainer), state, scores), folder / f"{rank}.pt")
+    (folder / "full").mkdir(exist_ok=True)
+    (folder / "full" / "checkpoints").touch()  # where a folder is to be made
+    with pytest.raises(OSError, match="last.ckpt: the checkpoint could not be written"):
+        run(folder / "full", *two, "total_steps=1")  # and no rank waits for the other
+
+
+def test_what_is_not_finite_on_one_rank_is_skipped_by_both(tmp_path):
+    spawn(train_with_one_bad_rank, 2, tmp_path)
+    assert_same(*(torch.load(tmp_path / f"{rank}.pt", weights_only=True) for rank in range(2)))
+    states = {path.name: torch.load(path, weights_only=True) for path in (tmp_path / "refused").iterdir()}
+    assert states.keys() == {f"step{step}_rank{rank}.pt" for step in (1, 2) for rank in (0, 1)}
+    state = states["step1_rank1.pt"]
+    assert state["names"][0].startswith("synthetic/") and isnan(state["terms"]["loss"])
+    assert read_record(tmp_path)["refused_steps"] == [1, 2]
+    assert "2 steps skipped" in (tmp_path / "summary.md").read_text()
+
+
+def train_long(folder, world_size, *overrides):
     run(folder, *overrides, base=overrides_of("long", world_size))
+
+
+@pytest.fixture(scope="module")
+def long_losses(tmp_path_factory):
+    """Of nine steps on one process, by step."""
+    train_long(folder := tmp_path_factory.mktemp("long"), 1)
+    return scalars(folder)["train/loss"]
 
 
 @pytest.mark.slow
@@ -152,7 +153,7 @@ def test_a_run_whose_processes_come_and_go_has_the_losses_of_an_unbroken_one(lon
     found = {}
     for world_size, max_steps in ((2, 3), (1, 6), (2, 9)):
         words = (f"trainer.max_steps={max_steps}", "resume=auto", "global_batch=2", "data.batch_size=1")
-        spawn(go_on, world_size, tmp_path, *words)
+        spawn(train_long, world_size, tmp_path, world_size, *words)
         found |= scalars(tmp_path)["train/loss"]
         (tmp_path / "tensorboard").rename(tmp_path / f"until{max_steps}")
     assert found == pytest.approx(long_losses, rel=0, abs=1e-5)
@@ -162,6 +163,6 @@ def test_a_run_whose_processes_come_and_go_has_the_losses_of_an_unbroken_one(lon
 def test_graphs_and_recomputed_parts_learn_the_same_on_two_processes(long_losses, tmp_path):
     """With Inductor, whose sums round differently."""
     ways = ("compile=true", "recompute.encode=2", "recompute.follow=1", "trainer.max_steps=3")
-    spawn(go_on, 2, tmp_path, *ways)
+    spawn(train_long, 2, tmp_path, 2, *ways)
     expected = dict(list(long_losses.items())[:3])
     assert scalars(tmp_path)["train/loss"] == pytest.approx(expected, rel=1e-3)

@@ -1,10 +1,10 @@
 # ruff: noqa: ARG002 - Lightning fixes the signatures of its hooks
 """Short trainings of the real configuration, and what can happen to them."""
 
-import gc
 import multiprocessing
 import os
 import socket
+import warnings
 
 import pytest
 import pytorch_lightning as pl
@@ -17,14 +17,17 @@ from retracker.train import build_trainer, train
 
 BRIEF = ("+experiment=tracking", *QUICK, *CLIPS, *CHECKED, "data.val.length=1", "total_steps=4")
 BRIEF += ("trainer.devices=1", "data.train.synthetic.difficulty=easy", "callbacks.pictures.num_clips=0")
+BRIEF += ("trainer.log_every_n_steps=9", "model.refiner.iterations=1")
 SMALL = (*BRIEF, *SMALL_NET)
 NO_VALIDATION = "trainer.limit_val_batches=0"
+NO_SAVING = "~callbacks.checkpoints"  # a save takes longer than a step
 SAVE_OFTEN = "callbacks.checkpoints.every_n_steps=1"
 
 
 def run(directory, *overrides, callback=None, base=SMALL, command=train):
     """Train with one more callback; returns the trainer, or what another ``command`` makes of the words."""
     words = [*base, f"paths.output_dir={directory}", *overrides]
+    warnings.filterwarnings("ignore", "Be aware that when using `ckpt_path`")  # resumed with NO_SAVING
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr("retracker.training.summary.CHARTS", ())  # they take longer than the training
         if callback is not None:
@@ -33,6 +36,10 @@ def run(directory, *overrides, callback=None, base=SMALL, command=train):
                 lambda cfg, callbacks, logger: build_trainer(cfg, [*callbacks, callback], logger),
             )
         return command(compose_config("train", words) if command is train else words)
+
+
+def saved(folder, name="last"):
+    return folder / "checkpoints" / f"{name}.ckpt"
 
 
 def weights(trainer):
@@ -57,21 +64,28 @@ def scalars(directory):
 
 
 def spawn(work, world_size, *given):
-    """Run ``work(rank, world_size, *given)`` in so many processes of a group."""
+    """Run ``work(*given)`` in so many processes of a group."""
     with socket.socket() as free:
         free.bind(("127.0.0.1", 0))
         port = free.getsockname()[1]
-    # Forks of a server that has imported everything once. This process has threads, and perhaps CUDA.
-    multiprocessing.set_forkserver_preload(["pytest", "retracker.train", "retracker.models.backbones.xfeat"])
-    arguments = (world_size, port, work, *given)
-    torch.multiprocessing.start_processes(as_rank, arguments, world_size, start_method="forkserver")
+    # A fork starts at once, but neither CUDA nor OpenMP's threads survive it.
+    safe = os.environ.get("OMP_NUM_THREADS") == "1" and not torch.cuda.is_available()
+    method = "fork" if safe else "spawn"
+    torch.multiprocessing.start_processes(as_rank, (port, work, given), world_size, start_method=method)
 
 
-def as_rank(rank, world_size, port, work, *given):
+def as_rank(rank, port, work, given):
     os.environ.update(MASTER_ADDR="127.0.0.1", MASTER_PORT=str(port), LOCAL_RANK=str(rank), NODE_RANK="0")
     torch.set_num_threads(1)
-    gc.freeze()
-    work(rank, world_size, *given)
+    work(*given)
+
+
+def hooks(**functions):
+    """A callback that calls each function with the trainer, in the hook of its name."""
+    callback = pl.Callback()
+    for name, function in functions.items():
+        setattr(callback, name, lambda trainer, *_, function=function, **__: function(trainer))
+    return callback
 
 
 class Trace(pl.Callback):
@@ -102,14 +116,6 @@ class Spoil(pl.Callback):
     def on_train_batch_start(self, trainer, pl_module, batch, batch_idx):
         self.batch = batch_idx
         pl_module.loss.weights["position"] = float("nan") if batch_idx in self.losses else 1.0
-
-
-class PowerCut(Exception):
-    """An error that no run expects."""
-
-
-def cut_power():
-    raise PowerCut
 
 
 def send(number):

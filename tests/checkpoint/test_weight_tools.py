@@ -1,0 +1,177 @@
+"""Tools that make weights from weights: distilling, pruning, interpolating, and fitting thresholds."""
+
+from dataclasses import replace
+
+import convert_checkpoint
+import distil_backbone
+import fit_thresholds
+import interpolate_weights
+import prune_channels
+import pytest
+import torch
+from skimage import data
+
+from retracker import OnlineTracker
+from retracker.checkpoint import build_net, load, save_safetensors
+from retracker.configuration import compose_config, to_dict
+from retracker.inference.frames import zoomed_size
+from retracker.train import build_module
+from retracker.types import Queries, VideoSample
+
+PHOTO = torch.from_numpy(data.astronaut()).permute(2, 0, 1)
+FRAMES, POINTS = 50, 200
+OUT = "out.safetensors"
+
+
+@pytest.fixture(autouse=True)
+def in_own_folder(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+
+
+@pytest.mark.parametrize(
+    ("tool", "words", "message"),
+    [
+        (convert_checkpoint, f"none.ckpt {OUT}", "none.ckpt"),
+        (convert_checkpoint, "tiny out.bin", ""),
+        (convert_checkpoint, "tiny out.ckpt --half", ""),
+        (distil_backbone, f"tiny {OUT}", ""),
+        (distil_backbone, "tiny-v1 out.ckpt", ""),
+        (prune_channels, f"tiny-v1 {OUT}", "separate_fine"),
+        (prune_channels, f"tiny {OUT} --channels 65 8", "--channels"),
+        (interpolate_weights, f"tiny tiny {OUT} --share 2", ""),
+        (fit_thresholds, "tiny --clips 1", ""),
+        (fit_thresholds, "tiny --most-enlarged 0.5 --write a", ""),
+        (fit_thresholds, "tiny --most-enlarged 1.25", ""),
+        (fit_thresholds, "tiny --half", ""),
+    ],
+)
+def test_a_mistake_is_one_line_and_exit_code_2_and_writes_nothing(tool, words, message, tmp_path, capsys):
+    assert tool.main(words.split()) == 2 and not list(tmp_path.iterdir())
+    [line] = capsys.readouterr().err.splitlines()
+    assert message in line
+
+
+@torch.no_grad()
+def maps(net):
+    return [level.map[0].flatten(1) for level in net.encode(PHOTO[None, :, ::8, ::8]).levels]
+
+
+def test_distilled_layers_approach_the_old_ones_and_the_rest_stays():
+    old, distances = maps(load("tiny-v1")), []
+    for steps in ("1", "8"):
+        assert distil_backbone.main(["tiny-v1", OUT, "--steps", steps]) == 0
+        new = maps(load(OUT))
+        assert torch.equal(new[0], old[0])
+        distances.append((new[2] - old[2]).norm())
+    assert distances[1] < distances[0]
+
+
+@pytest.mark.parametrize(
+    ("side", "options", "cells"),
+    [(48, {}, 32), (80, {}, 40), (256, {}, 48), (256, {"max_size": 80}, 40), (256, {"subpixel": False}, 32)],
+)
+def test_the_finest_level_covers_the_frame_with_the_detail_that_it_has(side, options, cells):
+    tracker = OnlineTracker(load("tiny"), image_size=64, **options)
+    fine = tracker.encode(PHOTO[:, :side, :side]).features.levels[-1]
+    assert fine.map.shape[-2:] == (cells, cells)
+    assert (fine.stride, fine.offset) == pytest.approx((64 / cells, 32 / cells))
+
+
+def test_a_strip_whose_axes_are_scaled_unequally_keeps_the_working_size():
+    assert zoomed_size((67, 2217), (90, 3000), 1.5) == ((67, 2217), 1.0)
+
+
+@pytest.mark.parametrize(("dropped", "error"), [(0, 1e-4), (2, 0.05)])
+def test_pruning_keeps_correlations_and_training_takes_the_channels_from_the_file(dropped, error):
+    old = load("tiny")
+    channels = [count - dropped for count in old.backbone.channels[1:]]
+    assert prune_channels.main(["tiny", OUT, "--images", "3", "--channels", *map(str, channels)]) == 0
+    new = build_module(compose_config("train", [f"ckpt={OUT}"]), fresh=True).net.eval()
+    assert list(new.backbone.channels[1:]) == channels
+    for a, b in zip(maps(new), maps(old), strict=True):
+        assert (a.T @ a - b.T @ b).abs().mean() < error
+
+
+@pytest.mark.parametrize("with_verifier", [True, False])
+def test_interpolation_moves_pretrained_weights_less_and_leaves_out_the_first_verifier(with_verifier):
+    net = load("tiny")
+    for weight in net.parameters():
+        weight.data += 1
+    if not with_verifier:
+        net.verifier, net.config["verifier"] = None, None
+    save_safetensors(net, net.config, "tuned.safetensors")
+    assert interpolate_weights.main(["tiny", "tuned.safetensors", OUT]) == 0
+    between = load(OUT)
+    assert with_verifier or between.verifier is None
+    for name, weight in between.named_parameters():
+        torch.testing.assert_close(weight, net.get_parameter(name) - (0.7 if ".trunk." in name else 0.3))
+
+
+def answers(scale, shift, *, far=100.0):
+    """A net whose certainty is off by a known scale and shift: right with probability sigmoid(a x + b)."""
+    rng = torch.Generator().manual_seed(0)
+    certainty = 3 * torch.randn(FRAMES, POINTS, generator=rng)
+    right = torch.rand(FRAMES, POINTS, generator=rng) < (scale * certainty + shift).sigmoid()
+    still, yes = torch.full((FRAMES, POINTS, 2), 128.0), torch.ones(FRAMES, POINTS, dtype=torch.bool)
+    video = torch.zeros(FRAMES, 3, 256, 256, dtype=torch.uint8)
+    queries = Queries(xy=still[0], frame=torch.zeros(POINTS, dtype=torch.long))
+    labels = {"tracks": still, "visible": yes, "labelled": yes, "located": yes}
+    sample = VideoSample(video=video, queries=queries, name="made", **labels)
+    tracks = still + far * (~right)[..., None]
+    return fit_thresholds.Answer(sample, tracks, certainty.sigmoid(), certainty, yes)
+
+
+@pytest.mark.parametrize(("scale", "shift"), [(1.0, 0.0), (0.4, -1.0), (2.0, 0.5)])
+def test_the_confidence_that_is_fitted_is_the_one_that_was_true(scale, shift):
+    found = fit_thresholds.fit_confidence([answers(scale, shift)])
+    assert found == pytest.approx((scale, shift), abs=0.12)
+
+
+def test_the_threshold_is_where_what_is_seen_and_what_is_not_part():
+    found = answers(1.0, 0.0)
+    seen = torch.rand(FRAMES, POINTS, generator=torch.Generator().manual_seed(2)) < 0.5
+    sample = replace(found.sample, visible=seen)
+    right = replace(found, sample=sample, tracks=sample.tracks, chance=torch.where(seen, 0.6, 0.4))
+    assert 0.4 <= fit_thresholds.best_threshold([("easy", right)]) < 0.6
+    assert fit_thresholds.threshold_table([("easy", right)]).row_count == len(fit_thresholds.THRESHOLDS)
+    assert "error" in fit_thresholds.calibration_table([right], 1.0, 0.0).caption
+
+
+def test_a_net_that_is_always_right_has_nothing_to_fit():
+    with pytest.raises(ValueError, match="always right"):
+        fit_thresholds.fit_confidence([answers(1.0, 0.0, far=0.0)])
+
+
+def test_calibration_changes_confidence_and_nothing_else():
+    net = load("tiny")
+    rng = torch.Generator().manual_seed(1)
+    video = torch.randint(0, 255, (1, 3, 3, 64, 64), dtype=torch.uint8, generator=rng)
+    points = torch.tensor([[[20.0, 30.0], [40.0, 12.0]]])
+    queries = Queries(xy=points, frame=torch.zeros(1, 2, dtype=torch.long))
+    net.confidence_scale, net.confidence_shift = 1.0, 0.0
+    with torch.inference_mode():
+        plain = net(video, queries)
+        net.confidence_scale, net.confidence_shift = 0.5, -1.0
+        fitted = net(video, queries)
+    assert torch.equal(plain.tracks, fitted.tracks) and torch.equal(plain.visible, fitted.visible)
+    expected = (0.5 * plain.confidence[:, 1:].logit() - 1).sigmoid()
+    torch.testing.assert_close(fitted.confidence[:, 1:], expected, atol=1e-4, rtol=1e-3)
+    assert (fitted.confidence[:, 0] == 1).all()
+
+
+def test_what_is_written_is_what_was_fitted_and_how_far_small_films_are_enlarged(monkeypatch, tmp_path):
+    found = [("easy", answers(0.8, -0.5))] * 2
+    monkeypatch.setattr(fit_thresholds, "answer_all", lambda *_: found)
+    first, again = tmp_path / "first.safetensors", tmp_path / "again.safetensors"
+    assert fit_thresholds.main(["tiny", "--most-enlarged", "1.5", "--write", str(first)]) == 0
+    assert fit_thresholds.main([str(first), "--write", str(again)]) == 0
+    for path in (first, again):
+        net = load(path)
+        assert net.most_enlarged == 1.5 and net.confidence_scale == pytest.approx(0.8, abs=0.12)
+
+
+def test_thresholds_of_a_booster_are_refused_in_a_sentence(capsys):
+    config = to_dict(compose_config("train", ["+experiment=booster"]).model)
+    save_safetensors(build_net(config), config, OUT)
+    assert fit_thresholds.main([OUT]) == 2
+    assert "expected a net that follows points, which a FeatureBooster does not" in capsys.readouterr().err
