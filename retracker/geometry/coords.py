@@ -1,6 +1,9 @@
 """The one place where pixel coordinates become sampling coordinates."""
 
+from collections.abc import Callable
+from functools import lru_cache, wraps
 from math import ceil, sqrt
+from typing import Any, TypeVar, cast
 
 import torch
 import torch.nn.functional as F
@@ -8,6 +11,29 @@ from jaxtyping import Bool, Float
 from torch import Tensor
 
 from retracker.types import FeatureLevel, Grid
+
+Make = TypeVar("Make", bound=Callable)
+
+
+def constant(make: Make) -> Make:
+    """Keep the tensors that a function makes of sizes and a device: each frame would make hundreds anew.
+
+    Nobody may write into them.
+    """
+    kept = lru_cache(maxsize=32)(torch.inference_mode(mode=False)(make))  # fit for training, too
+
+    @wraps(make)
+    def get(*sizes: Any) -> Any:
+        # Tracing has tensors of its own, without numbers.
+        traced = torch.compiler.is_compiling() or torch._C._len_torch_dispatch_stack()
+        return make(*sizes) if traced else kept(*sizes)
+
+    return cast(Make, get)
+
+
+@constant
+def vector(device: torch.device, *numbers: float | int) -> Float[Tensor, " n"]:
+    return torch.tensor(numbers, dtype=torch.float32, device=device)
 
 
 def sample(level: FeatureLevel, xy: Float[Tensor, "B N 2"]) -> Float[Tensor, "B N C"]:
@@ -19,7 +45,7 @@ def sample(level: FeatureLevel, xy: Float[Tensor, "B N 2"]) -> Float[Tensor, "B 
     nowhere = xy.isnan()
     known = xy.masked_fill(nowhere, 0.0)
     cell = (known.float() - level.offset) / level.stride  # index of a cell; a cell's centre is a whole number
-    size = cell.new_tensor([width, height])
+    size = vector(xy.device, width, height)
     grid = (2 * cell + 1) / size - 1
     values = F.grid_sample(
         level.map, grid[:, :, None].to(level.map.dtype), padding_mode="border", align_corners=False
@@ -40,13 +66,14 @@ def sample_affine_patches(
     offsets: Float[Tensor, "P 2"],
 ) -> Float[Tensor, "C N P"]:
     """Bilinearly read patches of an image, each through an affine map: at ``xy + affine @ offset`` (px)."""
-    scale = 2 / xy.new_tensor([image.shape[-1], image.shape[-2]])
+    scale = 2 / vector(xy.device, image.shape[-1], image.shape[-2])
     # One product for all patches: as a batch of small ones it would take longer than the reading itself.
     steps = ((scale[:, None] * affine).flatten(0, 1) @ offsets.mT).unflatten(0, (-1, 2))  # N 2 P
     grid = steps + (scale * xy - 1)[..., None]  # not in the product: its factors may have few digits on GPUs
     return F.grid_sample(image, grid.mT[None], padding_mode="border", align_corners=False)[0]
 
 
+@constant
 def patch_offsets(radius: int, device: torch.device) -> Float[Tensor, "P 2"]:
     """The (x, y) offsets, in cells and row by row, of a square patch of ``2 * radius + 1`` cells a side."""
     steps = torch.arange(-radius, radius + 1, device=device, dtype=torch.float32)
@@ -80,6 +107,7 @@ def windows(
     return found.unflatten(0, place.shape), cell - corner
 
 
+@constant
 def cell_centres(grid: Grid, device: torch.device) -> Float[Tensor, "K 2"]:
     """The centres of the cells of a grid, row by row, in pixels."""
     y, x = torch.meshgrid(

@@ -88,16 +88,20 @@ class LayerMotion:
     def __init__(self, layers: MotionLayers, flow: GridFlow) -> None:
         self.layers, self._flow = layers, flow
         cells = rescale(flow.start, flow.size, (SIDE, SIDE))
-        self._mask = sample_image(layers.mask.reshape(1, -1, SIDE, SIDE), cells[None])[0].mT
-        offsets = (flow.start.mT.contiguous() - layers.xy[..., None]) / REACH
-        self._basis = F.pad(offsets, (0, 0, 1, 0), value=1.0)  # N 3 K: 1, x, y
-        self._target = flow.motion.mT.contiguous()
-        self._near = flow.weight * _geman_mcclure(offsets.square().sum(1))
+        self._mask = sample_image(layers.mask.reshape(1, -1, SIDE, SIDE), cells[None])[0].mT.contiguous()
+        self.extent = layers.xy.new_tensor(flow.size[::-1])
+        # All fits share one origin, the frame's centre, so that one product sums the moments of them all.
+        self._basis, self._points = (
+            F.pad((xy - self.extent / 2) / REACH, (1, 0), value=1.0) for xy in (flow.start, layers.xy)
+        )  # 1, x, y
+        columns = torch.cat([self._basis, flow.motion], dim=-1)
+        self._moments = (self._basis[:, :, None] * columns[:, None]).flatten(1)  # K 3*5
+        dx, dy = (self._basis[:, i].contiguous() - self._points[:, i, None] for i in (1, 2))
+        self._near = flow.weight * _geman_mcclure(dx * dx + dy * dy)
         weight = self._near * self._mask**3
         self._affine = self._robust_fit(weight, self._fit(weight), scales=(4.0, 2.0, 1.0))
-        self.motion = self._affine[..., 0]
+        self.motion = (self._affine * self._points[:, None]).sum(-1)
         # Under a steady zoom, points outside the frame would run to infinity.
-        self.extent = layers.xy.new_tensor(flow.size[::-1])
         self.xy = (layers.xy + self.motion).clamp(-self.extent, 2 * self.extent)
 
     def agrees(self, motion: Float[Tensor, "N 2"]) -> Bool[Tensor, " N"]:
@@ -111,7 +115,7 @@ class LayerMotion:
         least = torch.where(layers.reliable, SURE, 0.5)
         sure = confidence > least
         # The motion of a point that was found in both frames says which of the layers around it is its own.
-        own = torch.cat([motion[..., None], self._affine[..., 1:]], dim=-1)
+        own = self._affine + F.pad((motion - self.motion)[..., None], (0, 2))
         own = self._robust_fit(self._near, own, scales=(1.0, 1.0))
         affine = torch.where((sure & (layers.confidence > least))[:, None, None], own, self._affine)
         mask = flow.weight / (1 + self._residual(affine)) + (1 - flow.weight) * UNKNOWN
@@ -133,15 +137,17 @@ class LayerMotion:
 
     @in_full_precision
     def _fit(self, weight: Float[Tensor, "N K"]) -> Float[Tensor, "N 2 3"]:
-        """The affine flow around each point by weighted least squares; zero without any weight."""
-        weighted = self._basis * F.normalize(weight, p=1, eps=1e-20)[:, None]
-        normal = weighted @ self._basis.mT + weight.new_tensor([1e-5, RIDGE, RIDGE]).diag()
-        return torch.linalg.solve_ex(normal, weighted @ self._flow.motion).result.mT.nan_to_num(0, 0, 0)
+        """The affine flow for each point by weighted least squares; zero without any weight."""
+        sums = (weight @ self._moments).unflatten(-1, (3, 5))
+        means = sums / sums[:, :1, :1].clamp(min=1e-20)
+        normal = means[..., :3] + weight.new_tensor([1e-8, RIDGE, RIDGE]).diag()
+        return torch.linalg.solve_ex(normal, means[..., 3:]).result.mT.nan_to_num(0, 0, 0)
 
     @in_full_precision
     def _residual(self, affine: Float[Tensor, "N 2 3"]) -> Float[Tensor, "N K"]:
         """Squared px between each cell's flow and each point's affine flow."""
-        return (affine @ self._basis - self._target).square().sum(1)
+        dx, dy = (torch.addmm(-self._flow.motion[:, i], affine[:, i], self._basis.mT) for i in range(2))
+        return dx * dx + dy * dy
 
 
 def _geman_mcclure(squared: Tensor) -> Tensor:

@@ -8,7 +8,7 @@ full resolution. Each match is refined by itself; one whose patches do not come 
 
 from collections.abc import Callable
 from dataclasses import dataclass, replace
-from functools import reduce, wraps
+from functools import wraps
 from math import exp, log2
 from typing import TypeVar
 
@@ -17,7 +17,7 @@ import torch.nn.functional as F
 from jaxtyping import Bool, Float, UInt8
 from torch import Tensor
 
-from retracker.geometry.coords import patch_offsets, rescale, sample_affine_patches
+from retracker.geometry.coords import constant, patch_offsets, rescale, sample_affine_patches
 from retracker.inference.frames import GROUP_SIZE, Size, resize
 from retracker.types import TensorStruct
 
@@ -172,7 +172,7 @@ def align_patches(
     [now] = sample_affine_patches(image, xy, affine, offsets)
     before = _ncc(_centred(now, weight), patches.values, weight)
     for _ in range(rounds):
-        change = (patches.solver @ now[..., None])[..., 0]
+        change = (now[:, None] @ patches.solver.mT)[:, 0]  # as a row: eight times as fast
         change = change[:, :6] / change[:, 6:].clamp(min=LEAST_GAIN)
         turn = change[:, 2:].clamp(-LARGEST_TURN, LARGEST_TURN).unflatten(-1, (2, 2))
         shift = change[:, :2].clamp(-LONGEST_STEP, LONGEST_STEP)
@@ -215,6 +215,7 @@ def _inverse(matrix: Float[Tensor, "n 2 2"]) -> Float[Tensor, "n 2 2"]:
     return adjugate.unflatten(-1, (2, 2)) / determinant(matrix)[:, None, None]
 
 
+@constant
 def _window(device: torch.device) -> tuple[Float[Tensor, "P 2"], Float[Tensor, " P"]]:
     """Where a patch's pixels are, as steps (x, y) px from its centre, and their weights, which sum to 1."""
     offsets = patch_offsets(RADIUS, device)
@@ -226,8 +227,9 @@ def _ncc(
     one: Float[Tensor, "n P"], other: Float[Tensor, "n P"], weight: Float[Tensor, " P"]
 ) -> Float[Tensor, " n"]:
     """Weighted normalised cross-correlation of centred grey values, in [-1, 1]."""
-    energy = (one.square() * weight).sum(-1) * (other.square() * weight).sum(-1)
-    return (one * other * weight).sum(-1) / (energy + 1e-6).sqrt()
+    weighted = one * weight
+    energy = (weighted * one).sum(-1) * (other * weight * other).sum(-1)
+    return (weighted * other).sum(-1) / (energy + 1e-6).sqrt()
 
 
 def _centred(values: Float[Tensor, "n P"], weight: Float[Tensor, " P"]) -> Float[Tensor, "n P"]:
@@ -239,14 +241,16 @@ def _centred(values: Float[Tensor, "n P"], weight: Float[Tensor, " P"]) -> Float
 def grey(image: UInt8[Tensor, "3 H W"]) -> Float[Tensor, "1 1 H W"]:
     """Grey values (0 to 255), a little blurred."""
     reach = round(3 * BLUR)
-    red, green, blue = image.float()
-    luma = LUMA[0] * red + LUMA[1] * green + LUMA[2] * blue
+    red, green, blue = image.to(torch.float32, memory_format=torch.contiguous_format)
+    luma = (LUMA[0] * red).add_(green, alpha=LUMA[1]).add_(blue, alpha=LUMA[2])
     wide = F.pad(luma[None, None], (reach, reach, reach, reach), mode="replicate")
     weights = [exp(-(step**2) / (2 * BLUR**2)) for step in range(-reach, reach + 1)]
     # Sums of shifted images: with a single channel, a convolution takes several times as long.
     for dim, length in ((-1, image.shape[-1]), (-2, image.shape[-2])):
-        parts = (weight / sum(weights) * wide.narrow(dim, i, length) for i, weight in enumerate(weights))
-        wide = reduce(Tensor.add_, parts)
+        first, *shifted = (wide.narrow(dim, i, length) for i in range(len(weights)))
+        wide = first * (weights[0] / sum(weights))
+        for part, weight in zip(shifted, weights[1:], strict=True):
+            wide.add_(part, alpha=weight / sum(weights))
     return wide
 
 

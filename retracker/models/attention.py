@@ -94,7 +94,7 @@ class Attention(nn.Module):
         mask: Bool[Tensor, "B S"] | None = None,
         position: Position | None = None,
     ) -> Float[Tensor, "B L C"]:
-        """``mask`` is True where the context may be attended to; ``position``: that of x, L by d/2 or C."""
+        """``mask`` is True where the context may be attended to; ``position``: that of x, L by d or C."""
         q = rearrange(self.query(_add_position(x, position)), "b l (h d) -> b h l d", h=self.heads)
         q = _rotate_heads(q, position)
         heads_mask = None if mask is None else mask[:, None, None]
@@ -191,14 +191,19 @@ def rope_angles(
 ) -> tuple[Float[Tensor, "*B D"], Float[Tensor, "*B D"]]:
     """Cosines and sines that rotate ``dim`` channels by positions on A axes (RoPE, Su et al. 2021).
 
-    The slowest channel pair turns once over ``longest``; positions are in the same unit. D = dim / 2.
+    The slowest channel pair turns once over ``longest``; positions are in the same unit. D = dim.
     """
+    angles = _angles(positions, dim, longest)
+    cos, sin = angles.cos(), angles.sin()
+    return torch.cat([cos, cos], dim=-1), torch.cat([-sin, sin], dim=-1)
+
+
+def _angles(positions: Float[Tensor, "*B A"], dim: int, longest: float) -> Float[Tensor, "*B pairs"]:
     axes = positions.shape[-1]
     pairs = dim // (2 * axes)
     steps = torch.arange(pairs, device=positions.device, dtype=torch.float32) / max(pairs - 1, 1)
     frequency = 2 * torch.pi / longest * (longest / 4) ** steps  # from one turn to a turn every 4 units
-    angles = (positions.float()[..., None] * frequency).flatten(-2)
-    return angles.cos(), angles.sin()
+    return (positions.float()[..., None] * frequency).flatten(-2)
 
 
 def sine_encoding(positions: Float[Tensor, "*B A"], dim: int, longest: float) -> Float[Tensor, "*B C"]:
@@ -206,16 +211,16 @@ def sine_encoding(positions: Float[Tensor, "*B A"], dim: int, longest: float) ->
 
     The product of two encodings depends only on how far apart they are.
     """
-    return torch.cat(rope_angles(positions, dim, longest), dim=-1)
+    angles = _angles(positions, dim, longest)
+    return torch.cat([angles.cos(), angles.sin()], dim=-1)
 
 
 def rotate(
-    x: Float[Tensor, "*B D2"], angles: tuple[Float[Tensor, "*#B D"], Float[Tensor, "*#B D"]]
-) -> Float[Tensor, "*B D2"]:
-    """Rotate the channel pairs of ``x`` by ``rope_angles``."""
+    x: Float[Tensor, "*B D"], angles: tuple[Float[Tensor, "*#B D"], Float[Tensor, "*#B D"]]
+) -> Float[Tensor, "*B D"]:
+    """Rotate each channel of ``x`` with the one in its other half by ``rope_angles``."""
     cos, sin = (t.to(x.dtype) for t in angles)
-    a, b = x.chunk(2, dim=-1)
-    return torch.cat([a * cos - b * sin, a * sin + b * cos], dim=-1)
+    return x * cos + x.roll(x.shape[-1] // 2, -1) * sin
 
 
 def mlp(channels: int, hidden: int, out: int) -> nn.Sequential:

@@ -11,7 +11,7 @@ from einops import rearrange
 from jaxtyping import Bool, Float
 from torch import Tensor, nn
 
-from retracker.geometry.coords import patch_offsets, windows
+from retracker.geometry.coords import constant, patch_offsets, vector, windows
 from retracker.models.attention import mlp, rope_angles, rotate, zero_init
 from retracker.types import Estimate, FeatureLevel, FeaturePyramid, TrackState
 
@@ -124,10 +124,10 @@ class RefinerLevel(nn.Module):
         """
         held = state.memory.patches[index].float()
         patches = torch.cat([state.templates[index][:, :, None], held], dim=2).flatten(2, 3)
+        patches = patches.mT.contiguous().mT  # the layout in which correlation is fastest
         weight = rearrange(self.embed, "m (p s) d -> (s m p) d", p=self.template_area)
         keys, values = (x.float().unflatten(-1, (self.heads, -1)) for x in ring)  # B N F h d
-        age = torch.arange(1, keys.shape[2] + 1, device=keys.device, dtype=torch.float32)
-        keys = rotate(keys, rope_angles(age[:, None, None], keys.shape[-1], longest=4.0 * keys.shape[2]))
+        keys = rotate(keys, age_angles(keys.shape[2], self.heads, keys.shape[-1], keys.device))
         estimates = []
         for _ in range(self.iterations):
             # Detach: an iteration must not move the estimate it starts from (RAFT, Teed & Deng 2020).
@@ -181,6 +181,13 @@ class RefinerLevel(nn.Module):
         return self.attended(found), key, value
 
 
+@constant
+def age_angles(frames: int, heads: int, dim: int, device: torch.device) -> tuple[Tensor, Tensor]:
+    """The rotations (F h d) of the keys of the last frames, by their age."""
+    age = torch.arange(1, frames + 1, device=device, dtype=torch.float32)
+    return rope_angles(age[:, None, None].expand(-1, heads, 1), dim, longest=4.0 * frames)
+
+
 def correlation(
     patches: Float[Tensor, "B N P C"], level: FeatureLevel, xy: Float[Tensor, "B N 2"], radius: int
 ) -> Float[Tensor, "B N volume"]:
@@ -208,6 +215,6 @@ def peak_features(scores: Float[Tensor, "B N M S"]) -> Float[Tensor, "B N featur
 
 def fourier(x: Float[Tensor, "*B A"]) -> Float[Tensor, "*B features"]:
     """Sines and cosines of displacements in cells; wavelengths 2, 4, 8 ... cells."""
-    bands = torch.pi / 2 ** torch.arange(NUM_BANDS, device=x.device, dtype=torch.float32)
+    bands = vector(x.device, *(torch.pi / 2**band for band in range(NUM_BANDS)))
     angle = x.float().clamp(-REACH, REACH)[..., None] * bands
     return torch.cat([angle.sin(), angle.cos()], dim=-1).flatten(-2)

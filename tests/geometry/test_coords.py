@@ -150,3 +150,11 @@ def test_at_a_point_that_is_nowhere_nothing_is_read_and_all_others_are_read_as_e
     assert torch.equal(found[:, keep], sample(level, xy)[:, keep]) and found[:, 3].isnan().all()
     found[:, keep].sum().backward()  # torch's own would end the process
     assert lost.grad[:, 3].eq(0).all() and level.map.grad.isfinite().all()
+
+
+def test_a_constant_first_made_for_inference_is_kept_and_serves_training():
+    with torch.inference_mode():
+        first = patch_offsets(37, torch.device("cpu"))
+    scale = torch.ones(1, requires_grad=True)
+    (first * scale).sum().backward()
+    assert patch_offsets(37, torch.device("cpu")) is first and scale.grad == 0

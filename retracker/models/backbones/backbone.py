@@ -86,7 +86,8 @@ class ImageNetNormalise(nn.Module):
 def pad_to_multiple(image: Float[Tensor, "B C H W"], multiple: int) -> Float[Tensor, "B C h w"]:
     """Append zero rows at the bottom and zero columns at the right up to the next multiple."""
     height, width = image.shape[-2:]
-    return F.pad(image, (0, -width % multiple, 0, -height % multiple))
+    right, bottom = -width % multiple, -height % multiple
+    return F.pad(image, (0, right, 0, bottom)) if right or bottom else image
 
 
 def freeze(module: M) -> M:

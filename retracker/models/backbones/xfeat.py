@@ -87,7 +87,7 @@ class XFeat(Backbone):
             trunk8, trunk4, trunk2 = self.trunk(grey)
         early = torch.cat([self.stem(image).relu_(), trunk2], 1)
         if self.separate_fine:
-            sharp = image if larger is None else pad_to_multiple((larger - mean) * gain, 2)
+            sharp = image if larger is None else pad_to_multiple((larger - mean).mul_(gain), 2)
             map2 = self.fine(sharp.contiguous(memory_format=torch.channels_last))
         else:
             map2 = self.fuse2(early)
@@ -127,9 +127,9 @@ class Lateral(nn.Module):
         map8 = F.normalize(map8, dim=1) * COARSE_NORM
         small = F.avg_pool2d(image, 4)
         small = small + CHROMA_GAIN * (small - small.mean(1, keepdim=True))
-        hidden = F.relu(self.colour(small).sin() + self.detail(map4) + self.context(map8))
+        hidden = self.detail(map4).add_(self.colour(small).sin()).add_(self.context(map8)).relu_()
         context = F.interpolate(self.to_middle(hidden), scale_factor=2, mode="bilinear", align_corners=False)
-        return map8 + self.to_coarse(hidden), map4 + context, map2
+        return map8 + self.to_coarse(hidden), context.add_(map4), map2
 
 
 class Trunk(nn.Module):
