@@ -66,6 +66,7 @@ TABLE = {
     ),
     "inference/pair.py": Rule({"types", "geometry", "models"}, TENSORS | {"cv2"}),
     "inference/motion_layers.py": Rule({"types", "geometry"}, TENSORS | {"cv2"}),
+    "inference/int8.py": Rule({"models"}, TENSORS | {"cv2"}),
     "inference/panorama.py": Rule(set(), {"jaxtyping", "numpy", "cv2"}),
     "inference/exported.py": Rule(set(), {"numpy", "onnxruntime"}),
     "inference/verification.py": Rule({"types"}, {"torch", "jaxtyping", "numpy", "cv2"}),

@@ -1,24 +1,69 @@
-"""Encoding a video's next frame in a thread, while the points of the one before are tracked."""
+"""All that tracking computes of a frame before it looks at any point; for videos, one frame ahead."""
 
+from collections import deque
 from collections.abc import Callable, Generator, Iterable
 from concurrent.futures import Future, ThreadPoolExecutor
+from dataclasses import dataclass
+from functools import cached_property
 from threading import Thread
-from typing import Any, TypeVar
+from typing import Any
 
 import torch
 
+from retracker.inference.frames import Size, pyramid_sizes, resize, zoomed_size
+from retracker.inference.int8 import int8_available, quantised, resize_int8
+from retracker.inference.point_group import GreyLevel
+from retracker.inference.subpixel import grey, zoom
 from retracker.media.sources import Frame
+from retracker.models.tracker import ReTracker
+from retracker.types import FeaturePyramid
 
-Encoded = TypeVar("Encoded")
+
+@dataclass(frozen=True, kw_only=True)
+class EncodedFrame:
+    """A frame's features for the network, and its grey values for the patches."""
+
+    size: Size  # of the frame as given
+    net_size: Size  # at which the network works on it
+    features: FeaturePyramid
+    grey_levels: tuple[GreyLevel, ...]
+
+
+class FrameEncoder:
+    """Encodes frames; in 8 bits if the net asks for that and the processor can."""
+
+    def __init__(self, net: ReTracker) -> None:
+        self._net = net
+
+    @cached_property
+    def _quantised(self) -> ReTracker:
+        return quantised(self._net)
+
+    @torch.inference_mode()
+    def __call__(self, frame: Frame, net_size: Size, finest: Size | None) -> EncodedFrame:
+        """``finest``: the size up to which patches are aligned; None: they are not."""
+        frame = frame.to(next(self._net.parameters()).device)
+        int8 = self._net.int8 and frame.device.type == "cpu" and int8_available()
+        levels = [] if finest is None else pyramid_sizes(net_size, finest)
+        larger, fine_zoom = zoomed_size(net_size, finest or net_size, self._net.backbone.fine_zoom)
+        sizes = {net_size, larger, *levels}
+        images = resize_int8(frame, sizes) if int8 else {size: resize(frame, size) for size in sizes}
+        fine = () if larger == net_size else (images[larger][None], fine_zoom)
+        return EncodedFrame(
+            size=(frame.shape[-2], frame.shape[-1]),
+            net_size=net_size,
+            features=(self._quantised if int8 else self._net).encode(images[net_size][None], *fine),
+            grey_levels=tuple((grey(images[size]), zoom(net_size, size).to(frame.device)) for size in levels),
+        )
 
 
 def encode_ahead(
-    encode: Callable[[Frame], Encoded], frames: Iterable[tuple[int, Frame]], births: set[int]
-) -> Generator[tuple[int, Encoded | Frame], None, None]:
-    """Numbered frames, from the first of ``births`` on encoded. Torch's threads are divided meanwhile."""
+    encode: Callable[[Frame], EncodedFrame], frames: Iterable[tuple[int, Frame]], births: set[int]
+) -> Generator[tuple[int, EncodedFrame | Frame], None, None]:
+    """Numbered frames, from the first of ``births`` on encoded in a thread. Torch's threads are divided."""
     threads = torch.get_num_threads()
     own = max(1, threads // 4)  # to track is many small steps, which gain little from more
-    ready: tuple[int, Encoded | Frame] | None = None
+    pending: deque[tuple[int, Future]] = deque()
     born = False
     with ThreadPoolExecutor(1) as pool:
         try:
@@ -28,14 +73,13 @@ def encode_ahead(
             reset = Thread(target=torch.set_num_threads, args=(threads,))
             reset.start()
             reset.join()
-            for t, frame in frames:
+            for t, frame in frames:  # read before the last one is waited for, so that the pool never idles
                 born = born or t in births
-                encoding = _run_in(pool, encode, frame) if born else None
-                if ready is not None:
-                    yield ready
-                ready = t, frame if encoding is None else encoding.result()
-            if ready is not None:
-                yield ready
+                pending.append((t, _run_in(pool, encode if born else lambda same: same, frame)))
+                if len(pending) > 1:
+                    number, encoding = pending.popleft()
+                    yield number, encoding.result()
+            yield from ((number, encoding.result()) for number, encoding in pending)
         finally:
             torch.set_num_threads(threads)
 

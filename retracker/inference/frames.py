@@ -85,13 +85,13 @@ def zoomed_size(small: Size, finest: Size, most: float) -> tuple[Size, float]:
     return (finest, factor) if factor > 1 and fits else (small, 1.0)
 
 
-def image_pyramid(frame: UInt8[Tensor, "3 H W"], small: Size, finest: Size) -> list[UInt8[Tensor, "3 _ _"]]:
-    """A frame at its working size, then in doublings up to the finest, if that is larger."""
+def pyramid_sizes(small: Size, finest: Size) -> list[Size]:
+    """The working size, then doublings up to the finest, if that is larger."""
     growth = finest[0] / small[0], finest[1] / small[1]
     doublings = max(0, round(log2(max(growth))))
     shares = [step / doublings for step in range(1, doublings + 1)]
     sizes = [(round(small[0] * growth[0] ** share), round(small[1] * growth[1] ** share)) for share in shares]
-    return [resize(frame, size) for size in (small, *sizes)]
+    return [small, *sizes]
 
 
 def grid_points(height: int, width: int, count: int) -> Float[Tensor, "N 2"]:

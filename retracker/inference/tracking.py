@@ -15,7 +15,7 @@ from torch import Tensor, nn
 
 from retracker.checkpoint import load, packaged
 from retracker.geometry.coords import rescale
-from retracker.inference.ahead import encode_ahead
+from retracker.inference.encoding import EncodedFrame, FrameEncoder, encode_ahead
 from retracker.inference.frames import (
     GROUP_SIZE,
     Size,
@@ -25,19 +25,15 @@ from retracker.inference.frames import (
     finest_size,
     format_size,
     grid_points,
-    image_pyramid,
-    resize,
     tracking_size,
-    zoomed_size,
 )
 from retracker.inference.motion_layers import GridFlow, MotionLayers, grid_flow
-from retracker.inference.point_group import GreyLevel, PatchTracks, PointGroup
-from retracker.inference.subpixel import Patches, align_patches, grey, zoom
+from retracker.inference.point_group import PatchTracks, PointGroup
+from retracker.inference.subpixel import Patches, align_patches
 from retracker.media.cuts import CutFinder, visible_across_cuts
 from retracker.media.sources import WHOLE, Frame, FrameSource, Window, open_frames, rgb
 from retracker.types import (
     Estimate,
-    FeaturePyramid,
     FrameTracks,
     Queries,
     TemporalMemory,
@@ -228,7 +224,7 @@ class ClipTracker:
                 if progress is not None:
                     progress()
 
-    def step(self, t: int, frame: "Frame | EncodedFrame") -> None:
+    def step(self, t: int, frame: Frame | EncodedFrame) -> None:
         """Track through frame ``t``: one that came before, or the next."""
         born = self._chosen[self._queries.frame[self._chosen] == t]
         self._order = torch.cat([self._order, born])
@@ -253,16 +249,6 @@ def _check_end(asked: Queries, num_frames: int) -> None:
             f"query {late[0]} is in frame {asked.frame[late[0]]}, after the end: "
             f"the video has {num_frames} frames (0 to {num_frames - 1})"
         )
-
-
-@dataclass(frozen=True, kw_only=True)
-class EncodedFrame:
-    """All that is computed of a frame before any point is looked at."""
-
-    size: Size  # of the frame as given
-    net_size: Size  # at which the network works on it
-    features: FeaturePyramid
-    grey_levels: tuple[GreyLevel, ...]
 
 
 class OnlineTracker:
@@ -290,12 +276,12 @@ class OnlineTracker:
         self.model, self.image_size = check_tracker(model), image_size
         self.group_size, self.subpixel, self.max_size = group_size, subpixel, max_size
         self.visible_threshold = visible_threshold
+        self._encoder = FrameEncoder(self.model)
         self.reset()
 
     def reset(self) -> None:
         """Forget all points and the size of the frames; ids start from 0 again."""
-        compiled = self.model.compiled or (lambda work: work)
-        self._grey, self._align = compiled(grey), compiled(align_patches)
+        self._align = self.model.compiled(align_patches) if self.model.compiled else align_patches
         self._groups: list[PointGroup] = []  # none without points
         self._size: Size | None = None  # of the frames
         self._small: Size | None = None  # at which the net works on them
@@ -335,21 +321,7 @@ class OnlineTracker:
         frame = rgb(frame)
         size = (frame.shape[-2], frame.shape[-1])
         small = self._small or tracking_size(self.model, size, self.image_size)
-        finest = finest_size(size, self.max_size) if self.subpixel else small
-        with torch.inference_mode():
-            frame = frame.to(next(self.model.parameters()).device)
-            images = image_pyramid(frame, small, finest)
-            larger, fine_zoom = zoomed_size(small, finest, self.model.backbone.fine_zoom)
-            fine = () if larger == small else (resize(frame, larger)[None], fine_zoom)
-            greys = [
-                (self._grey(image), (image.shape[-2], image.shape[-1])) for image in images if self.subpixel
-            ]
-            return EncodedFrame(
-                size=size,
-                net_size=small,
-                features=self.model.encode(images[0][None], *fine),
-                grey_levels=tuple((values, zoom(small, level).to(values.device)) for values, level in greys),
-            )
+        return self._encoder(frame, small, finest_size(size, self.max_size) if self.subpixel else None)
 
     def step(self, frame: Tensor | np.ndarray | EncodedFrame) -> FrameTracks:
         """Find all points in the next frame, uint8 (3,H,W) or (H,W,3); also grey or with alpha (``rgb``).

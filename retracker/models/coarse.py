@@ -36,11 +36,12 @@ class CoarseMatcher(nn.Module):
         window: int,
         backend: str,
         position: str = "rope",  # what older checkpoints, which lack the key, have
+        pooled_context: bool = False,  # points attend to the pooled map instead of all cells
     ) -> None:
         super().__init__()
         if position not in POSITIONS:
             raise ValueError(f"coarse.position: expected one of {', '.join(POSITIONS)}, got {position!r}")
-        self.position = position
+        self.position, self.pooled_context = position, pooled_context
         self.channels, self.level = channels, level
         self.pool, self.window, self.heads = pool, window, heads
         self.map_blocks = nn.ModuleList(Block(channels, heads, 2, backend) for _ in range(blocks))
@@ -107,10 +108,14 @@ class CoarseMatcher(nn.Module):
         change = F.interpolate(change, scale_factor=self.pool, mode="bilinear", align_corners=False)
         encoded = cells + change[..., : grid.rows, : grid.columns]
 
-        tokens = rearrange(encoded, "b c h w -> b (h w) c")
-        position = self._encode_position((cell_centres(grid, tokens.device) - grid.offset) / grid.stride)
-        with torch.autocast(tokens.device.type, enabled=False):  # in bf16 neighbouring cells would tie
-            directions = F.normalize(tokens.float() + self.decode_map(tokens.float()), dim=-1)
+        flat = rearrange(encoded, "b c h w -> b (h w) c")
+        with torch.autocast(flat.device.type, enabled=False):  # in bf16 neighbouring cells would tie
+            directions = F.normalize(flat.float() + self.decode_map(flat.float()), dim=-1)
+        if self.pooled_context:
+            position = self._encode_position(cell_centres(corner, flat.device) + (self.pool - 1) / 2)
+        else:
+            tokens = flat
+            position = self._encode_position((cell_centres(grid, flat.device) - grid.offset) / grid.stride)
         blocks = cast(Iterable[Block], self.query_blocks)
         return MatchLevel(
             map=encoded,

@@ -118,8 +118,8 @@ class ReTracker(nn.Module):
 
         A backbone with a ``fine_zoom`` computes its finest level from the frames ``zoom`` times ``larger``.
         """
-        more = () if larger is None else (larger.float() / 255, zoom)
-        pyramid = self.descriptor(self.backbone(images.float() / 255, *more))
+        more = () if larger is None else (larger / 255, zoom)
+        pyramid = self.descriptor(self.backbone(images / 255, *more))
         return replace(pyramid, matching=self.coarse.encode(pyramid))
 
     def step(
@@ -229,6 +229,7 @@ class ReTracker(nn.Module):
         follow_patches: bool = False,  # what older checkpoints, which lack the key, have
         motion_layers: bool = False,
         verifier: Verifier | None = None,
+        int8: bool = False,
     ) -> None:
         super().__init__()
         self.backbone, self.descriptor, self.coarse = backbone, descriptor, coarse
@@ -236,6 +237,7 @@ class ReTracker(nn.Module):
         self.image_size, self.most_enlarged = image_size, most_enlarged
         # For inference/point_group.py:
         self.follow_patches, self.motion_layers, self.verifier = follow_patches, motion_layers, verifier
+        self.int8 = int8  # track with 8-bit convolutions where the CPU has them: inference/int8.py
         # The threshold of matches may be lower: they are verified in both directions and by geometry.
         self.visible_threshold, self.match_threshold = visible_threshold, match_threshold
         # Platt scaling (1999) of the certainty logit, fitted by tools/fit_thresholds.py.
@@ -316,7 +318,7 @@ class Choice(nn.Module):
     ) -> Estimate:
         """Start at a match that is certain and not in the dustbin, if it is far from the previous position or
         the point was hidden there."""
-        certain = (match.certainty.sigmoid() > self.sure) & (cells.argmax(-1) < cells.shape[-1] - 1)
+        certain = (match.certainty.sigmoid() > self.sure) & (cells[..., :-1].amax(-1) >= cells[..., -1])
         far = (match.xy - last.xy).norm(dim=-1) > self.far_cells * grid.stride
         jump = certain & (far | (last.occlusion > 0))
         if noise is not None:

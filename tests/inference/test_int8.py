@@ -1,0 +1,65 @@
+"""8-bit convolutions give nearly what floats give, and change no promise of tracking."""
+
+from copy import deepcopy
+
+import pytest
+import torch
+from skimage import data
+from torch import nn
+
+from retracker import OnlineTracker, load
+from retracker.inference import encoding, int8
+from retracker.inference.frames import resize
+
+needs_int8 = pytest.mark.skipif(not int8.int8_available(), reason="this CPU has no fast 8-bit convolutions")
+PHOTO = torch.from_numpy(data.astronaut()).permute(2, 0, 1)
+POINTS = torch.tensor([[40.0, 60.0], [100.0, 90.0], [150.0, 30.0]])
+
+
+def tracker_at_frame_1(net):
+    tracker = OnlineTracker(net, group_size=3, subpixel=False)
+    tracker.add_queries(POINTS)
+    tracker.step(PHOTO[:, 50:200, 130:330])
+    return tracker, PHOTO[:, 52:202, 135:335]
+
+
+@needs_int8
+@pytest.mark.parametrize(("least", "most"), [(0, 1), (-300, 20), (0, 0), (-2, -1), (5, 6)])
+def test_a_convolution_is_right_to_a_few_percent_at_any_range(least, most):
+    torch.manual_seed(0)
+    conv, x = nn.Conv2d(16, 8, 3, stride=2, padding=1), torch.rand(1, 16, 9, 11)
+    quantised = int8.Int8Conv(conv)
+    quantised(x - 0.5)  # the range of one frame is not kept for the next
+    x = least + (most - least) * x
+    assert (quantised(x) - conv(x)).norm() < 0.03 * conv(x).norm()
+
+
+@pytest.mark.parametrize("frame", [PHOTO, PHOTO.contiguous(), PHOTO[0].expand(3, -1, -1)])
+def test_resizing_is_right_to_a_grey_level(frame):
+    for size, image in int8.resize_int8(frame, {(512, 512), (100, 333), (600, 640)}).items():
+        assert (image.int() - resize(frame, size).int()).abs().max() <= (size != (512, 512))
+
+
+@needs_int8
+def test_tracks_are_those_of_floats_which_a_processor_without_8_bits_gives(monkeypatch):
+    net, found = load("tiny"), []
+    weights = deepcopy(net.state_dict())
+    for net.int8, available in ((True, True), (True, False), (False, True)):
+        monkeypatch.setattr(encoding, "int8_available", lambda available=available: available)
+        tracker, frame = tracker_at_frame_1(net)
+        found.append(tracker.step(frame).tracks)
+    assert 0 < (found[0] - found[2]).abs().max() < 0.3 and torch.equal(found[1], found[2])
+    assert (found[0] - POINTS + torch.tensor([5, 2])).abs().max() < 1
+    torch.testing.assert_close(net.state_dict(), weights, atol=0, rtol=0)
+
+
+def test_a_tracker_can_be_copied_and_run_in_half_precision():
+    net = load("tiny")
+    net.int8 = True
+    tracker, frame = tracker_at_frame_1(net)
+    other = deepcopy(tracker)
+    expected = tracker.step(frame).tracks
+    assert torch.equal(other.step(frame).tracks, expected)
+    with torch.autocast("cpu", torch.bfloat16):
+        tracker, frame = tracker_at_frame_1(net)
+        torch.testing.assert_close(tracker.step(frame).tracks, expected, atol=0.5, rtol=0)
