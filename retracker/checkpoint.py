@@ -36,8 +36,10 @@ OPTIONAL_LAYERS = (
     ("backbone", "separate_fine"),
     ("refiner", "peaks"),
     ("choice", "redetect"),
+    ("coarse", "pooled_context"),
 )
-INFERENCE_ONLY = {"follow_patches", "motion_layers"}  # keys of a net that do not matter in training
+DEFAULT_ITERATIONS = 2  # of configs/model/tiny.yaml: other numbers are the user's, and stay
+INFERENCE_ONLY = {"follow_patches", "motion_layers", "int8"}  # keys of a net that do not matter in training
 PREFIX = "net."  # what Lightning puts before the names of our net's tensors
 
 
@@ -156,13 +158,17 @@ def fitted(config: Mapping) -> dict:
 
 def with_layers_of(config: Mapping, stored: Mapping) -> dict:
     """A configuration with the optional layers of a ``stored`` one, unless it mentions them itself."""
-    config = dict(config)
+    config = {"int8": True, **config} if stored.get("int8") else dict(config)
     for part, layer in OPTIONAL_LAYERS:
         own, other = config.get(part, {}), stored.get(part, {})
         if other.get(layer) and own.get("_target_") == other.get("_target_"):
             config[part] = {layer: True, **own}
             if layer == "separate_fine":  # such a backbone may have been pruned: tools/prune_channels.py
                 config[part]["channels"] = other["channels"]
+            if layer == "pooled_context" and layer not in own:  # distilled: tools/distil_tracker.py
+                config[part]["pool"] = other["pool"]
+                if set(config["refiner"]["iterations"]) == {DEFAULT_ITERATIONS}:
+                    config["refiner"] = config["refiner"] | {"iterations": stored["refiner"]["iterations"]}
     return config
 
 

@@ -1,5 +1,6 @@
 # For CPUs and laptops: frozen XFeat features at strides 8, 4 and 2. The packaged `tiny` also has
-# backbone.lateral, backbone.separate_fine, choice.redetect and refiner.peaks; ckpt= and resume= bring them along.
+# backbone.lateral, backbone.separate_fine, choice.redetect, refiner.peaks, coarse.pooled_context (with pool 3 and
+# iterations [1, 2, 1]) and int8; ckpt= and resume= bring them along.
 defaults:
   - /backbone@backbone: xfeat
   - /descriptor@descriptor: none

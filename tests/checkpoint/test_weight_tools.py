@@ -1,11 +1,15 @@
 """Tools that make weights from weights: distilling, pruning, interpolating, and fitting thresholds."""
 
 from dataclasses import replace
+from itertools import repeat
+from pathlib import Path
 
 import convert_checkpoint
 import distil_backbone
+import distil_tracker
 import fit_thresholds
 import interpolate_weights
+import numpy as np
 import prune_channels
 import pytest
 import torch
@@ -15,6 +19,7 @@ from retracker import OnlineTracker
 from retracker.checkpoint import build_net, load, save_safetensors
 from retracker.configuration import compose_config, to_dict
 from retracker.inference.frames import zoomed_size
+from retracker.media.video import write_video
 from retracker.train import build_module
 from retracker.types import Queries, VideoSample
 
@@ -36,6 +41,8 @@ def in_own_folder(tmp_path, monkeypatch):
         (convert_checkpoint, "tiny out.ckpt --half", ""),
         (distil_backbone, f"tiny {OUT}", ""),
         (distil_backbone, "tiny-v1 out.ckpt", ""),
+        (distil_tracker, f"tiny {OUT} --films .", "holds no video"),
+        (distil_tracker, f"tiny {OUT} --iterations 1 1", "refiner.iterations"),
         (prune_channels, f"tiny-v1 {OUT}", "separate_fine"),
         (prune_channels, f"tiny {OUT} --channels 65 8", "--channels"),
         (interpolate_weights, f"tiny tiny {OUT} --share 2", ""),
@@ -64,6 +71,23 @@ def test_distilled_layers_approach_the_old_ones_and_the_rest_stays():
         assert torch.equal(new[0], old[0])
         distances.append((new[2] - old[2]).norm())
     assert distances[1] < distances[0]
+
+
+def test_a_distilled_tracker_approaches_its_teacher_and_training_takes_its_shape_from_the_file(monkeypatch):
+    write_video("film.mp4", [PHOTO[:, 4 * t : 4 * t + 64, 200:264] for t in range(12)], fps=10)
+    for name, value in {"NUM_FRAMES": 2, "NUM_POINTS": 16, "FRAMES_PER_STEP": 1}.items():
+        monkeypatch.setattr(distil_tracker, name, value)
+    clip = distil_tracker.film_clip(Path("film.mp4"), np.random.default_rng(0))
+    monkeypatch.setattr(distil_tracker, "draw_clips", lambda *_: repeat(clip))
+    losses = []
+    for lr in ("0", "2e-5"):
+        assert distil_tracker.main(["tiny-v2", OUT, "--steps", "2", "--lr", lr]) == 0
+        losses += distil_tracker.follow(load(OUT), load("tiny-v2"), clip, 64)
+    assert losses[1] < losses[0] and torch.equal(maps(load(OUT))[0], maps(load("tiny-v2"))[0])
+    for own, iterations in (([], [1, 2, 1]), (["model.refiner.iterations=3"], [3, 3, 3])):
+        net = build_module(compose_config("train", [f"ckpt={OUT}", *own]), fresh=True).net
+        assert net.int8 and net.coarse.pooled_context and net.coarse.pool == 3
+        assert net.refiner.iterations == iterations
 
 
 @pytest.mark.parametrize(
