@@ -24,9 +24,7 @@ from retracker.data.stream import Scenes, Source, draw_usable, reading_sample
 from retracker.data.supervision import query_points, warp_by_depth
 from retracker.geometry.camera import invert
 from retracker.host import DataFault
-from retracker.media.features import pack_bits as pack_bits
-from retracker.media.features import read_features
-from retracker.media.features import unpack_bits as unpack_bits
+from retracker.media.features import read_features, unpack_bits
 from retracker.types import FeaturePair, LocalFeatures, PairSample, Queries, VideoSample, stack
 
 # Where points of one view (px) are in the other, and whether that is known and they are visible there.

@@ -151,8 +151,3 @@ def rescale(
 def scale_256(video: Tensor) -> float:
     """Pixels of a video or image per pixel of a 256 x 256 one (by area), TAP-Vid's unit of errors."""
     return sqrt(video.shape[-2] * video.shape[-1]) / 256
-
-
-def flip_horizontally(xy: Float[Tensor, "*B 2"], width: int) -> Float[Tensor, "*B 2"]:
-    """Where points (x, y), raster px, land when their image, ``width`` px wide, is mirrored left to right."""
-    return torch.stack([width - xy[..., 0], xy[..., 1]], dim=-1)

@@ -65,7 +65,7 @@ def grid_flow(previous: UInt8[Tensor, "H W"], current: UInt8[Tensor, "H W"]) -> 
 class MotionLayers(TensorStruct):
     """The layer of each point in the previous frame."""
 
-    xy: Float[Tensor, "N 2"]  # where the point was last found surely, moved with its layer since
+    xy: Float[Tensor, "N 2"]  # where the point was last confidently found, moved with its layer since
     mask: Float[Tensor, "N K"]
     confidence: Float[Tensor, " N"]  # the tracker's
     votes: Float[Tensor, " N"]  # frames in which the point moved with its layer, less those it did not

@@ -88,7 +88,7 @@ def track(  # noqa: PLR0913 -- what is tracked (3), how (6), how much of it and 
     iterator of them. Memory does not grow with its length, but an iterator's frames up to the last query are
     kept if ``backward``, which also tracks each point from its query back to the start. Without it, frames
     before a query hold its own position, hidden, with confidence 0. Behind a hard cut points are hidden until
-    they are found surely, unless ``visible_threshold`` is given.
+    they are confidently re-detected, unless ``visible_threshold`` is given.
 
     ``image_size``, ``subpixel``, ``max_size`` and ``visible_threshold`` are those of ``OnlineTracker``. With
     ``points_per_chunk`` no more points are tracked in one pass through the video: that bounds memory and

@@ -7,8 +7,8 @@ import torch
 
 from retracker.__main__ import main
 from retracker.checkpoint import load_booster, save_safetensors
-from retracker.data.features import Orb, Sift, unpack_bits
-from retracker.media.features import read_features
+from retracker.data.features import Orb, Sift
+from retracker.media.features import read_features, unpack_bits
 from retracker.media.image import write_image
 from retracker.models.descriptor import boost, build_booster
 

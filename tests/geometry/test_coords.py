@@ -10,7 +10,6 @@ import retracker
 from retracker.geometry.coords import (
     cell_centres,
     cell_index,
-    flip_horizontally,
     grid_of,
     patch_offsets,
     rescale,
@@ -53,12 +52,6 @@ def test_resizing_moves_points_by_a_pure_ratio(new_size):
     resized = F.interpolate(ramp(), size=new_size, mode="bilinear", align_corners=False)
     xy = points(margin=4)  # away from the border, where interpolation repeats pixels
     torch.testing.assert_close(sample_image(resized, rescale(xy, (HEIGHT, WIDTH), new_size)), xy)
-
-
-def test_mirroring_maps_x_to_width_minus_x():
-    xy = points()
-    torch.testing.assert_close(sample_image(ramp().flip(-1), flip_horizontally(xy, WIDTH)), xy)
-    torch.testing.assert_close(flip_horizontally(flip_horizontally(xy, WIDTH), WIDTH), xy)
 
 
 def test_a_strided_convolution_declares_the_offset_it_has():

@@ -171,9 +171,6 @@ def normalisation(images: Float[Tensor, "B 3 H W"]) -> tuple[Tensor, Tensor]:
 class XFeatKeypoints(nn.Module):
     """Frozen XFeat: descriptors of 64 numbers and unit length, geometry (score,)."""
 
-    name = "xfeat"
-    binary = False
-
     def __init__(self, max_keypoints: int) -> None:
         super().__init__()
         if max_keypoints < 1:
