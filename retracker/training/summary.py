@@ -5,6 +5,7 @@ import json
 import shlex
 from collections.abc import Iterator, Mapping, Sequence
 from datetime import datetime, timedelta
+from math import inf
 from pathlib import Path
 from statistics import median_high
 
@@ -216,7 +217,7 @@ def read_history(directory: Path) -> dict[str, Curve]:
     """
     found: dict[str, Curve] = {}
     for start in read_starts(directory):
-        first = min((step for curve in start.values() for step, _ in curve), default=0)
+        first = min((step for curve in start.values() for step, _ in curve), default=inf)
         found = {name: [point for point in curve if point[0] < first] for name, curve in found.items()}
         for name, curve in start.items():
             found.setdefault(name, []).extend(curve)

@@ -41,8 +41,8 @@ SMALL = {"synthetic_pose": ["benchmark.size=96"], "photo_homographies": ["benchm
 @pytest.fixture(autouse=True)
 def small_renderings(monkeypatch):
     small = {"num_frames": 8, "height": 64, "width": 64, "strict": False}
-    clips = {group: replace(clip, **small) for group, clip in synthetic.VALIDATION.items()}
-    monkeypatch.setattr(synthetic, "VALIDATION", clips)
+    render = synthetic.render_one
+    monkeypatch.setattr(synthetic, "render_one", lambda seed, clip: render(seed, replace(clip, **small)))
     monkeypatch.setattr(synthetic, "_validation_clip", synthetic._validation_clip.__wrapped__)  # no cache
     for name, value in {"QUICK_FRAMES": 2, "SIZE": (96, 128), "PHOTO": 160}.items():
         monkeypatch.setattr(f"retracker.benchmarks.zoom_and_roll.{name}", value)

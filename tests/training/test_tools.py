@@ -54,6 +54,7 @@ def test_steps_that_a_restart_repeats_replace_the_earlier_ones(tmp_path):
     second = write_loss(tmp_path / "tensorboard/b", range(4, 8), 2.0)
     for file, counter in ((first, 9), (second, 10)):  # opened within one second
         file.rename(file.with_name(f"events.out.tfevents.1700000000.host.7.{counter}"))
+    SummaryWriter(str(tmp_path / "tensorboard/c")).close()  # a start that logged nothing replaces nothing
     expected = [(step, 1.0) for step in range(1, 5)] + [(step, 2.0) for step in range(5, 9)]
     assert read_history(tmp_path) == {"train/loss": expected}
 

@@ -9,6 +9,7 @@ from unittest.mock import Mock
 import pytest
 import pytorch_lightning as pl
 import torch
+from pytorch_lightning.profilers import SimpleProfiler
 from torch import nn
 
 from retracker.commands.shell import memory_advice, out_of_memory
@@ -20,7 +21,7 @@ from retracker.training.callbacks import Activity, Checkpoints, ProgressBar, Wat
 from retracker.training.module import MAX_SAVED_STATES, ClipMeans, NonFiniteGuard, WeightAverage
 from retracker.training.optimisation import Optimisation, cosine, exponential, onecycle
 from retracker.training.pictures import MatchPictures
-from retracker.training.throughput import Timeline
+from retracker.training.throughput import Throughput, Timeline
 from retracker.types import Prediction
 
 # Means of a step and of a validation.
@@ -221,3 +222,12 @@ def test_advice_leaves_out_what_cannot_be_lowered():
     assert out_of_memory(torch.OutOfMemoryError("CUDA out of memory. Tried to allocate 2 GiB"))
     assert not out_of_memory(RuntimeError("mat1 and mat2 shapes cannot be multiplied"))
     assert not out_of_memory(ValueError("out of memory"))
+
+
+def test_a_users_profiler_still_gets_every_call():
+    profiler, names = SimpleProfiler(), {"[_TrainingEpochLoop].train_dataloader_next", "run_training_batch"}
+    Throughput().on_train_start(pl.Trainer(profiler=profiler, logger=False), pl.LightningModule())
+    for name in names:
+        with profiler.profile(name):
+            pass
+    assert set(profiler.recorded_durations) == names
