@@ -168,7 +168,8 @@ class Demo:
         return Response(jpeg, headers=cached, media_type="image/jpeg")
 
     async def edit(self, edit: Edit, request: Request) -> Response:
-        session, body = self._session(request), await json_body(request)
+        has_body = request.method != "DELETE" and not request.url.path.endswith(("/undo", "/redo"))
+        session, body = self._session(request), await json_body(request) if has_body else {}
         return apply(session, lambda: edit(session, body | request.path_params))
 
     async def load_points(self, request: Request) -> Response:
@@ -320,10 +321,9 @@ async def receive(request: Request, path: Path, max_mb: int) -> tuple[Path, str]
 
 
 async def json_body(request: Request) -> Json:
-    """The body as an object, which is empty if there is no body."""
     content = b"".join([chunk async for chunk in body_chunks(request, MAX_JSON_MB, "this request")])
     with suppress(ValueError, RecursionError):  # no JSON, no UTF-8, nested too deeply
-        if isinstance(body := json.loads(content or b"{}"), dict):
+        if isinstance(body := json.loads(content), dict):
             return body
     raise UserError("expected a JSON object")
 

@@ -224,7 +224,7 @@ class Session:
         if len(points) + len(queries) > (most := MAX_POSITIONS // num_frames):
             raise UserError(f"in a video of {num_frames} frames there can be {most} points")
         keys = {point.name: point.key for point in points.values()}
-        for anchor, name, hue in zip_longest(queries, names, hues):
+        for anchor, name, hue in zip_longest(queries, names[: len(queries)], hues):
             if name and name in keys:
                 points[keys[name]] = points[keys[name]].corrected(anchor)
             else:

@@ -99,6 +99,7 @@ BAD_REQUESTS = [  # method and path, body, status, words
     ("PUT ruler", RULER | {"ends": [[1, 2], [1, 2]]}, 400, "at least 1 px apart"),
     ("PUT ruler", RULER | {"ends": [[1, 2], [3, 900]]}, 400, "lies outside the frame"),
     ("PUT ruler", RULER | {"ends": [[1, 2]]}, 400, "two ends"),
+    ("PUT ruler", b"", 400, "a JSON object"),
     ("PUT ruler", RULER | {"length": 0}, 400, "positive length"),
     ("PUT ruler", RULER | {"unit": "<b>"}, 400, "expected one of"),
     *((f"GET /{path}", b"", 404, "Not Found") for path in ("page/../server.py", "page/%2e%2e/server.py")),
@@ -121,6 +122,12 @@ def test_a_bad_request_is_refused_by_name_and_changes_nothing(page):
         content = body if isinstance(body, bytes) else json.dumps(body)
         refused(page.client.request(method, url, content=content), status, words)
     assert page.ask("GET") == before
+
+
+def test_names_beyond_the_last_query_are_ignored(page):
+    np.savez(file := io.BytesIO(), queries=[[0, 5, 5.0]], names=["a", "b"])
+    reply = page.client.post(f"{page.url}/points/table?name=q.npz", content=file.getvalue())
+    assert [point["name"] for point in reply.json()["changed"]] == ["a"]
 
 
 @pytest.mark.parametrize(
