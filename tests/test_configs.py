@@ -194,6 +194,9 @@ def test_every_key_has_an_effect():
             keys = {key for key in map(str, node) if not key.startswith("_")} - {"defaults"}
             given.setdefault(node["_target_"], set()).update(keys)
     assert len(given) > 100
+    synthetic, clip = "retracker.data.datasets.synthetic.Synthetic", "retracker.data.synthetic.ClipSettings"
+    given[clip] = given[synthetic] - inspect.signature(get_object(synthetic)).parameters.keys()  # handed on
+    given[synthetic] -= given[clip]
     assert {target: keys for target, found in given.items() if (keys := unused(target, found))} == {}
     text = "\n".join(path.read_text() for path in PATHS.values())
     names = [name for name, cfg in FILES.items() if settings(cfg) - {"defaults"}]
