@@ -4,6 +4,7 @@
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 export OMP_NUM_THREADS="${OMP_NUM_THREADS:-1}"
+export OMP_WAIT_POLICY=PASSIVE  # tests with two threads must not spin on the core of the other process
 
 source scripts/install.sh
 install_retracker

@@ -18,6 +18,8 @@ from retracker.media.sources import Frame
 from retracker.models.tracker import ReTracker
 from retracker.types import FeaturePyramid
 
+LARGE_BLOCK = 31 * 2**20  # bytes; glibc ignores those of 32 MiB and more
+
 
 @dataclass(frozen=True, kw_only=True)
 class EncodedFrame:
@@ -34,6 +36,9 @@ class FrameEncoder:
 
     def __init__(self, net: ReTracker) -> None:
         self._net = net
+        # Once so large a block has been freed, glibc keeps smaller ones. Else it may hand the feature maps
+        # back to the system after each frame, and their page faults take a third of the time to encode one.
+        torch.empty(LARGE_BLOCK, dtype=torch.uint8, device="cpu")
 
     @cached_property
     def _quantised(self) -> ReTracker:
