@@ -98,7 +98,7 @@ def resolve(source: str | Path) -> Path:
 
 
 def packaged() -> dict[str, Path]:
-    """The weights that come with the package, by name: "tiny" is the newest, "tiny-v1" the oldest."""
+    """The weights that come with the package, by name: "tiny" is the default."""
     files = (Path(str(entry)) for entry in resources.files("retracker.weights").iterdir())
     return {path.stem: path for path in sorted(files) if path.suffix == ".safetensors"}
 

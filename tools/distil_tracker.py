@@ -76,11 +76,9 @@ def run(arguments: argparse.Namespace) -> None:
     if min(arguments.steps, arguments.pool) < 1:
         raise ValueError(f"--steps, --pool: expected 1 or more, got {arguments.steps}, {arguments.pool}")
     teacher = check_tracker(load(arguments.start), arguments.start).requires_grad_(requires_grad=False)
-    teacher.int8 = True
     config = teacher.config | {
         "coarse": teacher.config["coarse"] | {"pool": arguments.pool, "pooled_context": True},
         "refiner": teacher.config["refiner"] | {"iterations": arguments.iterations},
-        "int8": True,
     }
     student = check_tracker(build_net(config)).eval()
     student.load_state_dict(teacher.state_dict())
@@ -98,7 +96,8 @@ def run(arguments: argparse.Namespace) -> None:
         optimizer.zero_grad()
         for loss in islice(losses, FRAMES_PER_STEP):
             loss.backward()
-        torch.nn.utils.clip_grad_norm_(weights, 1.0)
+        if not torch.nn.utils.clip_grad_norm_(weights, 1.0).isfinite():
+            raise ValueError(f"step {step}: the gradients are not finite; try a lower --lr")
         optimizer.step()
         schedule.step()
         if step % SAVE_EVERY == 0 or step == arguments.steps:

@@ -23,10 +23,10 @@ def constant(make: Make) -> Make:
     kept = lru_cache(maxsize=32)(torch.inference_mode(mode=False)(make))  # fit for training, too
 
     @wraps(make)
-    def get(*sizes: Any) -> Any:
+    def get(*sizes: Any, **named: Any) -> Any:
         # Tracing has tensors of its own, without numbers.
         traced = torch.compiler.is_compiling() or torch._C._len_torch_dispatch_stack()
-        return make(*sizes) if traced else kept(*sizes)
+        return (make if traced else kept)(*sizes, **named)
 
     return cast(Make, get)
 

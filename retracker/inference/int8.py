@@ -29,8 +29,8 @@ def int8_available() -> bool:
     """Whether this CPU and this build of torch have fast 8-bit convolutions."""
     if torch.backends.cpu.get_cpu_capability() not in ("AVX2", "AVX512"):
         return False
-    with torch.random.fork_rng(devices=[]):
-        conv = nn.Conv2d(16, 16, 3, device="cpu")
+    conv = nn.Conv2d(16, 16, 3, bias=False, device="meta")  # there it draws no random numbers
+    conv.weight = nn.Parameter(torch.ones(16, 16, 3, 3, device="cpu"))
     try:  # oneDNN's operators are not part of torch's stable interface
         Int8Conv(conv)(torch.ones(1, 16, 4, 4, device="cpu"))
     except (AttributeError, RuntimeError):
@@ -56,7 +56,11 @@ def quantised(net: ReTracker) -> ReTracker:
                 setattr(module, name, fuse_conv_bn_eval(cast(nn.Conv2d, conv), cast(nn.BatchNorm2d, norm)))
                 setattr(module, next_name, nn.Identity())
         for name, conv in list(module.named_children()):
-            plain = type(conv) is nn.Conv2d and conv.padding_mode == "zeros" and conv.padding != "same"
+            plain = (
+                type(conv) is nn.Conv2d
+                and conv.padding_mode == "zeros"
+                and conv.padding not in ("same", "valid")
+            )
             if plain and isinstance(conv, nn.Conv2d) and conv.weight[0].numel() >= MIN_PRODUCTS:
                 setattr(module, name, Int8Conv(conv))
     twin = copy(net)
@@ -72,7 +76,7 @@ class Int8Conv(nn.Module):
         super().__init__()
         weight = conv.weight.detach()
         self.scale = weight.abs().amax((1, 2, 3)).clamp(min=TINY) / MAX_WEIGHT
-        self.zero = torch.zeros(len(weight), dtype=torch.long)
+        self.zero = torch.zeros(len(weight), dtype=torch.long, device=weight.device)
         self.bias = None if conv.bias is None else conv.bias.detach()
         self.geometry = list(conv.stride), list(conv.padding), list(conv.dilation), conv.groups
         self.integers = (weight / self.scale[:, None, None, None]).round().to(torch.int8)

@@ -23,7 +23,7 @@ ROUNDS = 3  # of alignment per frame and size, from where the patch lay in the l
 UPRIGHT_ROUNDS = 6  # from an upright patch
 BETTER = 0.25  # NCC by which a patch's own motion must beat the network's position to replace it
 IN_PLACE = 0.93  # NCC at which a patch counts as found, even if alignment cannot improve on its start
-CLOSER = 3.0  # from there on its own motion also wins by a residual, 1 - NCC, that is so many times smaller
+CLOSER = 3.0  # above IN_PLACE, the predicted position also wins if its 1 - NCC is this many times smaller
 LEAST_NCC = 0.8  # at which a patch knows better than the network where its point is
 HELD = 0.8  # NCC at which a point stays with its patch though the network calls it occluded
 CERTAIN = 0.9  # NCC at which it is visible, too
@@ -171,7 +171,7 @@ class PointGroup:
         moved: LayerMotion,
         born: Bool[Tensor, " G"],
     ) -> tuple[Float[Tensor, "G 2"], Float[Tensor, " G"]]:
-        """The positions to report, and the probability that they are right. Tracking goes on without both."""
+        """The positions to report, and the probability that they are right. Neither is fed back."""
         assert self._net.verifier is not None and self.layers is not None
         evidence = Evidence(
             coarse=frame.coarse,

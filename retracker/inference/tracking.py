@@ -276,11 +276,11 @@ class OnlineTracker:
         self.model, self.image_size = check_tracker(model), image_size
         self.group_size, self.subpixel, self.max_size = group_size, subpixel, max_size
         self.visible_threshold = visible_threshold
-        self._encoder = FrameEncoder(self.model)
         self.reset()
 
     def reset(self) -> None:
         """Forget all points and the size of the frames; ids start from 0 again."""
+        self._encoder = FrameEncoder(self.model)  # anew: it may hold a copy of weights that have changed
         self._align = self.model.compiled(align_patches) if self.model.compiled else align_patches
         self._groups: list[PointGroup] = []  # none without points
         self._size: Size | None = None  # of the frames

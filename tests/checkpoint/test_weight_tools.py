@@ -81,9 +81,9 @@ def test_a_distilled_tracker_approaches_its_teacher_and_training_takes_its_shape
     monkeypatch.setattr(distil_tracker, "draw_clips", lambda *_: repeat(clip))
     losses = []
     for lr in ("0", "2e-5"):
-        assert distil_tracker.main(["tiny-v2", OUT, "--steps", "2", "--lr", lr]) == 0
-        losses += distil_tracker.follow(load(OUT), load("tiny-v2"), clip, 64)
-    assert losses[1] < losses[0] and torch.equal(maps(load(OUT))[0], maps(load("tiny-v2"))[0])
+        assert distil_tracker.main(["tiny", OUT, "--steps", "2", "--lr", lr]) == 0
+        losses += distil_tracker.follow(load(OUT), load("tiny"), clip, 64)
+    assert losses[1] < losses[0] and torch.equal(maps(load(OUT))[0], maps(load("tiny"))[0])
     for own, iterations in (([], [1, 2, 1]), (["model.refiner.iterations=3"], [3, 3, 3])):
         net = build_module(compose_config("train", [f"ckpt={OUT}", *own]), fresh=True).net
         assert net.int8 and net.coarse.pooled_context and net.coarse.pool == 3

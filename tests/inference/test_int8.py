@@ -53,9 +53,17 @@ def test_tracks_are_those_of_floats_which_a_processor_without_8_bits_gives(monke
     torch.testing.assert_close(net.state_dict(), weights, atol=0, rtol=0)
 
 
+def test_a_tracker_that_is_reset_sees_changed_weights():
+    net = load("tiny")
+    tracker, frame = tracker_at_frame_1(net)
+    net.backbone.fuse4.weight.data.neg_()
+    tracker.reset()
+    found, expected = (each.encode(frame).features for each in (tracker, OnlineTracker(net, subpixel=False)))
+    assert torch.equal(found.levels[1].map, expected.levels[1].map)
+
+
 def test_a_tracker_can_be_copied_and_run_in_half_precision():
     net = load("tiny")
-    net.int8 = True
     tracker, frame = tracker_at_frame_1(net)
     other = deepcopy(tracker)
     expected = tracker.step(frame).tracks
