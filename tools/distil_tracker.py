@@ -23,7 +23,7 @@ from retracker.checkpoint import build_net, load, save_safetensors
 from retracker.data.datasets.synthetic import Synthetic
 from retracker.data.sprites import Sprites
 from retracker.geometry.coords import rescale
-from retracker.inference.frames import check_tracker
+from retracker.inference.frames import check_tracker, resize
 from retracker.inference.tracking import OnlineTracker
 from retracker.media.sources import videos_in
 from retracker.media.video import iterate_video
@@ -36,6 +36,7 @@ SEED = 16180339  # far from any training run's
 NUM_POINTS, NUM_FRAMES = 80, 20
 STREAMS, FRAMES_PER_STEP = 12, 4  # clips that take turns, so that steps do not repeat each other
 SIZES = (256, 320, 384, 384)  # px, working sizes
+CUT_SHARE = 0.3  # of the clips: those that end in an unrelated frame
 SAVE_EVERY = 100  # steps
 PRECISE = 0.5  # px: scale of the loss of positions
 HIDDEN_WEIGHT = 0.1  # of positions that the teacher is not sure of
@@ -56,6 +57,7 @@ def main(argv: list[str] | None = None) -> int:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("start", help="a .ckpt or .safetensors file, or a packaged name")
     parser.add_argument("out", help="a .safetensors file")
+    parser.add_argument("--student", help="weights from which the student goes on; without it, START's")
     parser.add_argument("--films", help="a folder of videos; without it, rendered clips alone")
     parser.add_argument("--iterations", type=int, nargs="+", default=[1, 2, 1], help="coarse to fine")
     parser.add_argument("--pool", type=int, default=3, help="cells a side, for attention (%(default)s)")
@@ -81,7 +83,7 @@ def run(arguments: argparse.Namespace) -> None:
         "refiner": teacher.config["refiner"] | {"iterations": arguments.iterations},
     }
     student = check_tracker(build_net(config)).eval()
-    student.load_state_dict(teacher.state_dict())
+    student.load_state_dict(load(arguments.student or arguments.start).state_dict())
     weights = [*student.coarse.parameters(), *student.refiner.parameters()]
     optimizer = SOAP(weights, lr=arguments.lr, betas=(0.95, 0.99), weight_decay=0.0, refresh=25)
     schedule = onecycle(optimizer, arguments.steps, warmup_share=0.02, final=0.0)
@@ -114,13 +116,25 @@ def draw_clips(folder: str | None, rng: np.random.Generator) -> Iterator[Clip]:
     rooms = Synthetic(difficulty="hard", num_frames=NUM_FRAMES, size=256, **shared)
     pairs = Sprites(folder, num_frames=2, size=320, pace=[6.0, 25.0], **shared)
     views = Synthetic(difficulty="hard", num_frames=2, size=256, frame_stride=12.0, **shared)
-    rendered = (sprites,) * 4 + (rooms,) + (pairs,) * 8 + (views,) * 4
+    rendered = (sprites,) * 3 + (rooms,) * 3 + (pairs,) * 6 + (views,) * 4
+    other = None
     for index in count():
         if films and rng.random() < 0.2:
-            yield film_clip(films[rng.integers(len(films))], rng)
+            clip = film_clip(films[rng.integers(len(films))], rng)
         else:
             sample = rendered[rng.integers(len(rendered))][index]
-            yield Clip(sample.video, sample.queries, sample.tracks, sample.visible)
+            clip = Clip(sample.video, sample.queries, sample.tracks, sample.visible)
+        yield with_cut(clip, other) if other is not None and rng.random() < CUT_SHARE else clip
+        other = clip.video[0]
+
+
+def with_cut(clip: Clip, frame: UInt8[Tensor, "3 h w"]) -> Clip:
+    """The clip, then an unrelated frame, in which none of its points is visible."""
+    video = torch.cat([clip.video, resize(frame, (clip.video.shape[-2], clip.video.shape[-1]))[None]])
+    if clip.tracks is None or clip.visible is None:
+        return replace(clip, video=video)
+    tracks, visible = torch.cat([clip.tracks, clip.tracks[-1:]]), F.pad(clip.visible, (0, 0, 0, 1))
+    return Clip(video, clip.queries, tracks, visible)
 
 
 def film_clip(path: Path, rng: np.random.Generator) -> Clip:
