@@ -32,6 +32,7 @@ setup(
         "jinja2>=3.1",
         "kornia>=0.9",
         "matplotlib>=3.8.4",
+        "numba>=0.60",
         "numpy>=1.26",
         "omegaconf>=2.3",
         "opencv-python-headless>=4.12",

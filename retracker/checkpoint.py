@@ -34,6 +34,7 @@ MODELS = "retracker.models."  # the only package that a checkpoint may name
 OPTIONAL_LAYERS = (
     ("backbone", "lateral"),
     ("backbone", "separate_fine"),
+    ("backbone", "patch_stem"),
     ("refiner", "peaks"),
     ("choice", "redetect"),
     ("coarse", "pooled_context"),
@@ -165,6 +166,8 @@ def with_layers_of(config: Mapping, stored: Mapping) -> dict:
             config[part] = {layer: True, **own}
             if layer == "separate_fine":  # such a backbone may have been pruned: tools/prune_channels.py
                 config[part]["channels"] = other["channels"]
+            if layer == "patch_stem" and layer not in own:  # distilled: tools/distil_backbone.py
+                config[part] |= {key: other[key] for key in ("stem_channels", "fine_zoom") if key in other}
             if layer == "pooled_context" and layer not in own:  # distilled: tools/distil_tracker.py
                 config[part]["pool"] = other["pool"]
                 if set(config["refiner"]["iterations"]) == {DEFAULT_ITERATIONS}:

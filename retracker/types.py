@@ -186,6 +186,13 @@ class FeatureLevel(TensorStruct):
 
 
 @dataclass(frozen=True, kw_only=True)
+class SparseLevel(FeatureLevel):
+    """A level whose cells are computed only where they are read; ``map`` is the image they come from."""
+
+    cells: Callable[[Tensor, Tensor], Tensor]  # of consecutive rows and columns, B N side: B N side side C
+
+
+@dataclass(frozen=True, kw_only=True)
 class MatchLevel(FeatureLevel):
     """A frame's cells as the coarse matcher compares points with them; K cells, row by row."""
 

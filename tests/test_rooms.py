@@ -65,8 +65,11 @@ TABLE = {
         {"types", "geometry", "models", "media", "checkpoint"}, TENSORS | {"numpy", "cv2"}
     ),
     "inference/pair.py": Rule({"types", "geometry", "models"}, TENSORS | {"cv2"}),
-    "inference/motion_layers.py": Rule({"types", "geometry"}, TENSORS | {"cv2"}),
-    "inference/int8.py": Rule({"models"}, TENSORS | {"cv2"}),
+    "inference/motion_layers.py": Rule({"types", "geometry"}, TENSORS | {"numpy", "cv2"}),
+    "inference/kernels.py": Rule(set(), {"torch", "numpy", "numba"}),
+    "inference/sparse.py": Rule({"types", "models"}, TENSORS | {"numpy", "cv2"}),
+    "inference/subpixel.py": Rule({"types", "geometry"}, TENSORS | {"numpy", "cv2"}),
+    "inference/int8.py": Rule({"types", "models"}, TENSORS | {"numpy", "cv2"}),
     "inference/panorama.py": Rule(set(), {"jaxtyping", "numpy", "cv2"}),
     "inference/exported.py": Rule(set(), {"numpy", "onnxruntime"}),
     "inference/verification.py": Rule({"types"}, {"torch", "jaxtyping", "numpy", "cv2"}),

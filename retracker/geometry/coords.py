@@ -10,7 +10,7 @@ import torch.nn.functional as F
 from jaxtyping import Bool, Float
 from torch import Tensor
 
-from retracker.types import FeatureLevel, Grid
+from retracker.types import FeatureLevel, Grid, SparseLevel
 
 Make = TypeVar("Make", bound=Callable)
 
@@ -59,20 +59,6 @@ def sample_image(image: Float[Tensor, "B C H W"], xy: Float[Tensor, "B N 2"]) ->
     return sample(FeatureLevel(map=image, stride=1.0, offset=0.5), xy)
 
 
-def sample_affine_patches(
-    image: Float[Tensor, "1 C H W"],
-    xy: Float[Tensor, "N 2"],
-    affine: Float[Tensor, "N 2 2"],
-    offsets: Float[Tensor, "P 2"],
-) -> Float[Tensor, "C N P"]:
-    """Bilinearly read patches of an image, each through an affine map: at ``xy + affine @ offset`` (px)."""
-    scale = 2 / vector(xy.device, image.shape[-1], image.shape[-2])
-    # One product for all patches: as a batch of small ones it would take longer than the reading itself.
-    steps = ((scale[:, None] * affine).flatten(0, 1) @ offsets.mT).unflatten(0, (-1, 2))  # N 2 P
-    grid = steps + (scale * xy - 1)[..., None]  # not in the product: its factors may have few digits on GPUs
-    return F.grid_sample(image, grid.mT[None], padding_mode="border", align_corners=False)[0]
-
-
 @constant
 def patch_offsets(radius: int, device: torch.device) -> Float[Tensor, "P 2"]:
     """The (x, y) offsets, in cells and row by row, of a square patch of ``2 * radius + 1`` cells a side."""
@@ -83,6 +69,8 @@ def patch_offsets(radius: int, device: torch.device) -> Float[Tensor, "P 2"]:
 
 def sample_patches(level: FeatureLevel, xy: Float[Tensor, "B N 2"], radius: int) -> Float[Tensor, "B N P C"]:
     """Read a square patch of cells, one cell apart, centred on each of the pixels ``xy``."""
+    if isinstance(level, SparseLevel):
+        return interpolate_windows(*windows(level, xy, radius)).flatten(2, 3)
     around = xy[:, :, None] + patch_offsets(radius, xy.device) * level.stride  # B N P 2
     return sample(level, around.flatten(1, 2)).unflatten(1, around.shape[1:3])
 
@@ -95,16 +83,27 @@ def windows(
     Patch entry (i, j) lies between window entries i and i + 1 down, j and j + 1 across: by the returned
     (x, y) in [0, 1) of the way, the same for all entries. Rows first; beyond the map its border is repeated.
     """
-    height, width = level.map.shape[-2:]
     cell = (xy.float() - level.offset) / level.stride
     corner = cell.floor()
     steps = torch.arange(-radius, radius + 2, device=xy.device)
     column, row = (corner.long()[..., None] + steps).unbind(-2)  # B N side
+    if isinstance(level, SparseLevel):
+        return level.cells(row, column), cell - corner
+    height, width = level.map.shape[-2:]
     place = row.clamp(0, height - 1)[..., None] * width + column.clamp(0, width - 1)[..., None, :]
     frame = torch.arange(len(xy), device=xy.device)[:, None, None, None] * (height * width)
     cells = level.map.permute(0, 2, 3, 1).flatten(0, 2)  # of channels-last maps a view
     found = cells.index_select(0, (place + frame).flatten())
     return found.unflatten(0, place.shape), cell - corner
+
+
+def interpolate_windows(
+    cells: Float[Tensor, "B N side side C"], fraction: Float[Tensor, "B N 2"]
+) -> Float[Tensor, "B N side-1 side-1 C"]:
+    """Patches from ``windows``, or from anything that is linear in their cells."""
+    across, down = fraction[..., None, None, None].to(cells.dtype).unbind(2)
+    cells = torch.lerp(cells[:, :, :-1], cells[:, :, 1:], down)
+    return torch.lerp(cells[:, :, :, :-1], cells[:, :, :, 1:], across)
 
 
 @constant

@@ -3,15 +3,18 @@
 from collections import deque
 from collections.abc import Callable, Generator, Iterable
 from concurrent.futures import Future, ThreadPoolExecutor
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import cached_property
 from threading import Thread
 from typing import Any
 
 import torch
+from jaxtyping import UInt8
+from torch import Tensor
 
 from retracker.inference.frames import Size, pyramid_sizes, resize, zoomed_size
-from retracker.inference.int8 import int8_available, quantised, resize_int8
+from retracker.inference.int8 import int8_available, int8_encoder, resize_int8
+from retracker.inference.motion_layers import GridFlow, grid_flow
 from retracker.inference.point_group import GreyLevel
 from retracker.inference.subpixel import grey, zoom
 from retracker.media.sources import Frame
@@ -29,6 +32,8 @@ class EncodedFrame:
     net_size: Size  # at which the network works on it
     features: FeaturePyramid
     grey_levels: tuple[GreyLevel, ...]
+    flow_image: UInt8[Tensor, "h w"] | None  # grey, at the working size, if motion layers need optical flow
+    flow: GridFlow | None = None  # since the previous frame, if it was computed ahead
 
 
 class FrameEncoder:
@@ -41,8 +46,8 @@ class FrameEncoder:
         torch.empty(LARGE_BLOCK, dtype=torch.uint8, device="cpu")
 
     @cached_property
-    def _quantised(self) -> ReTracker:
-        return quantised(self._net)
+    def _encode_int8(self) -> Callable[..., FeaturePyramid]:
+        return int8_encoder(self._net)
 
     @torch.inference_mode()
     def __call__(self, frame: Frame, net_size: Size, finest: Size | None) -> EncodedFrame:
@@ -54,11 +59,13 @@ class FrameEncoder:
         sizes = {net_size, larger, *levels}
         images = resize_int8(frame, sizes) if int8 else {size: resize(frame, size) for size in sizes}
         fine = () if larger == net_size else (images[larger][None], fine_zoom)
+        greys = [grey(images[size]) for size in levels]
         return EncodedFrame(
             size=(frame.shape[-2], frame.shape[-1]),
             net_size=net_size,
-            features=(self._quantised if int8 else self._net).encode(images[net_size][None], *fine),
-            grey_levels=tuple((grey(images[size]), zoom(net_size, size).to(frame.device)) for size in levels),
+            features=(self._encode_int8 if int8 else self._net.encode)(images[net_size][None], *fine),
+            grey_levels=tuple((x, zoom(net_size, (len(x), x.shape[1])).to(frame.device)) for x in greys),
+            flow_image=greys[0].round().byte() if greys and self._net.motion_layers else None,
         )
 
 
@@ -69,7 +76,18 @@ def encode_ahead(
     threads = torch.get_num_threads()
     own = max(1, threads // 4)  # to track is many small steps, which gain little from more
     pending: deque[tuple[int, Future]] = deque()
-    born = False
+    born, previous = False, None
+
+    def encode_with_flow(frame: Frame) -> EncodedFrame:
+        nonlocal previous
+        encoded = encode(frame)
+        before, previous = previous, encoded.flow_image
+        return (
+            encoded
+            if before is None or previous is None
+            else replace(encoded, flow=grid_flow(before, previous))
+        )
+
     with ThreadPoolExecutor(1) as pool:
         try:
             _run_in(pool, _use_threads, threads - own).result()
@@ -80,7 +98,7 @@ def encode_ahead(
             reset.join()
             for t, frame in frames:  # read before the last one is waited for, so that the pool never idles
                 born = born or t in births
-                pending.append((t, _run_in(pool, encode if born else lambda same: same, frame)))
+                pending.append((t, _run_in(pool, encode_with_flow if born else lambda same: same, frame)))
                 if len(pending) > 1:
                     number, encoding = pending.popleft()
                     yield number, encoding.result()

@@ -4,12 +4,14 @@ Weights are quantised once for each output channel, activations anew for each fr
 calibrated, and no frame is clipped, however dark or bright it is.
 """
 
+from collections.abc import Callable
 from copy import copy, deepcopy
-from functools import cache
+from functools import cache, partial
 from itertools import pairwise
 from typing import Any, cast
 
 import cv2
+import numpy as np
 import torch
 import torch.nn.functional as F
 from jaxtyping import Float, UInt8
@@ -17,7 +19,11 @@ from torch import Tensor, nn
 from torch.nn.utils import fuse_conv_bn_eval
 
 from retracker.inference.frames import Size
+from retracker.inference.sparse import encode_sparsely
+from retracker.models.backbones.xfeat import XFeat
+from retracker.models.descriptor import Unboosted
 from retracker.models.tracker import ReTracker
+from retracker.types import FeaturePyramid
 
 MAX_WEIGHT = 63  # 7 bits: without VNNI, two products of a weight and an activation must fit in 16
 MIN_PRODUCTS = 100  # for each output: with fewer, quantising takes longer than it saves
@@ -47,9 +53,19 @@ def resize_int8(frame: UInt8[Tensor, "3 H W"], sizes: set[Size]) -> dict[Size, T
     return {size: F.interpolate(image, size, mode="bilinear", antialias=True)[0] for size in sizes}
 
 
-def quantised(net: ReTracker) -> ReTracker:
-    """A net for ``encode`` alone, with a quantised copy of the backbone; all other parts are shared."""
-    backbone = deepcopy(net.backbone).eval()
+def int8_encoder(net: ReTracker) -> Callable[..., FeaturePyramid]:
+    """``net.encode`` for one frame, with a quantised copy of the backbone."""
+    backbone = _quantised(net.backbone)
+    plain = isinstance(net.descriptor, Unboosted) and net.compiled is None  # a graph cannot call kernels
+    if plain and isinstance(backbone, XFeat) and backbone.separate_fine:
+        return partial(encode_sparsely, net, backbone)
+    twin = copy(net)
+    twin._modules = {**net._modules, "backbone": backbone}
+    return partial(ReTracker.encode, twin)  # a compiled ``encode`` is bound to the other net
+
+
+def _quantised(backbone: nn.Module) -> nn.Module:
+    backbone = deepcopy(backbone).eval()
     for module in list(backbone.modules()):
         for (name, conv), (next_name, norm) in pairwise(list(module.named_children())):
             if isinstance(module, nn.Sequential) and (type(conv), type(norm)) == (nn.Conv2d, nn.BatchNorm2d):
@@ -63,10 +79,7 @@ def quantised(net: ReTracker) -> ReTracker:
             )
             if plain and isinstance(conv, nn.Conv2d) and conv.weight[0].numel() >= MIN_PRODUCTS:
                 setattr(module, name, Int8Conv(conv))
-    twin = copy(net)
-    twin._modules = {**net._modules, "backbone": backbone}
-    vars(twin).pop("encode", None)  # a compiled one is bound to the other net
-    return twin
+    return backbone
 
 
 class Int8Conv(nn.Module):
@@ -83,13 +96,17 @@ class Int8Conv(nn.Module):
         self.packed: dict[tuple, Tensor] = {}  # in the layout that oneDNN likes for each kind of input
 
     def forward(self, x: Float[Tensor, "B C H W"]) -> Float[Tensor, "B D h w"]:
-        cells = x.float().permute(0, 2, 3, 1).contiguous()
-        least, most = (bound.item() for bound in cells.aminmax())
+        # NumPy's views: each of torch's lets go of the GIL, and the thread that tracks would keep it a while.
+        cells = np.ascontiguousarray(
+            (x if x.dtype == torch.float32 else x.float()).numpy().transpose(0, 2, 3, 1)
+        )
+        flat = cells.reshape(-1, cells[0, 0].size)
+        least, most, *_ = cv2.minMaxLoc(flat)
         step = (max(most, TINY) - min(least, 0.0)) / 255
         zero = round(-min(least, 0.0) / step)
         # OpenCV scales, rounds and saturates in one pass, torch in four.
-        flat = cv2.convertScaleAbs(cells.flatten(0, 1).flatten(1).numpy(), alpha=1 / step, beta=zero)
-        integers = torch.from_numpy(flat).view(cells.shape).permute(0, 3, 1, 2)
+        rounded = cv2.convertScaleAbs(flat, alpha=1 / step, beta=zero)
+        integers = torch.from_numpy(rounded.reshape(cells.shape).transpose(0, 3, 1, 2))
         kind = x.shape, zero > 0
         if kind not in self.packed:
             pack = torch.ops.onednn.qconv_prepack

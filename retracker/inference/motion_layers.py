@@ -9,6 +9,7 @@ from dataclasses import dataclass
 from typing import Any
 
 import cv2
+import numpy as np
 import torch
 import torch.nn.functional as F
 from jaxtyping import Bool, Float, UInt8
@@ -16,7 +17,7 @@ from torch import Tensor
 
 from retracker.geometry.coords import rescale, sample_image
 from retracker.inference.frames import Size, tile_centres
-from retracker.inference.subpixel import in_full_precision
+from retracker.inference.kernels import Array, jit, kernel
 from retracker.types import TensorStruct
 
 SIDE = 20  # cells of the grid along each side of the frame
@@ -29,6 +30,8 @@ MAX_CYCLE_ERROR = 3.0  # px, of the flow backward and forward
 LEAST_VALID = 0.05  # share of the cells: so many pass that check by chance, as at a cut
 REACH = 64.0  # px from a point at which a cell counts a quarter
 RIDGE = 0.01  # holds the linear part of a fit near zero where few cells support it
+SCALES = np.array([np.inf, 4, 2, 1], np.float32)  # px, of the residuals in each round of a robust fit
+OWN_SCALES = np.array([1, 1], np.float32)  # of one that starts from the point's own motion
 UNKNOWN = 0.3  # the mask of a cell about which nothing is known
 MASK_RATE = 0.3  # by which one frame changes the mask
 TOLERANCE = 1.5  # px a frame by which a point may differ from its layer
@@ -90,17 +93,17 @@ class LayerMotion:
         cells = rescale(flow.start, flow.size, (SIDE, SIDE))
         self._mask = sample_image(layers.mask.reshape(1, -1, SIDE, SIDE), cells[None])[0].mT.contiguous()
         self.extent = layers.xy.new_tensor(flow.size[::-1])
-        # All fits share one origin, the frame's centre, so that one product sums the moments of them all.
-        self._basis, self._points = (
+        basis, points = (
             F.pad((xy - self.extent / 2) / REACH, (1, 0), value=1.0) for xy in (flow.start, layers.xy)
         )  # 1, x, y
-        columns = torch.cat([self._basis, flow.motion], dim=-1)
-        self._moments = (self._basis[:, :, None] * columns[:, None]).flatten(1)  # K 3*5
-        dx, dy = (self._basis[:, i].contiguous() - self._points[:, i, None] for i in (1, 2))
+        self._cells = torch.cat([basis.mT, flow.motion.mT])
+        dx, dy = (self._cells[i] - points[:, i, None] for i in (1, 2))
         self._near = flow.weight * _geman_mcclure(dx * dx + dy * dy)
         weight = self._near * self._mask**3
-        self._affine = self._robust_fit(weight, self._fit(weight), scales=(4.0, 2.0, 1.0))
-        self.motion = (self._affine * self._points[:, None]).sum(-1)
+        self._affine, self._residual = _fit_layers(
+            weight.new_zeros(len(weight), 2, 3), weight, self._cells, SCALES
+        )
+        self.motion = (self._affine * points[:, None]).sum(-1)
         # Under a steady zoom, points outside the frame would run to infinity.
         self.xy = (layers.xy + self.motion).clamp(-self.extent, 2 * self.extent)
 
@@ -116,9 +119,9 @@ class LayerMotion:
         sure = confidence > least
         # The motion of a point that was found in both frames says which of the layers around it is its own.
         own = self._affine + F.pad((motion - self.motion)[..., None], (0, 2))
-        own = self._robust_fit(self._near, own, scales=(1.0, 1.0))
-        affine = torch.where((sure & (layers.confidence > least))[:, None, None], own, self._affine)
-        mask = flow.weight / (1 + self._residual(affine)) + (1 - flow.weight) * UNKNOWN
+        _, residual = _fit_layers(own, self._near, self._cells, OWN_SCALES)
+        residual = torch.where((sure & (layers.confidence > least))[:, None], residual, self._residual)
+        mask = flow.weight / (1 + residual) + (1 - flow.weight) * UNKNOWN
         vote = torch.where(self.agrees(motion), 1.0, -1.0) - (1 - VOTE_DECAY) * layers.votes
         return MotionLayers(
             xy=torch.where(sure[:, None], xy, self.xy),
@@ -127,27 +130,61 @@ class LayerMotion:
             votes=layers.votes + confidence * layers.confidence * vote,
         )
 
-    def _robust_fit(
-        self, weight: Float[Tensor, "N K"], affine: Float[Tensor, "N 2 3"], scales: tuple[float, ...]
-    ) -> Float[Tensor, "N 2 3"]:
-        """Iteratively reweighted least squares, one round for each scale (px) of the residuals."""
+
+@kernel
+def _fit_layers(affine: Array, weight: Array, cells: Array, scales: Array) -> tuple[Array, Array]:
+    """Iteratively reweighted least squares: each point's affine flow (N 2 3) after one round for each scale
+    (px) of the residuals, and its squared px from each cell's flow (N K).
+
+    ``cells`` (5 K): 1, x, y, and the flow along x and y.
+    """
+    affine, residual, robust = affine.copy(), np.empty_like(weight), np.empty_like(weight[0])
+    one = np.float32(1)
+    for n in range(len(affine)):
+        _residuals(affine[n], cells, residual[n])
         for scale in scales:
-            affine = self._fit(weight * _geman_mcclure(self._residual(affine) / scale**2))
-        return affine
+            for k in range(len(robust)):
+                grown = one + residual[n, k] / (scale * scale)
+                robust[k] = weight[n, k] / (grown * grown)  # Geman-McClure
+            _fit(robust, cells, affine[n])
+            _residuals(affine[n], cells, residual[n])
+    return affine, residual
 
-    @in_full_precision
-    def _fit(self, weight: Float[Tensor, "N K"]) -> Float[Tensor, "N 2 3"]:
-        """The affine flow for each point by weighted least squares; zero without any weight."""
-        sums = (weight @ self._moments).unflatten(-1, (3, 5))
-        means = sums / sums[:, :1, :1].clamp(min=1e-20)
-        normal = means[..., :3] + weight.new_tensor([1e-8, RIDGE, RIDGE]).diag()
-        return torch.linalg.solve_ex(normal, means[..., 3:]).result.mT.nan_to_num(0, 0, 0)
 
-    @in_full_precision
-    def _residual(self, affine: Float[Tensor, "N 2 3"]) -> Float[Tensor, "N K"]:
-        """Squared px between each cell's flow and each point's affine flow."""
-        dx, dy = (torch.addmm(-self._flow.motion[:, i], affine[:, i], self._basis.mT) for i in range(2))
-        return dx * dx + dy * dy
+@jit
+def _fit(weight: Array, cells: Array, out: Array) -> None:
+    """The affine flow by weighted least squares, into ``out`` (2 3); zero without any weight."""
+    ones, x, y = cells[0], cells[1], cells[2]
+    total = max(_sum(weight, ones, ones), 1e-20)
+    mean_x, mean_y = _sum(weight, x, ones) / total, _sum(weight, y, ones) / total
+    xx = _sum(weight, x, x) / total - mean_x * mean_x + RIDGE
+    yy = _sum(weight, y, y) / total - mean_y * mean_y + RIDGE
+    xy = _sum(weight, x, y) / total - mean_x * mean_y
+    for axis in range(2):
+        flow = cells[3 + axis]
+        mean = _sum(weight, flow, ones) / total
+        with_x = _sum(weight, flow, x) / total - mean * mean_x
+        with_y = _sum(weight, flow, y) / total - mean * mean_y
+        out[axis, 1] = (yy * with_x - xy * with_y) / (xx * yy - xy * xy)
+        out[axis, 2] = (xx * with_y - xy * with_x) / (xx * yy - xy * xy)
+        out[axis, 0] = mean - out[axis, 1] * mean_x - out[axis, 2] * mean_y
+
+
+@jit
+def _sum(weight: Array, one: Array, other: Array) -> np.float32:
+    total = np.float32(0)
+    for k in range(len(weight)):
+        total += weight[k] * one[k] * other[k]
+    return total
+
+
+@jit
+def _residuals(affine: Array, cells: Array, out: Array) -> None:
+    """Squared px between each cell's flow and an affine one, into ``out``."""
+    for k in range(len(out)):
+        dx = affine[0, 0] + affine[0, 1] * cells[1, k] + affine[0, 2] * cells[2, k] - cells[3, k]
+        dy = affine[1, 0] + affine[1, 1] * cells[1, k] + affine[1, 2] * cells[2, k] - cells[4, k]
+        out[k] = dx * dx + dy * dy
 
 
 def _geman_mcclure(squared: Tensor) -> Tensor:

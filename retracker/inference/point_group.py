@@ -6,7 +6,7 @@ for where its motion layer has taken it (``motion_layers.py``). In the end a ver
 (``models/verifier.py``).
 """
 
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass, replace
 
 import torch
@@ -14,7 +14,14 @@ from jaxtyping import Bool, Float, Int
 from torch import Tensor
 
 from retracker.inference.motion_layers import SURE, GridFlow, LayerMotion, MotionLayers
-from retracker.inference.subpixel import PatchAlignment, Patches, determinant, extract_patches, patch_ncc
+from retracker.inference.subpixel import (
+    PatchAlignment,
+    Patches,
+    align_patches,
+    determinant,
+    extract_patches,
+    patch_ncc,
+)
 from retracker.models.tracker import ReTracker, above_threshold
 from retracker.models.verifier import Evidence
 from retracker.types import FeaturePyramid, FramePrediction, FrameTracks, TensorStruct, TrackState, where
@@ -58,8 +65,8 @@ class PointGroup:
     differently for different sizes, and a point's track must not depend on its company.
     """
 
-    def __init__(self, size: int, net: ReTracker, align: Callable[..., PatchAlignment]) -> None:
-        self._net, self._align = net, align
+    def __init__(self, size: int, net: ReTracker) -> None:
+        self._net = net
         self.ids: list[int | None] = [None] * size
         self._births: dict[int, Tensor] = {}  # slot -> where its point starts in the next frame
         self.state: TrackState | None = None
@@ -159,9 +166,12 @@ class PointGroup:
         self.layers = where(born, MotionLayers.unknown(xy), moved.update(xy, motion, confidence))
         # An uncertain point that leaves its layer is most often dragged along by what covers it.
         dragged = moved.layers.reliable & (confidence < SURE) & ~moved.agrees(motion)
-        memory = self.state.memory
+        memory, slots = self.state.memory, dragged.nonzero()[:, 0]
         unwritten = replace(before.memory, keys=memory.keys, values=memory.values, filled=memory.filled)
-        self.state = replace(self.state, memory=where(dragged[None], unwritten, memory))
+        if len(slots):  # in place, as only a few of the many numbers change
+            memory.map(
+                lambda new, old: new if new is old else new.index_copy_(1, slots, old[:, slots]), unwritten
+            )
 
     def _verify(
         self,
@@ -211,7 +221,7 @@ class PointGroup:
         affine = self.patch_tracks.affine.clone()
         affine[slots] = torch.eye(2, device=xy.device)
         self.patch_tracks = replace(self.patch_tracks, affine=affine)
-        for some in torch.cat([slots, slots[:1].expand(-len(slots) % at_once)]).split(at_once):
+        for some in torch.cat([slots, slots[:1].expand(-len(slots) % at_once)]).cpu().split(at_once):
             fresh = tuple(extract_patches(values, xy[some] * scale) for values, scale in levels)
             old = self.patches or tuple(
                 patches.map(lambda x: x.new_zeros(len(xy), *x.shape[1:])) for patches in fresh
@@ -241,7 +251,7 @@ class PointGroup:
             rounds, least = ROUNDS, LEAST_NCC
         xy, affine, ncc, better = start.xy, start.affine, start.ncc, torch.zeros_like(born)
         for level, (patches, (values, scale)) in enumerate(zip(self.patches, levels, strict=True)):
-            result = self._align(patches, values, replace(start, xy=xy * scale, affine=affine), rounds)
+            result = align_patches(patches, values, replace(start, xy=xy * scale, affine=affine), rounds)
             in_place = self._net.follow_patches & (result.ncc > IN_PLACE)
             fits = to_align & (result.better | in_place) & (result.ncc > least)
             xy = torch.where(fits[:, None], result.xy / scale, xy)

@@ -6,19 +6,20 @@ other image by the affine map, and the gain and offset of its grey values, that 
 full resolution. Each match is refined by itself; one whose patches do not come to fit better stays.
 """
 
-from collections.abc import Callable
 from dataclasses import dataclass, replace
-from functools import wraps
-from math import exp, log2
-from typing import TypeVar
+from math import log2
+from typing import TypeAlias
 
+import cv2
+import numpy as np
 import torch
 import torch.nn.functional as F
 from jaxtyping import Bool, Float, UInt8
 from torch import Tensor
 
-from retracker.geometry.coords import constant, patch_offsets, rescale, sample_affine_patches
+from retracker.geometry.coords import rescale
 from retracker.inference.frames import GROUP_SIZE, Size, resize
+from retracker.inference.kernels import Array, jit, kernel
 from retracker.types import TensorStruct
 
 RADIUS = 11  # px: patches are 23 x 23
@@ -32,9 +33,15 @@ FARTHEST = 3.5  # px of one size: a patch that moves farther has found something
 LEAST_NCC = 0.6  # of the patches in the end
 LEAST_GAIN = 0.05  # of the grey values: below that the gradients say nothing
 DETERMINANTS = (0.1, 6.0)  # of plausible changes of an affine map
-LUMA = (0.299, 0.587, 0.114)  # Rec. 601
+LUMA = np.array([0.299, 0.587, 0.114], np.float32)  # Rec. 601
 
-T = TypeVar("T")
+# A patch's pixels, row by row: their steps from its centre (px), and their weights, which sum to 1.
+AREA = (2 * RADIUS + 1) ** 2
+STEP_Y, STEP_X = np.mgrid[-RADIUS : RADIUS + 1, -RADIUS : RADIUS + 1].reshape(2, AREA).astype(np.float32)
+WEIGHT = np.exp(-(STEP_X**2 + STEP_Y**2) / (2 * WINDOW_DEVIATION**2))
+WEIGHT /= WEIGHT.sum()
+
+Grey: TypeAlias = Float[Tensor, "_ _"]  # an image's grey values, on the CPU
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -52,7 +59,7 @@ class Patches(TensorStruct):
     """Surroundings of points in one image, and what aligns them with another.
 
     The gradients are those of the patches (inverse compositional: Baker & Matthews 2004), so that most is
-    computed before the other image is seen.
+    computed before the other image is seen. They stay on the CPU.
     """
 
     values: Float[Tensor, "N P"]  # grey, without their weighted mean
@@ -117,8 +124,8 @@ def _size_between(full: Size, growth: Float[Tensor, "2"], share: float) -> Size:
 
 
 def _align_groups(
-    grey_a: Float[Tensor, "1 1 Ha Wa"],
-    grey_b: Float[Tensor, "1 1 Hb Wb"],
+    grey_a: Grey,
+    grey_b: Grey,
     points: Float[Tensor, "N 2"],
     start: PatchAlignment,
 ) -> PatchAlignment:
@@ -133,54 +140,27 @@ def _align_groups(
     return parts[0].map(lambda *values: torch.cat(values)[:count], *parts[1:])
 
 
-def in_full_precision(work: Callable[..., T]) -> Callable[..., T]:
-    """Without autocast, whatever the network runs in: half precision cannot tell a tenth of a pixel."""
-
-    @wraps(work)
-    def exact(*args: object) -> T:
-        device = next(value.device for value in args if isinstance(value, Tensor))
-        with torch.autocast(device.type, enabled=False):
-            return work(*args)
-
-    return exact
-
-
-@in_full_precision
-def extract_patches(image: Float[Tensor, "1 1 H W"], points: Float[Tensor, "N 2"]) -> Patches:
+@torch.autocast("cpu", enabled=False)  # half precision cannot tell a tenth of a pixel
+def extract_patches(image: Grey, points: Float[Tensor, "N 2"]) -> Patches:
     """The patches around points (px) of an image's ``grey`` values."""
-    offsets, weight = _window(points.device)
-    upright = torch.eye(2, device=points.device).expand(len(points), 2, 2)
-    values, gradient_x, gradient_y = sample_affine_patches(with_gradients(image), points, upright, offsets)
-    values = _centred(values, weight)
-    x, y = offsets.unbind(-1)
+    wide = F.pad(image[None], (1, 1, 1, 1), mode="replicate")[0]
+    gradients = (wide[1:-1, 2:] - wide[1:-1, :-2]) / 2, (wide[2:, 1:-1] - wide[:-2, 1:-1]) / 2
+    values, gradient_x, gradient_y = (_upright_patches(x, points)[0] for x in (image, *gradients))
+    x, y, weight = (torch.from_numpy(x) for x in (STEP_X, STEP_Y, WEIGHT))
     moves = [gradient_x, gradient_y, gradient_x * x, gradient_x * y, gradient_y * x, gradient_y * y]
-    columns = torch.stack([_centred(column, weight) for column in moves] + [values], dim=-2)  # N 7 P
+    columns = torch.stack([*moves, values], dim=-2)  # N 7 P
+    columns = columns - (columns * weight).sum(-1, keepdim=True)  # then damping does not pull on the mean
     normal = (columns * weight) @ columns.mT
     diagonal = normal.diagonal(dim1=-2, dim2=-1) * DAMPING + 1e-6
-    return Patches(
-        values=values, solver=torch.linalg.solve(normal + torch.diag_embed(diagonal), columns * weight)
-    )
+    solver = torch.linalg.solve(normal + torch.diag_embed(diagonal), columns * weight)
+    return Patches(values=columns[:, -1].contiguous(), solver=solver.contiguous())
 
 
-@in_full_precision
 def align_patches(
-    patches: Patches, image: Float[Tensor, "1 1 H W"], start: PatchAlignment, rounds: int = ROUNDS
+    patches: Patches, image: Grey, start: PatchAlignment, rounds: int = ROUNDS
 ) -> PatchAlignment:
     """Align patches with ``grey`` values, each from where it starts; one that does not fit better stays."""
-    offsets, weight = _window(start.xy.device)
-    xy, affine = start.xy, start.affine
-    [now] = sample_affine_patches(image, xy, affine, offsets)
-    before = _ncc(_centred(now, weight), patches.values, weight)
-    for _ in range(rounds):
-        change = (now[:, None] @ patches.solver.mT)[:, 0]  # as a row: eight times as fast
-        change = change[:, :6] / change[:, 6:].clamp(min=LEAST_GAIN)
-        turn = change[:, 2:].clamp(-LARGEST_TURN, LARGEST_TURN).unflatten(-1, (2, 2))
-        shift = change[:, :2].clamp(-LONGEST_STEP, LONGEST_STEP)
-        # The patch would have to move by (turn, shift) to look as the image does: so the image moves back.
-        affine = affine @ _inverse(torch.eye(2, device=turn.device) + turn)
-        xy = xy - (affine @ shift[..., None])[..., 0]
-        [now] = sample_affine_patches(image, xy, affine, offsets)
-    after = _ncc(_centred(now, weight), patches.values, weight)
+    xy, affine, before, after = _align(start.xy, start.affine, patches.values, patches.solver, image, rounds)
     growth, (least, most) = determinant(affine) / determinant(start.affine), DETERMINANTS
     better = (after > before) & (after > LEAST_NCC) & ((xy - start.xy).norm(dim=-1) < FARTHEST)
     better &= (growth > least) & (growth < most)
@@ -192,72 +172,120 @@ def align_patches(
     )
 
 
-@in_full_precision
 def patch_ncc(
-    patches: Patches,
-    image: Float[Tensor, "1 1 H W"],
-    xy: Float[Tensor, "N 2"],
-    affine: Float[Tensor, "N 2 2"],
+    patches: Patches, image: Grey, xy: Float[Tensor, "N 2"], affine: Float[Tensor, "N 2 2"]
 ) -> Float[Tensor, " N"]:
     """How well patches fit ``grey`` values at ``xy`` (px), each laid there by an affine map."""
-    offsets, weight = _window(xy.device)
-    [now] = sample_affine_patches(image, xy, affine, offsets)
-    return _ncc(_centred(now, weight), patches.values, weight)
+    return _align(xy, affine, patches.values, patches.solver, image, 0)[2]
 
 
 def determinant(matrix: Float[Tensor, "n 2 2"]) -> Float[Tensor, " n"]:
     return matrix[:, 0, 0] * matrix[:, 1, 1] - matrix[:, 0, 1] * matrix[:, 1, 0]
 
 
-def _inverse(matrix: Float[Tensor, "n 2 2"]) -> Float[Tensor, "n 2 2"]:
-    """Of matrices near the identity."""
-    adjugate = torch.stack([matrix[:, 1, 1], -matrix[:, 0, 1], -matrix[:, 1, 0], matrix[:, 0, 0]], dim=-1)
-    return adjugate.unflatten(-1, (2, 2)) / determinant(matrix)[:, None, None]
-
-
-@constant
-def _window(device: torch.device) -> tuple[Float[Tensor, "P 2"], Float[Tensor, " P"]]:
-    """Where a patch's pixels are, as steps (x, y) px from its centre, and their weights, which sum to 1."""
-    offsets = patch_offsets(RADIUS, device)
-    weight = (-offsets.square().sum(-1) / (2 * WINDOW_DEVIATION**2)).exp()
-    return offsets, weight / weight.sum()
-
-
-def _ncc(
-    one: Float[Tensor, "n P"], other: Float[Tensor, "n P"], weight: Float[Tensor, " P"]
-) -> Float[Tensor, " n"]:
-    """Weighted normalised cross-correlation of centred grey values, in [-1, 1]."""
-    weighted = one * weight
-    energy = (weighted * one).sum(-1) * (other * weight * other).sum(-1)
-    return (weighted * other).sum(-1) / (energy + 1e-6).sqrt()
-
-
-def _centred(values: Float[Tensor, "n P"], weight: Float[Tensor, " P"]) -> Float[Tensor, "n P"]:
-    """Without their weighted mean: then damping does not pull on it."""
-    return values - (values * weight).sum(-1, keepdim=True)
-
-
-@in_full_precision
-def grey(image: UInt8[Tensor, "3 H W"]) -> Float[Tensor, "1 1 H W"]:
+def grey(image: UInt8[Tensor, "3 H W"]) -> Grey:
     """Grey values (0 to 255), a little blurred."""
-    reach = round(3 * BLUR)
-    red, green, blue = image.to(torch.float32, memory_format=torch.contiguous_format)
-    luma = (LUMA[0] * red).add_(green, alpha=LUMA[1]).add_(blue, alpha=LUMA[2])
-    wide = F.pad(luma[None, None], (reach, reach, reach, reach), mode="replicate")
-    weights = [exp(-(step**2) / (2 * BLUR**2)) for step in range(-reach, reach + 1)]
-    # Sums of shifted images: with a single channel, a convolution takes several times as long.
-    for dim, length in ((-1, image.shape[-1]), (-2, image.shape[-2])):
-        first, *shifted = (wide.narrow(dim, i, length) for i in range(len(weights)))
-        wide = first * (weights[0] / sum(weights))
-        for part, weight in zip(shifted, weights[1:], strict=True):
-            wide.add_(part, alpha=weight / sum(weights))
-    return wide
+    (luma,) = _luma(image.cpu().permute(1, 2, 0))
+    side = 2 * round(3 * BLUR) + 1
+    return torch.from_numpy(
+        cv2.GaussianBlur(luma.numpy(), (side, side), BLUR, borderType=cv2.BORDER_REPLICATE)
+    )
 
 
-@in_full_precision
-def with_gradients(grey: Float[Tensor, "1 1 H W"]) -> Float[Tensor, "1 3 H W"]:
-    """Grey values and their gradients along x and y, per px."""
-    wide = F.pad(grey, (1, 1, 1, 1), mode="replicate")
-    gradient_x = (wide[..., 1:-1, 2:] - wide[..., 1:-1, :-2]) / 2
-    gradient_y = (wide[..., 2:, 1:-1] - wide[..., :-2, 1:-1]) / 2
-    return torch.cat([grey, gradient_x, gradient_y], dim=1)
+@kernel
+def _luma(pixels: Array) -> tuple[Array]:
+    flat, luma = pixels.ravel(), np.empty(pixels.shape[:2], np.float32)
+    out = luma.ravel()
+    for i in range(len(out)):
+        out[i] = LUMA[0] * flat[3 * i] + LUMA[1] * flat[3 * i + 1] + LUMA[2] * flat[3 * i + 2]
+    return (luma,)
+
+
+@kernel
+def _align(
+    xy: Array, affine: Array, values: Array, solver: Array, image: Array, rounds: int
+) -> tuple[Array, Array, Array, Array]:
+    """Gauss-Newton steps of each patch: its new centre and affine map, and its NCC before and after."""
+    xy, affine = xy.copy(), affine.copy()
+    before, after = np.empty(len(xy), np.float32), np.empty(len(xy), np.float32)
+    seen, change = np.empty(AREA, np.float32), np.empty(7, np.float32)
+    for n in range(len(xy)):
+        _read_patch(image, xy[n], affine[n], seen)
+        before[n] = _ncc(seen, values[n])
+        for _ in range(rounds):
+            for i in range(7):
+                change[i] = _dot(solver[n, i], seen)
+            _move_back(xy[n], affine[n], change)
+            _read_patch(image, xy[n], affine[n], seen)
+        after[n] = _ncc(seen, values[n])
+    return xy, affine, before, after
+
+
+@jit
+def _move_back(xy: Array, affine: Array, change: Array) -> None:
+    """The patch would have to move by ``change`` to look as the image does: so the image moves back."""
+    for i in range(6):
+        most = LONGEST_STEP if i < 2 else LARGEST_TURN
+        change[i] = min(max(change[i] / max(change[6], LEAST_GAIN), -most), most)
+    a, b, c, d = 1 + change[2], change[3], change[4], 1 + change[5]
+    for axis in range(2):  # each row of the map, times the inverse of ((a, b), (c, d))
+        x, y = affine[axis, 0] / (a * d - b * c), affine[axis, 1] / (a * d - b * c)
+        affine[axis, 0], affine[axis, 1] = x * d - y * c, y * a - x * b
+        xy[axis] -= affine[axis, 0] * change[0] + affine[axis, 1] * change[1]
+
+
+@kernel
+def _upright_patches(image: Array, xy: Array) -> tuple[Array]:
+    patches, upright = np.empty((len(xy), AREA), np.float32), np.zeros((2, 2), np.float32)
+    upright[0, 0] = upright[1, 1] = 1
+    for n in range(len(xy)):
+        _read_patch(image, xy[n], upright, patches[n])
+    return (patches,)
+
+
+@jit
+def _read_patch(image: Array, xy: Array, affine: Array, out: Array) -> None:
+    """Bilinearly read an image at ``xy + affine @ step`` (px), into ``out``; its border is repeated."""
+    height, width = image.shape
+    zero, right, bottom = np.float32(0), np.float32(width - 1), np.float32(height - 1)
+    last_column, last_row = np.float32(max(0, width - 2)), np.float32(max(0, height - 2))  # with a neighbour
+    centre_x, centre_y = np.float32(xy[0] - 0.5), np.float32(xy[1] - 0.5)  # as indices
+    a, b, c, d = affine[0, 0], affine[0, 1], affine[1, 0], affine[1, 1]
+    # Two loops: the first uses vector instructions, which reading scattered pixels cannot.
+    index, across, down = np.empty(AREA, np.uint32), np.empty(AREA, np.float32), np.empty(AREA, np.float32)
+    for p in range(AREA):
+        x, y = centre_x + (a * STEP_X[p] + b * STEP_Y[p]), centre_y + (c * STEP_X[p] + d * STEP_Y[p])
+        x, y = min(x if x > 0 else zero, right), min(y if y > 0 else zero, bottom)  # NaN, too, stays inside
+        column, row = np.int32(min(x, last_column)), np.int32(min(y, last_row))
+        index[p], across[p], down[p] = (
+            row * np.int32(width) + column,
+            x - np.float32(column),
+            y - np.float32(row),
+        )
+    pixels, beside, below = image.ravel(), np.uint32(width > 1), np.uint32(width * (height > 1))
+    for p in range(AREA):
+        i = index[p]
+        upper = pixels[i] + across[p] * (pixels[i + beside] - pixels[i])
+        lower = pixels[i + below] + across[p] * (pixels[i + below + beside] - pixels[i + below])
+        out[p] = upper + down[p] * (lower - upper)
+
+
+@jit
+def _ncc(seen: Array, centred: Array) -> float:
+    """Weighted normalised cross-correlation of grey values with ``centred`` ones, in [-1, 1]."""
+    mean = _dot(seen, WEIGHT)
+    product = energy = other_energy = np.float32(0)
+    for p in range(AREA):
+        value = seen[p] - mean
+        product += WEIGHT[p] * value * centred[p]
+        energy += WEIGHT[p] * value * value
+        other_energy += WEIGHT[p] * centred[p] * centred[p]
+    return product / np.sqrt(energy * other_energy + 1e-6)
+
+
+@jit
+def _dot(one: Array, other: Array) -> np.float32:
+    total = np.float32(0)
+    for p in range(AREA):
+        total += one[p] * other[p]
+    return total

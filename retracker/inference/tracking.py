@@ -29,7 +29,7 @@ from retracker.inference.frames import (
 )
 from retracker.inference.motion_layers import GridFlow, MotionLayers, grid_flow
 from retracker.inference.point_group import PatchTracks, PointGroup
-from retracker.inference.subpixel import Patches, align_patches
+from retracker.inference.subpixel import Patches
 from retracker.media.cuts import CutFinder, visible_across_cuts
 from retracker.media.sources import WHOLE, Frame, FrameSource, Window, open_frames, rgb
 from retracker.types import (
@@ -281,7 +281,6 @@ class OnlineTracker:
     def reset(self) -> None:
         """Forget all points and the size of the frames; ids start from 0 again."""
         self._encoder = FrameEncoder(self.model)  # anew: it may hold a copy of weights that have changed
-        self._align = self.model.compiled(align_patches) if self.model.compiled else align_patches
         self._groups: list[PointGroup] = []  # none without points
         self._size: Size | None = None  # of the frames
         self._small: Size | None = None  # at which the net works on them
@@ -354,7 +353,7 @@ class OnlineTracker:
         for key, xy in zip(self._born, rescale(born, size, small), strict=True):
             group = next((group for group in self._groups if None in group.ids), None)
             if group is None:
-                group = PointGroup(self.group_size, self.model, self._align)
+                group = PointGroup(self.group_size, self.model)
                 self._groups.append(group)
             group.add(key, xy)
         first, *others = [
@@ -371,11 +370,10 @@ class OnlineTracker:
 
     def _flow(self, frame: EncodedFrame) -> GridFlow | None:
         """The optical flow since the previous frame, if motion layers need it."""
-        if not (frame.grey_levels and self.model.motion_layers):
+        previous, self._previous = self._previous, frame.flow_image
+        if previous is None or frame.flow_image is None:
             return None
-        values, _ = frame.grey_levels[0]
-        previous, self._previous = self._previous, values[0, 0].round().byte().cpu()
-        return None if previous is None else grid_flow(previous, self._previous).to(values.device)
+        return (frame.flow or grid_flow(previous, frame.flow_image)).to(frame.features.levels[0].map.device)
 
     def state_bytes(self) -> int:
         """The memory that the points take on the model's device; it does not grow with time."""
@@ -427,10 +425,10 @@ class OnlineTracker:
 
     def _restore_group(self, stored: Mapping[str, Any]) -> PointGroup:
         device = next(self.model.parameters()).device
-        group = PointGroup(len(stored["ids"]), self.model, self._align)
+        group = PointGroup(len(stored["ids"]), self.model)
         group.ids = list(stored["ids"])
         group.state = _track_state(stored["state"]).to(device)
-        group.patches = tuple(Patches(**values).to(device) for values in stored["patches"])
+        group.patches = tuple(Patches(**values) for values in stored["patches"])
         if group.patches:
             moved = stored.get("patch_tracks") or PatchTracks.resting(group.state.last.xy[0])
             group.patch_tracks = (PatchTracks(**moved) if isinstance(moved, dict) else moved).to(device)

@@ -11,7 +11,7 @@ from einops import rearrange
 from jaxtyping import Bool, Float
 from torch import Tensor, nn
 
-from retracker.geometry.coords import constant, patch_offsets, vector, windows
+from retracker.geometry.coords import constant, interpolate_windows, patch_offsets, vector, windows
 from retracker.models.attention import mlp, rope_angles, rotate, zero_init
 from retracker.types import Estimate, FeatureLevel, FeaturePyramid, TrackState
 
@@ -198,9 +198,7 @@ def correlation(
     """
     around, fraction = windows(level, xy, radius)
     products = (around.flatten(2, 3) @ patches.mT).unflatten(2, around.shape[2:4])
-    across, down = fraction[..., None, None, None].to(products.dtype).unbind(2)
-    products = torch.lerp(products[:, :, :-1], products[:, :, 1:], down)
-    return torch.lerp(products[:, :, :, :-1], products[:, :, :, 1:], across).flatten(2)
+    return interpolate_windows(products, fraction).flatten(2)
 
 
 def peak_features(scores: Float[Tensor, "B N M S"]) -> Float[Tensor, "B N features"]:

@@ -8,8 +8,11 @@ from skimage import data
 from torch import nn
 
 from retracker import OnlineTracker, load
+from retracker.geometry.coords import sample_patches
 from retracker.inference import encoding, int8
 from retracker.inference.frames import resize
+from retracker.inference.kernels import kernel
+from retracker.inference.sparse import encode_sparsely
 
 needs_int8 = pytest.mark.skipif(not int8.int8_available(), reason="this CPU has no fast 8-bit convolutions")
 PHOTO = torch.from_numpy(data.astronaut()).permute(2, 0, 1)
@@ -38,6 +41,19 @@ def test_a_convolution_is_right_to_a_few_percent_at_any_range(least, most):
 def test_resizing_is_right_to_a_grey_level(frame):
     for size, image in int8.resize_int8(frame, {(512, 512), (100, 333), (600, 640)}).items():
         assert (image.int() - resize(frame, size).int()).abs().max() <= (size != (512, 512))
+
+
+@pytest.mark.parametrize(("size", "larger"), [((50, 71), None), ((50, 70), (75, 105)), ((32, 32), (33, 33))])
+@torch.no_grad()
+def test_the_sparse_level_reads_as_the_dense_one_also_beyond_its_border(size, larger):
+    net, images = load("tiny"), [resize(PHOTO, size)[None]]
+    images += [resize(PHOTO, larger)[None], larger[0] / size[0]] if larger else []
+    xy = (torch.cartesian_prod(*[torch.linspace(-0.5, 1.5, 17)] * 2) * torch.tensor(size[::-1]))[None]
+    dense, sparse = net.encode(*images), encode_sparsely(net, net.backbone, *images)
+    for one, other in zip((*dense.levels, dense.matching), (*sparse.levels, sparse.matching), strict=True):
+        torch.testing.assert_close(
+            sample_patches(other, xy, 3), sample_patches(one, xy, 3), atol=1e-3, rtol=0
+        )
 
 
 @needs_int8
@@ -71,3 +87,8 @@ def test_a_tracker_can_be_copied_and_run_in_half_precision():
     with torch.autocast("cpu", torch.bfloat16):
         tracker, frame = tracker_at_frame_1(net)
         torch.testing.assert_close(tracker.step(frame).tracks, expected, atol=0.5, rtol=0)
+
+
+def test_a_kernel_runs_where_its_machine_code_cannot_be_kept():
+    double = eval("lambda x: (2 * x,)")  # without a file, Numba finds no folder for it
+    assert kernel(double)(torch.arange(6).view(2, 3).mT)[0].tolist() == [[0, 6], [2, 8], [4, 10]]

@@ -17,6 +17,7 @@ from torch.utils._python_dispatch import TorchDispatchMode
 from retracker.checkpoint import build_net
 from retracker.configuration import compose_config
 from retracker.data.datasets.synthetic import Synthetic
+from retracker.inference import motion_layers
 from retracker.inference.motion_layers import LayerMotion, MotionLayers, grid_flow
 from retracker.losses.booster import BoosterLoss, boosted_distance
 from retracker.losses.tracking import anchor_grid
@@ -128,7 +129,10 @@ def test_verifier():
         assert {x.device.type for x in net(evidence)} == {"cuda"}
 
 
-def test_motion_layers():
+def test_motion_layers(monkeypatch):
+    monkeypatch.setattr(
+        motion_layers, "_fit_layers", lambda affine, weight, *_: (affine, weight)
+    )  # needs numbers
     blank = torch.zeros(32, 32, dtype=torch.uint8)
     flow, xy = grid_flow(blank, blank), torch.zeros(3, 2)
     with gpu(read=True):

@@ -40,7 +40,7 @@ class Backbone(nn.Module):
         return self
 
     def pyramid(self, maps: Sequence[Float[Tensor, "B _ _ _"]], image: Tensor) -> FeaturePyramid:
-        """Normalise the maps over channels and name where their cells lie in ``image`` (B 3 H W).
+        """Normalise the first levels over channels; name where their cells lie in ``image`` (B 3 H W).
 
         A cell's channels lie side by side in memory: points read whole cells.
         """
@@ -51,7 +51,7 @@ class Backbone(nn.Module):
 
         levels = tuple(
             FeatureLevel(map=unit(level), stride=stride, offset=offset)
-            for level, stride, offset in zip(maps, self.strides, self.offsets, strict=True)
+            for level, stride, offset in zip(maps, self.strides, self.offsets, strict=False)
         )
         return FeaturePyramid(levels=levels, height=image.shape[-2], width=image.shape[-1])
 

@@ -1,0 +1,40 @@
+"""Loops over points, compiled by Numba: on a CPU they take a third of the time of tensor operations.
+
+Each point is computed by itself, so its result does not depend on the others. Other threads run meanwhile.
+Numba computes in double precision with Python's numbers, so inner loops use float32 ones only.
+"""
+
+from collections.abc import Callable
+from functools import wraps
+from inspect import unwrap
+from typing import Any
+
+import numba
+import numpy as np
+import torch
+from torch import Tensor
+
+Array = np.ndarray
+# Sums may run in any order, which lets them use vector instructions; NaN and infinity keep their meaning.
+OPTIONS: dict[str, Any] = {"nogil": True, "error_model": "numpy", "fastmath": {"reassoc", "contract", "nsz"}}
+
+
+def jit(function: Callable) -> Callable:
+    """Compile a function of arrays at its first call; the machine code is kept on disk if possible."""
+    function = unwrap(function)  # as written, without a type checker's wrapper
+    try:
+        return numba.njit(function, cache=True, **OPTIONS)
+    except RuntimeError:  # neither the package's folder nor the user's cache can be written
+        return numba.njit(function, **OPTIONS)
+
+
+def kernel(function: Callable) -> Callable[..., tuple[Tensor, ...]]:
+    """``jit`` for callers with tensors. The arrays that it returns go to the device of its first argument."""
+    compiled = jit(function)
+
+    @wraps(function)
+    def call(*args: Any) -> tuple[Tensor, ...]:
+        arrays = (np.ascontiguousarray(x.numpy(force=True)) if isinstance(x, Tensor) else x for x in args)
+        return tuple(torch.from_numpy(x).to(args[0].device) for x in compiled(*arrays))
+
+    return call
