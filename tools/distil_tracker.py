@@ -2,7 +2,7 @@
 
 The student has fewer refinement iterations, and its attention sees a smaller map. It follows points through
 real films and rendered clips, and learns in each frame what the teacher would have found from the same place
-(DAgger, Ross et al. 2011); where true positions are known, it learns those. The backbone stays as it is.
+(DAgger, Ross et al. 2011); where true positions are known, it learns those. Its backbone stays as it is.
 """
 
 import argparse
@@ -35,7 +35,7 @@ from retracker.types import Estimate, FramePrediction, Queries
 SEED = 16180339  # far from any training run's
 NUM_POINTS, NUM_FRAMES = 80, 20
 STREAMS, FRAMES_PER_STEP = 12, 4  # clips that take turns, so that steps do not repeat each other
-SIZES = (256, 320, 384, 384)  # px, working sizes
+SIZES = (320, 384, 384)  # px, working sizes
 CUT_SHARE = 0.3  # of the clips: those that end in an unrelated frame
 SAVE_EVERY = 100  # steps
 PRECISE = 0.5  # px: scale of the loss of positions
@@ -57,7 +57,7 @@ def main(argv: list[str] | None = None) -> int:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("start", help="a .ckpt or .safetensors file, or a packaged name")
     parser.add_argument("out", help="a .safetensors file")
-    parser.add_argument("--student", help="weights from which the student goes on; without it, START's")
+    parser.add_argument("--student", help="weights to go on from, e.g. with a distilled backbone (START)")
     parser.add_argument("--films", help="a folder of videos; without it, rendered clips alone")
     parser.add_argument("--iterations", type=int, nargs="+", default=[1, 2, 1], help="coarse to fine")
     parser.add_argument("--pool", type=int, default=3, help="cells a side, for attention (%(default)s)")
@@ -78,12 +78,13 @@ def run(arguments: argparse.Namespace) -> None:
     if min(arguments.steps, arguments.pool) < 1:
         raise ValueError(f"--steps, --pool: expected 1 or more, got {arguments.steps}, {arguments.pool}")
     teacher = check_tracker(load(arguments.start), arguments.start).requires_grad_(requires_grad=False)
-    config = teacher.config | {
-        "coarse": teacher.config["coarse"] | {"pool": arguments.pool, "pooled_context": True},
-        "refiner": teacher.config["refiner"] | {"iterations": arguments.iterations},
+    start = check_tracker(load(arguments.student), arguments.student) if arguments.student else teacher
+    config = start.config | {
+        "coarse": start.config["coarse"] | {"pool": arguments.pool, "pooled_context": True},
+        "refiner": start.config["refiner"] | {"iterations": arguments.iterations},
     }
     student = check_tracker(build_net(config)).eval()
-    student.load_state_dict(load(arguments.student or arguments.start).state_dict())
+    student.load_state_dict(start.state_dict())
     weights = [*student.coarse.parameters(), *student.refiner.parameters()]
     optimizer = SOAP(weights, lr=arguments.lr, betas=(0.95, 0.99), weight_decay=0.0, refresh=25)
     schedule = onecycle(optimizer, arguments.steps, warmup_share=0.02, final=0.0)
@@ -116,7 +117,7 @@ def draw_clips(folder: str | None, rng: np.random.Generator) -> Iterator[Clip]:
     rooms = Synthetic(difficulty="hard", num_frames=NUM_FRAMES, size=256, **shared)
     pairs = Sprites(folder, num_frames=2, size=320, pace=[6.0, 25.0], **shared)
     views = Synthetic(difficulty="hard", num_frames=2, size=256, frame_stride=12.0, **shared)
-    rendered = (sprites,) * 3 + (rooms,) * 3 + (pairs,) * 6 + (views,) * 4
+    rendered = (sprites,) * 4 + (rooms,) * 2 + (pairs,) * 7 + (views,) * 4
     other = None
     for index in count():
         if films and rng.random() < 0.2:
@@ -149,18 +150,17 @@ def film_clip(path: Path, rng: np.random.Generator) -> Clip:
 def follow(student: ReTracker, teacher: ReTracker, clip: Clip, image_size: int) -> Iterator[Tensor]:
     """Track a clip with the student; yields the loss of each frame in which there is something to find."""
     size = clip.video.shape[-2:]
-    encoder = OnlineTracker(teacher, min(image_size, 1.25 * size.numel() ** 0.5))
+    encoders = [OnlineTracker(net, min(image_size, 1.25 * size.numel() ** 0.5)) for net in (student, teacher)]
     state = taught = None
     for t, frame in enumerate(clip.video):
-        encoded = encoder.encode(frame)
-        features = encoded.features
+        encoded, teachers = (encoder.encode(frame) for encoder in encoders)
         xy, born = rescale(clip.queries.xy, size, encoded.net_size)[None], (clip.queries.frame == t)[None]
         if state is not None:  # only positions are shared: the teacher cannot read the student's features
             taught = replace(taught, last=replace(taught.last, xy=state.last.xy), velocity=state.velocity)
         with torch.no_grad():
-            target, taught = teacher.step(features, taught, xy, born)
-            levels = tuple(replace(level, map=level.map.clone()) for level in features.levels)
-        features = replace(features, levels=levels)  # copies, as inference mode has made them
+            target, taught = teacher.step(teachers.features, taught, xy, born)
+            levels = tuple(replace(level, map=level.map.clone()) for level in encoded.features.levels)
+        features = replace(encoded.features, levels=levels)  # copies, as inference mode has made them
         found, state = student.step(
             replace(features, matching=student.coarse.encode(features)), state, xy, born
         )

@@ -39,7 +39,8 @@ def in_own_folder(tmp_path, monkeypatch):
         (convert_checkpoint, f"none.ckpt {OUT}", "none.ckpt"),
         (convert_checkpoint, "tiny out.bin", ""),
         (convert_checkpoint, "tiny out.ckpt --half", ""),
-        (distil_backbone, f"tiny {OUT}", ""),
+        (distil_backbone, f"tiny-v1 {OUT} --channels 0", "--channels"),
+        (distil_backbone, f"tiny-v1 {OUT} --films .", "holds no video"),
         (distil_backbone, "tiny-v1 out.ckpt", ""),
         (distil_tracker, f"tiny {OUT} --films .", "holds no video"),
         (distil_tracker, f"tiny {OUT} --iterations 1 1", "refiner.iterations"),
@@ -63,14 +64,18 @@ def maps(net):
     return [level.map[0].flatten(1) for level in net.encode(PHOTO[None, :, ::8, ::8]).levels]
 
 
-def test_distilled_layers_approach_the_old_ones_and_the_rest_stays():
-    old, distances = maps(load("tiny-v1")), []
-    for steps in ("1", "8"):
-        assert distil_backbone.main(["tiny-v1", OUT, "--steps", steps]) == 0
-        new = maps(load(OUT))
-        assert torch.equal(new[0], old[0])
-        distances.append((new[2] - old[2]).norm())
-    assert distances[1] < distances[0]
+def test_distilled_layers_approach_the_old_ones_and_training_takes_their_shape_from_the_file(monkeypatch):
+    monkeypatch.setattr(distil_backbone, "CROP", 32)
+    old, distances = load("tiny-v1"), []
+    for more in (["--channels", "24", "--steps", "1"], ["--student", OUT, "--steps", "8"]):
+        assert distil_backbone.main(["tiny-v1", OUT, *more]) == 0
+        distances.append(
+            torch.stack([(a - b).norm() for a, b in zip(maps(load(OUT)), maps(old), strict=True)])
+        )
+    assert (distances[1] < distances[0]).all()
+    net = build_module(compose_config("train", [f"ckpt={OUT}"]), fresh=True).net
+    assert net.backbone.fuse4.in_channels == 24 and net.backbone.fine_zoom == distil_backbone.FINE_ZOOM
+    torch.testing.assert_close(net.refiner.state_dict(), old.refiner.state_dict(), atol=0, rtol=0)
 
 
 def test_a_distilled_tracker_approaches_its_teacher_and_training_takes_its_shape_from_the_file(monkeypatch):
