@@ -193,9 +193,14 @@ def show_table(rows: dict[str, dict[str, float]]) -> None:
 def profile(net: nn.Module, video: Tensor, xy: Tensor) -> dict[str, float]:
     """Milliseconds per frame in each part; "rest" is choice, admission, context and the slots of points."""
     spent: dict[str, float] = {}
+    tracker = OnlineTracker(net)
+    tracker.add_queries(xy)
+    # The tracker's own encode: with 8 bits, it does not call the net's.
+    parts = [(tracker, "encode", "encode"), *parts_of(net)[1:]]
     started = time.perf_counter()
-    with watched(parts_of(net), time.perf_counter, spent):
-        track_online(net, video, xy)
+    with watched(parts, time.perf_counter, spent):
+        for frame in video:
+            tracker.step(frame)
     spent["all"] = time.perf_counter() - started
     spent["rest"] = spent["all"] - sum(spent[name] for name in ("encode", "coarse", "refiner", "memory"))
     return {name: 1000 * value / len(video) for name, value in spent.items()}
