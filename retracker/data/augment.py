@@ -13,7 +13,7 @@ import torch
 from jaxtyping import Bool, Float, Int, UInt8
 from torch import Tensor
 
-from retracker.data.recordings import FARTHEST, NoUsablePoints, earliest, in_frame, positions
+from retracker.data.recordings import FARTHEST, NoUsablePoints, earliest, in_frame, positions_at
 from retracker.geometry.coords import cell_centres
 from retracker.geometry.homography import affine, for_indices, jacobian, transform, turned
 from retracker.types import DenseFlow, Grid, Queries, VideoSample
@@ -43,7 +43,7 @@ def place_queries(sample: VideoSample) -> VideoSample:
     ever = sample.visible.any(0)
     keep = sample.visible.gather(0, sample.queries.frame[None])[0] | ~ever
     frame = torch.where(keep, sample.queries.frame, earliest(sample.visible))
-    queries = Queries(xy=positions(sample.tracks, frame), frame=frame)
+    queries = Queries(xy=positions_at(sample.tracks, frame), frame=frame)
     return replace(sample, queries=queries, labelled=sample.labelled & ever, located=sample.located & ever)
 
 
@@ -150,7 +150,7 @@ class Crop:
         return fitting / 2 * np.exp(-np.asarray(zoom)[..., None] - shorter)
 
 
-class Resize:
+class ResizeFrames:
     """The whole frame, squeezed or stretched to (height, width) ``size``."""
 
     def __init__(self, size: Sequence[int]) -> None:
@@ -317,7 +317,7 @@ class ChoosePoints:
             raise NoUsablePoints(f"{sample.name}: no point is visible before a frame with labels")
         # A point moves if it is visible far from where it first was, and is hidden if that is known later on.
         first = earliest(sample.visible)
-        away = (sample.tracks - positions(sample.tracks, first)).abs() * sample.visible[..., None]  # T N 2
+        away = (sample.tracks - positions_at(sample.tracks, first)).abs() * sample.visible[..., None]  # T N 2
         moves = away.amax((0, 2)) > FAST * max(sample.video.shape[-2:])
         after = torch.arange(len(sample.visible))[:, None] > first
         hidden = (after & sample.labelled & ~sample.visible).any(0)
@@ -328,7 +328,7 @@ class ChoosePoints:
         chosen = torch.from_numpy(np.sort(usable[order[:num]]))
         frame = self._query_frames(possible[:, chosen], rng)
         sample = select_points(sample, chosen)
-        return replace(sample, queries=Queries(xy=positions(sample.tracks, frame), frame=frame))
+        return replace(sample, queries=Queries(xy=positions_at(sample.tracks, frame), frame=frame))
 
     def _query_frames(self, possible: Bool[Tensor, "T N"], rng: np.random.Generator) -> Int[Tensor, " N"]:
         num_frames, num_points = possible.shape

@@ -7,7 +7,7 @@ import numpy as np
 import torch
 from torch.utils.data import Dataset
 
-from retracker.data.augment import Resize, has_supervision, place_queries, select_points
+from retracker.data.augment import ResizeFrames, has_supervision, place_queries, select_points
 from retracker.data.recordings import NoUsablePoints, Pairs, Recordings
 from retracker.data.supervision import query_points, supervised_clip
 from retracker.types import VideoSample
@@ -55,7 +55,7 @@ class Excerpts(FixedClips):
     ) -> None:
         numbers = {"num_frames": num_frames, "stride": stride, "num_points": num_points}
         super().__init__(len(recordings), num_clips=num_clips, **numbers)
-        self.recordings, self.num_points, self.resize = recordings, num_points, Resize(size)
+        self.recordings, self.num_points, self.resize = recordings, num_points, ResizeFrames(size)
         self.frames = range(0, num_frames * stride, stride)
 
     def clip(self, item: int) -> VideoSample:

@@ -30,7 +30,7 @@ from retracker.types import FeaturePair, LocalFeatures, PairSample, Queries, Vid
 # Where points of one view (px) are in the other, and whether that is known and they are visible there.
 PointWarp = Callable[[Float[Tensor, "N 2"]], tuple[Float[Tensor, "N 2"], Bool[Tensor, " N"]]]
 Extractor = Callable[[UInt8[Tensor, "3 H W"]], LocalFeatures]
-KeypointSource = Callable[["View"], LocalFeatures]  # the strongest first; CorruptSample for broken files
+KeypointSource = Callable[["PairImage"], LocalFeatures]  # the strongest first; CorruptSample for broken files
 CANDIDATES = 64  # points of view 0 among which one that both views show is looked for
 HALF = 0.5  # OpenCV calls the centre of the upper-left pixel (0, 0); we call it (0.5, 0.5)
 SIFT_SIZE = 2  # OpenCV's size is a diameter, released boosters were trained with COLMAP's scale
@@ -53,7 +53,7 @@ class StoredAt:
 
 
 @dataclass(frozen=True)
-class View:
+class PairImage:
     """One image of a pair."""
 
     pixels: UInt8[Tensor, "3 H W"]
@@ -65,7 +65,7 @@ class Views(ABC):
     """An endless supply of image pairs."""
 
     @abstractmethod
-    def draw(self, rng: np.random.Generator) -> tuple[View, View, str]:
+    def draw(self, rng: np.random.Generator) -> tuple[PairImage, PairImage, str]:
         """Two views and the pair's name; all that is random comes from ``rng``.
 
         Raises NoUsablePoints where others should be drawn, CorruptSample for files that cannot be read.
@@ -133,7 +133,7 @@ class WarpedViews(Views):
             raise ValueError(f"size: expected at least 1 px, got {size}")
         self.pictures, self.size, self.warping, self.looks = pictures, size, warping, looks
 
-    def draw(self, rng: np.random.Generator) -> tuple[View, View, str]:
+    def draw(self, rng: np.random.Generator) -> tuple[PairImage, PairImage, str]:
         index, other = (int(number) for number in rng.integers(len(self.pictures), size=2))
         warped = sample_warp(np.maximum(self._read(index), 1), 2, self.warping, rng)  # 0 marks the outside
         video = warped.render(self.size)
@@ -158,7 +158,7 @@ class WarpedViews(Views):
             moved, found = warped.to_frames(torch.tensor([1 - side]), source)
             return moved[0] * self.size, (in_picture & found & ((moved >= 0) & (moved < 1)).all(-1))[0]
 
-        return View(video[0], partial(to_other, 0)), View(video[1], partial(to_other, 1)), name
+        return PairImage(video[0], partial(to_other, 0)), PairImage(video[1], partial(to_other, 1)), name
 
     def _read(self, index: int) -> UInt8[np.ndarray, "H W 3"]:
         with reading_sample(index):
@@ -178,7 +178,7 @@ class PosedViews(Views):
         self.pairs, self.crop, self.tolerance = pairs, crop, float(tolerance)
         self.scenes = Scenes(map(pairs.scene, range(len(pairs))), scene_balance)
 
-    def draw(self, rng: np.random.Generator) -> tuple[View, View, str]:
+    def draw(self, rng: np.random.Generator) -> tuple[PairImage, PairImage, str]:
         index = self.scenes.draw(rng)
         with reading_sample(index):
             pair = self.pairs[index]
@@ -195,7 +195,7 @@ class PosedViews(Views):
             str(pair.name),
         )
 
-    def _view(self, index: int, side: int, pair: PairSample, corners: Sequence[tuple[int, int]]) -> View:
+    def _view(self, index: int, side: int, pair: PairSample, corners: Sequence[tuple[int, int]]) -> PairImage:
         """The crop of one side, which is view 0 of ``pair``."""
 
         def to_other(xy: Tensor) -> tuple[Tensor, Tensor]:
@@ -206,12 +206,12 @@ class PosedViews(Views):
         (height, width), (x, y) = pair.size0.tolist(), corners[side]
         pixels = pair.image0[:, y : min(y + self.crop, height), x : min(x + self.crop, width)].contiguous()
         if not isinstance(self.pairs, IndexedPairs):
-            return View(pixels, to_other)
+            return PairImage(pixels, to_other)
         storage, (path, _) = self.pairs.storage, self.pairs.paths(self.pairs.pairs[index, side])
         with reading_sample(index):
             size = read_size(storage, path)
         scale = (width / size[1], height / size[0])
-        return View(pixels, to_other, StoredAt(storage, path, index, size, scale, corners[side]))
+        return PairImage(pixels, to_other, StoredAt(storage, path, index, size, scale, corners[side]))
 
 
 def crop_around(xy: Float[Tensor, "2"], size: Tensor, crop: int) -> tuple[int, int]:
@@ -234,7 +234,7 @@ class OnTheFly:
     def __init__(self, detector: Extractor) -> None:
         self.detector = detector
 
-    def __call__(self, view: View) -> LocalFeatures:
+    def __call__(self, view: PairImage) -> LocalFeatures:
         return self.detector(view.pixels)
 
 
@@ -253,7 +253,7 @@ class FeatureFiles:
             )
         self.suffix, self.max_keypoints, self.pixel_centre = suffix, max_keypoints, pixel_centre
 
-    def __call__(self, view: View) -> LocalFeatures:
+    def __call__(self, view: PairImage) -> LocalFeatures:
         """Raises DataFault for a rendered view, CorruptSample for a file that is missing or broken."""
         if (stored := view.stored) is None:
             raise DataFault(

@@ -67,7 +67,7 @@ class PictureFolder(PictureSet):
 
     def __init__(self, root: str, cache: DiskCache | None = None) -> None:
         self.storage = Storage(root, cache)
-        self.names = [file for file in find_files(self.storage) if file.lower().endswith(IMAGES)]
+        self.names = [file for file in find_pictures(self.storage) if file.lower().endswith(IMAGES)]
         if not self.names:
             raise ValueError(f"{root}: has no image ({' '.join(IMAGES)})")
 
@@ -75,7 +75,7 @@ class PictureFolder(PictureSet):
         return self.storage.array(self.names[index], read_frame, "rgb")
 
 
-def find_files(storage: Storage, folder: str = "") -> Iterator[str]:
+def find_pictures(storage: Storage, folder: str = "") -> Iterator[str]:
     """Every image and video below ``folder``."""
     for name in storage.names(folder):
         path = f"{folder}/{name}".lstrip("/")
@@ -84,7 +84,7 @@ def find_files(storage: Storage, folder: str = "") -> Iterator[str]:
         if name.lower().endswith(IMAGES + VIDEOS):
             yield path
         elif not PurePosixPath(name).suffix or storage.names(path):
-            yield from find_files(storage, path)
+            yield from find_pictures(storage, path)
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -135,7 +135,7 @@ class WarpedImages(Dataset[VideoSample]):
                 f"got {self.length}, {self.num_points}, {self.size} and {self.num_frames}"
             )
         self.storage = Storage(self.root, self.cache)
-        self.files = list(find_files(self.storage))
+        self.files = list(find_pictures(self.storage))
         if not self.files:
             raise ValueError(
                 f"{self.root}: has no image ({' '.join(IMAGES)}) and no video ({' '.join(VIDEOS)})"

@@ -85,7 +85,7 @@ def labelled_clip(
     first = earliest(visible)
     return VideoSample(
         video=video,
-        queries=Queries(xy=positions(tracks, first), frame=first),
+        queries=Queries(xy=positions_at(tracks, first), frame=first),
         tracks=tracks,
         visible=visible,
         labelled=labelled[:, ever],
@@ -94,7 +94,7 @@ def labelled_clip(
     )
 
 
-def positions(tracks: Float[Tensor, "T N 2"], frame: Int[Tensor, " N"]) -> Float[Tensor, "N 2"]:
+def positions_at(tracks: Float[Tensor, "T N 2"], frame: Int[Tensor, " N"]) -> Float[Tensor, "N 2"]:
     """The position of each point in its ``frame``."""
     return tracks[frame, torch.arange(len(frame))]
 
@@ -220,8 +220,8 @@ def read_depth(path: Path) -> Float32[np.ndarray, "H W"]:
     return read_depth_png(path, MILLIMETRE) if path.suffix == ".png" else read_depth_h5(path, "depth")
 
 
-def evenly_spaced(pairs: np.ndarray, limit: int | None) -> np.ndarray:
-    """At most ``limit`` rows of an index of pairs; None: all."""
+def subsample_pairs(pairs: np.ndarray, limit: int | None) -> np.ndarray:
+    """At most ``limit`` evenly spaced rows of an index of pairs; None: all."""
     if limit is None or len(pairs) <= limit:
         return pairs
     return pairs[np.linspace(0, len(pairs) - 1, limit).astype(int)]

@@ -16,8 +16,8 @@ from jaxtyping import Bool, Float, UInt8
 from numpy.random import Generator
 from torch.utils.data import Dataset
 
-from retracker.data.pictures import IMAGES, Photographs, find_files
-from retracker.data.recordings import labelled_clip, positions
+from retracker.data.pictures import IMAGES, Photographs, find_pictures
+from retracker.data.recordings import labelled_clip, positions_at
 from retracker.data.storage import Storage
 from retracker.media.image import as_video, read_frame
 from retracker.media.video import count_frames, read_frames
@@ -101,7 +101,7 @@ class Sprites(Dataset[VideoSample]):
             )
         if len(self.pace) != 2 or not 0 < self.pace[0] <= self.pace[1]:
             raise ValueError(f"sprites: expected a pace of [slowest, fastest] above 0, got {self.pace}")
-        self.files = [] if self.root is None else list(find_files(Storage(self.root, None)))
+        self.files = [] if self.root is None else list(find_pictures(Storage(self.root, None)))
         if self.root is not None and not self.files:
             raise ValueError(f"{self.root}: has no image and no video to cut sprites from")
 
@@ -123,7 +123,7 @@ class Sprites(Dataset[VideoSample]):
         video = as_video(list(frames.round().clip(0, 255).astype(np.uint8)))
         name, frame = f"sprites/{self.seed}-{index}", torch.from_numpy(birth)
         clip = labelled_clip(video, torch.from_numpy(tracks), torch.from_numpy(visible), name=name)
-        return replace(clip, queries=Queries(xy=positions(clip.tracks, frame), frame=frame))
+        return replace(clip, queries=Queries(xy=positions_at(clip.tracks, frame), frame=frame))
 
     def _picture(self, rng: Generator) -> Picture:
         if self.root is None or rng.random() < PHOTO_SHARE:

@@ -11,9 +11,9 @@ from dots import COLOURS, dotted, misses
 
 from retracker.data import augment
 from retracker.data.appearance import Blur, Colour, Compress, Erase, Grain, Patch, Shrink, covered
-from retracker.data.augment import Augment, ChoosePoints, Crop, Flip, Resize, Reverse, warp_clip
+from retracker.data.augment import Augment, ChoosePoints, Crop, Flip, ResizeFrames, Reverse, warp_clip
 from retracker.data.datasets.synthetic import Synthetic
-from retracker.data.recordings import NoUsablePoints, in_frame, positions
+from retracker.data.recordings import NoUsablePoints, in_frame, positions_at
 from retracker.geometry.coords import sample_image
 from retracker.losses.tracking import follow_flow
 from retracker.types import DenseFlow, Queries, VideoSample
@@ -21,8 +21,8 @@ from retracker.types import DenseFlow, Queries, VideoSample
 GEOMETRY = {
     "flip": Flip(0.5, 0.5),
     "reverse": Reverse(1.0),
-    "squeeze": Resize([50, 110]),
-    "enlarge": Resize([170, 200]),
+    "squeeze": ResizeFrames([50, 110]),
+    "enlarge": ResizeFrames([170, 200]),
     "beyond": Crop([96, 96], [0.6, 0.9], 0.2, 180, 0.3, 0.2, 0.0),
     "into": Crop([90, 150], [1.0, 1.4], 0.2, 30, 0.3, 0.2, 0.0),
     "tiny": Crop([48, 56], [0.9, 1.2], 0.1, 20, 0.1, 0.1, 0.0),
@@ -61,11 +61,11 @@ def test_a_dot_stays_under_its_track_and_the_generator_alone_decides(name):
     assert same(before, dotted())  # nothing is written into the argument
     assert same(clips[1], *many(ALL[name], seeds=[1]))
     varies = any(not torch.equal(clip.video, clips[0].video) for clip in clips)
-    assert varies or isinstance(ALL[name], Resize | Reverse | ChoosePoints)
+    assert varies or isinstance(ALL[name], ResizeFrames | Reverse | ChoosePoints)
     for clip in clips:
         assert clip.video.dtype == torch.uint8 and clip.video.is_contiguous() and clip.tracks.isfinite().all()
         assert (clip.labelled & clip.located & in_frame(clip.tracks, clip.video))[clip.visible].all()
-        assert torch.equal(positions(clip.tracks, clip.queries.frame), clip.queries.xy)
+        assert torch.equal(positions_at(clip.tracks, clip.queries.frame), clip.queries.xy)
         assert clip.visible.gather(0, clip.queries.frame[None])[0, clip.labelled.any(0)].all()
         if name in GEOMETRY:
             inner = clip.visible & well_inside(clip)
@@ -88,7 +88,7 @@ def test_probabilities_of_0_change_nothing():
 def test_a_view_shrinks_by_averages_and_shows_black_only_beyond_the_frames():
     board = torch.zeros_like(dotted().video)
     board[..., ::2, ::2] = board[..., 1::2, 1::2] = 240
-    (small,) = many(Resize([30, 40]), replace(dotted(), video=board), [0])
+    (small,) = many(ResizeFrames([30, 40]), replace(dotted(), video=board), [0])
     assert (small.video == 120).all()
     white = replace(dotted(), video=torch.full_like(board, 255))
     for clip in many(Crop([64, 64], [1.0, 2.0], 0.4, 0, 1.0, 0.5, 0.0), white):

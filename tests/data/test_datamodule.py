@@ -23,7 +23,7 @@ from torch.utils.data import DataLoader
 from walls import Walls
 
 from retracker.configuration import compose_config
-from retracker.data.augment import Augment, Flip, Resize, Reverse
+from retracker.data.augment import Augment, Flip, ResizeFrames, Reverse
 from retracker.data.datamodule import DataModule, collate_clips, init_worker, pad_points
 from retracker.data.datasets.synthetic import Synthetic
 from retracker.data.excerpts import Excerpts, PairExcerpts
@@ -51,7 +51,7 @@ def data_module(train, **settings):
         "pairing": Pairing(num_points=6, negative_share=0.3, dense=False, scene_balance=0),
         "block": BLOCK,
         "distinct": None,
-        "transform": Augment([Flip(0.5, 0.5), Reverse(0.5), Resize([32, 32])]),
+        "transform": Augment([Flip(0.5, 0.5), Reverse(0.5), ResizeFrames([32, 32])]),
         "batch_size": 2,
         "num_workers": 0,
         "seed": 3,

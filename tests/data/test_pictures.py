@@ -11,7 +11,7 @@ from dots import COLOURS, misses, picture, staggered
 from retracker.data.augment import Augment, interpolate_flow, pixel_grid
 from retracker.data.cache import DiskCache
 from retracker.data.pictures import MAX_SLOPE, Photographs, PictureFolder, WarpedImages, Warping, sample_warp
-from retracker.data.recordings import NoUsablePoints, earliest, in_frame, positions
+from retracker.data.recordings import NoUsablePoints, earliest, in_frame, positions_at
 from retracker.data.synthetic.textures import HELD_OUT
 from retracker.geometry.coords import sample_image
 from retracker.geometry.homography import thin_plate_moves
@@ -56,7 +56,9 @@ def test_all_frames_agree_on_a_point_and_a_clip_starts_unwarped_and_moves_smooth
     warp, (source, ahead) = warped.warp, warped.warp.source(tracks)
     shown = located & ahead
     assert shown.float().mean() > 0.5 and shown.any(0).all()
-    assert (source - positions(source, earliest(shown))).norm(dim=-1)[shown].max() < 1e-6  # px of the picture
+    assert (source - positions_at(source, earliest(shown))).norm(dim=-1)[
+        shown
+    ].max() < 1e-6  # px of the picture
     if num_frames == 2:  # each frame of a pair is warped
         assert warp.spline.abs().amax((1, 2)).all() and warp.homography.diff(dim=0).abs().max() > 1
     else:
@@ -69,7 +71,7 @@ def test_all_frames_agree_on_a_point_and_a_clip_starts_unwarped_and_moves_smooth
 def test_what_is_said_to_be_out_of_view_is_nowhere_in_the_frame(seed):
     warped, tracks, located = drawn(seed, 2, replace(STRONG, scale=0.2, stretch=0.1, tilt=0.05, bend=0.03))
     inside, flow = located & ((tracks >= 0) & (tracks < 1)).all(-1), warped.flow(32)
-    points = positions(warped.warp.source(tracks)[0], earliest(inside))
+    points = positions_at(warped.warp.source(tracks)[0], earliest(inside))
     pixels, _ = warped.warp.source(pixel_grid(32, 32).double() / 32)  # T P 2
     assert flow.absent[1].any() and not (flow.absent & flow.valid).any() and not flow.absent[0].any()
     for t, gone in ((0, points[~inside[0]]), (1, points[~inside[1]]), (1, pixels[0, flow.absent[1].ravel()])):

@@ -9,7 +9,7 @@ import torch
 from compare import same
 from PIL import Image
 
-from retracker.data.recordings import in_frame, positions
+from retracker.data.recordings import in_frame, positions_at
 from retracker.data.sprites import Sprites, composite, sample_queries, sample_sprites, trace
 from retracker.geometry.coords import sample_image
 
@@ -47,7 +47,7 @@ def test_a_clip_is_a_function_of_seed_index_and_pictures(shape, tmp_path):
     assert same(clip, replace(clips)[1]) and clip.video.shape == (4, 3, 64, 64)
     for other in (clips[0], CLIPS[1], replace(clips, seed=1)[1]):
         assert not torch.equal(clip.video, other.video)
-    assert torch.equal(clip.queries.xy, positions(clip.tracks, clip.queries.frame))
+    assert torch.equal(clip.queries.xy, positions_at(clip.tracks, clip.queries.frame))
     assert clip.visible[clip.queries.frame, torch.arange(20)].all()
 
 

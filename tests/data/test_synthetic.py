@@ -11,14 +11,14 @@ from layouts.truth import with_ideal_sensor
 
 from retracker.configuration import compose_config
 from retracker.data.datasets.synthetic import Synthetic, SyntheticPosed, SyntheticVal, validation_settings
-from retracker.data.recordings import in_frame, positions
+from retracker.data.recordings import in_frame, positions_at
 from retracker.data.supervision import warp_by_depth
 from retracker.data.synthetic import ClipSettings, posed, textures
 from retracker.data.synthetic import scene as geometry
 from retracker.data.synthetic.clip import render_one, sample_clip
 from retracker.data.synthetic.content import GROUPS
 from retracker.data.synthetic.render import render_frames
-from retracker.data.synthetic.scene import Light, pixel_centres, pose, raycast, scene_flow
+from retracker.data.synthetic.scene import DirectionalLight, pixel_centres, pose, raycast, scene_flow
 from retracker.data.synthetic.seeds import RESERVED, training_seed
 from retracker.geometry.coords import sample_image
 
@@ -43,7 +43,7 @@ def test_a_clip_depends_on_its_seed_alone():
     settings = small("train", shaded=0.5, grey=0.5, num_frames=3)
     clip, other, again = (render_one(seed, settings) for seed in (0, 1, 0))
     assert same(clip, again) and not torch.equal(clip.video, other.video)
-    assert torch.equal(positions(clip.tracks, clip.queries.frame), clip.queries.xy)
+    assert torch.equal(positions_at(clip.tracks, clip.queries.frame), clip.queries.xy)
     assert clip.visible[clip.queries.frame, torch.arange(24)].all() and clip.tracks.isfinite().all()
     assert in_frame(clip.tracks, clip.video)[clip.visible].all()
 
@@ -114,7 +114,9 @@ def test_a_shade_is_the_cosine_of_light_and_normal(seed):
     """Normals are taken from depth alone, by central differences."""
     scene, *_ = sample_clip(seed, small(num_frames=3))
     surfaces, (x, y) = pose(scene, scene.time[:1]), pixel_centres(scene)
-    light = Light(direction=F.normalize(x.new_tensor([0.3, -0.5, -0.8]), dim=0), ambient=0.0, gloss=0.0)
+    light = DirectionalLight(
+        direction=F.normalize(x.new_tensor([0.3, -0.5, -0.8]), dim=0), ambient=0.0, gloss=0.0
+    )
 
     def points(right, down):
         depth = torch.cat([geometry.intersect(each, x + right, y + down).depth for each in surfaces])

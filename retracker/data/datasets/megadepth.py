@@ -31,7 +31,7 @@ import torch
 
 from retracker.data import safe_pickle
 from retracker.data.cache import DiskCache
-from retracker.data.recordings import Pairs, PosedView, evenly_spaced, read_depth, read_size, read_view
+from retracker.data.recordings import Pairs, PosedView, read_depth, read_size, read_view, subsample_pairs
 from retracker.data.safe_pickle import parsing
 from retracker.data.storage import Storage
 from retracker.geometry.camera import scale_intrinsics
@@ -291,7 +291,7 @@ def _scene_info(content: Mapping[str, Any], pairs: np.ndarray, max_pairs: int | 
     if pairs.size and not 0 <= pairs.min() <= pairs.max() < len(images):
         raise ValueError(f"pairs of views {pairs.min()} to {pairs.max()} among {len(images)}")
     usable = np.array([None not in files for files in zip(images, depths, strict=True)], bool)
-    pairs = evenly_spaced(pairs[usable[pairs].all(1)], max_pairs)
+    pairs = subsample_pairs(pairs[usable[pairs].all(1)], max_pairs)
     used, renumbered = np.unique(pairs, return_inverse=True)
     folder = str(content.get("dataset_name", ""))
 

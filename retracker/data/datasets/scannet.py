@@ -17,7 +17,7 @@ from jaxtyping import Float64, UInt16
 
 from retracker.data import safe_pickle
 from retracker.data.cache import DiskCache
-from retracker.data.recordings import Pairs, PosedView, evenly_spaced, read_size, read_view
+from retracker.data.recordings import Pairs, PosedView, read_size, read_view, subsample_pairs
 from retracker.data.safe_pickle import parsing
 from retracker.data.storage import Storage
 from retracker.geometry.camera import invert, scale_intrinsics
@@ -95,7 +95,7 @@ def read_pair_index(path: Path, index: ScanIndex) -> UInt16[np.ndarray, "M 4"]:
     content = safe_pickle.load(path)
     with parsing(path, "expected the arrays name (M, 4) and score (M,)"):
         names = content["name"][content["score"] > index.min_score]
-        return evenly_spaced(names.astype(np.uint16).reshape(-1, 4), index.max_pairs)
+        return subsample_pairs(names.astype(np.uint16).reshape(-1, 4), index.max_pairs)
 
 
 def read_intrinsics(path: Path) -> dict[str, Float64[np.ndarray, "3 3"]]:

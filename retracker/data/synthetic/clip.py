@@ -7,7 +7,7 @@ import torch
 from jaxtyping import Bool, Float, Int
 from torch import Tensor
 
-from retracker.data.recordings import positions
+from retracker.data.recordings import positions_at
 from retracker.data.synthetic.content import DIFFICULTIES, GROUPS, ClipSettings, Difficulty, sample_scene
 from retracker.data.synthetic.render import render_frames
 from retracker.data.synthetic.scene import Posed, Scene, pose, raycast, scene_flow, trace_points
@@ -90,7 +90,7 @@ def _sample_tracks(
     if chosen is None:
         return None
     tracks, birth = xy[:, chosen].float(), birth[chosen]
-    return Queries(xy=positions(tracks, birth), frame=birth), tracks, visible[:, chosen]
+    return Queries(xy=positions_at(tracks, birth), frame=birth), tracks, visible[:, chosen]
 
 
 def _choose(

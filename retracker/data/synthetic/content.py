@@ -12,7 +12,7 @@ from jaxtyping import Float
 from torch import Tensor
 
 from retracker.data.synthetic.scene import (
-    Light,
+    DirectionalLight,
     Ripple,
     Scene,
     Sensor,
@@ -162,12 +162,12 @@ def _sensor(settings: ClipSettings, difficulty: Difficulty, rng: SeededRandom) -
     return Sensor(gain=gain, shutter=shutter, noise=noise, noise_seed=seed, grey=grey)
 
 
-def _light(rng: SeededRandom) -> Light:
+def _light(rng: SeededRandom) -> DirectionalLight:
     """A light somewhere behind the camera, to one side."""
     direction = torch.tensor([*rng.uniforms(2, -1.2, 1.2).tolist(), -1.0], dtype=torch.float64)
     gloss = rng.uniform(0.0, 0.5) if rng.chance(0.4) else 0.0
     direction = direction / direction.square().sum().sqrt()
-    return Light(direction=direction, ambient=rng.uniform(0.25, 0.7), gloss=gloss)
+    return DirectionalLight(direction=direction, ambient=rng.uniform(0.25, 0.7), gloss=gloss)
 
 
 def shift_textures(surfaces: Sequence[Surface], rng: SeededRandom) -> list[Surface]:

@@ -77,7 +77,7 @@ class Surface:
 
 
 @dataclass(frozen=True, kw_only=True)
-class Light:
+class DirectionalLight:
     """A directional light that moves with the camera."""
 
     direction: Float[Tensor, "3"]  # unit vector from the scene to the light, in the camera's frame
@@ -105,7 +105,7 @@ class Scene:
     surfaces: Sequence[Surface]
     textures: Sequence[UInt8[Tensor, "3 K K"]]  # one per surface
     sensor: Sensor
-    light: Light | None = None  # None: no shading
+    light: DirectionalLight | None = None  # None: no shading
     time: Float[Tensor, " T"]  # when each frame is taken
     height: int
     width: int
@@ -325,7 +325,7 @@ def project_points(
 
 
 def shading(
-    light: Light, posed: Posed, depth: Float[Tensor, "F P Q"], x: Tensor, y: Tensor
+    light: DirectionalLight, posed: Posed, depth: Float[Tensor, "F P Q"], x: Tensor, y: Tensor
 ) -> tuple[Float[Tensor, "F P Q"], Float[Tensor, "F P Q"]]:
     """The diffuse factor (Lambert) and the specular term (Blinn) of a surface at ``depth`` behind pixels."""
     centre, focal = posed.centre, posed.focal
