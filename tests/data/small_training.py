@@ -20,18 +20,5 @@ BESIDE_PAIRS = (
     "data.train.clips.size=64",
     "data.train.clips.num_frames=3",
     "data.train.clips.num_points=5",
-    "data.val.size=64",
-    "data.val.num_frames=3",
-    "data.val.num_points=5",
-)
-FROM_FOLDERS = (
-    "+experiment=tracking",
-    *QUICK,
-    *SMALL_NET,
-    "~callbacks.pictures",
-    "trainer.devices=1",
-    "data=tracks_folder",
-    "data.window.num_frames=3",
-    "data.transform.transforms.crop.size=[64,64]",
-    "data.transform.transforms.points.num_points=5",
+    *CHECKED,
 )

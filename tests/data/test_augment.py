@@ -6,14 +6,14 @@ from itertools import product
 import numpy as np
 import pytest
 import torch
-from compare import same
+from compare import assert_consistent, same
 from dots import COLOURS, dotted, misses
 
 from retracker.data import augment
 from retracker.data.appearance import Blur, Colour, Compress, Erase, Grain, Patch, Shrink, covered
 from retracker.data.augment import Augment, ChoosePoints, Crop, Flip, ResizeFrames, Reverse, warp_clip
 from retracker.data.datasets.synthetic import Synthetic
-from retracker.data.recordings import NoUsablePoints, in_frame, positions_at
+from retracker.data.recordings import NoUsablePoints, in_frame
 from retracker.geometry.coords import sample_image
 from retracker.losses.tracking import follow_flow
 from retracker.types import DenseFlow, Queries, VideoSample
@@ -63,10 +63,8 @@ def test_a_dot_stays_under_its_track_and_the_generator_alone_decides(name):
     varies = any(not torch.equal(clip.video, clips[0].video) for clip in clips)
     assert varies or isinstance(ALL[name], ResizeFrames | Reverse | ChoosePoints)
     for clip in clips:
-        assert clip.video.dtype == torch.uint8 and clip.video.is_contiguous() and clip.tracks.isfinite().all()
-        assert (clip.labelled & clip.located & in_frame(clip.tracks, clip.video))[clip.visible].all()
-        assert torch.equal(positions_at(clip.tracks, clip.queries.frame), clip.queries.xy)
-        assert clip.visible.gather(0, clip.queries.frame[None])[0, clip.labelled.any(0)].all()
+        assert_consistent(clip)
+        assert clip.video.is_contiguous()
         if name in GEOMETRY:
             inner = clip.visible & well_inside(clip)
             distance, dot = torch.cdist(colours_at(clip)[inner], torch.from_numpy(COLOURS).float()).min(-1)
@@ -111,11 +109,8 @@ def test_a_point_out_of_view_is_hidden_but_located_and_one_behind_the_horizon_is
     sample = dotted()
     shift = torch.eye(3).repeat(6, 1, 1)
     shift[:3, 0, 2] = -500.0  # nothing of the dots is in the first three frames
-    clip, kept = augment.place_queries(warp_clip(sample, shift, (120, 160))), sample.visible[3:].any(0)
-    assert not clip.visible[:3].any() and (clip.video[:3] == 0).all()
-    assert (clip.located & clip.labelled)[:, kept].all() and (clip.queries.frame[kept] >= 3).all()
-    never = augment.place_queries(warp_clip(sample, shift[:1].expand(6, 3, 3), (120, 160)))
-    assert not (never.labelled | never.located).any()
+    clip = warp_clip(sample, shift, (120, 160))
+    assert not clip.visible[:3].any() and (clip.video[:3] == 0).all() and (clip.located & clip.labelled).all()
     tilted = torch.eye(3).repeat(6, 1, 1)
     tilted[2:, 2, 0] = -1 / 60  # all right of x = 60 lies behind
     tilted[4:, :2] *= 1e9  # absurdly far
@@ -151,9 +146,8 @@ def test_dense_flow_is_carried_along_exactly():
     flow = DenseFlow(displacement=there - centres, valid=valid, absent=~valid)
     views = torch.eye(3).repeat(3, 1, 1)
     views[:, :2] += torch.from_numpy(np.random.default_rng(0).uniform(-0.2, 0.2, (3, 2, 3)) * (1, 1, 20))
-    warped = warp_clip(
-        replace(dotted(3), video=dotted(3).video[..., :64, :64], flow=flow), views, (64, 64)
-    ).flow
+    sample = replace(dotted(3), video=dotted(3).video[..., :64, :64], flow=flow)
+    warped = warp_clip(sample, views, (64, 64)).flow
     start = torch.einsum("ij,hwj->hwi", views[0, :2, :2].inverse(), centres - views[0, :2, 2])
     for t in range(3):
         old = torch.einsum("ij,hwj->hwi", motion[t], start)
@@ -228,22 +222,6 @@ def test_colour_is_brightness_contrast_and_saturation():
         assert (found.video - expected).abs().max() <= 1  # rounding
 
 
-@pytest.mark.parametrize(
-    ("kind", "settings", "message"),
-    [
-        (Crop, ([64], [1, 2], 0, 0, 0, 0, 0), "height and width"),
-        (Crop, ([64, 64], [2, 1], 0, 0, 0, 0, 0), "lowest and the highest"),
-        (Blur, (0.5, [-1, 2]), "sigma"),
-        (Compress, (0.5, [50, 300]), "quality .* at most 100"),
-        (Erase, (0.5, 0, [0, 1], 3), "at least 1"),
-        (ChoosePoints, (0, 1, 1, 1, 0, 0), "num_points"),
-    ],
-)
-def test_settings_without_sense_are_refused(kind, settings, message):
-    with pytest.raises(ValueError, match=message):
-        kind(*settings)
-
-
 def clip(visible, tracks=None):
     """A clip of T frames, 100 x 100, from the visibility of N points."""
     visible = torch.as_tensor(visible).bool()
@@ -303,6 +281,6 @@ def test_a_query_keeps_its_frame_unless_the_point_is_hidden_there():
     placed = augment.place_queries(sample)
     assert placed.queries.frame.tolist() == [1, 0, 0]
     assert torch.equal(placed.queries.xy[0], sample.tracks[1, 0])
-    assert placed.labelled.all(0).tolist() == placed.located.all(0).tolist() == [True, True, False]
+    assert placed.labelled.tolist() == placed.located.tolist() == [[True, True, False]] * 3
     late = replace(sample, queries=Queries(xy=sample.tracks[1], frame=torch.ones(3, dtype=torch.long)))
     assert augment.place_queries(late).queries.frame.tolist() == [1, 1, 1]

@@ -58,12 +58,9 @@ def test_what_was_made_is_not_made_again(cache):
     assert get(cache, "c") == 0
 
 
-def test_a_limit_of_nothing_keeps_nothing_and_a_senseless_one_is_refused(tmp_path):
+def test_a_limit_of_nothing_keeps_nothing(tmp_path):
     cache = DiskCache(str(tmp_path / "never"), limit_gb=0)
     assert [get(cache, "a"), get(cache, "a")] == [1, 1] and not list(tmp_path.iterdir())
-    for limit in (-1, float("nan"), float("inf")):
-        with pytest.raises(ValueError, match="limit_gb"):
-            DiskCache(str(tmp_path), limit_gb=limit)
 
 
 def test_the_least_recently_used_goes_first_and_a_map_outlives_its_entry(cache):

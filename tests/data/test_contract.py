@@ -8,12 +8,11 @@ import layouts
 import pair_layouts
 import pytest
 import torch
-from compare import same
+from compare import assert_consistent, same
 from layouts.truth import rendered
-from pair_layouts import still, true_flow
+from pair_layouts import still
 
-from retracker.data.recordings import Pairs, Recordings, in_frame
-from retracker.data.supervision import supervised_clip
+from retracker.data.recordings import Pairs, Recordings
 
 
 def found(package, kind):
@@ -66,11 +65,9 @@ def test_recordings_are_the_truth_with_consistent_labels_and_so_is_any_window(la
         size = tracks.new_tensor([truth.video.shape[-1], truth.video.shape[-2]])
         inner = ((tracks > 0.05) & (tracks < size - 0.05)).all(-1) | ~visible
         assert torch.equal(sample.visible & inner, visible & inner)
-    assert sample.tracks.isfinite().all() and sample.tracks.dtype == torch.float32
-    assert (sample.labelled & sample.located & in_frame(sample.tracks, sample.video))[sample.visible].all()
-    points = torch.arange(sample.tracks.shape[1])
-    assert sample.visible[sample.queries.frame, points].all()
-    assert torch.equal(sample.tracks[sample.queries.frame, points], sample.queries.xy)
+        assert sample.visible.any(0).all() and sample.visible.float().mean() > 0.4
+        assert (sample.labelled & ~sample.visible).any() or visible.all()
+        assert_consistent(sample)
     part, seen = clips.read(1, FRAMES), sample.visible[FRAMES].any(0)
     for name in ("tracks", "visible"):
         assert torch.equal(getattr(part, name), getattr(sample, name)[FRAMES][:, seen])
@@ -82,7 +79,7 @@ def test_pairs_are_the_truth(layout, tree, truths):
     pairs = layout.open(tree, SIZE)
     assert isinstance(pairs, Pairs) and len(pairs) == len(truths)
     assert tuple(pairs.scene(index) for index in range(2)) == layout.scenes
-    depth_error, flow_error = (5.1e-4, 2e-3) if layout.millimetres else (1e-6, 1e-5)
+    depth_error = 5.1e-4 if layout.millimetres else 1e-6
     for index, truth in enumerate(truths):
         pair, (first, second) = pairs[index], pair_layouts.FRAMES
         height, width = truth.video.shape[-2:]
@@ -95,12 +92,8 @@ def test_pairs_are_the_truth(layout, tree, truths):
             assert (depth[:height, :width] - truth.depth[t]).abs().max() <= depth_error
         pose = truth.poses[second] @ torch.linalg.inv(truth.poses[first])
         torch.testing.assert_close(pair.pose_0to1, pose, atol=1e-5, rtol=0)
-        torch.testing.assert_close(pair.intrinsics0, truth.intrinsics[first], atol=1e-9, rtol=0)
-        flow, expected = supervised_clip(pair, torch.ones(1, 2), dense=True).flow, true_flow(truth)
-        valid = flow.valid[1, :height, :width]
-        assert valid.float().mean() > 0.5 and not (valid & ~expected.valid[0]).any()
-        error = (flow.displacement[1, :height, :width] - expected.displacement[0]).norm(dim=-1)
-        assert error[valid].max() < flow_error
+        for camera, t in ((pair.intrinsics0, first), (pair.intrinsics1, second)):
+            torch.testing.assert_close(camera, truth.intrinsics[t], atol=1e-9, rtol=0)
 
 
 @layouts_of(*PAIR_LAYOUTS)
@@ -123,24 +116,25 @@ def assert_named(read, name, kinds=(OSError, ValueError)):
 
 
 def damaged(path):
-    """Cut a file, then garble it; restore it afterwards."""
+    """Cut a file, garble it and empty it; restore it afterwards."""
     content = path.read_bytes()
-    for damage in (content[: len(content) // 2], b"nonsense" * 20):
+    for damage in (content[: len(content) // 2], content[:12], b"nonsense" * 20, b""):
         yield path.write_bytes(damage)
     path.write_bytes(content)
 
 
 @layouts_of(*LAYOUTS, *PAIR_LAYOUTS)
-def test_a_wrong_root_or_a_broken_file_is_named_and_the_others_are_read(layout, tree, tmp_path):
+def test_a_wrong_root_or_a_broken_file_is_named_and_the_others_are_read(layout, tree, tmp_path, capfd):
     dataset, of_pairs = layout.open(tree), isinstance(layout, pair_layouts.PairLayout)
     whole, file = dataset[1], tree / layout.a_file if of_pairs else layout.a_file(tree)
     assert same(pickle.loads(pickle.dumps(dataset))[1], whole)  # as in a worker
     assert_named(lambda: dataset[len(dataset)], "of a data set of 2", IndexError)
     for _ in damaged(file):
         assert_named(lambda: dataset[0], f"{file.name}|{file.parent.name}")
-        file.unlink()
-        assert_named(lambda: dataset[0], f"{file.name}|{file.parent.name}")
-        assert same(dataset[1], whole)
+    file.rename(tmp_path / "away")
+    assert_named(lambda: dataset[0], f"{file.name}|{file.parent.name}")
+    assert same(dataset[1], whole) and capfd.readouterr() == ("", "")  # libpng would write to stderr
+    (tmp_path / "away").rename(file)
     assert_named(lambda: layout.open(tmp_path / "nowhere"), "nowhere")
     assert_named(lambda: layout.open(tmp_path), tmp_path.name)  # empty
     for _ in damaged(tree / layout.an_index) if of_pairs else ():

@@ -18,7 +18,7 @@ from layouts import flyingthings, kubric, pointodyssey
 from layouts.tracks_folder import LAYOUT, MOVI
 from layouts.truth import rendered
 from pair_layouts import megadepth, scannet, still
-from small_training import FROM_FOLDERS
+from small_training import QUICK, SMALL_NET
 from torch.utils.data import DataLoader
 from walls import Walls
 
@@ -33,7 +33,7 @@ from retracker.host import DataFault
 from retracker.media.image import write_image
 from retracker.train import main
 
-BLOCK = 4
+CLIPS, PAIRS = {"clips": Synthetic(9, "easy", 3, 5, 32, 0)}, {"pairs": Walls("aab")}
 
 
 @pytest.fixture(scope="module")
@@ -43,38 +43,31 @@ def tree(tmp_path_factory):
     return root
 
 
-def data_module(train, **settings):
+def data_module(train, step=0, rank=0, world_size=1, accumulate=1, **settings):
+    """The data module of one rank at some step of a run."""
     standard = {
         "weights": {},
         "val": PairExcerpts(Walls("abc"), 3, 4, dense=False),
         "window": Window(num_frames=3, strides=[1, 2], scene_balance=0),
         "pairing": Pairing(num_points=6, negative_share=0.3, dense=False, scene_balance=0),
-        "block": BLOCK,
+        "block": 4,
         "distinct": None,
         "transform": Augment([Flip(0.5, 0.5), Reverse(0.5), ResizeFrames([32, 32])]),
         "batch_size": 2,
         "num_workers": 0,
         "seed": 3,
     }
-    return DataModule(train=train, **standard | settings)
-
-
-def mixed(tree, **settings):
-    """Real files, rendered clips and pairs, two clips to a batch."""
-    train = {
-        "folder": LAYOUT.open(tree),
-        "synthetic": Synthetic(9, "easy", 3, 5, 32, 0),
-        "pairs": Walls("aab"),
-    }
-    return data_module(train, weights={"folder": 2.0, "synthetic": 0.5}, **settings)
-
-
-def standing(data, step=0, rank=0, world_size=1, accumulate=1):
-    """The data module at some step of a run."""
+    data = DataModule(train=train, **standard | settings)
     data.trainer = SimpleNamespace(
         global_step=step, global_rank=rank, world_size=world_size, accumulate_grad_batches=accumulate
     )
     return data
+
+
+def mixed(tree, *position, **settings):
+    """Real files, rendered clips and pairs, two clips to a batch."""
+    train = {"folder": LAYOUT.open(tree)} | CLIPS | PAIRS
+    return data_module(train, *position, weights={"folder": 2.0, "clips": 0.5}, **settings)
 
 
 @pytest.fixture(scope="module")
@@ -90,7 +83,7 @@ def alone(tree):
     ("step", "rank", "world_size", "num_workers"), [(0, 0, 1, 2), (0, 1, 2, 1), (5, 0, 1, 0), (3, 1, 2, 0)]
 )
 def test_ranks_workers_and_restarts_read_the_same_stream(tree, alone, step, rank, world_size, num_workers):
-    data = standing(mixed(tree, num_workers=num_workers), step, rank, world_size)
+    data = mixed(tree, step, rank, world_size, num_workers=num_workers)
     first = 2 * world_size * step + rank
     for batch in islice(data.train_dataloader(), 3):
         assert same(batch, collate_clips([alone[first], alone[first + world_size]]))
@@ -100,17 +93,15 @@ def test_ranks_workers_and_restarts_read_the_same_stream(tree, alone, step, rank
 def test_workers_that_are_spawned_read_the_same_stream(tree, alone):
     stream = mixed(tree).stream
     loader = DataLoader(stream, sampler=[0], num_workers=1, multiprocessing_context="spawn", collate_fn=list)
-    assert (
-        same(next(iter(loader))[0], alone[0]) and sum(stream.faults.drawn) >= 1
-    )  # counted there, known here
+    assert same(next(iter(loader))[0], alone[0])
+    assert sum(stream.faults.drawn) >= 1  # counted there, known here
 
 
-def positions(steps, batch_size, world_size, accumulate, state=None, step=0, train=None):
+def positions(steps, batch_size, world_size, accumulate, state=None, step=0, train=CLIPS):
     """The positions that some steps read in all processes, and what the checkpoint says then."""
     read, states = [], []
     for rank in range(world_size):
-        data = data_module(train or {"one": Synthetic(9, "easy", 3, 5, 32, 0)}, batch_size=batch_size)
-        standing(data, step, rank, world_size, accumulate)
+        data = data_module(train, step, rank, world_size, accumulate, batch_size=batch_size)
         if state is not None:
             data.load_state_dict(state)
         read += sum(islice(data.train_dataloader().batch_sampler, steps * accumulate), [])
@@ -130,45 +121,42 @@ def test_no_sample_is_read_twice_or_left_out_while_processes_and_batches_change(
 
 
 def test_batches_never_have_clips_of_two_lengths():
-    train = {"clips": Synthetic(9, "easy", 3, 5, 32, 0), "pairs": Walls("ab")}
+    train = CLIPS | PAIRS
     read, state = positions(1, 2, 1, 1, train=train)
     assert read == [0, 1]
     with pytest.raises(ValueError, match="read of them, 2, is no multiple of the 4 clips .*global_batch"):
         positions(1, 2, 2, 1, state, 1, train)
     with pytest.raises(ValueError, match="data.block must be a multiple of the 6 clips"):
-        standing(data_module(train, batch_size=3), world_size=2).train_dataloader()
+        data_module(train, world_size=2, batch_size=3).train_dataloader()
     with pytest.raises(ValueError, match="data.distinct must be at most data.block, 4, .* got 6"):
-        standing(data_module(train, distinct=6)).train_dataloader()
+        data_module(train, distinct=6).train_dataloader()
     for distinct in (3, 8):
-        standing(data_module(train, distinct=distinct)).train_dataloader()
+        data_module(train, distinct=distinct).train_dataloader()
 
 
 def test_what_is_learned_by_heart_is_what_is_validated_on(tree):
-    data = standing(mixed(tree, distinct=2, batch_size=1), step=4)
+    data = mixed(tree, step=4, distinct=2, batch_size=1)
     first, second = data.val_dataloader()
     assert same(next(iter(data.train_dataloader())), first) and not same(first, second)
 
 
 def test_each_rank_validates_as_many_clips_and_those_read_twice_count_once():
-    data = data_module({"one": Walls("ab")})
-    names, dealt = [data.val[i].name for i in range(3)], []
-    for rank in range(2):
-        batches = standing(data, rank=rank, world_size=2).val_dataloader()
-        dealt.append([(batch.name[0], bool(batch.labelled.any())) for batch in batches])
-    assert dealt == [[(names[0], True), (names[2], True)], [(names[1], True), (names[0], False)]]
+    loaders = [data_module(PAIRS, rank=rank, world_size=2).val_dataloader() for rank in range(2)]
+    dealt = [[(batch.name[0], bool(batch.labelled.any())) for batch in loader] for loader in loaders]
+    assert dealt == [[("walls/0", True), ("walls/2", True)], [("walls/1", True), ("walls/0", False)]]
 
 
 @pytest.mark.parametrize(
     ("settings", "message"),
     [
-        ({}, "^data.train.stage: pairing.negative_share .*one scene"),
+        ({"train": {"stage": Walls("aa")}}, "^data.train.stage: pairing.negative_share .*one scene"),
         ({"val": Walls("aa")}, "^data.val: .*Walls.*PairExcerpts"),
-        ({"train": {"one": Walls("ab")}, "batch_size": 0}, "batch_size must be >= 1"),
+        ({"batch_size": 0}, "batch_size must be >= 1"),
     ],
 )
 def test_data_that_make_no_sense_are_named(settings, message):
     with pytest.raises(ValueError, match=message):
-        data_module(**{"train": {"stage": Walls("aa")}} | settings)
+        data_module(**{"train": PAIRS} | settings)
 
 
 def test_clips_of_one_batch_are_padded_with_points_and_flow_that_count_for_nothing():
@@ -191,7 +179,7 @@ def work(threads):
 
 
 def test_a_worker_uses_one_thread_and_survives_a_warning_but_not_for_ever(monkeypatch):
-    assert standing(data_module({"one": Walls("ab")})).train_dataloader().worker_init_fn is init_worker
+    assert data_module(PAIRS).train_dataloader().worker_init_fn is init_worker
     monkeypatch.setattr("retracker.data.datamodule.GRACE_S", 1)
     fork = multiprocessing.get_context("fork")
     threads = fork.Queue()
@@ -229,31 +217,31 @@ def test_an_excerpt_that_shows_nothing_gives_way_to_the_next():
         PairExcerpts(Walls("aa", depth1=0.0), 1, 4, dense=False)[0]
 
 
-def train(root, *overrides):
-    val = ("dataset@data.val=tracks_folder_val", "data.val.num_clips=1", "data.val.size=[64,64]")
-    return main([*FROM_FOLDERS, *val, f"data_root={root}", f"paths.output_dir={root / 'out'}", *overrides])
+def train(root, out, *overrides):
+    run = ["+experiment=tracking", *QUICK, *SMALL_NET, "~callbacks.pictures", "trainer.devices=1"]
+    data = ["data=tracks_folder", f"data_root={root}", "data.window.num_frames=3"]
+    data += [f"data.transform.transforms.{small}" for small in ("crop.size=[64,64]", "points.num_points=5")]
+    val = ["dataset@data.val=tracks_folder_val", "data.val.num_clips=1", "data.val.size=[64,64]"]
+    return main([*run, *data, *val, f"paths.output_dir={root / out}", *overrides])
 
 
 @pytest.mark.filterwarnings("ignore:skipped")
 def test_own_videos_train_and_missing_or_broken_ones_are_one_line(tree, tmp_path, capsys, monkeypatch):
     monkeypatch.setattr("retracker.training.summary.CHARTS", ())
-    assert train(tmp_path, f"paths.output_dir={tmp_path / 'missing'}") == 2
+    assert train(tmp_path, "missing") == 2
     (line,) = capsys.readouterr().err.strip().splitlines()
     assert str(tmp_path / "tracks_folder") in line and "data_root=" in line
     for name in ("tracks_folder", "tracks_folder_val"):
         shutil.copytree(tree, tmp_path / name)
-    assert train(tmp_path, "total_steps=2", "data.val.num_frames=2") == 0
+    assert train(tmp_path, "out", "total_steps=2", "data.val.num_frames=2") == 0
     assert "trained 2 steps" in capsys.readouterr().out
     for path in (tmp_path / "tracks_folder").glob("*/*.png"):
         path.write_bytes(path.read_bytes()[:100])
-    assert (
-        train(tmp_path, f"paths.output_dir={tmp_path / 'broken'}", "total_steps=20", "data.num_workers=1")
-        == 2
-    )
+    assert train(tmp_path, "broken", "total_steps=20", "data.num_workers=1") == 2
     (line,) = [line for line in capsys.readouterr().err.splitlines() if line.startswith("error")]
     assert "10 of 10 samples of tracks_folder could not be read" in line and "Traceback" not in line
     assert multiprocessing.active_children() == []  # they heed no SIGTERM: the process would never end
-    data = data_module({"one": Walls("ab")}, val=LAYOUT.open(tmp_path / "tracks_folder"))
+    data = data_module(PAIRS, val=LAYOUT.open(tmp_path / "tracks_folder"))
     with pytest.raises(DataFault, match=r"data\.val: sample 0 cannot be read: .*\.png"):
         data.val[0]
 
@@ -282,5 +270,5 @@ def test_the_joint_mixture_is_read_from_the_layouts_of_its_data_sets(tmp_path):
 
 @pytest.mark.gpu
 def test_batches_arrive_in_pinned_memory(tree):
-    batch = next(iter(standing(mixed(tree, num_workers=1)).train_dataloader()))
+    batch = next(iter(mixed(tree, num_workers=1).train_dataloader()))
     assert [tensor.is_pinned() for tensor in batch.tensors()] == [True] * 10

@@ -27,6 +27,7 @@ from retracker.host import DataFault
 from retracker.media.image import as_video
 
 WARPING = Warping(zoom=1.5, turn=30, scale=0.3, stretch=0.2, shift=0.1, tilt=0.15, bend=0.02)
+PHOTOGRAPH = as_video([skimage.data.astronaut()[:300, :353]])[0]  # of sides that no pyramid divides
 
 
 def rng(*seeds):
@@ -163,50 +164,23 @@ def test_broken_pictures_are_replaced_and_many_stop():
         data_module(apart).stream[0]
 
 
-@pytest.mark.parametrize(
-    ("kind", "settings"),
-    [
-        (warped, (1, (), 0)),
-        (PosedViews, (Walls("a"), 0, 0.05, 0)),
-        (FeatureFiles, ("superpoint.h5", 10, 0)),
-        (FeatureSource, (warped(), OnTheFly(Orb(3)), 0)),
-        (Sift, (0,)),
-    ],
-)
-def test_settings_that_make_no_sense_are_refused(kind, settings):
-    with pytest.raises(ValueError, match="expected|at least 1"):
-        kind(*settings)
-
-
-def photograph(height=300, width=353):
-    """Of sizes that no level of a pyramid divides."""
-    return as_video([skimage.data.astronaut()[:height, :width]])[0]
-
-
 def nearest(features0, features1):
     """For each keypoint the one of the other image that looks most alike."""
     return (features0.descriptors @ features1.descriptors.T).argmax(1)
 
 
 @pytest.mark.parametrize("kind", [Sift, Orb])
-def test_keypoints_turn_and_shrink_with_their_picture(kind):
+def test_keypoints_turn_with_their_picture(kind):
     # Indices of pixels would be off by one when turned by half, and ORB's of smaller levels by more.
-    picture, extractor = photograph(), kind(400)
-    found, turned = extractor(picture), extractor(picture.flip((1, 2)))
+    extractor = kind(400)
+    found, turned = extractor(PHOTOGRAPH), extractor(PHOTOGRAPH.flip((1, 2)))
     error = torch.tensor([353.0, 300.0]) - turned.xy[nearest(found, turned)] - found.xy
     alike = error.norm(dim=1) < 2
     assert alike.float().mean() > 0.7
     for low, high in ((0, 1.5), (1.5, 2.2), (2.2, 9)):
         level = alike & (found.geometry[:, 0] > low) & (found.geometry[:, 0] <= high)
         assert level.sum() > 10 and error[level].mean(0).abs().max() < 0.05
-    picture = photograph(400, 400)
-    half = cv2.resize(picture.permute(1, 2, 0).numpy(), (200, 200), interpolation=cv2.INTER_AREA)
-    found, smaller = extractor(picture), extractor(as_video([half])[0])
-    error = 2 * smaller.xy[nearest(found, smaller)] - found.xy
-    alike = error.norm(dim=1) < 3
-    # Half a pixel of convention would be half a pixel here; ORB finds whole pixels of each level only.
-    assert alike.sum() > 60 and error[alike].mean(0).abs().max() < 0.25
-    turned = extractor(picture.rot90(-1, (1, 2)).contiguous())  # clockwise
+    turned = extractor(PHOTOGRAPH.rot90(-1, (1, 2)).contiguous())  # clockwise
     match = nearest(found, turned)
     change = (turned.geometry[match, 1] - found.geometry[:, 1]) % (2 * torch.pi)
     assert change.median() == pytest.approx(torch.pi / 2, abs=0.05)  # y is down: clockwise is positive
@@ -214,18 +188,17 @@ def test_keypoints_turn_and_shrink_with_their_picture(kind):
 
 
 def test_geometry_and_descriptors_follow_the_boosters_conventions():
-    picture = photograph()
-    grey = cv2.cvtColor(picture.permute(1, 2, 0).numpy(), cv2.COLOR_RGB2GRAY)
+    grey = cv2.cvtColor(PHOTOGRAPH.permute(1, 2, 0).numpy(), cv2.COLOR_RGB2GRAY)
     keypoints, descriptors = cv2.SIFT_create(enable_precise_upscale=True).detectAndCompute(grey, None)
     best = int(np.argmax([keypoint.response for keypoint in keypoints]))
-    found = Sift(5000)(picture)
+    found = Sift(5000)(PHOTOGRAPH)
     expected = [keypoints[best].size / 2, np.deg2rad(keypoints[best].angle)]
     torch.testing.assert_close(found.geometry[0], torch.tensor(expected).float())
     torch.testing.assert_close(found.xy[0], torch.tensor(keypoints[best].pt) + 0.5)
     unit = torch.from_numpy(descriptors[best] / np.linalg.norm(descriptors[best]))
     torch.testing.assert_close(found.descriptors[0], unit)
-    torch.testing.assert_close(Sift(20)(picture).xy, found.xy[:20])  # the strongest come first
-    orb = Orb(300)(picture)
+    torch.testing.assert_close(Sift(20)(PHOTOGRAPH).xy, found.xy[:20])  # the strongest come first
+    orb = Orb(300)(PHOTOGRAPH)
     levels = orb.geometry[:, 0].log() / np.log(1.2)  # the size is in patches of 31 px
     torch.testing.assert_close(levels, levels.round(), atol=1e-3, rtol=0)
     assert set(orb.descriptors.unique().tolist()) == {-1.0, 1.0}

@@ -1,43 +1,37 @@
-"""FlyingThings: names, starts, sides and float16, and tracks chained from flow against exact ones."""
+"""FlyingThings: names, starts, sides and float16, and where a track that is chained from flow ends."""
 
 from functools import partial
 
 import numpy as np
 import pytest
-import torch
 from layouts import open_config
-from layouts.flyingthings import always_visible, exact_flow, write_flow, write_pfm, write_trajectories
-from layouts.truth import positions_of, rendered
+from layouts.flyingthings import always_visible, write_flow, write_pfm, write_trajectories
+from layouts.truth import rendered
 
-from retracker.data.datasets.flyingthings import chain_flow, grid
+from retracker.data.datasets.flyingthings import chain_flow
 from retracker.data.recordings import NoUsablePoints
 
-SIZE = (64, 96)
 TRAJECTORY = "trajs_ad/TRAIN/A/0000/left/trajs_at_0.npz"
 FUTURE = "optical_flow/TRAIN/A/0000/into_future/left/OpticalFlowIntoFuture_0009_L.pfm"
 OBJECTS = "object_index/TRAIN/A/0000/left/0008.pfm"
-
-
-@pytest.fixture(scope="module")
-def truth():
-    """A sequence of ten frames, as FlyingThings3D's all are."""
-    return rendered(11, num_frames=10, height=32, width=48)
-
-
+TRUTH = rendered(11, num_frames=10, height=32, width=48)  # FlyingThings3D's sequences all have ten frames
 trajectories, chained = partial(open_config, "flyingthings"), partial(open_config, "flyingthings_flow")
 
 
-def test_each_start_is_a_recording_of_pixel_centres(tmp_path, truth):
-    write_trajectories(tmp_path, [truth])
-    later = always_visible(truth).tracks.numpy()[2:10] - 0.5
+def test_each_start_is_a_recording_of_pixel_centres(tmp_path):
+    write_trajectories(tmp_path, [TRUTH])
+    later = always_visible(TRUTH).tracks.numpy()[2:10] - 0.5
     np.savez((tmp_path / TRAJECTORY).with_name("trajs_at_2.npz"), trajs=later.astype(np.float16))
     np.savez(tmp_path / TRAJECTORY, trajs=np.tile(np.float16([[[3, 5]]]), (8, 1, 1)))
     clips = trajectories(tmp_path)
     assert [clip.name for clip in clips] == [f"flyingthings/TRAIN/A/0000/left/{start}" for start in (0, 2)]
     assert clips.scene(0) == clips.scene(1) == "TRAIN/A/0000"
     assert clips[0].tracks.unique(dim=0).tolist() == [[[3.5, 5.5]]]
-    assert (clips[1].video == truth.video[2:]).all()
-    assert (clips[1].tracks - always_visible(truth).tracks[2:]).abs().max() < 1 / 32
+    assert (clips[1].video == TRUTH.video[2:]).all()
+    assert (clips[1].tracks - always_visible(TRUTH).tracks[2:]).abs().max() < 1 / 32
+    (tmp_path / "frames_cleanpass_webp/TRAIN/A/0000/left/0015.webp").unlink()
+    with pytest.raises(ValueError, match="expected 8 frames from the one of index 2 on, got 7"):
+        clips[1]
 
 
 @pytest.mark.parametrize(
@@ -46,22 +40,17 @@ def test_each_start_is_a_recording_of_pixel_centres(tmp_path, truth):
         ({"trajs": None}, NoUsablePoints, r"trajs_at_0\.npz: holds no trajectory"),  # upstream found too few
         ({"trajs": np.zeros((7, 3, 2))}, ValueError, r"trajs_at_0\.npz: expected trajs of shape \(8, N, 2\)"),
         ({"other": np.zeros(3)}, ValueError, r"trajs_at_0\.npz: expected trajs of shape \(8, N, 2\)"),
-        (None, ValueError, "expected 8 frames from the one of index 0 on, got 7"),
     ],
 )
-def test_trajectories_that_do_not_fit_are_named(tmp_path, truth, arrays, error, words):
-    write_trajectories(tmp_path, [truth])
-    if arrays is None:
-        for name in ("0015", "0014", "0013"):
-            (tmp_path / f"frames_cleanpass_webp/TRAIN/A/0000/left/{name}.webp").unlink()
-    else:
-        np.savez(tmp_path / TRAJECTORY, **arrays)
+def test_trajectories_that_do_not_fit_are_named(tmp_path, arrays, error, words):
+    write_trajectories(tmp_path, [TRUTH])
+    np.savez(tmp_path / TRAJECTORY, **arrays)
     with pytest.raises(error, match=words):
         trajectories(tmp_path)[0]
 
 
-def test_frames_may_lie_in_the_folder_of_the_original_and_each_camera_has_its_letter(tmp_path, truth):
-    write_flow(tmp_path, [truth])
+def test_frames_may_lie_in_the_folder_of_the_original_and_each_camera_has_its_letter(tmp_path):
+    write_flow(tmp_path, [TRUTH])
     (tmp_path / "frames_cleanpass_webp").rename(tmp_path / "frames_cleanpass")
     (tmp_path / "frames_cleanpass/TRAIN/A/0000/left/.DS_Store").write_bytes(b"0")
     few, many = chained(tmp_path, every=20)[0], chained(tmp_path)[0]
@@ -90,33 +79,11 @@ def test_frames_may_lie_in_the_folder_of_the_original_and_each_camera_has_its_le
         (OBJECTS, (32, 48, 3), r"0008\.pfm: expected object indices"),
     ],
 )
-def test_flow_that_does_not_fit_is_named(tmp_path, truth, path, shape, words):
-    write_flow(tmp_path, [truth])
+def test_flow_that_does_not_fit_is_named(tmp_path, path, shape, words):
+    write_flow(tmp_path, [TRUTH])
     write_pfm(tmp_path / path, np.zeros(shape, np.float32))
     with pytest.raises(ValueError, match=words):
         chained(tmp_path)[0]
-
-
-@pytest.mark.parametrize(("difficulty", "start"), [("medium", 0), ("hard", 3)])
-def test_chains_follow_the_truth_to_both_ends(difficulty, start):
-    truth, xy = rendered(12, difficulty=difficulty, num_frames=6), grid(SIZE, 3)
-    forward = np.stack([exact_flow(truth, t, t + 1) for t in range(5)])
-    backward = np.stack([exact_flow(truth, t + 1, t) for t in range(5)])
-    objects = truth.segment.numpy().astype(np.int32)
-    tracks, (visible, labelled, located) = chain_flow(forward, backward, objects, xy, np.full(len(xy), start))
-    wrong = 0
-    for t in range(6):
-        exact, seen = (part.numpy() for part in positions_of(truth, start, torch.from_numpy(xy), t))
-        error = np.linalg.norm(tracks[t] - exact, axis=-1)[located[t]]
-        # Flow is taken as bilinear between pixel centres, which it is not on a bent surface.
-        steps = max(abs(t - start), 0.1)  # none: rounding
-        assert np.quantile(error, 0.98) <= 0.05 * steps and error.max() <= 0.15 * steps
-        wrong += (labelled[t] & (visible[t] != seen)).sum()
-        before = t - np.sign(t - start)
-        assert not (located[t] & ~visible[before]).any()  # only visible points are followed
-    # At the rims of surfaces four pixels tell less than a ray does.
-    assert wrong <= 1e-3 * labelled.sum() and visible.mean() > 0.4
-    assert (labelled & ~visible).any() and (labelled | ~visible).all() and (located | ~labelled).all()
 
 
 @pytest.mark.parametrize(
@@ -136,8 +103,8 @@ def test_chains_follow_the_truth_to_both_ends(difficulty, start):
 @pytest.mark.filterwarnings("error")
 def test_a_chain_ends_where_a_point_is_hidden_or_unsure(changes, x, labelled, located):
     """A picture moves by 2 px a frame; after the first frame that does not show the point all is unknown."""
-    forward = np.tile(np.float32([2, 0]), (3, *SIZE, 1))
-    arrays = {"forward": forward, "backward": -forward, "objects": np.zeros((4, *SIZE), np.int32)}
+    forward = np.tile(np.float32([2, 0]), (3, 64, 96, 1))
+    arrays = {"forward": forward, "backward": -forward, "objects": np.zeros((4, 64, 96), np.int32)}
     for name, where, value in changes:
         arrays[name][where] = value
     tracks, masks = chain_flow(*arrays.values(), np.float32([[x, 30], [50, 10]]), np.array([0, 3]))

@@ -25,12 +25,8 @@ def place(view, point):
 def tree(tmp_path):
     """One model as text in scene 0001, and in binary in scene 0002."""
     root, truth, count = tmp_path / "train", still(13), struct.pack("<Q", len(FRAMES))
-    files = {
-        "cameras.txt": "# Cameras\n",
-        "images.txt": "# Images\n",
-        "cameras.bin": count,
-        "images.bin": count,
-    }
+    files = {"cameras.txt": "# Cameras\n", "images.txt": "# Images\n"}
+    files |= {"cameras.bin": count, "images.bin": count}
     for view, t in enumerate(FRAMES):
         pose, camera = truth.poses[t].numpy(), truth.intrinsics[t, [0, 1, 0, 1], [0, 1, 2, 2]].tolist()
         motion = [*np.roll(Rotation.from_matrix(pose[:3, :3]).as_quat(), 1), *pose[:3, 3]]

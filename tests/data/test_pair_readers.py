@@ -116,11 +116,8 @@ def test_scannets_lost_cameras_are_unusable_and_intrinsics_gain_half_a_pixel(tmp
 def test_pairs_of_a_scan_are_evenly_spaced(tmp_path):
     opened, names = written(scannet, tmp_path), np.uint16([[0, 0, i, i + 1] for i in range(100)])
     np.savez(tmp_path / scannet.INDEX, name=names, score=np.float16([0.3, 0.7] * 50))
-    pairs, expected = (
-        opened({"max_pairs": 5}),
-        [f"scannet/scene0000_00/{i}-{i + 1}" for i in (1, 25, 49, 73, 99)],
-    )
-    assert [pairs.name(i) for i in range(5)] == expected
+    pairs = opened({"max_pairs": 5})
+    assert [*map(pairs.name, range(5))] == [f"scannet/scene0000_00/{i}-{i + 1}" for i in (1, 25, 49, 73, 99)]
     assert len(pairs) == 6 and pairs.scene(4) == "scene0000" and pairs.scene(5) == "scene0012"
     with pytest.raises(ValueError, match="no score"):
         opened({"min_score": 0.9})

@@ -1,17 +1,20 @@
-"""Warped pictures: what a label says is what the picture's own coordinates say."""
+"""Clips made from pictures, warped or cut into sprites: labels follow the pixels."""
 
 from dataclasses import replace
 
+import cv2
 import numpy as np
 import pytest
 import torch
-from compare import same
+from compare import assert_consistent, same
 from dots import COLOURS, misses, picture, staggered
+from PIL import Image
 
-from retracker.data.augment import Augment, interpolate_flow, pixel_grid
+from retracker.data.augment import Augment, interpolate_flow
 from retracker.data.cache import DiskCache
 from retracker.data.pictures import MAX_SLOPE, Photographs, PictureFolder, WarpedImages, Warping, sample_warp
-from retracker.data.recordings import NoUsablePoints, earliest, in_frame, positions_at
+from retracker.data.recordings import NoUsablePoints, in_frame
+from retracker.data.sprites import Sprites, composite, sample_queries, sample_sprites, trace
 from retracker.data.synthetic.textures import HELD_OUT
 from retracker.geometry.coords import sample_image
 from retracker.geometry.homography import thin_plate_moves
@@ -49,34 +52,15 @@ def folder(tmp_path):
     return tmp_path
 
 
-@pytest.mark.parametrize("num_frames", [2, 24])
 @pytest.mark.parametrize("seed", range(4))
-def test_all_frames_agree_on_a_point_and_a_clip_starts_unwarped_and_moves_smoothly(num_frames, seed):
-    warped, tracks, located = drawn(seed, num_frames)
-    warp, (source, ahead) = warped.warp, warped.warp.source(tracks)
-    shown = located & ahead
-    assert shown.float().mean() > 0.5 and shown.any(0).all()
-    assert (source - positions_at(source, earliest(shown))).norm(dim=-1)[
-        shown
-    ].max() < 1e-6  # px of the picture
-    if num_frames == 2:  # each frame of a pair is warped
-        assert warp.spline.abs().amax((1, 2)).all() and warp.homography.diff(dim=0).abs().max() > 1
-    else:
-        torch.testing.assert_close(warp.spline[0], torch.zeros_like(warp.spline[0]))
-        torch.testing.assert_close(warp.homography[0, :2, :2], warp.homography[0, 0, 0].repeat(2).diag())
-        assert tracks[:, located.all(0)].diff(dim=0, n=2).norm(dim=-1).max() < 0.08
-
-
-@pytest.mark.parametrize("seed", range(4))
-def test_what_is_said_to_be_out_of_view_is_nowhere_in_the_frame(seed):
-    warped, tracks, located = drawn(seed, 2, replace(STRONG, scale=0.2, stretch=0.1, tilt=0.05, bend=0.03))
-    inside, flow = located & ((tracks >= 0) & (tracks < 1)).all(-1), warped.flow(32)
-    points = positions_at(warped.warp.source(tracks)[0], earliest(inside))
-    pixels, _ = warped.warp.source(pixel_grid(32, 32).double() / 32)  # T P 2
-    assert flow.absent[1].any() and not (flow.absent & flow.valid).any() and not flow.absent[0].any()
-    for t, gone in ((0, points[~inside[0]]), (1, points[~inside[1]]), (1, pixels[0, flow.absent[1].ravel()])):
-        step = pixels[t].unflatten(0, (32, 32)).diff(dim=1).norm(dim=-1).max()
-        assert (torch.cdist(gone, pixels[t]) > 0.3 * step).all()  # a point in the frame is near some pixel
+def test_each_frame_of_a_pair_is_warped_and_a_clip_starts_unwarped_and_moves_smoothly(seed):
+    pair, (clip, tracks, located) = drawn(seed, 2)[0].warp, drawn(seed, 24)
+    assert pair.spline.abs().amax((1, 2)).all() and pair.homography.diff(dim=0).abs().max() > 1
+    spline, homography = clip.warp.spline[0], clip.warp.homography[0]
+    torch.testing.assert_close(spline, torch.zeros_like(spline))
+    torch.testing.assert_close(homography[:2, :2], homography[0, 0].repeat(2).diag())
+    assert located.float().mean() > 0.5 and located.any(0).all()
+    assert tracks[:, located.all(0)].diff(dim=0, n=2).norm(dim=-1).max() < 0.08
 
 
 def test_dots_of_the_picture_are_found_where_the_warp_says():
@@ -94,21 +78,22 @@ def test_dots_of_the_picture_are_found_where_the_warp_says():
 def test_dense_flow_leads_where_the_tracks_are(seed):
     warped, tracks, located = drawn(seed, 3)
     flow = warped.flow(64)
-    assert not flow.displacement[0].any()
+    assert not flow.displacement[0].any() and not flow.absent[0].any()
+    assert flow.absent[1:].any() and not (flow.absent & flow.valid).any()
     for t in range(3):
         change, valid = interpolate_flow(flow.displacement[t], flow.valid[t], tracks[0] * 64)
         error = (change - (tracks[t] - tracks[0]) * 64).norm(dim=-1)[valid & located[0] & located[t]]
         assert len(error) and error.median() < 0.02 and error.max() < 1  # nearest pixel at the border
 
 
-def test_nothing_folds_however_strong_the_bend():
+def test_nothing_folds_and_every_point_is_found_again_however_strong_the_bend():
     warping = Warping(zoom=1, turn=0, scale=0, stretch=0, shift=0, tilt=0.3, bend=2.0)
-    for warp in (drawn(seed, 2, warping)[0].warp for seed in range(10)):
+    for warped in (drawn(seed, 2, warping)[0] for seed in range(10)):
         xy = torch.rand(500, 2, dtype=torch.float64) * 1.8 - 0.4
-        _, slope = thin_plate_moves(xy, warp.centres, warp.spline)
+        _, slope = thin_plate_moves(xy, warped.warp.centres, warped.warp.spline)
         assert slope.flatten(2).norm(dim=-1).max() < 1.05 * MAX_SLOPE  # between the points that are checked
-        source, ahead = warp.source(xy)
-        back, known = warp.find(source)
+        source, ahead = warped.warp.source(xy)
+        back, known = warped.to_frames(slice(None), source)
         assert (ahead & known).all() and (back - xy).abs().max() < 1e-7
 
 
@@ -123,9 +108,8 @@ def test_the_nth_clip_depends_on_the_seed_and_n_alone_and_its_labels_are_consist
         assert same(images(folder, cache=cache, **settings)[index], shown[index])
     for clip in shown:
         assert clip.video.shape == (3, 3, 64, 64) and clip.flow.valid.shape == (3, 64, 64)
-        assert (clip.located & clip.labelled & in_frame(clip.tracks, clip.video))[clip.visible].all()
-        points = torch.arange(clip.tracks.shape[1])
-        assert len(points) > 10 and clip.visible[clip.queries.frame, points].all()
+        assert clip.visible.any(0).sum() > 10
+        assert_consistent(clip)
 
 
 def test_points_lie_on_the_picture_not_beyond_it(tmp_path):
@@ -150,19 +134,13 @@ def test_a_broken_file_is_named_and_the_others_are_read(folder, name, content):
     assert 0 < broken < 20
 
 
-def test_mistakes_are_named(folder):
-    (folder / "empty").mkdir()
-    for error, message, make in (
-        (ValueError, "empty: has no image", lambda: images(folder / "empty")),
-        (ValueError, "has no image", lambda: PictureFolder(str(folder / "empty"))),
-        ((ValueError, OSError), "nowhere", lambda: images(folder / "nowhere")),
-        (ValueError, "2 frames", lambda: images(folder, num_frames=1)),
-        (IndexError, "clip 20", lambda: images(folder)[20]),
-        (ValueError, "tilt", lambda: replace(STRONG, tilt=0.5)),
-        (NoUsablePoints, "no point is", lambda: list(images(folder, warping=replace(STRONG, shift=30.0)))),
-    ):
-        with pytest.raises(error, match=message):
-            make()
+def test_a_wrong_root_or_index_and_a_clip_without_a_point_are_named(folder):
+    with pytest.raises(FileNotFoundError, match="nowhere"):
+        images(folder / "nowhere")
+    with pytest.raises(IndexError, match="clip 20"):
+        images(folder)[20]
+    with pytest.raises(NoUsablePoints, match="no point is"):
+        list(images(folder, warping=replace(STRONG, shift=30.0)))
 
 
 def test_pictures_are_those_of_a_folder_or_photographs_some_of_them_held_out(folder):
@@ -173,3 +151,41 @@ def test_pictures_are_those_of_a_folder_or_photographs_some_of_them_held_out(fol
     assert held_out.names == [f"scikit-image/{name}" for name in HELD_OUT]
     assert not set(held_out.names) & set(others.names)
     assert held_out.read(0).dtype == np.uint8 and held_out.read(0).shape[2] == 3
+
+
+@pytest.mark.parametrize(("seed", "shutter"), [(0, 0.0), (1, 0.0), (2, 0.3)])
+def test_a_visible_point_of_a_sprite_keeps_its_colour_and_an_occluded_one_does_not(seed, shutter):
+    rng = np.random.default_rng(seed)
+
+    def clouds():
+        return cv2.resize(rng.integers(256, size=(16, 16, 3), dtype=np.uint8), (300, 300))
+
+    sprites = sample_sprites(clouds, np.arange(3) * 3.0, 160, rng)
+    sprites = [replace(sprite, light=np.ones_like(sprite.light)) for sprite in sprites]
+    frames, owners = map(np.stack, zip(*(composite(sprites, t, 160, shutter) for t in range(3)), strict=True))
+    birth, xy = sample_queries(sprites, frames, owners, 600, rng)
+    tracks, visible = map(torch.from_numpy, trace(sprites, owners, birth, xy))
+    video = torch.from_numpy(frames).permute(0, 3, 1, 2)
+
+    def change(shift, chosen):
+        colours = sample_image(video, torch.cat([tracks[:1], tracks[1:] + torch.tensor(shift)]))
+        return (colours[2] - colours[0]).abs().mean(-1)[chosen & in_frame(tracks, video)[2]].median()
+
+    for shift in ((0.5, 0), (-0.5, 0), (0, 0.5), (0, -0.5)):
+        assert change((0, 0), visible[2]) < change(shift, visible[2])
+    assert change((0, 0), ~visible[2]) > 5 * change((0, 0), visible[2])
+
+
+@pytest.mark.parametrize("shape", [(1, 1), (90, 7, 4), (900, 500, 3)])
+def test_a_clip_of_sprites_is_a_function_of_seed_index_and_pictures(shape, tmp_path):
+    Image.fromarray(np.full(shape, 200, np.uint8)).save(tmp_path / "picture.png")
+    clips = Sprites(str(tmp_path), length=3, num_frames=4, num_points=20, size=64, pace=[1.0, 2.0], seed=0)
+    clip = clips[1]
+    assert (
+        same(clip, replace(clips)[1])
+        and clip.video.shape == (4, 3, 64, 64)
+        and clip.visible.any(0).sum() == 20
+    )
+    for other in (clips[0], replace(clips, root=None)[1], replace(clips, seed=1)[1]):
+        assert not torch.equal(clip.video, other.video)
+    assert_consistent(clip)

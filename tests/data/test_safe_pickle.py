@@ -1,7 +1,6 @@
 """Data come out of pickles as they went in; programs do not run, whatever they hide in."""
 
 import copyreg
-import io
 import os
 import pickle
 import struct
@@ -10,10 +9,9 @@ from collections import OrderedDict, defaultdict
 
 import numpy as np
 import pytest
+from pair_layouts.megadepth import as_objects
 
 from retracker.data.safe_pickle import UnsafePickleError, load, load_mapped, loads, release_pages
-
-PROTOCOLS = range(pickle.HIGHEST_PROTOCOL + 1)
 
 
 def same(one, other):
@@ -36,12 +34,6 @@ def same(one, other):
     assert one == other
 
 
-def objects(*items):
-    array = np.empty(len(items), dtype=object)
-    array[:] = items
-    return array
-
-
 POINTS = np.arange(24, dtype=np.float32).reshape(3, 4, 2)
 CONTENTS = {
     "tapvid": {
@@ -49,8 +41,8 @@ CONTENTS = {
         "car": {"video": [b"\xff\xd8", b"", bytes(300)], "points": np.asfortranarray(POINTS)},
     },
     "megadepth": {
-        "image_paths": objects(None, "Undistorted_SfM/0015/images/a.jpg", "b.jpg"),  # unused slots are None
-        "poses": objects(None, np.eye(4), np.eye(4) * 2),
+        "image_paths": as_objects([None, "Undistorted_SfM/0015/images/a.jpg", "b.jpg"]),  # None: unused
+        "poses": as_objects([None, np.eye(4), np.eye(4) * 2]),
         "pair_infos": [(np.array([1, 2]), np.float64(0.25), np.array([10.0, 20.0, 30.0, 40.0]))],
     },
     "odds and ends": {
@@ -59,14 +51,14 @@ CONTENTS = {
         "sets": [set(), {1, 2}, frozenset({"a"}), bytearray(b"\x01")],
         "ordered": OrderedDict(z=1, a=np.arange(3)),
         "arrays": [np.zeros((0, 2)), np.array(3.0), POINTS.transpose(0, 2, 1)],
-        "square": objects(*[None] * 4).reshape(2, 2).T,
+        "square": as_objects([None] * 4).reshape(2, 2).T,
         np.int64(3): "a numpy key",
         (1, "a"): "a tuple as a key",
     },
 }
 
 
-@pytest.mark.parametrize("protocol", PROTOCOLS)
+@pytest.mark.parametrize("protocol", range(pickle.HIGHEST_PROTOCOL + 1))
 @pytest.mark.parametrize("content", CONTENTS.values(), ids=CONTENTS)
 def test_data_come_back_as_they_were(tmp_path, content, protocol):
     (tmp_path / "index.npz").write_bytes(pickle.dumps(content, protocol))  # so LoFTR names bare pickles
@@ -130,7 +122,7 @@ PROGRAMS = {
     "a call": pickle.dumps(CALL),
     "of Python 2": b"c__builtin__\neval\n(V1\ntR.",
     "nested": pickle.dumps({"a": [(1, {"b": Call(dict, [[1, CALL]])})]}),
-    "in an object array": pickle.dumps({"names": objects(1, CALL)}),
+    "in an object array": pickle.dumps({"names": as_objects([1, CALL])}),
     "by an attribute": pickle.dumps(Call(getattr, Call(__import__, "os"), "system")),
     "a dotted name": b"\x80\x04\x8c\x05numpy\x8c\x0ff2py.os.getpid_\x93)R.",
     "numpy's own": pickle.dumps(Call(np.load, "a.npy")),
@@ -152,7 +144,7 @@ def test_what_asks_for_more_than_data_is_refused(tmp_path, content):
         with pytest.raises(UnsafePickleError, match=r"program\.pkl: asks for") as caught:
             read(path)
         assert "\n" not in str(caught.value)
-    np.savez(tmp_path / "a.npz", fine=np.zeros(3), trap=objects(1.0, CALL))
+    np.savez(tmp_path / "a.npz", fine=np.zeros(3), trap=as_objects([1.0, CALL]))
     with pytest.raises(UnsafePickleError, match=r"a\.npz/trap\.npy: asks for posix\.system"):
         load(tmp_path / "a.npz")
 
@@ -231,11 +223,10 @@ def test_a_bad_header_is_refused(tmp_path, header, content):
 
 @pytest.mark.parametrize("suffix", ["pkl", "npy", "npz"])
 def test_a_cut_or_garbled_file_is_named(tmp_path, suffix):
-    buffer, path, content = io.BytesIO(), tmp_path / f"clip.{suffix}", CONTENTS["tapvid"]
-    {"pkl": lambda f, x: f.write(pickle.dumps(x)), "npy": np.save, "npz": np.savez_compressed}[suffix](
-        buffer, content
-    )
-    whole, rng = buffer.getvalue(), np.random.default_rng(0)
+    path, rng = tmp_path / f"clip.{suffix}", np.random.default_rng(0)
+    save = {"npy": np.save, "npz": np.savez_compressed}.get(suffix)
+    save(path, CONTENTS["tapvid"]) if save else path.write_bytes(pickle.dumps(CONTENTS["tapvid"]))
+    whole = path.read_bytes()
     garbled = [bytearray(whole) for _ in range(100)]
     for one in garbled:
         one[rng.integers(len(whole))] = rng.integers(256)

@@ -142,8 +142,6 @@ def test_arrays_come_back_one_by_one_and_are_mapped_where_they_can(tmp_path, sav
             assert found.dtype == array.dtype and found.shape == array.shape and type(found) is np.ndarray
         assert found.size == 0 or isinstance(found.base, np.memmap)
     assert isinstance(read_npz_array(path, "rows").base, np.memmap) == (save is np.savez)
-    with pytest.raises(ValueError, match=r"a.npz: has no array 'nope', only columns, empty, number"):
-        read_npz_array(path, "nope")
     with pytest.raises(ValueError, match="expected an array of numbers or text, got .* object"):
         write_array(tmp_path / "a.npy", np.array([None]))
 

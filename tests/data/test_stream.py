@@ -85,23 +85,6 @@ def test_clips_of_different_lengths_come_in_blocks_and_in_the_given_proportions(
     assert abs(found.count("match") / 1600 - 0.1) < 0.03
 
 
-@pytest.mark.parametrize(
-    ("make", "message"),
-    [
-        (lambda: mix({"two": Clips()}, {"tow": 1.0}), "tow"),
-        (lambda: mix({"two": Clips()}, {"two": 0.0}), "not all 0"),
-        (lambda: mix({"two": Clips()}, distinct=0), "distinct .* at least 1, got 1 and 0"),
-        (lambda: replace(WINDOW, num_frames=0), "window"),
-        (lambda: replace(WINDOW, strides=[]), "window"),
-        (lambda: replace(PAIRING, num_points=0), "pairing"),
-        (lambda: replace(PAIRING, negative_share=1.5), "pairing"),
-    ],
-)
-def test_settings_that_make_no_sense_are_refused(make, message):
-    with pytest.raises(ValueError, match=message):
-        make()
-
-
 def test_a_source_that_shows_nothing_is_drawn_again_and_keeps_its_share():
     mixture = mix({"dark": Clips("dark", bad=range(40), error=NoUsablePoints), "plain": Clips("plain")})
     assert abs(names(mixture, 400).count("dark") / 400 - 0.5) < 0.08

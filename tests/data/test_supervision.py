@@ -7,13 +7,13 @@ import pytest
 import torch
 from pair_layouts import still, true_flow, true_places
 
+from retracker.data.augment import pixel_grid
 from retracker.data.recordings import DEPTH_EDGE, NoUsablePoints
 from retracker.data.supervision import negative_clip, query_points, supervised_clip, warp_by_depth
 from retracker.geometry.camera import relative_pose, resize_depth, scale_intrinsics
 from retracker.types import PairSample
 
 HEIGHT, WIDTH = 64, 96
-TOLERANCE = 0.05
 
 
 def pair_of(depth0, depth1, camera0, camera1, pose):
@@ -31,16 +31,12 @@ def rendered_pair(truth, size=(HEIGHT, WIDTH)):
     return pair_of(*depths, *cameras, relative_pose(truth.poses[0], truth.poses[5]))
 
 
-def pixel_centres(height=HEIGHT, width=WIDTH):
-    return torch.cartesian_prod(torch.arange(height) + 0.5, torch.arange(width) + 0.5).flip(-1)
-
-
 @pytest.mark.parametrize("seed", [13, 17])
 def test_labels_and_dense_flow_are_those_of_the_rendered_scene(seed):
     truth = still(seed)
     pair, true = rendered_pair(truth), true_flow(truth)
-    expected, seen = pixel_centres() + true.displacement[0].flatten(0, 1), true.valid[0].flatten()
-    clip = supervised_clip(pair, pixel_centres(), dense=True)
+    expected, seen = pixel_grid(HEIGHT, WIDTH) + true.displacement[0].flatten(0, 1), true.valid[0].flatten()
+    clip = supervised_clip(pair, pixel_grid(HEIGHT, WIDTH), dense=True)
     visible, labelled, located = clip.visible[1], clip.labelled[1], clip.located[1]
     assert torch.equal(visible[labelled], seen[labelled])
     assert (clip.tracks[1] - expected).norm(dim=-1)[visible].max() < 1e-3
@@ -55,7 +51,7 @@ def test_labels_and_dense_flow_are_those_of_the_rendered_scene(seed):
     pose = pair.pose_0to1.clone()
     pose[:3, 3] *= 1000
     large = replace(pair, depth0=pair.depth0 * 1000, depth1=pair.depth1 * 1000, pose_0to1=pose)
-    other = supervised_clip(large, pixel_centres(), dense=False)
+    other = supervised_clip(large, pixel_grid(HEIGHT, WIDTH), dense=False)
     torch.testing.assert_close(clip.tracks, other.tracks, atol=1e-4, rtol=0)
     assert torch.equal(clip.visible, other.visible) and torch.equal(clip.labelled, other.labelled)
 
@@ -63,9 +59,9 @@ def test_labels_and_dense_flow_are_those_of_the_rendered_scene(seed):
 @pytest.mark.parametrize("size", [(128, 192), (43, 64)])
 def test_resized_views_tell_the_same(size):
     truth = still(17)
-    clip = supervised_clip(rendered_pair(truth, size), pixel_centres(*size), dense=False)
+    clip = supervised_clip(rendered_pair(truth, size), pixel_grid(*size), dense=False)
     ratio = torch.tensor([size[1] / WIDTH, size[0] / HEIGHT])
-    places, seen = true_places(truth, pixel_centres(*size) / ratio)
+    places, seen = true_places(truth, pixel_grid(*size) / ratio)
     visible = clip.visible[1]
     assert visible.float().mean() > 0.5 and seen[visible].float().mean() > 0.999
     # In pixels of the stored view: between those, curved surfaces are taken for planes.
@@ -153,7 +149,7 @@ def test_query_points_lie_where_depth_is_known_and_smooth():
     assert points.shape == (500, 2) and (points[:, 0] >= 40.5).all()
     assert (points <= torch.tensor([WIDTH - 0.5, HEIGHT - 0.5])).all()
     assert len(points.frac().unique()) > 400  # between pixels, too
-    found = warp_by_depth(pair, points, TOLERANCE)
+    found = warp_by_depth(pair, points, tolerance=0.05)
     assert (found.visible | found.hidden | found.outside).float().mean() > 0.9
     with pytest.raises(NoUsablePoints, match="pair: view 0 has no place"):
         query_points(wall(depth0=0.0), 3, np.random.default_rng(3))

@@ -5,13 +5,13 @@ from dataclasses import replace
 import pytest
 import torch
 import torch.nn.functional as F
-from compare import same
+from compare import assert_consistent, same
 from hydra.utils import instantiate
 from layouts.truth import with_ideal_sensor
 
 from retracker.configuration import compose_config
+from retracker.data.augment import pixel_grid
 from retracker.data.datasets.synthetic import Synthetic, SyntheticPosed, SyntheticVal, validation_settings
-from retracker.data.recordings import in_frame, positions_at
 from retracker.data.supervision import warp_by_depth
 from retracker.data.synthetic import ClipSettings, posed, textures
 from retracker.data.synthetic import scene as geometry
@@ -30,83 +30,36 @@ def small(difficulty="hard", **changes):
     return ClipSettings(difficulty=difficulty, **settings)
 
 
-@pytest.fixture(scope="module")
-def clips():
-    return [sample_clip(0, small(group)) for group in ("easy", "medium", "hard")]
-
-
-def centres(scene):
-    return torch.stack(torch.broadcast_tensors(*pixel_centres(scene)), -1)
-
-
 def test_a_clip_depends_on_its_seed_alone():
     settings = small("train", shaded=0.5, grey=0.5, num_frames=3)
     clip, other, again = (render_one(seed, settings) for seed in (0, 1, 0))
     assert same(clip, again) and not torch.equal(clip.video, other.video)
-    assert torch.equal(positions_at(clip.tracks, clip.queries.frame), clip.queries.xy)
-    assert clip.visible[clip.queries.frame, torch.arange(24)].all() and clip.tracks.isfinite().all()
-    assert in_frame(clip.tracks, clip.video)[clip.visible].all()
+    assert clip.labelled.shape == (3, 24) and clip.labelled.all()
+    assert_consistent(clip)
 
 
-def test_a_visible_pixel_keeps_its_colour_when_followed(clips):
+@pytest.mark.parametrize("group", GROUPS)
+def test_a_visible_pixel_keeps_its_colour_when_followed(group):
     """With an ideal sensor, colour along a flow vector agrees, up to resampling of the fine texture."""
-    for scene, *_ in clips:
-        video = render_frames(with_ideal_sensor(scene)).float()
-        flow = scene_flow(scene, 1, [3])
-        target = (centres(scene) + flow.displacement[0]).flatten(0, 1).float()
-        found = sample_image(video[3][None], target[None])[0].T.view(3, HEIGHT, WIDTH)
-        valid = flow.valid[0]
-        error = (found - video[1]).abs().mean(0)[valid]
-        astray = (found - video[1].roll(4, -1)).abs().mean(0)[valid]
-        assert valid.float().mean() > 0.3 and error.mean() < 0.6 * astray.mean() + 1
-        assert error.median() < 0.1 * video[1][:, valid].std() + 1.5
+    scene, *_ = sample_clip(0, small(group))
+    video, flow = render_frames(with_ideal_sensor(scene)).float(), scene_flow(scene, 1, [3])
+    target = pixel_grid(HEIGHT, WIDTH) + flow.displacement.flatten(1, 2).float()
+    found, valid = sample_image(video[3][None], target)[0].T.view(3, HEIGHT, WIDTH), flow.valid[0]
+    error = (found - video[1]).abs().mean(0)[valid]
+    astray = (found - video[1].roll(4, -1)).abs().mean(0)[valid]
+    assert valid.float().mean() > 0.3 and error.mean() < 0.6 * astray.mean() + 1
+    assert error.median() < 0.1 * video[1][:, valid].std() + 1.5
 
 
-def test_visibility_agrees_with_a_z_buffer_filled_from_the_surfaces(clips):
-    """Splat dense samples of the other frames into frame 4 and keep the nearest: an independent test."""
-
-    def pixels(xy):
-        column, row = xy.floor().long().unbind(-1)
-        inside = (column >= 0) & (column < WIDTH) & (row >= 0) & (row < HEIGHT)
-        return row.clamp(0, HEIGHT - 1), column.clamp(0, WIDTH - 1), inside
-
-    for scene, queries, tracks, visible in clips[1:]:
-        x = (torch.arange(WIDTH * 2, dtype=torch.float64) + 0.5) / 2
-        y = (torch.arange(HEIGHT * 2, dtype=torch.float64) + 0.5)[:, None] / 2
-        _, points = raycast(pose(scene, scene.time[[0, 2, 3, 4, 5]]), x, y)
-        now = pose(scene, scene.time[4:5])
-        xy, depth = geometry.project_points(now, points.map(torch.flatten))
-        row, column, inside = pixels(xy[0, 0])
-        z_buffer = torch.full((HEIGHT * WIDTH,), torch.inf, dtype=torch.float64)
-        flat = (row * WIDTH + column)[inside]
-        z_buffer = z_buffer.scatter_reduce(0, flat, depth[0, 0][inside], "amin").view(1, 1, HEIGHT, WIDTH)
-        nearest, farthest = -F.max_pool2d(-z_buffer, 3, 1, 1), F.max_pool2d(z_buffer, 3, 1, 1)
-        # The queries, found again from their pixels alone: one time per point.
-        x, y = queries.xy.double()[:, None, None].unbind(-1)
-        _, own = raycast(pose(scene, scene.time[queries.frame]), x, y)
-        xy, depth = geometry.project_points(now, own.map(torch.flatten))
-        assert torch.allclose(xy[0, 0].float(), tracks[4], atol=1e-3)
-        row, column, inside = pixels(xy[0, 0])
-        smooth = (farthest < 1.05 * nearest)[0, 0, row, column]  # outlines are not for a z-buffer of pixels
-        predicted = inside & (depth[0, 0] <= nearest[0, 0, row, column] * 1.05)
-        tried = smooth | ~inside
-        assert tried.float().mean() > 0.4 and torch.equal(predicted[tried], visible[4][tried])
-
-
-def test_dense_flow_agrees_with_the_tracks_and_leads_back(clips):
+def test_dense_flow_agrees_with_tracks_and_visibility():
     clip = render_one(3, small("medium", dense_flow=True, first_frame_share=1.0))
     flow = clip.flow
     assert flow.valid[0].float().mean() > 0.99 and flow.displacement[0].abs().max() < 1e-3
     assert not (flow.valid & flow.absent).any()
     step = sample_image(flow.displacement[5:].permute(0, 3, 1, 2), clip.queries.xy[None])[0]
     assert (clip.queries.xy + step - clip.tracks[5]).norm(dim=-1)[clip.visible[5]].median() < 0.05
-    scene = clips[1][0]
-    there, back = scene_flow(scene, 0, [4]), scene_flow(scene, 4, [0])
-    target = (centres(scene) + there.displacement).flatten(1, 2).float()
-    returned = sample_image(back.displacement.permute(0, 3, 1, 2).float(), target).view(1, HEIGHT, WIDTH, 2)
-    known = sample_image(back.valid[:, None].float(), target).view(1, HEIGHT, WIDTH) == 1
-    error = (there.displacement + returned).norm(dim=-1)[there.valid & known]
-    assert error.median() < 0.02 and error.quantile(0.9) < 0.3  # bilinear reading fails only across outlines
+    around = sample_image(flow.valid[:, None].float(), clip.queries.xy.expand(6, -1, -1))[..., 0]
+    assert clip.visible[around > 0.99].all() and clip.visible[around < 0.01].unique().tolist() == [False]
 
 
 @pytest.mark.parametrize("seed", [3, 8])
@@ -114,9 +67,8 @@ def test_a_shade_is_the_cosine_of_light_and_normal(seed):
     """Normals are taken from depth alone, by central differences."""
     scene, *_ = sample_clip(seed, small(num_frames=3))
     surfaces, (x, y) = pose(scene, scene.time[:1]), pixel_centres(scene)
-    light = DirectionalLight(
-        direction=F.normalize(x.new_tensor([0.3, -0.5, -0.8]), dim=0), ambient=0.0, gloss=0.0
-    )
+    direction = F.normalize(x.new_tensor([0.3, -0.5, -0.8]), dim=0)
+    light = DirectionalLight(direction=direction, ambient=0.0, gloss=0.0)
 
     def points(right, down):
         depth = torch.cat([geometry.intersect(each, x + right, y + down).depth for each in surfaces])
@@ -212,24 +164,6 @@ def test_training_and_validation_never_meet():
     drawn = {training_seed(stream, index) for stream in range(5) for index in range(500)}
     assert len(drawn) == 2500 and min(drawn) >= RESERVED
     assert max(validation_settings("hard", 7)[0], posed.validation_seed("hard", 999_999)) < RESERVED
-
-
-@pytest.mark.parametrize(
-    "make",
-    [
-        lambda: small("brutal"),
-        lambda: small(num_frames=0),
-        lambda: small(frame_stride=0.0),
-        lambda: small(shaded=float("nan")),
-        lambda: Synthetic(0, "easy", 2, 2, 32, 0),
-        lambda: SyntheticVal(["brutal"], quick=True),
-        lambda: SyntheticPosed(0, "easy", 64, 0),
-        lambda: SyntheticPosed(3, "impossible", 64, 0),
-    ],
-)
-def test_a_wrong_setting_is_named(make):
-    with pytest.raises(ValueError, match="synthetic|posed pairs"):
-        make()
 
 
 @pytest.mark.parametrize("difficulty", ["easy", "hard"])

@@ -9,41 +9,35 @@ from retracker.media.cuts import CutFinder, visible_across_cuts
 from retracker.types import Tracks
 
 
-@pytest.fixture(scope="module")
-def shots():
-    """Three scenes of 12 frames, over which the camera moves."""
-    drawn = np.random.default_rng(0)
-    views = [cv2.resize(drawn.uniform(0, 255, (9, 16, 3)) ** power, (192, 108)) for power in (1.0, 0.9, 0.8)]
-    scenes = [torch.from_numpy(view.astype(np.uint8)).permute(2, 0, 1) for view in views]
-    return [torch.stack([scene.roll(3 * t, dims=-1) for t in range(12)]) for scene in scenes]
-
-
-def cuts_of(*parts):
-    finder = CutFinder()
-    for frame in torch.cat(parts):
-        finder.see(frame)
-    return finder.cuts
+def shot(rng, power):
+    """Twelve frames of a scene, over which the camera moves."""
+    view = cv2.resize(rng.uniform(0, 255, (9, 16, 3)) ** power, (192, 108)).astype(np.uint8)
+    return torch.stack([torch.from_numpy(view).permute(2, 0, 1).roll(3 * t, dims=-1) for t in range(12)])
 
 
 def lit(video, factor, more=0):
     return (factor * video.float() + more).clamp(0, 255).to(torch.uint8)
 
 
-def test_cuts_are_found_where_they_are(shots):
-    one, two, three = shots
-    assert cuts_of(one, two, three) == [12, 24]
-    assert cuts_of(one, two[:2]) == [12]  # also just before the end
-    assert cuts_of(one, three, one) == [12, 24]
+RNG = np.random.default_rng(0)
+ONE, TWO, THREE = (shot(RNG, power) for power in (1.0, 0.9, 0.8))
+FILMS = {  # their parts, and their cuts
+    "three shots": ([ONE, TWO, THREE], [12, 24]),
+    "just before the end": ([ONE, TWO[:2]], [12]),
+    "there and back": ([ONE, THREE, ONE], [12, 24]),
+    "a flash": ([ONE[:5], torch.full_like(ONE[:2], 255), ONE[5:]], []),
+    "other light": ([ONE[:6], lit(ONE[6:], 0.7, 20)], []),
+    "a fade": ([lit(ONE, torch.linspace(1, 0, 12).view(12, 1, 1, 1))], []),
+    "a fast pan": ([ONE[:1].roll(shift, dims=-1) for shift in (0, 8, 16)], []),
+}
 
 
-def test_flashes_fades_motion_and_changing_light_are_no_cuts(shots):
-    one = shots[0]
-    assert cuts_of(one) == []
-    assert cuts_of(one[:5], torch.full_like(one[:2], 255), one[5:]) == []
-    assert cuts_of(one[:6], lit(one[6:], 0.7, 20)) == []
-    black = [lit(one[t : t + 1], share) for t, share in enumerate(np.linspace(1, 0, 12))]
-    assert cuts_of(*black) == []
-    assert cuts_of(one[:1], one[:1].roll(8, dims=-1), one[:1].roll(16, dims=-1)) == []
+@pytest.mark.parametrize(("parts", "cuts"), FILMS.values(), ids=FILMS)
+def test_hard_cuts_are_found_and_nothing_else(parts, cuts):
+    finder = CutFinder()
+    for frame in torch.cat(parts):
+        finder.see(frame)
+    assert finder.cuts == cuts
 
 
 def test_a_point_comes_back_when_it_is_found_surely():

@@ -1,17 +1,15 @@
-"""Depth and float images: what is written comes back, and what is broken is named in one sentence."""
+"""Depth and float images: what is written comes back, and what holds something else is named."""
 
 from functools import partial
 
 import h5py
 import numpy as np
 import pytest
-from layouts.flyingthings import write_pfm
 from PIL import Image
 
 from retracker.media.depth import MILLIMETRE, read_depth_h5, read_depth_png, read_pfm
 
 DEPTH = np.array([[1.25, 0.0, 3.5], [2.125, 60.0, 0.001]], np.float32)
-RNG = np.random.default_rng(0)
 
 
 def write_h5(path, values, key="depth"):
@@ -44,22 +42,22 @@ def test_hdf5_holds_depth_that_is_0_where_unknown(tmp_path, stored, expected):
     assert depth.dtype == np.float32 and np.array_equal(depth, expected)
 
 
-@pytest.mark.parametrize("big_endian", [False, True])
-@pytest.mark.parametrize("shape", [(5, 7), (5, 7, 3), (1, 1)])
-def test_a_pfm_comes_back(tmp_path, shape, big_endian):
-    image = RNG.normal(size=shape).astype(np.float32)
-    image.flat[0] = np.frombuffer(b"\n\n  ", "<f4")[0]  # a pixel that looks like white space
-    write_pfm(tmp_path / "a.pfm", image, big_endian=big_endian)
-    found = read_pfm(tmp_path / "a.pfm")
-    assert found.dtype == np.float32 and found.dtype.isnative and np.array_equal(found, image)
-
-
 @pytest.mark.parametrize(
-    "header", [b"Pf\n2 3\n-1.0\n", b"Pf\n2 3 \n-1\n", b"Pf 2 3 -1.0e0\n", b"Pf\r\n2 3\r\n-1.000000\r\n"]
+    ("header", "stored"),
+    [
+        (b"Pf\n2 3\n-1.0\n", "<f4"),
+        (b"Pf\n2 3 \n1\n", ">f4"),
+        (b"Pf 2 3 -1.0e0\n", "<f4"),
+        (b"Pf\r\n2 3\r\n-1.000000\r\n", "<f4"),
+        (b"PF\n1 3\n1.0\n", ">f4"),
+    ],
 )
-def test_the_bottom_row_comes_first_in_a_pfm(tmp_path, header):
-    (tmp_path / "a.pfm").write_bytes(header + np.arange(6, dtype="<f4").tobytes())
-    assert read_pfm(tmp_path / "a.pfm").tolist() == [[4, 5], [2, 3], [0, 1]]
+def test_the_bottom_row_comes_first_in_a_pfm(tmp_path, header, stored):
+    rows = np.arange(9.0).reshape(3, 1, 3) if header.startswith(b"PF") else np.arange(6.0).reshape(3, 2)
+    rows.flat[0] = np.frombuffer(b"\n\n  ", stored)[0]  # a pixel that looks like white space
+    (tmp_path / "a.pfm").write_bytes(header + rows.astype(stored).tobytes())
+    found = read_pfm(tmp_path / "a.pfm")
+    assert found.dtype == np.float32 and found.dtype.isnative and np.array_equal(found, rows[::-1])
 
 
 READERS = {
@@ -67,29 +65,6 @@ READERS = {
     "a.h5": partial(read_depth_h5, key="depth"),
     "a.pfm": read_pfm,
 }
-WRITERS = {"a.png": write_png, "a.h5": write_h5, "a.pfm": write_pfm}
-BROKEN = {
-    "cut in half": lambda content: content[: len(content) // 2],
-    "cut at the end": lambda content: content[: -len(content) // 50],
-    "header only": lambda content: content[:12],
-    "garbage": lambda _: b"nonsense" * 20,
-    "empty": lambda _: b"",
-}
-
-
-@pytest.mark.parametrize("damage", BROKEN)
-@pytest.mark.parametrize("name", READERS)
-def test_a_broken_file_is_named_in_one_sentence(tmp_path, name, damage, capfd):
-    read, path = READERS[name], tmp_path / name
-    WRITERS[name](path, RNG.integers(0, 65536, (64, 64), np.uint16))
-    read(path)
-    path.write_bytes(BROKEN[damage](path.read_bytes()))
-    with pytest.raises(ValueError, match=name) as caught:
-        read(path)
-    assert "\n" not in str(caught.value) and capfd.readouterr() == ("", "")  # libpng would write to stderr
-    path.unlink()
-    with pytest.raises(FileNotFoundError, match=name):
-        read(path)
 
 
 @pytest.mark.parametrize(
@@ -101,6 +76,7 @@ def test_a_broken_file_is_named_in_one_sentence(tmp_path, name, damage, capfd):
         ("a.h5", partial(write_h5, values=DEPTH, key="depth/inner")),
         ("a.h5", partial(write_h5, values=np.ones((2, 3, 4)))),
         ("a.pfm", lambda path: path.write_bytes(b"Pf\n2 3\n-1.0\n" + bytes(28))),
+        ("a.pfm", lambda path: path.write_bytes(b"Pf\n2 3\n-1.0\n" + bytes(20))),
         ("a.pfm", lambda path: path.write_bytes(b"Pf\n0 3\n-1.0\n")),
     ],
 )

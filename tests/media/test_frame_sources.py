@@ -155,18 +155,11 @@ def test_all_frames_of_a_film_are_seen_in_one_range(tmp_path, stored):
     assert np.array_equal(next(iter(open_frames(given, Window(start=5))))[0], found[5])
 
 
-@pytest.mark.parametrize(
-    ("damage", "cause"),
-    [("channels", r"6 \(Z\) x 2 \(C\) pages"), ("cut", "ends too early"), ("two films", "film of 6 pages")],
-)
-def test_a_tiff_that_is_no_single_film_is_told(tmp_path, damage, cause):
-    path = tmp_path / "a.tif"
-    tifffile.imwrite(
-        path, np.stack([DEEP] * 2, 1) if damage == "channels" else DEEP, imagej=damage == "channels"
-    )
-    if damage == "cut":
-        path.write_bytes(path.read_bytes()[:-5000])
-    if damage == "two films":
-        tifffile.imwrite(tmp_path / "b.tif", DEEP)
-    with pytest.raises(ValueError, match=cause):
-        list(open_frames(tmp_path))
+def test_a_tiff_that_is_no_single_film_is_told(tmp_path):
+    tifffile.imwrite(tmp_path / "a.tif", DEEP)
+    tifffile.imwrite(tmp_path / "two.tif", np.stack([DEEP] * 2, 1), imagej=True)
+    (tmp_path / "cut.tif").write_bytes((tmp_path / "a.tif").read_bytes()[:-5000])
+    causes = {"two.tif": r"6 \(Z\) x 2 \(C\) pages", "cut.tif": "ends too early", ".": "film of 6 pages"}
+    for name, cause in causes.items():
+        with pytest.raises(ValueError, match=cause):
+            list(open_frames(tmp_path / name))

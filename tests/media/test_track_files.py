@@ -12,21 +12,16 @@ from retracker.media.track_formats import TRACK_FORMATS, write_tracks
 from retracker.types import TrackResult
 
 QUERIES = torch.tensor([[0, 1.5, 2.5], [2, 10.25, 3.75]], dtype=torch.float64)
-
-
-@pytest.fixture
-def result():
-    drawn = torch.Generator().manual_seed(0)
-    confidence = torch.rand(4, 2, generator=drawn)
-    confidence[:2, 1] = 0.0  # not born yet
-    return TrackResult(
-        tracks=1000 * torch.rand(4, 2, 2, generator=drawn) - 100,
-        visible=confidence > 0.5,
-        confidence=confidence,
-        size=(48, 64),
-        fps=29.97,
-        times=torch.tensor([0.0, 0.04, 0.1, 0.12], dtype=torch.float64),
-    )
+DRAWN = torch.Generator().manual_seed(0)
+CONFIDENCE = torch.rand(4, 2, generator=DRAWN) * torch.tensor([[1, 0], [1, 0], [1, 1], [1, 1]])  # 0: not born
+RESULT = TrackResult(
+    tracks=1000 * torch.rand(4, 2, 2, generator=DRAWN) - 100,
+    visible=CONFIDENCE > 0.5,
+    confidence=CONFIDENCE,
+    size=(48, 64),
+    fps=29.97,
+    times=torch.tensor([0.0, 0.04, 0.1, 0.12], dtype=torch.float64),
+)
 
 
 @pytest.fixture
@@ -56,12 +51,12 @@ def same(one, other):
     assert (one.size, one.fps) == (other.size, other.fps)
 
 
-def test_tracks_come_back_to_the_bit(result, save):
-    unknown = TrackResult(tracks=result.tracks, visible=result.visible, confidence=result.confidence)
-    for given in (result, unknown, replace(result, ids=torch.tensor([3, 7]))):
+def test_tracks_come_back_to_the_bit(save):
+    unknown = TrackResult(tracks=RESULT.tracks, visible=RESULT.visible, confidence=RESULT.confidence)
+    for given in (RESULT, unknown, replace(RESULT, ids=torch.tensor([3, 7]))):
         same(read_tracks(save(given, "npz")), given)
         same(read_tracks(save(given, "csv")), replace(given, size=None, fps=None))
-    with np.load(save(replace(result, queries=QUERIES), "npz")) as stored:
+    with np.load(save(replace(RESULT, queries=QUERIES), "npz")) as stored:
         assert (stored["queries"] == QUERIES.numpy()).all() and str(stored["video"]) == "clip.mp4"
 
 
@@ -114,10 +109,10 @@ def german(rows):
         (lambda rows: [[name.title() + " " for name in rows[0]], *rows[:0:-1]], ",", "utf-8"),
     ],
 )
-def test_a_table_saved_by_other_programs_is_the_same(result, save, tmp_path, edit, delimiter, encoding):
+def test_a_table_saved_by_other_programs_is_the_same(save, tmp_path, edit, delimiter, encoding):
     with (tmp_path / "again.csv").open("w", newline="", encoding=encoding) as file:
-        csv.writer(file, delimiter=delimiter).writerows(edit(rows_of(save(result, "csv"))))
-    same(read_tracks(tmp_path / "again.csv"), replace(result, size=None, fps=None))
+        csv.writer(file, delimiter=delimiter).writerows(edit(rows_of(save(RESULT, "csv"))))
+    same(read_tracks(tmp_path / "again.csv"), replace(RESULT, size=None, fps=None))
 
 
 def test_points_whose_rows_or_positions_are_missing_are_hidden_and_do_not_move(tmp_path):
@@ -165,19 +160,38 @@ def test_labels_of_a_film_are_tracks(tmp_path):
     assert found.tracks.eq(5).all() and found.visible.tolist() == [[True, True], [False, False], [True, True]]
 
 
-def test_other_programs_find_what_they_expect(result, save):
-    tracks = result.tracks.clone()
+def test_other_programs_find_what_they_expect(save):
+    tracks = RESULT.tracks.clone()
     tracks[:2, 1] = torch.nan
-    rows = rows_of(save(replace(result, tracks=tracks), "csv"))
+    rows = rows_of(save(replace(RESULT, tracks=tracks), "csv"))
     assert [frame for frame, _, x, y, *_ in rows if not x + y] == ["0", "1"]
-    rows = rows_of(save(result, "deeplabcut"))
+    rows = rows_of(save(RESULT, "deeplabcut"))
     assert rows[0] == ["scorer"] + 6 * ["retracker"]
     assert rows[1] == ["bodyparts"] + 3 * ["point0"] + 3 * ["point1"]
     assert rows[2] == ["coords"] + 2 * ["x", "y", "likelihood"]
     assert [row[0] for row in rows[3:]] == ["0", "1", "2", "3"]
     numbers = torch.tensor([[float(cell) for cell in row[1:]] for row in rows[3:]]).view(4, 2, 3)
-    torch.testing.assert_close(numbers[..., :2], result.tracks - 0.5)  # of pixels' centres
-    torch.testing.assert_close(numbers[..., 2], result.confidence)
+    torch.testing.assert_close(numbers[..., :2], RESULT.tracks - 0.5)  # of pixels' centres
+    torch.testing.assert_close(numbers[..., 2], RESULT.confidence)
+
+
+def test_sleap_reads_names_and_positions_and_misses_hidden_points(tmp_path):
+    sleap = pytest.importorskip("sleap_io", reason="pip install sleap-io")
+    result = TrackResult(
+        tracks=torch.tensor([[[0.5, 0.5], [10.0, 20.5]], [[1.5, 2.0], [11.0, 20.5]]]),
+        visible=torch.tensor([[True, True], [True, False]]),
+        confidence=torch.tensor([[1.0, 0.75], [0.5, 0.25]]),
+        frames=torch.tensor([7, 9]),
+        names=("nose", ""),
+    )
+    write_tracks(tmp_path / "clip.slp", result, "slp", "clip.mp4")
+    labels = sleap.load_slp(str(tmp_path / "clip.slp"), open_videos=False)
+    assert labels.skeleton.node_names == ["nose", "point1"]
+    assert [frame.frame_idx for frame in labels] == [7, 9]
+    first, second = (frame.instances[0].numpy().tolist() for frame in labels)
+    assert first == [[0, 0], [9.5, 20]]  # whole numbers are the centres of pixels
+    assert second[0] == [1, 1.5]
+    assert all(np.isnan(value) for value in second[1])
 
 
 @pytest.mark.parametrize(

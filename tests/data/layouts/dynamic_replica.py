@@ -7,7 +7,7 @@ from layouts import configured
 
 
 def write(root, truths):
-    """Both cameras are listed, but only the left one has trajectories."""
+    """Both cameras are listed, but only the left one has trajectories; the list runs backwards."""
     entries = []
     for index, truth in enumerate(truths):
         name = f"00985{index}-3_obj_source"
@@ -26,7 +26,7 @@ def write(root, truths):
                 entry = {"sequence_name": name, "camera_name": camera, "frame_number": t}
                 entries.append(entry | {"depth": {"path": ""}, "trajectories": trajectories})
     with gzip.open(root / "train" / "frame_annotations_train.jgz", "wt", encoding="utf-8") as file:
-        json.dump(entries, file)
+        json.dump(entries[::-1], file)
 
 
 LAYOUT = configured("dynamic_replica", write, "train/009850-3_obj_source_left/trajectories/000000.pth")

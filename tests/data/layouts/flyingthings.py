@@ -16,12 +16,11 @@ from retracker.types import VideoSample
 FIRST = 6  # the number of the first frame
 
 
-def write_pfm(path: Path, image: np.ndarray, *, big_endian: bool = False) -> None:
+def write_pfm(path: Path, image: np.ndarray) -> None:
     """A grey (H W) or colour (H W 3) float image; the bottom row comes first."""
     (height, width), kind = image.shape[:2], "PF" if image.ndim == 3 else "Pf"
-    pixels = image[::-1].astype(">f4" if big_endian else "<f4").tobytes()
     path.parent.mkdir(parents=True, exist_ok=True)
-    path.write_bytes(f"{kind}\n{width} {height}\n{1.0 if big_endian else -1.0}\n".encode() + pixels)
+    path.write_bytes(f"{kind}\n{width} {height}\n-1.0\n".encode() + image[::-1].astype("<f4").tobytes())
 
 
 def write_frames(root: Path, truths: list[Truth]) -> None:

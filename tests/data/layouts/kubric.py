@@ -17,8 +17,7 @@ def write_cotracker(root, truths):
         labels = {
             "coords": truth.tracks.transpose(0, 1).numpy().astype(np.float64),
             "visibility": ~truth.visible.T.numpy(),  # true: hidden
-            "coords_depth": np.ones(truth.visible.T.shape, np.float32),
-            "depth": truth.depth.numpy()[..., None],
+            "depth": np.ones((*truth.video[:, 0].shape, 1)),
             "camera": {"focal_length": 35.0},
         }
         np.save(root / name / f"{name}.npy", labels, allow_pickle=True)

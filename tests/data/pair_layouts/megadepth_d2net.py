@@ -18,16 +18,9 @@ def write(root, truths):
         ratio = np.ones((3, 3))
         ratio[2, 1] = SCALE
         (root / "scene_info").mkdir(parents=True, exist_ok=True)
-        np.savez(
-            root / "scene_info" / f"{scene}.npz",
-            **info,
-            overlap_matrix=overlap,
-            scale_ratio_matrix=ratio,
-            angles=np.zeros((3, 3)),
-            n_points3D=np.array([0, 7, 5]),
-            points3D_id_to_2D=as_objects([{}, {17: [1.5, 2.5]}, {17: [3.5, 2.5]}]),
-            points3D_id_to_ndepth=as_objects([{}, {17: 0.01}, {17: 0.02}]),
-        )
+        points = as_objects([{}, {17: [1.5, 2.5]}, {17: [3.5, 2.5]}])
+        info |= {"overlap_matrix": overlap, "scale_ratio_matrix": ratio, "points3D_id_to_2D": points}
+        np.savez(root / "scene_info" / f"{scene}.npz", **info)
 
 
 IMAGE = "Undistorted_SfM/0001/images/0.jpg"
