@@ -21,7 +21,6 @@ from retracker.benchmarks.tracking import (
     TrackBenchmark,
     parse_resolution,
     size_text,
-    spread_evenly,
     tapvid_protocol,
     with_points,
 )
@@ -31,6 +30,7 @@ from retracker.geometry.coords import rescale
 from retracker.media.image import as_video, resize_lanczos
 from retracker.metrics.tracks import METRIC_SIZE, RETURNS, at_metric_size, redetection_jaccard
 from retracker.types import Queries, VideoSample
+from retracker.visualize.panels import spread_evenly
 
 FAR = 1.5  # frame sizes from the frame's centre: twice as far as any annotation lies
 PUBLIC = {  # title, number of videos and files of each set as it was published

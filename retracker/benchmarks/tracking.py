@@ -38,7 +38,7 @@ from retracker.metrics.tracks import (
     tapvid_metrics,
 )
 from retracker.types import Queries, VideoSample, where
-from retracker.visualize.panels import draw_side_by_side
+from retracker.visualize.panels import draw_side_by_side, spread_evenly
 
 UNIT = f"px at {METRIC_SIZE} x {METRIC_SIZE}"
 DRAWN_POINTS = 128  # more would hide the video, and one another
@@ -139,11 +139,6 @@ class TrackBenchmark(Benchmark[VideoSample, Tracked], ABC):
             same = torch.equal(alone.visible, answer.visible[:, [n]])
             errors.append(float(moved.norm(dim=-1).max()) if same else float("inf"))
         return max(errors)
-
-
-def spread_evenly(length: int, count: int) -> Int[Tensor, " n"]:
-    """``count`` indices (or all), spread evenly."""
-    return torch.linspace(0, length - 1, min(count, length)).round().long()
 
 
 def with_points(sample: VideoSample, points: list[int]) -> VideoSample:

@@ -37,7 +37,7 @@ STITCH_CORNERS = 1024
 
 def run(args: Namespace) -> int:
     """Returns the exit code. In a list, a pair that fails does not stop the others."""
-    check_arguments(args)
+    _check_arguments(args)
     formats, geometry = shell.parse_formats(args.save, MATCH_FORMATS), geometry_options(args)
     points = None if args.points is None else parse_points(args.points, POSITION)
     points = points if args.queries is None else read_queries(args.queries, POSITION)
@@ -62,7 +62,7 @@ def run(args: Namespace) -> int:
     return 0
 
 
-def check_arguments(args: Namespace) -> None:
+def _check_arguments(args: Namespace) -> None:
     """Raise ValueError for invalid or conflicting options."""
     shell.check_numbers(args, "num", "grid", "corners", "warp_grid")
     check_probability("--match-threshold", args.match_threshold)
@@ -150,11 +150,11 @@ def verified(found: Matches, options: tuple) -> tuple[Geometry | None, dict]:
     except NoGeometryError as reason:
         say(f"no {options[0]} geometry: {reason}")
         return None, {"inliers": np.zeros(len(found), bool)}
-    say(f"{geometry.num_inliers} inliers ({describe(geometry)})")
+    say(f"{geometry.num_inliers} inliers ({_describe(geometry)})")
     return geometry, vars(geometry)
 
 
-def describe(geometry: Geometry) -> str:
+def _describe(geometry: Geometry) -> str:
     noun = "homography" if geometry.kind == "homography" else f"{geometry.kind} matrix"
     return f"{noun}, {geometry.solver}, {geometry.threshold_px:g} px"
 
@@ -165,7 +165,7 @@ def picture_of_matches(a: View, b: View, found: Matches, geometry: Geometry | No
     image_b, points_b = readable(b.image, found.points_b, height)
     if geometry is None:
         return draw_matches(image_a, image_b, points_a, points_b, found.confidence)
-    return draw_verified(image_a, image_b, points_a, points_b, geometry.inliers, geometry=describe(geometry))
+    return draw_verified(image_a, image_b, points_a, points_b, geometry.inliers, geometry=_describe(geometry))
 
 
 def picture_of_warp(a: View, b: View, warp: Warp) -> Tensor:

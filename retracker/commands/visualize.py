@@ -21,7 +21,7 @@ from retracker.media.sources import FrameSource, Window
 from retracker.media.track_files import evenly_spaced, read_tracks
 from retracker.media.video import UNKNOWN_FPS, write_video
 from retracker.types import TrackResult
-from retracker.visualize.panels import MatchLines, SideBySide, picture_sheet, reference_frame
+from retracker.visualize.panels import MatchLines, SideBySide, picture_sheet, reference_frame, spread_evenly
 from retracker.visualize.spacetime import TURNS, SpaceTime
 from retracker.visualize.tracks import TrackPainter, TrackStyle, readable_zoom
 
@@ -37,7 +37,7 @@ Overlay = TrackPainter | SideBySide | MatchLines  # has draw(frame, t)
 def run(args: Namespace) -> None:
     """Raises ValueError for a user's mistake."""
     out = args.out or Path(f"{args.video.stem}_{'spacetime.png' if args.spacetime else 'visualized.mp4'}")
-    check_arguments(args, out)
+    _check_arguments(args, out)
     titles, turns = panel_titles(args), chosen_turns(args.turn, out)
     results = read_all([*args.tracks, *filter(None, [args.truth])])
     first = results[args.tracks[0]]
@@ -79,7 +79,7 @@ def is_video(out: Path) -> bool:
 # Options. Each function raises ValueError for invalid or conflicting ones.
 
 
-def check_arguments(args: Namespace, out: Path) -> None:
+def _check_arguments(args: Namespace, out: Path) -> None:
     """The checks that need no file."""
     shell.check_positive("--sheet", args.sheet)
     num_files, sheets = len(args.tracks), args.spacetime
@@ -206,7 +206,8 @@ def write_overlay(
     if not is_video(out):
         # Lines from a frame to itself say nothing.
         skipped = overlay.reference_t if isinstance(overlay, MatchLines) and len(span) > 1 else None
-        times = subsample([t for t in span if t != skipped], num_tiles)
+        others = [t for t in span if t != skipped]
+        times = [others[n] for n in spread_evenly(len(others), num_tiles)]
         tiles = list(draw(source.read(times), times))
         titles = [f"frame {source.window.number(t)}" for t in times]
         return write_image(out, tiles[0] if len(tiles) == 1 else picture_sheet(tiles, titles))
@@ -233,7 +234,7 @@ def write_spacetime(
     """Write a space-time plot, or a video in which it swings between two angles."""
     if len(span) < 2:
         raise ValueError(f"--spacetime: expected two frames or more of the video, got {len(span)}")
-    times, (low, high) = subsample(span, num_sheets), turns
+    times, (low, high) = [span[n] for n in spread_evenly(len(span), num_sheets)], turns
     painter = painter_of(result, replace(style, trail=len(span) - 1, zoom=1), result)
     plot = SpaceTime(painter, source.read(times), times, turns, VIDEO_PX if is_video(out) else PICTURE_PX)
     if not is_video(out):
@@ -250,8 +251,3 @@ def write_gif_or_mp4(
     if out.suffix.lower() == ".gif":
         return write_animation(out, frames, fps)
     write_video(out, frames, fps, times)
-
-
-def subsample(times: Sequence[int], count: int) -> list[int]:
-    """At most ``count`` evenly spaced entries."""
-    return [times[n] for n in torch.linspace(0, len(times) - 1, min(count, len(times))).round().long()]

@@ -16,7 +16,7 @@ from typing import Any
 import numpy as np
 
 from retracker.demo.points import MAX_NAME, TRACK, TRACK_FIELDS, Point, UserError, checked_name
-from retracker.demo.session import Clip, Session, Work
+from retracker.demo.session import Session, SessionClip, Work
 from retracker.media.files import BROKEN_ARCHIVE, archive_read
 
 SUFFIX = ".retracker"
@@ -117,7 +117,7 @@ class Project:
         message = f"{self._name}: was saved without its video. Open {which}, too"
         raise UserError(message, HTTPStatus.FAILED_DEPENDENCY)
 
-    def work_on(self, clip: Clip) -> tuple[Work, str]:
+    def work_on(self, clip: SessionClip) -> tuple[Work, str]:
         """The saved work, and a warning if the video's hash differs. Raises UserError if its shape does."""
         with self._reading() as archive:
             width, height, num_frames = (int(self._video[name]) for name in ("width", "height", "num_frames"))
@@ -135,7 +135,7 @@ class Project:
         remark = f"{clip.name} is another file than {self.video_name}, of the same size and length"
         return Work(points=points, span=range(first, last + 1), ruler=ruler), "" if same else remark
 
-    def _points(self, archive: zipfile.ZipFile, clip: Clip) -> dict[int, Point]:
+    def _points(self, archive: zipfile.ZipFile, clip: SessionClip) -> dict[int, Point]:
         entries = self._about["points"]
         if not entries:
             return {}

@@ -33,7 +33,7 @@ from torch import Tensor, nn
 from retracker.demo.files import FORMATS, display_name, result_of, with_suffix, write_download
 from retracker.demo.points import Point, UserError, checked_name, naming, track_json
 from retracker.demo.project import SUFFIX, Project, write_project
-from retracker.demo.session import Clip, Session, Sessions, open_clip
+from retracker.demo.session import Session, SessionClip, Sessions, open_clip
 from retracker.demo.worker import Worker
 from retracker.inference.motion import measure
 from retracker.visualize.tracks import TrackStyle
@@ -74,7 +74,7 @@ class Demo:
     image_size: int | None  # px; None: the net's own
     max_upload_mb: int
     hosts: frozenset[str] | None  # names it may be reached under; None: any
-    clip: Clip | None  # opened from the start
+    clip: SessionClip | None  # opened from the start
     write_example: Callable[[Path], str]  # writes a video to try the page with; returns its name
     read_points: Callable[[Path], tuple[Float[Tensor, "N 3"], Sequence[str] | None]]  # (t, x, y), and names
 
@@ -240,7 +240,7 @@ class Demo:
         """All that a page needs to show a session."""
         session = self._sessions[key]
         with session.lock:
-            clip, state = session.clip, {"session": key, "settings": session.settings, **changes(session, {})}
+            clip, state = session.clip, _changes(session, {}) | {"session": key, "settings": session.settings}
         video = {"name": clip.name, "height": clip.size[0], "width": clip.size[1], "times": clip.times}
         video |= {"num_frames": clip.num_frames, "fps": clip.fps, "pixel_aspect": float(clip.pixel_aspect)}
         return JSONResponse(state | video | {"job": progress_of(session)})
@@ -253,11 +253,11 @@ def add_points(session: Session, body: Json) -> None:
     if "grid" in body:
         session.add_grid(integer(body, "t"), integer(body, "grid"))
     else:
-        session.add(integer(body, "t"), positions(body.get("points")))
+        session.add(integer(body, "t"), _positions(body.get("points")))
 
 
 def correct_point(session: Session, body: Json) -> None:
-    session.correct(body["point"], integer(body, "t"), *positions([body.get("xy")]))
+    session.correct(body["point"], integer(body, "t"), *_positions([body.get("xy")]))
 
 
 def rename_point(session: Session, body: Json) -> None:
@@ -268,7 +268,7 @@ def set_ruler(session: Session, body: Json) -> None:
     """Without ``ends``, measure in px."""
     if "ends" not in body:
         return session.edit(ruler=None)
-    ends, length = positions(body["ends"]), body.get("length")
+    ends, length = _positions(body["ends"]), body.get("length")
     if len(ends) != 2 or type(length) not in (int, float):
         raise UserError("expected two ends and their distance")
     session.edit(ruler=session.clip.ruler(ends[0], ends[1], body["length"], str(body.get("unit"))))
@@ -292,7 +292,7 @@ def apply(session: Session, edit: Callable[[], None]) -> Response:
     with session.lock:
         before, since = session.points, session.revision
         edit()
-        return JSONResponse({"since": since, **changes(session, before)})
+        return JSONResponse({"since": since, **_changes(session, before)})
 
 
 # Requests. Each function raises UserError for an invalid one.
@@ -334,7 +334,7 @@ def integer(body: Json, name: str) -> int:
     return body[name]
 
 
-def positions(value: Any) -> list[list[float]]:
+def _positions(value: Any) -> list[list[float]]:
     with suppress(TypeError, ValueError, OverflowError):  # no pairs, or integers beyond any float
         if value and all(type(number) in (int, float) for pair in value for number in pair):
             return [[float(x), float(y)] for x, y in value]
@@ -350,7 +350,7 @@ def query_numbers(request: Request, name: str, *default: Any) -> list[int]:
 # Responses.
 
 
-def changes(session: Session, before: dict[int, Point]) -> Json:
+def _changes(session: Session, before: dict[int, Point]) -> Json:
     """The state of the work, with the tracks of only those points that changed."""
     changed, work = [], session.work
     for point in (point for key, point in work.points.items() if before.get(key) is not point):

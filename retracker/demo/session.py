@@ -50,7 +50,7 @@ class Ruler(NamedTuple):
 
 
 @dataclass(frozen=True, kw_only=True)
-class Clip:
+class SessionClip:
     """A session's video file and its metadata."""
 
     path: Path
@@ -93,14 +93,14 @@ class Clip:
         return Scale.between(*ruler, float(self.pixel_aspect))
 
 
-def open_clip(path: Path, name: str) -> Clip:
+def open_clip(path: Path, name: str) -> SessionClip:
     """Probe a video; raises UserError if it is unreadable or too large."""
     with naming(path, name):
         info, (num_frames, times) = probe(path), scan_packets(path)
     size = (info.height, info.width)
     if info.height * info.width > MAX_PIXELS:
         raise UserError(f"{name}: frames of {format_size(size)} are larger than this page can show")
-    return Clip(
+    return SessionClip(
         path=path,
         name=name,
         size=size,
@@ -177,7 +177,7 @@ class Work:
 class Session:
     """The work on one clip. Edit it with ``lock`` held; edits raise UserError while points are tracked."""
 
-    def __init__(self, clip: Clip, folder: Path) -> None:
+    def __init__(self, clip: SessionClip, folder: Path) -> None:
         self.clip, self.folder, self.job = clip, folder, Job(0)
         self.job.future.set_result(None)
         self.frames, self.lock = FrameCache(), RLock()
@@ -341,7 +341,7 @@ class Sessions:
             shutil.rmtree(folder, ignore_errors=True)
             raise
 
-    def add(self, clip: Clip, folder: Path) -> str:
+    def add(self, clip: SessionClip, folder: Path) -> str:
         """Open a session; returns its key."""
         key = token_urlsafe(24)
         with self._lock:
@@ -380,7 +380,7 @@ class FrameCache:
         self._lock = RLock()
         self._jpegs: OrderedDict[int, bytes] = OrderedDict()
 
-    def jpeg(self, clip: Clip, t: int) -> bytes:
+    def jpeg(self, clip: SessionClip, t: int) -> bytes:
         """Frame ``t``; raises UserError if there is none, or it cannot be read."""
         clip.check_frame(t, HTTPStatus.NOT_FOUND)
         with self._lock, naming(clip.path, clip.name):  # a request for a neighbour waits, and finds it here

@@ -11,7 +11,7 @@ from jaxtyping import UInt8
 from torch import Tensor, nn
 
 from retracker.demo.points import TRACK, TRACK_FIELDS, Segment, UserError, naming, track_json
-from retracker.demo.session import Clip, Job, Session
+from retracker.demo.session import Job, Session, SessionClip
 from retracker.inference.tracking import OnlineTracker
 from retracker.media.cuts import CutFinder, visible_across_cuts
 from retracker.media.video import read_frames
@@ -93,7 +93,7 @@ def frame_span(segments: list[Segment]) -> range:
     return range(min(starts), max(ends)) if ends[0] > starts[0] else range(max(starts), min(ends), -1)
 
 
-def decode_backward(clip: Clip, span: range) -> Iterator[tuple[int, UInt8[Tensor, "3 H W"]]]:
+def decode_backward(clip: SessionClip, span: range) -> Iterator[tuple[int, UInt8[Tensor, "3 H W"]]]:
     """Numbered frames from the last to the first, in batches: a whole video would not fit into memory."""
     size = clip.batch_size(BACKWARD_BATCH)
     for batch in (span[start : start + size] for start in range(0, len(span), size)):

@@ -151,15 +151,13 @@ def reference_frame(painter: TrackPainter) -> int:
 # A contact sheet: many clips at a glance, with their labels drawn.
 
 
-def contact_sheet(
-    clips: Sequence[VideoSample], heading: str, most_points: int = MAX_POINTS
-) -> UInt8[Tensor, "3 high wide"]:
+def contact_sheet(clips: Sequence[VideoSample], heading: str) -> UInt8[Tensor, "3 high wide"]:
     """Unbatched clips, each with a title: one a row, some frames from first to last with points and trails.
 
     A clip of two frames is a pair: its views stand side by side, lines leading from points to their matches.
     """
-    strips = [_strip(clip, most_points) for clip in clips if not is_pair(clip)]
-    pairs = _rows([_pair(clip, most_points) for clip in clips if is_pair(clip)], PAIRS)
+    strips = [_strip(clip) for clip in clips if not is_pair(clip)]
+    pairs = _rows([_pair(clip) for clip in clips if is_pair(clip)], PAIRS)
     top, bottom = caption(heading, SHEET_PX, 1.3 * TITLE_PX), caption(LEGEND, SHEET_PX, TITLE_PX)
     return to_image(join_vertically([top, join_vertically([*strips, *pairs, bottom], GAP_PX)]))
 
@@ -175,12 +173,13 @@ def is_pair(clip: VideoSample) -> bool:
     return len(clip.video) == 2
 
 
-def _strip(clip: VideoSample, most_points: int) -> Picture:
+def _strip(clip: VideoSample) -> Picture:
     """Some frames side by side."""
     num_frames, _, height, width = clip.video.shape
     factor = _tile_width(SHEET_PX, COLUMNS) / max(height, width)
-    frames = {t: resized(to_array(clip.video[t]), factor) for t in _spread(num_frames, COLUMNS).tolist()}
-    tracks, visible, first = _some_points(clip, most_points)
+    times = spread_evenly(num_frames, COLUMNS).tolist()
+    frames = {t: resized(to_array(clip.video[t]), factor) for t in times}
+    tracks, visible, first = _some_points(clip, MAX_POINTS)
     painter = TrackPainter(rescale(tracks, (height, width), frames[0].shape[:2]), visible, first)
     tiles = [_titled(painter.paint(to_image(frame), t), str(t), "ld") for t, frame in frames.items()]
     points = f"{clip.visible.shape[1]} points, {clip.visible.float().mean():.0%} visible"
@@ -188,7 +187,7 @@ def _strip(clip: VideoSample, most_points: int) -> Picture:
     return _named(join_horizontally(tiles, colour=PANEL), str(clip.name), facts, SHEET_PX)
 
 
-def _pair(clip: VideoSample, most_points: int) -> Picture:
+def _pair(clip: VideoSample) -> Picture:
     """Two views side by side with their matches, without their black padding at the right and the bottom."""
     light, (height, width) = (clip.video.amax((0, 1)) > 0).nonzero(), clip.video.shape[-2:]
     if len(light):
@@ -196,7 +195,7 @@ def _pair(clip: VideoSample, most_points: int) -> Picture:
     pair_px = _tile_width(SHEET_PX, PAIRS)
     factor = _tile_width(pair_px, 2) / max(height, width)
     views = [resized(to_array(view[:, :height, :width]), factor) for view in clip.video]
-    size, (tracks, visible, _) = views[0].shape[:2], _some_points(clip, most_points)
+    size, (tracks, visible, _) = views[0].shape[:2], _some_points(clip, MAX_POINTS)
     places = rescale(tracks, (height, width), size).double().numpy()
     colours = np.array(rainbow(places[0], *size), float).reshape(-1, 3)
     picture = link_views(views, places, visible.numpy(), colours, 1.2 * mark_size(*size))
@@ -211,14 +210,14 @@ def _some_points(
     """Tracks, visibility and query frames of a subset; in videos, from the half that is visible longest."""
     order = clip.visible.sum(0).argsort(descending=True, stable=True)
     order = order if is_pair(clip) else order[: max(most, len(order) // 2)]
-    points = order[_spread(len(order), most)]
+    points = order[spread_evenly(len(order), most)]
     tracks = torch.where(clip.located[..., None], clip.tracks, NOWHERE)
     return tracks[:, points], clip.visible[:, points], clip.queries.frame[points]
 
 
-def _spread(count: int, most: int) -> Int[Tensor, " n"]:
-    """At most so many evenly spaced indices."""
-    return torch.linspace(0, count - 1, min(most, count)).round().long()
+def spread_evenly(length: int, count: int) -> Int[Tensor, " n"]:
+    """``count`` indices (or all), spread evenly."""
+    return torch.linspace(0, length - 1, min(count, length)).round().long()
 
 
 def _tile_width(width: int, columns: int) -> int:
