@@ -114,11 +114,6 @@ def tracked(tracks, visible=None):
     return Tracked(tracks=tracks, visible=visible, confidence=visible.float())
 
 
-def still(video, queries):
-    """Every point where it was queried, visible, in every frame."""
-    return tracked(queries[None, :, 1:].repeat(len(video), 1, 1))
-
-
 def clip(tracks, *, name="toy/0", size=256, **labels):
     """A black clip of one point per column of ``tracks`` (T N 2), each queried in frame 0."""
     tracks = torch.as_tensor(tracks, dtype=torch.float32)

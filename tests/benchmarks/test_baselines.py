@@ -97,9 +97,3 @@ def test_each_point_takes_the_most_confident_answer_of_each_frame(turns):
     error = (answer.tracks - tracks).abs()
     expected = (torch.tensor(turns)[chosen] / 8).double()[..., None].expand_as(error)
     torch.testing.assert_close(error, expected, rtol=0, atol=1e-6)
-
-
-@pytest.mark.parametrize("turns", [[], [0, 4], [1, 1]])
-def test_invalid_turns_are_refused(turns):
-    with pytest.raises(ValueError, match="rotations: expected different numbers of quarter turns, got"):
-        rotated(lambda *_: None, turns)

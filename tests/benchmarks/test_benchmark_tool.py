@@ -1,19 +1,15 @@
 """tools/benchmark.py measures what it says, on a very small job."""
 
 import json
-import runpy
-from pathlib import Path
 
-from small_net import save_small_net
+import benchmark
 from test_peers import HUBCONF
-
-TOOL = Path(__file__).parents[2] / "tools" / "benchmark.py"
 
 
 def test_it_writes_speed_profile_and_memory(tmp_path, capsys):
-    main, out = runpy.run_path(str(TOOL))["main"], tmp_path / "out.json"
+    out = tmp_path / "out.json"
     small = "--size 64 --points 3 --frames 2 --repeats 1 --stream 3 --threads 1 --json"
-    assert main([*small.split(), str(out)]) == 0
+    assert benchmark.main([*small.split(), str(out)]) == 0
     report = json.loads(out.read_text())
     parts = report["milliseconds per frame"]
     named = parts["encode"] + parts["coarse"] + parts["refiner"] + parts["memory"]
@@ -23,17 +19,16 @@ def test_it_writes_speed_profile_and_memory(tmp_path, capsys):
     assert "bytes per point" in capsys.readouterr().out
 
 
-def test_the_table_has_the_usual_settings_and_every_tracker(tmp_path, capsys, monkeypatch):
+def test_the_table_has_the_usual_settings_and_every_tracker(small_ckpt, tmp_path, capsys, monkeypatch):
     (tmp_path / "hubconf.py").write_text(HUBCONF)
-    main = runpy.run_path(str(TOOL))["main"]
-    monkeypatch.setitem(main.__globals__, "USUAL", (((48, 64), 3), ((64, 96), 2)))
+    monkeypatch.setattr(benchmark, "USUAL", (((48, 64), 3), ((64, 96), 2)))
     command = ["--frames", "2", "--repeats", "1", "--threads", "1", "--table", "--cotracker", str(tmp_path)]
-    assert main([*command, "--ckpt", str(save_small_net(tmp_path))]) == 0
+    assert benchmark.main([*command, "--ckpt", str(small_ckpt)]) == 0
     head, _, *rows = capsys.readouterr().out.splitlines()
     ours = ["ReTracker, live", "ReTracker, videos", "ReTracker, live, full size"]
     names = [*ours, "Lucas-Kanade", "CoTracker3 online"]
     assert [cell.strip() for cell in head.split("|")[2:-1]] == names
     assert [row.split("|")[1].strip() for row in rows] == ["64 x 48, 3 points", "96 x 64, 2 points"]
     assert all(float(cell) > 0 for row in rows for cell in row.split("|")[2:-1])
-    assert main(["--ckpt", "nowhere.ckpt"]) == 2
+    assert benchmark.main(["--ckpt", "nowhere.ckpt"]) == 2
     assert capsys.readouterr().err.count("\n") == 1

@@ -198,6 +198,8 @@ def test_the_script_hands_over_any_path(tmp_path):
         ("data_root=2024", "data_root: expected a folder"),
         ("baselines=stay", "baselines: expected a list of names"),
         ("rotations=90", "rotations: expected a list"),
+        ("rotations=[]", "rotations: expected different numbers of quarter turns, got []"),
+        ("rotations=[0,4]", "rotations: expected different numbers of quarter turns, got [0, 4]"),
         ("threads=0", "threads: expected at least 1"),
         ("worst=true", "worst: expected a whole number"),
         ("visible_threshold=2", "visible_threshold: expected a number from 0 to 1, got 2"),

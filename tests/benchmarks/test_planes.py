@@ -13,7 +13,7 @@ from retracker.benchmarks.photo_homographies import Light, draw_views, relight, 
 from retracker.benchmarks.solvers import NoSolutionError, PoseLibHomography, direct_linear
 from retracker.data.pictures import Warping
 from retracker.geometry.homography import transform
-from retracker.metrics.matching import warp_points
+from retracker.metrics.matching import mean_corner_error, warp_points
 
 
 @pytest.fixture
@@ -49,19 +49,13 @@ def test_the_identity_is_off_by_the_shift(hpatches, preset, mma):
 def roma_error(points0, points1, matrix):
     """As RoMa's benchmark computes it, from raster points; the short side is 240 px, half of 480."""
     found, _ = cv2.findHomography(points0 - 0.5, points1 - 0.5, cv2.RANSAC, 3 / 2, confidence=0.99999)
-    return 2 * corner_error(found, matrix, 319, 239)
+    return 2 * mean_corner_error(found, matrix, 319, 239)
 
 
 def gluefactory_error(points0, points1, matrix):
     """As glue-factory computes it, from points in the resized images: here twice as large."""
     found, _ = cv2.findHomography(points0, points1, cv2.RANSAC, 0.5, maxIters=3000, confidence=0.995)
-    return corner_error(found, np.diag([2, 2, 1]) @ matrix @ np.diag([0.5, 0.5, 1]), 640, 480)
-
-
-def corner_error(found, matrix, width, height):
-    corners = np.array([[0, 0, 1], [0, height, 1], [width, 0, 1], [width, height, 1]])
-    true, ours = corners @ matrix.T, corners @ found.T
-    return np.linalg.norm(true[:, :2] / true[:, 2:] - ours[:, :2] / ours[:, 2:], axis=1).mean()
+    return mean_corner_error(found, np.diag([2, 2, 1]) @ matrix @ np.diag([0.5, 0.5, 1]), 640, 480)
 
 
 @pytest.mark.parametrize("preset", ["roma", "gluefactory_opencv"])

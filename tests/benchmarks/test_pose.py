@@ -237,10 +237,8 @@ def test_official_pixels_give_the_official_numbers(root_of, steps, name, thresho
         xy0, xy1 = map(metrics.normalised, xy, cameras)
         focal = np.mean([cameras[0][0, 0], cameras[1][1, 1]] * 2)
         _, rotation, translation = official_pose(xy0, xy1, threshold_px / focal)
-        cosine = np.clip((np.trace(np.dot(rotation.T, motion[:3, :3])) - 1) / 2, -1.0, 1.0)
-        lengths = np.linalg.norm(translation) * np.linalg.norm(motion[:3, 3])
-        moved = np.rad2deg(np.arccos(np.clip(np.dot(translation, motion[:3, 3]) / lengths, -1.0, 1.0)))
-        error = max(np.rad2deg(np.abs(np.arccos(cosine))), min(moved, 180 - moved))
+        angle = metrics.rotation_error(rotation, motion[:3, :3])
+        error = max(angle, metrics.translation_error(translation, motion[:3, 3]))
         found = benchmark.score(item, matched(*points))
         # Bit for bit, except that sines of quarter turns are not quite 0 and 1 in the official code.
         turned = name == "yfcc" and any(TURNS[index])

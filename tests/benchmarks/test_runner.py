@@ -8,8 +8,9 @@ from unittest.mock import Mock
 import numpy as np
 import pytest
 import torch
-from benchmarking import Toy, clip, drift, still, tracked
+from benchmarking import Toy, clip, drift, tracked
 
+from retracker.benchmarks.baselines import stay
 from retracker.benchmarks.protocol import NamedMethod
 from retracker.benchmarks.runner import Evaluation
 from retracker.media.video import probe
@@ -18,10 +19,10 @@ DELTA = "average_pts_within_thresh"
 NOTHING = {"contestants": {}, "versions": {}}
 
 
-def evaluation(folder, benchmark=None, method=still, identity=NOTHING, **options):
+def evaluation(folder, benchmark=None, method=stay, identity=NOTHING, **options):
     """By default of five clips, each harder than the one before."""
     benchmark = benchmark or Toy([drift(1.5 * i, name=f"toy/{i}") for i in range(5)])
-    methods = [NamedMethod(name="still", method=method)]
+    methods = [NamedMethod(name="stay", method=method)]
     options = {"indices": range(len(benchmark)), "points_alone": {}, "keep_predictions": False} | options
     return Evaluation(benchmark=benchmark, methods=methods, directory=folder, identity=identity, **options)
 
@@ -30,7 +31,7 @@ def complete(run):
     """Run it; returns its method's part of results.json."""
     with run.claim(overwrite=False):
         run.run(0, 1, lambda: None)
-    return run.as_json([run.result(run.methods[0])])["contestants"]["still"]
+    return run.as_json([run.result(run.methods[0])])["contestants"]["stay"]
 
 
 def test_means_are_over_videos_and_over_each_group(tmp_path):
@@ -56,14 +57,14 @@ def test_a_run_that_is_stopped_damaged_or_shared_gives_the_same(tmp_path):
         complete(evaluation(tmp_path / "stopped", method=breaks))
     resumed = evaluation(tmp_path / "stopped")
     assert complete(resumed) == whole and resumed.benchmark.reads == [2, 3, 4]
-    (tmp_path / "stopped/items/still/00002.json").write_text('{"item": "toy/2", "sco')
+    (tmp_path / "stopped/items/stay/00002.json").write_text('{"item": "toy/2", "sco')
     assert complete(resumed) == whole
     shared = evaluation(tmp_path / "shared")
     for rank in range(3):
         shared.run(rank, 3, lambda: None)
     assert complete(shared) == whole and shared.benchmark.reads == [0, 3, 1, 4, 2]
-    (tmp_path / "shared/items/still/00001.json").unlink()
-    with pytest.raises(FileNotFoundError, match="lacks still on toy/1"):
+    (tmp_path / "shared/items/stay/00001.json").unlink()
+    with pytest.raises(FileNotFoundError, match="lacks stay on toy/1"):
         shared.result(shared.methods[0])
 
 
@@ -71,7 +72,7 @@ def test_predictions_and_pictures_of_the_worst_can_be_added_later(tmp_path):
     run = evaluation(tmp_path)
     assert complete(run) and not (tmp_path / "predictions").exists()
     complete(replace(run, keep_predictions=True))
-    with np.load(tmp_path / "predictions/still/00000_toy_0.npz") as kept:
+    with np.load(tmp_path / "predictions/stay/00000_toy_0.npz") as kept:
         assert kept["tracks"].shape == (4, 2, 2) and kept["visible"].all()
         assert kept["queries"].tolist() == [[0, 10, 20], [0, 30, 40]] and str(kept["video_name"]) == "toy/0"
     result = run.result(run.methods[0])
@@ -89,9 +90,9 @@ def test_a_folder_belongs_to_one_evaluation_and_to_one_run_at_a_time(tmp_path):
     with claim(ours={"size": 1}), pytest.raises(ValueError, match="another run is writing here"):
         evaluation(tmp_path, indices=[0]).run(0, 1, lambda: None)
         claim(overwrite=True).__enter__()
-    (tmp_path / "items/still/.00001.7.partial.json").touch()  # of a process that was killed
+    (tmp_path / "items/stay/.00001.7.partial.json").touch()  # of a process that was killed
     with claim(lucas={"window": 3}):  # methods may join
-        assert [path.name for path in (tmp_path / "items/still").iterdir()] == ["00000.json"]
+        assert [path.name for path in (tmp_path / "items/stay").iterdir()] == ["00000.json"]
     assert set(json.loads((tmp_path / "run.json").read_text())["contestants"]) == {"ours", "lucas"}
     with pytest.raises(ValueError, match="contestants.ours.size: there 1, now 2"):
         claim(ours={"size": 2}).__enter__()
@@ -113,7 +114,7 @@ def test_a_folder_belongs_to_one_evaluation_and_to_one_run_at_a_time(tmp_path):
 )
 def test_a_tracker_whose_points_depend_on_each_other_is_detected(tmp_path, query_mode, change, largest):
     benchmark = Toy([drift(1.0 * i, name=f"toy/{i}") for i in range(3)], query_mode=query_mode)
-    run = evaluation(tmp_path, benchmark, lambda *asked: change(still(*asked)))
+    run = evaluation(tmp_path, benchmark, lambda *asked: change(stay(*asked)))
     assert complete(run)["independence"] is None
     for points in (1, 2):  # for more of them, items are tracked again
         found = complete(replace(run, points_alone={0: points, 2: points}))["independence"]

@@ -10,12 +10,13 @@ import numpy as np
 import pytest
 import torch
 from benchmark_files import films, tapvid_clip
-from benchmarking import Toy, clip, drift, open_benchmark, score, still, tracked
+from benchmarking import Toy, clip, drift, open_benchmark, score, tracked
 from layouts.tapvid import as_jpeg
 from layouts.tiny import two_points, write_pictures
 from numpy.testing import assert_allclose
 from PIL import Image
 
+from retracker.benchmarks.baselines import stay
 from retracker.benchmarks.egopoints import EgoClip
 from retracker.benchmarks.tracking import queries_txy
 from retracker.media.video import count_frames
@@ -95,7 +96,7 @@ def test_still_points_score_as_computed_by_hand(tmp_path):
     x = np.array([[100.0, 100, 100, 100], [50, 53, 56, 59]])  # one stands still, one moves by 3 px a frame
     points = np.stack([x, np.full_like(x, 80.0)], -1) / 256
     hidden = np.array([[0, 0, 0, 0], [0, 0, 1, 0]], bool)
-    scores = score(davis(tmp_path, tapvid_clip(4, points=points, occluded=hidden)), 0, still)
+    scores = score(davis(tmp_path, tapvid_clip(4, points=points, occluded=hidden)), 0, stay)
     assert scores["occlusion_accuracy"] == 5 / 6
     # 3 + 2 visible points count; the mover is 3 and 9 px off in those, and visible where it should not be.
     assert [scores[f"pts_within_{t}"] for t in THRESHOLDS] == [3 / 5, 3 / 5, 4 / 5, 4 / 5, 1.0]
@@ -228,7 +229,7 @@ def checker(root_of):
     """Gives a function that asserts what a benchmark scores for points that stay at their queries."""
 
     def of(name, item):
-        scores = open_benchmark(name, root_of(name)).score(item, still(item.video, queries_txy(item)))
+        scores = open_benchmark(name, root_of(name)).score(item, stay(item.video, queries_txy(item)))
         return lambda **known: assert_allclose([scores[m] for m in known], [*known.values()], rtol=1e-15)
 
     return of
@@ -292,7 +293,7 @@ def test_of_a_long_video_some_frames_are_drawn(root_of, tmp_path, monkeypatch):
 )
 def test_a_malformed_answer_is_refused(malformed, told):
     with pytest.raises(ValueError, match=f"toy/0: .*{told}"):
-        Toy([]).run_method(lambda *asked: malformed(still(*asked)), drift(0.0))
+        Toy([]).run_method(lambda *asked: malformed(stay(*asked)), drift(0.0))
 
 
 def test_strided_queries_are_tracked_in_both_directions():

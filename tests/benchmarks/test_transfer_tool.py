@@ -6,8 +6,9 @@ import numpy as np
 import pytest
 import torch
 import transfer
-from benchmarking import still, tracked
+from benchmarking import tracked
 
+from retracker.benchmarks.baselines import stay
 from retracker.media.video import write_video
 
 POINTS = torch.tensor([[10.0, 20.0], [30.0, 5.0], [60.0, 40.0]])
@@ -41,7 +42,7 @@ def test_what_drifts_both_ways_ends_twice_as_far_away():
     assert round(scores["survived %"], 1) == 66.7 and round(scores["moved px"], 2) == 3.35
     found = transfer.cycle(drift([1.0, 0.0]), VIDEO, POINTS)
     assert found.kept.tolist() == [True, True, False] and found.scores()["survived %"] == 0  # 16 px away
-    assert transfer.cycle(still, VIDEO, POINTS).scores()["survived %"] == 100
+    assert transfer.cycle(stay, VIDEO, POINTS).scores()["survived %"] == 100
 
 
 def test_the_drift_of_static_points_counts_even_if_they_return():

@@ -50,6 +50,8 @@ def ingredients(tmp_path_factory):
         for t, frame in enumerate(clip.video):
             write_image(folder / f"clips/clip{index}/{t:03d}.png", frame)
         np.savez(folder / f"clips/clip{index}.npz", tracks=clip.tracks.numpy(), visible=clip.visible.numpy())
+    for name, width in (("f1", 64), ("f2", 64), ("f10", 48)):
+        write_image(folder / f"sizes/{name}.png", torch.zeros(3, 64, width, dtype=torch.uint8))
     save_small_net(folder)
     save_file({"weight": torch.zeros(2)}, folder / "foreign.safetensors")
     return folder
@@ -107,9 +109,3 @@ def run(folder, loaded, monkeypatch):  # noqa: ARG001 -- commands run in it
             return leaving.code
 
     return command
-
-
-@pytest.fixture
-def clips(folder):
-    """Two recordings with tracks, as the data set tracks_folder has them."""
-    return folder / "clips"

@@ -9,17 +9,17 @@ from retracker.media.image import read_image
 
 
 def test_given_points_are_matched_written_and_printed(folder, run, capsys):
-    (folder / "points.csv").write_text("x,y\n10.5,20\n\n30,40.25\n")
-    found = []
-    for source in ("--points 10.5,20;30,40.25", "--queries points.csv"):
+    (folder / "points.csv").write_text("y;x\n20;10,5\n\n40,25;30\n")
+    given, found = np.array([[10.5, 20], [30, 40.25]], dtype=np.float32), []
+    np.savetxt("bare.txt", given)
+    for source in ("--points 10.5,20;30,40.25", "--queries points.csv", "--queries bare.txt"):
         assert run(f"match a.png b.png {source} --save npz --no-rectify") == 0
         arrays = np.load("out/a_b_matches.npz")
         assert arrays["size_a"].tolist() == [64, 64] and arrays["size_b"].tolist() == [48, 64]
         assert arrays["images"].tolist() == ["a.png", "b.png"]
-        given = np.array([[10.5, 20], [30, 40.25]], dtype=np.float32)
         np.testing.assert_array_equal(arrays["points_a"], given[arrays["index"]])
         found.append(arrays["points_b"])
-    np.testing.assert_array_equal(*found)
+    np.testing.assert_array_equal(found[1:], found[:-1])
     lines = capsys.readouterr().out.splitlines()
     for row, (x, y) in zip(arrays["index"], found[0], strict=True):
         assert lines[1 + row].startswith(f"({given[row, 0]:g}, {given[row, 1]:g}): ({x:.2f}, {y:.2f}), conf")

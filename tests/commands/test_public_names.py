@@ -2,14 +2,11 @@
 
 import importlib
 
-import numpy as np
 import pytest
 import torch
 
 import retracker
 from retracker.data import safe_pickle
-from retracker.metrics.pose import pose_auc
-from retracker.metrics.tapvid import compute_tapvid_metrics
 from retracker.models.descriptor import FeatureBooster
 
 
@@ -35,8 +32,4 @@ def test_names_that_scripts_outside_rely_on_are_called_as_the_contract_says():
     descriptors, keypoints = torch.rand(2, 5, 128), torch.rand(2, 5, 4)
     for mask in (None, torch.ones(2, 5, dtype=torch.bool)):
         assert booster(descriptors, keypoints, mask).shape == (2, 5, 128)
-    assert pose_auc([1.0, 3.0, 8.0, 30.0], thresholds=(5, 10, 20)) == pytest.approx([0.375, 0.55, 0.65])
     assert callable(safe_pickle.load)
-    tracks, hidden = np.zeros((1, 1, 3, 2)), np.zeros((1, 1, 3), bool)
-    scores = compute_tapvid_metrics(np.zeros((1, 1, 3)), hidden, tracks, hidden, tracks, "first")
-    assert scores["average_jaccard"] == 1

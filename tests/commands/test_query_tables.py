@@ -1,10 +1,9 @@
 """Queries are read however people have written them, or refused by their line."""
 
-import numpy as np
 import pytest
 
 from retracker.commands import tables
-from retracker.commands.tables import POSITION, parse_scale, read_queries
+from retracker.commands.tables import parse_scale, read_queries
 
 QUERIES = [[0, 120.5, 64.25], [12, 300, 200.5]]
 
@@ -41,7 +40,6 @@ def test_queries_are_read_as_they_are_meant(tmp_path, text, encoding):
         ("t,x,y\n0,1,2\n0,,2", "line 3: expected finite numbers t,x,y, got 0,nan,2"),
         ('t,x,y\n0,"1,234",2', "line 2: expected three numbers"),
         ("t,x,x,y\n0,1,2,3", "expected one column x, got 2"),
-        ("frame,id,x,y,visible\n0,1,2,3,1", "holds tracks"),
         ("0,1,2,3", "line 1: expected three numbers t,x,y"),
     ],
 )
@@ -49,14 +47,6 @@ def test_what_can_be_meant_in_two_ways_is_refused(tmp_path, text, message):
     (tmp_path / "q.csv").write_text(text)
     with pytest.raises(ValueError, match=message):
         read_queries(tmp_path / "q.csv")
-
-
-def test_points_of_an_image_are_read_the_same_way(tmp_path):
-    np.savetxt(tmp_path / "xy.txt", np.array(QUERIES)[:, 1:])
-    (tmp_path / "german.csv").write_text("y;x\n64,25;120,5\n200,5;300")
-    for name in ("xy.txt", "german.csv"):
-        assert read_queries(tmp_path / name, POSITION).tolist() == [row[1:] for row in QUERIES]
-    assert tables.parse_points(" 0, 120.5, 64.25;\n12,300,200.5; ").tolist() == QUERIES
 
 
 @pytest.mark.parametrize(
@@ -75,7 +65,8 @@ def test_a_table_of_queries_may_name_its_points(tmp_path, text, encoding, names)
     assert len(read_queries(tmp_path / "q.csv")) == len(names or "1")
 
 
-def test_names_and_scales_on_the_command_line():
+def test_points_names_and_scales_on_the_command_line():
+    assert tables.parse_points(" 0, 120.5, 64.25;\n12,300,200.5; ").tolist() == QUERIES
     assert tables.parse_names(' nose, "tail, tip",,=1+1') == ("nose", "tail, tip", "", "=1+1")
     texts = ["120px=30cm", " 100 px = 2.5 m ", "10,20;13,24=10um", "10,20 ; 13,24=10 µm"]
     scales = [(scale.unit_per_px, scale.unit) for scale in map(parse_scale, texts)]

@@ -4,7 +4,7 @@ import json
 
 import pytest
 from small_net import SMALL_MODEL
-from step_cost import main, parts_of, watched
+from step_cost import main
 
 SMALL = (
     *("+experiment=tracking", "trainer=cpu", "data.batch_size=1", "data.train.synthetic.size=64"),
@@ -49,12 +49,3 @@ def test_a_wrong_file_is_one_line_and_exit_code_2(tmp_path, capsys):
     (tmp_path / "other.json").write_text("{}")
     assert main(["--against", str(tmp_path / "other.json"), *SMALL]) == 2
     assert "benchmark --train --json" in capsys.readouterr().err
-
-
-def test_parts_are_as_before_once_they_are_no_longer_watched(net, batch):
-    spent, held = {}, net.refiner.forward
-    with watched(parts_of(net), lambda: 1.0, spent):
-        kept = net.refiner.forward
-        net(batch.video, batch.queries)
-    assert set(spent) >= {"encode", "coarse", "refiner", "memory"} and net.refiner.forward == held
-    assert kept != held and "forward" not in vars(net.refiner)

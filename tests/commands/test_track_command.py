@@ -143,13 +143,6 @@ def test_what_fails_takes_nothing_else_with_it(folder, run, capsys):
     assert run("track films") == 2 and "holds videos and pictures" in capsys.readouterr().err
 
 
-def test_a_frame_of_another_size_is_named_by_its_file(folder, run, capsys):
-    for name, width in (("f1", 64), ("f2", 64), ("f10", 48)):
-        write_image(folder / "film" / f"{name}.png", torch.zeros(3, 64, width, dtype=torch.uint8))
-    assert run("track film --grid 2") == 2
-    assert "f10.png: expected 64 x 64 px like the first frame, got 48 x 64 px" in capsys.readouterr().err
-
-
 @pytest.mark.skipif(importlib.util.find_spec("rerun") is None, reason="needs the package rerun-sdk")
 def test_reruns_file_is_one(folder, run):
     assert run("track clip.mp4 --grid 2 --end 3 --save rrd") == 0

@@ -131,6 +131,9 @@ def test_what_cannot_be_saved_or_drawn_is_refused():
         (lambda: result.save("a.mp4"), r"a\.mp4: shows the video, too: expected it as video="),
         (lambda: result.draw(torch.zeros(6, 3, 9, 9, dtype=torch.uint8), "a.png"), "64 x 48 px"),
         (lambda: result.draw("film.mp4", "a.txt"), r"a\.txt"),
+        (lambda: result.draw("film.mp4", "a.png", colour="mood"), "colour: expected one of point, .*'mood'"),
+        (lambda: result.draw("film.mp4", "a.png", hidden="cross"), "hidden: expected one of ring, .*'cross'"),
+        (lambda: result.draw("film.mp4", "a.png", trail=-1), "trail: expected a number of frames, got -1"),
     ]:
         with pytest.raises(ValueError, match=message):
             act()

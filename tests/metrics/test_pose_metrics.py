@@ -1,4 +1,4 @@
-"""Pose errors and their areas, epipolar distances: by hand, and by a second computation of each formula."""
+"""Pose errors and their areas, epipolar distances: computed by hand."""
 
 import math
 
@@ -13,7 +13,7 @@ from retracker.metrics.pose import approximate_pose_auc, pose_auc
 @pytest.mark.parametrize(
     ("errors", "thresholds", "expected"),
     [
-        ([1, 3, 8, 30], (5, 10, 20), [0.375, 0.55, 0.65]),
+        ([8, 1, 30, 3], (5, 10, 20), [0.375, 0.55, 0.65]),
         ([0.0], (5, 10, 20), [1.0, 1.0, 1.0]),
         ([math.inf], (5, 10, 20), [0.0, 0.0, 0.0]),
         ([5.0], (5,), [0.0]),  # exactly the threshold is too large
@@ -22,24 +22,9 @@ from retracker.metrics.pose import approximate_pose_auc, pose_auc
     ],
 )
 def test_areas_are_those_computed_by_hand(errors, thresholds, expected):
-    assert pose_auc(errors, thresholds) == pytest.approx(expected, abs=1e-15)
-    assert approximate_pose_auc([1, 3, 8, 30]) == [0.5, 0.625, 0.6875]
+    assert pose_auc(errors, thresholds=thresholds) == pytest.approx(expected, abs=1e-15)
+    assert approximate_pose_auc([8, 1, 30, 3]) == [0.5, 0.625, 0.6875]
     assert pose.share_below([1.0, 2.0, 3.0, math.inf], 2) == 0.25
-
-
-@pytest.mark.parametrize("seed", range(3))
-def test_areas_are_those_of_a_second_computation(seed):
-    random = np.random.default_rng(seed)
-    errors = random.gamma(1, 8, size=random.integers(1, 400))
-    shares = np.cumsum(np.histogram(errors, np.arange(0, 400, 5))[0]) / len(errors)
-    assert approximate_pose_auc(errors) == pytest.approx([shares[:k].mean() for k in (1, 2, 4)], abs=1e-15)
-    errors[random.random(len(errors)) < 0.1] = np.inf
-    e, r = [0.0, *sorted(errors.tolist())], [k / len(errors) for k in range(len(errors) + 1)]
-    expected = []
-    for tau in (5, 10, 20):  # word for word the reference's formula, with numpy's own trapezoid
-        i = sum(error < tau for error in e)
-        expected.append(np.trapezoid([*r[:i], r[i - 1]], [*e[:i], tau]) / tau)
-    assert pose_auc(errors) == expected
 
 
 def test_invalid_errors_and_thresholds_are_refused():

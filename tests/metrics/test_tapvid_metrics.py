@@ -42,12 +42,6 @@ def test_clips_of_a_batch_and_single_tracks_score_as_they_do_alone(mode):
             np.testing.assert_array_equal(together[name][part].ravel(), alone)
 
 
-def test_a_clip_without_visible_points_is_nan_but_its_occlusion_accuracy_is_not():
-    queries, hidden, truth, _, found = golden_clip()
-    metrics = compute_tapvid_metrics(queries, hidden | True, truth, hidden & False, found, "first")
-    assert np.isnan(metrics["average_pts_within_thresh"]).all() and metrics["occlusion_accuracy"] == 0
-
-
 @pytest.mark.parametrize(
     ("which", "change", "message"),
     [

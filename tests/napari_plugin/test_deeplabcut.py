@@ -1,12 +1,10 @@
 """ReTracker inside napari-deeplabcut: the contract of its trackers, and labelled frames in a project."""
 
-import os
 from types import SimpleNamespace
 
 import numpy as np
 import pytest
 
-os.environ.setdefault("QT_QPA_PLATFORM", "offscreen")
 pytest.importorskip("napari_deeplabcut.tracking")
 
 import napari_deeplabcut
@@ -14,7 +12,6 @@ import pandas as pd
 from napari.layers import Image, Points
 from napari_deeplabcut.tracking.core.data import TrackingWorkerData
 from napari_deeplabcut.tracking.core.models import AVAILABLE_TRACKERS
-from qtpy.QtWidgets import QApplication
 
 from retracker.napari import _join_deeplabcut
 from retracker.napari.training_frames import save_training_frames
@@ -27,17 +24,7 @@ dotsize: 8
 pcutoff: 0.6
 colormap: rainbow
 """
-
-
-@pytest.fixture(scope="module", autouse=True)
-def application():
-    return QApplication.instance() or QApplication([])
-
-
-@pytest.fixture
-def film(batch):
-    """A clip of 5 frames, 64 x 64, as napari has it: (T, H, W, 3)."""
-    return batch.video[0].permute(0, 2, 3, 1).numpy()
+pytestmark = pytest.mark.usefixtures("application")
 
 
 def test_it_joins_the_list_of_trackers_when_the_plugin_starts():

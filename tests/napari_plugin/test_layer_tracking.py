@@ -10,19 +10,6 @@ from retracker.inference.tracking import track
 from retracker.napari.tracking import LayerFrames, far_apart, to_xy, to_yx, track_points
 
 
-@pytest.fixture(scope="module")
-def model():
-    net = load("tiny")
-    net.image_size = 64
-    return net
-
-
-@pytest.fixture
-def film(batch):
-    """A clip of 5 frames as napari has it: (T, H, W, 3)."""
-    return batch.video[0].permute(0, 2, 3, 1).numpy()
-
-
 def follow(model, video, xy, numbers, progress=lambda *_: None, stop=lambda: False):
     return track_points(model, LayerFrames(video), xy, numbers, progress, stop)
 

@@ -1,40 +1,19 @@
 """The plugin with the real napari and napari-deeplabcut, without a window."""
 
-import os
-
 import numpy as np
 import pytest
 import torch
 
-os.environ.setdefault("QT_QPA_PLATFORM", "offscreen")
 pytest.importorskip("napari")
 
 from napari.components import ViewerModel
 from napari.layers import Image, Points
-from qtpy.QtWidgets import QApplication
 
-from retracker.checkpoint import load
 from retracker.media.video import read_video, write_video
 from retracker.napari.films import get_film_reader
 from retracker.napari.widget import TrackPoints
 
-
-@pytest.fixture(scope="module", autouse=True)
-def application():
-    return QApplication.instance() or QApplication([])
-
-
-@pytest.fixture(scope="module")
-def model():
-    net = load("tiny")
-    net.image_size = 64
-    return net
-
-
-@pytest.fixture
-def film(batch):
-    """A clip of 5 frames, 64 x 64, as napari has it: (T, H, W, 3)."""
-    return batch.video[0].permute(0, 2, 3, 1).numpy()
+pytestmark = pytest.mark.usefixtures("application")
 
 
 @pytest.fixture

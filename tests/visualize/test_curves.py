@@ -17,15 +17,9 @@ def panel(thresholds=(1, 2, 4, 8, 16), lines=LINES):
     return Panel(title="found within", thresholds=thresholds, unit="px", lines=lines)
 
 
-def chart(**lines):
-    return Chart(title="a <b> & c", lines=lines, marks=[3])
-
-
 def test_the_same_numbers_make_the_same_file(tmp_path):
-    one, two, same = (
-        write_curves(tmp_path / name, "title " * 20, panels)
-        for name, panels in {"a.png": [panel()], "b.png": 2 * [panel()], "c.png": 2 * [panel()]}.items()
-    )
+    one = write_curves(tmp_path / "a.png", "title " * 20, [panel()])
+    two, same = (write_curves(tmp_path / name, "title " * 20, 2 * [panel()]) for name in ("b.png", "c.png"))
     assert two.read_bytes() == same.read_bytes() and b"atplotlib" not in same.read_bytes()
     single, double = read_image(one), read_image(two)
     assert double.shape == (3, single.shape[1], 2 * single.shape[2])  # side by side
@@ -44,9 +38,8 @@ def test_an_axis_has_few_ticks_and_is_logarithmic_where_thresholds_double(thresh
 
 
 def test_a_chart_within_a_page_is_the_same_each_time_and_fetches_nothing():
-    loss = chart(
-        loss=[(1, 2.0), (2, math.nan), (5, -1.0), (9, math.inf), (10, 12345.6)], none=[(1, math.nan)]
-    )
+    curve = [(1, 2.0), (2, math.nan), (5, -1.0), (9, math.inf), (10, 12345.6)]
+    loss = Chart(title="a <b> & c", lines={"loss": curve, "none": [(1, math.nan)]}, marks=[3])
     text = chart_svg(loss)
     words = "".join(ElementTree.fromstring(text).itertext())
     assert text == chart_svg(loss) and "http" not in text.replace("http://www.w3.org", "")
@@ -63,7 +56,7 @@ def test_a_chart_within_a_page_is_the_same_each_time_and_fetches_nothing():
 )
 def test_only_curves_that_go_up_and_down_are_smoothed_and_long_ones_thinned(curve, num_lines):
     axes = Figure().subplots()
-    draw_chart(axes, chart(loss=curve))
+    draw_chart(axes, Chart(title="", lines={"loss": curve}, marks=[3]))
     *lines, mark = axes.get_lines()
     known = [step for step, value in curve if math.isfinite(value)]
     assert len(lines) == num_lines and list(mark.get_xdata()) == [3, 3]

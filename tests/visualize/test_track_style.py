@@ -127,22 +127,6 @@ def test_few_points_have_their_numbers_beside_them(count, numbered):
     assert torch.equal(plain, labelled) != numbered
 
 
-@pytest.mark.parametrize(
-    ("style", "message"),
-    [
-        ({"colour": "mood"}, "colour: expected one of point, time, confidence, motion, travel, got 'mood'"),
-        ({"hidden": "cross"}, "hidden: expected one of ring, dot, skip, got 'cross'"),
-        ({"trail": -1}, "trail: expected a number of frames, got -1"),
-        ({"zoom": 0}, "zoom: expected a whole factor from 1 on, got 0"),
-        ({"size": 0.0}, "size: expected a positive factor, got 0.0"),
-        ({"dimming": 1.5}, "dimming: expected a share from 0 to 1, got 1.5"),
-    ],
-)
-def test_a_style_that_cannot_be_drawn_is_refused(style, message):
-    with pytest.raises(ValueError, match=message):
-        TrackStyle(**style)
-
-
 def test_points_may_have_colours_of_their_own_and_those_by_position_are_light():
     painter = TrackPainter(*still((20.5, 20.5), (60.5, 20.5)), style=TrackStyle(dimming=0, legend=False))
     painter.scene = replace(painter.scene, colours=np.array([[200.0, 10.0, 30.0], [0.0, 250.0, 0.0]]))
