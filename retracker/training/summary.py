@@ -60,13 +60,13 @@ def write_summary(directory: Path) -> Path:
         trim_blocks=True,
         lstrip_blocks=True,
     )
-    context = describe(directory)
+    context = template_variables(directory)
     for name in ("summary.md", "summary.html"):
         (directory / name).write_text(templates.get_template(name).render(context))
     return directory / "summary.html"
 
 
-def describe(directory: Path) -> dict[str, object]:
+def template_variables(directory: Path) -> dict[str, object]:
     """The variables of both templates. Raises ValueError without a readable ``run.json``."""
     record = read_record(directory)
     if record is None:

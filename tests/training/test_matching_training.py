@@ -1,6 +1,5 @@
 """Training on pairs of views: what is learnt, validated and drawn."""
 
-from types import SimpleNamespace
 from unittest.mock import MagicMock, Mock
 
 import pytest
@@ -43,11 +42,9 @@ def test_averaged_weights_are_scored_on_as_many_pairs_as_validation_has(limit, n
     net, logged = nn.PReLU(init=2.0), {}
     scorer = MagicMock(score=lambda net, _: net(net(-torch.ones(1))).item(), summarise=dict)
     scorer.__len__.return_value = 4
-    average = SimpleNamespace(weights={"weight": torch.tensor([5.0])})
-    trainer = SimpleNamespace(limit_val_batches=limit, global_rank=0, world_size=1)
-    PoseValidation(scorer).on_validation_epoch_end(
-        trainer, Mock(net=net, average=average, log_dict=logged.update)
-    )
+    module = Mock(net=net, average=Mock(weights={"weight": torch.tensor([5.0])}), log_dict=logged.update)
+    trainer = Mock(limit_val_batches=limit, global_rank=0, world_size=1)
+    PoseValidation(scorer).on_validation_epoch_end(trainer, module)
     assert logged == {f"val/pose_{index}": -25.0 for index in range(num_pairs)} and net.weight == 2.0
 
 
@@ -64,15 +61,11 @@ def test_a_benchmark_of_pose_is_scored_as_in_an_evaluation(tmp_path):
     assert set(found) == set(POSE) and 0 <= found["AUC@5"] <= found["AUC@20"] <= 1
 
 
-def test_real_pairs_are_chosen_where_their_list_is(tmp_path, monkeypatch):
-    made = []
-    monkeypatch.setattr("retracker.commands.methods._made", lambda name, _: made.append(name))
-    monkeypatch.setattr("retracker.commands.methods.PoseScores", Mock())
-    pose_validation("auto", str(tmp_path), num_pairs=1, grid=1)
+def test_real_pairs_are_chosen_where_their_list_is(tmp_path):
     (tmp_path / "yfcc1500").mkdir()
     (tmp_path / "yfcc1500/reichstag.npz").touch()
-    pose_validation("auto", str(tmp_path), num_pairs=1, grid=1)
-    assert made == [EMBEDDED, REAL]
+    with pytest.raises(ValueError, match=f"pose.benchmark {REAL}: .*reichstag.npz"):  # which is empty
+        pose_validation("auto", str(tmp_path), num_pairs=1, grid=1)
 
 
 @pytest.mark.parametrize(

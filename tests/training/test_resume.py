@@ -53,9 +53,8 @@ def test_runs_resume_from_their_own_checkpoints_and_overwrite_no_others(tmp_path
     # A file that cannot be read at the moment is neither renamed nor passed over.
     write_atomically({"no": "training"}, first.with_name("last_good.ckpt"))
     with monkeypatch.context() as patch:
-        patch.setattr(
-            "retracker.checkpoint_files.hash_of", Mock(side_effect=OSError(errno.ESTALE, "Stale file handle"))
-        )
+        stale = OSError(errno.ESTALE, "Stale file handle")
+        patch.setattr("retracker.checkpoint_files.hash_of", Mock(side_effect=stale))
         with pytest.raises(RunFailed, match="could not be read .*Stale file handle.*start again"):
             resume_in("one", "auto")
     os.truncate(first.with_name("last_good.ckpt"), 99)
@@ -93,11 +92,13 @@ def test_resume_auto_finds_the_newest_run_of_this_name_and_net(tmp_path, monkeyp
     assert run_to_resume(named) is None
 
 
-def test_optional_layers_start_at_zero_and_come_with_their_weights(batch, tmp_path):
+def test_fine_tuning_starts_from_a_checkpoint_with_optional_layers_at_zero_and_keeps_them(batch, tmp_path):
     layers = "+model.backbone.lateral=true", "+model.refiner.peaks=true"
     grown = build_module(compose_config("train", ["ckpt=tiny-v1", *layers]), fresh=True)
+    start, state = load("tiny-v1"), grown.net.state_dict()
+    assert all(torch.equal(state[name], weight) for name, weight in start.state_dict().items())
     with torch.no_grad():
-        tracks = [net(batch.video, batch.queries).tracks for net in (grown.net, load("tiny-v1"))]
+        tracks = [net(batch.video, batch.queries).tracks for net in (grown.net, start)]
     torch.testing.assert_close(*tracks, atol=1e-2, rtol=0)  # the coarsest map is normalised twice
     save_safetensors(grown.net, grown.net_config, tmp_path / "grown.safetensors")
     run(tmp_path, NO_VALIDATION, f"ckpt={tmp_path}/grown.safetensors", "trainer.max_steps=1", base=BRIEF)

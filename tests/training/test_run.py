@@ -41,9 +41,10 @@ from retracker.train import main
 from retracker.training.callbacks import PatientEvents, PatientLogger, Watchdog
 from retracker.training.module import NonFiniteLoss
 from retracker.training.run_record import LOST
-from retracker.training.summary import describe, read_history, read_record, write_summary
+from retracker.training.summary import read_history, read_record, template_variables, write_summary
 
 PARTS = ("backbone", "coarse", "refiner")  # of the tiny net, those that learn
+EVERY_STEP_SAVED = (SAVE_OFTEN, NO_VALIDATION)
 TRACED = "+callbacks.trace._target_=retracker.training.trace.StreamTrace"
 
 
@@ -135,19 +136,15 @@ def test_run_json_holds_every_start(broken):
     assert second["changed"]["config"]["trainer.max_steps"] == [1, 4]
     assert first["world_size"] == 1 and first["started"] <= first["ended"]
     machine = first["hardware"]
-    assert (
-        machine["cores"] >= 1
-        and machine["memory_gb"] > 0
-        and len(machine["gpus"]) == torch.cuda.device_count()
-    )
+    assert machine["cores"] >= 1 and machine["memory_gb"] > 0
+    assert len(machine["gpus"]) == torch.cuda.device_count()
     assert {"python", "torch", "pytorch-lightning", "hydra-core"} <= record["packages"].keys()
 
 
 def test_the_summary_has_charts_tells_how_it_ended_and_loads_nothing(whole, broken):
     page = write_summary(whole.folder).read_text()
-    assert (
-        page.count("<svg") > 9 and "last.ckpt" in page and "http" not in page.replace("http://www.w3.org", "")
-    )
+    assert page.count("<svg") > 9 and "last.ckpt" in page
+    assert "http" not in page.replace("http://www.w3.org", "")
     assert "finished. Started 4 times" in (broken.folder / "summary.md").read_text()
 
 
@@ -162,7 +159,7 @@ def test_a_summary_shows_text_as_it_is_and_a_command_that_hydra_reads(broken, tm
     text, page = ((folder / f"summary.{kind}").read_text() for kind in ("md", "html"))
     assert "running, or killed" in text and "failed: <b> \\| &" in text
     assert "failed: &lt;b&gt; | &amp;" in page and "<i>" not in page
-    commands = dict(describe(folder)["commands"])
+    commands = dict(template_variables(folder)["commands"])
     override = shlex.split(commands["Go on"])[-1]
     assert compose_config("train", [override]).paths.output_dir == str(folder)
     assert shlex.split(commands["Curves and pictures"])[-1] == str(folder)
@@ -191,9 +188,7 @@ def full_disk():
 
 def test_files_that_cannot_be_written_cost_no_step_and_harm_no_other(whole, full_disk, tmp_path, caplog):
     (tmp_path / "run.json").mkdir()  # so that no file of this name can be written
-    trainer = run(
-        tmp_path, SAVE_OFTEN, NO_VALIDATION, "trainer.log_every_n_steps=2", callback=full_disk(2, 3)
-    )
+    trainer = run(tmp_path, *EVERY_STEP_SAVED, "trainer.log_every_n_steps=2", callback=full_disk(2, 3))
     assert re.search(r"MB are free and [1-9]\d? MB", caplog.text) and "failure 2 of 3" in caplog.text
     assert "run.json could not be written" in caplog.text and "no summary of this run" in caplog.text
     assert steps_saved(tmp_path) == {"last": 4, "last.1": 1}
@@ -205,14 +200,8 @@ def test_files_that_cannot_be_written_cost_no_step_and_harm_no_other(whole, full
 
 def test_a_disk_that_stays_full_stops_the_run_with_the_reason(full_disk, tmp_path):
     with pytest.raises(OSError, match="File too large.*MB are free.*2 failed saves in a row"):
-        run(
-            tmp_path,
-            SAVE_OFTEN,
-            NO_VALIDATION,
-            "callbacks.checkpoints.max_failures=2",
-            callback=full_disk(2, 3),
-        )
-    assert steps_saved(tmp_path) == {"last": 1}
+        run(tmp_path, *EVERY_STEP_SAVED, "callbacks.checkpoints.max_failures=2", callback=full_disk(2, 3))
+    assert steps_saved(tmp_path) == {"last": 1} and os.listdir(tmp_path / "checkpoints") == ["last.ckpt"]
 
 
 @pytest.mark.usefixtures("full_disk")
@@ -247,7 +236,7 @@ def die_in_the_third_save(folder):
     """Before the file has its name; nothing is rotated."""
     rotations = iter([lambda: None, lambda: None, lambda: os._exit(9)])
     with patch("retracker.checkpoint_files.rotate_files", lambda *_: next(rotations)()):
-        run(folder, SAVE_OFTEN, NO_VALIDATION)
+        run(folder, *EVERY_STEP_SAVED)
 
 
 def test_a_killed_run_resumes_exactly_from_the_checkpoint_before_a_damaged_one(whole, tmp_path, caplog):

@@ -4,7 +4,6 @@
 import signal
 from collections import Counter
 from contextlib import nullcontext
-from types import SimpleNamespace
 
 import pytest
 import pytorch_lightning as pl
@@ -29,7 +28,7 @@ from training_runs import (
 from retracker.host import FAILURE, STOPPED
 from retracker.train import training_exit_code
 from retracker.training.callbacks import Checkpoints
-from retracker.training.module import StepSize, adapt_schedule, keep_global_batch
+from retracker.training.module import StepSize, adapt_schedule
 from retracker.training.summary import read_record
 
 FULL_PRECISION = ("_softmax", "_log_softmax", "logsumexp", "smooth_l1_loss")
@@ -139,29 +138,6 @@ def test_a_run_continues_with_other_batches_as_if_nothing_had_happened(tmp_path)
     torch.testing.assert_close(weights(resumed), unbroken, rtol=0, atol=2e-4)
 
 
-def trainer(world_size, accumulate=1):
-    return SimpleNamespace(world_size=world_size, accumulate_grad_batches=accumulate, val_check_interval=250)
-
-
-@pytest.mark.parametrize(
-    ("world_size", "before", "clips", "accumulate"),
-    [(1, 1, 24, 12), (2, 1, 24, 6), (6, 1, 24, 2), (3, 5, None, 5)],
-)
-def test_batches_are_accumulated_up_to_the_global_batch(world_size, before, clips, accumulate):
-    given = trainer(world_size, before)
-    keep_global_batch(given, clips, batch_size=2)
-    assert given.accumulate_grad_batches == accumulate
-    assert given.val_check_interval == 250 * (accumulate if clips else 1)  # counts steps
-
-
-def test_what_cannot_be_split_evenly_is_refused():
-    message = "multiple of the 10 clips of one batch of all processes .5 of .*, got 24"
-    with pytest.raises(ValueError, match=message):
-        keep_global_batch(trainer(5), 24, batch_size=2)
-    with pytest.raises(ValueError, match="leave that at 1"):
-        keep_global_batch(trainer(2, accumulate=3), 24, batch_size=2)
-
-
 def counts(ready, completed):
     return {"ready": ready, "started": ready, "processed": ready, "completed": completed}
 
@@ -189,6 +165,5 @@ def test_batches_and_learning_rates_are_converted_to_the_new_step_size(before, a
     assert progress["current"] == progress["total"] == counts(*expected)
     factor = 2 * accumulate / 8  # the ratio of the clips per step
     assert group == {"lr": 0.5 * factor, "initial_lr": factor}
-    assert checkpoint["lr_schedulers"] == [
-        {"base_lrs": [factor, 0.1 * factor], "_last_lr": [0.5 * factor, 0.05 * factor]}
-    ]
+    [scheduler] = checkpoint["lr_schedulers"]
+    assert scheduler == {"base_lrs": [factor, 0.1 * factor], "_last_lr": [0.5 * factor, 0.05 * factor]}

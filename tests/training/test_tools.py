@@ -162,10 +162,8 @@ def test_the_drill_compares_states_bit_by_bit_and_reads_what_was_resumed(tmp_pat
     again = [{"start": 1}, {"step": 2, "clips": ["c"]}, {"step": 2, "clips": ["d"]}]
     lines = [json.dumps(line) for line in first + again] + ['{"step": 3, "cli']
     (tmp_path / "trace").write_text("\n".join(lines))
-    assert fault_drill.effective_steps(fault_drill.read_trace(tmp_path / "trace")) == {
-        1: ["a"],
-        2: ["c", "d"],
-    }
+    trace = fault_drill.read_trace(tmp_path / "trace")
+    assert fault_drill.effective_steps(trace) == {1: ["a"], 2: ["c", "d"]}
     said = "resume=auto: passed over /run/last.ckpt: damaged\nx: resume=auto: /run/last.1.ckpt\n"
     assert fault_drill.resumed_from(said) == "last.1.ckpt"
     assert fault_drill.resumed_from("resume=auto: nothing to resume from, starting afresh\n") == "nothing"

@@ -1,13 +1,11 @@
-"""``python -m retracker.train``: user errors, and initial weights."""
+"""``python -m retracker.train``: user errors."""
 
 from pathlib import Path
 
 import pytest
 import torch
 
-from retracker.checkpoint import save_safetensors
-from retracker.configuration import compose_config, to_dict
-from retracker.train import build_module, main
+from retracker.train import main
 
 BOOSTER = "+experiment=booster"
 
@@ -36,6 +34,8 @@ BOOSTER = "+experiment=booster"
         (["model.refiner.iterations=[2,2]"], "error: refiner.iterations: expected one number, or one for"),
         (["data.window.num_frames=0"], "error: data.window: window: num_frames and every stride"),
         (["global_batch=3", "data.batch_size=2", "pretrained=none"], "must be a multiple of the 2 clips"),
+        (["global_batch=24", "trainer.accumulate_grad_batches=3", "pretrained=none"], "leave that at 1"),
+        (["ckpt=tiny", "model.refiner.dim=64"], "error: tiny: "),
         (["paths.output_dir=taken", "pretrained=none"], "taken"),
         ([BOOSTER, "model.preset=orb-boost"], "orb-boost"),
         ([BOOSTER, "module.loss.near=20"], "near <= far"),
@@ -61,12 +61,3 @@ def test_a_users_mistake_is_one_line_and_exit_code_2(overrides, message, capsys,
     assert message in lines[-1] and lines[-1].startswith("error: ")
     assert not any("Traceback" in line for line in lines)
     assert "Error in call to target" not in lines[-1]  # Hydra's repetition of the same
-
-
-def test_fine_tuning_starts_from_the_weights_of_a_checkpoint(net, tmp_path):
-    path, config = tmp_path / "net.safetensors", to_dict(compose_config("train", []).model)
-    save_safetensors(net, config, path)
-    cfg = compose_config("train", [f"ckpt={path}", f"paths.output_dir={tmp_path}"])
-    torch.testing.assert_close(build_module(cfg, fresh=True).net.state_dict(), net.state_dict())
-    with pytest.raises(ValueError, match="net.safetensors"):
-        build_module(compose_config("train", [f"ckpt={path}", "model.refiner.dim=64"]), fresh=True)

@@ -1,4 +1,4 @@
-"""Means over clips and ranks, scores, phases of a step, schedules, the average, and callbacks."""
+"""Means over clips, scores, phases of a step, schedules, the average, and callbacks."""
 
 from dataclasses import replace
 from functools import partial
@@ -36,16 +36,6 @@ def test_means_are_over_clips_not_over_batches():
     expected = {"loss": 3.0, "PCK@1": 0.75, "PCK@1/skipped": 1.0, "EPE/skipped": 1.0}
     assert means.take(world_size=1, count_skipped=True) == pytest.approx(expected)
     assert means.take(world_size=1) == {}
-
-
-def test_ranks_may_have_different_names(monkeypatch):
-    first, second = ClipMeans(), ClipMeans()
-    for rank, means in enumerate((first, second)):
-        means.add_means({"loss": torch.tensor(float(rank))}, num_clips=1 + rank)
-    second.add({"EPE": torch.tensor([2.0])})
-    sums = [{name: tuple(map(float, s)) for name, s in means._sums.items()} for means in (first, second)]
-    monkeypatch.setattr("retracker.training.module.of_all_ranks", lambda *_: sums)
-    assert first.take(world_size=2) == pytest.approx({"loss": 2 / 3, "EPE": 2.0})
 
 
 # Scores.
@@ -125,11 +115,9 @@ def optimisation(lr_batch, power=0.5):
     return Optimisation(adamw, warm_up, backbone_lr_scale=0.1, lr_batch=lr_batch, lr_batch_power=power)
 
 
-@pytest.mark.parametrize(
-    ("lr_batch", "power", "factor"), [(None, 0.5, 1), (8, 0.5, 2), (8, 1, 4), (32, 1, 1)]
-)
-def test_the_rate_is_scaled_all_along_its_schedule(lr_batch, power, factor):
-    found = list(rates(*optimisation(lr_batch, power)(nn.Linear(2, 2), 32), 5))
+@pytest.mark.parametrize(("clips", "power", "factor"), [(None, 0.5, 1), (8, 0.5, 2), (8, 1, 4), (32, 1, 1)])
+def test_the_rate_is_scaled_all_along_its_schedule(clips, power, factor):
+    found = list(rates(*optimisation(clips, power)(nn.Linear(2, 2), 32), 5))
     assert found == pytest.approx([factor * share for share in (0.25, 0.5, 0.75, 1, 1)])
 
 

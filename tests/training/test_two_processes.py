@@ -22,31 +22,18 @@ TRACKING = ("+experiment=tracking", *CLIPS, *CHECKED, *EASY)
 JOINT = ("+experiment=joint", *PAIRS, *BESIDE_PAIRS, "callbacks.pose.num_pairs=2", "data.block=2")
 JOINT += ("data.val.length=3", "callbacks.pictures.num_clips=1", "callbacks.match_pictures.num_clips=1")
 JOINT += ("callbacks.match_pictures.grid=4",)
-COLLECTIVES = (
-    "all_reduce",
-    "broadcast",
-    "barrier",
-    "all_gather",
-    "all_gather_object",
-    "broadcast_object_list",
-)
-# Clips per step, and batches per step and process.
-RUNS = {
-    "tracking": (4, 2, (*TRACKING, "total_steps=2", "trainer.val_check_interval=4")),
-    "joint": (2, 1, (*JOINT, "total_steps=4", "trainer.val_check_interval=4")),
-    "long": (2, 1, (*TRACKING, "seed=2", "total_steps=9", "trainer.val_check_interval=9")),
-}
-STEPS = {"tracking": 2, "joint": 4}
+COLLECTIVES = ("all_reduce", "all_gather", "all_gather_object")
+COLLECTIVES += ("barrier", "broadcast", "broadcast_object_list")
+# Steps, batches of each step and process, and the experiment.
+RUNS = {"tracking": (2, 2, TRACKING), "joint": (4, 1, JOINT), "long": (9, 1, (*TRACKING, "seed=2"))}
 
 
 def overrides_of(name, world_size):
-    clips, accumulate, overrides = RUNS[name]
-    return (
-        *(*COMMON, *overrides, f"trainer.devices={world_size}"),
-        f"trainer.strategy={'ddp' if world_size > 1 else 'auto'}",
-        f"trainer.accumulate_grad_batches={accumulate}",
-        f"data.batch_size={clips // accumulate // world_size}",
-    )
+    """One batch of all processes has two clips; a validation follows the last step."""
+    steps, batches, experiment = RUNS[name]
+    schedule = (f"total_steps={steps}", f"trainer.val_check_interval={steps}", f"global_batch={2 * batches}")
+    devices = (f"trainer.devices={world_size}", f"trainer.strategy={'ddp' if world_size > 1 else 'auto'}")
+    return (*COMMON, *experiment, *schedule, *devices, f"data.batch_size={2 // world_size}")
 
 
 def train_on_this_rank(directory, name, world_size, *overrides):
@@ -77,16 +64,17 @@ def without_every_second_label(with_noise):
     return of
 
 
-@pytest.mark.parametrize("name", STEPS)
+@pytest.mark.parametrize("name", ["tracking", "joint"])
 def test_two_processes_log_and_learn_what_one_does_and_exchange_little(name, tmp_path):
     """Rounding differs with the number of clips in a batch, and a score of few points has steps."""
+    steps, batches, _ = RUNS[name]
     train_on_this_rank(tmp_path, name, 1, NO_SAVING)
     spawn(train_on_this_rank, 2, tmp_path, name, 2)
     one, two = scalars(tmp_path / "0of1"), scalars(tmp_path / "0of2")
     assert one.keys() == two.keys() and {"train/PCK@5", "train/position", "val/AJ"} <= one.keys()
     assert name != "joint" or "val/pose_AUC@10" in one
     losses = list(one["train/loss"].values())
-    assert len(losses) == len(set(losses)) == STEPS[name]  # no two steps are of the same clips
+    assert len(losses) == len(set(losses)) == steps  # no two steps are of the same clips
     assert two["train/loss"] == pytest.approx(one["train/loss"], rel=0, abs=1e-5)
     for tag in (tag for tag in one if tag.startswith(("train/", "val/", "norm/", "lr"))):
         assert two[tag] == pytest.approx(one[tag], rel=1e-4, abs=1e-4, nan_ok=True), tag
@@ -96,29 +84,24 @@ def test_two_processes_log_and_learn_what_one_does_and_exchange_little(name, tmp
     torch.testing.assert_close(first, alone, rtol=0, atol=2.5e-5)  # a twentieth of one step of Adam
     assert_same(second, first)
     logged = ["all_gather_object", "all_gather"]  # here in every step: losses and scores, and speed
-    in_between = [[]] * (RUNS[name][1] - 1)  # of a step of several batches
-    assert exchanges == [*in_between, ["all_reduce", *logged]] * STEPS[name]
+    in_between = [[]] * (batches - 1)
+    assert exchanges == [*in_between, ["all_reduce", *logged]] * steps
     assert no_exchanges == [[]] * len(exchanges)
-    assert saved(tmp_path / "0of2").is_file() and not any(
-        path.is_file() for path in tmp_path.glob("1of2/**/*")
-    )
+    assert saved(tmp_path / "0of2").is_file()
+    assert not any(path.is_file() for path in tmp_path.glob("1of2/**/*"))
 
 
 def train_with_one_bad_rank(folder):
     """The loss of one step and the gradient of the next are not finite on the second rank alone."""
     rank, two = int(os.environ["LOCAL_RANK"]), ("trainer.devices=2", "trainer.strategy=ddp")
-    trainer = run(
-        folder, *two, "trainer.val_check_interval=4", callback=Spoil(1, gradient=2) if rank else None
-    )
+    spoil = Spoil(1, gradient=2) if rank else None
+    trainer = run(folder, *two, "trainer.val_check_interval=4", callback=spoil)
     state = trainer.optimizers[0].state_dict()["state"]
     scores = {name: value for name, value in trainer.callback_metrics.items() if "val/" in name}
     # The second rank has no validation clip, and yet takes part and knows the scores.
     assert "val/AJ" in scores and all(value.isfinite().all() for value in weights(trainer).values())
-    assert (
-        {float(entry["step"]) for entry in state.values()}
-        == {trainer.lightning_module.average.num_updates}
-        == {2}
-    )
+    assert {float(entry["step"]) for entry in state.values()} == {2}
+    assert trainer.lightning_module.average.num_updates == 2
     torch.save((weights(trainer), state, scores), folder / f"{rank}.pt")
     (folder / "full").mkdir(exist_ok=True)
     (folder / "full" / "checkpoints").touch()  # where a folder is to be made
@@ -152,7 +135,7 @@ def long_losses(tmp_path_factory):
 def test_a_run_whose_processes_come_and_go_has_the_losses_of_an_unbroken_one(long_losses, tmp_path):
     found = {}
     for world_size, max_steps in ((2, 3), (1, 6), (2, 9)):
-        words = (f"trainer.max_steps={max_steps}", "resume=auto", "global_batch=2", "data.batch_size=1")
+        words = (f"trainer.max_steps={max_steps}", "resume=auto", "data.batch_size=1")
         spawn(train_long, world_size, tmp_path, world_size, *words)
         found |= scalars(tmp_path)["train/loss"]
         (tmp_path / "tensorboard").rename(tmp_path / f"until{max_steps}")
