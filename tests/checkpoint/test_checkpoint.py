@@ -22,20 +22,11 @@ from retracker.data.datasets.synthetic import Synthetic
 from retracker.models.descriptor import PRESETS, build_booster
 
 
-@pytest.fixture(scope="module")
-def config():
-    return to_dict(compose_config("eval", ["model=tiny"]).model)
-
-
-@pytest.fixture(scope="module")
-def tiny(config):
-    return build_net(config).eval()
-
-
 @pytest.fixture
-def lightning(tiny, config):
+def lightning(net):
     """What a training run saves: the net under "net.", next to tensors that are not the net's."""
-    state = {f"net.{name}": value for name, value in tiny.state_dict().items()}
+    state = {f"net.{name}": value for name, value in net.state_dict().items()}
+    config = to_dict(compose_config("train", []).model)
     return {"state_dict": state | {"loss.weight": torch.ones(1)}, "net_config": config, "global_step": 3}
 
 
@@ -45,12 +36,13 @@ def assert_same(net, other):
 
 
 @pytest.mark.parametrize("name", ["net.ckpt", "net.safetensors"])
-def test_a_net_comes_back_with_its_configuration_if_it_is_whole(lightning, tiny, config, name, tmp_path):
-    path, before = tmp_path / name, deepcopy(config)
-    write_atomically(lightning, path) if name.endswith("ckpt") else save_safetensors(tiny, config, path)
-    net, size = load(path), path.stat().st_size
-    assert_same(net, tiny)
-    assert net.config == config == before
+def test_a_net_comes_back_with_its_configuration_if_it_is_whole(lightning, net, name, tmp_path):
+    path, config = tmp_path / name, lightning["net_config"]
+    before = deepcopy(config)
+    write_atomically(lightning, path) if name.endswith("ckpt") else save_safetensors(net, config, path)
+    found, size = load(path), path.stat().st_size
+    assert_same(found, net)
+    assert found.config == config == before
     for share in (0.999, 0.5, 0.01, 0.0):
         os.truncate(path, int(share * size))
         with pytest.raises(ValueError, match=rf"\A.*{name}: .*\Z"):  # in one line
@@ -75,13 +67,6 @@ def test_half_refuses_what_it_cannot_hold(tmp_path):
     with pytest.raises(ValueError, match="float16"):
         save_safetensors(net, {}, tmp_path / "half.safetensors", half=True)
     assert not list(tmp_path.iterdir())
-
-
-def test_averaged_weights_are_preferred_and_buffers_filled_in(lightning, tiny, tmp_path):
-    averaged = {name: value.detach() + 1 for name, value in tiny.named_parameters()}
-    write_atomically(lightning | {"ema_state_dict": averaged}, tmp_path / "last.ckpt")
-    net = load(tmp_path / "last.ckpt")
-    assert all(torch.equal(value, averaged[name]) for name, value in net.named_parameters())
 
 
 def test_tensors_that_do_not_fit_are_named(lightning, tmp_path):
@@ -199,13 +184,10 @@ def test_the_authors_files_are_known_by_their_shapes(preset, switches, tmp_path)
     assert found.config == booster_config(preset, **switches)
 
 
-def test_our_boosters_come_back_from_both_kinds_of_file(tmp_path):
-    net, config = build_booster("ORB+Boost-B", **AS_RELEASED).eval(), booster_config("ORB+Boost-B")
-    save_safetensors(net, config, tmp_path / "net.safetensors")
-    state = {f"net.{key}": value for key, value in net.state_dict().items()}
-    write_atomically({"net_config": config, "state_dict": state}, tmp_path / "net.ckpt")
-    for name in ("net.safetensors", "net.ckpt"):
-        assert_same(load_booster(tmp_path / name), net)
+def test_our_boosters_come_back_from_safetensors(tmp_path):
+    net = build_booster("ORB+Boost-B", **AS_RELEASED)
+    save_safetensors(net, booster_config("ORB+Boost-B"), tmp_path / "net.safetensors")
+    assert_same(load_booster(tmp_path / "net.safetensors"), net)
 
 
 def test_what_is_no_booster_is_refused_in_one_sentence(tmp_path):

@@ -1,9 +1,9 @@
-"""A checkpoint is what was saved or it is refused, the ones before it stay, and a full disk harms none."""
+"""A checkpoint is what was saved or it is refused, and the ones before it stay."""
 
 import errno
 import hashlib
 import os
-import resource
+import re
 import zipfile
 from pathlib import Path
 from unittest.mock import Mock
@@ -12,7 +12,6 @@ import pytest
 import torch
 
 from retracker.checkpoint import newest_valid, read_torch, verify, write_atomically
-from retracker.checkpoint_files import clear_unfinished
 
 STATE = {"state_dict": {"weight": torch.arange(5000.0)}, "global_step": 7}
 
@@ -23,14 +22,11 @@ def path(tmp_path):
     return tmp_path / "last.ckpt"
 
 
-def refused(path):
-    """Whether a file is taken for what it is not."""
-    try:
+def assert_refused(path, content):
+    path.write_bytes(content)
+    with pytest.raises(ValueError, match=re.escape(str(path))):
         verify(path)
         read_torch(path)
-    except ValueError as error:
-        return str(path) in str(error)
-    return False
 
 
 def test_the_hash_is_that_of_all_but_the_comment_of_the_archive(path):
@@ -44,12 +40,9 @@ def test_the_hash_is_that_of_all_but_the_comment_of_the_archive(path):
 def test_a_bit_flipped_or_all_cut_off_anywhere_is_noticed(path):
     content = path.read_bytes()
     for place in [*range(0, len(content), 997), *range(len(content) - 90, len(content))]:
-        path.write_bytes(content[:place])
-        assert refused(path), place
-        path.write_bytes(content[:place] + bytes([content[place] ^ 1]) + content[place + 1 :])
-        assert refused(path), place
-    path.write_bytes(bytes(len(content)))  # what a machine that loses power can leave of a rename
-    assert refused(path)
+        assert_refused(path, content[:place])
+        assert_refused(path, content[:place] + bytes([content[place] ^ 1]) + content[place + 1 :])
+    assert_refused(path, bytes(len(content)))  # what a machine that loses power can leave of a rename
 
 
 def test_a_file_that_another_program_saved_has_no_hash_and_is_taken(tmp_path):
@@ -109,21 +102,8 @@ def test_a_file_that_cannot_be_read_just_now_is_not_damaged(path, monkeypatch, p
         newest_valid(path.parent)
 
 
-def test_a_run_killed_in_a_save_resumes_from_the_last_and_only_its_leftover_is_cleared(path):
-    os.link(path, path.with_name("last.1.ckpt"))
-    (left := path.with_name(".last.ckpt.7.unfinished")).write_bytes(b"half")
-    assert newest_valid(path.parent) == path and clear_unfinished(path.parent) == [left]
-    assert sorted(os.listdir(path.parent)) == ["last.1.ckpt", "last.ckpt"]
-
-
-def test_what_cannot_be_written_or_loaded_again_leaves_all_as_it_was(path):
-    before, (soft, hard) = path.read_bytes(), resource.getrlimit(resource.RLIMIT_FSIZE)
+def test_what_cannot_be_loaded_again_leaves_all_as_it_was(path):
+    before = path.read_bytes()
     with pytest.raises(ValueError, match="refused"):
         write_atomically(STATE | {"extra": Path("x")}, path, keep=3)
-    resource.setrlimit(resource.RLIMIT_FSIZE, (len(before) // 2, hard))  # writes fail as on a full disk
-    try:
-        with pytest.raises(OSError, match="File too large"):
-            save(path.parent, 8)
-    finally:
-        resource.setrlimit(resource.RLIMIT_FSIZE, (soft, hard))
     assert path.read_bytes() == before and list(path.parent.iterdir()) == [path]

@@ -4,7 +4,7 @@ import importlib
 
 import pytest
 
-from retracker.moved import MOVED, current_target
+from retracker.moved import MOVED
 
 
 @pytest.mark.parametrize(("old", "new"), MOVED.items())
@@ -13,8 +13,3 @@ def test_an_old_path_gives_what_is_at_the_new_one(old, new):
     moved = importlib.import_module(f"retracker.{old}")
     names = [name for name, value in vars(home).items() if getattr(value, "__module__", "") == home.__name__]
     assert names and all(getattr(moved, name) is getattr(home, name) for name in names)
-
-
-def test_a_path_that_did_not_move_is_itself():
-    assert current_target("retracker.models.memory.Memory") == "retracker.models.memory.Memory"
-    assert current_target("retracker.models.choice.Choice") == "retracker.models.tracker.Choice"

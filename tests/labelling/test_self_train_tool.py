@@ -5,28 +5,17 @@ import json
 import pytest
 import self_train
 import torch
+from small_training import CHECKED
 
 from retracker.checkpoint import load
 from retracker.media.image import write_image
 from tests.labelling.toys import film, pan
 
 SMALL = ("--teachers=lucas_kanade", "--frames=6", "--points=24", "--least-frames=3", "--held-out=0.5")
-BRIEF = (
-    "+debug=fast",
-    "~callbacks.pictures",
-    "model.image_size=64",
-    "trainer.accelerator=cpu",
-    "trainer.devices=1",
-    "data.window.num_frames=3",
-    "data.transform.transforms.crop.size=[64,64]",
-    "data.transform.transforms.points.num_points=5",
-    "data.train.rendered.num_points=5",
-    "data.val.size=64",
-    "data.val.num_frames=4",
-    "data.val.num_points=5",
-    "callbacks.held_out.clips.num_points=5",
-    "callbacks.held_out.clips.size=[64,64]",
-)
+BRIEF = ("+debug=fast", "~callbacks.pictures", "trainer.accelerator=cpu", "trainer.devices=1", *CHECKED)
+BRIEF += ("model.image_size=64", "data.window.num_frames=3", "data.train.rendered.num_points=5")
+BRIEF += ("data.transform.transforms.crop.size=[64,64]", "data.transform.transforms.points.num_points=5")
+BRIEF += ("callbacks.held_out.clips.size=[64,64]", "callbacks.held_out.clips.num_points=5")
 
 
 @pytest.fixture

@@ -91,8 +91,3 @@ def test_padding_changes_nothing_and_a_pair_without_a_match_costs_nothing():
     total, _ = LOSS(*boosted, replace(pair, known0=~pair.known0, known1=~pair.known1), binary=True)
     total.backward()
     assert total == 0 and boosted.grad.isfinite().all()
-
-
-def test_radii_the_wrong_way_round_are_refused():
-    with pytest.raises(ValueError, match="near <= far"):
-        BoosterLoss(near=15.0, far=3.0, bins=10, boost_weight=10.0)

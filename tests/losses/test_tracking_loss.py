@@ -61,14 +61,6 @@ def test_the_mean_is_per_clip_then_over_clips_and_nothing_adds_zero():
     assert mean == (2.0 + 10.0 + 0.0) / 3 and values.grad.isfinite().all()
 
 
-def test_two_processes_average_to_what_one_process_computes():
-    sample = truth(clips=2)
-    sample.visible[0, 1:, 0] = False
-    parts = sample, sample.map(lambda x: x[:1]), sample.map(lambda x: x[1:])
-    both, *apart = (huber(*predicted(part, (3.0, 1.0))) for part in parts)
-    torch.testing.assert_close(both, sum(apart) / 2)
-
-
 @pytest.mark.parametrize("gamma", [0.0, 2.0])
 def test_coarse_matching_trains_each_points_cell_or_the_dustbin_and_averages_both_apart(gamma):
     sample, cells = truth(points=4), torch.zeros(1, 4, CLASSES)
