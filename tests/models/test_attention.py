@@ -9,17 +9,6 @@ from compiled import shake
 from torch.utils._python_dispatch import TorchDispatchMode
 
 from retracker.models import attention
-from retracker.models.attention import (
-    Attention,
-    check_kernel,
-    choose_kernel,
-    flash_attn_func,
-    linear_attention,
-    rope_angles,
-    rotate,
-    sine_encoding,
-    softmax_attention,
-)
 
 TOLERANCES = {torch.float32: 1e-5, torch.bfloat16: 2e-2, torch.float16: 4e-3}  # of values around 1
 HALF = (torch.bfloat16, torch.float16)
@@ -56,10 +45,10 @@ KERNELS += [
 
 @pytest.mark.parametrize(("kernel", "dtype", "device"), KERNELS)
 def test_each_kernel_is_the_formula(kernel, dtype, device):
-    if kernel == "flash_attn" and flash_attn_func is None:
+    if kernel == "flash_attn" and attention.flash_attn_func is None:
         pytest.skip("the package flash-attn is not installed")
     answers = []
-    for compute, exact in ((softmax_attention, False), (formula, True)):
+    for compute, exact in ((attention.softmax_attention, False), (formula, True)):
         inputs = qkv(dtype, device)
         found = compute(*(x.float() for x in inputs)) if exact else compute(*inputs, None, kernel)
         found.float().square().sum().backward()
@@ -71,20 +60,20 @@ def test_the_kernel_asked_for_computes_unless_there_is_a_mask():
     q, k, v = (x.detach() for x in qkv())
     for kernel, mark in (("math", "bmm"), ("flash", "flash_attention_for_cpu")):
         with Called() as called:
-            softmax_attention(q, k, v, None, kernel)
+            attention.softmax_attention(q, k, v, None, kernel)
         assert any(mark in name for name in called.names)
         assert any("flash" in name for name in called.names) == (kernel == "flash")
     mask = torch.rand(2, 1, 1, 70, generator=torch.Generator().manual_seed(1)) < 0.5
-    masked = softmax_attention(q, k, v, mask, "flash")
-    torch.testing.assert_close(masked, softmax_attention(q, k, v, mask))
-    assert not torch.allclose(masked, softmax_attention(q, k, v, None))
+    masked = attention.softmax_attention(q, k, v, mask, "flash")
+    torch.testing.assert_close(masked, attention.softmax_attention(q, k, v, mask))
+    assert not torch.allclose(masked, attention.softmax_attention(q, k, v, None))
 
 
 def test_a_net_tracks_alike_by_any_kernel_which_is_no_part_of_it(net, batch):
     names = net.state_dict().keys()
     found = []
     for kernel in ("math", "flash"):
-        choose_kernel(net, kernel)
+        attention.choose_kernel(net, kernel)
         with Called() as called, torch.no_grad():
             found.append(net(batch.video[:, :2], batch.queries).frames[-1].cells)
         assert any("flash" in name for name in called.names) or kernel == "math"
@@ -104,11 +93,11 @@ def test_a_kernel_that_cannot_run_says_what_can(monkeypatch):
     monkeypatch.setattr(attention, "flash_attn_func", lambda *_: None)  # as if it were installed
     for message, choice in REFUSED.items():
         with pytest.raises(ValueError, match=message):
-            check_kernel(*choice)
-    check_kernel("efficient", "cuda", torch.float32)
+            attention.check_kernel(*choice)
+    attention.check_kernel("efficient", "cuda", torch.float32)
     monkeypatch.setattr(attention, "flash_attn_func", None)
     with pytest.raises(ValueError, match="'flash_attn' needs the package flash-attn .*'flash' is torch's"):
-        check_kernel("flash_attn")
+        attention.check_kernel("flash_attn")
 
 
 def test_linear_attention_is_its_quadratic_form():
@@ -116,13 +105,13 @@ def test_linear_attention_is_its_quadratic_form():
     mask = torch.tensor([1, 1, 0, 1, 0, 1]).bool()[None, None, None]
     weights = (F.elu(q) + 1) @ (F.elu(k) + 1).transpose(-1, -2) * mask
     expected = weights / weights.sum(-1, keepdim=True) @ v
-    torch.testing.assert_close(linear_attention(q, k, v, mask), expected, atol=1e-5, rtol=1e-4)
+    torch.testing.assert_close(attention.linear_attention(q, k, v, mask), expected, atol=1e-5, rtol=1e-4)
 
 
 @pytest.mark.parametrize("backend", ["full", "linear", "flash"])
 def test_all_of_the_own_context_is_attended_to_but_what_is_masked(backend):
     """Guards against attending over heads or batch: an old and silent mistake."""
-    net = shake(Attention(16, heads=2, backend=backend), by=0.3)
+    net = shake(attention.Attention(16, heads=2, backend=backend), by=0.3)
     x, context = torch.randn(2, 2, 5, 16, generator=torch.Generator().manual_seed(0)).unbind(0)
     changed = context.clone()
     changed[0, 4] += 1
@@ -139,8 +128,8 @@ def test_positions_count_by_their_differences_only():
 
     def products(shift):
         at, to = (xy + torch.tensor(shift) for xy in (here, there))
-        rotated = (rotate(x, rope_angles(xy, 32, 128.0)) for x, xy in ((q, at), (k, to)))
-        added = (sine_encoding(xy, 32, 128.0) for xy in (at, to))
+        rotated = (attention.rotate(x, attention.rope_angles(xy, 32, 128.0)) for x, xy in ((q, at), (k, to)))
+        added = (attention.sine_encoding(xy, 32, 128.0) for xy in (at, to))
         return torch.stack([torch.einsum("nc,nc->n", *pair) for pair in (rotated, added)])
 
     together = products([0.0, 0.0])
@@ -150,7 +139,7 @@ def test_positions_count_by_their_differences_only():
 
 
 def test_a_sine_encoding_by_hand():
-    (encoded,) = sine_encoding(torch.tensor([[32.0, 1.0]]), dim=8, longest=128.0)
+    (encoded,) = attention.sine_encoding(torch.tensor([[32.0, 1.0]]), dim=8, longest=128.0)
     slow, fast = 2 * pi / 128, 2 * pi / 4
     angles = [32 * slow, 32 * fast, slow, fast]
     torch.testing.assert_close(encoded, torch.tensor([f(x) for f in (cos, sin) for x in angles]))

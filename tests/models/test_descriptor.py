@@ -5,10 +5,9 @@ from dataclasses import replace
 import pytest
 import torch
 import torch.nn.functional as F
-from omegaconf import OmegaConf
 
 from retracker.checkpoint import build_net, fitted
-from retracker.configuration import compose_config
+from retracker.configuration import compose_config, to_dict
 from retracker.models.descriptor import boost, build_booster, init_identity
 from retracker.types import FeatureLevel, FeaturePyramid, LocalFeatures, stack
 
@@ -63,8 +62,7 @@ def papers_data_flow(state, descriptors, keypoints):
         return x
 
     def norm(name, x):
-        x = (x - x.mean(1, keepdim=True)) / (x.var(1, keepdim=True, correction=0) + 1e-6).sqrt()
-        return x * state[f"{name}.weight"] + state[f"{name}.bias"]
+        return F.layer_norm(x, x.shape[1:], state[f"{name}.weight"], state[f"{name}.bias"], eps=1e-6)
 
     x = descriptors + mlp("denc.encoder", descriptors, 3) + mlp("kenc.encoder", keypoints, 5)
     x = norm("layer_norm", x)
@@ -75,8 +73,7 @@ def papers_data_flow(state, descriptors, keypoints):
         gated = summary / (1 + (-linear(f"{attention}.query", x)).exp())
         x = norm(f"{attention}.layer_norm", x + linear(f"{attention}.proj", gated))
         x = norm(f"{block}.ffn.layer_norm", x + mlp(f"{block}.ffn.mlp", x, 2))
-    out = linear("final_proj", x)
-    return out / out.norm(dim=1, keepdim=True)
+    return F.normalize(linear("final_proj", x))
 
 
 def test_boosting_is_the_papers_data_flow_with_the_released_names():
@@ -163,7 +160,7 @@ def test_initialised_as_identity_float_descriptors_are_normalised_over_their_cha
 
 def test_the_grid_booster_starts_as_identity_and_ignores_padded_cells():
     cfg = compose_config("train", ["descriptor@model.descriptor=booster"])
-    net = build_net(fitted(OmegaConf.to_container(cfg.model, resolve=True))["descriptor"])
+    net = build_net(fitted(to_dict(cfg.model))["descriptor"])
 
     def boosted(cells, width):
         levels = (FeatureLevel(map=cells, stride=8.0, offset=4.0),)

@@ -9,13 +9,12 @@ from contextlib import contextmanager
 import pytest
 import torch
 from hydra.utils import instantiate
-from omegaconf import OmegaConf
 from torch import nn
 from torch._subclasses import FakeTensorMode
 from torch.utils._python_dispatch import TorchDispatchMode
 
 from retracker.checkpoint import build_net
-from retracker.configuration import compose_config
+from retracker.configuration import compose_config, to_dict
 from retracker.data.datasets.synthetic import Synthetic
 from retracker.inference import motion_layers
 from retracker.inference.motion_layers import LayerMotion, MotionLayers, grid_flow
@@ -28,6 +27,7 @@ from retracker.models.verifier import Evidence, Verifier
 from retracker.types import Estimate, FeaturePair, LocalFeatures, Noise, stack
 
 aten = torch.ops.aten
+GPU = {"cuda"}
 
 
 class Reads(TorchDispatchMode):
@@ -52,9 +52,6 @@ def gpu(read):
         yield
 
 
-both_branches = pytest.mark.parametrize("read", [False, True])  # where they depend on a number
-
-
 def moved(x):
     return torch.empty_strided(x.shape, x.stride(), dtype=x.dtype, device="cuda")
 
@@ -69,8 +66,8 @@ def moved_net(net):
     return net
 
 
-def devices(record):
-    return {x.device.type for x in record.tensors()}
+def devices(*tensors):
+    return {x.device.type for x in tensors}
 
 
 @pytest.mark.parametrize(
@@ -87,18 +84,15 @@ def test_tracking_its_loss_and_its_scores(read, overrides):
     truth = stack([Synthetic(1, "easy", num_frames=2, num_points=4, size=32, seed=0, dense_flow=True)[0]])
     noise = Noise(choice=torch.rand(1, 2, 4), jitter=torch.rand(1, 2, 4, 2), drop=torch.rand(1, 2, 4))
     with torch.device("meta"):
-        net = build_net(OmegaConf.to_container(config.model, resolve=True))
+        net = build_net(to_dict(config.model))
     with gpu(read):
         net, truth, noise = moved_net(net), truth.map(moved), noise.map(moved)
         found = net(truth.video, truth.queries, anchor_grid(truth, 4), noise, truth.visible)
         total, terms = loss(found, truth, 0)
-        assert devices(found) == {"cuda"}
-        assert {x.device.type for x in (total, *terms.values(), *pck_scores(found, truth).values())} == {
-            "cuda"
-        }
+        assert devices(*found.tensors(), total, *terms.values(), *pck_scores(found, truth).values()) == GPU
 
 
-@both_branches
+@pytest.mark.parametrize("read", [False, True])  # both branches, where they depend on a number
 @pytest.mark.parametrize("preset", ["SIFT+Boost-F", "ORB+Boost-B"])
 def test_boosting_its_loss_and_its_scores(preset, read):
     loss = BoosterLoss(near=3, far=15, bins=10, boost_weight=10)
@@ -113,7 +107,7 @@ def test_boosting_its_loss_and_its_scores(preset, read):
         boosted = net(*booster_inputs(pair.features0))
         total, _ = loss(boosted, boosted, pair, binary=net.binary)
         distance = boosted_distance(boosted, boosted, binary=net.binary)
-        assert total.device.type == mutual_accuracy(distance, pair, 3).device.type == "cuda"
+        assert devices(total, mutual_accuracy(distance, pair, 3)) == GPU
 
 
 def test_verifier():
@@ -126,7 +120,7 @@ def test_verifier():
         evidence = Evidence(
             coarse=found, refined=found, fits=score > 0, ncc=score, layer_votes=score, **places
         )
-        assert {x.device.type for x in net(evidence)} == {"cuda"}
+        assert devices(*net(evidence)) == GPU
 
 
 def test_motion_layers(monkeypatch):
@@ -138,4 +132,6 @@ def test_motion_layers(monkeypatch):
     with gpu(read=True):
         xy = moved(xy)
         layers = MotionLayers.unknown(xy)
-        assert devices(LayerMotion(layers, flow.map(moved)).update(xy, xy, layers.confidence)) == {"cuda"}
+        assert (
+            devices(*LayerMotion(layers, flow.map(moved)).update(xy, xy, layers.confidence).tensors()) == GPU
+        )

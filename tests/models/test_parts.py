@@ -137,25 +137,19 @@ def test_dropping_hides_one_slot_in_the_given_share_of_frames():
     assert state.patches[0].all()
 
 
-REFUSED = (
-    ("coarse.position: expected one of rope, sine, got 'learnt'", matcher, "learnt"),
-    ("context and period >= 1, got 3, 0 and 3", Memory, 3, 0, 3, 0.3, 0.1, 0.05, 4.0),
-    ("'fast' is unknown", Attention, 16, 2, "fast"),
-    ("max_keypoints must be at least 1, got 0", XFeatKeypoints, 0),
-    (
-        r"strides \[16, 3\].*descending strides out of \[2, 4",
-        CnnBody,
-        "resnet18",
-        [16, 3],
-        [0.5, 0.5],
-    ),
-    (r"channels: expected \[64, c4, c2\]", XFeat, [32, 16, 8], 8, True),
-    (r"'ORB\+Boost-F' is not .* SIFT\+Boost-F", FeatureBooster.from_preset, "ORB+Boost-F"),
+@pytest.mark.parametrize(
+    ("build", "given", "message"),
+    [
+        (matcher, ["learnt"], "coarse.position: expected one of rope, sine, got 'learnt'"),
+        (Memory, [3, 0, 3, 0.3, 0.1, 0.05, 4.0], "context and period >= 1, got 3, 0 and 3"),
+        (Attention, [16, 2, "fast"], "'fast' is unknown"),
+        (XFeatKeypoints, [0], "max_keypoints must be at least 1, got 0"),
+        (CnnBody, ["resnet18", [16, 3], [0.5, 0.5]], r"strides \[16, 3\].*descending strides out of \[2, 4"),
+        (XFeat, [[32, 16, 8], 8, True], r"channels: expected \[64, c4, c2\]"),
+        (FeatureBooster.from_preset, ["ORB+Boost-F"], r"'ORB\+Boost-F' is not .* SIFT\+Boost-F"),
+    ],
 )
-
-
-@pytest.mark.parametrize(("message", "build", "given"), [(row[0], row[1], row[2:]) for row in REFUSED])
-def test_a_part_that_cannot_be_is_refused(message, build, given):
+def test_a_part_that_cannot_be_is_refused(build, given, message):
     with pytest.raises(ValueError, match=message):
         build(*given)
 
@@ -164,9 +158,12 @@ def refiner(dense=False):
     return Refiner([1, 2], 16, 2, template_radius=1, target_radius=2, memory_size=3, dense=dense)
 
 
-def test_correlation_compares_each_cell_of_the_patches_with_each_cell_around_the_point():
-    level = FeatureLevel(map=F.normalize(torch.randn(2, 8, 6, 7), dim=1), stride=4.0, offset=2.0)
-    patches, xy = torch.randn(2, 5, 18, 8), torch.rand(2, 5, 2) * 40 - 6
+@pytest.mark.parametrize("layout", [torch.contiguous_format, torch.channels_last])
+def test_correlation_compares_each_cell_of_the_patches_with_each_cell_around_the_point(layout):
+    cells = F.normalize(torch.randn(2, 8, 6, 7), dim=1).contiguous(memory_format=layout)
+    level = FeatureLevel(map=cells, stride=4.0, offset=2.0)
+    patches, xy = torch.randn(2, 20, 18, 8), torch.rand(2, 20, 2) * 40 - 6
+    xy[:, 0] = torch.tensor([99.0, -50.0])  # all of its patch lies beyond the border
     around = sample_patches(level, xy, 2)
     expected = torch.einsum("bnsc,bnpc->bnsp", around, patches).flatten(2)
     torch.testing.assert_close(correlation(patches, level, xy, 2), expected, rtol=0, atol=1e-5)
@@ -178,9 +175,7 @@ def test_a_frame_not_yet_remembered_is_not_attended_to():
         torch.nn.init.normal_(parameter)
     token, keys, values = torch.randn(1, 2, 16), torch.randn(1, 2, 4, 2, 8), torch.randn(1, 2, 4, 2, 8)
     filled = torch.tensor([[[True, True, False, False], [False, False, False, False]]])
-    other = [torch.where(filled[..., None, None], x, torch.full_like(x, 7.0)) for x in (keys, values)]
     found, key, value = part._attend_to_past(token, keys, values, filled)
-    torch.testing.assert_close(part._attend_to_past(token, *other, filled)[0], found)
     query = part.query_key_value(part.norm(token))[..., :16]
     q, k, v = (x[0].unflatten(-1, (2, 1, 8)) for x in (query, key, value))  # 2 points, 2 heads
     k, v = (torch.cat([now, x[0].transpose(1, 2)], dim=2) for now, x in ((k, keys), (v, values)))

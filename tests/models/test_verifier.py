@@ -1,11 +1,10 @@
 """The verifier: what it may change of a track, and how tools/train_verifier.py trains it."""
 
-import runpy
 from dataclasses import replace
-from pathlib import Path
 
 import pytest
 import torch
+import train_verifier
 
 from retracker import OnlineTracker, load, track
 from retracker.benchmarks.tracking import queries_txy
@@ -14,8 +13,6 @@ from retracker.configuration import compose_config
 from retracker.data.sprites import Sprites
 from retracker.models.verifier import Verifier
 from retracker.train import build_module
-
-TOOL = runpy.run_path(str(Path(__file__).parents[2] / "tools/train_verifier.py"))["main"].__globals__
 
 
 @pytest.fixture(scope="module")
@@ -32,7 +29,7 @@ def found(clip):
 
 @pytest.fixture(scope="module")
 def recorded(clip):
-    return TOOL["record"](load("tiny"), clip)
+    return train_verifier.record(load("tiny"), clip)
 
 
 def test_training_sees_the_tracks_that_users_get(clip, found, recorded):
@@ -82,10 +79,10 @@ def test_training_a_tracker_leaves_the_verifier_out():
 
 
 def test_the_tool_trains_a_verifier_and_nothing_else(clip, tmp_path, monkeypatch):
-    monkeypatch.setitem(TOOL, "render", lambda *_: [clip])
+    monkeypatch.setattr(train_verifier, "render", lambda *_: [clip])
     out = str(tmp_path / "out.safetensors")
-    assert TOOL["main"](["tiny-v2", out, "--steps", "40"]) == 0
+    assert train_verifier.main(["tiny-v2", out, "--steps", "40"]) == 0
     net = load(out)
     torch.testing.assert_close(tracker_tensors(net), dict(load("tiny-v2").state_dict()), atol=0, rtol=0)
-    data = TOOL["record"](net, clip)
-    assert TOOL["loss"](net.verifier, data) < TOOL["loss"](Verifier(48), data) - 0.1
+    data = train_verifier.record(net, clip)
+    assert train_verifier.loss(net.verifier, data) < train_verifier.loss(Verifier(48), data) - 0.1
