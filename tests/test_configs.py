@@ -1,7 +1,7 @@
 """Every yaml can be chosen, its constructors know its keys, and every key has an effect.
 
-A parameter has one if its constructor uses it. If that only stores it (``self.size = size``), it must be read
-again: by ``self`` in the class or its relatives, or as ``.size`` anywhere in the package.
+A parameter has one if its constructor uses it, and what that stores (``self.size = size``) is read again: by
+``self`` in the class or its relatives, or as ``.size`` anywhere in the package.
 """
 
 import ast
@@ -17,8 +17,7 @@ from hydra import initialize_config_dir
 from hydra.core.global_hydra import GlobalHydra
 from hydra.types import RunMode
 from hydra.utils import get_object
-from omegaconf import DictConfig, ListConfig, OmegaConf
-from omegaconf.basecontainer import BaseContainer
+from omegaconf import DictConfig, OmegaConf
 
 import retracker
 from retracker import configuration
@@ -71,28 +70,23 @@ def chosen(name: str) -> tuple[str, DictConfig]:
     return key.rpartition("@")[2], part
 
 
-def children(node: BaseContainer) -> list[tuple[object, object]]:
-    if node._is_interpolation() or node._is_none():
-        return []
-    keys = range(len(node)) if isinstance(node, ListConfig) else list(node)
-    return [(key, node._get_node(key)) for key in keys]  # the node itself: interpolations stay as written
+def constructors(cfg: DictConfig) -> list[dict]:
+    """Every dict of a configuration that names what is built from it; interpolations stay as written."""
+    nodes = [OmegaConf.to_container(cfg)]
+    for node in nodes:  # which grow meanwhile
+        if isinstance(node, dict | list):
+            nodes.extend(node.values() if isinstance(node, dict) else node)
+    return [node for node in nodes if isinstance(node, dict) and "_target_" in node]
 
 
-def constructors(node: object) -> list[DictConfig]:
-    """Every dict of a configuration that names what is built from it."""
-    if not isinstance(node, BaseContainer):
-        return []
-    own = [node] if isinstance(node, DictConfig) and "_target_" in node else []
-    return own + [found for _, child in children(node) for found in constructors(child)]
-
-
-def settings(node: object, path: str = "") -> set[str]:
+def settings(path: str, node: object) -> set[str]:
     """The dotted path of every value that is not for a constructor."""
-    if not isinstance(node, DictConfig) or not children(node):
+    node = OmegaConf.to_container(node) if isinstance(node, DictConfig) else node
+    if not isinstance(node, dict) or not node:
         return {path}
     if "_target_" in node:
         return set()
-    return {found for key, child in children(node) for found in settings(child, f"{path}.{key}".lstrip("."))}
+    return {found for key, child in node.items() for found in settings(f"{path}.{key}".lstrip("."), child)}
 
 
 @pytest.mark.parametrize("name", FILES)
@@ -121,7 +115,7 @@ def test_the_cache_of_the_tests_composes_what_hydra_does(uncached_compose):
 
 
 def unused(target: str, keys: set[str]) -> set[str]:
-    """The keys of a ``_target_`` that make no difference to what is built."""
+    """The keys of a ``_target_`` that it does not use, and the attributes that it stores for nobody."""
     if not target.startswith(OURS):
         return set()
     built = get_object(target)
@@ -131,27 +125,12 @@ def unused(target: str, keys: set[str]) -> set[str]:
     if not inspect.isfunction(function):
         return keys
     [definition] = ast.parse(textwrap.dedent(inspect.getsource(function))).body
-    stored, storing = stored_by(definition)
-    names = [node for part in definition.body for node in ast.walk(part) if isinstance(node, ast.Name)]
-    used = {node.id for node in names if isinstance(node.ctx, ast.Load) and node not in storing}
-    return {key for key in keys - used if not any(is_read(built, place) for place in stored.get(key, ()))}
-
-
-def stored_by(definition: ast.FunctionDef) -> tuple[dict[str, list[str]], set[ast.Name]]:
-    """{parameter: attributes} of what a constructor stores, and where it reads names to store them."""
-    stored, storing = {}, set()
-    for node in ast.walk(definition):
-        if not isinstance(node, ast.Assign) or len(node.targets) != 1:
-            continue
-        place, value = node.targets[0], node.value
-        several = isinstance(place, ast.Tuple) and isinstance(value, ast.Tuple)
-        for attribute, name in zip(place.elts, value.elts, strict=True) if several else [(place, value)]:
-            if isinstance(name, ast.Call) and isinstance(name.func, ast.Name) and len(name.args) == 1:
-                name = name.args[0]  # dict(weights) is still weights
-            if is_own(attribute) and isinstance(name, ast.Name):
-                stored.setdefault(name.id, []).append(attribute.attr)
-                storing.add(name)
-    return stored, storing
+    nodes = [node for part in definition.body for node in ast.walk(part)]
+    used = {node.id for node in nodes if isinstance(node, ast.Name) and isinstance(node.ctx, ast.Load)}
+    if not function.__module__.startswith(OURS):  # inherited from a dependency, which reads what it stores
+        return keys - used
+    stored = {node.attr for node in nodes if is_own(node) and isinstance(node.ctx, ast.Store)}
+    return (keys - used) | {attribute for attribute in stored if not is_read(built, attribute)}
 
 
 def is_own(place: ast.AST) -> bool:
@@ -165,12 +144,8 @@ def is_read(built: type, attribute: str) -> bool:
         derived = left.pop().__subclasses__()
         relatives, left = relatives + derived, left + derived
     own = {Path(inspect.getsourcefile(relative)) for relative in relatives}
-    return any(
-        (attribute, False) in attribute_reads(path)
-        or path in own
-        and (attribute, True) in attribute_reads(path)
-        for path in {*own, *SOURCES}
-    )
+    by_self = any((attribute, True) in attribute_reads(path) for path in own)
+    return by_self or any((attribute, False) in attribute_reads(path) for path in {*own, *SOURCES})
 
 
 @functools.cache
@@ -199,8 +174,8 @@ def test_every_key_has_an_effect():
     given[synthetic] -= given[clip]
     assert {target: keys for target, found in given.items() if (keys := unused(target, found))} == {}
     text = "\n".join(path.read_text() for path in PATHS.values())
-    names = [name for name, cfg in FILES.items() if settings(cfg) - {"defaults"}]
-    paths = {path for name in names for path in settings(*reversed(chosen(name)))} - read_by_commands()
+    names = [name for name, cfg in FILES.items() if settings("", cfg) - {"defaults"}]
+    paths = {path for name in names for path in settings(*chosen(name))} - read_by_commands()
     assert {path for path in paths if f"${{{path}}}" not in text} == set()
 
 
@@ -208,7 +183,7 @@ class Keeps:
     """Planted: parameters that are stored but not read, ignored, swallowed, and used."""
 
     def __init__(self, planted_stored, planted_ignored, used, **rest) -> None:  # noqa: ARG002
-        self.planted_nobody_reads_this, self.doubled = planted_stored, 2 * used
+        self.planted_stored, self.planted_read = planted_stored, 2 * used
 
 
 @dataclasses.dataclass(frozen=True)
