@@ -11,6 +11,7 @@ import pytest
 import torch
 from launch_tools import called
 from torch import distributed
+from torch.multiprocessing import start_processes
 
 from retracker.configuration import compose_config
 from retracker.launch import group
@@ -64,9 +65,6 @@ def test_the_disk_must_hold_all_checkpoints_beside_those_that_are_there(tmp_path
 def test_folders_shared_memory_and_gpus(tmp_path):
     assert preflight.check_writable(tmp_path / "not" / "yet" / "there").level == OK
     assert not (tmp_path / "not").exists()  # the check leaves nothing behind
-    (tmp_path / "file").touch()
-    found = preflight.check_writable(tmp_path / "file")
-    assert found.level == FAILURE and "RETRACKER_OUTPUTS" in found.text
     assert "not needed" in preflight.check_shared_memory(plan(tmp_path, num_workers=0), tmp_path).text
     found = preflight.check_shared_memory(plan(tmp_path, num_processes=10**6), tmp_path)
     assert found.level == WARNING and "would be safe" in found.text
@@ -117,7 +115,7 @@ def test_what_must_be_put_right_is_exit_code_2_and_a_line_each(tmp_path, capsys)
     done = called(preflight.main, [*ON_CPU, f"paths.output_dir={tmp_path / 'taken'}"], capsys)
     [line] = done.err.strip().splitlines()
     assert done.code == 2 and line.startswith("error: ") and "taken: nothing can be written" in line
-    assert preflight.main(["totl_steps=3"]) == 2
+    assert "RETRACKER_OUTPUTS" in line and preflight.main(["totl_steps=3"]) == 2
 
 
 # All processes together.
@@ -143,9 +141,7 @@ def meet_as_task(rank, environ, store):
 
 def test_the_tasks_of_a_job_meet_and_all_refuse_to_train_with_different_code(tmp_path):
     environ = {"SLURM_JOB_ID": str(os.getpid()), "MASTER_ADDR": "127.0.0.1"}  # another for each test process
-    torch.multiprocessing.start_processes(
-        meet_as_task, (environ, str(tmp_path / "store")), 2, start_method="fork"
-    )
+    start_processes(meet_as_task, (environ, str(tmp_path / "store")), 2, start_method="fork")
 
 
 def test_a_host_with_other_code_or_packages_is_named_once():

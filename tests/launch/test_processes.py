@@ -5,24 +5,14 @@ import os
 import signal
 import subprocess
 from dataclasses import asdict, replace
-from pathlib import Path
 from unittest.mock import Mock
 
 import kill_process
 import pytest
-from launch_tools import called, wait_for
+from launch_tools import called
 
 from retracker.launch import processes
-from retracker.launch.processes import (
-    AGENT,
-    ALIVE,
-    GONE,
-    TRAIN,
-    ProcessRecord,
-    recorded,
-    records,
-    start_ticks,
-)
+from retracker.launch.processes import AGENT, ALIVE, TRAIN, ProcessRecord, recorded, records, start_ticks
 
 STUBBORN = "trap '' TERM; echo ready; while true; do sleep 0.1; done"
 FAMILY = "sleep 60 & echo ready; wait"
@@ -53,9 +43,9 @@ def test_a_training_process_is_recorded_with_its_agent_while_it_trains(tmp_path)
     [
         ({}, ALIVE),
         ({"start_ticks": 1}, processes.REUSED),
-        ({"boot": "another"}, GONE),
+        ({"boot": "another"}, processes.GONE),
         ({"host": "another"}, processes.ELSEWHERE),
-        ({"pid": NO_PID}, GONE),
+        ({"pid": NO_PID}, processes.GONE),
     ],
 )
 def test_a_daemon_is_recorded_only_if_it_is_that_process_here(tmp_path, start, changes, state):
@@ -85,12 +75,6 @@ def test_records_of_ended_processes_are_removed_and_other_files_named(tmp_path, 
         records(tmp_path)
 
 
-def test_a_zombie_has_ended(start):
-    child = start("echo ready")
-    wait_for(lambda: start_ticks(child.pid) is None, 10)
-    assert Path(f"/proc/{child.pid}/stat").exists()  # nobody has waited for it yet
-
-
 def test_a_signal_never_reaches_another_process_with_the_same_pid(start):
     child = start(FAMILY)
     kill_process.send(child.pid, start_ticks(child.pid) + 1, signal.SIGKILL)
@@ -108,9 +92,8 @@ def test_one_run_is_ended_with_all_its_children_and_no_other(tmp_path, start, ca
     said = called(kill_process.main, [str(tmp_path / "own"), "--wait", "1"], capsys).out
     asked = {call.args[0] for call in send.call_args_list if call.args[2] == signal.SIGTERM}
     assert asked == {own.pid, stubborn.pid}  # the topmost alone: they pass it on
-    assert (
-        f"pid {own.pid}: stopped" in said and f"pid {stubborn.pid}: killed" in said and "3 processes" in said
-    )
+    assert f"pid {own.pid}: stopped" in said  # although it is a zombie until it is waited for
+    assert f"pid {stubborn.pid}: killed" in said and "3 processes" in said
     assert own.wait(10) == -signal.SIGTERM and stubborn.wait(10) == -signal.SIGKILL
     assert children and not kill_process.still_running(children)
     assert other.poll() is None

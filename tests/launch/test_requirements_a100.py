@@ -1,30 +1,18 @@
 """requirements_a100.txt is exact, complete and fits setup.py; scripts heed it and constraints.txt."""
 
-import ast
 import os
 import re
 import subprocess
 from contextlib import suppress
 from importlib import metadata
-from pathlib import Path
 
+from launch_tools import ROOT, notes, write_script
 from packaging.requirements import Requirement
 from packaging.utils import canonicalize_name
 
-ROOT = Path(__file__).parents[2]
-LINES = [
-    line for line in (ROOT / "requirements_a100.txt").read_text().splitlines() if line and line[0] != "#"
-]
+LINES = [line for line in notes(ROOT / "requirements_a100.txt") if line and line[0] != "#"]
 PINS = {canonicalize_name(Requirement(line).name): Requirement(line) for line in LINES}
 VERSIONS = {name: re.sub("^==", "", str(pin.specifier)) for name, pin in PINS.items()}
-
-
-def needed():
-    """What setup.py asks for, whoever installs it."""
-    tree = ast.parse((ROOT / "setup.py").read_text())
-    [call] = [n for n in ast.walk(tree) if isinstance(n, ast.Call) and getattr(n.func, "id", "") == "setup"]
-    words = {keyword.arg: keyword.value for keyword in call.keywords}
-    return [Requirement(line) for line in ast.literal_eval(words["install_requires"])]
 
 
 def test_every_line_is_one_exact_version_and_no_package_comes_twice():
@@ -34,15 +22,15 @@ def test_every_line_is_one_exact_version_and_no_package_comes_twice():
 
 
 def test_what_is_needed_is_pinned_and_fits():
-    """By setup.py, and by every pinned package that is installed here in its pinned version."""
-    needs = {"setup.py": needed()}
+    """By ReTracker, and by every pinned package that is installed here in its pinned version."""
+    needs = {"retracker": metadata.requires("retracker")}
     for name in PINS:
         with suppress(metadata.PackageNotFoundError):
             installed = metadata.distribution(name)
             if installed.version.partition("+")[0] == VERSIONS[name]:
-                needs[name] = list(map(Requirement, installed.requires or ()))
+                needs[name] = installed.requires or ()
     for name, found in needs.items():
-        for need in found:
+        for need in map(Requirement, found):
             if need.marker is None or need.marker.evaluate({"extra": ""}):
                 other = canonicalize_name(need.name)
                 assert other in PINS, f"requirements_a100.txt lacks {other}, which {name} needs"
@@ -52,17 +40,15 @@ def test_what_is_needed_is_pinned_and_fits():
 def test_scripts_install_the_tested_versions_and_again_only_when_they_change(tmp_path):
     for name in ("setup.py", "requirements_a100.txt", "constraints.txt"):
         (tmp_path / name).write_bytes((ROOT / name).read_bytes())
-    python = tmp_path / "venv/bin/python"
-    python.parent.mkdir(parents=True)
-    python.write_text('#!/bin/sh\necho "$@" >> calls.txt\n')
-    python.chmod(0o755)
+    (tmp_path / "venv/bin").mkdir(parents=True)
+    write_script(tmp_path / "venv/bin/python", 'echo "$@" >> calls.txt')
 
     def install(**more):
         (tmp_path / "calls.txt").write_text("")
         script = f"set -euo pipefail; source {ROOT}/scripts/install.sh; install_retracker"
         told = {**os.environ, "RETRACKER_VENV": "venv", "RETRACKER_NEWEST": "", **more}
         subprocess.run(["bash", "-c", script], cwd=tmp_path, env=told, check=True)
-        limits = filter(None, (tmp_path / "venv/.constraints.txt").read_text().splitlines())
+        limits = filter(None, notes(tmp_path / "venv/.constraints.txt"))
         return (tmp_path / "calls.txt").read_text().count("pip install"), list(map(Requirement, limits))
 
     calls, limits = install()

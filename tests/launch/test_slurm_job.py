@@ -40,9 +40,7 @@ def job(started, tmp_path):
     def submit(*words, **environ):
         usual = {"PATH": f"{tmp_path}:{os.environ['PATH']}", "PYTHON": str(python), "NOTES": str(tmp_path)}
         usual |= {"TRAINS": "on", "RETRACKER_OUTPUTS": str(tmp_path / "outputs")}
-        return started(
-            "bash", ROOT / "scripts" / "train.slurm", *words, env=os.environ | JOB | usual | environ
-        )
+        return started("bash", ROOT / "scripts/train.slurm", *words, env=os.environ | JOB | usual | environ)
 
     return submit
 

@@ -112,11 +112,8 @@ def test_the_table_has_the_best_first_and_the_later_value_of_a_repeated_step(tmp
                 for step, value in values.items():
                     writer.add_scalar("val/AJ", value, step)
     rows = sweep_tool.sorted_rows(runs, "val/AJ", "max")
-    assert [(row["seed"], row["best val/AJ"]) for row in rows] == [
-        ("1", "0.6000"),
-        ("0", "0.4000"),
-        ("2", ""),
-    ]
+    best = [(row["seed"], row["best val/AJ"]) for row in rows]
+    assert best == [("1", "0.6000"), ("0", "0.4000"), ("2", "")]
     sweep_tool.write_tables(tmp_path, sweep_tool.sorted_rows(runs, "val/AJ", "min"))
     assert notes(tmp_path / "table.md")[2:] == [
         "| 0 | 0.2000 | 0.3000 | not started | seed=0 |",
