@@ -18,7 +18,7 @@ from safetensors.torch import save as serialise
 from torch import Tensor, nn
 
 from retracker.checkpoint_files import clear_unfinished as clear_unfinished
-from retracker.checkpoint_files import committing, verify
+from retracker.checkpoint_files import committing, verify_hash
 from retracker.checkpoint_files import newest_valid as newest_valid
 from retracker.checkpoint_files import write_atomically as write_atomically
 from retracker.models.descriptor import PRESETS, FeatureBooster, build_booster
@@ -253,7 +253,7 @@ def fill(net: nn.Module, tensors: Mapping[str, Tensor], where: str) -> None:
 
 
 def _read_lightning(path: Path) -> tuple[dict, dict[str, Tensor]]:
-    verify(path)
+    verify_hash(path)
     checkpoint: Any = read_torch(path)
     keys = sorted(map(str, checkpoint)) if isinstance(checkpoint, Mapping) else []
     if "net_config" not in keys or "state_dict" not in keys:

@@ -65,7 +65,7 @@ def committing(path: Path) -> Iterator[Path]:
             unfinished.unlink(missing_ok=True)
 
 
-def verify(path: Path) -> None:
+def verify_hash(path: Path) -> None:
     """Raise ValueError if a file is not what was saved; another program's file, without a hash, passes."""
     size = path.stat().st_size
     with path.open("rb") as file:
@@ -82,18 +82,18 @@ def verify(path: Path) -> None:
 
 
 def verify_once(path: Path) -> None:
-    """``verify``, unless this process has verified the file and it has not changed since."""
+    """``verify_hash``, unless this process has verified the file and it has not changed since."""
     status = path.stat()
     version = (path.resolve(), status.st_size, status.st_mtime_ns)
     if version not in VERIFIED:
-        verify(path)
+        verify_hash(path)
         VERIFIED.add(version)
 
 
 def is_truncated(path: Path) -> bool:
     """Whether a file's hash or its archive is wrong; raises OSError if it cannot be read."""
     try:
-        verify(path)
+        verify_hash(path)
     except ValueError:
         return True
     with path.open("rb") as file:

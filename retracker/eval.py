@@ -166,8 +166,8 @@ def prepare(cfg: DictConfig) -> Evaluation:
         raise ValueError(f"{benchmark.name}: has no item to evaluate")
     if cfg.check_independence and benchmark.kind != "tracker":
         raise ValueError(f"check_independence: {benchmark.name} has no queries that could depend on others")
-    indices = subsample(range(len(benchmark)), cfg.limit or len(benchmark))
-    checked = subsample(indices, cfg.independence.videos) if cfg.check_independence else []
+    indices = _spread(range(len(benchmark)), cfg.limit or len(benchmark))
+    checked = _spread(indices, cfg.independence.videos) if cfg.check_independence else []
     methods, settings = methods_of(cfg, benchmark), to_dict(cfg.benchmark)
     if "root" in settings and "://" not in settings["root"]:
         settings["root"] = os.path.abspath(settings["root"])
@@ -193,7 +193,7 @@ def prepare(cfg: DictConfig) -> Evaluation:
     )
 
 
-def subsample(indices: Sequence[int], count: int) -> list[int]:
+def _spread(indices: Sequence[int], count: int) -> list[int]:
     """``count`` of the indices (or all), spread evenly."""
     places = np.linspace(0, len(indices) - 1, min(count, len(indices))).round().astype(int)
     return [indices[place] for place in places]

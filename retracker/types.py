@@ -259,7 +259,7 @@ class FramePrediction(TensorStruct):
     confidence: Float[Tensor, "B N"]  # P(visible and within 8 px at 256 scale)
     supervised: Bool[Tensor, "B N"]  # born in an earlier frame: the loss counts here
     cells: Float[Tensor, "B N classes"]  # coarse class logits over the grid, row by row, the dustbin last
-    grid: "Grid"  # which cells those classes are
+    grid: "CellGrid"  # which cells those classes are
     coarse: Estimate
     refined: tuple[Estimate, ...]  # one per iteration, coarse level first
     levels: tuple[int, ...]  # the level of each entry of ``refined``
@@ -269,7 +269,7 @@ class FramePrediction(TensorStruct):
 
 
 @dataclass(frozen=True, kw_only=True)
-class Grid:
+class CellGrid:
     """The cells that the coarse matcher classifies over."""
 
     rows: int

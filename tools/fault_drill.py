@@ -20,7 +20,7 @@ from pathlib import Path
 import torch
 from kill_process import descendants, kill, send, still_running, wait_until
 
-from retracker.checkpoint_files import verify
+from retracker.checkpoint_files import verify_hash
 from retracker.commands.arguments import OneLineParser
 from retracker.commands.shell import say
 from retracker.configuration import RunFailed, run_command
@@ -187,7 +187,7 @@ def problems(job: Job, reference: Job, damaged: Path | None = None) -> Iterator[
     """What is wrong with the checkpoints, apart from the one ``damaged`` on purpose, and with the stream."""
     for path in sorted(set(job.checkpoints.glob("*.ckpt")) - {damaged}):
         try:
-            verify(path)
+            verify_hash(path)
             read_torch(path)
         except FileNotFoundError:  # replaced meanwhile
             continue

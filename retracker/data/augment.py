@@ -16,7 +16,7 @@ from torch import Tensor
 from retracker.data.recordings import FARTHEST, NoUsablePoints, earliest, in_frame, positions_at
 from retracker.geometry.coords import cell_centres
 from retracker.geometry.homography import affine, for_indices, jacobian, transform, turned
-from retracker.types import DenseFlow, Grid, Queries, VideoSample
+from retracker.types import CellGrid, DenseFlow, Queries, VideoSample
 
 Transform = Callable[[VideoSample, np.random.Generator], VideoSample]
 MARGIN = 2  # cells around what a view shows, for interpolation
@@ -267,7 +267,7 @@ def interpolate_flow(
 
 def pixel_grid(height: int, width: int) -> Float[Tensor, "P 2"]:
     """The centres of a frame's pixels, row by row."""
-    return cell_centres(Grid(rows=height, columns=width, stride=1.0, offset=0.5), torch.device("cpu"))
+    return cell_centres(CellGrid(rows=height, columns=width, stride=1.0, offset=0.5), torch.device("cpu"))
 
 
 def pixel_index(xy: Float[Tensor, "*B 2"], limit: Int[Tensor, "2"]) -> Int[Tensor, "*B"]:

@@ -10,7 +10,7 @@ import torch.nn.functional as F
 from jaxtyping import Bool, Float
 from torch import Tensor
 
-from retracker.types import FeatureLevel, Grid, SparseLevel
+from retracker.types import CellGrid, FeatureLevel, SparseLevel
 
 Make = TypeVar("Make", bound=Callable)
 
@@ -107,7 +107,7 @@ def interpolate_windows(
 
 
 @constant
-def cell_centres(grid: Grid, device: torch.device) -> Float[Tensor, "K 2"]:
+def cell_centres(grid: CellGrid, device: torch.device) -> Float[Tensor, "K 2"]:
     """The centres of the cells of a grid, row by row, in pixels."""
     y, x = torch.meshgrid(
         torch.arange(grid.rows, device=device), torch.arange(grid.columns, device=device), indexing="ij"
@@ -115,7 +115,7 @@ def cell_centres(grid: Grid, device: torch.device) -> Float[Tensor, "K 2"]:
     return torch.stack([x, y], dim=-1).reshape(-1, 2).float() * grid.stride + grid.offset
 
 
-def cell_index(grid: Grid, xy: Float[Tensor, "*B 2"]) -> tuple[Tensor, Bool[Tensor, "*B"]]:
+def cell_index(grid: CellGrid, xy: Float[Tensor, "*B 2"]) -> tuple[Tensor, Bool[Tensor, "*B"]]:
     """The cell nearest to each point (``Int[*B]``, row by row), and whether the point is in the grid."""
     cell = ((xy - grid.offset) / grid.stride).round().long()
     limit = cell.new_tensor([grid.columns, grid.rows])
@@ -124,11 +124,11 @@ def cell_index(grid: Grid, xy: Float[Tensor, "*B 2"]) -> tuple[Tensor, Bool[Tens
     return row * grid.columns + column, inside
 
 
-def grid_of(level: FeatureLevel, height: int, width: int) -> Grid:
+def grid_of(level: FeatureLevel, height: int, width: int) -> CellGrid:
     """The cells of a level whose centres lie inside a frame of the given size; the rest is padding."""
     # A centre on the border is outside.
     rows, columns = (max(1, ceil((side - level.offset) / level.stride)) for side in (height, width))
-    return Grid(
+    return CellGrid(
         rows=min(rows, level.map.shape[-2]),
         columns=min(columns, level.map.shape[-1]),
         stride=level.stride,

@@ -11,7 +11,7 @@ from jaxtyping import Bool, Float, Int
 from torch import Tensor, nn
 
 from retracker.geometry.coords import cell_index, scale_256
-from retracker.types import DenseFlow, Grid, Prediction, VideoSample
+from retracker.types import CellGrid, DenseFlow, Prediction, VideoSample
 
 Term = Callable[[Prediction, VideoSample], Tensor]
 SURE_PIXELS = 8.0  # at 256 scale: a point closer than this counts as found (contract of ``confidence``)
@@ -205,7 +205,7 @@ def clip_mean(values: Float[Tensor, " B *rest"], counted: Bool[Tensor, " B *rest
 
 def cell_focal(
     logits: Float[Tensor, "B N classes"],
-    grid: Grid,
+    grid: CellGrid,
     xy: Float[Tensor, "B N 2"],
     visible: Bool[Tensor, "B N"],
     gamma: float | int,

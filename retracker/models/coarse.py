@@ -12,7 +12,7 @@ from torch import Tensor, nn
 
 from retracker.geometry.coords import cell_centres, grid_of, patch_offsets
 from retracker.models.attention import Block, Position, mlp, rope_angles, sine_encoding, zero_init
-from retracker.types import Estimate, FeaturePyramid, Grid, MatchLevel
+from retracker.types import CellGrid, Estimate, FeaturePyramid, MatchLevel
 
 LONGEST = 128.0  # cells: the slowest channel of a position turns once over this distance
 POSITIONS: dict[str, Callable[..., Position]] = {"rope": rope_angles, "sine": sine_encoding}
@@ -65,14 +65,14 @@ class CoarseMatcher(nn.Module):
         usable: Bool[Tensor, "B N M"],
         xy: Float[Tensor, "B N 2"],
         target: MatchLevel,
-    ) -> tuple[Float[Tensor, "B N classes"], Grid, Estimate]:
+    ) -> tuple[Float[Tensor, "B N classes"], CellGrid, Estimate]:
         """Logits over the cells of ``target`` with the dustbin last, the grid, and the best match.
 
         ``token`` and ``remembered`` describe the points, ``usable`` marks memories that count; ``xy`` (px),
         the previous position, only tells attention how far away a cell is.
         """
         rows, columns = target.map.shape[-2:]
-        grid = Grid(rows=rows, columns=columns, stride=target.stride, offset=target.offset)
+        grid = CellGrid(rows=rows, columns=columns, stride=target.stride, offset=target.offset)
         query = self._attend(token, remembered, usable, xy, target)
         cells = self._score(query, target)
         with torch.autocast(query.device.type, enabled=False):
@@ -99,7 +99,7 @@ class CoarseMatcher(nn.Module):
         pooled = F.avg_pool2d(cells, self.pool, ceil_mode=True, count_include_pad=False)
         before = rearrange(pooled, "b c h w -> b (h w) c")
         rows, columns = pooled.shape[-2:]
-        corner = Grid(rows=rows, columns=columns, stride=float(self.pool), offset=0.0)
+        corner = CellGrid(rows=rows, columns=columns, stride=float(self.pool), offset=0.0)
         position = self._encode_position(cell_centres(corner, cells.device))
         tokens = before
         for block in self.map_blocks:
@@ -162,7 +162,7 @@ class CoarseMatcher(nn.Module):
         query: Float[Tensor, "B N C"],
         scores: Float[Tensor, "B N K"],
         dustbin: Float[Tensor, "B N"],
-        grid: Grid,
+        grid: CellGrid,
     ) -> Estimate:
         """The best cell, its position refined by expectation over the cells around it (sub-cell)."""
         best = scores.argmax(-1)

@@ -14,7 +14,7 @@ from torch import Tensor, nn
 
 from retracker.geometry.coords import cell_centres
 from retracker.models.attention import zero_init
-from retracker.types import FeaturePyramid, Grid, LocalFeatures
+from retracker.types import CellGrid, FeaturePyramid, LocalFeatures
 
 KEYPOINT_SPAN = 0.7  # released networks see (x - W/2) / (0.7 max(H, W)), likewise y
 NORM_EPS = 1e-6  # of every LayerNorm in the released networks
@@ -311,7 +311,7 @@ class GridBooster(nn.Module):
         """The pyramid with one level boosted; cells beyond the frame are masked."""
         level = pyramid.levels[self.level]
         batch, _, rows, columns = level.map.shape
-        grid = Grid(rows=rows, columns=columns, stride=level.stride, offset=level.offset)
+        grid = CellGrid(rows=rows, columns=columns, stride=level.stride, offset=level.offset)
         centres = cell_centres(grid, level.map.device)
         inside = (centres < centres.new_tensor([pyramid.width, pyramid.height])).all(-1)
         size = torch.tensor([pyramid.height, pyramid.width], device=centres.device)

@@ -25,10 +25,10 @@ from retracker.models.memory import Memory, push_context
 from retracker.models.refiner import Refiner
 from retracker.models.verifier import Verifier
 from retracker.types import (
+    CellGrid,
     Estimate,
     FeaturePyramid,
     FramePrediction,
-    Grid,
     Noise,
     Prediction,
     Queries,
@@ -311,7 +311,7 @@ class Choice(nn.Module):
     def forward(
         self,
         cells: Float[Tensor, "B N classes"],
-        grid: Grid,
+        grid: CellGrid,
         match: Estimate,
         last: Estimate,
         noise: Noise | None,
@@ -329,7 +329,7 @@ class Choice(nn.Module):
         return start if noise is None else replace(start, xy=start.xy + self.jitter_px * noise.jitter)
 
     def _redetect(
-        self, cells: Float[Tensor, "B N classes"], grid: Grid, last: Estimate
+        self, cells: Float[Tensor, "B N classes"], grid: CellGrid, last: Estimate
     ) -> Float[Tensor, "B N 2"]:
         """The previous positions; of lost points the best cell under a Student's t prior around them."""
         centres = cell_centres(grid, cells.device)

@@ -10,7 +10,7 @@ from jaxtyping import Bool, Float, Int, Shaped, UInt8
 from torch import Tensor
 
 from retracker.geometry.coords import rescale, sample_image
-from retracker.types import Grid
+from retracker.types import CellGrid
 from retracker.visualize.colouring import ramp
 from retracker.visualize.drawing import (
     Colour,
@@ -224,7 +224,7 @@ def draw_point_maps(
 def draw_heat_map(
     image: UInt8[Tensor, "3 H W"],
     cells: Float[Tensor, " K"],
-    grid: Grid,
+    grid: CellGrid,
     dustbin_probability: float,
     found_xy: Float[Tensor, "2"],
     true_xy: Float[Tensor, "2"],

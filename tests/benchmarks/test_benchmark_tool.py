@@ -3,12 +3,14 @@
 import json
 
 import benchmark
+import pytest
 from test_peers import HUBCONF
 
 
-def test_it_writes_speed_profile_and_memory(tmp_path, capsys):
+@pytest.mark.parametrize("net", ["--model tiny", "--ckpt tiny"])
+def test_it_writes_speed_profile_and_memory(net, tmp_path, capsys):
     out = tmp_path / "out.json"
-    small = "--size 64 --points 3 --frames 2 --repeats 1 --stream 3 --threads 1 --json"
+    small = f"{net} --size 64 --points 3 --frames 2 --repeats 1 --stream 3 --threads 1 --json"
     assert benchmark.main([*small.split(), str(out)]) == 0
     report = json.loads(out.read_text())
     parts = report["milliseconds per frame"]

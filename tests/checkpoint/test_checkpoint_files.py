@@ -11,7 +11,7 @@ from unittest.mock import Mock
 import pytest
 import torch
 
-from retracker.checkpoint import newest_valid, read_torch, verify, write_atomically
+from retracker.checkpoint import newest_valid, read_torch, verify_hash, write_atomically
 
 STATE = {"state_dict": {"weight": torch.arange(5000.0)}, "global_step": 7}
 
@@ -25,7 +25,7 @@ def path(tmp_path):
 def assert_refused(path, content):
     path.write_bytes(content)
     with pytest.raises(ValueError, match=re.escape(str(path))):
-        verify(path)
+        verify_hash(path)
         read_torch(path)
 
 
@@ -34,7 +34,7 @@ def test_the_hash_is_that_of_all_but_the_comment_of_the_archive(path):
     with zipfile.ZipFile(path) as archive:
         comment = archive.comment
     assert comment == b"sha256:" + hashlib.sha256(content[: -2 - len(comment)]).hexdigest().encode()
-    verify(path)
+    verify_hash(path)
 
 
 def test_a_bit_flipped_or_all_cut_off_anywhere_is_noticed(path):
@@ -47,7 +47,7 @@ def test_a_bit_flipped_or_all_cut_off_anywhere_is_noticed(path):
 
 def test_a_file_that_another_program_saved_has_no_hash_and_is_taken(tmp_path):
     torch.save(STATE, tmp_path / "other.ckpt")
-    verify(tmp_path / "other.ckpt")
+    verify_hash(tmp_path / "other.ckpt")
     assert newest_valid(tmp_path) == tmp_path / "other.ckpt"
     assert newest_valid(tmp_path / "not yet there") is None
 

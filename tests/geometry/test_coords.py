@@ -8,7 +8,7 @@ import torch.nn.functional as F
 
 import retracker
 from retracker.geometry import coords
-from retracker.types import FeatureLevel, Grid
+from retracker.types import CellGrid, FeatureLevel
 
 HEIGHT, WIDTH = 24, 40
 PACKAGE = Path(retracker.__file__).parent
@@ -62,7 +62,10 @@ def test_a_patch_is_read_row_by_row_one_cell_apart():
 
 @pytest.mark.parametrize(
     "grid",
-    [Grid(rows=5, columns=7, stride=8.0, offset=4.0), Grid(rows=3, columns=2, stride=16.0, offset=0.5)],
+    [
+        CellGrid(rows=5, columns=7, stride=8.0, offset=4.0),
+        CellGrid(rows=3, columns=2, stride=16.0, offset=0.5),
+    ],
 )
 def test_the_centre_of_a_cell_lies_in_that_cell(grid):
     centres = coords.cell_centres(grid, torch.device("cpu"))
@@ -72,7 +75,7 @@ def test_the_centre_of_a_cell_lies_in_that_cell(grid):
 
 
 def test_a_point_outside_the_grid_is_said_to_be_outside():
-    grid = Grid(rows=4, columns=6, stride=8.0, offset=4.0)
+    grid = CellGrid(rows=4, columns=6, stride=8.0, offset=4.0)
     xy = torch.tensor([[-0.1, 4.0], [48.1, 4.0], [4.0, -0.1], [4.0, 32.1], [4.0, 4.0]])
     index, inside = coords.cell_index(grid, xy)
     assert inside.tolist() == [False, False, False, False, True]

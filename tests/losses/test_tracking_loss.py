@@ -8,7 +8,7 @@ import pytest
 import torch
 
 from retracker.losses import tracking as losses
-from retracker.types import DenseFlow, Estimate, FramePrediction, Grid, Prediction, Queries, VideoSample
+from retracker.types import CellGrid, DenseFlow, Estimate, FramePrediction, Prediction, Queries, VideoSample
 
 CLASSES = 17  # of a 4 x 4 grid
 huber = partial(losses.refined_huber, decay=0.5, beta=1.0, occluded_weight=0.2, max_error=64.0, margin=0.25)
@@ -42,7 +42,7 @@ def predicted(sample, offsets=(0.0,), logit=0.0, cells=None, levels=None, **extr
             confidence=logits.sigmoid(),
             supervised=sample.queries.frame < t,
             cells=torch.zeros(*xy.shape[:2], CLASSES) if cells is None else cells,
-            grid=Grid(rows=4, columns=4, stride=size / 4, offset=size / 8),
+            grid=CellGrid(rows=4, columns=4, stride=size / 4, offset=size / 8),
             coarse=first,
             refined=tuple(rest),
             levels=levels or tuple(range(len(offsets))),

@@ -16,7 +16,7 @@ from retracker.models.descriptor import FeatureBooster
 from retracker.models.memory import Memory
 from retracker.models.refiner import Refiner, correlation, fourier
 from retracker.models.tracker import Choice
-from retracker.types import Estimate, FeatureLevel, FeaturePyramid, Grid, MatchLevel, Noise
+from retracker.types import CellGrid, Estimate, FeatureLevel, FeaturePyramid, MatchLevel, Noise
 
 
 @pytest.fixture(autouse=True)
@@ -63,7 +63,7 @@ def test_cells_of_one_content_are_told_apart_by_their_position_once_it_is_learnt
 def test_a_sub_cell_match_is_the_expectation_over_the_cells_around():
     scores = torch.full((1, 1, 12), -50.0)
     scores[0, 0, 5] = scores[0, 0, 6] = 3.0  # columns 1 and 2 of row 1
-    grid = Grid(rows=3, columns=4, stride=8.0, offset=0.5)
+    grid = CellGrid(rows=3, columns=4, stride=8.0, offset=0.5)
     found = matcher()._estimate(torch.zeros(1, 1, 16), scores, torch.zeros(1, 1), grid)
     torch.testing.assert_close(found.xy, torch.tensor([[[8 * 1.5 + 0.5, 8.5]]]))
 
@@ -78,7 +78,7 @@ def test_the_dustbin_does_not_drift_with_resolution():
 
 def test_choice_prefers_the_previous_position_unless_a_sure_match_disagrees():
     choice = Choice(sure=0.5, far_cells=1.5, random_share=0.2, jitter_px=0.0)
-    grid = Grid(rows=4, columns=4, stride=8.0, offset=4.0)
+    grid = CellGrid(rows=4, columns=4, stride=8.0, offset=4.0)
     rows = [  # x of the match, its certainty, previous occlusion, dustbin, where to start
         (40.0, 2.0, -1.0, 0.0, 40.0),  # far and sure
         (11.9, 2.0, -1.0, 0.0, 0.0),  # near
@@ -208,5 +208,5 @@ def test_a_lost_point_is_redetected_nearby(certainty, near, distant, expected):
     cells[..., 3], cells[..., 15], cells[..., 16] = near, distant, 0
     last = Estimate(xy=torch.full((1, 1, 2), 4.0), certainty=logit, occlusion=-logit)
     choice = Choice(sure=0.5, far_cells=1.5, random_share=0.0, jitter_px=0.0, redetect=True)
-    start = choice(cells, Grid(rows=1, columns=16, stride=8.0, offset=4.0), last, last, None)
+    start = choice(cells, CellGrid(rows=1, columns=16, stride=8.0, offset=4.0), last, last, None)
     assert start.xy.tolist() == [[[expected, 4]]]

@@ -34,7 +34,7 @@ from training_runs import (
     weights,
 )
 
-from retracker.checkpoint import load, read_torch, verify
+from retracker.checkpoint import load, read_torch, verify_hash
 from retracker.configuration import RunFailed, compose_config
 from retracker.host import HUNG, STOPPED
 from retracker.train import main
@@ -254,7 +254,7 @@ def test_a_killed_run_resumes_exactly_from_the_checkpoint_before_a_damaged_one(w
     assert (folder / "last.ckpt.damaged").is_file()  # else it would be rotated to last.1.ckpt
     assert list(folder.glob(".*")) == []
     for path in folder.glob("*.ckpt"):
-        verify(path)
+        verify_hash(path)
 
 
 def hang_in_the_second_batch(folder):

@@ -2,7 +2,7 @@
 
 import torch
 
-from retracker.types import Grid
+from retracker.types import CellGrid
 from retracker.visualize.drawing import GAP_PX
 from retracker.visualize.matches import (
     INLIER,
@@ -75,7 +75,7 @@ def test_a_map_is_coloured_where_it_is_known():
 
 
 def test_the_heat_is_where_the_cell_is():
-    grid, cells = Grid(rows=10, columns=12, stride=8.0, offset=3.5), torch.zeros(120)
+    grid, cells = CellGrid(rows=10, columns=12, stride=8.0, offset=3.5), torch.zeros(120)
     cells[4 * 12 + 7] = 12.0  # its centre lies at (59.5, 35.5)
     away = torch.tensor([5.0, 70.0])
     picture = draw_heat_map(torch.zeros(3, 80, 96, dtype=torch.uint8), cells, grid, 0.25, away, away)
