@@ -189,7 +189,8 @@ class FeatureLevel(TensorStruct):
 class SparseLevel(FeatureLevel):
     """A level whose cells are computed only where they are read; ``map`` is the image they come from."""
 
-    cells: Callable[[Tensor, Tensor], Tensor]  # of consecutive rows and columns, B N side: B N side side C
+    # From ``map``, and consecutive rows and columns (B N side), to their cells (B N side side C).
+    cells: Callable[[Tensor, Tensor, Tensor], Tensor]
 
 
 @dataclass(frozen=True, kw_only=True)

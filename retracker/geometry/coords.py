@@ -88,7 +88,7 @@ def windows(
     steps = torch.arange(-radius, radius + 2, device=xy.device)
     column, row = (corner.long()[..., None] + steps).unbind(-2)  # B N side
     if isinstance(level, SparseLevel):
-        return level.cells(row, column), cell - corner
+        return level.cells(level.map, row, column), cell - corner
     height, width = level.map.shape[-2:]
     place = row.clamp(0, height - 1)[..., None] * width + column.clamp(0, width - 1)[..., None, :]
     frame = torch.arange(len(xy), device=xy.device)[:, None, None, None] * (height * width)

@@ -56,8 +56,7 @@ def resize_int8(frame: UInt8[Tensor, "3 H W"], sizes: set[Size]) -> dict[Size, T
 def int8_encoder(net: ReTracker) -> Callable[..., FeaturePyramid]:
     """``net.encode`` for one frame, with a quantised copy of the backbone."""
     backbone = _quantised(net.backbone)
-    plain = isinstance(net.descriptor, Unboosted) and net.compiled is None  # a graph cannot call kernels
-    if plain and isinstance(backbone, XFeat) and backbone.separate_fine:
+    if isinstance(backbone, XFeat) and backbone.separate_fine and isinstance(net.descriptor, Unboosted):
         return partial(encode_sparsely, net, backbone)
     twin = copy(net)
     twin._modules = {**net._modules, "backbone": backbone}
