@@ -1,4 +1,4 @@
-"""The one place where pixel coordinates become sampling coordinates."""
+"""Pixel coordinates, and reading feature maps at them."""
 
 from collections.abc import Callable
 from functools import lru_cache, wraps
