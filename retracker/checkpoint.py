@@ -166,8 +166,10 @@ def with_layers_of(config: Mapping, stored: Mapping) -> dict:
             config[part] = {layer: True, **own}
             if layer == "separate_fine":  # such a backbone may have been pruned: tools/prune_channels.py
                 config[part]["channels"] = other["channels"]
-            if layer == "patch_stem" and layer not in own:  # distilled: tools/distil_backbone.py
-                config[part] |= {key: other[key] for key in ("stem_channels", "fine_zoom") if key in other}
+                if "fine_zoom" in other:
+                    config[part].setdefault("fine_zoom", other["fine_zoom"])
+            if layer == "patch_stem":  # distilled: tools/distil_backbone.py
+                config[part]["stem_channels"] = other["stem_channels"]
             if layer == "pooled_context" and layer not in own:  # distilled: tools/distil_tracker.py
                 config[part]["pool"] = other["pool"]
                 if set(config["refiner"]["iterations"]) == {DEFAULT_ITERATIONS}:

@@ -56,7 +56,8 @@ def resize_int8(frame: UInt8[Tensor, "3 H W"], sizes: set[Size]) -> dict[Size, T
 def int8_encoder(net: ReTracker) -> Callable[..., FeaturePyramid]:
     """``net.encode`` for one frame, with a quantised copy of the backbone."""
     backbone = _quantised(net.backbone)
-    if isinstance(backbone, XFeat) and backbone.separate_fine and isinstance(net.descriptor, Unboosted):
+    only_refined = isinstance(net.descriptor, Unboosted) and net.coarse.level < len(net.backbone.channels) - 1
+    if only_refined and isinstance(backbone, XFeat) and backbone.separate_fine:  # its finest level
         return partial(encode_sparsely, net, backbone)
     twin = copy(net)
     twin._modules = {**net._modules, "backbone": backbone}

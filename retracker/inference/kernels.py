@@ -19,18 +19,23 @@ Array = np.ndarray
 OPTIONS: dict[str, Any] = {"nogil": True, "error_model": "numpy", "fastmath": {"reassoc", "contract", "nsz"}}
 
 
-def jit(function: Callable) -> Callable:
-    """Compile a function of arrays at its first call; the machine code is kept on disk if possible."""
-    function = unwrap(function)  # as written, without a type checker's wrapper
-    try:
-        return numba.njit(function, cache=True, **OPTIONS)
-    except RuntimeError:  # neither the package's folder nor the user's cache can be written
-        return numba.njit(function, **OPTIONS)
+def inline(function: Callable) -> Callable:
+    """A function of arrays that kernels call.
+
+    It becomes part of them: compiled apart, it rounds differently once the kernel is loaded from the disk.
+    """
+    return numba.njit(unwrap(function), inline="always", **OPTIONS)  # without a type checker's wrapper
 
 
 def kernel(function: Callable) -> Callable[..., tuple[Tensor, ...]]:
-    """``jit`` for callers with tensors. The arrays that it returns go to the device of its first argument."""
-    compiled = jit(function)
+    """Compile a function of arrays at its first call, and keep the machine code on the disk if possible.
+
+    Callers give and get tensors; results go to the device of the first argument. No index is checked.
+    """
+    try:
+        compiled = numba.njit(unwrap(function), cache=True, **OPTIONS)
+    except RuntimeError:  # neither the package's folder nor the user's cache can be written
+        compiled = numba.njit(unwrap(function), **OPTIONS)
 
     @wraps(function)
     def call(*args: Any) -> tuple[Tensor, ...]:

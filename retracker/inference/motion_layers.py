@@ -17,7 +17,7 @@ from torch import Tensor
 
 from retracker.geometry.coords import rescale, sample_image
 from retracker.inference.frames import Size, tile_centres
-from retracker.inference.kernels import Array, jit, kernel
+from retracker.inference.kernels import Array, inline, kernel
 from retracker.types import TensorStruct
 
 SIDE = 20  # cells of the grid along each side of the frame
@@ -138,6 +138,8 @@ def _fit_layers(affine: Array, weight: Array, cells: Array, scales: Array) -> tu
 
     ``cells`` (5 K): 1, x, y, and the flow along x and y.
     """
+    if weight.shape != (len(affine), cells.shape[1]):
+        raise ValueError("expected a weight for each point and cell")
     affine, residual, robust = affine.copy(), np.empty_like(weight), np.empty_like(weight[0])
     one = np.float32(1)
     for n in range(len(affine)):
@@ -151,7 +153,7 @@ def _fit_layers(affine: Array, weight: Array, cells: Array, scales: Array) -> tu
     return affine, residual
 
 
-@jit
+@inline
 def _fit(weight: Array, cells: Array, out: Array) -> None:
     """The affine flow by weighted least squares, into ``out`` (2 3); zero without any weight."""
     ones, x, y = cells[0], cells[1], cells[2]
@@ -170,7 +172,7 @@ def _fit(weight: Array, cells: Array, out: Array) -> None:
         out[axis, 0] = mean - out[axis, 1] * mean_x - out[axis, 2] * mean_y
 
 
-@jit
+@inline
 def _sum(weight: Array, one: Array, other: Array) -> np.float32:
     total = np.float32(0)
     for k in range(len(weight)):
@@ -178,7 +180,7 @@ def _sum(weight: Array, one: Array, other: Array) -> np.float32:
     return total
 
 
-@jit
+@inline
 def _residuals(affine: Array, cells: Array, out: Array) -> None:
     """Squared px between each cell's flow and an affine one, into ``out``."""
     for k in range(len(out)):

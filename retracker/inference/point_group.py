@@ -170,7 +170,10 @@ class PointGroup:
         unwritten = replace(before.memory, keys=memory.keys, values=memory.values, filled=memory.filled)
         if len(slots):  # in place, as only a few of the many numbers change
             memory.map(
-                lambda new, old: new if new is old else new.index_copy_(1, slots, old[:, slots]), unwritten
+                lambda new, old: (
+                    new if new is old else new.index_copy_(1, slots, old[:, slots].to(new.dtype))
+                ),
+                unwritten,
             )
 
     def _verify(

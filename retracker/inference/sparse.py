@@ -84,6 +84,7 @@ def _fine_cells(
     inside = ((y >= 0) & (y <= last_row))[:, :, None] & ((x >= 0) & (x <= last_column))[:, None]
     hidden.mul_(inside[:, None].to(hidden.dtype))
     cells = F.conv2d(hidden, second.weight, second.bias).permute(0, 2, 3, 1).float()
-    index = (torch.arange(count)[:, None] * side + row - top)[..., None] * side + (column - left)[:, None]
+    down, across = (row - top).clamp(0, side - 1), (column - left).clamp(0, side - 1)  # also those of NaN
+    index = (torch.arange(count)[:, None] * side + down)[..., None] * side + across[:, None]
     cells = cells.flatten(0, 2).index_select(0, index.flatten())
     return F.normalize(cells, dim=-1, eps=MIN_NORM).view(1, count, side, side, -1)

@@ -19,7 +19,7 @@ from torch import Tensor
 
 from retracker.geometry.coords import rescale
 from retracker.inference.frames import GROUP_SIZE, Size, resize
-from retracker.inference.kernels import Array, jit, kernel
+from retracker.inference.kernels import Array, inline, kernel
 from retracker.types import TensorStruct
 
 RADIUS = 11  # px: patches are 23 x 23
@@ -206,10 +206,13 @@ def _align(
     xy: Array, affine: Array, values: Array, solver: Array, image: Array, rounds: int
 ) -> tuple[Array, Array, Array, Array]:
     """Gauss-Newton steps of each patch: its new centre and affine map, and its NCC before and after."""
+    count = len(xy)
+    if values.shape != (count, AREA) or solver.shape != (count, 7, AREA) or affine.shape != (count, 2, 2):
+        raise ValueError("the patches do not have the shapes of this version, or are not one for each point")
     xy, affine = xy.copy(), affine.copy()
-    before, after = np.empty(len(xy), np.float32), np.empty(len(xy), np.float32)
+    before, after = np.empty(count, np.float32), np.empty(count, np.float32)
     seen, change = np.empty(AREA, np.float32), np.empty(7, np.float32)
-    for n in range(len(xy)):
+    for n in range(count):
         _read_patch(image, xy[n], affine[n], seen)
         before[n] = _ncc(seen, values[n])
         for _ in range(rounds):
@@ -221,7 +224,7 @@ def _align(
     return xy, affine, before, after
 
 
-@jit
+@inline
 def _move_back(xy: Array, affine: Array, change: Array) -> None:
     """The patch would have to move by ``change`` to look as the image does: so the image moves back."""
     for i in range(6):
@@ -243,7 +246,7 @@ def _upright_patches(image: Array, xy: Array) -> tuple[Array]:
     return (patches,)
 
 
-@jit
+@inline
 def _read_patch(image: Array, xy: Array, affine: Array, out: Array) -> None:
     """Bilinearly read an image at ``xy + affine @ step`` (px), into ``out``; its border is repeated."""
     height, width = image.shape
@@ -270,7 +273,7 @@ def _read_patch(image: Array, xy: Array, affine: Array, out: Array) -> None:
         out[p] = upper + down[p] * (lower - upper)
 
 
-@jit
+@inline
 def _ncc(seen: Array, centred: Array) -> float:
     """Weighted normalised cross-correlation of grey values with ``centred`` ones, in [-1, 1]."""
     mean = _dot(seen, WEIGHT)
@@ -283,7 +286,7 @@ def _ncc(seen: Array, centred: Array) -> float:
     return product / np.sqrt(energy * other_energy + 1e-6)
 
 
-@jit
+@inline
 def _dot(one: Array, other: Array) -> np.float32:
     total = np.float32(0)
     for p in range(AREA):

@@ -376,7 +376,7 @@ class OnlineTracker:
         return (frame.flow or grid_flow(previous, frame.flow_image)).to(frame.features.levels[0].map.device)
 
     def state_bytes(self) -> int:
-        """The memory that the points take on the model's device; it does not grow with time."""
+        """The memory that the points take; it does not grow with time."""
         tensors = [group.verifier_state for group in self._groups if group.verifier_state is not None]
         for group in self._groups:
             for kept in filter(None, (group.state, group.patch_tracks, group.layers, *group.patches)):
@@ -428,7 +428,7 @@ class OnlineTracker:
         group = PointGroup(len(stored["ids"]), self.model)
         group.ids = list(stored["ids"])
         group.state = _track_state(stored["state"]).to(device)
-        group.patches = tuple(Patches(**values) for values in stored["patches"])
+        group.patches = tuple(Patches(**values).map(Tensor.cpu) for values in stored["patches"])
         if group.patches:
             moved = stored.get("patch_tracks") or PatchTracks.resting(group.state.last.xy[0])
             group.patch_tracks = (PatchTracks(**moved) if isinstance(moved, dict) else moved).to(device)

@@ -103,7 +103,7 @@ class Memory(nn.Module):
 def shift(ring: Tensor, new: Tensor, moves: Bool[Tensor, "B N M"]) -> Tensor:
     """Let slot 0 take ``new`` and every slot m take slot m - 1, where ``moves``; others stay. (B N M ...)"""
     both = torch.cat([new[:, :, None], ring], dim=2).flatten(0, 2)
-    own = torch.arange(len(both), device=ring.device).view(*moves.shape[:2], -1)[..., 1:]
+    own = torch.arange(len(both), device=ring.device).view(*ring.shape[:2], ring.shape[2] + 1)[..., 1:]
     return both.index_select(0, (own - moves.long()).flatten()).view(ring.shape)  # faster than torch.where
 
 

@@ -73,8 +73,12 @@ def test_distilled_layers_approach_the_old_ones_and_training_takes_their_shape_f
             torch.stack([(a - b).norm() for a, b in zip(maps(load(OUT)), maps(old), strict=True)])
         )
     assert (distances[1] < distances[0]).all()
-    net = build_module(compose_config("train", [f"ckpt={OUT}"]), fresh=True).net
-    assert net.backbone.fuse4.in_channels == 24 and net.backbone.fine_zoom == distil_backbone.FINE_ZOOM
+    stated = [f"+model.backbone.{key}" for key in ("patch_stem=true", "separate_fine=true", "fine_zoom=2")]
+    for own, zoom in (([], 1.75), (stated, 2)):
+        net = build_module(compose_config("train", [f"ckpt={OUT}", *own]), fresh=True).net
+        assert net.backbone.fuse4.in_channels == 24 and net.backbone.fine_zoom == zoom
+    with pytest.raises(ValueError, match="block"):  # XFeat's released weights do not fit
+        build_module(compose_config("train", stated), fresh=True)
     torch.testing.assert_close(net.refiner.state_dict(), old.refiner.state_dict(), atol=0, rtol=0)
 
 
@@ -100,7 +104,9 @@ def test_a_distilled_tracker_approaches_its_teacher_and_training_takes_its_shape
     [(48, {}, 32), (80, {}, 40), (256, {}, 48), (256, {"max_size": 80}, 40), (256, {"subpixel": False}, 32)],
 )
 def test_the_finest_level_covers_the_frame_with_the_detail_that_it_has(side, options, cells):
-    tracker = OnlineTracker(load("tiny"), image_size=64, **options)
+    net = load("tiny")
+    net.int8, net.backbone.fine_zoom = False, 1.5  # with 8 bits the level has no map of its own
+    tracker = OnlineTracker(net, image_size=64, **options)
     fine = tracker.encode(PHOTO[:, :side, :side]).features.levels[-1]
     assert fine.map.shape[-2:] == (cells, cells)
     assert (fine.stride, fine.offset) == pytest.approx((64 / cells, 32 / cells))

@@ -11,8 +11,8 @@ from retracker import OnlineTracker, load
 from retracker.geometry.coords import sample_patches
 from retracker.inference import encoding, int8
 from retracker.inference.frames import resize
-from retracker.inference.kernels import kernel
 from retracker.inference.sparse import encode_sparsely
+from retracker.models.coarse import CoarseMatcher
 
 needs_int8 = pytest.mark.skipif(not int8.int8_available(), reason="this CPU has no fast 8-bit convolutions")
 PHOTO = torch.from_numpy(data.astronaut()).permute(2, 0, 1)
@@ -49,10 +49,11 @@ def test_the_sparse_level_reads_as_the_dense_one_also_beyond_its_border(size, la
     net, images = load("tiny"), [resize(PHOTO, size)[None]]
     images += [resize(PHOTO, larger)[None], larger[0] / size[0]] if larger else []
     xy = (torch.cartesian_prod(*[torch.linspace(-0.5, 1.5, 17)] * 2) * torch.tensor(size[::-1]))[None]
+    xy[0, 0] = torch.nan
     dense, sparse = net.encode(*images), encode_sparsely(net, net.backbone, *images)
     for one, other in zip((*dense.levels, dense.matching), (*sparse.levels, sparse.matching), strict=True):
         torch.testing.assert_close(
-            sample_patches(other, xy, 3), sample_patches(one, xy, 3), atol=1e-3, rtol=0
+            sample_patches(other, xy, 3), sample_patches(one, xy, 3), atol=1e-3, rtol=0, equal_nan=True
         )
 
 
@@ -89,6 +90,9 @@ def test_a_tracker_can_be_copied_and_run_in_half_precision():
         torch.testing.assert_close(tracker.step(frame).tracks, expected, atol=0.5, rtol=0)
 
 
-def test_a_kernel_runs_where_its_machine_code_cannot_be_kept():
-    double = eval("lambda x: (2 * x,)")  # without a file, Numba finds no folder for it
-    assert kernel(double)(torch.arange(6).view(2, 3).mT)[0].tolist() == [[0, 6], [2, 8], [4, 10]]
+@needs_int8
+def test_a_finest_level_that_is_matched_is_dense():
+    net = load("tiny")
+    net.coarse = CoarseMatcher(16, level=2, heads=1, blocks=0, pool=8, window=1, backend="full")
+    features = OnlineTracker(net, image_size=32, subpixel=False).encode(PHOTO).features
+    assert features.matching.map.shape == (1, 16, 16, 16)

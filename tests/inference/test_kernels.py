@@ -1,0 +1,39 @@
+"""Numba's kernels give the same result however they were compiled, and refuse arrays that do not fit."""
+
+import os
+import subprocess
+import sys
+
+import pytest
+import torch
+
+from retracker.inference.kernels import kernel
+from retracker.inference.subpixel import extract_patches, patch_ncc
+
+SCRIPT = """
+import torch
+from retracker.inference.subpixel import refine_subpixel
+torch.manual_seed(0)
+image, xy = torch.randint(255, (3, 64, 64)).byte(), 64 * torch.rand(50, 2)
+print(refine_subpixel((image, image // 2), (xy, xy + 0.4), ((64, 64), (64, 64))).xy.tolist())
+"""
+
+
+def test_the_process_that_compiles_gets_what_those_get_that_load_its_code(tmp_path):
+    environment = os.environ | {"NUMBA_CACHE_DIR": str(tmp_path)}
+    first, second = (
+        subprocess.check_output([sys.executable, "-c", SCRIPT], env=environment) for _ in range(2)
+    )
+    assert first == second and list(tmp_path.rglob("*.nbc"))
+
+
+def test_a_kernel_runs_where_its_machine_code_cannot_be_kept():
+    double = eval("lambda x: (2 * x,)")  # without a file, Numba finds no folder for it
+    assert kernel(double)(torch.arange(6).view(2, 3).mT)[0].tolist() == [[0, 6], [2, 8], [4, 10]]
+
+
+@pytest.mark.parametrize("cut", [lambda x: x[:1], lambda x: x[..., :441]])
+def test_patches_of_a_damaged_snapshot_are_not_read_beyond_their_end(cut):
+    image, xy = torch.rand(40, 40), torch.full((2, 2), 20.0)
+    with pytest.raises(ValueError, match="shapes"):
+        patch_ncc(extract_patches(image, xy).map(cut), image, xy, torch.eye(2).repeat(2, 1, 1))
