@@ -166,8 +166,6 @@ def with_layers_of(config: Mapping, stored: Mapping) -> dict:
             config[part] = {layer: True, **own}
             if layer == "separate_fine":  # such a backbone may have been pruned: tools/prune_channels.py
                 config[part]["channels"] = other["channels"]
-                if "fine_zoom" in other:
-                    config[part].setdefault("fine_zoom", other["fine_zoom"])
             if layer == "patch_stem":  # distilled: tools/distil_backbone.py
                 config[part]["stem_channels"] = other["stem_channels"]
             if layer == "pooled_context" and layer not in own:  # distilled: tools/distil_tracker.py

@@ -166,6 +166,7 @@ def speed_table(net: nn.Module, arguments: argparse.Namespace) -> dict[str, dict
         runs, full_size = {}, round((height * width) ** 0.5)
         for name, net in nets.items():
             track_online(net, video[:WARM_UP], xy)
+            track(net, video[:WARM_UP], queries)
             runs[f"{name}, live"] = partial(track_online, net, video, xy)
             runs[f"{name}, videos"] = partial(track, net, video, queries)
             if full_size != net.image_size:

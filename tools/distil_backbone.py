@@ -22,13 +22,10 @@ from retracker.inference.frames import check_tracker, resize, working_size
 from retracker.media.sources import videos_in
 from retracker.media.video import iterate_video
 from retracker.models.backbones.xfeat import XFeat
-from retracker.models.tracker import ReTracker
 from retracker.training.optimisation import onecycle
 from retracker.training.soap import SOAP
 
-NEW = ("stem.", "fuse4.", "trunk.block3.0.")
-NEXT = ("trunk.block3.1.", "trunk.block3.2.", "trunk.block_fusion.", "residual.", "lateral.")
-FINE_ZOOM = 1.75
+NEW = ("backbone.stem.", "backbone.fuse4.", "backbone.trunk.block3.0.")
 CROP, BATCH = 128, 2  # px, and crops in a step
 KEPT, STEPS_PER_IMAGE = 600, 16  # an image takes longer to make than a step, so each is used often
 SAVE_EVERY = 1000  # steps
@@ -41,8 +38,6 @@ def main(argv: list[str] | None = None) -> int:
     parser.add_argument("out", help="a .safetensors file")
     parser.add_argument("--steps", type=int, default=10000, help="of about 80 ms on one core (%(default)s)")
     parser.add_argument("--channels", type=int, default=40, help="of the new stem (%(default)s)")
-    parser.add_argument("--student", help="what an earlier call wrote, to go on with more of its layers")
-    parser.add_argument("--lr", type=float, default=3e-3, help="peak learning rate (%(default)s)")
     parser.add_argument("--films", help="a folder of videos; without it, rendered images alone")
     try:
         run(parser.parse_args(argv))
@@ -62,24 +57,18 @@ def run(arguments: argparse.Namespace) -> None:
         raise ValueError(
             f"--steps, --channels: expected 1 or more, got {arguments.steps}, {arguments.channels}"
         )
+    layers = {"separate_fine": True, "patch_stem": True, "stem_channels": arguments.channels}
+    config = teacher.config | {"backbone": teacher.config["backbone"] | layers}
     torch.manual_seed(0)
-    student = (
-        check_tracker(load(arguments.student))
-        if arguments.student
-        else untrained(teacher, arguments.channels)
-    )
-    weights = dict(student.backbone.named_parameters())
-    new = (*NEW, *(() if teacher.backbone.separate_fine else ("fine.",)))
-    groups = [{"params": [x for name, x in weights.items() if name.startswith(new)]}]
-    if arguments.student:  # by now the new layers are good enough that the next ones may adapt to them
-        groups += [
-            {"params": [x for name, x in weights.items() if name.startswith(NEXT)], "lr": arguments.lr / 5}
-        ]
-    for name, weight in weights.items():
-        weight.requires_grad_(name.startswith((*new, *NEXT) if arguments.student else new))
-    optimizer = SOAP(groups, lr=arguments.lr, betas=(0.95, 0.99), weight_decay=0.0, refresh=25)
+    student = check_tracker(build_net(config)).eval()
+    new = NEW if teacher.backbone.separate_fine else (*NEW, "backbone.fine.")
+    kept = {name: x for name, x in teacher.state_dict().items() if not name.startswith(new)}
+    student.load_state_dict(kept, strict=False)
+    for name, weight in student.named_parameters():
+        weight.requires_grad_(name.startswith(new))
+    optimizer = SOAP(student.backbone.parameters(), lr=3e-3, betas=(0.95, 0.99), weight_decay=0.0, refresh=25)
     schedule = onecycle(optimizer, arguments.steps, warmup_share=0.02, final=0.0)
-    batches, total = draw_crops(arguments.films, np.random.default_rng(arguments.steps)), torch.zeros(3)
+    batches, total = draw_crops(arguments.films, np.random.default_rng(0)), torch.zeros(3)
     for step, images in zip(track(range(1, arguments.steps + 1), "distilling"), batches, strict=False):
         levels = zip(student.backbone(images).levels, teacher.backbone(images).levels, strict=True)
         distances = torch.stack([(a.map - b.map).norm(dim=1).mean() for a, b in levels])
@@ -92,20 +81,7 @@ def run(arguments: argparse.Namespace) -> None:
             means = [round(x / ((step - 1) % SAVE_EVERY + 1), 3) for x in total.tolist()]
             sys.stdout.write(f"step {step}: distances of features, coarse to fine: {means}\n")
             total.zero_()
-            save_safetensors(student, student.config, arguments.out)
-
-
-def untrained(teacher: ReTracker, channels: int) -> ReTracker:
-    """The teacher with new layers."""
-    layers = {"separate_fine": True, "patch_stem": True, "stem_channels": channels, "fine_zoom": FINE_ZOOM}
-    config = teacher.config | {"backbone": teacher.config["backbone"] | layers}
-    student = check_tracker(build_net(config)).eval()
-    new = tuple(f"backbone.{name}" for name in NEW)
-    student.load_state_dict(
-        {k: x for k, x in teacher.state_dict().items() if not k.startswith(new)}, strict=False
-    )
-    student.config = config
-    return student
+            save_safetensors(student, config, arguments.out)
 
 
 def draw_crops(folder: str | None, rng: np.random.Generator) -> Iterator[Float[Tensor, "B 3 H W"]]:

@@ -61,8 +61,9 @@ def main(argv: list[str] | None = None) -> int:
     parser.add_argument("--films", help="a folder of videos; without it, rendered clips alone")
     parser.add_argument("--iterations", type=int, nargs="+", default=[1, 2, 1], help="coarse to fine")
     parser.add_argument("--pool", type=int, default=3, help="cells a side, for attention (%(default)s)")
-    parser.add_argument("--steps", type=int, default=2000, help="of about 1.4 s on one core (%(default)s)")
-    parser.add_argument("--lr", type=float, default=2e-4, help="peak learning rate (%(default)s)")
+    parser.add_argument("--steps", type=int, default=2600, help="of about 1.4 s on one core (%(default)s)")
+    parser.add_argument("--lr", type=float, default=1.5e-4, help="peak learning rate (%(default)s)")
+    parser.add_argument("--seed", type=int, default=SEED, help="another one, to go on with other clips")
     parser.add_argument("--half", action="store_true", help="write float16")
     try:
         run(parser.parse_args(argv))
@@ -88,8 +89,8 @@ def run(arguments: argparse.Namespace) -> None:
     weights = [*student.coarse.parameters(), *student.refiner.parameters()]
     optimizer = SOAP(weights, lr=arguments.lr, betas=(0.95, 0.99), weight_decay=0.0, refresh=25)
     schedule = onecycle(optimizer, arguments.steps, warmup_share=0.02, final=0.0)
-    rng = np.random.default_rng(SEED)
-    clips = draw_clips(arguments.films, rng)
+    rng = np.random.default_rng(arguments.seed)
+    clips = draw_clips(arguments.films, arguments.seed, rng)
     streams = [
         (loss for clip in clips for loss in follow(student, teacher, clip, int(rng.choice(SIZES))))
         for _ in range(STREAMS)
@@ -107,12 +108,12 @@ def run(arguments: argparse.Namespace) -> None:
             save_safetensors(student, config, arguments.out, half=arguments.half)
 
 
-def draw_clips(folder: str | None, rng: np.random.Generator) -> Iterator[Clip]:
+def draw_clips(folder: str | None, seed: int, rng: np.random.Generator) -> Iterator[Clip]:
     """Without end: films, sprites, rooms, and pairs of views that are far apart."""
     films = videos_in(folder) if folder else []
     if folder and not films:
         raise ValueError(f"{folder}: holds no video")
-    shared = {"length": 2**30, "num_points": NUM_POINTS, "seed": SEED}
+    shared = {"length": 2**30, "num_points": NUM_POINTS, "seed": seed}
     sprites = Sprites(folder, num_frames=NUM_FRAMES, size=480, pace=[0.4, 2.5], **shared)
     rooms = Synthetic(difficulty="hard", num_frames=NUM_FRAMES, size=256, **shared)
     pairs = Sprites(folder, num_frames=2, size=320, pace=[6.0, 25.0], **shared)

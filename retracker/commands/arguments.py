@@ -55,7 +55,11 @@ def did_you_mean(word: str, known: Iterable[str]) -> str:
 
 def _add_model(parser: OneLineParser) -> None:
     add = parser.add_argument
-    add("--ckpt", default="tiny", help="tiny (default), tiny-fast, or a .ckpt or .safetensors file")
+    add(
+        "--ckpt",
+        default="tiny",
+        help="tiny (default), other packaged weights, or a .ckpt or .safetensors file",
+    )
     add("--device", default="auto", help="auto, cpu, cuda, cuda:1, ... (default: auto)")
     size = "working size, about N x N px (default: the model's; less for small videos)"
     add("--image-size", type=int, metavar="N", help=size)

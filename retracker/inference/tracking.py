@@ -27,6 +27,7 @@ from retracker.inference.frames import (
     grid_points,
     tracking_size,
 )
+from retracker.inference.int8 import int8_available
 from retracker.inference.motion_layers import GridFlow, MotionLayers, grid_flow
 from retracker.inference.point_group import PatchTracks, PointGroup
 from retracker.inference.subpixel import Patches
@@ -214,8 +215,9 @@ class ClipTracker:
         model = self._tracker.model
         ahead &= torch.get_num_threads() > 1 and len(chosen) <= self._tracker.group_size
         ahead &= next(model.parameters()).device.type == "cpu"
-        # A compiled net would be compiled anew for another number of threads, and autocast is of one thread.
-        ahead &= model.compiled is None and not torch.is_autocast_enabled("cpu")
+        # Graphs are compiled for one number of threads, which pays only beside an encoder that is no graph.
+        ahead &= model.compiled is None or (model.int8 and int8_available())
+        ahead &= not torch.is_autocast_enabled("cpu")  # it is of one thread
         births = set(self._queries.frame[chosen].tolist())
         encoded = encode_ahead(self._tracker.encode, frames, births) if ahead else (pair for pair in frames)
         with closing(encoded):

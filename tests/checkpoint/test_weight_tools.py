@@ -39,6 +39,7 @@ def in_own_folder(tmp_path, monkeypatch):
         (convert_checkpoint, f"none.ckpt {OUT}", "none.ckpt"),
         (convert_checkpoint, "tiny out.bin", ""),
         (convert_checkpoint, "tiny out.ckpt --half", ""),
+        (distil_backbone, f"tiny {OUT}", "patch_stem"),
         (distil_backbone, f"tiny-v1 {OUT} --channels 0", "--channels"),
         (distil_backbone, f"tiny-v1 {OUT} --films .", "holds no video"),
         (distil_backbone, "tiny-v1 out.ckpt", ""),
@@ -67,16 +68,16 @@ def maps(net):
 def test_distilled_layers_approach_the_old_ones_and_training_takes_their_shape_from_the_file(monkeypatch):
     monkeypatch.setattr(distil_backbone, "CROP", 32)
     old, distances = load("tiny-v1"), []
-    for more in (["--channels", "24", "--steps", "1"], ["--student", OUT, "--steps", "8"]):
-        assert distil_backbone.main(["tiny-v1", OUT, *more]) == 0
+    for steps in ("1", "8"):
+        assert distil_backbone.main(["tiny-v1", OUT, "--channels", "24", "--steps", steps]) == 0
         distances.append(
             torch.stack([(a - b).norm() for a, b in zip(maps(load(OUT)), maps(old), strict=True)])
         )
     assert (distances[1] < distances[0]).all()
-    stated = [f"+model.backbone.{key}" for key in ("patch_stem=true", "separate_fine=true", "fine_zoom=2")]
-    for own, zoom in (([], 1.75), (stated, 2)):
+    stated = ["+model.backbone.patch_stem=true", "+model.backbone.separate_fine=true"]
+    for own in ([], stated):
         net = build_module(compose_config("train", [f"ckpt={OUT}", *own]), fresh=True).net
-        assert net.backbone.fuse4.in_channels == 24 and net.backbone.fine_zoom == zoom
+        assert net.backbone.fuse4.in_channels == 24
     with pytest.raises(ValueError, match="block"):  # XFeat's released weights do not fit
         build_module(compose_config("train", stated), fresh=True)
     torch.testing.assert_close(net.refiner.state_dict(), old.refiner.state_dict(), atol=0, rtol=0)
@@ -90,9 +91,9 @@ def test_a_distilled_tracker_approaches_its_teacher_and_training_takes_its_shape
     monkeypatch.setattr(distil_tracker, "draw_clips", lambda *_: repeat(clip))
     losses = []
     for lr in ("0", "2e-5"):
-        assert distil_tracker.main(["tiny", OUT, "--steps", "2", "--lr", lr]) == 0
-        losses += distil_tracker.follow(load(OUT), load("tiny"), clip, 64)
-    assert losses[1] < losses[0] and torch.equal(maps(load(OUT))[0], maps(load("tiny"))[0])
+        assert distil_tracker.main(["tiny-v3", OUT, "--steps", "2", "--lr", lr]) == 0
+        losses += distil_tracker.follow(load(OUT), load("tiny-v3"), clip, 64)
+    assert losses[1] < losses[0] and torch.equal(maps(load(OUT))[0], maps(load("tiny-v3"))[0])
     for own, iterations in (([], [1, 2, 1]), (["model.refiner.iterations=3"], [3, 3, 3])):
         net = build_module(compose_config("train", [f"ckpt={OUT}", *own]), fresh=True).net
         assert net.int8 and net.coarse.pooled_context and net.coarse.pool == 3
@@ -105,7 +106,7 @@ def test_a_distilled_tracker_approaches_its_teacher_and_training_takes_its_shape
 )
 def test_the_finest_level_covers_the_frame_with_the_detail_that_it_has(side, options, cells):
     net = load("tiny")
-    net.int8, net.backbone.fine_zoom = False, 1.5  # with 8 bits the level has no map of its own
+    net.int8 = False  # with 8 bits the level has no map of its own
     tracker = OnlineTracker(net, image_size=64, **options)
     fine = tracker.encode(PHOTO[:, :side, :side]).features.levels[-1]
     assert fine.map.shape[-2:] == (cells, cells)

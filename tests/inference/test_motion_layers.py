@@ -62,16 +62,16 @@ def test_an_endless_zoom_leaves_a_point_within_one_frame_of_the_frame():
 
 
 def test_points_are_followed_behind_a_wall_each_by_itself_and_across_a_snapshot():
-    photo, tiny = torch.from_numpy(data.astronaut()).permute(2, 0, 1), load("tiny")
-    video = torch.stack([photo[:, 200:392, 6 * t : 6 * t + 256] for t in range(14)])
+    photo, tiny = torch.from_numpy(data.coffee()).permute(2, 0, 1), load("tiny")
+    video = torch.stack([photo[:, 100:292, 6 * t : 6 * t + 256] for t in range(14)])
     video[..., 60:130] = 128
-    xy = torch.tensor([[165.0, 60.0], [170.0, 100.0], [168.0, 150.0]])
-    together, alone = (OnlineTracker(tiny, image_size=200, group_size=3) for _ in range(2))
+    xy = torch.cartesian_prod(torch.linspace(160, 176, 4), torch.linspace(20, 170, 8))
+    together, alone = (OnlineTracker(tiny, image_size=200, group_size=32) for _ in range(2))
     together.add_queries(xy)
-    alone.add_queries(xy[2:])
+    alone.add_queries(xy[-1:])
     for frame in video:
         found, single = together.step(frame), alone.step(frame)
         alone.restore(alone.snapshot())
-    assert torch.equal(found.tracks[2:], single.tracks)
+    assert torch.equal(found.tracks[-1:], single.tracks)
     error = (found.tracks - xy + torch.tensor([6 * 13, 0])).norm(dim=-1)
-    assert ((error < 12) & ~found.visible).sum() >= 2  # some stick to the edge of what covers them
+    assert ((error < 12) & ~found.visible).float().mean() >= 2 / 3  # some stick to the wall's edge

@@ -285,7 +285,7 @@ def test_a_snapshot_of_other_weights_or_of_nothing_is_refused(model, sample):
     with pytest.raises(ValueError, match="other weights"):
         tracker.restore(kept)
     assert len(tracker.step(sample.video[1]).ids) == 3  # as it was
-    for name in ("tiny-v1", "tiny-v2", "tiny-fast"):
+    for name in ("tiny-v1", "tiny-v2", "tiny-v3", "tiny-fast"):
         earlier = OnlineTracker(retracker.load(name)).snapshot()
         with pytest.raises(ValueError, match=rf"retracker\.load\('{name}'\)"):
             OnlineTracker(retracker.load("tiny")).restore(earlier)

@@ -21,6 +21,7 @@ NORM_EPSILON = 1e-5  # InstanceNorm2d's, which XFeat is trained with
 COARSE_NORM = 4.0  # length of the coarsest features, against which the lateral ones must grow
 CHROMA_GAIN = 4.0  # colours differ far less than grey values do
 FINE_CHANNELS = 16  # of the first layers with ``separate_fine``
+FINE_ZOOM = 1.5  # by which its image may be larger; the search window shrinks by as much
 HEADS = ("heatmap_head.", "keypoint_head.", "fine_matcher.")  # its detector and matcher are left out
 
 
@@ -30,9 +31,8 @@ class XFeat(Backbone):
 
     ``channels`` are those of the levels (the first is XFeat's), ``stem_channels`` those of the trained CNN;
     ``frozen`` keeps XFeat's own weights as they are; with ``lateral`` the levels exchange features. With
-    ``separate_fine`` the finest level has two layers of its own, cheap enough to run on an image up to
-    ``fine_zoom`` times as large; the search window shrinks by as much. ``patch_stem`` replaces all other
-    layers above stride 4, XFeat's too, by ``patch_layers``.
+    ``separate_fine`` the finest level has two layers of its own, cheap enough to run on a larger image.
+    ``patch_stem`` replaces all other layers up to stride 4, XFeat's too, by ``patch_layers``.
     """
 
     strides = (8.0, 4.0, 2.0)
@@ -48,7 +48,6 @@ class XFeat(Backbone):
         lateral: bool = False,
         separate_fine: bool = False,
         patch_stem: bool = False,
-        fine_zoom: float | int = 1.5,
     ) -> None:
         super().__init__()
         if len(channels) != 3 or channels[0] != Trunk.channels[0]:
@@ -57,8 +56,6 @@ class XFeat(Backbone):
         self.frozen = frozen
         if patch_stem and not separate_fine:
             raise ValueError("patch_stem: expected a backbone with separate_fine")
-        if not fine_zoom >= 1:
-            raise ValueError(f"fine_zoom: expected a factor of 1 or more, got {fine_zoom}")
         self.separate_fine, self.patch_stem = separate_fine, patch_stem
         self.trunk = Trunk(stem_channels if patch_stem else None).requires_grad_(not frozen)
         _, trunk4, trunk2 = Trunk.channels
@@ -66,7 +63,7 @@ class XFeat(Backbone):
         first = FINE_CHANNELS if separate_fine else stem_channels
         self.stem = patch_layers(stem_channels) if patch_stem else nn.Conv2d(3, first, 4, stride=2, padding=1)
         if separate_fine:
-            self.fine_zoom = fine_zoom
+            self.fine_zoom = FINE_ZOOM
             self.fine = nn.Sequential(
                 nn.Conv2d(3, FINE_CHANNELS, 6, stride=2, padding=2),
                 nn.ReLU(inplace=True),
