@@ -1,6 +1,6 @@
 # For CPUs and laptops: frozen XFeat features at strides 8, 4 and 2. The packaged `tiny` also has
-# backbone.lateral, backbone.separate_fine, choice.redetect, refiner.peaks and int8; `tiny-fast` adds
-# coarse.pooled_context, with pool 3 and iterations [1, 2, 1]. ckpt= and resume= bring them along. Their working size,
+# backbone.lateral, backbone.separate_fine, backbone.patch_stem, choice.redetect, refiner.peaks, int8 and
+# coarse.pooled_context, with pool 3 and iterations [1, 2, 1]. ckpt= and resume= bring them along. Its working size,
 # calibration and verifier are fitted after training: tools/train_release.sh.
 defaults:
   - /backbone@backbone: xfeat

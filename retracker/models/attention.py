@@ -220,7 +220,7 @@ def rotate(
 ) -> Float[Tensor, "*B D"]:
     """Rotate each channel of ``x`` with the one in its other half by ``rope_angles``."""
     cos, sin = (t.to(x.dtype) for t in angles)
-    return x * cos + x.unflatten(-1, (2, -1)).flip(-2).flatten(-2) * sin
+    return x * cos + torch.cat(x.chunk(2, -1)[::-1], -1) * sin
 
 
 def mlp(channels: int, hidden: int, out: int) -> nn.Sequential:
