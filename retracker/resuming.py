@@ -144,7 +144,7 @@ def check_resumable(path: Path, config: Mapping) -> None:
     if missing := [key for key in NEEDED if key not in checkpoint]:
         raise ValueError(f"{path}: not a checkpoint to resume from: it lacks {', '.join(missing)}")
     with torch.device("meta"):  # only names and shapes are needed
-        net = build_net(with_layers_of(config, checkpoint["net_config"]))
+        net = build_net(with_layers_of(fitted(config), checkpoint["net_config"]))
     state = checkpoint["state_dict"].items()
     tensors = {key.removeprefix(PREFIX): value for key, value in state if key.startswith(PREFIX)}
     check_fit(net.state_dict(), tensors, f"{path}: its tensors are not those of the model")

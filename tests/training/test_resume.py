@@ -105,3 +105,11 @@ def test_fine_tuning_starts_from_a_checkpoint_with_optional_layers_at_zero_and_k
     resumed = run(tmp_path, NO_VALIDATION, NO_SAVING, "resume=auto", "trainer.max_steps=2", base=BRIEF)
     net = resumed.lightning_module.net
     assert net.backbone.lateral.to_coarse.weight.any() and net.refiner.levels[0].peaks.weight.any()
+
+
+def test_a_run_from_distilled_weights_resumes_with_their_layers(tmp_path):
+    base = (*BRIEF, NO_VALIDATION, "model.refiner.iterations=2")  # the default, which the file's replace
+    run(tmp_path, "ckpt=tiny", "trainer.max_steps=1", base=base)
+    resumed = run(tmp_path, NO_SAVING, "resume=auto", "trainer.max_steps=2", base=base)
+    net = resumed.lightning_module.net
+    assert resumed.global_step == 2 and net.backbone.patch_stem and net.refiner.iterations == [1, 2, 1]
