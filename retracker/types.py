@@ -189,8 +189,8 @@ class FeatureLevel(TensorStruct):
 class SparseLevel(FeatureLevel):
     """A level whose cells are computed only where they are read; ``map`` is the image they come from."""
 
-    # From ``map``, and consecutive rows and columns (B N side), to their cells (B N side side C).
-    cells: Callable[[Tensor, Tensor, Tensor], Tensor]
+    # From ``map``, the first (column, row) of squares (B N 2) and their side, to cells (B N side side C).
+    cells: Callable[[Tensor, Tensor, int], Tensor]
 
 
 @dataclass(frozen=True, kw_only=True)

@@ -66,6 +66,7 @@ TABLE = {
     ),
     "inference/pair.py": Rule({"types", "geometry", "models"}, TENSORS | {"cv2"}),
     "inference/motion_layers.py": Rule({"types", "geometry"}, TENSORS | {"numpy", "cv2"}),
+    "inference/layers.py": Rule(set(), {"torch", "jaxtyping", "numpy", "numba", "llvmlite"}),
     "inference/kernels.py": Rule(set(), {"torch", "numpy", "numba"}),
     "inference/sparse.py": Rule({"types", "models"}, TENSORS | {"numpy", "cv2"}),
     "inference/subpixel.py": Rule({"types", "geometry"}, TENSORS | {"numpy", "cv2"}),

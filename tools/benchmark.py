@@ -196,8 +196,7 @@ def profile(net: nn.Module, video: Tensor, xy: Tensor) -> dict[str, float]:
     spent: dict[str, float] = {}
     tracker = OnlineTracker(net)
     tracker.add_queries(xy)
-    # The tracker's own encode: with 8 bits, it does not call the net's.
-    parts = [(tracker, "encode", "encode"), *parts_of(net)[1:]]
+    parts = [(tracker, "encode", "encode"), *parts_of(tracker.net)[1:]]  # with resizing and grey values
     started = time.perf_counter()
     with watched(parts, time.perf_counter, spent):
         for frame in video:

@@ -85,10 +85,10 @@ def windows(
     """
     cell = (xy.float() - level.offset) / level.stride
     corner = cell.floor()
+    if isinstance(level, SparseLevel):
+        return level.cells(level.map, corner - radius, 2 * radius + 2), cell - corner
     steps = torch.arange(-radius, radius + 2, device=xy.device)
     column, row = (corner.long()[..., None] + steps).unbind(-2)  # B N side
-    if isinstance(level, SparseLevel):
-        return level.cells(level.map, row, column), cell - corner
     height, width = level.map.shape[-2:]
     place = row.clamp(0, height - 1)[..., None] * width + column.clamp(0, width - 1)[..., None, :]
     frame = torch.arange(len(xy), device=xy.device)[:, None, None, None] * (height * width)

@@ -1,19 +1,19 @@
-"""All that tracking computes of a frame before it looks at any point; for videos, one frame ahead."""
+"""All that tracking computes of a frame before it looks at any point; for videos, ahead of time."""
 
 from collections import deque
 from collections.abc import Callable, Generator, Iterable
-from concurrent.futures import Future, ThreadPoolExecutor
+from concurrent.futures import Future
 from dataclasses import dataclass, replace
-from functools import cached_property
-from threading import Thread
-from typing import Any
+from functools import cache
 
 import torch
 from jaxtyping import UInt8
 from torch import Tensor
 
 from retracker.inference.frames import Size, pyramid_sizes, resize, zoomed_size
-from retracker.inference.int8 import int8_available, int8_encoder, resize_int8
+from retracker.inference.fused import has_twin
+from retracker.inference.int8 import resize_int8
+from retracker.inference.kernels import divided_threads
 from retracker.inference.motion_layers import GridFlow, grid_flow
 from retracker.inference.point_group import GreyLevel
 from retracker.inference.subpixel import grey, zoom
@@ -21,6 +21,7 @@ from retracker.media.sources import Frame
 from retracker.models.tracker import ReTracker
 from retracker.types import FeaturePyramid
 
+AHEAD = 2  # frames that are encoded before they are tracked, at most
 LARGE_BLOCK = 31 * 2**20  # bytes; glibc ignores those of 32 MiB and more
 
 
@@ -36,37 +37,29 @@ class EncodedFrame:
     flow: GridFlow | None = None  # since the previous frame, if it was computed ahead
 
 
-class FrameEncoder:
-    """Encodes frames; in 8 bits if the net asks for that and the processor can."""
+def encode_frame(net: ReTracker, frame: Frame, net_size: Size, finest: Size | None) -> EncodedFrame:
+    """``finest``: the size up to which patches are aligned; None: they are not."""
+    frame = frame.to(next(net.parameters()).device)
+    levels = [] if finest is None else pyramid_sizes(net_size, finest)
+    larger, fine_zoom = zoomed_size(net_size, finest or net_size, net.backbone.fine_zoom)
+    sizes = {net_size, larger, *levels}
+    images = resize_int8(frame, sizes) if has_twin(net) else {size: resize(frame, size) for size in sizes}
+    fine = () if larger == net_size else (images[larger][None], fine_zoom)
+    greys = [grey(images[size]) for size in levels]
+    return EncodedFrame(
+        size=(frame.shape[-2], frame.shape[-1]),
+        net_size=net_size,
+        features=net.encode(images[net_size][None], *fine),
+        grey_levels=tuple((x, zoom(net_size, (len(x), x.shape[1])).to(frame.device)) for x in greys),
+        flow_image=greys[0].round().byte() if greys and net.motion_layers else None,
+    )
 
-    def __init__(self, net: ReTracker) -> None:
-        self._net = net
-        # Once so large a block has been freed, glibc keeps smaller ones. Else it may hand the feature maps
-        # back to the system after each frame, and their page faults take a third of the time to encode one.
-        torch.empty(LARGE_BLOCK, dtype=torch.uint8, device="cpu")
 
-    @cached_property
-    def _encode_int8(self) -> Callable[..., FeaturePyramid]:
-        return int8_encoder(self._net)
-
-    @torch.inference_mode()
-    def __call__(self, frame: Frame, net_size: Size, finest: Size | None) -> EncodedFrame:
-        """``finest``: the size up to which patches are aligned; None: they are not."""
-        frame = frame.to(next(self._net.parameters()).device)
-        int8 = self._net.int8 and frame.device.type == "cpu" and int8_available()
-        levels = [] if finest is None else pyramid_sizes(net_size, finest)
-        larger, fine_zoom = zoomed_size(net_size, finest or net_size, self._net.backbone.fine_zoom)
-        sizes = {net_size, larger, *levels}
-        images = resize_int8(frame, sizes) if int8 else {size: resize(frame, size) for size in sizes}
-        fine = () if larger == net_size else (images[larger][None], fine_zoom)
-        greys = [grey(images[size]) for size in levels]
-        return EncodedFrame(
-            size=(frame.shape[-2], frame.shape[-1]),
-            net_size=net_size,
-            features=(self._encode_int8 if int8 else self._net.encode)(images[net_size][None], *fine),
-            grey_levels=tuple((x, zoom(net_size, (len(x), x.shape[1])).to(frame.device)) for x in greys),
-            flow_image=greys[0].round().byte() if greys and self._net.motion_layers else None,
-        )
+@cache
+def keep_freed_memory() -> None:
+    """Once a large block has been freed, glibc keeps smaller ones. Else it may hand the feature maps back to
+    the system after each frame, and their page faults take a third of the time to encode one."""
+    torch.empty(LARGE_BLOCK, dtype=torch.uint8, device="cpu")
 
 
 def encode_ahead(
@@ -76,47 +69,22 @@ def encode_ahead(
     threads = torch.get_num_threads()
     own = max(1, threads // 4)  # to track is many small steps, which gain little from more
     pending: deque[tuple[int, Future]] = deque()
-    born, previous = False, None
+    born, previous, awaited = False, None, -1
 
-    def encode_with_flow(frame: Frame) -> EncodedFrame:
+    def encode_with_flow(t: int, frame: Frame) -> EncodedFrame:
+        """Whichever thread is ahead computes the flow."""
         nonlocal previous
         encoded = encode(frame)
         before, previous = previous, encoded.flow_image
-        return (
-            encoded
-            if before is None or previous is None
-            else replace(encoded, flow=grid_flow(before, previous))
-        )
+        if before is None or previous is None or abs(t - awaited) < AHEAD:
+            return encoded
+        return replace(encoded, flow=grid_flow(before, previous))
 
-    with ThreadPoolExecutor(1) as pool:
-        try:
-            _run_in(pool, _use_threads, threads - own).result()
-            torch.set_num_threads(own)
-            # The latest number is also that of threads to come, such as a server's: it stays what it was.
-            reset = Thread(target=torch.set_num_threads, args=(threads,))
-            reset.start()
-            reset.join()
-            for t, frame in frames:  # read before the last one is waited for, so that the pool never idles
-                born = born or t in births
-                pending.append((t, _run_in(pool, encode_with_flow if born else lambda same: same, frame)))
-                if len(pending) > 1:
-                    number, encoding = pending.popleft()
-                    yield number, encoding.result()
-            yield from ((number, encoding.result()) for number, encoding in pending)
-        finally:
-            torch.set_num_threads(threads)
-
-
-def _use_threads(number: int) -> None:
-    torch.get_num_threads()  # else the first computation in this thread would set the usual number
-    torch.set_num_threads(number)
-
-
-def _run_in(pool: ThreadPoolExecutor, work: Callable[..., Any], *args: object) -> Future:
-    """Run ``work`` in the pool, or here if the interpreter is ending: then pools take no more."""
-    try:
-        return pool.submit(work, *args)
-    except RuntimeError:
-        done: Future = Future()
-        done.set_result(work(*args))
-        return done
+    with divided_threads(own, workers=1, each=threads - own) as submit:
+        for t, frame in frames:  # read before the last one is waited for, so that the pool never idles
+            born = born or t in births
+            pending.append((t, submit(encode_with_flow if born else lambda _, same: same, t, frame)))
+            if len(pending) > AHEAD:
+                awaited, encoding = pending.popleft()
+                yield awaited, encoding.result()
+        yield from ((t, encoding.result()) for t, encoding in pending)

@@ -4,9 +4,8 @@ Weights are quantised once for each output channel, activations anew for each fr
 calibrated, and no frame is clipped, however dark or bright it is.
 """
 
-from collections.abc import Callable
-from copy import copy, deepcopy
-from functools import cache, partial
+from copy import deepcopy
+from functools import cache
 from itertools import pairwise
 from typing import Any, cast
 
@@ -19,11 +18,6 @@ from torch import Tensor, nn
 from torch.nn.utils import fuse_conv_bn_eval
 
 from retracker.inference.frames import Size
-from retracker.inference.sparse import encode_sparsely
-from retracker.models.backbones.xfeat import XFeat
-from retracker.models.descriptor import Unboosted
-from retracker.models.tracker import ReTracker
-from retracker.types import FeaturePyramid
 
 MAX_WEIGHT = 63  # 7 bits: without VNNI, two products of a weight and an activation must fit in 16
 MIN_PRODUCTS = 100  # for each output: with fewer, quantising takes longer than it saves
@@ -44,6 +38,11 @@ def int8_available() -> bool:
     return True
 
 
+def int8_compiles() -> bool:
+    """Whether this torch is new enough to compile them, with scales that change from frame to frame."""
+    return hasattr(torch.ops.onednn, "qconv_pointwise")
+
+
 def resize_int8(frame: UInt8[Tensor, "3 H W"], sizes: set[Size]) -> dict[Size, Tensor]:
     """A frame at several sizes: ``frames.resize`` to within one grey level, in a fifth of the time."""
     pixels = frame.permute(1, 2, 0)
@@ -53,18 +52,8 @@ def resize_int8(frame: UInt8[Tensor, "3 H W"], sizes: set[Size]) -> dict[Size, T
     return {size: F.interpolate(image, size, mode="bilinear", antialias=True)[0] for size in sizes}
 
 
-def int8_encoder(net: ReTracker) -> Callable[..., FeaturePyramid]:
-    """``net.encode`` for one frame, with a quantised copy of the backbone."""
-    backbone = _quantised(net.backbone)
-    only_refined = isinstance(net.descriptor, Unboosted) and net.coarse.level < len(net.backbone.channels) - 1
-    if only_refined and isinstance(backbone, XFeat) and backbone.separate_fine:  # its finest level
-        return partial(encode_sparsely, net, backbone)
-    twin = copy(net)
-    twin._modules = {**net._modules, "backbone": backbone}
-    return partial(ReTracker.encode, twin)  # a compiled ``encode`` is bound to the other net
-
-
-def _quantised(backbone: nn.Module) -> nn.Module:
+def quantised(backbone: nn.Module) -> nn.Module:
+    """A copy for inference."""
     backbone = deepcopy(backbone).eval()
     for module in list(backbone.modules()):
         for (name, conv), (next_name, norm) in pairwise(list(module.named_children())):
@@ -72,14 +61,34 @@ def _quantised(backbone: nn.Module) -> nn.Module:
                 setattr(module, name, fuse_conv_bn_eval(cast(nn.Conv2d, conv), cast(nn.BatchNorm2d, norm)))
                 setattr(module, next_name, nn.Identity())
         for name, conv in list(module.named_children()):
-            plain = (
-                type(conv) is nn.Conv2d
-                and conv.padding_mode == "zeros"
-                and conv.padding not in ("same", "valid")
-            )
-            if plain and isinstance(conv, nn.Conv2d) and conv.weight[0].numel() >= MIN_PRODUCTS:
-                setattr(module, name, Int8Conv(conv))
+            if type(conv) is nn.Conv2d and conv.padding_mode == "zeros" and isinstance(conv.padding, tuple):
+                setattr(module, name, _fastest(conv))
     return backbone
+
+
+def _fastest(conv: nn.Conv2d) -> nn.Module:
+    if conv.weight[0].numel() >= MIN_PRODUCTS:
+        return Int8Conv(conv)
+    tiled = conv.kernel_size == conv.stride and (conv.padding, conv.dilation, conv.groups) == (
+        (0, 0),
+        (1, 1),
+        1,
+    )
+    return TileProduct(conv) if tiled else conv
+
+
+class TileProduct(nn.Module):
+    """A convolution whose stride is its size, as a matrix product: for few channels that is faster."""
+
+    def __init__(self, conv: nn.Conv2d) -> None:
+        super().__init__()
+        self.size, self.bias = conv.kernel_size, conv.bias
+        self.weight = conv.weight.detach().permute(0, 2, 3, 1).flatten(1)
+
+    def forward(self, x: Float[Tensor, "B C H W"]) -> Float[Tensor, "B D h w"]:
+        down, across = self.size
+        tiles = x.unfold(2, down, down).unfold(3, across, across).movedim(1, -1).flatten(3)
+        return F.linear(tiles, self.weight, self.bias).movedim(-1, 1)
 
 
 class Int8Conv(nn.Module):
@@ -93,27 +102,43 @@ class Int8Conv(nn.Module):
         self.bias = None if conv.bias is None else conv.bias.detach()
         self.geometry = list(conv.stride), list(conv.padding), list(conv.dilation), conv.groups
         self.integers = (weight / self.scale[:, None, None, None]).round().to(torch.int8)
-        self.packed: dict[tuple, Tensor] = {}  # in the layout that oneDNN likes for each kind of input
+        self._pack()
+
+    def _pack(self) -> None:
+        """Lay the weights out as oneDNN likes them; the input's shape is only a hint."""
+        shape = [1, self.integers.shape[1] * self.geometry[3], 64, 64]
+        self.packed = torch.ops.onednn.qconv_prepack(self.integers, self.scale, 1.0, 0, *self.geometry, shape)
 
     def forward(self, x: Float[Tensor, "B C H W"]) -> Float[Tensor, "B D h w"]:
-        # NumPy's views: each of torch's lets go of the GIL, and the thread that tracks would keep it a while.
-        cells = np.ascontiguousarray(
-            (x if x.dtype == torch.float32 else x.float()).numpy().transpose(0, 2, 3, 1)
-        )
-        flat = cells.reshape(-1, cells[0, 0].size)
-        least, most, *_ = cv2.minMaxLoc(flat)
-        step = (max(most, TINY) - min(least, 0.0)) / 255
-        zero = round(-min(least, 0.0) / step)
-        # OpenCV scales, rounds and saturates in one pass, torch in four.
-        rounded = cv2.convertScaleAbs(flat, alpha=1 / step, beta=zero)
-        integers = torch.from_numpy(rounded.reshape(cells.shape).transpose(0, 3, 1, 2))
-        kind = x.shape, zero > 0
-        if kind not in self.packed:
-            pack = torch.ops.onednn.qconv_prepack
-            self.packed[kind] = pack(self.integers, self.scale, step, zero, *self.geometry, list(x.shape))
-        weights = self.packed[kind], self.scale, self.zero, self.bias
+        weights = self.packed, self.scale, self.zero, self.bias, *self.geometry
         output: tuple = 1.0, 0, torch.float32, "none", [], ""  # scale, zero point, type; no activation
-        return torch.ops.onednn.qconv2d_pointwise(integers, step, zero, *weights, *self.geometry, *output)
+        if torch.compiler.is_compiling():
+            return torch.ops.onednn.qconv_pointwise.tensor(*_quantise_in_graph(x), *weights, *output)
+        return torch.ops.onednn.qconv2d_pointwise(*_quantise(x), *weights, *output)
 
     def __getstate__(self) -> dict[str, Any]:
-        return vars(self) | {"packed": {}}  # oneDNN's tensors can be neither copied nor pickled
+        return vars(self) | {"packed": None}  # oneDNN's tensors can be neither copied nor pickled
+
+    def __setstate__(self, state: dict[str, Any]) -> None:
+        super().__setstate__(state)
+        self._pack()
+
+
+def _quantise(x: Float[Tensor, "B C H W"]) -> tuple[UInt8[Tensor, "B C H W"], float, int]:
+    """Integers over the whole range of the values and zero; their step, and the one that stands for zero."""
+    # NumPy's views: each of torch's lets go of the GIL, and the thread that tracks would keep it a while.
+    cells = np.ascontiguousarray(x.numpy().transpose(0, 2, 3, 1))
+    flat = cells.reshape(-1, cells[0, 0].size)
+    least, most, *_ = cv2.minMaxLoc(flat)
+    step = (max(most, TINY) - min(least, 0.0)) / 255
+    zero = round(-min(least, 0.0) / step)
+    rounded = cv2.convertScaleAbs(flat, alpha=1 / step, beta=zero)  # in one pass, where torch takes four
+    return torch.from_numpy(rounded.reshape(cells.shape).transpose(0, 3, 1, 2)), step, zero
+
+
+def _quantise_in_graph(x: Float[Tensor, "B C H W"]) -> tuple[Tensor, Tensor, Tensor]:
+    least = x.amin().clamp(max=0)
+    step = (x.amax().clamp(min=TINY) - least) / 255
+    zero = (-least / step).round()
+    integers = (x * step.reciprocal() + zero).round().clamp(0, 255).byte()
+    return integers.contiguous(memory_format=torch.channels_last), step, zero.int()

@@ -1,5 +1,6 @@
 """XFeat's finest level, computed only where points read it: a hundred points read a tenth of its cells."""
 
+from collections.abc import Callable
 from dataclasses import replace
 from functools import partial
 from typing import Any
@@ -7,84 +8,141 @@ from typing import Any
 import cv2
 import numpy as np
 import torch
-import torch.nn.functional as F
-from jaxtyping import Float, Int, UInt8
+from jaxtyping import Float, UInt8
 from torch import Tensor
 
-from retracker.models.backbones.backbone import MIN_NORM, pad_to_multiple
-from retracker.models.backbones.xfeat import NORM_EPSILON, STRIDE, XFeat
-from retracker.models.tracker import ReTracker
+from retracker.inference.frames import Size
+from retracker.inference.kernels import Array, array, inline, jit, to_index
+from retracker.inference.layers import LANES, Linear, matmul
+from retracker.models.backbones.backbone import MIN_NORM
+from retracker.models.backbones.xfeat import FINE_CHANNELS, NORM_EPSILON, STRIDE, XFeat
+from retracker.models.coarse import CoarseMatcher
 from retracker.types import FeaturePyramid, SparseLevel
 
-MARGIN = 4  # px around a window of cells that the two layers of ``XFeat.fine`` look at
-BORDER = 2  # px of zeros around the image, so that whatever is read beyond it is zero
+SIDE, PADDING = 6, 2  # px, of the first layer of ``XFeat.fine``; the second is 3 x 3
 
 
-def encode_sparsely(
-    net: ReTracker,
+def sparse_encoder(backbone: XFeat, coarser: Callable[..., FeaturePyramid]) -> Callable[..., FeaturePyramid]:
+    """``ReTracker.encode`` of one frame on the CPU, up to rounding; ``coarser``: see ``encode_coarser``."""
+    convolutions: Any = backbone.fine[::2]
+    first, second = (
+        Linear(array(x.weight.permute(2, 3, 1, 0).flatten(0, 2)), array(x.bias)) for x in convolutions
+    )
+    return partial(_encode, backbone, coarser, first, second)
+
+
+def encode_coarser(
+    backbone: XFeat, coarse: CoarseMatcher, image: Float[Tensor, "1 3 h w"], frame: UInt8[Tensor, "1 3 H W"]
+) -> FeaturePyramid:
+    """All but the finest level of a frame, from its standardised and padded image."""
+    pyramid = backbone.pyramid(backbone.maps(image), frame)
+    return replace(pyramid, matching=coarse.encode(pyramid))
+
+
+def _encode(
     backbone: XFeat,
+    coarser: Callable[..., FeaturePyramid],
+    first: Linear,
+    second: Linear,
     images: UInt8[Tensor, "1 3 H W"],
     larger: UInt8[Tensor, "1 3 h w"] | None = None,
     zoom: float = 1.0,
 ) -> FeaturePyramid:
-    """``net.encode`` of one frame on the CPU, up to rounding; ``backbone`` computes the coarser levels."""
-    pixels = np.ascontiguousarray(images.numpy()[0].transpose(1, 2, 0))
+    pixels = _pixels(images)
     grey = cv2.transform(pixels.astype(np.float32), np.full((1, 3), 1 / 3))
     mean, deviation = (x.item() for x in cv2.meanStdDev(grey))
-    gain = (deviation**2 + NORM_EPSILON * 255**2) ** -0.5
-    padded = pad_to_multiple(torch.from_numpy((grey[None, None] - mean) * gain), STRIDE)
-    table, size = (np.arange(256, dtype=np.float32) - mean) * gain, list(padded.shape[-2:])
-    pyramid = backbone.pyramid(backbone.maps(_look_up(table, images, size, 0), padded), images)
-
-    if larger is not None:
-        images, size = larger, [side + side % 2 for side in larger.shape[-2:]]
+    table = (np.arange(256, dtype=np.float32) - mean) * (deviation**2 + NORM_EPSILON * 255**2) ** -0.5
+    height, width = grey.shape
+    image = np.zeros((1, height + -height % STRIDE, width + -width % STRIDE, 3), np.float32)
+    cv2.LUT(pixels, table, dst=image[0, :height, :width])
+    pyramid = coarser(torch.from_numpy(image.transpose(0, 3, 1, 2)), images)
     fine = SparseLevel(
-        map=_look_up(table, images, size, BORDER),
+        map=torch.from_numpy(_pixels(images if larger is None else larger).transpose(2, 0, 1)[None]),
         stride=backbone.strides[-1] / zoom,
         offset=backbone.offsets[-1] / zoom,
-        cells=partial(_fine_cells, net.backbone.fine),
+        cells=partial(_fine_cells, table, first, second, STRIDE if larger is None else 2),
     )
-    pyramid = replace(pyramid, levels=(*pyramid.levels, fine))
-    return replace(pyramid, matching=net.coarse.encode(pyramid))
+    return replace(pyramid, levels=(*pyramid.levels, fine))
 
 
-def _look_up(
-    table: np.ndarray, images: UInt8[Tensor, "1 3 H W"], size: list[int], border: int
-) -> Float[Tensor, "1 3 h w"]:
-    """The table's entry for each value of an image; zeros fill it up to ``size``, and add a border."""
-    height, width = images.shape[-2:]
-    found = np.zeros((size[0] + 2 * border, size[1] + 2 * border, 3), np.float32)
-    pixels = np.ascontiguousarray(images.numpy()[0].transpose(1, 2, 0))
-    cv2.LUT(pixels, table, dst=found[border : border + height, border : border + width])
-    return torch.from_numpy(found.transpose(2, 0, 1)[None])
+def _pixels(images: UInt8[Tensor, "1 3 H W"]) -> Array:
+    return np.ascontiguousarray(images.numpy()[0].transpose(1, 2, 0))
 
 
-@torch.no_grad()
 def _fine_cells(
-    layers: Any,
-    image: Float[Tensor, "1 3 H W"],
-    rows: Int[Tensor, "1 N side"],
-    columns: Int[Tensor, "1 N side"],
+    table: Array,
+    first: Linear,
+    second: Linear,
+    multiple: int,
+    images: UInt8[Tensor, "1 3 H W"],
+    corner: Float[Tensor, "1 N 2"],
+    side: int,
 ) -> Float[Tensor, "1 N side side C"]:
-    """The cells in consecutive rows and columns of the finest map; beyond it, its border is repeated."""
-    (count, side), (first, _, second) = rows.shape[1:], layers
-    height, width = image.shape[-2:]
-    last_row, last_column = height // 2 - BORDER - 1, width // 2 - BORDER - 1
-    row, column = rows[0].clamp(0, last_row), columns[0].clamp(0, last_column)
-    top, left = row[:, :1], column[:, :1]
-    # Pixels are read two at a time, which halves the time.
-    pairs = image[0].permute(1, 2, 0).reshape(-1, 6)
-    y = (2 * top + torch.arange(BORDER - MARGIN, 2 * side + BORDER + MARGIN)).clamp(0, height - 1)
-    x = (left + torch.arange(side + MARGIN) - (MARGIN - BORDER) // 2).clamp(0, width // 2 - 1)
-    crops = pairs.index_select(0, (y[:, :, None] * (width // 2) + x[:, None]).flatten())
-    crops = crops.view(count, y.shape[1], -1, 3).permute(0, 3, 1, 2)
-    hidden = F.conv2d(crops, first.weight, first.bias, stride=2).relu_()
-    # The second layer pads the map with zeros.
-    y, x = top + torch.arange(-1, side + 1), left + torch.arange(-1, side + 1)
-    inside = ((y >= 0) & (y <= last_row))[:, :, None] & ((x >= 0) & (x <= last_column))[:, None]
-    hidden.mul_(inside[:, None].to(hidden.dtype))
-    cells = F.conv2d(hidden, second.weight, second.bias).permute(0, 2, 3, 1).float()
-    down, across = (row - top).clamp(0, side - 1), (column - left).clamp(0, side - 1)  # also those of NaN
-    index = (torch.arange(count)[:, None] * side + down)[..., None] * side + across[:, None]
-    cells = cells.flatten(0, 2).index_select(0, index.flatten())
-    return F.normalize(cells, dim=-1, eps=MIN_NORM).view(1, count, side, side, -1)
+    """``SparseLevel.cells`` of an image that is padded to a ``multiple`` of px."""
+    size = tuple((length + -length % multiple) // 2 for length in images.shape[-2:])
+    cells = _windows(_pixels(images), table, first.panels, second.panels, size, array(corner)[0], side)
+    return torch.from_numpy(np.ascontiguousarray(cells[None, ..., : second.columns]))
+
+
+@jit
+def _windows(
+    pixels: Array, table: Array, first: Array, second: Array, size: Size, corner: Array, side: int
+) -> Array:
+    """Squares of unit cells from a (column, row) on; beyond the map of ``size`` its border is repeated.
+
+    ``table`` standardises the ``pixels`` (H W 3).
+    """
+    (rows, columns), wide = size, side + 2
+    crop = np.empty((2 * wide + SIDE - 2, 3 * (2 * wide + SIDE - 2)), np.float32)
+    hidden = np.empty((wide * wide, FINE_CHANNELS), np.float32)
+    in_crop, in_hidden = (
+        _starts(wide, 2 * crop.shape[1], 2 * 3),
+        _starts(side, wide * FINE_CHANNELS, FINE_CHANNELS),
+    )
+    cells = np.empty((side * side, len(second) * LANES), np.float32)
+    found = np.empty((len(corner), side, side, cells.shape[1]), np.float32)
+    for n in range(len(corner)):
+        x, y = to_index(corner[n, 0], -side, columns), to_index(corner[n, 1], -side, rows)
+        left, top = min(max(x, 0), columns - 1), min(max(y, 0), rows - 1)
+        _crop(pixels, table, 2 * (left - 1) - PADDING, 2 * (top - 1) - PADDING, crop)
+        matmul(crop, in_crop, SIDE, first, hidden)
+        for i in range(wide):
+            for j in range(wide):
+                inside = 0 <= top + i - 1 < rows and 0 <= left + j - 1 < columns  # else zeros pad the map
+                for k in range(FINE_CHANNELS):
+                    hidden[i * wide + j, k] = max(hidden[i * wide + j, k], np.float32(0)) * np.float32(inside)
+        matmul(hidden.reshape(wide, -1), in_hidden, 3, second, cells)
+        for i in range(side):
+            for j in range(side):
+                row, column = min(max(y + i, 0), rows - 1), min(max(x + j, 0), columns - 1)
+                _normalise(cells[(row - top) * side + column - left], found[n, i, j])
+    return found
+
+
+@inline
+def _crop(pixels: Array, table: Array, left: int, top: int, out: Array) -> None:
+    """The table's entries for the pixels from a corner on, into ``out`` (h 3w); zeros beyond the image."""
+    out[:] = 0
+    lines = pixels.reshape(len(pixels), -1)
+    for i in range(max(0, -top), min(len(out), len(lines) - top)):
+        for j in range(max(0, -3 * left), min(out.shape[1], lines.shape[1] - 3 * left)):
+            out[np.uintp(i), np.uintp(j)] = table[lines[np.uintp(top + i), np.uintp(3 * left + j)]]
+
+
+@inline
+def _starts(side: int, down: int, across: int) -> Array:
+    """The flat indices of a square of places, row by row."""
+    starts = np.empty(side * side, np.intp)
+    for i in range(len(starts)):
+        starts[i] = i // side * down + i % side * across
+    return starts
+
+
+@inline
+def _normalise(cell: Array, out: Array) -> None:
+    squares = np.float32(0)
+    for k in range(len(cell)):
+        squares += cell[k] * cell[k]
+    gain = np.float32(1) / max(np.sqrt(squares), np.float32(MIN_NORM))
+    for k in range(len(cell)):
+        out[k] = cell[k] * gain

@@ -3,8 +3,9 @@
 import hashlib
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from contextlib import closing
+from contextlib import closing, contextmanager, nullcontext
 from dataclasses import dataclass, fields, replace
+from functools import cached_property
 from pathlib import Path
 from typing import Any, TypeVar
 
@@ -15,7 +16,7 @@ from torch import Tensor, nn
 
 from retracker.checkpoint import load, packaged
 from retracker.geometry.coords import rescale
-from retracker.inference.encoding import EncodedFrame, FrameEncoder, encode_ahead
+from retracker.inference.encoding import EncodedFrame, encode_ahead, encode_frame, keep_freed_memory
 from retracker.inference.frames import (
     GROUP_SIZE,
     Size,
@@ -27,12 +28,14 @@ from retracker.inference.frames import (
     grid_points,
     tracking_size,
 )
-from retracker.inference.int8 import int8_available
+from retracker.inference.fused import cpu_twin, has_twin
+from retracker.inference.kernels import divided_threads
 from retracker.inference.motion_layers import GridFlow, MotionLayers, grid_flow
 from retracker.inference.point_group import PatchTracks, PointGroup
 from retracker.inference.subpixel import Patches
 from retracker.media.cuts import CutFinder, visible_across_cuts
 from retracker.media.sources import WHOLE, Frame, FrameSource, Window, open_frames, rgb
+from retracker.models.tracker import ReTracker
 from retracker.types import (
     Estimate,
     FrameTracks,
@@ -46,6 +49,7 @@ from retracker.types import (
 
 MOST_ROWS, MOST_ANSWERS = 128, 2**20  # frames, and their tracks, that share one piece of memory
 READ_BACK, READ_BACK_BYTES = 32, 2**27  # frames that are read at a time to track backward
+MOST_WORKERS = 4  # groups tracked at once: each holds the GIL for about a quarter of its time
 LAST_FRAME = 2**31 - 1  # no film is that long, and what is larger may not fit in an integer
 SETTINGS = ("image_size", "group_size", "subpixel", "max_size", "visible_threshold")
 SNAPSHOT_VERSION = 5  # 4 lacks layers, verifier_state and previous, 3 also patch_tracks
@@ -94,7 +98,7 @@ def track(  # noqa: PLR0913 -- what is tracked (3), how (6), how much of it and 
     ``image_size``, ``subpixel``, ``max_size`` and ``visible_threshold`` are those of ``OnlineTracker``. With
     ``points_per_chunk`` no more points are tracked in one pass through the video: that bounds memory and
     changes no track. ``progress`` is called after each frame, ``stop`` before it: once it returns True,
-    tracking ends, at most one frame later, and what was not tracked has confidence 0.
+    tracking ends, at most two frames later, and what was not tracked has confidence 0.
 
     Raises ValueError for a net that tracks no points, a query that is not finite, outside the frame or after
     the end, and what ``open_frames`` and reading raise.
@@ -215,8 +219,7 @@ class ClipTracker:
         model = self._tracker.model
         ahead &= torch.get_num_threads() > 1 and len(chosen) <= self._tracker.group_size
         ahead &= next(model.parameters()).device.type == "cpu"
-        # Graphs are compiled for one number of threads, which pays only beside an encoder that is no graph.
-        ahead &= model.compiled is None or (model.int8 and int8_available())
+        ahead &= model.compiled is None or has_twin(model)  # whole graphs gain more from all threads
         ahead &= not torch.is_autocast_enabled("cpu")  # it is of one thread
         births = set(self._queries.frame[chosen].tolist())
         encoded = encode_ahead(self._tracker.encode, frames, births) if ahead else (pair for pair in frames)
@@ -282,13 +285,25 @@ class OnlineTracker:
 
     def reset(self) -> None:
         """Forget all points and the size of the frames; ids start from 0 again."""
-        self._encoder = FrameEncoder(self.model)  # anew: it may hold a copy of weights that have changed
+        vars(self).pop("net", None)  # it may hold a copy of weights that have changed
         self._groups: list[PointGroup] = []  # none without points
         self._size: Size | None = None  # of the frames
         self._small: Size | None = None  # at which the net works on them
         self._previous: Tensor | None = None  # the last frame at that size, grey
         self._next_id = 0
         self._born: dict[int, Tensor] = {}  # queries of the next frame, by id
+
+    @cached_property
+    def net(self) -> ReTracker:
+        """What computes: the model, or its twin for x86 CPUs (``fused.py``)."""
+        keep_freed_memory()
+        return cpu_twin(self.model) if has_twin(self.model) else self.model
+
+    @contextmanager
+    def _inference(self) -> Iterator[None]:
+        precision = nullcontext() if self.net is self.model else torch.autocast("cpu", enabled=False)
+        with torch.inference_mode(), precision:
+            yield
 
     def add_queries(self, points_xy: Tensor | np.ndarray | Sequence) -> Int[Tensor, " N"]:
         """Track points (N, 2) from the next frame given to ``step`` on; returns their ids.
@@ -322,7 +337,9 @@ class OnlineTracker:
         frame = rgb(frame)
         size = (frame.shape[-2], frame.shape[-1])
         small = self._small or tracking_size(self.model, size, self.image_size)
-        return self._encoder(frame, small, finest_size(size, self.max_size) if self.subpixel else None)
+        finest = finest_size(size, self.max_size) if self.subpixel else None
+        with self._inference():
+            return encode_frame(self.net, frame, small, finest)
 
     def step(self, frame: Tensor | np.ndarray | EncodedFrame) -> FrameTracks:
         """Find all points in the next frame, uint8 (3,H,W) or (H,W,3); also grey or with alpha (``rgb``).
@@ -344,7 +361,7 @@ class OnlineTracker:
             none = torch.zeros(0)
             return FrameTracks(tracks=born, visible=none.bool(), confidence=none, ids=none.long())
         encoded = frame if isinstance(frame, EncodedFrame) else self.encode(frame)
-        with torch.inference_mode():
+        with self._inference():
             found = self._advance(encoded, born)
         return found.map(Tensor.clone)  # outside of inference mode, so that users may write into it
 
@@ -355,13 +372,10 @@ class OnlineTracker:
         for key, xy in zip(self._born, rescale(born, size, small), strict=True):
             group = next((group for group in self._groups if None in group.ids), None)
             if group is None:
-                group = PointGroup(self.group_size, self.model)
+                group = PointGroup(self.group_size, self.net)
                 self._groups.append(group)
             group.add(key, xy)
-        first, *others = [
-            group.step(frame.features, frame.grey_levels, flow, self.visible_threshold)
-            for group in self._groups
-        ]
+        first, *others = self._step_groups(frame, flow)
         found = first.map(lambda *parts: torch.cat(parts), *others)
         order = found.ids.argsort()
         found = found.map(lambda x: x[order])
@@ -369,6 +383,19 @@ class OnlineTracker:
         tracks[len(tracks) - len(born) :] = born  # the latest ids; to the bit, whatever resizing rounds
         self._born = {}
         return replace(found, tracks=tracks)
+
+    def _step_groups(self, frame: EncodedFrame, flow: GridFlow | None) -> list[FrameTracks]:
+        """Side by side if the net is a twin, whose kernels use one thread each."""
+
+        def step(group: PointGroup) -> FrameTracks:
+            with self._inference():
+                return group.step(frame.features, frame.grey_levels, flow, self.visible_threshold)
+
+        workers = min(torch.get_num_threads(), len(self._groups), MOST_WORKERS)
+        if workers == 1 or self.net is self.model:
+            return [step(group) for group in self._groups]
+        with divided_threads(1, workers, 1) as submit:
+            return [found.result() for found in [submit(step, group) for group in self._groups]]
 
     def _flow(self, frame: EncodedFrame) -> GridFlow | None:
         """The optical flow since the previous frame, if motion layers need it."""
@@ -427,7 +454,7 @@ class OnlineTracker:
 
     def _restore_group(self, stored: Mapping[str, Any]) -> PointGroup:
         device = next(self.model.parameters()).device
-        group = PointGroup(len(stored["ids"]), self.model)
+        group = PointGroup(len(stored["ids"]), self.net)
         group.ids = list(stored["ids"])
         group.state = _track_state(stored["state"]).to(device)
         group.patches = tuple(Patches(**values).map(Tensor.cpu) for values in stored["patches"])

@@ -7,7 +7,7 @@ from jaxtyping import Bool, Float
 from torch import Tensor, nn
 
 from retracker.geometry.coords import sample, sample_patches
-from retracker.types import FeaturePyramid, TemporalMemory
+from retracker.types import FeatureLevel, FeaturePyramid, TemporalMemory
 
 
 class Memory(nn.Module):
@@ -71,7 +71,7 @@ class Memory(nn.Module):
         period = self.period ** torch.arange(self.size, device=keep.device)
         moves = keep[..., None] & (memory.written[..., None] % period == 0)
         patches = tuple(
-            shift(ring, sample_patches(level, xy, radius).to(ring.dtype), moves)
+            self.push(ring, level, xy, radius, moves)
             for ring, level in zip(memory.patches, features.levels, strict=True)
         )
         return replace(
@@ -81,6 +81,17 @@ class Memory(nn.Module):
             gate=shift(memory.gate, sure, moves),
             written=memory.written + keep,
         )
+
+    def push(
+        self,
+        ring: Float[Tensor, "B N M P C"],
+        level: FeatureLevel,
+        xy: Float[Tensor, "B N 2"],
+        radius: int,
+        moves: Bool[Tensor, "B N M"],
+    ) -> Float[Tensor, "B N M P C"]:
+        """``shift`` the patches around ``xy`` (px) into a ring."""
+        return shift(ring, sample_patches(level, xy, radius).to(ring.dtype), moves)
 
     def drop_slots(self, memory: TemporalMemory, drop: Float[Tensor, "B N"]) -> TemporalMemory:
         """Training noise: hide one slot of a point in the share ``self.drop`` of all frames."""

@@ -17,6 +17,8 @@ from retracker.types import Estimate, FeatureLevel, FeaturePyramid, TrackState
 
 NUM_BANDS = 6  # Fourier features of displacements: wavelengths from 2 to 64 cells
 PEAK_SHARPNESS = 3.0  # inverse temperature, per standard deviation of a correlation map
+PEAK_EPSILON = 1e-4  # added to its variance
+PEAK_GAINS = 0.3, 4.0  # bring the standardised map and its soft-max to about the size of cosines
 REACH = 16.0  # cells: displacements are clamped here before they are encoded
 
 
@@ -207,9 +209,9 @@ def peak_features(scores: Float[Tensor, "B N M S"]) -> Float[Tensor, "B N featur
 
     Where there is little contrast all cosines are near 1, and a linear layer hardly sees which is largest.
     """
-    standard = F.layer_norm(scores.float(), scores.shape[-1:], eps=1e-4)
-    # Both factors bring their features to about the size of cosines.
-    return torch.cat([0.3 * standard, 4 * (PEAK_SHARPNESS * standard).softmax(-1)], dim=-1).flatten(2)
+    standard = F.layer_norm(scores.float(), scores.shape[-1:], eps=PEAK_EPSILON)
+    peaked = (PEAK_SHARPNESS * standard).softmax(-1)
+    return torch.cat([PEAK_GAINS[0] * standard, PEAK_GAINS[1] * peaked], dim=-1).flatten(2)
 
 
 def fourier(x: Float[Tensor, "*B A"]) -> Float[Tensor, "*B features"]:

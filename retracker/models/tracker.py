@@ -244,7 +244,7 @@ class ReTracker(nn.Module):
         self.confidence_scale, self.confidence_shift = confidence_scale, confidence_shift
         self.detach_after = detach_after  # frames that gradients flow back through memory; 0: all
         self.encoded_at_once = self.followed_at_once = 0
-        self.compiled: Callable[[Callable], Callable] | None = None  # torch.compile with its options
+        self.compiled: partial[Callable] | None = None  # torch.compile with its options
         check_parts(self)
 
     def recompute(self, encode: int, follow: int) -> None:
@@ -323,12 +323,12 @@ class Choice(nn.Module):
         jump = certain & (far | (last.occlusion > 0))
         if noise is not None:
             jump = torch.where(noise.choice < self.random_share, noise.choice < self.random_share / 2, jump)
-        xy = self._redetect(cells.detach(), grid, last) if self.redetect else last.xy
+        xy = self.redetected(cells.detach(), grid, last) if self.redetect else last.xy
         # Certainty and occlusion start from this frame's match: sums over frames would drift.
         start = replace(match.detach(), xy=torch.where(jump[..., None], match.xy.detach(), xy))
         return start if noise is None else replace(start, xy=start.xy + self.jitter_px * noise.jitter)
 
-    def _redetect(
+    def redetected(
         self, cells: Float[Tensor, "B N classes"], grid: CellGrid, last: Estimate
     ) -> Float[Tensor, "B N 2"]:
         """The previous positions; of lost points the best cell under a Student's t prior around them."""

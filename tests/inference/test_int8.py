@@ -1,6 +1,7 @@
 """8-bit convolutions give nearly what floats give, and change no promise of tracking."""
 
 from copy import deepcopy
+from functools import partial
 
 import pytest
 import torch
@@ -9,9 +10,9 @@ from torch import nn
 
 from retracker import OnlineTracker, load
 from retracker.geometry.coords import sample_patches
-from retracker.inference import encoding, int8
+from retracker.inference import fused, int8
 from retracker.inference.frames import resize
-from retracker.inference.sparse import encode_sparsely
+from retracker.inference.sparse import encode_coarser, sparse_encoder
 from retracker.models.coarse import CoarseMatcher
 
 needs_int8 = pytest.mark.skipif(not int8.int8_available(), reason="this CPU has no fast 8-bit convolutions")
@@ -50,7 +51,10 @@ def test_the_sparse_level_reads_as_the_dense_one_also_beyond_its_border(size, la
     images += [resize(PHOTO, larger)[None], larger[0] / size[0]] if larger else []
     xy = (torch.cartesian_prod(*[torch.linspace(-0.5, 1.5, 17)] * 2) * torch.tensor(size[::-1]))[None]
     xy[0, 0] = torch.nan
-    dense, sparse = net.encode(*images), encode_sparsely(net, net.backbone, *images)
+    dense, sparse = (
+        net.encode(*images),
+        sparse_encoder(net.backbone, partial(encode_coarser, net.backbone, net.coarse))(*images),
+    )
     for one, other in zip((*dense.levels, dense.matching), (*sparse.levels, sparse.matching), strict=True):
         torch.testing.assert_close(
             sample_patches(other, xy, 3), sample_patches(one, xy, 3), atol=1e-3, rtol=0, equal_nan=True
@@ -62,7 +66,7 @@ def test_tracks_are_those_of_floats_which_a_processor_without_8_bits_gives(monke
     net, found = load("tiny"), []
     weights = deepcopy(net.state_dict())
     for net.int8, available in ((True, True), (True, False), (False, True)):
-        monkeypatch.setattr(encoding, "int8_available", lambda available=available: available)
+        monkeypatch.setattr(fused, "int8_available", lambda available=available: available)
         tracker, frame = tracker_at_frame_1(net)
         found.append(tracker.step(frame).tracks)
     assert 0 < (found[0] - found[2]).abs().max() < 0.3 and torch.equal(found[1], found[2])

@@ -11,11 +11,10 @@ from retracker.inference.kernels import kernel
 from retracker.inference.subpixel import extract_patches, patch_ncc
 
 SCRIPT = """
-import torch
-from retracker.inference.subpixel import refine_subpixel
-torch.manual_seed(0)
-image, xy = torch.randint(255, (3, 64, 64)).byte(), 64 * torch.rand(50, 2)
-print(refine_subpixel((image, image // 2), (xy, xy + 0.4), ((64, 64), (64, 64))).xy.tolist())
+from skimage import data
+from retracker import Grid, load, track
+found = track(load("tiny"), [data.astronaut()[t : 64 + t, 200:264] for t in range(3)], Grid(7))
+print(found.tracks.tolist(), found.confidence.tolist())
 """
 
 

@@ -89,8 +89,7 @@ class XFeat(Backbone):
         images = images.contiguous().float()
         mean, gain = normalisation(images)
         image = pad_to_multiple((images - mean) * gain, STRIDE)
-        grey, image = image.mean(1, keepdim=True), image.contiguous(memory_format=torch.channels_last)
-        maps = self.maps(image, grey)
+        maps = self.maps(image)
         if self.separate_fine:
             sharp = image if larger is None else pad_to_multiple((larger - mean).mul_(gain), 2)
             maps = *maps, self.fine(sharp.contiguous(memory_format=torch.channels_last))
@@ -99,15 +98,16 @@ class XFeat(Backbone):
         fine = replace(fine, stride=fine.stride / zoom, offset=fine.offset / zoom)
         return replace(pyramid, levels=(*coarser, fine))
 
-    def maps(self, image: Float[Tensor, "B 3 H W"], grey: Float[Tensor, "B 1 H W"]) -> tuple[Tensor, ...]:
+    def maps(self, image: Float[Tensor, "B 3 H W"]) -> tuple[Tensor, ...]:
         """The maps of a standardised and padded image, coarse to fine, except a ``separate_fine`` one."""
         fine: tuple[Tensor, ...] = ()
+        planes, image = image, image.contiguous(memory_format=torch.channels_last)
         if self.patch_stem:
             middle = self.stem(image)
             trunk8 = self.trunk.deep(middle)
         else:
             with torch.no_grad() if self.frozen else nullcontext():
-                trunk8, trunk4, trunk2 = self.trunk(grey)
+                trunk8, trunk4, trunk2 = self.trunk(planes.mean(1, keepdim=True))
             early = torch.cat([self.stem(image).relu_(), trunk2], 1)
             if not self.separate_fine:
                 fine = (self.fuse2(early),)
