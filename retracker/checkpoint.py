@@ -30,7 +30,7 @@ from retracker.pretrained import read_torch as read_torch
 
 MODELS = "retracker.models."  # the only package that a checkpoint may name
 # Layers that a configuration may add to a part. Trained nets can be given them, as they start at zero;
-# separate_fine replaces layers, and needs tools/distil_backbone.py.
+# separate_fine replaces layers, and needs tools/distil.py.
 OPTIONAL_LAYERS = (
     ("backbone", "lateral"),
     ("backbone", "separate_fine"),
@@ -166,9 +166,9 @@ def with_layers_of(config: Mapping, stored: Mapping) -> dict:
             config[part] = {layer: True, **own}
             if layer == "separate_fine":  # such a backbone may have been pruned: tools/prune_channels.py
                 config[part]["channels"] = other["channels"]
-            if layer == "patch_stem":  # distilled: tools/distil_backbone.py
+            if layer == "patch_stem":  # distilled: tools/distil.py
                 config[part]["stem_channels"] = other["stem_channels"]
-            if layer == "pooled_context" and layer not in own:  # distilled: tools/distil_tracker.py
+            if layer == "pooled_context" and layer not in own:  # distilled: tools/distil.py
                 config[part]["pool"] = other["pool"]
                 if set(config["refiner"]["iterations"]) == {DEFAULT_ITERATIONS}:
                     config["refiner"] = config["refiner"] | {"iterations": stored["refiner"]["iterations"]}

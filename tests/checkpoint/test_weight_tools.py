@@ -3,10 +3,10 @@
 from dataclasses import replace
 from itertools import repeat
 from pathlib import Path
+from unittest.mock import DEFAULT, Mock
 
 import convert_checkpoint
-import distil_backbone
-import distil_tracker
+import distil
 import fit_thresholds
 import interpolate_weights
 import numpy as np
@@ -39,12 +39,11 @@ def in_own_folder(tmp_path, monkeypatch):
         (convert_checkpoint, f"none.ckpt {OUT}", "none.ckpt"),
         (convert_checkpoint, "tiny out.bin", ""),
         (convert_checkpoint, "tiny out.ckpt --half", ""),
-        (distil_backbone, f"tiny {OUT}", "patch_stem"),
-        (distil_backbone, f"tiny-v1 {OUT} --channels 0", "--channels"),
-        (distil_backbone, f"tiny-v1 {OUT} --films .", "holds no video"),
-        (distil_backbone, "tiny-v1 out.ckpt", ""),
-        (distil_tracker, f"tiny {OUT} --films .", "holds no video"),
-        (distil_tracker, f"tiny {OUT} --iterations 1 1", "refiner.iterations"),
+        (distil, f"tiny {OUT} --visible-threshold 2", "--visible-threshold"),
+        (distil, f"tiny-v1 {OUT} --channels 0", "--channels"),
+        (distil, "tiny-v1 out.ckpt", ""),
+        (distil, f"tiny {OUT} --films .", "holds no video"),
+        (distil, f"tiny {OUT} --iterations 1 1", "refiner.iterations"),
         (prune_channels, f"tiny-v1 {OUT}", "separate_fine"),
         (prune_channels, f"tiny {OUT} --channels 65 8", "--channels"),
         (interpolate_weights, f"tiny tiny {OUT} --share 2", ""),
@@ -65,11 +64,24 @@ def maps(net):
     return [level.map[0].flatten(1) for level in net.encode(PHOTO[None, :, ::8, ::8]).levels]
 
 
-def test_distilled_layers_approach_the_old_ones_and_training_takes_their_shape_from_the_file(monkeypatch):
-    monkeypatch.setattr(distil_backbone, "CROP", 32)
+@pytest.fixture
+def clip(monkeypatch):
+    """A small film: the only one that is distilled on."""
+    write_video("film.mp4", [PHOTO[:, 4 * t : 4 * t + 64, 200:264] for t in range(12)], fps=10)
+    for name, value in {"CROP": 32, "NUM_FRAMES": 2, "NUM_POINTS": 16, "FRAMES_PER_STEP": 1}.items():
+        monkeypatch.setattr(distil, name, value)
+    clip = distil.film_clip(Path("film.mp4"), np.random.default_rng(0))
+    monkeypatch.setattr(distil, "draw_clips", lambda *_: repeat(clip))
+    return clip
+
+
+@pytest.mark.usefixtures("clip")
+def test_distilled_layers_approach_the_old_ones_and_training_takes_their_shape_from_the_file():
     old, distances = load("tiny-v1"), []
     for steps in ("1", "8"):
-        assert distil_backbone.main(["tiny-v1", OUT, "--channels", "24", "--steps", steps]) == 0
+        assert (
+            distil.main(f"tiny-v1 {OUT} --channels 24 --backbone-steps {steps} --steps 1 --lr 0".split()) == 0
+        )
         distances.append(
             torch.stack([(a - b).norm() for a, b in zip(maps(load(OUT)), maps(old), strict=True)])
         )
@@ -83,21 +95,35 @@ def test_distilled_layers_approach_the_old_ones_and_training_takes_their_shape_f
     torch.testing.assert_close(net.refiner.state_dict(), old.refiner.state_dict(), atol=0, rtol=0)
 
 
-def test_a_distilled_tracker_approaches_its_teacher_and_training_takes_its_shape_from_the_file(monkeypatch):
-    write_video("film.mp4", [PHOTO[:, 4 * t : 4 * t + 64, 200:264] for t in range(12)], fps=10)
-    for name, value in {"NUM_FRAMES": 2, "NUM_POINTS": 16, "FRAMES_PER_STEP": 1}.items():
-        monkeypatch.setattr(distil_tracker, name, value)
-    clip = distil_tracker.film_clip(Path("film.mp4"), np.random.default_rng(0))
-    monkeypatch.setattr(distil_tracker, "draw_clips", lambda *_: repeat(clip))
+def test_a_distilled_tracker_approaches_its_teacher_and_training_takes_its_shape_from_the_file(clip):
     losses = []
     for lr in ("0", "2e-5"):
-        assert distil_tracker.main(["tiny-v3", OUT, "--steps", "2", "--lr", lr]) == 0
-        losses += distil_tracker.follow(load(OUT), load("tiny-v3"), clip, 64)
+        assert distil.main(f"tiny-v3 {OUT} --backbone-steps 0 --steps 2 --lr {lr}".split()) == 0
+        losses += distil.follow(load(OUT), load("tiny-v3"), clip, 64)
     assert losses[1] < losses[0] and torch.equal(maps(load(OUT))[0], maps(load("tiny-v3"))[0])
     for own, iterations in (([], [1, 2, 1]), (["model.refiner.iterations=3"], [3, 3, 3])):
         net = build_module(compose_config("train", [f"ckpt={OUT}", *own]), fresh=True).net
         assert net.int8 and net.coarse.pooled_context and net.coarse.pool == 3
         assert net.refiner.iterations == iterations
+
+
+@pytest.mark.usefixtures("clip")
+def test_a_stopped_distillation_goes_on_where_it_was(monkeypatch, capsys):
+    monkeypatch.setattr(distil, "SAVE_EVERY", {"tracker": 1})
+    monkeypatch.setattr(distil, "SIZES", [64])
+    words = f"tiny {OUT} --steps 3 --visible-threshold 0.3".split()
+    assert distil.main(words) == 0
+    expected = load(OUT).state_dict()
+    Path(OUT).unlink()
+    with monkeypatch.context() as patch, pytest.raises(KeyboardInterrupt):
+        patch.setattr(
+            distil, "follow", Mock(wraps=distil.follow, side_effect=[DEFAULT] * 2 + [KeyboardInterrupt])
+        )
+        distil.main(words)
+    assert distil.main([*words, "--seed", "1"]) == 2 and "other options" in capsys.readouterr().err
+    assert distil.main(words) == 0 and capsys.readouterr().out.count("loss") == 1
+    torch.testing.assert_close(load(OUT).state_dict(), expected, atol=0, rtol=0)
+    assert load(OUT).visible_threshold == 0.3 and not Path("out.resume").exists()
 
 
 @pytest.mark.parametrize(
