@@ -9,33 +9,38 @@ from copy import copy
 from functools import partial
 from typing import Any, TypeVar
 
+import torch
 from jaxtyping import Float
 from torch import Tensor, nn
 
 from retracker.inference.fused_refiner import FusedMemory, FusedRefinerLevel
 from retracker.inference.int8 import int8_available, int8_compiles, quantised
 from retracker.inference.layers import Layers
-from retracker.inference.sparse import encode_coarser, sparse_encoder
+from retracker.inference.sparse import can_be_sparse, encode_coarser, sparse_encoder
 from retracker.models.backbones.xfeat import XFeat
 from retracker.models.descriptor import Unboosted
 from retracker.models.memory import Memory
 from retracker.models.refiner import RefinerLevel
-from retracker.models.tracker import LOST, Choice, ReTracker, visible_probability
+from retracker.models.tracker import LOST, Choice, ReTracker, allow_graphs, visible_probability
 from retracker.types import CellGrid, Estimate
 
 M = TypeVar("M", bound=nn.Module)
 
 
 def has_twin(net: ReTracker) -> bool:
-    """Whether the net asks for 8 bits, and is on a processor that has them."""
-    return net.int8 and next(net.parameters()).device.type == "cpu" and int8_available()
+    """Whether the net asks for 8 bits and is on a processor that has them, and nobody asks for bf16."""
+    on_cpu = next(net.parameters()).device.type == "cpu"
+    return net.int8 and on_cpu and not torch.is_autocast_enabled("cpu") and int8_available()
 
 
 def cpu_twin(net: ReTracker) -> ReTracker:
     """For one frame at a time, in float32 and without gradients. It holds copies of most weights.
 
-    Of a compiled net, the encoder and the coarse matcher are compiled.
+    Of a compiled net, the coarse matcher and what a sparse encoder computes densely are compiled.
     """
+    net = getattr(
+        net, "_orig_mod", net
+    )  # the wrapper of ``torch.compile(net)`` hands on what is written to it
     parts = {name: _fused(getattr(net, name)) for name in ("coarse", "choice", "refiner", "memory")}
     twin: Any = _with_parts(net, parts | {"backbone": quantised(net.backbone)})
     coarser: Callable = encode_coarser
@@ -45,7 +50,7 @@ def cpu_twin(net: ReTracker) -> ReTracker:
         twin.coarse = copy(net.coarse)
         twin.coarse.forward = partial(_compiled(net, type(net.coarse).forward), net.coarse)
     only_refined = isinstance(net.descriptor, Unboosted) and net.coarse.level < len(net.backbone.channels) - 1
-    if only_refined and isinstance(net.backbone, XFeat) and net.backbone.separate_fine:  # its finest level
+    if only_refined and isinstance(net.backbone, XFeat) and can_be_sparse(net.backbone):  # its finest level
         twin.encode = sparse_encoder(net.backbone, partial(coarser, twin.backbone, twin.coarse))
     return twin
 
@@ -53,23 +58,30 @@ def cpu_twin(net: ReTracker) -> ReTracker:
 def _compiled(net: ReTracker, function: Callable) -> Callable:
     """Called from C++, a graph runs without the GIL. It is not frozen, or each twin would compile it anew."""
     assert net.compiled is not None
-    chosen = net.compiled.keywords.keys() & {"backend", "mode"}
-    return net.compiled(function, options=None if chosen else {"cpp_wrapper": True})
+    given = net.compiled.keywords
+    options = {key: value for key, value in (given.get("options") or {}).items() if key != "freezing"}
+    options = options if given.keys() & {"backend", "mode"} else {"cpp_wrapper": True} | options
+    compiled = net.compiled(function, options=options or None)
+
+    def call(*args: Any) -> Any:
+        allow_graphs()  # in this thread
+        return compiled(*args)
+
+    return call
 
 
 def _fused(module: nn.Module) -> nn.Module:
-    """A module with its parts replaced. Users' subclasses keep their own methods."""
-    layers = list(module) if type(module) is nn.Sequential else [module]
-    if all(map(Layers.can_replace, layers)):
-        return Layers(*layers)
-    if type(module) in REPLACEMENTS:
+    """A module with its parts replaced. Subclasses, and layers of other kinds, stay as they are."""
+    if Layers.can_replace(module):
+        return Layers(module)
+    if type(module) in REPLACEMENTS and all(map(Layers.can_replace, module.children())):
         return REPLACEMENTS[type(module)](module)
     return _with_parts(module, {name: _fused(part) for name, part in module.named_children()})
 
 
 def _with_parts(module: M, parts: dict[str, nn.Module]) -> M:
     twin = copy(module)
-    twin._modules = {**module._modules, **parts}
+    vars(twin)["_modules"] = {**module._modules, **parts}
     return twin
 
 

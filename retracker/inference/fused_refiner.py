@@ -39,12 +39,12 @@ class FusedRefinerLevel(nn.Module):
         unused = embed.new_zeros(2 * len(embed) // level.template_area, embed.shape[1])
         peaks, bias = (unused, unused[0]) if level.peaks is None else (level.peaks.weight.T, level.peaks.bias)
         self.embed = Linear(array(torch.cat([embed, peaks])), array(bias))
-        self.motion, self.mix = Layers(level.motion).run, Layers(*level.mix).run
+        self.motion, self.mix = Layers(level.motion).run, Layers(level.mix).run
         self.project, self.attended = (
             Layers(level.norm, level.query_key_value).run,
             Layers(level.attended).run,
         )
-        self.think, self.head = Layers(*level.think).run, Layers(level.norm_out, level.head).run
+        self.think, self.head = Layers(level.think).run, Layers(level.norm_out, level.head).run
 
     def forward(
         self,

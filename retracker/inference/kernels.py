@@ -90,6 +90,7 @@ def divided_threads(own: int, workers: int, each: int) -> Iterator[Callable[...,
             yield partial(_submit, pool)
         finally:
             ready.abort()
+            pool.shutdown(wait=False, cancel_futures=True)  # after an error or Ctrl-C
             torch.set_num_threads(threads)
 
 

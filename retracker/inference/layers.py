@@ -33,13 +33,19 @@ class Layers(nn.Module):
 
     def __init__(self, *layers: nn.Module) -> None:
         super().__init__()
-        self.steps = [REPLACEMENTS[type(layer)](layer) for layer in layers]
+        leaves = (x for layer in layers for x in (layer if type(layer) is nn.Sequential else [layer]))
+        self.steps = [REPLACEMENTS[type(layer)](layer) for layer in leaves]
 
     @staticmethod
-    def can_replace(layer: nn.Module) -> bool:
-        exact = getattr(layer, "approximate", "none") == "none"
-        plain = not isinstance(layer, nn.LayerNorm) or (layer.bias is not None and layer.bias.ndim == 1)
-        return type(layer) in REPLACEMENTS and exact and plain
+    def can_replace(module: nn.Module) -> bool:
+        """Whether it is such a layer, or a sequence of them, without options and hooks (as of pruning)."""
+        layers = list(module) if type(module) is nn.Sequential else [module]
+        return not any(x._forward_hooks or x._forward_pre_hooks for x in (module, *layers)) and all(
+            type(x) in REPLACEMENTS
+            and getattr(x, "approximate", "none") == "none"
+            and (not isinstance(x, nn.LayerNorm) or (x.bias is not None and x.bias.ndim == 1))
+            for x in layers
+        )
 
     def forward(self, x: Float[Tensor, "*B C"]) -> Float[Tensor, "*B D"]:
         rows = self.run(array(x).reshape(-1, x.shape[-1]))

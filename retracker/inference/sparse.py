@@ -9,17 +9,28 @@ import cv2
 import numpy as np
 import torch
 from jaxtyping import Float, UInt8
-from torch import Tensor
+from torch import Tensor, nn
 
 from retracker.inference.frames import Size
 from retracker.inference.kernels import Array, array, inline, jit, to_index
 from retracker.inference.layers import LANES, Linear, matmul
 from retracker.models.backbones.backbone import MIN_NORM
-from retracker.models.backbones.xfeat import FINE_CHANNELS, NORM_EPSILON, STRIDE, XFeat
+from retracker.models.backbones.xfeat import NORM_EPSILON, STRIDE, XFeat
 from retracker.models.coarse import CoarseMatcher
 from retracker.types import FeaturePyramid, SparseLevel
 
-SIDE, PADDING = 6, 2  # px, of the first layer of ``XFeat.fine``; the second is 3 x 3
+SIDE, PADDING = (
+    6,
+    2,
+)  # px, of the first layer of ``XFeat.fine``; it has LANES channels, and the second is 3 x 3
+
+
+def can_be_sparse(backbone: XFeat) -> bool:
+    """Whether the finest level has the two layers of its own that ``_windows`` computes."""
+    shapes = [tuple(x.shape) for x in backbone.fine.parameters()] if backbone.separate_fine else []
+    out = backbone.channels[-1]
+    expected = [(LANES, 3, SIDE, SIDE), (LANES,), (out, LANES, 3, 3), (out,)]
+    return shapes == expected and [type(x) for x in backbone.fine] == [nn.Conv2d, nn.ReLU, nn.Conv2d]
 
 
 def sparse_encoder(backbone: XFeat, coarser: Callable[..., FeaturePyramid]) -> Callable[..., FeaturePyramid]:
@@ -94,10 +105,10 @@ def _windows(
     """
     (rows, columns), wide = size, side + 2
     crop = np.empty((2 * wide + SIDE - 2, 3 * (2 * wide + SIDE - 2)), np.float32)
-    hidden = np.empty((wide * wide, FINE_CHANNELS), np.float32)
+    hidden = np.empty((wide * wide, LANES), np.float32)
     in_crop, in_hidden = (
         _starts(wide, 2 * crop.shape[1], 2 * 3),
-        _starts(side, wide * FINE_CHANNELS, FINE_CHANNELS),
+        _starts(side, wide * LANES, LANES),
     )
     cells = np.empty((side * side, len(second) * LANES), np.float32)
     found = np.empty((len(corner), side, side, cells.shape[1]), np.float32)
@@ -109,7 +120,7 @@ def _windows(
         for i in range(wide):
             for j in range(wide):
                 inside = 0 <= top + i - 1 < rows and 0 <= left + j - 1 < columns  # else zeros pad the map
-                for k in range(FINE_CHANNELS):
+                for k in range(LANES):
                     hidden[i * wide + j, k] = max(hidden[i * wide + j, k], np.float32(0)) * np.float32(inside)
         matmul(hidden.reshape(wide, -1), in_hidden, 3, second, cells)
         for i in range(side):

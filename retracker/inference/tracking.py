@@ -265,7 +265,7 @@ class OnlineTracker:
     or frames whose sides are no longer than ``max_size`` px. ``visible_threshold``, in [0, 1], replaces
     the model's: 0 calls every point visible, 1 none after its first frame; positions and confidence stay
     the same. Points are tracked in groups of ``group_size``, always full as far as the net can tell: no
-    track depends on which others there are. Results are on the CPU.
+    track depends on which others there are. Results are on the CPU. After changing the model, call ``reset``.
     """
 
     def __init__(

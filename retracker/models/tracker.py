@@ -237,7 +237,7 @@ class ReTracker(nn.Module):
         self.image_size, self.most_enlarged = image_size, most_enlarged
         # For inference/point_group.py:
         self.follow_patches, self.motion_layers, self.verifier = follow_patches, motion_layers, verifier
-        self.int8 = int8  # track with 8-bit convolutions where the CPU has them: inference/int8.py
+        self.int8 = int8  # on x86 CPUs, track with an 8-bit twin: inference/fused.py
         # The threshold of matches may be lower: they are verified in both directions and by geometry.
         self.visible_threshold, self.match_threshold = visible_threshold, match_threshold
         # Platt scaling (1999) of the certainty logit, fitted by tools/fit_thresholds.py.
@@ -264,8 +264,7 @@ class ReTracker(nn.Module):
         That happens at their first call, takes minutes, and is repeated for each size of frames and number of
         points. ``frozen``: weights become constants, which is faster on CPUs; the net can then learn no more.
         """
-        limit = torch._dynamo.config.recompile_limit  # beyond it, further sizes silently run uncompiled
-        torch._dynamo.config.recompile_limit = max(limit, MAX_GRAPHS)
+        allow_graphs()
         # DDP would cut graphs to fit its buckets, but not where they are recomputed in the backward pass, and
         # then other tensors are kept. Nor are gradients complete before the clip's first frame is reached.
         torch._dynamo.config.optimize_ddp = False
@@ -274,6 +273,11 @@ class ReTracker(nn.Module):
         self.compiled = partial(torch.compile, **options)
         for name in ("encode", "follow"):  # bound to this net, so that a copy of it runs its own weights
             setattr(self, name, MethodType(self.compiled(getattr(ReTracker, name)), self))
+
+
+def allow_graphs() -> None:
+    """Raise this thread's limit of compiled graphs: beyond it, further sizes silently run uncompiled."""
+    torch._dynamo.config.recompile_limit = max(torch._dynamo.config.recompile_limit, MAX_GRAPHS)
 
 
 def probability(logit: Float[Tensor, "B N"]) -> Float[Tensor, "B N"]:

@@ -1,18 +1,22 @@
 """The twin for CPUs computes what the network computes, up to rounding."""
 
 import pickle
+from threading import Event
 
 import pytest
 import torch
 from skimage import data
 from torch import nn
+from torch.nn.utils import prune
 
 from retracker import Grid, OnlineTracker, load, track
 from retracker.checkpoint import build_net
 from retracker.inference.fused import cpu_twin
 from retracker.inference.int8 import TileProduct, int8_available
+from retracker.inference.kernels import divided_threads
 from retracker.inference.layers import Layers
 from retracker.models.refiner import RefinerLevel
+from retracker.models.tracker import MAX_GRAPHS
 
 pytestmark = pytest.mark.skipif(not int8_available(), reason="this CPU has no fast 8-bit convolutions")
 PHOTO = torch.from_numpy(data.astronaut()).permute(2, 0, 1)
@@ -39,7 +43,16 @@ def odd_net():
     return net
 
 
-@pytest.mark.parametrize("make", [lambda: load("tiny"), odd_net])
+def net_with_layers_of_a_user():
+    net = load("tiny")
+    coarse, middle, fine = net.refiner.levels
+    coarse.mix[0], middle.mix[2] = nn.SiLU(), nn.GELU("tanh")
+    prune.l1_unstructured(fine.attended, "weight", 0.5)
+    net.backbone.fine = nn.Sequential(nn.Conv2d(3, 32, 6, 2, 2), nn.ReLU(), nn.Conv2d(32, 16, 3, padding=1))
+    return net
+
+
+@pytest.mark.parametrize("make", [lambda: load("tiny"), odd_net, net_with_layers_of_a_user])
 @torch.inference_mode()
 def test_each_step_is_that_of_the_network_for_points_inside_outside_lost_and_not_yet_born(make):
     net, state = make(), None
@@ -59,8 +72,8 @@ def test_layers_are_torchs_and_no_row_depends_on_the_others(rows):
     for weight in layers.parameters():
         weight.normal_()
     x = torch.randn(9, 7)
-    torch.testing.assert_close(Layers(*layers)(x[:rows]), layers(x[:rows]), atol=1e-4, rtol=1e-5)
-    assert torch.equal(Layers(*layers)(x[:rows]), Layers(*layers)(x)[:rows])
+    torch.testing.assert_close(Layers(layers)(x[:rows]), layers(x[:rows]), atol=1e-4, rtol=1e-5)
+    assert torch.equal(Layers(layers)(x[:rows]), Layers(layers)(x)[:rows])
 
 
 @pytest.mark.parametrize("size", [1, 2, (2, 3)])
@@ -104,6 +117,35 @@ def test_groups_in_threads_give_the_tracks_of_one_thread_and_can_be_pickled():
         found.append(torch.stack([tracker.step(frame).tracks for frame in VIDEO[1:]]))
         assert torch.get_num_threads() == threads
     assert torch.equal(*found)
+
+
+def test_an_interrupt_does_not_wait_for_groups_that_have_not_begun():
+    cancelled = Event()
+    with pytest.raises(KeyboardInterrupt), divided_threads(1, 1, 1) as submit:
+        submit(cancelled.wait, 10)
+        waiting = submit(print)
+        waiting.add_done_callback(lambda _: cancelled.set())
+        raise KeyboardInterrupt
+    assert waiting.cancelled()
+
+
+def test_a_net_in_the_wrapper_of_torch_compile_is_tracked_with_and_left_whole():
+    net = load("tiny")
+    found = track(torch.compile(net, backend="eager"), VIDEO[:2], Grid(2))
+    assert torch.equal(found.tracks, track(net, VIDEO[:2], Grid(2)).tracks)
+
+
+def test_graphs_get_the_users_options_and_their_limit_in_any_thread():
+    net, seen = load("tiny"), []
+
+    def backend(graph, _, options):
+        seen.append((options, torch._dynamo.config.recompile_limit))
+        return graph
+
+    net.compile(backend=backend, options={"mine": 1})
+    with divided_threads(1, 1, 1) as submit:
+        submit(OnlineTracker(net).encode, VIDEO[0]).result()
+    assert seen == [({"mine": 1}, MAX_GRAPHS)]
 
 
 @pytest.mark.parametrize("options", [{"backend": "eager"}, pytest.param({}, marks=pytest.mark.slow)])

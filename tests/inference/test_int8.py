@@ -92,6 +92,8 @@ def test_a_tracker_can_be_copied_and_run_in_half_precision():
     with torch.autocast("cpu", torch.bfloat16):
         tracker, frame = tracker_at_frame_1(net)
         torch.testing.assert_close(tracker.step(frame).tracks, expected, atol=0.5, rtol=0)
+        torch.testing.assert_close(other.step(frame).tracks, expected, atol=0.5, rtol=0)  # begun without it
+    torch.testing.assert_close(tracker.step(frame).tracks, expected, atol=0.5, rtol=0)
 
 
 @needs_int8
