@@ -187,8 +187,9 @@ class FeatureLevel(TensorStruct):
 
 @dataclass(frozen=True, kw_only=True)
 class SparseLevel(FeatureLevel):
-    """A level whose cells are computed only where they are read; ``map`` is the image they come from."""
+    """A level whose cells are computed only where they are read."""
 
+    map: UInt8[Tensor, "*B 3 H W"]  # type: ignore[assignment]  # the image they come from
     # From ``map``, the first (column, row) of squares (B N 2) and their side, to cells (B N side side C).
     cells: Callable[[Tensor, Tensor, int], Tensor]
 

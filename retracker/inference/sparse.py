@@ -19,10 +19,8 @@ from retracker.models.backbones.xfeat import NORM_EPSILON, STRIDE, XFeat
 from retracker.models.coarse import CoarseMatcher
 from retracker.types import FeaturePyramid, SparseLevel
 
-SIDE, PADDING = (
-    6,
-    2,
-)  # px, of the first layer of ``XFeat.fine``; it has LANES channels, and the second is 3 x 3
+# The first layer of ``XFeat.fine``, px. It has LANES channels, and the second is 3 x 3.
+SIDE, PADDING = 6, 2
 
 
 def can_be_sparse(backbone: XFeat) -> bool:
