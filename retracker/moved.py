@@ -49,6 +49,7 @@ MOVED = MappingProxyType(
         "data.sources": "data.stream",
         "data.synthetic.validation": "data.datasets.synthetic",
         "demo.downloads": "demo.files",
+        "labelling.agreement": "labelling.labeller",
         "launch.same_code": "launch.group",
         "losses.anchors": "losses.tracking",
         "losses.coarse": "losses.tracking",
@@ -65,6 +66,8 @@ MOVED = MappingProxyType(
         "training.patient_logger": "training.callbacks",
         "training.progress": "training.callbacks",
         "training.schedule": "training.optimisation",
+        "training.soap": "training.optimisation",
+        "training.trace": "training.callbacks",
         "training.watchdog": "training.callbacks",
         "visualize.canvas": "visualize.drawing",
     }

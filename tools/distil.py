@@ -34,8 +34,7 @@ from retracker.media.sources import videos_in
 from retracker.media.video import iterate_video
 from retracker.models.backbones.xfeat import XFeat
 from retracker.models.tracker import ReTracker, visible_probability
-from retracker.training.optimisation import onecycle
-from retracker.training.soap import SOAP
+from retracker.training.optimisation import SOAP, onecycle
 from retracker.types import Estimate, FramePrediction, Queries
 
 SEED = 16180339  # far from any training run's

@@ -36,7 +36,7 @@ SETTING = (
     *("data.val.size=64", "data.val.num_frames=4", "data.val.length=2"),
     *("callbacks.checkpoints.every_n_steps=5", "callbacks.progress.every_n_steps=1000"),
     *("callbacks.watchdog.timeout_s=15", "callbacks.watchdog.slow_timeout_s=60"),
-    "+callbacks.trace._target_=retracker.training.trace.StreamTrace",
+    "+callbacks.trace._target_=retracker.training.callbacks.StreamTrace",
 )
 ENVIRONMENT = {
     "OMP_NUM_THREADS": "1",

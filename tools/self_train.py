@@ -43,9 +43,20 @@ from retracker.data.datasets.tracks_folder import TracksFolder
 from retracker.geometry.coords import scale_256
 from retracker.inference.matching import grid_points
 from retracker.inference.tracking import track
-from retracker.labelling.agreement import VERDICTS, Agreement, Checks, agree, as_queries, track_both_ways
 from retracker.labelling.films import Cutting
-from retracker.labelling.labeller import Labeller, Recipe, cycle, folder_name, read_json
+from retracker.labelling.labeller import (
+    VERDICTS,
+    Agreement,
+    Checks,
+    Labeller,
+    Recipe,
+    agree,
+    as_queries,
+    cycle,
+    folder_name,
+    read_json,
+    track_both_ways,
+)
 from retracker.media.files import existing_file, write_text
 from retracker.media.sources import pictures_in, videos_in
 from retracker.types import VideoSample

@@ -4,6 +4,6 @@ defaults:
   - _self_
 
 optimizer:
-  _target_: retracker.training.soap.SOAP
+  _target_: retracker.training.optimisation.SOAP
   betas: [0.95, 0.99]
   refresh: 25 # steps between two computations of the eigenvectors

@@ -1,7 +1,8 @@
 # ruff: noqa: ARG002 - Lightning fixes the signatures of its hooks
-"""Checkpoints, the watchdog, the progress bar, and a logger that survives a full disk."""
+"""Checkpoints, the watchdog, the progress bar, a logger that survives a full disk, a trace of the clips."""
 
 import faulthandler
+import json
 import logging
 import os
 import signal
@@ -380,3 +381,21 @@ class PatientEvents:
                 log.warning("curves cannot be written to %s: %s", self._logdir, error)
 
         return attempt
+
+
+class StreamTrace(pl.Callback):
+    """Append a line per start (its step) and per batch (the names of its clips) to ``rank<r>.jsonl``."""
+
+    def __init__(self, directory: str) -> None:
+        self.directory = Path(directory)
+
+    def on_train_start(self, trainer: pl.Trainer, pl_module: pl.LightningModule) -> None:
+        self._append(trainer, {"start": trainer.global_step})
+
+    def on_train_batch_start(self, trainer, pl_module, batch, batch_idx) -> None:
+        self._append(trainer, {"step": trainer.global_step + 1, "clips": list(batch.name)})
+
+    def _append(self, trainer: pl.Trainer, line: dict) -> None:
+        self.directory.mkdir(parents=True, exist_ok=True)
+        with (self.directory / f"rank{trainer.global_rank}.jsonl").open("a") as file:
+            file.write(json.dumps(line | {"time": time.time()}) + "\n")

@@ -5,7 +5,7 @@ from dataclasses import replace
 import pytest
 import torch
 
-from retracker.labelling.agreement import VERDICTS, Agreement, Checks, TeacherTracks, agree, track_both_ways
+from retracker.labelling.labeller import VERDICTS, Agreement, Checks, TeacherTracks, agree, track_both_ways
 from tests.labelling.toys import numbered, teacher
 
 RULE = Agreement(agree_px=1.0, quorum=2, least_frames=2)

@@ -9,8 +9,8 @@ import torch
 from retracker.benchmarks.protocol import NamedMethod
 from retracker.data.datasets.tracks_folder import TracksFolder
 from retracker.labelling import labeller
-from retracker.labelling.agreement import Agreement, Checks, Labels
 from retracker.labelling.films import Cutting, cut_film
+from retracker.labelling.labeller import Agreement, Checks, Labels
 from retracker.media.image import write_image
 from tests.labelling.toys import film, numbered, pan, teacher
 

@@ -45,7 +45,7 @@ from retracker.training.summary import read_history, read_record, template_varia
 
 PARTS = ("backbone", "coarse", "refiner")  # of the tiny net, those that learn
 EVERY_STEP_SAVED = (SAVE_OFTEN, NO_VALIDATION)
-TRACED = "+callbacks.trace._target_=retracker.training.trace.StreamTrace"
+TRACED = "+callbacks.trace._target_=retracker.training.callbacks.StreamTrace"
 
 
 def watchdog_of(trainer):

@@ -3,7 +3,7 @@
 import pytest
 import torch
 
-from retracker.training.soap import SOAP
+from retracker.training.optimisation import SOAP
 
 SETTINGS = {"lr": 0.02, "betas": (0.9, 0.99), "weight_decay": 1e-3}
 
