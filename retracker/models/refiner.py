@@ -183,7 +183,6 @@ class RefinerLevel(nn.Module):
         return self.attended(found), key, value
 
 
-@torch.compiler.assume_constant_result  # else Inductor computes them anew for every key
 @constant
 def age_angles(frames: int, heads: int, dim: int, device: torch.device) -> tuple[Tensor, Tensor]:
     """The rotations (F h d) of the keys of the last frames, by their age."""

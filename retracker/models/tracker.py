@@ -22,7 +22,7 @@ from retracker.geometry.coords import cell_centres, sample, sample_patches
 from retracker.models.backbones.backbone import Backbone
 from retracker.models.coarse import CoarseMatcher
 from retracker.models.memory import Memory, push_context
-from retracker.models.refiner import Refiner
+from retracker.models.refiner import Refiner, age_angles
 from retracker.models.verifier import Verifier
 from retracker.types import (
     CellGrid,
@@ -265,6 +265,8 @@ class ReTracker(nn.Module):
         points. ``frozen``: weights become constants, which is faster on CPUs; the net can then learn no more.
         """
         allow_graphs()
+        # Else Inductor computes them anew for every key. As a decorator it would slow down every import.
+        torch.compiler.assume_constant_result(age_angles)
         # DDP would cut graphs to fit its buckets, but not where they are recomputed in the backward pass, and
         # then other tensors are kept. Nor are gradients complete before the clip's first frame is reached.
         torch._dynamo.config.optimize_ddp = False

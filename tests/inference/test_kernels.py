@@ -11,10 +11,12 @@ from retracker.inference.kernels import kernel
 from retracker.inference.subpixel import extract_patches, patch_ncc
 
 SCRIPT = """
+import sys
 from skimage import data
 from retracker import Grid, load, track
 found = track(load("tiny"), [data.astronaut()[t : 64 + t, 200:264] for t in range(3)], Grid(7))
 print(found.tracks.tolist(), found.confidence.tolist())
+assert "torch._dynamo" not in sys.modules, "importing the compiler takes seconds"
 """
 
 
