@@ -44,7 +44,7 @@ SIZES = (320, 384, 384)  # px, working sizes
 CUT_SHARE = 0.3  # of the clips: those that end in an unrelated frame
 PRECISE = 0.5  # px: scale of the loss of positions
 HIDDEN_WEIGHT = 0.1  # of positions that the teacher is not sure of
-# Shares of the truth in the targets, beside the teacher's. More in beliefs costs accuracy on real videos.
+# Shares of the truth in the targets, beside the teacher's.
 TRUE_CELLS, TRUE_BELIEFS = 0.5, 0.2
 NEW_LAYERS = ("backbone.stem.", "backbone.fuse4.", "backbone.trunk.block3.0.")
 CROP, BATCH = 128, 2  # px, and crops in a step of the backbone
