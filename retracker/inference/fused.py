@@ -124,10 +124,8 @@ class FusedRefinerLevel(nn.Module):
         peaks, bias = (unused, unused[0]) if level.peaks is None else (level.peaks.weight.T, level.peaks.bias)
         self.embed = Linear(array(torch.cat([embed, peaks])), array(bias))
         self.motion, self.mix = Layers(level.motion).run, Layers(level.mix).run
-        self.project, self.attended = (
-            Layers(level.norm, level.query_key_value).run,
-            Layers(level.attended).run,
-        )
+        self.project = Layers(level.norm, level.query_key_value).run
+        self.attended = Layers(level.attended).run
         self.think, self.head = Layers(level.think).run, Layers(level.norm_out, level.head).run
 
     def forward(
