@@ -18,7 +18,7 @@ data_root: ${paths.data_root} # folder of all benchmarks, or any URL supported b
 baselines: null
 
 device: auto # auto, cpu, cuda, cuda:1, ...
-precision: fp32 # or bf16. With fp32, weights with `int8` track in 8 bits on x86 CPUs
+precision: fp32 # or bf16. With fp32, weights with `int8` track in 16-bit integers on x86 CPUs
 threads: 1 # CPU threads per process. More threads change rounding, hence results: use more processes instead (torchrun)
 image_size: null # working size: frames are resized to about N x N px; null: the model's own, less for small videos
 points_at_once: null # bounds memory: more points are tracked in several passes; null: all at once

@@ -10,11 +10,10 @@ import torch
 from jaxtyping import UInt8
 from torch import Tensor
 
-from retracker.inference.frames import Size, pyramid_sizes, resize, zoomed_size
+from retracker.inference.flow import GridFlow, grid_flow
+from retracker.inference.frames import Size, pyramid_sizes, resize, resize_bytes, zoomed_size
 from retracker.inference.fused import has_twin
-from retracker.inference.int8 import resize_int8
 from retracker.inference.kernels import divided_threads
-from retracker.inference.motion_layers import GridFlow, grid_flow
 from retracker.inference.point_group import GreyLevel
 from retracker.inference.subpixel import grey, zoom
 from retracker.media.sources import Frame
@@ -43,7 +42,7 @@ def encode_frame(net: ReTracker, frame: Frame, net_size: Size, finest: Size | No
     levels = [] if finest is None else pyramid_sizes(net_size, finest)
     larger, fine_zoom = zoomed_size(net_size, finest or net_size, net.backbone.fine_zoom)
     sizes = {net_size, larger, *levels}
-    images = resize_int8(frame, sizes) if has_twin(net) else {size: resize(frame, size) for size in sizes}
+    images = resize_bytes(frame, sizes) if has_twin(net) else {size: resize(frame, size) for size in sizes}
     fine = () if larger == net_size else (images[larger][None], fine_zoom)
     greys = [grey(images[size]) for size in levels]
     return EncodedFrame(

@@ -1,28 +1,30 @@
 """A network's twin for x86 CPUs: the same weights and method, with its costly parts replaced.
 
-The backbone computes in 8 bits (``int8.py``), its finest level only around points (``sparse.py``), and small
-layers run on arrays (``layers.py``). The refiner and the memory loop over points here: tensor operations
-gather the cells around all points, then multiply them, then interpolate, and no cache holds what lies
-between. ``models/`` defines what they compute; ``tests/inference/test_fused.py`` compares the two.
+Layers run on arrays, in 16-bit integers (``layers.py``), and the backbone's finest level only around points
+(``sparse.py``). The refiner and the memory loop over points here: tensor operations gather the cells around
+all points, then multiply them, then interpolate, and no cache holds what lies between.
+``models/`` defines what they compute; ``tests/inference/test_fused.py`` compares the two.
 """
 
-from collections.abc import Callable
 from copy import copy
-from functools import partial
+from math import log
 from typing import Any, TypeVar
 
 import numpy as np
 import torch
+import torch.nn.functional as F
 from einops import rearrange
 from jaxtyping import Bool, Float
 from torch import Tensor, nn
 
 from retracker.geometry.coords import windows
-from retracker.inference.int8 import int8_available, int8_compiles, quantised
-from retracker.inference.kernels import Array, array, inline, jit, to_index
-from retracker.inference.layers import LANES, Layers, Linear, matmul
-from retracker.inference.sparse import can_be_sparse, encode_coarser, sparse_encoder
+from retracker.inference.kernels import Array, array, exp, inline, jit, to_index
+from retracker.inference.lanes import LANES
+from retracker.inference.layers import ConvLayers, Layers, Linear, Pool, has_hooks
+from retracker.inference.products import matmul
+from retracker.inference.sparse import can_be_sparse, sparse_encoder
 from retracker.models.backbones.xfeat import XFeat
+from retracker.models.coarse import MAX_TEMPERATURE, CoarseMatcher
 from retracker.models.descriptor import Unboosted
 from retracker.models.memory import Memory
 from retracker.models.refiner import (
@@ -31,64 +33,56 @@ from retracker.models.refiner import (
     PEAK_GAINS,
     PEAK_SHARPNESS,
     REACH,
+    Refiner,
     RefinerLevel,
     age_angles,
 )
-from retracker.models.tracker import LOST, Choice, ReTracker, allow_graphs, visible_probability
-from retracker.types import CellGrid, Estimate, FeatureLevel, SparseLevel, TrackState
+from retracker.models.tracker import LOST, Choice, ReTracker, visible_probability
+from retracker.types import (
+    CellGrid,
+    Estimate,
+    FeatureLevel,
+    FeaturePyramid,
+    MatchLevel,
+    SparseLevel,
+    TrackState,
+)
 
 M = TypeVar("M", bound=nn.Module)
-BANDS = (np.pi / 2 ** np.arange(NUM_BANDS)).astype(np.float32)
 
 
 def has_twin(net: ReTracker) -> bool:
-    """Whether the net asks for 8 bits and is on a processor that has them, and nobody asks for bf16."""
+    """Whether the net asks for integers and is on a processor with AVX2, and nobody asks for bf16."""
     on_cpu = next(net.parameters()).device.type == "cpu"
-    return net.int8 and on_cpu and not torch.is_autocast_enabled("cpu") and int8_available()
+    return net.int8 and on_cpu and not torch.is_autocast_enabled("cpu") and has_avx2()
+
+
+def has_avx2() -> bool:
+    return torch.backends.cpu.get_cpu_capability() in ("AVX2", "AVX512")
 
 
 def cpu_twin(net: ReTracker) -> ReTracker:
-    """For one frame at a time, in float32 and without gradients. It holds copies of most weights.
-
-    Of a compiled net, the coarse matcher and what a sparse encoder computes densely are compiled.
-    """
+    """For one frame at a time, in float32 and without gradients. It holds copies of most weights."""
     net = getattr(net, "_orig_mod", net)  # out of the wrapper of ``torch.compile(net)``
-    parts = {name: _fused(getattr(net, name)) for name in ("coarse", "choice", "refiner", "memory")}
-    twin: Any = _with_parts(net, parts | {"backbone": quantised(net.backbone)})
-    coarser: Callable = encode_coarser
+    names = "backbone", "coarse", "choice", "refiner", "memory"
+    twin: Any = _with_parts(net, {name: _fused(getattr(net, name)) for name in names})
     if net.compiled is not None:
         del twin.encode, twin.follow  # they are bound to the other net, and slower than the kernels
-        coarser = _compiled(net, encode_coarser) if int8_compiles() else encode_coarser
-        twin.coarse = copy(net.coarse)
-        twin.coarse.forward = partial(_compiled(net, type(net.coarse).forward), net.coarse)
     only_refined = isinstance(net.descriptor, Unboosted) and net.coarse.level < len(net.backbone.channels) - 1
     if only_refined and isinstance(net.backbone, XFeat) and can_be_sparse(net.backbone):  # its finest level
-        twin.encode = sparse_encoder(net.backbone, partial(coarser, twin.backbone, twin.coarse))
+        twin.backbone.fine = net.backbone.fine  # it stays in floats
+        twin.encode = sparse_encoder(twin.backbone, twin.coarse)
     return twin
-
-
-def _compiled(net: ReTracker, function: Callable) -> Callable:
-    """Called from C++, a graph runs without the GIL. It is not frozen, or each twin would compile it anew."""
-    assert net.compiled is not None
-    given = net.compiled.keywords
-    options = {key: value for key, value in (given.get("options") or {}).items() if key != "freezing"}
-    options = options if given.keys() & {"backend", "mode"} else {"cpp_wrapper": True} | options
-    compiled = net.compiled(function, options=options or None)
-
-    def call(*args: Any) -> Any:
-        allow_graphs()  # in this thread
-        return compiled(*args)
-
-    return call
 
 
 def _fused(module: nn.Module) -> nn.Module:
     """A module with its parts replaced. Subclasses, and layers of other kinds, stay as they are."""
-    if Layers.can_replace(module):
-        return Layers(module)
-    if type(module) in REPLACEMENTS and all(map(Layers.can_replace, module.children())):
-        return REPLACEMENTS[type(module)](module)
-    return _with_parts(module, {name: _fused(part) for name, part in module.named_children()})
+    for kind in (Layers, ConvLayers, Pool, FusedRefiner):
+        if kind.can_replace(module):
+            return kind(module)
+    twin = _with_parts(module, {name: _fused(part) for name, part in module.named_children()})
+    twin.__class__ = REPLACEMENTS.get(type(module), type(module))
+    return twin
 
 
 def _with_parts(module: M, parts: dict[str, nn.Module]) -> M:
@@ -97,11 +91,27 @@ def _with_parts(module: M, parts: dict[str, nn.Module]) -> M:
     return twin
 
 
-class LazyChoice(Choice):
-    """A copy that searches only for the points that are lost."""
+class FusedMatcher(CoarseMatcher):
+    """It writes the logits once, and reads them point by point."""
 
-    def __init__(self, choice: Choice) -> None:
-        vars(self).update(vars(choice))
+    def _score(self, query: Float[Tensor, "1 N C"], target: MatchLevel) -> Float[Tensor, "1 N classes"]:
+        directions, temperature = target.directions[0], self.temperature.exp().clamp(max=MAX_TEMPERATURE)
+        cells = query.new_empty(query.shape[1], len(directions) + 1)
+        direction = F.normalize(query + self.decode_query(query), dim=-1) * temperature
+        torch.mm(direction[0], directions.T, out=cells[:, :-1])
+        cells[:, -1:] = self.dustbin(query)[0] + self.dustbin_bias + log(len(directions))
+        return cells[None]
+
+    def _estimate(
+        self, query: Float[Tensor, "1 N C"], cells: Float[Tensor, "1 N classes"], grid: CellGrid
+    ) -> Estimate:
+        cell, evidence = _best_cells(array(cells)[0], grid.columns, self.window)
+        belief = self._belief(query, torch.from_numpy(evidence[None]))
+        return _estimate(cell * np.float32(grid.stride) + np.float32(grid.offset), array(belief)[0])
+
+
+class LazyChoice(Choice):
+    """It searches only for the points that are lost."""
 
     def redetected(
         self, cells: Float[Tensor, "B N classes"], grid: CellGrid, last: Estimate
@@ -113,12 +123,56 @@ class LazyChoice(Choice):
         return last.xy.index_put((lost,), found[0])
 
 
-class FusedRefinerLevel(nn.Module):
-    """A copy of a level. An estimate is a row of x, y, certainty and occlusion here."""
+class FusedRefiner(Refiner):
+    """A copy. An estimate is a row of x, y, certainty and occlusion here."""
+
+    def __init__(self, refiner: Any) -> None:
+        vars(self).update(vars(refiner))
+        self.fused = [FusedLevel(level) for level in refiner.levels]
+        self.down = [Layers(layer).run for layer in refiner.hand_down]
+
+    @staticmethod
+    def can_replace(refiner: nn.Module) -> bool:
+        """Whether all its parts are of the usual kinds."""
+        if type(refiner) is not Refiner or any(type(level) is not RefinerLevel for level in refiner.levels):
+            return False
+        parts = [*refiner.hand_down, *(part for level in refiner.levels for part in level.children())]
+        return not has_hooks(refiner) and all(map(Layers.can_replace, parts))
+
+    def forward(
+        self, state: TrackState, features: FeaturePyramid, start: Estimate
+    ) -> tuple[tuple[Estimate, ...], Float[Tensor, "1 N L D"], Float[Tensor, "1 N L D"], Tensor]:
+        memory, rows, last = state.memory, [_rows(start)], _rows(state.last)
+        keys, values, filled, gate, velocity = (
+            array(x)[0] for x in (memory.keys, memory.values, memory.filled, memory.gate, state.velocity)
+        )
+        token = np.zeros((len(last), self.dim), np.float32)
+        remembered = np.empty((2, 1, len(last), len(self.fused), self.dim), np.float32)
+        for i, (layers, level) in enumerate(zip(self.fused, features.levels, strict=True)):
+            above = self.down[i - 1](token) if i else token
+            patches = array(state.templates[i])[0], array(memory.patches[i])[0]
+            angles = age_angles(filled.shape[1], layers.heads, self.dim // layers.heads, start.xy.device)
+            scale = np.array([level.stride, level.stride, 1, 1], np.float32)
+            for _ in range(self.iterations[i]):
+                around = _maps_around(level, rows[-1][:, :2], layers.radius)
+                correlation = _correlate(*patches, *around, layers.radius)
+                motion = _motion(rows[-1], last, velocity, gate, float(level.stride))
+                token = layers.mix(layers.embed(correlation) + layers.motion(motion) + above)
+                present = layers.project(token).reshape(len(token), 3, self.dim)
+                token += layers.attended(_attend(present, keys, values, i, filled, *map(array, angles)))
+                token += layers.think(token)
+                rows.append(rows[-1] + scale * layers.head(token))
+            remembered[:, 0, :, i] = present[:, 1], present[:, 2]
+        estimates = tuple(_estimate(x[:, :2], x[:, 2:]) for x in rows[1:])
+        key, value = torch.from_numpy(remembered)
+        return estimates, key, value, torch.from_numpy(token[None])
+
+
+class FusedLevel:
+    """Copies of a level's layers, as functions of arrays."""
 
     def __init__(self, level: RefinerLevel) -> None:
-        super().__init__()
-        self.iterations, self.heads, self.radius = level.iterations, level.heads, level.target_radius
+        self.heads, self.radius = level.heads, level.target_radius
         embed = rearrange(level.embed, "m (p s) d -> (s m p) d", p=level.template_area)
         unused = embed.new_zeros(2 * len(embed) // level.template_area, embed.shape[1])
         peaks, bias = (unused, unused[0]) if level.peaks is None else (level.peaks.weight.T, level.peaks.bias)
@@ -128,47 +182,9 @@ class FusedRefinerLevel(nn.Module):
         self.attended = Layers(level.attended).run
         self.think, self.head = Layers(level.think).run, Layers(level.norm_out, level.head).run
 
-    def forward(
-        self,
-        state: TrackState,
-        index: int,
-        level: FeatureLevel,
-        estimate: Estimate,
-        above: Float[Tensor, "1 N D"],
-        _ring: tuple[Tensor, Tensor],
-    ) -> tuple[list[Estimate], Float[Tensor, "1 N D"], Float[Tensor, "1 N D"], Float[Tensor, "1 N D"]]:
-        memory, (_, count, dim) = state.memory, above.shape
-        patches = array(state.templates[index])[0], array(memory.patches[index])[0]
-        past = array(memory.keys)[0], array(memory.values)[0], index, array(memory.filled)[0]
-        angles = [
-            array(x) for x in age_angles(memory.filled.shape[2], self.heads, dim // self.heads, above.device)
-        ]
-        now, last, velocity, gate = (
-            _rows(estimate),
-            _rows(state.last),
-            array(state.velocity)[0],
-            array(memory.gate)[0],
-        )
-        estimates, scale = [], np.array([level.stride, level.stride, 1, 1], np.float32)
-        for _ in range(self.iterations):
-            correlation = _correlate(*patches, *_maps_around(level, now[:, :2], self.radius), self.radius)
-            motion = _motion(now, last, velocity, gate, level.stride)
-            token = self.mix(self.embed(correlation) + self.motion(motion) + array(above)[0])
-            present = self.project(token).reshape(count, 3, dim)
-            token += self.attended(_attend(present, *past, *angles))
-            token += self.think(token)
-            now = now + scale * self.head(token)
-            xy, certainty, occlusion = (torch.from_numpy(now[None, :, i].copy()) for i in (slice(2), 2, 3))
-            estimates.append(Estimate(xy=xy, certainty=certainty, occlusion=occlusion))
-        below, key, value = (torch.from_numpy(x[None]) for x in (token, present[:, 1], present[:, 2]))
-        return estimates, below, key, value
-
 
 class FusedMemory(Memory):
-    """A copy of a memory's policy."""
-
-    def __init__(self, memory: Memory) -> None:
-        vars(self).update(vars(memory))
+    """It samples and shifts patches in one pass."""
 
     def push(
         self,
@@ -186,6 +202,11 @@ def _rows(estimate: Estimate) -> Array:
     return np.column_stack([array(x)[0] for x in (estimate.xy, estimate.certainty, estimate.occlusion)])
 
 
+def _estimate(xy: Array, beliefs: Array) -> Estimate:
+    place, certainty, occlusion = (torch.from_numpy(x[None].copy()) for x in (xy, *beliefs.T))
+    return Estimate(xy=place, certainty=certainty, occlusion=occlusion)
+
+
 def _maps_around(level: FeatureLevel, xy: Array, radius: int) -> tuple[Array, Array]:
     """One map for all points, or one for each (1 or N, h, w, C); and where they lie in it, in cells."""
     if isinstance(level, SparseLevel):
@@ -194,14 +215,52 @@ def _maps_around(level: FeatureLevel, xy: Array, radius: int) -> tuple[Array, Ar
     return array(level.map.permute(0, 2, 3, 1)), (xy - np.float32(level.offset)) / np.float32(level.stride)
 
 
+@jit
+def _best_cells(cells: Array, columns: int, window: int) -> tuple[Array, Array]:
+    """The (column, row) of each match, and the evidence for it, as in ``CoarseMatcher._estimate``."""
+    found, evidence = np.zeros((len(cells), 2), np.float32), np.empty((len(cells), 3), np.float32)
+    for n in range(len(cells)):
+        scores, dustbin, best = cells[n, :-1], cells[n, -1], 0
+        highest, every, near = scores[0], np.float32(0), np.float32(0)
+        for k in range(len(scores)):
+            if scores[k] > highest:
+                best, highest = k, scores[k]
+        for k in range(len(scores)):
+            every += exp(scores[k] - highest)
+        row, column = divmod(best, columns)
+        for i in range(max(0, row - window), min(len(scores) // columns, row + window + 1)):
+            for j in range(max(0, column - window), min(columns, column + window + 1)):
+                weight = exp(scores[i * columns + j] - highest)
+                found[n, 0], found[n, 1], near = (
+                    found[n, 0] + weight * j,
+                    found[n, 1] + weight * i,
+                    near + weight,
+                )
+        found[n, 0], found[n, 1], total = found[n, 0] / near, found[n, 1] / near, highest + np.log(every)
+        evidence[n, 0], evidence[n, 1], evidence[n, 2] = highest - total, total - dustbin, highest - dustbin
+    return found, evidence
+
+
+@jit
 def _motion(now: Array, last: Array, velocity: Array, gate: Array, stride: float) -> Array:
     """``RefinerLevel._motion``."""
-    moved = now[:, :2] - last[:, :2]
-    away = np.stack([moved, velocity, moved - velocity], axis=1) / np.float32(stride)
-    angle = away.clip(-REACH, REACH)[..., None] * BANDS
-    waves = np.concatenate([np.sin(angle), np.cos(angle)], axis=-1).reshape(len(now), -1)
-    beliefs = (1 + np.tanh(np.hstack([now[:, 2:], last[:, 2:]]) / 2)) / 2  # the sigmoid, without overflow
-    return np.hstack([waves, beliefs, gate])
+    if not len(now) == len(last) == len(velocity) == len(gate):
+        raise ValueError("the points' state does not have the shapes of this network")
+    out = np.empty((len(now), 12 * NUM_BANDS + 4 + gate.shape[1]), np.float32)
+    for n in range(len(now)):
+        for axis in range(2):
+            moved = now[n, axis] - last[n, axis]
+            for i, away in enumerate((moved, velocity[n, axis], moved - velocity[n, axis])):
+                angle = min(max(away / stride, -REACH), REACH) * np.pi / 2 ** (NUM_BANDS - 1)
+                sin, cos, at = np.sin(angle), np.cos(angle), (2 * i + axis) * 2 * NUM_BANDS
+                for band in range(NUM_BANDS - 1, -1, -1):
+                    out[n, at + band], out[n, at + NUM_BANDS + band] = sin, cos
+                    sin, cos = 2 * sin * cos, cos * cos - sin * sin
+        for i, logit in enumerate((now[n, 2], now[n, 3], last[n, 2], last[n, 3])):
+            out[n, 12 * NUM_BANDS + i] = 1 / (1 + np.exp(-logit))
+        for m in range(gate.shape[1]):
+            out[n, 12 * NUM_BANDS + 4 + m] = gate[n, m]
+    return out
 
 
 @jit
@@ -246,16 +305,16 @@ def _lay_out(patch: Array, first: int, panels: Array) -> None:
 def _peaks(scores: Array, out: Array) -> None:
     """``peak_features`` of one correlation map, into the first two rows of ``out``."""
     mean = variance = total = np.float32(0)
+    highest = scores[0]
     for k in range(len(scores)):
-        mean += scores[k]
+        mean, highest = mean + scores[k], max(highest, scores[k])
     mean /= np.float32(len(scores))
     for k in range(len(scores)):
         variance += (scores[k] - mean) * (scores[k] - mean)
     gain = np.float32(1 / np.sqrt(variance / len(scores) + PEAK_EPSILON))
     for k in range(len(scores)):
-        standard = (scores[k] - mean) * gain  # below the square root of their number: exp cannot overflow
-        out[0, k] = np.float32(PEAK_GAINS[0]) * standard
-        out[1, k] = np.exp(np.float32(PEAK_SHARPNESS) * standard)
+        out[0, k] = np.float32(PEAK_GAINS[0]) * gain * (scores[k] - mean)
+        out[1, k] = exp(np.float32(PEAK_SHARPNESS) * gain * (scores[k] - highest))
         total += out[1, k]
     for k in range(len(scores)):
         out[1, k] *= np.float32(PEAK_GAINS[1]) / total
@@ -347,8 +406,8 @@ def _window(maps: Array, point: int, at: Array, radius: int, out: Array) -> tupl
     return (one - across) * (one - down), across * (one - down), (one - across) * down, across * down
 
 
-REPLACEMENTS: dict[type, Callable[..., nn.Module]] = {
-    RefinerLevel: FusedRefinerLevel,
+REPLACEMENTS: dict[type, type] = {
+    CoarseMatcher: FusedMatcher,
     Memory: FusedMemory,
     Choice: LazyChoice,
 }

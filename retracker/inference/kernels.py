@@ -6,13 +6,15 @@ Numba computes in double precision with Python's numbers, so inner loops use flo
 It compiles a kernel anew when its file changes, but not when a function that it calls in another file does.
 """
 
-from collections.abc import Callable, Iterator
+from collections import deque
+from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import Future, ThreadPoolExecutor, wait
 from contextlib import contextmanager
+from contextvars import ContextVar
 from functools import partial, wraps
 from inspect import unwrap
 from threading import Barrier, Thread
-from typing import Any
+from typing import Any, TypeVar
 
 import numba
 import numpy as np
@@ -20,6 +22,9 @@ import torch
 from torch import Tensor
 
 Array = np.ndarray
+T, R = TypeVar("T"), TypeVar("R")
+MOST_THREADS = 4  # for one frame: each holds the GIL for about a quarter of its time
+_borrowed: ContextVar[tuple[Callable[..., Future], ...]] = ContextVar("borrowed", default=())
 # Sums may run in any order, which lets them use vector instructions; NaN and infinity keep their meaning.
 OPTIONS: dict[str, Any] = {"nogil": True, "error_model": "numpy", "fastmath": {"reassoc", "contract", "nsz"}}
 
@@ -34,7 +39,8 @@ def inline(function: Callable) -> Callable:
 
     It becomes part of them: compiled apart, it rounds differently once the kernel is loaded from the disk.
     """
-    return numba.njit(unwrap(function), inline="always", **OPTIONS)  # without a type checker's wrapper
+    options = OPTIONS | {"forceinline": True, "no_cpython_wrapper": True, "no_cfunc_wrapper": True}
+    return numba.njit(unwrap(function), **options)  # without a type checker's wrapper
 
 
 def jit(function: Callable) -> Callable:
@@ -64,6 +70,58 @@ def kernel(function: Callable) -> Callable[..., tuple[Tensor, ...]]:
 def to_index(number: float, least: int, most: int) -> int:
     """A whole number within limits, also of NaN."""
     return int(min(number, most) if number > least else least)
+
+
+@inline
+def exp(x: np.float32) -> np.float32:
+    """For soft-max, so up to 0; right to 2e-5. Unlike the C library's, it uses vector instructions."""
+    x, one = (np.float32(-40) if x < -40 else x) * np.float32(1 / 128), np.float32(1)
+    power = one + x * (one + x * (np.float32(1 / 2) + x * np.float32(1 / 6)))
+    for _ in range(7):
+        power *= power
+    return power
+
+
+@contextmanager
+def borrowed_threads() -> Iterator[None]:
+    """Give torch's threads to ``side_by_side``: else, idle ones would spin on the cores that it needs."""
+    helpers = min(torch.get_num_threads(), MOST_THREADS) - 1
+    if not helpers:
+        yield
+        return
+    with divided_threads(1, helpers, 1) as submit:
+        token = _borrowed.set((submit,) * helpers)
+        try:
+            yield
+        finally:
+            _borrowed.reset(token)
+
+
+def num_threads() -> int:
+    """How many threads ``side_by_side`` has."""
+    return 1 + len(_borrowed.get())
+
+
+def side_by_side(work: Callable[[T], R], items: Sequence[T]) -> list[R]:
+    """``map``, in this thread and in the borrowed ones."""
+    waiting, found = deque(enumerate(items)), {}
+
+    def take_turns() -> None:
+        try:
+            while waiting:
+                try:
+                    index, item = waiting.popleft()
+                except IndexError:  # another thread was quicker
+                    return
+                found[index] = work(item)
+        finally:
+            waiting.clear()  # after an error or Ctrl-C
+
+    helping = [submit(take_turns) for submit in _borrowed.get()[: max(0, len(items) - 1)]]
+    take_turns()
+    for helper in helping:
+        helper.result()
+    return [found[index] for index in range(len(items))]
 
 
 @contextmanager

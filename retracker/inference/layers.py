@@ -1,27 +1,25 @@
-"""Linear layers, layer norms and GELUs on arrays, and the matrix product of all kernels.
+"""Linear layers, convolutions, layer norms and activations on arrays, for one frame or a hundred rows.
 
-For a hundred rows, torch takes long to start each layer, and a BLAS to lay out its weights anew in each call.
-Here they are laid out once. Every row is summed in the same order, whatever other rows there are.
+For so little, torch takes long to start each layer, and to lay out its weights anew in each call.
 """
 
+import re
 from collections.abc import Callable
 from functools import partial
-from inspect import unwrap
 from typing import Any
 
-import numba
 import numpy as np
 import torch
 from jaxtyping import Float
-from llvmlite import ir
-from numba.core import cgutils, types
-from numba.extending import intrinsic, models, register_model
 from torch import Tensor, nn
+from torch.nn.utils import fuse_conv_bn_weights
 
-from retracker.inference.kernels import Array, array, jit
+from retracker.inference.kernels import Array, array, jit, num_threads, side_by_side
+from retracker.inference.lanes import LANES
+from retracker.inference.products import Pair, convolve, convolve_tiles, pack, pack_tiles
 
-LANES = 16  # columns computed at once; LLVM splits them among the registers that a processor has
-VECTOR = ir.VectorType(ir.FloatType(), LANES)
+LEAST_PRODUCTS = 10_000_000  # that are worth waking a thread
+CONVOLUTION = "cb?r?"  # see _letters
 # 1 - erf(x) is a polynomial to the power of -16, to 3e-7 (Abramowitz & Stegun, 7.1.28); the highest first.
 ERF = tuple(
     map(np.float32, [4.30638e-5, 2.765672e-4, 1.520143e-4, 9.2705272e-3, 4.22820123e-2, 7.05230784e-2, 1])
@@ -29,22 +27,20 @@ ERF = tuple(
 
 
 class Layers(nn.Module):
-    """A copy of such layers, one after another."""
+    """A copy of linear layers, layer norms and GELUs, one after another."""
 
     def __init__(self, *layers: nn.Module) -> None:
         super().__init__()
-        leaves = (x for layer in layers for x in (layer if type(layer) is nn.Sequential else [layer]))
-        self.steps = [REPLACEMENTS[type(layer)](layer) for layer in leaves]
+        self.steps = [REPLACEMENTS[type(leaf)](leaf) for layer in layers for leaf in _leaves(layer)]
 
     @staticmethod
     def can_replace(module: nn.Module) -> bool:
-        """Whether it is such a layer, or a sequence of them, without options and hooks (as of pruning)."""
-        layers = list(module) if type(module) is nn.Sequential else [module]
-        return not any(x._forward_hooks or x._forward_pre_hooks for x in (module, *layers)) and all(
+        """Whether it is such a layer, or a sequence of them, without options."""
+        return not has_hooks(module) and all(
             type(x) in REPLACEMENTS
             and getattr(x, "approximate", "none") == "none"
             and (not isinstance(x, nn.LayerNorm) or (x.bias is not None and x.bias.ndim == 1))
-            for x in layers
+            for x in _leaves(module)
         )
 
     def forward(self, x: Float[Tensor, "*B C"]) -> Float[Tensor, "*B D"]:
@@ -57,28 +53,158 @@ class Layers(nn.Module):
         return rows
 
 
-class Linear:
-    """The function ``rows @ matrix + bias``."""
+class ConvLayers(nn.Module):
+    """A copy of convolutions, one after another, each with the batch norm and ReLU that may follow it."""
 
-    def __init__(self, matrix: Array, bias: Array | float = 0.0) -> None:
-        depth, self.columns = matrix.shape
-        both = np.zeros((depth + 1, self.columns + -self.columns % LANES), np.float32)
-        both[:-1, : self.columns], both[-1, : self.columns] = matrix, bias
-        self.panels = np.ascontiguousarray(both.reshape(depth + 1, -1, LANES).transpose(1, 0, 2))
+    def __init__(self, module: nn.Module) -> None:
+        super().__init__()
+        self.leaves: list[Any] = _leaves(module)
+        self.slices: dict[tuple, ConvLayers] = {}
+        self.steps = []
+        conv: Any
+        norm: Any
+        for found in re.finditer(CONVOLUTION, _letters(module)):
+            conv, *others = self.leaves[found.start() : found.end()]
+            weight, bias = conv.weight, conv.bias
+            if "b" in found[0]:
+                norm = others[0]
+                weight, bias = fuse_conv_bn_weights(
+                    weight, bias, norm.running_mean, norm.running_var, norm.eps, norm.weight, norm.bias
+                )
+            kernel, relu = array(weight.permute(2, 3, 1, 0)), "r" in found[0]
+            self.steps.append(Convolution(kernel, _bias(weight, bias), conv.stride, conv.padding, relu))
 
-    def __call__(self, rows: Array) -> Array:
-        return np.ascontiguousarray(_multiply(rows, self.panels)[:, : self.columns])
+    @staticmethod
+    def can_replace(module: nn.Module) -> bool:
+        """Whether it is such a convolution, or a sequence of them."""
+        return not has_hooks(module) and bool(re.fullmatch(f"({CONVOLUTION})+", _letters(module)))
+
+    def forward(self, x: Float[Tensor, "1 C H W"]) -> Float[Tensor, "1 D h w"]:
+        image = _cells(x)
+        for step in self.steps:
+            image = step(image)
+        return _from_cells(image)
+
+    def __getitem__(self, some: slice) -> "ConvLayers":
+        """XFeat reads some maps before their ReLU."""
+        key = some.indices(len(self.leaves))
+        if key not in self.slices:
+            self.slices[key] = ConvLayers(nn.Sequential(*self.leaves[some]))
+        return self.slices[key]
+
+
+def _letters(module: nn.Module) -> str:
+    """One for each layer: c for a convolution that has no options and fills the lanes, b, r, or a dash."""
+
+    def letter(x: Any) -> str:
+        if type(x) is nn.Conv2d:
+            plain = (x.padding_mode, x.dilation, x.groups, type(x.padding)) == ("zeros", (1, 1), 1, tuple)
+            return "c" if plain and x.out_channels >= LANES else "-"
+        if type(x) is nn.BatchNorm2d and x.track_running_stats:
+            return "b"
+        return "r" if type(x) is nn.ReLU else "-"
+
+    return "".join(map(letter, _leaves(module)))
+
+
+class Pool(nn.Module):
+    """``nn.AvgPool2d`` over tiles: torch's is slow for few channels."""
+
+    def __init__(self, pool: Any) -> None:
+        super().__init__()
+        self.side = pool.kernel_size
+
+    @staticmethod
+    def can_replace(module: Any) -> bool:
+        """Whether it is such a layer without options."""
+        usual = type(module) is nn.AvgPool2d and isinstance(module.kernel_size, int) and not has_hooks(module)
+        options = "stride", "padding", "ceil_mode", "divisor_override"
+        return usual and [getattr(module, x) for x in options] == [module.kernel_size, 0, False, None]
+
+    def forward(self, x: Float[Tensor, "1 C H W"]) -> Float[Tensor, "1 C h w"]:
+        return _from_cells(_pool(_cells(x), self.side))
 
 
 @jit
-def _multiply(rows: Array, panels: Array) -> Array:
-    if rows.shape[1] != panels.shape[1] - 1:
-        raise ValueError("the rows do not have the shapes of this layer")
-    out, starts = np.empty((len(rows), len(panels) * LANES), np.float32), np.empty(len(rows), np.intp)
-    for n in range(len(rows)):
-        starts[n] = n * rows.shape[1]
-    matmul(rows, starts, 1, panels, out)
+def _pool(image: Array, side: int) -> Array:
+    (height, width, channels), lines = image.shape, image.reshape(len(image), -1)
+    out, line = np.zeros((height // side, width // side, channels), np.float32), np.empty_like(lines[0])
+    for i in range(len(out)):
+        line[:] = 0
+        for row in range(i * side, (i + 1) * side):
+            for k in range(len(line)):
+                line[k] += lines[row, k] * np.float32(1 / side**2)
+        for c in range(channels):
+            for step in range(side):
+                for j in range(out.shape[1]):
+                    out[i, j, c] += line[np.uintp((j * side + step) * channels + c)]
     return out
+
+
+def _cells(x: Float[Tensor, "1 C H W"]) -> Array:
+    # NumPy's views: each of torch's lets go of the GIL, and the thread that tracks would keep it a while.
+    (image,) = np.ascontiguousarray(x.numpy().transpose(0, 2, 3, 1), np.float32)
+    return image
+
+
+def _from_cells(image: Array) -> Float[Tensor, "1 C H W"]:
+    # With the stride of 0 that [None] gives, torch would not see that channels are last.
+    return torch.from_numpy(image.reshape(1, *image.shape).transpose(0, 3, 1, 2))
+
+
+def has_hooks(module: nn.Module) -> bool:
+    """Whether it or a part has hooks, as of pruning: a copy of the weights would leave them out."""
+    return any(x._forward_hooks or x._forward_pre_hooks for x in module.modules())
+
+
+def _leaves(module: nn.Module) -> list[nn.Module]:
+    return [leaf for x in module for leaf in _leaves(x)] if type(module) is nn.Sequential else [module]
+
+
+def _bias(weight: Tensor, bias: Tensor | None) -> Array:
+    return np.zeros(len(weight), np.float32) if bias is None else array(bias)
+
+
+class Convolution:
+    """That of an image (H W C) with a ``weight`` (h w C D >= LANES), in several threads if it is large."""
+
+    def __init__(self, weight: Array, bias: Array, stride: Pair, padding: Pair, relu: bool) -> None:
+        height, width, self.channels, self.columns = weight.shape
+        self.geometry, self.least = ((height, width), stride, padding), 0.0 if relu else -np.inf
+        self.tiled = self.geometry == ((3, 3), (1, 1), (1, 1)) and self.channels >= LANES
+        self.weights = (
+            pack_tiles(weight, bias) if self.tiled else pack(weight.reshape(1, -1, self.columns), bias[None])
+        )
+        self.products = weight.size // (4 if self.tiled else 1)  # for each cell
+
+    def __call__(self, image: Array) -> Array:
+        axes = zip(image.shape, *self.geometry, strict=False)
+        rows, columns = ((side + 2 * padding - size) // stride + 1 for side, size, stride, padding in axes)
+        if image.shape[2] != self.channels or min(rows, columns) < 1:
+            raise ValueError("the image does not have the shapes of this layer")
+        out = np.empty((rows, columns, self.columns), np.float32)
+        run = (
+            partial(convolve_tiles, image, self.weights)
+            if self.tiled
+            else partial(convolve, image, self.weights, self.geometry)
+        )
+        parts = min(num_threads(), 1 + rows * columns * self.products // LEAST_PRODUCTS)
+        side_by_side(partial(run, self.least, out), [(i, parts) for i in range(parts)])
+        return out
+
+
+class Linear:
+    """The function ``rows @ matrix + bias``."""
+
+    def __init__(self, matrix: Array, bias: Array) -> None:
+        (self.depth, self.columns), self.weights = matrix.shape, pack(matrix[None], bias[None])
+
+    def __call__(self, rows: Array) -> Array:
+        if rows.shape[1] != self.depth:
+            raise ValueError("the rows do not have the shapes of this layer")
+        out = np.empty((1, len(rows), max(self.columns, LANES)), np.float32)
+        convolve(rows[None], self.weights, ((1, 1), (1, 1), (0, 0)), -np.inf, out, (0, 1))
+        return np.ascontiguousarray(out[0, :, : self.columns])
 
 
 @jit
@@ -114,81 +240,7 @@ def _gelu(rows: Array) -> Array:
 
 
 REPLACEMENTS: dict[type, Callable[[Any], Callable[[Array], Array]]] = {
-    nn.Linear: lambda layer: Linear(*(array(x).T for x in layer.parameters())),
+    nn.Linear: lambda layer: Linear(array(layer.weight).T, _bias(layer.weight, layer.bias)),
     nn.LayerNorm: lambda layer: partial(_layer_norm, array(layer.weight), array(layer.bias), layer.eps),
     nn.GELU: lambda _: _gelu,
 }
-
-
-# Numba cannot keep sums in vector registers by itself: a type for them, and three instructions.
-
-
-class Lanes(types.Type):
-    """Numba's type of a ``VECTOR``."""
-
-
-instruction: Any = intrinsic  # its callers leave out the first argument, which a type checker cannot know
-LANES_TYPE = Lanes("lanes")
-register_model(Lanes)(lambda manager, kind: models.PrimitiveModel(manager, kind, VECTOR))
-
-
-def _address(context: Any, builder: Any, signature: Any, arguments: Any) -> Any:
-    """That of the lanes from a flat index (the second argument) of a contiguous array (the first) on."""
-    array = context.make_array(signature.args[0])(context, builder, arguments[0])
-    return builder.bitcast(builder.gep(array.data, [arguments[1]]), VECTOR.as_pointer())
-
-
-@instruction
-def _load(_: Any, array: Any, _index: Any) -> Any:
-    def emit(context: Any, builder: Any, signature: Any, arguments: Any) -> Any:
-        return builder.load(_address(context, builder, signature, arguments), align=4)
-
-    return LANES_TYPE(array, types.intp), emit
-
-
-@instruction
-def _store(_: Any, array: Any, _index: Any, lanes: Any) -> Any:
-    def emit(context: Any, builder: Any, signature: Any, arguments: Any) -> None:
-        builder.store(arguments[2], _address(context, builder, signature, arguments), align=4)
-
-    return types.void(array, types.intp, lanes), emit
-
-
-@instruction
-def _multiply_add(_: Any, _factor: Any, lanes: Any, total: Any) -> Any:
-    def emit(_context: Any, builder: Any, _signature: Any, arguments: Any) -> Any:
-        first = builder.insert_element(VECTOR(None), arguments[0], ir.IntType(32)(0))
-        repeated = builder.shuffle_vector(first, first, ir.VectorType(ir.IntType(32), LANES)(None))
-        kind = ir.FunctionType(VECTOR, [VECTOR] * 3)
-        operation = cgutils.get_or_insert_function(builder.module, kind, f"llvm.fmuladd.v{LANES}f32")
-        return builder.call(operation, [repeated, *arguments[1:]])
-
-    return LANES_TYPE(types.float32, lanes, total), emit
-
-
-def _matmul(x: Array, starts: Array, runs: int, panels: Array, out: Array) -> None:
-    """``out = rows @ matrix + bias``; each of the ``panels`` has ``LANES`` columns of both, the bias last.
-
-    The rows lie in the contiguous ``x`` (h w), each from one of the flat indices ``starts`` on, in ``runs``
-    equal pieces one below the other: so a convolution reads its image in place. No shape is checked.
-    """
-    flat, last, depth = x.reshape(-1), len(starts) - 1, panels.shape[1] - 1
-    length = depth // runs
-    for column in range(0, len(panels) * LANES, LANES):
-        panel = column * (depth + 1)
-        for a in range(0, last + 1, 4):  # beyond the last row, that is computed again
-            b, c, d = min(a + 1, last), min(a + 2, last), min(a + 3, last)
-            sum_a = sum_b = sum_c = sum_d = _load(panels, panel + depth * LANES)
-            start_a, start_b, start_c, start_d = starts[a], starts[b], starts[c], starts[d]
-            for run in range(runs):
-                for k in range(length):
-                    lanes, step = _load(panels, panel + (run * length + k) * LANES), run * x.shape[1] + k
-                    sum_a = _multiply_add(flat[np.uintp(start_a + step)], lanes, sum_a)
-                    sum_b = _multiply_add(flat[np.uintp(start_b + step)], lanes, sum_b)
-                    sum_c = _multiply_add(flat[np.uintp(start_c + step)], lanes, sum_c)
-                    sum_d = _multiply_add(flat[np.uintp(start_d + step)], lanes, sum_d)
-            for row, total in ((a, sum_a), (b, sum_b), (c, sum_c), (d, sum_d)):
-                _store(out, row * out.shape[1] + column, total)
-
-
-matmul = numba.njit(unwrap(_matmul), nogil=True)

@@ -6,28 +6,17 @@ frame. The flow is that of a fixed grid, so no point depends on another. All px 
 """
 
 from dataclasses import dataclass
-from typing import Any
 
-import cv2
 import numpy as np
 import torch
 import torch.nn.functional as F
-from jaxtyping import Bool, Float, UInt8
+from jaxtyping import Bool, Float
 from torch import Tensor
 
-from retracker.geometry.coords import rescale, sample_image
-from retracker.inference.frames import Size, tile_centres
-from retracker.inference.kernels import Array, inline, kernel
+from retracker.inference.flow import SIDE, GridFlow
+from retracker.inference.kernels import Array, inline, kernel, to_index
 from retracker.types import TensorStruct
 
-SIDE = 20  # cells of the grid along each side of the frame
-LUCAS_KANADE: dict[str, Any] = {
-    "winSize": (16, 16),
-    "maxLevel": 4,
-    "criteria": (cv2.TERM_CRITERIA_COUNT | cv2.TERM_CRITERIA_EPS, 10, 0.03),
-}
-MAX_CYCLE_ERROR = 3.0  # px, of the flow backward and forward
-LEAST_VALID = 0.05  # share of the cells: so many pass that check by chance, as at a cut
 REACH = 64.0  # px from a point at which a cell counts a quarter
 RIDGE = 0.01  # holds the linear part of a fit near zero where few cells support it
 SCALES = np.array([np.inf, 4, 2, 1], np.float32)  # px, of the residuals in each round of a robust fit
@@ -37,31 +26,6 @@ MASK_RATE = 0.3  # by which one frame changes the mask
 TOLERANCE = 1.5  # px a frame by which a point may differ from its layer
 VOTE_DECAY = 0.95
 SURE = 0.85  # confidence at which the tracker's position replaces the predicted one
-
-
-@dataclass(frozen=True, kw_only=True)
-class GridFlow(TensorStruct):
-    """The optical flow that ends in the centres of the grid's cells, row by row."""
-
-    start: Float[Tensor, "K 2"]  # in the previous frame
-    motion: Float[Tensor, "K 2"]
-    weight: Float[Tensor, " K"]  # in [0, 1]: how consistent it is in both directions
-    size: Size
-
-
-def grid_flow(previous: UInt8[Tensor, "H W"], current: UInt8[Tensor, "H W"]) -> GridFlow:
-    """Pyramidal Lucas-Kanade between two grey frames on the CPU; where it fails, no motion of weight 0."""
-    size = current.shape[0], current.shape[1]
-    centres = tile_centres(size, SIDE, SIDE).flatten(0, 1)
-    end, a, b = (centres - 0.5).numpy(), previous.numpy(), current.numpy()  # OpenCV's centres are whole
-    start, found, _ = cv2.calcOpticalFlowPyrLK(b, a, end, end.copy(), **LUCAS_KANADE)
-    again, returned, _ = cv2.calcOpticalFlowPyrLK(a, b, start, end.copy(), **LUCAS_KANADE)
-    error = torch.from_numpy(again - end).norm(dim=-1)
-    valid = torch.from_numpy((found > 0) & (returned > 0))[:, 0] & (error < MAX_CYCLE_ERROR)
-    valid &= valid.float().mean() > LEAST_VALID
-    motion = torch.where(valid[:, None], torch.from_numpy(end - start), 0.0)
-    weight = torch.where(valid, _geman_mcclure(error.square()), 0.0)
-    return GridFlow(start=centres - motion, motion=motion, weight=weight, size=size)
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -89,21 +53,9 @@ class LayerMotion:
     """How the layers move into a new frame: ``xy`` is where they take their points, by ``motion``."""
 
     def __init__(self, layers: MotionLayers, flow: GridFlow) -> None:
-        self.layers, self._flow = layers, flow
-        cells = rescale(flow.start, flow.size, (SIDE, SIDE))
-        self._mask = sample_image(layers.mask.reshape(1, -1, SIDE, SIDE), cells[None])[0].mT.contiguous()
-        self.extent = layers.xy.new_tensor(flow.size[::-1])
-        basis, points = (
-            F.pad((xy - self.extent / 2) / REACH, (1, 0), value=1.0) for xy in (flow.start, layers.xy)
-        )  # 1, x, y
-        self._cells = torch.cat([basis.mT, flow.motion.mT])
-        dx, dy = (self._cells[i] - points[:, i, None] for i in (1, 2))
-        self._near = flow.weight * _geman_mcclure(dx * dx + dy * dy)
-        weight = self._near * self._mask**3
-        self._affine, self._residual = _fit_layers(
-            weight.new_zeros(len(weight), 2, 3), weight, self._cells, SCALES
-        )
-        self.motion = (self._affine * points[:, None]).sum(-1)
+        self.layers, self.extent = layers, layers.xy.new_tensor(flow.size[::-1])
+        self._flow = flow.start, flow.motion, flow.weight, flow.size[::-1]
+        self.motion, self._affine, self._mask, self._residual = _predict(layers.xy, layers.mask, *self._flow)
         # Under a steady zoom, points outside the frame would run to infinity.
         self.xy = (layers.xy + self.motion).clamp(-self.extent, 2 * self.extent)
 
@@ -114,43 +66,113 @@ class LayerMotion:
         self, xy: Float[Tensor, "N 2"], motion: Float[Tensor, "N 2"], confidence: Float[Tensor, " N"]
     ) -> MotionLayers:
         """The layers in the new frame, where the tracker has moved the points by ``motion`` to ``xy``."""
-        layers, flow = self.layers, self._flow
+        layers = self.layers
         least = torch.where(layers.reliable, SURE, 0.5)
         sure = confidence > least
         # The motion of a point that was found in both frames says which of the layers around it is its own.
         own = self._affine + F.pad((motion - self.motion)[..., None], (0, 2))
-        _, residual = _fit_layers(own, self._near, self._cells, OWN_SCALES)
-        residual = torch.where((sure & (layers.confidence > least))[:, None], residual, self._residual)
-        mask = flow.weight / (1 + residual) + (1 - flow.weight) * UNKNOWN
+        found = sure & (layers.confidence > least)
+        (mask,) = _update_masks(layers.xy, own, found, self._mask, self._residual, *self._flow)
         vote = torch.where(self.agrees(motion), 1.0, -1.0) - (1 - VOTE_DECAY) * layers.votes
         return MotionLayers(
             xy=torch.where(sure[:, None], xy, self.xy),
-            mask=(1 - MASK_RATE) * self._mask + MASK_RATE * mask,
+            mask=mask,
             confidence=confidence,
             votes=layers.votes + confidence * layers.confidence * vote,
         )
 
 
 @kernel
-def _fit_layers(affine: Array, weight: Array, cells: Array, scales: Array) -> tuple[Array, Array]:
-    """Iteratively reweighted least squares: each point's affine flow (N 2 3) after one round for each scale
-    (px) of the residuals, and its squared px from each cell's flow (N K).
+def _predict(
+    xy: Array, masks: Array, start: Array, motion: Array, weight: Array, extent: tuple[int, int]
+) -> tuple[Array, Array, Array, Array]:
+    """Of each point: its motion; its layer's affine flow (2 3); the layer's mask, moved with the flow; and
+    the squared px between each cell's flow and the layer's."""
+    if masks.shape != (len(xy), SIDE * SIDE) or len(start) != SIDE * SIDE:
+        raise ValueError("expected a mask for each point, and a flow for each cell")
+    cells, moved, residual = _cells(start, motion, extent), np.empty_like(masks), np.empty_like(masks)
+    for k in range(len(start)):  # bilinearly, where the cell's flow starts
+        x = min(max(start[k, 0] * SIDE / extent[0] - 0.5, 0), SIDE - 1)
+        y = min(max(start[k, 1] * SIDE / extent[1] - 0.5, 0), SIDE - 1)
+        column, row = to_index(x, 0, SIDE - 2), to_index(y, 0, SIDE - 2)
+        i, across, down = row * SIDE + column, np.float32(x - column), np.float32(y - row)
+        for n in range(len(xy)):
+            upper = masks[n, i] + across * (masks[n, i + 1] - masks[n, i])
+            lower = masks[n, i + SIDE] + across * (masks[n, i + SIDE + 1] - masks[n, i + SIDE])
+            moved[n, k] = upper + down * (lower - upper)
+    found, affine, near = np.empty_like(xy), np.zeros((len(xy), 2, 3), np.float32), np.empty_like(weight)
+    for n in range(len(xy)):
+        x, y = _nearness(xy[n], cells, weight, extent, near)
+        for k in range(len(near)):
+            near[k] *= moved[n, k] * moved[n, k] * moved[n, k]
+        _fit_robustly(near, cells, SCALES, affine[n], residual[n])
+        for axis in range(2):
+            found[n, axis] = affine[n, axis, 0] + affine[n, axis, 1] * x + affine[n, axis, 2] * y
+    return found, affine, moved, residual
 
-    ``cells`` (5 K): 1, x, y, and the flow along x and y.
-    """
-    if weight.shape != (len(affine), cells.shape[1]):
-        raise ValueError("expected a weight for each point and cell")
-    affine, residual, robust = affine.copy(), np.empty_like(weight), np.empty_like(weight[0])
-    one = np.float32(1)
-    for n in range(len(affine)):
-        _residuals(affine[n], cells, residual[n])
-        for scale in scales:
-            for k in range(len(robust)):
-                grown = one + residual[n, k] / (scale * scale)
-                robust[k] = weight[n, k] / (grown * grown)  # Geman-McClure
-            _fit(robust, cells, affine[n])
-            _residuals(affine[n], cells, residual[n])
-    return affine, residual
+
+@kernel
+def _update_masks(  # noqa: PLR0913 -- kernels take no records: the points' arrays (5), and the flow's
+    xy: Array,
+    own: Array,
+    found: Array,
+    masks: Array,
+    residual: Array,
+    start: Array,
+    motion: Array,
+    weight: Array,
+    extent: tuple[int, int],
+) -> tuple[Array]:
+    """Masks that come closer to the cells that moved with each layer. That of a point that was ``found`` is
+    fitted anew, from its ``own`` affine flow on."""
+    cells, out = _cells(start, motion, extent), np.empty_like(masks)
+    near, refitted, one = np.empty_like(weight), np.empty_like(weight), np.float32(1)
+    for n in range(len(xy)):
+        if found[n]:
+            _nearness(xy[n], cells, weight, extent, near)
+            _fit_robustly(near, cells, OWN_SCALES, own[n].copy(), refitted)
+        squared = refitted if found[n] else residual[n]
+        for k in range(len(weight)):
+            mask = weight[k] / (one + squared[k]) + (one - weight[k]) * np.float32(UNKNOWN)
+            out[n, k] = masks[n, k] + np.float32(MASK_RATE) * (mask - masks[n, k])
+    return (out,)
+
+
+@inline
+def _cells(start: Array, motion: Array, extent: tuple[int, int]) -> Array:
+    """Rows of 1, of x and y in ``REACH`` from the centre, and of the flow along x and y."""
+    cells = np.ones((5, len(start)), np.float32)
+    for k in range(len(start)):
+        for axis in range(2):
+            cells[1 + axis, k], cells[3 + axis, k] = (
+                (start[k, axis] - extent[axis] / 2) / REACH,
+                motion[k, axis],
+            )
+    return cells
+
+
+@inline
+def _nearness(xy: Array, cells: Array, weight: Array, extent: tuple[int, int], out: Array) -> tuple:
+    """The cells' weights for one point, into ``out``; returns its place as ``_cells`` counts."""
+    x, y = np.float32((xy[0] - extent[0] / 2) / REACH), np.float32((xy[1] - extent[1] / 2) / REACH)
+    for k in range(len(out)):
+        grown = np.float32(1) + (cells[1, k] - x) * (cells[1, k] - x) + (cells[2, k] - y) * (cells[2, k] - y)
+        out[k] = weight[k] / (grown * grown)
+    return x, y
+
+
+@inline
+def _fit_robustly(weight: Array, cells: Array, scales: Array, affine: Array, residual: Array) -> None:
+    """Iteratively reweighted least squares, a round for each scale (px) of the residuals, from ``affine`` on
+    and into it; its squared px from each cell's flow into ``residual``."""
+    robust = np.empty_like(weight)
+    _residuals(affine, cells, residual)
+    for scale in scales:
+        for k in range(len(robust)):
+            grown = np.float32(1) + residual[k] / (scale * scale)
+            robust[k] = weight[k] / (grown * grown)  # Geman-McClure
+        _fit(robust, cells, affine)
+        _residuals(affine, cells, residual)
 
 
 @inline
@@ -187,8 +209,3 @@ def _residuals(affine: Array, cells: Array, out: Array) -> None:
         dx = affine[0, 0] + affine[0, 1] * cells[1, k] + affine[0, 2] * cells[2, k] - cells[3, k]
         dy = affine[1, 0] + affine[1, 1] * cells[1, k] + affine[1, 2] * cells[2, k] - cells[4, k]
         out[k] = dx * dx + dy * dy
-
-
-def _geman_mcclure(squared: Tensor) -> Tensor:
-    """The weight of a squared residual."""
-    return (1 + squared).square().reciprocal()

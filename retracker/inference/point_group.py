@@ -13,7 +13,8 @@ import torch
 from jaxtyping import Bool, Float, Int
 from torch import Tensor
 
-from retracker.inference.motion_layers import SURE, GridFlow, LayerMotion, MotionLayers
+from retracker.inference.flow import GridFlow
+from retracker.inference.motion_layers import SURE, LayerMotion, MotionLayers
 from retracker.inference.subpixel import (
     PatchAlignment,
     Patches,

@@ -5,19 +5,19 @@ from dataclasses import replace
 from functools import partial
 from typing import Any
 
-import cv2
 import numpy as np
 import torch
-from jaxtyping import Float, UInt8
+from jaxtyping import Float, Shaped, UInt8
 from torch import Tensor, nn
 
 from retracker.inference.frames import Size
 from retracker.inference.kernels import Array, array, inline, jit, to_index
-from retracker.inference.layers import LANES, Linear, matmul
+from retracker.inference.lanes import LANES
+from retracker.inference.products import matmul, panels_of
 from retracker.models.backbones.backbone import MIN_NORM
 from retracker.models.backbones.xfeat import NORM_EPSILON, STRIDE, XFeat
 from retracker.models.coarse import CoarseMatcher
-from retracker.types import FeaturePyramid, SparseLevel
+from retracker.types import FeatureLevel, FeaturePyramid, SparseLevel
 
 # The first layer of ``XFeat.fine``, px. It has LANES channels, and the second is 3 x 3.
 SIDE, PADDING = 6, 2
@@ -31,57 +31,52 @@ def can_be_sparse(backbone: XFeat) -> bool:
     return shapes == expected and [type(x) for x in backbone.fine] == [nn.Conv2d, nn.ReLU, nn.Conv2d]
 
 
-def sparse_encoder(backbone: XFeat, coarser: Callable[..., FeaturePyramid]) -> Callable[..., FeaturePyramid]:
-    """``ReTracker.encode`` of one frame on the CPU, up to rounding; ``coarser``: see ``encode_coarser``."""
+def sparse_encoder(backbone: XFeat, coarse: CoarseMatcher) -> Callable[..., FeaturePyramid]:
+    """``ReTracker.encode`` of one frame on the CPU, up to rounding."""
     convolutions: Any = backbone.fine[::2]
     first, second = (
-        Linear(array(x.weight.permute(2, 3, 1, 0).flatten(0, 2)), array(x.bias)) for x in convolutions
+        panels_of(array(x.weight.permute(2, 3, 1, 0).flatten(0, 2)), array(x.bias)) for x in convolutions
     )
-    return partial(_encode, backbone, coarser, first, second)
-
-
-def encode_coarser(
-    backbone: XFeat, coarse: CoarseMatcher, image: Float[Tensor, "1 3 h w"], frame: UInt8[Tensor, "1 3 H W"]
-) -> FeaturePyramid:
-    """All but the finest level of a frame, from its standardised and padded image."""
-    pyramid = backbone.pyramid(backbone.maps(image), frame)
-    return replace(pyramid, matching=coarse.encode(pyramid))
+    return partial(_encode, backbone, coarse, first, second)
 
 
 def _encode(
     backbone: XFeat,
-    coarser: Callable[..., FeaturePyramid],
-    first: Linear,
-    second: Linear,
+    coarse: CoarseMatcher,
+    first: Array,
+    second: Array,
     images: UInt8[Tensor, "1 3 H W"],
     larger: UInt8[Tensor, "1 3 h w"] | None = None,
     zoom: float = 1.0,
 ) -> FeaturePyramid:
-    pixels = _pixels(images)
-    grey = cv2.transform(pixels.astype(np.float32), np.full((1, 3), 1 / 3))
-    mean, deviation = (x.item() for x in cv2.meanStdDev(grey))
-    table = (np.arange(256, dtype=np.float32) - mean) * (deviation**2 + NORM_EPSILON * 255**2) ** -0.5
-    height, width = grey.shape
-    image = np.zeros((1, height + -height % STRIDE, width + -width % STRIDE, 3), np.float32)
-    cv2.LUT(pixels, table, dst=image[0, :height, :width])
-    pyramid = coarser(torch.from_numpy(image.transpose(0, 3, 1, 2)), images)
+    image, table = _standardised(_pixels(images))
+    maps = backbone.maps(torch.from_numpy(image.transpose(0, 3, 1, 2)))
+    coarser = [
+        FeatureLevel(
+            map=torch.from_numpy(_unit(_pixels(x)).transpose(0, 3, 1, 2)), stride=stride, offset=offset
+        )
+        for x, stride, offset in zip(maps, backbone.strides, backbone.offsets, strict=False)
+    ]
     fine = SparseLevel(
         map=torch.from_numpy(_pixels(images if larger is None else larger).transpose(2, 0, 1)[None]),
         stride=backbone.strides[-1] / zoom,
         offset=backbone.offsets[-1] / zoom,
-        cells=partial(_fine_cells, table, first, second, STRIDE if larger is None else 2),
+        cells=partial(
+            _fine_cells, table, (first, second), backbone.channels[-1], STRIDE if larger is None else 2
+        ),
     )
-    return replace(pyramid, levels=(*pyramid.levels, fine))
+    pyramid = FeaturePyramid(levels=(*coarser, fine), height=images.shape[-2], width=images.shape[-1])
+    return replace(pyramid, matching=coarse.encode(pyramid))
 
 
-def _pixels(images: UInt8[Tensor, "1 3 H W"]) -> Array:
+def _pixels(images: Shaped[Tensor, "1 C H W"]) -> Array:
     return np.ascontiguousarray(images.numpy()[0].transpose(1, 2, 0))
 
 
 def _fine_cells(
     table: Array,
-    first: Linear,
-    second: Linear,
+    layers: tuple[Array, Array],
+    channels: int,
     multiple: int,
     images: UInt8[Tensor, "1 3 H W"],
     corner: Float[Tensor, "1 N 2"],
@@ -89,8 +84,37 @@ def _fine_cells(
 ) -> Float[Tensor, "1 N side side C"]:
     """``SparseLevel.cells`` of an image that is padded to a ``multiple`` of px."""
     size = tuple((length + -length % multiple) // 2 for length in images.shape[-2:])
-    cells = _windows(_pixels(images), table, first.panels, second.panels, size, array(corner)[0], side)
-    return torch.from_numpy(np.ascontiguousarray(cells[None, ..., : second.columns]))
+    cells = _windows(_pixels(images), table, *layers, size, array(corner)[0], side)
+    return torch.from_numpy(np.ascontiguousarray(cells[None, ..., :channels]))
+
+
+@jit
+def _standardised(pixels: Array) -> tuple[Array, Array]:
+    """What ``XFeat.forward`` makes of pixels (H W 3): an image (1 h w 3); and of each of their 256 values."""
+    (height, width, _), flat, total, squares = pixels.shape, pixels.ravel(), 0, 0
+    for i in range(height * width):
+        grey = int(flat[3 * i]) + int(flat[3 * i + 1]) + int(flat[3 * i + 2])
+        total, squares = total + grey, squares + grey * grey
+    mean = total / (3 * height * width)
+    gain = (squares / (9 * height * width) - mean**2 + NORM_EPSILON * 255**2) ** -0.5
+    table, image = (
+        np.empty(256, np.float32),
+        np.empty((1, height + -height % STRIDE, width + -width % STRIDE, 3), np.float32),
+    )
+    for value in range(256):
+        table[value] = (value - mean) * gain
+    _crop(pixels, table, 0, 0, image.reshape(image.shape[1], -1))
+    return image, table
+
+
+@jit
+def _unit(cells: Array) -> Array:
+    """Cells (h w C) as (1 h w C), at unit length."""
+    out = np.empty((1, *cells.shape), np.float32)
+    for i in range(len(cells)):
+        for j in range(cells.shape[1]):
+            _normalise(cells[i, j], out[0, i, j])
+    return out
 
 
 @jit

@@ -20,6 +20,7 @@ from torch import Tensor
 from retracker.geometry.coords import rescale
 from retracker.inference.frames import GROUP_SIZE, Size, resize
 from retracker.inference.kernels import Array, inline, kernel
+from retracker.inference.lanes import LANES, gather_neighbours, load, store
 from retracker.types import TensorStruct
 
 RADIUS = 11  # px: patches are 23 x 23
@@ -160,23 +161,15 @@ def align_patches(
     patches: Patches, image: Grey, start: PatchAlignment, rounds: int = ROUNDS
 ) -> PatchAlignment:
     """Align patches with ``grey`` values, each from where it starts; one that does not fit better stays."""
-    xy, affine, before, after = _align(start.xy, start.affine, patches.values, patches.solver, image, rounds)
-    growth, (least, most) = determinant(affine) / determinant(start.affine), DETERMINANTS
-    better = (after > before) & (after > LEAST_NCC) & ((xy - start.xy).norm(dim=-1) < FARTHEST)
-    better &= (growth > least) & (growth < most)
-    return PatchAlignment(
-        xy=torch.where(better[:, None], xy, start.xy),
-        affine=torch.where(better[:, None, None], affine, start.affine),
-        better=better,
-        ncc=torch.where(better, after, before),
-    )
+    xy, affine, better, ncc = _align(start.xy, start.affine, patches.values, patches.solver, image, rounds)
+    return PatchAlignment(xy=xy, affine=affine, better=better, ncc=ncc)
 
 
 def patch_ncc(
     patches: Patches, image: Grey, xy: Float[Tensor, "N 2"], affine: Float[Tensor, "N 2 2"]
 ) -> Float[Tensor, " N"]:
     """How well patches fit ``grey`` values at ``xy`` (px), each laid there by an affine map."""
-    return _align(xy, affine, patches.values, patches.solver, image, 0)[2]
+    return _align(xy, affine, patches.values, patches.solver, image, 0)[3]
 
 
 def determinant(matrix: Float[Tensor, "n 2 2"]) -> Float[Tensor, " n"]:
@@ -203,25 +196,38 @@ def _luma(pixels: Array) -> tuple[Array]:
 
 @kernel
 def _align(
-    xy: Array, affine: Array, values: Array, solver: Array, image: Array, rounds: int
+    start: Array, start_affine: Array, values: Array, solver: Array, image: Array, rounds: int
 ) -> tuple[Array, Array, Array, Array]:
-    """Gauss-Newton steps of each patch: its new centre and affine map, and its NCC before and after."""
-    count = len(xy)
+    """Gauss-Newton steps of each patch: the fields of a ``PatchAlignment``."""
+    xy, affine, count = start.copy(), start_affine.copy(), len(start)
     if values.shape != (count, AREA) or solver.shape != (count, 7, AREA) or affine.shape != (count, 2, 2):
         raise ValueError("the patches do not have the shapes of this version, or are not one for each point")
-    xy, affine = xy.copy(), affine.copy()
-    before, after = np.empty(count, np.float32), np.empty(count, np.float32)
+    better, ncc, image = np.empty(count, np.bool_), np.empty(count, np.float32), _widened(image)
     seen, change = np.empty(AREA, np.float32), np.empty(7, np.float32)
     for n in range(count):
         _read_patch(image, xy[n], affine[n], seen)
-        before[n] = _ncc(seen, values[n])
+        ncc[n] = _ncc(seen, values[n])
         for _ in range(rounds):
             for i in range(7):
                 change[i] = _dot(solver[n, i], seen)
             _move_back(xy[n], affine[n], change)
             _read_patch(image, xy[n], affine[n], seen)
-        after[n] = _ncc(seen, values[n])
-    return xy, affine, before, after
+        after = np.float32(_ncc(seen, values[n])) if rounds else ncc[n]
+        growth = _determinant(affine[n]) / _determinant(start_affine[n])
+        near = np.hypot(xy[n, 0] - start[n, 0], xy[n, 1] - start[n, 1]) < FARTHEST
+        better[n] = after > max(ncc[n], LEAST_NCC) and near and DETERMINANTS[0] < growth < DETERMINANTS[1]
+        if better[n]:
+            ncc[n] = after
+        else:
+            for axis in range(2):
+                xy[n, axis] = start[n, axis]
+                affine[n, axis, 0], affine[n, axis, 1] = start_affine[n, axis, 0], start_affine[n, axis, 1]
+    return xy, affine, better, ncc
+
+
+@inline
+def _determinant(matrix: Array) -> np.float32:
+    return matrix[0, 0] * matrix[1, 1] - matrix[0, 1] * matrix[1, 0]
 
 
 @inline
@@ -241,9 +247,16 @@ def _move_back(xy: Array, affine: Array, change: Array) -> None:
 def _upright_patches(image: Array, xy: Array) -> tuple[Array]:
     patches, upright = np.empty((len(xy), AREA), np.float32), np.zeros((2, 2), np.float32)
     upright[0, 0] = upright[1, 1] = 1
+    image = _widened(image)
     for n in range(len(xy)):
         _read_patch(image, xy[n], upright, patches[n])
     return (patches,)
+
+
+@inline
+def _widened(image: Array) -> Array:
+    """For ``_read_patch``, which reads two columns."""
+    return image if image.shape[1] > 1 else image.ravel().repeat(2).reshape(-1, 2)
 
 
 @inline
@@ -251,11 +264,10 @@ def _read_patch(image: Array, xy: Array, affine: Array, out: Array) -> None:
     """Bilinearly read an image at ``xy + affine @ step`` (px), into ``out``; its border is repeated."""
     height, width = image.shape
     zero, right, bottom = np.float32(0), np.float32(width - 1), np.float32(height - 1)
-    last_column, last_row = np.float32(max(0, width - 2)), np.float32(max(0, height - 2))  # with a neighbour
+    last_column, last_row = np.float32(width - 2), np.float32(max(0, height - 2))  # with a neighbour
     centre_x, centre_y = np.float32(xy[0] - 0.5), np.float32(xy[1] - 0.5)  # as indices
     a, b, c, d = affine[0, 0], affine[0, 1], affine[1, 0], affine[1, 1]
-    # Two loops: the first uses vector instructions, which reading scattered pixels cannot.
-    index, across, down = np.empty(AREA, np.uint32), np.empty(AREA, np.float32), np.empty(AREA, np.float32)
+    index, across, down = np.empty(AREA, np.int32), np.empty(AREA, np.float32), np.empty(AREA, np.float32)
     for p in range(AREA):
         x, y = centre_x + (a * STEP_X[p] + b * STEP_Y[p]), centre_y + (c * STEP_X[p] + d * STEP_Y[p])
         x, y = min(x if x > 0 else zero, right), min(y if y > 0 else zero, bottom)  # NaN, too, stays inside
@@ -265,12 +277,13 @@ def _read_patch(image: Array, xy: Array, affine: Array, out: Array) -> None:
             x - np.float32(column),
             y - np.float32(row),
         )
-    pixels, beside, below = image.ravel(), np.uint32(width > 1), np.uint32(width * (height > 1))
-    for p in range(AREA):
-        i = index[p]
-        upper = pixels[i] + across[p] * (pixels[i + beside] - pixels[i])
-        lower = pixels[i + below] + across[p] * (pixels[i + below + beside] - pixels[i + below])
-        out[p] = upper + down[p] * (lower - upper)
+    for first in range(0, AREA, LANES):
+        p = min(first, AREA - LANES)
+        left, beside = gather_neighbours(image, 0, index, p)
+        upper = left + load(across, p) * (beside - left)
+        left, beside = gather_neighbours(image, width * (height > 1), index, p)
+        lower = left + load(across, p) * (beside - left)
+        store(out, p, upper + load(down, p) * (lower - upper))
 
 
 @inline

@@ -3,7 +3,7 @@
 import hashlib
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from contextlib import closing, contextmanager, nullcontext
+from contextlib import ExitStack, closing, contextmanager
 from dataclasses import dataclass, fields, replace
 from functools import cached_property
 from pathlib import Path
@@ -17,6 +17,7 @@ from torch import Tensor, nn
 from retracker.checkpoint import load, packaged
 from retracker.geometry.coords import rescale
 from retracker.inference.encoding import EncodedFrame, encode_ahead, encode_frame, keep_freed_memory
+from retracker.inference.flow import GridFlow, grid_flow
 from retracker.inference.frames import (
     GROUP_SIZE,
     Size,
@@ -29,8 +30,8 @@ from retracker.inference.frames import (
     tracking_size,
 )
 from retracker.inference.fused import cpu_twin, has_twin
-from retracker.inference.kernels import divided_threads
-from retracker.inference.motion_layers import GridFlow, MotionLayers, grid_flow
+from retracker.inference.kernels import borrowed_threads, side_by_side
+from retracker.inference.motion_layers import MotionLayers
 from retracker.inference.point_group import PatchTracks, PointGroup
 from retracker.inference.subpixel import Patches
 from retracker.media.cuts import CutFinder, visible_across_cuts
@@ -49,7 +50,6 @@ from retracker.types import (
 
 MOST_ROWS, MOST_ANSWERS = 128, 2**20  # frames, and their tracks, that share one piece of memory
 READ_BACK, READ_BACK_BYTES = 32, 2**27  # frames that are read at a time to track backward
-MOST_WORKERS = 4  # groups tracked at once: each holds the GIL for about a quarter of its time
 LAST_FRAME = 2**31 - 1  # no film is that long, and what is larger may not fit in an integer
 SETTINGS = ("image_size", "group_size", "subpixel", "max_size", "visible_threshold")
 SNAPSHOT_VERSION = 5  # 4 lacks layers, verifier_state and previous, 3 also patch_tracks
@@ -301,8 +301,11 @@ class OnlineTracker:
 
     @contextmanager
     def _inference(self) -> Iterator[None]:
-        precision = nullcontext() if self.net is self.model else torch.autocast("cpu", enabled=False)
-        with torch.inference_mode(), precision:
+        with ExitStack() as stack:
+            stack.enter_context(torch.inference_mode())
+            if self.net is not self.model:
+                stack.enter_context(torch.autocast("cpu", enabled=False))
+                stack.enter_context(borrowed_threads())
             yield
 
     def add_queries(self, points_xy: Tensor | np.ndarray | Sequence) -> Int[Tensor, " N"]:
@@ -360,9 +363,8 @@ class OnlineTracker:
         if not len(born) and not self._groups:
             none = torch.zeros(0)
             return FrameTracks(tracks=born, visible=none.bool(), confidence=none, ids=none.long())
-        encoded = frame if isinstance(frame, EncodedFrame) else self.encode(frame)
         with self._inference():
-            found = self._advance(encoded, born)
+            found = self._advance(frame if isinstance(frame, EncodedFrame) else self.encode(frame), born)
         return found.map(Tensor.clone)  # outside of inference mode, so that users may write into it
 
     def _advance(self, frame: EncodedFrame, born: Float[Tensor, "n 2"]) -> FrameTracks:
@@ -391,11 +393,7 @@ class OnlineTracker:
             with self._inference():
                 return group.step(frame.features, frame.grey_levels, flow, self.visible_threshold)
 
-        workers = min(torch.get_num_threads(), len(self._groups), MOST_WORKERS)
-        if workers == 1 or self.net is self.model:
-            return [step(group) for group in self._groups]
-        with divided_threads(1, workers, 1) as submit:
-            return [found.result() for found in [submit(step, group) for group in self._groups]]
+        return side_by_side(step, self._groups)
 
     def _flow(self, frame: EncodedFrame) -> GridFlow | None:
         """The optical flow since the previous frame, if motion layers need it."""

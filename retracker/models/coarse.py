@@ -76,7 +76,7 @@ class CoarseMatcher(nn.Module):
         query = self._attend(token, remembered, usable, xy, target)
         cells = self._score(query, target)
         with torch.autocast(query.device.type, enabled=False):
-            estimate = self._estimate(query, cells[..., :-1], cells[..., -1], grid)
+            estimate = self._estimate(query, cells, grid)
         return cells, grid, estimate
 
     def classify(
@@ -158,13 +158,10 @@ class CoarseMatcher(nn.Module):
             return torch.cat([scores, dustbin], dim=-1)
 
     def _estimate(
-        self,
-        query: Float[Tensor, "B N C"],
-        scores: Float[Tensor, "B N K"],
-        dustbin: Float[Tensor, "B N"],
-        grid: CellGrid,
+        self, query: Float[Tensor, "B N C"], cells: Float[Tensor, "B N classes"], grid: CellGrid
     ) -> Estimate:
         """The best cell, its position refined by expectation over the cells around it (sub-cell)."""
+        scores, dustbin = cells[..., :-1], cells[..., -1]
         best = scores.argmax(-1)
         cell = torch.stack([best % grid.columns, best // grid.columns], dim=-1)  # B N 2, (column, row)
         around = cell[:, :, None] + patch_offsets(self.window, scores.device).long()  # B N P 2
@@ -176,6 +173,12 @@ class CoarseMatcher(nn.Module):
         xy = (weight[..., None] * (around * grid.stride + grid.offset)).sum(-2)
         total = scores.logsumexp(-1)
         evidence = torch.stack([scores.amax(-1) - total, total - dustbin, scores.amax(-1) - dustbin], dim=-1)
-        content = F.layer_norm(query, query.shape[-1:])
-        belief = self.belief(torch.cat([content, 0.2 * evidence.detach()], dim=-1))
+        belief = self._belief(query, evidence)
         return Estimate(xy=xy, certainty=belief[..., 0], occlusion=belief[..., 1])
+
+    def _belief(
+        self, query: Float[Tensor, "B N C"], evidence: Float[Tensor, "B N 3"]
+    ) -> Float[Tensor, "B N 2"]:
+        """The logits of certainty and occlusion."""
+        content = F.layer_norm(query, query.shape[-1:])
+        return self.belief(torch.cat([content, 0.2 * evidence.detach()], dim=-1))

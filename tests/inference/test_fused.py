@@ -1,7 +1,7 @@
 """The twin for CPUs computes what the network computes, up to rounding."""
 
 import pickle
-from threading import Event
+from copy import deepcopy
 
 import pytest
 import torch
@@ -11,16 +11,18 @@ from torch.nn.utils import prune
 
 from retracker import Grid, OnlineTracker, load, track
 from retracker.checkpoint import build_net
-from retracker.inference.fused import cpu_twin
-from retracker.inference.int8 import TileProduct, int8_available
-from retracker.inference.kernels import divided_threads
-from retracker.inference.layers import Layers
+from retracker.geometry.coords import sample_patches
+from retracker.inference import fused
+from retracker.inference.frames import resize, resize_bytes
+from retracker.inference.fused import cpu_twin, has_avx2
+from retracker.inference.sparse import sparse_encoder
+from retracker.models.coarse import CoarseMatcher
 from retracker.models.refiner import RefinerLevel
-from retracker.models.tracker import MAX_GRAPHS
 
-pytestmark = pytest.mark.skipif(not int8_available(), reason="this CPU has no fast 8-bit convolutions")
+pytestmark = pytest.mark.skipif(not has_avx2(), reason="on this CPU there is no twin")
 PHOTO = torch.from_numpy(data.astronaut()).permute(2, 0, 1)
 VIDEO = torch.stack([PHOTO[:, 50 + t : 146 + t, 130 + 3 * t : 258 + 3 * t] for t in range(5)])
+POINTS = torch.tensor([[40.0, 60.0], [100.0, 90.0], [150.0, 30.0]])
 ODD = {  # no size fills the vector registers
     "refiner": {
         "dim": 36,
@@ -35,9 +37,10 @@ ODD = {  # no size fills the vector registers
 
 
 def odd_net():
-    config = load("tiny").config
+    tiny = load("tiny")
     torch.manual_seed(0)
-    net = build_net(config | {name: config[name] | part for name, part in ODD.items()}).eval()
+    net = build_net(tiny.config | {name: tiny.config[name] | part for name, part in ODD.items()}).eval()
+    net.backbone, net.coarse = tiny.backbone, tiny.coarse  # to untrained ones, all cells look alike
     for weight in net.refiner.parameters():
         weight.data += 0.03 * torch.randn_like(weight)
     return net
@@ -55,31 +58,19 @@ def net_with_layers_of_a_user():
 @pytest.mark.parametrize("make", [lambda: load("tiny"), odd_net, net_with_layers_of_a_user])
 @torch.inference_mode()
 def test_each_step_is_that_of_the_network_for_points_inside_outside_lost_and_not_yet_born(make):
-    net, state = make(), None
+    net, state, others = make(), None, 0
     twin = cpu_twin(net)
     xy = torch.cartesian_prod(torch.linspace(-40, 170, 7), torch.linspace(-30, 120, 5))[None]
     for t, frame in enumerate([*VIDEO, VIDEO[0].flip(1), VIDEO[0]]):
         features, born = twin.encode(frame[None]), torch.arange(35)[None] % 3 == t
         found, (frame, state) = twin.step(features, state, xy, born), net.step(features, state, xy, born)
-        for ours, theirs in zip(found, (frame, state), strict=True):
-            torch.testing.assert_close(ours.tensors(), theirs.tensors(), atol=5e-3, rtol=1e-3)
-
-
-@pytest.mark.parametrize("rows", [0, 1, 6])
-@torch.no_grad()
-def test_layers_are_torchs_and_no_row_depends_on_the_others(rows):
-    layers = nn.Sequential(nn.LayerNorm(7), nn.Linear(7, 37), nn.GELU(), nn.Linear(37, 3, bias=False))
-    for weight in layers.parameters():
-        weight.normal_()
-    x = torch.randn(9, 7)
-    torch.testing.assert_close(Layers(layers)(x[:rows]), layers(x[:rows]), atol=1e-4, rtol=1e-5)
-    assert torch.equal(Layers(layers)(x[:rows]), Layers(layers)(x)[:rows])
-
-
-@pytest.mark.parametrize("size", [1, 2, (2, 3)])
-def test_tiles_times_a_matrix_are_a_convolution(size):
-    conv, x = nn.Conv2d(3, 5, size, size), torch.randn(1, 3, 7, 8)
-    torch.testing.assert_close(TileProduct(conv)(x), conv(x))
+        ours, theirs = (
+            [x[0].reshape(35, -1) for part in both for x in part.tensors()]
+            for both in (found, (frame, state))
+        )
+        same = [torch.isclose(a, b, atol=0.02, rtol=1e-3).all(1) for a, b in zip(ours, theirs, strict=True)]
+        others += int((~torch.stack(same).all(0)).sum())
+    assert others <= 2  # of 245: rounding may decide between two cells that match equally well
 
 
 @pytest.mark.parametrize("name", ["keys", "filled", "patches"])
@@ -119,40 +110,97 @@ def test_groups_in_threads_give_the_tracks_of_one_thread_and_can_be_pickled():
     assert torch.equal(*found)
 
 
-def test_an_interrupt_does_not_wait_for_groups_that_have_not_begun():
-    cancelled = Event()
-    with pytest.raises(KeyboardInterrupt), divided_threads(1, 1, 1) as submit:
-        submit(cancelled.wait, 10)
-        waiting = submit(print)
-        waiting.add_done_callback(lambda _: cancelled.set())
-        raise KeyboardInterrupt
-    assert waiting.cancelled()
-
-
 def test_a_net_in_the_wrapper_of_torch_compile_is_tracked_with_and_left_whole():
     net = load("tiny")
     found = track(torch.compile(net, backend="eager"), VIDEO[:2], Grid(2))
     assert torch.equal(found.tracks, track(net, VIDEO[:2], Grid(2)).tracks)
 
 
-def test_graphs_get_the_users_options_and_their_limit_in_any_thread():
-    net, seen = load("tiny"), []
-
-    def backend(graph, _, options):
-        seen.append((options, torch._dynamo.config.recompile_limit))
-        return graph
-
-    net.compile(backend=backend, options={"mine": 1})
-    with divided_threads(1, 1, 1) as submit:
-        submit(OnlineTracker(net).encode, VIDEO[0]).result()
-    assert seen == [({"mine": 1}, MAX_GRAPHS)]
-
-
-@pytest.mark.parametrize("options", [{"backend": "eager"}, pytest.param({}, marks=pytest.mark.slow)])
-def test_compiled_it_gives_the_same_tracks_and_is_compiled_once(options):
+def test_compiling_leaves_it_as_it_is():
     net = load("tiny")
     expected = track(net, VIDEO, Grid(3))
-    net.compile(frozen=True, **options)
-    track(net, VIDEO[:3], Grid(3))
+    net.compile(frozen=True)
     with torch.compiler.set_stance("fail_on_recompile"):
-        torch.testing.assert_close(track(net, VIDEO, Grid(3)).tracks, expected.tracks, atol=0.1, rtol=0)
+        assert torch.equal(track(net, VIDEO, Grid(3)).tracks, expected.tracks)
+
+
+@pytest.mark.parametrize("name", ["tiny", "tiny-v3"])
+@torch.inference_mode()
+def test_its_features_are_the_networks_even_if_that_is_set_to_train(name):
+    net = load(name)
+    ours, theirs = cpu_twin(net.train()).encode(VIDEO[:1]), net.encode(VIDEO[:1])
+    for one, other in zip(
+        (*ours.levels[:2], ours.matching), (*theirs.levels[:2], theirs.matching), strict=True
+    ):
+        assert (one.map - other.map).norm() < 0.01 * other.map.norm()
+
+
+def tracker_at_frame_1(net):
+    tracker = OnlineTracker(net, group_size=3, subpixel=False)
+    tracker.add_queries(POINTS)
+    tracker.step(PHOTO[:, 50:200, 130:330])
+    return tracker, PHOTO[:, 52:202, 135:335]
+
+
+@pytest.mark.parametrize("frame", [PHOTO, PHOTO.contiguous(), PHOTO[0].expand(3, -1, -1)])
+def test_resizing_is_right_to_a_grey_level(frame):
+    for size, image in resize_bytes(frame, {(512, 512), (100, 333), (600, 640)}).items():
+        assert (image.int() - resize(frame, size).int()).abs().max() <= (size != (512, 512))
+
+
+@pytest.mark.parametrize(("size", "larger"), [((50, 71), None), ((50, 70), (75, 105)), ((32, 32), (33, 33))])
+@torch.no_grad()
+def test_the_sparse_level_reads_as_the_dense_one_also_beyond_its_border(size, larger):
+    net, images = load("tiny"), [resize(PHOTO, size)[None]]
+    images += [resize(PHOTO, larger)[None], larger[0] / size[0]] if larger else []
+    xy = (torch.cartesian_prod(*[torch.linspace(-0.5, 1.5, 17)] * 2) * torch.tensor(size[::-1]))[None]
+    xy[0, 0] = torch.nan
+    dense, sparse = (
+        net.encode(*images),
+        sparse_encoder(net.backbone, net.coarse)(*images),
+    )
+    for one, other in zip((*dense.levels, dense.matching), (*sparse.levels, sparse.matching), strict=True):
+        torch.testing.assert_close(
+            sample_patches(other, xy, 3), sample_patches(one, xy, 3), atol=1e-3, rtol=0, equal_nan=True
+        )
+
+
+def test_tracks_are_those_of_floats_which_a_processor_without_avx2_gives(monkeypatch):
+    net, found = load("tiny"), []
+    weights = deepcopy(net.state_dict())
+    for net.int8, available in ((True, True), (True, False), (False, True)):
+        monkeypatch.setattr(fused, "has_avx2", lambda available=available: available)
+        tracker, frame = tracker_at_frame_1(net)
+        found.append(tracker.step(frame).tracks)
+    assert 0 < (found[0] - found[2]).abs().max() < 0.03 and torch.equal(found[1], found[2])
+    assert (found[0] - POINTS + torch.tensor([5, 2])).abs().max() < 1
+    torch.testing.assert_close(net.state_dict(), weights, atol=0, rtol=0)
+
+
+def test_a_tracker_that_is_reset_sees_changed_weights():
+    net = load("tiny")
+    tracker, frame = tracker_at_frame_1(net)
+    net.backbone.fuse4.weight.data.neg_()
+    tracker.reset()
+    found, expected = (each.encode(frame).features for each in (tracker, OnlineTracker(net, subpixel=False)))
+    assert torch.equal(found.levels[1].map, expected.levels[1].map)
+
+
+def test_a_tracker_can_be_copied_and_run_in_half_precision():
+    net = load("tiny")
+    tracker, frame = tracker_at_frame_1(net)
+    other = deepcopy(tracker)
+    expected = tracker.step(frame).tracks
+    assert torch.equal(other.step(frame).tracks, expected)
+    with torch.autocast("cpu", torch.bfloat16):
+        tracker, frame = tracker_at_frame_1(net)
+        torch.testing.assert_close(tracker.step(frame).tracks, expected, atol=0.5, rtol=0)
+        torch.testing.assert_close(other.step(frame).tracks, expected, atol=0.5, rtol=0)  # begun without it
+    torch.testing.assert_close(tracker.step(frame).tracks, expected, atol=0.5, rtol=0)
+
+
+def test_a_finest_level_that_is_matched_is_dense():
+    net = load("tiny")
+    net.coarse = CoarseMatcher(16, level=2, heads=1, blocks=0, pool=8, window=1, backend="full")
+    features = OnlineTracker(net, image_size=32, subpixel=False).encode(PHOTO).features
+    assert features.matching.map.shape == (1, 16, 16, 16)

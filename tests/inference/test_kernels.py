@@ -3,11 +3,13 @@
 import os
 import subprocess
 import sys
+from threading import Barrier
 
+import numpy as np
 import pytest
 import torch
 
-from retracker.inference.kernels import kernel
+from retracker.inference.kernels import borrowed_threads, exp, kernel, side_by_side
 from retracker.inference.subpixel import extract_patches, patch_ncc
 
 SCRIPT = """
@@ -31,6 +33,33 @@ def test_the_process_that_compiles_gets_what_those_get_that_load_its_code(tmp_pa
 def test_a_kernel_runs_where_its_machine_code_cannot_be_kept():
     double = eval("lambda x: (2 * x,)")  # without a file, Numba finds no folder for it
     assert kernel(double)(torch.arange(6).view(2, 3).mT)[0].tolist() == [[0, 6], [2, 8], [4, 10]]
+
+
+def test_exp_is_numpys_and_keeps_nan():
+    x = np.array([0, -0.01, -1, -5, -20, -1e9, -np.inf, np.nan], np.float32)
+    np.testing.assert_allclose([exp.py_func(each) for each in x], np.exp(x), atol=2e-5)
+
+
+def test_work_runs_side_by_side_keeps_its_order_and_is_not_begun_after_an_error():
+    torch.set_num_threads(2)
+    both, begun = Barrier(2, timeout=60), []
+
+    def fail(item):
+        begun.append(item)
+        both.wait()
+        raise KeyboardInterrupt
+
+    with borrowed_threads():
+        assert side_by_side(lambda item: 0 * both.wait() - item, range(6)) == [0, -1, -2, -3, -4, -5]
+        with pytest.raises(KeyboardInterrupt):
+            side_by_side(fail, range(6))
+    assert sorted(begun) == [0, 1] and torch.get_num_threads() == 2
+
+
+@pytest.mark.parametrize("shape", [(30, 1), (1, 30)])
+def test_patches_of_an_image_one_pixel_thin_repeat_it(shape):
+    image, xy = torch.rand(shape), torch.tensor([[0.7, 0.2]])
+    assert torch.equal(extract_patches(image, xy).values, extract_patches(image.expand(30, 30), xy).values)
 
 
 @pytest.mark.parametrize("cut", [lambda x: x[:1], lambda x: x[..., :441]])

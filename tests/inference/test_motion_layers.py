@@ -2,13 +2,15 @@
 
 from dataclasses import replace
 
+import cv2
 import pytest
 import torch
 from skimage import data
 
 from retracker import OnlineTracker, load
+from retracker.inference.flow import SIDE, GridFlow, grid_flow
 from retracker.inference.frames import tile_centres
-from retracker.inference.motion_layers import SIDE, GridFlow, LayerMotion, MotionLayers, grid_flow
+from retracker.inference.motion_layers import LayerMotion, MotionLayers
 
 SIZE = (200, 300)
 CENTRES = tile_centres(SIZE, SIDE, SIDE).flatten(0, 1)
@@ -25,6 +27,21 @@ def test_the_flow_of_a_shifted_photograph_is_the_shift():
     found = grid_flow(photo[3:203, :300].contiguous(), photo[:200, 5:305].contiguous())
     assert found.motion.median(0).values.tolist() == pytest.approx([-5, 3], abs=0.02)
     assert found.weight.mean() > 0.8
+
+
+@pytest.mark.parametrize("size", [(250, 371), (33, 90)])
+def test_the_flow_between_two_views_is_opencvs(size):
+    views = (
+        cv2.resize(x[..., 1], size[::-1], interpolation=cv2.INTER_AREA) for x in data.stereo_motorcycle()[:2]
+    )
+    before, after = views
+    found = grid_flow(torch.from_numpy(before), torch.from_numpy(after))
+    end = (found.start + found.motion - 0.5).numpy()  # OpenCV's centres are whole
+    start, *_ = cv2.calcOpticalFlowPyrLK(
+        after, before, end, None, winSize=(16, 16), maxLevel=4, criteria=(3, 10, 0.03)
+    )
+    same = (found.start - 0.5 - torch.from_numpy(start)).norm(dim=-1) < 0.1
+    assert found.weight.mean() > 0.5 and same[found.weight > 0.5].float().mean() > 0.95
 
 
 def test_nothing_moves_between_blank_frames():

@@ -17,7 +17,8 @@ from retracker.checkpoint import build_net
 from retracker.configuration import compose_config, to_dict
 from retracker.data.datasets.synthetic import Synthetic
 from retracker.inference import motion_layers
-from retracker.inference.motion_layers import LayerMotion, MotionLayers, grid_flow
+from retracker.inference.flow import grid_flow
+from retracker.inference.motion_layers import LayerMotion, MotionLayers
 from retracker.losses.booster import BoosterLoss, boosted_distance
 from retracker.losses.tracking import anchor_grid
 from retracker.metrics.matching import mutual_accuracy
@@ -124,9 +125,11 @@ def test_verifier():
 
 
 def test_motion_layers(monkeypatch):
+    # The kernels need numbers.
     monkeypatch.setattr(
-        motion_layers, "_fit_layers", lambda affine, weight, *_: (affine, weight)
-    )  # needs numbers
+        motion_layers, "_predict", lambda xy, mask, *_: (xy, xy.new_zeros(3, 2, 3), mask, mask)
+    )
+    monkeypatch.setattr(motion_layers, "_update_masks", lambda *arrays: (arrays[3],))
     blank = torch.zeros(32, 32, dtype=torch.uint8)
     flow, xy = grid_flow(blank, blank), torch.zeros(3, 2)
     with gpu(read=True):

@@ -146,6 +146,7 @@ class Lateral(nn.Module):
         super().__init__()
         coarse, middle, _ = channels
         hidden = 2 * coarse
+        self.pool = nn.AvgPool2d(4)
         self.colour = nn.Conv2d(3, hidden, 2, stride=2)
         self.detail = nn.Conv2d(middle, hidden, 2, stride=2)
         self.context = nn.Conv2d(coarse, hidden, 1)
@@ -155,7 +156,7 @@ class Lateral(nn.Module):
     def forward(self, image: Tensor, map8: Tensor, map4: Tensor) -> tuple[Tensor, Tensor]:
         """The maps at strides 8 and 4 of a standardised image."""
         map8 = F.normalize(map8, dim=1) * COARSE_NORM
-        small = F.avg_pool2d(image, 4)
+        small = self.pool(image)
         small = small + CHROMA_GAIN * (small - small.mean(1, keepdim=True))
         hidden = self.detail(map4).add_(self.colour(small).sin()).add_(self.context(map8)).relu_()
         context = F.interpolate(self.to_middle(hidden), scale_factor=2, mode="bilinear", align_corners=False)

@@ -1,0 +1,264 @@
+"""Matrix products and convolutions for kernels, with weights that are laid out once.
+
+Layers compute in 16-bit integers, right to about a part in a thousand. Each row of the input and each column
+of the weights is scaled to the length ``NORM`` and rounded. So nothing is calibrated, no sum can overflow
+(Cauchy-Schwarz), and no row's result depends on the other rows. Callers check the shapes.
+"""
+
+from typing import Any
+
+import numpy as np
+import torch
+
+from retracker.inference.kernels import Array, inline, jit
+from retracker.inference.lanes import (
+    LANES,
+    add_products,
+    at_least,
+    load,
+    load_one,
+    load_pairs,
+    no_sums,
+    repeat,
+    store,
+    store_rounded,
+    to_floats,
+    total,
+)
+
+NORM = 32000.0
+TINY = 1e-30  # squared length of zeros
+ROWS, TILES = 16, 8  # computed at once, so that they stay in the cache
+# Winograd's F(4 x 4, 3 x 3) takes a quarter of a convolution's products (Lavin & Gray 2016). This is its G.
+WINOGRAD = np.array([[6, 0, 0], [-4, -4, -4], [-4, 4, -4], [1, 2, 4], [1, -2, 4], [0, 0, 24]]) / 24
+Weights = tuple[Array, Array]
+Pair = tuple[int, int]
+Geometry = tuple[Pair, Pair, Pair]  # size, stride and padding, each down and across
+
+
+def pack(matrices: Array, bias: Array) -> Weights:
+    """Matrices (M K D) as int16 (M panels pairs LANES 2); their columns' steps and biases (M 2 width).
+
+    The width is D, or ``LANES`` if that is more. Here and in all loops, the last lanes overlap those before.
+    """
+    count, depth, columns = matrices.shape
+    width = max(columns, LANES)
+    matrices = np.pad(matrices, ((0, 0), (0, depth % 2), (0, width - columns)))
+    step = np.sqrt(np.einsum("mkd,mkd->md", matrices, matrices) + TINY) / NORM
+    pairs = np.rint(matrices / step[:, None]).astype(np.int16).reshape(count, -1, 2, width).swapaxes(2, 3)
+    firsts = np.minimum(range(0, width, LANES), width - LANES)
+    # Torch's memory is aligned with the cache's lines.
+    panels = torch.stack([torch.from_numpy(pairs[:, :, i : i + LANES]) for i in firsts], 1).contiguous()
+    factors = np.stack([step, np.pad(bias, ((0, 0), (0, width - columns)))], 1)
+    return panels.numpy(), factors.astype(np.float32)
+
+
+def pack_tiles(weight: Array, bias: Array) -> Weights:
+    """A kernel (3 3 C D) for ``convolve_tiles``: a matrix for each of 6 x 6 places."""
+    matrices = np.einsum("pk,kn->pn", np.kron(WINOGRAD, WINOGRAD).astype(np.float32), weight.reshape(9, -1))
+    # What is added at (1, 1) reaches all cells of a tile unchanged.
+    return pack(matrices.reshape(36, *weight.shape[2:]), np.outer(np.arange(36) == 6 + 1, bias))
+
+
+@jit
+def convolve(
+    image: Array, weights: Weights, geometry: Geometry, least: float, out: Array, part: Pair
+) -> None:
+    """Convolve an image (H W C) that is padded with zeros, into ``out`` (h w width); no result is below
+    ``least``. Only one ``part`` of it is computed: the i-th of n."""
+    (height, width, channels), (rows, columns, _), (size, stride, padding) = image.shape, out.shape, geometry
+    lines, run = image.reshape(height, width * channels), size[1] * channels
+    patches = np.zeros((ROWS, max(size[0] * run, LANES)), np.float32)
+    integers, steps = _buffers(ROWS, patches.shape[1])
+    for first in _part_of(rows * columns, ROWS, part):
+        count = min(ROWS, rows * columns - first)
+        for n in range(count):
+            top = (first + n) // columns * stride[0] - padding[0]
+            left = (first + n) % columns * stride[1] - padding[1]
+            for i in range(size[0]):
+                _copy(lines, top + i, left * channels, run, patches, n, i * run)
+        _quantise(patches, count, integers, steps, np.intp(0))
+        _multiply(integers, steps, count, weights, out, first, least)
+
+
+@jit
+def convolve_tiles(image: Array, weights: Weights, least: float, out: Array, part: Pair) -> None:
+    """``convolve`` with a kernel of 3 x 3 and a padding of 1, for ``LANES`` channels or more."""
+    height, width, channels = image.shape
+    down, across = (height + 3) // 4, (width + 3) // 4
+    half, tile = np.empty(36 * LANES, np.float32), np.empty((36, channels), np.float32)
+    products = np.empty((TILES, 36, out.shape[2]), np.float32)
+    integers, steps = _buffers(TILES * 36, channels)
+    for first in _part_of(down * across, TILES, part):
+        count = min(TILES, down * across - first)
+        for n in range(count):
+            _read_tile(image, (first + n) // across * 4 - 1, (first + n) % across * 4 - 1, half, tile)
+            _quantise(tile, len(tile), integers, steps, 36 * n)
+        _multiply(integers, steps, count, weights, products, np.intp(0), -np.inf)
+        for n in range(count):
+            _write_tile(products, n, half, out, (first + n) // across * 4, (first + n) % across * 4, least)
+
+
+@inline
+def _part_of(count: int, step: int, part: Pair) -> range:
+    (i, n), steps = part, -(-count // step)
+    return range(steps * i // n * step, steps * (i + 1) // n * step, step)
+
+
+@inline
+def _buffers(rows: int, depth: int) -> tuple[Array, Array]:
+    return np.zeros((rows, depth + depth % 2), np.int16), np.empty(rows, np.float32)
+
+
+@inline
+def _copy(lines: Array, line: int, start: int, count: int, out: Array, row: int, at: int) -> None:
+    """Numbers of one of the lines into a row of ``out``; zeros beyond the lines."""
+    width, inside = lines.shape[1], 0 <= line < len(lines)
+    if inside and start >= 0 and start + count <= width and count >= LANES:
+        for first in range(0, count, LANES):
+            k = min(first, count - LANES)
+            store(out, row * out.shape[1] + at + k, load(lines, line * width + start + k))
+    else:
+        for k in range(count):
+            out[row, at + k] = lines[line, start + k] if inside and 0 <= start + k < width else 0
+
+
+@inline
+def _quantise(rows: Array, count: int, out: Array, steps: Array, first: int) -> None:
+    """Some rows as integers, into those of ``out`` from the ``first`` on, and the size of their steps."""
+    depth = rows.shape[1]
+    for n in range(count):  # a loop of its own, so that nothing waits for the root
+        squares = repeat(TINY)
+        for k in range(0, depth, LANES):
+            lanes = load(rows, n * depth + min(k, depth - LANES))
+            squares += lanes * lanes
+        steps[np.uintp(first + n)] = np.sqrt(total(squares)) * np.float32(1 / NORM)
+    for n in range(count):
+        gain = np.float32(1) / steps[np.uintp(first + n)]
+        for start in range(0, depth, LANES):
+            k = min(start, depth - LANES)
+            store_rounded(out, (first + n) * out.shape[1] + k, gain * load(rows, n * depth + k))
+
+
+@inline
+def _multiply(
+    integers: Array, steps: Array, count: int, weights: Weights, out: Array, first: int, least: float
+) -> None:
+    """``count`` rows for each matrix, which take turns; into those of ``out`` from the ``first`` on."""
+    panels, factors = weights
+    (matrices, number, pairs, _, _), width, depth = panels.shape, factors.shape[2], integers.shape[1]
+    for m in range(matrices):
+        last = (count - 1) * matrices + m
+        for panel in range(number):
+            column, start = min(panel * LANES, width - LANES), (m * number + panel) * pairs * 2 * LANES
+            for a in range(m, last + 1, 4 * matrices):  # beyond the last row, that is computed again
+                b, c, d = min(a + matrices, last), min(a + 2 * matrices, last), min(a + 3 * matrices, last)
+                sum_a = sum_b = sum_c = sum_d = no_sums()
+                for k in range(pairs):
+                    lanes = load_pairs(panels, start + 2 * k * LANES)
+                    sum_a = add_products(sum_a, lanes, integers, a * depth + 2 * k)
+                    sum_b = add_products(sum_b, lanes, integers, b * depth + 2 * k)
+                    sum_c = add_products(sum_c, lanes, integers, c * depth + 2 * k)
+                    sum_d = add_products(sum_d, lanes, integers, d * depth + 2 * k)
+                step, bias = (
+                    load(factors, 2 * m * width + column),
+                    load(factors, (2 * m + 1) * width + column),
+                )
+                for row, sums in ((a, sum_a), (b, sum_b), (c, sum_c), (d, sum_d)):
+                    found = to_floats(sums) * step * load_one(steps, row) + bias
+                    store(out, (first + row) * width + column, at_least(found, least))
+
+
+@inline
+def _read_tile(image: Array, top: int, left: int, half: Array, out: Array) -> None:
+    """Winograd's transform of 6 x 6 cells, into ``out`` (36 C): down the columns, then along the rows."""
+    height, width, channels = image.shape
+    for first in range(0, channels, LANES):
+        c = min(first, channels - LANES)
+        for j in range(6):
+            at, line = (top * width + left + j) * channels + c, width * channels
+            if 0 <= top <= height - 6 and 0 <= left + j < width:
+                cells = _six(image, at, line)
+            else:
+                for i in range(6):
+                    inside = 0 <= top + i < height and 0 <= left + j < width
+                    store(half, (6 * i + j) * LANES, load(image, at + i * line) if inside else repeat(0))
+                cells = _six(half, j * LANES, 6 * LANES)
+            _transform(cells, half, j * LANES, 6 * LANES)
+        for i in range(6):
+            _transform(_six(half, 6 * i * LANES, LANES), out, 6 * i * channels + c, channels)
+
+
+@inline
+def _write_tile(products: Array, n: int, half: Array, out: Array, top: int, left: int, least: float) -> None:
+    """The 4 x 4 cells of a tile's products, as far as they lie in the image ``out``."""
+    height, width, channels = out.shape
+    for first in range(0, channels, LANES):
+        c = min(first, channels - LANES)
+        for j in range(6):
+            cells = _transform_back(_six(products, (36 * n + j) * channels + c, 6 * channels))
+            for i in range(4):
+                store(half, (6 * i + j) * LANES, cells[i])
+        for i in range(min(4, height - top)):
+            cells = _transform_back(_six(half, 6 * i * LANES, LANES))
+            for j in range(4):
+                if left + j < width:
+                    store(out, ((top + i) * width + left + j) * channels + c, at_least(cells[j], least))
+
+
+@inline
+def _six(x: Array, at: int, step: int) -> tuple[Any, ...]:
+    a, b, c = load(x, at), load(x, at + step), load(x, at + 2 * step)
+    return a, b, c, load(x, at + 3 * step), load(x, at + 4 * step), load(x, at + 5 * step)
+
+
+@inline
+def _transform(six: tuple[Any, ...], out: Array, at: int, step: int) -> None:
+    """The product with Winograd's transposed B."""
+    a, b, c, d, e, f = six
+    even, odd, outer, inner = e - 4 * c, d - 4 * b, e - c, d - b
+    store(out, at, 4 * (a - c) + outer)
+    store(out, at + step, even + odd)
+    store(out, at + 2 * step, even - odd)
+    store(out, at + 3 * step, outer + 2 * inner)
+    store(out, at + 4 * step, outer - 2 * inner)
+    store(out, at + 5 * step, f - d - 4 * inner)
+
+
+@inline
+def _transform_back(six: tuple[Any, ...]) -> tuple[Any, ...]:
+    """That with the transposed A."""
+    a, b, c, d, e, f = six
+    return a + (b + c) + (d + e), b - c + 2 * (d - e), b + c + 4 * (d + e), b - c + 8 * (d - e) + f
+
+
+def panels_of(matrix: Array, bias: Array) -> Array:
+    """A matrix (K D) and its bias (D) for ``matmul``."""
+    both = np.pad(np.vstack([matrix, bias]), ((0, 0), (0, -len(bias) % LANES)))
+    return np.ascontiguousarray(both.reshape(len(both), -1, LANES).transpose(1, 0, 2))
+
+
+@inline
+def matmul(x: Array, starts: Array, runs: int, panels: Array, out: Array) -> None:
+    """``out = rows @ matrix + bias`` in floats; each of the ``panels`` has ``LANES`` columns, the bias last.
+
+    The rows lie in ``x`` (h w), each from one of the flat indices ``starts`` on, in ``runs`` equal pieces one
+    below the other: so a convolution reads its image in place.
+    """
+    last, depth = len(starts) - 1, panels.shape[1] - 1
+    length = depth // runs
+    for column in range(0, len(panels) * LANES, LANES):
+        panel = column * (depth + 1)
+        for a in range(0, last + 1, 4):
+            b, c, d = min(a + 1, last), min(a + 2, last), min(a + 3, last)
+            sum_a = sum_b = sum_c = sum_d = load(panels, panel + depth * LANES)
+            start_a, start_b, start_c, start_d = starts[a], starts[b], starts[c], starts[d]
+            for run in range(runs):
+                for k in range(length):
+                    lanes, step = load(panels, panel + (run * length + k) * LANES), run * x.shape[1] + k
+                    sum_a += lanes * load_one(x, start_a + step)
+                    sum_b += lanes * load_one(x, start_b + step)
+                    sum_c += lanes * load_one(x, start_c + step)
+                    sum_d += lanes * load_one(x, start_d + step)
+            for row, sums in ((a, sum_a), (b, sum_b), (c, sum_c), (d, sum_d)):
+                store(out, row * out.shape[1] + column, sums)
