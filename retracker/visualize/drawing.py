@@ -3,7 +3,7 @@
 Text is drawn in place, as in OpenCV: a copy of the frame for each label would be slow.
 """
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from functools import cache
 
 import cv2
@@ -168,24 +168,22 @@ class Layer:
         """Draw many lines: where they cross, the most opaque is on top."""
         order = np.argsort(np.broadcast_to(opacity, len(ends)), kind="stable")
         radii, opacities = (np.broadcast_to(values, len(ends))[order] for values in (radius, opacity))
-        colours, places = np.broadcast_to(colour, (len(ends), 3))[order], _fixed(ends)[order].tolist()
+        colours, places = np.broadcast_to(colour, (len(ends), 3))[order], _fixed(ends)[order]
         rims = [(radii + rim, _premultiplied(_rims(colours), LINE_RIM_OPACITY * opacities))] if rim else []
         for half, inks in [*rims, (radii, _premultiplied(colours, opacities))]:
             widths = (2 * SUPERSAMPLE * half - 1).round().clip(min=1).astype(int).tolist()
-            for (start, end), width, ink in zip(places, widths, inks, strict=True):
+            for start, end, ink, width in zip(
+                *map(_rows, (places[:, 0], places[:, 1], inks)), widths, strict=True
+            ):
                 cv2.line(self._sheet, start, end, ink, width, cv2.LINE_AA, SHIFT)
 
     def dot(self, xy: Position, radius: float, colour: Colours) -> None:
         """Draw a filled disc with a rim."""
-        rim = max(0.8, RIM * radius)
-        self._circle(xy, radius + rim, _rims(colour), RIM_OPACITY)
-        self._circle(xy, radius, colour, 1.0)
+        self._marks(np.array([xy], float), np.array([True]), np.array([colour], float), radius)
 
     def ring(self, xy: Position, radius: float, colour: Colours) -> None:
         """Draw a hollow circle with a fine rim on both sides."""
-        half, rim = max(0.5, 0.17 * radius), max(0.8, 0.6 * RIM * radius)
-        self._circle(xy, radius, _rims(colour), RIM_OPACITY, half + rim)
-        self._circle(xy, radius, colour, 1.0, half)
+        self._marks(np.array([xy], float), np.array([False]), np.array([colour], float), radius)
 
     def points(
         self,
@@ -197,18 +195,31 @@ class Layer:
     ) -> None:
         """Draw a mark at each place, those of visible points on top; ``hidden`` as in a ``TrackStyle``."""
         shown = np.flatnonzero(visible | (hidden != "skip"))
-        for n in shown[np.argsort(visible[shown], kind="stable")]:
-            mark = self.dot if visible[n] or hidden == "dot" else self.ring
-            mark(places[n], radius, colours[n])
+        shown = shown[np.argsort(visible[shown], kind="stable")]
+        self._marks(places[shown], visible[shown] | (hidden == "dot"), colours[shown], radius)
 
-    def _circle(
-        self, xy: Position, radius: float, colour: Colours, opacity: float, half: float | None = None
+    def _marks(
+        self,
+        places: Float[np.ndarray, "n 2"],
+        filled: Bool[np.ndarray, " n"],
+        colours: Shaped[np.ndarray, "n 3"],
+        radius: float,
     ) -> None:
-        """A disc, or a ring whose line is twice as wide as ``half``."""
-        centre = _fixed(np.asarray(xy, float)).tolist()
-        thickness = -1 if half is None else max(1, round(2 * SUPERSAMPLE * half - 1))
-        reach = round((SUPERSAMPLE * radius - (0.25 if half is None else 0)) * 2**SHIFT)
-        cv2.circle(self._sheet, centre, reach, _premultiplied(colour, opacity), thickness, cv2.LINE_AA, SHIFT)
+        """Dots and rings, each of two circles: its rim, then its colour."""
+        dot_rim, half, ring_rim = (
+            max(0.8, RIM * radius),
+            max(0.5, 0.17 * radius),
+            max(0.8, 0.6 * RIM * radius),
+        )
+        dot = [(SUPERSAMPLE * outer - 0.25, cv2.FILLED) for outer in (radius + dot_rim, radius)]
+        ring = [
+            (SUPERSAMPLE * radius, max(1, round(2 * SUPERSAMPLE * x - 1))) for x in (half + ring_rim, half)
+        ]
+        rims = _premultiplied(_rims(colours), np.full(len(places), RIM_OPACITY))
+        columns = _fixed(places.astype(float)), rims, _premultiplied(colours, np.ones(len(places)))
+        for is_dot, centre, *inks in zip(filled.tolist(), *map(_rows, columns), strict=True):
+            for (reach, thickness), ink in zip(dot if is_dot else ring, inks, strict=True):
+                cv2.circle(self._sheet, centre, round(reach * 2**SHIFT), ink, thickness, cv2.LINE_AA, SHIFT)
 
     def onto(self, image: Picture) -> Picture:
         """A copy of ``image`` with the layer on top."""
@@ -246,10 +257,14 @@ def _fixed(xy: Float[np.ndarray, "*B 2"]) -> np.ndarray:
     return ((SUPERSAMPLE * xy.clip(-FAR_PX, FAR_PX) - 0.5) * 2**SHIFT).round().astype(int)
 
 
-def _premultiplied(colour: Colours, opacity: float | Float[np.ndarray, "..."]) -> list:
-    """RGB (*B 3) times opacity (*B), and the opacity, as lists for OpenCV."""
-    share = np.asarray(opacity)[..., None]
-    return np.concatenate([np.multiply(colour, share), 255 * share], axis=-1).tolist()
+def _premultiplied(colours: Shaped[np.ndarray, "n 3"], opacity: Float[np.ndarray, " n"]) -> np.ndarray:
+    """RGB times opacity, and the opacity."""
+    return np.column_stack([colours * opacity[:, None], 255 * opacity])
+
+
+def _rows(table: np.ndarray) -> Iterator[tuple]:
+    """One at a time, for OpenCV: thousands of lists at once would start the garbage collector."""
+    return zip(*table.T.tolist(), strict=True)
 
 
 def _rims(colours: Colours) -> Int[np.ndarray, "*B 3"]:
