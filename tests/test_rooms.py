@@ -64,6 +64,7 @@ TABLE = {
     "inference/matching.py": Rule(
         {"types", "geometry", "models", "media", "checkpoint"}, TENSORS | {"numpy", "cv2"}
     ),
+    "inference/frames.py": Rule({"types", "models", "media"}, TENSORS | {"numpy", "cv2"}),
     "inference/pair.py": Rule({"types", "geometry", "models"}, TENSORS | {"cv2"}),
     "inference/flow.py": Rule({"types"}, TENSORS | {"numpy", "cv2"}),
     "inference/lanes.py": Rule(set(), {"numba", "llvmlite"}),

@@ -32,6 +32,8 @@ from retracker.benchmarks.baselines import LucasKanadeSettings, lucas_kanade
 from retracker.benchmarks.peer_nets import UNTRAINED, CoTrackerSettings, cotracker
 from retracker.checkpoint import build_net, load
 from retracker.configuration import compose_config, to_dict
+from retracker.inference.frames import check_tracker
+from retracker.inference.fused import has_twin
 from retracker.inference.tracking import OnlineTracker, track
 
 WARM_UP = 5  # frames: allocations, caches and thread pools
@@ -154,7 +156,7 @@ def speed(net: nn.Module, video: Tensor, xy: Tensor, repeats: int) -> dict[str, 
 def speed_table(net: nn.Module, arguments: argparse.Namespace) -> dict[str, dict[str, float]]:
     """Median frames per second, by setting and tracker."""
     found, peer, nets = {}, None, {"ReTracker": net}
-    if arguments.compile:
+    if arguments.compile and not has_twin(check_tracker(net)):  # a twin is compiled in any case
         nets["ReTracker, compiled"] = net_of(arguments)  # a second copy: compiling changes a net in place
         nets["ReTracker, compiled"].compile(frozen=True)
     if arguments.cotracker is not None:

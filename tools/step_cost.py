@@ -171,7 +171,7 @@ def parts_of(net: nn.Module) -> list[Part]:
         return [(net, "forward", "net")]
     outer = [(net, "encode", "encode"), (net.coarse, "forward", "coarse")]
     outer += [(net.refiner, "forward", "refiner"), (net, "remember", "memory")]
-    if net.compiled is not None:
+    if net.compiled:
         return outer[:1]  # inside a graph nothing can be timed
     inner = [(net.backbone, "forward", "encode, backbone"), (net.coarse, "encode", "encode, map attention")]
     levels = enumerate(net.refiner.levels)

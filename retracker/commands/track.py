@@ -23,7 +23,8 @@ from retracker.commands.arguments import DEFAULT_GRID, DEFAULT_SPACING
 from retracker.commands.shell import say
 from retracker.commands.track_save import check_size, save_tracks
 from retracker.host import MISTAKE
-from retracker.inference.frames import check_probability
+from retracker.inference.frames import check_probability, check_tracker
+from retracker.inference.fused import has_twin
 from retracker.inference.live import FrameGrabber
 from retracker.inference.tracking import Dense, Grid, Layout, Mask, track
 from retracker.media.camera import open_camera, source_name
@@ -48,7 +49,9 @@ def run(args: Namespace) -> int:
             print_scenes(video, chosen_window(args))
         return 0
     model = shell.load_model(args.ckpt, args.device)
-    if args.compile:
+    if args.compile and args.precision == "fp32" and has_twin(check_tracker(model)):
+        shell.say("--compile: changes nothing for these weights on this CPU, whose loops are always compiled")
+    elif args.compile:
         shell.compile_model(model)
     codes = []
     with shell.interruptible() as stop:

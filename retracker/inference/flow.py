@@ -39,6 +39,8 @@ class GridFlow(TensorStruct):
 def grid_flow(previous: UInt8[Tensor, "H W"], current: UInt8[Tensor, "H W"]) -> GridFlow:
     """Between two grey frames on the CPU; where it fails, no motion of weight 0."""
     size = current.shape[0], current.shape[1]
+    if previous.shape != current.shape:
+        raise ValueError(f"expected two frames of equal shapes, got {tuple(previous.shape)} and {size}")
     centres = tile_centres(size, SIDE, SIDE).flatten(0, 1).numpy()
     before, after = (_pyramid(np.ascontiguousarray(x.numpy())) for x in (previous, current))
     start = _lucas_kanade(after, before, centres)

@@ -8,12 +8,14 @@ from math import log2
 from pathlib import Path
 from typing import cast
 
+import cv2
 import numpy as np
 import torch
 import torch.nn.functional as F
 from jaxtyping import Bool, Float, UInt8
 from torch import Tensor, nn
 
+from retracker.inference.fused import cpu_twin, has_twin, inference
 from retracker.media.files import existing_file
 from retracker.media.image import read_image
 from retracker.media.sources import FrameArray
@@ -193,6 +195,7 @@ class ImageEncoder:
     def __init__(self, model: nn.Module, image_size: int | None, kept_images: int) -> None:
         self.model, self.kept_images = check_tracker(model), max(2, kept_images)  # a pair, at least
         self.image_size = image_size or self.model.image_size
+        self.net = cpu_twin(self.model, sparse=False) if has_twin(self.model) else self.model  # what computes
         self._views: OrderedDict[Key, View] = OrderedDict()
         self._encoded: dict[Key, dict[Size, EncodedView]] = {}
         self._num_arrays = 0
@@ -224,11 +227,9 @@ class ImageEncoder:
         found = kept.pop(small, None)
         if found is None:
             frame = resize(view.image.to(next(self.model.parameters()).device), small)
-            with torch.inference_mode():
-                features = self.model.encode(frame[None])
-            found = EncodedView(
-                features=features, textured=textured(frame).cpu(), size=view.size, net_size=small
-            )
+            with inference(self.net):
+                features = self.net.encode(frame[None])
+            found = EncodedView(features=features, textured=textured(frame), size=view.size, net_size=small)
         kept[small] = found  # the last one asked for comes last
         if len(kept) > KEPT_SIZES:
             del kept[next(iter(kept))]
@@ -237,8 +238,7 @@ class ImageEncoder:
 
 def textured(frame: UInt8[Tensor, "3 h w"]) -> Bool[Tensor, "h w"]:
     """Where the surroundings of a pixel differ by more than ``FLAT_LEVELS`` in some channel."""
-    width = 2 * SURROUNDINGS_PX + 1
-    extremes = torch.stack([frame.float(), -frame.float()])  # 2 3 h w
-    rows = F.max_pool2d(extremes, (1, width), stride=1, padding=(0, SURROUNDINGS_PX))
-    highest = F.max_pool2d(rows, (width, 1), stride=1, padding=(SURROUNDINGS_PX, 0))
-    return (highest.sum(0) > FLAT_LEVELS).any(dim=0)  # the highest less the lowest
+    square = np.ones((2 * SURROUNDINGS_PX + 1,) * 2, np.uint8)
+    pixels = np.ascontiguousarray(frame.cpu().permute(1, 2, 0).numpy())
+    spread = cv2.morphologyEx(pixels, cv2.MORPH_GRADIENT, square)  # the highest less the lowest
+    return torch.from_numpy(spread.max(-1) > FLAT_LEVELS)

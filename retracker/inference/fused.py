@@ -6,6 +6,8 @@ all points, then multiply them, then interpolate, and no cache holds what lies b
 ``models/`` defines what they compute; ``tests/inference/test_fused.py`` compares the two.
 """
 
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager, nullcontext
 from copy import copy
 from math import log
 from typing import Any, TypeVar
@@ -16,9 +18,10 @@ import torch.nn.functional as F
 from einops import rearrange
 from jaxtyping import Bool, Float
 from torch import Tensor, nn
+from torch.nn.utils.parametrize import is_parametrized
 
 from retracker.geometry.coords import windows
-from retracker.inference.kernels import Array, array, exp, inline, jit, to_index
+from retracker.inference.kernels import Array, array, divided_threads, exp, inline, jit, to_index
 from retracker.inference.lanes import LANES
 from retracker.inference.layers import ConvLayers, Layers, Linear, Pool, has_hooks
 from retracker.inference.products import matmul
@@ -49,6 +52,9 @@ from retracker.types import (
 )
 
 M = TypeVar("M", bound=nn.Module)
+T = TypeVar("T")
+R = TypeVar("R")
+MOST_WORKERS = 4  # groups tracked at once: each holds the GIL for about a quarter of its time
 
 
 def has_twin(net: ReTracker) -> bool:
@@ -61,18 +67,44 @@ def has_avx2() -> bool:
     return torch.backends.cpu.get_cpu_capability() in ("AVX2", "AVX512")
 
 
-def cpu_twin(net: ReTracker) -> ReTracker:
-    """For one frame at a time, in float32 and without gradients. It holds copies of most weights."""
+def cpu_twin(net: ReTracker, sparse: bool = True) -> ReTracker:
+    """For one image at a time, inside ``inference``. It holds copies of most weights.
+
+    ``sparse``: its finest level is computed only where it is read, which pays for up to a few hundred points.
+    """
     net = getattr(net, "_orig_mod", net)  # out of the wrapper of ``torch.compile(net)``
     names = "backbone", "coarse", "choice", "refiner", "memory"
     twin: Any = _with_parts(net, {name: _fused(getattr(net, name)) for name in names})
-    if net.compiled is not None:
+    twin.is_twin = True
+    if net.compiled:
         del twin.encode, twin.follow  # they are bound to the other net, and slower than the kernels
     only_refined = isinstance(net.descriptor, Unboosted) and net.coarse.level < len(net.backbone.channels) - 1
-    if only_refined and isinstance(net.backbone, XFeat) and can_be_sparse(net.backbone):  # its finest level
+    if sparse and only_refined and isinstance(net.backbone, XFeat) and can_be_sparse(net.backbone):
         twin.backbone.fine = net.backbone.fine  # it stays in floats
         twin.encode = sparse_encoder(twin.backbone, twin.coarse)
     return twin
+
+
+@contextmanager
+def inference(net: ReTracker) -> Iterator[None]:
+    """Without gradients; for a twin also in float32."""
+    precision = torch.autocast("cpu", enabled=False) if hasattr(net, "is_twin") else nullcontext()
+    with torch.inference_mode(), precision:
+        yield
+
+
+def map_groups(net: ReTracker, work: Callable[[T], R], groups: Sequence[T]) -> list[R]:
+    """Work on groups of points in ``inference``: side by side for a twin, whose kernels use one thread."""
+
+    def run(group: T) -> R:
+        with inference(net):
+            return work(group)
+
+    workers = min(torch.get_num_threads(), len(groups), MOST_WORKERS)
+    if workers <= 1 or not hasattr(net, "is_twin"):
+        return [run(group) for group in groups]
+    with divided_threads(1, workers, 1) as submit:
+        return [found.result() for found in [submit(run, group) for group in groups]]
 
 
 def _fused(module: nn.Module) -> nn.Module:
@@ -80,6 +112,8 @@ def _fused(module: nn.Module) -> nn.Module:
     for kind in (Layers, ConvLayers, Pool, FusedRefiner):
         if kind.can_replace(module):
             return kind(module)
+    if is_parametrized(module):  # it cannot be copied
+        return module
     twin = _with_parts(module, {name: _fused(part) for name, part in module.named_children()})
     twin.__class__ = REPLACEMENTS.get(type(module), type(module))
     return twin
@@ -244,7 +278,7 @@ def _best_cells(cells: Array, columns: int, window: int) -> tuple[Array, Array]:
 @jit
 def _motion(now: Array, last: Array, velocity: Array, gate: Array, stride: float) -> Array:
     """``RefinerLevel._motion``."""
-    if not len(now) == len(last) == len(velocity) == len(gate):
+    if (now.shape, last.shape, velocity.shape) != ((len(gate), 4), (len(gate), 4), (len(gate), 2)):
         raise ValueError("the points' state does not have the shapes of this network")
     out = np.empty((len(now), 12 * NUM_BANDS + 4 + gate.shape[1]), np.float32)
     for n in range(len(now)):

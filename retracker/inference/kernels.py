@@ -6,15 +6,13 @@ Numba computes in double precision with Python's numbers, so inner loops use flo
 It compiles a kernel anew when its file changes, but not when a function that it calls in another file does.
 """
 
-from collections import deque
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator
 from concurrent.futures import Future, ThreadPoolExecutor, wait
 from contextlib import contextmanager
-from contextvars import ContextVar
 from functools import partial, wraps
 from inspect import unwrap
 from threading import Barrier, Thread
-from typing import Any, TypeVar
+from typing import Any
 
 import numba
 import numpy as np
@@ -22,9 +20,6 @@ import torch
 from torch import Tensor
 
 Array = np.ndarray
-T, R = TypeVar("T"), TypeVar("R")
-MOST_THREADS = 4  # for one frame: each holds the GIL for about a quarter of its time
-_borrowed: ContextVar[tuple[Callable[..., Future], ...]] = ContextVar("borrowed", default=())
 # Sums may run in any order, which lets them use vector instructions; NaN and infinity keep their meaning.
 OPTIONS: dict[str, Any] = {"nogil": True, "error_model": "numpy", "fastmath": {"reassoc", "contract", "nsz"}}
 
@@ -80,48 +75,6 @@ def exp(x: np.float32) -> np.float32:
     for _ in range(7):
         power *= power
     return power
-
-
-@contextmanager
-def borrowed_threads() -> Iterator[None]:
-    """Give torch's threads to ``side_by_side``: else, idle ones would spin on the cores that it needs."""
-    helpers = min(torch.get_num_threads(), MOST_THREADS) - 1
-    if not helpers:
-        yield
-        return
-    with divided_threads(1, helpers, 1) as submit:
-        token = _borrowed.set((submit,) * helpers)
-        try:
-            yield
-        finally:
-            _borrowed.reset(token)
-
-
-def num_threads() -> int:
-    """How many threads ``side_by_side`` has."""
-    return 1 + len(_borrowed.get())
-
-
-def side_by_side(work: Callable[[T], R], items: Sequence[T]) -> list[R]:
-    """``map``, in this thread and in the borrowed ones."""
-    waiting, found = deque(enumerate(items)), {}
-
-    def take_turns() -> None:
-        try:
-            while waiting:
-                try:
-                    index, item = waiting.popleft()
-                except IndexError:  # another thread was quicker
-                    return
-                found[index] = work(item)
-        finally:
-            waiting.clear()  # after an error or Ctrl-C
-
-    helping = [submit(take_turns) for submit in _borrowed.get()[: max(0, len(items) - 1)]]
-    take_turns()
-    for helper in helping:
-        helper.result()
-    return [found[index] for index in range(len(items))]
 
 
 @contextmanager

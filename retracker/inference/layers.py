@@ -14,11 +14,10 @@ from jaxtyping import Float
 from torch import Tensor, nn
 from torch.nn.utils import fuse_conv_bn_weights
 
-from retracker.inference.kernels import Array, array, jit, num_threads, side_by_side
+from retracker.inference.kernels import Array, array, jit
 from retracker.inference.lanes import LANES
 from retracker.inference.products import Pair, convolve, convolve_tiles, pack, pack_tiles
 
-LEAST_PRODUCTS = 10_000_000  # that are worth waking a thread
 CONVOLUTION = "cb?r?"  # see _letters
 # 1 - erf(x) is a polynomial to the power of -16, to 3e-7 (Abramowitz & Stegun, 7.1.28); the highest first.
 ERF = tuple(
@@ -58,13 +57,13 @@ class ConvLayers(nn.Module):
 
     def __init__(self, module: nn.Module) -> None:
         super().__init__()
-        self.leaves: list[Any] = _leaves(module)
-        self.slices: dict[tuple, ConvLayers] = {}
+        self.original: tuple[Any] = (module,)  # in a tuple, so that it is no child
+        self.parts: dict[str, nn.Module] = {}
         self.steps = []
         conv: Any
         norm: Any
         for found in re.finditer(CONVOLUTION, _letters(module)):
-            conv, *others = self.leaves[found.start() : found.end()]
+            conv, *others = _leaves(module)[found.start() : found.end()]
             weight, bias = conv.weight, conv.bias
             if "b" in found[0]:
                 norm = others[0]
@@ -85,12 +84,12 @@ class ConvLayers(nn.Module):
             image = step(image)
         return _from_cells(image)
 
-    def __getitem__(self, some: slice) -> "ConvLayers":
-        """XFeat reads some maps before their ReLU."""
-        key = some.indices(len(self.leaves))
-        if key not in self.slices:
-            self.slices[key] = ConvLayers(nn.Sequential(*self.leaves[some]))
-        return self.slices[key]
+    def __getitem__(self, index: int | slice) -> nn.Module:
+        """As of the module that it replaces: XFeat reads some maps before their ReLU."""
+        if str(index) not in self.parts:
+            part = self.original[0][index]
+            self.parts[str(index)] = ConvLayers(part) if ConvLayers.can_replace(part) else part
+        return self.parts[str(index)]
 
 
 def _letters(module: nn.Module) -> str:
@@ -166,7 +165,7 @@ def _bias(weight: Tensor, bias: Tensor | None) -> Array:
 
 
 class Convolution:
-    """That of an image (H W C) with a ``weight`` (h w C D >= LANES), in several threads if it is large."""
+    """That of an image (H W C) with a ``weight`` (h w C D >= LANES)."""
 
     def __init__(self, weight: Array, bias: Array, stride: Pair, padding: Pair, relu: bool) -> None:
         height, width, self.channels, self.columns = weight.shape
@@ -175,7 +174,6 @@ class Convolution:
         self.weights = (
             pack_tiles(weight, bias) if self.tiled else pack(weight.reshape(1, -1, self.columns), bias[None])
         )
-        self.products = weight.size // (4 if self.tiled else 1)  # for each cell
 
     def __call__(self, image: Array) -> Array:
         axes = zip(image.shape, *self.geometry, strict=False)
@@ -183,13 +181,10 @@ class Convolution:
         if image.shape[2] != self.channels or min(rows, columns) < 1:
             raise ValueError("the image does not have the shapes of this layer")
         out = np.empty((rows, columns, self.columns), np.float32)
-        run = (
-            partial(convolve_tiles, image, self.weights)
-            if self.tiled
-            else partial(convolve, image, self.weights, self.geometry)
-        )
-        parts = min(num_threads(), 1 + rows * columns * self.products // LEAST_PRODUCTS)
-        side_by_side(partial(run, self.least, out), [(i, parts) for i in range(parts)])
+        if self.tiled:
+            convolve_tiles(image, self.weights, self.least, out)
+        else:
+            convolve(image, self.weights, self.geometry, self.least, out)
         return out
 
 
@@ -203,7 +198,7 @@ class Linear:
         if rows.shape[1] != self.depth:
             raise ValueError("the rows do not have the shapes of this layer")
         out = np.empty((1, len(rows), max(self.columns, LANES)), np.float32)
-        convolve(rows[None], self.weights, ((1, 1), (1, 1), (0, 0)), -np.inf, out, (0, 1))
+        convolve(rows[None], self.weights, ((1, 1), (1, 1), (0, 0)), -np.inf, out)
         return np.ascontiguousarray(out[0, :, : self.columns])
 
 

@@ -88,8 +88,8 @@ def _predict(
 ) -> tuple[Array, Array, Array, Array]:
     """Of each point: its motion; its layer's affine flow (2 3); the layer's mask, moved with the flow; and
     the squared px between each cell's flow and the layer's."""
-    if masks.shape != (len(xy), SIDE * SIDE) or len(start) != SIDE * SIDE:
-        raise ValueError("expected a mask for each point, and a flow for each cell")
+    if (masks.shape, xy.shape[1], len(start)) != ((len(xy), SIDE * SIDE), 2, SIDE * SIDE):
+        raise ValueError("the motion layers do not have the shapes of this version")
     cells, moved, residual = _cells(start, motion, extent), np.empty_like(masks), np.empty_like(masks)
     for k in range(len(start)):  # bilinearly, where the cell's flow starts
         x = min(max(start[k, 0] * SIDE / extent[0] - 0.5, 0), SIDE - 1)
@@ -125,6 +125,8 @@ def _update_masks(  # noqa: PLR0913 -- kernels take no records: the points' arra
 ) -> tuple[Array]:
     """Masks that come closer to the cells that moved with each layer. That of a point that was ``found`` is
     fitted anew, from its ``own`` affine flow on."""
+    if own.shape != (len(xy), 2, 3) or len(found) != len(xy):
+        raise ValueError("the motion layers do not have the shapes of these points")
     cells, out = _cells(start, motion, extent), np.empty_like(masks)
     near, refitted, one = np.empty_like(weight), np.empty_like(weight), np.float32(1)
     for n in range(len(xy)):

@@ -24,6 +24,7 @@ from retracker.inference.frames import (
     inside,
     resize,
 )
+from retracker.inference.fused import map_groups
 from retracker.inference.subpixel import refine_subpixel, zoom
 from retracker.inference.verification import MAX_ITERATIONS
 from retracker.models.tracker import above_threshold
@@ -75,7 +76,7 @@ class EncodedPair:
     def __init__(
         self, encoder: ImageEncoder, first: View, second: View, homography: Homography | None = None
     ) -> None:
-        self.net, self.second, self.homography = encoder.model, second, homography
+        self.net, self.second, self.homography = encoder.net, second, homography
         self.own_threshold = min(self.net.match_threshold, self.net.visible_threshold)
         if homography is not None:
             second = View(image=warp_image(second.image, homography, first.size), key=UNCACHED)
@@ -127,17 +128,20 @@ class EncodedPair:
 
         ``relative``: the search starts at the same fraction of the frame instead of the same px.
         """
-        device, groups = self.source.features.levels[0].map.device, []
-        with torch.inference_mode():
-            for group in xy.split(GROUP_SIZE):  # padded to the same size, as in tracking
-                start = F.pad(group, (0, 0, 0, GROUP_SIZE - len(group)))[None].to(device)
-                born = (torch.arange(GROUP_SIZE) < len(group))[None].to(device)
-                _, state = self.net.step(self.source.features, None, start, born)
-                if relative:
-                    last = rescale(state.last.xy, self.source.net_size, target.net_size)
-                    state = replace(state, last=replace(state.last, xy=last))
-                frame, _ = self.net.step(target.features, state, start, torch.zeros_like(born))
-                groups.append((frame.xy, above_threshold(frame.refined[-1], threshold), frame.confidence))
+        device = self.source.features.levels[0].map.device
+
+        def find(group: Float[Tensor, "n 2"]) -> tuple[Tensor, Tensor, Tensor]:
+            """Padded to the same size, as in tracking."""
+            start = F.pad(group, (0, 0, 0, GROUP_SIZE - len(group)))[None].to(device)
+            born = (torch.arange(GROUP_SIZE) < len(group))[None].to(device)
+            _, state = self.net.step(self.source.features, None, start, born)
+            if relative:
+                last = rescale(state.last.xy, self.source.net_size, target.net_size)
+                state = replace(state, last=replace(state.last, xy=last))
+            frame, _ = self.net.step(target.features, state, start, torch.zeros_like(born))
+            return frame.xy, above_threshold(frame.refined[-1], threshold), frame.confidence
+
+        groups = map_groups(self.net, find, xy.split(GROUP_SIZE))
         # Outside of inference mode, so that these are ordinary tensors, which users may write into.
         found, matched, confidence = (torch.cat(x, 1)[0, : len(xy)].cpu() for x in zip(*groups, strict=True))
         matched = matched & self.source.has_texture(xy) & target.has_texture(found)

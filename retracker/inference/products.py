@@ -61,16 +61,14 @@ def pack_tiles(weight: Array, bias: Array) -> Weights:
 
 
 @jit
-def convolve(
-    image: Array, weights: Weights, geometry: Geometry, least: float, out: Array, part: Pair
-) -> None:
+def convolve(image: Array, weights: Weights, geometry: Geometry, least: float, out: Array) -> None:
     """Convolve an image (H W C) that is padded with zeros, into ``out`` (h w width); no result is below
-    ``least``. Only one ``part`` of it is computed: the i-th of n."""
+    ``least``."""
     (height, width, channels), (rows, columns, _), (size, stride, padding) = image.shape, out.shape, geometry
     lines, run = image.reshape(height, width * channels), size[1] * channels
     patches = np.zeros((ROWS, max(size[0] * run, LANES)), np.float32)
     integers, steps = _buffers(ROWS, patches.shape[1])
-    for first in _part_of(rows * columns, ROWS, part):
+    for first in range(0, rows * columns, ROWS):
         count = min(ROWS, rows * columns - first)
         for n in range(count):
             top = (first + n) // columns * stride[0] - padding[0]
@@ -82,14 +80,14 @@ def convolve(
 
 
 @jit
-def convolve_tiles(image: Array, weights: Weights, least: float, out: Array, part: Pair) -> None:
+def convolve_tiles(image: Array, weights: Weights, least: float, out: Array) -> None:
     """``convolve`` with a kernel of 3 x 3 and a padding of 1, for ``LANES`` channels or more."""
     height, width, channels = image.shape
     down, across = (height + 3) // 4, (width + 3) // 4
     half, tile = np.empty(36 * LANES, np.float32), np.empty((36, channels), np.float32)
     products = np.empty((TILES, 36, out.shape[2]), np.float32)
     integers, steps = _buffers(TILES * 36, channels)
-    for first in _part_of(down * across, TILES, part):
+    for first in range(0, down * across, TILES):
         count = min(TILES, down * across - first)
         for n in range(count):
             _read_tile(image, (first + n) // across * 4 - 1, (first + n) % across * 4 - 1, half, tile)
@@ -97,12 +95,6 @@ def convolve_tiles(image: Array, weights: Weights, least: float, out: Array, par
         _multiply(integers, steps, count, weights, products, np.intp(0), -np.inf)
         for n in range(count):
             _write_tile(products, n, half, out, (first + n) // across * 4, (first + n) % across * 4, least)
-
-
-@inline
-def _part_of(count: int, step: int, part: Pair) -> range:
-    (i, n), steps = part, -(-count // step)
-    return range(steps * i // n * step, steps * (i + 1) // n * step, step)
 
 
 @inline

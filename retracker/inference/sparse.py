@@ -10,10 +10,9 @@ import torch
 from jaxtyping import Float, Shaped, UInt8
 from torch import Tensor, nn
 
-from retracker.inference.frames import Size
 from retracker.inference.kernels import Array, array, inline, jit, to_index
 from retracker.inference.lanes import LANES
-from retracker.inference.products import matmul, panels_of
+from retracker.inference.products import Pair, matmul, panels_of
 from retracker.models.backbones.backbone import MIN_NORM
 from retracker.models.backbones.xfeat import NORM_EPSILON, STRIDE, XFeat
 from retracker.models.coarse import CoarseMatcher
@@ -119,7 +118,7 @@ def _unit(cells: Array) -> Array:
 
 @jit
 def _windows(
-    pixels: Array, table: Array, first: Array, second: Array, size: Size, corner: Array, side: int
+    pixels: Array, table: Array, first: Array, second: Array, size: Pair, corner: Array, side: int
 ) -> Array:
     """Squares of unit cells from a (column, row) on; beyond the map of ``size`` its border is repeated.
 

@@ -3,7 +3,7 @@
 import hashlib
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from contextlib import ExitStack, closing, contextmanager
+from contextlib import closing
 from dataclasses import dataclass, fields, replace
 from functools import cached_property
 from pathlib import Path
@@ -29,8 +29,7 @@ from retracker.inference.frames import (
     grid_points,
     tracking_size,
 )
-from retracker.inference.fused import cpu_twin, has_twin
-from retracker.inference.kernels import borrowed_threads, side_by_side
+from retracker.inference.fused import cpu_twin, has_twin, inference, map_groups
 from retracker.inference.motion_layers import MotionLayers
 from retracker.inference.point_group import PatchTracks, PointGroup
 from retracker.inference.subpixel import Patches
@@ -219,7 +218,7 @@ class ClipTracker:
         model = self._tracker.model
         ahead &= torch.get_num_threads() > 1 and len(chosen) <= self._tracker.group_size
         ahead &= next(model.parameters()).device.type == "cpu"
-        ahead &= model.compiled is None or has_twin(model)  # whole graphs gain more from all threads
+        ahead &= not model.compiled or has_twin(model)  # whole graphs gain more from all threads
         ahead &= not torch.is_autocast_enabled("cpu")  # it is of one thread
         births = set(self._queries.frame[chosen].tolist())
         encoded = encode_ahead(self._tracker.encode, frames, births) if ahead else (pair for pair in frames)
@@ -299,15 +298,6 @@ class OnlineTracker:
         keep_freed_memory()
         return cpu_twin(self.model) if has_twin(self.model) else self.model
 
-    @contextmanager
-    def _inference(self) -> Iterator[None]:
-        with ExitStack() as stack:
-            stack.enter_context(torch.inference_mode())
-            if self.net is not self.model:
-                stack.enter_context(torch.autocast("cpu", enabled=False))
-                stack.enter_context(borrowed_threads())
-            yield
-
     def add_queries(self, points_xy: Tensor | np.ndarray | Sequence) -> Int[Tensor, " N"]:
         """Track points (N, 2) from the next frame given to ``step`` on; returns their ids.
 
@@ -341,7 +331,7 @@ class OnlineTracker:
         size = (frame.shape[-2], frame.shape[-1])
         small = self._small or tracking_size(self.model, size, self.image_size)
         finest = finest_size(size, self.max_size) if self.subpixel else None
-        with self._inference():
+        with inference(self.net):
             return encode_frame(self.net, frame, small, finest)
 
     def step(self, frame: Tensor | np.ndarray | EncodedFrame) -> FrameTracks:
@@ -363,7 +353,7 @@ class OnlineTracker:
         if not len(born) and not self._groups:
             none = torch.zeros(0)
             return FrameTracks(tracks=born, visible=none.bool(), confidence=none, ids=none.long())
-        with self._inference():
+        with inference(self.net):
             found = self._advance(frame if isinstance(frame, EncodedFrame) else self.encode(frame), born)
         return found.map(Tensor.clone)  # outside of inference mode, so that users may write into it
 
@@ -377,7 +367,8 @@ class OnlineTracker:
                 group = PointGroup(self.group_size, self.net)
                 self._groups.append(group)
             group.add(key, xy)
-        first, *others = self._step_groups(frame, flow)
+        inputs = frame.features, frame.grey_levels, flow
+        first, *others = map_groups(self.net, lambda x: x.step(*inputs, self.visible_threshold), self._groups)
         found = first.map(lambda *parts: torch.cat(parts), *others)
         order = found.ids.argsort()
         found = found.map(lambda x: x[order])
@@ -385,15 +376,6 @@ class OnlineTracker:
         tracks[len(tracks) - len(born) :] = born  # the latest ids; to the bit, whatever resizing rounds
         self._born = {}
         return replace(found, tracks=tracks)
-
-    def _step_groups(self, frame: EncodedFrame, flow: GridFlow | None) -> list[FrameTracks]:
-        """Side by side if the net is a twin, whose kernels use one thread each."""
-
-        def step(group: PointGroup) -> FrameTracks:
-            with self._inference():
-                return group.step(frame.features, frame.grey_levels, flow, self.visible_threshold)
-
-        return side_by_side(step, self._groups)
 
     def _flow(self, frame: EncodedFrame) -> GridFlow | None:
         """The optical flow since the previous frame, if motion layers need it."""

@@ -7,7 +7,6 @@ and a memory of its own past. Points never see each other, and no frame sees the
 
 from collections.abc import Callable
 from dataclasses import replace
-from functools import partial
 from math import inf
 from types import MethodType
 from typing import Any, TypeVar
@@ -244,7 +243,7 @@ class ReTracker(nn.Module):
         self.confidence_scale, self.confidence_shift = confidence_scale, confidence_shift
         self.detach_after = detach_after  # frames that gradients flow back through memory; 0: all
         self.encoded_at_once = self.followed_at_once = 0
-        self.compiled: partial[Callable] | None = None  # torch.compile with its options
+        self.compiled = False
         check_parts(self)
 
     def recompute(self, encode: int, follow: int) -> None:
@@ -272,9 +271,9 @@ class ReTracker(nn.Module):
         torch._dynamo.config.optimize_ddp = False
         options |= {"options": {"freezing": True}} if frozen else {}
         options.setdefault("dynamic", False)  # graphs of any size are slower, and Inductor fails on some
-        self.compiled = partial(torch.compile, **options)
+        self.compiled = True
         for name in ("encode", "follow"):  # bound to this net, so that a copy of it runs its own weights
-            setattr(self, name, MethodType(self.compiled(getattr(ReTracker, name)), self))
+            setattr(self, name, MethodType(torch.compile(getattr(ReTracker, name), **options), self))
 
 
 def allow_graphs() -> None:

@@ -169,7 +169,7 @@ def test_what_is_not_installed_is_named(run, capsys, monkeypatch):
     assert run("match a.png b.png --geometry homography --solver poselib") == 2
     assert "poselib is not installed" in only_line(capsys)
     monkeypatch.setattr(shutil, "which", lambda _: None)
-    assert run("track clip.mp4 --compile --device cpu") == 2
+    assert run("track clip.mp4 --compile --device cpu --precision bf16") == 2
     assert "--compile: needs a C++ compiler (g++ or clang++)" in only_line(capsys)
 
 

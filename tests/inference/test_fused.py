@@ -2,14 +2,15 @@
 
 import pickle
 from copy import deepcopy
+from functools import reduce
 
 import pytest
 import torch
 from skimage import data
 from torch import nn
-from torch.nn.utils import prune
+from torch.nn.utils import parametrizations, prune
 
-from retracker import Grid, OnlineTracker, load, track
+from retracker import Grid, OnlineTracker, PairMatcher, load, match, track
 from retracker.checkpoint import build_net
 from retracker.geometry.coords import sample_patches
 from retracker.inference import fused
@@ -50,6 +51,7 @@ def net_with_layers_of_a_user():
     net = load("tiny")
     coarse, middle, fine = net.refiner.levels
     coarse.mix[0], middle.mix[2] = nn.SiLU(), nn.GELU("tanh")
+    parametrizations.weight_norm(net.backbone.fuse4)
     prune.l1_unstructured(fine.attended, "weight", 0.5)
     net.backbone.fine = nn.Sequential(nn.Conv2d(3, 32, 6, 2, 2), nn.ReLU(), nn.Conv2d(32, 16, 3, padding=1))
     return net
@@ -73,14 +75,24 @@ def test_each_step_is_that_of_the_network_for_points_inside_outside_lost_and_not
     assert others <= 2  # of 245: rounding may decide between two cells that match equally well
 
 
-@pytest.mark.parametrize("name", ["keys", "filled", "patches"])
-def test_a_damaged_snapshot_is_not_read_beyond_its_end(name):
+@pytest.mark.parametrize(
+    "path",
+    [
+        "state memory keys",
+        "state memory filled",
+        "state memory patches",
+        "state velocity",
+        "layers xy",
+        "previous",
+    ],
+)
+def test_a_damaged_snapshot_is_not_read_beyond_its_end(path):
     tracker = OnlineTracker(load("tiny"), group_size=2)
     tracker.add_queries([[30.0, 30.0]])
     tracker.step(VIDEO[0])
-    snapshot = tracker.snapshot()
-    memory = snapshot["groups"][0]["state"]["memory"]
-    memory[name] = [x[..., :5] for x in memory[name]] if name == "patches" else memory[name][..., :5]
+    snapshot, (*parents, name) = tracker.snapshot(), path.split()
+    part = reduce(dict.get, parents, snapshot["groups"][0] if parents else snapshot)
+    part[name] = [x[..., :1] for x in part[name]] if name == "patches" else part[name][..., :1]
     tracker.restore(snapshot)
     with pytest.raises(ValueError, match="shapes"):
         tracker.step(VIDEO[1])
@@ -175,6 +187,18 @@ def test_tracks_are_those_of_floats_which_a_processor_without_avx2_gives(monkeyp
     assert 0 < (found[0] - found[2]).abs().max() < 0.03 and torch.equal(found[1], found[2])
     assert (found[0] - POINTS + torch.tensor([5, 2])).abs().max() < 1
     torch.testing.assert_close(net.state_dict(), weights, atol=0, rtol=0)
+
+
+def test_matches_are_those_of_floats_and_the_same_in_threads_and_under_autocast():
+    net, pair, options = load("tiny"), (VIDEO[0], VIDEO[4]), {"grid": 11, "subpixel": False}
+    matcher = PairMatcher(net, 128, rectify=False)
+    found = matcher.match(*pair, **options)
+    torch.set_num_threads(2)
+    with torch.autocast("cpu", torch.bfloat16):
+        assert torch.equal(matcher.match(*pair, **options).points_b, found.points_b)
+    net.int8 = False
+    expected = match(net, *pair, image_size=128, rectify=False, **options)
+    assert len(found.index) > 90 and 0 < (found.points_b - expected.points_b).abs().max() < 0.1
 
 
 def test_a_tracker_that_is_reset_sees_changed_weights():

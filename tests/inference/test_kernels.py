@@ -3,13 +3,13 @@
 import os
 import subprocess
 import sys
-from threading import Barrier
+from threading import Event
 
 import numpy as np
 import pytest
 import torch
 
-from retracker.inference.kernels import borrowed_threads, exp, kernel, side_by_side
+from retracker.inference.kernels import divided_threads, exp, kernel
 from retracker.inference.subpixel import extract_patches, patch_ncc
 
 SCRIPT = """
@@ -40,20 +40,14 @@ def test_exp_is_numpys_and_keeps_nan():
     np.testing.assert_allclose([exp.py_func(each) for each in x], np.exp(x), atol=2e-5)
 
 
-def test_work_runs_side_by_side_keeps_its_order_and_is_not_begun_after_an_error():
-    torch.set_num_threads(2)
-    both, begun = Barrier(2, timeout=60), []
-
-    def fail(item):
-        begun.append(item)
-        both.wait()
+def test_an_interrupt_does_not_wait_for_groups_that_have_not_begun():
+    cancelled = Event()
+    with pytest.raises(KeyboardInterrupt), divided_threads(1, 1, 1) as submit:
+        submit(cancelled.wait, 10)
+        waiting = submit(print)
+        waiting.add_done_callback(lambda _: cancelled.set())
         raise KeyboardInterrupt
-
-    with borrowed_threads():
-        assert side_by_side(lambda item: 0 * both.wait() - item, range(6)) == [0, -1, -2, -3, -4, -5]
-        with pytest.raises(KeyboardInterrupt):
-            side_by_side(fail, range(6))
-    assert sorted(begun) == [0, 1] and torch.get_num_threads() == 2
+    assert waiting.cancelled()
 
 
 @pytest.mark.parametrize("shape", [(30, 1), (1, 30)])

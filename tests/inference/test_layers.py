@@ -4,8 +4,6 @@ import pytest
 import torch
 from torch import nn
 
-from retracker.inference import layers
-from retracker.inference.kernels import borrowed_threads
 from retracker.inference.layers import ConvLayers, Layers, Pool
 
 
@@ -49,17 +47,16 @@ def test_nothing_overflows_at_any_scale(weight, scale):
         (9, 16, (1, 2), (2, 1), (1, 0)),
     ],
 )
-def test_convolutions_of_any_shape_with_norm_and_relu_also_in_threads(shape, size, monkeypatch):
+def test_convolutions_of_any_shape_with_norm_and_relu(shape, size):
     net = nn.Sequential(nn.Conv2d(*shape), nn.BatchNorm2d(shape[1], momentum=1.0), nn.ReLU())
     x = torch.randn(1, shape[0], *size)
     net(3 * torch.randn(4, shape[0], 9, 9) + 1)  # sets the statistics
     ours = ConvLayers(net.eval())
     expected = ours(x)
     assert close(expected, net(x)) and close(ours[:2](x), net[:2](x))
-    monkeypatch.setattr(layers, "LEAST_PRODUCTS", 1)
-    torch.set_num_threads(3)
-    with borrowed_threads():
-        assert torch.equal(ours(x), expected)
+    for layer in ours:  # as of the sequence
+        x = layer(x)
+    assert close(x, expected)
 
 
 def test_pooling_drops_what_does_not_fill_a_tile():
