@@ -13,8 +13,7 @@ from jaxtyping import Float, UInt8
 from torch import Tensor
 
 from retracker.inference.frames import Size, tile_centres
-from retracker.inference.kernels import Array, inline, jit
-from retracker.inference.lanes import LANES, load, repeat, store, total
+from retracker.inference.kernels import LANES, Array, inline, jit, load, repeat, store, total
 from retracker.types import TensorStruct
 
 SIDE = 20  # cells of the grid along each side of the frame

@@ -21,8 +21,7 @@ from torch import Tensor, nn
 from torch.nn.utils.parametrize import is_parametrized
 
 from retracker.geometry.coords import windows
-from retracker.inference.kernels import Array, array, divided_threads, exp, inline, jit, to_index
-from retracker.inference.lanes import LANES
+from retracker.inference.kernels import LANES, Array, array, divided_threads, exp, inline, jit, to_index
 from retracker.inference.layers import ConvLayers, Layers, Linear, Pool, has_hooks
 from retracker.inference.products import matmul
 from retracker.inference.sparse import can_be_sparse, sparse_encoder

@@ -14,8 +14,7 @@ from jaxtyping import Float
 from torch import Tensor, nn
 from torch.nn.utils import fuse_conv_bn_weights
 
-from retracker.inference.kernels import Array, array, jit
-from retracker.inference.lanes import LANES
+from retracker.inference.kernels import LANES, Array, array, jit
 from retracker.inference.products import Pair, convolve, convolve_tiles, pack, pack_tiles
 
 CONVOLUTION = "cb?r?"  # see _letters

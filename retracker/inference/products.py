@@ -10,11 +10,13 @@ from typing import Any
 import numpy as np
 import torch
 
-from retracker.inference.kernels import Array, inline, jit
-from retracker.inference.lanes import (
+from retracker.inference.kernels import (
     LANES,
+    Array,
     add_products,
     at_least,
+    inline,
+    jit,
     load,
     load_one,
     load_pairs,

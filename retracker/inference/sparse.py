@@ -10,8 +10,7 @@ import torch
 from jaxtyping import Float, Shaped, UInt8
 from torch import Tensor, nn
 
-from retracker.inference.kernels import Array, array, inline, jit, to_index
-from retracker.inference.lanes import LANES
+from retracker.inference.kernels import LANES, Array, array, inline, jit, to_index
 from retracker.inference.products import Pair, matmul, panels_of
 from retracker.models.backbones.backbone import MIN_NORM
 from retracker.models.backbones.xfeat import NORM_EPSILON, STRIDE, XFeat

@@ -19,8 +19,7 @@ from torch import Tensor
 
 from retracker.geometry.coords import rescale
 from retracker.inference.frames import GROUP_SIZE, Size, resize
-from retracker.inference.kernels import Array, inline, kernel
-from retracker.inference.lanes import LANES, gather_neighbours, load, store
+from retracker.inference.kernels import LANES, Array, gather_neighbours, inline, kernel, load, store
 from retracker.types import TensorStruct
 
 RADIUS = 11  # px: patches are 23 x 23

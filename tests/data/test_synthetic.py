@@ -17,8 +17,14 @@ from retracker.data.synthetic import ClipSettings, posed, textures
 from retracker.data.synthetic import scene as geometry
 from retracker.data.synthetic.clip import render_one, sample_clip
 from retracker.data.synthetic.content import GROUPS
-from retracker.data.synthetic.render import render_frames
-from retracker.data.synthetic.scene import DirectionalLight, pixel_centres, pose, raycast, scene_flow
+from retracker.data.synthetic.scene import (
+    DirectionalLight,
+    pixel_centres,
+    pose,
+    raycast,
+    render_frames,
+    scene_flow,
+)
 from retracker.data.synthetic.seeds import RESERVED, training_seed
 from retracker.geometry.coords import sample_image
 

@@ -9,8 +9,15 @@ from torch import Tensor
 
 from retracker.data.recordings import positions_at
 from retracker.data.synthetic.content import DIFFICULTIES, GROUPS, ClipSettings, Difficulty, sample_scene
-from retracker.data.synthetic.render import render_frames
-from retracker.data.synthetic.scene import Posed, Scene, pose, raycast, scene_flow, trace_points
+from retracker.data.synthetic.scene import (
+    Posed,
+    Scene,
+    pose,
+    raycast,
+    render_frames,
+    scene_flow,
+    trace_points,
+)
 from retracker.data.synthetic.seeds import SeededRandom
 from retracker.types import Queries, VideoSample
 

@@ -14,7 +14,6 @@ from torch import Tensor
 
 from retracker.data.recordings import PosedView
 from retracker.data.synthetic.content import TILE, background, foreground_object, shift_textures, trajectory
-from retracker.data.synthetic.render import render_frames
 from retracker.data.synthetic.scene import (
     Scene,
     Sensor,
@@ -22,6 +21,7 @@ from retracker.data.synthetic.scene import (
     pixel_centres,
     pose,
     raycast,
+    render_frames,
     rotation,
     trace_points,
 )

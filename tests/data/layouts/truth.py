@@ -9,8 +9,16 @@ from torch import Tensor
 
 from retracker.data.synthetic import ClipSettings
 from retracker.data.synthetic.clip import sample_clip
-from retracker.data.synthetic.render import render_frames
-from retracker.data.synthetic.scene import Scene, Sensor, pixel_centres, pose, raycast, rotation, trace_points
+from retracker.data.synthetic.scene import (
+    Scene,
+    Sensor,
+    pixel_centres,
+    pose,
+    raycast,
+    render_frames,
+    rotation,
+    trace_points,
+)
 
 
 @dataclass(frozen=True, kw_only=True, eq=False)
