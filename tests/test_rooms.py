@@ -64,8 +64,7 @@ TABLE = {
     "inference/matching.py": Rule(
         {"types", "geometry", "models", "media", "checkpoint"}, TENSORS | {"numpy", "cv2"}
     ),
-    "inference/frames.py": Rule({"types", "models", "media"}, TENSORS | {"numpy", "cv2"}),
-    "inference/pair.py": Rule({"types", "geometry", "models"}, TENSORS | {"cv2"}),
+    "inference/pair.py": Rule({"types", "geometry", "models", "media"}, TENSORS | {"numpy", "cv2"}),
     "inference/flow.py": Rule({"types"}, TENSORS | {"numpy", "cv2"}),
     "inference/kernels.py": Rule(set(), {"torch", "numpy", "numba", "llvmlite"}),
     "inference/subpixel.py": Rule({"types", "geometry"}, TENSORS | {"numpy", "cv2"}),

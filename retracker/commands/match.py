@@ -18,8 +18,9 @@ from retracker.commands.arguments import MATCH_FORMATS, SOLVERS
 from retracker.commands.shell import say
 from retracker.commands.tables import POSITION, parse_points, read_queries
 from retracker.host import MISTAKE
-from retracker.inference.frames import FLAT_LEVELS, View, check_probability
+from retracker.inference.frames import check_probability
 from retracker.inference.matching import DEFAULT_GRID, DEFAULT_WARP_GRID, Matches, PairMatcher, Warp
+from retracker.inference.pair import FLAT_LEVELS, View
 from retracker.inference.panorama import stitch
 from retracker.inference.verification import THRESHOLD_PX, Geometry, NoGeometryError, check_options, verify
 from retracker.media.files import write_npz

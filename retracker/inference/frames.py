@@ -1,39 +1,23 @@
-"""Frames of any size, brought to the size a network works at; and images encoded once for many pairs."""
+"""Frames of any size, brought to the size a network works at."""
 
-from collections import OrderedDict
 from collections.abc import Sequence
-from dataclasses import dataclass
 from fractions import Fraction
 from math import log2
-from pathlib import Path
 from typing import cast
 
-import cv2
-import numpy as np
 import torch
 import torch.nn.functional as F
 from jaxtyping import Bool, Float, UInt8
 from torch import Tensor, nn
 
-from retracker.inference.fused import cpu_twin, has_twin, inference
-from retracker.media.files import existing_file
-from retracker.media.image import read_image
-from retracker.media.sources import FrameArray
 from retracker.models.descriptor import FeatureBooster
 from retracker.models.tracker import ReTracker
-from retracker.types import FeaturePyramid, TensorStruct
 
 # Points treated at once, always as many: users ask for hundreds, and empty slots cost as much as taken ones.
 GROUP_SIZE = 104
 SMALLEST = 200  # px: the square root of the area to which even the smallest films are enlarged
 SHORTEST_PX = 32  # even of the oddest shape, so that every feature level has a few cells
-SURROUNDINGS_PX = 16  # at the working size: two cells of the coarsest grid to each side
-FLAT_LEVELS = 2  # of 255: what rounding and JPEG do to one colour
-KEPT_IMAGES = 16  # by default; with the tiny net one takes about 6 MB
-KEPT_SIZES = 4  # encodings of each image: partners of many sizes ask for as many
 Size = tuple[int, int]  # height and width, px
-Key = tuple[str, int]
-ImageSource = Tensor | np.ndarray | str | Path  # a file, or uint8 (3,H,W) or (H,W,3)
 
 
 def working_size(height: int, width: int, image_size: float | int) -> Size:
@@ -156,89 +140,3 @@ def check_probability(name: str, value: float | int | None) -> None:
     """Raise ValueError, beginning with ``name``, for a number that is given and not in [0, 1]."""
     if value is not None and not 0 <= value <= 1:
         raise ValueError(f"{name}: expected a number from 0 to 1, got {value:g}")
-
-
-# Lists of pairs name most images often: the last few are kept, encoded.
-
-
-@dataclass(frozen=True, kw_only=True)
-class View(TensorStruct):
-    """One image of a pair."""
-
-    image: UInt8[Tensor, "3 H W"]  # RGB
-    key: Key  # its file and when that was written, or the number of an array
-
-    @property
-    def size(self) -> Size:
-        return self.image.shape[-2], self.image.shape[-1]
-
-
-@dataclass(frozen=True, kw_only=True)
-class EncodedView(TensorStruct):
-    """A view at one working size, encoded."""
-
-    features: FeaturePyramid
-    textured: Bool[Tensor, "h w"]  # the surroundings of each working pixel show more than one colour
-    size: Size  # of the view
-    net_size: Size  # at which it was encoded
-
-    def has_texture(self, xy: Float[Tensor, "N 2"]) -> Bool[Tensor, " N"]:
-        """Whether there is anything to see around each point (px of the working size)."""
-        height, width = self.textured.shape
-        column, row = xy.floor().long().unbind(-1)
-        return self.textured[row.clamp(0, height - 1), column.clamp(0, width - 1)]
-
-
-class ImageEncoder:
-    """Reads and encodes images, and keeps the last ``kept_images`` and their encodings."""
-
-    def __init__(self, model: nn.Module, image_size: int | None, kept_images: int) -> None:
-        self.model, self.kept_images = check_tracker(model), max(2, kept_images)  # a pair, at least
-        self.image_size = image_size or self.model.image_size
-        self.net = cpu_twin(self.model, sparse=False) if has_twin(self.model) else self.model  # what computes
-        self._views: OrderedDict[Key, View] = OrderedDict()
-        self._encoded: dict[Key, dict[Size, EncodedView]] = {}
-        self._num_arrays = 0
-
-    def open(self, source: ImageSource) -> View:
-        """An image by its file, or as an array. Raises ValueError or OSError, as ``read_image`` does."""
-        if isinstance(source, (str, Path)):
-            path = existing_file(source)
-            key = (str(path.resolve()), path.stat().st_mtime_ns)
-            view = self._views.get(key) or View(image=read_image(path), key=key)
-        else:
-            self._num_arrays += 1
-            view = View(image=FrameArray([source]).read([0])[0], key=("", self._num_arrays))
-        self._views[view.key] = view
-        self._views.move_to_end(view.key)
-        self._encoded.setdefault(view.key, {})
-        while len(self._views) > self.kept_images:
-            oldest, _ = self._views.popitem(last=False)
-            del self._encoded[oldest]
-        return view
-
-    def own_size(self, view: View) -> Size:
-        """The working size that an image has by itself: its own aspect, about ``image_size ** 2`` px."""
-        return working_size(*view.size, self.image_size)
-
-    def encode(self, view: View, small: Size) -> EncodedView:
-        """A view at a working size."""
-        kept = self._encoded.get(view.key, {})  # empty if others have taken its place
-        found = kept.pop(small, None)
-        if found is None:
-            frame = resize(view.image.to(next(self.model.parameters()).device), small)
-            with inference(self.net):
-                features = self.net.encode(frame[None])
-            found = EncodedView(features=features, textured=textured(frame), size=view.size, net_size=small)
-        kept[small] = found  # the last one asked for comes last
-        if len(kept) > KEPT_SIZES:
-            del kept[next(iter(kept))]
-        return found
-
-
-def textured(frame: UInt8[Tensor, "3 h w"]) -> Bool[Tensor, "h w"]:
-    """Where the surroundings of a pixel differ by more than ``FLAT_LEVELS`` in some channel."""
-    square = np.ones((2 * SURROUNDINGS_PX + 1,) * 2, np.uint8)
-    pixels = np.ascontiguousarray(frame.cpu().permute(1, 2, 0).numpy())
-    spread = cv2.morphologyEx(pixels, cv2.MORPH_GRADIENT, square)  # the highest less the lowest
-    return torch.from_numpy(spread.max(-1) > FLAT_LEVELS)

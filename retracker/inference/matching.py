@@ -11,17 +11,13 @@ from torch import Tensor, nn
 
 from retracker.geometry.coords import rescale, sample_image
 from retracker.inference.frames import (
-    KEPT_IMAGES,
-    ImageEncoder,
-    ImageSource,
     Size,
-    View,
     check_inside,
     check_probability,
     grid_points,
     tile_centres,
 )
-from retracker.inference.pair import RectifiedPair
+from retracker.inference.pair import KEPT_IMAGES, ImageEncoder, ImageSource, RectifiedPair, View
 from retracker.types import TensorStruct
 
 DEFAULT_GRID = 32  # points a side

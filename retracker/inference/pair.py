@@ -1,34 +1,39 @@
 """Two views, brought to the scale and perspective at which the network finds points of one in the other."""
 
+from collections import OrderedDict
 from collections.abc import Iterator
 from dataclasses import dataclass, replace
 from itertools import chain
 from math import prod, radians
+from pathlib import Path
 
 import cv2
+import numpy as np
 import torch
 import torch.nn.functional as F
 from jaxtyping import Bool, Float, Float64, UInt8
-from torch import Tensor
+from torch import Tensor, nn
 
 from retracker.geometry.coords import rescale
 from retracker.geometry.homography import affine, for_indices, jacobian, transform, turned
 from retracker.inference.frames import (
     GROUP_SIZE,
     SHORTEST_PX,
-    EncodedView,
-    ImageEncoder,
     Size,
-    View,
+    check_tracker,
     grid_points,
     inside,
     resize,
+    working_size,
 )
-from retracker.inference.fused import map_groups
+from retracker.inference.fused import cpu_twin, has_twin, inference, map_groups
 from retracker.inference.subpixel import refine_subpixel, zoom
 from retracker.inference.verification import MAX_ITERATIONS
+from retracker.media.files import existing_file
+from retracker.media.image import read_image
+from retracker.media.sources import FrameArray
 from retracker.models.tracker import above_threshold
-from retracker.types import TensorStruct, where
+from retracker.types import FeaturePyramid, TensorStruct, where
 
 SAME_SIZE = 1.1  # sizes within this factor count as equal
 MAX_ZOOM = 2.0  # of a side against its own working size: more costs too much, less shows too little
@@ -47,8 +52,97 @@ UNCACHED = ("", 0)  # the key of a view that no encoder keeps
 SIFT_SIZE, SIFT_KEYPOINTS, SIFT_RATIO = 640, 2000, 0.85
 TILT, TILT_DEGREES = 2.2, (0, 90, 45, 135)  # foreshortening that is simulated for SIFT, and its directions
 TILTS_TRIED = 3  # those with most matches
+SURROUNDINGS_PX = 16  # at the working size: two cells of the coarsest grid to each side
+FLAT_LEVELS = 2  # of 255: what rounding and JPEG do to one colour
+KEPT_IMAGES = 16  # by default; with the tiny net one takes about 6 MB
+KEPT_SIZES = 4  # encodings of each image: partners of many sizes ask for as many
 
+Key = tuple[str, int]
+ImageSource = Tensor | np.ndarray | str | Path  # a file, or uint8 (3,H,W) or (H,W,3)
 Homography = Float64[Tensor, "3 3"]  # from raster px of the first view to those of the second
+
+
+@dataclass(frozen=True, kw_only=True)
+class View(TensorStruct):
+    """One image of a pair."""
+
+    image: UInt8[Tensor, "3 H W"]  # RGB
+    key: Key  # its file and when that was written, or the number of an array
+
+    @property
+    def size(self) -> Size:
+        return self.image.shape[-2], self.image.shape[-1]
+
+
+@dataclass(frozen=True, kw_only=True)
+class EncodedView(TensorStruct):
+    """A view at one working size, encoded."""
+
+    features: FeaturePyramid
+    textured: Bool[Tensor, "h w"]  # the surroundings of each working pixel show more than one colour
+    size: Size  # of the view
+    net_size: Size  # at which it was encoded
+
+    def has_texture(self, xy: Float[Tensor, "N 2"]) -> Bool[Tensor, " N"]:
+        """Whether there is anything to see around each point (px of the working size)."""
+        height, width = self.textured.shape
+        column, row = xy.floor().long().unbind(-1)
+        return self.textured[row.clamp(0, height - 1), column.clamp(0, width - 1)]
+
+
+class ImageEncoder:
+    """Reads and encodes images. It keeps the last ``kept_images``, as lists of pairs repeat them."""
+
+    def __init__(self, model: nn.Module, image_size: int | None, kept_images: int) -> None:
+        self.model, self.kept_images = check_tracker(model), max(2, kept_images)  # a pair, at least
+        self.image_size = image_size or self.model.image_size
+        self.net = cpu_twin(self.model, sparse=False) if has_twin(self.model) else self.model  # what computes
+        self._views: OrderedDict[Key, View] = OrderedDict()
+        self._encoded: dict[Key, dict[Size, EncodedView]] = {}
+        self._num_arrays = 0
+
+    def open(self, source: ImageSource) -> View:
+        """An image by its file, or as an array. Raises ValueError or OSError, as ``read_image`` does."""
+        if isinstance(source, (str, Path)):
+            path = existing_file(source)
+            key = (str(path.resolve()), path.stat().st_mtime_ns)
+            view = self._views.get(key) or View(image=read_image(path), key=key)
+        else:
+            self._num_arrays += 1
+            view = View(image=FrameArray([source]).read([0])[0], key=("", self._num_arrays))
+        self._views[view.key] = view
+        self._views.move_to_end(view.key)
+        self._encoded.setdefault(view.key, {})
+        while len(self._views) > self.kept_images:
+            oldest, _ = self._views.popitem(last=False)
+            del self._encoded[oldest]
+        return view
+
+    def own_size(self, view: View) -> Size:
+        """The working size that an image has by itself: its own aspect, about ``image_size ** 2`` px."""
+        return working_size(*view.size, self.image_size)
+
+    def encode(self, view: View, small: Size) -> EncodedView:
+        """A view at a working size."""
+        kept = self._encoded.get(view.key, {})  # empty if others have taken its place
+        found = kept.pop(small, None)
+        if found is None:
+            frame = resize(view.image.to(next(self.model.parameters()).device), small)
+            with inference(self.net):
+                features = self.net.encode(frame[None])
+            found = EncodedView(features=features, textured=textured(frame), size=view.size, net_size=small)
+        kept[small] = found  # the last one asked for comes last
+        if len(kept) > KEPT_SIZES:
+            del kept[next(iter(kept))]
+        return found
+
+
+def textured(frame: UInt8[Tensor, "3 h w"]) -> Bool[Tensor, "h w"]:
+    """Where the surroundings of a pixel differ by more than ``FLAT_LEVELS`` in some channel."""
+    square = np.ones((2 * SURROUNDINGS_PX + 1,) * 2, np.uint8)
+    pixels = np.ascontiguousarray(frame.cpu().permute(1, 2, 0).numpy())
+    spread = cv2.morphologyEx(pixels, cv2.MORPH_GRADIENT, square)  # the highest less the lowest
+    return torch.from_numpy(spread.max(-1) > FLAT_LEVELS)
 
 
 @dataclass(frozen=True, kw_only=True)

@@ -175,7 +175,8 @@ def work(threads):
     torch.set_num_threads(2)
     init_worker(0)
     threads.put((torch.get_num_threads(), cv2.getNumThreads()))
-    time.sleep(60)
+    for _ in range(600):  # a signal may reach the queue's thread, and then wakes no long sleep
+        time.sleep(0.1)
 
 
 def test_a_worker_uses_one_thread_and_survives_a_warning_but_not_for_ever(monkeypatch):

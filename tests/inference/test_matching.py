@@ -8,10 +8,9 @@ import torch
 from small_net import small_net
 
 import retracker
-from retracker.inference import frames
-from retracker.inference.frames import ImageEncoder, grid_points, textured, tile_centres
+from retracker.inference.frames import grid_points, tile_centres
 from retracker.inference.matching import PairMatcher, Warp, balanced_sample, corner_points, match, warp
-from retracker.inference.pair import EncodedPair
+from retracker.inference.pair import FLAT_LEVELS, SURROUNDINGS_PX, EncodedPair, ImageEncoder, textured
 from retracker.inference.tracking import track
 from retracker.media.image import write_image
 
@@ -118,12 +117,12 @@ def test_only_what_has_texture_is_matched(model, pair):
     half = pair[0].clone()
     half[:, :, :40] = 90
     found = match(model, half, half, grid_points(64, 64, 8))
-    assert (found.points_a[:, 0] > 40 - frames.SURROUNDINGS_PX).all() and len(found)
+    assert (found.points_a[:, 0] > 40 - SURROUNDINGS_PX).all() and len(found)
     frame = torch.full((3, 100, 120), 50, dtype=torch.uint8)
     frame[1, 40, 60] = 53  # one pixel in one channel
-    seen, reach = textured(frame), frames.SURROUNDINGS_PX
+    seen, reach = textured(frame), SURROUNDINGS_PX
     assert seen.sum() == (2 * reach + 1) ** 2 and seen[40 - reach, 60 + reach]
-    frame[1, 40, 60] = 50 + frames.FLAT_LEVELS
+    frame[1, 40, 60] = 50 + FLAT_LEVELS
     assert not textured(frame).any()
 
 

@@ -61,10 +61,10 @@ def test_cells_of_one_content_are_told_apart_by_their_position_once_it_is_learnt
 
 
 def test_a_sub_cell_match_is_the_expectation_over_the_cells_around():
-    scores = torch.full((1, 1, 12), -50.0)
+    scores = torch.full((1, 1, 13), -50.0)  # the last is the dustbin
     scores[0, 0, 5] = scores[0, 0, 6] = 3.0  # columns 1 and 2 of row 1
     grid = CellGrid(rows=3, columns=4, stride=8.0, offset=0.5)
-    found = matcher()._estimate(torch.zeros(1, 1, 16), scores, torch.zeros(1, 1), grid)
+    found = matcher()._estimate(torch.zeros(1, 1, 16), scores, grid)
     torch.testing.assert_close(found.xy, torch.tensor([[[8 * 1.5 + 0.5, 8.5]]]))
 
 
