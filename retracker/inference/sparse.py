@@ -88,7 +88,7 @@ def _fine_cells(
 
 @jit
 def _standardised(pixels: Array) -> tuple[Array, Array]:
-    """What ``XFeat.forward`` makes of pixels (H W 3): an image (1 h w 3); and of each of their 256 values."""
+    """Pixels (H W 3), standardised and padded as by ``XFeat.forward`` (1 h w 3); and the table for that."""
     (height, width, _), flat, total, squares = pixels.shape, pixels.ravel(), 0, 0
     for i in range(height * width):
         grey = int(flat[3 * i]) + int(flat[3 * i + 1]) + int(flat[3 * i + 2])

@@ -353,8 +353,9 @@ class OnlineTracker:
         if not len(born) and not self._groups:
             none = torch.zeros(0)
             return FrameTracks(tracks=born, visible=none.bool(), confidence=none, ids=none.long())
+        encoded = frame if isinstance(frame, EncodedFrame) else self.encode(frame)
         with inference(self.net):
-            found = self._advance(frame if isinstance(frame, EncodedFrame) else self.encode(frame), born)
+            found = self._advance(encoded, born)
         return found.map(Tensor.clone)  # outside of inference mode, so that users may write into it
 
     def _advance(self, frame: EncodedFrame, born: Float[Tensor, "n 2"]) -> FrameTracks:
