@@ -33,8 +33,8 @@ from retracker.benchmarks.peer_nets import UNTRAINED, CoTrackerSettings, cotrack
 from retracker.checkpoint import build_net, load
 from retracker.configuration import compose_config, to_dict
 from retracker.inference.frames import check_tracker
-from retracker.inference.fused import has_twin
 from retracker.inference.tracking import OnlineTracker, track
+from retracker.inference.twin import has_twin
 
 WARM_UP = 5  # frames: allocations, caches and thread pools
 MIB = 2**20

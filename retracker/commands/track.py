@@ -24,9 +24,9 @@ from retracker.commands.shell import say
 from retracker.commands.track_save import check_size, save_tracks
 from retracker.host import MISTAKE
 from retracker.inference.frames import check_probability, check_tracker
-from retracker.inference.fused import has_twin
 from retracker.inference.live import FrameGrabber
 from retracker.inference.tracking import Dense, Grid, Layout, Mask, track
+from retracker.inference.twin import has_twin
 from retracker.media.camera import open_camera, source_name
 from retracker.media.cuts import CutFinder
 from retracker.media.image import read_mask

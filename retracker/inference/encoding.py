@@ -12,10 +12,10 @@ from torch import Tensor
 
 from retracker.inference.flow import GridFlow, grid_flow
 from retracker.inference.frames import Size, pyramid_sizes, resize, resize_bytes, zoomed_size
-from retracker.inference.fused import has_twin
 from retracker.inference.kernels import divided_threads
 from retracker.inference.point_group import GreyLevel
 from retracker.inference.subpixel import grey, zoom
+from retracker.inference.twin import is_twin
 from retracker.media.sources import Frame
 from retracker.models.tracker import ReTracker
 from retracker.types import FeaturePyramid
@@ -38,11 +38,11 @@ class EncodedFrame:
 
 def encode_frame(net: ReTracker, frame: Frame, net_size: Size, finest: Size | None) -> EncodedFrame:
     """``finest``: the size up to which patches are aligned; None: they are not."""
-    frame = frame.to(next(net.parameters()).device)
+    frame = frame.cpu() if is_twin(net) else frame.to(next(net.parameters()).device)
     levels = [] if finest is None else pyramid_sizes(net_size, finest)
     larger, fine_zoom = zoomed_size(net_size, finest or net_size, net.backbone.fine_zoom)
     sizes = {net_size, larger, *levels}
-    images = resize_bytes(frame, sizes) if has_twin(net) else {size: resize(frame, size) for size in sizes}
+    images = resize_bytes(frame, sizes) if is_twin(net) else {size: resize(frame, size) for size in sizes}
     fine = () if larger == net_size else (images[larger][None], fine_zoom)
     greys = [grey(images[size]) for size in levels]
     return EncodedFrame(

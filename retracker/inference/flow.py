@@ -12,7 +12,7 @@ import torch
 from jaxtyping import Float, UInt8
 from torch import Tensor
 
-from retracker.inference.frames import Size, tile_centres
+from retracker.inference.frames import Size
 from retracker.inference.kernels import LANES, Array, inline, jit, load, repeat, store, total
 from retracker.types import TensorStruct
 
@@ -23,6 +23,7 @@ SHORTEST_STEP = 0.03  # px
 LEAST_TEXTURE = 0.1  # the smaller eigenvalue of a window's mean structure tensor, (grey levels / px) ** 2
 MAX_CYCLE_ERROR = 3.0  # px, of the flow backward and forward
 LEAST_VALID = 0.05  # share of the cells: so many pass that check by chance, as at a cut
+CENTRES = np.float32(0.5) + np.array([(x, y) for y in range(SIDE) for x in range(SIDE)], np.float32)  # cells
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -40,7 +41,7 @@ def grid_flow(previous: UInt8[Tensor, "H W"], current: UInt8[Tensor, "H W"]) -> 
     size = current.shape[0], current.shape[1]
     if previous.shape != current.shape:
         raise ValueError(f"expected two frames of equal shapes, got {tuple(previous.shape)} and {size}")
-    centres = tile_centres(size, SIDE, SIDE).flatten(0, 1).numpy()
+    centres = CENTRES * np.array(size[::-1], np.float32) / SIDE
     before, after = (_pyramid(np.ascontiguousarray(x.numpy())) for x in (previous, current))
     start = _lucas_kanade(after, before, centres)
     squared = np.square(_lucas_kanade(before, after, start) - centres).sum(-1)

@@ -218,9 +218,30 @@ def at_least(builder: Any, lanes: Any, least: Any) -> Any:
 
 @instruction(types.float32, FLOATS)
 def total(builder: Any, lanes: Any) -> Any:
+    return _fold(builder, lanes, builder.fadd)
+
+
+@inline
+def largest(numbers: Array) -> np.float32:
+    """Of a contiguous row."""
+    if len(numbers) < LANES:
+        return numbers.max()
+    most = load(numbers, len(numbers) - LANES)
+    for k in range(0, len(numbers) - LANES, LANES):
+        most = at_least(most, load(numbers, k))
+    return _largest_lane(most)
+
+
+@instruction(types.float32, FLOATS)
+def _largest_lane(builder: Any, lanes: Any) -> Any:
+    return _fold(builder, lanes, lambda a, b: builder.select(builder.fcmp_ordered(">", a, b), a, b))
+
+
+def _fold(builder: Any, lanes: Any, combine: Callable) -> Any:
     while (count := lanes.type.count) > 1:
-        halves = range(count // 2), range(count // 2, count)
-        lanes = builder.fadd(*(_choose(builder, lanes, half) for half in halves))
+        lanes = combine(
+            *(_choose(builder, lanes, range(first, first + count // 2)) for first in (0, count // 2))
+        )
     return builder.extract_element(lanes, INT(0))
 
 

@@ -26,8 +26,8 @@ from retracker.inference.frames import (
     resize,
     working_size,
 )
-from retracker.inference.fused import cpu_twin, has_twin, inference, map_groups
 from retracker.inference.subpixel import refine_subpixel, zoom
+from retracker.inference.twin import cpu_twin, has_twin, inference, map_groups
 from retracker.inference.verification import MAX_ITERATIONS
 from retracker.media.files import existing_file
 from retracker.media.image import read_image

@@ -29,10 +29,10 @@ from retracker.inference.frames import (
     grid_points,
     tracking_size,
 )
-from retracker.inference.fused import cpu_twin, has_twin, inference, map_groups
 from retracker.inference.motion_layers import MotionLayers
 from retracker.inference.point_group import PatchTracks, PointGroup
 from retracker.inference.subpixel import Patches
+from retracker.inference.twin import cpu_twin, has_twin, inference, map_groups
 from retracker.media.cuts import CutFinder, visible_across_cuts
 from retracker.media.sources import WHOLE, Frame, FrameSource, Window, open_frames, rgb
 from retracker.models.tracker import ReTracker
@@ -231,8 +231,9 @@ class ClipTracker:
     def step(self, t: int, frame: Frame | EncodedFrame) -> None:
         """Track through frame ``t``: one that came before, or the next."""
         born = self._chosen[self._queries.frame[self._chosen] == t]
-        self._order = torch.cat([self._order, born])
-        self._tracker.add_queries(self._queries.xy[born])
+        if len(born):
+            self._order = torch.cat([self._order, born])
+            self._tracker.add_queries(self._queries.xy[born])
         found = self._tracker.step(frame)
         if t == len(self._blocks) * self._shared:
             self._blocks.append(self._resting.map(lambda x: x.expand(self._shared, *x.shape).clone()))
@@ -294,7 +295,7 @@ class OnlineTracker:
 
     @cached_property
     def net(self) -> ReTracker:
-        """What computes: the model, or its twin for x86 CPUs (``fused.py``)."""
+        """What computes: the model, or its twin for x86 CPUs (``twin/``)."""
         keep_freed_memory()
         return cpu_twin(self.model) if has_twin(self.model) else self.model
 

@@ -193,12 +193,12 @@ def rope_angles(
 
     The slowest channel pair turns once over ``longest``; positions are in the same unit. D = dim.
     """
-    angles = _angles(positions, dim, longest)
+    angles = position_angles(positions, dim, longest)
     cos, sin = angles.cos(), angles.sin()
     return torch.cat([cos, cos], dim=-1), torch.cat([-sin, sin], dim=-1)
 
 
-def _angles(positions: Float[Tensor, "*B A"], dim: int, longest: float) -> Float[Tensor, "*B pairs"]:
+def position_angles(positions: Float[Tensor, "*B A"], dim: int, longest: float) -> Float[Tensor, "*B pairs"]:
     axes = positions.shape[-1]
     pairs = dim // (2 * axes)
     steps = torch.arange(pairs, device=positions.device, dtype=torch.float32) / max(pairs - 1, 1)
@@ -211,7 +211,7 @@ def sine_encoding(positions: Float[Tensor, "*B A"], dim: int, longest: float) ->
 
     The product of two encodings depends only on how far apart they are.
     """
-    angles = _angles(positions, dim, longest)
+    angles = position_angles(positions, dim, longest)
     return torch.cat([angles.cos(), angles.sin()], dim=-1)
 
 

@@ -17,6 +17,7 @@ from retracker.types import CellGrid, Estimate, FeaturePyramid, MatchLevel
 LONGEST = 128.0  # cells: the slowest channel of a position turns once over this distance
 POSITIONS: dict[str, Callable[..., Position]] = {"rope": rope_angles, "sine": sine_encoding}
 MAX_TEMPERATURE = 100.0  # as in CLIP: beyond it the soft-max is a hard one
+EVIDENCE_GAIN = 0.2  # brings differences of logits to about the size of a normalised token's numbers
 
 
 class CoarseMatcher(nn.Module):
@@ -181,4 +182,4 @@ class CoarseMatcher(nn.Module):
     ) -> Float[Tensor, "B N 2"]:
         """The logits of certainty and occlusion."""
         content = F.layer_norm(query, query.shape[-1:])
-        return self.belief(torch.cat([content, 0.2 * evidence.detach()], dim=-1))
+        return self.belief(torch.cat([content, EVIDENCE_GAIN * evidence.detach()], dim=-1))

@@ -6,7 +6,7 @@ import torch
 from jaxtyping import Bool, Float
 from torch import Tensor, nn
 
-from retracker.geometry.coords import sample, sample_patches
+from retracker.geometry.coords import sample_patches
 from retracker.types import FeatureLevel, FeaturePyramid, TemporalMemory
 
 
@@ -77,7 +77,7 @@ class Memory(nn.Module):
         return replace(
             memory,
             patches=patches,
-            tokens=shift(memory.tokens, sample(features.matching, xy).to(memory.tokens.dtype), moves),
+            tokens=self.push(memory.tokens[:, :, :, None], features.matching, xy, 0, moves)[:, :, :, 0],
             gate=shift(memory.gate, sure, moves),
             written=memory.written + keep,
         )

@@ -236,7 +236,7 @@ class ReTracker(nn.Module):
         self.image_size, self.most_enlarged = image_size, most_enlarged
         # For inference/point_group.py:
         self.follow_patches, self.motion_layers, self.verifier = follow_patches, motion_layers, verifier
-        self.int8 = int8  # on x86 CPUs, track with a twin in (16-bit) integers: inference/fused.py
+        self.int8 = int8  # on x86 CPUs, track with a twin in (16-bit) integers: inference/twin/
         # The threshold of matches may be lower: they are verified in both directions and by geometry.
         self.visible_threshold, self.match_threshold = visible_threshold, match_threshold
         # Platt scaling (1999) of the certainty logit, fitted by tools/fit_thresholds.py.

@@ -2,9 +2,10 @@
 
 import pytest
 import torch
+import torch.nn.functional as F
 from torch import nn
 
-from retracker.inference.layers import ConvLayers, Layers, Pool
+from retracker.inference.twin.layers import ConvLayers, Layers, add_enlarged, cells_of, map_of, pooled, unit
 
 
 @pytest.fixture(autouse=True)
@@ -59,9 +60,15 @@ def test_convolutions_of_any_shape_with_norm_and_relu(shape, size):
     assert close(x, expected)
 
 
-def test_pooling_drops_what_does_not_fill_a_tile():
-    pool, x = nn.AvgPool2d(4), torch.randn(1, 3, 9, 14)
-    torch.testing.assert_close(Pool(pool)(x), pool(x))
+@pytest.mark.parametrize("shape", [(3, 9, 14), (37, 1, 2), (16, 6, 3)])
+def test_maps_are_pooled_enlarged_and_normalised_as_by_torch(shape):
+    x = torch.randn(1, *shape)
+    cells, small = cells_of(x).copy(), F.avg_pool2d(x, 3, ceil_mode=True, count_include_pad=False)
+    torch.testing.assert_close(map_of(pooled(cells, 3)), small)
+    torch.testing.assert_close(map_of(unit(cells, 4.0)), 4 * F.normalize(x))
+    add_enlarged(cells, cells_of(small), 1 / 3, 1 / 3)
+    large = F.interpolate(small, scale_factor=3, mode="bilinear")
+    torch.testing.assert_close(map_of(cells), x + large[..., : shape[1], : shape[2]])
 
 
 @pytest.mark.parametrize(
@@ -72,12 +79,10 @@ def test_pooling_drops_what_does_not_fill_a_tile():
         nn.Conv2d(16, 16, 3, padding="same"),
         nn.Conv2d(16, 16, 3, padding=1, padding_mode="reflect"),
         nn.Sequential(nn.Conv2d(16, 16, 3), nn.ReLU(), nn.BatchNorm2d(16)),
-        nn.AvgPool2d(4, ceil_mode=True),
-        nn.AvgPool2d(4, 2),
     ],
 )
 def test_layers_with_other_options_stay_torchs(layer):
-    assert not any(kind.can_replace(layer) for kind in (Layers, ConvLayers, Pool))
+    assert not any(kind.can_replace(layer) for kind in (Layers, ConvLayers))
 
 
 @pytest.mark.parametrize("shape", [(1, 15, 5, 5), (1, 16, 2, 5)])

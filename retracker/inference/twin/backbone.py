@@ -1,6 +1,7 @@
-"""XFeat's finest level, computed only where points read it: a hundred points read a tenth of its cells."""
+"""The twin's XFeat. Its finest level is computed only where points read it: a hundred read a tenth of it."""
 
 from collections.abc import Callable
+from copy import deepcopy
 from dataclasses import replace
 from functools import partial
 from typing import Any
@@ -10,15 +11,91 @@ import torch
 from jaxtyping import Float, Shaped, UInt8
 from torch import Tensor, nn
 
-from retracker.inference.kernels import LANES, Array, array, inline, jit, to_index
-from retracker.inference.products import Pair, matmul, panels_of
-from retracker.models.backbones.backbone import MIN_NORM
-from retracker.models.backbones.xfeat import NORM_EPSILON, STRIDE, XFeat
+from retracker.inference.kernels import LANES, Array, array, at_least, inline, jit, load, store, to_index
+from retracker.inference.twin.layers import (
+    ConvLayers,
+    add_enlarged,
+    cells_of,
+    has_hooks,
+    map_of,
+    normalise,
+    pooled,
+    unit,
+)
+from retracker.inference.twin.products import Pair, matmul, panels_of
+from retracker.models.backbones.xfeat import (
+    CHROMA_GAIN,
+    COARSE_NORM,
+    NORM_EPSILON,
+    STRIDE,
+    Lateral,
+    Trunk,
+    XFeat,
+)
 from retracker.models.coarse import CoarseMatcher
 from retracker.types import FeatureLevel, FeaturePyramid, SparseLevel
 
 # The first layer of ``XFeat.fine``, px. It has LANES channels, and the second is 3 x 3.
 SIDE, PADDING = 6, 2
+# sin(2 pi x) / x within half a turn as a polynomial in x ** 2, the highest first; the sine is right to 1e-5.
+SINE = tuple(map(np.float32, [32.768152, -74.470602, 81.365437, -41.331119, 6.283054]))
+
+
+class FusedTrunk(Trunk):
+    """It adds up its maps in place."""
+
+    def deep(self, x4: Float[Tensor, "1 C H W"]) -> Float[Tensor, "1 D h w"]:
+        x8 = self.block3(x4)
+        x16 = self.block4(x8)
+        total = cells_of(x8)
+        for x in map(cells_of, (x16, self.block5(x16))):
+            add_enlarged(total, x, len(x) / len(total), x.shape[1] / total.shape[1])
+        return self.block_fusion(map_of(total))
+
+
+class FusedLateral(nn.Module):
+    """A copy of a ``Lateral``. It writes into the middle map."""
+
+    def __init__(self, lateral: Any) -> None:
+        super().__init__()
+        self.side = lateral.pool.kernel_size
+        # The chroma's gain is linear, so it goes into the weights.
+        colour = deepcopy(lateral.colour)
+        colour.weight.data += CHROMA_GAIN * (colour.weight.data - colour.weight.data.mean(1, keepdim=True))
+        layers = colour, lateral.detail, lateral.context, lateral.to_coarse, lateral.to_middle
+        self.colour, self.detail, self.context, self.to_coarse, self.to_middle = (
+            ConvLayers(x).run for x in layers
+        )
+
+    @staticmethod
+    def can_replace(lateral: nn.Module) -> bool:
+        """Whether all its parts are of the usual kinds."""
+        if type(lateral) is not Lateral or has_hooks(lateral) or type(lateral.colour) is not nn.Conv2d:
+            return False
+        pool, *layers = lateral.children()
+        return repr(pool) == repr(nn.AvgPool2d(4)) and all(map(ConvLayers.can_replace, layers))
+
+    def forward(self, image: Tensor, map8: Tensor, map4: Tensor) -> tuple[Tensor, Tensor]:
+        coarse, middle = unit(cells_of(map8), COARSE_NORM), cells_of(map4)
+        hidden = self.detail(middle)
+        _activate(hidden, self.colour(pooled(cells_of(image), self.side)), self.context(coarse))
+        add_enlarged(middle, self.to_middle(hidden), 0.5, 0.5)
+        coarse += self.to_coarse(hidden)
+        return map_of(coarse), map_of(middle)
+
+
+@jit
+def _activate(detail: Array, colour: Array, context: Array) -> None:
+    """``relu(detail + sin(colour) + context)``, into ``detail``."""
+    if not detail.shape == colour.shape == context.shape:
+        raise ValueError("the maps do not have the shapes of this layer")
+    out, angles, others = detail.ravel(), colour.ravel(), context.ravel()
+    for k in range(len(out)):
+        turns = angles[k] * np.float32(0.5 / np.pi)
+        x, sine = turns - np.rint(turns), np.float32(0)
+        for coefficient in SINE:
+            sine = sine * x * x + coefficient
+        out[k] = max(out[k] + x * sine + others[k], np.float32(0))
 
 
 def can_be_sparse(backbone: XFeat) -> bool:
@@ -50,9 +127,7 @@ def _encode(
     image, table = _standardised(_pixels(images))
     maps = backbone.maps(torch.from_numpy(image.transpose(0, 3, 1, 2)))
     coarser = [
-        FeatureLevel(
-            map=torch.from_numpy(_unit(_pixels(x)).transpose(0, 3, 1, 2)), stride=stride, offset=offset
-        )
+        FeatureLevel(map=map_of(unit(cells_of(x), 1.0)), stride=stride, offset=offset)
         for x, stride, offset in zip(maps, backbone.strides, backbone.offsets, strict=False)
     ]
     fine = SparseLevel(
@@ -106,16 +181,6 @@ def _standardised(pixels: Array) -> tuple[Array, Array]:
 
 
 @jit
-def _unit(cells: Array) -> Array:
-    """Cells (h w C) as (1 h w C), at unit length."""
-    out = np.empty((1, *cells.shape), np.float32)
-    for i in range(len(cells)):
-        for j in range(cells.shape[1]):
-            _normalise(cells[i, j], out[0, i, j])
-    return out
-
-
-@jit
 def _windows(
     pixels: Array, table: Array, first: Array, second: Array, size: Pair, corner: Array, side: int
 ) -> Array:
@@ -140,13 +205,13 @@ def _windows(
         for i in range(wide):
             for j in range(wide):
                 inside = 0 <= top + i - 1 < rows and 0 <= left + j - 1 < columns  # else zeros pad the map
-                for k in range(LANES):
-                    hidden[i * wide + j, k] = max(hidden[i * wide + j, k], np.float32(0)) * np.float32(inside)
+                at = (i * wide + j) * LANES
+                store(hidden, at, at_least(load(hidden, at), 0) * inside)
         matmul(hidden.reshape(wide, -1), in_hidden, 3, second, cells)
         for i in range(side):
             for j in range(side):
                 row, column = min(max(y + i, 0), rows - 1), min(max(x + j, 0), columns - 1)
-                _normalise(cells[(row - top) * side + column - left], found[n, i, j])
+                normalise(cells[(row - top) * side + column - left], np.float32(1), found[n, i, j])
     return found
 
 
@@ -167,13 +232,3 @@ def _starts(side: int, down: int, across: int) -> Array:
     for i in range(len(starts)):
         starts[i] = i // side * down + i % side * across
     return starts
-
-
-@inline
-def _normalise(cell: Array, out: Array) -> None:
-    squares = np.float32(0)
-    for k in range(len(cell)):
-        squares += cell[k] * cell[k]
-    gain = np.float32(1) / max(np.sqrt(squares), np.float32(MIN_NORM))
-    for k in range(len(cell)):
-        out[k] = cell[k] * gain

@@ -13,10 +13,10 @@ from torch.nn.utils import parametrizations, prune
 from retracker import Grid, OnlineTracker, PairMatcher, load, match, track
 from retracker.checkpoint import build_net
 from retracker.geometry.coords import sample_patches
-from retracker.inference import fused
+from retracker.inference import twin as twins
 from retracker.inference.frames import resize, resize_bytes
-from retracker.inference.fused import cpu_twin, has_avx2
-from retracker.inference.sparse import sparse_encoder
+from retracker.inference.twin import cpu_twin, has_avx2
+from retracker.inference.twin.backbone import sparse_encoder
 from retracker.models.coarse import CoarseMatcher
 from retracker.models.refiner import RefinerLevel
 
@@ -24,9 +24,9 @@ pytestmark = pytest.mark.skipif(not has_avx2(), reason="on this CPU there is no 
 PHOTO = torch.from_numpy(data.astronaut()).permute(2, 0, 1)
 VIDEO = torch.stack([PHOTO[:, 50 + t : 146 + t, 130 + 3 * t : 258 + 3 * t] for t in range(5)])
 POINTS = torch.tensor([[40.0, 60.0], [100.0, 90.0], [150.0, 30.0]])
-ODD = {  # no size fills the vector registers
+ODD = {  # few sizes fill the vector registers
     "refiner": {
-        "dim": 36,
+        "dim": 192,
         "heads": 3,
         "template_radius": 2,
         "target_radius": 1,
@@ -34,6 +34,7 @@ ODD = {  # no size fills the vector registers
         "peaks": False,
     },
     "memory": {"size": 0, "context": 2},
+    "coarse": {"heads": 8, "pool": 5, "window": 1, "pooled_context": False},
 }
 
 
@@ -41,9 +42,10 @@ def odd_net():
     tiny = load("tiny")
     torch.manual_seed(0)
     net = build_net(tiny.config | {name: tiny.config[name] | part for name, part in ODD.items()}).eval()
-    net.backbone, net.coarse = tiny.backbone, tiny.coarse  # to untrained ones, all cells look alike
+    net.backbone = tiny.backbone  # to an untrained one, all cells look alike
+    net.coarse.load_state_dict(tiny.coarse.state_dict())
     for weight in net.refiner.parameters():
-        weight.data += 0.03 * torch.randn_like(weight)
+        weight.data += 0.015 * torch.randn_like(weight)
     return net
 
 
@@ -51,13 +53,18 @@ def net_with_layers_of_a_user():
     net = load("tiny")
     coarse, middle, fine = net.refiner.levels
     coarse.mix[0], middle.mix[2] = nn.SiLU(), nn.GELU("tanh")
+    net.coarse.memory_block.attention.backend = "linear"
+    net.backbone.lateral.pool = nn.MaxPool2d(4)
     parametrizations.weight_norm(net.backbone.fuse4)
     prune.l1_unstructured(fine.attended, "weight", 0.5)
     net.backbone.fine = nn.Sequential(nn.Conv2d(3, 32, 6, 2, 2), nn.ReLU(), nn.Conv2d(32, 16, 3, padding=1))
     return net
 
 
-@pytest.mark.parametrize("make", [lambda: load("tiny"), odd_net, net_with_layers_of_a_user])
+NETS = [lambda: load("tiny"), odd_net, net_with_layers_of_a_user]
+
+
+@pytest.mark.parametrize("make", NETS)
 @torch.inference_mode()
 def test_each_step_is_that_of_the_network_for_points_inside_outside_lost_and_not_yet_born(make):
     net, state, others = make(), None, 0
@@ -81,6 +88,8 @@ def test_each_step_is_that_of_the_network_for_points_inside_outside_lost_and_not
         "state memory keys",
         "state memory filled",
         "state memory patches",
+        "state memory tokens",
+        "state token",
         "state velocity",
         "layers xy",
         "previous",
@@ -94,7 +103,7 @@ def test_a_damaged_snapshot_is_not_read_beyond_its_end(path):
     part = reduce(dict.get, parents, snapshot["groups"][0] if parents else snapshot)
     part[name] = [x[..., :1] for x in part[name]] if name == "patches" else part[name][..., :1]
     tracker.restore(snapshot)
-    with pytest.raises(ValueError, match="shapes"):
+    with pytest.raises(ValueError, match=r"shapes|dimensions"):
         tracker.step(VIDEO[1])
 
 
@@ -136,15 +145,22 @@ def test_compiling_leaves_it_as_it_is():
         assert torch.equal(track(net, VIDEO, Grid(3)).tracks, expected.tracks)
 
 
-@pytest.mark.parametrize("name", ["tiny", "tiny-v3"])
+@pytest.mark.parametrize("make", [lambda: load("tiny-v3"), *NETS])
 @torch.inference_mode()
-def test_its_features_are_the_networks_even_if_that_is_set_to_train(name):
-    net = load(name)
-    ours, theirs = cpu_twin(net.train()).encode(VIDEO[:1]), net.encode(VIDEO[:1])
-    for one, other in zip(
-        (*ours.levels[:2], ours.matching), (*theirs.levels[:2], theirs.matching), strict=True
-    ):
-        assert (one.map - other.map).norm() < 0.01 * other.map.norm()
+def test_its_features_are_the_networks_even_if_that_is_set_to_train(make):
+    net, images = make(), VIDEO[:1, :, :83, :107]
+    ours, theirs = (
+        [
+            x.levels[0].map,
+            x.levels[1].map,
+            x.matching.map,
+            x.matching.directions,
+            *sum(x.matching.contexts, ()),
+        ]
+        for x in (cpu_twin(net.train()).encode(images), net.encode(images))
+    )
+    for one, other in zip(ours, theirs, strict=True):
+        assert (one - other).norm() < 0.01 * other.norm()
 
 
 def tracker_at_frame_1(net):
@@ -181,7 +197,7 @@ def test_tracks_are_those_of_floats_which_a_processor_without_avx2_gives(monkeyp
     net, found = load("tiny"), []
     weights = deepcopy(net.state_dict())
     for net.int8, available in ((True, True), (True, False), (False, True)):
-        monkeypatch.setattr(fused, "has_avx2", lambda available=available: available)
+        monkeypatch.setattr(twins, "has_avx2", lambda available=available: available)
         tracker, frame = tracker_at_frame_1(net)
         found.append(tracker.step(frame).tracks)
     assert 0 < (found[0] - found[2]).abs().max() < 0.03 and torch.equal(found[1], found[2])

@@ -45,14 +45,25 @@ def pack(matrices: Array, bias: Array) -> Weights:
     """
     count, depth, columns = matrices.shape
     width = max(columns, LANES)
-    matrices = np.pad(matrices, ((0, 0), (0, depth % 2), (0, width - columns)))
-    step = np.sqrt(np.einsum("mkd,mkd->md", matrices, matrices) + TINY) / NORM
-    pairs = np.rint(matrices / step[:, None]).astype(np.int16).reshape(count, -1, 2, width).swapaxes(2, 3)
-    firsts = np.minimum(range(0, width, LANES), width - LANES)
+    shape = count, -(-width // LANES), -(-depth // 2), LANES, 2
     # Torch's memory is aligned with the cache's lines.
-    panels = torch.stack([torch.from_numpy(pairs[:, :, i : i + LANES]) for i in firsts], 1).contiguous()
-    factors = np.stack([step, np.pad(bias, ((0, 0), (0, width - columns)))], 1)
-    return panels.numpy(), factors.astype(np.float32)
+    panels = torch.zeros(shape, dtype=torch.int16, device="cpu").numpy()
+    factors = np.zeros((count, 2, width), np.float32)
+    factors[:, 0, :columns] = np.sqrt(np.einsum("mkd,mkd->md", matrices, matrices) + TINY) / NORM
+    factors[:, 1, :columns] = bias
+    _round_into(np.ascontiguousarray(matrices), factors, panels)
+    return panels, factors
+
+
+@jit
+def _round_into(matrices: Array, factors: Array, panels: Array) -> None:
+    for m in range(len(panels)):
+        for panel in range(panels.shape[1]):
+            first = min(panel * LANES, factors.shape[2] - LANES)
+            for k in range(matrices.shape[1]):
+                for lane in range(min(LANES, matrices.shape[2])):
+                    d = np.uintp(first + lane)
+                    panels[m, panel, k // 2, lane, k % 2] = np.rint(matrices[m, k, d] / factors[m, 0, d])
 
 
 def pack_tiles(weight: Array, bias: Array) -> Weights:
@@ -230,6 +241,25 @@ def panels_of(matrix: Array, bias: Array) -> Array:
     """A matrix (K D) and its bias (D) for ``matmul``."""
     both = np.pad(np.vstack([matrix, bias]), ((0, 0), (0, -len(bias) % LANES)))
     return np.ascontiguousarray(both.reshape(len(both), -1, LANES).transpose(1, 0, 2))
+
+
+@inline
+def lay_out(columns: Array, first: int, panels: Array) -> None:
+    """Write columns (D K) into the panels of ``matmul``, from the ``first`` on."""
+    for d in range(len(columns)):
+        panel, lane = np.uintp((first + d) // LANES), np.uintp((first + d) % LANES)
+        for k in range(columns.shape[1]):
+            panels[panel, k, lane] = columns[d, k]
+
+
+@inline
+def dot_products(rows: Array, columns: Array, spare: int = 0) -> Array:
+    """Those of rows (L, K or more) with columns (D K), in floats: (L, D + spare or more)."""
+    panels = np.zeros((-(-(len(columns) + spare) // LANES), columns.shape[1] + 1, LANES), np.float32)
+    lay_out(columns, np.intp(0), panels)
+    out = np.empty((len(rows), len(panels) * LANES), np.float32)
+    matmul(rows, np.arange(len(rows)) * rows.shape[1], 1, panels, out)
+    return out
 
 
 @inline

@@ -1,33 +1,34 @@
-"""A network's twin for x86 CPUs: the same weights and method, with its costly parts replaced.
+"""The twin's refiner and memory, which loop over points.
 
-Layers run on arrays, in 16-bit integers (``layers.py``), and the backbone's finest level only around points
-(``sparse.py``). The refiner and the memory loop over points here: tensor operations gather the cells around
-all points, then multiply them, then interpolate, and no cache holds what lies between.
-``models/`` defines what they compute; ``tests/inference/test_fused.py`` compares the two.
+Tensor operations gather the cells around all points, then multiply them, then interpolate, and no cache holds
+what lies between.
 """
 
-from collections.abc import Callable, Iterator, Sequence
-from contextlib import contextmanager, nullcontext
-from copy import copy
-from math import log
-from typing import Any, TypeVar
+from typing import Any
 
 import numpy as np
 import torch
-import torch.nn.functional as F
 from einops import rearrange
 from jaxtyping import Bool, Float
 from torch import Tensor, nn
-from torch.nn.utils.parametrize import is_parametrized
 
 from retracker.geometry.coords import windows
-from retracker.inference.kernels import LANES, Array, array, divided_threads, exp, inline, jit, to_index
-from retracker.inference.layers import ConvLayers, Layers, Linear, Pool, has_hooks
-from retracker.inference.products import matmul
-from retracker.inference.sparse import can_be_sparse, sparse_encoder
-from retracker.models.backbones.xfeat import XFeat
-from retracker.models.coarse import MAX_TEMPERATURE, CoarseMatcher
-from retracker.models.descriptor import Unboosted
+from retracker.inference.kernels import (
+    LANES,
+    Array,
+    array,
+    exp,
+    inline,
+    jit,
+    largest,
+    load,
+    repeat,
+    store,
+    to_index,
+    total,
+)
+from retracker.inference.twin.layers import Layers, Linear, cells_of, has_hooks
+from retracker.inference.twin.products import lay_out, matmul
 from retracker.models.memory import Memory
 from retracker.models.refiner import (
     NUM_BANDS,
@@ -39,121 +40,7 @@ from retracker.models.refiner import (
     RefinerLevel,
     age_angles,
 )
-from retracker.models.tracker import LOST, Choice, ReTracker, visible_probability
-from retracker.types import (
-    CellGrid,
-    Estimate,
-    FeatureLevel,
-    FeaturePyramid,
-    MatchLevel,
-    SparseLevel,
-    TrackState,
-)
-
-M = TypeVar("M", bound=nn.Module)
-T = TypeVar("T")
-R = TypeVar("R")
-MOST_WORKERS = 4  # groups tracked at once: each holds the GIL for about a quarter of its time
-
-
-def has_twin(net: ReTracker) -> bool:
-    """Whether the net asks for integers and is on a processor with AVX2, and nobody asks for bf16."""
-    on_cpu = next(net.parameters()).device.type == "cpu"
-    return net.int8 and on_cpu and not torch.is_autocast_enabled("cpu") and has_avx2()
-
-
-def has_avx2() -> bool:
-    return torch.backends.cpu.get_cpu_capability() in ("AVX2", "AVX512")
-
-
-def cpu_twin(net: ReTracker, sparse: bool = True) -> ReTracker:
-    """For one image at a time, inside ``inference``. It holds copies of most weights.
-
-    ``sparse``: its finest level is computed only where it is read, which pays for up to a few hundred points.
-    """
-    net = getattr(net, "_orig_mod", net)  # out of the wrapper of ``torch.compile(net)``
-    names = "backbone", "coarse", "choice", "refiner", "memory"
-    twin: Any = _with_parts(net, {name: _fused(getattr(net, name)) for name in names})
-    twin.is_twin = True
-    if net.compiled:
-        del twin.encode, twin.follow  # they are bound to the other net, and slower than the kernels
-    only_refined = isinstance(net.descriptor, Unboosted) and net.coarse.level < len(net.backbone.channels) - 1
-    if sparse and only_refined and isinstance(net.backbone, XFeat) and can_be_sparse(net.backbone):
-        twin.backbone.fine = net.backbone.fine  # it stays in floats
-        twin.encode = sparse_encoder(twin.backbone, twin.coarse)
-    return twin
-
-
-@contextmanager
-def inference(net: ReTracker) -> Iterator[None]:
-    """Without gradients; for a twin also in float32."""
-    precision = torch.autocast("cpu", enabled=False) if hasattr(net, "is_twin") else nullcontext()
-    with torch.inference_mode(), precision:
-        yield
-
-
-def map_groups(net: ReTracker, work: Callable[[T], R], groups: Sequence[T]) -> list[R]:
-    """Work on groups of points in ``inference``: side by side for a twin, whose kernels use one thread."""
-
-    def run(group: T) -> R:
-        with inference(net):
-            return work(group)
-
-    workers = min(torch.get_num_threads(), len(groups), MOST_WORKERS)
-    if workers <= 1 or not hasattr(net, "is_twin"):
-        return [run(group) for group in groups]
-    with divided_threads(1, workers, 1) as submit:
-        return [found.result() for found in [submit(run, group) for group in groups]]
-
-
-def _fused(module: nn.Module) -> nn.Module:
-    """A module with its parts replaced. Subclasses, and layers of other kinds, stay as they are."""
-    for kind in (Layers, ConvLayers, Pool, FusedRefiner):
-        if kind.can_replace(module):
-            return kind(module)
-    if is_parametrized(module):  # it cannot be copied
-        return module
-    twin = _with_parts(module, {name: _fused(part) for name, part in module.named_children()})
-    twin.__class__ = REPLACEMENTS.get(type(module), type(module))
-    return twin
-
-
-def _with_parts(module: M, parts: dict[str, nn.Module]) -> M:
-    twin = copy(module)
-    vars(twin)["_modules"] = {**module._modules, **parts}
-    return twin
-
-
-class FusedMatcher(CoarseMatcher):
-    """It writes the logits once, and reads them point by point."""
-
-    def _score(self, query: Float[Tensor, "1 N C"], target: MatchLevel) -> Float[Tensor, "1 N classes"]:
-        directions, temperature = target.directions[0], self.temperature.exp().clamp(max=MAX_TEMPERATURE)
-        cells = query.new_empty(query.shape[1], len(directions) + 1)
-        direction = F.normalize(query + self.decode_query(query), dim=-1) * temperature
-        torch.mm(direction[0], directions.T, out=cells[:, :-1])
-        cells[:, -1:] = self.dustbin(query)[0] + self.dustbin_bias + log(len(directions))
-        return cells[None]
-
-    def _estimate(
-        self, query: Float[Tensor, "1 N C"], cells: Float[Tensor, "1 N classes"], grid: CellGrid
-    ) -> Estimate:
-        cell, evidence = _best_cells(array(cells)[0], grid.columns, self.window)
-        belief = self._belief(query, torch.from_numpy(evidence[None]))
-        return _estimate(cell * np.float32(grid.stride) + np.float32(grid.offset), array(belief)[0])
-
-
-class LazyChoice(Choice):
-    """It searches only for the points that are lost."""
-
-    def redetected(
-        self, cells: Float[Tensor, "B N classes"], grid: CellGrid, last: Estimate
-    ) -> Float[Tensor, "B N 2"]:
-        lost = visible_probability(last) < LOST
-        if not lost.any():
-            return last.xy
-        found = super().redetected(cells[lost][None], grid, last.map(lambda x: x[lost][None]))
-        return last.xy.index_put((lost,), found[0])
+from retracker.types import Estimate, FeatureLevel, FeaturePyramid, SparseLevel, TrackState
 
 
 class FusedRefiner(Refiner):
@@ -165,9 +52,11 @@ class FusedRefiner(Refiner):
         self.down = [Layers(layer).run for layer in refiner.hand_down]
 
     @staticmethod
-    def can_replace(refiner: nn.Module) -> bool:
+    def can_replace(refiner: Any) -> bool:
         """Whether all its parts are of the usual kinds."""
         if type(refiner) is not Refiner or any(type(level) is not RefinerLevel for level in refiner.levels):
+            return False
+        if any(refiner.dim % (2 * LANES * level.heads) for level in refiner.levels):  # see _attend
             return False
         parts = [*refiner.hand_down, *(part for level in refiner.levels for part in level.children())]
         return not has_hooks(refiner) and all(map(Layers.can_replace, parts))
@@ -196,7 +85,7 @@ class FusedRefiner(Refiner):
                 token += layers.think(token)
                 rows.append(rows[-1] + scale * layers.head(token))
             remembered[:, 0, :, i] = present[:, 1], present[:, 2]
-        estimates = tuple(_estimate(x[:, :2], x[:, 2:]) for x in rows[1:])
+        estimates = tuple(estimate_of(x[:, :2], x[:, 2:]) for x in rows[1:])
         key, value = torch.from_numpy(remembered)
         return estimates, key, value, torch.from_numpy(token[None])
 
@@ -235,7 +124,7 @@ def _rows(estimate: Estimate) -> Array:
     return np.column_stack([array(x)[0] for x in (estimate.xy, estimate.certainty, estimate.occlusion)])
 
 
-def _estimate(xy: Array, beliefs: Array) -> Estimate:
+def estimate_of(xy: Array, beliefs: Array) -> Estimate:
     place, certainty, occlusion = (torch.from_numpy(x[None].copy()) for x in (xy, *beliefs.T))
     return Estimate(xy=place, certainty=certainty, occlusion=occlusion)
 
@@ -245,33 +134,7 @@ def _maps_around(level: FeatureLevel, xy: Array, radius: int) -> tuple[Array, Ar
     if isinstance(level, SparseLevel):
         cells, fraction = windows(level, torch.from_numpy(xy[None]), radius)
         return array(cells)[0], array(fraction)[0] + np.float32(radius)
-    return array(level.map.permute(0, 2, 3, 1)), (xy - np.float32(level.offset)) / np.float32(level.stride)
-
-
-@jit
-def _best_cells(cells: Array, columns: int, window: int) -> tuple[Array, Array]:
-    """The (column, row) of each match, and the evidence for it, as in ``CoarseMatcher._estimate``."""
-    found, evidence = np.zeros((len(cells), 2), np.float32), np.empty((len(cells), 3), np.float32)
-    for n in range(len(cells)):
-        scores, dustbin, best = cells[n, :-1], cells[n, -1], 0
-        highest, every, near = scores[0], np.float32(0), np.float32(0)
-        for k in range(len(scores)):
-            if scores[k] > highest:
-                best, highest = k, scores[k]
-        for k in range(len(scores)):
-            every += exp(scores[k] - highest)
-        row, column = divmod(best, columns)
-        for i in range(max(0, row - window), min(len(scores) // columns, row + window + 1)):
-            for j in range(max(0, column - window), min(columns, column + window + 1)):
-                weight = exp(scores[i * columns + j] - highest)
-                found[n, 0], found[n, 1], near = (
-                    found[n, 0] + weight * j,
-                    found[n, 1] + weight * i,
-                    near + weight,
-                )
-        found[n, 0], found[n, 1], total = found[n, 0] / near, found[n, 1] / near, highest + np.log(every)
-        evidence[n, 0], evidence[n, 1], evidence[n, 2] = highest - total, total - dustbin, highest - dustbin
-    return found, evidence
+    return cells_of(level.map)[None], (xy - np.float32(level.offset)) / np.float32(level.stride)
 
 
 @jit
@@ -303,44 +166,45 @@ def _correlate(template: Array, held: Array, maps: Array, at: Array, radius: int
     if template.shape != (count, area, channels) or (count, channels) != (len(at), maps.shape[3]):
         raise ValueError("the points' patches do not have the shapes of this network")
     patches, cells = (1 + slots) * area, side * side
-    rows = np.empty((count, patches + 2 * (1 + slots), cells), np.float32)
+    # The last lanes of each cell reach into what is written next.
+    rows = np.empty((count + 1 + LANES // cells, patches + 2 * (1 + slots), cells), np.float32)
     panels = np.zeros((-(-patches // LANES), 1 + channels, LANES), np.float32)
     starts = np.empty((side + 1) ** 2, np.intp)
     products, centres = np.empty((len(starts), len(panels) * LANES), np.float32), np.empty(cells, np.float32)
     for n in range(count):
         for m in range(1 + slots):
-            _lay_out(held[n, m - 1] if m else template[n], m * area, panels)
-        a, b, c, d = _window(maps, n, at[n], radius, starts)
+            lay_out(held[n, m - 1] if m else template[n], m * area, panels)
+        weights = _window(maps, n, at[n], radius, starts)
         matmul(maps.reshape(-1, channels), starts, 1, panels, products)
         volume = rows[n, :patches].reshape(cells, patches)
-        for s in range(cells):
-            i, j = np.uintp(s + s // side), np.uintp(s + s // side + side + 1)
-            for p in range(patches):
-                upper = a * products[i, p] + b * products[i + np.uintp(1), p]
-                volume[s, p] = upper + c * products[j, p] + d * products[j + np.uintp(1), p]
+        _interpolate(products, side, weights, volume)
         for m in range(1 + slots):
             for s in range(cells):
                 centres[s] = volume[s, m * area + area // 2]
             _peaks(centres, rows[n, patches + 2 * m :])
-    return rows.reshape(count, -1)
+    return rows[:count].reshape(count, -1)
 
 
 @inline
-def _lay_out(patch: Array, first: int, panels: Array) -> None:
-    """Write the cells of a patch (P C) into the panels of ``matmul``, as columns from ``first`` on."""
-    for p in range(len(patch)):
-        panel, lane = np.uintp((first + p) // LANES), np.uintp((first + p) % LANES)
-        for k in range(patch.shape[1]):
-            panels[panel, k, lane] = patch[p, k]
+def _interpolate(window: Array, side: int, weights: tuple[np.float32, ...], out: Array) -> None:
+    """``interpolate_windows``, from a row for each cell to one for each; it writes whole vectors."""
+    (a, b, c, d), width = weights, window.shape[1]
+    for i in range(side):
+        for j in range(side):
+            for k in range(0, out.shape[1], LANES):
+                upper, lower = (i * (side + 1) + j) * width + k, ((i + 1) * (side + 1) + j) * width + k
+                lanes = a * load(window, upper) + b * load(window, upper + width)
+                lanes = lanes + c * load(window, lower) + d * load(window, lower + width)
+                store(out, (i * side + j) * out.shape[1] + k, lanes)
 
 
 @inline
 def _peaks(scores: Array, out: Array) -> None:
     """``peak_features`` of one correlation map, into the first two rows of ``out``."""
     mean = variance = total = np.float32(0)
-    highest = scores[0]
+    highest = largest(scores)
     for k in range(len(scores)):
-        mean, highest = mean + scores[k], max(highest, scores[k])
+        mean += scores[k]
     mean /= np.float32(len(scores))
     for k in range(len(scores)):
         variance += (scores[k] - mean) * (scores[k] - mean)
@@ -357,49 +221,50 @@ def _peaks(scores: Array, out: Array) -> None:
 def _attend(
     present: Array, keys: Array, values: Array, level: int, filled: Array, cos: Array, sin: Array
 ) -> Array:
-    """``RefinerLevel._attend_to_past``, from the ``present`` query, key and value (N 3 D) on."""
+    """``RefinerLevel._attend_to_past``, from the ``present`` query, key and value (N 3 D) on.
+
+    Each half of a head fills whole vectors.
+    """
     count, levels, (frames, heads, dim) = len(present), keys.shape[1], cos.shape
     shape = count, levels, frames, heads * dim
     if keys.shape != shape or values.shape != shape or filled.shape != (count, frames) or level >= levels:
         raise ValueError("the points' past does not have the shapes of this network")
-    found, weight = np.zeros((count, heads * dim), np.float32), np.empty(frames, np.float32)
+    width, gain = heads * dim, np.float32(dim**-0.5)
+    found, weight = np.empty((count, width), np.float32), np.empty(frames + 1, np.float32)
     for n in range(count):
         for h in range(heads):
-            first = np.uintp(h * dim)
-            own = most = _dot(present[n, 0, first:], present[n, 1, first:], dim)
+            query, past = present[n, 0, h * dim :], (n * levels + level) * frames * width + h * dim
+            weight[frames] = most = _dot(query, present[n, 1, h * dim :], dim)
             for f in range(frames):
-                logit = _rotated_dot(present[n, 0, first:], keys[n, level, f, first:], cos[f, h], sin[f, h])
+                logit = _rotated_dot(query, keys, past + f * width, cos[f, h], sin[f, h])
                 weight[f] = logit if filled[n, f] > 0 else -np.inf
                 most = max(most, weight[f])
-            total = own = np.exp(np.float32(dim**-0.5) * (own - most))
-            for f in range(frames):
-                share = np.exp(np.float32(dim**-0.5) * (weight[f] - most))
-                total += share
-                for k in range(first, first + np.uintp(dim)):
-                    found[n, k] += share * values[n, level, f, k]
-            for k in range(first, first + np.uintp(dim)):
-                found[n, k] = (found[n, k] + own * present[n, 2, k]) / total
+            for f in range(frames + 1):
+                weight[f] = exp(gain * (weight[f] - most)) if weight[f] != -np.inf else 0
+            for k in range(0, dim, LANES):
+                lanes, every = weight[frames] * load(query, 2 * width + k), weight[frames]
+                for f in range(frames):
+                    lanes, every = lanes + weight[f] * load(values, past + f * width + k), every + weight[f]
+                store(found, n * width + h * dim + k, lanes * (1 / every))
     return found
 
 
 @inline
 def _dot(one: Array, other: Array, count: int) -> np.float32:
-    total = np.float32(0)
-    for k in range(count):
-        total += one[k] * other[k]
-    return total
+    products = repeat(0)
+    for k in range(0, count, LANES):
+        products += load(one, k) * load(other, k)
+    return total(products)
 
 
 @inline
-def _rotated_dot(query: Array, key: Array, cos: Array, sin: Array) -> np.float32:
-    """The product of a query with ``rotate(key, (cos, sin))``."""
-    total, half = np.float32(0), len(cos) // 2
-    for k in range(half):
-        j = np.uintp(k + half)
-        total += query[k] * (key[k] * cos[k] + key[j] * sin[k]) + query[j] * (
-            key[j] * cos[j] + key[k] * sin[j]
-        )
-    return total
+def _rotated_dot(query: Array, keys: Array, first: int, cos: Array, sin: Array) -> np.float32:
+    """The product of a query with ``rotate(key, (cos, sin))``; the key begins at a flat index."""
+    products, half = repeat(0), len(cos) // 2
+    for k in range(0, half, LANES):
+        x, y, c, s = load(keys, first + k), load(keys, first + half + k), load(cos, k), load(sin, half + k)
+        products += load(query, k) * (x * c - y * s) + load(query, half + k) * (y * c + x * s)
+    return total(products)
 
 
 @jit
@@ -412,11 +277,12 @@ def _push(ring: Array, maps: Array, at: Array, radius: int, moves: Array) -> Arr
         a, b, c, d = _window(maps, n, at[n], radius, starts)
         for m in range(slots):
             source = m - 1 if moves[n, m] else m
+            if source >= 0:
+                old, new = ring[n, source].ravel(), pushed[n, m].ravel()
+                for k in range(len(new)):
+                    new[k] = old[k]
+                continue
             for p in range(area):
-                if source >= 0:
-                    for k in range(channels):
-                        pushed[n, m, p, k] = ring[n, source, p, k]
-                    continue
                 i, j = p + p // side, p + p // side + side + 1
                 e, f, g, h = starts[i], starts[i + 1], starts[j], starts[j + 1]
                 for k in range(channels):
@@ -437,10 +303,3 @@ def _window(maps: Array, point: int, at: Array, radius: int, out: Array) -> tupl
             out[i * side + j] = (row * width + min(max(left + j, 0), width - 1)) * channels
     across, down, one = at[0] - x, at[1] - y, np.float32(1)
     return (one - across) * (one - down), across * (one - down), (one - across) * down, across * down
-
-
-REPLACEMENTS: dict[type, type] = {
-    CoarseMatcher: FusedMatcher,
-    Memory: FusedMemory,
-    Choice: LazyChoice,
-}

@@ -14,8 +14,9 @@ from jaxtyping import Float
 from torch import Tensor, nn
 from torch.nn.utils import fuse_conv_bn_weights
 
-from retracker.inference.kernels import LANES, Array, array, jit
-from retracker.inference.products import Pair, convolve, convolve_tiles, pack, pack_tiles
+from retracker.inference.kernels import LANES, Array, array, inline, jit, load, repeat, store, total
+from retracker.inference.twin.products import Pair, convolve, convolve_tiles, pack, pack_tiles
+from retracker.models.backbones.backbone import MIN_NORM
 
 CONVOLUTION = "cb?r?"  # see _letters
 # 1 - erf(x) is a polynomial to the power of -16, to 3e-7 (Abramowitz & Stegun, 7.1.28); the highest first.
@@ -78,10 +79,12 @@ class ConvLayers(nn.Module):
         return not has_hooks(module) and bool(re.fullmatch(f"({CONVOLUTION})+", _letters(module)))
 
     def forward(self, x: Float[Tensor, "1 C H W"]) -> Float[Tensor, "1 D h w"]:
-        image = _cells(x)
+        return map_of(self.run(cells_of(x)))
+
+    def run(self, image: Array) -> Array:
         for step in self.steps:
             image = step(image)
-        return _from_cells(image)
+        return image
 
     def __getitem__(self, index: int | slice) -> nn.Module:
         """As of the module that it replaces: XFeat reads some maps before their ReLU."""
@@ -105,47 +108,81 @@ def _letters(module: nn.Module) -> str:
     return "".join(map(letter, _leaves(module)))
 
 
-class Pool(nn.Module):
-    """``nn.AvgPool2d`` over tiles: torch's is slow for few channels."""
-
-    def __init__(self, pool: Any) -> None:
-        super().__init__()
-        self.side = pool.kernel_size
-
-    @staticmethod
-    def can_replace(module: Any) -> bool:
-        """Whether it is such a layer without options."""
-        usual = type(module) is nn.AvgPool2d and isinstance(module.kernel_size, int) and not has_hooks(module)
-        options = "stride", "padding", "ceil_mode", "divisor_override"
-        return usual and [getattr(module, x) for x in options] == [module.kernel_size, 0, False, None]
-
-    def forward(self, x: Float[Tensor, "1 C H W"]) -> Float[Tensor, "1 C h w"]:
-        return _from_cells(_pool(_cells(x), self.side))
-
-
 @jit
-def _pool(image: Array, side: int) -> Array:
+def pooled(image: Array, side: int) -> Array:
+    """The means of an image's (H W C) tiles, also of those that its border cuts."""
     (height, width, channels), lines = image.shape, image.reshape(len(image), -1)
-    out, line = np.zeros((height // side, width // side, channels), np.float32), np.empty_like(lines[0])
+    out = np.zeros((-(-height // side), -(-width // side), channels), np.float32)
     for i in range(len(out)):
-        line[:] = 0
-        for row in range(i * side, (i + 1) * side):
+        line, rows = np.zeros_like(lines[0]), min(side, height - i * side)
+        for row in range(i * side, i * side + rows):
             for k in range(len(line)):
-                line[k] += lines[row, k] * np.float32(1 / side**2)
-        for c in range(channels):
-            for step in range(side):
-                for j in range(out.shape[1]):
-                    out[i, j, c] += line[np.uintp((j * side + step) * channels + c)]
+                line[k] += lines[row, k]
+        for j in range(out.shape[1]):
+            columns = min(side, width - j * side)
+            share = np.float32(1 / (rows * columns))
+            for column in range(j * side, j * side + columns):
+                for c in range(channels):
+                    out[i, j, c] += line[np.uintp(column * channels + c)] * share
     return out
 
 
-def _cells(x: Float[Tensor, "1 C H W"]) -> Array:
+@jit
+def add_enlarged(out: Array, small: Array, down: float, across: float) -> None:
+    """Add ``F.interpolate``'s bilinear image of a map (h w C); one of its cells is so many of the other's."""
+    if out.shape[2] != small.shape[2]:
+        raise ValueError("the maps do not have the shapes of this layer")
+    (height, width, channels), lines = small.shape, small.reshape(len(small), -1)
+    line = np.empty_like(lines[0])
+    for i in range(len(out)):
+        upper, lower, share = _between(i, down, height)
+        for k in range(len(line)):
+            line[k] = lines[upper, k] + share * (lines[lower, k] - lines[upper, k])
+        for j in range(out.shape[1]):
+            left, right, share = _between(j, across, width)
+            for c in range(channels):
+                first = line[np.uintp(left * channels + c)]
+                out[i, j, c] += first + share * (line[np.uintp(right * channels + c)] - first)
+
+
+@inline
+def _between(index: int, step: float, count: int) -> tuple[int, int, np.float32]:
+    at = min(max((index + 0.5) * step - 0.5, 0), count - 1)
+    return int(at), min(int(at) + 1, count - 1), np.float32(at - int(at))
+
+
+@jit
+def unit(cells: Array, length: float) -> Array:
+    """Cells (... C), scaled to a length."""
+    out = np.empty_like(cells)
+    rows, scaled = cells.reshape(-1, cells.shape[-1]), out.reshape(-1, cells.shape[-1])
+    for n in range(len(rows)):
+        normalise(rows[n], np.float32(length), scaled[n])
+    return out
+
+
+@inline
+def normalise(cell: Array, length: np.float32, out: Array) -> None:
+    whole, lanes = len(cell) // LANES * LANES, repeat(0)  # LLVM's own loops leave short rows to scalars
+    for k in range(0, whole, LANES):
+        lanes += load(cell, k) * load(cell, k)
+    squares = total(lanes)
+    for k in range(whole, len(cell)):
+        squares += cell[k] * cell[k]
+    gain = length / max(np.sqrt(squares), np.float32(MIN_NORM))
+    for k in range(0, whole, LANES):
+        store(out, k, gain * load(cell, k))
+    for k in range(whole, len(cell)):
+        out[k] = cell[k] * gain
+
+
+def cells_of(x: Float[Tensor, "1 C H W"]) -> Array:
     # NumPy's views: each of torch's lets go of the GIL, and the thread that tracks would keep it a while.
     (image,) = np.ascontiguousarray(x.numpy().transpose(0, 2, 3, 1), np.float32)
     return image
 
 
-def _from_cells(image: Array) -> Float[Tensor, "1 C H W"]:
+def map_of(image: Array) -> Float[Tensor, "1 C H W"]:
     # With the stride of 0 that [None] gives, torch would not see that channels are last.
     return torch.from_numpy(image.reshape(1, *image.shape).transpose(0, 3, 1, 2))
 
