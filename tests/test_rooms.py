@@ -65,6 +65,7 @@ TABLE = {
         {"types", "geometry", "models", "media", "checkpoint"}, TENSORS | {"numpy", "cv2"}
     ),
     "inference/pair.py": Rule({"types", "geometry", "models", "media"}, TENSORS | {"numpy", "cv2"}),
+    "inference/frames.py": Rule({"models"}, TENSORS | {"cv2"}),
     "inference/flow.py": Rule({"types"}, TENSORS | {"numpy", "cv2"}),
     "inference/kernels.py": Rule(set(), {"torch", "numpy", "numba", "llvmlite"}),
     "inference/subpixel.py": Rule({"types", "geometry"}, TENSORS | {"numpy", "cv2"}),

@@ -2,9 +2,11 @@
 
 from collections.abc import Sequence
 from fractions import Fraction
+from functools import partial
 from math import log2
 from typing import cast
 
+import cv2
 import torch
 import torch.nn.functional as F
 from jaxtyping import Bool, Float, UInt8
@@ -51,11 +53,12 @@ def resize(frame: UInt8[Tensor, "3 H W"], size: Size) -> UInt8[Tensor, "3 h w"]:
 
 def resize_bytes(frame: UInt8[Tensor, "3 H W"], sizes: set[Size]) -> dict[Size, Tensor]:
     """A frame at several sizes: ``resize`` to within one grey level, in a fifth of the time."""
-    pixels = frame.permute(1, 2, 0)
-    if not pixels.is_contiguous():
-        pixels = torch.stack(frame.unbind(), dim=-1)  # faster than contiguous()
-    image = pixels[None].permute(0, 3, 1, 2)
-    return {size: F.interpolate(image, size, mode="bilinear", antialias=True)[0] for size in sizes}
+    planes = frame.numpy()
+    # A copy with the channels last: the caller may write the next frame into the same memory.
+    pixels = planes.transpose(1, 2, 0).copy() if planes.strides[0] == 1 else cv2.merge(list(planes))
+    image = torch.from_numpy(pixels)[None].permute(0, 3, 1, 2)
+    resized = partial(F.interpolate, image, mode="bilinear", antialias=True)
+    return {size: (image if size == frame.shape[1:] else resized(size))[0] for size in sizes}
 
 
 def with_square_pixels(frame: UInt8[Tensor, "3 H W"], aspect: Fraction) -> UInt8[Tensor, "3 h w"]:

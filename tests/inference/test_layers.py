@@ -37,6 +37,15 @@ def test_nothing_overflows_at_any_scale(weight, scale):
     assert close(Layers(layer)(scale * weight), layer(scale * weight))
 
 
+@pytest.mark.parametrize("scale", [0, 1e-8, -1e8, torch.nan])
+@pytest.mark.parametrize(("channels", "side"), [(1, 2), (3, 7), (16, 2), (21, 5)])
+def test_nor_in_convolutions_where_the_image_is_like_the_kernel(channels, side, scale):
+    layer = nn.Conv2d(channels, 16, side, padding=1, bias=False)
+    layer.weight[:] = 1
+    x = torch.full((1, channels, side, side), scale, dtype=torch.float32)
+    torch.testing.assert_close(ConvLayers(layer)(x), layer(x), atol=0, rtol=1e-3, equal_nan=True)
+
+
 @pytest.mark.parametrize("size", [(2, 3), (4, 8), (13, 23)])
 @pytest.mark.parametrize(
     "shape",  # channels in and out, size, stride, padding

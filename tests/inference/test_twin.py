@@ -170,10 +170,13 @@ def tracker_at_frame_1(net):
     return tracker, PHOTO[:, 52:202, 135:335]
 
 
-@pytest.mark.parametrize("frame", [PHOTO, PHOTO.contiguous(), PHOTO[0].expand(3, -1, -1)])
+@pytest.mark.parametrize(
+    "frame", [PHOTO, PHOTO.contiguous(), PHOTO.contiguous().mT, PHOTO[0].expand(3, -1, -1)]
+)
 def test_resizing_is_right_to_a_grey_level(frame):
     for size, image in resize_bytes(frame, {(512, 512), (100, 333), (600, 640)}).items():
         assert (image.int() - resize(frame, size).int()).abs().max() <= (size != (512, 512))
+        assert image.untyped_storage().data_ptr() != frame.untyped_storage().data_ptr()
 
 
 @pytest.mark.parametrize(("size", "larger"), [((50, 71), None), ((50, 70), (75, 105)), ((32, 32), (33, 33))])

@@ -11,7 +11,18 @@ import torch
 from jaxtyping import Float, Shaped, UInt8
 from torch import Tensor, nn
 
-from retracker.inference.kernels import LANES, Array, array, at_least, inline, jit, load, store, to_index
+from retracker.inference.kernels import (
+    LANES,
+    Array,
+    array,
+    at_least,
+    inline,
+    jit,
+    load,
+    load_bytes,
+    store,
+    to_index,
+)
 from retracker.inference.twin.layers import (
     ConvLayers,
     add_enlarged,
@@ -37,6 +48,7 @@ from retracker.types import FeatureLevel, FeaturePyramid, SparseLevel
 
 # The first layer of ``XFeat.fine``, px. It has LANES channels, and the second is 3 x 3.
 SIDE, PADDING = 6, 2
+Scaling = tuple[np.float32, np.float32]  # the mean of an image, and the gain that standardises it
 # sin(2 pi x) / x within half a turn as a polynomial in x ** 2, the highest first; the sine is right to 1e-5.
 SINE = tuple(map(np.float32, [32.768152, -74.470602, 81.365437, -41.331119, 6.283054]))
 
@@ -124,7 +136,7 @@ def _encode(
     larger: UInt8[Tensor, "1 3 h w"] | None = None,
     zoom: float = 1.0,
 ) -> FeaturePyramid:
-    image, table = _standardised(_pixels(images))
+    image, scaling = _standardised(_pixels(images))
     maps = backbone.maps(torch.from_numpy(image.transpose(0, 3, 1, 2)))
     coarser = [
         FeatureLevel(map=map_of(unit(cells_of(x), 1.0)), stride=stride, offset=offset)
@@ -135,7 +147,7 @@ def _encode(
         stride=backbone.strides[-1] / zoom,
         offset=backbone.offsets[-1] / zoom,
         cells=partial(
-            _fine_cells, table, (first, second), backbone.channels[-1], STRIDE if larger is None else 2
+            _fine_cells, scaling, (first, second), backbone.channels[-1], STRIDE if larger is None else 2
         ),
     )
     pyramid = FeaturePyramid(levels=(*coarser, fine), height=images.shape[-2], width=images.shape[-1])
@@ -147,7 +159,7 @@ def _pixels(images: Shaped[Tensor, "1 C H W"]) -> Array:
 
 
 def _fine_cells(
-    table: Array,
+    scaling: Scaling,
     layers: tuple[Array, Array],
     channels: int,
     multiple: int,
@@ -157,36 +169,32 @@ def _fine_cells(
 ) -> Float[Tensor, "1 N side side C"]:
     """``SparseLevel.cells`` of an image that is padded to a ``multiple`` of px."""
     size = tuple((length + -length % multiple) // 2 for length in images.shape[-2:])
-    cells = _windows(_pixels(images), table, *layers, size, array(corner)[0], side)
+    cells = _windows(_pixels(images), scaling, *layers, size, array(corner)[0], side)
     return torch.from_numpy(np.ascontiguousarray(cells[None, ..., :channels]))
 
 
 @jit
-def _standardised(pixels: Array) -> tuple[Array, Array]:
-    """Pixels (H W 3), standardised and padded as by ``XFeat.forward`` (1 h w 3); and the table for that."""
+def _standardised(pixels: Array) -> tuple[Array, Scaling]:
+    """Pixels (H W 3), standardised and padded as by ``XFeat.forward`` (1 h w 3); and how."""
     (height, width, _), flat, total, squares = pixels.shape, pixels.ravel(), 0, 0
     for i in range(height * width):
         grey = int(flat[3 * i]) + int(flat[3 * i + 1]) + int(flat[3 * i + 2])
         total, squares = total + grey, squares + grey * grey
     mean = total / (3 * height * width)
     gain = (squares / (9 * height * width) - mean**2 + NORM_EPSILON * 255**2) ** -0.5
-    table, image = (
-        np.empty(256, np.float32),
-        np.empty((1, height + -height % STRIDE, width + -width % STRIDE, 3), np.float32),
-    )
-    for value in range(256):
-        table[value] = (value - mean) * gain
-    _crop(pixels, table, 0, 0, image.reshape(image.shape[1], -1))
-    return image, table
+    image = np.empty((1, height + -height % STRIDE, width + -width % STRIDE, 3), np.float32)
+    scaling = np.float32(mean), np.float32(gain)
+    _crop(pixels, scaling, 0, 0, image.reshape(image.shape[1], -1))
+    return image, scaling
 
 
 @jit
 def _windows(
-    pixels: Array, table: Array, first: Array, second: Array, size: Pair, corner: Array, side: int
+    pixels: Array, scaling: Scaling, first: Array, second: Array, size: Pair, corner: Array, side: int
 ) -> Array:
     """Squares of unit cells from a (column, row) on; beyond the map of ``size`` its border is repeated.
 
-    ``table`` standardises the ``pixels`` (H W 3).
+    ``scaling`` standardises the ``pixels`` (H W 3).
     """
     (rows, columns), wide = size, side + 2
     crop = np.empty((2 * wide + SIDE - 2, 3 * (2 * wide + SIDE - 2)), np.float32)
@@ -200,7 +208,7 @@ def _windows(
     for n in range(len(corner)):
         x, y = to_index(corner[n, 0], -side, columns), to_index(corner[n, 1], -side, rows)
         left, top = min(max(x, 0), columns - 1), min(max(y, 0), rows - 1)
-        _crop(pixels, table, 2 * (left - 1) - PADDING, 2 * (top - 1) - PADDING, crop)
+        _crop(pixels, scaling, 2 * (left - 1) - PADDING, 2 * (top - 1) - PADDING, crop)
         matmul(crop, in_crop, SIDE, first, hidden)
         for i in range(wide):
             for j in range(wide):
@@ -216,13 +224,21 @@ def _windows(
 
 
 @inline
-def _crop(pixels: Array, table: Array, left: int, top: int, out: Array) -> None:
-    """The table's entries for the pixels from a corner on, into ``out`` (h 3w); zeros beyond the image."""
-    out[:] = 0
-    lines = pixels.reshape(len(pixels), -1)
-    for i in range(max(0, -top), min(len(out), len(lines) - top)):
-        for j in range(max(0, -3 * left), min(out.shape[1], lines.shape[1] - 3 * left)):
-            out[np.uintp(i), np.uintp(j)] = table[lines[np.uintp(top + i), np.uintp(3 * left + j)]]
+def _crop(pixels: Array, scaling: Scaling, left: int, top: int, out: Array) -> None:
+    """The standardised pixels from a corner on, into ``out`` (h 3w); zeros beyond the image."""
+    (mean, gain), height, line, width = scaling, len(pixels), 3 * pixels.shape[1], out.shape[1]
+    first, end = max(0, -3 * left), min(width, line - 3 * left)
+    if first > 0 or end < width or top < 0 or top + len(out) > height:
+        out[:] = 0
+    for i in range(max(0, -top), min(len(out), height - top)):
+        at = (top + i) * line + 3 * left
+        for k in range(first, end, LANES):
+            if end - first >= LANES:
+                j = min(k, end - LANES)
+                store(out, i * width + j, (load_bytes(pixels, at + j) - mean) * gain)
+                continue
+            for j in range(first, end):
+                out[i, j] = (pixels[top + i, left + j // 3, j % 3] - mean) * gain
 
 
 @inline

@@ -15,7 +15,7 @@ from torch import Tensor, nn
 from torch.nn.utils import fuse_conv_bn_weights
 
 from retracker.inference.kernels import LANES, Array, array, inline, jit, load, repeat, store, total
-from retracker.inference.twin.products import Pair, convolve, convolve_tiles, pack, pack_tiles
+from retracker.inference.twin.products import Pair, convolve, convolve_tiles, linear, pack, pack_tiles
 from retracker.models.backbones.backbone import MIN_NORM
 
 CONVOLUTION = "cb?r?"  # see _letters
@@ -207,9 +207,13 @@ class Convolution:
         height, width, self.channels, self.columns = weight.shape
         self.geometry, self.least = ((height, width), stride, padding), 0.0 if relu else -np.inf
         self.tiled = self.geometry == ((3, 3), (1, 1), (1, 1)) and self.channels >= LANES
-        self.weights = (
-            pack_tiles(weight, bias) if self.tiled else pack(weight.reshape(1, -1, self.columns), bias[None])
-        )
+        if self.tiled:
+            self.weights = pack_tiles(weight, bias)
+        else:
+            runs = np.pad(
+                weight.reshape(height, -1, self.columns), ((0, 0), (0, width * self.channels % 2), (0, 0))
+            )
+            self.weights = pack(runs.reshape(1, -1, self.columns), bias[None])
 
     def __call__(self, image: Array) -> Array:
         axes = zip(image.shape, *self.geometry, strict=False)
@@ -228,14 +232,16 @@ class Linear:
     """The function ``rows @ matrix + bias``."""
 
     def __init__(self, matrix: Array, bias: Array) -> None:
-        (self.depth, self.columns), self.weights = matrix.shape, pack(matrix[None], bias[None])
+        self.depth, self.columns = matrix.shape
+        self.spare = max(0, LANES - self.depth)  # zeros that fill a vector
+        self.weights = pack(np.pad(matrix, ((0, self.spare), (0, 0)))[None], bias[None])
 
     def __call__(self, rows: Array) -> Array:
         if rows.shape[1] != self.depth:
             raise ValueError("the rows do not have the shapes of this layer")
-        out = np.empty((1, len(rows), max(self.columns, LANES)), np.float32)
-        convolve(rows[None], self.weights, ((1, 1), (1, 1), (0, 0)), -np.inf, out)
-        return np.ascontiguousarray(out[0, :, : self.columns])
+        out = np.empty((len(rows), max(self.columns, LANES)), np.float32)
+        linear(np.pad(rows, ((0, 0), (0, self.spare))) if self.spare else rows, self.weights, out)
+        return out if self.columns >= LANES else out[:, : self.columns].copy()
 
 
 @jit

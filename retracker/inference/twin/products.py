@@ -1,8 +1,8 @@
 """Matrix products and convolutions for kernels, with weights that are laid out once.
 
-Layers compute in 16-bit integers, right to about a part in a thousand. Each row of the input and each column
-of the weights is scaled to the length ``NORM`` and rounded. So nothing is calibrated, no sum can overflow
-(Cauchy-Schwarz), and no row's result depends on the other rows. Callers check the shapes.
+Layers compute in 16-bit integers, right to about a part in a thousand. Rows of the input and columns of the
+weights are scaled to no more than the length ``NORM``, and rounded. So nothing is calibrated, and no sum can
+overflow (Cauchy-Schwarz). Callers check the shapes.
 """
 
 from typing import Any
@@ -34,6 +34,9 @@ ROWS, TILES = 16, 8  # computed at once, so that they stay in the cache
 # Winograd's F(4 x 4, 3 x 3) takes a quarter of a convolution's products (Lavin & Gray 2016). This is its G.
 WINOGRAD = np.array([[6, 0, 0], [-4, -4, -4], [-4, 4, -4], [1, 2, 4], [1, -2, 4], [0, 0, 24]]) / 24
 Weights = tuple[Array, Array]
+# Integers (h w), the flat index at which each row starts, its step, and in how many equal runs it lies, one
+# below the other: so a convolution reads its image in place.
+Rows = tuple[Array, Array, Array, int]
 Pair = tuple[int, int]
 Geometry = tuple[Pair, Pair, Pair]  # size, stride and padding, each down and across
 
@@ -74,22 +77,37 @@ def pack_tiles(weight: Array, bias: Array) -> Weights:
 
 
 @jit
+def linear(rows: Array, weights: Weights, out: Array) -> None:
+    """Rows of ``LANES`` numbers or more times a matrix, into ``out``; no result depends on other rows."""
+    integers, starts, steps = _buffers(ROWS, rows.shape[1])
+    for first in range(0, len(rows), ROWS):
+        some = rows[first : first + ROWS]
+        _quantise(some, integers, steps, np.intp(0))
+        _multiply((integers, starts, steps, np.intp(1)), len(some), weights, out, first, -np.inf)
+
+
+@jit
 def convolve(image: Array, weights: Weights, geometry: Geometry, least: float, out: Array) -> None:
     """Convolve an image (H W C) that is padded with zeros, into ``out`` (h w width); no result is below
-    ``least``."""
+    ``least``. Each row of the kernel has an even number of weights, the last of which may be a spare zero."""
     (height, width, channels), (rows, columns, _), (size, stride, padding) = image.shape, out.shape, geometry
-    lines, run = image.reshape(height, width * channels), size[1] * channels
-    patches = np.zeros((ROWS, max(size[0] * run, LANES)), np.float32)
-    integers, steps = _buffers(ROWS, patches.shape[1])
+    step, line = _step(image, size), (width + 2 * padding[1]) * channels + 1
+    integers = np.zeros((height + 2 * padding[0], line), np.int16)
+    for i in range(height):
+        numbers, rounded, gain = (
+            image[i].ravel(),
+            integers[padding[0] + i, padding[1] * channels :],
+            np.float32(1) / step,
+        )
+        for k in range(len(numbers)):
+            rounded[k] = np.rint(gain * numbers[k])
+    starts, steps = np.empty(ROWS, np.intp), np.full(ROWS, step)
     for first in range(0, rows * columns, ROWS):
         count = min(ROWS, rows * columns - first)
         for n in range(count):
-            top = (first + n) // columns * stride[0] - padding[0]
-            left = (first + n) % columns * stride[1] - padding[1]
-            for i in range(size[0]):
-                _copy(lines, top + i, left * channels, run, patches, n, i * run)
-        _quantise(patches, count, integers, steps, np.intp(0))
-        _multiply(integers, steps, count, weights, out, first, least)
+            row, column = divmod(first + n, columns)
+            starts[n] = row * stride[0] * line + column * stride[1] * channels
+        _multiply((integers, starts, steps, size[0]), count, weights, out, first, least)
 
 
 @jit
@@ -99,39 +117,46 @@ def convolve_tiles(image: Array, weights: Weights, least: float, out: Array) -> 
     down, across = (height + 3) // 4, (width + 3) // 4
     half, tile = np.empty(36 * LANES, np.float32), np.empty((36, channels), np.float32)
     products = np.empty((TILES, 36, out.shape[2]), np.float32)
-    integers, steps = _buffers(TILES * 36, channels)
+    integers, starts, steps = _buffers(TILES * 36, channels)
     for first in range(0, down * across, TILES):
         count = min(TILES, down * across - first)
         for n in range(count):
             _read_tile(image, (first + n) // across * 4 - 1, (first + n) % across * 4 - 1, half, tile)
-            _quantise(tile, len(tile), integers, steps, 36 * n)
-        _multiply(integers, steps, count, weights, products, np.intp(0), -np.inf)
+            _quantise(tile, integers, steps, 36 * n)
+        _multiply((integers, starts, steps, np.intp(1)), count, weights, products, np.intp(0), -np.inf)
         for n in range(count):
             _write_tile(products, n, half, out, (first + n) // across * 4, (first + n) % across * 4, least)
 
 
 @inline
-def _buffers(rows: int, depth: int) -> tuple[Array, Array]:
-    return np.zeros((rows, depth + depth % 2), np.int16), np.empty(rows, np.float32)
+def _buffers(rows: int, depth: int) -> tuple[Array, Array, Array]:
+    """For rows of integers, where they start, and their steps."""
+    depth += depth % 2
+    return np.zeros((rows, depth), np.int16), np.arange(rows) * depth, np.empty(rows, np.float32)
 
 
 @inline
-def _copy(lines: Array, line: int, start: int, count: int, out: Array, row: int, at: int) -> None:
-    """Numbers of one of the lines into a row of ``out``; zeros beyond the lines."""
-    width, inside = lines.shape[1], 0 <= line < len(lines)
-    if inside and start >= 0 and start + count <= width and count >= LANES:
-        for first in range(0, count, LANES):
-            k = min(first, count - LANES)
-            store(out, row * out.shape[1] + at + k, load(lines, line * width + start + k))
-    else:
-        for k in range(count):
-            out[row, at + k] = lines[line, start + k] if inside and 0 <= start + k < width else 0
+def _step(image: Array, size: Pair) -> np.float32:
+    """One step for all that a kernel of some size may cover of an image (H W C); NaN if that holds NaN."""
+    numbers, channels = image.ravel(), image.shape[2]
+    if len(numbers) < LANES:
+        return np.float32(np.sqrt(np.sum(numbers * numbers) + TINY) / NORM)
+    # Pieces fill vectors: they are cells, if those do. The sum of each lane's most is above any piece's own.
+    piece, most, every = max(channels, LANES), repeat(0), repeat(TINY)
+    for first in range(0, len(numbers), piece):
+        squares = repeat(TINY)
+        for k in range(first, first + piece, LANES):
+            lanes = load(numbers, min(k, min(first + piece, len(numbers)) - LANES))
+            squares += lanes * lanes
+        most, every = at_least(squares, most), every + squares
+    covered = size[0] * (size[1] if piece == channels else size[1] * channels // piece + 2)
+    return np.float32(np.sqrt(covered * total(most)) / NORM if total(every) > 0 else np.nan)
 
 
 @inline
-def _quantise(rows: Array, count: int, out: Array, steps: Array, first: int) -> None:
-    """Some rows as integers, into those of ``out`` from the ``first`` on, and the size of their steps."""
-    depth = rows.shape[1]
+def _quantise(rows: Array, out: Array, steps: Array, first: int) -> None:
+    """Rows as integers, into those of ``out`` from the ``first`` on, and the step of each."""
+    count, depth = rows.shape
     for n in range(count):  # a loop of its own, so that nothing waits for the root
         squares = repeat(TINY)
         for k in range(0, depth, LANES):
@@ -146,29 +171,30 @@ def _quantise(rows: Array, count: int, out: Array, steps: Array, first: int) -> 
 
 
 @inline
-def _multiply(
-    integers: Array, steps: Array, count: int, weights: Weights, out: Array, first: int, least: float
-) -> None:
+def _multiply(rows: Rows, count: int, weights: Weights, out: Array, first: int, least: float) -> None:
     """``count`` rows for each matrix, which take turns; into those of ``out`` from the ``first`` on."""
-    panels, factors = weights
-    (matrices, number, pairs, _, _), width, depth = panels.shape, factors.shape[2], integers.shape[1]
+    (integers, starts, steps, runs), (panels, factors) = rows, weights
+    (matrices, number, pairs, _, _), width = panels.shape, factors.shape[2]
+    length = pairs // runs
     for m in range(matrices):
         last = (count - 1) * matrices + m
         for panel in range(number):
             column, start = min(panel * LANES, width - LANES), (m * number + panel) * pairs * 2 * LANES
             for a in range(m, last + 1, 4 * matrices):  # beyond the last row, that is computed again
                 b, c, d = min(a + matrices, last), min(a + 2 * matrices, last), min(a + 3 * matrices, last)
+                at_a, at_b = starts[np.uintp(a)], starts[np.uintp(b)]
+                at_c, at_d = starts[np.uintp(c)], starts[np.uintp(d)]
                 sum_a = sum_b = sum_c = sum_d = no_sums()
-                for k in range(pairs):
-                    lanes = load_pairs(panels, start + 2 * k * LANES)
-                    sum_a = add_products(sum_a, lanes, integers, a * depth + 2 * k)
-                    sum_b = add_products(sum_b, lanes, integers, b * depth + 2 * k)
-                    sum_c = add_products(sum_c, lanes, integers, c * depth + 2 * k)
-                    sum_d = add_products(sum_d, lanes, integers, d * depth + 2 * k)
-                step, bias = (
-                    load(factors, 2 * m * width + column),
-                    load(factors, (2 * m + 1) * width + column),
-                )
+                for run in range(runs):
+                    for k in range(length):
+                        lanes = load_pairs(panels, start + 2 * (run * length + k) * LANES)
+                        shift = run * integers.shape[1] + 2 * k
+                        sum_a = add_products(sum_a, lanes, integers, at_a + shift)
+                        sum_b = add_products(sum_b, lanes, integers, at_b + shift)
+                        sum_c = add_products(sum_c, lanes, integers, at_c + shift)
+                        sum_d = add_products(sum_d, lanes, integers, at_d + shift)
+                step = load(factors, 2 * m * width + column)
+                bias = load(factors, (2 * m + 1) * width + column)
                 for row, sums in ((a, sum_a), (b, sum_b), (c, sum_c), (d, sum_d)):
                     found = to_floats(sums) * step * load_one(steps, row) + bias
                     store(out, (first + row) * width + column, at_least(found, least))

@@ -10,7 +10,7 @@ import numpy as np
 import torch
 from einops import rearrange
 from jaxtyping import Bool, Float
-from torch import Tensor, nn
+from torch import Tensor
 
 from retracker.geometry.coords import windows
 from retracker.inference.kernels import (
