@@ -10,13 +10,14 @@ import warnings
 from argparse import Namespace
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from contextlib import contextmanager
+from datetime import timedelta
 from pathlib import Path
 from threading import Event
 from typing import Any
 
 import torch
 from rich.console import Console
-from rich.progress import BarColumn, MofNCompleteColumn, Progress, TimeRemainingColumn
+from rich.progress import BarColumn, MofNCompleteColumn, Progress
 from torch import nn
 
 from retracker.checkpoint import load
@@ -26,6 +27,7 @@ from retracker.inference.frames import SHORTEST_PX, check_tracker
 
 INTERRUPTED = 130  # what shells report after Ctrl-C
 LINE_EVERY = 30.0  # s, where there is no terminal for a bar
+WARM_UP = 2  # steps that say nothing about the speed: loops and graphs are compiled in them
 OUT_OF_MEMORY = (
     "out of memory",
     "can't allocate memory",
@@ -161,28 +163,33 @@ def compile_model(net: nn.Module) -> None:
 
 
 @contextmanager
-def progress_bar(title: str, total: int | None, unit: str = "items") -> Iterator[Callable[[], None]]:
+def progress_bar(
+    title: str, total: int | None, unit: str = "items", waiting: str = ""
+) -> Iterator[Callable[[], None]]:
     """A bar on stderr with its speed and the time left, or a line now and then if that is no terminal.
 
-    Yields what to call after each step.
+    Yields what to call after each step. ``waiting`` is shown until there is a speed.
     """
     console = Console(stderr=True)
-    speed = "{task.fields[speed]}"
-    columns = "{task.description}", BarColumn(), MofNCompleteColumn(), speed, TimeRemainingColumn()
+    columns = "{task.description}", BarColumn(), MofNCompleteColumn(), "{task.fields[speed]}"
     started = reported = time.monotonic()
     done = 0
     with Progress(*columns, console=console, disable=not console.is_terminal, transient=True) as progress:
-        task = progress.add_task(title, total=total, speed="")
+        task = progress.add_task(title, total=total, speed=waiting)
 
         def step() -> None:
-            nonlocal reported, done
-            done += 1
-            now = time.monotonic()
-            rate = done / max(now - started, 1e-9)
-            progress.update(task, advance=1, speed=f"{rate:.1f} {unit}/s")
+            nonlocal started, reported, done
+            done, now, speed = done + 1, time.monotonic(), waiting
+            if done <= WARM_UP:
+                started = now
+            else:
+                rate = (done - WARM_UP) / max(now - started, 1e-9)
+                left = f", {timedelta(seconds=round(max(0, total - done) / rate))} left" if total else ""
+                speed = f"{rate:.1f} {unit}/s{left}"
+            progress.update(task, advance=1, speed=speed)
             if not console.is_terminal and now - reported >= LINE_EVERY:
-                left = "" if total is None else f" of {total}, {max(0, total - done) / rate:.0f} s left"
-                sys.stderr.write(f"{title}: {done} {unit}{left}, {rate:.1f} {unit}/s\n")
+                count = f"{done} {unit}" + ("" if total is None else f" of {total}")
+                sys.stderr.write(f"{title}: {count}{speed and ', '}{speed}\n")
                 reported = now
 
         yield step

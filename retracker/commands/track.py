@@ -36,6 +36,7 @@ from retracker.media.video import UNKNOWN_FPS, VideoWriter
 from retracker.types import TrackResult
 
 MAX_PRINTED = 8  # cuts; --scenes lists all
+COMPILING = "the first run compiles for a while"
 
 Stop = Callable[[], bool]  # whether Ctrl-C was pressed
 
@@ -153,7 +154,7 @@ def run_tracker(args: Namespace, model: nn.Module, source: FrameSource, name: st
     device = next(model.parameters()).device.type
     precision = torch.autocast(device, dtype=torch.bfloat16) if args.precision == "bf16" else nullcontext()
     options = ("backward", "image_size", "subpixel", "points_per_chunk", "max_size", "visible_threshold")
-    with shell.progress_bar(f"tracking {name}", total, "frames") as progress, precision:
+    with shell.progress_bar(f"tracking {name}", total, "frames", COMPILING) as progress, precision:
         result = track(model, source, queries, progress=progress, stop=stop, **shell.pick(args, *options))
     if window.start == 0 and window.stride == 1:
         return replace(result, names=names)

@@ -7,11 +7,13 @@ import signal
 import tracemalloc
 from contextlib import nullcontext
 from pathlib import Path
+from types import SimpleNamespace
 
 import numpy as np
 import pytest
 import torch
 
+from retracker.commands import shell
 from retracker.media.image import write_image
 from retracker.media.track_files import COLUMNS, read_tracks, write_tracks_csv
 from retracker.media.video import iterate_timed, probe, read_video, write_video
@@ -163,6 +165,14 @@ def test_what_is_done_when_ctrl_c_is_pressed_is_written(run, capsys, monkeypatch
     (output, errors), done = capsys.readouterr(), len(read_tracks(f"{CLIP}.npz").tracks)
     assert 0 < done < 8 and f"after {done} frames" in output and "what was done is kept" in output
     assert "1 frames of 8" in errors  # progress, where there is no terminal
+
+
+def test_the_time_of_compiling_is_left_out_of_the_speed(capsys, monkeypatch):
+    monkeypatch.setattr(shell, "time", SimpleNamespace(monotonic=iter([0, 30, 60, 90]).__next__))
+    with shell.progress_bar("tracking", 9, "frames", "compiling") as step:
+        step(), step(), step()
+    first, _, last = capsys.readouterr().err.splitlines()
+    assert first == "tracking: 1 frames of 9, compiling" and last.endswith("frames/s, 0:03:00 left")
 
 
 def test_a_stream_is_tracked_as_it_comes_and_kept_when_interrupted(folder, run, capsys, monkeypatch):
