@@ -1,4 +1,4 @@
-"""ReTracker: tracking as repeated matching. ``ReTracker.follow`` is the network's method.
+"""ReTracker: tracking as repeated matching. ``ReTracker.follow`` is the network's algorithm.
 
 Each frame is encoded once. Every point is then matched in the whole frame, and refined from local correlation
 and a memory of its own past. Points never see each other, and no frame sees the future.
@@ -66,7 +66,7 @@ class ReTracker(nn.Module):
         # Choice: start from the match, or from the previous position.
         start = self.choice(cells, grid, match, state.last, noise)
         # Refinement: correct the start, level by level, from local correlation and the point's past.
-        refined, keys, values, hidden = self.refiner(replace(state, memory=memory), features, start)
+        refined, keys, values, token = self.refiner(replace(state, memory=memory), features, start)
         found = where(born, state.last, refined[-1])
         # Memory: store how the point looks here, if the tracker is sure of it.
         write = None if true_visible is None else true_visible | born
@@ -85,7 +85,7 @@ class ReTracker(nn.Module):
             coarse=match,
             refined=refined,
             levels=self.refiner.level_of_iteration,
-            **self.refiner.dense(hidden, features.levels[-1]),
+            **self.refiner.dense(token, features.levels[-1]),
         )
         return frame, state
 
