@@ -240,7 +240,7 @@ def load_video(
     clips: FrameFolders, index: int, resolution: tuple[int, int] | None
 ) -> tuple[UInt8[Tensor, "T 3 H W"], tuple[int, int], Stored]:
     """The frames of a recording at a resolution, their stored height and width, and the labels."""
-    paths, stored = clips.paths_and_labels(index)
+    paths, stored = clips.unread(index)
     if not paths:
         raise ValueError(f"{clips.storage.where(clips.clips[index].images)}: has no frame")
     height, width = clips.storage.array(paths[0], read_frame, "rgb").shape[:2]

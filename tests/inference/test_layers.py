@@ -5,7 +5,7 @@ import torch
 import torch.nn.functional as F
 from torch import nn
 
-from retracker.inference.twin.layers import ConvLayers, Layers, add_enlarged, cells_of, map_of, pooled, unit
+from retracker.inference.twin.layers import ConvLayers, Layers, cells_of, map_of, plus_enlarged, pooled, unit
 
 
 @pytest.fixture(autouse=True)
@@ -72,10 +72,10 @@ def test_convolutions_of_any_shape_with_norm_and_relu(shape, size):
 @pytest.mark.parametrize("shape", [(3, 9, 14), (37, 1, 2), (16, 6, 3)])
 def test_maps_are_pooled_enlarged_and_normalised_as_by_torch(shape):
     x = torch.randn(1, *shape)
-    cells, small = cells_of(x).copy(), F.avg_pool2d(x, 3, ceil_mode=True, count_include_pad=False)
+    cells, small = cells_of(x), F.avg_pool2d(x, 3, ceil_mode=True, count_include_pad=False)
     torch.testing.assert_close(map_of(pooled(cells, 3)), small)
     torch.testing.assert_close(map_of(unit(cells, 4.0)), 4 * F.normalize(x))
-    add_enlarged(cells, cells_of(small), 1 / 3, 1 / 3)
+    cells = plus_enlarged(cells, cells_of(small), 1 / 3, 1 / 3)
     large = F.interpolate(small, scale_factor=3, mode="bilinear")
     torch.testing.assert_close(map_of(cells), x + large[..., : shape[1], : shape[2]])
 

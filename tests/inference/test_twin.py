@@ -54,7 +54,7 @@ def net_with_layers_of_a_user():
     coarse, middle, fine = net.refiner.levels
     coarse.mix[0], middle.mix[2] = nn.SiLU(), nn.GELU("tanh")
     net.coarse.memory_block.attention.backend = "linear"
-    net.backbone.lateral.pool = nn.MaxPool2d(4)
+    net.backbone.lateral.pool = nn.AvgPool2d(4, divisor_override=4)
     parametrizations.weight_norm(net.backbone.fuse4)
     prune.l1_unstructured(fine.attended, "weight", 0.5)
     net.backbone.fine = nn.Sequential(nn.Conv2d(3, 32, 6, 2, 2), nn.ReLU(), nn.Conv2d(32, 16, 3, padding=1))
@@ -161,6 +161,18 @@ def test_its_features_are_the_networks_even_if_that_is_set_to_train(make):
     )
     for one, other in zip(ours, theirs, strict=True):
         assert (one - other).norm() < 0.01 * other.norm()
+
+
+@torch.inference_mode()
+def test_a_lamp_does_not_cost_the_dark_its_precision_and_what_hooks_keep_stays():
+    net, image, kept = load("tiny"), PHOTO[None, :, :256, :256] // 16, []
+    image[..., 100:106, 100:106] = 255
+    ours, theirs = (x.encode(image).levels[0].map for x in (cpu_twin(net), net))
+    assert (ours - theirs).norm() < 0.005 * theirs.norm()
+    for part in (net.backbone.fuse4, net.backbone.trunk.block3):
+        part.register_forward_hook(lambda _, __, x: kept.append((x, x.clone())))
+    cpu_twin(net).encode(image)
+    assert len(kept) == 2 and all(torch.equal(*pair) for pair in kept)
 
 
 def tracker_at_frame_1(net):

@@ -75,7 +75,7 @@ class FrameFolders(Recordings, ABC):
 
     def read(self, index: int, frames: Sequence[int]) -> VideoSample:
         wanted, clip = list(frames), self.clips[index]
-        images, stored = self.paths_and_labels(index)
+        images, stored = self.unread(index)
         masks = vars(self.meaning({name: mask[wanted] for name, mask in stored.masks.items()}))
         if images:
             video = self.storage.video([images[t] for t in wanted])
@@ -88,7 +88,7 @@ class FrameFolders(Recordings, ABC):
             name=f"{self.name}/{clip.folder}",
         )
 
-    def paths_and_labels(self, index: int) -> tuple[list[str], Stored]:
+    def unread(self, index: int) -> tuple[list[str], Stored]:
         """The paths of a recording's frames (none of a video file), and its labels as they are stored."""
         clip = self.clips[index]
         images = [f"{clip.images}/{name}" for name in frame_names(self.storage, clip.images)]

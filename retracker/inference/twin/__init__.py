@@ -1,6 +1,6 @@
 """A network's twin for x86 CPUs: the same weights and method, with its costly parts replaced.
 
-``models/`` defines what is computed. The files here with the same names compute it on arrays, with layers in
+``models/`` defines what is computed. The files here compute the same on arrays, with layers in
 16-bit integers (``layers.py``); ``tests/inference/test_twin.py`` compares the two.
 """
 

@@ -25,11 +25,11 @@ from retracker.inference.kernels import (
 )
 from retracker.inference.twin.layers import (
     ConvLayers,
-    add_enlarged,
     cells_of,
     has_hooks,
     map_of,
     normalise,
+    plus_enlarged,
     pooled,
     unit,
 )
@@ -54,19 +54,19 @@ SINE = tuple(map(np.float32, [32.768152, -74.470602, 81.365437, -41.331119, 6.28
 
 
 class FusedTrunk(Trunk):
-    """It adds up its maps in place."""
+    """It enlarges and adds its maps in one pass."""
 
     def deep(self, x4: Float[Tensor, "1 C H W"]) -> Float[Tensor, "1 D h w"]:
         x8 = self.block3(x4)
         x16 = self.block4(x8)
         total = cells_of(x8)
         for x in map(cells_of, (x16, self.block5(x16))):
-            add_enlarged(total, x, len(x) / len(total), x.shape[1] / total.shape[1])
+            total = plus_enlarged(total, x, len(x) / len(total), x.shape[1] / total.shape[1])
         return self.block_fusion(map_of(total))
 
 
 class FusedLateral(nn.Module):
-    """A copy of a ``Lateral``. It writes into the middle map."""
+    """A copy of a ``Lateral``."""
 
     def __init__(self, lateral: Any) -> None:
         super().__init__()
@@ -85,13 +85,15 @@ class FusedLateral(nn.Module):
         if type(lateral) is not Lateral or has_hooks(lateral) or type(lateral.colour) is not nn.Conv2d:
             return False
         pool, *layers = lateral.children()
-        return repr(pool) == repr(nn.AvgPool2d(4)) and all(map(ConvLayers.can_replace, layers))
+        options = "kernel_size", "stride", "padding", "divisor_override"
+        usual = type(pool) is nn.AvgPool2d and [getattr(pool, x) for x in options] == [4, 4, 0, None]
+        return usual and all(map(ConvLayers.can_replace, layers))
 
     def forward(self, image: Tensor, map8: Tensor, map4: Tensor) -> tuple[Tensor, Tensor]:
         coarse, middle = unit(cells_of(map8), COARSE_NORM), cells_of(map4)
         hidden = self.detail(middle)
         _activate(hidden, self.colour(pooled(cells_of(image), self.side)), self.context(coarse))
-        add_enlarged(middle, self.to_middle(hidden), 0.5, 0.5)
+        middle = plus_enlarged(middle, self.to_middle(hidden), 0.5, 0.5)
         coarse += self.to_coarse(hidden)
         return map_of(coarse), map_of(middle)
 

@@ -13,10 +13,10 @@ from retracker.inference.kernels import Array, array, exp, inline, jit, largest
 from retracker.inference.twin.layers import (
     Layers,
     Linear,
-    add_enlarged,
     cells_of,
     has_hooks,
     map_of,
+    plus_enlarged,
     pooled,
     unit,
 )
@@ -95,7 +95,7 @@ class FusedMatcher(CoarseMatcher):
         tokens, rotation = self._tokens(before, self.pool)
         for block in self.in_map:
             tokens = block.attend(tokens, *block.project_kv(tokens, rotation), rotation)
-        add_enlarged(cells, tokens.reshape(before.shape) - before, 1 / self.pool, 1 / self.pool)
+        cells = plus_enlarged(cells, tokens.reshape(before.shape) - before, 1 / self.pool, 1 / self.pool)
         if not self.pooled_context:
             tokens, rotation = self._tokens(cells, 1)
         contexts = (block.project_kv(tokens, rotation) for block in self.to_map)

@@ -128,12 +128,12 @@ def pooled(image: Array, side: int) -> Array:
 
 
 @jit
-def add_enlarged(out: Array, small: Array, down: float, across: float) -> None:
-    """Add ``F.interpolate``'s bilinear image of a map (h w C); one of its cells is so many of the other's."""
-    if out.shape[2] != small.shape[2]:
+def plus_enlarged(image: Array, small: Array, down: float, across: float) -> Array:
+    """A map (H W C) plus ``F.interpolate``'s bilinear image of another; a cell is so many of that one's."""
+    if image.shape[2] != small.shape[2]:
         raise ValueError("the maps do not have the shapes of this layer")
     (height, width, channels), lines = small.shape, small.reshape(len(small), -1)
-    line = np.empty_like(lines[0])
+    out, line = np.empty_like(image), np.empty_like(lines[0])
     for i in range(len(out)):
         upper, lower, share = _between(i, down, height)
         for k in range(len(line)):
@@ -142,7 +142,8 @@ def add_enlarged(out: Array, small: Array, down: float, across: float) -> None:
             left, right, share = _between(j, across, width)
             for c in range(channels):
                 first = line[np.uintp(left * channels + c)]
-                out[i, j, c] += first + share * (line[np.uintp(right * channels + c)] - first)
+                out[i, j, c] = image[i, j, c] + first + share * (line[np.uintp(right * channels + c)] - first)
+    return out
 
 
 @inline
@@ -240,7 +241,8 @@ class Linear:
         if rows.shape[1] != self.depth:
             raise ValueError("the rows do not have the shapes of this layer")
         out = np.empty((len(rows), max(self.columns, LANES)), np.float32)
-        linear(np.pad(rows, ((0, 0), (0, self.spare))) if self.spare else rows, self.weights, out)
+        rows = np.pad(rows, ((0, 0), (0, self.spare))) if self.spare else rows
+        linear(np.ascontiguousarray(rows, np.float32), self.weights, out)
         return out if self.columns >= LANES else out[:, : self.columns].copy()
 
 

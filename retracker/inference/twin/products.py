@@ -35,7 +35,7 @@ ROWS, TILES = 16, 8  # computed at once, so that they stay in the cache
 WINOGRAD = np.array([[6, 0, 0], [-4, -4, -4], [-4, 4, -4], [1, 2, 4], [1, -2, 4], [0, 0, 24]]) / 24
 Weights = tuple[Array, Array]
 # Integers (h w), the flat index at which each row starts, its step, and in how many equal runs it lies, one
-# below the other: so a convolution reads its image in place.
+# below the other: so neighbouring cells of a convolution share their numbers.
 Rows = tuple[Array, Array, Array, int]
 Pair = tuple[int, int]
 Geometry = tuple[Pair, Pair, Pair]  # size, stride and padding, each down and across
@@ -91,23 +91,16 @@ def convolve(image: Array, weights: Weights, geometry: Geometry, least: float, o
     """Convolve an image (H W C) that is padded with zeros, into ``out`` (h w width); no result is below
     ``least``. Each row of the kernel has an even number of weights, the last of which may be a spare zero."""
     (height, width, channels), (rows, columns, _), (size, stride, padding) = image.shape, out.shape, geometry
-    step, line = _step(image, size), (width + 2 * padding[1]) * channels + 1
-    integers = np.zeros((height + 2 * padding[0], line), np.int16)
-    for i in range(height):
-        numbers, rounded, gain = (
-            image[i].ravel(),
-            integers[padding[0] + i, padding[1] * channels :],
-            np.float32(1) / step,
-        )
-        for k in range(len(numbers)):
-            rounded[k] = np.rint(gain * numbers[k])
-    starts, steps = np.empty(ROWS, np.intp), np.full(ROWS, step)
-    for first in range(0, rows * columns, ROWS):
-        count = min(ROWS, rows * columns - first)
-        for n in range(count):
-            row, column = divmod(first + n, columns)
-            starts[n] = row * stride[0] * line + column * stride[1] * channels
-        _multiply((integers, starts, steps, size[0]), count, weights, out, first, least)
+    lines, apart = image.reshape(height, width * channels), stride[1] * channels
+    integers = np.empty((size[0], (ROWS - 1) * apart + size[1] * channels + 1), np.int16)
+    starts, steps = np.arange(ROWS) * apart, np.empty(ROWS, np.float32)
+    for row in range(rows):
+        for column in range(0, columns, ROWS):
+            top, left = row * stride[0] - padding[0], column * apart - padding[1] * channels
+            # Only neighbours share a step: with one for the image, a lamp would cost the dark its precision.
+            steps[:] = _quantise_window(lines, top, left, integers)
+            count = min(ROWS, columns - column)
+            _multiply((integers, starts, steps, size[0]), count, weights, out, row * columns + column, least)
 
 
 @jit
@@ -136,21 +129,35 @@ def _buffers(rows: int, depth: int) -> tuple[Array, Array, Array]:
 
 
 @inline
-def _step(image: Array, size: Pair) -> np.float32:
-    """One step for all that a kernel of some size may cover of an image (H W C); NaN if that holds NaN."""
-    numbers, channels = image.ravel(), image.shape[2]
-    if len(numbers) < LANES:
-        return np.float32(np.sqrt(np.sum(numbers * numbers) + TINY) / NORM)
-    # Pieces fill vectors: they are cells, if those do. The sum of each lane's most is above any piece's own.
-    piece, most, every = max(channels, LANES), repeat(0), repeat(TINY)
-    for first in range(0, len(numbers), piece):
-        squares = repeat(TINY)
-        for k in range(first, first + piece, LANES):
-            lanes = load(numbers, min(k, min(first + piece, len(numbers)) - LANES))
-            squares += lanes * lanes
-        most, every = at_least(squares, most), every + squares
-    covered = size[0] * (size[1] if piece == channels else size[1] * channels // piece + 2)
-    return np.float32(np.sqrt(covered * total(most)) / NORM if total(every) > 0 else np.nan)
+def _quantise_window(lines: Array, top: int, left: int, out: Array) -> np.float32:
+    """Numbers from a corner on as integers, into ``out``; zeros beyond the lines. Returns their step."""
+    width, rows = lines.shape[1], range(max(0, -top), min(len(out), len(lines) - top))
+    first, end = max(0, -left), min(out.shape[1], width - left)
+    if len(rows) < len(out) or end - first < out.shape[1]:
+        out[:] = 0
+    if end - first < LANES:  # no vector fits
+        return _quantise_slowly(lines, top, left, out)
+    squares = repeat(TINY)
+    for i in rows:
+        squares += _squares(lines, (top + i) * width + left + first, end - first)
+    step = np.sqrt(total(squares)) * np.float32(1 / NORM)
+    for i in rows:
+        _round(lines, (top + i) * width + left + first, end - first, step, out, i * out.shape[1] + first)
+    return step
+
+
+@inline
+def _quantise_slowly(lines: Array, top: int, left: int, out: Array) -> np.float32:
+    rows = range(max(0, -top), min(len(out), len(lines) - top))
+    columns, squares = range(max(0, -left), min(out.shape[1], lines.shape[1] - left)), TINY
+    for i in rows:
+        for k in columns:
+            squares += lines[top + i, left + k] ** 2
+    step = np.float32(np.sqrt(squares) / NORM)
+    for i in rows:
+        for k in columns:
+            out[i, k] = np.rint(lines[top + i, left + k] / step)
+    return step
 
 
 @inline
@@ -158,16 +165,27 @@ def _quantise(rows: Array, out: Array, steps: Array, first: int) -> None:
     """Rows as integers, into those of ``out`` from the ``first`` on, and the step of each."""
     count, depth = rows.shape
     for n in range(count):  # a loop of its own, so that nothing waits for the root
-        squares = repeat(TINY)
-        for k in range(0, depth, LANES):
-            lanes = load(rows, n * depth + min(k, depth - LANES))
-            squares += lanes * lanes
+        squares = _squares(rows, n * depth, depth)
         steps[np.uintp(first + n)] = np.sqrt(total(squares)) * np.float32(1 / NORM)
     for n in range(count):
-        gain = np.float32(1) / steps[np.uintp(first + n)]
-        for start in range(0, depth, LANES):
-            k = min(start, depth - LANES)
-            store_rounded(out, (first + n) * out.shape[1] + k, gain * load(rows, n * depth + k))
+        _round(rows, n * depth, depth, steps[np.uintp(first + n)], out, (first + n) * out.shape[1])
+
+
+@inline
+def _squares(x: Array, start: int, count: int) -> Any:
+    squares = repeat(TINY)
+    for k in range(0, count, LANES):
+        lanes = load(x, start + min(k, count - LANES))
+        squares += lanes * lanes
+    return squares
+
+
+@inline
+def _round(x: Array, start: int, count: int, step: np.float32, out: Array, at: int) -> None:
+    gain = np.float32(1) / step
+    for first in range(0, count, LANES):
+        k = min(first, count - LANES)
+        store_rounded(out, at + k, gain * load(x, start + k))
 
 
 @inline
