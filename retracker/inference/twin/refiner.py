@@ -56,9 +56,10 @@ class FusedRefiner(Refiner):
         """Whether all its parts are of the usual kinds."""
         if type(refiner) is not Refiner or any(type(level) is not RefinerLevel for level in refiner.levels):
             return False
-        if any(refiner.dim % (2 * LANES * level.heads) for level in refiner.levels):  # see _attend
+        levels: Any = refiner.levels
+        if any(refiner.dim % (2 * LANES * level.heads) for level in levels):  # see _attend
             return False
-        parts = [*refiner.hand_down, *(part for level in refiner.levels for part in level.children())]
+        parts = [*refiner.hand_down, *(part for level in levels for part in level.children())]
         return not has_hooks(refiner) and all(map(Layers.can_replace, parts))
 
     def forward(
