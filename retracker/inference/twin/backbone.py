@@ -48,7 +48,7 @@ from retracker.types import FeatureLevel, FeaturePyramid, SparseLevel
 
 # The first layer of ``XFeat.fine``, px. It has LANES channels, and the second is 3 x 3.
 SIDE, PADDING = 6, 2
-Scaling = tuple[np.float32, np.float32]  # the mean of an image, and the gain that standardises it
+Scaling = tuple[float, float]  # the mean of an image, and the gain that standardises it
 # sin(2 pi x) / x within half a turn as a polynomial in x ** 2, the highest first; the sine is right to 1e-5.
 SINE = tuple(map(np.float32, [32.768152, -74.470602, 81.365437, -41.331119, 6.283054]))
 
@@ -185,7 +185,7 @@ def _standardised(pixels: Array) -> tuple[Array, Scaling]:
     mean = total / (3 * height * width)
     gain = (squares / (9 * height * width) - mean**2 + NORM_EPSILON * 255**2) ** -0.5
     image = np.empty((1, height + -height % STRIDE, width + -width % STRIDE, 3), np.float32)
-    scaling = np.float32(mean), np.float32(gain)
+    scaling = float(mean), float(gain)
     _crop(pixels, scaling, 0, 0, image.reshape(image.shape[1], -1))
     return image, scaling
 
