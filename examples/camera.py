@@ -3,9 +3,9 @@
 import sys
 
 import retracker
-from retracker.inference.live import LiveTracker
-from retracker.inference.predictor import grid_with_margin
 from retracker.media.camera import open_camera
+from retracker.tracking.cotracker import grid_with_margin
+from retracker.tracking.live import LiveTracker
 
 source = sys.argv[1] if len(sys.argv) > 1 else "0"
 tracker = retracker.OnlineTracker(retracker.load("tiny"))

@@ -9,10 +9,12 @@ from retracker import moved
 
 if TYPE_CHECKING:
     from retracker.checkpoint import load
-    from retracker.inference.matching import PairMatcher, match, warp
-    from retracker.inference.predictor import CoTrackerOnlinePredictor, CoTrackerPredictor
-    from retracker.inference.tracking import Dense, Grid, Mask, OnlineTracker, track
-    from retracker.inference.verification import verify
+    from retracker.matching.matcher import PairMatcher, match, warp
+    from retracker.matching.ransac import verify
+    from retracker.tracking.cotracker import CoTrackerOnlinePredictor, CoTrackerPredictor
+    from retracker.tracking.online import OnlineTracker
+    from retracker.tracking.queries import Dense, Grid, Mask
+    from retracker.tracking.video import track
 
 __all__ = [
     "CoTrackerOnlinePredictor",
@@ -36,18 +38,18 @@ os.environ.setdefault("MKL_CBWR", "AUTO,STRICT")
 # Where each public name is defined; imported on first use, so that one module does not load all others.
 _HOMES = MappingProxyType(
     {
-        "CoTrackerOnlinePredictor": "retracker.inference.predictor",
-        "CoTrackerPredictor": "retracker.inference.predictor",
-        "Dense": "retracker.inference.tracking",
-        "Grid": "retracker.inference.tracking",
-        "Mask": "retracker.inference.tracking",
-        "OnlineTracker": "retracker.inference.tracking",
-        "PairMatcher": "retracker.inference.matching",
+        "CoTrackerOnlinePredictor": "retracker.tracking.cotracker",
+        "CoTrackerPredictor": "retracker.tracking.cotracker",
+        "Dense": "retracker.tracking.online",
+        "Grid": "retracker.tracking.online",
+        "Mask": "retracker.tracking.online",
+        "OnlineTracker": "retracker.tracking.online",
+        "PairMatcher": "retracker.matching.matcher",
         "load": "retracker.checkpoint",
-        "match": "retracker.inference.matching",
-        "track": "retracker.inference.tracking",
-        "verify": "retracker.inference.verification",
-        "warp": "retracker.inference.matching",
+        "match": "retracker.matching.matcher",
+        "track": "retracker.tracking.online",
+        "verify": "retracker.matching.ransac",
+        "warp": "retracker.matching.matcher",
     }
 )
 

@@ -32,15 +32,15 @@ from omegaconf import DictConfig, ListConfig
 from rich.console import Console
 
 from retracker.benchmarks import report
+from retracker.benchmarks.methods import choices, methods_of, versions
 from retracker.benchmarks.peer_nets import UNTRAINED
 from retracker.benchmarks.protocol import Benchmark, find_files
 from retracker.benchmarks.runner import Evaluation, slug
-from retracker.commands.methods import choices, methods_of, versions
 from retracker.commands.shell import INTERRUPTED, progress_bar, say
 from retracker.configuration import EVERY, MISTAKES, compose_config, one_line, run_command, to_dict
 from retracker.data.storage import Storage
-from retracker.inference.frames import check_probability
 from retracker.media.files import write_text
+from retracker.tracking.checks import check_probability
 
 TIMEOUT = timedelta(days=7)  # one process may have all the long videos
 TABLE_WIDTH = 120  # columns, where standard output is a file

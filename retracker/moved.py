@@ -1,14 +1,15 @@
-"""Module paths that configurations, checkpoints and scripts of ReTracker 0.1 name: they keep working."""
+"""Module paths that configurations, checkpoints and scripts of earlier releases name: they keep working."""
 
 import importlib
 import sys
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
+from functools import partial
 from importlib.abc import Loader, MetaPathFinder
 from importlib.machinery import ModuleSpec
 from types import MappingProxyType, ModuleType
 
-# Where a module's names are, by its path below ``retracker``.
-MOVED = MappingProxyType(
+# Where a module's names are, by its path below ``retracker``: in one module, or spread over several.
+MOVED: Mapping[str, str | tuple[str, ...]] = MappingProxyType(
     {
         "benchmarks.dense_flow": "benchmarks.baselines",
         "benchmarks.homography_protocol": "benchmarks.homography",
@@ -24,10 +25,12 @@ MOVED = MappingProxyType(
         "benchmarks.sift": "benchmarks.baselines",
         "benchmarks.synthetic_pose": "benchmarks.synthetic",
         "benchmarks.synthetic_val": "benchmarks.synthetic",
-        "commands.boosters": "commands.methods",
+        "checkpoint_files": "checkpoint.files",
+        "commands.boosters": "benchmarks.methods",
         "commands.extractors": "commands.boost",
         "commands.match_lists": "commands.match",
-        "commands.pose_scores": "commands.methods",
+        "commands.methods": "benchmarks.methods",
+        "commands.pose_scores": "benchmarks.methods",
         "commands.track_queries": "commands.track",
         "data.crop": "data.augment",
         "data.datasets.k_epic": "data.datasets.kubric",
@@ -36,19 +39,49 @@ MOVED = MappingProxyType(
         "data.datasets.pseudo_labels": "data.datasets.tracks_folder",
         "data.datasets.scannetpp": "data.datasets.megadepth",
         "data.datasets.synthetic_posed": "data.datasets.synthetic",
-        "data.datasets.warped_images": "data.pictures",
+        "data.datasets.warped_images": "data.warped_images",
         "data.erase": "data.appearance",
-        "data.feature_files": "data.features",
+        "data.feature_files": "data.keypoint_pairs",
         "data.feature_module": "data.datamodule",
-        "data.feature_pairs": "data.features",
-        "data.feature_views": "data.features",
-        "data.local_features": "data.features",
-        "data.picture_warps": "data.pictures",
+        "data.feature_pairs": "data.keypoint_pairs",
+        "data.feature_views": "data.keypoint_pairs",
+        "data.features": "data.keypoint_pairs",
+        "data.local_features": "data.keypoint_pairs",
+        "data.picture_warps": "data.warped_images",
+        "data.pictures": "data.warped_images",
         "data.points": "data.augment",
         "data.scene_info": "data.datasets.megadepth",
         "data.sources": "data.stream",
         "data.synthetic.validation": "data.datasets.synthetic",
         "demo.downloads": "demo.files",
+        "inference.encoding": "tracking.encoding",
+        "inference.exported": "export.runtime",
+        "inference.flow": "tracking.flow",
+        "inference.frames": (
+            "media.resizing",
+            "tracking.encoding",
+            "tracking.queries",
+            "tracking.checks",
+            "tracking.groups",
+        ),
+        "inference.kernels": ("cpu.simd", "cpu.threads", "cpu.jit"),
+        "inference.live": "tracking.live",
+        "inference.matching": "matching.matcher",
+        "inference.motion": "media.units",
+        "inference.motion_layers": "tracking.motion_layers",
+        "inference.pair": ("matching.pair", "matching.rectify"),
+        "inference.panorama": "matching.panorama",
+        "inference.point_group": "tracking.groups",
+        "inference.predictor": "tracking.cotracker",
+        "inference.subpixel": ("tracking.alignment", "matching.subpixel", "media.resizing"),
+        "inference.tracking": ("tracking.online", "tracking.queries", "tracking.video", "tracking.snapshot"),
+        "inference.twin": "cpu.accelerate",
+        "inference.twin.backbone": "cpu.backbone",
+        "inference.twin.coarse": "cpu.coarse",
+        "inference.twin.layers": "cpu.layers",
+        "inference.twin.products": "cpu.gemm",
+        "inference.twin.refiner": "cpu.refiner",
+        "inference.verification": "matching.ransac",
         "labelling.agreement": "labelling.labeller",
         "launch.same_code": "launch.group",
         "losses.anchors": "losses.tracking",
@@ -58,12 +91,17 @@ MOVED = MappingProxyType(
         "losses.occlusion": "losses.tracking",
         "losses.position": "losses.tracking",
         "losses.taught": "losses.tracking",
+        "media.cuts": "tracking.cuts",
+        "media.features": "media.keypoint_files",
         "models.choice": "models.tracker",
+        "pretrained": "checkpoint.pretrained",
+        "resuming": "training.resume",
         "training.guard": "training.module",
         "training.held_out": "training.validation",
-        "training.match_pictures": "training.pictures",
+        "training.match_pictures": "training.image_logging",
         "training.meters": "training.throughput",
         "training.patient_logger": "training.callbacks",
+        "training.pictures": "training.image_logging",
         "training.progress": "training.callbacks",
         "training.schedule": "training.optimisation",
         "training.soap": "training.optimisation",
@@ -75,7 +113,7 @@ MOVED = MappingProxyType(
 
 
 class OldPaths(MetaPathFinder, Loader):
-    """Import a module of ``MOVED`` as an empty one that hands on all names of the one that took it over."""
+    """Import a module of ``MOVED`` as an empty one that hands on all names of those that took it over."""
 
     def find_spec(
         self,
@@ -92,8 +130,7 @@ class OldPaths(MetaPathFinder, Loader):
         """Let the module look its names up where they are."""
         name = module.__name__.removeprefix("retracker.")
         if name in MOVED:
-            home = importlib.import_module(f"retracker.{MOVED[name]}")
-            vars(module)["__getattr__"] = lambda name: getattr(home, name)
+            vars(module)["__getattr__"] = partial(look_up, name)
 
 
 def install() -> None:
@@ -102,7 +139,21 @@ def install() -> None:
         sys.meta_path.append(OldPaths())
 
 
+def homes_of(old: str) -> tuple[str, ...]:
+    """The full paths of the modules that took over a module of ``MOVED``."""
+    homes = MOVED[old]
+    return tuple(f"retracker.{home}" for home in ([homes] if isinstance(homes, str) else homes))
+
+
+def look_up(old: str, name: str) -> object:
+    """What a module of ``MOVED`` offered under a name."""
+    for home in map(importlib.import_module, homes_of(old)):
+        if hasattr(home, name):
+            return getattr(home, name)
+    raise AttributeError(f"module 'retracker.{old}' has no attribute {name!r}")
+
+
 def current_target(target: str) -> str:
     """The path by which configurations name a class today."""
     module, _, name = target.removeprefix("retracker.").rpartition(".")
-    return f"retracker.{MOVED[module]}.{name}" if module in MOVED else target
+    return f"{homes_of(module)[0]}.{name}" if module in MOVED else target

@@ -57,11 +57,11 @@ from retracker.losses.booster import BoosterLoss
 from retracker.models.attention import choose_kernel
 from retracker.models.descriptor import FeatureBooster, init_identity
 from retracker.models.tracker import ReTracker
-from retracker.resuming import checkpoint_to_resume, run_to_resume
 from retracker.training.booster import BoosterModule
 from retracker.training.callbacks import Checkpoints, Preempted
+from retracker.training.image_logging import MatchPictures, Pictures
 from retracker.training.module import NetModule, keep_global_batch
-from retracker.training.pictures import MatchPictures, Pictures
+from retracker.training.resume import checkpoint_to_resume, run_to_resume
 from retracker.training.run_record import RunRecord
 from retracker.training.validation import HeldOutLabels, PoseValidation
 

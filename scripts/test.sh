@@ -20,7 +20,7 @@ fi
 
 # These also compare every call with its annotations, shapes of tensors included. It more than doubles their time.
 annotated=(tests/{geometry,losses,metrics,visualize} tests/models/test_{parts,attention}.py
-    tests/inference/test_{tracking,subpixel}.py tests/data/test_{augment,contract,supervision}.py
+    tests/tracking/test_{tracking,subpixel}.py tests/data/test_{augment,contract,supervision}.py
     tests/benchmarks/test_benchmark_contract.py tests/training/test_training_parts.py)
 check_types() {
     "$PYTHON" -m mypy && "$PYTHON" -m pytest -rs --jaxtyping-packages=retracker,beartype.beartype "${annotated[@]}"

@@ -32,9 +32,10 @@ from retracker.benchmarks.baselines import LucasKanadeSettings, lucas_kanade
 from retracker.benchmarks.peer_nets import UNTRAINED, CoTrackerSettings, cotracker
 from retracker.checkpoint import build_net, load
 from retracker.configuration import compose_config, to_dict
-from retracker.inference.frames import check_tracker
-from retracker.inference.tracking import OnlineTracker, track
-from retracker.inference.twin import has_twin
+from retracker.cpu.accelerate import has_twin
+from retracker.tracking.checks import check_tracker
+from retracker.tracking.online import OnlineTracker
+from retracker.tracking.video import track
 
 WARM_UP = 5  # frames: allocations, caches and thread pools
 MIB = 2**20

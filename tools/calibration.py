@@ -25,8 +25,8 @@ from retracker.commands.arguments import OneLineParser
 from retracker.commands.shell import exit_code, load_model, say
 from retracker.data.datasets.synthetic import SyntheticVal
 from retracker.data.synthetic.content import DIFFICULTIES
-from retracker.inference.tracking import track
 from retracker.metrics.tracks import Reliability, after_query, brier, is_correct, reliability
+from retracker.tracking.video import track
 from retracker.visualize.curves import CHOSEN, GREY, OTHERS, clean_axes, write_figure
 
 NUM_BINS = 15

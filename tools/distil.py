@@ -27,13 +27,14 @@ from retracker.checkpoint import build_net, load, save_safetensors
 from retracker.data.datasets.synthetic import Synthetic
 from retracker.data.sprites import Sprites
 from retracker.geometry.coords import cell_index, rescale, scale_256
-from retracker.inference.frames import check_probability, check_tracker, resize, working_size
-from retracker.inference.tracking import OnlineTracker
 from retracker.media.files import replacing
+from retracker.media.resizing import resize, working_size
 from retracker.media.sources import videos_in
 from retracker.media.video import iterate_video
 from retracker.models.backbones.xfeat import XFeat
 from retracker.models.tracker import ReTracker, visible_probability
+from retracker.tracking.checks import check_probability, check_tracker
+from retracker.tracking.online import OnlineTracker
 from retracker.training.optimisation import SOAP, onecycle
 from retracker.types import Estimate, FramePrediction, Queries
 

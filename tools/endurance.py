@@ -24,7 +24,7 @@ from torch import Tensor, nn
 
 from retracker.commands.arguments import OneLineParser
 from retracker.commands.shell import check_positive, exit_code, load_model, say
-from retracker.inference.tracking import OnlineTracker
+from retracker.tracking.online import OnlineTracker
 from retracker.visualize.curves import Chart, write_curves
 
 MIB = 2**20

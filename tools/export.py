@@ -32,15 +32,16 @@ from retracker.commands.shell import exit_code, load_model
 from retracker.data.datasets.synthetic import render_one
 from retracker.data.synthetic import ClipSettings
 from retracker.data.synthetic.seeds import training_seed
-from retracker.inference.frames import resize
-from retracker.inference.tracking import OnlineTracker, digest
 from retracker.media.files import replacing
+from retracker.media.resizing import resize
 from retracker.media.video import iterate_video
 from retracker.models.tracker import ReTracker
+from retracker.tracking.online import OnlineTracker
+from retracker.tracking.snapshot import digest
 from retracker.types import TensorStruct, TrackState
 
 try:
-    from retracker.inference.exported import ExportedTracker
+    from retracker.export.runtime import ExportedTracker
 except ModuleNotFoundError as error:  # onnxruntime is an option
     ExportedTracker, MISSING = None, error.name
 

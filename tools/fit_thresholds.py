@@ -23,9 +23,9 @@ from retracker.benchmarks.protocol import Tracked
 from retracker.benchmarks.tracking import score_clip
 from retracker.checkpoint import load, save_safetensors
 from retracker.data.datasets.synthetic import Synthetic
-from retracker.inference.frames import check_tracker
 from retracker.metrics.tracks import is_correct, reliability
 from retracker.models.tracker import visible_probability
+from retracker.tracking.checks import check_tracker
 from retracker.types import VideoSample, stack
 
 SEED = 31415926  # far from any training run's

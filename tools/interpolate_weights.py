@@ -10,7 +10,7 @@ import sys
 import torch
 
 from retracker.checkpoint import check_fit, load, save_safetensors, tracker_tensors
-from retracker.inference.frames import check_probability, check_tracker
+from retracker.tracking.checks import check_probability, check_tracker
 
 
 def main(argv: list[str] | None = None) -> int:

@@ -13,8 +13,8 @@ from torch import Tensor
 
 from retracker.checkpoint import build_net, load, save_safetensors
 from retracker.data.sprites import Sprites
-from retracker.inference.frames import check_tracker
 from retracker.models.backbones.xfeat import XFeat
+from retracker.tracking.checks import check_tracker
 
 SIZE = 160  # px
 

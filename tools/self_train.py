@@ -25,9 +25,9 @@ from rich.table import Table
 from torch import Tensor
 
 from retracker import checkpoint, train
+from retracker.benchmarks.methods import file_digest, load_method
 from retracker.benchmarks.protocol import NamedMethod, Tracked
 from retracker.commands.arguments import OneLineParser
-from retracker.commands.methods import file_digest, load_method
 from retracker.commands.shell import (
     check_folder,
     check_positive,
@@ -41,8 +41,6 @@ from retracker.configuration import config_dir
 from retracker.data.datasets.synthetic import Synthetic
 from retracker.data.datasets.tracks_folder import TracksFolder
 from retracker.geometry.coords import scale_256
-from retracker.inference.matching import grid_points
-from retracker.inference.tracking import track
 from retracker.labelling.films import Cutting
 from retracker.labelling.labeller import (
     VERDICTS,
@@ -57,8 +55,10 @@ from retracker.labelling.labeller import (
     read_json,
     track_both_ways,
 )
+from retracker.matching.matcher import grid_points
 from retracker.media.files import existing_file, write_text
 from retracker.media.sources import pictures_in, videos_in
+from retracker.tracking.video import track
 from retracker.types import VideoSample
 
 # Both sizes are stated: plain "tiny" equals one of them, and one tracker would vote twice.

@@ -19,10 +19,11 @@ from retracker.benchmarks.tracking import METRIC_SIZE, queries_txy
 from retracker.checkpoint import build_net, load, save_safetensors, tracker_tensors
 from retracker.data.datasets.synthetic import Synthetic
 from retracker.data.sprites import Sprites
-from retracker.inference.frames import GROUP_SIZE, check_tracker
-from retracker.inference.tracking import track
 from retracker.models.tracker import ReTracker
 from retracker.models.verifier import Evidence, Verifier
+from retracker.tracking.checks import check_tracker
+from retracker.tracking.groups import GROUP_SIZE
+from retracker.tracking.video import track
 from retracker.types import TensorStruct, VideoSample
 
 SEED = 27182818  # far from any training run's

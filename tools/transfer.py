@@ -33,21 +33,21 @@ from rich.table import Table
 from torch import Tensor
 
 from retracker.benchmarks.baselines import stay
+from retracker.benchmarks.methods import load_method
 from retracker.benchmarks.protocol import Tracker, size_of
 from retracker.checkpoint import load
 from retracker.commands.arguments import OneLineParser
-from retracker.commands.methods import load_method
 from retracker.commands.shell import check_positive
 from retracker.configuration import config_dir, run_command
 from retracker.geometry.coords import rescale
 from retracker.geometry.homography import from_indices, transform
-from retracker.inference.matching import grid_points
-from retracker.inference.tracking import track
 from retracker.labelling.labeller import Cycle, cycle
+from retracker.matching.matcher import grid_points
 from retracker.media.files import write_text
 from retracker.media.image import read_frame, read_image, write_image
 from retracker.media.video import read_frames
 from retracker.metrics.tapvid import THRESHOLDS
+from retracker.tracking.video import track
 from retracker.visualize.drawing import join_horizontally, to_array, to_image
 from retracker.visualize.tracks import TrackPainter
 

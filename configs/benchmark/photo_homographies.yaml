@@ -9,7 +9,7 @@ changes: # maximum change of each view, per group of pairs
   moderate:
     _target_: retracker.benchmarks.photo_homographies.Change
     warping:
-      _target_: retracker.data.pictures.Warping
+      _target_: retracker.data.warped_images.Warping
       zoom: 1.3 # a view covers between the largest fit in the photograph and 1 / zoom of that
       turn: 15 # degrees
       scale: 0.2
@@ -27,7 +27,7 @@ changes: # maximum change of each view, per group of pairs
   strong:
     _target_: retracker.benchmarks.photo_homographies.Change
     warping:
-      _target_: retracker.data.pictures.Warping
+      _target_: retracker.data.warped_images.Warping
       zoom: 1.6
       turn: 25
       scale: 0.5

@@ -18,7 +18,7 @@ progress:
   metrics: [train/PCK@1, train/PCK@3, train/PCK@5, val/AJ] # beside the loss
   every_n_steps: 25
 pictures:
-  _target_: retracker.training.pictures.Pictures
+  _target_: retracker.training.image_logging.Pictures
   num_clips: 2
   num_points: 2
 same_code:

@@ -1,5 +1,5 @@
 # Clips from any folder of images or videos, at any depth, by random homographies and thin-plate splines.
-_target_: retracker.data.pictures.WarpedImages
+_target_: retracker.data.warped_images.WarpedImages
 root: ${data_root}/warped_images
 cache: ${cache}
 length: 1000000
@@ -9,7 +9,7 @@ size: 256 # px, height and width
 seed: ${seed}
 dense_flow: false
 warping:
-  _target_: retracker.data.pictures.Warping
+  _target_: retracker.data.warped_images.Warping
   zoom: 2.0 # 2: a frame shows between the image's whole shorter side and half of it
   turn: 30 # degrees
   scale: 0.5

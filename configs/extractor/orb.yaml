@@ -1,5 +1,5 @@
 # OpenCV's ORB, for model.preset=ORB+Boost-B.
-_target_: retracker.data.features.OnTheFly
+_target_: retracker.data.keypoint_pairs.OnTheFly
 detector:
-  _target_: retracker.data.features.Orb
+  _target_: retracker.data.keypoint_pairs.Orb
   max_keypoints: 512

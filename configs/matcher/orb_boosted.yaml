@@ -4,10 +4,10 @@ name: orb_boosted
 method:
   _target_: retracker.benchmarks.baselines.LocalMatcher
   extractor:
-    _target_: retracker.data.features.Orb
+    _target_: retracker.data.keypoint_pairs.Orb
     max_keypoints: 2048
   booster:
-    _target_: retracker.commands.methods.LoadedBooster
+    _target_: retracker.benchmarks.methods.LoadedBooster
     weights: ${booster}
     device: ${device}
   ratio: null # ratio test: maximum ratio of the distances to the nearest and second nearest neighbour; null: off

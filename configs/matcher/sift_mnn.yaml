@@ -4,7 +4,7 @@ name: sift_mnn
 method:
   _target_: retracker.benchmarks.baselines.LocalMatcher
   extractor:
-    _target_: retracker.data.features.Sift
+    _target_: retracker.data.keypoint_pairs.Sift
     max_keypoints: 2048
   booster: null
   ratio: null # ratio test: maximum ratio of the distances to the nearest and second nearest neighbour; null: off

@@ -2,7 +2,7 @@
 _target_: retracker.benchmarks.protocol.NamedMethod
 name: ReTracker
 method:
-  _target_: retracker.commands.methods.RetrackerTracker
+  _target_: retracker.benchmarks.methods.RetrackerTracker
   _recursive_: false # built by retracker.checkpoint
   _convert_: all
   ckpt: ${ckpt}

@@ -3,7 +3,7 @@ defaults:
   - /dataset@pairs: megadepth_d2net
   - _self_
 
-_target_: retracker.data.features.PosedViews
+_target_: retracker.data.keypoint_pairs.PosedViews
 pairs: {size: 1024} # px, longer side
 crop: 512 # px
 tolerance: 0.05 # relative difference of depth up to which two pixels show the same surface

@@ -1,8 +1,8 @@
 # An image under two random homographies with photometric changes; another image fills the background.
-_target_: retracker.data.features.WarpedViews
+_target_: retracker.data.keypoint_pairs.WarpedViews
 size: 384 # px, height and width
 warping:
-  _target_: retracker.data.pictures.Warping
+  _target_: retracker.data.warped_images.Warping
   zoom: 2.0 # 2: a frame shows between the image's whole shorter side and half of it
   turn: 45 # degrees, of each view
   scale: 0.4

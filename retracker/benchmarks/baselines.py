@@ -13,7 +13,7 @@ from jaxtyping import Float, UInt8
 from torch import Tensor
 
 from retracker.benchmarks.protocol import Matched, Tracked, Tracker, keypoint_matches, size_of
-from retracker.data.features import Extractor
+from retracker.data.keypoint_pairs import Extractor
 from retracker.geometry.coords import sample_image
 from retracker.types import LocalFeatures, where
 

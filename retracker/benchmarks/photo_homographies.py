@@ -12,7 +12,7 @@ from torch import Tensor
 
 from retracker.benchmarks.homography import HomographyProtocol, PlaneBenchmark, PlanePair
 from retracker.data.appearance import gamma_table
-from retracker.data.pictures import Photographs, PictureFolder, Warping, homographies, path
+from retracker.data.warped_images import Photographs, PictureFolder, Warping, homographies, path
 from retracker.geometry.homography import affine, for_indices, transform
 from retracker.media.image import as_video
 

@@ -12,7 +12,7 @@ from torch import Tensor
 from retracker.benchmarks.photo_homographies import render_view
 from retracker.benchmarks.protocol import Column, Scores, Tracked
 from retracker.benchmarks.tracking import AJ, DELTA, OA, TrackBenchmark, tapvid_protocol
-from retracker.data.pictures import Photographs
+from retracker.data.warped_images import Photographs
 from retracker.geometry.homography import affine, transform, turned
 from retracker.media.image import as_video
 from retracker.types import VideoSample

@@ -10,14 +10,14 @@ from pathlib import Path
 import torch
 
 from retracker.checkpoint import load_booster
+from retracker.checkpoint.pretrained import load_installed
 from retracker.commands import shell
 from retracker.commands.arguments import FILE
-from retracker.data.features import Extractor, Orb, Sift
-from retracker.media.features import read_features, write_features
+from retracker.data.keypoint_pairs import Extractor, Orb, Sift
 from retracker.media.image import read_image
+from retracker.media.keypoint_files import read_features, write_features
 from retracker.models.backbones.xfeat import XFeatKeypoints
 from retracker.models.descriptor import FeatureBooster, boost
-from retracker.pretrained import load_installed
 from retracker.types import LocalFeatures
 
 NO_BOOSTER = (

@@ -18,14 +18,14 @@ from retracker.commands.arguments import MATCH_FORMATS, SOLVERS
 from retracker.commands.shell import say
 from retracker.commands.tables import POSITION, parse_points, read_queries
 from retracker.host import MISTAKE
-from retracker.inference.frames import check_probability
-from retracker.inference.matching import DEFAULT_GRID, DEFAULT_WARP_GRID, Matches, PairMatcher, Warp
-from retracker.inference.pair import FLAT_LEVELS, View
-from retracker.inference.panorama import stitch
-from retracker.inference.verification import THRESHOLD_PX, Geometry, NoGeometryError, check_options, verify
+from retracker.matching.matcher import DEFAULT_GRID, DEFAULT_WARP_GRID, Matches, PairMatcher, Warp
+from retracker.matching.pair import FLAT_LEVELS, View
+from retracker.matching.panorama import stitch
+from retracker.matching.ransac import THRESHOLD_PX, Geometry, NoGeometryError, check_options, verify
 from retracker.media.files import write_npz
 from retracker.media.image import write_image
 from retracker.media.text_tables import open_text
+from retracker.tracking.checks import check_probability
 from retracker.visualize.drawing import to_array, to_image
 from retracker.visualize.matches import draw_matches, draw_verified, draw_warp, readable, readable_height
 

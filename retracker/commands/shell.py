@@ -23,7 +23,8 @@ from torch import nn
 from retracker.checkpoint import load
 from retracker.configuration import RunFailed
 from retracker.host import FAILURE, MISTAKE, Outage
-from retracker.inference.frames import SHORTEST_PX, check_tracker
+from retracker.media.resizing import SHORTEST_PX
+from retracker.tracking.checks import check_tracker
 
 INTERRUPTED = 130  # what shells report after Ctrl-C
 LINE_EVERY = 30.0  # s, where there is no terminal for a bar

@@ -11,10 +11,10 @@ from jaxtyping import Float
 from torch import Tensor
 
 from retracker.commands.shell import parse_numbers
-from retracker.inference.motion import Scale
 from retracker.media.files import open_npz
 from retracker.media.text_tables import expected, read_number_table
 from retracker.media.track_files import NAME
+from retracker.media.units import Scale
 
 COLUMNS = ("t", "x", "y")
 POSITION = ("x", "y")

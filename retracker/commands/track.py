@@ -22,17 +22,18 @@ from retracker.commands import shell, tables
 from retracker.commands.arguments import DEFAULT_GRID, DEFAULT_SPACING
 from retracker.commands.shell import say
 from retracker.commands.track_save import check_size, save_tracks
+from retracker.cpu.accelerate import has_twin
 from retracker.host import MISTAKE
-from retracker.inference.frames import check_probability, check_tracker
-from retracker.inference.live import FrameGrabber
-from retracker.inference.tracking import Dense, Grid, Layout, Mask, track
-from retracker.inference.twin import has_twin
 from retracker.media.camera import open_camera, source_name
-from retracker.media.cuts import CutFinder
 from retracker.media.image import read_mask
 from retracker.media.sources import FrameSource, FrameStream, Window, open_frames, pictures_in, videos_in
 from retracker.media.track_formats import TRACK_FORMATS, WITH_VIDEO, check_installed
 from retracker.media.video import UNKNOWN_FPS, VideoWriter
+from retracker.tracking.checks import check_probability, check_tracker
+from retracker.tracking.cuts import CutFinder
+from retracker.tracking.live import FrameGrabber
+from retracker.tracking.queries import Dense, Grid, Layout, Mask
+from retracker.tracking.video import track
 from retracker.types import TrackResult
 
 MAX_PRINTED = 8  # cuts; --scenes lists all

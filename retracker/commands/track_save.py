@@ -9,11 +9,11 @@ from typing import Any
 import numpy as np
 
 from retracker.commands.shell import with_progress
-from retracker.inference.frames import Size, finest_size, format_size, resize, with_square_pixels
-from retracker.inference.motion import Scale, measure
+from retracker.media.resizing import Size, finest_size, format_size, resize, with_square_pixels
 from retracker.media.sources import FrameSource, Window, open_frames
 from retracker.media.track_files import write_rrd, write_tracks_csv
 from retracker.media.track_formats import TRACK_FORMATS, WITH_VIDEO, check_installed, write_tracks
+from retracker.media.units import Scale, measure
 from retracker.media.video import UNKNOWN_FPS, write_video
 from retracker.types import TrackResult
 from retracker.visualize.drawing import rainbow

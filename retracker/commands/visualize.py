@@ -15,8 +15,8 @@ from torch import Tensor
 from retracker.commands import shell
 from retracker.commands.arguments import SHEET_FRAMES, TRAIL
 from retracker.commands.track_save import check_size, source_of, uneven_times
-from retracker.inference.frames import with_square_pixels
 from retracker.media.image import check_image_name, write_animation, write_image
+from retracker.media.resizing import with_square_pixels
 from retracker.media.sources import FrameSource, Window
 from retracker.media.track_files import evenly_spaced, read_tracks
 from retracker.media.video import UNKNOWN_FPS, write_video

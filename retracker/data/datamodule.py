@@ -16,7 +16,7 @@ from pytorch_lightning.utilities import CombinedLoader
 from torch.utils.data import DataLoader, Dataset, Subset, get_worker_info
 
 from retracker.data.augment import Augment, Transform, map_points
-from retracker.data.features import FeatureSource, FixedPairs, KeypointSource, Views, collate_pairs
+from retracker.data.keypoint_pairs import FeatureSource, FixedPairs, KeypointSource, Views, collate_pairs
 from retracker.data.recordings import Pairs
 from retracker.data.storage import CORRUPT
 from retracker.data.stream import (

@@ -16,10 +16,10 @@ from torch import Tensor
 
 from retracker.demo.points import UserError, naming
 from retracker.demo.session import Session, Work
-from retracker.inference.frames import with_square_pixels
-from retracker.inference.motion import measure
+from retracker.media.resizing import with_square_pixels
 from retracker.media.track_files import write_rrd, write_tracks_csv
 from retracker.media.track_formats import TRACK_FORMATS, is_installed, write_tracks
+from retracker.media.units import measure
 from retracker.media.video import VideoWriter
 from retracker.types import TrackResult
 from retracker.visualize.tracks import TrackPainter, TrackStyle

@@ -35,7 +35,7 @@ from retracker.demo.points import Point, UserError, checked_name, naming, track_
 from retracker.demo.project import SUFFIX, Project, write_project
 from retracker.demo.session import Session, SessionClip, Sessions, open_clip
 from retracker.demo.worker import Worker
-from retracker.inference.motion import measure
+from retracker.media.units import measure
 from retracker.visualize.tracks import TrackStyle
 
 PAGE = Path(__file__).parent / "page"

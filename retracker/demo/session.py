@@ -21,9 +21,10 @@ from jaxtyping import UInt8
 from torch import Tensor
 
 from retracker.demo.points import Anchor, Point, Segment, UserError, naming
-from retracker.inference.frames import finest_size, format_size, grid_points
-from retracker.inference.motion import Scale
+from retracker.media.resizing import finest_size, format_size
+from retracker.media.units import Scale
 from retracker.media.video import iterate_timed, probe, read_frames, scan_packets
+from retracker.tracking.queries import grid_points
 
 MAX_SESSIONS = 8
 MAX_UNDO = 100

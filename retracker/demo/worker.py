@@ -12,9 +12,9 @@ from torch import Tensor, nn
 
 from retracker.demo.points import TRACK, TRACK_FIELDS, Segment, UserError, naming, track_json
 from retracker.demo.session import Job, Session, SessionClip
-from retracker.inference.tracking import OnlineTracker
-from retracker.media.cuts import CutFinder, visible_across_cuts
 from retracker.media.video import read_frames
+from retracker.tracking.cuts import CutFinder, visible_across_cuts
+from retracker.tracking.online import OnlineTracker
 from retracker.types import Tracks
 
 BACKWARD_BATCH = 32  # frames, at most

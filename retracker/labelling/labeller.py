@@ -21,10 +21,10 @@ from torch import Tensor
 from retracker.benchmarks.protocol import NamedMethod, Tracked, Tracker
 from retracker.data.recordings import in_frame
 from retracker.geometry.coords import rescale, scale_256
-from retracker.inference.frames import finest_size, resize
-from retracker.inference.matching import corner_points, grid_points
 from retracker.labelling.films import Cutting, cut_film
+from retracker.matching.matcher import corner_points, grid_points
 from retracker.media.files import write_npz, write_text
+from retracker.media.resizing import finest_size, resize
 from retracker.media.sources import open_frames, pictures_in
 from retracker.media.video import count_frames, write_video
 from retracker.types import TensorStruct, stack, where

@@ -2,7 +2,7 @@
 
 Each frame is encoded once. Every point is then matched in the whole frame, and refined from local correlation
 and a memory of its own past. Points never see each other, and no frame sees the future.
-``inference/point_group.py`` then aligns patches of grey values, to a fraction of a pixel.
+``tracking/groups.py`` then aligns patches of grey values, to a fraction of a pixel.
 """
 
 from collections.abc import Callable
@@ -234,7 +234,7 @@ class ReTracker(nn.Module):
         self.backbone, self.descriptor, self.coarse = backbone, descriptor, coarse
         self.choice, self.refiner, self.memory = choice, refiner, memory
         self.image_size, self.most_enlarged = image_size, most_enlarged
-        # For inference/point_group.py:
+        # For tracking/groups.py:
         self.follow_patches, self.motion_layers, self.verifier = follow_patches, motion_layers, verifier
         self.int8 = int8  # on x86 CPUs, track with a twin in (16-bit) integers: inference/twin/
         # The threshold of matches may be lower: they are verified in both directions and by geometry.

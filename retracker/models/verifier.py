@@ -30,7 +30,7 @@ class Evidence(TensorStruct):
     ncc: Float[Tensor, "T N"]
     previous: Float[Tensor, "T N 2"]
     velocity: Float[Tensor, "T N 2"]  # into the previous frame
-    layer_xy: Float[Tensor, "T N 2"]  # these three: inference/motion_layers.py
+    layer_xy: Float[Tensor, "T N 2"]  # these three: tracking/motion_layers.py
     layer_motion: Float[Tensor, "T N 2"]
     layer_votes: Float[Tensor, "T N"]
     extent: Float[Tensor, "T N 2"]  # the frame's width and height

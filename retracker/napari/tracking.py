@@ -13,11 +13,11 @@ import torch
 from jaxtyping import Bool, Float, Float32, Int, UInt8
 from torch import Tensor, nn
 
-from retracker.inference.frames import inside
-from retracker.inference.matching import Matches, match
-from retracker.inference.tracking import OnlineTracker
-from retracker.media.cuts import CONFIDENT, differ, shared_structure, thumbnail
+from retracker.matching.matcher import Matches, match
 from retracker.media.sources import FrameArray
+from retracker.tracking.cuts import CONFIDENT, differ, shared_structure, thumbnail
+from retracker.tracking.online import OnlineTracker
+from retracker.tracking.queries import inside
 from retracker.types import FrameTracks, Tracks
 
 PIXEL_CENTRE = 0.5

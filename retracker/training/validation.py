@@ -40,7 +40,7 @@ class PoseValidation(pl.Callback):
     """After each validation, log ``val/pose_<name>`` of the averaged weights on posed pairs."""
 
     def __init__(self, scorer: Any) -> None:
-        self.scorer = scorer  # PoseScores of commands/methods.py: __len__, score and summarise
+        self.scorer = scorer  # PoseScores of benchmarks/methods.py: __len__, score and summarise
 
     def on_validation_epoch_end(self, trainer: pl.Trainer, pl_module: NetModule) -> None:
         averaged = {f"net.{name}": weight for name, weight in pl_module.average.weights.items()}

@@ -9,10 +9,10 @@ from hydra.errors import InstantiationException
 from hydra.utils import instantiate
 from omegaconf import OmegaConf
 
+from retracker.benchmarks.methods import load_method
 from retracker.benchmarks.pose import PosedPair
 from retracker.benchmarks.protocol import Matched, Tracked, size_of
 from retracker.benchmarks.tracking import TrackBenchmark
-from retracker.commands.methods import load_method
 from retracker.configuration import config_dir, to_dict
 from retracker.geometry.camera import project, rigid_transform, unproject
 from retracker.geometry.coords import rescale

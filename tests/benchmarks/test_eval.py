@@ -16,8 +16,8 @@ from layouts.tapvid import as_video, write_davis
 from layouts.truth import rendered
 from torch.multiprocessing import ProcessExitedException, start_processes
 
+from retracker.benchmarks.methods import choices
 from retracker.benchmarks.runner import Evaluation
-from retracker.commands.methods import choices
 from retracker.configuration import compose_config
 from retracker.eval import configs_of_all, main
 

@@ -13,13 +13,13 @@ from skimage import data
 
 from retracker.benchmarks.baselines import LocalMatcher, match_nearest
 from retracker.benchmarks.matching import ImagePair, Resize
+from retracker.benchmarks.methods import LoadedBooster
 from retracker.benchmarks.peer_nets import import_optional, xfeat
 from retracker.checkpoint import save_safetensors
-from retracker.commands.methods import LoadedBooster
-from retracker.data.features import Orb, Sift
+from retracker.data.keypoint_pairs import Orb, Sift
 from retracker.geometry.homography import for_indices
-from retracker.media.features import pack_bits
 from retracker.media.image import as_video
+from retracker.media.keypoint_files import pack_bits
 from retracker.metrics.matching import warp_points
 from retracker.models.descriptor import build_booster
 

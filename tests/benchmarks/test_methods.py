@@ -16,7 +16,7 @@ from retracker.benchmarks.peer_nets import device_of
 from retracker.benchmarks.tracking import queries_txy
 from retracker.data.datasets.synthetic import Synthetic
 from retracker.geometry.homography import for_indices, transform
-from retracker.inference.matching import corner_points
+from retracker.matching.matcher import corner_points
 
 
 @pytest.fixture(scope="module")

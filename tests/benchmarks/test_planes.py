@@ -11,7 +11,7 @@ from benchmarking import matched, no_match, open_benchmark, score, truth
 
 from retracker.benchmarks.photo_homographies import Light, draw_views, relight, render_view
 from retracker.benchmarks.solvers import NoSolutionError, PoseLibHomography, direct_linear
-from retracker.data.pictures import Warping
+from retracker.data.warped_images import Warping
 from retracker.geometry.homography import transform
 from retracker.metrics.matching import mean_corner_error, warp_points
 

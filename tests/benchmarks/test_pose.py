@@ -12,9 +12,9 @@ from benchmark_files import LIST, TURNS, scene_of
 from benchmarking import knowing, matched, no_match, open_benchmark, score
 from pair_layouts import true_places
 
+from retracker.benchmarks.methods import choices
 from retracker.benchmarks.pose import FileCamera, PosedPair
 from retracker.benchmarks.solvers import FOCALS, NoSolutionError, OpenCV, PoseLib
-from retracker.commands.methods import choices
 from retracker.metrics import pose as metrics
 
 CAMERA0 = np.array([[500.0, 0, 320], [0, 520, 240], [0, 0, 1]])

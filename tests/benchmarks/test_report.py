@@ -8,9 +8,9 @@ from benchmarking import Toy, drift
 from rich.console import Console
 
 from retracker.benchmarks import report
+from retracker.benchmarks.methods import choices
 from retracker.benchmarks.pose import PoseBenchmark
 from retracker.benchmarks.runner import MethodResult
-from retracker.commands.methods import choices
 
 VIDEOS, PAIRS = (Toy([drift(0.0, size=1)] * 30) for _ in range(2))
 VIDEOS.name, VIDEOS.protocol = "tapvid_davis", {"query_mode": "first", "input": "256 x 256"}

@@ -18,8 +18,8 @@ from skimage import data
 from retracker import OnlineTracker
 from retracker.checkpoint import build_net, load, save_safetensors
 from retracker.configuration import compose_config, to_dict
-from retracker.inference.frames import zoomed_size
 from retracker.media.video import write_video
+from retracker.tracking.encoding import zoomed_size
 from retracker.train import build_module
 from retracker.types import Queries, VideoSample
 

@@ -10,7 +10,7 @@ from omegaconf import OmegaConf
 from retracker.__main__ import COMMANDS, main
 from retracker.commands import arguments, boost, track_save
 from retracker.configuration import HelpAsked, compose_config, config_dir
-from retracker.inference import matching, verification
+from retracker.matching import matcher, ransac
 from retracker.visualize import colouring, tracks
 
 
@@ -18,9 +18,9 @@ def test_the_parsers_copies_of_constants_are_equal():
     assert arguments.TRACK_FORMATS == tuple(track_save.TRACK_FORMATS)
     assert (arguments.COLOURS, arguments.HIDDEN) == (colouring.COLOURS, tracks.HIDDEN)
     assert arguments.EXTRACTORS == tuple(boost.EXTRACTORS)
-    assert arguments.GEOMETRIES == tuple(verification.SAMPLE_SIZE)
-    assert (arguments.SOLVERS, arguments.THRESHOLD_PX) == (verification.SOLVERS, verification.THRESHOLD_PX)
-    assert (arguments.MATCH_GRID, arguments.WARP_GRID) == (matching.DEFAULT_GRID, matching.DEFAULT_WARP_GRID)
+    assert arguments.GEOMETRIES == tuple(ransac.SAMPLE_SIZE)
+    assert (arguments.SOLVERS, arguments.THRESHOLD_PX) == (ransac.SOLVERS, ransac.THRESHOLD_PX)
+    assert (arguments.MATCH_GRID, arguments.WARP_GRID) == (matcher.DEFAULT_GRID, matcher.DEFAULT_WARP_GRID)
 
 
 @pytest.mark.parametrize(

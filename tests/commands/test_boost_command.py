@@ -7,9 +7,9 @@ import torch
 
 from retracker.__main__ import main
 from retracker.checkpoint import load_booster, save_safetensors
-from retracker.data.features import Orb, Sift
-from retracker.media.features import read_features, unpack_bits
+from retracker.data.keypoint_pairs import Orb, Sift
 from retracker.media.image import write_image
+from retracker.media.keypoint_files import read_features, unpack_bits
 from retracker.models.descriptor import boost, build_booster
 
 SWITCHES = {"keypoint_encoder": True, "cross_boosting": True, "attention": "aft", "dropout": 0.0}

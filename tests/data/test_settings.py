@@ -3,7 +3,7 @@
 import pytest
 from walls import Walls
 
-from retracker.data import appearance, augment, features, pictures, stream
+from retracker.data import appearance, augment, keypoint_pairs, stream, warped_images
 from retracker.data.cache import DiskCache
 from retracker.data.datasets.synthetic import Synthetic, SyntheticPosed, SyntheticVal
 from retracker.data.sprites import Sprites
@@ -34,18 +34,21 @@ MISTAKES = [  # what the message says; "." is an empty folder
     ("synthetic_val has the groups", lambda: SyntheticVal(["brutal"], quick=True)),
     ("posed pairs need a length", lambda: SyntheticPosed(0, "easy", 64, 0)),
     ("posed pairs .* 'impossible'", lambda: SyntheticPosed(3, "impossible", 64, 0)),
-    ("tilt", lambda: pictures.Warping(zoom=1, turn=0, scale=0, stretch=0, shift=0, tilt=0.5, bend=0)),
-    (r"^\.: has no image", lambda: pictures.PictureFolder(".")),
-    (r"^\.: has no image", lambda: pictures.WarpedImages(".", 1, 2, 1, 8, 0, None, None, dense_flow=False)),
-    ("2 frames", lambda: pictures.WarpedImages(".", 1, 1, 1, 8, 0, None, None, dense_flow=False)),
+    ("tilt", lambda: warped_images.Warping(zoom=1, turn=0, scale=0, stretch=0, shift=0, tilt=0.5, bend=0)),
+    (r"^\.: has no image", lambda: warped_images.PictureFolder(".")),
+    (
+        r"^\.: has no image",
+        lambda: warped_images.WarpedImages(".", 1, 2, 1, 8, 0, None, None, dense_flow=False),
+    ),
+    ("2 frames", lambda: warped_images.WarpedImages(".", 1, 1, 1, 8, 0, None, None, dense_flow=False)),
     ("2 frames", lambda: Sprites(None, 1, num_frames=1, num_points=1, size=64, pace=[1, 2], seed=0)),
     ("pace", lambda: Sprites(None, 1, num_frames=2, num_points=1, size=64, pace=[2, 1], seed=0)),
     ("no image", lambda: Sprites(".", 1, num_frames=2, num_points=1, size=64, pace=[1, 2], seed=0)),
-    ("size: expected", lambda: features.WarpedViews(None, size=0, warping=None, looks=None)),
-    ("expected crop", lambda: features.PosedViews(Walls("a"), crop=0, tolerance=0.05, scene_balance=0)),
-    ("expected a suffix", lambda: features.FeatureFiles("superpoint.h5", 10, 0)),
-    ("min_known must be at least 1", lambda: features.FeatureSource(None, None, min_known=0)),
-    ("max_keypoints must be at least 1", lambda: features.Sift(0)),
+    ("size: expected", lambda: keypoint_pairs.WarpedViews(None, size=0, warping=None, looks=None)),
+    ("expected crop", lambda: keypoint_pairs.PosedViews(Walls("a"), crop=0, tolerance=0.05, scene_balance=0)),
+    ("expected a suffix", lambda: keypoint_pairs.FeatureFiles("superpoint.h5", 10, 0)),
+    ("min_known must be at least 1", lambda: keypoint_pairs.FeatureSource(None, None, min_known=0)),
+    ("max_keypoints must be at least 1", lambda: keypoint_pairs.Sift(0)),
 ]
 
 

@@ -10,7 +10,7 @@ from retracker.commands.tables import read_queries
 from retracker.data import safe_pickle
 from retracker.data.datasets.megadepth import IndexFiles, read_overlap_matrix
 from retracker.data.storage import npz_names, read_npz_array
-from retracker.media.features import read_features
+from retracker.media.keypoint_files import read_features
 from retracker.media.track_files import read_tracks
 
 ARRAYS = {

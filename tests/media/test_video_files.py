@@ -10,9 +10,9 @@ import pytest
 import torch
 from av.stream import Disposition
 
-from retracker.inference.frames import with_square_pixels
 from retracker.media import video as video_module
 from retracker.media.camera import open_camera
+from retracker.media.resizing import with_square_pixels
 from retracker.media.video import count_frames, iterate_timed, probe, read_frames, read_video, write_video
 
 

@@ -13,7 +13,7 @@ from omegaconf import OmegaConf
 from retracker.checkpoint import build_net
 from retracker.configuration import compose_config
 from retracker.data.datasets.synthetic import Synthetic
-from retracker.inference.tracking import track
+from retracker.tracking.video import track
 from retracker.types import Noise, stack
 
 

@@ -10,12 +10,12 @@ import torch
 from kornia.feature.xfeat import XFeatModel
 from torch import nn
 
-from retracker import pretrained
+from retracker.checkpoint import pretrained
+from retracker.checkpoint.pretrained import load_backbone_weights
 from retracker.models.backbones.backbone import Backbone, WeightTarget
 from retracker.models.backbones.cnn import CnnBody, CnnFpn
 from retracker.models.backbones.dino import Dino, DinoBody
 from retracker.models.backbones.xfeat import XFeat
-from retracker.pretrained import load_backbone_weights
 
 VIT = "vit_small_patch14_reg4_dinov2"
 

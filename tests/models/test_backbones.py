@@ -16,6 +16,7 @@ from omegaconf import OmegaConf
 
 import retracker
 from retracker.checkpoint import build_net, fitted, load, same_net, save_safetensors
+from retracker.checkpoint.pretrained import load_backbone_weights
 from retracker.commands.boost import xfeat as released_xfeat
 from retracker.configuration import compose_config, to_dict
 from retracker.geometry.coords import patch_offsets, sample
@@ -24,7 +25,6 @@ from retracker.models.backbones.backbone import IMAGENET_MEAN
 from retracker.models.backbones.cnn import CnnBody, CnnFpn
 from retracker.models.backbones.dino import Dino, DinoBody, DinoCnn
 from retracker.models.backbones.xfeat import XFeat, XFeatKeypoints, normalisation
-from retracker.pretrained import load_backbone_weights
 from retracker.types import FeatureLevel
 
 CONFIGS = sorted((Path(__file__).parents[2] / "configs" / "backbone").glob("*.yaml"))

@@ -16,15 +16,15 @@ from torch.utils._python_dispatch import TorchDispatchMode
 from retracker.checkpoint import build_net
 from retracker.configuration import compose_config, to_dict
 from retracker.data.datasets.synthetic import Synthetic
-from retracker.inference import motion_layers
-from retracker.inference.flow import grid_flow
-from retracker.inference.motion_layers import LayerMotion, MotionLayers
 from retracker.losses.booster import BoosterLoss, boosted_distance
 from retracker.losses.tracking import anchor_grid
 from retracker.metrics.matching import mutual_accuracy
 from retracker.metrics.tracks import pck_scores
 from retracker.models.descriptor import booster_inputs, build_booster
 from retracker.models.verifier import Evidence, Verifier
+from retracker.tracking import motion_layers
+from retracker.tracking.flow import grid_flow
+from retracker.tracking.motion_layers import LayerMotion, MotionLayers
 from retracker.types import Estimate, FeaturePair, LocalFeatures, Noise, stack
 
 aten = torch.ops.aten

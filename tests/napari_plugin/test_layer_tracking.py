@@ -6,8 +6,8 @@ import skimage.data
 import torch
 
 from retracker.checkpoint import load
-from retracker.inference.tracking import track
 from retracker.napari.tracking import LayerFrames, far_apart, to_xy, to_yx, track_points
+from retracker.tracking.video import track
 
 
 def follow(model, video, xy, numbers, progress=lambda *_: None, stop=lambda: False):

@@ -8,8 +8,8 @@ from small_training import PAIRS, QUICK, SMALL_NET
 from torch import nn
 from training_runs import events, run
 
+from retracker.benchmarks.methods import EMBEDDED, REAL, PoseScores, pose_validation
 from retracker.checkpoint import build_net, load
-from retracker.commands.methods import EMBEDDED, REAL, PoseScores, pose_validation
 from retracker.configuration import compose_config, to_dict
 from retracker.training.validation import PoseValidation
 

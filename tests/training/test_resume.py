@@ -11,9 +11,9 @@ from training_runs import BRIEF, NO_SAVING, NO_VALIDATION, SMALL, run, saved
 
 from retracker.checkpoint import fitted, load, save_safetensors, write_atomically
 from retracker.configuration import RunFailed, compose_config, to_dict
-from retracker.resuming import NEEDED
 from retracker.train import build_module, checkpoint_to_resume, run_to_resume
 from retracker.training.module import trainable
+from retracker.training.resume import NEEDED
 
 
 def resume(path, *overrides):
@@ -54,7 +54,7 @@ def test_runs_resume_from_their_own_checkpoints_and_overwrite_no_others(tmp_path
     write_atomically({"no": "training"}, first.with_name("last_good.ckpt"))
     with monkeypatch.context() as patch:
         stale = OSError(errno.ESTALE, "Stale file handle")
-        patch.setattr("retracker.checkpoint_files.hash_of", Mock(side_effect=stale))
+        patch.setattr("retracker.checkpoint.files.hash_of", Mock(side_effect=stale))
         with pytest.raises(RunFailed, match="could not be read .*Stale file handle.*start again"):
             resume_in("one", "auto")
     os.truncate(first.with_name("last_good.ckpt"), 99)

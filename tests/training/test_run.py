@@ -235,7 +235,7 @@ def exit_code_of(work, folder):
 def die_in_the_third_save(folder):
     """Before the file has its name; nothing is rotated."""
     rotations = iter([lambda: None, lambda: None, lambda: os._exit(9)])
-    with patch("retracker.checkpoint_files.rotate_files", lambda *_: next(rotations)()):
+    with patch("retracker.checkpoint.files.rotate_files", lambda *_: next(rotations)()):
         run(folder, *EVERY_STEP_SAVED)
 
 

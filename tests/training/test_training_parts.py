@@ -18,9 +18,9 @@ from retracker.data.datasets.synthetic import Synthetic
 from retracker.metrics.tracks import pck_scores, tapvid_scores
 from retracker.models.backbones.backbone import WeightTarget
 from retracker.training.callbacks import Activity, Checkpoints, ProgressBar, Watchdog
+from retracker.training.image_logging import MatchPictures
 from retracker.training.module import MAX_SAVED_STATES, ClipMeans, NonFiniteGuard, WeightAverage
 from retracker.training.optimisation import Optimisation, cosine, exponential, onecycle
-from retracker.training.pictures import MatchPictures
 from retracker.training.throughput import Throughput, Timeline
 from retracker.types import Prediction
 

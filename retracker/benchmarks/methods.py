@@ -1,0 +1,320 @@
+"""The methods of an evaluation: ReTracker's net as a tracker or matcher, and what configs/ describes."""
+
+import hashlib
+import importlib
+import json
+import platform
+from collections.abc import Mapping
+from contextlib import AbstractContextManager, suppress
+from dataclasses import dataclass, replace
+from functools import lru_cache
+from importlib.metadata import PackageNotFoundError, version
+from pathlib import Path
+from types import MappingProxyType
+from typing import Any, cast
+
+import cv2
+import torch
+import torch.nn.functional as F
+from hydra.errors import InstantiationException
+from hydra.utils import instantiate
+from jaxtyping import Float, UInt8
+from omegaconf import DictConfig, OmegaConf
+from torch import Tensor, nn
+
+import retracker
+from retracker import checkpoint
+from retracker.benchmarks import protocol
+from retracker.benchmarks.baselines import rotated
+from retracker.benchmarks.peer_nets import UNTRAINED, device_of
+from retracker.benchmarks.pose import DEGREES, PoseBenchmark
+from retracker.benchmarks.protocol import Benchmark, Matched, NamedMethod, Scores, Tracked, Tracker
+from retracker.benchmarks.runner import SEED
+from retracker.configuration import compose_config, config_dir, to_dict
+from retracker.data.storage import Storage
+from retracker.matching.matcher import grid_points, match, places_of
+from retracker.models.descriptor import boost
+from retracker.tracking.checks import check_tracker
+from retracker.tracking.video import track
+from retracker.types import LocalFeatures
+
+PRECISIONS = MappingProxyType({"fp32": False, "bf16": True})  # whether autocast is on
+NOT_RECORDED = ("_partial_", "device", "cache_dir")  # where a method runs does not matter
+REAL, EMBEDDED = "yfcc1500", "synthetic_pose"  # benchmarks that ``auto`` chooses from
+KEPT = 64  # pairs kept in memory, so that they are not rendered again at each validation
+LIBRARIES = ("retracker", "torch", "numpy", "opencv-python-headless", "pillow", "timm", "kornia", "poselib")
+
+
+@dataclass(frozen=True, kw_only=True)
+class NetMethod:
+    """Which net is evaluated and how it runs: the keys of eval.yaml of the same names."""
+
+    ckpt: str
+    model: Mapping[str, Any]  # this, pretrained, cache_dir and seed are read for ckpt=untrained only
+    pretrained: str
+    cache_dir: str
+    seed: int
+    device: str
+    precision: str
+    image_size: int | None
+
+    def __post_init__(self) -> None:
+        if self.precision not in PRECISIONS:
+            raise ValueError(f"precision: expected {' or '.join(PRECISIONS)}, got {self.precision!r}")
+        if self.image_size is not None and self.image_size < 1:
+            raise ValueError(f"image_size: expected a positive number of px or null, got {self.image_size}")
+        self.net()
+
+    def net(self) -> nn.Module:
+        """The net in eval mode, on its device, in float32; the one loaded last is kept."""
+        place = str(device_of(self.device))
+        if self.ckpt == UNTRAINED:
+            parts = (self.model, self.pretrained, self.cache_dir, self.seed)
+            net = _untrained(json.dumps(parts, sort_keys=True), place)
+        else:
+            path = checkpoint.resolve(self.ckpt).resolve()
+            net = _trained(path, path.stat().st_mtime_ns, place)
+        check_tracker(net, self.ckpt)
+        return net
+
+    def autocast(self) -> AbstractContextManager:
+        """The context in which the net runs."""
+        kind = device_of(self.device).type
+        return torch.autocast(kind, dtype=torch.bfloat16, enabled=PRECISIONS[self.precision])
+
+
+# Several benchmarks in a row use the same net; of each kind the last one is kept.
+@lru_cache(maxsize=1)
+def _trained(path: Path, written: int, place: str) -> nn.Module:
+    del written  # a file that changed is another net
+    return checkpoint.load(path).to(place)
+
+
+@lru_cache(maxsize=1)
+def _untrained(parts: str, place: str) -> nn.Module:
+    """A net before training: random head, pretrained backbone."""
+    model, pretrained, cache_dir, seed = json.loads(parts)
+    torch.manual_seed(seed)
+    net = checkpoint.build_net(model)
+    checkpoint.load_backbone_weights(net, pretrained, Path(cache_dir))
+    return net.eval().to(place)
+
+
+@dataclass(frozen=True, kw_only=True)
+class RetrackerTracker(NetMethod):
+    """ReTracker as a tracker."""
+
+    points_at_once: int | None  # more are tracked one batch after the other, with the same result
+    subpixel: bool  # refine positions by least-squares patch alignment
+    visible_threshold: float | int | None  # None: the checkpoint's
+
+    def __post_init__(self) -> None:
+        super().__post_init__()
+        if self.points_at_once is not None and self.points_at_once < 1:
+            raise ValueError(f"points_at_once: expected a positive number or null, got {self.points_at_once}")
+
+    def __call__(self, video: UInt8[Tensor, "T 3 H W"], queries: Float[Tensor, "N 3"]) -> Tracked:
+        with self.autocast():
+            found = track(
+                self.net(),
+                video,
+                queries,
+                image_size=self.image_size,
+                subpixel=self.subpixel,
+                points_per_chunk=self.points_at_once,
+                visible_threshold=self.visible_threshold,
+            )
+        return Tracked(tracks=found.tracks, visible=found.visible, confidence=found.confidence)
+
+
+@dataclass(frozen=True, kw_only=True)
+class RetrackerMatcher(NetMethod):
+    """ReTracker as a matcher of corners, or of a grid of points."""
+
+    corners: int | None  # at most so many; None: a grid
+    grid: int  # points per side, without corners
+    round_trip: float | int | None  # px at the net's size: matched back, a point must return this close
+    both: bool  # also match points of image 1 to image 0
+    subpixel: bool  # refine positions by least-squares patch alignment
+    match_threshold: float | int | None  # None: the checkpoint's
+    rectify: bool = True  # also match in image 1 warped onto image 0
+
+    def __post_init__(self) -> None:
+        super().__post_init__()
+        if self.both and self.round_trip is None:
+            raise ValueError("both: points of both images are matched only there and back: give a round_trip")
+
+    def __call__(self, image0: UInt8[Tensor, "3 H0 W0"], image1: UInt8[Tensor, "3 H1 W1"]) -> Matched:
+        options: dict[str, Any] = {"subpixel": self.subpixel, "match_threshold": self.match_threshold}
+        if self.round_trip is not None:
+            options |= {"mutual": True, "round_trip_px": self.round_trip}
+        if self.both:
+            options |= {"corners": self.corners, "grid": self.grid}
+        else:
+            options["points"] = places_of(image0, self.grid, self.corners)
+        with self.autocast():
+            found = match(
+                self.net(), image0, image1, image_size=self.image_size, rectify=self.rectify, **options
+            )
+        return Matched(points0=found.points_a, points1=found.points_b, confidence=found.confidence)
+
+
+class LoadedBooster:
+    """The FeatureBooster of a file as a plain function of features.
+
+    With ``bits`` false, a binary booster's numbers are compared before they become bits.
+    """
+
+    def __init__(self, weights: str | None, device: str, *, bits: bool = True) -> None:
+        if weights is None:
+            raise ValueError("a boosted matcher needs a FeatureBooster: booster=<path of its weights>")
+        self.place = device_of(device)
+        self.net = checkpoint.load_booster(weights).to(self.place)
+        self.binary = self.net.binary and bits
+
+    @torch.no_grad()
+    def __call__(self, features: LocalFeatures) -> Float[Tensor, "K E"]:
+        """Descriptors of unit length, or of -1 and +1."""
+        boosted = boost(self.net, features.to(self.place)).float().cpu()
+        return torch.where(boosted >= 0, 1.0, -1.0) if self.binary else F.normalize(boosted, dim=-1)
+
+
+def methods_of(cfg: DictConfig, benchmark: Benchmark) -> list[NamedMethod]:
+    """The baselines, then the method that is evaluated. Raises ValueError for an unknown baseline."""
+    kind = benchmark.kind
+    chosen, turns = load_method(cfg[kind]), list(cfg.rotations)
+    if turns != [0]:
+        if kind != "tracker":
+            raise ValueError(f"rotations: {benchmark.name} has pairs of images, and only videos are rotated")
+        chosen = NamedMethod(
+            name=f"{chosen.name} x {len(turns)} rotations",
+            method=rotated(cast(Tracker, chosen.method), turns),
+            settings={**chosen.settings, "rotations": turns},
+        )
+    known, baselines = choices(kind), []
+    for name in dict.fromkeys(benchmark.default_baselines if cfg.baselines is None else cfg.baselines):
+        if name not in known:
+            raise ValueError(f"baselines: there is no {kind} {name!r}; there are {', '.join(known)}")
+        whole = cfg.copy()  # the baseline's yaml refers to keys of it
+        whole[kind] = OmegaConf.load(config_dir() / kind / f"{name}.yaml")
+        baselines.append(load_method(whole[kind]))
+    return [*(baseline for baseline in baselines if baseline.name != chosen.name), chosen]
+
+
+def choices(group: str) -> list[str]:
+    """The names in a group of configs/, such as tracker."""
+    return sorted(path.stem for path in (config_dir() / group).glob("*.yaml"))
+
+
+def load_method(node: DictConfig) -> NamedMethod:
+    """The method that a yaml of configs/tracker or configs/matcher describes."""
+    method, settings = instantiate(to_dict(node), _convert_="all"), to_dict(node.method)
+    if settings.get("ckpt", UNTRAINED) != UNTRAINED:  # a checkpoint carries its own
+        settings = {k: v for k, v in settings.items() if k not in ("model", "pretrained", "seed")}
+    return replace(method, settings=_portable(settings))
+
+
+def _portable(value: Any) -> Any:
+    """Settings that are the same on any machine: files by name and content, not by path."""
+    if isinstance(value, Mapping):
+        parts = {key: _portable(part) for key, part in value.items() if key not in NOT_RECORDED}
+        for key in ("ckpt", "weights"):
+            if value.get(key) not in (None, UNTRAINED):
+                digest = file_digest(checkpoint.resolve(value[key]))
+                parts |= {key: Path(value[key]).name, "sha256": digest}
+        return parts
+    path = Path(value) if isinstance(value, str) and "/" in value else None
+    if path is None or not path.exists():
+        return value
+    digest = code_digest(path) if path.is_dir() else file_digest(path)
+    return f"{path.name}, sha256 {digest[:16]}"
+
+
+def file_digest(path: Path) -> str:
+    """The SHA-256 of a file's content."""
+    with path.open("rb") as file:
+        return hashlib.file_digest(file, "sha256").hexdigest()
+
+
+def code_digest(folder: Path) -> str:
+    """A digest of all source files below a folder."""
+    digest = hashlib.sha256()
+    for path in sorted(folder.rglob("*.py")):
+        digest.update(path.relative_to(folder).as_posix().encode() + b"\0" + path.read_bytes() + b"\0")
+    return digest.hexdigest()[:16]
+
+
+def versions() -> dict[str, str]:
+    """What numbers depend on beside their data: ReTracker's code, Python, and the libraries."""
+    found = {"code": code_digest(Path(retracker.__file__).parent), "python": platform.python_version()}
+    for name in LIBRARIES:
+        with suppress(PackageNotFoundError):
+            found[name] = version(name)
+    return found
+
+
+class PoseScores:
+    """Relative pose of a net in training, on ``num_pairs`` of a benchmark's pairs, spread evenly over it.
+
+    A grid of points (``grid`` per side) of view 0 is matched to view 1 and back.
+    """
+
+    def __init__(self, benchmark: PoseBenchmark, num_pairs: int, grid: int) -> None:
+        if num_pairs < 1 or grid < 1:
+            raise ValueError(f"pose: expected num_pairs and grid of at least 1, got {num_pairs} and {grid}")
+        count = min(num_pairs, len(benchmark))
+        self.benchmark, self.grid = benchmark, grid
+        self.indices = [round(place * (len(benchmark) - 1) / max(1, count - 1)) for place in range(count)]
+        self._read = lru_cache(maxsize=KEPT if count <= KEPT else 1)(benchmark.read)
+
+    def __len__(self) -> int:
+        return len(self.indices)
+
+    def score(self, net: nn.Module, index: int) -> Scores:
+        """The scores of a pair, as ``retracker.eval`` computes them."""
+        pair = self._read(self.indices[index])
+
+        def matcher(image0: UInt8[Tensor, "3 H0 W0"], image1: UInt8[Tensor, "3 H1 W1"]) -> Matched:
+            points = grid_points(image0.shape[-2], image0.shape[-1], self.grid)
+            found = match(net, image0, image1, points, mutual=True, rectify=False)  # the net alone
+            return Matched(points0=found.points_a, points1=found.points_b, confidence=found.confidence)
+
+        answer = self.benchmark.run_method(matcher, pair)
+        cv2.setRNGSeed(SEED)  # of RANSAC
+        return self.benchmark.score(pair, answer)
+
+    def summarise(self, scores: Mapping[int, Scores]) -> Scores:
+        """Exact AUC in [0, 1], precision of the matches and their number."""
+        values = self.benchmark.summarise(list(scores.values()))
+        areas = {f"AUC@{degrees}": values[f"exact_auc_{degrees}"] for degrees in DEGREES}
+        return areas | {"precision": values["epipolar_precision"], "matches": values["matches"]}
+
+
+def pose_validation(benchmark: str, data_root: str, num_pairs: int, grid: int) -> Any:
+    """A ``PoseValidation`` callback that scores relative pose at each validation.
+
+    ``benchmark`` auto is YFCC1500 if ``data_root`` has its list, else the rendered pairs.
+    """
+    if benchmark == "auto":
+        benchmark = EMBEDDED
+        with suppress(FileNotFoundError):  # there is no such folder
+            if protocol.find_files(Storage(data_root, None), _config(REAL, data_root).needs):
+                benchmark = REAL
+    # Imported here: Lightning would double the start-up time of every evaluation.
+    validation = importlib.import_module("retracker.training.validation")
+    return validation.PoseValidation(PoseScores(_made(benchmark, data_root), num_pairs, grid))
+
+
+def _made(benchmark: str, data_root: str) -> PoseBenchmark:
+    try:
+        made = instantiate(_config(benchmark, data_root), _convert_="all")
+    except InstantiationException as error:  # its cause says the same in one line
+        raise ValueError(f"pose.benchmark {benchmark}: {error.__cause__ or error}") from None
+    if not isinstance(made, PoseBenchmark):
+        raise ValueError(f"pose.benchmark: expected one of posed pairs of views, got {benchmark}")
+    return made
+
+
+def _config(benchmark: str, data_root: str) -> DictConfig:
+    quoted = data_root.replace("\\", "\\\\").replace("'", "\\'")
+    return compose_config("eval", [f"benchmark={benchmark}", f"data_root='{quoted}'"]).benchmark

@@ -1,0 +1,220 @@
+"""Loops over points, compiled by Numba, and the threads in which they run side by side.
+
+On a CPU they take a third of the time of tensor operations, and do not hold the GIL.
+Each point is computed by itself, so its result does not depend on the others.
+Numba computes in double precision with Python's numbers, so inner loops use float32 ones only.
+It compiles a kernel anew when its file changes, but not when a function that it calls in another file does.
+"""
+
+import operator
+from collections.abc import Callable
+from typing import Any
+
+import numpy as np
+from llvmlite import ir
+from numba.core import cgutils, types
+from numba.extending import intrinsic, models, overload, register_model
+
+from retracker.cpu.jit import Array, inline
+
+
+@inline
+def to_index(number: float, least: int, most: int) -> int:
+    """A whole number within limits, also of NaN."""
+    return int(min(number, most) if number > least else least)
+
+
+@inline
+def exp(x: np.float32) -> np.float32:
+    """For soft-max, so up to 0; right to 2e-5. Unlike the C library's, it uses vector instructions."""
+    x, one = (np.float32(-40) if x < -40 else x) * np.float32(1 / 128), np.float32(1)
+    power = one + x * (one + x * (np.float32(1 / 2) + x * np.float32(1 / 6)))
+    for _ in range(7):
+        power *= power
+    return power
+
+
+# Numba cannot keep sums in vector registers by itself: types for vectors, which LLVM splits among the
+# registers that a processor has, and instructions. Arrays are contiguous; indices are flat, and not checked.
+
+LANES = 16
+FLOAT, SHORT, INT = ir.FloatType(), ir.IntType(16), ir.IntType(32)
+ROUNDER = 1.5 * 2**23  # the lowest bits of its sum with a float32 are that number, rounded
+
+
+class Vector(types.Type):
+    """Numba's type for one of LLVM's."""
+
+    def __init__(self, element: Any, count: int) -> None:
+        self.llvm = ir.VectorType(element, count)
+        super().__init__(str(self.llvm))
+
+
+register_model(Vector)(lambda manager, kind: models.PrimitiveModel(manager, kind, kind.llvm))
+FLOATS, SUMS, PAIRS = Vector(FLOAT, LANES), Vector(INT, LANES), Vector(SHORT, 2 * LANES)
+
+
+def instruction(result: Any, *kinds: Any) -> Callable[[Callable], Any]:
+    """Make what emits LLVM's code for arguments of these kinds a function that kernels can call.
+
+    A number counts as a vector of it, and an array as the address of its first element.
+    """
+
+    def decorate(emit: Callable) -> Any:
+        def generate(context: Any, builder: Any, signature: Any, arguments: Any) -> Any:
+            def convert(value: Any, given: Any, kind: Any) -> Any:
+                if kind is types.Array:
+                    return context.make_array(given)(context, builder, value).data
+                if kind is FLOATS and given != FLOATS:
+                    return _repeat(builder, context.cast(builder, value, given, types.float32))
+                return context.cast(builder, value, given, kind)
+
+            values = cgutils.unpack_tuple(builder, arguments[0])
+            found = emit(builder, *map(convert, values, signature.args[0], kinds))
+            return context.get_dummy_value() if result is types.void else found
+
+        return intrinsic(lambda _, *given: (result(types.StarArgTuple.from_types(given)), generate))
+
+    return decorate
+
+
+def _repeat(builder: Any, value: Any) -> Any:
+    first = builder.insert_element(ir.VectorType(value.type, LANES)(None), value, INT(0))
+    return _choose(builder, first, [0] * LANES)
+
+
+def _choose(builder: Any, vector: Any, indices: Any) -> Any:
+    return builder.shuffle_vector(vector, vector, ir.VectorType(INT, len(indices))(list(indices)))
+
+
+def _at(builder: Any, array: Any, index: Any, kind: Any) -> Any:
+    return builder.bitcast(builder.gep(array, [index]), kind.as_pointer())
+
+
+@instruction(FLOATS, FLOATS)
+def repeat(_: Any, lanes: Any) -> Any:
+    return lanes
+
+
+@instruction(FLOATS, types.Array, types.intp)
+def load(builder: Any, array: Any, index: Any) -> Any:
+    return builder.load(_at(builder, array, index, FLOATS.llvm), align=4)
+
+
+@instruction(FLOATS, types.Array, types.intp)
+def load_one(builder: Any, array: Any, index: Any) -> Any:
+    return _repeat(builder, builder.load(builder.gep(array, [index])))
+
+
+@instruction(FLOATS, types.Array, types.intp)
+def load_bytes(builder: Any, array: Any, index: Any) -> Any:
+    found = builder.load(_at(builder, array, index, ir.VectorType(ir.IntType(8), LANES)), align=1)
+    return builder.uitofp(found, FLOATS.llvm)
+
+
+@instruction(types.void, types.Array, types.intp, FLOATS)
+def store(builder: Any, array: Any, index: Any, lanes: Any) -> None:
+    builder.store(lanes, _at(builder, array, index, FLOATS.llvm), align=4)
+
+
+@instruction(types.UniTuple(FLOATS, 2), types.Array, types.intp, types.Array, types.intp)
+def gather_neighbours(builder: Any, array: Any, shift: Any, indices: Any, first: Any) -> Any:
+    """The numbers at some ``indices`` plus a shift, and those after them: two are read at once."""
+    array, long = builder.gep(array, [shift]), ir.IntType(64)
+    both = ir.VectorType(long, LANES)(None)
+    for lane in range(LANES):
+        index = builder.load(builder.gep(builder.gep(indices, [first]), [INT(lane)]))
+        both = builder.insert_element(
+            both, builder.load(_at(builder, array, index, long), align=4), INT(lane)
+        )
+    both = builder.bitcast(both, ir.VectorType(FLOAT, 2 * LANES))
+    return cgutils.pack_array(builder, [_choose(builder, both, range(i, 2 * LANES, 2)) for i in (0, 1)])
+
+
+@instruction(FLOATS, FLOATS, FLOATS)
+def at_least(builder: Any, lanes: Any, least: Any) -> Any:
+    """NaN stays."""
+    return builder.select(builder.fcmp_ordered(">", least, lanes), least, lanes)
+
+
+@instruction(types.float32, FLOATS)
+def total(builder: Any, lanes: Any) -> Any:
+    return _fold(builder, lanes, builder.fadd)
+
+
+@inline
+def largest(numbers: Array) -> np.float32:
+    """Of a contiguous row."""
+    if len(numbers) < LANES:
+        return numbers.max()
+    most = load(numbers, len(numbers) - LANES)
+    for k in range(0, len(numbers) - LANES, LANES):
+        most = at_least(most, load(numbers, k))
+    return _largest_lane(most)
+
+
+@instruction(types.float32, FLOATS)
+def _largest_lane(builder: Any, lanes: Any) -> Any:
+    return _fold(builder, lanes, lambda a, b: builder.select(builder.fcmp_ordered(">", a, b), a, b))
+
+
+def _fold(builder: Any, lanes: Any, combine: Callable) -> Any:
+    while (count := lanes.type.count) > 1:
+        lanes = combine(
+            *(_choose(builder, lanes, range(first, first + count // 2)) for first in (0, count // 2))
+        )
+    return builder.extract_element(lanes, INT(0))
+
+
+def _define(operation: Callable, name: str) -> None:
+    """An operator between vectors, or a vector and a number. A product and a sum may be fused."""
+    emit = instruction(FLOATS, FLOATS, FLOATS)(
+        lambda builder, a, b: getattr(builder, name)(a, b, flags=["contract"])
+    )
+    overload(operation)(lambda a, b: (lambda a, b: emit(a, b)) if FLOATS in (a, b) else None)
+
+
+for _operation, _name in {
+    operator.add: "fadd",
+    operator.iadd: "fadd",
+    operator.sub: "fsub",
+    operator.mul: "fmul",
+}.items():
+    _define(_operation, _name)
+
+
+# Products of 16-bit integers: x86 processors compute twice as many at once as of floats.
+
+
+@instruction(types.void, types.Array, types.intp, FLOATS)
+def store_rounded(builder: Any, array: Any, index: Any, lanes: Any) -> None:
+    """Into an array of int16, in which they must fit."""
+    bits = builder.bitcast(builder.fadd(lanes, FLOATS.llvm([ROUNDER] * LANES), flags=["contract"]), SUMS.llvm)
+    shorts = ir.VectorType(SHORT, LANES)
+    builder.store(builder.trunc(bits, shorts), _at(builder, array, index, shorts), align=2)
+
+
+@instruction(PAIRS, types.Array, types.intp)
+def load_pairs(builder: Any, array: Any, index: Any) -> Any:
+    return builder.load(_at(builder, array, index, PAIRS.llvm), align=2)
+
+
+@instruction(SUMS)
+def no_sums(_: Any) -> Any:
+    return SUMS.llvm(None)
+
+
+@instruction(SUMS, SUMS, PAIRS, types.Array, types.intp)
+def add_products(builder: Any, sums: Any, pairs: Any, array: Any, index: Any) -> Any:
+    """Add the dot product of each pair with the one at an index: to LLVM, this is one instruction."""
+    other = builder.bitcast(
+        _repeat(builder, builder.load(_at(builder, array, index, INT), align=2)), PAIRS.llvm
+    )
+    products = builder.mul(*(builder.sext(x, ir.VectorType(INT, 2 * LANES)) for x in (pairs, other)))
+    halves = (_choose(builder, products, range(first, 2 * LANES, 2)) for first in (0, 1))
+    return builder.add(sums, builder.add(*halves))
+
+
+@instruction(FLOATS, SUMS)
+def to_floats(builder: Any, sums: Any) -> Any:
+    return builder.sitofp(sums, FLOATS.llvm)

@@ -1,0 +1,48 @@
+"""Dividing torch's threads among the workers of a pool."""
+
+from collections.abc import Callable, Iterator
+from concurrent.futures import Future, ThreadPoolExecutor, wait
+from contextlib import contextmanager
+from functools import partial
+from threading import Barrier, Thread
+from typing import Any
+
+import torch
+
+
+@contextmanager
+def divided_threads(own: int, workers: int, each: int) -> Iterator[Callable[..., Future]]:
+    """``submit`` of a pool whose workers have ``each`` of torch's threads, while this one has ``own``."""
+    threads, ready = torch.get_num_threads(), Barrier(workers)
+
+    def prepare() -> None:
+        torch.get_num_threads()  # else the first computation in this thread would set the usual number
+        torch.set_num_threads(each)
+        ready.wait()  # so each worker comes here once
+
+    with ThreadPoolExecutor(workers) as pool:
+        try:
+            try:
+                wait([pool.submit(prepare) for _ in range(workers)])
+            except RuntimeError:  # the interpreter is ending
+                ready.abort()
+            torch.set_num_threads(own)
+            # The latest number is also that of threads to come, such as a server's: it stays what it was.
+            reset = Thread(target=torch.set_num_threads, args=(threads,))
+            reset.start()
+            reset.join()
+            yield partial(_submit, pool)
+        finally:
+            ready.abort()
+            pool.shutdown(wait=False, cancel_futures=True)  # after an error or Ctrl-C
+            torch.set_num_threads(threads)
+
+
+def _submit(pool: ThreadPoolExecutor, work: Callable[..., Any], *args: object) -> Future:
+    """Run ``work`` in the pool, or here if the interpreter is ending: then pools take no more."""
+    try:
+        return pool.submit(work, *args)
+    except RuntimeError:
+        done: Future = Future()
+        done.set_result(work(*args))
+        return done

@@ -1,0 +1,1 @@
+"""The network as a graph for ONNX, and a tracker that runs it."""

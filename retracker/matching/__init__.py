@@ -1,0 +1,1 @@
+"""Matching two images, and the geometry of their matches."""

@@ -1,0 +1,1 @@
+"""From the network to a tracker. Read ``pipeline.py`` first."""

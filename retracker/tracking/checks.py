@@ -1,0 +1,23 @@
+"""Checks of the arguments that tracking, matching and the commands share."""
+
+from typing import cast
+
+from torch import nn
+
+from retracker.models.descriptor import FeatureBooster
+from retracker.models.tracker import ReTracker
+
+
+def check_tracker(net: nn.Module, name: str = "model") -> ReTracker:
+    """The net, if it tracks points; else a ValueError that begins with ``name``."""
+    if not (hasattr(net, "encode") and hasattr(net, "step")):
+        hint = " (see retracker boost)" if isinstance(net, FeatureBooster) else ""
+        found = type(net).__name__
+        raise ValueError(f"{name}: expected a net that follows points, which a {found} does not{hint}")
+    return cast(ReTracker, net)
+
+
+def check_probability(name: str, value: float | int | None) -> None:
+    """Raise ValueError, beginning with ``name``, for a number that is given and not in [0, 1]."""
+    if value is not None and not 0 <= value <= 1:
+        raise ValueError(f"{name}: expected a number from 0 to 1, got {value:g}")

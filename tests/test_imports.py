@@ -1,0 +1,183 @@
+"""Which room may import from which, and from whom outside: change the table to change the architecture.
+
+Also, a file fits in the head and a function on a screen.
+"""
+
+import ast
+import sys
+from collections.abc import Iterator
+from dataclasses import dataclass
+from pathlib import Path
+
+import pytest
+
+import retracker
+
+PACKAGE = Path(retracker.__file__).parent
+FILES = sorted(PACKAGE.rglob("*.py"))
+TENSORS = {"torch", "jaxtyping", "einops"}
+# Standard modules that reach files, the network, processes or the log.
+OUTSIDE = {"glob", "http", "io", "logging", "os", "pathlib", "pickle", "shutil", "socket", "subprocess"}
+OUTSIDE |= {"tempfile", "urllib"}
+# They may import everything; no room imports them.
+DOORS = {"commands", "configuration", "train", "eval", "__init__", "__main__"}
+ROOMS = {path.relative_to(PACKAGE).parts[0].removesuffix(".py") for path in FILES}
+SETTINGS = "retracker.tracking.config."  # plain numbers that import nothing: every room may read them
+FILE_LINES = 600
+FUNCTION_LINES = 60  # aim at 40
+DEFINITIONS = (ast.FunctionDef, ast.AsyncFunctionDef)
+
+
+@dataclass(frozen=True)
+class Rule:
+    """What a room may import: ``rooms`` of retracker, ``packages``, the standard library but ``never``."""
+
+    rooms: frozenset[str] | set[str]
+    packages: frozenset[str] | set[str]
+    never: frozenset[str] | set[str] = frozenset({"logging", "pickle"})
+
+
+TABLE = {
+    "types": Rule(set(), {"torch", "jaxtyping"}, OUTSIDE - {"os"}),  # os: for the type of a path
+    "host": Rule(set(), set()),
+    "moved": Rule(set(), set(), OUTSIDE),
+    "geometry": Rule({"types"}, TENSORS, OUTSIDE),
+    "media": Rule({"types"}, TENSORS | {"numpy", "av", "cv2", "PIL", "h5py", "tifffile"}),
+    "models": Rule({"types", "geometry"}, TENSORS, OUTSIDE),
+    "models/backbones": Rule({"types", "geometry"}, TENSORS | {"timm", "kornia"}, OUTSIDE),
+    "models/attention.py": Rule({"types", "geometry"}, TENSORS | {"flash_attn"}, OUTSIDE),
+    "losses": Rule({"types", "geometry"}, TENSORS, OUTSIDE),
+    "metrics": Rule({"types", "geometry"}, TENSORS | {"numpy"}, OUTSIDE),
+    "data": Rule(
+        {"types", "geometry", "media", "host"}, TENSORS | {"numpy", "cv2", "h5py", "fsspec", "skimage"}
+    ),
+    # pickle: to restrict its unpickler.
+    "data/safe_pickle.py": Rule({"media"}, {"numpy"}, {"logging"}),
+    "data/datamodule.py": Rule(
+        {"types", "geometry", "media", "host"}, TENSORS | {"numpy", "cv2", "pytorch_lightning"}
+    ),
+    "benchmarks": Rule(
+        {"types", "geometry", "metrics", "data", "media", "visualize"},
+        TENSORS | {"numpy", "cv2", "rich", "yaml"},
+        {"pickle"},
+    ),
+    # It builds the methods that benchmarks are given, from their configurations.
+    "benchmarks/methods.py": Rule(
+        {"types", "data", "models", "tracking", "matching", "checkpoint", "configuration", "__init__"},
+        TENSORS | {"cv2", "hydra", "omegaconf"},
+    ),
+    "tracking": Rule(
+        {"types", "geometry", "models", "cpu", "media", "checkpoint"}, TENSORS | {"numpy", "cv2"}
+    ),
+    "tracking/config.py": Rule(set(), set(), OUTSIDE),
+    "matching": Rule({"types", "geometry", "models", "cpu", "media", "tracking"}, TENSORS | {"numpy", "cv2"}),
+    # models and tracking: the layers and operators that it replaces.
+    "cpu": Rule({"types", "geometry", "models", "tracking"}, TENSORS | {"numpy", "cv2", "numba", "llvmlite"}),
+    "export": Rule({"types", "models", "tracking", "media"}, TENSORS | {"numpy"}),
+    "export/runtime.py": Rule(set(), {"numpy", "onnxruntime"}),
+    # It is given trackers as callables, as benchmarks are.
+    "labelling": Rule(
+        {"types", "geometry", "media", "data", "benchmarks", "tracking", "matching", "visualize"},
+        TENSORS | {"numpy", "cv2"},
+        {"logging", "pickle"},
+    ),
+    "training": Rule(
+        {"types", "models", "losses", "metrics", "media", "visualize", "checkpoint", "host"},
+        TENSORS | {"numpy", "pytorch_lightning", "rich"},
+        {"pickle"},
+    ),
+    "training/resume.py": Rule(
+        {"checkpoint", "configuration"}, {"torch", "omegaconf", "pytorch_lightning"}, {"pickle"}
+    ),
+    "training/summary.py": Rule({"media", "visualize"}, {"jinja2", "tensorboard"}),
+    "launch": Rule({"host"}, {"torch", "lightning_fabric", "pytorch_lightning"}, {"pickle"}),
+    "visualize": Rule({"types", "geometry", "media"}, TENSORS | {"numpy", "cv2", "PIL"}),
+    "visualize/curves.py": Rule({"media"}, {"matplotlib"}),
+    # pickle: for the name of the error that torch.load raises.
+    "demo": Rule(
+        {"types", "tracking", "media", "visualize"},
+        {"torch", "jaxtyping", "numpy", "cv2", "starlette", "uvicorn"},
+    ),
+    # importlib: what napari imports each time it starts, or opens a film, does not load torch.
+    "napari": Rule(
+        {"types", "tracking", "matching", "media", "visualize", "checkpoint"},
+        {"torch", "jaxtyping", "numpy", "pandas", "dask", "magicgui", "napari", "napari_deeplabcut", "qtpy"},
+    ),
+    "checkpoint": Rule({"types", "models", "moved", "host"}, {"torch", "safetensors"}, {"logging"}),
+    "checkpoint/pretrained.py": Rule(
+        {"types", "models"}, {"torch", "safetensors", "huggingface_hub"}, {"logging"}
+    ),
+    "weights": Rule(set(), set(), OUTSIDE),
+}
+
+
+def rule_of(file: str) -> Rule | None:
+    """The longest entry of the table that ``file`` lies under; None for a door, which may import all."""
+    found = [
+        entry for entry in TABLE if f"{file.removesuffix('.py')}/".startswith(f"{entry.removesuffix('.py')}/")
+    ]
+    if not found and file.split("/")[0].removesuffix(".py") in DOORS:
+        return None
+    assert found, f"{file} stands in no room of the table"
+    return TABLE[max(found, key=len)]
+
+
+def imported(source: str) -> Iterator[str]:
+    """The full name of everything a file imports: module and, behind ``from``, what is taken from it."""
+    for node in ast.walk(ast.parse(source)):
+        if isinstance(node, ast.Import):
+            yield from (alias.name for alias in node.names)
+        elif isinstance(node, ast.ImportFrom):
+            assert node.level == 0, f"line {node.lineno}: relative import"
+            yield from (f"{node.module}.{alias.name}" for alias in node.names)
+
+
+def broken_rules(file: str, source: str) -> list[str]:
+    """Each import of ``file`` (its path in the package) that its room's rule does not allow."""
+    rule, own = rule_of(file), file.split("/")[0].removesuffix(".py")
+    broken = []
+    for name in imported(source):
+        top, _, rest = name.partition(".")
+        inner = rest.partition(".")[0]
+        if rule is None:
+            fine = True
+        elif top == "retracker":
+            room = inner if inner in ROOMS else "__init__"
+            fine = room == own or room in rule.rooms or name.startswith(SETTINGS)
+        else:
+            fine = top in rule.packages or (top in sys.stdlib_module_names and top not in rule.never)
+        broken += [] if fine else [f"{file} may not import {name}"]
+    return broken
+
+
+def test_imports_import_only_through_their_doors():
+    broken = [broken_rules(path.relative_to(PACKAGE).as_posix(), path.read_text()) for path in FILES]
+    assert [rule for rules in broken for rule in rules] == []
+
+
+@pytest.mark.parametrize(
+    ("file", "line"),
+    [
+        ("types.py", "from retracker.geometry import coords"),
+        ("geometry/coords.py", "from pathlib import Path"),
+        ("models/tracker.py", "import timm"),
+        ("data/stream.py", "from retracker import training"),
+        ("training/module.py", "import hydra"),
+        ("tracking/online.py", "from retracker import load"),
+        ("benchmarks/runner.py", "from retracker.eval import main"),
+    ],
+)
+def test_the_table_refuses_what_the_architecture_forbids(file, line):
+    assert len(broken_rules(file, line)) == 1
+    assert broken_rules("models/backbones/xfeat.py", "import kornia\nimport timm") == []
+
+
+def test_files_and_their_functions_are_short():
+    long = {}
+    for path in [*FILES, *PACKAGE.parent.glob("tools/**/*.py")]:
+        source = path.read_text()
+        parts = [node for node in ast.walk(ast.parse(source)) if isinstance(node, DEFINITIONS)]
+        lengths = {f"{path}: {part.name}": part.end_lineno - part.lineno + 1 for part in parts}
+        long |= {name: length for name, length in lengths.items() if length > FUNCTION_LINES}
+        long |= {path: source.count("\n")} if source.count("\n") >= FILE_LINES else {}
+    assert long == {}

@@ -1,0 +1,94 @@
+"""Hidden points move with the surface they lie on."""
+
+from dataclasses import replace
+
+import cv2
+import pytest
+import torch
+from skimage import data
+
+from retracker import OnlineTracker, load
+from retracker.tracking.flow import SIDE, GridFlow, grid_flow
+from retracker.tracking.motion_layers import LayerMotion, MotionLayers
+from retracker.tracking.queries import tile_centres
+
+SIZE = (200, 300)
+CENTRES = tile_centres(SIZE, SIDE, SIDE).flatten(0, 1)
+POINT = torch.tensor([[130.0, 100.0]])
+DOWN = torch.tensor([0.0, 3.0])
+
+
+def flow(motion):
+    return GridFlow(start=CENTRES - motion, motion=motion, weight=torch.ones(len(motion)), size=SIZE)
+
+
+def test_the_flow_of_a_shifted_photograph_is_the_shift():
+    photo = torch.from_numpy(data.gravel())
+    found = grid_flow(photo[3:203, :300].contiguous(), photo[:200, 5:305].contiguous())
+    assert found.motion.median(0).values.tolist() == pytest.approx([-5, 3], abs=0.02)
+    assert found.weight.mean() > 0.8
+
+
+@pytest.mark.parametrize("size", [(250, 371), (33, 90)])
+def test_the_flow_between_two_views_is_opencvs(size):
+    views = (
+        cv2.resize(x[..., 1], size[::-1], interpolation=cv2.INTER_AREA) for x in data.stereo_motorcycle()[:2]
+    )
+    before, after = views
+    found = grid_flow(torch.from_numpy(before), torch.from_numpy(after))
+    end = (found.start + found.motion - 0.5).numpy()  # OpenCV's centres are whole
+    start, *_ = cv2.calcOpticalFlowPyrLK(
+        after, before, end, None, winSize=(16, 16), maxLevel=4, criteria=(3, 10, 0.03)
+    )
+    same = (found.start - 0.5 - torch.from_numpy(start)).norm(dim=-1) < 0.1
+    assert found.weight.mean() > 0.5 and same[found.weight > 0.5].float().mean() > 0.95
+
+
+def test_nothing_moves_between_blank_frames():
+    blank = torch.zeros(SIZE, dtype=torch.uint8)
+    assert torch.equal(LayerMotion(MotionLayers.unknown(POINT), grid_flow(blank, blank)).xy, POINT)
+
+
+def test_chance_matches_at_a_cut_are_no_flow():
+    one, other = (torch.from_numpy(x[:300, :300, 1].copy()) for x in (data.coffee(), data.astronaut()))
+    assert not grid_flow(one, other).weight.any() and not grid_flow(other, one).weight.any()
+
+
+def test_a_covered_point_moves_with_its_surface_and_not_with_the_occluder():
+    layers = MotionLayers.unknown(POINT)
+    for t in range(1, 17):
+        edge = 190 - 6 * t  # of what comes from the right, and covers the point from frame 10 on
+        moved = LayerMotion(layers, flow(torch.where(CENTRES[:, :1] > edge, torch.tensor([-6.0, 0]), DOWN)))
+        seen = torch.tensor([float(t < 10)])
+        layers = moved.update(seen * (POINT + t * DOWN), seen * DOWN[None], seen)
+    assert layers.reliable.all() and (layers.xy - POINT - 16 * DOWN).norm() < 0.5
+
+
+def test_a_point_that_moves_unlike_all_around_it_has_no_layer():
+    layers = MotionLayers.unknown(POINT)
+    for t in range(1, 5):
+        layers = LayerMotion(layers, flow(0 * CENTRES)).update(POINT + t * DOWN, DOWN[None], torch.ones(1))
+    assert not layers.reliable.any()
+
+
+def test_an_endless_zoom_leaves_a_point_within_one_frame_of_the_frame():
+    layers, zoom = MotionLayers.unknown(POINT), flow(0.1 * CENTRES)
+    for _ in range(50):
+        layers = replace(layers, xy=LayerMotion(layers, zoom).xy)
+    assert layers.xy.tolist() == [[600, 400]]
+
+
+def test_points_are_followed_behind_a_wall_each_by_itself_and_across_a_snapshot():
+    photo, tiny = torch.from_numpy(data.coffee()).permute(2, 0, 1), load("tiny")
+    video = torch.stack([photo[:, 100:292, 6 * t : 6 * t + 256] for t in range(14)])
+    video[..., 60:130] = 128
+    xy = torch.cartesian_prod(torch.linspace(160, 176, 4), torch.linspace(20, 170, 8))
+    together, alone = (OnlineTracker(tiny, image_size=200, group_size=32) for _ in range(2))
+    together.add_queries(xy)
+    alone.add_queries(xy[-1:])
+    for frame in video:
+        found, single = together.step(frame), alone.step(frame)
+        alone.restore(alone.snapshot())
+    assert torch.equal(found.tracks[-1:], single.tracks)
+    error = (found.tracks - xy + torch.tensor([6 * 13, 0])).norm(dim=-1)
+    assert ((error < 12) & ~found.visible).float().mean() >= 2 / 3  # some stick to the wall's edge
