@@ -11,10 +11,12 @@ if TYPE_CHECKING:
     from retracker.checkpoint import load
     from retracker.matching.matcher import PairMatcher, match, warp
     from retracker.matching.ransac import verify
+    from retracker.tracking.config import TrackingConfig
     from retracker.tracking.cotracker import CoTrackerOnlinePredictor, CoTrackerPredictor
     from retracker.tracking.online import OnlineTracker
     from retracker.tracking.queries import Dense, Grid, Mask
     from retracker.tracking.video import track
+    from retracker.types import Reason
 
 __all__ = [
     "CoTrackerOnlinePredictor",
@@ -24,6 +26,8 @@ __all__ = [
     "Mask",
     "OnlineTracker",
     "PairMatcher",
+    "Reason",
+    "TrackingConfig",
     "load",
     "match",
     "track",
@@ -40,14 +44,16 @@ _HOMES = MappingProxyType(
     {
         "CoTrackerOnlinePredictor": "retracker.tracking.cotracker",
         "CoTrackerPredictor": "retracker.tracking.cotracker",
-        "Dense": "retracker.tracking.online",
-        "Grid": "retracker.tracking.online",
-        "Mask": "retracker.tracking.online",
+        "Dense": "retracker.tracking.queries",
+        "Grid": "retracker.tracking.queries",
+        "Mask": "retracker.tracking.queries",
         "OnlineTracker": "retracker.tracking.online",
         "PairMatcher": "retracker.matching.matcher",
+        "Reason": "retracker.types",
+        "TrackingConfig": "retracker.tracking.config",
         "load": "retracker.checkpoint",
         "match": "retracker.matching.matcher",
-        "track": "retracker.tracking.online",
+        "track": "retracker.tracking.video",
         "verify": "retracker.matching.ransac",
         "warp": "retracker.matching.matcher",
     }

@@ -8,6 +8,7 @@ y down; (0, 0) is the upper-left corner of the upper-left pixel, so that pixel's
 import importlib
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, fields, replace
+from enum import IntEnum
 from os import PathLike
 from typing import Any, TypeVar
 
@@ -280,6 +281,18 @@ class CellGrid:
     offset: float
 
 
+class Reason(IntEnum):
+    """Why a point is hidden in a frame; ``tracking/visibility.py`` decides it. Files store these numbers."""
+
+    VISIBLE = 0  # it is not
+    OCCLUDED = 1  # the network does not see it, and takes it to be covered
+    OUTSIDE = 2  # the network does not see it, and its position lies outside the frame
+    LOST = 3  # the network takes it to be uncovered, but is not sure where it is
+    VETOED = 4  # the network or its patch found it, but the verifier distrusts the track
+    CUT = 5  # it was found behind a hard cut, but not yet confidently
+    NOT_TRACKED = 6  # the frame comes before its query, or after tracking was stopped
+
+
 @dataclass(frozen=True, kw_only=True)
 class Tracks(TensorStruct):
     """Where points are, in one frame or in several."""
@@ -287,6 +300,7 @@ class Tracks(TensorStruct):
     tracks: Float[Tensor, "*T N 2"]  # px
     visible: Bool[Tensor, "*T N"]
     confidence: Float[Tensor, "*T N"]  # P(visible and within 8 px at 256 scale); 0: not tracked there
+    reason: UInt8[Tensor, "*T N"] | None = None  # each a ``Reason``; None: not known
 
 
 @dataclass(frozen=True, kw_only=True)

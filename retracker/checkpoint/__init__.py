@@ -40,7 +40,7 @@ OPTIONAL_LAYERS = (
     ("coarse", "pooled_context"),
 )
 DEFAULT_ITERATIONS = 2  # of configs/model/tiny.yaml: other numbers are the user's, and stay
-INFERENCE_ONLY = {"follow_patches", "motion_layers", "int8"}  # keys of a net that do not matter in training
+INFERENCE_ONLY = {"follow_patches", "motion_layers", "int8", "fast_cpu"}  # they do not matter in training
 PREFIX = "net."  # what Lightning puts before the names of our net's tensors
 
 

@@ -33,7 +33,7 @@ SUBCLASSES: dict[type, type] = {Trunk: FusedTrunk, Memory: FusedMemory, Choice: 
 def has_twin(net: ReTracker) -> bool:
     """Whether the net asks for integers and is on a processor with AVX2, and nobody asks for bf16."""
     on_cpu = next(net.parameters()).device.type == "cpu"
-    return net.int8 and on_cpu and not torch.is_autocast_enabled("cpu") and has_avx2()
+    return net.fast_cpu and on_cpu and not torch.is_autocast_enabled("cpu") and has_avx2()
 
 
 def is_twin(net: ReTracker) -> bool:

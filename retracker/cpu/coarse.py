@@ -25,7 +25,7 @@ from retracker.cpu.simd import exp, largest
 from retracker.geometry.coords import cell_centres, grid_of
 from retracker.models.attention import Attention, Block, position_angles
 from retracker.models.coarse import EVIDENCE_GAIN, LONGEST, MAX_TEMPERATURE, CoarseMatcher
-from retracker.models.tracker import LOST, Choice, visible_probability
+from retracker.models.tracker import Choice, visible_probability
 from retracker.types import CellGrid, Estimate, FeaturePyramid, MatchLevel
 
 Rotation = tuple[Array, Array]  # cosines and sines (N d/2)
@@ -172,7 +172,7 @@ class LazyChoice(Choice):
     def redetected(
         self, cells: Float[Tensor, "B N classes"], grid: CellGrid, last: Estimate
     ) -> Float[Tensor, "B N 2"]:
-        lost = visible_probability(last) < LOST
+        lost = visible_probability(last) < self.redetection.lost_probability
         if not lost.any():
             return last.xy
         found = super().redetected(cells[lost][None], grid, last.map(lambda x: x[lost][None]))

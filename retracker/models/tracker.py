@@ -5,7 +5,8 @@ and a memory of its own past. Points never see each other, and no frame sees the
 ``tracking/groups.py`` then aligns patches of grey values, to a fraction of a pixel.
 """
 
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
+from copy import copy
 from dataclasses import replace
 from math import inf
 from types import MethodType
@@ -23,6 +24,7 @@ from retracker.models.coarse import CoarseMatcher
 from retracker.models.memory import Memory, push_context
 from retracker.models.refiner import Refiner, age_angles
 from retracker.models.verifier import Verifier
+from retracker.tracking.config import SHORTHANDS, RedetectionConfig, TrackingConfig
 from retracker.types import (
     CellGrid,
     Estimate,
@@ -37,12 +39,23 @@ from retracker.types import (
 )
 
 QUERY_LOGIT = 10.0  # certainty of a point in the frame of its query
-LOST = 0.3  # probability of being visible below which a point is re-detected
-PRIOR_CELLS = 3.0  # scale of the distance at which it is expected from its previous position
-BELOW_DUSTBIN = 3.5  # by which the logit of a cell that is worth a try may stay below the dustbin's
 VECTOR = 32  # numbers that torch computes at once on a CPU, at most
 MAX_GRAPHS = 64  # compiled versions of one function, for different sizes, dtypes and modes
 T = TypeVar("T")
+
+
+class Shorthand:
+    """An attribute of the network that stands for one setting of its ``tracking``."""
+
+    def __set_name__(self, _: type, name: str) -> None:
+        self.stage, self.setting = SHORTHANDS[name].split(".")
+
+    def __get__(self, net: Any, _: type | None = None) -> Any:
+        return self if net is None else getattr(getattr(net.tracking, self.stage), self.setting)
+
+    def __set__(self, net: Any, value: Any) -> None:
+        stage = replace(getattr(net.tracking, self.stage), **{self.setting: value})
+        net.tracking = replace(net.tracking, **{self.stage: stage})
 
 
 class ReTracker(nn.Module):
@@ -228,23 +241,72 @@ class ReTracker(nn.Module):
         follow_patches: bool = False,  # what older checkpoints, which lack the key, have
         motion_layers: bool = False,
         verifier: Verifier | None = None,
-        int8: bool = False,
+        int8: bool = False,  # the name of fast_cpu in version 0.2
+        fast_cpu: bool = False,
+        tracking: Mapping[str, Any] | None = None,  # settings of ``tracking/config.py``, by stage
     ) -> None:
         super().__init__()
-        self.backbone, self.descriptor, self.coarse = backbone, descriptor, coarse
-        self.choice, self.refiner, self.memory = choice, refiner, memory
-        self.image_size, self.most_enlarged = image_size, most_enlarged
-        # For tracking/groups.py:
-        self.follow_patches, self.motion_layers, self.verifier = follow_patches, motion_layers, verifier
-        self.int8 = int8  # on x86 CPUs, track with a twin in (16-bit) integers: inference/twin/
-        # The threshold of matches may be lower: they are verified in both directions and by geometry.
-        self.visible_threshold, self.match_threshold = visible_threshold, match_threshold
-        # Platt scaling (1999) of the certainty logit, fitted by tools/fit_thresholds.py.
-        self.confidence_scale, self.confidence_shift = confidence_scale, confidence_shift
+        self.backbone = backbone
+        self.descriptor = descriptor
+        self.coarse = coarse
+        self.choice = choice
+        self.refiner = refiner
+        self.memory = memory
+        self.verifier = verifier  # not part of ``follow``: the pipeline calls it
+        self.image_size = image_size
+        self.most_enlarged = most_enlarged
+        self.fast_cpu = fast_cpu or int8  # on x86 CPUs, track with the backend of ``retracker/cpu/``
+        # It may be lower than the visible threshold: matches are verified in both directions and by geometry.
+        self.match_threshold = match_threshold
+        # Platt scaling (1999) of the certainty logit, fitted after training.
+        self.confidence_scale = confidence_scale
+        self.confidence_shift = confidence_shift
         self.detach_after = detach_after  # frames that gradients flow back through memory; 0: all
         self.encoded_at_once = self.followed_at_once = 0
         self.compiled = False
+
+        self.tracking = TrackingConfig()
+        self.visible_threshold = visible_threshold
+        self.follow_patches = follow_patches
+        self.motion_layers = motion_layers
+        self.tracking = self.tracking.override(tracking)
         check_parts(self)
+
+    visible_threshold = Shorthand()
+    follow_patches = Shorthand()
+    motion_layers = Shorthand()
+
+    @property
+    def tracking(self) -> TrackingConfig:
+        """The thresholds with which these weights track, unless a caller overrides them."""
+        return self._tracking
+
+    @tracking.setter
+    def tracking(self, config: TrackingConfig) -> None:
+        self._tracking = config
+        if isinstance(self.choice, Choice):
+            self.choice.redetection = config.redetection
+
+    @property
+    def int8(self) -> bool:
+        """The name of ``fast_cpu`` in version 0.2."""
+        return self.fast_cpu
+
+    @int8.setter
+    def int8(self, value: bool) -> None:
+        self.fast_cpu = value
+
+    def with_tracking(self, config: TrackingConfig) -> "ReTracker":
+        """This network with other thresholds. It shares the weights, and leaves this one as it is."""
+        if config == self.tracking:
+            return self
+        net = copy(self)
+        net._modules = self._modules | {"choice": copy(self.choice)}
+        net.tracking = config
+        for name, method in vars(self).items():
+            if isinstance(method, MethodType) and method.__self__ is self:  # compiled
+                setattr(net, name, MethodType(method.__func__, net))
+        return net
 
     def recompute(self, encode: int, follow: int) -> None:
         """Save memory in training: keep only the features of ``encode`` frames at a time, and only the state
@@ -312,6 +374,7 @@ class Choice(nn.Module):
         super().__init__()
         self.sure, self.far_cells, self.redetect = sure, far_cells, redetect
         self.random_share, self.jitter_px = random_share, jitter_px
+        self.redetection = RedetectionConfig()  # the network replaces it by that of its ``tracking``
 
     def forward(
         self,
@@ -328,7 +391,8 @@ class Choice(nn.Module):
         jump = certain & (far | (last.occlusion > 0))
         if noise is not None:
             jump = torch.where(noise.choice < self.random_share, noise.choice < self.random_share / 2, jump)
-        xy = self.redetected(cells.detach(), grid, last) if self.redetect else last.xy
+        redetect = self.redetect and self.redetection.enabled
+        xy = self.redetected(cells.detach(), grid, last) if redetect else last.xy
         # Certainty and occlusion start from this frame's match: sums over frames would drift.
         start = replace(match.detach(), xy=torch.where(jump[..., None], match.xy.detach(), xy))
         return start if noise is None else replace(start, xy=start.xy + self.jitter_px * noise.jitter)
@@ -339,12 +403,16 @@ class Choice(nn.Module):
         """The previous positions; of lost points the best cell under a Student's t prior around them."""
         centres = cell_centres(grid, cells.device)
         axes = centres[: grid.columns, 0], centres[:: grid.columns, 1]
-        dx, dy = ((axes[i] - last.xy[..., i, None]) / (PRIOR_CELLS * grid.stride) for i in range(2))
+        dx, dy = (
+            (axes[i] - last.xy[..., i, None]) / (self.redetection.prior_cells * grid.stride) for i in range(2)
+        )
         spread = ((1 + dx * dx)[..., None, :] + (dy * dy)[..., None]).flatten(-2)
         best = cells[..., :-1].sub(spread.log(), alpha=2).argmax(-1)
-        plausible = cells.gather(-1, best[..., None])[..., 0] > cells[..., -1] - BELOW_DUSTBIN
+        plausible = (
+            cells.gather(-1, best[..., None])[..., 0] > cells[..., -1] - self.redetection.dustbin_margin
+        )
         far = (centres[best] - last.xy).norm(dim=-1) > self.far_cells * grid.stride
-        jump = (visible_probability(last) < LOST) & plausible & far
+        jump = (visible_probability(last) < self.redetection.lost_probability) & plausible & far
         return torch.where(jump[..., None], centres[best], last.xy)
 
 
