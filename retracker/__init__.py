@@ -11,6 +11,7 @@ if TYPE_CHECKING:
     from retracker.checkpoint import load
     from retracker.matching.matcher import PairMatcher, match, warp
     from retracker.matching.ransac import verify
+    from retracker.results import TrackResult, read_tracks
     from retracker.tracking.config import TrackingConfig
     from retracker.tracking.cotracker import CoTrackerOnlinePredictor, CoTrackerPredictor
     from retracker.tracking.online import OnlineTracker
@@ -27,9 +28,11 @@ __all__ = [
     "OnlineTracker",
     "PairMatcher",
     "Reason",
+    "TrackResult",
     "TrackingConfig",
     "load",
     "match",
+    "read_tracks",
     "track",
     "verify",
     "warp",
@@ -50,9 +53,11 @@ _HOMES = MappingProxyType(
         "OnlineTracker": "retracker.tracking.online",
         "PairMatcher": "retracker.matching.matcher",
         "Reason": "retracker.types",
+        "TrackResult": "retracker.results",
         "TrackingConfig": "retracker.tracking.config",
         "load": "retracker.checkpoint",
         "match": "retracker.matching.matcher",
+        "read_tracks": "retracker.results",
         "track": "retracker.tracking.video",
         "verify": "retracker.matching.ransac",
         "warp": "retracker.matching.matcher",

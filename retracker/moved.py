@@ -32,6 +32,7 @@ MOVED: Mapping[str, str | tuple[str, ...]] = MappingProxyType(
         "commands.methods": "benchmarks.methods",
         "commands.pose_scores": "benchmarks.methods",
         "commands.track_queries": "commands.track",
+        "commands.track_save": ("results.saving", "results.tracked_frames"),
         "data.crop": "data.augment",
         "data.datasets.k_epic": "data.datasets.kubric",
         "data.datasets.megadepth_d2net": "data.datasets.megadepth",
@@ -112,6 +113,16 @@ MOVED: Mapping[str, str | tuple[str, ...]] = MappingProxyType(
 )
 
 
+# Names that left a module which still exists: by that module's path, the name and where it is.
+MOVED_NAMES: Mapping[str, Mapping[str, str]] = MappingProxyType(
+    {
+        "commands.visualize": dict.fromkeys(("draw_result", "write_gif_or_mp4"), "results.rendering"),
+        "media.track_files": {"read_tracks": "results"},
+        "types": {"TrackResult": "results"},
+    }
+)
+
+
 class OldPaths(MetaPathFinder, Loader):
     """Import a module of ``MOVED`` as an empty one that hands on all names of those that took it over."""
 
@@ -133,10 +144,46 @@ class OldPaths(MetaPathFinder, Loader):
             vars(module)["__getattr__"] = partial(look_up, name)
 
 
+class OldNames(MetaPathFinder):
+    """Import a module of ``MOVED_NAMES`` as usual, and let it hand on the names that left it.
+
+    The module cannot do so itself: the new homes import it, so it would close an import cycle.
+    """
+
+    def find_spec(
+        self, fullname: str, path: Sequence[str] | None = None, target: ModuleType | None = None
+    ) -> ModuleSpec | None:
+        """What the other finders find, with its loader wrapped; None for all other modules."""
+        package, _, name = fullname.partition(".")
+        if package != "retracker" or name not in MOVED_NAMES:
+            return None
+        for finder in sys.meta_path[sys.meta_path.index(self) + 1 :]:
+            spec = finder.find_spec(fullname, path, target)
+            if spec is not None and spec.loader is not None:
+                spec.loader = OldNamesLoader(spec.loader)
+                return spec
+        return None
+
+
+class OldNamesLoader(Loader):
+    """Run a module with its usual loader, then give it a ``__getattr__`` for the names that left it."""
+
+    def __init__(self, usual: Loader) -> None:
+        self.usual = usual
+
+    def exec_module(self, module: ModuleType) -> None:
+        """Put the usual loader back, from which tracebacks and ``inspect`` get the source, and run it."""
+        assert module.__spec__ is not None
+        module.__loader__ = module.__spec__.loader = self.usual
+        self.usual.exec_module(module)
+        vars(module)["__getattr__"] = partial(look_up_name, module.__name__.removeprefix("retracker."))
+
+
 def install() -> None:
-    """Look for old paths where Python finds no module."""
+    """Look for old paths where Python finds no module, and for old names where a module has none."""
     if not any(isinstance(finder, OldPaths) for finder in sys.meta_path):
         sys.meta_path.append(OldPaths())
+        sys.meta_path.insert(0, OldNames())
 
 
 def homes_of(old: str) -> tuple[str, ...]:
@@ -151,6 +198,13 @@ def look_up(old: str, name: str) -> object:
         if hasattr(home, name):
             return getattr(home, name)
     raise AttributeError(f"module 'retracker.{old}' has no attribute {name!r}")
+
+
+def look_up_name(module: str, name: str) -> object:
+    """What a module of ``MOVED_NAMES`` offered under a name."""
+    if name not in MOVED_NAMES[module]:
+        raise AttributeError(f"module 'retracker.{module}' has no attribute {name!r}")
+    return getattr(importlib.import_module(f"retracker.{MOVED_NAMES[module][name]}"), name)
 
 
 def current_target(target: str) -> str:

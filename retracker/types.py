@@ -5,11 +5,9 @@ F cached frames, P pixels of a patch. Coordinates: ``xy`` is in pixels of the im
 y down; (0, 0) is the upper-left corner of the upper-left pixel, so that pixel's centre is (0.5, 0.5).
 """
 
-import importlib
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, fields, replace
 from enum import IntEnum
-from os import PathLike
 from typing import Any, TypeVar
 
 import torch
@@ -318,8 +316,11 @@ class FrameTracks(Tracks):
 
 
 @dataclass(frozen=True, kw_only=True)
-class TrackResult(Tracks):
-    """The tracks (T N) of one clip as users get them: on the CPU, in raster px of the video's own frames."""
+class VideoTracks(Tracks):
+    """The tracks (T N) of one video, on the CPU and in its own pixels: all that a file of tracks can hold.
+
+    Users get them as a ``TrackResult``, which adds the methods to save and draw them.
+    """
 
     size: tuple[int, int] | None = None  # height and width of the video; None: not known
     fps: float | None = None  # None: not known
@@ -329,20 +330,6 @@ class TrackResult(Tracks):
     ids: Int[Tensor, " N"] | None = None  # the points' numbers; None: all from 0 on
     cuts: tuple[int, ...] = ()  # rows of the first frames behind hard cuts
     names: tuple[str, ...] | None = None  # what people call the points; "" for one without a name
-
-    def save(self, *paths: str | PathLike, video: object = None) -> None:
-        """Write the tracks in the formats that the names end in, as ``retracker track --save`` does.
-
-        .npz, .csv, _deeplabcut.csv; with the ``video`` that was tracked also .mp4 and .rrd.
-        """
-        # Imported on use: this module depends on no other of the package.
-        importlib.import_module("retracker.commands.track_save").save_result(self, paths, video)
-
-    def draw(self, video: object, path: str | PathLike, **style: object) -> None:
-        """Draw the tracks onto the ``video`` that was tracked: a film (.mp4, .gif), or one picture of some
-        frames (.png, .jpg). ``style``: fields of ``retracker.visualize.tracks.TrackStyle``, as colour="time".
-        """
-        importlib.import_module("retracker.commands.visualize").draw_result(self, video, path, **style)
 
     @property
     def labels(self) -> list[str]:

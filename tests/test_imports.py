@@ -5,13 +5,15 @@ Also, a file fits in the head and a function on a screen.
 
 import ast
 import sys
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 from dataclasses import dataclass
+from graphlib import CycleError, TopologicalSorter
 from pathlib import Path
 
 import pytest
 
 import retracker
+from retracker.moved import MOVED, MOVED_NAMES, homes_of
 
 PACKAGE = Path(retracker.__file__).parent
 FILES = sorted(PACKAGE.rglob("*.py"))
@@ -23,6 +25,7 @@ OUTSIDE |= {"tempfile", "urllib"}
 DOORS = {"commands", "configuration", "train", "eval", "__init__", "__main__"}
 ROOMS = {path.relative_to(PACKAGE).parts[0].removesuffix(".py") for path in FILES}
 SETTINGS = "retracker.tracking.config."  # plain numbers that import nothing: every room may read them
+LAZY = {"retracker", "retracker.__main__", "retracker.moved"}  # they import the others only on demand
 FILE_LINES = 600
 FUNCTION_LINES = 60  # aim at 40
 DEFINITIONS = (ast.FunctionDef, ast.AsyncFunctionDef)
@@ -38,7 +41,7 @@ class Rule:
 
 
 TABLE = {
-    "types": Rule(set(), {"torch", "jaxtyping"}, OUTSIDE - {"os"}),  # os: for the type of a path
+    "types": Rule(set(), {"torch", "jaxtyping"}, OUTSIDE),
     "host": Rule(set(), set()),
     "moved": Rule(set(), set(), OUTSIDE),
     "geometry": Rule({"types"}, TENSORS, OUTSIDE),
@@ -67,7 +70,7 @@ TABLE = {
         TENSORS | {"cv2", "hydra", "omegaconf"},
     ),
     "tracking": Rule(
-        {"types", "geometry", "models", "cpu", "media", "checkpoint"}, TENSORS | {"numpy", "cv2"}
+        {"types", "geometry", "models", "cpu", "media", "results", "checkpoint"}, TENSORS | {"numpy", "cv2"}
     ),
     "tracking/config.py": Rule(set(), set(), OUTSIDE),
     "matching": Rule({"types", "geometry", "models", "cpu", "media", "tracking"}, TENSORS | {"numpy", "cv2"}),
@@ -92,10 +95,11 @@ TABLE = {
     "training/summary.py": Rule({"media", "visualize"}, {"jinja2", "tensorboard"}),
     "launch": Rule({"host"}, {"torch", "lightning_fabric", "pytorch_lightning"}, {"pickle"}),
     "visualize": Rule({"types", "geometry", "media"}, TENSORS | {"numpy", "cv2", "PIL"}),
+    "results": Rule({"types", "media", "visualize"}, TENSORS | {"numpy"}),
     "visualize/curves.py": Rule({"media"}, {"matplotlib"}),
     # pickle: for the name of the error that torch.load raises.
     "demo": Rule(
-        {"types", "tracking", "media", "visualize"},
+        {"types", "tracking", "media", "results", "visualize"},
         {"torch", "jaxtyping", "numpy", "cv2", "starlette", "uvicorn"},
     ),
     # importlib: what napari imports each time it starts, or opens a film, does not load torch.
@@ -170,6 +174,68 @@ def test_imports_import_only_through_their_doors():
 def test_the_table_refuses_what_the_architecture_forbids(file, line):
     assert len(broken_rules(file, line)) == 1
     assert broken_rules("models/backbones/xfeat.py", "import kornia\nimport timm") == []
+
+
+def imported_by_string(source: str) -> Iterator[str]:
+    """The modules that a file imports with ``import_module("...")``."""
+    for node in ast.walk(ast.parse(source)):
+        if isinstance(node, ast.Call) and ast.unparse(node.func).endswith("import_module"):
+            yield from (name.value for name in node.args[:1] if isinstance(name, ast.Constant))
+
+
+def modules_behind(name: str, modules: Collection[str]) -> tuple[str, ...]:
+    """The modules that an imported name comes from; an old path or name counts as its present home."""
+    parent, _, last = name.rpartition(".")
+    if home := MOVED_NAMES.get(parent.removeprefix("retracker."), {}).get(last):
+        return (f"retracker.{home}",)
+    for module in (name, parent):
+        if module in modules:
+            return (module,)
+        if module.startswith("retracker.") and module.removeprefix("retracker.") in MOVED:
+            return homes_of(module.removeprefix("retracker."))
+    return ()
+
+
+def import_cycle(sources: dict[str, str]) -> list[str]:
+    """A cycle among modules (their sources by name), in which each imports the next; empty if none."""
+    graph = TopologicalSorter()
+    for module in sources.keys() - LAZY:
+        for name in (*imported(sources[module]), *imported_by_string(sources[module])):
+            graph.add(module, *modules_behind(name, sources))
+    try:
+        graph.prepare()
+    except CycleError as error:
+        return error.args[1][::-1]
+    return []
+
+
+def test_no_files_import_each_other_in_a_cycle():
+    sources = {}
+    for path in FILES:
+        module = ".".join(path.relative_to(PACKAGE.parent).with_suffix("").parts)
+        sources[module.removesuffix(".__init__")] = path.read_text()
+    assert import_cycle(sources) == []
+
+
+@pytest.mark.parametrize(
+    "line",
+    [
+        "import retracker.results",
+        "from retracker import results",
+        "from retracker.results import TrackResult",
+        "from retracker.types import TrackResult",
+        "def save(): importlib.import_module('retracker.results').save()",
+    ],
+)
+def test_a_cycle_is_found_however_the_import_is_written(line):
+    sources = {"retracker.results": "from retracker.writer import write", "retracker.writer": line}
+    assert set(import_cycle(sources)) == set(sources)
+
+
+def test_the_records_import_nothing_of_the_package():
+    source = (PACKAGE / "types.py").read_text()
+    names = [*imported(source), *imported_by_string(source)]
+    assert [name for name in names if name.startswith(("retracker", "importlib"))] == []
 
 
 def test_files_and_their_functions_are_short():

@@ -21,7 +21,6 @@ from torch import Tensor, nn
 from retracker.commands import shell, tables
 from retracker.commands.arguments import DEFAULT_GRID, DEFAULT_SPACING
 from retracker.commands.shell import say
-from retracker.commands.track_save import check_size, save_tracks
 from retracker.cpu.accelerate import has_twin
 from retracker.host import MISTAKE
 from retracker.media.camera import open_camera, source_name
@@ -29,12 +28,14 @@ from retracker.media.image import read_mask
 from retracker.media.sources import FrameSource, FrameStream, Window, open_frames, pictures_in, videos_in
 from retracker.media.track_formats import TRACK_FORMATS, WITH_VIDEO, check_installed
 from retracker.media.video import UNKNOWN_FPS, VideoWriter
+from retracker.results import TrackResult
+from retracker.results.saving import save_tracks
+from retracker.results.tracked_frames import check_size
 from retracker.tracking.checks import check_probability, check_tracker
 from retracker.tracking.cuts import CutFinder
 from retracker.tracking.live import FrameGrabber
 from retracker.tracking.queries import Dense, Grid, Layout, Mask
 from retracker.tracking.video import track
-from retracker.types import TrackResult
 
 MAX_PRINTED = 8  # cuts; --scenes lists all
 COMPILING = "the first run compiles for a while"
@@ -132,7 +133,7 @@ def track_video(args: Namespace, model: nn.Module, video: str, name: str, stop: 
         for kind in sorted(shell.parse_formats(args.save, TRACK_FORMATS), key=WITH_VIDEO.__contains__):
             path = args.out / f"{name}_tracks{TRACK_FORMATS[kind].ending}"
             try:
-                save_tracks(path, kind, result, video, source, args.max_size, scale)
+                save_tracks(path, kind, result, video, source, args.max_size, scale, shell.with_progress)
                 say(f"wrote {path}")
             except (ValueError, OSError, RuntimeError, MemoryError, FFmpegError) as error:
                 reason = getattr(error, "strerror", None) or str(error) or "out of memory"

@@ -21,7 +21,7 @@ from retracker.media.track_files import write_rrd, write_tracks_csv
 from retracker.media.track_formats import TRACK_FORMATS, is_installed, write_tracks
 from retracker.media.units import measure
 from retracker.media.video import VideoWriter
-from retracker.types import TrackResult
+from retracker.results import TrackResult
 from retracker.visualize.tracks import TrackPainter, TrackStyle
 
 HEAD_BYTES = 512

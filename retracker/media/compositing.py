@@ -13,7 +13,7 @@ from jaxtyping import Float, Int
 
 from retracker.media.track_files import distinct_names, frame_numbers
 from retracker.media.video import UNKNOWN_FPS
-from retracker.types import TrackResult
+from retracker.types import VideoTracks
 
 ESCAPED = str.maketrans({letter: f"\\{letter}" for letter in '\\"{}[]$'})  # of Tcl, in which Nuke writes
 # Nuke's columns of a track: type, whether it is saved, width, name.
@@ -42,7 +42,7 @@ class Keyframes(NamedTuple):
         return zip(self.frames.tolist(), *self.xy.T.tolist(), strict=True)
 
 
-def after_effects(result: TrackResult, _video: str) -> str:
+def after_effects(result: VideoTracks, _video: str) -> str:
     """Keyframes to be pasted onto a layer, or, of several points, onto as many layers.
 
     After Effects counts frames from 0 on and px from the upper left corner.
@@ -59,14 +59,14 @@ def after_effects(result: TrackResult, _video: str) -> str:
     return "\n".join([*lines, "", "", "End of Keyframe Data"])
 
 
-def after_effects_script(result: TrackResult, video: str) -> str:
+def after_effects_script(result: VideoTracks, video: str) -> str:
     """A script that adds a null object for each point to the composition that is open."""
     (height, width), points = _keyframes(result)
     layers = [{"name": p.name, "frames": p.frames.tolist(), "xy": p.xy.round(4).tolist()} for p in points]
     return AFTER_EFFECTS % (json.dumps(video), width, height, json.dumps(layers))
 
 
-def nuke(result: TrackResult, _video: str) -> str:
+def nuke(result: VideoTracks, _video: str) -> str:
     """A Tracker node. A track is switched off where its point is hidden.
 
     Nuke counts frames of videos from 1 on and px from the lower left corner.
@@ -85,7 +85,7 @@ def nuke(result: TrackResult, _video: str) -> str:
     return "\n".join(["Tracker4 {", "inputs 0", *tracks, "name ReTracker", "}"])
 
 
-def equalizer(result: TrackResult, _video: str) -> str:
+def equalizer(result: VideoTracks, _video: str) -> str:
     """The number of points; then of each its name, colour, number of keys, and the keys: frame, x, y.
 
     3DEqualizer counts frames from 1 on and px from the lower left corner.
@@ -98,7 +98,7 @@ def equalizer(result: TrackResult, _video: str) -> str:
     return "\n".join(lines)
 
 
-def blender(result: TrackResult, video: str) -> str:
+def blender(result: VideoTracks, video: str) -> str:
     """A script that adds the points to the movie clip as tracks; where a point is hidden, its marker is off.
 
     Blender counts frames from 1 on and fractions of the picture's sides from the lower left corner.
@@ -112,7 +112,7 @@ def blender(result: TrackResult, video: str) -> str:
     return BLENDER % (ascii(str(video)), "\n".join(rows))
 
 
-def _keyframes(result: TrackResult) -> tuple[tuple[int, int], list[Keyframes]]:
+def _keyframes(result: VideoTracks) -> tuple[tuple[int, int], list[Keyframes]]:
     """The video's (height, width), and each point that is ever visible."""
     if result.size is None:
         raise ValueError("needs the size of the video's frames, which a .csv does not hold")
@@ -126,7 +126,7 @@ def _keyframes(result: TrackResult) -> tuple[tuple[int, int], list[Keyframes]]:
     return result.size, points
 
 
-def _stride(result: TrackResult) -> int:
+def _stride(result: VideoTracks) -> int:
     """The step between tracked frames."""
     return 1 if result.frames is None or len(result.frames) < 2 else int(result.frames.diff().min())
 

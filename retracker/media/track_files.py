@@ -15,7 +15,7 @@ from torch import Tensor
 
 from retracker.media.files import existing_file, open_npz, replacing, write_npz
 from retracker.media.text_tables import NumberTable, escape_formula, read_number_table
-from retracker.types import TrackResult
+from retracker.types import VideoTracks
 
 COLUMNS = ("frame", "id", "x", "y", "visible", "confidence", "time")
 NAME = "name"  # the last column, if points have names
@@ -25,14 +25,14 @@ TRAIL = 12  # frames
 JPEG_QUALITY = 85
 
 
-def write_tracks_npz(path: Path, result: TrackResult, video: str) -> None:
+def write_tracks_npz(path: Path, result: VideoTracks, video: str) -> None:
     """The fields of a result that are known, and the video's name."""
     names = ("tracks", "visible", "confidence", "fps", "times", "frames", "ids", "names", "size", "queries")
     write_npz(path, video=video, **{name: getattr(result, name) for name in names})
 
 
 def write_tracks_csv(
-    path: Path, result: TrackResult, measured: Mapping[str, Float[Tensor, "T N"]] | None = None
+    path: Path, result: VideoTracks, measured: Mapping[str, Float[Tensor, "T N"]] | None = None
 ) -> None:
     """One line per frame and point: frame,id,x,y,visible,confidence,time; px, s; unknown ones are empty.
 
@@ -57,12 +57,12 @@ def write_tracks_csv(
                 writer.writerow((frame, point, x, y, int(visible), confidence, time, *further, *name))
 
 
-def frame_numbers(result: TrackResult) -> Sequence[int]:
+def frame_numbers(result: VideoTracks) -> Sequence[int]:
     """The video's number of each tracked frame."""
     return range(len(result.tracks)) if result.frames is None else result.frames.tolist()
 
 
-def distinct_names(result: TrackResult) -> list[str]:
+def distinct_names(result: VideoTracks) -> list[str]:
     """A unique single-line name for each point."""
     taken: dict[str, None] = {}
     for n, name in enumerate(result.names or [""] * result.tracks.shape[1]):
@@ -72,13 +72,8 @@ def distinct_names(result: TrackResult) -> list[str]:
     return list(taken)
 
 
-def read_tracks(path: str | Path) -> TrackResult:
-    """What ``write_tracks_npz`` or ``write_tracks_csv`` wrote, by the file's ending; or an .npz of labels,
-    ``tracks`` and ``visible``.
-
-    The .csv may have been filtered, sorted and saved by others: rows are placed by frame and id. Where a row
-    or a position is missing the point is hidden, with confidence 0, and rests where it was.
-    """
+def read_track_file(path: str | Path) -> VideoTracks:
+    """Read an .npz or a .csv of tracks, or an .npz of labels; ``retracker.read_tracks`` has the details."""
     file = existing_file(path)
     if file.suffix.lower() == ".csv":
         return _read_csv(file)
@@ -88,7 +83,7 @@ def read_tracks(path: str | Path) -> TrackResult:
         return _read_npz(archive)
 
 
-def evenly_spaced(result: TrackResult) -> TrackResult:
+def evenly_spaced(result: VideoTracks) -> VideoTracks:
     """Insert missing frames, with all points hidden."""
     if result.frames is None or len(result.frames) < 2:
         return result
@@ -107,7 +102,7 @@ def evenly_spaced(result: TrackResult) -> TrackResult:
     return _fill_gaps(replace(result, **spread))
 
 
-def _read_npz(archive: Mapping[str, np.ndarray]) -> TrackResult:
+def _read_npz(archive: Mapping[str, np.ndarray]) -> VideoTracks:
     def stored(name: str, default: Tensor | None = None) -> Tensor:
         return torch.from_numpy(archive[name]) if default is None or name in archive else default
 
@@ -131,10 +126,10 @@ def _read_npz(archive: Mapping[str, np.ndarray]) -> TrackResult:
         height, width = stored("size").tolist()
         known["size"] = int(height), int(width)
     fps = float(stored("fps")) if "fps" in archive else None
-    return _fill_gaps(TrackResult(tracks=tracks, visible=visible, confidence=confidence, fps=fps, **known))
+    return _fill_gaps(VideoTracks(tracks=tracks, visible=visible, confidence=confidence, fps=fps, **known))
 
 
-def _read_csv(path: Path) -> TrackResult:
+def _read_csv(path: Path) -> VideoTracks:
     table = read_number_table(path, COLUMNS[:5], COLUMNS[5:], texts=[NAME])
     if not len(table.lines):
         raise ValueError(f"{path}: holds no tracks below its header")
@@ -159,7 +154,7 @@ def _read_csv(path: Path) -> TrackResult:
     entries = np.stack([x, y, visible, np.where(np.isnan(confidence), visible > 0.5, confidence)], axis=-1)
     grid = torch.from_numpy(np.where(row[..., None] < 0, np.nan, entries[row]))  # T N 4
     return _fill_gaps(
-        TrackResult(
+        VideoTracks(
             tracks=grid[..., :2].float(),
             visible=grid[..., 2] > 0.5,
             confidence=grid[..., 3].float(),
@@ -205,7 +200,7 @@ def _rows_by_frame_and_point(
     return row
 
 
-def _fill_gaps(result: TrackResult) -> TrackResult:
+def _fill_gaps(result: VideoTracks) -> VideoTracks:
     """Replace non-finite positions by the last known one (else the first), hidden and with confidence 0."""
     known = result.tracks.isfinite().all(-1)
     if known.all():
@@ -223,7 +218,7 @@ def _fill_gaps(result: TrackResult) -> TrackResult:
 
 def write_rrd(
     path: Path,
-    result: TrackResult,
+    result: VideoTracks,
     frames: Iterable[UInt8[Tensor, "3 H W"]],
     colours: UInt8[np.ndarray, "N 3"],
 ) -> None:

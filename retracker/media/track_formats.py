@@ -13,7 +13,7 @@ import numpy as np
 from retracker.media import compositing
 from retracker.media.files import replacing, write_text
 from retracker.media.track_files import distinct_names, frame_numbers, write_tracks_csv, write_tracks_npz
-from retracker.types import TrackResult
+from retracker.types import VideoTracks
 
 PIXEL_CENTRE = 0.5  # of the upper-left pixel, which DeepLabCut and SLEAP call (0, 0)
 SCORER = "retracker"  # the annotator, in DeepLabCut's files
@@ -22,7 +22,7 @@ SCORER = "retracker"  # the annotator, in DeepLabCut's files
 class TrackFormat(NamedTuple):
     ending: str  # of the file's name
     title: str  # in the demo's menu
-    text: Callable[[TrackResult, str], str] | None = None  # of a text format, given the video's name
+    text: Callable[[VideoTracks, str], str] | None = None  # of a text format, given the video's name
 
 
 TRACK_FORMATS = MappingProxyType(
@@ -57,7 +57,7 @@ def check_installed(kind: str) -> None:
         raise ValueError(f"--save {kind}: needs the package {package} (pip install {package})")
 
 
-def write_tracks(path: Path, result: TrackResult, kind: str, video: str = "") -> None:
+def write_tracks(path: Path, result: VideoTracks, kind: str, video: str = "") -> None:
     """Write a format that holds no frames. Raises ValueError if the result lacks what it needs."""
     if kind == "npz":
         write_tracks_npz(path, result, video)
@@ -73,7 +73,7 @@ def write_tracks(path: Path, result: TrackResult, kind: str, video: str = "") ->
         write_text(path, text(result, video) + "\n")
 
 
-def _write_deeplabcut(path: Path, result: TrackResult) -> None:
+def _write_deeplabcut(path: Path, result: VideoTracks) -> None:
     """One row per frame, three columns (x, y, likelihood) per point, under DeepLabCut's three headings."""
     names = [name for name in distinct_names(result) for _ in range(3)]
     cells = np.dstack([result.tracks - PIXEL_CENTRE, result.confidence])  # T N 3
@@ -85,7 +85,7 @@ def _write_deeplabcut(path: Path, result: TrackResult) -> None:
         writer.writerows([frame, *row.flat] for frame, row in zip(frame_numbers(result), cells, strict=True))
 
 
-def _write_sleap(path: Path, result: TrackResult, video: str) -> None:
+def _write_sleap(path: Path, result: VideoTracks, video: str) -> None:
     """One predicted instance in each frame, whose nodes are the points; hidden ones are missing."""
     sleap = importlib.import_module("sleap_io")
     skeleton = sleap.Skeleton(distinct_names(result))

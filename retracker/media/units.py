@@ -8,7 +8,7 @@ import torch
 from jaxtyping import Bool, Float, Int
 from torch import Tensor
 
-from retracker.types import TrackResult
+from retracker.types import VideoTracks
 
 UNITS = ("px", "µm", "mm", "cm", "m", "km", "in", "ft")
 HALF_WINDOW_S = 1 / 30  # of a speed's central difference: over shorter times noise would dominate
@@ -59,7 +59,7 @@ class Motion:
         return {f"{name}_{units[name]}": values for name, values in self.curves.items()}
 
 
-def measure(result: TrackResult, scale: Scale) -> Motion:
+def measure(result: VideoTracks, scale: Scale) -> Motion:
     """Convert tracks. Raises ValueError if the result lacks the times of its frames, or their size."""
     if result.size is None:
         raise ValueError("positions that count from the lower edge need the size of the frames")

@@ -14,14 +14,11 @@ from retracker.cpu.accelerate import has_twin
 from retracker.media.cuts import CutFinder, visible_across_cuts
 from retracker.media.resizing import Size, format_size
 from retracker.media.sources import WHOLE, Frame, FrameSource, Window, open_frames
+from retracker.results import TrackResult
 from retracker.tracking.encoding import EncodedFrame, encode_ahead
 from retracker.tracking.online import OnlineTracker
 from retracker.tracking.queries import Layout, parse_queries
-from retracker.types import (
-    Queries,
-    TrackResult,
-    Tracks,
-)
+from retracker.types import Queries, Tracks
 
 MOST_ROWS, MOST_ANSWERS = 128, 2**20  # frames, and their tracks, that share one piece of memory
 READ_BACK, READ_BACK_BYTES = 32, 2**27  # frames that are read at a time to track backward

@@ -16,7 +16,7 @@ from retracker.data.datasets.synthetic import Synthetic
 from retracker.media.image import write_image
 from retracker.media.track_files import write_tracks_csv, write_tracks_npz
 from retracker.media.video import read_video, write_video
-from retracker.types import TrackResult
+from retracker.results import TrackResult
 
 TEXTS = dict.fromkeys(("text.mp4", "text.png", "broken.npz"), "PK not a zip") | {
     "bad.csv": "t,x,y\n0,5,5\n0,x,3\n",

@@ -8,14 +8,17 @@ import pytest
 from omegaconf import OmegaConf
 
 from retracker.__main__ import COMMANDS, main
-from retracker.commands import arguments, boost, track_save
+from retracker.commands import arguments, boost
 from retracker.configuration import HelpAsked, compose_config, config_dir
 from retracker.matching import matcher, ransac
+from retracker.media import track_formats
+from retracker.results import rendering
 from retracker.visualize import colouring, tracks
 
 
 def test_the_parsers_copies_of_constants_are_equal():
-    assert arguments.TRACK_FORMATS == tuple(track_save.TRACK_FORMATS)
+    assert arguments.TRACK_FORMATS == tuple(track_formats.TRACK_FORMATS)
+    assert arguments.SHEET_FRAMES == rendering.SHEET_FRAMES
     assert (arguments.COLOURS, arguments.HIDDEN) == (colouring.COLOURS, tracks.HIDDEN)
     assert arguments.EXTRACTORS == tuple(boost.EXTRACTORS)
     assert arguments.GEOMETRIES == tuple(ransac.SAMPLE_SIZE)

@@ -15,9 +15,9 @@ import torch
 
 from retracker.commands import shell
 from retracker.media.image import write_image
-from retracker.media.track_files import COLUMNS, read_tracks, write_tracks_csv
+from retracker.media.track_files import COLUMNS, write_tracks_csv
 from retracker.media.video import iterate_timed, probe, read_video, write_video
-from retracker.types import TrackResult
+from retracker.results import TrackResult, read_tracks
 
 CLIP = "out/clip_tracks"
 

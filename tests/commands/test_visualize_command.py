@@ -8,11 +8,11 @@ import pytest
 import torch
 from PIL import Image
 
-from retracker.commands.visualize import MAX_GIF_FRAMES
 from retracker.media.image import read_image
-from retracker.media.track_files import read_tracks, write_tracks_csv
+from retracker.media.track_files import write_tracks_csv
 from retracker.media.video import probe, read_video, write_video
-from retracker.types import TrackResult
+from retracker.results import TrackResult, read_tracks
+from retracker.results.rendering import MAX_GIF_FRAMES
 from retracker.visualize.drawing import GAP_PX
 
 
@@ -79,7 +79,7 @@ def test_several_trackers_stand_beside_each_other_and_the_truth(run):
 
 def test_space_and_time_is_a_picture_or_a_video_that_swings(run, monkeypatch):
     for name, value in {"VIDEO_FRAMES": 6, "VIDEO_PX": 240, "PICTURE_PX": 400}.items():
-        monkeypatch.setattr(f"retracker.commands.visualize.{name}", value)
+        monkeypatch.setattr(f"retracker.results.rendering.{name}", value)
     block = "visualize film.mp4 good.npz --spacetime 3"
     assert run(block) == run(f"{block} --turn 40 --out forty.png") == 0
     assert same("film_spacetime.png", "forty.png") and max(read_image("forty.png").shape) == 400

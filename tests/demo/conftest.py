@@ -9,8 +9,8 @@ from small_net import small_net
 
 from retracker.commands.tables import read_names, read_queries
 from retracker.data.datasets.synthetic import Synthetic
-from retracker.media.track_files import read_tracks
 from retracker.media.video import read_video, write_video
+from retracker.results import read_tracks
 
 
 @pytest.fixture(scope="session")

@@ -8,8 +8,8 @@ import numpy as np
 import pytest
 import torch
 
-from retracker.media.track_files import read_tracks
 from retracker.media.video import probe, write_video
+from retracker.results import read_tracks
 
 WIDTH, HEIGHT = 128, 96
 MARGIN = 12  # px of the canvas around a frame that fits

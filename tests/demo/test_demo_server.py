@@ -12,8 +12,8 @@ import torch
 from PIL import Image
 
 from retracker.demo.session import open_clip
-from retracker.media.track_files import read_tracks
 from retracker.media.video import read_frames, write_video
+from retracker.results import read_tracks
 
 ORIGIN = "http://localhost:7860"
 SETTINGS = {"trail": "33", "hidden": False}

@@ -11,8 +11,8 @@ from retracker.demo.files import FORMATS, write_download
 from retracker.demo.points import UserError
 from retracker.demo.session import FrameCache, Job, Session, open_clip
 from retracker.demo.worker import Worker
-from retracker.media.track_files import read_tracks
 from retracker.media.video import iterate_timed, probe, read_video, write_video
+from retracker.results import read_tracks
 from retracker.tracking.video import track
 
 CLICKS = [[40.5, 30.25], [100.0, 60.0]]

@@ -11,7 +11,7 @@ from retracker.data import safe_pickle
 from retracker.data.datasets.megadepth import IndexFiles, read_overlap_matrix
 from retracker.data.storage import npz_names, read_npz_array
 from retracker.media.keypoint_files import read_features
-from retracker.media.track_files import read_tracks
+from retracker.results import read_tracks
 
 ARRAYS = {
     "tracks": np.zeros((3, 2, 2)),

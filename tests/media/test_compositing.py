@@ -8,7 +8,7 @@ import pytest
 import torch
 
 from retracker.media.track_formats import TRACK_FORMATS, write_tracks
-from retracker.types import TrackResult
+from retracker.results import TrackResult
 
 NAMES = ('the "nose" {left\\', "=1+1 🐭")
 # By frame: the centre of the first pixel, a place, hidden, the lower right corner; the other is seen once.

@@ -7,9 +7,9 @@ import numpy as np
 import pytest
 import torch
 
-from retracker.media.track_files import COLUMNS, evenly_spaced, read_tracks
+from retracker.media.track_files import COLUMNS, evenly_spaced
 from retracker.media.track_formats import TRACK_FORMATS, write_tracks
-from retracker.types import TrackResult
+from retracker.results import TrackResult, read_tracks
 
 QUERIES = torch.tensor([[0, 1.5, 2.5], [2, 10.25, 3.75]], dtype=torch.float64)
 DRAWN = torch.Generator().manual_seed(0)

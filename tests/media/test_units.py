@@ -6,7 +6,7 @@ import pytest
 import torch
 
 from retracker.media.units import Scale, measure
-from retracker.types import TrackResult
+from retracker.results import TrackResult
 
 HEIGHT, METRES = 100, Scale(unit_per_px=1.0, unit="m")
 

@@ -1,0 +1,69 @@
+"""The result of tracking a video, which can be saved, read back and drawn."""
+
+from dataclasses import dataclass, fields
+from os import PathLike
+from pathlib import Path
+from typing import Any
+
+from retracker.media.track_files import read_track_file
+from retracker.results.rendering import draw_result
+from retracker.results.saving import save_result
+from retracker.types import VideoTracks
+
+
+@dataclass(frozen=True, kw_only=True)
+class TrackResult(VideoTracks):
+    """The tracks of N points through the T frames of a video, as ``track`` and ``read_tracks`` return them.
+
+    All tensors are on the CPU. Positions are (x, y) in pixels of the original video, where the centre of the
+    upper-left pixel is (0.5, 0.5). An optional attribute is None if it is not known.
+
+    Attributes:
+        tracks: Positions, (T, N, 2). The position of a point that is not visible is an estimate.
+        visible: Whether each point is visible, (T, N).
+        confidence: The probability that a point is visible and its position correct, (T, N). It is 0 in
+            frames in which the point was not tracked.
+        reason: Why a point is not visible, (T, N), as values of ``Reason``.
+        size: Height and width of the video.
+        fps: Frame rate of the tracked frames.
+        times: Timestamp of each frame in seconds, (T,).
+        frames: Number of each frame in the video, (T,). None means 0, 1, 2, ...
+        queries: The queries (t, x, y) as they were given, (N, 3).
+        ids: Number of each point, (N,). None means 0, 1, 2, ...
+        cuts: Indices of the frames that follow a hard cut.
+        names: Name of each point; an empty string for a point without one.
+    """
+
+    def save(self, *paths: str | PathLike, video: object = None) -> None:
+        """Write the tracks to one or more files, in the formats of ``retracker track --save``.
+
+        Args:
+            paths: The ending of each name selects its format, such as .npz, .csv, _deeplabcut.csv or .mp4.
+            video: The video that was tracked. Required for .mp4 and .rrd, which contain its frames.
+        """
+        save_result(self, paths, video)
+
+    def draw(self, video: object, path: str | PathLike, **style: Any) -> None:
+        """Draw the tracks onto their video.
+
+        Args:
+            video: The video that was tracked.
+            path: A video (.mp4, .gif), or an image (.png, .jpg) that shows several frames side by side.
+            style: Fields of ``retracker.visualize.tracks.TrackStyle``, such as ``colour="time"``.
+        """
+        draw_result(self, video, path, **style)
+
+
+def read_tracks(path: str | Path) -> TrackResult:
+    """Read tracks from an .npz or .csv file written by ``retracker track`` or ``TrackResult.save``.
+
+    Training labels (an .npz with ``tracks`` and ``visible``) can be read too. A .csv may have been filtered,
+    sorted or saved again by another program: its rows are placed by frame and id. Where a row or a position
+    is missing, the point keeps its last known position and is not visible, with confidence 0.
+
+    Raises:
+        FileNotFoundError: If there is no such file.
+        ValueError: If the file is damaged or holds no tracks.
+    """
+    stored = read_track_file(path)
+    return TrackResult(**{field.name: getattr(stored, field.name) for field in fields(stored)})

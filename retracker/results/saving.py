@@ -1,0 +1,90 @@
+"""Saving tracks in any of ``TRACK_FORMATS``, including those that contain the video's frames."""
+
+from collections.abc import Sequence
+from dataclasses import replace
+from itertools import islice
+from os import PathLike
+from pathlib import Path
+from typing import Any
+
+import numpy as np
+
+from retracker.media.resizing import finest_size, resize, with_square_pixels
+from retracker.media.sources import FrameSource
+from retracker.media.track_files import write_rrd, write_tracks_csv
+from retracker.media.track_formats import TRACK_FORMATS, WITH_VIDEO, check_installed, write_tracks
+from retracker.media.units import Scale, measure
+from retracker.media.video import UNKNOWN_FPS, write_video
+from retracker.results.tracked_frames import Progress, silently, source_of, uneven_times
+from retracker.types import VideoTracks
+from retracker.visualize.drawing import rainbow
+from retracker.visualize.tracks import TrackPainter, TrackStyle, readable_zoom
+
+
+def save_result(result: VideoTracks, paths: Sequence[str | PathLike], video: Any = None) -> None:
+    """Write the tracks to each path, in the format that its ending selects."""
+    source = None
+    if video is not None:
+        source = source_of(result, video)
+        result = replace(result, size=source.size())
+    video_name = str(video) if isinstance(video, str | Path) else ""
+    for path in map(Path, paths):
+        kind = _format_of(path)
+        if kind in WITH_VIDEO and video is None:
+            raise ValueError(f"{path}: shows the video, too: expected it as video=")
+        check_installed(kind)
+        save_tracks(path, kind, result, video_name, source)
+
+
+def save_tracks(  # noqa: PLR0913 -- what is written (5), and options that only some formats use (3)
+    path: Path,
+    kind: str,
+    result: VideoTracks,
+    video: str,
+    source: FrameSource | None,
+    max_size: int | None = None,
+    scale: Scale | None = None,
+    progress: Progress = silently,
+) -> None:
+    """Write one of ``TRACK_FORMATS``.
+
+    Formats that contain frames decode ``source`` again and limit its longer side to ``max_size`` pixels.
+    A ``scale`` adds positions and speeds in physical units to a .csv.
+    """
+    if kind in WITH_VIDEO:
+        assert source is not None
+        _save_with_frames(path, kind, result, source, max_size, progress)
+    elif kind == "csv" and scale is not None:
+        write_tracks_csv(path, result, measure(result, scale).columns)
+    else:
+        write_tracks(path, result, kind, video)
+
+
+def _format_of(path: Path) -> str:
+    """The format with the longest ending that fits the name, so that _deeplabcut.csv wins over .csv."""
+    kinds = {track_format.ending: kind for kind, track_format in TRACK_FORMATS.items()}
+    endings = [ending for ending in kinds if path.name.lower().endswith(ending)]
+    if not endings:
+        raise ValueError(f"{path}: expected a name that ends in {', '.join(kinds)}")
+    return kinds[max(endings, key=len)]
+
+
+def _save_with_frames(
+    path: Path, kind: str, result: VideoTracks, source: FrameSource, max_size: int | None, progress: Progress
+) -> None:
+    """Write an MP4 with the tracks drawn on it, or a rerun recording."""
+    assert result.size is not None
+    num_frames = len(result.tracks)
+    height, width = finest_size(result.size, max_size)
+    frames = (resize(frame, (height, width)) for frame in islice(source, num_frames))
+    tracks = result.tracks * result.tracks.new_tensor([width / result.size[1], height / result.size[0]])
+    zoom = readable_zoom(height) if kind == "mp4" and max_size is None else 1
+    painter = TrackPainter(tracks, result.visible, result.first_frame, TrackStyle(zoom=zoom))
+
+    if kind == "rrd":
+        colours = np.array(rainbow(painter.scene.anchors, height, width), np.uint8).reshape(-1, 3)
+        write_rrd(path, replace(result, tracks=tracks), frames, colours)
+    else:
+        numbered = enumerate(progress(frames, "drawing", num_frames))
+        drawn = (with_square_pixels(painter.draw(frame, t), source.pixel_aspect) for t, frame in numbered)
+        write_video(path, drawn, result.fps or float(UNKNOWN_FPS), uneven_times(result))

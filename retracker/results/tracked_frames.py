@@ -1,0 +1,61 @@
+"""Reopening the frames of a video that a result was tracked in."""
+
+from collections.abc import Callable, Iterable
+from pathlib import Path
+from typing import Any
+
+from retracker.media.resizing import Size, format_size
+from retracker.media.sources import FrameSource, Window, open_frames
+from retracker.types import VideoTracks
+
+TIME_TOLERANCE_S = 2e-3  # containers round timestamps to milliseconds
+
+# Takes frames, a title and their number, and yields the same frames while it reports its progress.
+Progress = Callable[[Iterable, str, int], Iterable]
+
+
+def source_of(result: VideoTracks, video: Any, name: str | Path = "the tracks") -> FrameSource:
+    """Open the frames of ``video`` that were tracked; ``name`` stands for the result in error messages.
+
+    Raises ValueError if the frames are not evenly spaced, or if the result belongs to another video.
+    """
+    source = open_frames(video, _tracked_window(result))
+    check_size(result.size, source, name)
+    num_frames = len(result.tracks)
+    available = source.declared(exact=True)
+    if available is not None and available < num_frames:
+        raise ValueError(f"{name}: has {num_frames} frames, more than the {available} of {source.where}")
+    return source
+
+
+def check_size(size: Size | None, source: FrameSource, name: str | Path) -> None:
+    """Raise ValueError if the frame size stored in a file is known and differs from that of the source."""
+    if size is not None and size != source.size():
+        sizes = f"{format_size(size)}, but {source.where} has {format_size(source.size())}"
+        raise ValueError(f"{name}: belongs to a video of {sizes}")
+
+
+def uneven_times(result: VideoTracks) -> list[float] | None:
+    """The timestamps in seconds if the frame rate is variable, else None."""
+    if result.times is None or result.fps is None or len(result.times) < 2:
+        return None
+    even = ((result.times.diff() - 1 / result.fps).abs() < TIME_TOLERANCE_S).all()
+    return None if even else result.times.tolist()
+
+
+def silently(frames: Iterable, _title: str, _total: int) -> Iterable:
+    """The ``Progress`` that reports nothing."""
+    return frames
+
+
+def _tracked_window(result: VideoTracks) -> Window:
+    num_frames = len(result.tracks)
+    if result.frames is None:
+        return Window(end=num_frames)
+    numbers = result.frames.tolist()
+    start = numbers[0]
+    stride = max(1, numbers[1] - start) if num_frames > 1 else 1
+    window = Window(start=start, end=start + stride * num_frames, stride=stride)
+    if numbers != list(map(window.number, range(num_frames))):
+        raise ValueError(f"expected tracks of evenly spaced frames, got frames {numbers[:9]} ...")
+    return window
