@@ -10,3 +10,5 @@ needs: # any of these
 subset: robotap
 query_mode: first # first, or strided: queries in every 5th frame, tracked forward and backward
 resolution: 256 # px per side; other sizes, or native, are reported as a category of their own
+videos: null # a list of names: evaluates only these videos
+max_frames: null # evaluates only the first frames of each video, as a category of its own

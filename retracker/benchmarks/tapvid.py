@@ -7,6 +7,7 @@ float64, and points outside the frame are as visible as the file says.
 from collections import Counter
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
+from difflib import get_close_matches
 from pathlib import PurePosixPath
 
 import numpy as np
@@ -63,10 +64,21 @@ class ResizedBenchmark(TrackBenchmark):
 
 
 class TapVidBenchmark(ResizedBenchmark):
-    """One of the four public sets, with its queries ``first`` or ``strided``."""
+    """One of the four public sets, with its queries ``first`` or ``strided``.
 
-    def __init__(
-        self, name: str, root: str, needs: Sequence[str], subset: str, query_mode: str, resolution: Resolution
+    ``videos`` selects some of its videos by name, and ``max_frames`` the first frames of each.
+    """
+
+    def __init__(  # noqa: PLR0913 -- a yaml's keys, one for one
+        self,
+        name: str,
+        root: str,
+        needs: Sequence[str],
+        subset: str,
+        query_mode: str,
+        resolution: Resolution,
+        videos: Sequence[str] | None = None,
+        max_frames: int | None = None,
     ) -> None:
         if subset not in PUBLIC:
             raise ValueError(f"{name}: expected as subset one of {', '.join(PUBLIC)}, got {subset!r}")
@@ -80,8 +92,10 @@ class TapVidBenchmark(ResizedBenchmark):
         files = [PurePosixPath(video.file).stem for video in self.clips.videos]
         names = [self.clips.title(index) for index in range(len(self.clips))]
         count = Counter(names)  # a file's name tells videos of one name apart
-        self.items = [f"{file}/{n}" if count[n] > 1 else n for file, n in zip(files, names, strict=True)]
-        self.groups = files if subset == "robotap" else ()
+        items = [f"{file}/{n}" if count[n] > 1 else n for file, n in zip(files, names, strict=True)]
+        self.selected = _indices_of(videos, items)
+        self.items = [items[index] for index in self.selected]
+        self.groups = [files[index] for index in self.selected] if subset == "robotap" else ()
         there = {PurePosixPath(path).name for path in self.clips.files}
         if others := there - set(public_files):
             raise ValueError(
@@ -96,11 +110,25 @@ class TapVidBenchmark(ResizedBenchmark):
         if subset == "robotap" and query_mode == "first":  # AJ_RD is published for long videos
             self.columns = (*self.columns, AJ_RD)
             self.protocol["AJ_RD"] = RETURNS
+        self._limit_frames(max_frames)
+
+    def _limit_frames(self, max_frames: int | None) -> None:
+        """Shortened videos are easier, so they are a category of their own."""
+        self.max_frames = max_frames
+        if max_frames is None:
+            return
+        if not isinstance(max_frames, int) or max_frames < 2:
+            raise ValueError(f"benchmark.max_frames: expected 2 or more, or null, got {max_frames!r}")
+        self.title += f", first {max_frames} frames"
+        self.protocol["input"] += f", first {max_frames} frames"  # so no published row counts as comparable
+        self.protocol["category"] = "shortened videos: not to be compared with results on whole ones"
 
     def read(self, index: int) -> VideoSample:
         """A video and its queries, each with the whole track that it was taken from."""
-        where = self.clips.where(index)
-        stored = self.clips.annotated(index, range(self.clips.num_frames(index)), self.resize)
+        video = self.selected[index]
+        where = self.clips.where(video)
+        frame_numbers = range(self.clips.num_frames(video))[: self.max_frames]
+        stored = self.clips.annotated(video, frame_numbers, self.resize)
         visible = ~stored.hidden
         tracks = _checked(stored.points, visible, where) * stored.video.shape[:-3:-1]
         if self.query_mode == "strided":  # in the order of the official code: by frame, then by point
@@ -130,6 +158,19 @@ class TapVidBenchmark(ResizedBenchmark):
         error = at_metric_size(answer.tracks - item.tracks, item.video).norm(dim=-1).numpy()
         returns = redetection_jaccard(error, answer.visible.numpy(), item.visible.numpy())
         return {**scores, AJ_RD.metric: returns[AJ_RD.metric]}
+
+
+def _indices_of(videos: Sequence[str] | None, items: Sequence[str]) -> list[int]:
+    """Where the named videos are among the items, in the items' order; None selects all."""
+    if videos is None:
+        return list(range(len(items)))
+    if not isinstance(videos, Sequence) or isinstance(videos, str) or not videos:
+        raise ValueError(f"benchmark.videos: expected a list such as [{items[0]}], or null, got {videos!r}")
+    for name in videos:
+        if name not in items:
+            similar = get_close_matches(str(name), items, n=1, cutoff=0)[0]
+            raise ValueError(f"benchmark.videos: there is no video {name!r}; did you mean {similar}?")
+    return [index for index, name in enumerate(items) if name in videos]
 
 
 def _checked(

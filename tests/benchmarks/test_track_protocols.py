@@ -92,6 +92,37 @@ def test_a_set_that_is_not_whole_says_so(tmp_path):
     assert part.protocol["missing_files"] == "robotap_split1.pkl, robotap_split2.pkl, robotap_split4.pkl"
 
 
+def test_videos_are_selected_by_name(tmp_path):
+    content = {"goat": tapvid_clip(3), "swan": tapvid_clip(4), "pigs": tapvid_clip(5)}
+    (tmp_path / "tapvid_davis.pkl").write_bytes(pickle.dumps(content))
+    benchmark = open_benchmark("tapvid_davis", tmp_path, "benchmark.videos=[pigs,swan]")
+    lengths = {name: len(benchmark.read(index).video) for index, name in enumerate(benchmark.items)}
+    assert lengths == {"swan": 4, "pigs": 5}
+
+
+def test_max_frames_equals_a_file_of_shorter_videos(tmp_path):
+    video = tapvid_clip(5)
+    video["occluded"][2, 4] = False  # a point that only appears later is not queried
+    limited = davis(tmp_path, video, "benchmark.max_frames=3").read(0)
+    shorter = davis(tmp_path, tapvid_clip(3, video=video["video"][:3])).read(0)
+    for field in ("video", "tracks", "visible"):
+        assert torch.equal(getattr(limited, field), getattr(shorter, field)), field
+
+
+def test_shortened_videos_are_a_category_of_their_own(tmp_path):
+    benchmark = davis(tmp_path, tapvid_clip(), "benchmark.max_frames=2")
+    assert "not to be compared" in benchmark.protocol["category"]
+
+
+@pytest.mark.parametrize(
+    ("override", "message"),
+    [("videos=[gaot0]", "did you mean goat0"), ("videos=goat0", "a list"), ("max_frames=1", "2 or more")],
+)
+def test_a_wrong_selection_is_refused(tmp_path, override, message):
+    with pytest.raises(ValueError, match=message):
+        davis(tmp_path, tapvid_clip(), f"benchmark.{override}")
+
+
 def test_still_points_score_as_computed_by_hand(tmp_path):
     x = np.array([[100.0, 100, 100, 100], [50, 53, 56, 59]])  # one stands still, one moves by 3 px a frame
     points = np.stack([x, np.full_like(x, 80.0)], -1) / 256
