@@ -1,4 +1,4 @@
-"""Matching two images: a grid, corners or given points of one are found in the other."""
+"""Matching two images: finding given points, a grid or the corners of one image in the other."""
 
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
@@ -17,26 +17,37 @@ from retracker.tracking.checks import check_probability
 from retracker.tracking.queries import check_inside, grid_points, tile_centres
 from retracker.types import TensorStruct
 
-DEFAULT_GRID = 32  # points a side
-DEFAULT_WARP_GRID = 64  # tiles a side
-ROUND_TRIP_PX = 2.0  # at the network's working size
-OVERSAMPLING = 4  # times as many matches are drawn by certainty as are then kept by density
-BANDWIDTH = 0.05  # of the images' sides: matches closer than about that, at both ends, are neighbours
-ISOLATED = 0.5  # neighbours: a match with fewer is most likely wrong
-MIN_WEIGHT = 1e-7  # in a draw: such matches are taken only if there are too few others
-CORNER_QUALITY = 1e-4  # of the strongest corner's response: weaker ones are noise
-CORNER_DISTANCE = 0.009  # the minimum, as a fraction of the square root of the image's area
-MIN_CERTAINTY = 1e-4  # of a tile in interpolation, so that unknown regions stay finite
+DEFAULT_GRID = 32  # points per side
+DEFAULT_WARP_GRID = 64  # tiles per side
+ROUND_TRIP_PX = 2.0  # tolerance of the mutual check, at the network's working size
+MIN_CERTAINTY = 1e-4  # least weight of a tile when a warp is interpolated, so that positions stay finite
+
+# Corner detection.
+CORNER_QUALITY = 1e-4  # relative to the strongest corner's response; weaker corners are noise
+CORNER_DISTANCE = 0.009  # least distance between corners, relative to the square root of the image's area
+
+# Balanced sampling.
+OVERSAMPLING = 4  # how many candidates are drawn for each match that is returned
+BANDWIDTH = 0.05  # of the density kernel, relative to the images' sides
+ISOLATED = 0.5  # a match with fewer neighbours than this is most likely wrong
+MIN_WEIGHT = 1e-7  # sampling weight of matches that are taken only if there are too few others
 
 
 @dataclass(frozen=True, kw_only=True)
 class Matches(TensorStruct):
-    """The points of image a that were found in image b, on the CPU."""
+    """M corresponding points of two images, on the CPU. Index it with a mask or indices to select some.
 
-    points_a: Float[Tensor, "M 2"]  # raster px of image a
-    points_b: Float[Tensor, "M 2"]  # raster px of image b
-    confidence: Float[Tensor, " M"]  # in [0, 1]
-    index: Int[Tensor, " M"]  # into the points that were looked for
+    Attributes:
+        points_a: Positions (x, y) in pixels of image a, (M, 2).
+        points_b: The corresponding positions in pixels of image b, (M, 2).
+        confidence: Confidence of each match from 0 to 1, (M,).
+        index: Which of the query points each match belongs to, (M,).
+    """
+
+    points_a: Float[Tensor, "M 2"]
+    points_b: Float[Tensor, "M 2"]
+    confidence: Float[Tensor, " M"]
+    index: Int[Tensor, " M"]
 
     def __len__(self) -> int:
         return len(self.index)
@@ -47,36 +58,44 @@ class Matches(TensorStruct):
 
 @dataclass(frozen=True, kw_only=True)
 class Warp(TensorStruct):
-    """Where the centres of rows x columns equal tiles of image a lie in image b, on the CPU."""
+    """A correspondence field on the CPU: where the centre of each tile of image a lies in image b.
 
-    positions: Float[Tensor, "rows columns 2"]  # raster px of image b; finite even where nothing is known
-    certainty: Float[Tensor, "rows columns"]  # in [0, 1]; 0: hidden, outside b, or without texture
+    Attributes:
+        positions: Positions (x, y) in pixels of image b, (rows, columns, 2). They are always finite.
+        certainty: From 0 to 1, (rows, columns). It is 0 if a tile is occluded, outside b or without texture.
+        size_a: Height and width of image a.
+        size_b: Height and width of image b.
+    """
+
+    positions: Float[Tensor, "rows columns 2"]
+    certainty: Float[Tensor, "rows columns"]
     size_a: Size
     size_b: Size
 
     @property
     def start(self) -> Float[Tensor, "rows columns 2"]:
-        """The centres of the tiles, raster px of image a."""
+        """The centres of the tiles, in pixels of image a."""
         return tile_centres(self.size_a, *self.certainty.shape)
 
     @property
     def flow(self) -> Float[Tensor, "rows columns 2"]:
-        """From each tile's centre in image a to its position in image b, px."""
+        """The displacement in pixels from each tile's centre in image a to its position in image b."""
         return self.positions - self.start
 
     def resized(self, height: int, width: int) -> "Warp":
-        """The warp on a grid of height x width tiles, interpolated bilinearly; px stay those of a and b.
+        """Interpolate the warp bilinearly to ``height`` x ``width`` tiles; coordinates keep their scale.
 
-        Flows are weighted by certainty, so that unknown tiles do not bend their neighbours; beyond the
-        outermost centres the flow is that of the nearest.
+        The flow is weighted by certainty, so that unmatched tiles do not distort their neighbours. Beyond the
+        outermost centres, it is that of the nearest tile.
         """
         centres = tile_centres(self.size_a, height, width)
         rows, columns = self.certainty.shape
         xy = rescale(centres, self.size_a, (rows, columns)).reshape(1, -1, 2)
         weight = self.certainty.clamp(min=MIN_CERTAINTY)[..., None]
         maps = torch.cat([weight, weight * self.flow, self.certainty[..., None]], dim=-1)
-        values = sample_image(maps.permute(2, 0, 1)[None], xy)[0].reshape(height, width, 4)
-        return replace(self, positions=centres + values[..., 1:3] / values[..., :1], certainty=values[..., 3])
+        sampled = sample_image(maps.permute(2, 0, 1)[None], xy)[0].reshape(height, width, 4)
+        flow = sampled[..., 1:3] / sampled[..., :1]
+        return replace(self, positions=centres + flow, certainty=sampled[..., 3])
 
 
 def match(  # noqa: PLR0913 -- what is matched (3), where (3), and how
@@ -95,20 +114,37 @@ def match(  # noqa: PLR0913 -- what is matched (3), where (3), and how
     match_threshold: float | int | None = None,
     rectify: bool = True,
 ) -> Matches:
-    """Find points of image a in image b: ``points`` (N, 2) in raster px, a ``grid`` of so many points a side,
-    or up to so many ``corners``, which are best for a relative pose.
+    """Find points of image a in image b.
 
-    Images are files or uint8 (3,H,W) or (H,W,3), of any two sizes; ``image_size`` replaces the model's
-    working size. A match is kept if it is more probable than ``match_threshold`` (None: the model's; 0: all),
-    lies inside image b, and has texture around both ends.
+    Positions are (x, y) in pixels of the original images, where the centre of the upper-left pixel is
+    (0.5, 0.5). A match is kept if it passes ``match_threshold``, lies inside image b, and has texture around
+    both of its ends. To match many pairs, use ``PairMatcher``.
 
-    With ``mutual`` it must also lead back to within ``round_trip_px`` (at the working size of image a) of its
-    start, and the grid or corners of image b are matched, too; their ``index`` counts on from a's. Of more
-    than ``num`` matches ``balanced_sample`` chooses by ``seed``. With ``subpixel`` matches are refined by
-    least-squares matching at full resolution. With ``rectify`` points are also looked for in image b warped
-    onto image a, if the views differ much in rotation, scale or perspective.
+    Args:
+        model: A network from ``retracker.load``.
+        image_a: A file, or a uint8 RGB array of shape (3, H, W) or (H, W, 3).
+        image_b: The other image, which may have a different size.
+        points: The points of image a to look for, (N, 2). By default, a grid or corners are used.
+        grid: Number of grid points per side, if neither ``points`` nor ``corners`` is given.
+        image_size: Overrides the model's working size: images are resized to about ``image_size ** 2``
+            pixels for the network.
+        mutual: Keep only matches that lead back to their start when matched from b to a. Unless ``points``
+            are given, the grid or corners of image b are matched too; their ``index`` continues that of a.
+        round_trip_px: Tolerance of the mutual check, in pixels at the working size of image a.
+        num: Return at most this many matches, sampled to be confident and to cover the scene.
+        seed: Seed of that sampling.
+        corners: Look for up to this many corners instead of a grid. This is best for relative pose.
+        subpixel: Refine the matches by least-squares patch alignment at full resolution.
+        match_threshold: The probability that a match must exceed. None uses the model's; 0 accepts all.
+        rectify: If the views differ much in rotation, scale or perspective, also look for the points in
+            image b warped onto image a.
 
-    Raises ValueError for a point outside image a, and what ``read_image`` raises.
+    Returns:
+        The points that were found, with their positions in both images.
+
+    Raises:
+        ValueError: If a point lies outside image a, an option is out of range, or an image is damaged.
+        OSError: If a file is missing or cannot be read.
     """
     matcher = PairMatcher(model, image_size, kept_images=0, match_threshold=match_threshold, rectify=rectify)
     return matcher.match(image_a, image_b, points, grid, corners, mutual, round_trip_px, num, seed, subpixel)
@@ -123,16 +159,22 @@ def warp(
     match_threshold: float | int | None = None,
     rectify: bool = True,
 ) -> Warp:
-    """Where ``grid`` x ``grid`` tiles of image a lie in image b; ``.resized(h, w)`` makes it dense.
+    """Estimate a correspondence field from image a to image b.
 
-    Options and errors are those of ``match``; tiles that it would leave out get certainty 0.
+    Image a is divided into ``grid`` x ``grid`` equal tiles, and the centre of each is looked for in image b.
+    Tiles that ``match`` would drop get certainty 0. Call ``resized(height, width)`` on the result to get a
+    position for every pixel. The other arguments and the errors are those of ``match``.
     """
     matcher = PairMatcher(model, image_size, kept_images=0, match_threshold=match_threshold, rectify=rectify)
     return matcher.warp(image_a, image_b, grid)
 
 
 class PairMatcher:
-    """Matches pairs of images, and caches the encodings of the last files. Options: see ``match``."""
+    """Matches many pairs of images, reusing the features of files that appear in several pairs.
+
+    The features of the ``kept_images`` most recently used images are cached. The other arguments are those
+    of ``retracker.match``.
+    """
 
     def __init__(
         self,
@@ -143,7 +185,8 @@ class PairMatcher:
         rectify: bool = True,
     ) -> None:
         check_probability("match_threshold", match_threshold)
-        self.match_threshold, self.rectify = match_threshold, rectify
+        self.match_threshold = match_threshold
+        self.rectify = rectify
         self.encoder = ImageEncoder(model, image_size, kept_images)
 
     def match(  # noqa: PLR0913 -- what is matched (2), where (2), how the matches are filtered (4)
@@ -159,42 +202,50 @@ class PairMatcher:
         seed: int = 0,
         subpixel: bool = True,
     ) -> Matches:
-        """As ``retracker.match`` does."""
-        a, b = self.encoder.open(image_a), self.encoder.open(image_b)
+        """Find points of image a in image b. See ``retracker.match`` for the arguments."""
+        view_a = self.encoder.open(image_a)
+        view_b = self.encoder.open(image_b)
         if not round_trip_px >= 0:
             raise ValueError(f"round_trip_px: expected a number of px from 0 on, got {round_trip_px:g}")
         if num is not None and num < 1:
             raise ValueError(f"num: expected a positive number of matches, got {num}")
         if points is None:
-            queries = places_of(a.image, grid, corners)
-        else:  # arrays are copied: they may be read-only, or have negative strides
-            points = points.copy(order="C") if isinstance(points, np.ndarray) else points
-            queries = torch.as_tensor(points).detach().cpu().float()
-            if queries.ndim != 2 or queries.shape[1] != 2:
-                raise ValueError(f"expected points of shape (N, 2), got {tuple(queries.shape)}")
-            check_inside(queries, a.size)
-        a_to_b, b_to_a = self.views(a, b), self.views(b, a) if mutual else None
-        found = self._match_points(queries, a_to_b, b_to_a, round_trip_px, subpixel)
-        if b_to_a is not None and points is None:  # b may show only a small part of a
-            queries_b = places_of(b.image, grid, corners)
-            of_b = self._match_points(queries_b, b_to_a, a_to_b, round_trip_px, subpixel)
-            index = of_b.index + len(queries)
-            swapped = replace(of_b, points_a=of_b.points_b, points_b=of_b.points_a, index=index)
-            found = found.map(lambda *sides: torch.cat(sides), swapped)
+            queries = places_of(view_a.image, grid, corners)
+        else:
+            queries = _parse_points(points, view_a.size)
+
+        a_to_b = self.views(view_a, view_b)
+        b_to_a = self.views(view_b, view_a) if mutual else None
+        matches = self._match_points(queries, a_to_b, b_to_a, round_trip_px, subpixel)
+
+        # Also start from image b: if it shows a small part of image a, few of a's points fall into it.
+        if b_to_a is not None and points is None:
+            queries_b = places_of(view_b.image, grid, corners)
+            reverse = self._match_points(queries_b, b_to_a, a_to_b, round_trip_px, subpixel)
+            index = reverse.index + len(queries)
+            swapped = replace(reverse, points_a=reverse.points_b, points_b=reverse.points_a, index=index)
+            matches = matches.map(lambda *sides: torch.cat(sides), swapped)
+
         if num is None:
-            return found
-        ends = torch.cat([found.points_a, found.points_b], dim=-1) / torch.tensor(a.size[::-1] + b.size[::-1])
-        return found[balanced_sample(ends, found.confidence, num, seed)]
+            return matches
+        extents = torch.tensor(view_a.size[::-1] + view_b.size[::-1])
+        ends = torch.cat([matches.points_a, matches.points_b], dim=-1) / extents
+        return matches[balanced_sample(ends, matches.confidence, num, seed)]
 
     def warp(self, image_a: ImageSource, image_b: ImageSource, grid: int = DEFAULT_WARP_GRID) -> Warp:
-        """As ``retracker.warp`` does."""
-        a, b = self.encoder.open(image_a), self.encoder.open(image_b)
-        found, _ = self.views(a, b).find(grid_points(*a.size, grid))
-        positions, certainty = found.xy.view(grid, grid, 2), (found.confidence * found.matched).view(grid, -1)
-        return Warp(positions=positions, certainty=certainty, size_a=a.size, size_b=b.size)
+        """Estimate a correspondence field from image a to image b. See ``retracker.warp``."""
+        view_a = self.encoder.open(image_a)
+        view_b = self.encoder.open(image_b)
+        matches, _ = self.views(view_a, view_b).find(grid_points(*view_a.size, grid))
+        return Warp(
+            positions=matches.xy.view(grid, grid, 2),
+            certainty=(matches.confidence * matches.matched).view(grid, -1),
+            size_a=view_a.size,
+            size_b=view_b.size,
+        )
 
     def views(self, first: View, second: View) -> RectifiedPair:
-        """The pair that finds points of the first view in the second."""
+        """Prepare two opened images, so that points of the first can be looked for in the second."""
         return RectifiedPair(self.encoder, first, second, self.match_threshold, rectify=self.rectify)
 
     def _match_points(
@@ -205,48 +256,68 @@ class PairMatcher:
         round_trip_px: float | int,
         subpixel: bool,
     ) -> Matches:
-        """The points that are found in the other view and, with ``backward``, lead back to their start."""
-        found, rectified = forward.find(xy)
-        index = found.matched.nonzero()[:, 0]
+        """The points that are found in the other view and, given ``backward``, lead back to their start."""
+        candidates, rectified = forward.find(xy)
+        index = candidates.matched.nonzero()[:, 0]
         if backward is not None:
-            (back, _), view = backward.find(found.xy[index]), backward.plain.second
-            error = rescale(back.xy - xy[index], view.size, self.encoder.own_size(view)).norm(dim=-1)
-            index = index[back.matched & (error < round_trip_px)]
-        end = forward.refine(xy[index], found.xy[index], rectified[index]) if subpixel else found.xy[index]
-        return Matches(points_a=xy[index], points_b=end, confidence=found.confidence[index], index=index)
+            returned, _ = backward.find(candidates.xy[index])
+            start_view = backward.plain.second
+            error = rescale(returned.xy - xy[index], start_view.size, self.encoder.own_size(start_view))
+            index = index[returned.matched & (error.norm(dim=-1) < round_trip_px)]
+        start = xy[index]
+        end = candidates.xy[index]
+        if subpixel:
+            end = forward.refine(start, end, rectified[index])
+        return Matches(points_a=start, points_b=end, confidence=candidates.confidence[index], index=index)
 
 
 def places_of(image: UInt8[Tensor, "3 H W"], grid: int, corners: int | None) -> Float[Tensor, "N 2"]:
-    """The points (raster px) that are matched if none are given: a grid, or corners."""
+    """The points to match if none are given: a grid, or the image's corners."""
     height, width = image.shape[-2:]
     return grid_points(height, width, grid) if corners is None else corner_points(image, corners)
 
 
 def corner_points(image: UInt8[Tensor, "3 H W"], count: int) -> Float[Tensor, "N 2"]:
-    """Up to ``count`` corners (Shi & Tomasi, CVPR 1994), the strongest first, in raster px."""
+    """Detect up to ``count`` corners (Shi & Tomasi, CVPR 1994), the strongest first."""
     if count < 1:
         raise ValueError(f"corners: expected a positive number, got {count}")
-    grey = cv2.cvtColor(np.ascontiguousarray(image.permute(1, 2, 0).cpu().numpy()), cv2.COLOR_RGB2GRAY)
-    found = cv2.goodFeaturesToTrack(grey, count, CORNER_QUALITY, max(1.0, CORNER_DISTANCE * grey.size**0.5))
-    # OpenCV's (0, 0) is the centre of the first pixel.
-    return torch.zeros(0, 2) if found is None else torch.from_numpy(found[:, 0].astype(np.float32)) + 0.5
+    pixels = np.ascontiguousarray(image.permute(1, 2, 0).cpu().numpy())
+    grey = cv2.cvtColor(pixels, cv2.COLOR_RGB2GRAY)
+    min_distance = max(1.0, CORNER_DISTANCE * grey.size**0.5)
+    corners = cv2.goodFeaturesToTrack(grey, count, CORNER_QUALITY, min_distance)
+    if corners is None:
+        return torch.zeros(0, 2)
+    return torch.from_numpy(corners[:, 0].astype(np.float32)) + 0.5  # OpenCV's (0, 0) is a pixel's centre
 
 
 def balanced_sample(
     ends: Float[Tensor, "M 4"], certainty: Float[Tensor, " M"], num: int, seed: int
 ) -> Int[Tensor, " K"]:
-    """The sorted indices of ``num`` matches that are certain and cover the scene.
+    """Choose ``num`` matches that are confident and cover the scene, and return their sorted indices.
 
-    ``ends`` are the positions in both images, as fractions of their sides. More than needed are drawn by
-    certainty; then ``num`` of these with a probability that falls with the number of neighbours, so that no
-    well textured wall takes them all (RoMa, Edstedt et al., CVPR 2024).
+    ``ends`` holds the positions in both images, as fractions of their sides. Candidates are first drawn by
+    certainty, then thinned out in inverse proportion to their density, so that one well-textured wall does
+    not get all the matches (RoMa, Edstedt et al., CVPR 2024).
     """
     if len(ends) <= num:
         return torch.arange(len(ends))
-    generator, ends = torch.Generator().manual_seed(seed), ends.double()
+    generator = torch.Generator().manual_seed(seed)
     weight = certainty.double().clamp(min=MIN_WEIGHT)
-    drawn = torch.multinomial(weight, min(OVERSAMPLING * num, len(ends)), generator=generator)
+    candidates = torch.multinomial(weight, min(OVERSAMPLING * num, len(ends)), generator=generator)
+
+    ends = ends.double()
     kernels = (torch.exp(-((torch.cdist(rows, ends) / BANDWIDTH) ** 2) / 2) for rows in ends.split(1024))
-    density = torch.cat([kernel.sum(dim=-1) for kernel in kernels])[drawn]  # counts the match itself
+    density = torch.cat([kernel.sum(dim=-1) for kernel in kernels])[candidates]  # includes the match itself
     weight = torch.where(density < 1 + ISOLATED, MIN_WEIGHT, 1 / density)
-    return drawn[torch.multinomial(weight, num, generator=generator)].sort().values
+    return candidates[torch.multinomial(weight, num, generator=generator)].sort().values
+
+
+def _parse_points(points: Tensor | np.ndarray | Sequence, size: Size) -> Float[Tensor, "N 2"]:
+    """Convert a user's points to a tensor; raises ValueError unless all lie in an image of ``size``."""
+    if isinstance(points, np.ndarray):
+        points = points.copy(order="C")  # the array may be read-only, or have negative strides
+    xy = torch.as_tensor(points).detach().cpu().float()
+    if xy.ndim != 2 or xy.shape[1] != 2:
+        raise ValueError(f"expected points of shape (N, 2), got {tuple(xy.shape)}")
+    check_inside(xy, size)
+    return xy

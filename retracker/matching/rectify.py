@@ -1,8 +1,9 @@
-"""Views that are far apart: the second is warped onto the first, so that the network can match them."""
+"""Wide-baseline matching: the second view is warped onto the first, so that the network can match them."""
 
 from collections.abc import Iterator
 from itertools import chain
 from math import radians
+from typing import NamedTuple
 
 import cv2
 import torch
@@ -25,37 +26,48 @@ from retracker.media.resizing import Size, zoom
 from retracker.tracking.queries import grid_points, inside
 from retracker.types import where
 
-INLIER_SHARE = 0.015  # of an image's side: generous, since scenes are not flat
+# Fitting a homography.
+INLIER_SHARE = 0.015  # inlier threshold relative to the image's side; generous, since scenes are not planar
 MIN_INLIERS = 10
-MIN_DISTORTION = 0.15  # by which a homography must differ from a shift: the network copes with less
-MAX_DISTORTION = 8.0  # factor by which a plausible homography stretches or shrinks
-WELL_MATCHED = 0.5  # mean confidence in the overlap, from which no further homography is tried
-MIN_SCORE = 3.0  # confident probes: so many are found in unrelated images, too
-REFITS, MIN_GAIN = 2, 1.03  # a homography is refitted to its own matches while their score grows so much
-MARGIN = 0.3  # by which a match in the plain view must be more confident than that in the warped one
-SIFT_SIZE, SIFT_KEYPOINTS, SIFT_RATIO = 640, 2000, 0.85
-TILT, TILT_DEGREES = 2.2, (0, 90, 45, 135)  # foreshortening that is simulated for SIFT, and its directions
-TILTS_TRIED = 3  # those with most matches
+MAX_DISTORTION = 8.0  # largest factor by which a plausible homography stretches or shrinks
+
+# Choosing among homographies. The score of one is roughly the number of probes matched with confidence.
+MIN_DISTORTION = 0.15  # the network needs no help with a homography that is closer than this to a translation
+WELL_MATCHED = 0.5  # score per probe in the overlap at which the search stops
+MIN_SCORE = 3.0  # even unrelated images reach this score
+REFITS = 2  # how often a homography is refitted to the matches that it led to
+MIN_GAIN = 1.03  # factor by which a homography must raise the best score
+MARGIN = 0.3  # a match in the plain view must be this much more confident to beat the one in the warped view
+
+# Proposing homographies with SIFT.
+SIFT_SIZE = 640  # larger images are shrunk to this mean side
+SIFT_KEYPOINTS = 2000
+SIFT_RATIO = 0.85  # Lowe's ratio test
+TILT = 2.2  # factor of the simulated foreshortening
+TILT_DEGREES = (0, 90, 45, 135)  # its directions
+TILTS_TRIED = 3  # only the tilts with the most matches propose a homography
 
 
 class RectifiedPair:
-    """Two views that may be far apart.
+    """Two views that may differ strongly in viewpoint.
 
-    The network's features do not survive much rotation, zoom or foreshortening. So the second view is also
-    warped onto the first, by the homography under which the network is most confident of a fixed grid of
-    points. Scenes need not be flat: each point is looked for in both, and takes the more confident match.
+    The network's features tolerate little rotation, zoom or foreshortening. The second view is therefore also
+    warped onto the first, by the homography under which a fixed grid of probes is matched most confidently.
+    The scene need not be planar: each point is looked for in both the plain and the warped view.
     """
 
     def __init__(
         self, encoder: ImageEncoder, first: View, second: View, threshold: float | int | None, rectify: bool
     ) -> None:
-        self._first, self._second, self._probes = first, second, grid_points(*first.size, FIT_PROBES)
+        self._first = first
+        self._second = second
+        self._probes = grid_points(*first.size, FIT_PROBES)
         self.plain = EncodedPair(encoder, first, second)
         self.threshold = self.plain.own_threshold if threshold is None else threshold
         self.rectification = self._search(encoder) if rectify else None
 
     def find(self, xy: Float[Tensor, "N 2"]) -> tuple[PairMatches, Bool[Tensor, " N"]]:
-        """Look for points of the first view (px); also returns which were found in the warped view."""
+        """Look for points of the first view. Also returns which matches come from the warped view."""
         plain = self.plain.find(xy, self.threshold)
         if self.rectification is None:
             return plain, torch.zeros_like(plain.matched)
@@ -66,7 +78,7 @@ class RectifiedPair:
     def refine(
         self, xy: Float[Tensor, "N 2"], found: Float[Tensor, "N 2"], rectified: Bool[Tensor, " N"]
     ) -> Float[Tensor, "N 2"]:
-        """Refine matches by least-squares matching, each in the view in which it was found."""
+        """Refine matches by patch alignment, each in the view in which it was found."""
         refined = found.clone()
         refined[~rectified] = self.plain.refine(xy[~rectified], found[~rectified])
         if self.rectification is not None:
@@ -75,11 +87,19 @@ class RectifiedPair:
 
     def _search(self, encoder: ImageEncoder) -> EncodedPair | None:
         """The pair under the homography that helps most; None if the views need none, or none helps."""
-        score, own = self._probe(self.plain)
-        if own is not None and self._well_matched(score, own) and self._distortion(own) < MIN_DISTORTION:
+        plain_score, plain_fit = self._probe(self.plain)
+        if (
+            plain_fit is not None
+            and self._well_matched(plain_score, plain_fit)
+            and self._distortion(plain_fit) < MIN_DISTORTION
+        ):
             return None
-        best, best_score, done = None, max(score, MIN_SCORE), False
-        for homography in chain([own], sift_homographies(self._first, self._second)):
+
+        best_pair = None
+        best_score = max(plain_score, MIN_SCORE)
+        good_enough = False
+        for homography in chain([plain_fit], sift_homographies(self._first, self._second)):
+            # Refit each proposal to its own matches for as long as that raises the score.
             for _ in range(1 + REFITS):
                 if homography is None:
                     break
@@ -87,28 +107,33 @@ class RectifiedPair:
                 score, refitted = self._probe(pair)
                 if score <= MIN_GAIN * best_score:
                     break
-                best, best_score, done = pair, score, self._well_matched(score, homography)
+                best_pair = pair
+                best_score = score
+                good_enough = self._well_matched(score, homography)
                 homography = refitted
-            if done:
+            if good_enough:
                 break
-        return best
+        return best_pair
 
     def _probe(self, pair: EncodedPair) -> tuple[float, Homography | None]:
-        """About how many probes are found with confidence, and the homography that fits their matches."""
-        found = pair.find(self._probes, pair.own_threshold)
-        a, b, confidence = (x[found.matched] for x in (self._probes, found.xy, found.confidence))
-        return confidence.square().sum().item(), fit_homography(a, b, self._first.size, self._second.size)
+        """Match the probes, and return their score and the homography that fits their matches."""
+        matches = pair.find(self._probes, pair.own_threshold)
+        score = matches.confidence[matches.matched].square().sum().item()
+        points_a = self._probes[matches.matched]
+        points_b = matches.xy[matches.matched]
+        return score, fit_homography(points_a, points_b, self._first.size, self._second.size)
 
     def _well_matched(self, score: float, homography: Homography) -> bool:
-        """Whether a score is high for views that overlap as the homography says."""
-        xy, ahead = transform(homography, self._probes)
-        return score >= max(MIN_INLIERS, WELL_MATCHED * int((ahead & inside(xy, self._second.size)).sum()))
+        """Whether a score is high, given how many probes the homography maps into the second view."""
+        xy, in_front = transform(homography, self._probes)
+        num_overlapping = int((in_front & inside(xy, self._second.size)).sum())
+        return score >= max(MIN_INLIERS, WELL_MATCHED * num_overlapping)
 
     def _distortion(self, homography: Homography) -> float:
-        """How far a homography typically is from a shift, between the working sizes."""
+        """The median deviation of a homography from a translation, measured at the working sizes."""
         zoom_a, zoom_b = (zoom(view.size, view.net_size) for view in (self.plain.source, self.plain.target))
-        steps = zoom_b[:, None] * jacobian(homography, self._probes) / zoom_a
-        return (steps - torch.eye(2)).abs().amax((-2, -1)).median().item()
+        jacobians = zoom_b[:, None] * jacobian(homography, self._probes) / zoom_a
+        return (jacobians - torch.eye(2)).abs().amax((-2, -1)).median().item()
 
 
 def fit_homography(
@@ -123,47 +148,68 @@ def fit_homography(
     )
     if matrix is None or inliers.sum() < MIN_INLIERS:
         return None
-    middle = a[torch.from_numpy(inliers.ravel() > 0)].double().mean(0, keepdim=True)
+
+    # Choose the sign that puts the inliers in front of the camera.
+    centre = a[torch.from_numpy(inliers.ravel() > 0)].double().mean(0, keepdim=True)
     homography = torch.from_numpy(matrix)
-    homography = homography / (middle[0] @ homography[2, :2] + homography[2, 2])  # this side of the horizon
-    step = jacobian(homography, middle)[0] * side_a / side_b
-    if not step.det() > 0 or torch.linalg.svdvals(step).log().abs().max().exp() > MAX_DISTORTION:
+    homography = homography / (centre[0] @ homography[2, :2] + homography[2, 2])
+
+    linear = jacobian(homography, centre)[0] * side_a / side_b
+    if not linear.det() > 0:
         return None
-    return homography
+    stretch = torch.linalg.svdvals(linear).log().abs().max().exp()
+    return None if stretch > MAX_DISTORTION else homography
 
 
 def sift_homographies(first: View, second: View) -> Iterator[Homography | None]:
-    """Guesses by SIFT, which survives rotation and zoom: of the views as they are, then with either one
-    foreshortened (as in ASIFT, Morel & Yu 2009). Each is computed when it is asked for."""
+    """Propose homographies from SIFT matches, which tolerate rotation and zoom.
 
-    def matches(one: tuple[Tensor, Tensor], other: tuple[Tensor, Tensor]) -> Float[Tensor, "2 M 2"]:
-        if min(len(one[0]), len(other[0])) < MIN_INLIERS:
-            return torch.zeros(2, 0, 2)
-        distances = torch.cdist(one[1], other[1])
-        two, index = distances.topk(2, largest=False)
-        kept = (two[:, 0] < SIFT_RATIO * two[:, 1]) & (two[:, 0] == distances.amin(0)[index[:, 0]])
-        return torch.stack([one[0][kept], other[0][index[kept, 0]]])
+    The first proposal comes from the views as they are. The others foreshorten one of the views (as in ASIFT,
+    Morel & Yu 2009), and are computed only if they are asked for.
+    """
+    upright_a = _sift(first, 1.0, 0)
+    upright_b = _sift(second, 1.0, 0)
+    points_a, points_b = _match_keypoints(upright_a, upright_b)
+    yield fit_homography(points_a, points_b, first.size, second.size)
 
-    upright_a, upright_b = (_sift(view, 1.0, 0) for view in (first, second))
-    a, b = matches(upright_a, upright_b)
-    yield fit_homography(a, b, first.size, second.size)
-    tilted = [matches(_sift(first, TILT, angle), upright_b) for angle in TILT_DEGREES]
-    tilted += [matches(upright_a, _sift(second, TILT, angle)) for angle in TILT_DEGREES]
-    for a, b in sorted(tilted, key=Tensor.numel, reverse=True)[:TILTS_TRIED]:
-        yield fit_homography(a, b, first.size, second.size)
+    tilted = [_match_keypoints(_sift(first, TILT, angle), upright_b) for angle in TILT_DEGREES]
+    tilted += [_match_keypoints(upright_a, _sift(second, TILT, angle)) for angle in TILT_DEGREES]
+    for points_a, points_b in sorted(tilted, key=Tensor.numel, reverse=True)[:TILTS_TRIED]:
+        yield fit_homography(points_a, points_b, first.size, second.size)
 
 
-def _sift(view: View, tilt: float, degrees: int) -> tuple[Float[Tensor, "K 2"], Float[Tensor, "K 128"]]:
-    """Keypoints (px of the view) and RootSIFT descriptors, found in the view squeezed along one direction."""
+class _Keypoints(NamedTuple):
+    xy: Float[Tensor, "K 2"]  # in pixels of the view
+    descriptors: Float[Tensor, "K 128"]  # RootSIFT
+
+
+def _sift(view: View, tilt: float, degrees: int) -> _Keypoints:
+    """Detect keypoints in a view that is squeezed by the factor ``tilt`` along the direction ``degrees``."""
     extent = torch.tensor(view.size[::-1], dtype=torch.float64)
-    scale = extent.new_tensor([tilt, 1.0]) * (extent.sum() / (2 * SIFT_SIZE)).clamp(min=1)
-    linear = turned(extent.new_tensor(radians(degrees)), scale)
-    box = (linear.inverse().abs() @ extent).ceil()
-    to_view = affine(linear, box / 2, extent / 2)
-    image = warp_image(view.image, to_view, (int(box[1]), int(box[0]))).permute(1, 2, 0).numpy()
+    shrink = (extent.sum() / (2 * SIFT_SIZE)).clamp(min=1)
+    linear = turned(extent.new_tensor(radians(degrees)), extent.new_tensor([tilt, 1.0]) * shrink)
+    squeezed_extent = (linear.inverse().abs() @ extent).ceil()
+    to_view = affine(linear, squeezed_extent / 2, extent / 2)
+    width, height = squeezed_extent.long().tolist()
+    squeezed = warp_image(view.image, to_view, (height, width)).permute(1, 2, 0).numpy()
+
     sift = cv2.SIFT.create(SIFT_KEYPOINTS, contrastThreshold=0.01)
-    keypoints, found = sift.detectAndCompute(cv2.cvtColor(image, cv2.COLOR_RGB2GRAY), None)
+    keypoints, descriptors = sift.detectAndCompute(cv2.cvtColor(squeezed, cv2.COLOR_RGB2GRAY), None)
     if not keypoints:
-        return torch.zeros(0, 2), torch.zeros(0, 128)
+        return _Keypoints(torch.zeros(0, 2), torch.zeros(0, 128))
     xy, _ = transform(to_view, torch.tensor([keypoint.pt for keypoint in keypoints]) + 0.5)
-    return xy.float(), F.normalize(torch.from_numpy(found), p=1).sqrt()
+    return _Keypoints(xy.float(), F.normalize(torch.from_numpy(descriptors), p=1).sqrt())
+
+
+def _match_keypoints(a: _Keypoints, b: _Keypoints) -> Float[Tensor, "2 M 2"]:
+    """The positions in both views of the mutual nearest neighbours that pass the ratio test."""
+    if min(len(a.xy), len(b.xy)) < MIN_INLIERS:
+        return torch.zeros(2, 0, 2)
+    distances = torch.cdist(a.descriptors, b.descriptors)
+    two_smallest, neighbours = distances.topk(2, largest=False)
+    smallest, runner_up = two_smallest.unbind(-1)
+    nearest = neighbours[:, 0]
+    distinctive = smallest < SIFT_RATIO * runner_up
+    mutual = smallest == distances.amin(0)[nearest]
+    accepted = distinctive & mutual
+    return torch.stack([a.xy[accepted], b.xy[nearest[accepted]]])

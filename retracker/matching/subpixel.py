@@ -1,4 +1,4 @@
-"""Refine matches between two images to a fraction of a pixel, from the working size up to full resolution."""
+"""Subpixel refinement of matches: patch alignment from the working size up to full resolution."""
 
 from dataclasses import replace
 from math import log2
@@ -25,50 +25,57 @@ def refine_subpixel(
     ends: tuple[Float[Tensor, "N 2"], Float[Tensor, "N 2"]],
     working: tuple[Size, Size],
 ) -> PatchAlignment:
-    """Move the second ends of matches between two images (px) to where the surroundings of the first ones fit
-    best. Tracking calls ``align_patches``.
+    """Move each match in the second image to where the patch around its end in the first image fits best.
 
-    ``working``: the sizes of both images at which the ends were found, and at which things appear about
-    equally large in both.
+    ``ends`` are in pixels of the two ``images``. ``working`` holds the sizes at which the matches were found,
+    where objects appear about equally large in both images. From there, the patches are aligned once for
+    each doubling of the resolution.
     """
+    image_a, image_b = images
+    points_a, points_b = (points.float() for points in ends)
     full_a, full_b = ((image.shape[-2], image.shape[-1]) for image in images)
-    growth_a, growth_b = zoom(working[0], full_a), zoom(working[1], full_b)
-    found = PatchAlignment(
-        xy=ends[1].float(),
-        affine=torch.diag(growth_b / growth_a).expand(len(ends[1]), 2, 2),
-        better=torch.zeros(len(ends[1]), dtype=torch.bool),
-        ncc=torch.zeros(len(ends[1])),
+    growth_a = zoom(working[0], full_a)
+    growth_b = zoom(working[1], full_b)
+    estimate = PatchAlignment(
+        xy=points_b,
+        affine=torch.diag(growth_b / growth_a).expand(len(points_b), 2, 2),
+        better=torch.zeros(len(points_b), dtype=torch.bool),
+        ncc=torch.zeros(len(points_b)),
     )
-    if not len(found.xy):
-        return found
-    doublings = max(1, round(log2(max(growth_a.max().item(), growth_b.max().item()))))
+    if not len(points_b):
+        return estimate
+
+    num_levels = max(1, round(log2(max(growth_a.max().item(), growth_b.max().item()))))
     with torch.inference_mode():
-        for step in range(1, doublings + 1):
-            size_a, size_b = (
-                _size_between(full, growth, step / doublings)
-                for full, growth in ((full_a, growth_a), (full_b, growth_b))
-            )
-            grey_a, grey_b = grey(resize(images[0], size_a)), grey(resize(images[1], size_b))
-            shrink_a, shrink_b = zoom(full_a, size_a), zoom(full_b, size_b)
+        for level in range(1, num_levels + 1):
+            size_a = _size_between(full_a, growth_a, level / num_levels)
+            size_b = _size_between(full_b, growth_b, level / num_levels)
+            grey_a = grey(resize(image_a, size_a))
+            grey_b = grey(resize(image_b, size_b))
+
+            # Convert the estimate to this level's pixels, align it, and convert it back.
+            shrink_a = zoom(full_a, size_a)
+            shrink_b = zoom(full_b, size_b)
             start = replace(
-                found,
-                xy=rescale(found.xy, full_b, size_b),
-                affine=shrink_b[:, None] * found.affine / shrink_a,
+                estimate,
+                xy=rescale(estimate.xy, full_b, size_b),
+                affine=shrink_b[:, None] * estimate.affine / shrink_a,
             )
-            aligned = _align_groups(grey_a, grey_b, rescale(ends[0].float(), full_a, size_a), start)
-            found = replace(
+            aligned = _align_groups(grey_a, grey_b, rescale(points_a, full_a, size_a), start)
+            estimate = replace(
                 aligned,
                 xy=rescale(aligned.xy, size_b, full_b),
                 affine=aligned.affine / shrink_b[:, None] * shrink_a,
-                better=found.better | aligned.better,
+                better=estimate.better | aligned.better,
             )
-    return found.map(torch.clone)  # ordinary tensors, which users may write into
+    return estimate.map(torch.clone)  # clones of inference tensors are ordinary ones, which users can modify
 
 
 def _size_between(full: Size, growth: Float[Tensor, "2"], share: float) -> Size:
-    """The size after a ``share`` of the doublings from the working size to the full one."""
-    width, height = (growth ** (share - 1)).tolist()
-    return max(1, round(full[0] * height)), max(1, round(full[1] * width))
+    """Interpolate geometrically between the working size (``share`` 0) and the full size (``share`` 1)."""
+    scale_x, scale_y = (growth ** (share - 1)).tolist()
+    height, width = full
+    return max(1, round(height * scale_y)), max(1, round(width * scale_x))
 
 
 def _align_groups(
