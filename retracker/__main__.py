@@ -3,7 +3,7 @@
 import importlib
 import os
 import sys
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from importlib.metadata import version
 
 from retracker.commands.arguments import PARSE, did_you_mean
@@ -18,7 +18,10 @@ COMMANDS = {
     "match": "find the points of one image in another",
     "boost": "boost the descriptors of images",
     "demo": "a local page: click points in a video, watch them tracked",
-    "data": "check a data set, or look at one clip of it",
+    "data": "check a dataset, look at one clip of it, or prepare it",
+    "compare": "compare two evaluations: is the difference more than noise?",
+    "self-train": "label your own videos with several trackers, and fine-tune on them",
+    "export": "export the network for ONNX and torch.export",
 }
 
 
@@ -26,9 +29,9 @@ def main(argv: Sequence[str] | None = None) -> int:
     """Hand over to the command that the first argument names; returns the exit code."""
     command, *rest = (sys.argv[1:] if argv is None else argv) or ["help"]
     if command == "help" and rest:  # help track: as track --help
-        command, rest = rest[0], ["--help"]
+        command, *rest = [*rest, "--help"]
     if command in ("help", "-h", "--help"):
-        lines = "".join(f"  {name:<10}{text}\n" for name, text in COMMANDS.items())
+        lines = "".join(f"  {name:<12}{text}\n" for name, text in COMMANDS.items())
         sys.stdout.write(f"usage: retracker COMMAND ...\n\n{lines}\nretracker COMMAND --help says more.\n")
         return 0
     if command == "--version":
@@ -42,8 +45,9 @@ def main(argv: Sequence[str] | None = None) -> int:
     # Arguments are checked before a command's module is imported: loading torch takes seconds.
     if command in PARSE:
         arguments = PARSE[command](rest)
-        shell, module = (importlib.import_module(f"retracker.commands.{name}") for name in ("shell", command))
-        program = f"retracker data {arguments.action}" if command == "data" else f"retracker {command}"
+        shell = importlib.import_module("retracker.commands.shell")
+        module = importlib.import_module(f"retracker.commands.{command.replace('-', '_')}")
+        program = f"retracker {command} {getattr(arguments, 'action', '')}".rstrip()
         return shell.exit_code(program, lambda: module.run(arguments))
 
     def run(overrides: Sequence[str]) -> int:
@@ -53,6 +57,15 @@ def main(argv: Sequence[str] | None = None) -> int:
         return importlib.import_module(f"retracker.{command}").main(overrides)
 
     return run_command(run, rest)
+
+
+def alias(*command: str) -> Callable[..., int]:
+    """The ``main(argv=None)`` of a script that stands for a command, such as ``data prepare movi``."""
+
+    def script_main(argv: Sequence[str] | None = None) -> int:
+        return main([*command, *(sys.argv[1:] if argv is None else argv)])
+
+    return script_main
 
 
 if __name__ == "__main__":

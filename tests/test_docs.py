@@ -64,15 +64,16 @@ def retracker_calls(page: Path) -> list[list[str]]:
 
 
 @cache
-def options(command: str) -> set[str]:
-    """Every option that a command's help names."""
+def options(command: str, *action: str) -> set[str]:
+    """Every option that the help of a command names, and that of its actions."""
     if command in HYDRA:
         return {"--help", "--cfg", "--resolve", "--package"}
     text = io.StringIO()
-    for action in ("check", "sample") if command == "data" else ("",):
-        with redirect_stdout(text), pytest.raises(SystemExit):
-            PARSE[command]([*filter(None, [action]), "--help"])
-    return set(re.findall(r"(?<![\w-])--?[a-z][\w-]*", text.getvalue()))
+    with redirect_stdout(text), pytest.raises(SystemExit):
+        PARSE[command]([*action, "--help"])
+    named = set(re.findall(r"(?<![\w-])--?[a-z][\w-]*", text.getvalue()))
+    actions = re.findall(r"^  (\w+) ", text.getvalue().partition("\nactions:\n")[2], re.MULTILINE)
+    return named.union(*(options(command, *action, name) for name in actions))
 
 
 @cache

@@ -56,6 +56,9 @@ TABLE = {
     ),
     # pickle: to restrict its unpickler.
     "data/safe_pickle.py": Rule({"media"}, {"numpy"}, {"logging"}),
+    # pickle: to write index files as LoFTR does.
+    "data/prepare": Rule({"media"}, TENSORS | {"numpy", "scipy"}, {"logging"}),
+    "data/prepare/yfcc1500.py": Rule({"media", "benchmarks"}, {"numpy"}, {"logging"}),
     "data/datamodule.py": Rule(
         {"types", "geometry", "media", "host"}, TENSORS | {"numpy", "cv2", "pytorch_lightning"}
     ),
@@ -77,6 +80,7 @@ TABLE = {
     # models and tracking: the layers and operators that it replaces.
     "cpu": Rule({"types", "geometry", "models", "tracking"}, TENSORS | {"numpy", "cv2", "numba", "llvmlite"}),
     "export": Rule({"types", "models", "tracking", "media"}, TENSORS | {"numpy"}),
+    "export/check.py": Rule({"models", "tracking", "media", "data"}, TENSORS | {"numpy"}),
     "export/runtime.py": Rule(set(), {"numpy", "onnxruntime"}),
     # It is given trackers as callables, as benchmarks are.
     "labelling": Rule(
@@ -84,6 +88,11 @@ TABLE = {
         TENSORS | {"numpy", "cv2"},
         {"logging", "pickle"},
     ),
+    # It builds those trackers, from checkpoints and configurations.
+    "labelling/teachers.py": Rule(
+        {"benchmarks", "media", "tracking", "checkpoint", "configuration"}, {"torch", "hydra", "omegaconf"}
+    ),
+    "labelling/workspace.py": Rule({"checkpoint", "media"}, set()),
     "training": Rule(
         {"types", "models", "losses", "metrics", "media", "visualize", "checkpoint", "host"},
         TENSORS | {"numpy", "pytorch_lightning", "rich"},

@@ -1,4 +1,4 @@
-# The first 375 of YFCC's public pairs in each scene: python tools/make_yfcc1500.py (no such list was published).
+# The first 375 of YFCC's public pairs in each scene: retracker data prepare yfcc1500 (no such list was published).
 # Images and protocol as in yfcc.yaml.
 defaults:
   - override /protocol@_global_.protocol: superglue_yfcc

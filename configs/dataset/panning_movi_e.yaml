@@ -1,4 +1,4 @@
-# Panning MOVi-E of Kubric (the camera turns as it moves), with tracks: tools/convert_movi.py makes it. Apache-2.0.
+# Panning MOVi-E of Kubric (the camera turns as it moves), with tracks: made by `retracker data prepare movi`. Apache-2.0.
 _target_: retracker.data.datasets.tracks_folder.Movi
 root: ${data_root}/panning_movi_e
 cache: ${cache}

@@ -1,5 +1,5 @@
 # @package _global_
-# Fine-tune on pseudo-labels: tools/self_train.py label FILMS... --out LABELS, then labels=LABELS.
+# Fine-tune on pseudo-labels: retracker self-train label VIDEOS... --out LABELS, then labels=LABELS.
 # 2 clips per step, of 12 frames at the model's working size: pseudo-labelled and rendered ones, equally often.
 defaults:
   - override /data: self_training

@@ -1,7 +1,7 @@
 """YFCC100M's test pairs: four tourist sights, with SuperGlue's list of 4,000 pairs or our 1,500 of them.
 
     yfcc_test_pairs_with_gt.txt     38 fields a line: both paths, turns, cameras [9], pose of 0 to 1 [16]
-    <scene>.npz                     the same as a pickled dict of LoFTR's kind: see tools/make_yfcc1500.py
+    <scene>.npz                     the same as a pickled dict like LoFTR's: retracker data prepare yfcc1500
     <scene>/test/images/<name>.jpg  as OANet distributes them, in raw_data/yfcc100m
 
 Some images lie on their side; a turn is by how many quarters numpy.rot90 sets them upright. They are matched

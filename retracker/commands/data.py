@@ -1,4 +1,4 @@
-"""``retracker data``: list data sets, check their files, and draw their labels."""
+"""``retracker data``: list datasets, check their files, draw their labels, and prepare them."""
 
 import argparse
 import json
@@ -17,6 +17,7 @@ from omegaconf.errors import OmegaConfBaseException
 from rich.console import Console
 from rich.table import Table
 
+from retracker.commands import prepare
 from retracker.commands.shell import check_folder, check_positive, progress_bar, say
 from retracker.configuration import config_dir
 from retracker.data.inspection import MASKS, DatasetPart, Inspection, excerpt, stratified_indices
@@ -38,11 +39,13 @@ TRAINING_KEYS = ("data_root", "cache.limit_gb", "cache.folder", "seed")  # which
 
 
 def run(arguments: argparse.Namespace) -> int:
-    """List, check or sample a data set; returns the exit code."""
+    """List, check, sample or prepare a dataset; returns the exit code."""
     if arguments.action == "check":
         return check(arguments)
     if arguments.action == "sample":
         write_sample(arguments)
+    elif arguments.action == "prepare":
+        prepare.run(arguments)
     else:
         print_columns(list(known_data_sets().items()))
     return 0

@@ -1,5 +1,6 @@
 """What all commands share: argument checks, model loading, progress bars and one-line errors."""
 
+import importlib.util
 import os
 import re
 import shutil
@@ -95,6 +96,13 @@ def refuse(*rules: tuple[object, str]) -> None:
     for broken, message in rules:
         if broken:
             raise ValueError(message)
+
+
+def require_extra(extra: str, *packages: str) -> None:
+    """Raise ValueError, naming the pip extra that brings them, if optional packages are missing."""
+    missing = [name for name in packages if importlib.util.find_spec(name) is None]
+    if missing:
+        raise ValueError(f'needs {" and ".join(missing)}: pip install "retracker[{extra}]"')
 
 
 def parse_formats(text: str, known: Collection[str]) -> tuple[str, ...]:

@@ -1,23 +1,25 @@
-"""tools/make_yfcc1500.py: our part of the public list, which the benchmark reads as it reads the whole."""
+"""retracker data prepare yfcc1500: our part of the public list, which is read as the whole is."""
 
 import shutil
 
-import make_yfcc1500
 import numpy as np
 import pytest
 import torch
 from benchmark_files import LIST, SCENES
 from benchmarking import open_benchmark
 
+from retracker.__main__ import main
+
 
 @pytest.fixture
 def make(root_of, tmp_path):
-    """Run the tool on a list with a line for each (scene, number); pair 0 has the images of a real line."""
+    """Run the command on a list with one line per (scene, number); pair 0 has the images of a real line."""
     line = (root_of("yfcc") / LIST).read_text().splitlines()[6].split(" ", 1)[1]
 
     def run(pairs, end=""):
         (tmp_path / "public.txt").write_text("".join(f"{s}/{6 + n}_0.jpg {line}\n" for s, n in pairs) + end)
-        return make_yfcc1500.main([str(tmp_path / "public.txt"), "--out", str(tmp_path / "yfcc1500")])
+        paths = [str(tmp_path / "public.txt"), "--out", str(tmp_path / "yfcc1500")]
+        return main(["data", "prepare", "yfcc1500", *paths])
 
     return run
 
@@ -50,4 +52,4 @@ def test_the_first_375_of_each_scene_are_read_as_the_lines_they_were_made_from(m
 def test_another_list_is_refused_and_nothing_written(make, tmp_path, scenes, end, message, capsys):
     assert make([(scene, 0) for scene in scenes], end) == 2 and not (tmp_path / "yfcc1500").exists()
     [told] = capsys.readouterr().err.splitlines()
-    assert told.startswith(f"make_yfcc1500: {tmp_path / 'public.txt'}: {message}")
+    assert told.startswith(f"retracker data prepare: {tmp_path / 'public.txt'}: {message}")

@@ -1,5 +1,6 @@
 """Help and typos are answered before anything heavy is loaded."""
 
+import importlib
 import re
 import subprocess
 import sys
@@ -34,6 +35,11 @@ def test_the_parsers_copies_of_constants_are_equal():
         (["-m", "retracker", "trakc"], 2, "did you mean track?"),
         (["-m", "retracker", "track", "a.mp4", "--gird", "5"], 2, "did you mean --grid?"),
         (["-m", "retracker", "data", "check", "kubric", "--fremes=3"], 2, "did you mean --frames?"),
+        (["-m", "retracker", "help", "data", "prepare", "movi"], 0, "usage: retracker data prepare movi"),
+        (["-m", "retracker", "data", "prepare", "megadept"], 2, "did you mean megadepth?"),
+        (["-m", "retracker", "self-train", "run", "a", "--out=b", "--stps=5"], 2, "did you mean --steps?"),
+        (["-m", "retracker", "self-train", "control", "--threads=0"], 2, "expected at least 1, got 0"),
+        (["-m", "retracker", "export", "--out=a", "--hieght=64"], 2, "did you mean --height?"),
         (["-m", "retracker.train", "data.batchsize=3"], 2, "did you mean data.batch_size?"),
         (["-m", "retracker.train", "+experimnt=tracking"], 2, "did you mean experiment?"),
         (["-m", "retracker.eval", "benchmark=all", "quik=true"], 2, "did you mean quick?"),
@@ -53,6 +59,26 @@ def test_every_command_has_help(command, capsys):
     captured = capsys.readouterr()
     assert captured.out.startswith(f"usage: retracker {command}") and not captured.err
     assert main([]) == 0 and command in capsys.readouterr().out
+
+
+@pytest.mark.parametrize(
+    ("script", "command", "name"),
+    [
+        ("export", "export", "FrameStep"),
+        ("compare_results", "compare", "paired_bootstrap"),
+        ("self_train", "self-train", "teachers_of"),
+        ("convert_movi", "data prepare movi", "Scene"),
+        ("index_megadepth", "data prepare megadepth", "read_colmap"),
+        ("make_yfcc1500", "data prepare yfcc1500", "packed"),
+    ],
+)
+def test_a_script_is_its_command_and_keeps_its_names(script, command, name, capsys, monkeypatch):
+    module = importlib.import_module(script)
+    monkeypatch.setattr(sys, "argv", [f"tools/{script}.py", "--help"])
+    with pytest.raises(SystemExit, match="0"):
+        module.main()
+    assert capsys.readouterr().out.startswith(f"usage: retracker {command} ")
+    assert callable(getattr(module, name))
 
 
 def test_help_of_train_and_eval_names_all_groups_their_choices_and_keys(capsys):

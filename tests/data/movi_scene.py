@@ -4,8 +4,9 @@ from dataclasses import dataclass
 from functools import cache
 
 import numpy as np
-from convert_movi import CORNERS, FULL
 from scipy.spatial.transform import Rotation
+
+from retracker.data.prepare.movi_tracks import CORNERS, FULL
 
 DOME = 14.0  # radius
 FAR = 1e9

@@ -1,16 +1,17 @@
-"""tools/convert_movi.py: tracks against the exact ones of a ray-cast world, and examples as
+"""retracker data prepare movi: tracks against the exact ones of a ray-cast world, and examples as
 tensorflow_datasets hands them over, without TensorFlow."""
 
 import sys
 from dataclasses import replace
 from types import SimpleNamespace
 
-import convert_movi
 import numpy as np
 import pytest
 from movi_scene import FULL, record, turning, usual
 
+from retracker.__main__ import main
 from retracker.data.datasets.tracks_folder import Movi
+from retracker.data.prepare import movi, movi_tracks
 
 # uint16 places and distances: half a step of a box 2 units wide, or of a depth range of 20, 6 units away.
 EXACT = 0.01  # px
@@ -18,7 +19,7 @@ EXACT = 0.01  # px
 
 def derived(example, centre=0.5, seeds=range(6)):
     """Tracks of several draws, side by side."""
-    parts = [convert_movi.Scene(example, centre).tracks(400, np.random.default_rng(seed)) for seed in seeds]
+    parts = [movi_tracks.Scene(example, centre).tracks(400, np.random.default_rng(seed)) for seed in seeds]
     return tuple(np.concatenate(part, axis=1) for part in zip(*parts, strict=True))
 
 
@@ -67,9 +68,9 @@ def test_labels_of_every_second_pixel_are_placed_where_they_were_taken():
     with pytest.raises(AssertionError):  # the background would be taken from beside its depth
         truth_of(usual(), *derived(example, 0.5), sample=0.25)
     centres = {("movi_e/256x256", 256): 0.5, ("movi_f/256x256", 256): 0.25, ("movi_f/128x128", 128): 0.375}
-    assert {size: convert_movi.label_centre(*size) for size in centres} == centres
+    assert {size: movi_tracks.label_centre(*size) for size in centres} == centres
     with pytest.raises(ValueError, match="expected frames 512 px wide, or a whole part"):
-        convert_movi.label_centre("movi_f/256x256", 300)
+        movi_tracks.label_centre("movi_f/256x256", 300)
 
 
 @pytest.mark.parametrize("mixed", ["segmentations", "object_coordinates"])
@@ -104,7 +105,7 @@ def test_a_plate_that_turns_over_hides_its_other_face():
 
 def test_points_are_spread_evenly_over_objects_by_their_seed_and_none_is_taken_twice():
     segment = np.repeat([0, 1, 2, 3], [5000, 300, 2000, 40])
-    chosen, again = (convert_movi.balanced(segment, 400, np.random.default_rng(0)) for _ in range(2))
+    chosen, again = (movi_tracks.balanced(segment, 400, np.random.default_rng(0)) for _ in range(2))
     assert len(set(chosen)) == len(chosen) == 400 and np.array_equal(chosen, again)
     assert np.bincount(segment[chosen]).tolist() == [183, 30, 183, 4]
     with pytest.raises(ValueError, match="segments up to 3, but only 2 objects"):
@@ -116,7 +117,7 @@ class OpError(Exception):
 
 
 def tensorflow_datasets(examples):
-    """As much of tensorflow_datasets as the tool uses; an example that is None cannot be read."""
+    """As much of tensorflow_datasets as the command uses; an example that is None cannot be read."""
 
     def as_dataset(*, split, shuffle_files, decoders, read_config):
         assert not shuffle_files and "depth" in decoders and read_config["interleave_cycle_length"] == 1
@@ -142,14 +143,13 @@ def examples():
 
 @pytest.fixture
 def convert(monkeypatch, tmp_path):
-    """Run the tool with some module as tensorflow_datasets; returns its exit code."""
+    """Run the command with some module as tensorflow_datasets; returns its exit code."""
     monkeypatch.setitem(sys.modules, "tensorflow", SimpleNamespace(errors=SimpleNamespace(OpError=OpError)))
 
     def run(module, *options):
         monkeypatch.setitem(sys.modules, "tensorflow_datasets", module)
-        return convert_movi.main(
-            ["movi/64x64", str(tmp_path), "--source", "bucket", "--points", "60", *options]
-        )
+        words = ["movi/64x64", str(tmp_path), "--source", "bucket", "--points", "60", *options]
+        return main(["data", "prepare", "movi", *words])
 
     return run
 
@@ -162,7 +162,7 @@ def test_a_conversion_resumes_and_is_read_with_its_frames_and_tracks(convert, tm
     read = Movi(str(tmp_path), name="movi_e", split="train")
     assert len({read.scene(index) for index in range(len(read))}) == 3
     for index, (sample, example) in enumerate(zip(read, examples(), strict=True)):
-        tracks, visible = convert_movi.Scene(example, 0.5).tracks(60, np.random.default_rng((0, index)))
+        tracks, visible = movi_tracks.Scene(example, 0.5).tracks(60, np.random.default_rng((0, index)))
         located = ~np.isnan(tracks).any(-1)
         assert np.array_equal(sample.video.permute(0, 2, 3, 1), example["video"])
         assert np.array_equal(sample.tracks[sample.located], tracks[located])
@@ -173,8 +173,9 @@ def test_a_conversion_resumes_and_is_read_with_its_frames_and_tracks(convert, tm
     ("module", "options", "words"),
     [
         (tensorflow_datasets([]), ["--split", "dev"], "has no split 'dev', only train"),
-        (tensorflow_datasets([]), ["--source", "elsewhere"], "elsewhere: has no data set movi/64x64"),
-        (None, [], "pip install tensorflow tensorflow_datasets"),
+        (tensorflow_datasets([]), ["--source", "elsewhere"], "elsewhere: has no dataset movi/64x64"),
+        (None, [], 'pip install "retracker[movi]"'),
+        (tensorflow_datasets([]), ["--workers", "-1"], "expected workers and a seed of 0 or more"),
         (tensorflow_datasets([None]), [], "bucket/movi/64x64: cannot be read: truncated record"),
     ],
 )
@@ -185,7 +186,7 @@ def test_what_is_missing_is_reported_in_one_line(convert, capsys, module, option
 
 
 def test_work_is_cut_into_runs_of_missing_clips(tmp_path):
-    assert convert_movi.missing_chunks(tmp_path / "none", 20) == [range(16), range(16, 20)]
+    assert movi.missing_chunks(tmp_path / "none", 20) == [range(16), range(16, 20)]
     for index in (2, 3, 7):
         (tmp_path / f"{index:05d}.npz").touch()
-    assert convert_movi.missing_chunks(tmp_path, 10) == [range(2), range(4, 7), range(8, 10)]
+    assert movi.missing_chunks(tmp_path, 10) == [range(2), range(4, 7), range(8, 10)]

@@ -1,4 +1,4 @@
-"""tools/index_megadepth.py on a tree in MegaDepth's layout, whose overlaps are counted by hand."""
+"""retracker data prepare megadepth on a tree in MegaDepth's layout, whose overlaps are counted by hand."""
 
 import shutil
 import struct
@@ -6,9 +6,10 @@ import struct
 import numpy as np
 import pytest
 import torch
-from index_megadepth import main
 from pair_layouts import megadepth, rgb, still, write_h5, write_jpg
 from scipy.spatial.transform import Rotation
+
+from retracker.__main__ import main
 
 # Which 3-D points each of the four views sees. View 3 sees much but has no depth.
 POINTS = [list(range(10)), list(range(8, 18)), [9, 10, 11, 12, 30, 31, 32, 33, 34, 35], list(range(20))]
@@ -50,7 +51,8 @@ def tree(tmp_path):
 
 
 def run(root, *options):
-    return main([str(root), "--out", str(root.parent / "index"), "--smallest-depth", "0", *options])
+    words = [str(root), "--out", str(root.parent / "index"), "--smallest-depth", "0", *options]
+    return main(["data", "prepare", "megadepth", *words])
 
 
 @pytest.mark.parametrize("scene", ["0001", "0002"])

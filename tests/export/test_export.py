@@ -1,20 +1,20 @@
 """An exported tracker gives the net's tracks, in another runtime and from the very same state."""
 
+import copy
 import json
-import runpy
 import subprocess
 import sys
 from functools import partial
-from pathlib import Path
 
 import numpy as np
 import pytest
 import torch
 
+from retracker.__main__ import main
+from retracker.export.check import Clip, FrameAnswers, check_graph, differences
+from retracker.export.graph import FORMAT, FrameStep, export
 from retracker.tracking.online import OnlineTracker
 
-TOOL = runpy.run_path(str(Path(__file__).parents[2] / "tools" / "export.py"))
-FrameStep, named = TOOL["FrameStep"], TOOL["named"]
 POINTS = 4
 CLOSE = {"atol": 1e-3, "rtol": 0}  # px and shares: what is promised
 
@@ -37,17 +37,17 @@ def folder(tmp_path_factory):
 def exported(small, folder, monkeypatch):
     """The folder with the graph of ``small``, made once; skips where the packages are missing."""
     for package in ("onnx", "onnxscript", "onnxruntime"):
-        pytest.importorskip(package, reason="pip install onnx onnxscript onnxruntime to export")
+        pytest.importorskip(package, reason="needs retracker[export]")
     if not (folder / "track.json").exists():
         # Most of the time would go into making the graph quicker.
         monkeypatch.setattr(torch.onnx, "export", partial(torch.onnx.export, optimize=False))
-        TOOL["export"](small, folder, height=48, width=64, points=POINTS)
+        export(small, folder, height=48, width=64, points=POINTS)
     return folder
 
 
 @pytest.fixture
 def tracker(exported):
-    return TOOL["ExportedTracker"](exported / "track.onnx", threads=1)
+    return pytest.importorskip("retracker.export.runtime").ExportedTracker(exported / "track.onnx", threads=1)
 
 
 @pytest.fixture(scope="session")
@@ -99,7 +99,7 @@ def test_the_description_says_what_goes_in_and_out(small, exported):
     state = [entry["name"].removeprefix("state_") for entry in about["inputs"][3:]]
     assert about["outputs"] == ["tracks", "visible", "confidence", *(f"next_{name}" for name in state)]
     assert about["inputs"][0] == {"name": "frame", "dtype": "uint8", "shape": [3, 48, 64]}
-    assert (about["format"], about["points"]) == (TOOL["FORMAT"], POINTS)
+    assert (about["format"], about["points"]) == (FORMAT, POINTS)
     assert about["weights"] == OnlineTracker(small).snapshot()["weights"]
     assert sorted(path.name for path in exported.iterdir()) == ["track.json", "track.onnx", "track.pt2"]
 
@@ -140,14 +140,44 @@ def test_the_exported_tracker_reads_its_format_alone_and_needs_no_torch(tracker,
 )
 def test_a_mistake_is_one_line_and_exit_code_2(tmp_path, capsys, arguments, message):
     pytest.importorskip("onnxruntime")
-    assert TOOL["main"]([*arguments, "--frames", "2", "--out", str(tmp_path)]) == 2
+    assert main(["export", *arguments, "--frames", "2", "--out", str(tmp_path)]) == 2
     said = capsys.readouterr().err
     assert message in said and said.count("\n") == 1 and list(tmp_path.iterdir()) == []
 
 
+@pytest.mark.parametrize("package", ["onnx", "onnxscript", "onnxruntime"])
+def test_a_missing_package_is_named_with_its_extra(tmp_path, capsys, monkeypatch, package):
+    monkeypatch.setitem(sys.modules, package, None)
+    assert main(["export", "--out", str(tmp_path)]) == 2
+    [said] = capsys.readouterr().err.splitlines()
+    assert package in said and said.endswith('pip install "retracker[export]"')
+
+
+def test_the_check_tells_the_exported_net_from_a_changed_one(small, exported, frames):
+    clip = Clip("clip", frames[:3], torch.tensor([[20.0, 30.0]] * POINTS), torch.tensor([0, 0, 0, 1]))
+    [same] = check_graph(small, exported / "track.onnx", [clip])
+    changed = copy.deepcopy(small)
+    for parameter in changed.refiner.parameters():
+        parameter.data += 0.05
+    [other] = check_graph(changed, exported / "track.onnx", [clip])
+    assert same.stepwise.fine and not other.stepwise.fine
+
+
+def test_differences_of_occluded_points_are_reported_apart():
+    exported_xy = np.array([[0.0, 0.0005], [0.25, 0.0], [0.0, 4.0]])
+    visible = np.array([True, True, False])
+    frame = FrameAnswers(np.zeros((3, 2)), visible, np.ones(3), exported_xy, np.array([1.0, 1.0, 0.5]))
+    assert vars(differences([frame])) == {
+        "visible_px": 0.25,
+        "hidden_px": 4,
+        "confidence": 0.5,
+        "within": 0.5,
+    }
+
+
 @pytest.mark.slow
-def test_the_tool_exports_the_packaged_weights_and_finds_them_equal(tmp_path, capsys):
+def test_the_command_exports_the_packaged_weights_and_finds_them_equal(tmp_path, capsys):
     pytest.importorskip("onnxruntime")
     size = ["--height", "96", "--width", "128", "--points", "16", "--frames", "8"]
-    assert TOOL["main"]([*size, "--out", str(tmp_path)]) == 0
+    assert main(["export", *size, "--out", str(tmp_path)]) == 0
     assert "checked: equal" in capsys.readouterr().out

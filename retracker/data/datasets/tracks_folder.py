@@ -60,7 +60,7 @@ def _find(storage: Storage, folder: str) -> Iterator[Clip]:
 
 
 class Movi(TracksFolder):
-    """One split of Kubric's MOVi-E, MOVi-F or panning MOVi-E, as ``tools/convert_movi.py`` writes it.
+    """One split of Kubric's MOVi-E, MOVi-F or panning MOVi-E, as ``retracker data prepare`` writes it.
 
     Tracks are derived from depth and cameras, and are labelled also where a point is hidden.
     """
@@ -74,7 +74,7 @@ class Movi(TracksFolder):
 
 
 class PseudoLabels(TracksFolder):
-    """Videos that trackers have labelled (``tools/self_train.py``).
+    """Videos that trackers have labelled (``retracker self-train``).
 
     Unless ``hidden``, nothing is labelled where a point is not visible: of the points that teachers call
     hidden in rendered clips, a fifth was visible.

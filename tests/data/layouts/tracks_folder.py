@@ -1,8 +1,8 @@
 import numpy as np
-from convert_movi import write_clip
 
 from layouts import configured
 from layouts.kubric import write_frames
+from retracker.data.prepare.movi import write_clip
 
 
 def write(root, truths):

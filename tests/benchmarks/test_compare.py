@@ -1,12 +1,13 @@
-"""tools/compare_results.py says which items changed, and whether the difference is more than noise."""
+"""retracker compare says which items changed, and whether the difference is more than noise."""
 
 import json
 import math
 
-import compare_results
 import numpy as np
 import pytest
 
+from retracker.__main__ import main
+from retracker.benchmarks import compare
 from retracker.benchmarks.runner import strict_json
 from retracker.metrics.pose import approximate_pose_auc, pose_auc, share_below
 
@@ -37,7 +38,7 @@ def run(tmp_path_factory):
 @pytest.fixture
 def told(capsys):
     def call(*arguments, code=0):
-        assert compare_results.main(list(map(str, arguments))) == code
+        assert main(["compare", *map(str, arguments)]) == code
         return capsys.readouterr()[bool(code)]
 
     return call
@@ -119,8 +120,8 @@ def test_runs_that_cannot_be_compared_are_refused_in_one_line(run, told, tmp_pat
 
 def test_the_bootstrap_is_paired_and_its_interval_as_wide_as_theory_says():
     def compared(*runs, samples=1000):
-        a, b = (compare_results.item_scores([{"x": x} for x in values], "x", {})[1] for values in runs)
-        return compare_results.paired_bootstrap(a, b, samples, seed=0)
+        a, b = (compare.item_scores([{"x": x} for x in values], "x", {})[1] for values in runs)
+        return compare.paired_bootstrap(a, b, samples, seed=0)
 
     expected = {"observed": 0.1, "low": 0.1, "high": 0.1, "p": 2 / 1001, "share_above": 1}
     assert compared([0.1, 0.2, 0.3, 0.4], [0.2, 0.3, 0.4, 0.5]) == pytest.approx(expected)

@@ -1,13 +1,15 @@
-"""tools/self_train.py from films to compared weights, and what it says of mistakes."""
+"""retracker self-train from videos to compared weights, and what it says of mistakes."""
 
 import json
 
 import pytest
-import self_train
 import torch
 from small_training import CHECKED
 
+from retracker.__main__ import main
 from retracker.checkpoint import load
+from retracker.commands.arguments.self_train import TEACHERS
+from retracker.labelling.teachers import teacher_names
 from retracker.media.image import write_image
 from tests.labelling.toys import film, pan
 
@@ -26,7 +28,7 @@ def films(tmp_path):
 
 
 def label(films, *words):
-    return self_train.main(["label", str(films), "--out", str(films.parent / "out"), *SMALL, *words])
+    return main(["self-train", "label", str(films), "--out", str(films.parent / "out"), *SMALL, *words])
 
 
 def test_films_become_labels_and_labels_become_weights(tmp_path, films, capsys, monkeypatch):
@@ -34,7 +36,7 @@ def test_films_become_labels_and_labels_become_weights(tmp_path, films, capsys, 
     monkeypatch.setattr("retracker.training.summary.CHARTS", ())
     out = tmp_path / "out"
     command = ["run", str(films / "more"), "--out", str(out), "--steps", "2", "--grid", "3", *SMALL, *BRIEF]
-    assert self_train.main(command) == 0
+    assert main(["self-train", *command]) == 0
     said = capsys.readouterr().out
     assert "1 done to their end" in said and "trained 2 steps" in said
     last = out / "training" / "checkpoints" / "last.ckpt"
@@ -43,7 +45,7 @@ def test_films_become_labels_and_labels_become_weights(tmp_path, films, capsys, 
     assert set(results) == {"lucas_kanade", "tiny", "checkpoints/last.ckpt"}
     assert results["lucas_kanade"]["<1 px of label %"] > 95  # who made the labels
     before = {path: path.stat().st_mtime_ns for path in out.rglob("*.*") if path.suffix in (".npz", ".ckpt")}
-    assert self_train.main(command) == 0
+    assert main(["self-train", *command]) == 0
     said = capsys.readouterr().out
     assert "trained" not in said and "compared already" in said
     assert {path: path.stat().st_mtime_ns for path in before} == before
@@ -56,7 +58,7 @@ def test_a_part_is_every_nth_film_and_a_broken_one_is_named(tmp_path, films, cap
     assert label(films, "--part", "2/2") == 2  # a, zz_broken, more/b: it is this part's only one
     assert label(films) == 0
     said = capsys.readouterr()
-    assert "zz_broken.mp4" in said.err and "3 films, 2 done to their end in all, 1 damaged" in said.out
+    assert "zz_broken.mp4" in said.err and "3 videos, 2 done to their end in all, 1 damaged" in said.out
 
 
 def test_a_mistake_is_one_line_and_leaves_no_settings_behind(tmp_path, films, capsys):
@@ -70,23 +72,34 @@ def test_a_mistake_is_one_line_and_leaves_no_settings_behind(tmp_path, films, ca
         "at least 2 frames": [films, "--frames=1"],
         "must be at least 1": [films, "--clips=0"],
         "a share from 0": [films, "--held-out=1"],
-        "holds no film": [tmp_path / "empty"],
+        "holds no video": [tmp_path / "empty"],
         "no such file": [tmp_path / "gone"],
-        "holds films and pictures": [tmp_path / "mixed"],
+        "holds videos and images": [tmp_path / "mixed"],
     }.items():
         assert label(*words) == 2 and not list(tmp_path.glob("out/*"))
         said = capsys.readouterr().err
         assert message in said and said.count("\n") == 1
 
 
+@pytest.mark.parametrize(
+    ("word", "message"),
+    [("data.batchsize=2", "did you mean data.batch_size?"), ("--ckpt=nobody", "no checkpoint 'nobody'")],
+)
+def test_a_mistake_in_the_training_is_reported_before_anything_is_labelled(films, capsys, word, message):
+    out = films.parent / "out"
+    assert main(["self-train", "run", str(films), "--out", str(out), *SMALL, word]) == 2
+    [said] = capsys.readouterr().err.splitlines()
+    assert message in said and not out.exists()
+
+
 def test_labels_are_measured_against_the_truth_of_rendered_clips(capsys):
     words = ["--teachers=stay,lucas_kanade", "--groups=easy", "--clips=1", "--points=16", "--frames=5"]
-    assert self_train.main(["control", *words]) == 0
+    assert main(["self-train", "control", *words]) == 0
     said = capsys.readouterr().out
     assert "stay: seen" in said and "quorum 2" in said
 
 
 def test_no_default_teacher_votes_twice():
-    own = [name for name in self_train.teacher_names(self_train.TEACHERS) if name.startswith("tiny")]
+    own = [name for name in teacher_names(TEACHERS) if name.startswith("tiny")]
     sizes = {int(name.partition("@")[2] or load("tiny").image_size) for name in own}
     assert len(sizes) == len(own) == 2

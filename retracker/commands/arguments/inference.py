@@ -1,14 +1,10 @@
-"""Argument parsers of all commands. This module does not import torch, so typos are reported at once."""
+"""Parsers of the commands that work on a user's videos and images: track, match, visualize, boost, demo."""
 
 import argparse
-import re
-import sys
-from collections.abc import Iterable, Sequence
-from difflib import get_close_matches
+from collections.abc import Sequence
 from pathlib import Path
-from typing import Any, NoReturn
 
-from retracker.host import MISTAKE
+from retracker.commands.arguments.parser import OneLineParser
 
 # Copies of constants whose modules import torch; tests/commands/test_arguments.py keeps them equal.
 TRACK_FORMATS = tuple("npz csv deeplabcut slp aftereffects jsx nuke 3dequalizer blender mp4 rrd".split())
@@ -26,31 +22,7 @@ DEFAULT_SPACING = 8  # px
 SHEET_FRAMES = 6
 TRAIL = "12"
 FILE = "file"  # --descriptor for precomputed features
-ACTIONS = {
-    "list": "show the known data sets",
-    "check": "report missing and broken files and label statistics; draw a contact sheet",
-    "sample": "write one clip with its labels drawn",
-}
 NO_SUBPIXEL = "skip sub-pixel refinement: faster, less precise"
-OVERRIDE = re.compile(r"[a-z_][\w.]*=")
-
-
-class OneLineParser(argparse.ArgumentParser):
-    """Reports errors in one line, without the usage text; its description is printed as written."""
-
-    def __init__(self, **options: Any) -> None:
-        super().__init__(**{"formatter_class": argparse.RawDescriptionHelpFormatter} | options)
-
-    def error(self, message: str) -> NoReturn:
-        _, _, unknown = message.partition("unrecognized arguments: ")
-        hint = did_you_mean(unknown.partition(" ")[0].partition("=")[0], self._option_string_actions)
-        sys.stderr.write(f"{self.prog}: {message}{hint} (see {self.prog} --help)\n")
-        raise SystemExit(MISTAKE)
-
-
-def did_you_mean(word: str, known: Iterable[str]) -> str:
-    """A suffix for an error message that suggests the closest known word, if there is one."""
-    return "".join(f"; did you mean {near}?" for near in get_close_matches(word, known, n=1))
 
 
 def _add_model(parser: OneLineParser) -> None:
@@ -211,54 +183,3 @@ def parse_demo(argv: Sequence[str] | None) -> argparse.Namespace:
     add("--max-upload-mb", type=int, default=500, metavar="N", help="upload limit (default: 500)")
     add("--no-browser", action="store_true", help="do not open a browser")
     return parser.parse_args(argv)
-
-
-def parse_data(argv: Sequence[str] | None) -> argparse.Namespace:
-    """The arguments of one action. Options may stand anywhere; a word such as split=val is an override."""
-    more = "retracker data check --help says more."
-    parser = OneLineParser(prog="retracker data", description="Look at training data.", epilog=more)
-    parser.add_argument("action", choices=tuple(ACTIONS), help="; ".join(map(": ".join, ACTIONS.items())))
-    parser.add_argument("words", nargs=argparse.REMAINDER, help="what the action takes")
-    action, words = vars(parser.parse_args(argv)).values()
-    chosen = OneLineParser(prog=f"retracker data {action}", description=f"{ACTIONS[action]}.".capitalize())
-    if action != "list":
-        _add_data_options(chosen, action)
-    arguments = chosen.parse_intermixed_args(words)
-    arguments.action = action
-    given = getattr(arguments, "words", [])
-    arguments.overrides = [word for word in given if OVERRIDE.match(word)]
-    roots = [word for word in given if not OVERRIDE.match(word)]
-    if len(roots) > 1:
-        chosen.error(f"expected one root, got {' and '.join(roots)}")
-    arguments.root = roots[0] if roots else None
-    return arguments
-
-
-def _add_data_options(parser: OneLineParser, action: str) -> None:
-    add = parser.add_argument
-    add("dataset", help="a name that 'retracker data list' shows")
-    root = "its folder or URL (default: where training looks), and overrides of its yaml"
-    add("words", nargs="*", metavar="root key=value", help=root)
-    add("--frames", type=int, default=24, help="frames to read of each recording (default: 24)")
-    if action == "sample":
-        add("--index", type=int, default=0, help="which recording, clip or pair (default: 0)")
-        add("--start", type=int, default=0, help="first frame (default: 0)")
-        add("--out", type=Path, help="an .mp4, or a .png with some frames side by side")
-        return
-    how_many = parser.add_mutually_exclusive_group()
-    how_many.add_argument("--max", type=int, default=50, help="recordings to read (default: 50)")
-    how_many.add_argument("--all", action="store_true", help="read every recording")
-    add("--whole", action="store_true", help="read all frames of each, --frames at a time")
-    add("--out", type=Path, metavar="PNG", help="contact sheet (default: check_<dataset>.png)")
-    add("--json", type=Path, help="also write all numbers into this file")
-    add("--seed", type=int, default=0, help="chooses what is read (default: 0)")
-
-
-PARSE = {
-    "track": parse_track,
-    "visualize": parse_visualize,
-    "match": parse_match,
-    "boost": parse_boost,
-    "demo": parse_demo,
-    "data": parse_data,
-}

@@ -1,0 +1,28 @@
+"""Argument parsers of all commands. This package does not import torch, so typos are reported at once."""
+
+from retracker.commands.arguments.compare import parse_compare
+from retracker.commands.arguments.data import parse_data
+from retracker.commands.arguments.export import parse_export
+from retracker.commands.arguments.inference import *  # noqa: F403  # with the defaults that commands read
+from retracker.commands.arguments.inference import (
+    parse_boost,
+    parse_demo,
+    parse_match,
+    parse_track,
+    parse_visualize,
+)
+from retracker.commands.arguments.parser import OneLineParser as OneLineParser
+from retracker.commands.arguments.parser import did_you_mean as did_you_mean
+from retracker.commands.arguments.self_train import parse_self_train
+
+PARSE = {
+    "track": parse_track,
+    "visualize": parse_visualize,
+    "match": parse_match,
+    "boost": parse_boost,
+    "demo": parse_demo,
+    "data": parse_data,
+    "compare": parse_compare,
+    "self-train": parse_self_train,
+    "export": parse_export,
+}

@@ -1,0 +1,53 @@
+"""What all parsers share: errors in one line, suggestions for typos, and commands with several actions."""
+
+import argparse
+import sys
+from collections.abc import Iterable, Mapping, Sequence
+from difflib import get_close_matches
+from typing import Any, NoReturn
+
+from retracker.host import MISTAKE
+
+
+class OneLineParser(argparse.ArgumentParser):
+    """Reports errors in one line, without the usage text; its description is printed as written."""
+
+    def __init__(self, **options: Any) -> None:
+        super().__init__(**{"formatter_class": argparse.RawDescriptionHelpFormatter} | options)
+
+    def error(self, message: str) -> NoReturn:
+        _, _, unknown = message.partition("unrecognized arguments: ")
+        hint = did_you_mean(unknown.partition(" ")[0].partition("=")[0], self._option_string_actions)
+        sys.stderr.write(f"{self.prog}: {message}{hint} (see {self.prog} --help)\n")
+        raise SystemExit(MISTAKE)
+
+
+def did_you_mean(word: str, known: Iterable[str]) -> str:
+    """A suffix for an error message that suggests the closest known word, if there is one."""
+    return "".join(f"; did you mean {near}?" for near in get_close_matches(word, known, n=1))
+
+
+def choose_action(
+    program: str, description: str, actions: Mapping[str, str], argv: Sequence[str] | None
+) -> tuple[str, list[str]]:
+    """The action that the first word names, and the remaining words. ``actions`` says what each one does."""
+    width = max(map(len, actions)) + 2
+    listing = "".join(f"  {name:<{width}}{summary}\n" for name, summary in actions.items())
+    epilog = f"actions:\n{listing}\n{program} ACTION --help says more."
+    parser = OneLineParser(prog=program, description=description, epilog=epilog)
+    parser.add_argument("action", nargs="?", metavar="ACTION", help="one of those below")
+    parser.add_argument("words", nargs=argparse.REMAINDER, help="what the action takes")
+    chosen = parser.parse_args(argv)
+    expected = f"expected one of {', '.join(actions)}"
+    if chosen.action is None:
+        parser.error(expected)
+    if chosen.action not in actions:
+        parser.error(f"{expected}, got {chosen.action!r}{did_you_mean(chosen.action, actions)}")
+    return chosen.action, chosen.words
+
+
+def positive(text: str) -> int:
+    """The type of an option that takes a whole number of at least 1."""
+    if int(text) < 1:
+        raise argparse.ArgumentTypeError(f"expected at least 1, got {text}")
+    return int(text)

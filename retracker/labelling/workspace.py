@@ -1,0 +1,102 @@
+"""The files of self-training: which videos there are, what is labelled, and how far a run has come."""
+
+from collections import Counter
+from collections.abc import Sequence
+from dataclasses import dataclass
+from pathlib import Path
+
+from retracker import checkpoint
+from retracker.labelling.labeller import folder_name, read_json
+from retracker.media.sources import pictures_in, videos_in
+
+
+def films_in(given: Sequence[str], part: str) -> list[Path]:
+    """A ``part``, such as 3/16, of the videos below the given paths, without duplicates."""
+    videos = {folder_name(path): path for name in given for path in _videos_below(Path(name))}
+    if not videos:
+        raise ValueError(f"{', '.join(given)}: holds no video and no folder of frames")
+    number, _, total = part.partition("/")
+    if not (number.isdecimal() and total.isdecimal() and 1 <= int(number) <= int(total)):
+        raise ValueError(f"--part: expected a share such as 3/16, got {part!r}")
+    return list(videos.values())[int(number) - 1 :: int(total)]
+
+
+def _videos_below(path: Path) -> list[Path]:
+    """Video files and folders of frames, at any depth."""
+    if not path.is_dir():
+        return [path]
+    videos = videos_in(path)
+    frames = pictures_in(path)
+    if videos and frames:
+        raise ValueError(f"{path}: holds videos and images; name the videos, or a folder of frames alone")
+    if frames:
+        return [path]
+    folders = sorted(child for child in path.iterdir() if child.is_dir() and not child.name.startswith("."))
+    return [*videos, *(video for folder in folders for video in _videos_below(folder))]
+
+
+@dataclass(frozen=True, kw_only=True)
+class LabelCounts:
+    """The statistics of the clips in ``train`` or ``held_out``."""
+
+    outcomes: Counter[str]  # clips that were kept, or rejected for a reason
+    verdicts: Counter[str]  # positions (points x frames), by the labeller's VERDICTS
+    num_points: int
+    num_kept_points: int
+
+
+def count_labels(folder: Path) -> LabelCounts:
+    """Add up the records of all clips below a folder, those of earlier runs included."""
+    records = [read_json(path) for path in folder.rglob("*.json")]
+    verdicts: Counter[str] = Counter()
+    for record in records:
+        verdicts.update(record.get("places", {}))
+    return LabelCounts(
+        outcomes=Counter(record["outcome"] for record in records),
+        verdicts=verdicts,
+        num_points=sum(record.get("points", 0) for record in records),
+        num_kept_points=sum(record.get("kept points", 0) for record in records),
+    )
+
+
+def count_finished_videos(labels: Path) -> int:
+    """How many videos are labelled to their end."""
+    return len([read_json(path) for path in labels.glob("films/*.json")])  # reading finds damaged records
+
+
+class Workspace:
+    """The folder of a whole run: ``labels/``, ``training/`` and ``results.json``."""
+
+    def __init__(self, root: Path) -> None:
+        self.labels = root / "labels"
+        self.training = root / "training"
+        self.last_checkpoint = self.training / "checkpoints" / "last.ckpt"
+        self.results = root / "results.json"
+
+    def has_clips(self, split: str) -> bool:
+        """Whether ``train`` or ``held_out`` has a labelled clip."""
+        return any(self.labels.glob(f"{split}/*/*.npz"))
+
+    def is_trained(self, steps: int) -> bool:
+        """Whether the training has come this far."""
+        if checkpoint.newest_valid(self.last_checkpoint.parent) != self.last_checkpoint:
+            return False
+        return checkpoint.read_torch(self.last_checkpoint, mmap=True)["global_step"] >= steps
+
+    def is_compared(self) -> bool:
+        """Whether there are results of the last checkpoint."""
+        if not self.results.exists():
+            return False
+        return self.results.stat().st_mtime_ns > self.last_checkpoint.stat().st_mtime_ns
+
+    def training_overrides(self, ckpt: str, steps: int, seed: int) -> list[str]:
+        """The arguments of ``retracker train`` that fine-tune ``ckpt`` on the labels, or resume doing so."""
+        return [
+            "+experiment=self_training",
+            f"labels='{self.labels}'",
+            f"ckpt='{ckpt}'",
+            f"total_steps={steps}",
+            f"seed={seed}",
+            f"paths.output_dir='{self.training}'",
+            "resume=auto",
+        ]
