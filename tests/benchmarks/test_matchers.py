@@ -121,6 +121,14 @@ def test_boosted_descriptors_are_compared_by_their_kind(preset, tmp_path):
         LocalMatcher(other, booster, None)(IMAGE, IMAGE)
 
 
+def test_orb_boosted_real_matches_by_the_numbers_before_they_become_bits(tmp_path):
+    matcher = method("matcher", "orb_boosted_real", f"booster={save_booster('ORB+Boost-B', tmp_path)}")
+    descriptors = matcher.booster(matcher.extractor(IMAGE))
+    torch.testing.assert_close(descriptors.norm(dim=-1), torch.ones(len(descriptors)))  # of bits: 16
+    matches = matcher(IMAGE, IMAGE)
+    assert len(matches.points0) > 100 and torch.equal(matches.points0, matches.points1)
+
+
 def test_a_booster_is_recorded_by_its_content_and_is_no_method_by_itself(tmp_path):
     (tmp_path / "copy").mkdir()
     path = save_booster("ORB+Boost-B", tmp_path)

@@ -90,6 +90,13 @@ def test_a_wrong_selection_or_index_is_named_and_garbage_is_collected_again(tmp_
     assert gc.isenabled()
 
 
+def test_d2_net_validates_on_clips_of_the_scenes_that_disk_lists(tmp_path):
+    written(megadepth_d2net, tmp_path)
+    (tmp_path / "valid_scenes_disk.txt").write_text(f"{megadepth.SCENES[1]}\n")
+    [clip] = open_data_set("megadepth_d2net_val", str(tmp_path), [])
+    assert megadepth.SCENES[1] in clip.name and len(clip.video) == 2 and clip.visible[1].any()
+
+
 def test_d2_net_limits_overlap_and_scale_and_its_images_may_lie_in_the_root(tmp_path):
     opened = written(megadepth_d2net, tmp_path)
     for ratio, max_pairs, num_pairs in ((np.inf, None, 4), (2.0, None, 2), (3.0, None, 4), (3.0, 1, 2)):
