@@ -10,12 +10,12 @@ from typing import Any
 
 import numpy as np
 import torch
-from jaxtyping import Float, Float64, Int, Int64, UInt8
+from jaxtyping import Bool, Float, Float64, Int, Int64, UInt8
 from torch import Tensor
 
 from retracker.media.files import existing_file, open_npz, replacing, write_npz
 from retracker.media.text_tables import NumberTable, escape_formula, read_number_table
-from retracker.types import VideoTracks
+from retracker.types import Reason, VideoTracks
 
 COLUMNS = ("frame", "id", "x", "y", "visible", "confidence", "time")
 NAME = "name"  # the last column, if points have names
@@ -28,7 +28,8 @@ JPEG_QUALITY = 85
 def write_tracks_npz(path: Path, result: VideoTracks, video: str) -> None:
     """The fields of a result that are known, and the video's name."""
     names = ("tracks", "visible", "confidence", "fps", "times", "frames", "ids", "names", "size", "queries")
-    write_npz(path, video=video, **{name: getattr(result, name) for name in names})
+    reason = _unless_stale(result.reason, result.visible)
+    write_npz(path, video=video, reason=reason, **{name: getattr(result, name) for name in names})
 
 
 def write_tracks_csv(
@@ -93,8 +94,12 @@ def evenly_spaced(result: VideoTracks) -> VideoTracks:
         return result
     place = np.searchsorted(frames, known)
     spread: dict[str, Any] = {"frames": torch.from_numpy(frames)}
-    for name, missing in (("tracks", torch.nan), ("visible", False), ("confidence", 0.0)):
+    placeholders = {"tracks": torch.nan, "visible": False, "confidence": 0.0, "reason": Reason.NOT_TRACKED}
+    result = replace(result, reason=_unless_stale(result.reason, result.visible))
+    for name, missing in placeholders.items():
         values = getattr(result, name)
+        if values is None:
+            continue
         spread[name] = torch.full((len(frames), *values.shape[1:]), missing, dtype=values.dtype)
         spread[name][place] = values
     if result.times is not None:
@@ -125,8 +130,36 @@ def _read_npz(archive: Mapping[str, np.ndarray]) -> VideoTracks:
     if "size" in archive:
         height, width = stored("size").tolist()
         known["size"] = int(height), int(width)
+    known["reason"] = _read_reason(archive, visible)
     fps = float(stored("fps")) if "fps" in archive else None
     return _fill_gaps(VideoTracks(tracks=tracks, visible=visible, confidence=confidence, fps=fps, **known))
+
+
+def _read_reason(
+    archive: Mapping[str, np.ndarray], visible: Bool[Tensor, "T N"]
+) -> UInt8[Tensor, "T N"] | None:
+    """The stored reasons, or None if there are none. Raises ValueError if they are damaged."""
+    if "reason" not in archive:
+        return None
+    reason = np.asarray(archive["reason"])
+    if reason.shape != visible.shape:
+        raise ValueError(f"reason: expected the shape of visible, {tuple(visible.shape)}, got {reason.shape}")
+    expected = f"reason: expected whole numbers from {min(Reason)} to {max(Reason)}"
+    if reason.dtype.kind not in "iuf":
+        raise ValueError(f"{expected}, got values of type {reason.dtype}")
+    invalid = reason[~np.isin(reason, list(Reason))]
+    if len(invalid):
+        raise ValueError(f"{expected}, got {invalid[0]:g}")
+    return _unless_stale(torch.from_numpy(reason.astype(np.uint8)), visible)
+
+
+def _unless_stale(
+    reason: UInt8[Tensor, "T N"] | None, visible: Bool[Tensor, "T N"]
+) -> UInt8[Tensor, "T N"] | None:
+    """The reasons, or None if they contradict ``visible``, as they do after a user has edited only that."""
+    if reason is None or not torch.equal(reason == Reason.VISIBLE, torch.as_tensor(visible).bool()):
+        return None
+    return reason
 
 
 def _read_csv(path: Path) -> VideoTracks:
@@ -208,11 +241,15 @@ def _fill_gaps(result: VideoTracks) -> VideoTracks:
     last = torch.where(known, torch.arange(len(known))[:, None], -1).cummax(0).values
     source = torch.where(last < 0, known.int().argmax(0), last)
     tracks = result.tracks.gather(0, source[..., None].expand(-1, -1, 2))
+    reason = result.reason
+    if reason is not None:  # a point that was hidden already keeps its reason
+        reason = reason.masked_fill(result.visible & ~known, Reason.NOT_TRACKED)
     return replace(
         result,
         tracks=tracks.nan_to_num(0.0, 0.0, 0.0),  # of points that are known nowhere
         visible=result.visible & known,
         confidence=result.confidence.where(known, 0.0),
+        reason=reason,
     )
 
 

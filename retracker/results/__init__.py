@@ -23,7 +23,8 @@ class TrackResult(VideoTracks):
         visible: Whether each point is visible, (T, N).
         confidence: The probability that a point is visible and its position correct, (T, N). It is 0 in
             frames in which the point was not tracked.
-        reason: Why a point is not visible, (T, N), as values of ``Reason``.
+        reason: Why a point is not visible, (T, N), as values of ``Reason``. Of the file formats, only .npz
+            stores it.
         size: Height and width of the video.
         fps: Frame rate of the tracked frames.
         times: Timestamp of each frame in seconds, (T,).

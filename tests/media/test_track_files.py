@@ -10,6 +10,7 @@ import torch
 from retracker.media.track_files import COLUMNS, evenly_spaced
 from retracker.media.track_formats import TRACK_FORMATS, write_tracks
 from retracker.results import TrackResult, read_tracks
+from retracker.types import Reason
 
 QUERIES = torch.tensor([[0, 1.5, 2.5], [2, 10.25, 3.75]], dtype=torch.float64)
 DRAWN = torch.Generator().manual_seed(0)
@@ -58,6 +59,73 @@ def test_tracks_come_back_to_the_bit(save):
         same(read_tracks(save(given, "csv")), replace(given, size=None, fps=None))
     with np.load(save(replace(RESULT, queries=QUERIES), "npz")) as stored:
         assert (stored["queries"] == QUERIES.numpy()).all() and str(stored["video"]) == "clip.mp4"
+
+
+REASON = torch.tensor([[0, 6], [1, 2], [3, 4], [5, 0]], dtype=torch.uint8)
+EXPLAINED = replace(RESULT, visible=REASON == Reason.VISIBLE, reason=REASON)
+
+
+def read_edited(path, **arrays):
+    with np.load(path) as stored:
+        edited = {**stored, **arrays}
+    np.savez(path, **edited)
+    return read_tracks(path)
+
+
+def test_reasons_come_back_from_an_npz(save):
+    torch.testing.assert_close(read_tracks(save(EXPLAINED, "npz")).reason, REASON)
+
+
+def test_a_file_without_reasons_has_none(save):
+    assert read_tracks(save(RESULT, "npz")).reason is None
+
+
+def test_reasons_do_not_change_a_csv(save):
+    assert rows_of(save(EXPLAINED, "csv")) == rows_of(save(replace(EXPLAINED, reason=None), "csv"))
+
+
+@pytest.mark.parametrize("dtype", ["int64", "float64", ">i2"])
+def test_reasons_saved_again_as_other_numbers_are_the_same(save, dtype):
+    result = read_edited(save(EXPLAINED, "npz"), reason=REASON.numpy().astype(dtype))
+    torch.testing.assert_close(result.reason, REASON)
+
+
+def test_reasons_that_contradict_an_edited_visibility_are_dropped(save):
+    result = read_edited(save(EXPLAINED, "npz"), visible=np.ones((4, 2), bool))
+    assert result.visible.all() and result.reason is None
+
+
+def test_points_selected_without_their_reasons_can_be_saved(save):
+    first = {name: getattr(EXPLAINED, name)[:, :1] for name in ("tracks", "visible", "confidence")}
+    same(read_tracks(save(replace(EXPLAINED, **first), "npz")), replace(EXPLAINED, **first))
+
+
+def test_a_visible_point_without_a_position_counts_as_not_tracked(save):
+    tracks = RESULT.tracks.clone()
+    tracks[3] = torch.nan
+    result = read_tracks(save(replace(EXPLAINED, tracks=tracks), "npz"))
+    assert result.reason.tolist() == [*REASON[:3].tolist(), [Reason.CUT, Reason.NOT_TRACKED]]
+
+
+def test_inserted_frames_count_as_not_tracked():
+    spread = evenly_spaced(replace(EXPLAINED, frames=torch.tensor([0, 1, 2, 4])))
+    assert spread.reason.tolist() == [*REASON[:3].tolist(), 2 * [Reason.NOT_TRACKED], REASON[3].tolist()]
+
+
+@pytest.mark.parametrize(
+    ("reason", "message"),
+    [
+        (np.zeros((2, 4), np.uint8), r"the shape of visible, \(4, 2\), got \(2, 4\)"),
+        (np.full((4, 2), 256), "whole numbers from 0 to 6, got 256"),
+        (np.full((4, 2), -1), "whole numbers from 0 to 6, got -1"),
+        (np.full((4, 2), 1.5), "whole numbers from 0 to 6, got 1.5"),
+        (np.full((4, 2), np.nan), "whole numbers from 0 to 6, got nan"),
+        (np.full((4, 2), "lost"), "whole numbers from 0 to 6, got values of type <U4"),
+    ],
+)
+def test_damaged_reasons_are_refused(save, reason, message):
+    with pytest.raises(ValueError, match=rf"tracks\.npz: .*reason: expected {message}"):
+        read_edited(save(EXPLAINED, "npz"), reason=reason)
 
 
 NAMES = ("nose, left", 'the "tail"', "", "Größe\n鼻 🐭", "=1+1", "'-2", "'", "-", "3")
