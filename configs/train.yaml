@@ -15,6 +15,7 @@ name: run # name of the output folder
 seed: 0
 resume: null # null, auto (the latest valid checkpoint in the output directory), or a path
 ckpt: null # fine-tune these weights: a packaged name or a path
+ckpt_skip: [] # layers that start anew instead, because you removed or resized them: [refiner.levels.*.motion]
 pretrained: auto # initial backbone weights: auto, none, or a path
 compile: false
 attention: auto # attention kernel: auto (torch decides), math, flash, efficient, cudnn, or flash_attn (the package)

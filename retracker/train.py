@@ -35,17 +35,15 @@ from torch import nn
 from torch.nn.parallel import DistributedDataParallel
 
 from retracker.checkpoint import (
-    OPTIONAL_LAYERS,
     build_net,
     fill,
-    fitted,
-    load,
     load_backbone_weights,
     load_booster,
     read_torch,
-    tracker_tensors,
-    with_layers_of,
+    read_weights,
 )
+from retracker.checkpoint.building import is_tracker
+from retracker.checkpoint.settings import config_to_train
 from retracker.commands.shell import memory_advice, out_of_memory
 from retracker.configuration import RunFailed, compose_config, dotted, run_command, to_dict
 from retracker.data.datamodule import FeatureDataModule, StreamModule
@@ -59,15 +57,16 @@ from retracker.models.descriptor import FeatureBooster, init_identity
 from retracker.models.tracker import ReTracker
 from retracker.training.booster import BoosterModule
 from retracker.training.callbacks import Checkpoints, Preempted
+from retracker.training.fine_tuning import UNTRAINED_STEM, UNTRAINED_VERIFIER, start_from
 from retracker.training.image_logging import MatchPictures, Pictures
 from retracker.training.module import NetModule, keep_global_batch
 from retracker.training.resume import checkpoint_to_resume, run_to_resume
 from retracker.training.run_record import RunRecord
-from retracker.training.validation import HeldOutLabels, PoseValidation
+from retracker.training.validation import HeldOutLabels, PipelineValidation, PoseValidation
 
 log = logging.getLogger(__name__)
 FOR_BOOSTERS = (FeatureBooster, BoosterModule, BoosterLoss, FeatureDataModule)  # all others: for trackers
-TRACKER_CALLBACKS = (Pictures, MatchPictures, PoseValidation, HeldOutLabels)
+TRACKER_CALLBACKS = (Pictures, MatchPictures, PoseValidation, HeldOutLabels, PipelineValidation)
 IGNORED_WARNINGS = (
     r".*module\(s\) in eval mode.*",  # frozen parts
     r".*LeafSpec.*",
@@ -150,13 +149,14 @@ def build_data(cfg: DictConfig) -> pl.LightningDataModule:
 
 def build_module(cfg: DictConfig, *, fresh: bool, resume: str | None = None) -> NetModule:
     """The net and how it is trained. ``fresh`` loads initial weights; Lightning loads those of ``resume``."""
-    net_config = fitted(to_dict(cfg.model))
+    model = to_dict(cfg.model)
+    stored = {}
     if resume is not None:
         checkpoint: Any = read_torch(Path(resume), mmap=True)
-        net_config = with_layers_of(net_config, checkpoint["net_config"])
-    elif fresh and cfg.ckpt is not None and "refiner" in net_config:
-        start: Any = load(str(cfg.ckpt))
-        net_config = with_layers_of(net_config, start.config)
+        stored = checkpoint["net_config"]
+    elif fresh and cfg.ckpt is not None and is_tracker(model):
+        stored, _ = read_weights(str(cfg.ckpt))
+    net_config = config_to_train(model, stored)
     net = build_net(net_config)
     module = instantiate(cfg.module, _convert_="all")
     loss = type(module.keywords.get("loss"))
@@ -181,19 +181,18 @@ def build_module(cfg: DictConfig, *, fresh: bool, resume: str | None = None) -> 
 
 def init_weights(net: nn.Module, cfg: DictConfig) -> None:
     """Load all weights from ``ckpt``, or those of the backbone from ``pretrained``."""
-    if isinstance(net, ReTracker) and net.verifier is not None:
-        raise ValueError("model.verifier: it is trained after the tracker, by tools/train_verifier.py")
     if cfg.ckpt is not None:
-        read = load_booster if isinstance(net, FeatureBooster) else load
-        optional = {layer for part, layer in OPTIONAL_LAYERS if cfg.model.get(part, {}).get(layer)}
-        untrained = {key: x for key, x in net.state_dict().items() if optional & set(key.split("."))}
-        fill(net, untrained | tracker_tensors(read(str(cfg.ckpt))), str(cfg.ckpt))
         log.info("weights: %s", cfg.ckpt)
-        if isinstance(net, ReTracker):
-            log.info("thresholds and most_enlarged are the configuration's: see tools/fit_thresholds.py")
-            log.info("a verifier is not taken over: see tools/train_verifier.py")
+        if isinstance(net, FeatureBooster):
+            fill(net, load_booster(str(cfg.ckpt)).state_dict(), str(cfg.ckpt))
+        else:
+            start_from(net, to_dict(cfg.model), str(cfg.ckpt), skip=cfg.ckpt_skip)
+    elif isinstance(net, ReTracker) and net.verifier is not None:
+        raise ValueError(UNTRAINED_VERIFIER)
     elif cfg.pretrained == "none":
         return
+    elif cfg.pretrained == "auto" and cfg.model.get("backbone", {}).get("patch_stem"):
+        raise ValueError(UNTRAINED_STEM)
     elif isinstance(net, FeatureBooster):
         if cfg.pretrained != "auto":
             raise ValueError(

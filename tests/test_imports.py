@@ -101,6 +101,9 @@ TABLE = {
     "training/resume.py": Rule(
         {"checkpoint", "configuration"}, {"torch", "omegaconf", "pytorch_lightning"}, {"pickle"}
     ),
+    "training/validation.py": Rule(
+        {"types", "metrics", "benchmarks", "tracking", "checkpoint"}, {"torch", "pytorch_lightning"}
+    ),
     "training/summary.py": Rule({"media", "visualize"}, {"jinja2", "tensorboard"}),
     "launch": Rule({"host"}, {"torch", "lightning_fabric", "pytorch_lightning"}, {"pickle"}),
     "visualize": Rule({"types", "geometry", "media"}, TENSORS | {"numpy", "cv2", "PIL"}),

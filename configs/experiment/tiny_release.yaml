@@ -10,6 +10,7 @@ defaults:
   - /dataset@data.train.still: synthetic
   - /dataset@data.train.wide: synthetic
   - override /transform@data.transform: worn
+  - override /callbacks: release
   - _self_
 
 name: tiny_release

@@ -1,7 +1,7 @@
 # @package _global_
-# The recipe of the packaged weights `tiny`: sprites, rendered clips and pairs, one network for tracking and matching.
+# Sprites, rendered clips and pairs, one network for tracking and matching: the mixture that releases are trained on.
 # One clip of 256 x 256 px with 96 points per step. Excludes the photographs of the benchmark photo_homographies.
-# tools/train_release.sh runs it with ckpt=tiny, which brings model.backbone.separate_fine along.
+# +experiment=fine_tune and +experiment=teacher build on it.
 defaults:
   - joint
   - /dataset@data.train.sprites: sprites
@@ -10,6 +10,7 @@ defaults:
   - /dataset@data.train.still: synthetic
   - override /transform@data.transform: worn
   - override /optim@module.optimisation: soap
+  - override /callbacks: release
   - _self_
 
 name: tiny_sprites

@@ -1,7 +1,5 @@
-# For CPUs and laptops: frozen XFeat features at strides 8, 4 and 2. The packaged `tiny` also has
-# backbone.lateral, backbone.separate_fine, backbone.patch_stem, choice.redetect, refiner.peaks, int8 and
-# coarse.pooled_context, with pool 3 and iterations [1, 2, 1]. ckpt= and resume= bring them along. Its working size,
-# calibration and verifier are fitted after training: tools/train_release.sh.
+# For training from XFeat's weights on CPUs and laptops: frozen XFeat features at strides 8, 4 and 2.
+# The network of the packaged weights `tiny` is model=tiny_packaged.
 defaults:
   - /backbone@backbone: xfeat
   - /descriptor@descriptor: none
@@ -14,7 +12,7 @@ motion_layers: true # hidden points move with the surface they lie on
 most_enlarged: null # maximum upscaling of small videos in tracking; null: no limit
 visible_threshold: 0.2 # of new trainings; released weights hold their own
 match_threshold: 0.2 # minimum probability of a match between two images
-confidence_scale: 1.0 # calibration of confidence (Platt scaling), fitted by tools/fit_thresholds.py
+confidence_scale: 1.0 # calibration of confidence (Platt scaling), fitted by `retracker weights calibrate`
 confidence_shift: 0.0
 detach_after: 0
 coarse:

@@ -4,10 +4,8 @@ Nothing in a checkpoint can run code: files are read with ``weights_only=True`` 
 targets defined under ``retracker.models`` are built from the configuration they carry.
 """
 
-import importlib
-import inspect
 import json
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
 from importlib import resources
 from pathlib import Path
 from typing import Any
@@ -17,30 +15,25 @@ from safetensors import SafetensorError, safe_open
 from safetensors.torch import save as serialise
 from torch import Tensor, nn
 
+from retracker.checkpoint.building import MODELS, build_net
+from retracker.checkpoint.building import fitted as fitted
+from retracker.checkpoint.comparing import INFERENCE_ONLY as INFERENCE_ONLY
+from retracker.checkpoint.comparing import same_net as same_net
 from retracker.checkpoint.files import clear_unfinished as clear_unfinished
 from retracker.checkpoint.files import committing, verify_hash
 from retracker.checkpoint.files import newest_valid as newest_valid
 from retracker.checkpoint.files import write_atomically as write_atomically
+from retracker.checkpoint.legacy import DEFAULT_ITERATIONS as DEFAULT_ITERATIONS
+from retracker.checkpoint.legacy import OPTIONAL_LAYERS as OPTIONAL_LAYERS
+from retracker.checkpoint.legacy import with_layers_of as with_layers_of
 from retracker.checkpoint.pretrained import check_fit as check_fit
 from retracker.checkpoint.pretrained import enumerate_names
 from retracker.checkpoint.pretrained import load_backbone_weights as load_backbone_weights
 from retracker.checkpoint.pretrained import read_torch as read_torch
+from retracker.checkpoint.settings import with_settings
 from retracker.models.descriptor import PRESETS, FeatureBooster, build_booster
-from retracker.moved import current_target
 
-MODELS = "retracker.models."  # the only package that a checkpoint may name
-# Layers that a configuration may add to a part. Trained nets can be given them, as they start at zero;
-# separate_fine replaces layers, and needs tools/distil.py.
-OPTIONAL_LAYERS = (
-    ("backbone", "lateral"),
-    ("backbone", "separate_fine"),
-    ("backbone", "patch_stem"),
-    ("refiner", "peaks"),
-    ("choice", "redetect"),
-    ("coarse", "pooled_context"),
-)
-DEFAULT_ITERATIONS = 2  # of configs/model/tiny.yaml: other numbers are the user's, and stay
-INFERENCE_ONLY = {"follow_patches", "motion_layers", "int8", "fast_cpu"}  # they do not matter in training
+FORMAT_VERSION = 6  # of .ckpt and .safetensors files; earlier ones do not state theirs
 PREFIX = "net."  # what Lightning puts before the names of our net's tensors
 
 
@@ -52,8 +45,13 @@ def load(source: str | Path) -> nn.Module:
     ValueError if it is damaged, is not a ReTracker checkpoint, or does not fit its own configuration.
     """
     path = resolve(source)
-    read = _read_safetensors if path.suffix == ".safetensors" else _read_lightning
-    return _rebuild(path, *read(path))
+    return _rebuild(path, *read_weights(path))
+
+
+def read_weights(source: str | Path) -> tuple[dict, dict[str, Tensor]]:
+    """The configuration and the tensors that ``load`` would build a net from, even if they do not fit it."""
+    path = resolve(source)
+    return _read_safetensors(path) if path.suffix == ".safetensors" else _read_lightning(path)
 
 
 def load_booster(source: str | Path) -> FeatureBooster:
@@ -107,6 +105,7 @@ def packaged() -> dict[str, Path]:
 def save_safetensors(net: nn.Module, config: Mapping, path: str | Path, *, half: bool = False) -> None:
     """Write a net and the configuration that rebuilds it to one .safetensors file, atomically.
 
+    A tracker's configuration is stored with all its tracking settings; ``with_settings`` changes them.
     ``half`` stores float tensors as float16; ``load`` gives float32 again. Raises ValueError on overflow.
     """
     tensors = {key: value.detach().cpu().contiguous().clone() for key, value in net.state_dict().items()}
@@ -116,134 +115,15 @@ def save_safetensors(net: nn.Module, config: Mapping, path: str | Path, *, half:
             if tensors[key].isinf().any() and not value.isinf().any():
                 raise ValueError(f"{key} does not fit in float16 (largest value {value.abs().max():.3g})")
     plain = json.dumps(config, default=lambda part: dict(part) if isinstance(part, Mapping) else list(part))
+    stored = json.dumps(with_settings(json.loads(plain)))
+    metadata = {"format": "retracker", "format_version": str(FORMAT_VERSION), "config": stored}
     with committing(Path(path)) as unfinished:
-        unfinished.write_bytes(serialise(tensors, metadata={"format": "retracker", "config": plain}))
-
-
-def build_net(config: Mapping) -> nn.Module:
-    """Build a net from a nested mapping in which ``_target_`` names what builds it in ``retracker.models``.
-
-    Nested mappings with a ``_target_`` are built first, lists item by item; all else is passed on.
-    What the configuration leaves to the backbone is ``fitted`` first.
-    Raises ValueError for a foreign target and for keys that the target does not take or lacks.
-    """
-    net = _build(fitted(config), "config")
-    if not isinstance(net, nn.Module):
-        raise ValueError(f"config: expected a _target_ that builds a net, got a {type(net).__name__}")
-    return net
-
-
-def fitted(config: Mapping) -> dict:
-    """A tracker's configuration, completed with the numbers that follow from its backbone; others as is.
-
-    ``channels`` that are null become those of the level that is matched, and one number of iterations becomes
-    one for each level.
-    """
-    config = dict(config)
-    backbone, coarse, refiner = (config.get(part) for part in ("backbone", "coarse", "refiner"))
-    if not (isinstance(backbone, Mapping) and isinstance(coarse, Mapping) and isinstance(refiner, Mapping)):
-        return config
-    iterations = refiner.get("iterations")
-    if coarse.get("channels", 0) is not None and not isinstance(iterations, int):
-        return config
-    with torch.device("meta"):  # only its shape is needed
-        channels = _build(backbone, "config.backbone").channels
-    level = coarse.get("level")
-    level = level if level in range(len(channels)) else 0  # the net refuses a wrong one
-    for part in ("coarse", "descriptor"):
-        config[part] = _with_channels(config.get(part), channels[level])
-    if isinstance(iterations, int):
-        config["refiner"] = dict(refiner) | {"iterations": [iterations] * len(channels)}
-    return config
-
-
-def with_layers_of(config: Mapping, stored: Mapping) -> dict:
-    """A configuration with the optional layers of a ``stored`` one, unless it mentions them itself."""
-    config = {"int8": True, **config} if stored.get("int8") else dict(config)
-    for part, layer in OPTIONAL_LAYERS:
-        own, other = config.get(part, {}), stored.get(part, {})
-        if other.get(layer) and own.get("_target_") == other.get("_target_"):
-            config[part] = {layer: True, **own}
-            if layer == "separate_fine":  # such a backbone may have been pruned: tools/prune_channels.py
-                config[part]["channels"] = other["channels"]
-            if layer == "patch_stem":  # distilled: tools/distil.py
-                config[part]["stem_channels"] = other["stem_channels"]
-            if layer == "pooled_context" and layer not in own:  # distilled: tools/distil.py
-                config[part]["pool"] = other["pool"]
-                if set(config["refiner"]["iterations"]) == {DEFAULT_ITERATIONS}:
-                    config["refiner"] = config["refiner"] | {"iterations": stored["refiner"]["iterations"]}
-    return config
+        unfinished.write_bytes(serialise(tensors, metadata=metadata))
 
 
 def tracker_tensors(net: nn.Module) -> dict[str, Tensor]:
-    """The tensors to fine-tune from: all but the verifier's, which only suits the present weights."""
+    """All tensors but the verifier's."""
     return {key: x for key, x in net.state_dict().items() if not key.startswith("verifier.")}
-
-
-def _with_channels(value: object, channels: int) -> object:
-    """Nested mappings with ``channels`` filled in wherever it is null."""
-    if not isinstance(value, Mapping):
-        return value
-    unset = [key for key in ("channels", "out_channels") if value.get(key, channels) is None]
-    stated = {key: _with_channels(part, channels) for key, part in value.items()}
-    return stated | dict.fromkeys(unset, channels)
-
-
-def _build(value: Any, where: str) -> Any:
-    if isinstance(value, (list, tuple)):
-        return [_build(part, f"{where}[{index}]") for index, part in enumerate(value)]
-    if not isinstance(value, Mapping):
-        return value
-    foreign = [key for key in value if str(key).startswith("_") and key != "_target_"]
-    if foreign:
-        raise ValueError(f"{where}: {enumerate_names(foreign)} not supported here, only _target_")
-    parts = {key: _build(part, f"{where}.{key}") for key, part in value.items() if key != "_target_"}
-    if "_target_" not in value:
-        return parts
-    target = value["_target_"]
-    factory = _find(target, where)
-    signature = inspect.signature(factory).parameters.values()
-    accepted = {p.name: p for p in signature if p.kind not in (p.VAR_POSITIONAL, p.VAR_KEYWORD)}
-    required = {name for name, parameter in accepted.items() if parameter.default is inspect.Parameter.empty}
-    if unknown := parts.keys() - accepted.keys():
-        known = ", ".join(accepted)
-        raise ValueError(f"{where}: {target} takes no {enumerate_names(unknown)}; it takes {known}")
-    if missing := required - parts.keys():
-        raise ValueError(f"{where}: {target} needs {enumerate_names(missing)}")
-    return factory(**parts)
-
-
-def _find(target: object, where: str) -> Callable[..., object]:
-    if not (isinstance(target, str) and target.startswith(MODELS)):
-        raise ValueError(f"{where}: only parts of {MODELS[:-1]} can be built, not {target!r}")
-    module_name, _, name = target.rpartition(".")
-    try:
-        found = getattr(importlib.import_module(module_name), name, None)
-    except ModuleNotFoundError as error:
-        raise ValueError(f"{where}: there is no {target!r} (no module {error.name!r})") from error
-    # Names that one of our modules merely imports (torch, os) are foreign, too.
-    if not callable(found) or not getattr(found, "__module__", "").startswith(MODELS):
-        raise ValueError(f"{where}: there is no class {name!r} in {module_name}")
-    return found
-
-
-def same_net(config: Any, stored: Any) -> bool:
-    """Whether the configuration ``stored``, which may be older, is that of the same net as ``config``.
-
-    It may lack keys that are newer than it: then ``config`` must have the default of that parameter.
-    """
-    if isinstance(config, str) and isinstance(stored, str):
-        return current_target(config) == current_target(stored)
-    if not (isinstance(config, Mapping) and isinstance(stored, Mapping)):
-        return config == stored
-    added = config.keys() - stored.keys() - INFERENCE_ONLY
-    target = config.get("_target_")
-    defaults = inspect.signature(_find(target, "config")).parameters if added and target else {}
-    return (
-        stored.keys() <= config.keys()
-        and all(key in defaults and defaults[key].default == config[key] for key in added)
-        and all(same_net(config[key], stored[key]) for key in stored)
-    )
 
 
 def fill(net: nn.Module, tensors: Mapping[str, Tensor], where: str) -> None:
@@ -261,6 +141,7 @@ def _read_lightning(path: Path) -> tuple[dict, dict[str, Tensor]]:
         raise ValueError(
             f"{path}: not a ReTracker checkpoint, which has net_config and state_dict; it holds {found}"
         )
+    _check_version(path, checkpoint)
     tensors = {key: value for key, value in checkpoint["state_dict"].items() if key.startswith(PREFIX)}
     tensors |= checkpoint.get("ema_state_dict") or {}
     return checkpoint["net_config"], {key.removeprefix(PREFIX): value for key, value in tensors.items()}
@@ -275,7 +156,17 @@ def _read_safetensors(path: Path) -> tuple[dict, dict[str, Tensor]]:
         raise ValueError(f"{path}: not a whole safetensors file ({error})") from error
     if metadata.get("format") != "retracker":
         raise ValueError(f"{path}: not a ReTracker checkpoint: its metadata hold no configuration")
+    _check_version(path, metadata)
     return json.loads(metadata["config"]), tensors
+
+
+def _check_version(path: Path, content: Mapping) -> None:
+    version = str(content.get("format_version", FORMAT_VERSION))
+    if not version.isdecimal() or int(version) > FORMAT_VERSION:
+        raise ValueError(
+            f"{path}: its format has version {version}, and this ReTracker reads 1 to {FORMAT_VERSION}: "
+            "install a later one"
+        )
 
 
 def _read_released_booster(path: Path, content: object) -> tuple[dict, Mapping[str, Tensor]]:

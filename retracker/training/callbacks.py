@@ -21,6 +21,7 @@ from rich.console import Console
 from torch.utils._pytree import tree_leaves
 
 from retracker.checkpoint import clear_unfinished, write_atomically
+from retracker.checkpoint.legacy import monitored_the_same
 from retracker.host import HUNG, MEGABYTE, free_space
 
 log = logging.getLogger(__name__)
@@ -131,10 +132,11 @@ class Checkpoints(pl.Callback):
             signal.signal(*self._handlers.popitem())
 
     def state_dict(self) -> dict:
-        return {"best": self.best}
+        return {"best": self.best, "monitor": self.monitor}
 
     def load_state_dict(self, state: Mapping) -> None:
-        self.best = state["best"]
+        """The best value of another metric is forgotten: it cannot be compared."""
+        self.best = state["best"] if monitored_the_same(state, self.monitor) else None
 
     def _save_last(self, trainer: pl.Trainer, *, final: bool = False) -> None:
         state = (trainer.global_step, self.best)

@@ -15,6 +15,7 @@ from torch import Tensor, distributed, nn
 from torch.func import functional_call
 from torch.optim import Optimizer
 
+from retracker.checkpoint import FORMAT_VERSION
 from retracker.losses.tracking import anchor_grid
 from retracker.metrics.tracks import pck_scores, tapvid_scores
 from retracker.training.optimisation import Optimisation
@@ -123,6 +124,7 @@ class NetModule(pl.LightningModule, ABC):
 
     def on_save_checkpoint(self, checkpoint: dict) -> None:
         """Add what rebuilds the net, and what resumes the training exactly."""
+        checkpoint["format_version"] = FORMAT_VERSION
         checkpoint["net_config"] = self.net_config
         checkpoint["ema_state_dict"] = self.average.weights
         checkpoint["ema_updates"] = self.average.num_updates

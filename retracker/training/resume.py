@@ -10,9 +10,10 @@ import torch
 from omegaconf import DictConfig
 from pytorch_lightning.utilities import rank_zero_only
 
-from retracker.checkpoint import PREFIX, build_net, fitted, resolve, same_net, with_layers_of
+from retracker.checkpoint import PREFIX, build_net, resolve, same_net
 from retracker.checkpoint.files import LAST, is_truncated, newest_valid, steps_of, survey, verify_once
 from retracker.checkpoint.pretrained import check_fit, read_torch
+from retracker.checkpoint.settings import config_to_train
 from retracker.configuration import RunFailed, to_dict
 from retracker.training.module import trainable
 from retracker.training.summary import read_record
@@ -105,7 +106,7 @@ def run_to_resume(cfg: DictConfig) -> Path | None:
     output = Path(cfg.paths.output_dir)
     if output.name != cfg.paths.date:
         return None
-    net_config = fitted(to_dict(cfg.model))
+    model = to_dict(cfg.model)
     runs = {path.parents[1] for path in output.parent.glob("*/checkpoints/*.ckpt*")}
     with read_errors_explained():
         for run in sorted(runs, key=last_active, reverse=True):
@@ -117,7 +118,7 @@ def run_to_resume(cfg: DictConfig) -> Path | None:
                 )
             kept = read_torch(found, mmap=True)
             stored = kept.get("net_config", {}) if isinstance(kept, Mapping) else {}
-            if same_net(with_layers_of(net_config, stored), stored):
+            if same_net(config_to_train(model, stored), stored):
                 return run
     return None
 
@@ -144,7 +145,7 @@ def check_resumable(path: Path, config: Mapping) -> None:
     if missing := [key for key in NEEDED if key not in checkpoint]:
         raise ValueError(f"{path}: not a checkpoint to resume from: it lacks {', '.join(missing)}")
     with torch.device("meta"):  # only names and shapes are needed
-        net = build_net(with_layers_of(fitted(config), checkpoint["net_config"]))
+        net = build_net(config_to_train(config, checkpoint["net_config"]))
     state = checkpoint["state_dict"].items()
     tensors = {key.removeprefix(PREFIX): value for key, value in state if key.startswith(PREFIX)}
     check_fit(net.state_dict(), tensors, f"{path}: its tensors are not those of the model")

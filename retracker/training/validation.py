@@ -1,4 +1,4 @@
-"""Further validation: on held-out films with pseudo-labels, and by the relative pose of two views."""
+"""Further validation: of the whole pipeline, on held-out pseudo-labels, and by the pose of two views."""
 
 from collections.abc import Callable, Mapping
 from functools import partial
@@ -9,12 +9,50 @@ import pytorch_lightning as pl
 import torch
 from torch import nn
 from torch.func import functional_call
+from torch.utils.data import ConcatDataset
 
-from retracker.metrics.tracks import pck_scores
+from retracker.benchmarks.tracking import queries_txy
+from retracker.checkpoint import build_net
+from retracker.metrics.tracks import pck_scores, tapvid_scores
+from retracker.tracking.video import track
 from retracker.training.module import NetModule, TrackingModule, of_all_ranks
-from retracker.types import stack
+from retracker.types import Tracks, VideoSample, stack
 
 Scores = Mapping[str, float]
+
+
+class PipelineValidation(pl.Callback):
+    """After each validation, log ``val/pipeline_<name>``: AJ, delta_avg and OA of ``retracker.track``.
+
+    ``val/AJ`` scores the network alone. This scores what users would get from the checkpoint: the averaged
+    weights at their working size, with patch alignment, motion layers, verifier and stored thresholds.
+    """
+
+    def __init__(self, clips: Mapping[str, Any]) -> None:
+        self.clips: ConcatDataset[VideoSample] = ConcatDataset(list(clips.values()))
+
+    def on_validation_epoch_end(self, trainer: pl.Trainer, pl_module: NetModule) -> None:
+        net = net_as_shipped(pl_module)
+
+        def score(index: int) -> Scores:
+            clip = self.clips[index]
+            result = track(net, clip.video, queries_txy(clip))
+            tracks = Tracks(tracks=result.tracks, visible=result.visible, confidence=result.confidence)
+            scores = tapvid_scores(tracks.map(lambda x: x[None]), stack([clip]))
+            return {name: float(value) for name, value in scores.items()}
+
+        log_means(pl_module, "val/pipeline_", score_on_all_ranks(trainer, len(self.clips), score))
+
+
+def net_as_shipped(module: NetModule) -> nn.Module:
+    """What ``retracker.load`` would make of a checkpoint of this moment, on the module's device.
+
+    It is a net of its own, as the CPU backend copies weights and would miss those of ``functional_call``.
+    """
+    with torch.random.fork_rng(devices=[]):  # building draws random weights, which must not change training
+        net = build_net(module.net_config)
+    net.load_state_dict(module.net.state_dict() | module.average.weights)
+    return net.to(module.device).eval()
 
 
 class HeldOutLabels(pl.Callback):
@@ -30,10 +68,7 @@ class HeldOutLabels(pl.Callback):
             found = pck_scores(pl_module.predict(batch.video, batch.queries), batch)
             return {name: float(value) for name, value in found.items()}
 
-        clips = list(score_on_all_ranks(trainer, len(self.clips), score).values())
-        for name in clips[0] if clips else ():
-            if values := [clip[name] for clip in clips if isfinite(clip[name])]:
-                pl_module.log(f"val/films_{name}", sum(values) / len(values))
+        log_means(pl_module, "val/films_", score_on_all_ranks(trainer, len(self.clips), score))
 
 
 class PoseValidation(pl.Callback):
@@ -55,6 +90,13 @@ def score_on_all_ranks(trainer: pl.Trainer, total: int, score: Callable[[int], S
     num = min(limit, total) if isinstance(limit, int) else max(1, round(limit * total))
     own = [(index, score(index)) for index in range(trainer.global_rank, num, trainer.world_size)]
     return dict(sorted(item for part in of_all_ranks(own, trainer.world_size) for item in part))
+
+
+def log_means(module: pl.LightningModule, prefix: str, scores: Mapping[int, Scores]) -> None:
+    """Log the mean of each score over the clips that have one."""
+    for name in next(iter(scores.values()), ()):
+        if values := [clip[name] for clip in scores.values() if isfinite(clip[name])]:
+            module.log(f"{prefix}{name}", sum(values) / len(values))
 
 
 class Scoring(nn.Module):

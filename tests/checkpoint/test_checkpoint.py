@@ -17,6 +17,7 @@ from retracker.benchmarks.baselines import stay
 from retracker.benchmarks.protocol import Tracked
 from retracker.benchmarks.tracking import queries_txy, score_clip
 from retracker.checkpoint import build_net, load, load_booster, same_net, save_safetensors, write_atomically
+from retracker.checkpoint.comparing import differences
 from retracker.configuration import compose_config, to_dict
 from retracker.data.datasets.synthetic import Synthetic
 from retracker.models.descriptor import PRESETS, build_booster
@@ -42,7 +43,7 @@ def test_a_net_comes_back_with_its_configuration_if_it_is_whole(lightning, net, 
     write_atomically(lightning, path) if name.endswith("ckpt") else save_safetensors(net, config, path)
     found, size = load(path), path.stat().st_size
     assert_same(found, net)
-    assert found.config == config == before
+    assert differences(found.config, config) == [] and config == before
     for share in (0.999, 0.5, 0.01, 0.0):
         os.truncate(path, int(share * size))
         with pytest.raises(ValueError, match=rf"\A.*{name}: .*\Z"):  # in one line
@@ -143,7 +144,7 @@ def test_an_older_configuration_is_of_the_same_net_if_what_it_lacks_is_the_defau
     by_default, chosen = (older | {"coarse": older["coarse"] | {"position": p}} for p in ("rope", "sine"))
     moved = older | {"choice": older["choice"] | {"_target_": "retracker.models.choice.Choice"}}
     assert same_net(older, older) and same_net(by_default, older) and same_net(older, moved)
-    assert not same_net(chosen, older) and not same_net(older, by_default)
+    assert not same_net(chosen, older) and not same_net(older, chosen)
     assert same_net(kept, {key: x for key, x in kept.items() if key != "follow_patches"})  # not for training
     assert not same_net(older | {"image_size": 7}, older) and not same_net(older, {})
 

@@ -90,7 +90,7 @@ def test_distilled_layers_approach_the_old_ones_and_training_takes_their_shape_f
     for own in ([], stated):
         net = build_module(compose_config("train", [f"ckpt={OUT}", *own]), fresh=True).net
         assert net.backbone.fuse4.in_channels == 24
-    with pytest.raises(ValueError, match="block"):  # XFeat's released weights do not fit
+    with pytest.raises(ValueError, match="patch_stem"):  # XFeat's released weights do not fit
         build_module(compose_config("train", stated), fresh=True)
     torch.testing.assert_close(net.refiner.state_dict(), old.refiner.state_dict(), atol=0, rtol=0)
 

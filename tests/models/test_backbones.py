@@ -204,7 +204,7 @@ def test_what_is_left_to_the_backbone_is_stated_in_what_a_checkpoint_keeps(tmp_p
     torch.manual_seed(0)
     torch.testing.assert_close(build_net(kept).state_dict(), net.state_dict(), rtol=0, atol=0)
     save_safetensors(net, kept, tmp_path / "net.safetensors")
-    assert load(tmp_path / "net.safetensors").config == kept
+    assert load(tmp_path / "net.safetensors").config.items() >= kept.items()
     own, shipped = fitted(config_of("xfeat")), retracker.load("tiny-v1").config
     assert all(same_net(own[part], shipped[part]) for part in ("backbone", "coarse", "refiner", "memory"))
 

@@ -74,7 +74,7 @@ def test_a_patch_that_fits_perfectly_keeps_its_position(recorded):
 
 def test_training_a_tracker_leaves_the_verifier_out():
     assert build_module(compose_config("train", ["ckpt=tiny"]), fresh=True).net.verifier is None
-    with pytest.raises(ValueError, match="train_verifier"):
+    with pytest.raises(ValueError, match="weights verifier"):
         build_module(compose_config("train", ["+model.verifier.dim=8"]), fresh=True)
 
 

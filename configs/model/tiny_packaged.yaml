@@ -1,0 +1,30 @@
+# Exactly the network of retracker.load("tiny"), with its working size, thresholds and verifier. Start it from weights:
+# model=tiny_packaged ckpt=tiny. XFeat's weights do not fit its stem; tools/train_release.sh leads from them to it.
+defaults:
+  - tiny
+  - _self_
+
+image_size: 384
+most_enlarged: 1.25
+visible_threshold: 0.12
+confidence_scale: 0.8974
+confidence_shift: 0.1843
+fast_cpu: true # on x86 CPUs, track with the int16 backend
+backbone:
+  channels: [64, 64, 16]
+  stem_channels: 40
+  frozen: false
+  lateral: true # the levels exchange features
+  separate_fine: true # the finest level has two cheap layers of its own, and sees a larger image
+  patch_stem: true # three convolutions replace XFeat's layers up to stride 4
+coarse:
+  pool: 3
+  pooled_context: true # attention works on the pooled map
+choice:
+  redetect: true # lost points also try less certain matches
+refiner:
+  iterations: [1, 2, 1]
+  peaks: true # the refiner also sees where each correlation map peaks
+verifier: # frozen in training; `retracker weights verifier` trains it
+  _target_: retracker.models.verifier.Verifier
+  dim: 48

@@ -1,0 +1,48 @@
+"""The tracking settings that weights carry: how they are stored, and how a training inherits them."""
+
+from collections.abc import Mapping
+
+from retracker.checkpoint.building import UNCALIBRATED, fitted, is_tracker
+from retracker.checkpoint.legacy import with_current_names, with_layers_of
+from retracker.tracking.config import (
+    SHORTHANDS,
+    Overrides,
+    TrackingConfig,
+    check_setting,
+    complete_settings,
+    flatten,
+)
+
+
+def with_settings(config: Mapping, changes: Overrides = None) -> dict:
+    """A tracker's configuration as files store it, with some settings changed; others as they are.
+
+    Its section ``tracking`` is complete, so that later defaults cannot change these weights. A setting with a
+    key of its own, such as ``visible_threshold``, is stored under that key alone.
+
+        save_safetensors(net, with_settings(net.config, {"cuts.enabled": False}), "mine.safetensors")
+    """
+    if not is_tracker(config):
+        return dict(config)
+    config = with_current_names(config)
+    settings = dict(flatten(config.get("tracking")))
+    settings |= flatten(changes.to_dict() if isinstance(changes, TrackingConfig) else changes)
+    for key, name in SHORTHANDS.items():
+        if name in settings:
+            check_setting(name, settings[name])
+            config[key] = settings.pop(name)
+    return config | {"tracking": complete_settings(settings)}
+
+
+def config_to_train(model: Mapping, stored: Mapping) -> dict:
+    """The configuration of a net that starts or resumes from weights with the configuration ``stored``.
+
+    What ``model`` states counts. The weights supply the tracking settings that it does not mention, and the
+    calibration where it says null. ``stored`` is empty if there are no such weights.
+    """
+    if not is_tracker(model):
+        return dict(model)
+    stored = with_settings(stored)
+    calibration = {key: stored.get(key) for key in UNCALIBRATED if key in model and model[key] is None}
+    config = fitted(dict(model) | calibration | {"tracking": stored.get("tracking")})
+    return with_settings(with_layers_of(config, stored), model.get("tracking"))

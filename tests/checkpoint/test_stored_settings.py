@@ -1,0 +1,112 @@
+"""Weights carry their tracking settings, and files of every format version open."""
+
+import json
+
+import pytest
+import torch
+from safetensors import safe_open
+from safetensors.torch import save_file
+
+from retracker.checkpoint import FORMAT_VERSION, load, read_weights, same_net, save_safetensors
+from retracker.checkpoint.comparing import differences
+from retracker.checkpoint.settings import config_to_train, with_settings
+from retracker.configuration import compose_config, to_dict
+from retracker.tracking.config import SETTINGS, SHORTHANDS, TrackingConfig, flatten
+
+PACKAGED_BY_VERSION = {1: "tiny-v1", 2: "tiny-v2", 3: "tiny-v3", 4: "tiny-fast", 5: "tiny"}
+
+
+@pytest.fixture(scope="module")
+def tiny():
+    return load("tiny")
+
+
+def model_of(*overrides):
+    return to_dict(compose_config("train", overrides).model)
+
+
+def test_a_file_states_every_setting_exactly_once(tiny, tmp_path):
+    save_safetensors(tiny, tiny.config, tmp_path / "net.safetensors")
+    config, _ = read_weights(tmp_path / "net.safetensors")
+    names = [name for name, _ in flatten(config["tracking"])]
+    names += [name for key, name in SHORTHANDS.items() if key in config]
+    assert sorted(names) == sorted(SETTINGS)
+
+
+def test_changed_settings_come_back(tiny, tmp_path):
+    changes = {"cuts.enabled": False, "visibility.threshold": 0.3}
+    save_safetensors(tiny, with_settings(tiny.config, changes), tmp_path / "net.safetensors")
+    assert load(tmp_path / "net.safetensors").tracking == tiny.tracking.override(changes)
+
+
+def test_a_stored_setting_cannot_hide_a_later_change_of_its_shorthand(tiny):
+    stored = with_settings(tiny.config, {"visibility.threshold": 0.3})
+    assert with_settings(stored | {"visible_threshold": 0.5})["visible_threshold"] == 0.5
+
+
+@pytest.mark.parametrize("name", PACKAGED_BY_VERSION.values())
+@pytest.mark.parametrize("suffix", [".safetensors", ".ckpt"])
+def test_files_of_versions_1_to_5_open_with_the_default_settings(name, suffix, tmp_path):
+    config, tensors = read_weights(name)
+    assert "tracking" not in config
+    source = name
+    if suffix == ".ckpt":
+        source = tmp_path / "old.ckpt"
+        torch.save({"net_config": config, "state_dict": {f"net.{k}": x for k, x in tensors.items()}}, source)
+    stated = {setting: config[key] for key, setting in SHORTHANDS.items() if key in config}
+    assert load(source).tracking == TrackingConfig().override(stated)
+
+
+def test_a_later_format_is_refused_by_its_version(tiny, tmp_path):
+    save_safetensors(tiny, tiny.config, tmp_path / "net.safetensors")
+    with safe_open(tmp_path / "net.safetensors", framework="pt") as file:
+        metadata = file.metadata()
+    assert json.loads(metadata["format_version"]) == FORMAT_VERSION == 6
+    save_file({}, tmp_path / "later.safetensors", metadata | {"format_version": "7"})
+    with pytest.raises(ValueError, match="version 7, and this ReTracker reads 1 to 6"):
+        load(tmp_path / "later.safetensors")
+
+
+@pytest.mark.parametrize(
+    ("change", "is_same"),
+    [
+        ({"tracking": {"cuts": {"enabled": False}}}, True),
+        ({"visible_threshold": 0.5, "confidence_shift": 1.0}, True),
+        ({"int8": False, "motion_layers": False}, True),
+        ({"tracking": {"redetection": {"enabled": False}}}, False),  # it runs in training
+        ({"detach_after": 4}, False),
+    ],
+)
+def test_only_what_changes_training_makes_another_net(tiny, change, is_same):
+    changed = with_settings(tiny.config | change)
+    assert same_net(changed, tiny.config) == same_net(tiny.config, changed) == is_same
+
+
+@pytest.mark.parametrize("model", ["tiny", "tiny_packaged"])
+def test_a_training_inherits_the_settings_that_it_does_not_state(tiny, model):
+    stored = with_settings(tiny.config, {"cuts.flash_frames": 7, "patches.rounds": 5})
+    tracking = config_to_train(model_of(f"model={model}", "+model.tracking.patches.rounds=2"), stored)[
+        "tracking"
+    ]
+    assert tracking["cuts"]["flash_frames"] == 7
+    assert tracking["patches"]["rounds"] == 2
+
+
+def test_fine_tuning_keeps_the_calibration_of_its_weights_unless_it_states_another(tiny):
+    stored = tiny.config | {"visible_threshold": 0.3, "confidence_scale": 0.5}
+    config = config_to_train(model_of("+experiment=fine_tune", "model.confidence_scale=2.0"), stored)
+    assert [str(difference) for difference in differences(config, stored)] == [
+        "confidence_scale (2.0 instead of 0.5)"
+    ]
+
+
+def test_the_packaged_model_takes_no_switch_from_a_checkpoint(tiny):
+    pruned = tiny.config | {
+        "backbone": tiny.config["backbone"] | {"channels": [64, 32, 8], "stem_channels": 8}
+    }
+    assert differences(config_to_train(model_of("model=tiny_packaged"), pruned), tiny.config) == []
+
+
+def test_an_older_command_line_can_switch_the_cpu_backend_off(tiny):
+    for key in ("int8", "fast_cpu"):
+        assert config_to_train(model_of(f"+model.{key}=false"), tiny.config)["fast_cpu"] is False
