@@ -107,13 +107,11 @@ def verify(
     try:
         if kind == "essential" and cameras is not None:
             rotation, translation = _pose(a, b, cameras, solver, threshold)
-            x, y, z = translation
-            matrix = np.array([[0, -z, y], [z, 0, -x], [-y, x, 0]]) @ rotation
+            matrix = _essential_of(rotation, translation)
             residuals = _sampson_distance(_fundamental_of(matrix, cameras), a, b)
         else:
             matrix = _matrix(a, b, kind, solver, threshold)
-            residual_of = _transfer_error if kind == "homography" else _sampson_distance
-            residuals = residual_of(matrix, a, b)
+            residuals = (_transfer_error if kind == "homography" else _sampson_distance)(matrix, a, b)
     except cv2.error as error:  # OpenCV raises this for degenerate matches
         raise NoGeometryError(f"OpenCV: {' '.join(str(error.err).split())}") from error
 
@@ -216,6 +214,12 @@ def _poselib(name: str, *arguments: object) -> Any:
     if not statistics["num_inliers"] or statistics.get("model_score", 0.0) >= UNSCORED:
         raise NoGeometryError("the matches agree on no geometry")
     return model
+
+
+def _essential_of(rotation: Matrix, translation: Float64[np.ndarray, "3"]) -> Matrix:
+    """The essential matrix of a relative pose."""
+    x, y, z = translation
+    return np.array([[0, -z, y], [z, 0, -x], [-y, x, 0]]) @ rotation
 
 
 def _fundamental_of(essential: Matrix, cameras: tuple[Camera, Camera]) -> Matrix:
