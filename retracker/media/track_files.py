@@ -7,6 +7,7 @@ from dataclasses import replace
 from itertools import chain, count
 from pathlib import Path
 from typing import Any
+from unicodedata import normalize
 
 import numpy as np
 import torch
@@ -203,8 +204,10 @@ def _names(path: Path, table: NumberTable, n: Int64[np.ndarray, " L"]) -> tuple[
     """The name of each point, if any has one. Raises ValueError if its rows disagree."""
     named: dict[int, tuple[str, int]] = {}
     for point, name, line in zip(n.tolist(), table.texts.get(NAME, []), table.lines, strict=False):
-        if name and named.setdefault(point, (name, line))[0] != name:
-            other, there = named[point]
+        if not name:
+            continue
+        other, there = named.setdefault(point, (name, line))
+        if normalize("NFC", name) != normalize("NFC", other):  # an accent can be encoded in two ways
             raise ValueError(f"{path}, line {line}: calls a point {name!r} that is {other!r} in line {there}")
     return tuple(named.get(point, ("", 0))[0] for point in range(n.max() + 1)) if named else None
 

@@ -148,6 +148,11 @@ def test_a_point_has_one_name(tmp_path):
         read_rows(tmp_path, [*rows, "2,9,3,3,1,1,,ear"], "name")
 
 
+def test_two_encodings_of_an_accent_are_one_name(tmp_path):
+    rows = ["0,7,1,1,1,1,0,t\u00eate", "1,7,6,6,1,1,1,te\u0302te"]
+    assert read_rows(tmp_path, rows, "name").names == ("t\u00eate",)
+
+
 def indexed(rows):
     return [["", *rows[0], "note"], *([str(n), *row, 'sure, "very"'] for n, row in enumerate(rows[1:]))]
 
