@@ -1,4 +1,4 @@
-"""Clips from single pictures, each warped along a smooth random path: labels are exact without depth."""
+"""Clips made by warping a single image along a smooth random path, which gives exact labels without depth."""
 
 from abc import ABC, abstractmethod
 from collections.abc import Iterator, Sequence
@@ -24,19 +24,22 @@ from retracker.media.video import count_frames, read_frames
 from retracker.types import DenseFlow, VideoSample
 
 Frames = slice | Int[Tensor, " F"]
-CONTROLS = 4  # points of the spline along each side of the frame
-REACH = 0.5  # of the frame's side: positions are solved for up to here beyond it
-SLOPE_GRID = 33  # points per side at which the spline's gradient is checked
-MAX_SLOPE = 0.5  # the spline's gradient; below 1 nothing folds
-CANDIDATES = 4  # times as many points are drawn, since the picture does not fill every frame
-OUTSIDE = -1e4  # px: where nothing of the picture is
+
 IMAGES = (".png", ".jpg", ".jpeg", ".webp", ".bmp", ".tif", ".tiff", ".ppm", ".pgm")
-MAX_FRAME = 200  # frames into a video: all before the one that is used must be decoded
-WARPS = 2  # part of the seed: keeps these random numbers apart from the stream's
+MAX_FRAME = 200  # only a video's first frames are used, since all before the chosen one must be decoded
+WARPS = 2  # part of the seed, which keeps these random numbers independent of the data stream's
+CANDIDATES = 4  # points drawn for each one that is needed, since the image does not fill every frame
+OUTSIDE = -1e4  # a pixel coordinate far outside any image
+
+# The thin-plate spline.
+CONTROLS = 4  # control points per side of the frame
+REACH = 0.5  # positions are solved for up to this far outside the frame, relative to its side
+SLOPE_GRID = 33  # points per side at which the spline's gradient is checked
+MAX_SLOPE = 0.5  # limit on that gradient; the image cannot fold while it is below 1
 
 
 class PictureSet(ABC):
-    """Numbered pictures. Reading one raises OSError or ValueError, naming the file, if it is broken."""
+    """An indexed set of images. Reading a damaged one raises OSError or ValueError with its file's name."""
 
     names: Sequence[str]
 
@@ -48,11 +51,11 @@ class PictureSet(ABC):
 
     @abstractmethod
     def read(self, index: int) -> UInt8[np.ndarray, "H W 3"]:
-        """The picture in RGB."""
+        """Read an image as RGB."""
 
 
 class Photographs(PictureSet):
-    """The photographs of scikit-image: those ``held_out`` for matching benchmarks, or the others."""
+    """The photographs of scikit-image: either those ``held_out`` for matching benchmarks, or the others."""
 
     def __init__(self, *, held_out: bool) -> None:
         self.names = [f"scikit-image/{file}" for file in (HELD_OUT if held_out else TEXTURES)]
@@ -76,7 +79,7 @@ class PictureFolder(PictureSet):
 
 
 def find_pictures(storage: Storage, folder: str = "") -> Iterator[str]:
-    """Every image and video below ``folder``."""
+    """Yield the path of every image and video below ``folder``."""
     for name in storage.names(folder):
         path = f"{folder}/{name}".lstrip("/")
         if name.startswith("."):
@@ -89,15 +92,15 @@ def find_pictures(storage: Storage, folder: str = "") -> Iterator[str]:
 
 @dataclass(frozen=True, kw_only=True)
 class Warping:
-    """How far a picture is warped at most: each frame of a pair, or a longer clip from first to last."""
+    """The limits of the random warp, for each frame of a pair or over the whole of a longer clip."""
 
-    zoom: float | int  # a frame shows between the whole of the picture's shorter side and 1 / zoom of it
-    turn: float | int  # degrees
-    scale: float | int  # by a factor of 1 + scale
-    stretch: float | int  # of one side against the other, by a factor of 1 + stretch
-    shift: float | int  # of the frame's side
-    tilt: float | int  # perspective: how much smaller the border is than the middle, at most 0.3
-    bend: float | int  # of the frame's side: how far the control points of a thin-plate spline are moved
+    zoom: float | int  # a frame shows between 1 / zoom and all of the image's shorter side
+    turn: float | int  # rotation in degrees
+    scale: float | int  # scaling by a factor of up to 1 + scale
+    stretch: float | int  # change of the aspect ratio by a factor of up to 1 + stretch
+    shift: float | int  # translation, relative to the frame's side
+    tilt: float | int  # perspective: how much smaller the border appears than the centre; at most 0.3
+    bend: float | int  # displacement of a thin-plate spline's control points, relative to the frame's side
 
     def __post_init__(self) -> None:
         if self.zoom < 1 or not 0 <= self.tilt <= 0.3:
@@ -108,13 +111,13 @@ class Warping:
 
 @dataclass(eq=False)
 class WarpedImages(Dataset[VideoSample]):
-    """``length`` clips of square frames, the n-th a pure function of the seed, n and the files' names.
+    """A dataset of ``length`` square clips, each determined by the seed, its index and the file names.
 
-        <root>/**/*.jpg  *.png ...  *.mp4 ...     (of a video, one frame is used)
+        <root>/**/*.jpg  *.png ...  *.mp4 ...     (one frame of each video is used)
 
-    The two frames of a pair are each warped on their own; a longer clip starts with the picture as it is.
-    ``looks`` may change colours. Raises ValueError if there is no picture under ``root``; reading raises
-    OSError or ValueError, naming the file, and NoUsablePoints where no point is ever visible.
+    The two frames of a pair are warped independently; a longer clip starts with the unwarped image. ``looks``
+    is a photometric augmentation. Raises ValueError if there is no image below ``root``. Reading a clip
+    raises OSError or ValueError for a damaged file, and NoUsablePoints if no point is ever visible.
     """
 
     root: str
@@ -149,69 +152,81 @@ class WarpedImages(Dataset[VideoSample]):
             raise IndexError(f"clip {index} of {self.length} clips of warped images")
         rng = np.random.default_rng((self.seed, index, 0, WARPS))
         path = self.files[rng.integers(len(self.files))]
-        if path.lower().endswith(IMAGES):
-            picture = self.storage.array(path, read_frame, "rgb")
-        else:
-            frame = int(rng.integers(min(MAX_FRAME, self.storage.load(path, count_frames))))
-
-            def decode(file: Path) -> np.ndarray:
-                return read_frames(file, [frame])[0].permute(1, 2, 0).contiguous().numpy()
-
-            picture = self.storage.array(path, decode, f"rgb of frame {frame}")
-        warped = sample_warp(picture, self.num_frames, self.warping, rng)
+        warped = sample_warp(self._read(path, rng), self.num_frames, self.warping, rng)
         tracks, located = warped.sample_tracks(self.num_points, rng)
-        video, name = warped.render(self.size), f"warped_images/{path}#{index}"
+        video = warped.render(self.size)
+        name = f"warped_images/{path}#{index}"
         sample = labelled_clip(video, tracks * self.size, located, located=located, name=name)
-        return self.looks(replace(sample, flow=warped.flow(self.size) if self.dense_flow else None), rng)
+        flow = warped.flow(self.size) if self.dense_flow else None
+        return self.looks(replace(sample, flow=flow), rng)
+
+    def _read(self, path: str, rng: np.random.Generator) -> UInt8[np.ndarray, "H W 3"]:
+        """Read an image, or a random frame of a video."""
+        if path.lower().endswith(IMAGES):
+            return self.storage.array(path, read_frame, "rgb")
+        num_frames = min(MAX_FRAME, self.storage.load(path, count_frames))
+        frame = int(rng.integers(num_frames))
+
+        def decode(file: Path) -> np.ndarray:
+            return read_frames(file, [frame])[0].permute(1, 2, 0).contiguous().numpy()
+
+        return self.storage.array(path, decode, f"rgb of frame {frame}")
 
 
 @dataclass(frozen=True)
 class WarpedPicture:
-    """A picture as T square frames show it. Positions run from 0 to 1 in a frame, in px in the picture."""
+    """An image seen in T square frames. Positions are from 0 to 1 in a frame, and in pixels in the image."""
 
     picture: UInt8[np.ndarray, "H W 3"]
-    warp: PlaneWarp  # from each frame to the picture
+    warp: PlaneWarp  # from each frame to the image
 
     def to_picture(
         self, frames: Frames, xy: Float[Tensor, "*#F N 2"]
     ) -> tuple[Float[Tensor, "F N 2"], Bool[Tensor, "F N"]]:
-        """Where points of some frames lie in the picture, and whether they do."""
-        source, ahead = self._select(frames).source(xy)
-        return source, ahead & ((source >= 0) & (source < source.new_tensor(self.picture.shape[1::-1]))).all(
-            -1
-        )
+        """Map points of some frames to the image, and say which of them lie inside it."""
+        source, in_front = self._select(frames).source(xy)
+        height, width = self.picture.shape[:2]
+        inside = ((source >= 0) & (source < source.new_tensor([width, height]))).all(-1)
+        return source, in_front & inside
 
     def to_frames(
         self, frames: Frames, source: Float[Tensor, "*#F N 2"]
     ) -> tuple[Float[Tensor, "F N 2"], Bool[Tensor, "F N"]]:
-        """Where points of the picture lie in some frames, and whether that is known: not far outside."""
-        xy, found = self._select(frames).find(source)
-        return xy, found & ((xy > -REACH) & (xy < 1 + REACH)).all(-1)
+        """Map points of the image to some frames, and say which could be located: not those far outside."""
+        xy, solved = self._select(frames).find(source)
+        return xy, solved & ((xy > -REACH) & (xy < 1 + REACH)).all(-1)
 
     def sample_tracks(
         self, num_points: int, rng: np.random.Generator
     ) -> tuple[Float[Tensor, "T N 2"], Bool[Tensor, "T N"]]:
-        """Tracks of random points of random frames, and where their positions are known."""
-        num = CANDIDATES * num_points
-        frames = torch.from_numpy(rng.integers(len(self.warp.homography), size=num))
-        source, inside = self.to_picture(frames, torch.from_numpy(rng.uniform(0, 1, (num, 1, 2))))
+        """Draw random points in random frames, and return their tracks and where those are known."""
+        num_candidates = CANDIDATES * num_points
+        frames = torch.from_numpy(rng.integers(len(self.warp.homography), size=num_candidates))
+        xy = torch.from_numpy(rng.uniform(0, 1, (num_candidates, 1, 2)))
+        source, inside = self.to_picture(frames, xy)
         return self.to_frames(slice(None), source[inside][:num_points])
 
     def render(self, size: int) -> UInt8[Tensor, "T 3 size size"]:
-        """The frames, each resampled once; beyond the picture they are black."""
-        # Single precision is enough here (1e-3 px), and twice as fast.
-        source, ahead = self.warp.map(Tensor.float).source((pixel_grid(size, size).double() / size).float())
-        cell = max(1, round(float(source[0].diff(dim=0)[: size - 1].norm(dim=-1).median())))
-        smaller = average_pool(self.picture, cell, cell)
-        maps = torch.where(ahead[..., None], source / cell - 0.5, OUTSIDE).reshape(-1, size, size, 2).numpy()
-        return as_video([cv2.remap(smaller, positions, None, cv2.INTER_LINEAR) for positions in maps])
+        """Render the frames, each with a single resampling. They are black outside the image."""
+        grid = pixel_grid(size, size).double() / size
+        # Single precision is accurate to about 0.001 pixels here, and twice as fast.
+        source, in_front = self.warp.map(Tensor.float).source(grid.float())
+
+        # Against aliasing, first pool the image by the distance between neighbouring samples.
+        spacing = source[0].diff(dim=0)[: size - 1].norm(dim=-1).median()
+        cell = max(1, round(float(spacing)))
+        pooled = average_pool(self.picture, cell, cell)
+        indices = torch.where(in_front[..., None], source / cell - 0.5, OUTSIDE)
+        maps = indices.reshape(-1, size, size, 2).numpy()
+        return as_video([cv2.remap(pooled, positions, None, cv2.INTER_LINEAR) for positions in maps])
 
     def flow(self, size: int) -> DenseFlow:
-        """The flow of every pixel of frame 0 that shows the picture; one that leaves a frame is absent."""
+        """The flow of each pixel of frame 0 that shows the image. One that leaves the frame is ``absent``."""
         start = pixel_grid(size, size).double() / size
         source, in_picture = self.to_picture(slice(0, 1), start)
-        xy, found = self.to_frames(slice(1, None), source)
-        xy, known = torch.cat([start[None], xy]), torch.cat([in_picture, found & in_picture])  # T P
+        later_xy, located = self.to_frames(slice(1, None), source)
+        xy = torch.cat([start[None], later_xy])  # T P 2
+        known = torch.cat([in_picture, located & in_picture])  # T P
         valid = known & ((xy >= 0) & (xy < 1)).all(-1)
         displacement = (torch.where(valid[..., None], xy - start, 0.0) * size).float()
         return DenseFlow(
@@ -227,40 +242,56 @@ class WarpedPicture:
 def sample_warp(
     picture: UInt8[np.ndarray, "H W 3"], num_frames: int, warping: Warping, rng: np.random.Generator
 ) -> WarpedPicture:
-    """A picture under a random homography and thin-plate spline in each frame."""
-    size = torch.tensor(picture.shape[1::-1], dtype=torch.float64)
-    side = size.min() / warping.zoom ** rng.uniform(0, 1)  # what a frame shows when nothing is warped
-    centre = size / 2 + (size - side) / 2 * torch.from_numpy(rng.uniform(-1, 1, 2))
-    steps = torch.linspace(0, 1, CONTROLS, dtype=torch.float64)
-    centres = torch.cartesian_prod(steps, steps)
-    bends = path(num_frames, 2 * len(centres), rng).unflatten(1, (-1, 2)) * warping.bend
-    spline = thin_plate_spline(centres, bends)
-    # Weaker where its gradient could reach 1, at which the picture would fold over.
-    steps = torch.linspace(-REACH, 1 + REACH, SLOPE_GRID, dtype=torch.float64)
-    _, slope = thin_plate_moves(torch.cartesian_prod(steps, steps), centres, spline)  # T P 2 2
-    spline = spline * (MAX_SLOPE / slope.flatten(2).norm(dim=-1).max()).clamp(max=1)
-    placed = affine(torch.eye(2, dtype=torch.float64) * side, torch.zeros(2, dtype=torch.float64), centre)
-    homography = placed @ homographies(path(num_frames, 7, rng), warping)
-    return WarpedPicture(picture, PlaneWarp(centres=centres, spline=spline, homography=homography))
+    """Draw a random homography and thin-plate spline for each frame of a clip made from an image."""
+    # The square of the image that an unwarped frame shows.
+    extent = torch.tensor(picture.shape[1::-1], dtype=torch.float64)
+    side = extent.min() / warping.zoom ** rng.uniform(0, 1)
+    centre = extent / 2 + (extent - side) / 2 * torch.from_numpy(rng.uniform(-1, 1, 2))
+    to_image = affine(torch.eye(2, dtype=torch.float64) * side, torch.zeros(2, dtype=torch.float64), centre)
+
+    control_axis = torch.linspace(0, 1, CONTROLS, dtype=torch.float64)
+    controls = torch.cartesian_prod(control_axis, control_axis)
+    bends = path(num_frames, 2 * len(controls), rng).unflatten(1, (-1, 2)) * warping.bend
+    spline = thin_plate_spline(controls, bends)
+
+    # Weaken the spline if its gradient comes close to 1, at which the image would fold over.
+    probe_axis = torch.linspace(-REACH, 1 + REACH, SLOPE_GRID, dtype=torch.float64)
+    _, slope = thin_plate_moves(torch.cartesian_prod(probe_axis, probe_axis), controls, spline)  # T P 2 2
+    steepest = slope.flatten(2).norm(dim=-1).max()
+    spline = spline * (MAX_SLOPE / steepest).clamp(max=1)
+
+    homography = to_image @ homographies(path(num_frames, 7, rng), warping)
+    return WarpedPicture(picture, PlaneWarp(centres=controls, spline=spline, homography=homography))
 
 
 def path(num_frames: int, num: int, rng: np.random.Generator) -> Float[Tensor, "T num"]:
-    """Amounts from -1 to 1: independent ones for a pair, else a parabola from 0 through two drawn values."""
-    drawn = rng.uniform(-1, 1, (2, num))
+    """Draw ``num`` amounts of warping for each frame, from about -1 to 1.
+
+    The two frames of a pair are independent. In a longer clip, each amount follows a parabola that starts at
+    0 and passes through random values in the middle and at the end.
+    """
+    values = rng.uniform(-1, 1, (2, num))
     if num_frames == 2:
-        return torch.from_numpy(drawn)
+        return torch.from_numpy(values)
+    middle, end = values
     time = np.linspace(0, 1, num_frames)[:, None]
-    return torch.from_numpy(4 * time * (1 - time) * drawn[0] + time * (2 * time - 1) * drawn[1])
+    return torch.from_numpy(4 * time * (1 - time) * middle + time * (2 * time - 1) * end)
 
 
 def homographies(amounts: Float[Tensor, "T 7"], warping: Warping) -> Float[Tensor, "T 3 3"]:
-    """Rotation, scale, stretch, shift (2) and tilt (2) about a frame's middle, which is (0, 0) afterwards."""
-    turn, scale, stretch, *_ = amounts.unbind(-1)
-    scale, stretch = scale * np.log1p(warping.scale), stretch * np.log1p(warping.stretch) / 2
-    factors = torch.stack([scale + stretch, scale - stretch], -1).exp()
-    linear = turned(turn * np.deg2rad(warping.turn), factors)
-    half = torch.full((2,), 0.5, dtype=torch.float64)
-    middle = affine(torch.eye(2, dtype=torch.float64), half, torch.zeros_like(half))
-    tilted = torch.eye(3, dtype=torch.float64).repeat(len(amounts), 1, 1)
-    tilted[:, 2, :2] = amounts[:, 5:] * warping.tilt
-    return affine(linear, torch.zeros_like(half), amounts[:, 3:5] * warping.shift) @ tilted @ middle
+    """Compose homographies from amounts of rotation, scale, stretch, shift (x, y) and tilt (x, y).
+
+    They act around the centre of a frame, and return coordinates whose origin is that centre.
+    """
+    angle = amounts[:, 0] * np.deg2rad(warping.turn)
+    log_scale = amounts[:, 1] * np.log1p(warping.scale)
+    log_stretch = amounts[:, 2] * np.log1p(warping.stretch) / 2
+    shift = amounts[:, 3:5] * warping.shift
+    tilt = amounts[:, 5:] * warping.tilt
+
+    origin = torch.zeros(2, dtype=torch.float64)
+    centring = affine(torch.eye(2, dtype=torch.float64), origin + 0.5, origin)
+    perspective = torch.eye(3, dtype=torch.float64).repeat(len(amounts), 1, 1)
+    perspective[:, 2, :2] = tilt
+    factors = torch.stack([log_scale + log_stretch, log_scale - log_stretch], -1).exp()
+    return affine(turned(angle, factors), origin, shift) @ perspective @ centring

@@ -1,8 +1,10 @@
-"""Tracks with an exported graph: numpy and onnxruntime, nothing else, so that this file may be copied.
+"""Tracking with an exported ONNX graph.
 
-tracker = ExportedTracker("exported/track.onnx")
-ids = tracker.add_queries([[120.5, 64.0]])  # (x, y) px, born in the next frame
-found = tracker.step(frame)  # (H, W, 3) or (3, H, W) uint8, of the size exported for
+This file needs only NumPy and ONNX Runtime, so it can be copied into another project::
+
+    tracker = ExportedTracker("exported/track.onnx")
+    ids = tracker.add_queries([[120.5, 64.0]])  # (x, y) in pixels of the next frame
+    result = tracker.step(frame)  # uint8, (H, W, 3) or (3, H, W), of the size that was exported
 """
 
 import json
@@ -13,23 +15,28 @@ from pathlib import Path
 import numpy as np
 import onnxruntime
 
-FORMAT = 1  # of what is read here
+FORMAT = 1  # the version of the export format that this file reads
 
 
 @dataclass(frozen=True, kw_only=True)
 class ExportedTracks:
-    """Where the points are in one frame, in the order of their ids."""
+    """The positions of the points in one frame, ordered by id."""
 
-    tracks: np.ndarray  # N 2, float32 px
+    tracks: np.ndarray  # N 2, float32 (x, y) in pixels
     visible: np.ndarray  # N, bool
     confidence: np.ndarray  # N, float32 in [0, 1]
     ids: np.ndarray  # N, int64
 
 
 class ExportedTracker:
-    """``OnlineTracker`` (``subpixel=False``) of a fixed frame size and number of points, without torch.
+    """An ``OnlineTracker`` with ``subpixel=False`` that runs without PyTorch.
 
-    ``track.json`` lies beside the graph. ``threads`` 0: as many as onnxruntime likes.
+    The frame size and the largest number of points are fixed at export.
+
+    Args:
+        graph: The .onnx file. Its description, a .json file of the same name, must lie beside it.
+        providers: The execution providers of ONNX Runtime, in order of preference.
+        threads: Number of CPU threads; 0 lets ONNX Runtime choose.
     """
 
     def __init__(
@@ -40,58 +47,63 @@ class ExportedTracker:
             raise ValueError(f"{graph}: expected an export of format {FORMAT}, got {about.get('format')}")
         options = onnxruntime.SessionOptions()
         options.intra_op_num_threads = threads
-        options.log_severity_level = 3  # errors
+        options.log_severity_level = 3  # errors only
         self.about = about
         self._session = onnxruntime.InferenceSession(str(graph), options, providers=list(providers))
-        self._size, self._points = (about["height"], about["width"]), about["points"]
+        self._size = (about["height"], about["width"])
+        self._num_slots = about["points"]
         self.reset()
 
     def reset(self) -> None:
         """Forget all points; ids start from 0 again."""
         state = [entry for entry in self.about["inputs"] if entry["name"].startswith("state_")]
         self._state = [np.zeros(entry["shape"], entry["dtype"]) for entry in state]
-        self._ids = np.full(self._points, -1)  # of the point in each slot; -1: free
-        self._xy = np.zeros((self._points, 2), np.float32)
-        self._born = np.zeros(self._points, bool)
+        self._ids = np.full(self._num_slots, -1)  # the id of the point in each slot; -1 if it is free
+        self._xy = np.zeros((self._num_slots, 2), np.float32)
+        self._born = np.zeros(self._num_slots, bool)  # queried in the next frame
         self._next_id = 0
 
     def add_queries(self, points_xy: np.ndarray | Sequence) -> np.ndarray:
-        """Let points (N, 2) be born in the next frame given to ``step``; returns their ids.
+        """Start tracking points (N, 2) from the next frame given to ``step``, and return their ids.
 
-        Raises ValueError for a point outside the frame, and if there are not enough free slots.
+        Raises ValueError for a point outside the frame, or if there are not enough free slots.
         """
         points = np.asarray(points_xy, np.float32)
         if points.ndim != 2 or points.shape[1] != 2:
             raise ValueError(f"expected points of shape (N, 2), got {points.shape}")
         height, width = self._size
-        outside = ~((points >= 0) & (points <= [width, height])).all(1)  # so are NaNs
+        outside = ~((points >= 0) & (points <= [width, height])).all(1)  # also catches NaN
         if outside.any():
             index = int(outside.argmax())
             x, y = points[index]
             raise ValueError(
                 f"query {index} at ({x:g}, {y:g}) lies outside the frame of {width} x {height} px"
             )
+
         free = np.flatnonzero(self._ids < 0)
         if len(points) > len(free):
-            room = f"{len(free)} of {self._points} slots are free"
+            room = f"{len(free)} of {self._num_slots} slots are free"
             raise ValueError(f"cannot follow {len(points)} more points: {room}")
         slots = free[: len(points)]
         ids = np.arange(self._next_id, self._next_id + len(points))
-        self._ids[slots], self._xy[slots], self._born[slots] = ids, points, True
+        self._ids[slots] = ids
+        self._xy[slots] = points
+        self._born[slots] = True
         self._next_id += len(points)
         return ids
 
     def remove_queries(self, ids: Iterable[int]) -> None:
-        """Stop following these points, born or not yet. Raises ValueError for an id that is not followed."""
-        keys = np.unique(np.asarray(list(ids), np.int64))
-        unknown = keys[~np.isin(keys, self._ids[self._ids >= 0])]
+        """Stop tracking these points, even if they were just added. Raises ValueError for an unknown id."""
+        removed = np.unique(np.asarray(list(ids), np.int64))
+        unknown = removed[~np.isin(removed, self._ids[self._ids >= 0])]
         if len(unknown):
             raise ValueError(f"point {unknown[0]} is not being followed")
-        slots = np.isin(self._ids, keys)
-        self._ids[slots], self._born[slots] = -1, False
+        slots = np.isin(self._ids, removed)
+        self._ids[slots] = -1
+        self._born[slots] = False
 
     def step(self, frame: np.ndarray) -> ExportedTracks:
-        """Find all points in the next frame. Raises ValueError if it is not uint8 or of another size."""
+        """Track all points into the next frame. Raises ValueError if its size or dtype is wrong."""
         frame = self._checked(frame)
         xy, visible, confidence, *self._state = self.answer(frame, self._xy, self._born, *self._state)
         self._born = np.zeros_like(self._born)
@@ -102,17 +114,19 @@ class ExportedTracker:
         )
 
     def answer(self, *inputs: np.ndarray) -> list[np.ndarray]:
-        """The graph itself: its inputs in the order of ``track.json`` to its outputs."""
+        """Run the graph itself on inputs in the order of its description, and return its outputs."""
         names = [entry["name"] for entry in self.about["inputs"]]
         return self._session.run(None, dict(zip(names, inputs, strict=True)))
 
     def _checked(self, frame: np.ndarray) -> np.ndarray:
-        frame, size = np.asarray(frame), self._size
-        if frame.dtype == np.uint8 and frame.shape == (*size, 3):
+        """The frame as a contiguous array of shape (3, H, W)."""
+        frame = np.asarray(frame)
+        height, width = self._size
+        if frame.dtype == np.uint8 and frame.shape == (height, width, 3):
             frame = frame.transpose(2, 0, 1)
-        if frame.dtype != np.uint8 or frame.shape != (3, *size):
+        if frame.dtype != np.uint8 or frame.shape != (3, height, width):
             raise ValueError(
-                f"expected a uint8 frame of {size[1]} x {size[0]} px, as exported for, "
+                f"expected a uint8 frame of {width} x {height} px, as exported for, "
                 f"got {frame.dtype} of shape {frame.shape}"
             )
         return np.ascontiguousarray(frame)

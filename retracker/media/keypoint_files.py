@@ -1,4 +1,4 @@
-"""Keypoints and descriptors in .npz files: ours, and those of other detectors."""
+"""Reading and writing keypoints and descriptors in .npz files, including those of other detectors."""
 
 from collections.abc import Mapping
 from pathlib import Path
@@ -12,30 +12,34 @@ from torch import Tensor
 from retracker.media.files import BROKEN_ARCHIVE, existing_file, write_npz
 from retracker.types import LocalFeatures
 
-CENTRE = 0.5  # of the upper-left pixel; detectors that report pixel indices put it at 0
-OUTSIDE = 1.0  # px: how far a keypoint may lie outside its image
+CENTRE = 0.5  # the centre of the upper-left pixel; detectors that report pixel indices put it at 0
+OUTSIDE = 1.0  # by how many pixels a keypoint may lie outside its image
 
 
 def read_features(path: str | Path, size: tuple[int, int], pixel_centre: float | int) -> LocalFeatures:
-    """The features of an image of ``size`` (height, width), the strongest first.
+    """Read the features of an image of ``size`` (height, width), and sort them with the strongest first.
 
-    ``keypoints`` (N,2) are x and y; further columns, or ``geometry`` (N,G), or ``scores`` (N) are their other
-    attributes. ``descriptors`` (N,D) or (D,N) are numbers, which are normalised, or packed bits.
-    ``pixel_centre`` is the detector's centre of the upper-left pixel, 0 or 0.5, unless the file states it.
+    The array ``keypoints`` (N, 2) holds x and y. Other attributes come from its further columns, from
+    ``geometry`` (N, G) or from ``scores`` (N,). ``descriptors`` is (N, D) or (D, N) and holds either numbers,
+    which are normalised here, or packed bits. ``pixel_centre`` is where the detector puts the centre of the
+    upper-left pixel, 0 or 0.5; a value stored in the file takes precedence.
     """
     path = existing_file(path)
     try:
         with np.load(path, allow_pickle=False) as archive:
             arrays = {"pixel_centre": np.array(pixel_centre), **archive}
-            there = ", ".join(sorted(archive)) or "nothing"
+            stored_names = ", ".join(sorted(archive)) or "nothing"
     except (*BROKEN_ARCHIVE, KeyError, OSError, ValueError, TypeError) as error:
         raise ValueError(f"{path}: expected an .npz file of features, cannot be read as one") from error
     for name in ("keypoints", "descriptors"):
         if name not in arrays:
-            raise ValueError(f"{path}: expected keypoints and descriptors, {name} is missing from {there}")
+            missing = f"{name} is missing from {stored_names}"
+            raise ValueError(f"{path}: expected keypoints and descriptors, {missing}")
+
     try:
         xy, geometry, scores = _keypoints(arrays)
-        _check_inside(xy, arrays.get("size", np.array(size)).reshape(-1).tolist(), size)
+        stored_size = arrays.get("size", np.array(size)).reshape(-1).tolist()
+        _check_inside(xy, stored_size, size)
         descriptors = _descriptors(arrays, len(xy))
     except ValueError as error:
         raise ValueError(f"{path}: {error}") from error
@@ -50,8 +54,10 @@ def read_features(path: str | Path, size: tuple[int, int], pixel_centre: float |
 
 
 def write_features(path: Path, features: LocalFeatures, *, binary: bool, image: str, detector: str) -> None:
-    """Write the features of one image, as ``read_features`` reads them: keypoints (N,2) raster px, geometry
-    (N,G), descriptors (N,D), of which ``binary`` keeps the signs as bits (N,D/8), size (height, width).
+    """Write the features of one image for ``read_features``.
+
+    The file holds ``keypoints`` (N, 2) in pixels, ``geometry`` (N, G), ``descriptors`` (N, D) and ``size``
+    (height, width). With ``binary``, only the descriptors' signs are stored, as packed bits (N, D / 8).
     """
     descriptors = pack_bits(features.descriptors) if binary else features.descriptors.float()
     write_npz(
@@ -68,29 +74,31 @@ def write_features(path: Path, features: LocalFeatures, *, binary: bool, image: 
 
 
 def pack_bits(descriptors: Float[Tensor, "*B D"]) -> UInt8[Tensor, "*B bytes"]:
-    """The signs of numbers as bits, eight to a byte, the first in the lowest place; 0 and more is a 1."""
+    """Pack signs into bytes, the least significant bit first. Values of 0 or more become a 1."""
     packed = np.packbits((descriptors >= 0).cpu().numpy(), axis=-1, bitorder="little")
     return torch.from_numpy(packed)
 
 
 def unpack_bits(packed: UInt8[Tensor, "*B bytes"]) -> Float[Tensor, "*B D"]:
-    """Bits as -1 and +1, the inverse of ``pack_bits``."""
+    """Unpack bits to -1 and +1: the inverse of ``pack_bits``."""
     bits = np.unpackbits(packed.cpu().numpy(), axis=-1, bitorder="little")
     return torch.from_numpy(bits).float() * 2 - 1
 
 
 def _numbers(arrays: Mapping[str, np.ndarray], name: str) -> np.ndarray:
+    """One of the arrays as float32. Raises ValueError unless it holds finite numbers."""
     if arrays[name].dtype.kind not in "fiu":
         raise ValueError(f"expected numbers in {name}, got {arrays[name].dtype}")
     values = arrays[name].astype(np.float32)
-    if broken := (~np.isfinite(values)).sum():
-        raise ValueError(f"expected finite {name}, {broken} of {values.size} numbers are not")
+    num_invalid = (~np.isfinite(values)).sum()
+    if num_invalid:
+        raise ValueError(f"expected finite {name}, {num_invalid} of {values.size} numbers are not")
     return values
 
 
 def _keypoints(arrays: Mapping[str, np.ndarray]) -> tuple[np.ndarray, np.ndarray, np.ndarray]:
-    """Positions (N,2) in raster px, other attributes (N,G), and scores (N)."""
-    keypoints, centre = _numbers(arrays, "keypoints"), arrays["pixel_centre"]
+    """The keypoints' positions (N, 2) in our pixel convention, other attributes (N, G), and scores (N,)."""
+    keypoints = _numbers(arrays, "keypoints")
     if keypoints.ndim != 2 or keypoints.shape[1] not in (2, 3, 4):
         raise ValueError(f"expected keypoints (N,2), (N,3) or (N,4), got {keypoints.shape}")
     num = len(keypoints)
@@ -102,23 +110,26 @@ def _keypoints(arrays: Mapping[str, np.ndarray]) -> tuple[np.ndarray, np.ndarray
         raise ValueError(f"expected geometry and scores of {num} keypoints, got another number")
     if scores is None:
         scores = geometry[:, 0] if geometry.shape[1] == 1 else np.zeros(num, np.float32)
+
+    centre = arrays["pixel_centre"]
     if centre.shape != () or centre.dtype.kind not in "fiu" or float(centre) not in (0.0, CENTRE):
         raise ValueError(f"expected 0 or {CENTRE} for pixel_centre, got {centre}")
-    return keypoints[:, :2] + np.float32(CENTRE - float(centre)), geometry, scores
+    xy = keypoints[:, :2] + np.float32(CENTRE - float(centre))
+    return xy, geometry, scores
 
 
 def _descriptors(arrays: Mapping[str, np.ndarray], num: int) -> Float[Tensor, "N D"]:
-    """Descriptors of unit length, or of -1 and +1."""
+    """The descriptors of ``num`` keypoints: normalised to unit length, or -1 and +1 if they are binary."""
     values = arrays["descriptors"]
     if values.ndim != 2 or num not in values.shape:
         raise ValueError(f"expected descriptors (N,D) or (D,N) of {num} keypoints, got {values.shape}")
-    transposed = len(values) != num  # (D,N), as SuperPoint's are
+    transposed = len(values) != num  # (D, N), as SuperPoint stores them
     if values.dtype == np.uint8 and np.all(arrays.get("binary", True)):
         return unpack_bits(torch.from_numpy(values.T.copy() if transposed else values))
     numbers = torch.from_numpy(_numbers(arrays, "descriptors"))
-    if numbers.shape == (num, num):  # then the descriptors are whichever are closer to unit length
-        columns, rows = ((numbers.norm(dim=dim) - 1).abs().sum() for dim in (0, 1))
-        transposed = bool(columns < rows)
+    if numbers.shape == (num, num):  # ambiguous: take the axis along which the lengths are closer to 1
+        column_error, row_error = ((numbers.norm(dim=dim) - 1).abs().sum() for dim in (0, 1))
+        transposed = bool(column_error < row_error)
     return F.normalize(numbers.T if transposed else numbers, dim=-1)
 
 
@@ -126,5 +137,6 @@ def _check_inside(xy: Float[np.ndarray, "N 2"], stored_size: list[int], size: tu
     image = f"image of {size[0]}x{size[1]} px"
     if stored_size != list(size):
         raise ValueError(f"expected features of an {image}, got {'x'.join(map(str, stored_size))}")
-    if outside := ((xy < -OUTSIDE) | (xy > np.flip(size) + OUTSIDE)).any(axis=1).sum():
-        raise ValueError(f"{outside} of {len(xy)} keypoints lie outside the {image} (height x width)")
+    outside = ((xy < -OUTSIDE) | (xy > np.flip(size) + OUTSIDE)).any(axis=1)
+    if outside.any():
+        raise ValueError(f"{outside.sum()} of {len(xy)} keypoints lie outside the {image} (height x width)")

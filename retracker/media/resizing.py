@@ -1,4 +1,4 @@
-"""Frames of any size, brought to the size a network works at."""
+"""Resizing frames, and choosing the sizes at which they are processed."""
 
 from fractions import Fraction
 from functools import partial
@@ -9,12 +9,12 @@ import torch.nn.functional as F
 from jaxtyping import Float, UInt8
 from torch import Tensor
 
-SHORTEST_PX = 32  # even of the oddest shape, so that every feature level has a few cells
-Size = tuple[int, int]  # height and width, px
+SHORTEST_PX = 32  # shortest side of a working size, so that every feature level has a few cells
+Size = tuple[int, int]  # height and width in pixels
 
 
 def working_size(height: int, width: int, image_size: float | int) -> Size:
-    """The size with the frame's aspect and about ``image_size ** 2`` pixels."""
+    """The size at which the network sees a frame: the same aspect ratio, about ``image_size ** 2`` pixels."""
     if not image_size > 0:
         raise ValueError(f"image_size: expected a number of px above 0, got {image_size}")
     scale = image_size / (height * width) ** 0.5
@@ -22,40 +22,44 @@ def working_size(height: int, width: int, image_size: float | int) -> Size:
 
 
 def resize(frame: UInt8[Tensor, "3 H W"], size: Size) -> UInt8[Tensor, "3 h w"]:
-    """Resample a frame, antialiased; raster coordinates scale by the pure ratio."""
+    """Resize a frame with antialiasing. Coordinates scale by the ratio of the sizes, without an offset."""
     if frame.shape[-2:] == size:
         return frame
-    found = F.interpolate(frame[None].float(), size, mode="bilinear", antialias=True, align_corners=False)
-    return found[0].round().clamp(0, 255).to(torch.uint8)
+    resized = F.interpolate(frame[None].float(), size, mode="bilinear", antialias=True, align_corners=False)
+    return resized[0].round().clamp(0, 255).to(torch.uint8)
 
 
 def resize_bytes(frame: UInt8[Tensor, "3 H W"], sizes: set[Size]) -> dict[Size, Tensor]:
-    """A frame at several sizes: ``resize`` to within one grey level, in a fifth of the time."""
+    """Resize a frame to several sizes in uint8: much faster than ``resize``, and within one grey level."""
     planes = frame.numpy()
-    # A copy with the channels last: the caller may write the next frame into the same memory.
+    # Always copy, with the channels last: the caller may reuse its buffer for the next frame.
     pixels = planes.transpose(1, 2, 0).copy() if planes.strides[0] == 1 else cv2.merge(list(planes))
     image = torch.from_numpy(pixels)[None].permute(0, 3, 1, 2)
-    resized = partial(F.interpolate, image, mode="bilinear", antialias=True)
-    return {size: (image if size == frame.shape[1:] else resized(size))[0] for size in sizes}
+    resize_to = partial(F.interpolate, image, mode="bilinear", antialias=True)
+    return {size: (image if size == frame.shape[1:] else resize_to(size))[0] for size in sizes}
 
 
 def with_square_pixels(frame: UInt8[Tensor, "3 H W"], aspect: Fraction) -> UInt8[Tensor, "3 h w"]:
-    """A frame whose pixels are ``aspect`` times as wide as high, stretched to the shape that players show."""
+    """Stretch a frame whose pixels are ``aspect`` times as wide as high to the shape that players show."""
     height, width = frame.shape[-2:]
-    return resize(frame, (round(height / min(aspect, Fraction(1))), round(width * max(aspect, Fraction(1)))))
+    if aspect < 1:
+        return resize(frame, (round(height / aspect), width))
+    return resize(frame, (height, round(width * aspect)))
 
 
 def finest_size(size: Size, max_size: int | None) -> Size:
-    """The size at which positions are refined: the frame's own, but no side longer than ``max_size`` px."""
-    share = min(1.0, (max_size or max(size)) / max(size))
-    return max(1, round(share * size[0])), max(1, round(share * size[1]))
+    """The size at which positions are refined: the frame's own, with no side longer than ``max_size``."""
+    height, width = size
+    scale = min(1.0, (max_size or max(size)) / max(size))
+    return max(1, round(scale * height)), max(1, round(scale * width))
 
 
 def format_size(size: Size) -> str:
-    """A (height, width) as people write sizes."""
-    return f"{size[1]} x {size[0]} px"
+    """Format a size for a message, with the width first."""
+    height, width = size
+    return f"{width} x {height} px"
 
 
 def zoom(size: Size, other: Size) -> Float[Tensor, "2"]:
-    """By how much (x, y) grow from one size to another."""
+    """The factors by which x and y grow from ``size`` to ``other``."""
     return torch.tensor([other[1] / size[1], other[0] / size[0]])

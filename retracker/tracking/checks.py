@@ -9,15 +9,15 @@ from retracker.models.tracker import ReTracker
 
 
 def check_tracker(net: nn.Module, name: str = "model") -> ReTracker:
-    """The net, if it tracks points; else a ValueError that begins with ``name``."""
+    """Return the network if it is a point tracker; otherwise raise a ValueError that starts with ``name``."""
     if not (hasattr(net, "encode") and hasattr(net, "step")):
         hint = " (see retracker boost)" if isinstance(net, FeatureBooster) else ""
-        found = type(net).__name__
-        raise ValueError(f"{name}: expected a net that follows points, which a {found} does not{hint}")
+        kind = type(net).__name__
+        raise ValueError(f"{name}: expected a net that follows points, which a {kind} does not{hint}")
     return cast(ReTracker, net)
 
 
 def check_probability(name: str, value: float | int | None) -> None:
-    """Raise ValueError, beginning with ``name``, for a number that is given and not in [0, 1]."""
+    """Raise a ValueError that starts with ``name`` unless the value is None or lies in [0, 1]."""
     if value is not None and not 0 <= value <= 1:
         raise ValueError(f"{name}: expected a number from 0 to 1, got {value:g}")

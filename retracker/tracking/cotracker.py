@@ -1,4 +1,4 @@
-"""ReTracker behind the call signatures of co-tracker's predictors."""
+"""ReTracker behind the interface of CoTracker's predictors."""
 
 from collections.abc import Iterable, Sequence
 from pathlib import Path
@@ -16,26 +16,25 @@ from retracker.tracking.queries import Dense, Layout, parse_queries
 from retracker.tracking.video import ClipTracker, track
 from retracker.types import Tracks
 
-POINTS_AT_ONCE = 4096  # of the dense mode, whose points take some 60 KB each
+POINTS_AT_ONCE = 4096  # limits memory in the dense mode: each point takes about 60 KB
 
 
 class CoTrackerPredictor(nn.Module):
-    """A drop-in for ``CoTrackerPredictor``: same arguments, same results, another tracker inside.
+    """A drop-in replacement for CoTracker's ``CoTrackerPredictor`` that runs ReTracker.
 
-    What differs:
+    It takes the same arguments and returns tensors of the same shapes, with these differences:
 
-    * Positions are raster pixels, as everywhere here: (0, 0) is the corner of the upper-left pixel, where
-      co-tracker means its centre. Add 0.5 to a pixel's index to ask for that pixel.
-    * ``model`` is a net or what ``retracker.load`` takes; co-tracker's weights are refused. ``offline``,
-      ``v2`` and ``window_len`` change nothing: there is one net, and no window.
-    * A point's track depends on no later frame and on no other point, so no support grid is added.
-    * Before its query's frame a point stays at its query, hidden, unless ``backward_tracking``; co-tracker
-      extrapolates.
-    * The dense mode (neither queries nor a grid) gives every pixel's centre, row by row; co-tracker takes
-      every (W // 80)-th pixel in turn, and leaves out the last ones of a row. ``segm_mask`` only goes with
-      a grid, and ``queries`` go before a grid, as there.
-    * The video may be uint8, too. Queries that are not finite, outside of the frame, or in no whole frame
-      are a ValueError.
+    * (0, 0) is the corner of the upper-left pixel, whereas CoTracker means its centre. Add 0.5 to a pixel's
+      index to query that pixel.
+    * ``model`` is a network or anything that ``retracker.load`` accepts; CoTracker's weights cannot be
+      loaded. ``offline``, ``v2`` and ``window_len`` are ignored, since ReTracker has no sliding window.
+    * A track depends neither on later frames nor on other points, so no support grid is added.
+    * Before its query frame, a point stays at its query position and is not visible, unless
+      ``backward_tracking`` is set. CoTracker extrapolates instead.
+    * The dense mode (neither queries nor a grid) tracks the centre of every pixel, in row-major order.
+      CoTracker takes every (W // 80)-th pixel in turn, and omits the last pixels of each row.
+    * The video may also be uint8.
+    * Queries that are not finite, lie outside the frame or have a fractional frame number raise ValueError.
     """
 
     def __init__(
@@ -59,32 +58,45 @@ class CoTrackerPredictor(nn.Module):
         grid_query_frame: int = 0,
         backward_tracking: bool = False,
     ) -> tuple[Float[Tensor, "B T N 2"], Bool[Tensor, "B T N"]]:
-        """Track through a batch of videos with values 0..255: positions and visibility.
+        """Track points through a batch of videos.
 
-        The points are either ``queries`` (t, x, y), or a regular grid of ``grid_size`` a side in frame
-        ``grid_query_frame``, kept only where ``segm_mask`` (B, 1, H, W) is above 0.5 if there is one (then B
-        = 1), or all pixels of that frame. Raises what ``retracker.track`` raises.
+        Args:
+            video: RGB values from 0 to 255, (B, T, 3, H, W).
+            queries: The points to track as (t, x, y), (B, N, 3). They take precedence over a grid.
+            segm_mask: Keeps only the grid points where it exceeds 0.5, (1, 1, H, W). It applies only to a
+                grid, and requires a batch of one video.
+            grid_size: Number of grid points per side. With 0 and no queries, all pixels are tracked.
+            grid_query_frame: The frame in which the grid or the pixels are queried.
+            backward_tracking: Also track each point through the frames before its query.
+
+        Returns:
+            Positions (B, T, N, 2) and visibility (B, T, N), on the device of the video.
+
+        Raises:
+            ValueError: If the video, the queries or the mask are invalid.
         """
-        asked: Iterable[Tensor | Layout] = len(video) * [Dense(frame=grid_query_frame)]
+        queries_per_video: Iterable[Tensor | Layout]
         if queries is not None or grid_size > 0:
-            asked = _queries(video, queries, grid_size, grid_query_frame, segm_mask)
+            queries_per_video = _queries(video, queries, grid_size, grid_query_frame, segm_mask)
+        else:
+            queries_per_video = len(video) * [Dense(frame=grid_query_frame)]
         results = [
             track(self.model, clip, points, backward=backward_tracking, points_per_chunk=POINTS_AT_ONCE)
-            for clip, points in zip(_as_uint8(video), asked, strict=True)
+            for clip, points in zip(_as_uint8(video), queries_per_video, strict=True)
         ]
         return _batch(results, video.device)
 
 
 class CoTrackerOnlinePredictor(nn.Module):
-    """A drop-in for ``CoTrackerOnlinePredictor``, which is given a video in chunks that overlap.
+    """A drop-in replacement for CoTracker's ``CoTrackerOnlinePredictor``, which takes overlapping chunks.
 
-    The first call, with ``is_first_step``, says what to track and returns (None, None). Each later one is
-    given the next chunk: it starts ``step`` frames after the previous one did, and is ``2 * step`` frames
-    long (the last may be shorter). It returns the tracks in all frames so far.
+    The first call, with ``is_first_step=True``, sets the queries and returns (None, None). Each later call
+    takes the next chunk, which starts ``step`` frames after the previous one and has ``2 * step`` frames (the
+    last may be shorter), and returns the tracks in all frames so far. ``step`` is half of ``window_len``.
 
-    It differs as ``CoTrackerPredictor`` does. In addition, the frames of an overlap are not tracked again,
-    so tracks never change; ``retracker.OnlineTracker`` gives the same without chunks and their delay. Queries
-    in later frames are tracked from there on.
+    The differences listed for ``CoTrackerPredictor`` apply here too. In addition, overlapping frames are not
+    tracked again, so earlier results never change. ``retracker.OnlineTracker`` gives the same tracks frame by
+    frame, without the delay of chunks.
     """
 
     def __init__(
@@ -98,9 +110,10 @@ class CoTrackerOnlinePredictor(nn.Module):
     ) -> None:
         super().__init__()
         self.model = _net(model, checkpoint)
-        self.step = window_len // 2  # frames
+        self.step = window_len // 2  # frames from the start of one chunk to the next
         self._streams: list[ClipTracker] = []
-        self._start = self._num_frames = 0  # the frame that the next chunk begins with; how many were tracked
+        self._start = 0  # the first frame of the next chunk
+        self._num_frames = 0  # tracked so far
 
     def forward(
         self,
@@ -111,33 +124,61 @@ class CoTrackerOnlinePredictor(nn.Module):
         grid_query_frame: int = 0,
         add_support_grid: bool = False,  # noqa: ARG002
     ) -> tuple[Float[Tensor, "B F N 2"] | None, Bool[Tensor, "B F N"] | None]:
-        """Begin a video, or track through its next chunk (values 0..255): positions and visibility.
+        """Start a batch of videos, or track through their next chunk.
 
-        The points are ``queries`` (t, x, y) or a grid, as in ``CoTrackerPredictor``, given with the first
-        step. Raises ValueError if there are neither, for a query that is wrong, for a chunk that leaves
-        frames out, and what ``OnlineTracker`` raises.
+        Args:
+            video_chunk: RGB values from 0 to 255, (B, T, 3, H, W). The first step only reads its shape.
+            is_first_step: Start new videos. The queries or the grid are read only in this step.
+            queries: The points to track as (t, x, y), (B, N, 3). Each is tracked from its frame t on.
+            grid_size: Number of grid points per side, if there are no queries.
+            grid_query_frame: The frame in which the grid is queried.
+            add_support_grid: Ignored, since tracks do not depend on other points.
+
+        Returns:
+            Positions (B, F, N, 2) and visibility (B, F, N) in all F frames so far; (None, None) in the first
+            step.
+
+        Raises:
+            ValueError: If the queries are missing or invalid, or a chunk skips frames or has another size.
         """
         if is_first_step:
             if queries is None and grid_size < 1:
                 raise ValueError("expected queries or a grid_size of at least 1, got neither")
             queries = _queries(video_chunk, queries, grid_size, grid_query_frame)
-            asked = [parse_queries(one, (video_chunk.shape[-2], video_chunk.shape[-1])) for one in queries]
-            self._streams = [ClipTracker(OnlineTracker(self.model), points) for points in asked]
-            self._start = self._num_frames = 0
+            height, width = video_chunk.shape[-2:]
+            parsed = [parse_queries(table, (height, width)) for table in queries]
+            self._streams = [ClipTracker(OnlineTracker(self.model), points) for points in parsed]
+            self._start = 0
+            self._num_frames = 0
             return None, None
+
         if len(self._streams) != len(video_chunk):
             expected = f"expected a first step with {len(video_chunk)} videos before"
             raise ValueError(f"{expected}, it had {len(self._streams)}")
         if self._start > self._num_frames:
             expected = f"expected a chunk that begins by frame {self._num_frames}"
             raise ValueError(f"{expected}, got one from frame {self._start}")
-        fresh = _as_uint8(video_chunk)[:, self._num_frames - self._start :]
-        for t, frames in enumerate(fresh.unbind(1), self._num_frames):
+        new_frames = _as_uint8(video_chunk)[:, self._num_frames - self._start :]
+        for t, frames in enumerate(new_frames.unbind(1), self._num_frames):
             for stream, frame in zip(self._streams, frames, strict=True):
                 stream.step(t, frame)
-        self._num_frames += fresh.shape[1]
+        self._num_frames += new_frames.shape[1]
         self._start += self.step
         return _batch([stream.tracks(self._num_frames) for stream in self._streams], video_chunk.device)
+
+
+def grid_with_margin(height: int, width: int, count: int) -> Float[Tensor, "N 2"]:
+    """CoTracker's grid: ``count`` points per side in row-major order, with a margin of 1/64 of the width.
+
+    In very wide frames, the vertical margin is limited to a quarter of the height.
+    """
+    if count == 1:
+        return torch.tensor([[width / 2, height / 2]])
+    margin_x = width / 64
+    margin_y = min(margin_x, height / 4)
+    x = torch.linspace(margin_x, width - margin_x, count)
+    y = torch.linspace(margin_y, height - margin_y, count)
+    return torch.stack(torch.meshgrid(x, y, indexing="xy"), dim=-1).reshape(-1, 2)
 
 
 def _net(model: nn.Module | str | Path | None, checkpoint: str | Path | None) -> ReTracker:
@@ -152,8 +193,9 @@ def _net(model: nn.Module | str | Path | None, checkpoint: str | Path | None) ->
 def _queries(
     video: Tensor, given: Tensor | None, grid_size: int, frame: int, segm_mask: Tensor | None = None
 ) -> Num[Tensor, "B N 3"]:
-    """The queries (t, x, y) of each video: those given, else a grid."""
-    batch, (height, width) = len(video), video.shape[-2:]
+    """The queries (t, x, y) of each video: those that were given, or else a grid."""
+    batch = len(video)
+    height, width = video.shape[-2:]
     if given is not None:
         if given.ndim != 3 or given.shape[0] != batch or given.shape[2] != 3:
             shape = tuple(given.shape)
@@ -177,17 +219,6 @@ def _as_uint8(video: Num[Tensor, "B T 3 H W"]) -> UInt8[Tensor, "B T 3 H W"]:
 def _batch(
     results: Sequence[Tracks], device: torch.device
 ) -> tuple[Float[Tensor, "B T N 2"], Bool[Tensor, "B T N"]]:
-    tracks, visible = zip(*((result.tracks, result.visible) for result in results), strict=True)
-    return torch.stack(tracks).to(device), torch.stack(visible).to(device)
-
-
-def grid_with_margin(height: int, width: int, count: int) -> Float[Tensor, "N 2"]:
-    """Co-tracker's grid: ``count`` points a side, a 64th of the width off the border, row by row (px).
-
-    In frames so flat that this would cross them, the margin is a quarter of their height.
-    """
-    if count == 1:
-        return torch.tensor([[width / 2, height / 2]])
-    margins = [(min(width / 64, side / 4), side) for side in (width, height)]
-    x, y = (torch.linspace(margin, side - margin, count) for margin, side in margins)
-    return torch.stack(torch.meshgrid(x, y, indexing="xy"), dim=-1).reshape(-1, 2)
+    tracks = torch.stack([result.tracks for result in results])
+    visible = torch.stack([result.visible for result in results])
+    return tracks.to(device), visible.to(device)

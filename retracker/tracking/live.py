@@ -1,4 +1,4 @@
-"""Tracking a live stream: frames that arrive while one is tracked are dropped, all but the latest."""
+"""Tracking a live stream in real time: the tracker always takes the latest frame, and drops the others."""
 
 import threading
 import time
@@ -14,27 +14,27 @@ from torch import Tensor
 from retracker.tracking.online import OnlineTracker
 from retracker.types import FrameTracks
 
-REPORT_WINDOW = 1000  # latest frames, over which latency and speed are reported
-PATIENCE_S = 15.0
+REPORT_WINDOW = 1000  # latency and speed are reported over this many recent frames
+PATIENCE_S = 15.0  # how long to wait for a frame by default
 
 Frame = Tensor | np.ndarray
 Frames = Iterable[Frame | tuple[float, Frame]]
-Clock = Callable[[], float]  # s
+Clock = Callable[[], float]  # returns the time in seconds
 
 
 @dataclass(frozen=True, kw_only=True)
 class LiveAnswer:
-    """One frame and where the points are in it."""
+    """A tracked frame and the positions of the points in it."""
 
     frame: Frame
     found: FrameTracks
     latency_s: float  # from the frame's arrival until it was tracked
-    dropped: int  # frames since the previous answer
+    dropped: int  # frames dropped since the previous answer
 
 
 @dataclass(frozen=True, kw_only=True)
 class LiveReport:
-    """How a live tracker keeps up. Every captured frame was tracked or dropped, or is still waiting."""
+    """How well a live tracker keeps up. Every captured frame was tracked or dropped, or is still waiting."""
 
     captured: int
     tracked: int
@@ -52,16 +52,18 @@ class LiveReport:
 
 
 class FrameGrabber:
-    """Reads frames, or (time, frame) pairs, in a thread inside ``with``, and keeps only the latest."""
+    """A context manager that reads frames, or (time, frame) pairs, in a thread and keeps only the latest."""
 
     def __init__(
         self, frames: Frames, patience_s: float | int = PATIENCE_S, clock: Clock = time.monotonic
     ) -> None:
-        self.captured = self.dropped = 0
-        self._patience_s, self._clock = patience_s, clock
+        self.captured = 0
+        self.dropped = 0
+        self._patience_s = patience_s
+        self._clock = clock
         self._thread = threading.Thread(target=self._read, args=(frames,), name="frames", daemon=True)
         self._changed = threading.Condition()
-        self._waiting: tuple[Frame, float] | None = None  # and its arrival time
+        self._waiting: tuple[Frame, float] | None = None  # the latest frame and its arrival time
         self._ended = False
         self._error: BaseException | None = None
 
@@ -71,14 +73,16 @@ class FrameGrabber:
 
     def __exit__(self, *_: object) -> None:
         with self._changed:
-            self.dropped += self._waiting is not None
-            self._ended, self._waiting = True, None
+            if self._waiting is not None:
+                self.dropped += 1
+            self._waiting = None
+            self._ended = True
         self._thread.join(self._patience_s)
 
     def latest(self) -> Iterator[tuple[Frame, float, int]]:
-        """Yield the latest frame, its arrival time (s), and how many have been dropped in all.
+        """Yield the latest frame, its arrival time in seconds, and the total number of dropped frames.
 
-        Raises the error that ended reading, and TimeoutError after ``patience_s`` without a frame.
+        Raises any error that occurred while reading, and TimeoutError after ``patience_s`` without a frame.
         """
         if self._thread.ident is None:
             raise ValueError(f"expected `with {type(self).__name__}(...) as live`: nothing is read before")
@@ -86,10 +90,13 @@ class FrameGrabber:
             with self._changed:
                 if not self._changed.wait_for(lambda: self._waiting or self._ended, self._patience_s):
                     raise TimeoutError(f"no frame for {self._patience_s:g} s")
-                waiting, self._waiting, dropped = self._waiting, None, self.dropped
+                waiting = self._waiting
+                self._waiting = None
+                dropped = self.dropped
             if waiting is None:
                 break
-            yield *waiting, dropped
+            frame, arrival = waiting
+            yield frame, arrival, dropped
         if self._error is not None:
             raise self._error
 
@@ -97,13 +104,14 @@ class FrameGrabber:
         try:
             for item in frames:
                 frame = item[1] if isinstance(item, tuple) else item
-                # A source may write each frame into the same memory, also while this one is tracked.
+                # Copy it: the source may reuse its buffer while this frame is being tracked.
                 frame = frame.clone() if isinstance(frame, Tensor) else np.array(frame)
                 with self._changed:
                     if self._ended:
                         return
                     self.captured += 1
-                    self.dropped += self._waiting is not None
+                    if self._waiting is not None:
+                        self.dropped += 1
                     self._waiting = frame, self._clock()
                     self._changed.notify_all()
         except BaseException as error:  # noqa: BLE001 -- raised again in the thread that takes the frames
@@ -114,11 +122,11 @@ class FrameGrabber:
 
 
 class LiveTracker(FrameGrabber):
-    """Tracks the latest frame of a stream, as fast as it can: iterate over it inside ``with``.
+    """Tracks the latest frame of a stream as fast as it can. Iterate over it inside a ``with`` block.
 
-    ``frames`` yields frames as ``tracker.step`` takes them, or (time, frame) pairs, as a camera does.
-    Iterating raises the errors of reading, and TimeoutError after ``patience_s`` without a frame. Between
-    answers, ``tracker`` adds and removes points.
+    ``frames`` yields frames as ``tracker.step`` takes them, or (time, frame) pairs as a camera does.
+    Iterating raises any error that occurred while reading, and TimeoutError after ``patience_s`` seconds
+    without a frame. Use ``tracker`` to add or remove points between answers.
     """
 
     def __init__(
@@ -130,19 +138,22 @@ class LiveTracker(FrameGrabber):
     ) -> None:
         super().__init__(frames, patience_s, clock)
         self.tracker = tracker
-        self._tracked = self._dropped_before = 0
-        self._timings: deque[tuple[float, float]] = deque(maxlen=REPORT_WINDOW)  # arrival and answer, s
+        self._tracked = 0
+        self._dropped_before = 0  # the total at the previous answer
+        self._timings: deque[tuple[float, float]] = deque(maxlen=REPORT_WINDOW)  # (arrived, answered)
 
     def __iter__(self) -> Iterator[LiveAnswer]:
         for frame, arrival, dropped in self.latest():
-            found, now = self.tracker.step(frame), self._clock()
+            tracks = self.tracker.step(frame)
+            now = self._clock()
             self._tracked += 1
             self._timings.append((arrival, now))
-            skipped, self._dropped_before = dropped - self._dropped_before, dropped
-            yield LiveAnswer(frame=frame, found=found, latency_s=now - arrival, dropped=skipped)
+            newly_dropped = dropped - self._dropped_before
+            self._dropped_before = dropped
+            yield LiveAnswer(frame=frame, found=tracks, latency_s=now - arrival, dropped=newly_dropped)
 
     def report(self) -> LiveReport:
-        """Latency, speed and dropped frames so far."""
+        """Summarise the latency, speed and dropped frames so far."""
         latencies = [answered - arrival for arrival, answered in self._timings]
         duration = self._timings[-1][1] - self._timings[0][1] if latencies else 0.0
         with self._changed:
