@@ -22,6 +22,7 @@ COMMANDS = {
     "compare": "compare two evaluations: is the difference more than noise?",
     "self-train": "label your own videos with several trackers, and fine-tune on them",
     "export": "export the network for ONNX and torch.export",
+    "weights": "after training: convert, calibrate, train the verifier, distil",
 }
 
 

@@ -105,6 +105,11 @@ TABLE = {
         {"types", "metrics", "benchmarks", "tracking", "checkpoint"}, {"torch", "pytorch_lightning"}
     ),
     "training/summary.py": Rule({"media", "visualize"}, {"jinja2", "tensorboard"}),
+    "release": Rule(
+        {"types", "geometry", "models", "metrics", "media", "data", "benchmarks", "tracking", "training"}
+        | {"checkpoint"},
+        TENSORS | {"numpy", "pytorch_lightning", "rich"},
+    ),
     "launch": Rule({"host"}, {"torch", "lightning_fabric", "pytorch_lightning"}, {"pickle"}),
     "visualize": Rule({"types", "geometry", "media"}, TENSORS | {"numpy", "cv2", "PIL"}),
     "results": Rule({"types", "media", "visualize"}, TENSORS | {"numpy"}),

@@ -1,21 +1,39 @@
 #!/usr/bin/env bash
-# Push the weights that ship as "tiny" further, for as many minutes as you can spare:
+# From packaged weights, or from XFeat's, to releasable weights of model=tiny_packaged:
 #
-#     bash tools/train_release.sh MINUTES [hydra overrides]      # RETRACKER_START=none: from XFeat's weights alone
+#     bash tools/train_release.sh [MINUTES] [hydra overrides]    # trains for MINUTES, by default 10
 #
-# Each call is one chunk: a warm restart from the last released weights (averaged weights, fresh optimiser, one
-# schedule over the whole chunk). A chunk that was interrupted is finished first, on its own schedule. Writes into
-# outputs/release (RETRACKER_OUT): tiny.safetensors with fitted thresholds, and a table beside the weights it came
-# from. Nothing is installed: copy the file to retracker/weights/ if you like the table. Everything is rendered on
-# the fly; on a machine with a GPU the renderer uses the CPU cores beside it (data.num_workers=14).
-# textures=<folder of films or photographs> gives the sprites real textures.
-# The verifier is trained afterwards, on 200 clips (RETRACKER_VERIFIER_CLIPS): up to an hour more.
+# Steps: train, interpolate with the start, distil (unless the start is distilled), verifier, calibrate, compare.
+# The start's verifier and thresholds are replaced only where held-out rendered clips show a clear gain, and so are
+# the start weights themselves. Writes tiny.safetensors, and a folder with the candidate and the tables of this call.
+# Nothing is installed: copy the file to retracker/weights/. Run the same command again after an interruption.
+#
+#     RETRACKER_START           tiny (default), other weights, or none: XFeat's, which needs many hours
+#     RETRACKER_OUT             the folder to write into (outputs/release)
+#     RETRACKER_VERIFIER_CLIPS  clips for the verifier: 24 to adapt that of the start, 200 for a new one
+#     RETRACKER_HELD_OUT_CLIPS  clips of each kind for calibration (4); the comparison takes twice as many
+#     RETRACKER_DISTIL          options of `retracker weights distil`, whose defaults take two hours on one core
+#
+# Useful overrides: textures=<folder of videos or photographs> gives the sprites real textures; on a machine with a
+# GPU, data.num_workers=14 renders on the CPU cores beside it.
 set -euo pipefail
-[[ "${1:-}" =~ ^[0-9]+(\.[0-9]+)?$ ]] || { echo "usage: $0 MINUTES [hydra overrides]" >&2; exit 2; }
-MINUTES="$1"; shift
+MINUTES=10
+if [[ "${1:-}" =~ ^[0-9]+(\.[0-9]+)?$ ]]; then
+    MINUTES="$1"
+    shift
+elif [[ $# -gt 0 && "$1" != *=* && "$1" != '~'* ]]; then
+    echo "usage: $0 [MINUTES] [hydra overrides]" >&2
+    exit 2
+fi
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 OUT="${RETRACKER_OUT:-outputs/release}"
 START="${RETRACKER_START:-tiny}"
+HELD_OUT_CLIPS="${RETRACKER_HELD_OUT_CLIPS:-4}"
+read -r -a DISTIL <<< "${RETRACKER_DISTIL:-}"
+TEXTURES=()
+for word in "$@"; do
+    [[ "$word" != textures=* || "$word" == textures=null ]] || TEXTURES=("--$word")
+done
 if [[ -z "${PYTHON:-}" ]]; then
     PYTHON=python
     [[ ! -x .venv/bin/python ]] || PYTHON=.venv/bin/python
@@ -23,52 +41,105 @@ fi
 export PYTHONPATH="$PWD${PYTHONPATH:+:$PYTHONPATH}"
 mkdir -p "$OUT"
 
+weights() { "$PYTHON" -m retracker weights "$@"; }
+evaluate() { "$PYTHON" -m retracker.eval benchmark=synthetic_val "baselines=[]" "ckpt='$1'" "paths.output_dir='$2'"; }
+
+# holds FILE CONDITION: whether a Python condition holds for the `config` of a file of weights.
+holds() {
+    "$PYTHON" -c "
+import sys
+from retracker.checkpoint import read_weights
+config, _ = read_weights(sys.argv[1])
+sys.exit(not ($2))" "$1"
+}
+
+# make_once NAME ACTION ...: run an action that writes $RUN/NAME.safetensors, unless an interrupted call has done so.
+make_once() {
+    local file="$RUN/$1.safetensors"
+    shift
+    echo "== $1"
+    [[ -f "$file" ]] || weights "$@" "$file"
+    LATEST="$file"
+}
+
+# 1. Plan a chunk of training: averaged start weights, a fresh optimiser, and one schedule that ends with the time.
 if [[ -f "$OUT/unfinished" ]]; then
-    { read -r CHUNK; read -r STEPS; read -r START; } < "$OUT/unfinished"
+    { read -r CHUNK; read -r STEPS; read -r START; read -r EXPERIMENT || EXPERIMENT=teacher; } < "$OUT/unfinished"
     echo "finishing chunk $CHUNK of $STEPS steps from $START"
 else
     CHUNK="chunk_$(date +%Y%m%d_%H%M%S)"
-    if [[ "$START" != none ]]; then  # a copy: the weights that ship may be replaced while this runs
-        "$PYTHON" tools/convert_checkpoint.py "$START" "$OUT/$CHUNK/start.safetensors"
+    EXPERIMENT=teacher
+    if [[ "$START" != none ]]; then # a copy: the weights that ship may be replaced while this runs
+        weights convert "$START" "$OUT/$CHUNK/start.safetensors"
         START="$OUT/$CHUNK/start.safetensors"
+        if holds "$START" 'config["backbone"].get("patch_stem") and config.get("verifier")'; then
+            EXPERIMENT=fine_tune
+        fi
     fi
-    STEPS="$("$PYTHON" tools/steps_in.py "$MINUTES" tiny_sprites "$@" | tail -n 1)"
-    echo "chunk $CHUNK: $STEPS steps in about $MINUTES minutes, from $START"
-    printf '%s\n' "$CHUNK" "$STEPS" "$START" > "$OUT/unfinished"
 fi
-FROM=()
-[[ "$START" == none ]] || FROM=("ckpt=$START")
-# The seed is the chunk's own: no chunk shows what another one did.
-SEED="$(( $(cksum <<< "$CHUNK" | cut -d' ' -f1) % 1000000 ))"
-"$PYTHON" -m retracker.train +experiment=tiny_sprites "paths.output_dir=$OUT/$CHUNK" "total_steps=$STEPS" \
-    "seed=$SEED" resume=auto "${FROM[@]}" "$@" || [[ $? -eq 75 ]] # 75: told to stop, and saved
-"$PYTHON" - "$OUT/$CHUNK/checkpoints/last.ckpt" "$STEPS" <<'PY' || exit 0
-import sys
+RUN="$OUT/$CHUNK"
+if [[ "$START" == none ]]; then # with the student's fine level, so that nothing has to be pruned
+    FROM=(+model.backbone.separate_fine=true "model.backbone.channels=[64,64,16]")
+else
+    FROM=("ckpt='$START'")
+fi
+if [[ ! -f "$OUT/unfinished" ]]; then
+    STEPS="$("$PYTHON" tools/steps_in.py "$MINUTES" "$EXPERIMENT" "${FROM[@]}" "$@" | tail -n 1)"
+    echo "chunk $CHUNK: $STEPS steps of +experiment=$EXPERIMENT in about $MINUTES minutes, from $START"
+    printf '%s\n' "$CHUNK" "$STEPS" "$START" "$EXPERIMENT" > "$OUT/unfinished"
+fi
+# A new network cannot tell yet which of its points belong into its memory.
+[[ "$START" != none ]] || FROM+=("module.supervision.forced_writes_until=$((STEPS / 4))")
+VALIDATIONS=$((2 + STEPS / 2000))
+INTERVAL=$(((STEPS + VALIDATIONS - 1) / VALIDATIONS))
+STEPS=$((VALIDATIONS * INTERVAL)) # so that the last step is validated
+SEED="$(($(cksum <<< "$CHUNK" | cut -d' ' -f1) % 1000000))" # no chunk shows what another one did
 
-from retracker.checkpoint import read_torch
+# 2. Train; the whole pipeline chooses best.ckpt.
+if [[ ! -f "$RUN/trained.safetensors" ]]; then
+    code=0
+    "$PYTHON" -m retracker.train "+experiment=$EXPERIMENT" "paths.output_dir='$RUN'" "total_steps=$STEPS" \
+        "trainer.val_check_interval=$INTERVAL" "seed=$SEED" resume=auto "${FROM[@]}" "$@" || code=$?
+    if [[ $code -eq 75 ]]; then # told to stop, and saved
+        echo "interrupted: run this again to finish the chunk" >&2
+        exit 0
+    fi
+    [[ $code -eq 0 ]] || exit "$code"
+fi
+LATEST="$RUN/checkpoints/best.ckpt"
+[[ -f "$LATEST" ]] || LATEST="$RUN/checkpoints/last.ckpt" # validation was switched off
+make_once trained convert "$LATEST"
+[[ "$START" == none ]] || make_once between interpolate "$START" "$LATEST"
 
-if read_torch(sys.argv[1])["global_step"] < int(sys.argv[2]):
-    sys.exit("interrupted: run this again to finish the chunk")
-PY
+# 3. Give a teacher the shape of the packaged network.
+if holds "$LATEST" 'config["backbone"]["_target_"].endswith("XFeat") and not config["backbone"].get("patch_stem")'; then
+    make_once distilled distil "$LATEST" ${DISTIL[@]+"${DISTIL[@]}"} --
+    if holds "$LATEST" 'config["backbone"]["channels"][2] > 16'; then
+        make_once pruned prune "$LATEST" ${TEXTURES[@]+"${TEXTURES[@]}"}
+    fi
+fi
 
-TRAINED="$OUT/$CHUNK/checkpoints/last.ckpt"
+# 4. The verifier, and then the calibration, which judges the pipeline with that verifier.
+VERIFIER_CLIPS=200
+[[ "$EXPERIMENT" != fine_tune ]] || VERIFIER_CLIPS=24
+make_once verified verifier "$LATEST" --clips "${RETRACKER_VERIFIER_CLIPS:-$VERIFIER_CLIPS}" \
+    ${TEXTURES[@]+"${TEXTURES[@]}"}
+make_once candidate calibrate "$LATEST" --clips "$HELD_OUT_CLIPS" --half --write
+CANDIDATE="$LATEST"
+
+# 5. Measure both on synthetic_val, which decides nothing; then choose on clips that no step has seen.
+evaluate "$CANDIDATE" "$RUN/eval_new"
+CHOOSE=(choose "$CANDIDATE" "$START" --clips $((2 * HELD_OUT_CLIPS)))
 if [[ "$START" != none ]]; then
-    "$PYTHON" tools/interpolate_weights.py "$START" "$TRAINED" "$OUT/$CHUNK/between.safetensors"
-    TRAINED="$OUT/$CHUNK/between.safetensors"
+    evaluate "$START" "$RUN/eval_old"
+    echo "== choose"
 fi
-"$PYTHON" tools/fit_thresholds.py "$TRAINED" --half --image-size 384 --most-enlarged 1.25 \
-    --write "$OUT/$CHUNK/fitted.safetensors"
-TEXTURES=()
-for word in "$@"; do
-    [[ "$word" != textures=* || "$word" == textures=null ]] || TEXTURES=("--$word")
-done
-"$PYTHON" tools/train_verifier.py "$OUT/$CHUNK/fitted.safetensors" "$OUT/tiny.safetensors" --half \
-    --clips "${RETRACKER_VERIFIER_CLIPS:-200}" "${TEXTURES[@]}"
-for which in new old; do
-    weights="$OUT/tiny.safetensors"
-    [[ $which == new ]] || weights="$START"
-    [[ "$weights" == none ]] ||
-        "$PYTHON" -m retracker.eval benchmark=synthetic_val "ckpt=$weights" "paths.output_dir=$OUT/$CHUNK/eval_$which"
-done
-echo "new weights: $OUT/tiny.safetensors ($(wc -c < "$OUT/tiny.safetensors") bytes); tables: $OUT/$CHUNK/eval_*/table.md"
+if [[ "$EXPERIMENT" == fine_tune ]]; then
+    weights "${CHOOSE[@]}" --half --write "$OUT/tiny.safetensors"
+else # the start is another network, and cannot be released as this one
+    [[ "$START" == none ]] || weights "${CHOOSE[@]}"
+    cp "$CANDIDATE" "$OUT/tiny.safetensors"
+    echo "$OUT/tiny.safetensors is the candidate, as only that has the packaged network"
+fi
+echo "weights to release: $OUT/tiny.safetensors; candidate: $CANDIDATE; tables: $RUN/eval_*/table.md"
 rm "$OUT/unfinished"

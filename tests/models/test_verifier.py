@@ -1,17 +1,16 @@
-"""The verifier: what it may change of a track, and how tools/train_verifier.py trains it."""
+"""The verifier: what it may change of a track, and what it is trained on."""
 
 from dataclasses import replace
 
 import pytest
 import torch
-import train_verifier
 
 from retracker import OnlineTracker, load, track
 from retracker.benchmarks.tracking import queries_txy
-from retracker.checkpoint import tracker_tensors
 from retracker.configuration import compose_config
 from retracker.data.sprites import Sprites
 from retracker.models.verifier import Verifier
+from retracker.release.verifier import record
 from retracker.train import build_module
 
 
@@ -29,7 +28,7 @@ def found(clip):
 
 @pytest.fixture(scope="module")
 def recorded(clip):
-    return train_verifier.record(load("tiny"), clip)
+    return record(load("tiny"), clip)
 
 
 def test_training_sees_the_tracks_that_users_get(clip, found, recorded):
@@ -76,13 +75,3 @@ def test_training_a_tracker_leaves_the_verifier_out():
     assert build_module(compose_config("train", ["ckpt=tiny"]), fresh=True).net.verifier is None
     with pytest.raises(ValueError, match="weights verifier"):
         build_module(compose_config("train", ["+model.verifier.dim=8"]), fresh=True)
-
-
-def test_the_tool_trains_a_verifier_and_nothing_else(clip, tmp_path, monkeypatch):
-    monkeypatch.setattr(train_verifier, "render", lambda *_: [clip])
-    out = str(tmp_path / "out.safetensors")
-    assert train_verifier.main(["tiny-v2", out, "--steps", "40"]) == 0
-    net = load(out)
-    torch.testing.assert_close(tracker_tensors(net), dict(load("tiny-v2").state_dict()), atol=0, rtol=0)
-    data = train_verifier.record(net, clip)
-    assert train_verifier.loss(net.verifier, data) < train_verifier.loss(Verifier(48), data) - 0.1

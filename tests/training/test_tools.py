@@ -105,7 +105,7 @@ def test_the_steps_that_fit_leave_a_little_time(monkeypatch, capsys):
         assert capsys.readouterr().out == f"{steps}\n"
 
 
-def test_a_release_needs_minutes(tmp_path):
+def test_a_release_refuses_what_is_neither_minutes_nor_an_override(tmp_path):
     environ = {"PATH": "/usr/bin:/bin", "RETRACKER_OUT": str(tmp_path / "out")}
     command = ["bash", TOOLS / "train_release.sh", "soon"]
     done = subprocess.run(command, env=environ, capture_output=True, text=True)
@@ -113,7 +113,7 @@ def test_a_release_needs_minutes(tmp_path):
     assert not (tmp_path / "out").exists()
 
 
-@pytest.mark.parametrize("recipe", ["tiny_release", "tiny_sprites"])
+@pytest.mark.parametrize("recipe", ["tiny_release", "tiny_sprites", "fine_tune", "teacher"])
 def test_a_release_sees_no_photograph_that_matchers_are_measured_on(recipe):
     train = compose_config("train", [f"+experiment={recipe}"]).data.train
     rendered = {name: source for name, source in train.items() if "spare_held_out" in source}

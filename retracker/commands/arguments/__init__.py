@@ -14,6 +14,7 @@ from retracker.commands.arguments.inference import (
 from retracker.commands.arguments.parser import OneLineParser as OneLineParser
 from retracker.commands.arguments.parser import did_you_mean as did_you_mean
 from retracker.commands.arguments.self_train import parse_self_train
+from retracker.commands.arguments.weights import parse_weights
 
 PARSE = {
     "track": parse_track,
@@ -25,4 +26,5 @@ PARSE = {
     "compare": parse_compare,
     "self-train": parse_self_train,
     "export": parse_export,
+    "weights": parse_weights,
 }

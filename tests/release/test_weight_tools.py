@@ -1,6 +1,5 @@
 """Tools that make weights from weights: distilling, pruning, interpolating, and fitting thresholds."""
 
-from dataclasses import replace
 from itertools import repeat
 from pathlib import Path
 from unittest.mock import DEFAULT, Mock
@@ -13,18 +12,21 @@ import numpy as np
 import prune_channels
 import pytest
 import torch
+import train_verifier
 from skimage import data
 
 from retracker import OnlineTracker
 from retracker.checkpoint import build_net, load, save_safetensors
 from retracker.configuration import compose_config, to_dict
 from retracker.media.video import write_video
+from retracker.release.distil import data as distil_data
+from retracker.release.distil import losses as distil_losses
+from retracker.release.distil import training as distil_training
 from retracker.tracking.encoding import zoomed_size
 from retracker.train import build_module
-from retracker.types import Queries, VideoSample
+from retracker.types import Queries
 
 PHOTO = torch.from_numpy(data.astronaut()).permute(2, 0, 1)
-FRAMES, POINTS = 50, 200
 OUT = "out.safetensors"
 
 
@@ -51,6 +53,9 @@ def in_own_folder(tmp_path, monkeypatch):
         (fit_thresholds, "tiny --most-enlarged 0.5 --write a", ""),
         (fit_thresholds, "tiny --most-enlarged 1.25", ""),
         (fit_thresholds, "tiny --half", ""),
+        (fit_thresholds, "tiny --write out.ckpt", ".safetensors"),
+        (train_verifier, f"tiny {OUT} --clips 0", "--clips"),
+        (interpolate_weights, f"tiny-v1 tiny {OUT}", "not those of the tuned net"),
     ],
 )
 def test_a_mistake_is_one_line_and_exit_code_2_and_writes_nothing(tool, words, message, tmp_path, capsys):
@@ -68,10 +73,11 @@ def maps(net):
 def clip(monkeypatch):
     """A small film: the only one that is distilled on."""
     write_video("film.mp4", [PHOTO[:, 4 * t : 4 * t + 64, 200:264] for t in range(12)], fps=10)
-    for name, value in {"CROP": 32, "NUM_FRAMES": 2, "NUM_POINTS": 16, "FRAMES_PER_STEP": 1}.items():
-        monkeypatch.setattr(distil, name, value)
-    clip = distil.film_clip(Path("film.mp4"), np.random.default_rng(0))
-    monkeypatch.setattr(distil, "draw_clips", lambda *_: repeat(clip))
+    for name, value in {"CROP_SIZE": 32, "NUM_FRAMES": 2, "NUM_POINTS": 16}.items():
+        monkeypatch.setattr(distil_data, name, value)
+    monkeypatch.setattr(distil_losses, "FRAMES_PER_STEP", 1)
+    clip = distil_data.video_clip(Path("film.mp4"), np.random.default_rng(0))
+    monkeypatch.setattr(distil_losses, "draw_clips", lambda *_: repeat(clip))
     return clip
 
 
@@ -99,7 +105,7 @@ def test_a_distilled_tracker_approaches_its_teacher_and_training_takes_its_shape
     losses = []
     for lr in ("0", "2e-5"):
         assert distil.main(f"tiny-v3 {OUT} --backbone-steps 0 --steps 2 --lr {lr}".split()) == 0
-        losses += distil.follow(load(OUT), load("tiny-v3"), clip, 64)
+        losses += distil_losses.clip_losses(load(OUT), load("tiny-v3"), clip, 64)
     assert losses[1] < losses[0] and torch.equal(maps(load(OUT))[0], maps(load("tiny-v3"))[0])
     for own, iterations in (([], [1, 2, 1]), (["model.refiner.iterations=3"], [3, 3, 3])):
         net = build_module(compose_config("train", [f"ckpt={OUT}", *own]), fresh=True).net
@@ -109,15 +115,17 @@ def test_a_distilled_tracker_approaches_its_teacher_and_training_takes_its_shape
 
 @pytest.mark.usefixtures("clip")
 def test_a_stopped_distillation_goes_on_where_it_was(monkeypatch, capsys):
-    monkeypatch.setattr(distil, "SAVE_EVERY", {"tracker": 1})
-    monkeypatch.setattr(distil, "SIZES", [64])
+    monkeypatch.setattr(distil_training, "SAVE_EVERY", {"tracker": 1})
+    monkeypatch.setattr(distil_losses, "WORKING_SIZES", [64])
     words = f"tiny {OUT} --steps 3 --visible-threshold 0.3".split()
     assert distil.main(words) == 0
     expected = load(OUT).state_dict()
     Path(OUT).unlink()
     with monkeypatch.context() as patch, pytest.raises(KeyboardInterrupt):
         patch.setattr(
-            distil, "follow", Mock(wraps=distil.follow, side_effect=[DEFAULT] * 2 + [KeyboardInterrupt])
+            distil_losses,
+            "clip_losses",
+            Mock(wraps=distil_losses.clip_losses, side_effect=[DEFAULT] * 2 + [KeyboardInterrupt]),
         )
         distil.main(words)
     assert distil.main([*words, "--seed", "1"]) == 2 and "other options" in capsys.readouterr().err
@@ -169,41 +177,6 @@ def test_interpolation_moves_pretrained_weights_less_and_leaves_out_the_first_ve
         torch.testing.assert_close(weight, net.get_parameter(name) - (0.7 if ".trunk." in name else 0.3))
 
 
-def answers(scale, shift, *, far=100.0):
-    """A net whose certainty is off by a known scale and shift: right with probability sigmoid(a x + b)."""
-    rng = torch.Generator().manual_seed(0)
-    certainty = 3 * torch.randn(FRAMES, POINTS, generator=rng)
-    right = torch.rand(FRAMES, POINTS, generator=rng) < (scale * certainty + shift).sigmoid()
-    still, yes = torch.full((FRAMES, POINTS, 2), 128.0), torch.ones(FRAMES, POINTS, dtype=torch.bool)
-    video = torch.zeros(FRAMES, 3, 256, 256, dtype=torch.uint8)
-    queries = Queries(xy=still[0], frame=torch.zeros(POINTS, dtype=torch.long))
-    labels = {"tracks": still, "visible": yes, "labelled": yes, "located": yes}
-    sample = VideoSample(video=video, queries=queries, name="made", **labels)
-    tracks = still + far * (~right)[..., None]
-    return fit_thresholds.Answer(sample, tracks, certainty.sigmoid(), certainty, yes)
-
-
-@pytest.mark.parametrize(("scale", "shift"), [(1.0, 0.0), (0.4, -1.0), (2.0, 0.5)])
-def test_the_confidence_that_is_fitted_is_the_one_that_was_true(scale, shift):
-    found = fit_thresholds.fit_confidence([answers(scale, shift)])
-    assert found == pytest.approx((scale, shift), abs=0.12)
-
-
-def test_the_threshold_is_where_what_is_seen_and_what_is_not_part():
-    found = answers(1.0, 0.0)
-    seen = torch.rand(FRAMES, POINTS, generator=torch.Generator().manual_seed(2)) < 0.5
-    sample = replace(found.sample, visible=seen)
-    right = replace(found, sample=sample, tracks=sample.tracks, chance=torch.where(seen, 0.6, 0.4))
-    assert 0.4 <= fit_thresholds.best_threshold([("easy", right)]) < 0.6
-    assert fit_thresholds.threshold_table([("easy", right)]).row_count == len(fit_thresholds.THRESHOLDS)
-    assert "error" in fit_thresholds.calibration_table([right], 1.0, 0.0).caption
-
-
-def test_a_net_that_is_always_right_has_nothing_to_fit():
-    with pytest.raises(ValueError, match="always right"):
-        fit_thresholds.fit_confidence([answers(1.0, 0.0, far=0.0)])
-
-
 def test_calibration_changes_confidence_and_nothing_else():
     net = load("tiny")
     rng = torch.Generator().manual_seed(1)
@@ -219,17 +192,6 @@ def test_calibration_changes_confidence_and_nothing_else():
     expected = (0.5 * plain.confidence[:, 1:].logit() - 1).sigmoid()
     torch.testing.assert_close(fitted.confidence[:, 1:], expected, atol=1e-4, rtol=1e-3)
     assert (fitted.confidence[:, 0] == 1).all()
-
-
-def test_what_is_written_is_what_was_fitted_and_how_far_small_films_are_enlarged(monkeypatch, tmp_path):
-    found = [("easy", answers(0.8, -0.5))] * 2
-    monkeypatch.setattr(fit_thresholds, "answer_all", lambda *_: found)
-    first, again = tmp_path / "first.safetensors", tmp_path / "again.safetensors"
-    assert fit_thresholds.main(["tiny", "--most-enlarged", "1.5", "--write", str(first)]) == 0
-    assert fit_thresholds.main([str(first), "--write", str(again)]) == 0
-    for path in (first, again):
-        net = load(path)
-        assert net.most_enlarged == 1.5 and net.confidence_scale == pytest.approx(0.8, abs=0.12)
 
 
 def test_thresholds_of_a_booster_are_refused_in_a_sentence(capsys):

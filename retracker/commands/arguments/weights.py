@@ -1,0 +1,119 @@
+"""The parser of ``retracker weights``."""
+
+import argparse
+from collections.abc import Sequence
+from pathlib import Path
+
+from retracker.commands.arguments.parser import OneLineParser, choose_action
+
+ACTIONS = {
+    "convert": "turn a training's .ckpt into a .safetensors file, or back",
+    "calibrate": "fit confidence and visible threshold; each changes only for a clear gain",
+    "verifier": "train the verifier on the tracker's mistakes in rendered clips",
+    "distil": "train a faster network that tracks as a teacher does",
+    "interpolate": "blend fine-tuned weights with those they started from",
+    "prune": "drop channels of the two finer feature levels",
+    "choose": "say whether new weights are clearly better than old ones on held-out rendered clips",
+}
+ABOUT = "What follows training. tools/train_release.sh runs these steps in order."
+SOURCE = "a .ckpt or .safetensors file, or a packaged name"
+OUT = "the .safetensors file to write"
+TEXTURES = "a folder of images or videos (default: scikit-image's photographs)"
+DEFAULT = " (default: %(default)s)"
+
+
+def parse_weights(argv: Sequence[str] | None) -> argparse.Namespace:
+    """The arguments of one action."""
+    action, words = choose_action("retracker weights", ABOUT, ACTIONS, argv)
+    summary = ACTIONS[action]
+    parser = OneLineParser(
+        prog=f"retracker weights {action}", description=f"{summary[0].upper()}{summary[1:]}."
+    )
+    parser.set_defaults(action=action)
+    add_options = {
+        "convert": _add_convert,
+        "calibrate": _add_calibrate,
+        "verifier": _add_verifier,
+        "distil": _add_distil,
+        "interpolate": _add_interpolate,
+        "prune": _add_prune,
+        "choose": _add_choose,
+    }
+    add_options[action](parser)
+    return parser.parse_args(words)
+
+
+def _add_half(parser: OneLineParser) -> None:
+    parser.add_argument("--half", action="store_true", help="write float16: half the size, loaded as float32")
+
+
+def _add_convert(parser: OneLineParser) -> None:
+    parser.add_argument("source", help=SOURCE)
+    target = "a .safetensors file (averaged weights and configuration), or a .ckpt file without an optimiser"
+    parser.add_argument("target", type=Path, help=target)
+    _add_half(parser)
+
+
+def _add_calibrate(parser: OneLineParser) -> None:
+    add = parser.add_argument
+    add("checkpoint", help=SOURCE)
+    add("--clips", type=int, default=4, help="rendered clips of each of four kinds; at least 2" + DEFAULT)
+    add("--write", type=Path, help=f"{OUT} (default: only print)")
+    add("--image-size", type=int, help="the working size from here on, in pixels (default: the model's)")
+    add("--most-enlarged", type=float, help="how far small videos are enlarged (default: the model's)")
+    _add_half(parser)
+
+
+def _add_verifier(parser: OneLineParser) -> None:
+    add = parser.add_argument
+    add("start", help=SOURCE)
+    add("out", type=Path, help=OUT)
+    add("--clips", type=int, default=200, help="rendered clips to train on, about 4 s each" + DEFAULT)
+    add("--steps", type=int, default=2000, help="at most; fewer if held-out clips stop gaining" + DEFAULT)
+    add("--textures", help=TEXTURES)
+    add("--from-scratch", action="store_true", help="discard the verifier that the weights have")
+    _add_half(parser)
+
+
+def _add_distil(parser: OneLineParser) -> None:
+    add = parser.add_argument
+    add("teacher", help=SOURCE)
+    add("out", type=Path, help=f"{OUT}; repeat the command to continue a stopped run")
+    add("--student", help="weights to start from (default: the teacher's)")
+    add("--films", help="a folder of videos (default: rendered clips alone)")
+    add("--channels", type=int, default=40, help="of the new stem" + DEFAULT)
+    add("--backbone-steps", type=int, default=10000, help="80 ms each; 0 keeps the backbone" + DEFAULT)
+    add("--iterations", type=int, nargs="+", default=[1, 2, 1], help="coarse to fine" + DEFAULT)
+    add("--pool", type=int, default=3, help="cells a side that attention treats as one" + DEFAULT)
+    add("--steps", type=int, default=2600, help="of the tracker, 2 s each" + DEFAULT)
+    add("--lr", type=float, default=1.5e-4, help="the tracker's peak learning rate" + DEFAULT)
+    add("--seed", type=int, default=16180339, help="another one gives other clips")
+    add("--visible-threshold", type=float, help="to write instead of the student's")
+    _add_half(parser)
+
+
+def _add_interpolate(parser: OneLineParser) -> None:
+    add = parser.add_argument
+    add("start", help=SOURCE)
+    add("tuned", help="likewise; the result has its configuration")
+    add("out", type=Path, help=OUT)
+    add("--share", type=float, default=0.7, help="of the way to the tuned weights" + DEFAULT)
+    add("--pretrained-share", type=float, default=0.3, help="the same for pretrained layers" + DEFAULT)
+
+
+def _add_prune(parser: OneLineParser) -> None:
+    add = parser.add_argument
+    add("start", help=SOURCE)
+    add("out", type=Path, help=OUT)
+    add("--channels", type=int, nargs=2, default=[64, 16], help="of the middle and the fine level" + DEFAULT)
+    add("--images", type=int, default=100, help="on which principal components are found" + DEFAULT)
+    add("--textures", help=TEXTURES)
+
+
+def _add_choose(parser: OneLineParser) -> None:
+    add = parser.add_argument
+    add("new", help=SOURCE)
+    add("old", help="likewise; they win unless the new ones raise AJ clearly and do not lower OA")
+    add("--clips", type=int, default=8, help="rendered clips of each of four kinds" + DEFAULT)
+    add("--write", type=Path, help=f"{OUT} the winner to (default: only print)")
+    _add_half(parser)

@@ -1,0 +1,1 @@
+"""Distil a faster net that tracks as its teacher does. ``student.py`` has the steps."""
