@@ -17,6 +17,7 @@ from skimage import data
 
 from retracker import OnlineTracker
 from retracker.checkpoint import build_net, load, save_safetensors
+from retracker.commands.shell import INTERRUPTED
 from retracker.configuration import compose_config, to_dict
 from retracker.media.video import write_video
 from retracker.release.distil import data as distil_data
@@ -121,13 +122,13 @@ def test_a_stopped_distillation_goes_on_where_it_was(monkeypatch, capsys):
     assert distil.main(words) == 0
     expected = load(OUT).state_dict()
     Path(OUT).unlink()
-    with monkeypatch.context() as patch, pytest.raises(KeyboardInterrupt):
+    with monkeypatch.context() as patch:
         patch.setattr(
             distil_losses,
             "clip_losses",
             Mock(wraps=distil_losses.clip_losses, side_effect=[DEFAULT] * 2 + [KeyboardInterrupt]),
         )
-        distil.main(words)
+        assert distil.main(words) == INTERRUPTED
     assert distil.main([*words, "--seed", "1"]) == 2 and "other options" in capsys.readouterr().err
     assert distil.main(words) == 0 and capsys.readouterr().out.count("loss") == 1
     torch.testing.assert_close(load(OUT).state_dict(), expected, atol=0, rtol=0)
