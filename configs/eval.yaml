@@ -18,11 +18,12 @@ data_root: ${paths.data_root} # folder of all benchmarks, or any URL supported b
 baselines: null
 
 device: auto # auto, cpu, cuda, cuda:1, ...
-precision: fp32 # or bf16. With fp32, weights with `int8` track in 16-bit integers on x86 CPUs
+precision: fp32 # or bf16. With fp32, weights with `fast_cpu` track in 16-bit integers on x86 CPUs
 threads: 1 # CPU threads per process. More threads change rounding, hence results: use more processes instead (torchrun)
 image_size: null # working size: frames are resized to about N x N px; null: the model's own, less for small videos
 points_at_once: null # bounds memory: more points are tracked in several passes; null: all at once
 visible_threshold: null # minimum probability for a visible point (videos); null: the checkpoint's
+tracking: {} # overrides of retracker/tracking/config.py, such as tracking.verifier.enabled=false
 match_threshold: null # minimum probability of a match (image pairs); null: the checkpoint's
 rotations: [0] # test-time augmentation by quarter turns; [0, 1, 2, 3]: keeps the most confident of four
 

@@ -41,6 +41,7 @@ from retracker.configuration import EVERY, MISTAKES, compose_config, one_line, r
 from retracker.data.storage import Storage
 from retracker.media.files import write_text
 from retracker.tracking.checks import check_probability
+from retracker.tracking.config import TrackingConfig
 
 TIMEOUT = timedelta(days=7)  # one process may have all the long videos
 TABLE_WIDTH = 120  # columns, where standard output is a file
@@ -113,7 +114,8 @@ def command(overrides: Sequence[str]) -> None:
         if key.split(".")[0] == "model":
             raise ValueError(
                 f"{override}: only ckpt={UNTRAINED} reads the model's settings, a checkpoint carries its own "
-                "(visible_threshold=P and match_threshold=P take the place of its thresholds)"
+                "(visible_threshold=P and match_threshold=P take the place of its thresholds; "
+                "tracking.STAGE.SETTING=VALUE overrides all others)"
             )
     if EVERY in overrides:
         evaluate_all(given, cfg)
@@ -131,6 +133,7 @@ def check_settings(cfg: DictConfig) -> None:
             raise ValueError(f"{key}: expected at least {least}, got {cfg[key]}")
     for key in report.THRESHOLDS:
         check_probability(key, cfg[key])
+    TrackingConfig().override(cfg.tracking)
     if cfg.independence.videos < 1 or cfg.independence.points < 1:
         raise ValueError("independence: expected at least 1 video and 1 point")
 

@@ -77,11 +77,11 @@ MOVED: Mapping[str, str | tuple[str, ...]] = MappingProxyType(
         "inference.subpixel": ("tracking.alignment", "matching.subpixel", "media.resizing"),
         "inference.tracking": ("tracking.online", "tracking.queries", "tracking.video", "tracking.snapshot"),
         "inference.twin": "cpu.accelerate",
-        "inference.twin.backbone": "cpu.backbone",
-        "inference.twin.coarse": "cpu.coarse",
+        "inference.twin.backbone": "cpu.sparse",
+        "inference.twin.coarse": "cpu.classification",
         "inference.twin.layers": "cpu.layers",
         "inference.twin.products": "cpu.gemm",
-        "inference.twin.refiner": "cpu.refiner",
+        "inference.twin.refiner": "cpu.points",
         "inference.verification": "matching.ransac",
         "labelling.agreement": "labelling.labeller",
         "launch.same_code": "launch.group",
@@ -92,7 +92,7 @@ MOVED: Mapping[str, str | tuple[str, ...]] = MappingProxyType(
         "losses.occlusion": "losses.tracking",
         "losses.position": "losses.tracking",
         "losses.taught": "losses.tracking",
-        "media.cuts": "tracking.cuts",
+        "media.cuts": ("tracking.cuts", "tracking.visibility"),
         "media.features": "media.keypoint_files",
         "models.choice": "models.tracker",
         "pretrained": "checkpoint.pretrained",
@@ -118,8 +118,17 @@ MOVED_NAMES: Mapping[str, Mapping[str, str]] = MappingProxyType(
     {
         "commands.visualize": dict.fromkeys(("draw_result", "write_gif_or_mp4"), "results.rendering"),
         "media.track_files": {"read_tracks": "results"},
+        "models.attention": {"rotate": "models.ops"},
+        "models.memory": {"shift": "models.ops"},
+        "models.refiner": {"correlation": "models.ops"},
         "types": {"TrackResult": "results"},
     }
+)
+
+
+# Functions of modules of ``MOVED`` that have other names in their new homes.
+RENAMED = MappingProxyType(
+    {"cpu_twin": "accelerate", "has_twin": "can_accelerate", "is_twin": "is_accelerated"}
 )
 
 
@@ -195,8 +204,8 @@ def homes_of(old: str) -> tuple[str, ...]:
 def look_up(old: str, name: str) -> object:
     """What a module of ``MOVED`` offered under a name."""
     for home in map(importlib.import_module, homes_of(old)):
-        if hasattr(home, name):
-            return getattr(home, name)
+        if hasattr(home, RENAMED.get(name, name)):
+            return getattr(home, RENAMED.get(name, name))
     raise AttributeError(f"module 'retracker.{old}' has no attribute {name!r}")
 
 

@@ -185,15 +185,6 @@ class FeatureLevel(TensorStruct):
 
 
 @dataclass(frozen=True, kw_only=True)
-class SparseLevel(FeatureLevel):
-    """A level whose cells are computed only where they are read."""
-
-    map: UInt8[Tensor, "*B 3 H W"]  # type: ignore[assignment]  # the image they come from
-    # From ``map``, the first (column, row) of squares (B N 2) and their side, to cells (B N side side C).
-    cells: Callable[[Tensor, Tensor, int], Tensor]
-
-
-@dataclass(frozen=True, kw_only=True)
 class MatchLevel(FeatureLevel):
     """A frame's cells as the coarse matcher compares points with them; K cells, row by row."""
 

@@ -32,7 +32,7 @@ from retracker.benchmarks.baselines import LucasKanadeSettings, lucas_kanade
 from retracker.benchmarks.peer_nets import UNTRAINED, CoTrackerSettings, cotracker
 from retracker.checkpoint import build_net, load
 from retracker.configuration import compose_config, to_dict
-from retracker.cpu.accelerate import has_twin
+from retracker.cpu.accelerate import can_accelerate
 from retracker.tracking.checks import check_tracker
 from retracker.tracking.online import OnlineTracker
 from retracker.tracking.video import track
@@ -157,7 +157,7 @@ def speed(net: nn.Module, video: Tensor, xy: Tensor, repeats: int) -> dict[str, 
 def speed_table(net: nn.Module, arguments: argparse.Namespace) -> dict[str, dict[str, float]]:
     """Median frames per second, by setting and tracker."""
     found, peer, nets = {}, None, {"ReTracker": net}
-    if arguments.compile and not has_twin(check_tracker(net)):  # a twin is compiled in any case
+    if arguments.compile and not can_accelerate(check_tracker(net)):  # kernels are compiled in any case
         nets["ReTracker, compiled"] = net_of(arguments)  # a second copy: compiling changes a net in place
         nets["ReTracker, compiled"].compile(frozen=True)
     if arguments.cotracker is not None:

@@ -16,3 +16,4 @@ method:
   points_at_once: ${points_at_once}
   subpixel: true # refine visible points by least-squares matching
   visible_threshold: ${visible_threshold}
+  tracking: ${tracking}

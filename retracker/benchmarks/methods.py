@@ -107,6 +107,7 @@ class RetrackerTracker(NetMethod):
     points_at_once: int | None  # more are tracked one batch after the other, with the same result
     subpixel: bool  # refine positions by least-squares patch alignment
     visible_threshold: float | int | None  # None: the checkpoint's
+    tracking: Mapping[str, Any] | None = None  # overrides of the checkpoint's TrackingConfig
 
     def __post_init__(self) -> None:
         super().__post_init__()
@@ -123,6 +124,7 @@ class RetrackerTracker(NetMethod):
                 subpixel=self.subpixel,
                 points_per_chunk=self.points_at_once,
                 visible_threshold=self.visible_threshold,
+                config=self.tracking,
             )
         return Tracked(tracks=found.tracks, visible=found.visible, confidence=found.confidence)
 

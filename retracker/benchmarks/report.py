@@ -16,6 +16,7 @@ from rich.text import Text
 
 from retracker.benchmarks.protocol import Benchmark, Column, Scores
 from retracker.benchmarks.runner import ALL, MethodResult
+from retracker.tracking.config import flatten
 from retracker.visualize.curves import Panel, write_curves
 
 PUBLISHED = Path(__file__).with_name("published.yaml")
@@ -230,6 +231,7 @@ def _weights(results: Results) -> Iterator[str]:
         if "sha256" in settings:
             parts = [settings["ckpt"], f"sha256 {settings['sha256'][:12]}", settings.get("precision")]
             parts += [f"{key} {settings[key]:g}" for key in THRESHOLDS if settings.get(key) is not None]
+            parts += [f"{name}={value}" for name, value in flatten(settings.get("tracking"), "tracking.")]
             yield f"{result.name}: {', '.join(part for part in parts if part)}"
 
 

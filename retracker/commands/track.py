@@ -21,7 +21,7 @@ from torch import Tensor, nn
 from retracker.commands import shell, tables
 from retracker.commands.arguments import DEFAULT_GRID, DEFAULT_SPACING
 from retracker.commands.shell import say
-from retracker.cpu.accelerate import has_twin
+from retracker.cpu.accelerate import can_accelerate
 from retracker.host import MISTAKE
 from retracker.media.camera import open_camera, source_name
 from retracker.media.image import read_mask
@@ -52,7 +52,7 @@ def run(args: Namespace) -> int:
             print_scenes(video, chosen_window(args))
         return 0
     model = shell.load_model(args.ckpt, args.device)
-    if args.compile and args.precision == "fp32" and has_twin(check_tracker(model)):
+    if args.compile and args.precision == "fp32" and can_accelerate(check_tracker(model)):
         shell.say("--compile: changes nothing for these weights on this CPU, whose loops are always compiled")
     elif args.compile:
         shell.compile_model(model)

@@ -1,102 +1,171 @@
-"""A network's twin for x86 CPUs: the same weights and method, with its costly parts replaced.
+"""The CPU backend's two tables: which layers and which operators it replaces, and by what.
 
-``models/`` defines what is computed. The files here compute the same on arrays, with layers in
-16-bit integers (``layers.py``); ``tests/inference/test_twin.py`` compares the two.
+It never replaces the ``forward`` of a model. The accelerated network is a shallow copy that runs the code of
+``models/`` as it stands; only torch's own layers, and the operators of ``models/ops.py`` and
+``tracking/ops.py``, are computed by kernels. Whatever has no kernel runs in PyTorch.
 """
 
-from collections.abc import Callable, Iterator, Sequence
-from contextlib import contextmanager, nullcontext
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import AbstractContextManager, contextmanager, nullcontext
 from copy import copy
+from functools import lru_cache, partial
 from typing import Any, TypeVar
 
 import torch
-from torch import nn
+from torch import Tensor, nn
 from torch.nn.utils.parametrize import is_parametrized
 
-from retracker.cpu.backbone import FusedLateral, FusedTrunk, can_be_sparse, sparse_encoder
-from retracker.cpu.coarse import FusedMatcher, LazyChoice
-from retracker.cpu.layers import ConvLayers, Layers
-from retracker.cpu.refiner import FusedMemory, FusedRefiner
+from retracker.cpu import (
+    affine_fit,
+    alignment,
+    attention,
+    classification,
+    layers,
+    lucas_kanade,
+    maps,
+    points,
+    sparse,
+)
+from retracker.cpu.checked import CheckedKernel
+from retracker.cpu.jit import Unsupported
+from retracker.cpu.layers import Forward
 from retracker.cpu.threads import divided_threads
-from retracker.models.backbones.xfeat import Trunk, XFeat
-from retracker.models.descriptor import Unboosted
-from retracker.models.memory import Memory
-from retracker.models.tracker import Choice, ReTracker
+from retracker.models import ops as network
+from retracker.models.dispatch import Kernels, using
+from retracker.models.tracker import ReTracker
+from retracker.tracking import ops as tracker
 
-M = TypeVar("M", bound=nn.Module)
-T = TypeVar("T")
-R = TypeVar("R")
-MOST_WORKERS = 4  # groups tracked at once: each holds the GIL for about a quarter of its time
-SUBCLASSES: dict[type, type] = {Trunk: FusedTrunk, Memory: FusedMemory, Choice: LazyChoice}
+# By exact type: a subclass may compute something else.
+LAYERS: Mapping[type, Callable[[Any], Forward | None]] = {
+    nn.Linear: layers.row_layers,
+    nn.LayerNorm: layers.row_layers,
+    nn.GELU: layers.row_layers,
+    nn.Conv2d: layers.convolutions,
+    nn.Sequential: layers.sequence,
+    nn.AvgPool2d: layers.average_pool,
+    nn.GRUCell: layers.gru_cell,
+}
+# For networks with ``fast_cpu``, on x86 processors.
+NETWORK_OPERATORS: Kernels = {
+    network.to_unit_range: maps.to_unit_range,
+    network.grey_statistics: maps.grey_statistics,
+    network.standardise: maps.standardise,
+    network.normalise: sparse.normalise,
+    network.average_pool: maps.average_pool,
+    network.add_upsampled: maps.add_upsampled,
+    network.rotate: attention.rotate,
+    network.attention: attention.attention,
+    network.attend_to_past: attention.attend_to_past,
+    network.dot_products: classification.dot_products,
+    network.best_cell: classification.best_cell,
+    network.best_cell_near: classification.best_cell_near,
+    network.sample_patches: points.sample_patches,
+    network.stack_patches: points.stack_patches,
+    network.correlation: points.correlation,
+    network.volume_embedding: points.volume_embedding,
+    network.peak_features: points.peak_features,
+    network.shift: points.shift,
+}
+# For all networks, on any CPU.
+TRACKER_OPERATORS: Kernels = {
+    tracker.luma: alignment.luma,
+    tracker.read_patches: alignment.read_patches,
+    tracker.align_patches: alignment.align_patches,
+    tracker.lucas_kanade: lucas_kanade.lucas_kanade,
+    tracker.sample_masks: affine_fit.sample_masks,
+    tracker.fit_affine_flow: affine_fit.fit_affine_flow,
+}
+TRACKER_KERNELS = {
+    operator: CheckedKernel(operator, kernel) for operator, kernel in TRACKER_OPERATORS.items()
+}
+
+MOST_WORKERS = 4  # groups tracked at once: each holds the GIL for a part of its time
+KEPT_EMBEDDINGS = 16  # packed weights of ``volume_embedding``: more than a refiner has levels
+Group = TypeVar("Group")
+Result = TypeVar("Result")
 
 
-def has_twin(net: ReTracker) -> bool:
-    """Whether the net asks for integers and is on a processor with AVX2, and nobody asks for bf16."""
+def can_accelerate(net: ReTracker) -> bool:
+    """Whether the network asks for it and is on a processor with AVX2, and nobody asks for bf16."""
     on_cpu = next(net.parameters()).device.type == "cpu"
     return net.fast_cpu and on_cpu and not torch.is_autocast_enabled("cpu") and has_avx2()
 
 
-def is_twin(net: ReTracker) -> bool:
-    return "is_twin" in vars(net)
+def is_accelerated(net: ReTracker) -> bool:
+    return "kernels" in vars(net)
 
 
 def has_avx2() -> bool:
     return torch.backends.cpu.get_cpu_capability() in ("AVX2", "AVX512")
 
 
-def cpu_twin(net: ReTracker, sparse: bool = True) -> ReTracker:
-    """For one image at a time, inside ``inference``. It holds copies of most weights.
+def accelerate(net: ReTracker, sparse: bool = True) -> ReTracker:
+    """The network with kernels for its layers and operators, to be run inside ``inference``.
 
-    ``sparse``: its finest level is computed only where it is read, which pays for up to a few hundred points.
+    It keeps packed copies of the weights: after changing them, accelerate it again. With ``sparse`` its
+    finest level is computed only where it is read, which pays for up to a few hundred points.
     """
     net = getattr(net, "_orig_mod", net)  # out of the wrapper of ``torch.compile(net)``
-    names = "backbone", "coarse", "choice", "refiner", "memory"
-    twin: Any = _with_parts(net, {name: _fused(getattr(net, name)) for name in names})
-    twin.is_twin = True
+    fast: Any = _with_kernels(net, sparse)
     if net.compiled:
-        del twin.encode, twin.follow  # they are bound to the other net, and slower than the kernels
-    only_refined = isinstance(net.descriptor, Unboosted) and net.coarse.level < len(net.backbone.channels) - 1
-    if sparse and only_refined and isinstance(net.backbone, XFeat) and can_be_sparse(net.backbone):
-        twin.backbone.fine = net.backbone.fine  # it stays in floats
-        twin.encode = sparse_encoder(twin.backbone, twin.coarse)
-    return twin
+        del fast.encode, fast.follow  # they are bound to the other network, and slower than the kernels
+    kernels = dict(NETWORK_OPERATORS)
+    kernels[network.volume_embedding] = lru_cache(KEPT_EMBEDDINGS)(kernels[network.volume_embedding])
+    fast.kernels = TRACKER_KERNELS | {key: CheckedKernel(key, kernel) for key, kernel in kernels.items()}
+    return fast
 
 
 @contextmanager
 def inference(net: ReTracker) -> Iterator[None]:
-    """Without gradients; for a twin also in float32."""
-    precision = torch.autocast("cpu", enabled=False) if is_twin(net) else nullcontext()
-    with torch.inference_mode(), precision:
+    """Without gradients, and with the kernels that this network may use; those of its own are in float32."""
+    precision = torch.autocast("cpu", enabled=False) if is_accelerated(net) else nullcontext()
+    with torch.inference_mode(), precision, using(vars(net).get("kernels", TRACKER_KERNELS)):
         yield
 
 
-def map_groups(net: ReTracker, work: Callable[[T], R], groups: Sequence[T]) -> list[R]:
-    """Work on groups of points in ``inference``: side by side for a twin, whose kernels use one thread."""
+def tracking_kernels() -> AbstractContextManager:
+    """With the kernels of ``tracking/ops.py``, for code that runs no network."""
+    return using(TRACKER_KERNELS)
 
-    def run(group: T) -> R:
+
+def map_groups(net: ReTracker, work: Callable[[Group], Result], groups: Sequence[Group]) -> list[Result]:
+    """Work on groups of points in ``inference``; side by side if accelerated, as kernels use one thread."""
+
+    def run(group: Group) -> Result:
         with inference(net):
             return work(group)
 
     workers = min(torch.get_num_threads(), len(groups), MOST_WORKERS)
-    if workers <= 1 or not is_twin(net):
+    if workers <= 1 or not is_accelerated(net):
         return [run(group) for group in groups]
     with divided_threads(1, workers, 1) as submit:
-        return [found.result() for found in [submit(run, group) for group in groups]]
+        futures = [submit(run, group) for group in groups]
+        return [future.result() for future in futures]
 
 
-def _fused(module: nn.Module) -> nn.Module:
-    """A module with its parts replaced. Subclasses, and layers of other kinds, stay as they are."""
-    for kind in (Layers, ConvLayers, FusedLateral, FusedMatcher, FusedRefiner):
-        if kind.can_replace(module):
-            return kind(module)
+def _with_kernels(module: nn.Module, sparse_level: bool) -> nn.Module:
+    """A shallow copy of a module, in which the layers of ``LAYERS`` run kernels."""
     if is_parametrized(module):  # it cannot be copied
         return module
-    twin = _with_parts(module, {name: _fused(part) for name, part in module.named_children()})
-    twin.__class__ = SUBCLASSES.get(type(module), type(module))
-    return twin
+    replica = copy(module)
+    replica._modules = {
+        name: None if part is None else _with_kernels(part, sparse_level)
+        for name, part in module._modules.items()
+    }
+    if type(module) in LAYERS and not _is_customised(module):
+        kernel = (sparse.sparse_layers(module) if sparse_level else None) or LAYERS[type(module)](module)
+        if kernel is not None:
+            replica.forward = partial(_run, kernel, module)
+    return replica
 
 
-def _with_parts(module: M, parts: dict[str, nn.Module]) -> M:
-    twin = copy(module)
-    vars(twin)["_modules"] = {**module._modules, **parts}
-    return twin
+def _run(kernel: Forward, layer: nn.Module, *inputs: Tensor, **named: Tensor) -> Tensor:
+    try:
+        return layer(*inputs, **named) if named else kernel(*inputs)
+    except Unsupported:
+        return layer(*inputs)
+
+
+def _is_customised(module: nn.Module) -> bool:
+    """Whether a layer or a part of it has hooks, as of pruning, or a ``forward`` of its own."""
+    return any(x._forward_hooks or x._forward_pre_hooks or "forward" in vars(x) for x in module.modules())

@@ -1,7 +1,10 @@
-"""Compiling functions of arrays with Numba."""
+"""Compiling loops over points with Numba, and handing tensors to them.
+
+Such loops do not hold the GIL, and compute each point by itself, so that its result does not depend on the
+others. Numba computes in double precision with Python's numbers, so inner loops use float32 ones only.
+"""
 
 from collections.abc import Callable
-from functools import wraps
 from inspect import unwrap
 from typing import Any
 
@@ -10,14 +13,26 @@ import numpy as np
 import torch
 from torch import Tensor
 
+from retracker.cpu.cache import cache_of
+
 Array = np.ndarray
 # Sums may run in any order, which lets them use vector instructions; NaN and infinity keep their meaning.
 OPTIONS: dict[str, Any] = {"nogil": True, "error_model": "numpy", "fastmath": {"reassoc", "contract", "nsz"}}
 
 
-def array(x: Tensor) -> Array:
-    """A tensor's numbers, contiguous and in float32; most often no copy."""
-    return np.ascontiguousarray((x if x.dtype == torch.float32 else x.float()).numpy(force=x.requires_grad))
+class Unsupported(Exception):
+    """A kernel is not made for these arguments; its operator's definition runs instead."""
+
+
+def jit(function: Callable) -> Callable:
+    """Compile a function of arrays at its first call, and keep the machine code on the disk if possible.
+
+    No index is checked.
+    """
+    function = unwrap(function)  # without a type checker's wrapper
+    compiled = numba.njit(function, **OPTIONS)
+    compiled._cache = cache_of(function)
+    return compiled
 
 
 def inline(function: Callable) -> Callable:
@@ -26,27 +41,27 @@ def inline(function: Callable) -> Callable:
     It becomes part of them: compiled apart, it rounds differently once the kernel is loaded from the disk.
     """
     options = OPTIONS | {"forceinline": True, "no_cpython_wrapper": True, "no_cfunc_wrapper": True}
-    return numba.njit(unwrap(function), **options)  # without a type checker's wrapper
+    return numba.njit(unwrap(function), **options)
 
 
-def jit(function: Callable) -> Callable:
-    """Compile a function of arrays at its first call, and keep the machine code on the disk if possible.
+def view(x: Tensor) -> Array:
+    """A tensor's own numbers in float32, laid out as they are; a copy only of other types.
 
-    No index is checked.
+    Kernels rearrange with NumPy's views: each of torch's lets go of the GIL, and another thread may keep it.
     """
-    try:
-        return numba.njit(unwrap(function), cache=True, **OPTIONS)
-    except RuntimeError:  # neither the package's folder nor the user's cache can be written
-        return numba.njit(unwrap(function), **OPTIONS)
+    if not x.is_cpu:
+        raise Unsupported
+    if x.dtype != torch.float32:
+        x = x.float()
+    return x.numpy(force=x.requires_grad)
 
 
-def kernel(function: Callable) -> Callable[..., tuple[Tensor, ...]]:
-    """``jit`` for callers that give and get tensors; results go to the device of the first argument."""
-    compiled = jit(function)
+def array(x: Tensor) -> Array:
+    """A tensor's numbers, contiguous and in float32; most often no copy."""
+    return np.ascontiguousarray(view(x))
 
-    @wraps(function)
-    def call(*args: Any) -> tuple[Tensor, ...]:
-        arrays = (np.ascontiguousarray(x.numpy(force=True)) if isinstance(x, Tensor) else x for x in args)
-        return tuple(torch.from_numpy(x).to(args[0].device) for x in compiled(*arrays))
 
-    return call
+def expect(condition: bool, what: str) -> None:
+    """Refuse arrays that a kernel would read beyond their end, as those of a damaged snapshot."""
+    if not condition:
+        raise ValueError(f"the shapes of {what} do not fit together")

@@ -1,9 +1,7 @@
-"""Loops over points, compiled by Numba, and the threads in which they run side by side.
+"""Vectors of 16 numbers for Numba's kernels, and the few functions that all of them use.
 
-On a CPU they take a third of the time of tensor operations, and do not hold the GIL.
-Each point is computed by itself, so its result does not depend on the others.
-Numba computes in double precision with Python's numbers, so inner loops use float32 ones only.
-It compiles a kernel anew when its file changes, but not when a function that it calls in another file does.
+Numba cannot keep sums in vector registers by itself. So here are types for vectors, which LLVM splits among
+the registers that a processor has, and instructions. Arrays are contiguous; indices are flat and unchecked.
 """
 
 import operator
@@ -27,15 +25,13 @@ def to_index(number: float, least: int, most: int) -> int:
 @inline
 def exp(x: np.float32) -> np.float32:
     """For soft-max, so up to 0; right to 2e-5. Unlike the C library's, it uses vector instructions."""
-    x, one = (np.float32(-40) if x < -40 else x) * np.float32(1 / 128), np.float32(1)
+    one = np.float32(1)
+    x = (np.float32(-40) if x < -40 else x) * np.float32(1 / 128)
     power = one + x * (one + x * (np.float32(1 / 2) + x * np.float32(1 / 6)))
     for _ in range(7):
         power *= power
     return power
 
-
-# Numba cannot keep sums in vector registers by itself: types for vectors, which LLVM splits among the
-# registers that a processor has, and instructions. Arrays are contiguous; indices are flat, and not checked.
 
 LANES = 16
 FLOAT, SHORT, INT = ir.FloatType(), ir.IntType(16), ir.IntType(32)
@@ -106,12 +102,6 @@ def load_one(builder: Any, array: Any, index: Any) -> Any:
     return _repeat(builder, builder.load(builder.gep(array, [index])))
 
 
-@instruction(FLOATS, types.Array, types.intp)
-def load_bytes(builder: Any, array: Any, index: Any) -> Any:
-    found = builder.load(_at(builder, array, index, ir.VectorType(ir.IntType(8), LANES)), align=1)
-    return builder.uitofp(found, FLOATS.llvm)
-
-
 @instruction(types.void, types.Array, types.intp, FLOATS)
 def store(builder: Any, array: Any, index: Any, lanes: Any) -> None:
     builder.store(lanes, _at(builder, array, index, FLOATS.llvm), align=4)
@@ -120,7 +110,8 @@ def store(builder: Any, array: Any, index: Any, lanes: Any) -> None:
 @instruction(types.UniTuple(FLOATS, 2), types.Array, types.intp, types.Array, types.intp)
 def gather_neighbours(builder: Any, array: Any, shift: Any, indices: Any, first: Any) -> Any:
     """The numbers at some ``indices`` plus a shift, and those after them: two are read at once."""
-    array, long = builder.gep(array, [shift]), ir.IntType(64)
+    array = builder.gep(array, [shift])
+    long = ir.IntType(64)
     both = ir.VectorType(long, LANES)(None)
     for lane in range(LANES):
         index = builder.load(builder.gep(builder.gep(indices, [first]), [INT(lane)]))

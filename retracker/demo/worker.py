@@ -13,8 +13,11 @@ from torch import Tensor, nn
 from retracker.demo.points import TRACK, TRACK_FIELDS, Segment, UserError, naming, track_json
 from retracker.demo.session import Job, Session, SessionClip
 from retracker.media.video import read_frames
-from retracker.tracking.cuts import CutFinder, visible_across_cuts
+from retracker.tracking.checks import check_tracker
+from retracker.tracking.config import CutConfig
+from retracker.tracking.cuts import CutFinder
 from retracker.tracking.online import OnlineTracker
+from retracker.tracking.visibility import visible_across_cuts
 from retracker.types import Tracks
 
 BACKWARD_BATCH = 32  # frames, at most
@@ -68,7 +71,8 @@ class Worker:
         if not job.future.set_running_or_notify_cancel():
             return
         for segments in passes:
-            span, shots, done = frame_span(segments), CutFinder(), []
+            rules = check_tracker(self._net).tracking.cuts
+            span, shots, done = frame_span(segments), CutFinder(rules), []
             frames = session.decode(span) if span.step > 0 else decode_backward(session.clip, span)
             tracked: dict[int, Segment] = {}
             with naming(session.clip.path, session.clip.name):
@@ -81,8 +85,8 @@ class Worker:
                     yield t
                     if job.stopped:
                         break
-            if shots.cuts:
-                hide_after_cuts(session, segments, done, shots.cuts)
+            if shots.cuts and rules.enabled:
+                hide_after_cuts(session, segments, done, shots.cuts, rules)
             if job.stopped:
                 return
 
@@ -125,7 +129,9 @@ def track_frame(
     return tracked
 
 
-def hide_after_cuts(session: Session, segments: list[Segment], done: list[int], cuts: list[int]) -> None:
+def hide_after_cuts(
+    session: Session, segments: list[Segment], done: list[int], cuts: list[int], rules: CutConfig
+) -> None:
     """Hide points after cuts (indices into ``done``) until they are confidently re-detected."""
     with session.lock:
         session.job.cuts |= {max(done[cut - 1], done[cut]) for cut in cuts}
@@ -134,4 +140,4 @@ def hide_after_cuts(session: Session, segments: list[Segment], done: list[int], 
             times = done[first : first + abs(end - start.t)]
             found = Tracks(**{name: torch.from_numpy(track[name][times])[:, None] for name in TRACK_FIELDS})
             own = [cut - first for cut in cuts if 0 < cut - first < len(times)]
-            track["visible"][times] = visible_across_cuts(found, torch.tensor([0]), own)[:, 0].numpy()
+            track["visible"][times] = visible_across_cuts(found, torch.tensor([0]), own, rules)[:, 0].numpy()

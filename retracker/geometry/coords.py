@@ -10,7 +10,7 @@ import torch.nn.functional as F
 from jaxtyping import Bool, Float
 from torch import Tensor
 
-from retracker.types import CellGrid, FeatureLevel, SparseLevel
+from retracker.types import CellGrid, FeatureLevel
 
 Make = TypeVar("Make", bound=Callable)
 
@@ -69,8 +69,6 @@ def patch_offsets(radius: int, device: torch.device) -> Float[Tensor, "P 2"]:
 
 def sample_patches(level: FeatureLevel, xy: Float[Tensor, "B N 2"], radius: int) -> Float[Tensor, "B N P C"]:
     """Read a square patch of cells, one cell apart, centred on each of the pixels ``xy``."""
-    if isinstance(level, SparseLevel):
-        return interpolate_windows(*windows(level, xy, radius)).flatten(2, 3)
     around = xy[:, :, None] + patch_offsets(radius, xy.device) * level.stride  # B N P 2
     return sample(level, around.flatten(1, 2)).unflatten(1, around.shape[1:3])
 
@@ -85,8 +83,6 @@ def windows(
     """
     cell = (xy.float() - level.offset) / level.stride
     corner = cell.floor()
-    if isinstance(level, SparseLevel):
-        return level.cells(level.map, corner - radius, 2 * radius + 2), cell - corner
     steps = torch.arange(-radius, radius + 2, device=xy.device)
     column, row = (corner.long()[..., None] + steps).unbind(-2)  # B N side
     height, width = level.map.shape[-2:]

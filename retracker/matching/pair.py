@@ -12,7 +12,7 @@ import torch.nn.functional as F
 from jaxtyping import Bool, Float, Float64, UInt8
 from torch import Tensor, nn
 
-from retracker.cpu.accelerate import cpu_twin, has_twin, inference, map_groups
+from retracker.cpu.accelerate import accelerate, can_accelerate, inference, map_groups
 from retracker.geometry.coords import rescale
 from retracker.geometry.homography import for_indices, jacobian, transform
 from retracker.matching.subpixel import refine_subpixel
@@ -93,7 +93,9 @@ class ImageEncoder:
         self.model = check_tracker(model)
         self.kept_images = max(2, kept_images)  # at least one pair
         self.image_size = image_size or self.model.image_size
-        self.net = cpu_twin(self.model, sparse=False) if has_twin(self.model) else self.model  # what computes
+        self.net = (
+            accelerate(self.model, sparse=False) if can_accelerate(self.model) else self.model
+        )  # what computes
         self._views: OrderedDict[Key, View] = OrderedDict()
         self._encoded: dict[Key, dict[Size, EncodedView]] = {}
         self._num_arrays = 0

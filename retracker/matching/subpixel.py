@@ -4,20 +4,18 @@ from dataclasses import replace
 from math import log2
 
 import torch
-import torch.nn.functional as F
 from jaxtyping import Float, UInt8
 from torch import Tensor
 
+from retracker.cpu.accelerate import tracking_kernels
 from retracker.geometry.coords import rescale
 from retracker.media.resizing import Size, resize, zoom
 from retracker.tracking.alignment import (
-    Grey,
     PatchAlignment,
     align_patches,
     extract_patches,
     grey,
 )
-from retracker.tracking.groups import GROUP_SIZE
 
 
 def refine_subpixel(
@@ -39,14 +37,14 @@ def refine_subpixel(
     estimate = PatchAlignment(
         xy=points_b,
         affine=torch.diag(growth_b / growth_a).expand(len(points_b), 2, 2),
-        better=torch.zeros(len(points_b), dtype=torch.bool),
+        accepted=torch.zeros(len(points_b), dtype=torch.bool),
         ncc=torch.zeros(len(points_b)),
     )
     if not len(points_b):
         return estimate
 
     num_levels = max(1, round(log2(max(growth_a.max().item(), growth_b.max().item()))))
-    with torch.inference_mode():
+    with torch.inference_mode(), tracking_kernels():
         for level in range(1, num_levels + 1):
             size_a = _size_between(full_a, growth_a, level / num_levels)
             size_b = _size_between(full_b, growth_b, level / num_levels)
@@ -61,12 +59,13 @@ def refine_subpixel(
                 xy=rescale(estimate.xy, full_b, size_b),
                 affine=shrink_b[:, None] * estimate.affine / shrink_a,
             )
-            aligned = _align_groups(grey_a, grey_b, rescale(points_a, full_a, size_a), start)
+            patches = extract_patches(grey_a, rescale(points_a, full_a, size_a))
+            aligned = align_patches(patches, grey_b, start)
             estimate = replace(
                 aligned,
                 xy=rescale(aligned.xy, size_b, full_b),
                 affine=aligned.affine / shrink_b[:, None] * shrink_a,
-                better=estimate.better | aligned.better,
+                accepted=estimate.accepted | aligned.accepted,
             )
     return estimate.map(torch.clone)  # clones of inference tensors are ordinary ones, which users can modify
 
@@ -76,20 +75,3 @@ def _size_between(full: Size, growth: Float[Tensor, "2"], share: float) -> Size:
     scale_x, scale_y = (growth ** (share - 1)).tolist()
     height, width = full
     return max(1, round(height * scale_y)), max(1, round(width * scale_x))
-
-
-def _align_groups(
-    grey_a: Grey,
-    grey_b: Grey,
-    points: Float[Tensor, "N 2"],
-    start: PatchAlignment,
-) -> PatchAlignment:
-    """Align patches in groups of one size, because products of other sizes round differently."""
-    count, spare = len(points), -len(points) % GROUP_SIZE
-    points = F.pad(points, (0, 0, 0, spare))
-    start = start.map(lambda x: F.pad(x, (0, 0) * (x.ndim - 1) + (0, spare)))
-    parts = [
-        align_patches(extract_patches(grey_a, points[some]), grey_b, start.map(lambda x, some=some: x[some]))
-        for some in torch.arange(len(points)).split(GROUP_SIZE)
-    ]
-    return parts[0].map(lambda *values: torch.cat(values)[:count], *parts[1:])

@@ -10,6 +10,8 @@ from jaxtyping import Bool, Float
 from torch import Tensor, nn
 from torch.nn.attention import SDPBackend, sdpa_kernel
 
+from retracker.models import ops
+
 try:
     from flash_attn import flash_attn_func
 except ImportError:  # optional, for GPUs
@@ -124,7 +126,7 @@ def _rotate_heads(x: Float[Tensor, "B h L d"], position: Position | None) -> Flo
     if not isinstance(position, tuple):
         return x
     cos, sin = position
-    return rotate(x, (cos.unsqueeze(-3), sin.unsqueeze(-3)))
+    return ops.rotate(x, (cos.unsqueeze(-3), sin.unsqueeze(-3)))
 
 
 def softmax_attention(
@@ -139,7 +141,7 @@ def softmax_attention(
     Raises ValueError where the kernel asked for cannot run.
     """
     if kernel == AUTO or mask is not None:
-        return F.scaled_dot_product_attention(q, k, v, attn_mask=mask)
+        return ops.attention(q, k, v, mask)
     check_kernel(kernel, q.device.type, q.dtype)
     if kernel == PACKAGE:
         return flash_attn_func(*(x.transpose(1, 2) for x in (q, k, v))).transpose(1, 2)
@@ -213,14 +215,6 @@ def sine_encoding(positions: Float[Tensor, "*B A"], dim: int, longest: float) ->
     """
     angles = position_angles(positions, dim, longest)
     return torch.cat([angles.cos(), angles.sin()], dim=-1)
-
-
-def rotate(
-    x: Float[Tensor, "*B D"], angles: tuple[Float[Tensor, "*#B D"], Float[Tensor, "*#B D"]]
-) -> Float[Tensor, "*B D"]:
-    """Rotate each channel of ``x`` with the one in its other half by ``rope_angles``."""
-    cos, sin = (t.to(x.dtype) for t in angles)
-    return x * cos + torch.cat(x.chunk(2, -1)[::-1], -1) * sin
 
 
 def mlp(channels: int, hidden: int, out: int) -> nn.Sequential:

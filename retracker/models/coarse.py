@@ -10,7 +10,8 @@ from einops import rearrange
 from jaxtyping import Bool, Float
 from torch import Tensor, nn
 
-from retracker.geometry.coords import cell_centres, grid_of, patch_offsets
+from retracker.geometry.coords import cell_centres, grid_of
+from retracker.models import ops
 from retracker.models.attention import Block, Position, mlp, rope_angles, sine_encoding, zero_init
 from retracker.types import CellGrid, Estimate, FeaturePyramid, MatchLevel
 
@@ -97,7 +98,7 @@ class CoarseMatcher(nn.Module):
         grid = grid_of(level, pyramid.height, pyramid.width)
         cells = level.map[..., : grid.rows, : grid.columns]
 
-        pooled = F.avg_pool2d(cells, self.pool, ceil_mode=True, count_include_pad=False)
+        pooled = ops.average_pool(cells, self.pool)
         before = rearrange(pooled, "b c h w -> b (h w) c")
         rows, columns = pooled.shape[-2:]
         corner = CellGrid(rows=rows, columns=columns, stride=float(self.pool), offset=0.0)
@@ -106,12 +107,11 @@ class CoarseMatcher(nn.Module):
         for block in self.map_blocks:
             tokens = block(tokens, tokens, position=position)
         change = rearrange(tokens - before, "b (h w) c -> b c h w", h=rows)
-        change = F.interpolate(change, scale_factor=self.pool, mode="bilinear", align_corners=False)
-        encoded = cells + change[..., : grid.rows, : grid.columns]
+        encoded = ops.add_upsampled(cells, change, self.pool)
 
         flat = rearrange(encoded, "b c h w -> b (h w) c")
         with torch.autocast(flat.device.type, enabled=False):  # in bf16 neighbouring cells would tie
-            directions = F.normalize(flat.float() + self.decode_map(flat.float()), dim=-1)
+            directions = ops.normalise(flat.float() + self.decode_map(flat.float()), -1, ops.TINY_NORM)
         if self.pooled_context:
             position = self._encode_position(cell_centres(corner, flat.device) + (self.pool - 1) / 2)
         else:
@@ -152,7 +152,9 @@ class CoarseMatcher(nn.Module):
     def _score(self, query: Float[Tensor, "B N C"], target: MatchLevel) -> Float[Tensor, "B N classes"]:
         """The logits of all cells, and of the dustbin."""
         with torch.autocast(query.device.type, enabled=False):  # in bf16 neighbouring cells would tie
-            cosine = F.normalize(query + self.decode_query(query), dim=-1) @ target.directions.mT
+            cosine = ops.dot_products(
+                ops.normalise(query + self.decode_query(query), -1, ops.TINY_NORM), target.directions
+            )
             scores = cosine * self.temperature.exp().clamp(max=MAX_TEMPERATURE)
             # The dustbin competes with the mean cell, not with the sum: log(K) undoes the K of logsumexp.
             dustbin = self.dustbin(query) + self.dustbin_bias + log(target.directions.shape[1])
@@ -163,17 +165,8 @@ class CoarseMatcher(nn.Module):
     ) -> Estimate:
         """The best cell, its position refined by expectation over the cells around it (sub-cell)."""
         scores, dustbin = cells[..., :-1], cells[..., -1]
-        best = scores.argmax(-1)
-        cell = torch.stack([best % grid.columns, best // grid.columns], dim=-1)  # B N 2, (column, row)
-        around = cell[:, :, None] + patch_offsets(self.window, scores.device).long()  # B N P 2
-        limit = around.new_tensor([grid.columns, grid.rows])
-        inside = ((around >= 0) & (around < limit)).all(-1)
-        column, row = torch.minimum(around.clamp(min=0), limit - 1).unbind(-1)
-        near = scores.gather(-1, row * grid.columns + column).masked_fill(~inside, float("-inf"))
-        weight = near.softmax(-1)
-        xy = (weight[..., None] * (around * grid.stride + grid.offset)).sum(-2)
-        total = scores.logsumexp(-1)
-        evidence = torch.stack([scores.amax(-1) - total, total - dustbin, scores.amax(-1) - dustbin], dim=-1)
+        xy, best, total = ops.best_cell(scores, grid, self.window)
+        evidence = torch.stack([best - total, total - dustbin, best - dustbin], dim=-1)
         belief = self._belief(query, evidence)
         return Estimate(xy=xy, certainty=belief[..., 0], occlusion=belief[..., 1])
 

@@ -6,7 +6,7 @@ import torch
 from jaxtyping import Bool, Float
 from torch import Tensor, nn
 
-from retracker.geometry.coords import sample_patches
+from retracker.models import ops
 from retracker.types import FeatureLevel, FeaturePyramid, TemporalMemory
 
 
@@ -78,7 +78,7 @@ class Memory(nn.Module):
             memory,
             patches=patches,
             tokens=self.push(memory.tokens[:, :, :, None], features.matching, xy, 0, moves)[:, :, :, 0],
-            gate=shift(memory.gate, sure, moves),
+            gate=ops.shift(memory.gate, sure, moves),
             written=memory.written + keep,
         )
 
@@ -90,8 +90,8 @@ class Memory(nn.Module):
         radius: int,
         moves: Bool[Tensor, "B N M"],
     ) -> Float[Tensor, "B N M P C"]:
-        """``shift`` the patches around ``xy`` (px) into a ring."""
-        return shift(ring, sample_patches(level, xy, radius).to(ring.dtype), moves)
+        """Shift the patches around ``xy`` (px) into a ring."""
+        return ops.shift(ring, ops.sample_patches(level, xy, radius).to(ring.dtype), moves)
 
     def drop_slots(self, memory: TemporalMemory, drop: Float[Tensor, "B N"]) -> TemporalMemory:
         """Training noise: hide one slot of a point in the share ``self.drop`` of all frames."""
@@ -109,13 +109,6 @@ class Memory(nn.Module):
         """Training noise: in the share ``self.replace`` of all writes, store a place nearby instead."""
         wrong = (1 - drop) < self.replace
         return torch.where(wrong[..., None], xy + self.replace_px * jitter, xy)
-
-
-def shift(ring: Tensor, new: Tensor, moves: Bool[Tensor, "B N M"]) -> Tensor:
-    """Let slot 0 take ``new`` and every slot m take slot m - 1, where ``moves``; others stay. (B N M ...)"""
-    both = torch.cat([new[:, :, None], ring], dim=2).flatten(0, 2)
-    own = torch.arange(len(both), device=ring.device).view(*ring.shape[:2], ring.shape[2] + 1)[..., 1:]
-    return both.index_select(0, (own - moves.long()).flatten()).view(ring.shape)  # faster than torch.where
 
 
 def push_context(

@@ -6,13 +6,12 @@ LocoTrack (Cho et al. 2024).
 """
 
 import torch
-import torch.nn.functional as F
-from einops import rearrange
-from jaxtyping import Bool, Float
+from jaxtyping import Float
 from torch import Tensor, nn
 
-from retracker.geometry.coords import constant, interpolate_windows, patch_offsets, vector, windows
-from retracker.models.attention import mlp, rope_angles, rotate, zero_init
+from retracker.geometry.coords import constant, patch_offsets, vector
+from retracker.models import ops
+from retracker.models.attention import mlp, rope_angles, zero_init
 from retracker.types import Estimate, FeatureLevel, FeaturePyramid, TrackState
 
 NUM_BANDS = 6  # Fourier features of displacements: wavelengths from 2 to 64 cells
@@ -124,24 +123,23 @@ class RefinerLevel(nn.Module):
 
         ``above`` comes from the coarser level; ``ring``: this level's keys and values of the past.
         """
-        held = state.memory.patches[index].float()
-        patches = torch.cat([state.templates[index][:, :, None], held], dim=2).flatten(2, 3)
-        patches = patches.mT.contiguous().mT  # the layout in which correlation is fastest
-        weight = rearrange(self.embed, "m (p s) d -> (s m p) d", p=self.template_area)
+        patches = ops.stack_patches(state.templates[index], state.memory.patches[index].float())
+        embed = ops.volume_embedding(self.embed, self.template_area)
         keys, values = (x.float().unflatten(-1, (self.heads, -1)) for x in ring)  # B N F h d
-        keys = rotate(keys, age_angles(keys.shape[2], self.heads, keys.shape[-1], keys.device))
+        keys = ops.rotate(keys, age_angles(keys.shape[2], self.heads, keys.shape[-1], keys.device))
+        filled = state.memory.filled > 0
         estimates = []
         for _ in range(self.iterations):
             # Detach: an iteration must not move the estimate it starts from (RAFT, Teed & Deng 2020).
             estimate = estimate.detach()
-            volume = correlation(patches, level, estimate.xy, self.target_radius)
-            correlated = volume @ weight
+            volume = ops.correlation(patches, level, estimate.xy, self.target_radius)
+            correlated = embed(volume)
             if self.peaks is not None:
-                volume = volume.unflatten(-1, (-1, len(self.embed), self.template_area))
-                correlated = correlated + self.peaks(peak_features(volume[..., self.template_area // 2].mT))
+                correlated = correlated + self.peaks(self._peak_features(volume))
             token = self.mix(correlated + self.motion(self._motion(state, level, estimate)) + above)
-            attended, key, value = self._attend_to_past(token, keys, values, state.memory.filled > 0)
-            token = token + attended
+            # The present token has age 0, so its key is not rotated.
+            query, key, value = self.query_key_value(self.norm(token)).chunk(3, dim=-1)
+            token = token + self.attended(ops.attend_to_past(query, key, value, keys, values, filled))
             token = token + self.think(token)
             with torch.autocast(token.device.type, enabled=False):  # 201.3 px in bf16 is 201
                 change = self.head(self.norm_out(token.float()))
@@ -163,24 +161,11 @@ class RefinerLevel(nn.Module):
         logits = torch.stack(beliefs, dim=-1).sigmoid()
         return torch.cat([fourier(away).flatten(2), logits, state.memory.gate], dim=-1)
 
-    def _attend_to_past(
-        self,
-        token: Float[Tensor, "B N D"],
-        keys: Float[Tensor, "B N F h d"],
-        values: Float[Tensor, "B N F h d"],
-        filled: Bool[Tensor, "B N F"],
-    ) -> tuple[Float[Tensor, "B N D"], Float[Tensor, "B N D"], Float[Tensor, "B N D"]]:
-        """Attend to this point's tokens of the last frames and to the present one (age 0: not rotated).
-
-        One query and a dozen keys: products and sums take less time than starting an attention kernel.
-        """
-        query, key, value = self.query_key_value(self.norm(token)).chunk(3, dim=-1)
-        q, k, v = (x.float().unflatten(-1, (self.heads, -1))[:, :, None] for x in (query, key, value))
-        q = q * q.shape[-1] ** -0.5
-        past = (q * keys).sum(-1).masked_fill(~filled[..., None], float("-inf"))  # B N F h
-        weight = torch.cat([(q * k).sum(-1), past], dim=2).softmax(2)[..., None]
-        found = (weight[:, :, :1] * v + (weight[:, :, 1:] * values).sum(2, keepdim=True)).flatten(2)
-        return self.attended(found), key, value
+    def _peak_features(self, volume: Float[Tensor, "B N volume"]) -> Float[Tensor, "B N features"]:
+        """Where the centre of each patch correlates best."""
+        by_patch = volume.unflatten(-1, (-1, len(self.embed), self.template_area))  # B N S M P
+        of_centres = by_patch[..., self.template_area // 2].mT
+        return ops.peak_features(of_centres, PEAK_SHARPNESS, PEAK_EPSILON, PEAK_GAINS)
 
 
 @constant
@@ -188,29 +173,6 @@ def age_angles(frames: int, heads: int, dim: int, device: torch.device) -> tuple
     """The rotations (F h d) of the keys of the last frames, by their age."""
     age = torch.arange(1, frames + 1, device=device, dtype=torch.float32)
     return rope_angles(age[:, None, None].expand(-1, heads, 1), dim, longest=4.0 * frames)
-
-
-def correlation(
-    patches: Float[Tensor, "B N P C"], level: FeatureLevel, xy: Float[Tensor, "B N 2"], radius: int
-) -> Float[Tensor, "B N volume"]:
-    """Every cell of some patches against every cell of the square patch of a frame around ``xy`` (px).
-
-    Ordered by the frame's cells, row by row, then by ``P``. Whole cells are correlated, and the results
-    interpolated: the same as correlating interpolated cells, with fewer numbers to interpolate.
-    """
-    around, fraction = windows(level, xy, radius)
-    products = (around.flatten(2, 3) @ patches.mT).unflatten(2, around.shape[2:4])
-    return interpolate_windows(products, fraction).flatten(2)
-
-
-def peak_features(scores: Float[Tensor, "B N M S"]) -> Float[Tensor, "B N features"]:
-    """M correlation maps of S cells, standardised, and their soft-max.
-
-    Where there is little contrast all cosines are near 1, and a linear layer hardly sees which is largest.
-    """
-    standard = F.layer_norm(scores.float(), scores.shape[-1:], eps=PEAK_EPSILON)
-    peaked = (PEAK_SHARPNESS * standard).softmax(-1)
-    return torch.cat([PEAK_GAINS[0] * standard, PEAK_GAINS[1] * peaked], dim=-1).flatten(2)
 
 
 def fourier(x: Float[Tensor, "*B A"]) -> Float[Tensor, "*B features"]:

@@ -2,7 +2,7 @@
 
 Each frame is encoded once. Every point is then matched in the whole frame, and refined from local correlation
 and a memory of its own past. Points never see each other, and no frame sees the future.
-``tracking/groups.py`` then aligns patches of grey values, to a fraction of a pixel.
+``tracking/pipeline.py`` puts further stages around the network, and decides what users see.
 """
 
 from collections.abc import Callable, Mapping
@@ -18,7 +18,8 @@ from jaxtyping import Bool, Float, UInt8
 from torch import Tensor, nn
 from torch.utils.checkpoint import checkpoint
 
-from retracker.geometry.coords import cell_centres, sample, sample_patches
+from retracker.geometry.coords import cell_centres, sample
+from retracker.models import ops
 from retracker.models.backbones.backbone import Backbone
 from retracker.models.coarse import CoarseMatcher
 from retracker.models.memory import Memory, push_context
@@ -88,6 +89,7 @@ class ReTracker(nn.Module):
 
         tracked = state.alive & ~born  # a point is its query in the frame of its birth, and hidden before
         confidence = probability(self.confidence_scale * found.certainty + self.confidence_shift)
+        # The network's own view, for training and exported graphs. Users get that of tracking/visibility.py.
         frame = FramePrediction(
             xy=torch.where(tracked[..., None], found.xy, xy),
             visible=born | (tracked & (visible_probability(found) > self.visible_threshold)),
@@ -130,8 +132,8 @@ class ReTracker(nn.Module):
 
         A backbone with a ``fine_zoom`` computes its finest level from the frames ``zoom`` times ``larger``.
         """
-        more = () if larger is None else (larger / 255, zoom)
-        pyramid = self.descriptor(self.backbone(images / 255, *more))
+        more = () if larger is None else (ops.to_unit_range(larger), zoom)
+        pyramid = self.descriptor(self.backbone(ops.to_unit_range(images), *more))
         return replace(pyramid, matching=self.coarse.encode(pyramid))
 
     def step(
@@ -160,7 +162,7 @@ class ReTracker(nn.Module):
         """The state of points that look as this frame does at ``xy`` (px); none is alive yet."""
         assert features.matching is not None
         token = sample(features.matching, xy)
-        templates = tuple(sample_patches(x, xy, self.refiner.template_radius) for x in features.levels)
+        templates = tuple(ops.sample_patches(x, xy, self.refiner.template_radius) for x in features.levels)
         sure = torch.full_like(xy[..., 0], QUERY_LOGIT)
         return TrackState(
             alive=torch.zeros_like(sure, dtype=torch.bool),
@@ -401,19 +403,13 @@ class Choice(nn.Module):
         self, cells: Float[Tensor, "B N classes"], grid: CellGrid, last: Estimate
     ) -> Float[Tensor, "B N 2"]:
         """The previous positions; of lost points the best cell under a Student's t prior around them."""
-        centres = cell_centres(grid, cells.device)
-        axes = centres[: grid.columns, 0], centres[:: grid.columns, 1]
-        dx, dy = (
-            (axes[i] - last.xy[..., i, None]) / (self.redetection.prior_cells * grid.stride) for i in range(2)
-        )
-        spread = ((1 + dx * dx)[..., None, :] + (dy * dy)[..., None]).flatten(-2)
-        best = cells[..., :-1].sub(spread.log(), alpha=2).argmax(-1)
-        plausible = (
-            cells.gather(-1, best[..., None])[..., 0] > cells[..., -1] - self.redetection.dustbin_margin
-        )
-        far = (centres[best] - last.xy).norm(dim=-1) > self.far_cells * grid.stride
-        jump = (visible_probability(last) < self.redetection.lost_probability) & plausible & far
-        return torch.where(jump[..., None], centres[best], last.xy)
+        config = self.redetection
+        best = ops.best_cell_near(cells[..., :-1], grid, last.xy, config.prior_cells * grid.stride)
+        xy = cell_centres(grid, cells.device)[best]
+        lost = visible_probability(last) < config.lost_probability
+        plausible = cells.gather(-1, best[..., None])[..., 0] > cells[..., -1] - config.dustbin_margin
+        far = (xy - last.xy).norm(dim=-1) > self.far_cells * grid.stride
+        return torch.where((lost & plausible & far)[..., None], xy, last.xy)
 
 
 def run_part(part: Callable[..., T], *inputs: object, recompute: bool) -> T:

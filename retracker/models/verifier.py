@@ -11,12 +11,12 @@ import torch
 from jaxtyping import Bool, Float
 from torch import Tensor, nn
 
+from retracker.tracking.config import VerifierConfig
 from retracker.types import Estimate, TensorStruct
 
 NUM_FEATURES = 25  # 15 distances between six positions, 4 logits, 6 others
 PRECISION = 0.1  # px: smaller distances look alike
 BORDER = 4.0  # px from the frame's border within which the distance to it matters
-MAX_BLEND = 30.0  # times 1 - NCC: a patch that fits perfectly keeps its position
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -63,7 +63,10 @@ class Verifier(nn.Module):
         self.requires_grad_(requires_grad=False)
 
     def forward(
-        self, evidence: Evidence, state: Float[Tensor, "N D"] | None = None
+        self,
+        evidence: Evidence,
+        state: Float[Tensor, "N D"] | None = None,
+        max_blend: float = VerifierConfig.max_blend,
     ) -> tuple[Float[Tensor, "T N 2"], Float[Tensor, "T N"], Float[Tensor, "N D"]]:
         """Positions between the patch's and the tracker's, the probability that the points are visible
         there, and the next state. That of a new point is zero."""
@@ -71,6 +74,6 @@ class Verifier(nn.Module):
             tokens = self.embed(evidence.features())
             states = torch.stack([state := self.gru(token, state) for token in tokens])
             blend, correct = (x.sigmoid() for x in self.head(torch.cat([tokens, states], -1)).unbind(-1))
-        blend = blend * (MAX_BLEND * (1 - evidence.ncc)).clamp(0, 1)
+        blend = blend * (max_blend * (1 - evidence.ncc)).clamp(0, 1)
         xy = evidence.aligned + blend[..., None] * (evidence.refined.xy - evidence.aligned)
         return xy, correct, states[-1]

@@ -173,6 +173,11 @@ class TrackingConfig:
     visibility: VisibilityConfig = VisibilityConfig()
     cuts: CutConfig = CutConfig()
 
+    @property
+    def needs_flow(self) -> bool:
+        """Whether there are motion layers: their flow is computed from the grey values of the patches."""
+        return self.motion.enabled and self.patches.enabled
+
     def override(self, changes: "TrackingConfig | Mapping[str, Any] | None") -> "TrackingConfig":
         """A copy with some settings changed: ``{"motion.enabled": False}``, or the same as nested mappings.
 

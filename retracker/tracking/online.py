@@ -1,7 +1,7 @@
-"""Tracking points: frame by frame as a stream comes, or through a whole video."""
+"""Tracking points frame by frame, as a stream arrives."""
 
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import fields, replace
+from dataclasses import replace
 from functools import cached_property
 from typing import Any
 
@@ -10,44 +10,47 @@ import torch
 from jaxtyping import Float, Int
 from torch import Tensor, nn
 
-from retracker.checkpoint import load, packaged
-from retracker.cpu.accelerate import cpu_twin, has_twin, inference, map_groups
+from retracker.cpu.accelerate import accelerate, can_accelerate, inference, map_groups
 from retracker.geometry.coords import rescale
 from retracker.media.resizing import Size, finest_size, format_size
 from retracker.media.sources import rgb
 from retracker.models.tracker import ReTracker
-from retracker.tracking.alignment import Patches
 from retracker.tracking.checks import check_probability, check_tracker
-from retracker.tracking.encoding import EncodedFrame, encode_frame, keep_freed_memory, tracking_size
-from retracker.tracking.flow import GridFlow, grid_flow
-from retracker.tracking.groups import GROUP_SIZE, PatchTracks, PointGroup
-from retracker.tracking.motion_layers import MotionLayers
+from retracker.tracking.config import Overrides, TrackingConfig
+from retracker.tracking.encoding import encode_frame, keep_freed_memory, tracking_size, with_flow
+from retracker.tracking.groups import GROUP_SIZE, PointGroup
 from retracker.tracking.queries import check_inside
-from retracker.tracking.snapshot import digest
-from retracker.types import (
-    Estimate,
-    FrameTracks,
-    TemporalMemory,
-    TensorStruct,
-    TrackState,
+from retracker.tracking.snapshot import (
+    SNAPSHOT_VERSION,
+    blank_state,
+    check_snapshot,
+    digest,
+    plain,
+    restore_group,
+    store_group,
 )
+from retracker.tracking.state import EncodedFrame
+from retracker.tracking.visibility import not_tracked
+from retracker.types import FrameTracks
 
-SETTINGS = ("image_size", "group_size", "subpixel", "max_size", "visible_threshold")
-SNAPSHOT_VERSION = 5  # 4 lacks layers, verifier_state and previous, 3 also patch_tracks
-GROUP_KEYS = ("ids", "state", "patches", "patch_tracks", "layers", "verifier_state")
-SNAPSHOT_KEYS = {"version", "weights", "settings", "size", "next_id", "born", "groups"}
+SETTINGS = ("image_size", "group_size", "subpixel", "max_size", "visible_threshold")  # that a snapshot holds
 
 
 class OnlineTracker:
     """Tracks points through frames as they arrive, in constant memory.
 
-    Positions are (x, y) raster pixels of the frames as given. The net works on about ``image_size ** 2``
-    pixels of a frame (None: ``tracking_size``). With ``subpixel`` visible points are refined by
-    least-squares matching with the patch around their query (``point_group.py``), up to full resolution,
-    or frames whose sides are no longer than ``max_size`` px. ``visible_threshold``, in [0, 1], replaces
-    the model's: 0 calls every point visible, 1 none after its first frame; positions and confidence stay
-    the same. Points are tracked in groups of ``group_size``, always full as far as the net can tell: no
-    track depends on which others there are. Results are on the CPU. After changing the model, call ``reset``.
+    Positions are (x, y) in raster pixels of the frames as given, and results are on the CPU. No track depends
+    on which other points are tracked. After changing the model, call ``reset``.
+
+    ``image_size``: the network works on about ``image_size ** 2`` pixels of each frame; None is the model's
+    own size, or less for small videos. ``group_size``: how many points go through the network at once.
+
+    With ``subpixel``, the patch around each query is aligned with the frames, up to their full resolution or
+    up to a longer side of ``max_size`` pixels. Motion layers and the verifier need this stage.
+
+    ``visible_threshold``, from 0 to 1, replaces the model's: 0 calls every point visible, 1 none after its
+    first frame; positions and confidence stay the same. ``config`` overrides any other setting of the model's
+    ``TrackingConfig``, as in ``config={"verifier.enabled": False}``.
     """
 
     def __init__(
@@ -58,28 +61,45 @@ class OnlineTracker:
         subpixel: bool = True,
         max_size: int | None = None,
         visible_threshold: float | int | None = None,
+        *,
+        config: Overrides = None,
     ) -> None:
         check_probability("visible_threshold", visible_threshold)
-        self.model, self.image_size = check_tracker(model), image_size
-        self.group_size, self.subpixel, self.max_size = group_size, subpixel, max_size
+        self.model = check_tracker(model)
+        self.image_size = image_size
+        self.group_size = group_size
+        self.subpixel = subpixel
+        self.max_size = max_size
         self.visible_threshold = visible_threshold
+        self._overrides = config
         self.reset()
 
     def reset(self) -> None:
         """Forget all points and the size of the frames; ids start from 0 again."""
         vars(self).pop("net", None)  # it may hold a copy of weights that have changed
+        self._config = self.model.tracking.override(self._overrides)
         self._groups: list[PointGroup] = []  # none without points
         self._size: Size | None = None  # of the frames
-        self._small: Size | None = None  # at which the net works on them
+        self._working_size: Size | None = None
         self._previous: Tensor | None = None  # the last frame at that size, grey
         self._next_id = 0
         self._born: dict[int, Tensor] = {}  # queries of the next frame, by id
 
+    @property
+    def config(self) -> TrackingConfig:
+        """The model's settings, overridden by ``config``, ``subpixel`` and ``visible_threshold``."""
+        arguments: dict[str, Any] = {}
+        if not self.subpixel:
+            arguments["patches.enabled"] = False
+        if self.visible_threshold is not None:
+            arguments["visibility.report_threshold"] = float(self.visible_threshold)
+        return self._config.override(arguments)
+
     @cached_property
     def net(self) -> ReTracker:
-        """What computes: the model, or its twin for x86 CPUs (``twin/``)."""
+        """What computes: the model, with the CPU backend's layers if it can have them."""
         keep_freed_memory()
-        return cpu_twin(self.model) if has_twin(self.model) else self.model
+        return accelerate(self.model) if can_accelerate(self.model) else self.model
 
     def add_queries(self, points_xy: Tensor | np.ndarray | Sequence) -> Int[Tensor, " N"]:
         """Track points (N, 2) from the next frame given to ``step`` on; returns their ids.
@@ -109,16 +129,15 @@ class OnlineTracker:
         self._groups = [group for group in self._groups if any(key is not None for key in group.ids)]
 
     def encode(self, frame: Tensor | np.ndarray) -> EncodedFrame:
-        """Encode a frame for ``step``, which takes the same; points and frames before it do not matter."""
+        """Encode a frame for ``step``, which takes the result; points and earlier frames do not matter."""
         frame = rgb(frame)
         size = (frame.shape[-2], frame.shape[-1])
-        small = self._small or tracking_size(self.model, size, self.image_size)
-        finest = finest_size(size, self.max_size) if self.subpixel else None
+        working_size = self._working_size or tracking_size(self.model, size, self.image_size)
         with inference(self.net):
-            return encode_frame(self.net, frame, small, finest)
+            return encode_frame(self.net, frame, working_size, finest_size(size, self.max_size), self.config)
 
     def step(self, frame: Tensor | np.ndarray | EncodedFrame) -> FrameTracks:
-        """Find all points in the next frame, uint8 (3,H,W) or (H,W,3); also grey or with alpha (``rgb``).
+        """Find all points in the next frame: uint8, (3, H, W) or (H, W, 3); also grey or with alpha.
 
         Raises ValueError if the frame's size is not that of the first, or a query lies outside it.
         """
@@ -127,54 +146,50 @@ class OnlineTracker:
         if self._size not in (None, size):
             expected = f"a frame of {format_size(self._size)} like the first"
             raise ValueError(f"expected {expected}, got {format_size(size)}")
-        born = torch.stack(list(self._born.values())) if self._born else torch.zeros(0, 2)
+        queries = torch.stack(list(self._born.values())) if self._born else torch.zeros(0, 2)
         try:
-            check_inside(born, size, list(self._born))
+            check_inside(queries, size, list(self._born))
         except ValueError as error:
             raise ValueError(f"{error}; remove_queries drops it") from None
         self._size = size
-        if not len(born) and not self._groups:
-            none = torch.zeros(0)
-            return FrameTracks(tracks=born, visible=none.bool(), confidence=none, ids=none.long())
+        if not len(queries) and not self._groups:
+            return FrameTracks(**vars(not_tracked(queries)), ids=torch.zeros(0, dtype=torch.long))
+
         encoded = frame if isinstance(frame, EncodedFrame) else self.encode(frame)
         with inference(self.net):
-            found = self._advance(encoded, born)
-        return found.map(Tensor.clone)  # outside of inference mode, so that users may write into it
+            tracks = self._advance(encoded, queries)
+        return tracks.map(Tensor.clone)  # outside of inference mode, so that users may write into it
 
-    def _advance(self, frame: EncodedFrame, born: Float[Tensor, "n 2"]) -> FrameTracks:
-        size, small = frame.size, frame.net_size
-        self._small = small
-        flow = self._flow(frame)
-        for key, xy in zip(self._born, rescale(born, size, small), strict=True):
-            group = next((group for group in self._groups if None in group.ids), None)
-            if group is None:
-                group = PointGroup(self.group_size, self.net)
-                self._groups.append(group)
-            group.add(key, xy)
-        inputs = frame.features, frame.grey_levels, flow
-        first, *others = map_groups(self.net, lambda x: x.step(*inputs, self.visible_threshold), self._groups)
-        found = first.map(lambda *parts: torch.cat(parts), *others)
-        order = found.ids.argsort()
-        found = found.map(lambda x: x[order])
-        tracks = rescale(found.tracks, small, size)
-        tracks[len(tracks) - len(born) :] = born  # the latest ids; to the bit, whatever resizing rounds
+    def _advance(self, frame: EncodedFrame, queries: Float[Tensor, "n 2"]) -> FrameTracks:
+        """Run the pipeline on every group; returns all points by id, in pixels of the frame as given."""
+        config = self.config
+        frame = with_flow(frame, self._previous, config.flow)
+        self._previous = frame.flow_image
+        self._working_size = frame.net_size
+        for key, xy in zip(self._born, rescale(queries, frame.size, frame.net_size), strict=True):
+            self._group_with_room().add(key, xy)
+
+        net = self.net.with_tracking(config)
+        first, *others = map_groups(net, lambda group: group.step(net, frame), self._groups)
+        tracks = first.map(lambda *parts: torch.cat(parts), *others)
+        order = tracks.ids.argsort()
+        tracks = tracks.map(lambda x: x[order])
+
+        xy = rescale(tracks.tracks, frame.net_size, frame.size)
+        xy[len(xy) - len(queries) :] = queries  # the latest ids; to the bit, whatever resizing rounds
         self._born = {}
-        return replace(found, tracks=tracks)
+        return replace(tracks, tracks=xy)
 
-    def _flow(self, frame: EncodedFrame) -> GridFlow | None:
-        """The optical flow since the previous frame, if motion layers need it."""
-        previous, self._previous = self._previous, frame.flow_image
-        if previous is None or frame.flow_image is None:
-            return None
-        return (frame.flow or grid_flow(previous, frame.flow_image)).to(frame.features.levels[0].map.device)
+    def _group_with_room(self) -> PointGroup:
+        for group in self._groups:
+            if None in group.ids:
+                return group
+        self._groups.append(PointGroup(self.group_size))
+        return self._groups[-1]
 
     def state_bytes(self) -> int:
         """The memory that the points take; it does not grow with time."""
-        tensors = [group.verifier_state for group in self._groups if group.verifier_state is not None]
-        for group in self._groups:
-            for kept in filter(None, (group.state, group.patch_tracks, group.layers, *group.patches)):
-                tensors += kept.tensors()
-        return sum(x.nbytes for x in tensors)
+        return sum(x.nbytes for group in self._groups for x in group.state.tensors())
 
     def snapshot(self) -> dict[str, Any]:
         """All that the tracks in later frames depend on: plain containers of tensors, for ``torch.save``."""
@@ -182,73 +197,36 @@ class OnlineTracker:
             "version": SNAPSHOT_VERSION,
             "weights": digest(self.model),
             "settings": {name: getattr(self, name) for name in SETTINGS},
+            "config": self._config.to_dict(),
             "size": self._size,
-            "small": self._small,
-            "previous": _plain(self._previous),
+            "small": self._working_size,
+            "previous": plain(self._previous),
             "next_id": self._next_id,
-            "born": _plain(self._born),
-            "groups": [{name: _plain(getattr(group, name)) for name in GROUP_KEYS} for group in self._groups],
+            "born": plain(self._born),
+            "groups": [store_group(group) for group in self._groups],
         }
 
     def restore(self, kept: Mapping[str, Any]) -> None:
         """Go on from a ``snapshot`` as if nothing had been in between, to the bit; also in another process.
 
-        Settings such as ``image_size``, and the working size, are the snapshot's. Raises ValueError if it is
-        none, or one that was taken with other weights.
+        All settings, and the working size, are the snapshot's. Raises ValueError if it is none, or one that
+        was taken with other weights.
         """
-        if not (isinstance(kept, Mapping) and kept.keys() >= SNAPSHOT_KEYS):
-            raise ValueError("expected what OnlineTracker.snapshot() returned")
-        if kept["version"] not in range(3, SNAPSHOT_VERSION + 1):
-            raise ValueError(f"expected a snapshot of version 3 to {SNAPSHOT_VERSION}, got {kept['version']}")
-        if kept["weights"] != digest(self.model):
-            name = next((name for name in packaged() if digest(load(name)) == kept["weights"]), None)
-            advice = (
-                f": retracker.load({name!r}) has them" if name else ", which do not come with this version"
-            )
-            raise ValueError(f"this snapshot was taken with other weights{advice}")
+        check_snapshot(kept, self.model)
+        with inference(self.net):
+            blank = blank_state(self.net)
+        groups = [restore_group(stored, blank) for stored in kept["groups"]]
+        self._overrides = self.model.tracking.override(kept.get("config"))
         for name in SETTINGS:
             setattr(self, name, kept["settings"][name])
         self.reset()
         self._size = kept["size"] and tuple(kept["size"])
-        self._small = kept.get("small") and tuple(kept["small"])  # early snapshots of this version lack it
-        self._previous = _plain(kept.get("previous"))
+        self._working_size = kept.get("small") and tuple(kept["small"])  # some of version 3 lack it
+        self._previous = plain(kept.get("previous"))
         self._next_id = kept["next_id"]
-        self._born = _plain(kept["born"])
-        self._groups = [self._restore_group(stored) for stored in kept["groups"]]
+        self._born = plain(kept["born"])
+        self._groups = groups
 
-    def _restore_group(self, stored: Mapping[str, Any]) -> PointGroup:
-        device = next(self.model.parameters()).device
-        group = PointGroup(len(stored["ids"]), self.net)
-        group.ids = list(stored["ids"])
-        group.state = _track_state(stored["state"]).to(device)
-        group.patches = tuple(Patches(**values).map(Tensor.cpu) for values in stored["patches"])
-        if group.patches:
-            moved = stored.get("patch_tracks") or PatchTracks.resting(group.state.last.xy[0])
-            group.patch_tracks = (PatchTracks(**moved) if isinstance(moved, dict) else moved).to(device)
-        if stored.get("layers"):
-            group.layers = MotionLayers(**stored["layers"]).to(device)
-        if stored.get("verifier_state") is not None:
-            group.verifier_state = stored["verifier_state"].to(device)
-        return group
-
-
-def _plain(value: Any) -> Any:
-    """Records as dicts and tuples as lists, with copies of their tensors on the CPU."""
-    if isinstance(value, Tensor):
-        return value.detach().cpu().clone()
-    if isinstance(value, TensorStruct):
-        return {field.name: _plain(getattr(value, field.name)) for field in fields(value)}
-    if isinstance(value, dict):
-        return {key: _plain(part) for key, part in value.items()}
-    return [_plain(part) for part in value] if isinstance(value, tuple | list) else value
-
-
-def _track_state(values: dict[str, Any]) -> TrackState:
-    """The record that ``_plain`` was given."""
-    memory = values["memory"]
-    changed = {
-        "templates": tuple(values["templates"]),
-        "last": Estimate(**values["last"]),
-        "memory": TemporalMemory(**memory | {"patches": tuple(memory["patches"])}),
-    }
-    return TrackState(**values | changed)
+    def __getstate__(self) -> dict[str, Any]:
+        """A copy builds its own backend, whose kernels cannot be pickled."""
+        return {name: value for name, value in vars(self).items() if name != "net"}

@@ -1,15 +1,19 @@
 """Numba's kernels give the same result however they were compiled, and refuse arrays that do not fit."""
 
+import ast
 import os
 import subprocess
 import sys
 from threading import Event
+from unittest.mock import Mock
 
 import numpy as np
 import pytest
 import torch
 
-from retracker.cpu.jit import kernel
+from retracker.cpu import cache
+from retracker.cpu.accelerate import tracking_kernels
+from retracker.cpu.jit import jit
 from retracker.cpu.simd import exp
 from retracker.cpu.threads import divided_threads
 from retracker.tracking.alignment import extract_patches, patch_ncc
@@ -33,8 +37,50 @@ def test_the_process_that_compiles_gets_what_those_get_that_load_its_code(tmp_pa
 
 
 def test_a_kernel_runs_where_its_machine_code_cannot_be_kept():
-    double = eval("lambda x: (2 * x,)")  # without a file, Numba finds no folder for it
-    assert kernel(double)(torch.arange(6).view(2, 3).mT)[0].tolist() == [[0, 6], [2, 8], [4, 10]]
+    double = eval("lambda x: 2 * x")  # without a file, Numba finds no folder for it
+    assert jit(double)(3) == 6
+
+
+def twice(x):
+    return 2 * x
+
+
+@pytest.mark.parametrize("ending", ["nbi", "nbc"])
+def test_machine_code_that_was_cut_off_is_compiled_again(ending, tmp_path, monkeypatch):
+    monkeypatch.setattr(cache, "cache_folder", lambda: tmp_path)
+    jit(twice)(1)
+    (path,) = tmp_path.rglob(f"*.{ending}")
+    path.write_bytes(path.read_bytes()[:50])
+    assert jit(twice)(3) == 6
+
+
+def test_a_kernel_runs_on_a_full_disk(tmp_path, monkeypatch):
+    monkeypatch.setattr(cache, "cache_folder", lambda: tmp_path)
+    compiled = jit(twice)
+    monkeypatch.setattr(os, "replace", Mock(side_effect=OSError("No space left on device")))
+    assert compiled(3) == 6
+
+
+def test_a_change_in_any_file_of_the_kernels_names_another_cache(tmp_path):
+    (tmp_path / "kernel.py").write_text("from constants import LANES")
+    (tmp_path / "constants.py").write_text("LANES = 16")
+    before = cache.fingerprint(tmp_path)
+    (tmp_path / "constants.py").write_text("LANES = 8")
+    assert cache.fingerprint(tmp_path) != before
+
+
+def test_kernels_import_no_constant_from_files_that_the_cache_does_not_watch():
+    imported = [
+        f"{node.module}.{alias.name}"
+        for path in cache.SOURCES.glob("*.py")
+        if "@jit" in path.read_text() or "@inline" in path.read_text()
+        for node in ast.walk(ast.parse(path.read_text()))
+        if isinstance(node, ast.ImportFrom) and node.module.startswith("retracker")
+        for alias in node.names
+        if alias.name.isupper()
+    ]
+    assert imported
+    assert [name for name in imported if not name.startswith("retracker.cpu.")] == []
 
 
 def test_exp_is_numpys_and_keeps_nan():
@@ -55,11 +101,13 @@ def test_an_interrupt_does_not_wait_for_groups_that_have_not_begun():
 @pytest.mark.parametrize("shape", [(30, 1), (1, 30)])
 def test_patches_of_an_image_one_pixel_thin_repeat_it(shape):
     image, xy = torch.rand(shape), torch.tensor([[0.7, 0.2]])
-    assert torch.equal(extract_patches(image, xy).values, extract_patches(image.expand(30, 30), xy).values)
+    with tracking_kernels():
+        thin, square = (extract_patches(x, xy).values for x in (image, image.expand(30, 30)))
+    torch.testing.assert_close(thin, square)
 
 
 @pytest.mark.parametrize("cut", [lambda x: x[:1], lambda x: x[..., :441]])
 def test_patches_of_a_damaged_snapshot_are_not_read_beyond_their_end(cut):
     image, xy = torch.rand(40, 40), torch.full((2, 2), 20.0)
-    with pytest.raises(ValueError, match="shapes"):
+    with pytest.raises(ValueError, match="shapes"), tracking_kernels():
         patch_ncc(extract_patches(image, xy).map(cut), image, xy, torch.eye(2).repeat(2, 1, 1))

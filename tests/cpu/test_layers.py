@@ -2,10 +2,9 @@
 
 import pytest
 import torch
-import torch.nn.functional as F
 from torch import nn
 
-from retracker.cpu.layers import ConvLayers, Layers, cells_of, map_of, plus_enlarged, pooled, unit
+from retracker.cpu.layers import average_pool, convolutions, gru_cell, row_layers, sequence
 
 
 @pytest.fixture(autouse=True)
@@ -25,8 +24,11 @@ def test_rows_do_not_depend_on_the_others_even_if_those_are_nan(rows):
     for weight in net.parameters():
         weight.normal_()
     x = torch.cat([torch.randn(rows, 7), torch.full((2, 7), torch.nan)])
-    assert close(Layers(net)(x[:rows]), net(x[:rows]))
-    assert torch.equal(Layers(net)(x[:rows]), Layers(net)(x)[:rows]) and Layers(net)(x)[rows:].isnan().all()
+    assert close(row_layers(net)(x[:rows]), net(x[:rows]))
+    assert (
+        torch.equal(row_layers(net)(x[:rows]), row_layers(net)(x)[:rows])
+        and row_layers(net)(x)[rows:].isnan().all()
+    )
 
 
 @pytest.mark.parametrize("scale", [0, 1e-8, 1, -1e8])
@@ -34,7 +36,7 @@ def test_rows_do_not_depend_on_the_others_even_if_those_are_nan(rows):
 def test_nothing_overflows_at_any_scale(weight, scale):
     layer = nn.Linear(len(weight), 1, bias=False)
     layer.weight[0] = weight
-    assert close(Layers(layer)(scale * weight), layer(scale * weight))
+    assert close(row_layers(layer)(scale * weight), layer(scale * weight))
 
 
 @pytest.mark.parametrize("scale", [0, 1e-8, -1e8, torch.nan])
@@ -43,7 +45,7 @@ def test_nor_in_convolutions_where_the_image_is_like_the_kernel(channels, side, 
     layer = nn.Conv2d(channels, 16, side, padding=1, bias=False)
     layer.weight[:] = 1
     x = torch.full((1, channels, side, side), scale, dtype=torch.float32)
-    torch.testing.assert_close(ConvLayers(layer)(x), layer(x), atol=0, rtol=1e-3, equal_nan=True)
+    torch.testing.assert_close(convolutions(layer)(x), layer(x), atol=0, rtol=1e-3, equal_nan=True)
 
 
 @pytest.mark.parametrize("size", [(2, 3), (4, 8), (13, 23)])
@@ -61,23 +63,18 @@ def test_convolutions_of_any_shape_with_norm_and_relu(shape, size):
     net = nn.Sequential(nn.Conv2d(*shape), nn.BatchNorm2d(shape[1], momentum=1.0), nn.ReLU())
     x = torch.randn(1, shape[0], *size)
     net(3 * torch.randn(4, shape[0], 9, 9) + 1)  # sets the statistics
-    ours = ConvLayers(net.eval())
-    expected = ours(x)
-    assert close(expected, net(x)) and close(ours[:2](x), net[:2](x))
-    for layer in ours:  # as of the sequence
-        x = layer(x)
-    assert close(x, expected)
+    assert close(convolutions(net.eval())(x), net(x))
 
 
-@pytest.mark.parametrize("shape", [(3, 9, 14), (37, 1, 2), (16, 6, 3)])
-def test_maps_are_pooled_enlarged_and_normalised_as_by_torch(shape):
-    x = torch.randn(1, *shape)
-    cells, small = cells_of(x), F.avg_pool2d(x, 3, ceil_mode=True, count_include_pad=False)
-    torch.testing.assert_close(map_of(pooled(cells, 3)), small)
-    torch.testing.assert_close(map_of(unit(cells, 4.0)), 4 * F.normalize(x))
-    cells = plus_enlarged(cells, cells_of(small), 1 / 3, 1 / 3)
-    large = F.interpolate(small, scale_factor=3, mode="bilinear")
-    torch.testing.assert_close(map_of(cells), x + large[..., : shape[1], : shape[2]])
+def test_pooling_is_torchs():
+    layer, x = nn.AvgPool2d(4), torch.randn(1, 3, 8, 12)
+    torch.testing.assert_close(average_pool(layer)(x), layer(x))
+
+
+@pytest.mark.parametrize("state", [None, torch.linspace(-1, 1, 5 * 20).view(5, 20)])
+def test_a_recurrent_cell_is_torchs(state):
+    layer, x = nn.GRUCell(7, 20), torch.randn(5, 7)
+    assert close(gru_cell(layer)(x, state), layer(x, state))
 
 
 @pytest.mark.parametrize(
@@ -87,14 +84,16 @@ def test_maps_are_pooled_enlarged_and_normalised_as_by_torch(shape):
         nn.Conv2d(16, 16, 3, dilation=2),
         nn.Conv2d(16, 16, 3, padding="same"),
         nn.Conv2d(16, 16, 3, padding=1, padding_mode="reflect"),
-        nn.Sequential(nn.Conv2d(16, 16, 3), nn.ReLU(), nn.BatchNorm2d(16)),
+        nn.Sequential(nn.Conv2d(16, 16, 3), nn.ReLU(), nn.BatchNorm2d(16).eval()),
+        nn.Sequential(nn.Conv2d(16, 16, 3), nn.BatchNorm2d(16).train()),
+        nn.GELU("tanh"),
     ],
 )
 def test_layers_with_other_options_stay_torchs(layer):
-    assert not any(kind.can_replace(layer) for kind in (Layers, ConvLayers))
+    assert sequence(layer) is None
 
 
 @pytest.mark.parametrize("shape", [(1, 15, 5, 5), (1, 16, 2, 5)])
 def test_an_image_that_does_not_fit_is_not_read(shape):
     with pytest.raises(ValueError, match="shapes"):
-        ConvLayers(nn.Conv2d(16, 16, 3))(torch.zeros(shape))
+        convolutions(nn.Conv2d(16, 16, 3))(torch.zeros(shape))

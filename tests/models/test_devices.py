@@ -5,6 +5,7 @@ in NumPy.
 """
 
 from contextlib import contextmanager
+from dataclasses import replace
 
 import pytest
 import torch
@@ -13,8 +14,10 @@ from torch import nn
 from torch._subclasses import FakeTensorMode
 from torch.utils._python_dispatch import TorchDispatchMode
 
+from retracker import OnlineTracker, load
 from retracker.checkpoint import build_net
 from retracker.configuration import compose_config, to_dict
+from retracker.cpu.accelerate import tracking_kernels
 from retracker.data.datasets.synthetic import Synthetic
 from retracker.losses.booster import BoosterLoss, boosted_distance
 from retracker.losses.tracking import anchor_grid
@@ -22,9 +25,9 @@ from retracker.metrics.matching import mutual_accuracy
 from retracker.metrics.tracks import pck_scores
 from retracker.models.descriptor import booster_inputs, build_booster
 from retracker.models.verifier import Evidence, Verifier
-from retracker.tracking import motion_layers
+from retracker.tracking import pipeline
 from retracker.tracking.flow import grid_flow
-from retracker.tracking.motion_layers import LayerMotion, MotionLayers
+from retracker.tracking.state import Births, GroupState
 from retracker.types import Estimate, FeaturePair, LocalFeatures, Noise, stack
 
 aten = torch.ops.aten
@@ -124,17 +127,22 @@ def test_verifier():
         assert devices(*net(evidence)) == GPU
 
 
-def test_motion_layers(monkeypatch):
-    # The kernels need numbers.
-    monkeypatch.setattr(
-        motion_layers, "_predict", lambda xy, mask, *_: (xy, xy.new_zeros(3, 2, 3), mask, mask)
-    )
-    monkeypatch.setattr(motion_layers, "_update_masks", lambda *arrays: (arrays[3],))
-    blank = torch.zeros(32, 32, dtype=torch.uint8)
-    flow, xy = grid_flow(blank, blank), torch.zeros(3, 2)
-    with gpu(read=True):
-        xy = moved(xy)
-        layers = MotionLayers.unknown(xy)
-        assert (
-            devices(*LayerMotion(layers, flow.map(moved)).update(xy, xy, layers.confidence).tensors()) == GPU
+def test_the_whole_pipeline():
+    net = load("tiny")
+    tracker = OnlineTracker(net, image_size=32)
+    frame = tracker.encode(torch.zeros(3, 32, 32, dtype=torch.uint8))
+    flow = grid_flow(frame.flow_image, frame.flow_image)
+    births = Births(xy=torch.zeros(2, 2), born=torch.ones(2, dtype=torch.bool), slots=torch.arange(2))
+    with gpu(read=True), torch.no_grad(), tracking_kernels():
+        net, births = moved_net(net), births.map(moved)
+        frame = replace(
+            frame,
+            features=net.encode(moved(torch.empty(1, 3, 32, 32, dtype=torch.uint8))),
+            grey_levels=[tuple(map(moved, level)) for level in frame.grey_levels],
+            flow=flow.map(moved),
         )
+        state = GroupState()
+        for _ in range(2):
+            tracks, state = pipeline.step(net, frame, state, births, net.tracking)
+        assert state.verifier is not None
+        assert devices(*tracks.tensors(), *state.tensors()) == GPU

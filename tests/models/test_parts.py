@@ -14,7 +14,8 @@ from retracker.models.backbones.xfeat import XFeat, XFeatKeypoints
 from retracker.models.coarse import CoarseMatcher
 from retracker.models.descriptor import FeatureBooster
 from retracker.models.memory import Memory
-from retracker.models.refiner import Refiner, correlation, fourier
+from retracker.models.ops import correlation
+from retracker.models.refiner import Refiner, fourier
 from retracker.models.tracker import Choice
 from retracker.types import CellGrid, Estimate, FeatureLevel, FeaturePyramid, MatchLevel, Noise
 

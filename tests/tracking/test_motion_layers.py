@@ -8,14 +8,21 @@ import torch
 from skimage import data
 
 from retracker import OnlineTracker, load
+from retracker.tracking.config import TrackingConfig
 from retracker.tracking.flow import SIDE, GridFlow, grid_flow
-from retracker.tracking.motion_layers import LayerMotion, MotionLayers
+from retracker.tracking.motion_layers import Observation, predict, unknown_layers, update
 from retracker.tracking.queries import tile_centres
 
 SIZE = (200, 300)
 CENTRES = tile_centres(SIZE, SIDE, SIDE).flatten(0, 1)
 POINT = torch.tensor([[130.0, 100.0]])
 DOWN = torch.tensor([0.0, 3.0])
+CONFIG = TrackingConfig().override({"motion.enabled": True})
+
+
+def updated(layers, flow, xy, motion, confidence):
+    observed = Observation(xy=xy, motion=motion, confidence=confidence, born=torch.tensor([False]))
+    return update(predict(layers, flow, CONFIG.motion), observed, CONFIG)
 
 
 def flow(motion):
@@ -46,7 +53,7 @@ def test_the_flow_between_two_views_is_opencvs(size):
 
 def test_nothing_moves_between_blank_frames():
     blank = torch.zeros(SIZE, dtype=torch.uint8)
-    assert torch.equal(LayerMotion(MotionLayers.unknown(POINT), grid_flow(blank, blank)).xy, POINT)
+    assert torch.equal(predict(unknown_layers(POINT), grid_flow(blank, blank), CONFIG.motion).xy, POINT)
 
 
 def test_chance_matches_at_a_cut_are_no_flow():
@@ -55,26 +62,29 @@ def test_chance_matches_at_a_cut_are_no_flow():
 
 
 def test_a_covered_point_moves_with_its_surface_and_not_with_the_occluder():
-    layers = MotionLayers.unknown(POINT)
+    layers = unknown_layers(POINT)
     for t in range(1, 17):
         edge = 190 - 6 * t  # of what comes from the right, and covers the point from frame 10 on
-        moved = LayerMotion(layers, flow(torch.where(CENTRES[:, :1] > edge, torch.tensor([-6.0, 0]), DOWN)))
+        covered = flow(torch.where(CENTRES[:, :1] > edge, torch.tensor([-6.0, 0]), DOWN))
         seen = torch.tensor([float(t < 10)])
-        layers = moved.update(seen * (POINT + t * DOWN), seen * DOWN[None], seen)
-    assert layers.reliable.all() and (layers.xy - POINT - 16 * DOWN).norm() < 0.5
+        layers = updated(layers, covered, seen * (POINT + t * DOWN), seen * DOWN[None], seen)
+    assert (
+        predict(layers, flow(0 * CENTRES), CONFIG.motion).reliable.all()
+        and (layers.xy - POINT - 16 * DOWN).norm() < 0.5
+    )
 
 
 def test_a_point_that_moves_unlike_all_around_it_has_no_layer():
-    layers = MotionLayers.unknown(POINT)
+    layers = unknown_layers(POINT)
     for t in range(1, 5):
-        layers = LayerMotion(layers, flow(0 * CENTRES)).update(POINT + t * DOWN, DOWN[None], torch.ones(1))
-    assert not layers.reliable.any()
+        layers = updated(layers, flow(0 * CENTRES), POINT + t * DOWN, DOWN[None], torch.ones(1))
+    assert not predict(layers, flow(0 * CENTRES), CONFIG.motion).reliable.any()
 
 
 def test_an_endless_zoom_leaves_a_point_within_one_frame_of_the_frame():
-    layers, zoom = MotionLayers.unknown(POINT), flow(0.1 * CENTRES)
+    layers, zoom = unknown_layers(POINT), flow(0.1 * CENTRES)
     for _ in range(50):
-        layers = replace(layers, xy=LayerMotion(layers, zoom).xy)
+        layers = replace(layers, xy=predict(layers, zoom, CONFIG.motion).xy)
     assert layers.xy.tolist() == [[600, 400]]
 
 

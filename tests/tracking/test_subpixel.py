@@ -68,9 +68,11 @@ def test_a_known_affine_map_is_found_to_a_twentieth_of_a_pixel(matrix):
     images = tensor(image), tensor(cv2.convertScaleAbs(warped(image, matrix), alpha=0.8, beta=30))
     found = refine_subpixel(images, (points, rough), (SIZE, SIZE))
     error = (found.xy - truth).norm(dim=-1)
-    assert found.better.float().mean() > 0.9 and error.median() < 0.05 < (rough - truth).norm(dim=-1).median()
+    assert (
+        found.accepted.float().mean() > 0.9 and error.median() < 0.05 < (rough - truth).norm(dim=-1).median()
+    )
     shape = torch.tensor(matrix)[:, :2].expand(len(points), 2, 2)
-    assert (found.affine - shape)[found.better].abs().median() < 0.02
+    assert (found.affine - shape)[found.accepted].abs().median() < 0.02
     alone = refine_subpixel(images, (points[7:8], rough[7:8]), (SIZE, SIZE))
     assert torch.equal(alone.xy[0], found.xy[7])
 
@@ -79,13 +81,13 @@ def test_what_moves_far_or_has_no_texture_stays():
     image, points = tensor(picture()), inner_grid(8)
     far = points + torch.tensor([9.0, 0.0])
     found = refine_subpixel((image, image), (points, far), (SIZE, SIZE))
-    assert torch.equal(found.xy[~found.better], far[~found.better])
+    assert torch.equal(found.xy[~found.accepted], far[~found.accepted])
     blank = torch.full((3, *SIZE), 127, dtype=torch.uint8)
     for pair in ((image, blank), (blank, image), (blank, blank)):
         found = refine_subpixel(pair, (points, points), (SIZE, SIZE))
-        assert torch.equal(found.xy, points) and not found.better.any()
+        assert torch.equal(found.xy, points) and not found.accepted.any()
     other = refine_subpixel((image, tensor(picture(1))), (points, points), (SIZE, SIZE))
-    assert other.better.float().mean() < 0.2
+    assert other.accepted.float().mean() < 0.2
     corners = torch.tensor([[0.0, 0.0], [200.0, 160.0], [0.5, 159.5]])
     for ends in (corners, corners[:0]):
         found = refine_subpixel((image, image), (ends, ends), (SIZE, SIZE))
@@ -130,7 +132,7 @@ def test_tracks_are_refined_and_the_net_goes_on_from_there():
     tracker = OnlineTracker(net, image_size=(SIZE[0] * SIZE[1]) ** 0.5)  # the frames' own
     tracker.add_queries(queries[:, 1:])
     found = [tracker.step(frame).tracks for frame in video]
-    state = tracker._groups[0].state
+    state = tracker._groups[0].state.network
     torch.testing.assert_close(state.last.xy[0, : len(queries)], found[-1], atol=1e-4, rtol=0)
     torch.testing.assert_close(state.velocity[0, : len(queries)], found[-1] - found[-2], atol=1e-4, rtol=0)
 

@@ -5,12 +5,13 @@ from dataclasses import dataclass
 from typing import TypeVar
 
 import torch
-import torch.nn.functional as F
 from jaxtyping import Float
 from torch import Tensor, nn
 from torch.nn.modules.batchnorm import _BatchNorm
 
+from retracker.models import ops
 from retracker.models.attention import zero_init
+from retracker.models.ops import pad_to_multiple as pad_to_multiple
 from retracker.types import FeatureLevel, FeaturePyramid
 
 IMAGENET_MEAN = (0.485, 0.456, 0.406)
@@ -47,7 +48,7 @@ class Backbone(nn.Module):
 
         def unit(level: Tensor) -> Tensor:
             level = level.float().contiguous(memory_format=torch.channels_last)
-            return F.normalize(level, dim=1, eps=MIN_NORM)
+            return ops.normalise(level, 1, MIN_NORM)
 
         levels = tuple(
             FeatureLevel(map=unit(level), stride=stride, offset=offset)
@@ -81,13 +82,6 @@ class ImageNetNormalise(nn.Module):
 
     def forward(self, images: Float[Tensor, "B 3 H W"]) -> Float[Tensor, "B 3 H W"]:
         return (images - self.mean) / self.std
-
-
-def pad_to_multiple(image: Float[Tensor, "B C H W"], multiple: int) -> Float[Tensor, "B C h w"]:
-    """Append zero rows at the bottom and zero columns at the right up to the next multiple."""
-    height, width = image.shape[-2:]
-    right, bottom = -width % multiple, -height % multiple
-    return F.pad(image, (0, right, 0, bottom)) if right or bottom else image
 
 
 def freeze(module: M) -> M:

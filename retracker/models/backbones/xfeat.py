@@ -12,8 +12,9 @@ from kornia.feature.xfeat import XFeat as WholeXFeat
 from kornia.feature.xfeat import XFeatModel
 from torch import Tensor, nn
 
+from retracker.models import ops
 from retracker.models.attention import zero_init
-from retracker.models.backbones.backbone import Backbone, WeightTarget, freeze, pad_to_multiple, zero_residual
+from retracker.models.backbones.backbone import Backbone, WeightTarget, freeze, zero_residual
 from retracker.types import FeaturePyramid, LocalFeatures
 
 STRIDE = 32  # px: XFeat takes images whose sides are multiples of it
@@ -86,12 +87,12 @@ class XFeat(Backbone):
         zoom: float = 1.0,
     ) -> FeaturePyramid:
         """Encode RGB in [0, 1] of any size; ``separate_fine`` takes the same, ``zoom`` times ``larger``."""
-        images = images.contiguous().float()
+        images = images.float()
         mean, gain = normalisation(images)
-        image = pad_to_multiple((images - mean) * gain, STRIDE)
+        image = ops.standardise(images, mean, gain, STRIDE)
         maps = self.maps(image)
         if self.separate_fine:
-            sharp = image if larger is None else pad_to_multiple((larger - mean).mul_(gain), 2)
+            sharp = image if larger is None else ops.standardise(larger, mean, gain, 2)
             maps = *maps, self.fine(sharp.contiguous(memory_format=torch.channels_last))
         pyramid = self.pyramid(maps, images)
         *coarser, fine = pyramid.levels
@@ -155,12 +156,12 @@ class Lateral(nn.Module):
 
     def forward(self, image: Tensor, map8: Tensor, map4: Tensor) -> tuple[Tensor, Tensor]:
         """The maps at strides 8 and 4 of a standardised image."""
-        map8 = F.normalize(map8, dim=1) * COARSE_NORM
+        map8 = ops.normalise(map8, 1, ops.TINY_NORM) * COARSE_NORM
         small = self.pool(image)
         small = small + CHROMA_GAIN * (small - small.mean(1, keepdim=True))
         hidden = self.detail(map4).add_(self.colour(small).sin()).add_(self.context(map8)).relu_()
-        context = F.interpolate(self.to_middle(hidden), scale_factor=2, mode="bilinear", align_corners=False)
-        return map8 + self.to_coarse(hidden), context.add_(map4)
+        map4 = ops.add_upsampled(map4, self.to_middle(hidden), 2)
+        return map8 + self.to_coarse(hidden), map4
 
 
 class Trunk(nn.Module):
@@ -197,15 +198,13 @@ class Trunk(nn.Module):
         x8 = self.block3(x4)
         x16 = self.block4(x8)
         x32 = self.block5(x16)
-        size = x8.shape[-2:]
         # As released: this up-sampling moves the maps by part of a cell, and the weights are trained with it.
-        up16, up32 = (F.interpolate(x, size, mode="bilinear", align_corners=False) for x in (x16, x32))
-        return self.block_fusion(x8 + up16 + up32)
+        return self.block_fusion(ops.add_upsampled(ops.add_upsampled(x8, x16, None), x32, None))
 
 
 def normalisation(images: Float[Tensor, "B 3 H W"]) -> tuple[Tensor, Tensor]:
     """Mean and gain that standardise each image's grey version, as XFeat does; colours stay different."""
-    variance, mean = torch.var_mean(images.mean(1, keepdim=True), dim=(2, 3), correction=0, keepdim=True)
+    variance, mean = ops.grey_statistics(images)
     return mean, (variance + NORM_EPSILON).rsqrt()
 
 

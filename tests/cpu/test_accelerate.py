@@ -1,6 +1,7 @@
-"""The twin for CPUs computes what the network computes, up to rounding."""
+"""The accelerated network computes what the network computes, up to rounding."""
 
 import pickle
+from collections import defaultdict
 from copy import deepcopy
 from functools import reduce
 
@@ -12,15 +13,16 @@ from torch.nn.utils import parametrizations, prune
 
 from retracker import Grid, OnlineTracker, PairMatcher, load, match, track
 from retracker.checkpoint import build_net
-from retracker.cpu import accelerate as twins
-from retracker.cpu.accelerate import cpu_twin, has_avx2
-from retracker.cpu.backbone import sparse_encoder
+from retracker.cpu.accelerate import accelerate, has_avx2, inference
+from retracker.cpu.sparse import SparseMap
 from retracker.geometry.coords import sample_patches
 from retracker.media.resizing import resize, resize_bytes
+from retracker.models import ops
 from retracker.models.coarse import CoarseMatcher
 from retracker.models.refiner import RefinerLevel
+from retracker.types import TensorStruct
 
-pytestmark = pytest.mark.skipif(not has_avx2(), reason="on this CPU there is no twin")
+pytestmark = pytest.mark.skipif(not has_avx2(), reason="on this CPU nothing is accelerated")
 PHOTO = torch.from_numpy(data.astronaut()).permute(2, 0, 1)
 VIDEO = torch.stack([PHOTO[:, 50 + t : 146 + t, 130 + 3 * t : 258 + 3 * t] for t in range(5)])
 POINTS = torch.tensor([[40.0, 60.0], [100.0, 90.0], [150.0, 30.0]])
@@ -64,22 +66,51 @@ def net_with_layers_of_a_user():
 NETS = [lambda: load("tiny"), odd_net, net_with_layers_of_a_user]
 
 
+def encode(net, *images):
+    with inference(net):
+        return net.encode(*images)
+
+
+def named_tensors(record, prefix=""):
+    """Every tensor of nested records and tuples, by the path to it."""
+    if isinstance(record, torch.Tensor):
+        return {prefix: record}
+    parts = vars(record).items() if isinstance(record, TensorStruct) else ()
+    parts = enumerate(record) if isinstance(record, tuple) else parts
+    return {path: x for name, part in parts for path, x in named_tensors(part, f"{prefix}/{name}").items()}
+
+
 @pytest.mark.parametrize("make", NETS)
-@torch.inference_mode()
 def test_each_step_is_that_of_the_network_for_points_inside_outside_lost_and_not_yet_born(make):
-    net, state, others = make(), None, 0
-    twin = cpu_twin(net)
+    net = make()
+    fast = accelerate(net)
     xy = torch.cartesian_prod(torch.linspace(-40, 170, 7), torch.linspace(-30, 120, 5))[None]
+    state, differing = None, defaultdict(list)
     for t, frame in enumerate([*VIDEO, VIDEO[0].flip(1), VIDEO[0]]):
-        features, born = twin.encode(frame[None]), torch.arange(35)[None] % 3 == t
-        found, (frame, state) = twin.step(features, state, xy, born), net.step(features, state, xy, born)
-        ours, theirs = (
-            [x[0].reshape(35, -1) for part in both for x in part.tensors()]
-            for both in (found, (frame, state))
-        )
-        same = [torch.isclose(a, b, atol=0.02, rtol=1e-3).all(1) for a, b in zip(ours, theirs, strict=True)]
-        others += int((~torch.stack(same).all(0)).sum())
-    assert others <= 2  # of 245: rounding may decide between two cells that match equally well
+        born = torch.arange(35)[None] % 3 == t
+        with inference(fast):
+            features = fast.encode(frame[None])
+            actual = named_tensors(fast.step(features, state, xy, born))
+        with inference(net):
+            prediction, state = net.step(features, state, xy, born)
+        for name, expected in named_tensors((prediction, state)).items():
+            same = torch.isclose(actual[name], expected, atol=0.02, rtol=1e-3).reshape(35, -1).all(1)
+            for point in (~same).nonzero()[:, 0].tolist():
+                differing[t, point].append(name)
+    assert len(differing) <= 2, differing  # of 245: rounding may decide between two equally good cells
+
+
+def test_no_module_of_the_model_gets_another_class_or_forward():
+    net = load("tiny")
+    for (name, original), replica in zip(net.named_modules(), accelerate(net).modules(), strict=True):
+        assert type(replica) is type(original), name
+        assert "forward" not in vars(replica) or type(replica).__module__.startswith("torch.nn"), name
+
+
+def test_every_layer_with_weights_of_the_packaged_network_runs_a_kernel():
+    kinds = nn.Linear, nn.Conv2d, nn.LayerNorm, nn.GRUCell
+    layers = {name: x for name, x in accelerate(load("tiny")).named_modules() if isinstance(x, kinds)}
+    assert [name for name, layer in layers.items() if "forward" not in vars(layer)] == []
 
 
 @pytest.mark.parametrize(
@@ -102,8 +133,8 @@ def test_a_damaged_snapshot_is_not_read_beyond_its_end(path):
     snapshot, (*parents, name) = tracker.snapshot(), path.split()
     part = reduce(dict.get, parents, snapshot["groups"][0] if parents else snapshot)
     part[name] = [x[..., :1] for x in part[name]] if name == "patches" else part[name][..., :1]
-    tracker.restore(snapshot)
-    with pytest.raises(ValueError, match=r"shapes|dimensions"):
+    with pytest.raises(ValueError, match="shapes"):
+        tracker.restore(snapshot)
         tracker.step(VIDEO[1])
 
 
@@ -157,7 +188,7 @@ def test_its_features_are_the_networks_even_if_that_is_set_to_train(make):
             x.matching.directions,
             *sum(x.matching.contexts, ()),
         ]
-        for x in (cpu_twin(net.train()).encode(images), net.encode(images))
+        for x in (encode(accelerate(net.train()), images), encode(net, images))
     )
     for one, other in zip(ours, theirs, strict=True):
         assert (one - other).norm() < 0.01 * other.norm()
@@ -167,11 +198,11 @@ def test_its_features_are_the_networks_even_if_that_is_set_to_train(make):
 def test_a_lamp_does_not_cost_the_dark_its_precision_and_what_hooks_keep_stays():
     net, image, kept = load("tiny"), PHOTO[None, :, :256, :256] // 16, []
     image[..., 100:106, 100:106] = 255
-    ours, theirs = (x.encode(image).levels[0].map for x in (cpu_twin(net), net))
+    ours, theirs = (encode(x, image).levels[0].map for x in (accelerate(net), net))
     assert (ours - theirs).norm() < 0.005 * theirs.norm()
     for part in (net.backbone.fuse4, net.backbone.trunk.block3):
         part.register_forward_hook(lambda _, __, x: kept.append((x, x.clone())))
-    cpu_twin(net).encode(image)
+    encode(accelerate(net), image)
     assert len(kept) == 2 and all(torch.equal(*pair) for pair in kept)
 
 
@@ -198,21 +229,38 @@ def test_the_sparse_level_reads_as_the_dense_one_also_beyond_its_border(size, la
     images += [resize(PHOTO, larger)[None], larger[0] / size[0]] if larger else []
     xy = (torch.cartesian_prod(*[torch.linspace(-0.5, 1.5, 17)] * 2) * torch.tensor(size[::-1]))[None]
     xy[0, 0] = torch.nan
-    dense, sparse = (
-        net.encode(*images),
-        sparse_encoder(net.backbone, net.coarse)(*images),
-    )
-    for one, other in zip((*dense.levels, dense.matching), (*sparse.levels, sparse.matching), strict=True):
-        torch.testing.assert_close(
-            sample_patches(other, xy, 3), sample_patches(one, xy, 3), atol=1e-3, rtol=0, equal_nan=True
-        )
+    dense = net.encode(*images).levels[-1]
+    fast = accelerate(net)
+    with inference(fast):
+        sparse = fast.encode(*images).levels[-1]
+        patches = ops.sample_patches(sparse, xy, 3)
+    assert isinstance(sparse.map, SparseMap) and not sparse.map.filled
+    torch.testing.assert_close(patches, sample_patches(dense, xy, 3), atol=1e-3, rtol=0, equal_nan=True)
+
+
+@pytest.mark.parametrize(
+    "use", [torch.clone, lambda x: torch.cat([x, x]), lambda x: x[0, 3], lambda x: x.half()]
+)
+def test_any_other_use_of_the_sparse_level_sees_all_its_cells(use):
+    net = load("tiny")
+    dense, sparse = (encode(x, VIDEO[:1]).levels[-1].map for x in (net, accelerate(net)))
+    torch.testing.assert_close(use(sparse), use(dense), atol=1e-3, rtol=0)
+
+
+def test_tracking_leaves_the_sparse_level_uncomputed():
+    tracker = OnlineTracker(load("tiny"))
+    tracker.add_queries([[30.0, 30.0]])
+    frames = [tracker.encode(frame) for frame in VIDEO[:2]]
+    for frame in frames:
+        tracker.step(frame)
+    assert not any(frame.features.levels[-1].map.filled for frame in frames)
 
 
 def test_tracks_are_those_of_floats_which_a_processor_without_avx2_gives(monkeypatch):
     net, found = load("tiny"), []
     weights = deepcopy(net.state_dict())
-    for net.int8, available in ((True, True), (True, False), (False, True)):
-        monkeypatch.setattr(twins, "has_avx2", lambda available=available: available)
+    for net.fast_cpu, available in ((True, True), (True, False), (False, True)):
+        monkeypatch.setattr("retracker.cpu.accelerate.has_avx2", lambda available=available: available)
         tracker, frame = tracker_at_frame_1(net)
         found.append(tracker.step(frame).tracks)
     assert 0 < (found[0] - found[2]).abs().max() < 0.03 and torch.equal(found[1], found[2])
@@ -227,7 +275,7 @@ def test_matches_are_those_of_floats_and_the_same_in_threads_and_under_autocast(
     torch.set_num_threads(2)
     with torch.autocast("cpu", torch.bfloat16):
         assert torch.equal(matcher.match(*pair, **options).points_b, found.points_b)
-    net.int8 = False
+    net.fast_cpu = False
     expected = match(net, *pair, image_size=128, rectify=False, **options)
     assert len(found.index) > 90 and 0 < (found.points_b - expected.points_b).abs().max() < 0.1
 

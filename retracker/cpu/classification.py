@@ -1,0 +1,104 @@
+"""Kernels of coarse matching: the scores of all cells of a frame, and the best of them for each point."""
+
+import numpy as np
+import torch
+from torch import Tensor
+
+from retracker.cpu import gemm
+from retracker.cpu.jit import Array, Unsupported, array, expect, inline, jit
+from retracker.cpu.simd import exp, largest, to_index
+from retracker.types import CellGrid
+
+
+def dot_products(queries: Tensor, cells: Tensor) -> Tensor:
+    rows, columns = array(queries), array(cells)
+    if len(rows) != 1 or len(columns) != 1:
+        raise Unsupported
+    expect(rows.shape[2] == columns.shape[2], "the points' tokens and the frame's features")
+    return torch.from_numpy(_dot_products(rows[0], columns[0])[None, :, : columns.shape[1]])
+
+
+def best_cell(scores: Tensor, grid: CellGrid, window: int) -> tuple[Tensor, ...]:
+    cell, best, total = _best_cells(_scores_of(scores, grid), grid.columns, window)
+    xy = cell * np.float32(grid.stride) + np.float32(grid.offset)
+    return tuple(torch.from_numpy(x[None]) for x in (xy, best, total))
+
+
+def best_cell_near(scores: Tensor, grid: CellGrid, xy: Tensor, scale: float) -> Tensor:
+    rows = _scores_of(scores, grid)
+    expect(xy.shape == (1, len(rows), 2), "the points' positions")
+    at = (array(xy)[0] - np.float32(grid.offset)) / np.float32(grid.stride)
+    return torch.from_numpy(_best_cells_near(rows, grid.columns, at, np.float32(scale / grid.stride))[None])
+
+
+def _scores_of(scores: Tensor, grid: CellGrid) -> Array:
+    if len(scores) != 1:
+        raise Unsupported
+    expect(scores.shape[2] == grid.rows * grid.columns, "the scores and their grid")
+    return array(scores)[0]
+
+
+@jit
+def _dot_products(rows: Array, columns: Array) -> Array:
+    return gemm.dot_products(rows, columns)
+
+
+@jit
+def _best_cells(scores: Array, columns: int, window: int) -> tuple[Array, Array, Array]:
+    count, size = scores.shape
+    cell = np.empty((count, 2), np.float32)
+    highest, total = np.empty(count, np.float32), np.empty(count, np.float32)
+    for n in range(count):
+        row = scores[n]
+        top = largest(row)
+        row_sum = np.float32(0)
+        for k in range(size):
+            row_sum += exp(row[k] - top)
+        best = 0
+        while best < size - 1 and row[best] < top:
+            best += 1
+        cell[n, 0], cell[n, 1] = _expected_cell(row, best, columns, window)
+        highest[n] = top
+        total[n] = top + np.log(row_sum)
+    return cell, highest, total
+
+
+@inline
+def _expected_cell(scores: Array, best: int, columns: int, window: int) -> tuple[float, float]:
+    """The (column, row) under the soft-max of the cells around the best."""
+    row, column = divmod(best, columns)
+    x = y = total = 0.0
+    for i in range(max(0, row - window), min(len(scores) // columns, row + window + 1)):
+        for j in range(max(0, column - window), min(columns, column + window + 1)):
+            weight = exp(scores[i * columns + j] - scores[best])
+            x += weight * j
+            y += weight * i
+            total += weight
+    return x / total, y / total
+
+
+@jit
+def _best_cells_near(scores: Array, columns: int, at: Array, scale: np.float32) -> Array:
+    """The prior only lowers scores. So from the nearest cell on, most rows and cells can be passed over."""
+    rows = scores.shape[1] // columns
+    best = np.empty(len(scores), np.int64)
+    for n in range(len(scores)):
+        x, y = at[n, 0], at[n, 1]
+        row, column = to_index(np.rint(y), 0, rows - 1), to_index(np.rint(x), 0, columns - 1)
+        best[n] = row * columns + column
+        highest = scores[n, best[n]] - _penalty(column - x, row - y, scale)
+        for i in range(rows):
+            line = scores[n, i * columns : (i + 1) * columns]
+            needed = highest + _penalty(0.0, i - y, scale)
+            if largest(line) <= needed:
+                continue
+            for j in range(columns):
+                if line[j] > needed and line[j] - _penalty(j - x, i - y, scale) > highest:
+                    highest = line[j] - _penalty(j - x, i - y, scale)
+                    best[n] = i * columns + j
+    return best
+
+
+@inline
+def _penalty(dx: float, dy: float, scale: np.float32) -> np.float32:
+    return np.float32(2) * np.log(np.float32(1 + (dx * dx + dy * dy) / (scale * scale)))

@@ -1,0 +1,37 @@
+"""Operators: functions in plain PyTorch that a backend may replace by kernels, for the length of a block."""
+
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import contextmanager
+from contextvars import ContextVar
+from functools import wraps
+from types import MappingProxyType
+from typing import Any, TypeVar, cast
+
+import torch
+
+Function = TypeVar("Function", bound=Callable)
+Kernels = Mapping[Callable, Callable]  # from operators to what runs in their place
+NO_KERNELS: Kernels = MappingProxyType({})
+_active: ContextVar[Kernels] = ContextVar("kernels", default=NO_KERNELS)
+
+
+def operator(definition: Function) -> Function:
+    """Make a function an operator. It runs as written, unless a ``using`` block has a kernel for it."""
+
+    @wraps(definition)
+    def dispatch(*arguments: Any, **options: Any) -> Any:
+        if torch.compiler.is_compiling() or options:  # kernels take their arguments by position
+            return definition(*arguments, **options)
+        return _active.get().get(dispatch, definition)(*arguments)
+
+    return cast(Function, dispatch)
+
+
+@contextmanager
+def using(kernels: Kernels) -> Iterator[None]:
+    """Let these kernels, and no others, replace their operators in this thread."""
+    token = _active.set(kernels)
+    try:
+        yield
+    finally:
+        _active.reset(token)

@@ -1,0 +1,222 @@
+"""The network's operators: functions without parameters of their own, defined in plain PyTorch.
+
+This is what training and GPUs run. On x86 CPUs a kernel of ``retracker/cpu/`` may run in an operator's place,
+but only while it computes the same: an operator that is edited here runs as it is written. Constants reach a
+kernel as arguments.
+"""
+
+from collections.abc import Callable
+
+import torch
+import torch.nn.functional as F
+from einops import rearrange
+from jaxtyping import Bool, Float, Int, UInt8
+from torch import Tensor
+
+from retracker.geometry import coords
+from retracker.geometry.coords import cell_centres, interpolate_windows, patch_offsets, windows
+from retracker.models.dispatch import operator
+from retracker.types import CellGrid, FeatureLevel
+
+TINY_NORM = 1e-12  # torch's own limit in normalising, which only keeps zeros from being divided by zero
+
+
+# Images and maps.
+
+
+@operator
+def to_unit_range(images: UInt8[Tensor, "B 3 H W"]) -> Float[Tensor, "B 3 H W"]:
+    """Bytes as floats from 0 to 1."""
+    return images / 255
+
+
+@operator
+def grey_statistics(
+    images: Float[Tensor, "B 3 H W"],
+) -> tuple[Float[Tensor, "B 1 1 1"], Float[Tensor, "B 1 1 1"]]:
+    """The variance and the mean of each image's grey version."""
+    grey = images.contiguous().mean(1, keepdim=True)
+    return torch.var_mean(grey, dim=(2, 3), correction=0, keepdim=True)
+
+
+@operator
+def standardise(
+    images: Float[Tensor, "B C H W"],
+    mean: Float[Tensor, "B 1 1 1"],
+    gain: Float[Tensor, "B 1 1 1"],
+    multiple: int,
+) -> Float[Tensor, "B C h w"]:
+    """``(images - mean) * gain``, padded with zeros to a multiple of pixels."""
+    return pad_to_multiple((images.contiguous() - mean) * gain, multiple)
+
+
+@operator
+def normalise(x: Float[Tensor, "*B"], dim: int, min_norm: float) -> Float[Tensor, "*B"]:
+    """Vectors along an axis, scaled to unit length."""
+    return F.normalize(x, dim=dim, eps=min_norm)
+
+
+@operator
+def average_pool(cells: Float[Tensor, "B C H W"], side: int) -> Float[Tensor, "B C h w"]:
+    """The means of square tiles, also of those that the border cuts."""
+    return F.avg_pool2d(cells, side, ceil_mode=True, count_include_pad=False)
+
+
+@operator
+def add_upsampled(
+    cells: Float[Tensor, "B C H W"], coarser: Float[Tensor, "B C h w"], factor: int | None
+) -> Float[Tensor, "B C H W"]:
+    """A map plus a coarser one, enlarged bilinearly: by a ``factor`` and cut to size, or else to fit."""
+    height, width = cells.shape[-2:]
+    size = (height, width) if factor is None else None
+    enlarged = F.interpolate(coarser, size, scale_factor=factor, mode="bilinear", align_corners=False)
+    return cells + enlarged[..., :height, :width]
+
+
+def pad_to_multiple(image: Float[Tensor, "B C H W"], multiple: int) -> Float[Tensor, "B C h w"]:
+    """Append zero rows at the bottom and zero columns at the right up to the next multiple."""
+    height, width = image.shape[-2:]
+    right, bottom = -width % multiple, -height % multiple
+    return F.pad(image, (0, right, 0, bottom)) if right or bottom else image
+
+
+# Attention.
+
+
+@operator
+def rotate(
+    x: Float[Tensor, "*B D"], angles: tuple[Float[Tensor, "*#B D"], Float[Tensor, "*#B D"]]
+) -> Float[Tensor, "*B D"]:
+    """Rotate each channel of ``x`` with the one in its other half, by ``attention.rope_angles``."""
+    cos, sin = (part.to(x.dtype) for part in angles)
+    return x * cos + torch.cat(x.chunk(2, -1)[::-1], -1) * sin
+
+
+@operator
+def attention(
+    q: Float[Tensor, "B h L d"],
+    k: Float[Tensor, "B h S d"],
+    v: Float[Tensor, "B h S d"],
+    mask: Bool[Tensor, "#B #h #L S"] | None,
+) -> Float[Tensor, "B h L d"]:
+    """Soft-max attention; ``mask`` is True where a query may look."""
+    return F.scaled_dot_product_attention(q, k, v, attn_mask=mask)
+
+
+@operator
+def attend_to_past(
+    query: Float[Tensor, "B N D"],
+    key: Float[Tensor, "B N D"],
+    value: Float[Tensor, "B N D"],
+    past_keys: Float[Tensor, "B N F h d"],
+    past_values: Float[Tensor, "B N F h d"],
+    filled: Bool[Tensor, "B N F"],
+) -> Float[Tensor, "B N D"]:
+    """Each point attends to its present token, and to those of its last frames that are ``filled``.
+
+    One query and a dozen keys: products and sums take less time than starting an attention kernel.
+    """
+    q, k, v = (x.float().unflatten(-1, past_keys.shape[-2:])[:, :, None] for x in (query, key, value))
+    q = q * q.shape[-1] ** -0.5
+    past = (q * past_keys).sum(-1).masked_fill(~filled[..., None], float("-inf"))  # B N F h
+    weight = torch.cat([(q * k).sum(-1), past], dim=2).softmax(2)[..., None]
+    return (weight[:, :, :1] * v + (weight[:, :, 1:] * past_values).sum(2, keepdim=True)).flatten(2)
+
+
+# Coarse matching.
+
+
+@operator
+def dot_products(queries: Float[Tensor, "B N C"], cells: Float[Tensor, "B K C"]) -> Float[Tensor, "B N K"]:
+    """Of every query with every cell."""
+    return queries @ cells.mT
+
+
+@operator
+def best_cell(
+    scores: Float[Tensor, "B N K"], grid: CellGrid, window: int
+) -> tuple[Float[Tensor, "B N 2"], Float[Tensor, "B N"], Float[Tensor, "B N"]]:
+    """Where each point's best cell lies, its score, and the log-sum-exp of all scores.
+
+    The position, in pixels, is the expectation under the soft-max of the cells within ``window`` of the best.
+    """
+    best = scores.argmax(-1)
+    cell = torch.stack([best % grid.columns, best // grid.columns], dim=-1)  # B N 2, (column, row)
+    around = cell[:, :, None] + patch_offsets(window, scores.device).long()  # B N P 2
+    limit = around.new_tensor([grid.columns, grid.rows])
+    inside = ((around >= 0) & (around < limit)).all(-1)
+    column, row = torch.minimum(around.clamp(min=0), limit - 1).unbind(-1)
+    near = scores.gather(-1, row * grid.columns + column).masked_fill(~inside, float("-inf"))
+    xy = (near.softmax(-1)[..., None] * (around * grid.stride + grid.offset)).sum(-2)
+    return xy, scores.amax(-1), scores.logsumexp(-1)
+
+
+@operator
+def best_cell_near(
+    scores: Float[Tensor, "B N K"], grid: CellGrid, xy: Float[Tensor, "B N 2"], scale: float
+) -> Int[Tensor, "B N"]:
+    """The index of each point's best cell under a Student's t prior of ``scale`` pixels around ``xy``."""
+    centres = cell_centres(grid, scores.device)
+    dx = (centres[: grid.columns, 0] - xy[..., :1]) / scale
+    dy = (centres[:: grid.columns, 1] - xy[..., 1:]) / scale
+    spread = ((1 + dx * dx)[..., None, :] + (dy * dy)[..., None]).flatten(-2)
+    return scores.sub(spread.log(), alpha=2).argmax(-1)
+
+
+# Refinement and memory.
+
+
+@operator
+def sample_patches(level: FeatureLevel, xy: Float[Tensor, "B N 2"], radius: int) -> Float[Tensor, "B N P C"]:
+    """Bilinearly read a square patch of cells around each of the pixels ``xy``."""
+    return coords.sample_patches(level, xy, radius)
+
+
+@operator
+def stack_patches(
+    template: Float[Tensor, "B N P C"], held: Float[Tensor, "B N M P C"]
+) -> Float[Tensor, "B N Q C"]:
+    """The cells of each point's template, then of its remembered patches, laid out for ``correlation``."""
+    return torch.cat([template[:, :, None], held], dim=2).flatten(2, 3).mT.contiguous().mT
+
+
+@operator
+def correlation(
+    patches: Float[Tensor, "B N P C"], level: FeatureLevel, xy: Float[Tensor, "B N 2"], radius: int
+) -> Float[Tensor, "B N volume"]:
+    """Every cell of some patches against every cell of the square patch of a frame around the pixel ``xy``.
+
+    Ordered by the frame's cells, row by row, then by ``P``. Whole cells are correlated, and the results
+    interpolated: the same as correlating interpolated cells, with fewer numbers to interpolate.
+    """
+    around, fraction = windows(level, xy, radius)
+    products = (around.flatten(2, 3) @ patches.mT).unflatten(2, around.shape[2:4])
+    return interpolate_windows(products, fraction).flatten(2)
+
+
+@operator
+def volume_embedding(weight: Float[Tensor, "M PS D"], template_area: int) -> Callable[[Tensor], Tensor]:
+    """The linear layer for volumes in the order of ``correlation``, from a weight for each of M patches."""
+    matrix = rearrange(weight, "m (p s) d -> (s m p) d", p=template_area)
+    return lambda volume: volume @ matrix
+
+
+@operator
+def peak_features(
+    scores: Float[Tensor, "B N M S"], sharpness: float, epsilon: float, gains: tuple[float, float]
+) -> Float[Tensor, "B N features"]:
+    """M correlation maps of S cells, standardised, and their soft-max; each of the two times its gain.
+
+    Where there is little contrast all cosines are near 1, and a linear layer hardly sees which is largest.
+    """
+    standard = F.layer_norm(scores.float(), scores.shape[-1:], eps=epsilon)
+    peaked = (sharpness * standard).softmax(-1)
+    return torch.cat([gains[0] * standard, gains[1] * peaked], dim=-1).flatten(2)
+
+
+@operator
+def shift(ring: Tensor, new: Tensor, moves: Bool[Tensor, "B N M"]) -> Tensor:
+    """Let slot 0 take ``new`` and every slot m take slot m - 1, where ``moves``; others stay. (B N M ...)"""
+    both = torch.cat([new[:, :, None], ring], dim=2).flatten(0, 2)
+    slots = torch.arange(len(both), device=ring.device).view(*ring.shape[:2], ring.shape[2] + 1)[..., 1:]
+    return both.index_select(0, (slots - moves.long()).flatten()).view(ring.shape)  # faster than torch.where

@@ -1,0 +1,45 @@
+"""The whole tracker: what happens to a group of points in one frame, stage by stage.
+
+Every threshold is in ``config.py``, where stages are also switched off; such a stage hands on what it is
+given. ``visibility.py`` decides what users see. Positions are pixels of the working size.
+"""
+
+from retracker.models.tracker import ReTracker
+from retracker.tracking import motion_layers, patches, verification, visibility
+from retracker.tracking.config import TrackingConfig
+from retracker.tracking.state import Births, EncodedFrame, GroupState
+from retracker.types import Tracks
+
+
+def step(
+    net: ReTracker, frame: EncodedFrame, state: GroupState, births: Births, config: TrackingConfig
+) -> tuple[Tracks, GroupState]:
+    """Find the points in a new frame. No point depends on another, and none on a later frame."""
+    # 1. Motion prior: lost points are looked for where the surface they lie on has moved.
+    prior = motion_layers.predict(state.layers, frame.flow, config.motion)
+    search = motion_layers.move_lost_points(state.network, prior, config.motion)
+
+    # 2. Network: match in the whole frame, re-detect lost points, refine (``ReTracker.follow``).
+    prediction, network = net.step(frame.features, search, births.xy[None], births.born[None])
+
+    # 3. Patches: align the grey values around each query; where they fit, tracking goes on from there.
+    templates = patches.admit(state.patches, frame.grey_levels, births)
+    aligned, templates = patches.align(templates, frame.grey_levels, prediction, births.born, config)
+    templates = patches.renew(templates, frame.grey_levels, aligned, config.patches)
+    network = patches.correct(network, prediction, aligned)
+
+    # 4. Motion layers: learn what each point moves with, and keep occluders out of the network's memory.
+    confidence = visibility.confidence_before_verifier(prediction, aligned, config)
+    observed = motion_layers.observe(state.network, aligned.xy, confidence, births.born)
+    layers = motion_layers.update(prior, observed, config)
+    network = motion_layers.forget_occluders(network, state.network, prior, observed, config.motion)
+
+    # 5. Verifier: judge each track by how well network, patch and layer have agreed. Nothing is fed back.
+    evidence = verification.gather_evidence(state.network, prediction, aligned, prior, layers)
+    verdict, verifier = verification.verify(
+        net.verifier, evidence, state.verifier, births.born, config.verifier
+    )
+
+    # 6. Visibility: what is reported, and why a point is hidden.
+    tracks = visibility.decide(prediction, aligned, verdict, births.born, frame.net_size, config)
+    return tracks, GroupState(network=network, patches=templates, layers=layers, verifier=verifier)

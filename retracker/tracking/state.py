@@ -1,0 +1,89 @@
+"""What the pipeline is given, and what it carries from frame to frame; pixels are of the working size."""
+
+from dataclasses import dataclass, replace
+
+import torch
+from jaxtyping import Bool, Float, Int, UInt8
+from torch import Tensor
+
+from retracker.media.resizing import Size
+from retracker.tracking.alignment import Patches
+from retracker.tracking.flow import GridFlow
+from retracker.types import FeaturePyramid, TensorStruct, TrackState
+
+GreyLevel = tuple[Tensor, Tensor]  # a frame's grey values, and their (x, y) pixels per working pixel
+
+
+@dataclass(frozen=True, kw_only=True)
+class EncodedFrame:
+    """All that is computed of a frame before any point is looked at."""
+
+    size: Size  # of the frame as given
+    net_size: Size  # the working size
+    features: FeaturePyramid
+    grey_levels: tuple[GreyLevel, ...]  # from the working size up; none if patches are switched off
+    flow_image: UInt8[Tensor, "h w"] | None  # grey, at the working size, if motion layers need optical flow
+    flow: GridFlow | None = None  # since the previous frame; None in the first, and until it is computed
+
+
+@dataclass(frozen=True, kw_only=True)
+class Births(TensorStruct):
+    """The points whose queries lie in this frame."""
+
+    xy: Float[Tensor, "N 2"]  # 0 in the other slots
+    born: Bool[Tensor, " N"]
+    slots: Int[Tensor, " n"]  # where ``born`` is True: its length is known without waiting for a GPU
+
+
+@dataclass(frozen=True, kw_only=True)
+class PatchTracks(TensorStruct):
+    """Where the patches lay in the last frame."""
+
+    xy: Float[Tensor, "N 2"]
+    velocity: Float[Tensor, "N 2"]
+    affine: Float[Tensor, "N 2 2"]  # from the patch as it was taken
+    held: Bool[Tensor, " N"]  # whether the patch was found there
+
+    @classmethod
+    def resting(cls, xy: Float[Tensor, "N 2"]) -> "PatchTracks":
+        """Upright patches without motion, not found yet."""
+        upright = torch.eye(2, device=xy.device).repeat(len(xy), 1, 1)
+        held = torch.zeros(len(xy), dtype=torch.bool, device=xy.device)
+        return cls(xy=xy, velocity=torch.zeros_like(xy), affine=upright, held=held)
+
+
+@dataclass(frozen=True, kw_only=True)
+class PatchState(TensorStruct):
+    """The grey values around each point, and where they were last found."""
+
+    levels: tuple[Patches, ...]  # one for each of a frame's grey levels
+    tracks: PatchTracks
+
+
+@dataclass(frozen=True, kw_only=True)
+class MotionLayers(TensorStruct):
+    """The layer of each point in the last frame: the cells of the flow's grid that move as it does."""
+
+    xy: Float[Tensor, "N 2"]  # where the point was last confidently found, moved with its layer since
+    mask: Float[Tensor, "N K"]
+    confidence: Float[Tensor, " N"]  # the tracker's
+    votes: Float[Tensor, " N"]  # frames in which the point moved with its layer, less those it did not
+
+
+@dataclass(frozen=True, kw_only=True)
+class GroupState(TensorStruct):
+    """What each stage remembers of the points; None before the first frame, and if the stage is off."""
+
+    network: TrackState | None = None  # with a batch axis of 1
+    patches: PatchState | None = None
+    layers: MotionLayers | None = None
+    verifier: Float[Tensor, "N D"] | None = None
+
+    def resized(self, num_slots: int) -> "GroupState":
+        """The state with slots cut off or added at the end. Added ones copy the last, so they are valid."""
+        if self.network is None or self.network.alive.shape[1] == num_slots:
+            return self
+        alive = self.network.alive
+        slots = torch.arange(num_slots, device=alive.device).clamp(max=alive.shape[1] - 1)
+        others = replace(self, network=None).map(lambda x: x[slots])
+        return replace(others, network=self.network.map(lambda x: x[:, slots]))

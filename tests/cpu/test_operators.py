@@ -1,0 +1,112 @@
+"""Every kernel computes what its operator defines in PyTorch."""
+
+import pytest
+import torch
+from skimage import data
+
+from retracker.cpu.accelerate import NETWORK_OPERATORS, TRACKER_OPERATORS, tracking_kernels
+from retracker.cpu.checked import TOLERANCE
+from retracker.cpu.examples import GRID, Examples
+from retracker.models import ops
+from retracker.models.dispatch import using
+from retracker.tracking import ops as tracker_ops
+from retracker.tracking.alignment import PatchAlignment, align_patches, extract_patches, grey
+from retracker.tracking.flow import grid_flow
+from retracker.tracking.queries import grid_points
+from retracker.types import CellGrid, FeatureLevel
+
+KERNELS = NETWORK_OPERATORS | TRACKER_OPERATORS
+LEFT, RIGHT = (torch.from_numpy(x[::2, ::2].copy()).permute(2, 0, 1) for x in data.stereo_motorcycle()[:2])
+normal = Examples().normal
+LARGE = CellGrid(rows=21, columns=37, stride=8.0, offset=4.0)
+LEVEL = FeatureLevel(map=normal(1, 7, 3, 2), stride=2.0, offset=0.5)
+# Beside the examples that the backend checks itself: other branches of the kernels, and awkward sizes.
+CASES = {
+    "attention to a frame": (ops.attention, normal(1, 2, 5, 32), *normal(2, 1, 2, 37, 32), None),
+    "attention to one key": (ops.attention, normal(1, 1, 1, 4), *normal(2, 1, 1, 1, 4), None),
+    "rotation by age": (ops.rotate, normal(1, 3, 5, 2, 32), tuple(normal(2, 5, 2, 32))),
+    "rotation of short heads": (ops.rotate, normal(1, 2, 5, 8), tuple(normal(2, 1, 1, 5, 8))),
+    "upsampling to fit": (ops.add_upsampled, normal(1, 17, 12, 9), normal(1, 17, 3, 5), None),
+    "pooling a single cell": (ops.average_pool, normal(1, 37, 1, 2), 3),
+    "normalising rows": (ops.normalise, normal(1, 5, 64), -1, 1e-12),
+    "normalising zeros": (ops.normalise, torch.zeros(1, 3, 2, 2), 1, 1e-4),
+    "a flat image": (ops.grey_statistics, torch.full((1, 3, 40, 50), 0.75)),
+    "a photograph": (ops.grey_statistics, LEFT[None] / 255),
+    "the best cell alone": (ops.best_cell, normal(1, 3, 35), GRID, 0),
+    "a prior on many cells": (
+        ops.best_cell_near,
+        3 * normal(1, 50, 777),
+        LARGE,
+        200 * normal(1, 50, 2),
+        24.0,
+    ),
+    "patches of one cell": (ops.sample_patches, LEVEL, 3 * normal(1, 9, 2), 0),
+    "correlation of one cell": (ops.correlation, normal(1, 9, 1, 7), LEVEL, 3 * normal(1, 9, 2), 0),
+    "correlation beyond the map": (ops.correlation, normal(1, 9, 36, 7), LEVEL, 3 * normal(1, 9, 2), 3),
+    "shifting numbers": (ops.shift, normal(1, 4, 3), normal(1, 4), normal(1, 4, 3) > 0),
+}
+
+
+def assert_same(actual, expected):
+    """Up to the rounding that the backend allows its kernels, for each part of a result by itself."""
+    parts = zip(*(x if isinstance(x, tuple) else (x,) for x in (actual, expected)), strict=True)
+    for one, other in parts:
+        tolerance = TOLERANCE * float(other.abs().max()) if other.is_floating_point() else 0
+        torch.testing.assert_close(one, other, atol=tolerance, rtol=0)
+
+
+def test_every_operator_has_a_kernel():
+    operators = {
+        value
+        for module in (ops, tracker_ops)
+        for value in vars(module).values()
+        if getattr(getattr(value, "__code__", None), "co_name", "") == "dispatch"
+    }
+    assert operators == KERNELS.keys()
+
+
+@pytest.mark.parametrize("operator", KERNELS, ids=lambda operator: operator.__name__)
+def test_a_kernel_agrees_with_its_operator_on_the_example(operator):
+    examples = Examples()
+    arguments = examples.of(operator)
+    actual, expected = (examples.result(operator, f(*arguments)) for f in (KERNELS[operator], operator))
+    assert_same(actual, expected)
+
+
+@pytest.mark.parametrize("case", CASES)
+def test_a_kernel_agrees_with_its_operator_in_other_cases(case):
+    operator, *arguments = CASES[case]
+    assert_same(KERNELS[operator](*arguments), operator(*arguments))
+
+
+def test_the_flow_between_two_photographs_is_that_of_the_operator():
+    frames = [grey(image).round().byte() for image in (LEFT, RIGHT)]
+    expected = grid_flow(*frames)
+    with tracking_kernels():
+        actual = grid_flow(*frames)
+    assert expected.weight.mean() > 0.5
+    # In a few windows, rounding decides whether another step is taken.
+    assert ((actual.motion - expected.motion).norm(dim=-1) < 0.01).float().mean() > 0.97
+
+
+def test_patches_in_a_photograph_are_aligned_as_by_the_operator():
+    def align():
+        image = grey(LEFT)
+        return align_patches(extract_patches(image, points), image, start)
+
+    points = grid_points(*LEFT.shape[1:], 8)
+    upright = torch.eye(2).expand(64, 2, 2)
+    start = PatchAlignment(
+        xy=points + 0.8, affine=upright, accepted=torch.zeros(64).bool(), ncc=torch.zeros(64)
+    )
+    expected = align()
+    with tracking_kernels():
+        actual = align()
+    assert expected.accepted.float().mean() > 0.9
+    torch.testing.assert_close(vars(actual), vars(expected), atol=1e-3, rtol=0)
+
+
+def test_a_kernel_is_used_only_inside_its_block():
+    with using({ops.to_unit_range: lambda _: "kernel"}):
+        assert ops.to_unit_range(LEFT[None]) == "kernel"
+    assert torch.equal(ops.to_unit_range(LEFT[None]), LEFT[None] / 255)

@@ -1,0 +1,69 @@
+"""Thresholds can be overridden by name, mistakes are refused, and every stage listens to its settings."""
+
+import re
+from pathlib import Path
+
+import pytest
+
+import retracker
+from retracker import TrackingConfig, load
+from retracker.checkpoint import build_net
+from retracker.configuration import compose_config, to_dict
+from retracker.tracking.config import SETTINGS, complete_settings
+
+DEFAULT = TrackingConfig()
+
+
+def test_dotted_names_and_nested_mappings_mean_the_same():
+    dotted = DEFAULT.override({"motion.tolerance": 2})
+    assert dotted.motion.tolerance == 2
+    assert dotted == DEFAULT.override({"motion": {"tolerance": 2}})
+
+
+def test_stored_values_give_the_configuration_back():
+    changed = DEFAULT.override({"cuts.enabled": False, "visibility.report_threshold": 0.5})
+    assert DEFAULT.override(changed.to_dict()) == changed
+
+
+@pytest.mark.parametrize(
+    ("changes", "message"),
+    [
+        ({"verifer.enabled": False}, "no such setting; did you mean verifier.enabled?"),
+        ({"verifier": False}, "no such setting; did you mean verifier.enabled?"),
+        ({"verifier.enabled": "no"}, "expected true or false, got 'no'"),
+        ({"patches.min_ncc": 2}, "expected a number from -1 to 1, got 2"),
+        ({"patches.min_ncc": float("nan")}, "got nan"),
+        ({"patches.rounds": 2.5}, "expected a whole number"),
+        ({"motion.reach": 0}, "expected a number of 0.01 or more"),
+        ({"motion.reach": None}, "got None"),
+        ("verifier.enabled=false", "expected settings by name"),
+    ],
+)
+def test_a_mistake_is_named(changes, message):
+    with pytest.raises(ValueError, match=re.escape(message)):
+        DEFAULT.override(changes)
+
+
+@pytest.mark.parametrize("name", SETTINGS)
+def test_every_setting_has_a_reader(name):
+    package = Path(retracker.__file__).parent
+    files = [*(package / "tracking").glob("*.py"), package / "models/tracker.py"]
+    code = "".join(path.read_text() for path in files if path.name != "config.py")
+    assert re.search(rf"\.{name.split('.')[1]}\b", code)
+
+
+def test_the_older_attributes_of_a_network_stand_for_settings():
+    net = load("tiny")
+    net.visible_threshold = 0.3
+    net.motion_layers = False
+    assert (net.tracking.visibility.threshold, net.tracking.motion.enabled) == (0.3, False)
+
+
+def test_training_takes_settings_without_a_plus():
+    config = compose_config("train", ["model.tracking.redetection.prior_cells=5"])
+    assert build_net(to_dict(config.model)).choice.redetection.prior_cells == 5
+
+
+def test_stored_settings_leave_the_shorthands_their_say():
+    config = load("tiny-v1").config | {"tracking": complete_settings(None), "visible_threshold": 0.7}
+    assert build_net(config).tracking.visibility.threshold == 0.7
