@@ -14,6 +14,8 @@ from retracker.export.graph import check_size, export
 from retracker.host import FAILURE
 from retracker.models.tracker import ReTracker
 
+TABLE_WIDTH = 110  # characters
+
 
 def run(arguments: Namespace) -> int:
     """Export and check; returns 1 if a step of the graph differs from PyTorch's."""
@@ -62,6 +64,6 @@ def print_checks(checks: Sequence[ClipCheck]) -> None:
             f"{check.alone.within:.2%}",
             f"{check.alone.hidden_px:.1e}",
         )
-    Console(markup=False).print(table)
+    Console(width=TABLE_WIDTH, markup=False).print(table)
     torch_ms, onnx_ms = 1000 * np.median([pair for check in checks for pair in check.seconds], axis=0)
     say(f"ms per frame, one after the other: PyTorch {torch_ms:.1f}, onnxruntime {onnx_ms:.1f} (medians)")
