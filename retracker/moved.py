@@ -7,6 +7,7 @@ from functools import partial
 from importlib.abc import Loader, MetaPathFinder
 from importlib.machinery import ModuleSpec
 from types import MappingProxyType, ModuleType
+from typing import Any
 
 # Where a module's names are, by its path below ``retracker``: in one module, or spread over several.
 MOVED: Mapping[str, str | tuple[str, ...]] = MappingProxyType(
@@ -160,7 +161,10 @@ class OldNames(MetaPathFinder):
     """
 
     def find_spec(
-        self, fullname: str, path: Sequence[str] | None = None, target: ModuleType | None = None
+        self,
+        fullname: str,
+        path: Any = None,  # that of a namespace package is not a Sequence
+        target: ModuleType | None = None,
     ) -> ModuleSpec | None:
         """What the other finders find, with its loader wrapped; None for all other modules."""
         package, _, name = fullname.partition(".")
