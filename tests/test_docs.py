@@ -14,10 +14,12 @@ import pytest
 from retracker.__main__ import COMMANDS
 from retracker.commands.arguments import PARSE
 from retracker.configuration import compose_config
+from retracker.tracking.config import SETTINGS, TrackingConfig
 
 ROOT = Path(__file__).parents[1]
 PAGES = [
-    *(ROOT / name for name in ("README.md", "CHANGELOG.md", "retracker/weights/MODEL_CARD.md")),
+    *(ROOT / name for name in ("README.md", "CHANGELOG.md", "CONTRIBUTING.md")),
+    ROOT / "retracker/weights/MODEL_CARD.md",
     *sorted((ROOT / "docs").glob("*.md")),
 ]
 LINK = re.compile(r"!?\[[^\]]*\]\(([^)\s]+)\)")
@@ -26,7 +28,11 @@ FILE = re.compile(r"`((?:retracker|configs|tools|scripts|tests|examples)/[\w./]*
 STEP = re.compile(r"\| `([\w/]+\.py)` \| `([\w.]+)` \|")  # of the walks in docs/architecture.md
 HYDRA = {"train", "eval"}  # they take key=value, and few options
 PROGRAM = re.compile(r"(tools|scripts|examples)/\S+|run_a100\.sh")
-EXAMPLES = {"beetles", "plain", "my_module", "mylab"}  # parts that readers are shown how to add
+# Parts that readers are shown how to add.
+EXAMPLES = {"beetles", "plain", "my_module", "mylab", "leash", "LeashConfig", "tempered", "velocity"}
+# A path on a line of its own names the file that the following blocks belong to.
+PATH_OR_DIFF = re.compile(r"^`([\w/]+\.py)`$|^```diff\n(.*?)^```", re.MULTILINE | re.DOTALL)
+SETTING = re.compile(rf"`(?:tracking\.)?((?:{'|'.join(TrackingConfig().to_dict())})\.(?!py`)\w+)[`=]")
 
 every_page = pytest.mark.parametrize("page", PAGES, ids=lambda page: page.name)
 
@@ -110,7 +116,8 @@ def test_every_snippet_parses_and_imports_what_there_is(page):
             if isinstance(node, ast.ImportFrom) and not EXAMPLES & set(node.module.split(".")):
                 if node.module.startswith("retracker"):
                     module = importlib.import_module(node.module)
-                    assert [name.name for name in node.names if not hasattr(module, name.name)] == []
+                    names = {name.name for name in node.names} - EXAMPLES
+                    assert [name for name in names if not hasattr(module, name)] == []
 
 
 @every_page
@@ -132,3 +139,26 @@ def test_every_tool_that_is_called_exists_and_has_these_options(page):
             assert (ROOT / words[at]).exists(), words[at]
             given = {word.partition("=")[0] for word in words[at:] if word.startswith("--")}
             assert [option for option in given if option not in sources()] == []
+
+
+@every_page
+def test_every_tracking_setting_that_is_named_exists(page):
+    assert [name for name in SETTING.findall(prose(page)) if name not in SETTINGS] == []
+
+
+def test_every_diff_in_the_examples_fits_its_file():
+    diffs = []
+    path = None
+    for named, diff in PATH_OR_DIFF.findall((ROOT / "docs/extending.md").read_text(encoding="utf-8")):
+        path = named or path
+        if diff:
+            diffs.append((path, diff))
+    assert diffs
+    for path, diff in diffs:
+        before = "".join(line[1:] for line in diff.splitlines(keepends=True) if not line.startswith("+"))
+        assert (ROOT / path).read_text().count(before) == 1, (path, before)
+
+
+def test_the_readme_links_to_every_page():
+    linked = {target.partition("#")[0] for target in LINK.findall(prose(ROOT / "README.md"))}
+    assert [page.name for page in (ROOT / "docs").glob("*.md") if f"docs/{page.name}" not in linked] == []
