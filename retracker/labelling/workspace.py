@@ -4,6 +4,7 @@ from collections import Counter
 from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
+from typing import cast
 
 from retracker import checkpoint
 from retracker.labelling.labeller import folder_name, read_json
@@ -81,7 +82,8 @@ class Workspace:
         """Whether the training has come this far."""
         if checkpoint.newest_valid(self.last_checkpoint.parent) != self.last_checkpoint:
             return False
-        return checkpoint.read_torch(self.last_checkpoint, mmap=True)["global_step"] >= steps
+        content = cast(dict, checkpoint.read_torch(self.last_checkpoint, mmap=True))
+        return content["global_step"] >= steps
 
     def is_compared(self) -> bool:
         """Whether there are results of the last checkpoint."""

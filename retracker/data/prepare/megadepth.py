@@ -72,9 +72,10 @@ def index_scene(root: Path, scene: str, smallest_depth: int) -> Iterator[tuple[s
     count, example = common_points(views)
     overlap = count / np.maximum(1, np.diagonal(count))[:, None] * (usable & usable[:, None])
     np.fill_diagonal(overlap, 0)
-    per_view = {
-        "image_paths": np.where(usable, [f"{folder}/images/{view.name}" for view in views], None).tolist(),
-        "depth_paths": np.where(usable, depths, None).tolist(),
+    images = [f"{folder}/images/{view.name}" for view in views]
+    per_view: dict[str, list] = {
+        "image_paths": [path if has_depth else None for path, has_depth in zip(images, usable, strict=True)],
+        "depth_paths": [path if has_depth else None for path, has_depth in zip(depths, usable, strict=True)],
         "intrinsics": [view.intrinsics.tolist() for view in views],
         "poses": [view.pose.tolist() for view in views],
     }

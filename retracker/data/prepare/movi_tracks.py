@@ -115,7 +115,7 @@ class Scene:
     ) -> tuple[Bool[np.ndarray, "T N"], Bool[np.ndarray, "T N"]]:
         """Whether a point is shown: it lies in a pixel of its object, and one such pixel of the four around
         it is at least as deep. And whether it floats: all of these are deeper, so it is on no surface."""
-        inside = ((xy >= 0) & (xy < self.size)).all(-1)  # False for nan
+        inside = np.asarray(((xy >= 0) & (xy < self.size)).all(-1))  # False for nan
         index = np.where(inside[..., None], xy, 0) - self.centre
         frame = np.broadcast_to(np.arange(len(xy))[:, None], inside.shape)
 
