@@ -20,7 +20,7 @@ from retracker.data.datasets.synthetic import Synthetic
 from retracker.data.sprites import Sprites
 from retracker.metrics.tracks import METRIC_SIZE, SURE_PIXELS
 from retracker.models.tracker import ReTracker
-from retracker.models.verifier import Evidence, Verifier
+from retracker.models.verifier import Evidence
 from retracker.release.held_out import Scores, is_better, progress, score
 from retracker.tracking.checks import check_tracker
 from retracker.tracking.groups import GROUP_SIZE
@@ -72,13 +72,12 @@ def train_verifier(
     is_new = from_scratch or start.verifier is None
     torch.manual_seed(SEED)
     net = with_verifier(start, is_new=is_new)
-    assert net.verifier is not None
     fewest, most = HELD_OUT_CLIPS
     held_out = list(render(min(max(num_clips // 4, fewest), most), textures, SEED + 1))
     clips = progress(render(num_clips, textures, SEED), "tracking", total=num_clips)
     training = concatenate([record(net, clip) for clip in clips])
     validation = concatenate([record(net, clip) for clip in held_out])
-    best_step = fit(net.verifier, training, validation, steps, LEARNING_RATE if is_new else FINE_TUNING_RATE)
+    best_step = fit(net, training, validation, steps, LEARNING_RATE if is_new else FINE_TUNING_RATE)
     before = score(start, held_out)
     after = score(net, held_out)
     is_trained = is_new or is_better(after, before)
@@ -148,9 +147,10 @@ def concatenate(clips: Sequence[LabelledEvidence]) -> LabelledEvidence:
     return clips[0].map(lambda *parts: torch.cat(parts, dim=1), *clips[1:])
 
 
-def verifier_loss(verifier: Verifier, batch: LabelledEvidence) -> Float[Tensor, ""]:
+def verifier_loss(net: ReTracker, batch: LabelledEvidence) -> Float[Tensor, ""]:
     """Cross-entropy of being visible and close, plus the error of the positions that are."""
-    xy, probability, _ = verifier(batch.evidence)
+    assert net.verifier is not None
+    xy, probability, _ = net.verifier(batch.evidence, None, net.tracking.verifier.max_blend)
     error = METRIC_SIZE * (xy / batch.evidence.extent - batch.xy).norm(dim=-1)
     correct = (batch.visible & (error < SURE_PIXELS)).float()
     entropy = F.binary_cross_entropy(probability, correct, reduction="none")
@@ -158,10 +158,12 @@ def verifier_loss(verifier: Verifier, batch: LabelledEvidence) -> Float[Tensor, 
 
 
 def fit(
-    verifier: Verifier, training: LabelledEvidence, validation: LabelledEvidence, steps: int, lr: float
+    net: ReTracker, training: LabelledEvidence, validation: LabelledEvidence, steps: int, lr: float
 ) -> int:
     """Leave the verifier with the weights of the lowest loss on ``validation``; returns their step."""
-    best_loss = float(verifier_loss(verifier, validation))
+    verifier = net.verifier
+    assert verifier is not None
+    best_loss = float(verifier_loss(net, validation))
     best_step = 0
     best_weights = deepcopy(verifier.state_dict())
     weights = list(verifier.requires_grad_().parameters())
@@ -170,14 +172,14 @@ def fit(
     for step in progress(range(1, steps + 1), "training"):
         tracks = torch.randint(training.valid.shape[1], (BATCH_SIZE,))
         optimizer.zero_grad()
-        verifier_loss(verifier, training.map(lambda x, tracks=tracks: x[:, tracks])).backward()
+        verifier_loss(net, training.map(lambda x, tracks=tracks: x[:, tracks])).backward()
         torch.nn.utils.clip_grad_norm_(weights, 1.0)
         optimizer.step()
         schedule.step()
         if step % CHECK_EVERY and step < steps:
             continue
         with torch.no_grad():
-            loss = float(verifier_loss(verifier, validation))
+            loss = float(verifier_loss(net, validation))
         if loss < best_loss:
             best_loss = loss
             best_step = step

@@ -54,6 +54,8 @@ def launch(tmp_path):
         ("joint", 8, "none", f"{BASE} data.train.posed.size=512 data.train.clips.size=512 data.val.size=512"),
         ("joint", 8, "data", f"{BASE} data=joint_mix data.batch_size=1"),
         ("tiny_release", 8, "data", "trainer=ddp data.num_workers=8"),
+        ("fine_tune", 8, "data", "trainer=ddp data.num_workers=8"),
+        ("fine_tune seed=1", 0, "data", "seed=1"),
         ("booster seed=1", 0, "data", "seed=1"),
     ],
 )

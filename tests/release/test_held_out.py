@@ -109,8 +109,8 @@ def test_a_tracker_without_a_verifier_gets_one_and_keeps_its_other_weights(clips
     net = load(OUT)
     torch.testing.assert_close(tracker_tensors(net), dict(load("tiny-v2").state_dict()), atol=0, rtol=0)
     data = verifier.record(net, clips[0])
-    untrained = verifier.with_verifier(net, is_new=True).verifier
-    assert verifier.verifier_loss(net.verifier, data) < verifier.verifier_loss(untrained, data) - 0.1
+    untrained = verifier.with_verifier(net, is_new=True)
+    assert verifier.verifier_loss(net, data) < verifier.verifier_loss(untrained, data) - 0.1
 
 
 @pytest.mark.parametrize(("gain", "is_replaced"), [(0, False), (1, True)])
@@ -126,7 +126,7 @@ def test_training_a_verifier_goes_back_to_the_best_step_on_held_out_clips(clips)
     net = load("tiny")
     validation = verifier.record(net, clips[0])
     misleading = replace(validation, visible=~validation.visible)
-    assert verifier.fit(net.verifier, misleading, validation, steps=10, lr=0.01) == 0
+    assert verifier.fit(net, misleading, validation, steps=10, lr=0.01) == 0
     torch.testing.assert_close(net.state_dict(), load("tiny").state_dict(), atol=0, rtol=0)
 
 
