@@ -199,7 +199,7 @@ def profile(net: nn.Module, video: Tensor, xy: Tensor) -> dict[str, float]:
     spent: dict[str, float] = {}
     tracker = OnlineTracker(net)
     tracker.add_queries(xy)
-    parts = [(tracker, "encode", "encode"), *parts_of(tracker.net)[1:]]  # with resizing and grey values
+    parts = [(tracker, "_encode", "encode"), *parts_of(tracker.net)[1:]]  # with resizing and the flow
     started = time.perf_counter()
     with watched(parts, time.perf_counter, spent):
         for frame in video:

@@ -79,7 +79,7 @@ TRACKER_KERNELS = {
     operator: CheckedKernel(operator, kernel) for operator, kernel in TRACKER_OPERATORS.items()
 }
 
-MOST_WORKERS = 4  # groups tracked at once: each holds the GIL for a part of its time
+MOST_WORKERS = 4  # groups tracked at once: each holds the GIL for part of its time
 KEPT_EMBEDDINGS = 16  # packed weights of ``volume_embedding``: more than a refiner has levels
 Group = TypeVar("Group")
 Result = TypeVar("Result")

@@ -5,19 +5,20 @@ import torch
 from torch import Tensor
 
 from retracker.cpu.gemm import dot_products
-from retracker.cpu.jit import Array, Unsupported, array, expect, inline, jit
+from retracker.cpu.jit import Array, Unsupported, array, expect, inline, jit, spaced_rows, view
 from retracker.cpu.simd import LANES, exp, largest, load, repeat, store, total
 
 
 def rotate(x: Tensor, angles: tuple[Tensor, Tensor]) -> Tensor:
-    values = array(x)
+    values = view(x)
     cos, sin = map(array, angles)
     while cos.ndim > 1 and len(cos) == 1:
         cos, sin = cos[0], sin[0]
     dim = values.shape[-1]
     if not cos.shape == sin.shape == values.shape[-cos.ndim :] or dim % 2:  # any other broadcast
         raise Unsupported
-    rotated = _rotate(values.reshape(-1, cos.size // dim, dim), cos.reshape(-1, dim), sin.reshape(-1, dim))
+    rows = values.reshape(-1, cos.size)
+    rotated = _rotate(*spaced_rows(rows), len(rows), cos.reshape(-1, dim), sin.reshape(-1, dim))
     return torch.from_numpy(rotated.reshape(values.shape))
 
 
@@ -48,27 +49,32 @@ def attend_to_past(
     )
     expect(past_values.shape == shape and filled.shape == (1, count, frames), "the points' past")
     present = array(query)[0], array(key)[0], array(value)[0]
-    past = array(past_keys)[0], array(past_values)[0], np.ascontiguousarray(filled.numpy()[0])
+    values = spaced_rows(view(past_values).reshape(count, frames * heads * dim))
+    past = array(past_keys)[0], *values, np.ascontiguousarray(filled.numpy()[0])
     return torch.from_numpy(_attend_to_past(*present, *past)[None])
 
 
 @jit
-def _rotate(x: Array, cos: Array, sin: Array) -> Array:
-    count, places, dim = x.shape
+def _rotate(x: Array, step: int, count: int, cos: Array, sin: Array) -> Array:
+    places, dim = cos.shape
     half = dim // 2
     whole = half // LANES * LANES
-    out = np.empty_like(x)
+    out = np.empty((count, places, dim), np.float32)
     for n in range(count):
         for p in range(places):
-            at = (n * places + p) * dim
+            source, target, angle = n * step + p * dim, (n * places + p) * dim, p * dim
             for k in range(0, whole, LANES):
-                first, second = load(x, at + k), load(x, at + half + k)
-                angle = p * dim + k
-                store(out, at + k, first * load(cos, angle) + second * load(sin, angle))
-                store(out, at + half + k, second * load(cos, angle + half) + first * load(sin, angle + half))
+                first, second = load(x, source + k), load(x, source + half + k)
+                store(out, target + k, first * load(cos, angle + k) + second * load(sin, angle + k))
+                store(
+                    out,
+                    target + half + k,
+                    second * load(cos, angle + half + k) + first * load(sin, angle + half + k),
+                )
             for k in range(whole, half):
-                out[n, p, k] = x[n, p, k] * cos[p, k] + x[n, p, half + k] * sin[p, k]
-                out[n, p, half + k] = x[n, p, half + k] * cos[p, half + k] + x[n, p, k] * sin[p, half + k]
+                one, other = x[source + k], x[source + half + k]
+                out[n, p, k] = one * cos[p, k] + other * sin[p, k]
+                out[n, p, half + k] = other * cos[p, half + k] + one * sin[p, half + k]
     return out
 
 
@@ -119,9 +125,9 @@ def _attend_to_few(queries: Array, keys: Array, values: Array, usable: Array) ->
 
 @jit
 def _attend_to_past(
-    query: Array, key: Array, value: Array, keys: Array, values: Array, filled: Array
+    query: Array, key: Array, value: Array, keys: Array, values: Array, step: int, filled: Array
 ) -> Array:
-    """The present (N D), and the past (N F h d), whose heads fill whole vectors."""
+    """The present (N D) and the past (N F h d), whose heads fill vectors; ``values`` are spaced rows."""
     count, frames, heads, dim = keys.shape
     width = heads * dim
     weights = np.empty(frames + 1, np.float32)  # the present comes last
@@ -137,7 +143,7 @@ def _attend_to_past(
             for k in range(0, dim, LANES):
                 lanes = weights[frames] * load(value, now + k)
                 for f in range(frames):
-                    lanes += weights[f] * load(values, past + f * width + k)
+                    lanes += weights[f] * load(values, n * step + h * dim + f * width + k)
                 store(out, now + k, lanes)
     return out
 

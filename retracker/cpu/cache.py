@@ -17,6 +17,7 @@ from llvmlite import binding
 from numba.core.caching import FunctionCache, NullCache
 
 SOURCES = Path(__file__).parent
+NUMBA_SETTINGS: Any = numba.config  # its attributes are made at run time
 
 
 def cache_of(function: Callable) -> Any:
@@ -24,14 +25,14 @@ def cache_of(function: Callable) -> Any:
     folder = cache_folder()
     if folder is None:
         return NullCache()
-    users_own = numba.config.CACHE_DIR
-    numba.config.CACHE_DIR = str(folder)  # Numba reads it while a cache is made, and takes no argument for it
+    users_own = NUMBA_SETTINGS.CACHE_DIR
+    NUMBA_SETTINGS.CACHE_DIR = str(folder)  # read while a cache is made, which takes no argument for it
     try:
         return ForgivingCache(function)
     except RuntimeError:  # the function has no file
         return NullCache()
     finally:
-        numba.config.CACHE_DIR = users_own
+        NUMBA_SETTINGS.CACHE_DIR = users_own
 
 
 @cache
@@ -40,7 +41,7 @@ def cache_folder() -> Path | None:
     name = f"kernels-{fingerprint(SOURCES)}"
     users_cache = os.environ.get("XDG_CACHE_HOME") or os.path.expanduser("~/.cache")
     for parent in filter(
-        None, (numba.config.CACHE_DIR, SOURCES / "__pycache__", Path(users_cache, "retracker"))
+        None, (NUMBA_SETTINGS.CACHE_DIR, SOURCES / "__pycache__", Path(users_cache, "retracker"))
     ):
         folder = Path(parent, name)
         with suppress(OSError):

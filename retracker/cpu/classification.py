@@ -5,9 +5,11 @@ import torch
 from torch import Tensor
 
 from retracker.cpu import gemm
-from retracker.cpu.jit import Array, Unsupported, array, expect, inline, jit
+from retracker.cpu.jit import Array, Unsupported, array, expect, inline, jit, spaced_rows, view
 from retracker.cpu.simd import exp, largest, to_index
 from retracker.types import CellGrid
+
+Shape = tuple[int, int, int]
 
 
 def dot_products(queries: Tensor, cells: Tensor) -> Tensor:
@@ -19,23 +21,25 @@ def dot_products(queries: Tensor, cells: Tensor) -> Tensor:
 
 
 def best_cell(scores: Tensor, grid: CellGrid, window: int) -> tuple[Tensor, ...]:
-    cell, best, total = _best_cells(_scores_of(scores, grid), grid.columns, window)
+    cell, best, total = _best_cells(*_scores_of(scores, grid), window)
     xy = cell * np.float32(grid.stride) + np.float32(grid.offset)
     return tuple(torch.from_numpy(x[None]) for x in (xy, best, total))
 
 
 def best_cell_near(scores: Tensor, grid: CellGrid, xy: Tensor, scale: float) -> Tensor:
-    rows = _scores_of(scores, grid)
-    expect(xy.shape == (1, len(rows), 2), "the points' positions")
+    expect(xy.shape == (1, scores.shape[1], 2), "the points' positions")
     at = (array(xy)[0] - np.float32(grid.offset)) / np.float32(grid.stride)
-    return torch.from_numpy(_best_cells_near(rows, grid.columns, at, np.float32(scale / grid.stride))[None])
+    return torch.from_numpy(
+        _best_cells_near(*_scores_of(scores, grid), at, np.float32(scale / grid.stride))[None]
+    )
 
 
-def _scores_of(scores: Tensor, grid: CellGrid) -> Array:
+def _scores_of(scores: Tensor, grid: CellGrid) -> tuple[Array, int, Shape]:
+    """The scores as ``spaced_rows``, and the numbers of points, rows and columns."""
     if len(scores) != 1:
         raise Unsupported
     expect(scores.shape[2] == grid.rows * grid.columns, "the scores and their grid")
-    return array(scores)[0]
+    return *spaced_rows(view(scores)[0]), (scores.shape[1], grid.rows, grid.columns)
 
 
 @jit
@@ -44,12 +48,13 @@ def _dot_products(rows: Array, columns: Array) -> Array:
 
 
 @jit
-def _best_cells(scores: Array, columns: int, window: int) -> tuple[Array, Array, Array]:
-    count, size = scores.shape
+def _best_cells(scores: Array, step: int, shape: Shape, window: int) -> tuple[Array, Array, Array]:
+    count, rows, columns = shape
+    size = rows * columns
     cell = np.empty((count, 2), np.float32)
     highest, total = np.empty(count, np.float32), np.empty(count, np.float32)
     for n in range(count):
-        row = scores[n]
+        row = scores[n * step : n * step + size]
         top = largest(row)
         row_sum = np.float32(0)
         for k in range(size):
@@ -78,17 +83,18 @@ def _expected_cell(scores: Array, best: int, columns: int, window: int) -> tuple
 
 
 @jit
-def _best_cells_near(scores: Array, columns: int, at: Array, scale: np.float32) -> Array:
+def _best_cells_near(scores: Array, step: int, shape: Shape, at: Array, scale: np.float32) -> Array:
     """The prior only lowers scores. So from the nearest cell on, most rows and cells can be passed over."""
-    rows = scores.shape[1] // columns
-    best = np.empty(len(scores), np.int64)
-    for n in range(len(scores)):
+    count, rows, columns = shape
+    best = np.empty(count, np.int64)
+    for n in range(count):
+        cells = scores[n * step :]
         x, y = at[n, 0], at[n, 1]
         row, column = to_index(np.rint(y), 0, rows - 1), to_index(np.rint(x), 0, columns - 1)
         best[n] = row * columns + column
-        highest = scores[n, best[n]] - _penalty(column - x, row - y, scale)
+        highest = cells[best[n]] - _penalty(column - x, row - y, scale)
         for i in range(rows):
-            line = scores[n, i * columns : (i + 1) * columns]
+            line = cells[i * columns : (i + 1) * columns]
             needed = highest + _penalty(0.0, i - y, scale)
             if largest(line) <= needed:
                 continue

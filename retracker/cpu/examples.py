@@ -1,6 +1,6 @@
 """Small arguments for every operator, on which its kernel must agree with it before it is used.
 
-They reach every branch: points beyond the border, empty slots, sizes that do not fill a vector.
+They reach every branch: points beyond the border, empty slots, slices, sizes that do not fill a vector.
 """
 
 from collections.abc import Callable
@@ -72,7 +72,7 @@ class Examples:
         return self.normal(1, 3, 5, 7), self.normal(1, 3, 2, 3), 3
 
     def rotate(self) -> tuple:
-        return self.normal(1, 2, 3, 36), (self.normal(3, 36), self.normal(3, 36))
+        return self.normal(1, 2, 2, 3, 36)[:, :, 1], (self.normal(3, 36), self.normal(3, 36))
 
     def attention(self) -> tuple:
         mask = self.floats([[1, 1, 0], [1, 0, 1]]).bool()[:, None, None]
@@ -80,13 +80,13 @@ class Examples:
 
     def attend_to_past(self) -> tuple:
         filled = self.floats([[[1, 1, 1], [1, 0, 0], [0, 0, 0]]]).bool()
-        return *self.normal(3, 1, 3, 32), *self.normal(2, 1, 3, 3, 2, 16), filled
+        return *self.normal(3, 1, 3, 32), *self.normal(1, 3, 2, 3, 2, 16).unbind(2), filled
 
     def dot_products(self) -> tuple:
         return self.normal(1, 5, 20), self.normal(1, 35, 20)
 
     def best_cell(self) -> tuple:
-        return 2 * self.normal(1, 8, 35), GRID, 2
+        return (2 * self.normal(1, 8, 36))[..., :-1], GRID, 2
 
     def best_cell_near(self) -> tuple:
         return 2 * self.normal(1, 32, 35), GRID, self.floats([8 * POINTS]), 12.0

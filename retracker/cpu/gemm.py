@@ -28,7 +28,9 @@ from retracker.cpu.simd import (
 
 NORM = 32000.0
 TINY = 1e-30  # squared length of zeros
-ROWS, TILES = 16, 8  # computed at once, so that they stay in the cache
+# So many rows, or Winograd tiles, are computed at once, so that they stay in the cache.
+ROWS = 16
+TILES = 8
 # Winograd's F(4 x 4, 3 x 3) takes a quarter of a convolution's products (Lavin & Gray 2016). This is its G.
 WINOGRAD = np.array([[6, 0, 0], [-4, -4, -4], [-4, 4, -4], [1, 2, 4], [1, -2, 4], [0, 0, 24]]) / 24
 Weights = tuple[Array, Array]
@@ -88,10 +90,14 @@ def linear(rows: Array, weights: Weights, out: Array) -> None:
 def convolve(image: Array, weights: Weights, geometry: Geometry, least: float, out: Array) -> None:
     """Convolve an image (H W C) that is padded with zeros, into ``out`` (h w width); no result is below
     ``least``. Each row of the kernel has an even number of weights, the last of which may be a spare zero."""
-    (height, width, channels), (rows, columns, _), (size, stride, padding) = image.shape, out.shape, geometry
-    lines, apart = image.reshape(height, width * channels), stride[1] * channels
+    height, width, channels = image.shape
+    rows, columns, _ = out.shape
+    size, stride, padding = geometry
+    lines = image.reshape(height, width * channels)
+    apart = stride[1] * channels  # numbers from one cell's window to the next
     integers = np.empty((size[0], (ROWS - 1) * apart + size[1] * channels + 1), np.int16)
-    starts, steps = np.arange(ROWS) * apart, np.empty(ROWS, np.float32)
+    starts = np.arange(ROWS) * apart
+    steps = np.empty(ROWS, np.float32)
     for row in range(rows):
         for column in range(0, columns, ROWS):
             top, left = row * stride[0] - padding[0], column * apart - padding[1] * channels
@@ -106,7 +112,8 @@ def convolve_tiles(image: Array, weights: Weights, least: float, out: Array) -> 
     """``convolve`` with a kernel of 3 x 3 and a padding of 1, for ``LANES`` channels or more."""
     height, width, channels = image.shape
     down, across = (height + 3) // 4, (width + 3) // 4
-    half, tile = np.empty(36 * LANES, np.float32), np.empty((36, channels), np.float32)
+    half = np.empty(36 * LANES, np.float32)  # a tile that is transformed along one axis
+    tile = np.empty((36, channels), np.float32)
     products = np.empty((TILES, 36, out.shape[2]), np.float32)
     integers, starts, steps = _buffers(TILES * 36, channels)
     for first in range(0, down * across, TILES):
@@ -129,7 +136,8 @@ def _buffers(rows: int, depth: int) -> tuple[Array, Array, Array]:
 @inline
 def _quantise_window(lines: Array, top: int, left: int, out: Array) -> np.float32:
     """Numbers from a corner on as integers, into ``out``; zeros beyond the lines. Returns their step."""
-    width, rows = lines.shape[1], range(max(0, -top), min(len(out), len(lines) - top))
+    width = lines.shape[1]
+    rows = range(max(0, -top), min(len(out), len(lines) - top))
     first, end = max(0, -left), min(out.shape[1], width - left)
     if len(rows) < len(out) or end - first < out.shape[1]:
         out[:] = 0
@@ -147,7 +155,8 @@ def _quantise_window(lines: Array, top: int, left: int, out: Array) -> np.float3
 @inline
 def _quantise_slowly(lines: Array, top: int, left: int, out: Array) -> np.float32:
     rows = range(max(0, -top), min(len(out), len(lines) - top))
-    columns, squares = range(max(0, -left), min(out.shape[1], lines.shape[1] - left)), TINY
+    columns = range(max(0, -left), min(out.shape[1], lines.shape[1] - left))
+    squares = TINY
     for i in rows:
         for k in columns:
             squares += lines[top + i, left + k] ** 2
@@ -189,13 +198,16 @@ def _round(x: Array, start: int, count: int, step: np.float32, out: Array, at: i
 @inline
 def _multiply(rows: Rows, count: int, weights: Weights, out: Array, first: int, least: float) -> None:
     """``count`` rows for each matrix, which take turns; into those of ``out`` from the ``first`` on."""
-    (integers, starts, steps, runs), (panels, factors) = rows, weights
-    (matrices, number, pairs, _, _), width = panels.shape, factors.shape[2]
+    integers, starts, steps, runs = rows
+    panels, factors = weights
+    matrices, number, pairs, _, _ = panels.shape
+    width = factors.shape[2]
     length = pairs // runs
     for m in range(matrices):
         last = (count - 1) * matrices + m
         for panel in range(number):
-            column, start = min(panel * LANES, width - LANES), (m * number + panel) * pairs * 2 * LANES
+            column = min(panel * LANES, width - LANES)
+            start = (m * number + panel) * pairs * 2 * LANES
             for a in range(m, last + 1, 4 * matrices):  # beyond the last row, that is computed again
                 b, c, d = min(a + matrices, last), min(a + 2 * matrices, last), min(a + 3 * matrices, last)
                 at_a, at_b = starts[np.uintp(a)], starts[np.uintp(b)]
@@ -212,8 +224,8 @@ def _multiply(rows: Rows, count: int, weights: Weights, out: Array, first: int, 
                 step = load(factors, 2 * m * width + column)
                 bias = load(factors, (2 * m + 1) * width + column)
                 for row, sums in ((a, sum_a), (b, sum_b), (c, sum_c), (d, sum_d)):
-                    found = to_floats(sums) * step * load_one(steps, row) + bias
-                    store(out, (first + row) * width + column, at_least(found, least))
+                    products = to_floats(sums) * step * load_one(steps, row) + bias
+                    store(out, (first + row) * width + column, at_least(products, least))
 
 
 @inline
@@ -223,7 +235,8 @@ def _read_tile(image: Array, top: int, left: int, half: Array, out: Array) -> No
     for first in range(0, channels, LANES):
         c = min(first, channels - LANES)
         for j in range(6):
-            at, line = (top * width + left + j) * channels + c, width * channels
+            at = (top * width + left + j) * channels + c
+            line = width * channels
             if 0 <= top <= height - 6 and 0 <= left + j < width:
                 cells = _six(image, at, line)
             else:
@@ -263,7 +276,8 @@ def _six(x: Array, at: int, step: int) -> tuple[Any, ...]:
 def _transform(six: tuple[Any, ...], out: Array, at: int, step: int) -> None:
     """The product with Winograd's transposed B."""
     a, b, c, d, e, f = six
-    even, odd, outer, inner = e - 4 * c, d - 4 * b, e - c, d - b
+    even, odd = e - 4 * c, d - 4 * b
+    outer, inner = e - c, d - b
     store(out, at, 4 * (a - c) + outer)
     store(out, at + step, even + odd)
     store(out, at + 2 * step, even - odd)
@@ -311,7 +325,8 @@ def matmul(x: Array, starts: Array, runs: int, panels: Array, out: Array) -> Non
     The rows lie in ``x`` (h w), each from one of the flat indices ``starts`` on, in ``runs`` equal pieces one
     below the other: so a convolution reads its image in place.
     """
-    last, depth = len(starts) - 1, panels.shape[1] - 1
+    last = len(starts) - 1
+    depth = panels.shape[1] - 1
     length = depth // runs
     for column in range(0, len(panels) * LANES, LANES):
         panel = column * (depth + 1)
@@ -321,7 +336,8 @@ def matmul(x: Array, starts: Array, runs: int, panels: Array, out: Array) -> Non
             start_a, start_b, start_c, start_d = starts[a], starts[b], starts[c], starts[d]
             for run in range(runs):
                 for k in range(length):
-                    lanes, step = load(panels, panel + (run * length + k) * LANES), run * x.shape[1] + k
+                    lanes = load(panels, panel + (run * length + k) * LANES)
+                    step = run * x.shape[1] + k
                     sum_a += lanes * load_one(x, start_a + step)
                     sum_b += lanes * load_one(x, start_b + step)
                     sum_c += lanes * load_one(x, start_c + step)

@@ -11,6 +11,7 @@ from typing import Any
 import numba
 import numpy as np
 import torch
+from numpy.lib.stride_tricks import as_strided
 from torch import Tensor
 
 from retracker.cpu.cache import cache_of
@@ -30,7 +31,7 @@ def jit(function: Callable) -> Callable:
     No index is checked.
     """
     function = unwrap(function)  # without a type checker's wrapper
-    compiled = numba.njit(function, **OPTIONS)
+    compiled: Any = numba.njit(function, **OPTIONS)
     compiled._cache = cache_of(function)
     return compiled
 
@@ -59,6 +60,17 @@ def view(x: Tensor) -> Array:
 def array(x: Tensor) -> Array:
     """A tensor's numbers, contiguous and in float32; most often no copy."""
     return np.ascontiguousarray(view(x))
+
+
+def spaced_rows(rows: Array) -> tuple[Array, int]:
+    """Rows (N C) that may lie apart, as in a slice of a tensor, without a copy.
+
+    Returns all numbers from the first row to the last, and the step from one row to the next.
+    """
+    if len(rows) < 2 or rows.strides[1] != rows.itemsize or rows.strides[0] < rows[0].nbytes:
+        return rows.ravel(), rows.shape[1]
+    step = rows.strides[0] // rows.itemsize
+    return as_strided(rows, ((len(rows) - 1) * step + rows.shape[1],), (rows.itemsize,)), step
 
 
 def expect(condition: bool, what: str) -> None:

@@ -82,8 +82,8 @@ def _grey_statistics(image: Array) -> tuple[float, float]:
             difference = line[3 * j] + line[3 * j + 1] + line[3 * j + 2] - origin
             line_differences += difference
             line_squares += difference * difference
-        differences += line_differences
-        squares += line_squares
+        differences += float(line_differences)
+        squares += float(line_squares)
     mean = differences / (height * width)
     return max(squares / (height * width) - mean * mean, 0.0) / 9, (origin + mean) / 3
 

@@ -66,8 +66,8 @@ def instruction(result: Any, *kinds: Any) -> Callable[[Callable], Any]:
                 return context.cast(builder, value, given, kind)
 
             values = cgutils.unpack_tuple(builder, arguments[0])
-            found = emit(builder, *map(convert, values, signature.args[0], kinds))
-            return context.get_dummy_value() if result is types.void else found
+            emitted = emit(builder, *map(convert, values, signature.args[0], kinds))
+            return context.get_dummy_value() if result is types.void else emitted
 
         return intrinsic(lambda _, *given: (result(types.StarArgTuple.from_types(given)), generate))
 

@@ -5,15 +5,28 @@ from concurrent.futures import Future, ThreadPoolExecutor, wait
 from contextlib import contextmanager
 from functools import partial
 from threading import Barrier, Thread
-from typing import Any
+from typing import Any, TypeVar
 
 import torch
+
+Result = TypeVar("Result")
+
+
+@contextmanager
+def meanwhile(work: Callable[[], Result], in_thread: bool) -> Iterator[Callable[[], Result]]:
+    """Yields what returns the result of ``work``, which runs beside the block if a thread can be spared."""
+    if not in_thread or torch.get_num_threads() == 1:
+        yield work
+        return
+    with divided_threads(1, 1, 1) as submit:
+        yield submit(work).result
 
 
 @contextmanager
 def divided_threads(own: int, workers: int, each: int) -> Iterator[Callable[..., Future]]:
     """``submit`` of a pool whose workers have ``each`` of torch's threads, while this one has ``own``."""
-    threads, ready = torch.get_num_threads(), Barrier(workers)
+    threads = torch.get_num_threads()
+    ready = Barrier(workers)
 
     def prepare() -> None:
         torch.get_num_threads()  # else the first computation in this thread would set the usual number

@@ -83,7 +83,7 @@ def track_points(
         jumped = asked[far_apart(before, frame, answers[-1].tracks[asked])]
         if len(jumped):
             matches = match(model, first, frame, xy[jumped])
-            matches, lost[jumped] = matches[matches.confidence > model.tracking.cuts.return_confidence], True
+            matches, lost[jumped] = matches[matches.confidence > tracker.config.cuts.return_confidence], True
             rows = torch.cat([rows, jumped[matches.index]])
             found = step_with_matches(tracker, frame, matches, rows)
         else:
@@ -91,7 +91,7 @@ def track_points(
         here = answers[0].map(Tensor.clone)
         for name in ("tracks", "visible", "confidence"):
             getattr(here, name)[rows[found.ids]] = getattr(found, name)
-        lost, before = lost & (here.confidence <= model.tracking.cuts.return_confidence), frame
+        lost, before = lost & (here.confidence <= tracker.config.cuts.return_confidence), frame
         answers.append(replace(here, visible=here.visible & ~lost))
         progress(done, len(numbers))
     given, *others = answers

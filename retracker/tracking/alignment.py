@@ -79,9 +79,11 @@ def extract_patches(image: Grey, points: Float[Tensor, "N 2"]) -> Patches:
     count = len(points)
     points = F.pad(points, (0, 0, 0, -count % SOLVED_AT_ONCE))
     upright = torch.eye(2, device=points.device).expand(len(points), 2, 2)
-    read = [ops.read_patches(x, points, upright, window) for x in (image, gradient_x, gradient_y)]
+    samples = torch.stack(
+        [ops.read_patches(x, points, upright, window) for x in (image, gradient_x, gradient_y)]
+    )
     with torch.autocast(image.device.type, enabled=False):  # half precision cannot tell a tenth of a pixel
-        first, *others = (solve(*some, window) for some in torch.stack(read).split(SOLVED_AT_ONCE, dim=1))
+        first, *others = (solve(some, window) for some in samples.split(SOLVED_AT_ONCE, dim=1))
     return first.map(lambda *parts: torch.cat(parts)[:count], *others)
 
 
@@ -120,13 +122,9 @@ def patch_ncc(
     return ncc
 
 
-def solve(
-    values: Float[Tensor, "n P"],
-    gradient_x: Float[Tensor, "n P"],
-    gradient_y: Float[Tensor, "n P"],
-    window: PatchWindow,
-) -> Patches:
+def solve(samples: Float[Tensor, "3 n P"], window: PatchWindow) -> Patches:
     """Solve the normal equations of some patches once, for whatever image they will be aligned with."""
+    values, gradient_x, gradient_y = samples
     x, y = window.steps
     moves = [gradient_x, gradient_y, gradient_x * x, gradient_x * y, gradient_y * x, gradient_y * y]
     columns = torch.stack([*moves, values], dim=-2)  # n 7 P

@@ -12,13 +12,13 @@ from jaxtyping import UInt8
 from torch import Tensor
 
 from retracker.cpu.accelerate import is_accelerated, tracking_kernels
-from retracker.cpu.threads import divided_threads
+from retracker.cpu.threads import divided_threads, meanwhile
 from retracker.media.resizing import Size, resize, resize_bytes, working_size, zoom
 from retracker.media.sources import Frame
 from retracker.models.tracker import ReTracker
 from retracker.tracking.alignment import grey
 from retracker.tracking.config import FlowConfig, TrackingConfig
-from retracker.tracking.flow import grid_flow
+from retracker.tracking.flow import GridFlow, grid_flow
 from retracker.tracking.state import EncodedFrame
 
 SMALLEST = 200  # pixels: the square root of the area to which even the smallest videos are enlarged
@@ -27,9 +27,17 @@ LARGE_BLOCK = 31 * 2**20  # bytes; glibc ignores those of 32 MiB and more
 
 
 def encode_frame(
-    net: ReTracker, frame: Frame, net_size: Size, finest: Size, config: TrackingConfig
+    net: ReTracker,
+    frame: Frame,
+    net_size: Size,
+    finest: Size,
+    config: TrackingConfig,
+    previous: UInt8[Tensor, "h w"] | None = None,
 ) -> EncodedFrame:
-    """Resize a frame and encode it. ``finest`` is the size up to which patches are aligned."""
+    """Resize a frame and encode it. ``finest`` is the size up to which patches are aligned.
+
+    With the ``previous`` frame's ``flow_image``, the optical flow is computed, too.
+    """
     device = next(net.parameters()).device
     frame = frame.to(device)
     grey_sizes = pyramid_sizes(net_size, finest) if config.patches.enabled else []
@@ -40,26 +48,46 @@ def encode_frame(
     else:
         images = {size: resize(frame, size) for size in sizes}
 
+    def greys_and_flow() -> tuple[list[Tensor], Tensor | None, GridFlow | None]:
+        with torch.inference_mode(), tracking_kernels():
+            greys = [grey(images[size]) for size in grey_sizes]
+            flow_image = greys[0].round().byte() if config.needs_flow else None
+            return greys, flow_image, flow_between(previous, flow_image, config.flow, device)
+
     for_finest_level = () if larger == net_size else (images[larger][None], fine_zoom)
-    greys = {size: grey(images[size]) for size in grey_sizes}
+    with meanwhile(greys_and_flow, in_thread=is_accelerated(net)) as result:
+        features = net.encode(images[net_size][None], *for_finest_level)
+        greys, flow_image, flow = result()
+    scales = [zoom(net_size, size).to(device) for size in grey_sizes]
     return EncodedFrame(
         size=(frame.shape[-2], frame.shape[-1]),
         net_size=net_size,
-        features=net.encode(images[net_size][None], *for_finest_level),
-        grey_levels=tuple((greys[size].to(device), zoom(net_size, size).to(device)) for size in grey_sizes),
-        flow_image=greys[net_size].round().byte() if config.needs_flow else None,
+        features=features,
+        grey_levels=tuple((values.to(device), scale) for values, scale in zip(greys, scales, strict=True)),
+        flow_image=flow_image,
+        flow=flow,
     )
 
 
 def with_flow(frame: EncodedFrame, previous: UInt8[Tensor, "h w"] | None, config: FlowConfig) -> EncodedFrame:
-    """The frame with the optical flow since the ``previous`` one, if motion layers need it."""
-    if previous is None or frame.flow_image is None:
-        return replace(frame, flow=None)
-    if frame.flow is not None:
+    """The frame with the optical flow since the ``previous`` one, unless it has that already."""
+    if previous is not None and frame.flow is not None:
         return frame
+    device = frame.features.levels[0].map.device
+    return replace(frame, flow=flow_between(previous, frame.flow_image, config, device))
+
+
+def flow_between(
+    previous: UInt8[Tensor, "h w"] | None,
+    current: UInt8[Tensor, "h w"] | None,
+    config: FlowConfig,
+    device: torch.device,
+) -> GridFlow | None:
+    """None in the first frame, and without motion layers."""
+    if previous is None or current is None:
+        return None
     with tracking_kernels():
-        flow = grid_flow(previous, frame.flow_image, config)
-    return replace(frame, flow=flow.to(frame.features.levels[0].map.device))
+        return grid_flow(previous, current, config).to(device)
 
 
 def encode_ahead(

@@ -13,7 +13,7 @@ from torch import Tensor, nn
 from retracker.cpu.accelerate import accelerate, can_accelerate, inference, map_groups
 from retracker.geometry.coords import rescale
 from retracker.media.resizing import Size, finest_size, format_size
-from retracker.media.sources import rgb
+from retracker.media.sources import Frame, rgb
 from retracker.models.tracker import ReTracker
 from retracker.tracking.checks import check_probability, check_tracker
 from retracker.tracking.config import Overrides, TrackingConfig
@@ -130,11 +130,7 @@ class OnlineTracker:
 
     def encode(self, frame: Tensor | np.ndarray) -> EncodedFrame:
         """Encode a frame for ``step``, which takes the result; points and earlier frames do not matter."""
-        frame = rgb(frame)
-        size = (frame.shape[-2], frame.shape[-1])
-        working_size = self._working_size or tracking_size(self.model, size, self.image_size)
-        with inference(self.net):
-            return encode_frame(self.net, frame, working_size, finest_size(size, self.max_size), self.config)
+        return self._encode(rgb(frame), previous=None)
 
     def step(self, frame: Tensor | np.ndarray | EncodedFrame) -> FrameTracks:
         """Find all points in the next frame: uint8, (3, H, W) or (H, W, 3); also grey or with alpha.
@@ -155,10 +151,17 @@ class OnlineTracker:
         if not len(queries) and not self._groups:
             return FrameTracks(**vars(not_tracked(queries)), ids=torch.zeros(0, dtype=torch.long))
 
-        encoded = frame if isinstance(frame, EncodedFrame) else self.encode(frame)
+        encoded = frame if isinstance(frame, EncodedFrame) else self._encode(frame, self._previous)
         with inference(self.net):
             tracks = self._advance(encoded, queries)
         return tracks.map(Tensor.clone)  # outside of inference mode, so that users may write into it
+
+    def _encode(self, frame: Frame, previous: Tensor | None) -> EncodedFrame:
+        size = (frame.shape[-2], frame.shape[-1])
+        working_size = self._working_size or tracking_size(self.model, size, self.image_size)
+        finest = finest_size(size, self.max_size)
+        with inference(self.net):
+            return encode_frame(self.net, frame, working_size, finest, self.config, previous)
 
     def _advance(self, frame: EncodedFrame, queries: Float[Tensor, "n 2"]) -> FrameTracks:
         """Run the pipeline on every group; returns all points by id, in pixels of the frame as given."""

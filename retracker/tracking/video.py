@@ -1,6 +1,6 @@
 """Tracking points through a whole video: in chunks of points, forward and backward."""
 
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Generator, Iterable, Iterator, Sequence
 from contextlib import closing
 from dataclasses import fields
 from pathlib import Path
@@ -139,7 +139,7 @@ class ClipTracker:
     ) -> None:
         """Track some of the queries through numbered frames; ``ahead``: frames may be read in advance."""
         self.begin(chosen)
-        encoded = (pair for pair in frames)
+        encoded: Generator[tuple[int, Frame | EncodedFrame], None, None] = (pair for pair in frames)
         if ahead and self._gains_from_encoding_ahead():
             births = set(self._queries.frame[chosen].tolist())
             encoded = encode_ahead(self._tracker.encode, frames, births, self._tracker.config.flow)
