@@ -40,6 +40,7 @@ SECTIONS = {
         "retracker.matching.matcher.Matches",
         "retracker.matching.matcher.Warp",
         "retracker.matching.ransac.Geometry",
+        "retracker.matching.ransac.NoGeometryError",
     ],
     "Other interfaces": [
         "CoTrackerPredictor",
