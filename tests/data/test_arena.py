@@ -1,0 +1,78 @@
+"""Clips of the arena: exact labels, and what each kind is there to show."""
+
+import numpy as np
+import pytest
+import torch
+
+from retracker.data.arena import Arena
+from retracker.data.arena.figures import KINDS, bounced, roam
+from retracker.data.arena.scene import Scene
+from retracker.geometry.coords import sample_image
+
+
+def arena(kind, num_frames=4, held_out=False, size=96):
+    return Arena(None, 100, num_frames, 40, size, [1.0, 1.0], 0, [kind], held_out)
+
+
+def scene(seed, num_frames=48):
+    grey = np.full((64, 64, 3), 128, np.uint8)
+    return Scene(lambda: grey, np.arange(float(num_frames)), 256, np.random.default_rng(seed))
+
+
+@pytest.mark.parametrize("kind", KINDS)
+def test_a_visible_point_keeps_its_colour_along_its_track(kind):
+    along, left_behind = [], []
+    for clip in map(arena(kind, num_frames=6, size=160).__getitem__, range(3)):
+        last, seen = clip.video[-1:].float(), clip.visible[0] & clip.visible[-1]
+        first = sample_image(clip.video[:1].float(), clip.tracks[:1, seen])
+        along.append((sample_image(last, clip.tracks[-1:, seen]) - first).abs().flatten())
+        left_behind.append((sample_image(last, clip.tracks[:1, seen]) - first).abs().flatten())
+    assert torch.cat(along).mean() < 0.7 * torch.cat(left_behind).mean()
+
+
+@pytest.mark.parametrize("kind", KINDS)
+def test_every_query_is_visible_in_its_frame(kind):
+    clip = arena(kind)[1]
+    assert clip.visible[clip.queries.frame, torch.arange(40)].all()
+
+
+def test_a_clip_is_a_function_of_its_number():
+    assert all(map(torch.equal, arena("swarm")[3].tensors(), arena("swarm")[3].tensors()))
+
+
+def test_validation_clips_are_not_those_of_training():
+    assert not torch.equal(arena("swarm")[0].video, arena("swarm", held_out=True)[0].video)
+
+
+def test_the_bodies_of_a_swarm_look_alike():
+    tank = scene(0)
+    KINDS["swarm"](tank)
+    first, *others = tank.sprites[1:]
+    assert len(others) >= 4
+    assert all(body.texture is first.texture and body.mask is first.mask for body in others)
+
+
+def test_some_balls_fly_faster_than_60_pixels_a_frame():
+    def fastest(seed):
+        court = scene(seed, num_frames=8)
+        KINDS["balls"](court)
+        return max(np.linalg.norm(np.diff(x.pose[..., 2], axis=0), axis=-1).max() for x in court.sprites)
+
+    assert 60 < max(map(fastest, range(30))) < 100
+
+
+def test_some_animals_turn_fully():
+    assert max(np.ptp(roam(scene(seed), speed=3, agility=0.12)[1]) for seed in range(10)) > 2 * np.pi
+
+
+def test_a_path_bounces_between_its_walls():
+    assert bounced(np.array([[5.0, 9.0], [12.0, 21.0], [-3.0, 30.0]]), 0, 10).tolist() == [
+        [5, 9],
+        [8, 1],
+        [3, 10],
+    ]
+
+
+def test_an_unknown_kind_is_refused():
+    with pytest.raises(ValueError, match="expected kinds from swarm, balls"):
+        arena("fish")
