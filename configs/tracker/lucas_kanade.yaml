@@ -2,8 +2,7 @@
 _target_: retracker.benchmarks.protocol.NamedMethod
 name: lucas_kanade
 method:
-  _target_: retracker.benchmarks.baselines.lucas_kanade
-  _partial_: true
+  _target_: retracker.benchmarks.baselines.LucasKanade
   settings:
     _target_: retracker.benchmarks.baselines.LucasKanadeSettings
     window: 21 # px, side of the aligned patch

@@ -1,6 +1,7 @@
 """Classical trackers and matchers from OpenCV, and test-time rotation."""
 
 from collections.abc import Callable, Sequence
+from contextlib import AbstractContextManager, nullcontext
 from dataclasses import dataclass, replace
 from functools import partial
 from types import MappingProxyType
@@ -12,10 +13,10 @@ import torch
 from jaxtyping import Float, UInt8
 from torch import Tensor
 
-from retracker.benchmarks.protocol import Matched, Tracked, Tracker, keypoint_matches, size_of
+from retracker.benchmarks.protocol import Matched, Stream, Tracked, Tracker, keypoint_matches, size_of
 from retracker.data.keypoint_pairs import Extractor
 from retracker.geometry.coords import sample_image
-from retracker.types import LocalFeatures, where
+from retracker.types import FrameTracks, LocalFeatures, where
 
 HALF = 0.5  # OpenCV calls the centre of the upper-left pixel (0, 0); we call it (0.5, 0.5)
 PRESETS = MappingProxyType(
@@ -53,25 +54,78 @@ def lucas_kanade(
 
     A lost point keeps its last position and is searched for by its last visible patch.
     """
-    frames: dict[int, np.ndarray] = {}  # those in which a lost point may have been visible last
-    start = queries[:, 0].long().numpy()
-    xy = queries[:, 1:].numpy().astype(np.float32).copy()
-    last_visible = np.full(len(queries), -1)
-    tracks, visible = [], []
-    for t, frame in enumerate(map(opencv_grey, video)):
-        for last in np.unique(last_visible[last_visible >= max(0, t - 1 - settings.patience)]):
-            chosen = np.flatnonzero(last_visible == last)
-            moved, good = _align(frames[last], frame, xy[chosen], settings)
+    stream = LucasKanadeStream(settings)
+    start = queries[:, 0].long()
+    tracks = queries[:, 1:].float().repeat(len(video), 1, 1)
+    visible = torch.zeros(tracks.shape[:2], dtype=torch.bool)
+    query_of_id = start[:0]
+    for t, frame in enumerate(video):
+        born = (start == t).nonzero()[:, 0]
+        query_of_id = torch.cat([query_of_id, born])
+        stream.add_queries(queries[born, 1:])
+        answer = stream.step(frame)
+        tracks[t, query_of_id] = answer.tracks
+        visible[t, query_of_id] = answer.visible
+    return Tracked(tracks=tracks, visible=visible, confidence=visible.float())
+
+
+@dataclass(frozen=True)
+class LucasKanade:
+    """``lucas_kanade`` as a tracker of whole videos, and frame by frame."""
+
+    settings: LucasKanadeSettings
+
+    def __call__(self, video: UInt8[Tensor, "T 3 H W"], queries: Float[Tensor, "N 3"]) -> Tracked:
+        return lucas_kanade(video, queries, self.settings)
+
+    def online(self) -> AbstractContextManager[Stream]:
+        return nullcontext(LucasKanadeStream(self.settings))
+
+
+class LucasKanadeStream:
+    """The points of ``lucas_kanade`` between two frames."""
+
+    def __init__(self, settings: LucasKanadeSettings) -> None:
+        self.settings = settings
+        self._frames: dict[int, np.ndarray] = {}  # those in which a lost point may have been visible last
+        self._time = 0  # the number of the next frame
+        self._next_id = 0
+        self._ids = np.zeros(0, np.int64)
+        self._xy = np.zeros((0, 2), np.float32)
+        self._last_visible = np.zeros(0, np.int64)
+
+    def add_queries(self, points_xy: Float[Tensor, "N 2"]) -> Tensor:
+        ids = np.arange(self._next_id, self._next_id + len(points_xy))
+        self._next_id += len(ids)
+        self._ids = np.concatenate([self._ids, ids])
+        self._xy = np.concatenate([self._xy, points_xy.float().numpy()])
+        self._last_visible = np.concatenate([self._last_visible, np.full_like(ids, self._time)])
+        return torch.from_numpy(ids)
+
+    def remove_queries(self, ids: Tensor) -> None:
+        stays = ~np.isin(self._ids, ids.numpy())
+        self._ids = self._ids[stays]
+        self._xy = self._xy[stays]
+        self._last_visible = self._last_visible[stays]
+
+    def step(self, frame: UInt8[Tensor, "3 H W"]) -> FrameTracks:
+        t, grey = self._time, opencv_grey(frame)
+        for last in np.intersect1d(self._last_visible, list(self._frames)):
+            chosen = np.flatnonzero(self._last_visible == last)
+            xy, source = self._xy[chosen], self._frames[last]
+            moved, good = _align(source, grey, xy, self.settings)
             if last < t - 1:
-                good &= _ncc(frames[last], frame, xy[chosen], moved, settings.window) > settings.likeness
-            xy[chosen[good]] = moved[good]
-            last_visible[chosen[good]] = t
-        last_visible[start == t] = t
-        frames[t] = frame
-        frames.pop(t - 1 - settings.patience, None)
-        tracks.append(torch.from_numpy(xy.copy()))
-        visible.append(torch.from_numpy(last_visible == t))
-    return _tracked(tracks, visible)
+                good &= _ncc(source, grey, xy, moved, self.settings.window) > self.settings.likeness
+            self._xy[chosen[good]] = moved[good]
+            self._last_visible[chosen[good]] = t
+        self._frames[t] = grey
+        self._frames.pop(t - 1 - self.settings.patience, None)
+        self._time += 1
+        visible = torch.from_numpy(self._last_visible == t)
+        ids = torch.tensor(self._ids)
+        return FrameTracks(
+            tracks=torch.tensor(self._xy), visible=visible, confidence=visible.float(), ids=ids
+        )
 
 
 def _tracked(tracks: list[Tensor], visible: list[Tensor]) -> Tracked:

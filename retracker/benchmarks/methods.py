@@ -4,8 +4,8 @@ import hashlib
 import importlib
 import json
 import platform
-from collections.abc import Mapping
-from contextlib import AbstractContextManager, suppress
+from collections.abc import Iterator, Mapping
+from contextlib import AbstractContextManager, contextmanager, suppress
 from dataclasses import dataclass, replace
 from functools import lru_cache
 from importlib.metadata import PackageNotFoundError, version
@@ -35,6 +35,7 @@ from retracker.data.storage import Storage
 from retracker.matching.matcher import grid_points, match, places_of
 from retracker.models.descriptor import boost
 from retracker.tracking.checks import check_tracker
+from retracker.tracking.online import OnlineTracker
 from retracker.tracking.video import track
 from retracker.types import LocalFeatures
 
@@ -127,6 +128,13 @@ class RetrackerTracker(NetMethod):
                 config=self.tracking,
             )
         return Tracked(tracks=found.tracks, visible=found.visible, confidence=found.confidence)
+
+    @contextmanager
+    def online(self) -> Iterator[OnlineTracker]:
+        """The same frame by frame; nothing is hidden behind cuts then."""
+        options: dict[str, Any] = {"subpixel": self.subpixel, "visible_threshold": self.visible_threshold}
+        with self.autocast():
+            yield OnlineTracker(self.net(), self.image_size, config=self.tracking, **options)
 
 
 @dataclass(frozen=True, kw_only=True)

@@ -3,17 +3,18 @@
 import math
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import AbstractContextManager
 from dataclasses import dataclass, field
 from fnmatch import fnmatch
 from pathlib import Path
-from typing import Any, ClassVar, Generic, TypeVar
+from typing import Any, ClassVar, Generic, Protocol, TypeVar, runtime_checkable
 
 import numpy as np
 from jaxtyping import Float
 from torch import Tensor
 
 from retracker.data.storage import Storage
-from retracker.types import TensorStruct, Tracks
+from retracker.types import FrameTracks, TensorStruct, Tracks
 
 Item = TypeVar("Item")
 Answer = TypeVar("Answer")
@@ -46,6 +47,23 @@ def keypoint_matches(keypoints: Sequence[Tensor], indices: Sequence[Tensor], con
 
 Tracker = Callable[[Tensor, Tensor], Tracked]  # (video UInt8[T 3 H W], queries Float[N 3] = (t, x, y) px)
 Matcher = Callable[[Tensor, Tensor], Matched]  # (image0 UInt8[3 H0 W0], image1 UInt8[3 H1 W1])
+
+
+class Stream(Protocol):
+    """What tracks frame by frame, as ``retracker.OnlineTracker`` does; ids only grow."""
+
+    def add_queries(self, points_xy: Tensor, /) -> Tensor: ...
+
+    def remove_queries(self, ids: Tensor, /) -> None: ...
+
+    def step(self, frame: Tensor, /) -> FrameTracks: ...
+
+
+@runtime_checkable
+class OnlineMethod(Protocol):
+    """A tracker that can also be given one frame at a time."""
+
+    def online(self) -> AbstractContextManager[Stream]: ...
 
 
 @dataclass(frozen=True, kw_only=True)

@@ -1,0 +1,9 @@
+# Your own labelled videos, scored as their owner would: <clip>.npz beside <clip>.mp4 or a folder of frames.
+# They lie in data_root/tracks_folder if there is such a folder, else in data_root itself.
+_target_: retracker.benchmarks.tracks_folder.TracksFolderBenchmark
+name: tracks_folder
+root: ${data_root}
+needs: [tracks_folder/*.npz, tracks_folder/*/*.npz] # with these, benchmark=all includes it
+# Pixels by which a right position may miss its label, for clips whose .npz has no array `tolerance`.
+# null: 8 pixels at 256 x 256, to which `confidence` refers.
+tolerance: null

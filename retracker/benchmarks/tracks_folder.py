@@ -1,0 +1,94 @@
+"""Any folder of labelled videos, scored as their owner would: each point is clicked once, then watched.
+
+The layout is that of the dataset ``tracks_folder``. Each subfolder is a kind of video with its own means, and
+"all" is the mean of the kinds.
+"""
+
+import hashlib
+import math
+from collections import Counter
+from collections.abc import Sequence
+from pathlib import Path
+
+import numpy as np
+import torch
+
+from retracker.benchmarks.watched import RULES, Frames, LabelledVideo, WatchedBenchmark
+from retracker.data.datasets.tracks_folder import TracksFolder
+from retracker.data.storage import npz_names
+from retracker.media.sources import open_frames
+from retracker.types import Queries
+
+DEFAULT_TOLERANCE = 8 / 256  # of the square root of a frame's area, as for ``confidence``
+
+
+class TracksFolderBenchmark(WatchedBenchmark):
+    """Raises FileNotFoundError or ValueError if ``root`` is no local folder with labelled videos."""
+
+    def __init__(self, name: str, root: str, needs: Sequence[str], tolerance: float | int | None) -> None:
+        del needs  # only benchmark=all goes by them
+        if "://" in root:
+            raise ValueError(f"{name}: expected a folder on this computer, got {root}")
+        folder = Path(root, name) if Path(root, name).is_dir() else Path(root)
+        self.clips = TracksFolder(str(folder))
+        self.tolerance = None if tolerance is None else checked_tolerance(tolerance, "benchmark.tolerance")
+        self.name = name
+        self.title = f"{folder.resolve().name}: percent of the labelled positions"
+        self.items = [clip.folder for clip in self.clips.clips]
+        kinds = [self.clips.scene(index) for index in range(len(self.items))]
+        self.groups = kinds if len(set(kinds)) > 1 else ()
+        videos_of_kind = Counter(kinds)
+        self.weights = [1 / videos_of_kind[kind] for kind in kinds]
+        self.protocol = {
+            **RULES,
+            "mean": "of the videos of each subfolder, and then of the subfolders",
+            "files": self._files_digest(),
+        }
+
+    def read(self, index: int) -> LabelledVideo:
+        clip, storage = self.clips.clips[index], self.clips.storage
+        _, stored = self.clips.unread(index)
+        masks = self.clips.meaning(stored.masks)
+        known = [mask for mask in (masks.labelled, masks.located) if mask is not None]
+        has_position = np.isfinite(stored.tracks).all(-1)
+        visible = torch.from_numpy(np.all([masks.visible, has_position, *known], axis=0))
+        points = visible.any(0)
+        if not points.any():
+            raise ValueError(f"{storage.where(clip.labels)}: no point is labelled visible in any frame")
+        visible = visible[:, points]
+        tracks = torch.from_numpy(stored.tracks.astype(np.float32))[:, points].nan_to_num(0, 0, 0)
+        first = visible.int().argmax(0)
+
+        source = open_frames(storage.where(clip.images))
+        return LabelledVideo(
+            video=Frames(source, (len(tracks), 3, *source.size())),
+            queries=Queries(xy=tracks[first, torch.arange(len(first))], frame=first),
+            tracks=tracks,
+            visible=visible,
+            labelled=visible,
+            located=visible,
+            name=f"{self.name}/{clip.folder}",
+            tolerance=self._tolerance_of(clip.labels, source.size()),
+            weight=self.weights[index],
+        )
+
+    def _tolerance_of(self, labels: str, size: tuple[int, int]) -> float:
+        storage = self.clips.storage
+        if "tolerance" in storage.load(labels, npz_names):
+            (stored,) = storage.arrays(labels, ["tolerance"])
+            return checked_tolerance(np.squeeze(stored).tolist(), f"{storage.where(labels)}: tolerance")
+        return self.tolerance or DEFAULT_TOLERANCE * math.sqrt(size[0] * size[1])
+
+    def _files_digest(self) -> str:
+        """It changes with any label or video, so that edited files are evaluated again."""
+        paths = [
+            Path(self.clips.storage.where(x)) for clip in self.clips.clips for x in (clip.labels, clip.images)
+        ]
+        versions = [(path.name, path.stat().st_size, path.stat().st_mtime_ns) for path in paths]
+        return hashlib.sha256(repr(versions).encode()).hexdigest()[:16]
+
+
+def checked_tolerance(value: object, where: str) -> float:
+    if isinstance(value, bool) or not isinstance(value, int | float) or not 0 < value < math.inf:
+        raise ValueError(f"{where}: expected one number of pixels above 0, got {value!r}")
+    return float(value)

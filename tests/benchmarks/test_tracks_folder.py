@@ -1,0 +1,135 @@
+"""Users' own labelled videos: right, wrong, sure and corrections, in cases worked by hand."""
+
+import math
+from contextlib import nullcontext
+
+import numpy as np
+import pytest
+import torch
+from benchmarking import method, open_benchmark, score, tracked
+from skimage import data
+
+from retracker.benchmarks.baselines import stay
+from retracker.benchmarks.watched import worst_stretch
+from retracker.media.image import write_image
+from retracker.types import FrameTracks
+
+PHOTO = torch.from_numpy(data.gravel()).expand(3, -1, -1)
+
+
+def write_clip(folder, name, speed=3.0, num_frames=11, **arrays):
+    """One point on a photograph that moves to the right, with a tolerance of 4 pixels."""
+    (folder / name).mkdir(parents=True)
+    for t in range(num_frames):
+        left = 300 - round(speed * t)
+        write_image(folder / name / f"{t}.png", PHOTO[:, 80:144, left : left + 96])
+    tracks = np.array([[[20.0 + speed * t, 30.0]] for t in range(num_frames)])
+    labels = {"tracks": tracks, "visible": np.ones((num_frames, 1), bool), "tolerance": 4.0} | arrays
+    np.savez(folder / f"{name}.npz", **{key: value for key, value in labels.items() if value is not None})
+    return folder
+
+
+class Resting:
+    """An online tracker whose points never move."""
+
+    def __call__(self, video, queries):
+        return stay(video, queries)
+
+    def online(self):
+        self.points, self.count = {}, 0
+        return nullcontext(self)
+
+    def add_queries(self, xy):
+        ids = torch.arange(self.count, self.count + len(xy))
+        self.points |= dict(zip(ids.tolist(), xy, strict=True))
+        self.count += len(xy)
+        return ids
+
+    def remove_queries(self, ids):
+        for key in ids.tolist():
+            del self.points[key]
+
+    def step(self, _):
+        ones, xy = torch.ones(len(self.points)), torch.stack(list(self.points.values()))
+        return FrameTracks(
+            tracks=xy, visible=ones.bool(), confidence=ones, ids=torch.tensor(list(self.points))
+        )
+
+
+def test_a_resting_point_is_right_then_doubtful_then_wrong(tmp_path):
+    scores = score(open_benchmark("tracks_folder", write_clip(tmp_path, "a")), method=Resting())
+    # It is 3, 6, 9 ... 30 pixels away.
+    assert [scores[name] for name in ("right", "wrong", "sure")] == pytest.approx([0.1, 0.8, 0.8])
+
+
+def test_a_point_is_corrected_after_three_misses(tmp_path):
+    scores = score(open_benchmark("tracks_folder", write_clip(tmp_path, "a")), method=Resting())
+    assert scores["corrections"] == pytest.approx(0.2)  # it misses frames 2 to 4, and 7 to 9
+
+
+def test_a_tracker_of_whole_videos_is_not_corrected(tmp_path):
+    scores = score(open_benchmark("tracks_folder", write_clip(tmp_path, "a")), method=stay)
+    assert scores["right"] == pytest.approx(0.1) and math.isnan(scores["corrections"])
+
+
+@pytest.mark.parametrize("name", ["lucas_kanade", "retracker"])
+def test_real_trackers_follow_a_photograph_without_corrections(tmp_path, name):
+    benchmark = open_benchmark("tracks_folder", write_clip(tmp_path, "a", num_frames=5))
+    scores = score(benchmark, method=method("tracker", name))
+    assert (scores["right"], scores["corrections"]) == (1, 0)
+
+
+def test_frames_without_a_label_do_not_count(tmp_path):
+    tracks = np.full((11, 1, 2), np.nan)
+    tracks[[4, 5, 9], 0] = [[32, 30], [35, 30], [47, 30]]
+    scores = score(open_benchmark("tracks_folder", write_clip(tmp_path, "a", tracks=tracks)), method=stay)
+    assert (scores["right"], scores["wrong"]) == (0.5, 0.5)
+
+
+def test_each_kind_counts_alike(tmp_path):
+    for name, speed in (("still/a", 0.0), ("still/b", 0.0), ("fast/c", 9.0)):
+        write_clip(tmp_path, name, speed, num_frames=3)
+    benchmark = open_benchmark("tracks_folder", tmp_path)
+    assert benchmark.summarise([score(benchmark, i, stay) for i in range(3)])["right"] == 0.5
+
+
+@pytest.mark.parametrize(
+    ("overrides", "tolerance"), [((), math.sqrt(64 * 96) / 32), (("benchmark.tolerance=7",), 7)]
+)
+def test_the_tolerance_of_a_clip_that_has_none(tmp_path, overrides, tolerance):
+    write_clip(tmp_path, "a", num_frames=2, tolerance=None)
+    assert open_benchmark("tracks_folder", tmp_path, *overrides).read(0).tolerance == pytest.approx(tolerance)
+
+
+@pytest.mark.parametrize(
+    ("arrays", "message"),
+    [
+        ({"tolerance": [1, 2]}, "one number of pixels"),
+        ({"visible": np.zeros((2, 1))}, "no point is labelled"),
+    ],
+)
+def test_labels_that_cannot_be_scored_are_named(tmp_path, arrays, message):
+    with pytest.raises(ValueError, match=f"a.npz.*{message}"):
+        open_benchmark("tracks_folder", write_clip(tmp_path, "a", num_frames=2, **arrays)).read(0)
+
+
+def test_edited_labels_make_another_evaluation(tmp_path):
+    before = open_benchmark("tracks_folder", write_clip(tmp_path, "a", num_frames=2)).protocol
+    np.savez(tmp_path / "a.npz", tracks=np.zeros((2, 1, 2)), visible=np.ones((2, 1)))
+    assert open_benchmark("tracks_folder", tmp_path).protocol != before
+
+
+def test_the_worst_stretch_shows_where_a_track_goes_wrong(tmp_path, monkeypatch):
+    monkeypatch.setattr("retracker.benchmarks.watched.STRETCH", 4)
+    benchmark = open_benchmark("tracks_folder", write_clip(tmp_path, "a"))
+    item = benchmark.read(0)
+    answer = tracked(item.tracks + 20 * (torch.arange(11) >= 5)[:, None, None])
+    assert worst_stretch(item, answer) == range(4, 8)
+    assert benchmark.picture(item, answer, tmp_path / "01_a").name == "01_a_frames_4-7.mp4"
+
+
+def test_the_truth_of_rendered_clips_is_right_everywhere():
+    benchmark = open_benchmark("arena_val", "nowhere", "quick=true", "benchmark.kinds=[balls]")
+    item = benchmark.read(0)
+    scores = benchmark.score(item, tracked(item.tracks, item.visible))
+    assert (scores["right"], scores["wrong"]) == (1, 0)
