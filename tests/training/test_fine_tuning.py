@@ -118,7 +118,9 @@ def test_a_layer_added_to_the_refiner_is_trained_and_tracks_with_the_settings_of
     assert net.refiner.shift.all()
     assert differences(net.config, tiny.config) == []
     assert_same(net.verifier.state_dict(), tiny.verifier.state_dict())
-    assert tracks_of(net, clips[0]).tracks.isfinite().all()
+    trained = tracks_of(net, clips[0]).tracks
+    net.refiner.shift.data += 5.0
+    assert (tracks_of(net, clips[0]).tracks - trained).abs().max() > 1.0
 
 
 @pytest.fixture(scope="module")
