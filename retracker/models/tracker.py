@@ -274,6 +274,7 @@ class ReTracker(nn.Module):
         self.tracking = self.tracking.override(tracking)
         check_parts(self)
 
+    config: dict[str, Any]  # what rebuilds a net that was loaded from a file
     visible_threshold = Shorthand()
     follow_patches = Shorthand()
     motion_layers = Shorthand()

@@ -2,6 +2,7 @@
 
 from collections.abc import Mapping
 from pathlib import Path
+from typing import Any
 
 import pytorch_lightning as pl
 
@@ -31,7 +32,7 @@ def convert(source: str | Path, target: Path, *, half: bool) -> None:
         raise ValueError(f"{target}: expected a name that ends in .safetensors or .ckpt")
     if half and target.suffix == ".ckpt":
         raise ValueError("--half goes with .safetensors: a training goes on in float32")
-    net = load(source)
+    net: Any = load(source)  # a tracker or a booster
     if target.suffix == ".safetensors":
         save_safetensors(net, net.config, target, half=half)
         return

@@ -49,8 +49,10 @@ def draw_crops(folder: str | None, seed: int) -> Iterator[Float[Tensor, "B 3 H W
     images: list[Tensor] = []
     for index in count():
         if videos and index % 2:
-            *_, frame = islice(iterate_video(videos[rng.integers(len(videos))]), rng.integers(1, 30))
-            height, width = working_size(*frame.shape[1:], rng.uniform(2 * CROP_SIZE, 4 * CROP_SIZE))
+            path = videos[rng.integers(len(videos))]
+            *_, frame = islice(iterate_video(path), int(rng.integers(1, 30)))
+            image_size = rng.uniform(2 * CROP_SIZE, 4 * CROP_SIZE)
+            height, width = working_size(frame.shape[1], frame.shape[2], image_size)
             images.append(resize(frame, (max(CROP_SIZE, height), max(CROP_SIZE, width))))
         else:
             images.append(rendered[index // 2 % 2][index].video[-1])

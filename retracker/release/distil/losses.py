@@ -69,8 +69,9 @@ def tracker_losses(
 
 def clip_losses(student: ReTracker, teacher: ReTracker, clip: Clip, image_size: int) -> Iterator[Tensor]:
     """Track a clip with the student; yields the loss of each frame in which there is something to find."""
-    size = clip.video.shape[-2:]
-    working_size = min(image_size, MOST_ENLARGED * size.numel() ** 0.5)
+    height, width = clip.video.shape[-2:]
+    size = (height, width)
+    working_size = min(image_size, MOST_ENLARGED * (height * width) ** 0.5)
     student_encoder = OnlineTracker(student, working_size)
     teacher_encoder = OnlineTracker(teacher, working_size)
     state = None
