@@ -6,7 +6,8 @@
 # Steps: train, interpolate with the start, distil (unless the start is distilled), verifier, calibrate, compare.
 # The start's verifier and thresholds are replaced only where held-out rendered clips show a clear gain, and so are
 # the start weights themselves. Writes tiny.safetensors, and a folder with the candidate and the tables of this call.
-# Nothing is installed: copy the file to retracker/weights/. Run the same command again after an interruption.
+# Run the same command again after an interruption. Nothing is installed: a gain on rendered clips can be a loss on
+# real video, so measure new weights there (benchmark=tapvid_davis) before you copy them to retracker/weights/.
 #
 #     RETRACKER_START           tiny (default), other weights, or none: XFeat's, which needs many hours
 #     RETRACKER_OUT             the folder to write into (outputs/release)
