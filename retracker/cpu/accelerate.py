@@ -2,17 +2,19 @@
 
 It never replaces the ``forward`` of a model. The accelerated network is a shallow copy that runs the code of
 ``models/`` as it stands; only torch's own layers, and the operators of ``models/ops.py`` and
-``tracking/ops.py``, are computed by kernels. Whatever has no kernel runs in PyTorch.
+``tracking/ops.py``, are computed by kernels. Whatever has no kernel runs in PyTorch, and so does an operator
+that has been edited (``fingerprints.py``).
 """
 
+import warnings
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, contextmanager, nullcontext
 from copy import copy
-from functools import lru_cache, partial
+from functools import cache, lru_cache, partial
 from typing import Any, TypeVar
 
 import torch
-from torch import Tensor, nn
+from torch import nn
 from torch.nn.utils.parametrize import is_parametrized
 
 from retracker.cpu import (
@@ -20,17 +22,19 @@ from retracker.cpu import (
     alignment,
     attention,
     classification,
+    images,
     layers,
     lucas_kanade,
     maps,
     points,
     sparse,
 )
-from retracker.cpu.checked import CheckedKernel
+from retracker.cpu.fingerprints import is_as_tested
 from retracker.cpu.jit import Unsupported
 from retracker.cpu.layers import Forward
-from retracker.cpu.threads import divided_threads
+from retracker.cpu.threads import divided_threads, own_threads, spare_threads
 from retracker.models import ops as network
+from retracker.models.attention import Attention
 from retracker.models.dispatch import Kernels, using
 from retracker.models.tracker import ReTracker
 from retracker.tracking import ops as tracker
@@ -47,12 +51,14 @@ LAYERS: Mapping[type, Callable[[Any], Forward | None]] = {
 }
 # For networks with ``fast_cpu``, on x86 processors.
 NETWORK_OPERATORS: Kernels = {
-    network.to_unit_range: maps.to_unit_range,
-    network.grey_statistics: maps.grey_statistics,
-    network.standardise: maps.standardise,
+    network.to_unit_range: images.to_unit_range,
+    network.grey_statistics: images.grey_statistics,
+    network.standardise: images.standardise,
     network.normalise: sparse.normalise,
     network.average_pool: maps.average_pool,
     network.add_upsampled: maps.add_upsampled,
+    network.relu_of_sum_with_sine: maps.relu_of_sum_with_sine,
+    network.fourier: points.fourier,
     network.rotate: attention.rotate,
     network.attention: attention.attention,
     network.attend_to_past: attention.attend_to_past,
@@ -74,9 +80,6 @@ TRACKER_OPERATORS: Kernels = {
     tracker.lucas_kanade: lucas_kanade.lucas_kanade,
     tracker.sample_masks: affine_fit.sample_masks,
     tracker.fit_affine_flow: affine_fit.fit_affine_flow,
-}
-TRACKER_KERNELS = {
-    operator: CheckedKernel(operator, kernel) for operator, kernel in TRACKER_OPERATORS.items()
 }
 
 MOST_WORKERS = 4  # groups tracked at once: each holds the GIL for part of its time
@@ -109,23 +112,36 @@ def accelerate(net: ReTracker, sparse: bool = True) -> ReTracker:
     fast: Any = _with_kernels(net, sparse)
     if net.compiled:
         del fast.encode, fast.follow  # they are bound to the other network, and slower than the kernels
-    kernels = dict(NETWORK_OPERATORS)
-    kernels[network.volume_embedding] = lru_cache(KEPT_EMBEDDINGS)(kernels[network.volume_embedding])
-    fast.kernels = TRACKER_KERNELS | {key: CheckedKernel(key, kernel) for key, kernel in kernels.items()}
+    table = {**NETWORK_OPERATORS, **TRACKER_OPERATORS}
+    table[network.volume_embedding] = lru_cache(KEPT_EMBEDDINGS)(points.volume_embedding)
+    fast.kernels = _usable(table)
+    fast.rows_are_independent = len(fast.kernels) == len(table) and not any(
+        map(_multiplies_in_torch, fast.modules())
+    )
     return fast
+
+
+def rows_are_independent(net: ReTracker) -> bool:
+    """Whether a point's result is the same to the bit however many points are computed with it.
+
+    Torch's matrix products round differently for different sizes. One that a researcher writes into the
+    model is not noticed here; points then depend on their company by rounding.
+    """
+    return vars(net).get("rows_are_independent", False)
 
 
 @contextmanager
 def inference(net: ReTracker) -> Iterator[None]:
     """Without gradients, and with the kernels that this network may use; those of its own are in float32."""
     precision = torch.autocast("cpu", enabled=False) if is_accelerated(net) else nullcontext()
-    with torch.inference_mode(), precision, using(vars(net).get("kernels", TRACKER_KERNELS)):
+    kernels = vars(net)["kernels"] if is_accelerated(net) else _tracker_kernels()
+    with torch.inference_mode(), precision, using(kernels):
         yield
 
 
 def tracking_kernels() -> AbstractContextManager:
     """With the kernels of ``tracking/ops.py``, for code that runs no network."""
-    return using(TRACKER_KERNELS)
+    return using(_tracker_kernels())
 
 
 def map_groups(net: ReTracker, work: Callable[[Group], Result], groups: Sequence[Group]) -> list[Result]:
@@ -135,12 +151,38 @@ def map_groups(net: ReTracker, work: Callable[[Group], Result], groups: Sequence
         with inference(net):
             return work(group)
 
-    workers = min(torch.get_num_threads(), len(groups), MOST_WORKERS)
-    if workers <= 1 or not is_accelerated(net):
+    threads = spare_threads()
+    workers = min(threads, len(groups), MOST_WORKERS)
+    if threads == 1 or not is_accelerated(net):
         return [run(group) for group in groups]
+    if workers <= 1:
+        # Between the kernels there is too little for torch's threads, which would wait long for a busy core.
+        with own_threads(1, threads):
+            return [run(group) for group in groups]
     with divided_threads(1, workers, 1) as submit:
         futures = [submit(run, group) for group in groups]
         return [future.result() for future in futures]
+
+
+@cache
+def _tracker_kernels() -> Kernels:
+    return _usable(TRACKER_OPERATORS)
+
+
+def _usable(table: Kernels) -> Kernels:
+    """The kernels of the operators that have not been edited; warns of the others."""
+    kernels = {}
+    for operator, kernel in table.items():
+        definition = getattr(operator, "__wrapped__", None)  # None: it is not marked as an operator
+        if definition is not None and is_as_tested(operator):
+            kernels[operator] = partial(_run, kernel, definition)
+        else:
+            name = f"{operator.__module__}.{operator.__name__}"
+            message = (
+                f"{name} differs from its kernel in retracker/cpu, so it runs in PyTorch, which is slower"
+            )
+            warnings.warn(message, RuntimeWarning, stacklevel=1)
+    return kernels
 
 
 def _with_kernels(module: nn.Module, sparse_level: bool) -> nn.Module:
@@ -159,11 +201,18 @@ def _with_kernels(module: nn.Module, sparse_level: bool) -> nn.Module:
     return replica
 
 
-def _run(kernel: Forward, layer: nn.Module, *inputs: Tensor, **named: Tensor) -> Tensor:
+def _run(kernel: Callable, original: Callable, *arguments: Any, **named: Any) -> Any:
+    """Call a kernel, or what it stands for if it is not made for these arguments."""
     try:
-        return layer(*inputs, **named) if named else kernel(*inputs)
+        return original(*arguments, **named) if named else kernel(*arguments)
     except Unsupported:
-        return layer(*inputs)
+        return original(*arguments)
+
+
+def _multiplies_in_torch(module: nn.Module) -> bool:
+    if isinstance(module, Attention):
+        return module.backend == "linear"
+    return isinstance(module, nn.Linear | nn.GRUCell) and "forward" not in vars(module)
 
 
 def _is_customised(module: nn.Module) -> bool:

@@ -158,7 +158,7 @@ def _softmax(logits: Array, gain: np.float32) -> None:
     for s in range(len(logits)):
         logits[s] = exp(gain * (logits[s] - highest)) if logits[s] != -np.inf else 0
         row_sum += logits[s]
-    for s in range(len(logits)):
+    for s in range(len(logits) if row_sum != 0 else 0):  # with nothing to attend to, the result is 0
         logits[s] /= row_sum
 
 

@@ -27,11 +27,10 @@ def best_cell(scores: Tensor, grid: CellGrid, window: int) -> tuple[Tensor, ...]
 
 
 def best_cell_near(scores: Tensor, grid: CellGrid, xy: Tensor, scale: float) -> Tensor:
+    rows = _scores_of(scores, grid)
     expect(xy.shape == (1, scores.shape[1], 2), "the points' positions")
     at = (array(xy)[0] - np.float32(grid.offset)) / np.float32(grid.stride)
-    return torch.from_numpy(
-        _best_cells_near(*_scores_of(scores, grid), at, np.float32(scale / grid.stride))[None]
-    )
+    return torch.from_numpy(_best_cells_near(*rows, at, np.float32(scale / grid.stride))[None])
 
 
 def _scores_of(scores: Tensor, grid: CellGrid) -> tuple[Array, int, Shape]:

@@ -1,4 +1,4 @@
-"""Kernels for whole images and feature maps, one at a time and with the channels last."""
+"""Kernels for whole feature maps, one at a time and with the channels last."""
 
 import numpy as np
 import torch
@@ -8,24 +8,8 @@ from torch import Tensor
 from retracker.cpu.jit import Array, Unsupported, expect, inline, jit, view
 from retracker.cpu.simd import LANES, load, repeat, store, total
 
-
-def to_unit_range(images: Tensor) -> Tensor:
-    if len(images) != 1 or images.dtype != torch.uint8 or not images.is_cpu:
-        raise Unsupported
-    return map_of(_to_unit_range(np.ascontiguousarray(images.numpy()[0].transpose(1, 2, 0))))
-
-
-def grey_statistics(images: Tensor) -> tuple[Tensor, Tensor]:
-    if images.shape[1] != 3:
-        raise Unsupported
-    variance, mean = np.array(_grey_statistics(cells_of(images)), np.float32).reshape(2, 1, 1, 1, 1)
-    return torch.from_numpy(variance), torch.from_numpy(mean)
-
-
-def standardise(images: Tensor, mean: Tensor, gain: Tensor, multiple: int) -> Tensor:
-    if mean.numel() != 1 or gain.numel() != 1:
-        raise Unsupported
-    return map_of(_standardise(cells_of(images), view(mean).flat[0], view(gain).flat[0], multiple))
+# sin(2 pi x) / x within half a turn as a polynomial in x ** 2, the highest first; the sine is right to 1e-5.
+SINE = tuple(map(np.float32, [32.768152, -74.470602, 81.365437, -41.331119, 6.283054]))
 
 
 def normalise(x: Tensor, dim: int, min_norm: float) -> Tensor:
@@ -46,6 +30,13 @@ def add_upsampled(cells: Tensor, coarser: Tensor, factor: int | None) -> Tensor:
     return map_of(_add_upsampled(large, small, down, across))
 
 
+def relu_of_sum_with_sine(first: Tensor, angles: Tensor, last: Tensor) -> Tensor:
+    maps = cells_of(first), cells_of(angles), cells_of(last)
+    if not maps[0].shape == maps[1].shape == maps[2].shape:
+        raise Unsupported
+    return map_of(_relu_of_sum_with_sine(*maps))
+
+
 def cells_of(x: Float[Tensor, "B C H W"]) -> Array:
     """The only map of a batch, as (H W C)."""
     maps = view(x)
@@ -61,45 +52,17 @@ def map_of(image: Array) -> Float[Tensor, "1 C H W"]:
 
 
 @jit
-def _to_unit_range(pixels: Array) -> Array:
-    image = np.empty(pixels.shape, np.float32)
-    flat, out = pixels.ravel(), image.ravel()
-    for i in range(len(out)):
-        out[i] = np.float32(flat[i]) * np.float32(1 / 255)
-    return image
-
-
-@jit
-def _grey_statistics(image: Array) -> tuple[float, float]:
-    height, width, _ = image.shape
-    # Sums of differences from one pixel: a flat image then has no variance, whatever is rounded.
-    origin = image[0, 0, 0] + image[0, 0, 1] + image[0, 0, 2]
-    differences = squares = 0.0
-    for i in range(height):
-        line = image[i].ravel()
-        line_differences = line_squares = np.float32(0)
-        for j in range(width):
-            difference = line[3 * j] + line[3 * j + 1] + line[3 * j + 2] - origin
-            line_differences += difference
-            line_squares += difference * difference
-        differences += float(line_differences)
-        squares += float(line_squares)
-    mean = differences / (height * width)
-    return max(squares / (height * width) - mean * mean, 0.0) / 9, (origin + mean) / 3
-
-
-@jit
-def _standardise(image: Array, mean: np.float32, gain: np.float32, multiple: int) -> Array:
-    height, width, channels = image.shape
-    padded = np.empty((height + -height % multiple, width + -width % multiple, channels), np.float32)
-    for i in range(len(padded)):
-        line, out = image[min(i, height - 1)].ravel(), padded[i].ravel()
-        filled = len(line) if i < height else 0
-        for k in range(filled):
-            out[k] = (line[k] - mean) * gain
-        for k in range(filled, len(out)):
-            out[k] = 0
-    return padded
+def _relu_of_sum_with_sine(first: Array, angles: Array, last: Array) -> Array:
+    summed = np.empty_like(first)
+    one, radians, other, out = first.ravel(), angles.ravel(), last.ravel(), summed.ravel()
+    for k in range(len(out)):
+        turns = radians[k] * np.float32(0.5 / np.pi)
+        x = turns - np.rint(turns)
+        sine = np.float32(0)
+        for coefficient in SINE:
+            sine = sine * x * x + coefficient
+        out[k] = max(one[k] + x * sine + other[k], np.float32(0))
+    return summed
 
 
 @jit

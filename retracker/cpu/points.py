@@ -55,6 +55,12 @@ def peak_features(scores: Tensor, sharpness: float, epsilon: float, gains: tuple
     return torch.from_numpy(features.reshape(batch, count, slots * 2 * cells))
 
 
+def fourier(x: Tensor, num_bands: int, reach: float) -> Tensor:
+    displacements = array(x)
+    features = _fourier(displacements.reshape(-1), num_bands, float(reach))
+    return torch.from_numpy(features.reshape(*x.shape[:-1], x.shape[-1] * 2 * num_bands))
+
+
 def shift(ring: Tensor, new: Tensor, moves: Tensor) -> Tensor:
     if ring.dtype != torch.float32:
         raise Unsupported
@@ -173,6 +179,19 @@ def _peak_features(
             total += out[n, 1, k]
         for k in range(size):
             out[n, 1, k] *= peak_gain / total
+    return out
+
+
+@jit
+def _fourier(displacements: Array, num_bands: int, reach: float) -> Array:
+    """From the longest wavelength on, each angle is twice the one before."""
+    out = np.empty((len(displacements), 2, num_bands), np.float32)
+    for n in range(len(displacements)):
+        angle = min(max(displacements[n], -reach), reach) * np.pi / 2 ** (num_bands - 1)
+        sin, cos = np.sin(angle), np.cos(angle)
+        for band in range(num_bands - 1, -1, -1):
+            out[n, 0, band], out[n, 1, band] = sin, cos
+            sin, cos = 2 * sin * cos, cos * cos - sin * sin
     return out
 
 

@@ -102,6 +102,12 @@ def load_one(builder: Any, array: Any, index: Any) -> Any:
     return _repeat(builder, builder.load(builder.gep(array, [index])))
 
 
+@instruction(FLOATS, types.Array, types.intp)
+def load_bytes(builder: Any, array: Any, index: Any) -> Any:
+    octets = builder.load(_at(builder, array, index, ir.VectorType(ir.IntType(8), LANES)), align=1)
+    return builder.uitofp(octets, FLOATS.llvm)
+
+
 @instruction(types.void, types.Array, types.intp, FLOATS)
 def store(builder: Any, array: Any, index: Any, lanes: Any) -> None:
     builder.store(lanes, _at(builder, array, index, FLOATS.llvm), align=4)

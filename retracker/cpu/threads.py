@@ -4,18 +4,24 @@ from collections.abc import Callable, Iterator
 from concurrent.futures import Future, ThreadPoolExecutor, wait
 from contextlib import contextmanager
 from functools import partial
-from threading import Barrier, Thread
+from threading import Barrier, Thread, local
 from typing import Any, TypeVar
 
 import torch
 
 Result = TypeVar("Result")
+_this_thread = local()  # its attribute ``divided`` says whether it has only a share of torch's threads
+
+
+def spare_threads() -> int:
+    """How many of torch's threads this thread may divide: a share is not divided again."""
+    return 1 if getattr(_this_thread, "divided", False) else torch.get_num_threads()
 
 
 @contextmanager
 def meanwhile(work: Callable[[], Result], in_thread: bool) -> Iterator[Callable[[], Result]]:
     """Yields what returns the result of ``work``, which runs beside the block if a thread can be spared."""
-    if not in_thread or torch.get_num_threads() == 1:
+    if not in_thread or spare_threads() == 1:
         yield work
         return
     with divided_threads(1, 1, 1) as submit:
@@ -31,6 +37,7 @@ def divided_threads(own: int, workers: int, each: int) -> Iterator[Callable[...,
     def prepare() -> None:
         torch.get_num_threads()  # else the first computation in this thread would set the usual number
         torch.set_num_threads(each)
+        _this_thread.divided = True
         ready.wait()  # so each worker comes here once
 
     with ThreadPoolExecutor(workers) as pool:
@@ -39,16 +46,28 @@ def divided_threads(own: int, workers: int, each: int) -> Iterator[Callable[...,
                 wait([pool.submit(prepare) for _ in range(workers)])
             except RuntimeError:  # the interpreter is ending
                 ready.abort()
-            torch.set_num_threads(own)
-            # The latest number is also that of threads to come, such as a server's: it stays what it was.
-            reset = Thread(target=torch.set_num_threads, args=(threads,))
-            reset.start()
-            reset.join()
-            yield partial(_submit, pool)
+            with own_threads(own, threads):
+                yield partial(_submit, pool)
         finally:
             ready.abort()
             pool.shutdown(wait=False, cancel_futures=True)  # after an error or Ctrl-C
             torch.set_num_threads(threads)
+
+
+@contextmanager
+def own_threads(count: int, usual: int) -> Iterator[None]:
+    """So many of torch's threads for this thread alone; all others keep the ``usual`` number."""
+    try:
+        _this_thread.divided = True
+        torch.set_num_threads(count)
+        # The latest number is also that of threads to come, such as a server's: it stays what it was.
+        reset = Thread(target=torch.set_num_threads, args=(usual,))
+        reset.start()
+        reset.join()
+        yield
+    finally:
+        _this_thread.divided = False
+        torch.set_num_threads(usual)
 
 
 def _submit(pool: ThreadPoolExecutor, work: Callable[..., Any], *args: object) -> Future:

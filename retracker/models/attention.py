@@ -1,5 +1,6 @@
 """Attention (soft-max or linear), with rotary or sinusoidal positions."""
 
+from contextlib import AbstractContextManager, nullcontext
 from types import MappingProxyType
 from typing import TypeVar
 
@@ -10,6 +11,7 @@ from jaxtyping import Bool, Float
 from torch import Tensor, nn
 from torch.nn.attention import SDPBackend, sdpa_kernel
 
+from retracker.geometry.coords import constant
 from retracker.models import ops
 
 try:
@@ -202,10 +204,15 @@ def rope_angles(
 
 def position_angles(positions: Float[Tensor, "*B A"], dim: int, longest: float) -> Float[Tensor, "*B pairs"]:
     axes = positions.shape[-1]
-    pairs = dim // (2 * axes)
-    steps = torch.arange(pairs, device=positions.device, dtype=torch.float32) / max(pairs - 1, 1)
-    frequency = 2 * torch.pi / longest * (longest / 4) ** steps  # from one turn to a turn every 4 units
+    frequency = frequencies(dim // (2 * axes), longest, positions.device)
     return (positions.float()[..., None] * frequency).flatten(-2)
+
+
+@constant
+def frequencies(pairs: int, longest: float, device: torch.device) -> Float[Tensor, " pairs"]:
+    """From one turn over ``longest`` to a turn every 4 units."""
+    steps = torch.arange(pairs, device=device, dtype=torch.float32) / max(pairs - 1, 1)
+    return 2 * torch.pi / longest * (longest / 4) ** steps
 
 
 def sine_encoding(positions: Float[Tensor, "*B A"], dim: int, longest: float) -> Float[Tensor, "*B C"]:
@@ -215,6 +222,12 @@ def sine_encoding(positions: Float[Tensor, "*B A"], dim: int, longest: float) ->
     """
     angles = position_angles(positions, dim, longest)
     return torch.cat([angles.cos(), angles.sin()], dim=-1)
+
+
+def full_precision(x: Tensor) -> AbstractContextManager:
+    """A block without autocast on the device of ``x``; it costs nothing where autocast is off."""
+    kind = x.device.type
+    return torch.autocast(kind, enabled=False) if torch.is_autocast_enabled(kind) else nullcontext()
 
 
 def mlp(channels: int, hidden: int, out: int) -> nn.Sequential:

@@ -12,7 +12,15 @@ from torch import Tensor, nn
 
 from retracker.geometry.coords import cell_centres, grid_of
 from retracker.models import ops
-from retracker.models.attention import Block, Position, mlp, rope_angles, sine_encoding, zero_init
+from retracker.models.attention import (
+    Block,
+    Position,
+    full_precision,
+    mlp,
+    rope_angles,
+    sine_encoding,
+    zero_init,
+)
 from retracker.types import CellGrid, Estimate, FeaturePyramid, MatchLevel
 
 LONGEST = 128.0  # cells: the slowest channel of a position turns once over this distance
@@ -77,7 +85,7 @@ class CoarseMatcher(nn.Module):
         grid = CellGrid(rows=rows, columns=columns, stride=target.stride, offset=target.offset)
         query = self._attend(token, remembered, usable, xy, target)
         cells = self._score(query, target)
-        with torch.autocast(query.device.type, enabled=False):
+        with full_precision(query):
             estimate = self._estimate(query, cells, grid)
         return cells, grid, estimate
 
@@ -110,7 +118,7 @@ class CoarseMatcher(nn.Module):
         encoded = ops.add_upsampled(cells, change, self.pool)
 
         flat = rearrange(encoded, "b c h w -> b (h w) c")
-        with torch.autocast(flat.device.type, enabled=False):  # in bf16 neighbouring cells would tie
+        with full_precision(flat):  # in bf16 neighbouring cells would tie
             directions = ops.normalise(flat.float() + self.decode_map(flat.float()), -1, ops.TINY_NORM)
         if self.pooled_context:
             position = self._encode_position(cell_centres(corner, flat.device) + (self.pool - 1) / 2)
@@ -151,7 +159,7 @@ class CoarseMatcher(nn.Module):
 
     def _score(self, query: Float[Tensor, "B N C"], target: MatchLevel) -> Float[Tensor, "B N classes"]:
         """The logits of all cells, and of the dustbin."""
-        with torch.autocast(query.device.type, enabled=False):  # in bf16 neighbouring cells would tie
+        with full_precision(query):  # in bf16 neighbouring cells would tie
             cosine = ops.dot_products(
                 ops.normalise(query + self.decode_query(query), -1, ops.TINY_NORM), target.directions
             )

@@ -7,7 +7,7 @@ from functools import wraps
 from types import MappingProxyType
 from typing import Any, TypeVar, cast
 
-import torch
+from torch.compiler import is_compiling
 
 Function = TypeVar("Function", bound=Callable)
 Kernels = Mapping[Callable, Callable]  # from operators to what runs in their place
@@ -20,7 +20,7 @@ def operator(definition: Function) -> Function:
 
     @wraps(definition)
     def dispatch(*arguments: Any, **options: Any) -> Any:
-        if torch.compiler.is_compiling() or options:  # kernels take their arguments by position
+        if is_compiling() or options:  # kernels take their arguments by position
             return definition(*arguments, **options)
         return _active.get().get(dispatch, definition)(*arguments)
 

@@ -1,7 +1,7 @@
 """The network's operators: functions without parameters of their own, defined in plain PyTorch.
 
 This is what training and GPUs run. On x86 CPUs a kernel of ``retracker/cpu/`` may run in an operator's place,
-but only while it computes the same: an operator that is edited here runs as it is written. Constants reach a
+but not once the operator is edited: it then runs as it is written, with a warning. Constants reach a
 kernel as arguments.
 """
 
@@ -14,7 +14,7 @@ from jaxtyping import Bool, Float, Int, UInt8
 from torch import Tensor
 
 from retracker.geometry import coords
-from retracker.geometry.coords import cell_centres, interpolate_windows, patch_offsets, windows
+from retracker.geometry.coords import cell_centres, interpolate_windows, patch_offsets, vector, windows
 from retracker.models.dispatch import operator
 from retracker.types import CellGrid, FeatureLevel
 
@@ -71,6 +71,14 @@ def add_upsampled(
     size = (height, width) if factor is None else None
     enlarged = F.interpolate(coarser, size, scale_factor=factor, mode="bilinear", align_corners=False)
     return cells + enlarged[..., :height, :width]
+
+
+@operator
+def relu_of_sum_with_sine(
+    first: Float[Tensor, "B C H W"], angles: Float[Tensor, "B C H W"], last: Float[Tensor, "B C H W"]
+) -> Float[Tensor, "B C H W"]:
+    """``relu(first + sin(angles) + last)``."""
+    return (first + angles.sin()).add_(last).relu_()
 
 
 def pad_to_multiple(image: Float[Tensor, "B C H W"], multiple: int) -> Float[Tensor, "B C h w"]:
@@ -212,6 +220,14 @@ def peak_features(
     standard = F.layer_norm(scores.float(), scores.shape[-1:], eps=epsilon)
     peaked = (sharpness * standard).softmax(-1)
     return torch.cat([gains[0] * standard, gains[1] * peaked], dim=-1).flatten(2)
+
+
+@operator
+def fourier(x: Float[Tensor, "*B A"], num_bands: int, reach: float) -> Float[Tensor, "*B features"]:
+    """Sines and cosines of displacements, clamped to ``reach``; wavelengths of 2, 4, 8 ... units."""
+    bands = vector(x.device, *(torch.pi / 2**band for band in range(num_bands)))
+    angle = x.float().clamp(-reach, reach)[..., None] * bands
+    return torch.cat([angle.sin(), angle.cos()], dim=-1).flatten(-2)
 
 
 @operator

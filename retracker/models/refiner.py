@@ -9,9 +9,9 @@ import torch
 from jaxtyping import Float
 from torch import Tensor, nn
 
-from retracker.geometry.coords import constant, patch_offsets, vector
+from retracker.geometry.coords import constant, patch_offsets
 from retracker.models import ops
-from retracker.models.attention import mlp, rope_angles, zero_init
+from retracker.models.attention import full_precision, mlp, rope_angles, zero_init
 from retracker.types import Estimate, FeatureLevel, FeaturePyramid, TrackState
 
 NUM_BANDS = 6  # Fourier features of displacements: wavelengths from 2 to 64 cells
@@ -73,7 +73,7 @@ class Refiner(nn.Module):
         if self.spread is None:
             return {}
         offsets = patch_offsets(self.template_radius, token.device) * level.stride
-        with torch.autocast(token.device.type, enabled=False):
+        with full_precision(token):
             change = self.spread(token.float()).unflatten(-1, (-1, 2)) * level.stride
         return {"dense": offsets + change, "dense_offsets": offsets}
 
@@ -141,7 +141,7 @@ class RefinerLevel(nn.Module):
             query, key, value = self.query_key_value(self.norm(token)).chunk(3, dim=-1)
             token = token + self.attended(ops.attend_to_past(query, key, value, keys, values, filled))
             token = token + self.think(token)
-            with torch.autocast(token.device.type, enabled=False):  # 201.3 px in bf16 is 201
+            with full_precision(token):  # 201.3 px in bf16 is 201
                 change = self.head(self.norm_out(token.float()))
             estimate = Estimate(
                 xy=estimate.xy + level.stride * change[..., :2],
@@ -177,6 +177,4 @@ def age_angles(frames: int, heads: int, dim: int, device: torch.device) -> tuple
 
 def fourier(x: Float[Tensor, "*B A"]) -> Float[Tensor, "*B features"]:
     """Sines and cosines of displacements in cells; wavelengths 2, 4, 8 ... cells."""
-    bands = vector(x.device, *(torch.pi / 2**band for band in range(NUM_BANDS)))
-    angle = x.float().clamp(-REACH, REACH)[..., None] * bands
-    return torch.cat([angle.sin(), angle.cos()], dim=-1).flatten(-2)
+    return ops.fourier(x, NUM_BANDS, REACH)

@@ -55,7 +55,8 @@ class Shorthand:
         return self if net is None else getattr(getattr(net.tracking, self.stage), self.setting)
 
     def __set__(self, net: Any, value: Any) -> None:
-        stage = replace(getattr(net.tracking, self.stage), **{self.setting: value})
+        plain = bool(value) if isinstance(self.__get__(net), bool) else float(value)  # not NumPy's
+        stage = replace(getattr(net.tracking, self.stage), **{self.setting: plain})
         net.tracking = replace(net.tracking, **{self.stage: stage})
 
 
@@ -298,6 +299,14 @@ class ReTracker(nn.Module):
     @int8.setter
     def int8(self, value: bool) -> None:
         self.fast_cpu = value
+
+    def __setstate__(self, state: dict[str, Any]) -> None:
+        """A network that version 0.2 pickled has plain attributes in place of ``tracking``."""
+        super().__setstate__(state)
+        if "_tracking" not in state:
+            self.tracking = TrackingConfig()
+            for name in (*SHORTHANDS, "int8"):
+                setattr(self, name, vars(self).pop(name, False))
 
     def with_tracking(self, config: TrackingConfig) -> "ReTracker":
         """This network with other thresholds. It shares the weights, and leaves this one as it is."""

@@ -2,6 +2,7 @@
 
 Pixels are those of the working size. NCC is the normalised cross-correlation of a patch with a frame, from -1
 to 1. Weights store these values; those that store none get the defaults, so a changed default changes them.
+The numerical settings of solvers, such as window sizes and damping, are constants of their modules.
 
     model.tracking                                                       # the weights' own values
     retracker.track(model, video, queries, config={"verifier.enabled": False})

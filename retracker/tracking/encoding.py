@@ -55,7 +55,7 @@ def encode_frame(
             return greys, flow_image, flow_between(previous, flow_image, config.flow, device)
 
     for_finest_level = () if larger == net_size else (images[larger][None], fine_zoom)
-    with meanwhile(greys_and_flow, in_thread=is_accelerated(net)) as result:
+    with meanwhile(greys_and_flow, in_thread=is_accelerated(net) and previous is not None) as result:
         features = net.encode(images[net_size][None], *for_finest_level)
         greys, flow_image, flow = result()
     scales = [zoom(net_size, size).to(device) for size in grey_sizes]

@@ -8,6 +8,7 @@ import torch
 from jaxtyping import Float, UInt8
 from torch import Tensor
 
+from retracker.geometry.coords import constant
 from retracker.media.resizing import Size
 from retracker.tracking import ops
 from retracker.tracking.config import FlowConfig
@@ -42,7 +43,7 @@ def grid_flow(
     solver = ops.FlowSolver(WINDOW, BORDER, ROUNDS, SHORTEST_STEP, config.min_texture)
     before = pyramid(previous)
     after = pyramid(current)
-    centres = grid_points(*size, SIDE)
+    centres = cell_centres(*size)
     start = follow(after, before, centres, solver)
     squared_error = (follow(before, after, start, solver) - centres).square().sum(-1)
 
@@ -51,6 +52,11 @@ def grid_flow(
     motion = torch.where(valid[:, None], centres - start, 0.0)
     weight = torch.where(valid, (1 + squared_error) ** -2, 0.0)  # Geman-McClure
     return GridFlow(start=centres - motion, motion=motion, weight=weight, size=size)
+
+
+@constant
+def cell_centres(height: int, width: int) -> Float[Tensor, "K 2"]:
+    return grid_points(height, width, SIDE)
 
 
 def pyramid(image: UInt8[Tensor, "H W"]) -> list[Tensor]:

@@ -4,7 +4,7 @@ import torch
 from jaxtyping import Float
 from torch import Tensor
 
-from retracker.cpu.accelerate import is_accelerated
+from retracker.cpu.accelerate import rows_are_independent
 from retracker.models.tracker import ReTracker
 from retracker.tracking import pipeline
 from retracker.tracking.state import Births, EncodedFrame, GroupState
@@ -36,7 +36,7 @@ class PointGroup:
     def step(self, net: ReTracker, frame: EncodedFrame) -> FrameTracks:
         """Advance by one frame; returns the points of the slots that are taken, slot by slot, on the CPU."""
         taken = [slot for slot, key in enumerate(self.ids) if key is not None]
-        num_slots = (taken[-1] // SLOT_STEP + 1) * SLOT_STEP if is_accelerated(net) else len(self.ids)
+        num_slots = (taken[-1] // SLOT_STEP + 1) * SLOT_STEP if rows_are_independent(net) else len(self.ids)
         births = self._births(num_slots).to(frame.features.levels[0].map.device)
         tracks, self.state = pipeline.step(net, frame, self.state.resized(num_slots), births, net.tracking)
         self._queries = {}

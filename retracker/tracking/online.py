@@ -219,10 +219,11 @@ class OnlineTracker:
         with inference(self.net):
             blank = blank_state(self.net)
         groups = [restore_group(stored, blank) for stored in kept["groups"]]
-        self._overrides = self.model.tracking.override(kept.get("config"))
+        config = self.model.tracking.override(kept.get("config"))
         for name in SETTINGS:
             setattr(self, name, kept["settings"][name])
         self.reset()
+        self._config = config
         self._size = kept["size"] and tuple(kept["size"])
         self._working_size = kept.get("small") and tuple(kept["small"])  # some of version 3 lack it
         self._previous = plain(kept.get("previous"))

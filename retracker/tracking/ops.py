@@ -1,6 +1,6 @@
 """The operators of the tracker's stages, defined in plain PyTorch: patch alignment, flow and the affine fit.
 
-On a CPU the kernels of ``retracker/cpu/`` run in their place, as long as they compute the same. Constants
+On a CPU the kernels of ``retracker/cpu/`` run in their place, unless an operator is edited. Constants
 reach them as arguments. Every point is computed by itself.
 """
 

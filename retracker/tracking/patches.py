@@ -54,7 +54,7 @@ def align(
         accepted=torch.zeros_like(born),
         ncc=torch.zeros_like(xy[:, 0]),
     )
-    if state is None:
+    if state is None or not levels:
         return unaligned, state
 
     start = unaligned

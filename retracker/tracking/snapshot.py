@@ -66,7 +66,8 @@ def restore_group(stored: Mapping[str, Any], blank: GroupState) -> PointGroup:
         )
     layers = MotionLayers(**stored["layers"]) if stored.get("layers") else None
     state = GroupState(network=network, patches=patches, layers=layers, verifier=stored.get("verifier_state"))
-    blank = blank.resized(network.alive.shape[1])
+    taken = [slot for slot, key in enumerate(stored["ids"]) if key is not None]
+    blank = blank.resized(max(network.alive.shape[1], max(taken, default=0) + 1))
     for actual, expected in ((network, blank.network), (layers, blank.layers)):
         if actual is not None and shapes(actual) != shapes(expected):
             raise ValueError("this snapshot is damaged: its tensors have the wrong shapes")
@@ -82,7 +83,8 @@ def restore_group(stored: Mapping[str, Any], blank: GroupState) -> PointGroup:
 def blank_state(net: ReTracker) -> GroupState:
     """The state of one point in an empty frame: what a network's state looks like."""
     device = next(net.parameters()).device
-    features = net.encode(torch.zeros(1, 3, SHORTEST_PX, SHORTEST_PX, dtype=torch.uint8, device=device))
+    frame = torch.zeros(1, 3, SHORTEST_PX, SHORTEST_PX, dtype=torch.uint8, device=device)
+    features = type(net).encode(net, frame)  # not compiled, which would take minutes for this size
     xy = torch.zeros(1, 2, device=device)
     return GroupState(network=net.empty_state(features, xy[None]), layers=unknown_layers(xy))
 

@@ -38,7 +38,7 @@ def decide(
     # The network sees a point if sigmoid(certainty) * (1 - sigmoid(occlusion)) exceeds the threshold.
     found = born | above_threshold(estimate, threshold)[0]
     # A certain patch finds it, too, unless the caller asks for more confidence than a patch gives.
-    if (rules.report_threshold or 0) < rules.patch_confidence:
+    if rules.report_threshold is None or rules.report_threshold < rules.patch_confidence:
         found = found | is_certain(aligned, config.patches)
 
     xy = aligned.xy

@@ -239,7 +239,14 @@ def test_the_sparse_level_reads_as_the_dense_one_also_beyond_its_border(size, la
 
 
 @pytest.mark.parametrize(
-    "use", [torch.clone, lambda x: torch.cat([x, x]), lambda x: x[0, 3], lambda x: x.half()]
+    "use",
+    [
+        torch.clone,
+        lambda x: torch.cat([x, x]),
+        lambda x: x[0, 3],
+        lambda x: x.half(),
+        lambda x: torch.as_tensor(x, dtype=torch.float64),
+    ],
 )
 def test_any_other_use_of_the_sparse_level_sees_all_its_cells(use):
     net = load("tiny")

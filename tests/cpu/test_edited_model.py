@@ -1,5 +1,6 @@
 """What a researcher changes in ``models/`` takes effect in track, match and eval, as in training."""
 
+import inspect
 from dataclasses import replace
 
 import pytest
@@ -9,8 +10,7 @@ from skimage import data
 from retracker import Grid, load, match, track
 from retracker.benchmarks.methods import load_method
 from retracker.configuration import compose_config
-from retracker.cpu import checked
-from retracker.cpu.accelerate import has_avx2
+from retracker.cpu.accelerate import accelerate, has_avx2, rows_are_independent
 from retracker.models import coarse, ops, refiner
 from retracker.models.backbones import xfeat
 from retracker.models.memory import Memory
@@ -96,9 +96,21 @@ def test_no_operator_of_the_released_code_is_taken_for_edited():
     track(load("tiny"), VIDEO, QUERIES, image_size=96)
 
 
-def test_an_operator_with_a_new_argument_runs_as_written():
-    def to_unit_range(images, highest=255):
-        return images / highest
+@pytest.mark.filterwarnings("error")
+def test_an_edit_to_a_rare_branch_of_an_operator_is_noticed(tmp_path, monkeypatch):
+    source = inspect.getsource(ops.attention).replace(
+        "    return", "    q = 2 * q if len(q) > 1000 else q\n    return"
+    )
+    (tmp_path / "edited.py").write_text(source.removeprefix("@operator\n"))
+    scope = vars(ops).copy()
+    exec(compile((tmp_path / "edited.py").read_text(), str(tmp_path / "edited.py"), "exec"), scope)
+    monkeypatch.setattr(ops.attention, "__wrapped__", scope["attention"])
+    with pytest.warns(RuntimeWarning, match=r"ops\.attention differs"):
+        accelerate(load("tiny"))
 
-    call = checked.CheckedKernel(ops.operator(to_unit_range), lambda images: images / 255)
-    assert call(torch.tensor(10), 5) == 2
+
+def test_all_slots_are_computed_where_torch_multiplies():
+    net = load("tiny")
+    assert rows_are_independent(accelerate(net))
+    net.coarse.query_blocks[0].attention.backend = "linear"
+    assert not rows_are_independent(accelerate(net))

@@ -15,7 +15,7 @@ from retracker.cpu import cache
 from retracker.cpu.accelerate import tracking_kernels
 from retracker.cpu.jit import jit
 from retracker.cpu.simd import exp
-from retracker.cpu.threads import divided_threads
+from retracker.cpu.threads import divided_threads, spare_threads
 from retracker.tracking.alignment import extract_patches, patch_ncc
 
 SCRIPT = """
@@ -86,6 +86,13 @@ def test_kernels_import_no_constant_from_files_that_the_cache_does_not_watch():
 def test_exp_is_numpys_and_keeps_nan():
     x = np.array([0, -0.01, -1, -5, -20, -1e9, -np.inf, np.nan], np.float32)
     np.testing.assert_allclose([exp.py_func(each) for each in x], np.exp(x), atol=2e-5)
+
+
+def test_a_share_of_the_threads_is_not_divided_again():
+    torch.set_num_threads(4)
+    with divided_threads(2, 1, 2) as submit:
+        assert (spare_threads(), submit(spare_threads).result()) == (1, 1)
+    assert spare_threads() == 4
 
 
 def test_an_interrupt_does_not_wait_for_groups_that_have_not_begun():

@@ -2,11 +2,19 @@
 
 import pytest
 import torch
+from operator_examples import GRID, Examples
 from skimage import data
 
-from retracker.cpu.accelerate import NETWORK_OPERATORS, TRACKER_OPERATORS, tracking_kernels
-from retracker.cpu.checked import TOLERANCE
-from retracker.cpu.examples import GRID, Examples
+from retracker import load
+from retracker.cpu.accelerate import (
+    NETWORK_OPERATORS,
+    TRACKER_OPERATORS,
+    accelerate,
+    inference,
+    tracking_kernels,
+)
+from retracker.cpu.fingerprints import TESTED, fingerprint
+from retracker.cpu.images import to_unit_range
 from retracker.models import ops
 from retracker.models.dispatch import using
 from retracker.tracking import ops as tracker_ops
@@ -15,23 +23,36 @@ from retracker.tracking.flow import grid_flow
 from retracker.tracking.queries import grid_points
 from retracker.types import CellGrid, FeatureLevel
 
+TOLERANCE = 5e-4  # of a result's largest number: 16-bit integers and the soft-max's exponential stay below it
 KERNELS = NETWORK_OPERATORS | TRACKER_OPERATORS
 LEFT, RIGHT = (torch.from_numpy(x[::2, ::2].copy()).permute(2, 0, 1) for x in data.stereo_motorcycle()[:2])
 normal = Examples().normal
 LARGE = CellGrid(rows=21, columns=37, stride=8.0, offset=4.0)
 LEVEL = FeatureLevel(map=normal(1, 7, 3, 2), stride=2.0, offset=0.5)
-# Beside the examples that the backend checks itself: other branches of the kernels, and awkward sizes.
+# Beside the examples: other branches of the kernels, and awkward sizes.
 CASES = {
     "attention to a frame": (ops.attention, normal(1, 2, 5, 32), *normal(2, 1, 2, 37, 32), None),
     "attention to one key": (ops.attention, normal(1, 1, 1, 4), *normal(2, 1, 1, 1, 4), None),
+    "a full past": (
+        ops.attend_to_past,
+        *normal(3, 1, 2, 64),
+        *normal(2, 1, 2, 12, 2, 32),
+        torch.ones(1, 2, 12).bool(),
+    ),
     "rotation by age": (ops.rotate, normal(1, 3, 5, 2, 32), tuple(normal(2, 5, 2, 32))),
     "rotation of short heads": (ops.rotate, normal(1, 2, 5, 8), tuple(normal(2, 1, 1, 5, 8))),
     "upsampling to fit": (ops.add_upsampled, normal(1, 17, 12, 9), normal(1, 17, 3, 5), None),
     "pooling a single cell": (ops.average_pool, normal(1, 37, 1, 2), 3),
     "normalising rows": (ops.normalise, normal(1, 5, 64), -1, 1e-12),
     "normalising zeros": (ops.normalise, torch.zeros(1, 3, 2, 2), 1, 1e-4),
-    "a flat image": (ops.grey_statistics, torch.full((1, 3, 40, 50), 0.75)),
-    "a photograph": (ops.grey_statistics, LEFT[None] / 255),
+    "a flat image": (ops.grey_statistics, to_unit_range(torch.full((1, 3, 40, 50), 200).byte())),
+    "a photograph": (ops.grey_statistics, to_unit_range(LEFT[None])),
+    "padding a narrow image": (
+        ops.standardise,
+        to_unit_range(LEFT[None, :, :9, :3]),
+        *normal(2, 1, 1, 1, 1),
+        32,
+    ),
     "the best cell alone": (ops.best_cell, normal(1, 3, 35), GRID, 0),
     "a prior on many cells": (
         ops.best_cell_near,
@@ -48,11 +69,40 @@ CASES = {
 
 
 def assert_same(actual, expected):
-    """Up to the rounding that the backend allows its kernels, for each part of a result by itself."""
+    """Up to the rounding of the kernels, for each part of a result by itself."""
     parts = zip(*(x if isinstance(x, tuple) else (x,) for x in (actual, expected)), strict=True)
     for one, other in parts:
         tolerance = TOLERANCE * float(other.abs().max()) if other.is_floating_point() else 0
         torch.testing.assert_close(one, other, atol=tolerance, rtol=0)
+
+
+def test_the_fingerprints_are_those_of_the_operators():
+    """If this fails, make the operator's kernel compute the same, and only then copy its new fingerprint."""
+    assert {operator.__name__: fingerprint(operator) for operator in KERNELS} == TESTED
+
+
+def test_comments_and_annotations_are_no_edit():
+    def first():
+        def halve(x):
+            return x / 2
+
+        return halve
+
+    def second():
+        def halve(x: float) -> float:
+            """Half of it."""
+            return x / 2  # exactly
+
+        return halve
+
+    assert fingerprint(first()) == fingerprint(second())
+
+
+def test_a_batch_of_frames_runs_in_pytorch():
+    scores, xy = normal(2, 3, 35), normal(2, 3, 2)
+    with inference(accelerate(load("tiny"))):
+        actual = ops.best_cell_near(scores, GRID, xy, 9.0)
+    assert torch.equal(actual, ops.best_cell_near(scores, GRID, xy, 9.0))
 
 
 def test_every_operator_has_a_kernel():

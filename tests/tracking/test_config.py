@@ -3,6 +3,7 @@
 import re
 from pathlib import Path
 
+import numpy as np
 import pytest
 
 import retracker
@@ -57,6 +58,22 @@ def test_the_older_attributes_of_a_network_stand_for_settings():
     net.visible_threshold = 0.3
     net.motion_layers = False
     assert (net.tracking.visibility.threshold, net.tracking.motion.enabled) == (0.3, False)
+
+
+def test_a_threshold_from_numpy_can_be_stored():
+    net = load("tiny")
+    net.visible_threshold = np.float32(0.5)
+    assert DEFAULT.override(net.tracking.to_dict()).visibility.threshold == 0.5
+
+
+def test_a_network_that_version_0_2_pickled_keeps_its_thresholds():
+    net = load("tiny")
+    state = {key: value for key, value in vars(net).items() if key not in ("_tracking", "fast_cpu")}
+    older = object.__new__(type(net))
+    older.__setstate__(
+        state | dict(visible_threshold=0.12, follow_patches=True, motion_layers=True, int8=True)
+    )
+    assert (older.tracking, older.fast_cpu) == (net.tracking, True)
 
 
 def test_training_takes_settings_without_a_plus():

@@ -89,6 +89,21 @@ def test_a_snapshot_keeps_the_overrides(tiny):
     assert other.config.patches.rounds == 1
 
 
+def test_a_reset_goes_back_from_a_snapshots_settings_to_the_trackers_own(tiny):
+    tracker = OnlineTracker(tiny)
+    tracker.restore(OnlineTracker(tiny, config={"patches.rounds": 1}).snapshot())
+    tracker.reset()
+    assert tracker.config == tiny.tracking
+
+
+def test_patches_can_be_switched_off_in_a_stream(tiny):
+    tracker = OnlineTracker(tiny, image_size=96)
+    tracker.add_queries(POINTS[5:6])
+    tracker.step(VIDEO[0])
+    tracker.subpixel = False
+    assert tracker.step(VIDEO[0]).tracks.tolist() == [pytest.approx(POINTS[5].tolist(), abs=1)]
+
+
 def test_a_snapshot_of_version_5_goes_on_with_the_models_settings_and_all_its_slots(tiny):
     tracker = OnlineTracker(tiny, image_size=96, group_size=16)
     tracker.add_queries(POINTS[:16])

@@ -92,7 +92,8 @@ class XFeat(Backbone):
         image = ops.standardise(images, mean, gain, STRIDE)
         maps = self.maps(image)
         if self.separate_fine:
-            sharp = image if larger is None else ops.standardise(larger, mean, gain, 2)
+            source, multiple = (images, STRIDE) if larger is None else (larger, 2)
+            sharp = ops.standardise(source, mean, gain, multiple)
             maps = *maps, self.fine(sharp.contiguous(memory_format=torch.channels_last))
         pyramid = self.pyramid(maps, images)
         *coarser, fine = pyramid.levels
@@ -159,7 +160,7 @@ class Lateral(nn.Module):
         map8 = ops.normalise(map8, 1, ops.TINY_NORM) * COARSE_NORM
         small = self.pool(image)
         small = small + CHROMA_GAIN * (small - small.mean(1, keepdim=True))
-        hidden = self.detail(map4).add_(self.colour(small).sin()).add_(self.context(map8)).relu_()
+        hidden = ops.relu_of_sum_with_sine(self.detail(map4), self.colour(small), self.context(map8))
         map4 = ops.add_upsampled(map4, self.to_middle(hidden), 2)
         return map8 + self.to_coarse(hidden), map4
 

@@ -1,7 +1,4 @@
-"""Small arguments for every operator, on which its kernel must agree with it before it is used.
-
-They reach every branch: points beyond the border, empty slots, slices, sizes that do not fill a vector.
-"""
+"""Small arguments for every operator: points beyond the border, empty slots, slices, odd sizes."""
 
 from collections.abc import Callable
 from math import inf
@@ -11,6 +8,7 @@ import torch
 import torch.nn.functional as F
 from torch import Tensor
 
+from retracker.cpu import images
 from retracker.models import ops as network
 from retracker.tracking import ops as tracker
 from retracker.types import CellGrid, FeatureLevel
@@ -57,10 +55,10 @@ class Examples:
         return (self.image(),)
 
     def grey_statistics(self) -> tuple:
-        return (self.image() / 255,)
+        return (images.to_unit_range(self.image()),)
 
     def standardise(self) -> tuple:
-        return self.normal(1, 3, 5, 7), self.normal(1, 1, 1, 1), self.normal(1, 1, 1, 1), 4
+        return images.to_unit_range(self.image()), self.normal(1, 1, 1, 1), self.normal(1, 1, 1, 1), 4
 
     def normalise(self) -> tuple:
         return self.normal(1, 20, 1, 3) * self.floats([10.0, 1.0, 0.01]), 1, 0.5
@@ -71,12 +69,18 @@ class Examples:
     def add_upsampled(self) -> tuple:
         return self.normal(1, 3, 5, 7), self.normal(1, 3, 2, 3), 3
 
+    def relu_of_sum_with_sine(self) -> tuple:
+        return self.normal(1, 3, 5, 7), 5 * self.normal(1, 3, 5, 7), self.normal(1, 3, 5, 7)
+
+    def fourier(self) -> tuple:
+        return 6 * self.normal(1, 4, 3, 2), 5, 8.0
+
     def rotate(self) -> tuple:
         return self.normal(1, 2, 2, 3, 36)[:, :, 1], (self.normal(3, 36), self.normal(3, 36))
 
     def attention(self) -> tuple:
-        mask = self.floats([[1, 1, 0], [1, 0, 1]]).bool()[:, None, None]
-        return self.normal(2, 2, 2, 8), self.normal(2, 2, 3, 8), self.normal(2, 2, 3, 8), mask
+        mask = self.floats([[1, 1, 0], [1, 0, 1], [0, 0, 0]]).bool()[:, None, None]
+        return self.normal(3, 2, 2, 8), self.normal(3, 2, 3, 8), self.normal(3, 2, 3, 8), mask
 
     def attend_to_past(self) -> tuple:
         filled = self.floats([[[1, 1, 1], [1, 0, 0], [0, 0, 0]]]).bool()
