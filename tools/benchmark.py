@@ -212,7 +212,7 @@ def profile(net: nn.Module, video: Tensor, xy: Tensor) -> dict[str, float]:
 def bytes_per_point(net: nn.Module, video: Tensor, xy: Tensor) -> int:
     """What one slot for a point adds to the state that crosses from frame to frame."""
     [tracker] = follow(net, video[:1], xy)
-    slots = -(-len(xy) // tracker.group_size) * tracker.group_size  # groups are always whole
+    slots = sum(group.state.network.alive.numel() for group in tracker._groups)  # free ones, too
     return tracker.state_bytes() // slots
 
 

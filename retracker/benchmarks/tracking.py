@@ -6,7 +6,7 @@ from dataclasses import replace
 from functools import partial
 from pathlib import Path
 from types import MappingProxyType
-from typing import Any
+from typing import Any, ClassVar
 
 import cv2
 import numpy as np
@@ -69,7 +69,7 @@ class TrackBenchmark(Benchmark[VideoSample, Tracked], ABC):
     """Videos with a query (``sample.queries``) for each track, scored with TAP-Vid's metrics."""
 
     kind = "tracker"
-    default_baselines = ("stay", "lucas_kanade")
+    default_baselines: ClassVar[Sequence[str]] = ("stay", "lucas_kanade")
     query_mode = "first"  # or "strided": points are also tracked back in time
     columns: Sequence[Column] = (AJ, DELTA, OA, *columns_at(THRESHOLDS, "<{} px", "pts_within_{}"))
     headline: Sequence[Column] = (AJ, DELTA, OA)

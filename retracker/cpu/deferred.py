@@ -60,7 +60,9 @@ class DeferredMap(Tensor):
         return cls.__torch_dispatch__(function, _, args, kwargs)
 
     @classmethod
-    def __torch_dispatch__(cls, function: Any, _: Any, args: Any = (), kwargs: Any = None) -> Any:
+    def __torch_dispatch__(  # type: ignore[override]  # torch's stubs declare an instance method
+        cls, function: Any, _: Any, args: Any = (), kwargs: Any = None
+    ) -> Any:
         """Also reached by what passes Python by, such as TorchScript."""
         args, kwargs = tree_map_only(DeferredMap, DeferredMap.dense, (args, kwargs or {}))
         return function(*args, **kwargs)

@@ -1,17 +1,30 @@
 """Groups of points: which point has which slot of the pipeline's tensors."""
 
+from math import ceil
+
 import torch
 from jaxtyping import Float
 from torch import Tensor
 
-from retracker.cpu.accelerate import rows_are_independent
+from retracker.cpu.accelerate import MOST_WORKERS, rows_are_independent
+from retracker.cpu.threads import spare_threads
 from retracker.models.tracker import ReTracker
 from retracker.tracking import pipeline
 from retracker.tracking.state import Births, EncodedFrame, GroupState
 from retracker.types import FrameTracks
 
-GROUP_SIZE = 104  # points that go through the pipeline at once, at most: a grid of 10 x 10 fits
+GROUP_SIZE = 104  # points that go through the pipeline at once: a grid of 10 x 10 fits
+LARGEST_GROUP = 256  # with the CPU backend, where each group costs as much again as some 40 points
 SLOT_STEP = 8  # the CPU backend computes a multiple of so many slots, which fills torch's vectors alike
+
+
+def balanced_group_size(num_points: int) -> int:
+    """The size of groups that keep the CPU backend's workers equally busy with so many new points."""
+    if num_points <= GROUP_SIZE:
+        return GROUP_SIZE
+    workers = min(spare_threads(), MOST_WORKERS)
+    num_groups = workers * ceil(num_points / (workers * LARGEST_GROUP))
+    return SLOT_STEP * ceil(num_points / (num_groups * SLOT_STEP))
 
 
 class PointGroup:

@@ -10,7 +10,7 @@ import torch
 from jaxtyping import Float, Int
 from torch import Tensor, nn
 
-from retracker.cpu.accelerate import accelerate, can_accelerate, inference, map_groups
+from retracker.cpu.accelerate import accelerate, can_accelerate, inference, map_groups, rows_are_independent
 from retracker.geometry.coords import rescale
 from retracker.media.resizing import Size, finest_size, format_size
 from retracker.media.sources import Frame, rgb
@@ -18,7 +18,7 @@ from retracker.models.tracker import ReTracker
 from retracker.tracking.checks import check_probability, check_tracker
 from retracker.tracking.config import Overrides, TrackingConfig
 from retracker.tracking.encoding import encode_frame, keep_freed_memory, tracking_size, with_flow
-from retracker.tracking.groups import GROUP_SIZE, PointGroup
+from retracker.tracking.groups import GROUP_SIZE, PointGroup, balanced_group_size
 from retracker.tracking.queries import check_inside
 from retracker.tracking.snapshot import (
     SNAPSHOT_VERSION,
@@ -43,7 +43,8 @@ class OnlineTracker:
     on which other points are tracked. After changing the model, call ``reset``.
 
     ``image_size``: the network works on about ``image_size ** 2`` pixels of each frame; None is the model's
-    own size, or less for small videos. ``group_size``: how many points go through the network at once.
+    own size, or less for small videos. ``group_size``: how many points go through the network at once;
+    None is 104, or with the CPU backend what keeps its cores equally busy.
 
     With ``subpixel``, the patch around each query is aligned with the frames, up to their full resolution or
     up to a longer side of ``max_size`` pixels. Motion layers and the verifier need this stage.
@@ -57,7 +58,7 @@ class OnlineTracker:
         self,
         model: nn.Module,
         image_size: float | int | None = None,
-        group_size: int = GROUP_SIZE,
+        group_size: int | None = None,
         subpixel: bool = True,
         max_size: int | None = None,
         visible_threshold: float | int | None = None,
@@ -67,7 +68,8 @@ class OnlineTracker:
         check_probability("visible_threshold", visible_threshold)
         self.model = check_tracker(model)
         self.image_size = image_size
-        self.group_size = group_size
+        self.group_size = GROUP_SIZE if group_size is None else group_size
+        self._chooses_group_size = group_size is None
         self.subpixel = subpixel
         self.max_size = max_size
         self.visible_threshold = visible_threshold
@@ -169,8 +171,10 @@ class OnlineTracker:
         frame = with_flow(frame, self._previous, config.flow)
         self._previous = frame.flow_image
         self._working_size = frame.net_size
+        flexible = self._chooses_group_size and rows_are_independent(self.net)
+        group_size = balanced_group_size(len(queries)) if flexible else self.group_size
         for key, xy in zip(self._born, rescale(queries, frame.size, frame.net_size), strict=True):
-            self._group_with_room().add(key, xy)
+            self._group_with_room(group_size).add(key, xy)
 
         net = self.net.with_tracking(config)
         first, *others = map_groups(net, lambda group: group.step(net, frame), self._groups)
@@ -183,11 +187,11 @@ class OnlineTracker:
         self._born = {}
         return replace(tracks, tracks=xy)
 
-    def _group_with_room(self) -> PointGroup:
+    def _group_with_room(self, new_size: int) -> PointGroup:
         for group in self._groups:
             if None in group.ids:
                 return group
-        self._groups.append(PointGroup(self.group_size))
+        self._groups.append(PointGroup(new_size))
         return self._groups[-1]
 
     def state_bytes(self) -> int:

@@ -18,7 +18,6 @@ from retracker.results import TrackResult
 from retracker.tracking.config import CutConfig, Overrides
 from retracker.tracking.cuts import CutFinder
 from retracker.tracking.encoding import encode_ahead
-from retracker.tracking.groups import GROUP_SIZE
 from retracker.tracking.online import OnlineTracker
 from retracker.tracking.queries import Layout, parse_queries
 from retracker.tracking.state import EncodedFrame
@@ -69,9 +68,7 @@ def track(  # noqa: PLR0913 -- what is tracked (3), how (7), how much of it and 
     Raises ValueError for a network that tracks no points, an unknown setting, a video that cannot be decoded,
     and a query that is not finite, outside the frame or after the end; OSError for an unreadable file.
     """
-    tracker = OnlineTracker(
-        model, image_size, GROUP_SIZE, subpixel, max_size, visible_threshold, config=config
-    )
+    tracker = OnlineTracker(model, image_size, None, subpixel, max_size, visible_threshold, config=config)
     source = open_frames(video, WHOLE if max_frames is None else Window(end=max_frames))
     points = parse_queries(queries, source.size())
     return _track_source(tracker, source, points, backward, points_per_chunk, progress, stop)

@@ -6,6 +6,7 @@ from skimage import data
 
 from retracker import OnlineTracker, Reason, load, track
 from retracker.cpu.accelerate import can_accelerate
+from retracker.tracking.groups import balanced_group_size
 
 COFFEE, ASTRONAUT = (torch.from_numpy(x).permute(2, 0, 1) for x in (data.coffee(), data.astronaut()))
 # The camera pans, so that points leave on the left; on their way some pass behind a wall.
@@ -131,6 +132,19 @@ def test_a_track_is_the_same_to_the_bit_while_others_come_and_go(name):
         expected, actual = alone.step(frame), crowd.step(frame)
         for field in ("tracks", "visible", "confidence", "reason"):
             assert torch.equal(getattr(actual, field)[ids], getattr(expected, field)), (t, field)
+
+
+@pytest.mark.parametrize(
+    ("threads", "count", "size"), [(2, 100, 104), (2, 150, 80), (2, 500, 256), (1, 600, 200)]
+)
+def test_many_points_are_shared_evenly_among_the_cores(threads, count, size):
+    torch.set_num_threads(threads)
+    assert balanced_group_size(count) == size
+
+
+def test_a_track_in_a_large_group_is_the_same_to_the_bit(tiny, whole):
+    crowd = track(tiny, VIDEO[:4], QUERIES.repeat(7, 1), image_size=144)
+    assert torch.equal(crowd.tracks[:, -32:], whole.tracks[:4])
 
 
 def test_few_points_take_few_slots_with_the_cpu_backend(tiny):

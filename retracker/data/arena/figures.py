@@ -49,7 +49,8 @@ def balls(scene: Scene) -> None:
         flight = (time - rng.choice((0, 0, 1, 3)) * frame_time).clip(min=0)[:, None]
         drag = log_uniform(rng, 0.005, 0.1)  # as of a ball, or of a shuttlecock
         thrown = speed * direction(aim) * (1 - np.exp(-drag * flight)) / drag
-        fallen = [0, rng.uniform(0, 1.0)] * (flight - (1 - np.exp(-0.1 * flight)) / 0.1) / 0.1
+        gravity = np.array([0, rng.uniform(0, 1.0)])
+        fallen = gravity * (flight - (1 - np.exp(-0.1 * flight)) / 0.1) / 0.1
         path = bounced(start + thrown + fallen, radius, scene.size - radius)
         look = scene.look(disc(rng.uniform(0.6, 1.5) / radius))
         scene.add(look, oriented(time * rng.normal(0, 0.2), radius, radius), path)

@@ -74,8 +74,9 @@ class Scene:
         """Put a part in front of all others; ``shape`` maps its mask, from -1 to 1, to pixels."""
         sprite = make_sprite(look.texture, look.mask, self._pose(shape, centre), self.time, bending, self.rng)
         texels = np.linalg.norm(shape, axis=1).mean(0) * look.texels
-        flat = {"roundness": 1e-3, "spin": np.zeros_like(self.time)}  # no texture turns out of sight
-        self.sprites.append(replace(sprite, texels=texels, light=self._steady_light(), figure=figure, **flat))
+        # Flat, so that no texture turns out of sight.
+        sprite = replace(sprite, roundness=1e-3, spin=np.zeros_like(self.time))
+        self.sprites.append(replace(sprite, texels=texels, light=self._steady_light(), figure=figure))
 
     def _pose(self, shape: Float[np.ndarray, "T 2 2"], centre: Float[np.ndarray, "T 2"]) -> np.ndarray:
         return np.concatenate([shape, (centre + self._pan)[..., None]], axis=-1)
