@@ -58,7 +58,6 @@ NETWORK_OPERATORS: Kernels = {
     network.average_pool: maps.average_pool,
     network.add_upsampled: maps.add_upsampled,
     network.relu_of_sum_with_sine: maps.relu_of_sum_with_sine,
-    network.fourier: points.fourier,
     network.rotate: attention.rotate,
     network.attention: attention.attention,
     network.attend_to_past: attention.attend_to_past,
@@ -70,6 +69,9 @@ NETWORK_OPERATORS: Kernels = {
     network.correlation: points.correlation,
     network.volume_embedding: points.volume_embedding,
     network.peak_features: points.peak_features,
+    network.motion_features: points.motion_features,
+    network.corrected: points.corrected,
+    network.probability: points.probability,
     network.shift: points.shift,
 }
 # For all networks, on any CPU.
@@ -77,6 +79,7 @@ TRACKER_OPERATORS: Kernels = {
     tracker.luma: alignment.luma,
     tracker.read_patches: alignment.read_patches,
     tracker.align_patches: alignment.align_patches,
+    tracker.determinant: alignment.determinant,
     tracker.lucas_kanade: lucas_kanade.lucas_kanade,
     tracker.sample_masks: affine_fit.sample_masks,
     tracker.fit_affine_flow: affine_fit.fit_affine_flow,

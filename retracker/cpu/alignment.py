@@ -1,10 +1,10 @@
-"""The kernels of patch alignment: ``luma``, ``read_patches`` and ``align_patches`` of ``tracking/ops.py``."""
+"""The kernels of patch alignment, for the operators of ``tracking/ops.py``."""
 
 import numpy as np
 import torch
 from torch import Tensor
 
-from retracker.cpu.jit import Array, Unsupported, array, expect, inline, jit
+from retracker.cpu.jit import Array, Unsupported, array, expect, inline, jit, view
 from retracker.cpu.simd import LANES, gather_neighbours, load, store
 from retracker.tracking.ops import PatchWindow, StepLimits
 
@@ -40,6 +40,11 @@ def align_patches(  # noqa: PLR0913 -- those of the operator
     pixels = array(window.steps), array(window.weights)
     aligned = _align(patches, array(image), start, pixels, tuple(map(float, limits)), rounds)
     return tuple(map(torch.from_numpy, aligned))
+
+
+def determinant(matrix: Tensor) -> Tensor:
+    entries = view(matrix)
+    return torch.from_numpy(entries[:, 0, 0] * entries[:, 1, 1] - entries[:, 0, 1] * entries[:, 1, 0])
 
 
 def _check(image: Tensor, xy: Tensor, affine: Tensor, window: PatchWindow) -> None:

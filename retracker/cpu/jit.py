@@ -52,7 +52,7 @@ def view(x: Tensor) -> Array:
     """
     if not x.is_cpu:
         raise Unsupported
-    if x.dtype != torch.float32:
+    if x.dtype is not torch.float32:
         x = x.float()
     return x.numpy(force=x.requires_grad)
 

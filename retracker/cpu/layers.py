@@ -17,7 +17,7 @@ from torch.nn.utils import fuse_conv_bn_weights
 
 from retracker.cpu import maps
 from retracker.cpu.gemm import Pair, convolve, convolve_tiles, linear, pack, pack_tiles
-from retracker.cpu.jit import Array, Unsupported, array, expect, inline, jit
+from retracker.cpu.jit import Array, Unsupported, array, expect, inline
 from retracker.cpu.simd import LANES
 
 Forward = Callable[..., Tensor]
@@ -212,7 +212,9 @@ class Linear:
     def __init__(self, matrix: Array, bias: Array) -> None:
         self.depth, self.columns = matrix.shape
         self.spare = max(0, LANES - self.depth)  # zeros that fill a vector
-        self.weights = pack(np.pad(matrix, ((0, self.spare), (0, 0)))[None], bias[None])
+        self.weights = pack(
+            (np.pad(matrix, ((0, self.spare), (0, 0))) if self.spare else matrix)[None], bias[None]
+        )
 
     def __call__(self, rows: Array) -> Array:
         expect(rows.shape[1] == self.depth, "a linear layer and its input")

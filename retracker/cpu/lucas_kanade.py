@@ -15,17 +15,19 @@ WINDOW = LANES
 BORDER = WINDOW + 2
 
 
-def lucas_kanade(
-    source: Tensor, target: Tensor, corner: Tensor, motion: Tensor, solver: FlowSolver
-) -> tuple[Tensor, Tensor]:
+def lucas_kanade(source: list[Tensor], target: list[Tensor], xy: Tensor, solver: FlowSolver) -> Tensor:
     if (solver.window, solver.border) != (WINDOW, BORDER):
         raise Unsupported
     expect(
-        source.shape == target.shape and corner.shape == motion.shape == (len(corner), 2), "the flow's arrays"
+        [x.shape for x in source] == [x.shape for x in target] and xy.shape[1:] == (2,), "the flow's images"
     )
     settings = solver.rounds, float(solver.shortest_step), float(solver.min_texture)
-    refined, found = _refine(array(source), array(target), array(corner), array(motion), *settings)
-    return torch.from_numpy(refined), torch.from_numpy(found)
+    points = array(xy)
+    motion = np.zeros_like(points)
+    for level in reversed(range(len(source))):
+        corner = (points - 0.5) / 2**level - (WINDOW - 1) / 2
+        motion, found = _refine(array(source[level]), array(target[level]), corner, 2 * motion, *settings)
+    return torch.from_numpy(np.where(found[:, None], points + motion, np.nan))
 
 
 @jit

@@ -19,7 +19,7 @@ from retracker.cpu.layers import Linear, on_rows
 from retracker.cpu.maps import cells_of
 from retracker.cpu.simd import LANES, exp, largest, load, store, to_index
 from retracker.cpu.sparse import SparseMap
-from retracker.types import FeatureLevel
+from retracker.types import Estimate, FeatureLevel
 
 
 def sample_patches(level: FeatureLevel, xy: Tensor, radius: int) -> Tensor:
@@ -55,10 +55,33 @@ def peak_features(scores: Tensor, sharpness: float, epsilon: float, gains: tuple
     return torch.from_numpy(features.reshape(batch, count, slots * 2 * cells))
 
 
-def fourier(x: Tensor, num_bands: int, reach: float) -> Tensor:
-    displacements = array(x)
-    features = _fourier(displacements.reshape(-1), num_bands, float(reach))
-    return torch.from_numpy(features.reshape(*x.shape[:-1], x.shape[-1] * 2 * num_bands))
+def motion_features(
+    estimate: Estimate, last: Estimate, velocity: Tensor, stride: float, num_bands: int, reach: float
+) -> Tensor:
+    speed = view(velocity)
+    moved = view(estimate.xy) - view(last.xy)
+    steps = np.concatenate([moved, speed, moved - speed], axis=-1) / np.float32(stride)
+    waves = _fourier(steps.reshape(-1), num_bands, float(reach)).reshape(*steps.shape[:2], -1)
+    logits = np.stack(
+        [view(x) for each in (estimate, last) for x in (each.certainty, each.occlusion)], axis=-1
+    )
+    return torch.from_numpy(
+        np.concatenate([waves, _sigmoid(logits.reshape(-1)).reshape(logits.shape)], axis=-1)
+    )
+
+
+def corrected(estimate: Estimate, change: Tensor, stride: float) -> Estimate:
+    by = view(change)
+    return Estimate(
+        xy=torch.from_numpy(view(estimate.xy) + np.float32(stride) * by[..., :2]),
+        certainty=torch.from_numpy(view(estimate.certainty) + by[..., 2]),
+        occlusion=torch.from_numpy(view(estimate.occlusion) + by[..., 3]),
+    )
+
+
+def probability(logit: Tensor) -> Tensor:
+    logits = array(logit)
+    return torch.from_numpy(_sigmoid(logits.reshape(-1)).reshape(logits.shape))
 
 
 def shift(ring: Tensor, new: Tensor, moves: Tensor) -> Tensor:
@@ -179,6 +202,14 @@ def _peak_features(
             total += out[n, 1, k]
         for k in range(size):
             out[n, 1, k] *= peak_gain / total
+    return out
+
+
+@jit
+def _sigmoid(logits: Array) -> Array:
+    out = np.empty_like(logits)
+    for k in range(len(logits)):
+        out[k] = 1 / (1 + np.exp(-np.float64(logits[k])))
     return out
 
 

@@ -24,8 +24,8 @@ def meanwhile(work: Callable[[], Result], in_thread: bool) -> Iterator[Callable[
     if not in_thread or spare_threads() == 1:
         yield work
         return
-    with divided_threads(1, 1, 1) as submit:
-        yield submit(work).result
+    with ThreadPoolExecutor(1) as pool:
+        yield _submit(pool, work).result
 
 
 @contextmanager

@@ -128,7 +128,7 @@ def _rotate_heads(x: Float[Tensor, "B h L d"], position: Position | None) -> Flo
     if not isinstance(position, tuple):
         return x
     cos, sin = position
-    return ops.rotate(x, (cos.unsqueeze(-3), sin.unsqueeze(-3)))
+    return ops.rotate(x, position if cos.ndim == 2 else (cos[:, None], sin[:, None]))
 
 
 def softmax_attention(

@@ -16,8 +16,9 @@ from torch import Tensor
 from retracker.geometry import coords
 from retracker.geometry.coords import cell_centres, interpolate_windows, patch_offsets, vector, windows
 from retracker.models.dispatch import operator
-from retracker.types import CellGrid, FeatureLevel
+from retracker.types import CellGrid, Estimate, FeatureLevel
 
+VECTOR = 32  # numbers that torch computes at once on a CPU, at most
 TINY_NORM = 1e-12  # torch's own limit in normalising, which only keeps zeros from being divided by zero
 
 
@@ -223,6 +224,39 @@ def peak_features(
 
 
 @operator
+def motion_features(
+    estimate: Estimate,
+    last: Estimate,
+    velocity: Float[Tensor, "B N 2"],
+    stride: float,
+    num_bands: int,
+    reach: float,
+) -> Float[Tensor, "B N features"]:
+    """``fourier`` features of the step since ``last``, the velocity and their difference, in cells of a
+    ``stride``; then the probabilities of certainty and occlusion of both estimates."""
+    moved = estimate.xy - last.xy
+    steps = torch.stack([moved, velocity, moved - velocity], dim=-2) / stride
+    logits = torch.stack([estimate.certainty, estimate.occlusion, last.certainty, last.occlusion], dim=-1)
+    return torch.cat([fourier(steps, num_bands, reach).flatten(2), logits.sigmoid()], dim=-1)
+
+
+@operator
+def corrected(estimate: Estimate, change: Float[Tensor, "B N 4"], stride: float) -> Estimate:
+    """An estimate plus a change of x and y, in cells of a ``stride``, and of its two logits."""
+    return Estimate(
+        xy=estimate.xy + stride * change[..., :2],
+        certainty=estimate.certainty + change[..., 2],
+        occlusion=estimate.occlusion + change[..., 3],
+    )
+
+
+@operator
+def probability(logit: Float[Tensor, "B N"]) -> Float[Tensor, "B N"]:
+    """The sigmoid, rounded alike for all points: CPUs use other code for what does not fill their vectors."""
+    count = logit.shape[-1]
+    return F.pad(logit, (0, -count % VECTOR)).sigmoid()[..., :count]
+
+
 def fourier(x: Float[Tensor, "*B A"], num_bands: int, reach: float) -> Float[Tensor, "*B features"]:
     """Sines and cosines of displacements, clamped to ``reach``; wavelengths of 2, 4, 8 ... units."""
     bands = vector(x.device, *(torch.pi / 2**band for band in range(num_bands)))

@@ -143,11 +143,7 @@ class RefinerLevel(nn.Module):
             token = token + self.think(token)
             with full_precision(token):  # 201.3 px in bf16 is 201
                 change = self.head(self.norm_out(token.float()))
-            estimate = Estimate(
-                xy=estimate.xy + level.stride * change[..., :2],
-                certainty=estimate.certainty + change[..., 2],
-                occlusion=estimate.occlusion + change[..., 3],
-            )
+            estimate = ops.corrected(estimate, change, level.stride)
             estimates.append(estimate)
         return estimates, token, key, value
 
@@ -155,11 +151,8 @@ class RefinerLevel(nn.Module):
         self, state: TrackState, level: FeatureLevel, estimate: Estimate
     ) -> Float[Tensor, "B N features"]:
         """How far the point has moved, how fast it was, and how sure the tracker is."""
-        moved = estimate.xy - state.last.xy
-        away = torch.stack([moved, state.velocity, moved - state.velocity], dim=-2) / level.stride
-        beliefs = (estimate.certainty, estimate.occlusion, state.last.certainty, state.last.occlusion)
-        logits = torch.stack(beliefs, dim=-1).sigmoid()
-        return torch.cat([fourier(away).flatten(2), logits, state.memory.gate], dim=-1)
+        features = ops.motion_features(estimate, state.last, state.velocity, level.stride, NUM_BANDS, REACH)
+        return torch.cat([features, state.memory.gate], dim=-1)
 
     def _peak_features(self, volume: Float[Tensor, "B N volume"]) -> Float[Tensor, "B N features"]:
         """Where the centre of each patch correlates best."""

@@ -13,7 +13,6 @@ from types import MethodType
 from typing import Any, TypeVar
 
 import torch
-import torch.nn.functional as F
 from jaxtyping import Bool, Float, UInt8
 from torch import Tensor, nn
 from torch.utils.checkpoint import checkpoint
@@ -23,6 +22,7 @@ from retracker.models import ops
 from retracker.models.backbones.backbone import Backbone
 from retracker.models.coarse import CoarseMatcher
 from retracker.models.memory import Memory, push_context
+from retracker.models.ops import probability
 from retracker.models.refiner import Refiner, age_angles
 from retracker.models.verifier import Verifier
 from retracker.tracking.config import SHORTHANDS, RedetectionConfig, TrackingConfig
@@ -40,7 +40,6 @@ from retracker.types import (
 )
 
 QUERY_LOGIT = 10.0  # certainty of a point in the frame of its query
-VECTOR = 32  # numbers that torch computes at once on a CPU, at most
 MAX_GRAPHS = 64  # compiled versions of one function, for different sizes, dtypes and modes
 T = TypeVar("T")
 
@@ -353,12 +352,6 @@ class ReTracker(nn.Module):
 def allow_graphs() -> None:
     """Raise this thread's limit of compiled graphs: beyond it, further sizes silently run uncompiled."""
     torch._dynamo.config.recompile_limit = max(torch._dynamo.config.recompile_limit, MAX_GRAPHS)
-
-
-def probability(logit: Float[Tensor, "B N"]) -> Float[Tensor, "B N"]:
-    """The sigmoid, rounded alike for all points: CPUs use other code for what does not fill their vectors."""
-    count = logit.shape[-1]
-    return F.pad(logit, (0, -count % VECTOR)).sigmoid()[..., :count]
 
 
 def visible_probability(found: Estimate) -> Float[Tensor, "B N"]:

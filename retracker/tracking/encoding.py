@@ -7,8 +7,9 @@ from dataclasses import replace
 from functools import cache
 from math import log2
 
+import numpy as np
 import torch
-from jaxtyping import UInt8
+from jaxtyping import Float, UInt8
 from torch import Tensor
 
 from retracker.cpu.accelerate import is_accelerated, tracking_kernels
@@ -51,7 +52,7 @@ def encode_frame(
     def greys_and_flow() -> tuple[list[Tensor], Tensor | None, GridFlow | None]:
         with torch.inference_mode(), tracking_kernels():
             greys = [grey(images[size]) for size in grey_sizes]
-            flow_image = greys[0].round().byte() if config.needs_flow else None
+            flow_image = as_bytes(greys[0]) if config.needs_flow else None
             return greys, flow_image, flow_between(previous, flow_image, config.flow, device)
 
     for_finest_level = () if larger == net_size else (images[larger][None], fine_zoom)
@@ -88,6 +89,11 @@ def flow_between(
         return None
     with tracking_kernels():
         return grid_flow(previous, current, config).to(device)
+
+
+def as_bytes(values: Float[Tensor, "h w"]) -> UInt8[Tensor, "h w"]:
+    """Rounded by NumPy: torch would start threads of its own in the thread that computes the flow."""
+    return torch.from_numpy(np.rint(values.numpy()).astype(np.uint8))
 
 
 def encode_ahead(

@@ -44,8 +44,8 @@ def grid_flow(
     before = pyramid(previous)
     after = pyramid(current)
     centres = cell_centres(*size)
-    start = follow(after, before, centres, solver)
-    squared_error = (follow(before, after, start, solver) - centres).square().sum(-1)
+    start = ops.lucas_kanade(after, before, centres, solver)
+    squared_error = (ops.lucas_kanade(before, after, start, solver) - centres).square().sum(-1)
 
     valid = squared_error < config.max_cycle_error**2
     valid = valid & (valid.float().mean() > config.min_valid_share)
@@ -66,14 +66,3 @@ def pyramid(image: UInt8[Tensor, "H W"]) -> list[Tensor]:
         levels.append(np.asarray(cv2.pyrDown(levels[-1])))
     framed = (cv2.copyMakeBorder(x, BORDER, BORDER, BORDER, BORDER, cv2.BORDER_REFLECT_101) for x in levels)
     return [torch.from_numpy(level) for level in framed]
-
-
-def follow(
-    source: list[Tensor], target: list[Tensor], xy: Float[Tensor, "K 2"], solver: ops.FlowSolver
-) -> Float[Tensor, "K 2"]:
-    """Where points of one pyramid lie in another, coarse to fine; NaN where they are not found."""
-    motion = torch.zeros_like(xy)
-    for level in reversed(range(len(source))):
-        corner = (xy - 0.5) / 2**level - (WINDOW - 1) / 2
-        motion, found = ops.lucas_kanade(source[level], target[level], corner, 2 * motion, solver)
-    return torch.where(found[:, None], xy + motion, torch.nan)

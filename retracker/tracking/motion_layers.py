@@ -36,6 +36,8 @@ class MotionPrior(TensorStruct):
     xy: Float[Tensor, "N 2"]  # where the layers take their points
     motion: Float[Tensor, "N 2"]  # by which they do so
     reliable: Bool[Tensor, " N"]  # not for points on things that are smaller than a few cells
+    points: Float[Tensor, "N 2"]  # where they were, and
+    cells: Float[Tensor, "K 2"]  # where the flow starts, both ``centred``
     affine: Float[Tensor, "N 2 3"]  # each layer's flow, as ``ops.fit_affine_flow`` gives it
     mask: Float[Tensor, "N K"]  # moved with the flow
     residual: Float[Tensor, "N K"]  # squared pixels between each cell's flow and the layer's
@@ -71,6 +73,8 @@ def predict(layers: MotionLayers | None, flow: GridFlow | None, config: MotionCo
         xy=(layers.xy + motion).clamp(-extent, 2 * extent),
         motion=motion,
         reliable=layers.votes > config.reliable_votes,
+        points=points,
+        cells=cells,
         affine=affine,
         mask=mask,
         residual=residual,
@@ -169,11 +173,11 @@ def updated_masks(
     layer is fitted again, starting from that motion.
     """
     flow = prior.flow
-    points = centred(prior.layers.xy, prior.extent, config)
-    cells = centred(flow.start, prior.extent, config)
     start = prior.affine + F.pad((observed.motion - prior.motion)[..., None], (0, 2))
     support = flow.weight.expand_as(prior.mask)
-    _, refitted = ops.fit_affine_flow(points, cells, flow.motion, support, start, REFIT_SCALES, RIDGE)
+    _, refitted = ops.fit_affine_flow(
+        prior.points, prior.cells, flow.motion, support, start, REFIT_SCALES, RIDGE
+    )
     residual = torch.where(found_twice[:, None], refitted, prior.residual)
     target = flow.weight / (1 + residual) + (1 - flow.weight) * UNKNOWN
     return prior.mask + config.mask_rate * (target - prior.mask)

@@ -178,9 +178,8 @@ class OnlineTracker:
 
         net = self.net.with_tracking(config)
         first, *others = map_groups(net, lambda group: group.step(net, frame), self._groups)
-        tracks = first.map(lambda *parts: torch.cat(parts), *others)
-        order = tracks.ids.argsort()
-        tracks = tracks.map(lambda x: x[order])
+        order = torch.cat([part.ids for part in (first, *others)]).argsort()
+        tracks = first.map(lambda *parts: torch.cat(parts)[order], *others)
 
         xy = rescale(tracks.tracks, frame.net_size, frame.size)
         xy[len(xy) - len(queries) :] = queries  # the latest ids; to the bit, whatever resizing rounds

@@ -33,10 +33,10 @@ class StepLimits(NamedTuple):
 
 
 class FlowSolver(NamedTuple):
-    """The settings of Lucas-Kanade at one size."""
+    """The settings of Lucas-Kanade."""
 
     window: int  # pixels a side
-    border: int  # pixels that were added around both images
+    border: int  # pixels that were added around each image
     rounds: int
     shortest_step: float  # pixels; after a shorter one a window has converged
     min_texture: float  # the smaller eigenvalue of a window's mean structure tensor
@@ -89,6 +89,17 @@ def align_patches(  # noqa: PLR0913 -- the patches (2), the image, the start (2)
 
 @operator
 def lucas_kanade(
+    source: list[Tensor], target: list[Tensor], xy: Float[Tensor, "K 2"], solver: FlowSolver
+) -> Float[Tensor, "K 2"]:
+    """Where points of one pyramid of images lie in another, coarse to fine; NaN where they are not found."""
+    motion = torch.zeros_like(xy)
+    for level in reversed(range(len(source))):
+        corner = (xy - 0.5) / 2**level - (solver.window - 1) / 2
+        motion, found = refine_motion(source[level], target[level], corner, 2 * motion, solver)
+    return torch.where(found[:, None], xy + motion, torch.nan)
+
+
+def refine_motion(
     source: Float[Tensor, "H W"],
     target: Float[Tensor, "H W"],
     corner: Float[Tensor, "K 2"],
@@ -215,6 +226,7 @@ def inside_image(
     return down[:, :, None] * across[:, None]
 
 
+@operator
 def determinant(matrix: Float[Tensor, "n 2 2"]) -> Float[Tensor, " n"]:
     return matrix[:, 0, 0] * matrix[:, 1, 1] - matrix[:, 0, 1] * matrix[:, 1, 0]
 

@@ -13,7 +13,8 @@ from jaxtyping import Bool, Float, Int, UInt8
 from torch import Tensor
 
 from retracker.media.resizing import Size
-from retracker.models.tracker import above_threshold, probability
+from retracker.models.ops import probability
+from retracker.models.tracker import above_threshold
 from retracker.tracking.alignment import PatchAlignment
 from retracker.tracking.config import CutConfig, TrackingConfig
 from retracker.tracking.patches import is_certain

@@ -11,7 +11,7 @@ from torch import Tensor
 from retracker.cpu import images
 from retracker.models import ops as network
 from retracker.tracking import ops as tracker
-from retracker.types import CellGrid, FeatureLevel
+from retracker.types import CellGrid, Estimate, FeatureLevel
 
 GRID = CellGrid(rows=5, columns=7, stride=8.0, offset=4.0)
 POINTS = ((13.3, 9.6), (40.1, 30.7), (-6.2, 3.4), (58.9, 47.5))  # in a frame of 56 x 40, and around it
@@ -28,6 +28,8 @@ class Examples:
 
     def result(self, operator: Callable, returned: Any) -> Any:
         """What is compared of what an operator returned: a function is called."""
+        if isinstance(returned, Estimate):
+            return tuple(returned.tensors())
         return returned(Examples().normal(1, 4, 36)) if operator is network.volume_embedding else returned
 
     def normal(self, *shape: int) -> Tensor:
@@ -72,8 +74,22 @@ class Examples:
     def relu_of_sum_with_sine(self) -> tuple:
         return self.normal(1, 3, 5, 7), 5 * self.normal(1, 3, 5, 7), self.normal(1, 3, 5, 7)
 
-    def fourier(self) -> tuple:
-        return 6 * self.normal(1, 4, 3, 2), 5, 8.0
+    def estimate(self) -> Estimate:
+        return Estimate(
+            xy=20 * self.normal(1, 4, 2), certainty=self.normal(1, 4), occlusion=self.normal(1, 4)
+        )
+
+    def motion_features(self) -> tuple:
+        return self.estimate(), self.estimate(), 20 * self.normal(1, 4, 2), 4.0, 5, 8.0
+
+    def corrected(self) -> tuple:
+        return self.estimate(), self.normal(1, 4, 4), 4.0
+
+    def probability(self) -> tuple:
+        return (self.floats([[-1000, -3, 0, 0.5, 1000]]),)
+
+    def determinant(self) -> tuple:
+        return (self.normal(5, 2, 2),)
 
     def rotate(self) -> tuple:
         return self.normal(1, 2, 2, 3, 36)[:, :, 1], (self.normal(3, 36), self.normal(3, 36))
@@ -136,7 +152,7 @@ class Examples:
         texture = self.texture(80, 124)
         texture[:, 82:] = 100  # too flat to follow
         corner = self.floats([*POINTS[:3], (68.5, 10.0), (10.0, 60.0)])
-        return texture[2:, 1:], texture[:-2, :-1], corner, 0.3 * self.normal(5, 2), solver
+        return [texture[2:, 1:]], [texture[:-2, :-1]], corner + 8, solver
 
     def sample_masks(self) -> tuple:
         return self.normal(3, GRID.rows, GRID.columns), self.floats(POINTS) / GRID.stride

@@ -72,8 +72,8 @@ def assert_same(actual, expected):
     """Up to the rounding of the kernels, for each part of a result by itself."""
     parts = zip(*(x if isinstance(x, tuple) else (x,) for x in (actual, expected)), strict=True)
     for one, other in parts:
-        tolerance = TOLERANCE * float(other.abs().max()) if other.is_floating_point() else 0
-        torch.testing.assert_close(one, other, atol=tolerance, rtol=0)
+        tolerance = TOLERANCE * float(other.nan_to_num().abs().max()) if other.is_floating_point() else 0
+        torch.testing.assert_close(one, other, atol=tolerance, rtol=0, equal_nan=True)
 
 
 def test_the_fingerprints_are_those_of_the_operators():
