@@ -17,7 +17,7 @@ from torch.nn.utils import fuse_conv_bn_weights
 
 from retracker.cpu import maps
 from retracker.cpu.gemm import Pair, convolve, convolve_tiles, linear, pack, pack_tiles
-from retracker.cpu.jit import Array, Unsupported, array, expect, inline
+from retracker.cpu.jit import Array, Unsupported, array, expect, inline, jit
 from retracker.cpu.simd import LANES
 
 Forward = Callable[..., Tensor]

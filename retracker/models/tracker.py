@@ -24,6 +24,7 @@ from retracker.models.coarse import CoarseMatcher
 from retracker.models.memory import Memory, push_context
 from retracker.models.ops import probability
 from retracker.models.refiner import Refiner, age_angles
+from retracker.models.shorthand import Shorthand
 from retracker.models.verifier import Verifier
 from retracker.tracking.config import SHORTHANDS, RedetectionConfig, TrackingConfig
 from retracker.types import (
@@ -42,21 +43,6 @@ from retracker.types import (
 QUERY_LOGIT = 10.0  # certainty of a point in the frame of its query
 MAX_GRAPHS = 64  # compiled versions of one function, for different sizes, dtypes and modes
 T = TypeVar("T")
-
-
-class Shorthand:
-    """An attribute of the network that stands for one setting of its ``tracking``."""
-
-    def __set_name__(self, _: type, name: str) -> None:
-        self.stage, self.setting = SHORTHANDS[name].split(".")
-
-    def __get__(self, net: Any, _: type | None = None) -> Any:
-        return self if net is None else getattr(getattr(net.tracking, self.stage), self.setting)
-
-    def __set__(self, net: Any, value: Any) -> None:
-        plain = bool(value) if isinstance(self.__get__(net), bool) else float(value)  # not NumPy's
-        stage = replace(getattr(net.tracking, self.stage), **{self.setting: plain})
-        net.tracking = replace(net.tracking, **{self.stage: stage})
 
 
 class ReTracker(nn.Module):

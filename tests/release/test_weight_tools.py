@@ -141,7 +141,6 @@ def test_a_stopped_distillation_goes_on_where_it_was(monkeypatch, capsys):
 )
 def test_the_finest_level_covers_the_frame_with_the_detail_that_it_has(side, options, cells):
     net = load("tiny")
-    net.int8 = False  # in the twin the level has no map of its own
     tracker = OnlineTracker(net, image_size=64, **options)
     fine = tracker.encode(PHOTO[:, :side, :side]).features.levels[-1]
     assert fine.map.shape[-2:] == (cells, cells)
