@@ -1,5 +1,5 @@
 # Your own labelled videos, scored as their owner would: <clip>.npz beside <clip>.mp4 or a folder of frames.
-# They lie in data_root/tracks_folder if there is such a folder, else in data_root itself.
+# They lie in data_root/tracks_folder if that has any, else in data_root itself.
 _target_: retracker.benchmarks.tracks_folder.TracksFolderBenchmark
 name: tracks_folder
 root: ${data_root}

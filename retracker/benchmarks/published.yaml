@@ -316,6 +316,10 @@ benchmarks:
     none: "the clips are this project's own"
   zoom_and_roll:
     none: "the clips are this project's own"
+  arena_val:
+    none: "the clips are this project's own"
+  tracks_folder:
+    none: "the videos are your own"
   synthetic_pose:
     none: "the pairs are this project's own"
   photo_homographies:

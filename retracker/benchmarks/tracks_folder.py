@@ -13,9 +13,10 @@ from pathlib import Path
 import numpy as np
 import torch
 
+from retracker.benchmarks.protocol import find_files
 from retracker.benchmarks.watched import RULES, Frames, LabelledVideo, WatchedBenchmark
 from retracker.data.datasets.tracks_folder import TracksFolder
-from retracker.data.storage import npz_names
+from retracker.data.storage import Storage, npz_names
 from retracker.media.sources import open_frames
 from retracker.types import Queries
 
@@ -26,10 +27,9 @@ class TracksFolderBenchmark(WatchedBenchmark):
     """Raises FileNotFoundError or ValueError if ``root`` is no local folder with labelled videos."""
 
     def __init__(self, name: str, root: str, needs: Sequence[str], tolerance: float | int | None) -> None:
-        del needs  # only benchmark=all goes by them
         if "://" in root:
             raise ValueError(f"{name}: expected a folder on this computer, got {root}")
-        folder = Path(root, name) if Path(root, name).is_dir() else Path(root)
+        folder = Path(root, name) if find_files(Storage(root, None), needs) else Path(root)
         self.clips = TracksFolder(str(folder))
         self.tolerance = None if tolerance is None else checked_tolerance(tolerance, "benchmark.tolerance")
         self.name = name

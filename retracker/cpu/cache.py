@@ -8,7 +8,7 @@ import hashlib
 import os
 from collections.abc import Callable
 from contextlib import suppress
-from functools import cache
+from functools import cache, cached_property
 from pathlib import Path
 from typing import Any
 
@@ -20,19 +20,38 @@ SOURCES = Path(__file__).parent
 NUMBA_SETTINGS: Any = numba.config  # its attributes are made at run time
 
 
-def cache_of(function: Callable) -> Any:
-    """What keeps a kernel's machine code between processes; nothing does, if no folder can be written."""
-    folder = cache_folder()
-    if folder is None:
-        return NullCache()
-    users_own = NUMBA_SETTINGS.CACHE_DIR
-    NUMBA_SETTINGS.CACHE_DIR = str(folder)  # read while a cache is made, which takes no argument for it
-    try:
-        return ForgivingCache(function)
-    except RuntimeError:  # the function has no file
-        return NullCache()
-    finally:
-        NUMBA_SETTINGS.CACHE_DIR = users_own
+class KernelCache(NullCache):
+    """Keeps a kernel's machine code between processes. A damaged or unwritable file counts as missing."""
+
+    def __init__(self, function: Callable) -> None:
+        self.function = function
+
+    def load_overload(self, sig: Any, target_context: Any) -> Any:
+        try:
+            return self.disk.load_overload(sig, target_context)
+        except Exception:  # noqa: BLE001 -- unpickling a damaged file can raise anything
+            with suppress(OSError):
+                self.disk.flush()
+            return None
+
+    def save_overload(self, sig: Any, cres: Any) -> None:
+        with suppress(Exception):  # a full disk, or an index that is damaged and could not be replaced
+            self.disk.save_overload(sig, cres)
+
+    @cached_property
+    def disk(self) -> Any:
+        """Numba's own cache. It is made at the kernel's first call, so that importing writes nothing."""
+        folder = cache_folder()
+        if folder is None:
+            return NullCache()
+        users_own = NUMBA_SETTINGS.CACHE_DIR
+        NUMBA_SETTINGS.CACHE_DIR = str(folder)  # read while a cache is made, which takes no argument for it
+        try:
+            return FunctionCache(self.function)
+        except RuntimeError:  # the function has no file
+            return NullCache()
+        finally:
+            NUMBA_SETTINGS.CACHE_DIR = users_own
 
 
 @cache
@@ -57,19 +76,3 @@ def fingerprint(sources: Path) -> str:
     for path in sorted(sources.glob("*.py")):
         sha256.update(path.read_bytes())
     return sha256.hexdigest()[:16]
-
-
-class ForgivingCache(FunctionCache):
-    """A file that is damaged, or that cannot be written, counts as missing."""
-
-    def load_overload(self, sig: Any, target_context: Any) -> Any:
-        try:
-            return super().load_overload(sig, target_context)
-        except Exception:  # noqa: BLE001 -- unpickling a damaged file can raise anything
-            with suppress(OSError):
-                self.flush()
-            return None
-
-    def save_overload(self, sig: Any, data: Any) -> None:
-        with suppress(Exception):  # a full disk, or an index that is damaged and could not be replaced
-            super().save_overload(sig, data)

@@ -14,7 +14,7 @@ import torch
 from numpy.lib.stride_tricks import as_strided
 from torch import Tensor
 
-from retracker.cpu.cache import cache_of
+from retracker.cpu.cache import KernelCache
 
 Array = np.ndarray
 # Sums may run in any order, which lets them use vector instructions; NaN and infinity keep their meaning.
@@ -32,7 +32,7 @@ def jit(function: Callable) -> Callable:
     """
     function = unwrap(function)  # without a type checker's wrapper
     compiled: Any = numba.njit(function, **OPTIONS)
-    compiled._cache = cache_of(function)
+    compiled._cache = KernelCache(function)
     return compiled
 
 

@@ -254,9 +254,13 @@ class ReTracker(nn.Module):
         self.compiled = False
 
         self.tracking = TrackingConfig()
-        self.visible_threshold = visible_threshold
-        self.follow_patches = follow_patches
-        self.motion_layers = motion_layers
+        shorthands = {
+            "visible_threshold": visible_threshold,
+            "follow_patches": follow_patches,
+            "motion_layers": motion_layers,
+        }
+        for name, value in shorthands.items():
+            setattr(self, name, value)
         self.tracking = self.tracking.override(tracking)
         check_parts(self)
 

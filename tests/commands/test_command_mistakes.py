@@ -125,8 +125,8 @@ VISUALIZE = {
     "film.mp4 good.npz --out film.mp4": "--out: film.mp4 is read, and would be overwritten",
 }
 DATA = {
-    "": "required: action",
-    "frob": "invalid choice: 'frob'",
+    "": "expected one of list, check, sample, prepare",
+    "frob": "got 'frob'",
     "check": "required: dataset",
     "check nowhere": "nowhere: no such data set; known are",
     "check tracks_folder nowhere": "nowhere: no such folder",
