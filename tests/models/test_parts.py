@@ -14,7 +14,7 @@ from retracker.models.backbones.xfeat import XFeat, XFeatKeypoints
 from retracker.models.coarse import CoarseMatcher
 from retracker.models.descriptor import FeatureBooster
 from retracker.models.memory import Memory
-from retracker.models.ops import correlation
+from retracker.models.ops import attend_to_past, correlation
 from retracker.models.refiner import Refiner, fourier
 from retracker.models.tracker import Choice
 from retracker.types import CellGrid, Estimate, FeatureLevel, FeaturePyramid, MatchLevel, Noise
@@ -171,17 +171,14 @@ def test_correlation_compares_each_cell_of_the_patches_with_each_cell_around_the
 
 
 def test_a_frame_not_yet_remembered_is_not_attended_to():
-    part = refiner().levels[0]
-    for parameter in part.parameters():
-        torch.nn.init.normal_(parameter)
-    token, keys, values = torch.randn(1, 2, 16), torch.randn(1, 2, 4, 2, 8), torch.randn(1, 2, 4, 2, 8)
+    query, key, value = torch.randn(3, 1, 2, 16)
+    keys, values = torch.randn(2, 1, 2, 4, 2, 8)
     filled = torch.tensor([[[True, True, False, False], [False, False, False, False]]])
-    found, key, value = part._attend_to_past(token, keys, values, filled)
-    query = part.query_key_value(part.norm(token))[..., :16]
+    found = attend_to_past(query, key, value, keys, values, filled)
     q, k, v = (x[0].unflatten(-1, (2, 1, 8)) for x in (query, key, value))  # 2 points, 2 heads
     k, v = (torch.cat([now, x[0].transpose(1, 2)], dim=2) for now, x in ((k, keys), (v, values)))
     expected = softmax_attention(q, k, v, F.pad(filled, (1, 0), value=True)[0, :, None, None])
-    torch.testing.assert_close(found[0], part.attended(expected.flatten(1)), rtol=1e-4, atol=1e-4)
+    torch.testing.assert_close(found[0], expected.flatten(1), rtol=1e-4, atol=1e-4)
 
 
 def test_the_dense_head_starts_with_a_patch_that_moves_as_a_whole():
