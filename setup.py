@@ -52,6 +52,7 @@ setup(
         "test": [
             "beartype>=0.19",
             "httpx>=0.27",
+            "hypothesis>=6.100",
             "mypy==2.4.1",
             "onnx>=1.17",
             "onnxruntime>=1.20",

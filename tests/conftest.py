@@ -12,6 +12,7 @@ from hydra import compose, initialize_config_dir
 from hydra._internal.config_loader_impl import ConfigLoaderImpl
 from hydra.core.override_parser.overrides_parser import OverridesParser
 from hydra.errors import HydraException
+from hypothesis import HealthCheck, settings
 from omegaconf import OmegaConf
 
 from retracker import configuration
@@ -21,6 +22,18 @@ from retracker.geometry.coords import rescale
 from retracker.types import stack
 
 CONFIGS = Path(__file__).parents[1] / "configs"
+
+# The same examples in every run, however busy the machine. `--hypothesis-profile thorough` looks further.
+settings.register_profile(
+    "quick",
+    max_examples=50,
+    derandomize=True,
+    database=None,
+    deadline=None,
+    suppress_health_check=[HealthCheck.too_slow, HealthCheck.function_scoped_fixture],
+)
+settings.register_profile("thorough", settings.get_profile("quick"), max_examples=2000, derandomize=False)
+settings.load_profile("quick")
 
 
 def pytest_addoption(parser):
