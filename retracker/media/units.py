@@ -1,26 +1,45 @@
-"""Converting tracks to physical units: positions, distances and speeds, given a known length in the image."""
+"""Measuring tracks: positions, velocities, accelerations and angles, in physical units and chosen axes."""
 
-from collections.abc import Sequence
-from dataclasses import dataclass
-from math import hypot, isfinite
+import re
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass, replace
+from math import atan2, cos, degrees, hypot, isfinite, radians, sin
+from numbers import Integral
+from typing import NamedTuple
+from unicodedata import normalize
 
 import torch
-from jaxtyping import Bool, Float, Int
+from jaxtyping import Float, Int
 from torch import Tensor
 
+from retracker.media.kinematics import derivative, direction, joint_angle, path_length
 from retracker.types import VideoTracks
 
 UNITS = ("px", "µm", "mm", "cm", "m", "km", "in", "ft")
-HALF_WINDOW_S = 1 / 30  # half the span of a speed's central difference; over less, noise would dominate
+HALF_WINDOW_S = 1 / 30  # half of the default smoothing; over less, noise would dominate a speed
+MIN_SMOOTHING, MAX_SMOOTHING = 3, 301  # frames; a parabola needs three
+MIN_FPS, MAX_FPS = 1e-7, 1e9  # from a frame in months to the fastest cameras
+MAX_LISTED = 12  # names of points, in a message
+# The quantities of a point, in the order of their columns, and the power of seconds in their unit.
+QUANTITIES = {"x": 0, "y": 0, "path": 0, "speed": 1, "vx": 1, "vy": 1, "ax": 2, "ay": 2, "acceleration": 2}
+
+PointName = str | int  # a point's name, or its id
+Stretch = tuple[PointName, int, int]  # a point, and a first and a last frame of the video
 
 
 @dataclass(frozen=True, kw_only=True)
 class Scale:
-    """The size of a pixel in the plane of motion, which the camera must face squarely."""
+    """The size of a pixel in the plane of motion, which the camera must face squarely.
 
-    unit_per_px: float  # the height of a pixel
-    unit: str  # one of UNITS
-    pixel_aspect: float = 1.0  # the width of a pixel divided by its height
+    Attributes:
+        unit_per_px: The height of a pixel.
+        unit: One of px, µm, mm, cm, m, km, in and ft.
+        pixel_aspect: The width of a pixel divided by its height.
+    """
+
+    unit_per_px: float
+    unit: str
+    pixel_aspect: float = 1.0
 
     def __post_init__(self) -> None:
         if self.unit not in UNITS:
@@ -40,93 +59,238 @@ class Scale:
 
 
 @dataclass(frozen=True, kw_only=True)
+class Axes:
+    """A coordinate system in the image.
+
+    Attributes:
+        origin: Its origin (x, y), in pixels of the video.
+        tilt: The direction of the x axis, in degrees counter-clockwise from pointing right.
+        flip_y: Whether the y axis is reversed. Without tilt, it points up, or down if it is reversed.
+    """
+
+    origin: tuple[float, float]
+    tilt: float = 0.0
+    flip_y: bool = False
+
+    def __post_init__(self) -> None:
+        if len(self.origin) != 2 or not all(map(isfinite, self.origin)):
+            raise ValueError(f"origin: expected two finite numbers x and y, got {self.origin}")
+        if not isfinite(self.tilt):
+            raise ValueError(f"tilt: expected a finite number of degrees, got {self.tilt}")
+
+    @staticmethod
+    def through(
+        origin: Sequence[float], towards: Sequence[float], pixel_aspect: float = 1.0, *, flip_y: bool = False
+    ) -> "Axes":
+        """The axes whose x axis runs from ``origin`` through ``towards``, both (x, y) in pixels."""
+        right = (towards[0] - origin[0]) * pixel_aspect
+        up = origin[1] - towards[1]
+        if hypot(right, up) < 1:
+            raise ValueError("x axis: expected a position that is at least 1 px away from the origin")
+        return Axes(origin=(origin[0], origin[1]), tilt=degrees(atan2(up, right)), flip_y=flip_y)
+
+
+class Angle(NamedTuple):
+    """An angle between points, in each frame.
+
+    Attributes:
+        name: The names of its points, joined by hyphens.
+        points: Their indices among the tracks: three for the angle at the second, or two for the direction
+            from the first to the second.
+        degrees: The angle, (T,). It is NaN where one of the points is hidden.
+        degrees_per_s: Its rate of change, (T,).
+    """
+
+    name: str
+    points: tuple[int, ...]
+    degrees: Float[Tensor, " T"]
+    degrees_per_s: Float[Tensor, " T"]
+
+
+@dataclass(frozen=True, kw_only=True)
 class Motion:
     """Tracks in ``unit`` and seconds. Values are NaN where a point is hidden, as its position is a guess."""
 
+    tracks: VideoTracks  # what was measured: with the times that were used, and without wrong stretches
     unit: str
-    xy: Float[Tensor, "T N 2"]  # from the lower-left corner of the image; x points right, y up
+    smoothing: int  # frames
+    xy: Float[Tensor, "T N 2"]
     path: Float[Tensor, "T N"]  # distance travelled since the point was first visible
-    speed: Float[Tensor, "T N"]  # per second
+    velocity: Float[Tensor, "T N 2"]  # NaN if the times are not known
+    acceleration: Float[Tensor, "T N 2"]
+    angles: tuple[Angle, ...]
+
+    @property
+    def speed(self) -> Float[Tensor, "T N"]:
+        return self.velocity.norm(dim=-1)
 
     @property
     def curves(self) -> dict[str, Float[Tensor, "T N"]]:
-        """Each quantity by its name."""
-        return {"x": self.xy[..., 0], "y": self.xy[..., 1], "path": self.path, "speed": self.speed}
+        """Each of ``QUANTITIES`` by its name; lengths only, if the times are not known."""
+        curves = {"x": self.xy[..., 0], "y": self.xy[..., 1], "path": self.path}
+        if self.tracks.times is None:
+            return curves
+        curves |= {"speed": self.speed, "vx": self.velocity[..., 0], "vy": self.velocity[..., 1]}
+        curves |= {"ax": self.acceleration[..., 0], "ay": self.acceleration[..., 1]}
+        return curves | {"acceleration": self.acceleration.norm(dim=-1)}
+
+    def unit_of(self, quantity: str) -> str:
+        """The unit of one of ``QUANTITIES``, as people write it."""
+        return self.unit + ("", "/s", "/s²")[QUANTITIES[quantity]]
 
     @property
     def columns(self) -> dict[str, Float[Tensor, "T N"]]:
-        """Each quantity by its column heading in a table, which includes the unit."""
-        units = dict.fromkeys(self.curves, self.unit) | {"speed": f"{self.unit}_per_s"}
-        return {f"{name}_{units[name]}": values for name, values in self.curves.items()}
+        """Each quantity by its column heading, which includes the unit. An angle belongs to its vertex."""
+        columns = {}
+        for name, values in self.curves.items():
+            per_time = ("", "_per_s", "_per_s2")[QUANTITIES[name]]
+            columns[f"{name}_{self.unit}{per_time}"] = values
+        for angle in self.angles:
+            heading = "angle_" + re.sub(r"\W+", "_", angle.name)
+            while f"{heading}_deg" in columns:  # names may differ in punctuation only
+                heading += "_"
+            at_vertex = torch.arange(self.xy.shape[1]) == angle.points[-2]
+            columns[f"{heading}_deg"] = angle.degrees[:, None].where(at_vertex, torch.nan)
+            if self.tracks.times is not None:
+                columns[f"{heading}_deg_per_s"] = angle.degrees_per_s[:, None].where(at_vertex, torch.nan)
+        return columns
 
 
-def measure(result: VideoTracks, scale: Scale) -> Motion:
-    """Convert tracks to physical units. Raises ValueError if the frames' size or times are not known."""
-    if result.size is None:
-        raise ValueError("positions that count from the lower edge need the size of the frames")
-    times = _times(result)
-    visible = result.visible & result.tracks.isfinite().all(-1)
+def measure(
+    result: VideoTracks,
+    scale: Scale | None = None,
+    *,
+    axes: Axes | None = None,
+    smoothing: int | None = None,
+    angles: Iterable[Sequence[PointName]] = (),
+    wrong: Iterable[Stretch] = (),
+    fps: float | None = None,
+) -> Motion:
+    """Convert tracks to physical units; ``retracker.measure`` describes the arguments."""
+    scale = scale or Scale(unit_per_px=1.0, unit="px")
+    result = _without_stretches(_timed(result, fps), wrong)
+    if axes is None:
+        if result.size is None:
+            raise ValueError("the size of the frames is not known, nor their lower edge: choose an origin")
+        axes = Axes(origin=(0.0, result.size[0]))
+    xy = _in_axes(result.tracks.double(), scale, axes)
+    xy = xy.where(result.visible[..., None] & xy.isfinite().all(-1, keepdim=True), torch.nan)
 
-    height, _ = result.size
-    origin = torch.tensor([0.0, height])
-    unit_per_px = scale.unit_per_px * torch.tensor([scale.pixel_aspect, -1.0], dtype=torch.float64)
-    xy = (result.tracks.double() - origin) * unit_per_px
-    xy = xy.where(visible[..., None], torch.nan)
+    # Without times, the frame numbers still give the path; rates of change stay unknown.
+    clock = _frame_numbers(result).double() if result.times is None else result.times
+    per_second = torch.nan if result.times is None else 1.0
+    window = _default_smoothing(result.times) if smoothing is None else checked_smoothing(smoothing)
+    velocity = derivative(xy, clock, window)
+    acceleration = derivative(xy, clock, 2 * window - 1, order=2)  # as far as two first derivatives reach
 
-    speed = _speed(xy, visible, times)
-    return Motion(unit=scale.unit, xy=xy, path=_path_length(xy, speed, visible, times), speed=speed)
+    measured_angles = []
+    for points in dict.fromkeys(angle_points(result, names) for names in angles):
+        angle = joint_angle(xy[:, points]) if len(points) == 3 else direction(xy[:, points])
+        rate = derivative(angle[:, None, None], clock, window)[:, 0, 0]
+        name = "-".join(result.labels[n] for n in points)
+        measured_angles.append(Angle(name, points, angle, rate * per_second))
+    return Motion(
+        tracks=result,
+        unit=scale.unit,
+        smoothing=window,
+        xy=xy,
+        path=path_length(xy, velocity.norm(dim=-1), clock),
+        velocity=velocity * per_second,
+        acceleration=acceleration * per_second,
+        angles=tuple(measured_angles),
+    )
 
 
-def _times(result: VideoTracks) -> Float[Tensor, " T"]:
-    """The time of each frame in seconds, from the timestamps or else from the frame rate."""
+def checked_smoothing(smoothing: object) -> int:
+    """An odd number of frames, rounded up so that a window has a centre. Raises ValueError."""
+    if not (isinstance(smoothing, Integral) and MIN_SMOOTHING <= int(smoothing) <= MAX_SMOOTHING):
+        expected = f"a number of frames from {MIN_SMOOTHING} to {MAX_SMOOTHING}"
+        raise ValueError(f"smoothing: expected {expected}, got {smoothing!r}")
+    return int(smoothing) // 2 * 2 + 1
+
+
+def checked_fps(fps: float) -> float:
+    if not MIN_FPS <= fps <= MAX_FPS:  # also for NaN
+        raise ValueError(f"fps: expected a positive number of frames per second, got {float(fps):g}")
+    return float(fps)
+
+
+def point_index(result: VideoTracks, point: PointName) -> int:
+    """The index of the point with this name, or else with this id. Raises ValueError unless there is one."""
+    ids = range(result.tracks.shape[1]) if result.ids is None else result.ids.tolist()
+    wanted = normalize("NFC", str(point))
+    names = (result.names or ()) if isinstance(point, str) and point else ()
+    matches = [n for n, name in enumerate(names) if normalize("NFC", name) == wanted]
+    matches = matches or [n for n, key in enumerate(ids) if str(key) == wanted]
+    if len(matches) > 1:
+        raise ValueError(f"{len(matches)} points are called {point!r}: use the id of one")
+    if not matches:
+        listed = ", ".join(result.labels[:MAX_LISTED]) + (", ..." if len(ids) > MAX_LISTED else "")
+        raise ValueError(f"there is no point {point!r}: the points are {listed}")
+    return matches[0]
+
+
+def angle_points(result: VideoTracks, names: Sequence[PointName]) -> tuple[int, ...]:
+    """The indices of an angle's points. Raises ValueError unless they are two or three different ones."""
+    if isinstance(names, str) or len(names) not in (2, 3):
+        raise ValueError(f"angle: expected three points, or two for a direction, got {names!r}")
+    points = tuple(point_index(result, name) for name in names)
+    if len(set(points)) < len(points):
+        raise ValueError(f"angle: expected different points, got {', '.join(map(str, names))}")
+    return points
+
+
+def _frame_numbers(result: VideoTracks) -> Int[Tensor, " T"]:
+    return torch.arange(len(result.tracks)) if result.frames is None else result.frames
+
+
+def _timed(result: VideoTracks, fps: float | None) -> VideoTracks:
+    """The tracks with their times: from the video's rate ``fps``, their timestamps, or their own rate."""
+    frames = _frame_numbers(result)
+    stride = max(1, int(frames.diff().min())) if len(frames) > 1 else 1
+    if fps is not None:
+        return replace(result, times=frames.double() / checked_fps(fps), fps=fps / stride)
     if result.times is not None:
-        return result.times.double()
-    if result.fps is None:
-        raise ValueError("speeds need the times of the frames, or their rate")
-    numbers = torch.arange(len(result.tracks)) if result.frames is None else result.frames
-    return numbers.double() / result.fps
+        return replace(result, times=result.times.double())
+    if result.fps is not None:  # the rate of the tracked frames, not that of the video
+        return replace(result, times=frames.double() / (result.fps * stride))
+    return result
 
 
-def _speed(
-    xy: Float[Tensor, "T N 2"], visible: Bool[Tensor, "T N"], times: Float[Tensor, " T"]
-) -> Float[Tensor, "T N"]:
-    """Speeds by central differences within each run of visible frames, and one-sided ones at its ends."""
-    if len(times) < 2:
-        return torch.full(visible.shape, torch.nan, dtype=torch.float64)
-    frame = torch.arange(len(times))[:, None]
+def _without_stretches(result: VideoTracks, wrong: Iterable[Stretch]) -> VideoTracks:
+    """The tracks as if some points had not been tracked in some frames."""
+    frames = _frame_numbers(result)
+    dropped = torch.zeros_like(result.visible)
+    for point, first, last in wrong:
+        inside = (first <= frames) & (frames <= last)
+        if not inside.any():
+            tracked = f"{frames[0]} to {frames[-1]}"
+            raise ValueError(
+                f"wrong stretch of {point}: expected frames within {tracked}, got {first} to {last}"
+            )
+        dropped[:, point_index(result, point)] |= inside
+    if not dropped.any():
+        return result
+    return replace(
+        result,
+        tracks=result.tracks.masked_fill(dropped[..., None], torch.nan),
+        visible=result.visible & ~dropped,
+        confidence=result.confidence.masked_fill(dropped, 0.0),
+        reason=None,
+    )
 
-    def run_length(visible: Bool[Tensor, "T N"]) -> Int[Tensor, "T N"]:
-        """For how many frames in a row each point was visible before; 0 where it is hidden."""
-        last_hidden = torch.where(visible, -1, frame).cummax(0).values
-        return (frame - last_hidden - 1).clip(min=0)
 
-    before = run_length(visible)
-    after = run_length(visible.flip(0)).flip(0)
-    max_half_window = max(1, round(HALF_WINDOW_S / times.diff().median().item()))  # in frames
-    half_window = torch.minimum(before, after).clip(max=max_half_window)
-    start = frame - torch.where(half_window > 0, half_window, before.clip(max=1))
-    end = frame + torch.where(half_window > 0, half_window, after.clip(max=1))
-    distance = (xy.take_along_dim(end[..., None], 0) - xy.take_along_dim(start[..., None], 0)).norm(dim=-1)
-    return distance / (times[end] - times[start])  # 0 / 0 = NaN for a run of one frame
+def _in_axes(tracks: Float[Tensor, "T N 2"], scale: Scale, axes: Axes) -> Float[Tensor, "T N 2"]:
+    right = (tracks[..., 0] - axes.origin[0]) * scale.unit_per_px * scale.pixel_aspect
+    up = (axes.origin[1] - tracks[..., 1]) * scale.unit_per_px
+    tilt = radians(axes.tilt)
+    x = right * cos(tilt) + up * sin(tilt)
+    y = up * cos(tilt) - right * sin(tilt)
+    return torch.stack([x, -y if axes.flip_y else y], dim=-1)
 
 
-def _path_length(
-    xy: Float[Tensor, "T N 2"],
-    speed: Float[Tensor, "T N"],
-    visible: Bool[Tensor, "T N"],
-    times: Float[Tensor, " T"],
-) -> Float[Tensor, "T N"]:
-    """The distance that each point has travelled.
-
-    It integrates the speed, which accumulates less noise than summing the steps between frames would. Where
-    a point was hidden, it is taken to have moved in a straight line.
-    """
-    frame = torch.arange(len(visible))[:, None]
-    last_visible = torch.where(visible, frame, -1).cummax(0).values.roll(1, 0)  # before each frame; -1: never
-    last_visible[:1] = -1
-    previous = last_visible.clip(min=0)
-    straight = (xy - xy.take_along_dim(previous[..., None], 0)).norm(dim=-1)
-    integrated = (speed + speed.gather(0, previous)) / 2 * (times[:, None] - times[previous])
-    step = torch.where(last_visible == frame - 1, integrated, straight)
-    step = step.where(visible & (last_visible >= 0), 0.0)
-    return step.cumsum(0).where(visible, torch.nan)
+def _default_smoothing(times: Float[Tensor, " T"] | None) -> int:
+    """The frames within ``HALF_WINDOW_S`` of a frame, and at least its neighbours."""
+    interval = 0.0 if times is None or len(times) < 2 else times.diff().median().item()
+    half_window = round(HALF_WINDOW_S / interval) if interval > 0 else 1
+    return min(max(2 * half_window + 1, MIN_SMOOTHING), MAX_SMOOTHING)

@@ -188,8 +188,8 @@ def test_a_known_length_gives_speeds_and_paths(page):
     assert moving["path"] == [0.5 * t for t in WHOLE] and moving["y"] == [2] * 6  # from the lower edge
     page.ask("PUT", "/points/2/name", name="=knee")
     header, first, second, *_ = page.download("csv").read_text().splitlines()
-    assert header.endswith("time,x_m,y_m,path_m,speed_m_per_s,name")
-    assert first.endswith("0.0,0.3125,2,0,4,") and second.split(",")[-5:-1] == ["0.15625", "2.84375", "0", ""]
+    assert "time,x_m,y_m,path_m,speed_m_per_s,vx_m_per_s," in header and header.endswith(",name")
+    assert "0.0,0.3125,2,0,4,4," in first and second.split(",")[7:11] == ["0.15625", "2.84375", "0", ""]
     assert page.tracks("csv").names == page.tracks().names == ("", "=knee")
     assert [page.ask("POST", "/undo")["ruler"] is None for _ in range(2)] == [False, True]
     assert page.ask("GET", "/motion?points=")["unit"] == "px"
