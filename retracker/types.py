@@ -314,8 +314,9 @@ class VideoTracks(Tracks):
     """
 
     size: tuple[int, int] | None = None  # height and width of the video; None: not known
-    fps: float | None = None  # None: not known
-    times: Float[Tensor, " T"] | None = None  # float64 s, when each frame is shown; None: not known
+    fps: float | None = None  # at which the frames were taken; None: not known
+    playback_fps: float | None = None  # at which they are played, as in slow motion; None: the same
+    times: Float[Tensor, " T"] | None = None  # float64 s, when each frame was taken; None: not known
     frames: Int[Tensor, " T"] | None = None  # their numbers in the video; None: all from 0 on
     queries: Float[Tensor, "N 3"] | None = None  # float64 (t, x, y) as given
     ids: Int[Tensor, " N"] | None = None  # the points' numbers; None: all from 0 on

@@ -25,7 +25,15 @@ from retracker.cpu.accelerate import can_accelerate
 from retracker.host import MISTAKE
 from retracker.media.camera import open_camera, source_name
 from retracker.media.image import read_mask
-from retracker.media.sources import FrameSource, FrameStream, Window, open_frames, pictures_in, videos_in
+from retracker.media.sources import (
+    FrameSource,
+    FrameStream,
+    VideoFile,
+    Window,
+    open_frames,
+    pictures_in,
+    videos_in,
+)
 from retracker.media.track_formats import TRACK_FORMATS, WITH_VIDEO, check_installed
 from retracker.media.video import UNKNOWN_FPS, VideoWriter
 from retracker.results import TrackResult
@@ -49,7 +57,7 @@ def run(args: Namespace) -> int:
     videos = [video for given in args.video for video in videos_of(given)]
     if args.scenes:
         for video in videos:
-            print_scenes(video, chosen_window(args))
+            print_scenes(video, chosen_window(args), args.fps)
         return 0
     model = shell.load_model(args.ckpt, args.device)
     if args.compile and args.precision == "fp32" and can_accelerate(check_tracker(model)):
@@ -76,7 +84,9 @@ def check_arguments(args: Namespace) -> None:
     shell.check_numbers(args, "max_frames", "max_size", "points_per_chunk", "stride")
     check_probability("--visible-threshold", args.visible_threshold)
     with_frames = args.grid_frame is not None and (args.queries or args.points is not None)
+    is_camera = any(map(is_live, args.video))
     shell.refuse(
+        (args.fps and is_camera, "--fps: is for recordings; a camera's frames are timed as they arrive"),
         (args.scale and "csv" not in formats, "--scale: adds columns to a table; expected csv in --save"),
         (args.spacing is not None and args.mask is None, "--spacing: is for --mask"),
         (with_frames, "--grid-frame: is for --grid, --dense and --mask; queries name their frames"),
@@ -112,7 +122,7 @@ def track_video(args: Namespace, model: nn.Module, video: str, name: str, stop: 
     """Track one video or stream, and write ``<name>_tracks`` in the chosen formats."""
     window = chosen_window(args)
     with ExitStack() as stack:
-        source = LiveSource(video, window, stack) if is_live(video) else open_frames(video, window)
+        source = LiveSource(video, window, stack) if is_live(video) else open_frames(video, window, args.fps)
         video = source_name(video) if is_live(video) else video
         result = run_tracker(args, model, source, name, stop)
         num_frames, num_points = result.visible.shape
@@ -122,6 +132,7 @@ def track_video(args: Namespace, model: nn.Module, video: str, name: str, stop: 
             return
         share = result.visible.float().mean().item()
         say(f"{num_points} points in {num_frames} frames of {video}, visible in {share:.0%}")
+        print_rate(args, source, result)
         print_cuts(result, window)
         if isinstance(source, LiveSource):
             say(source.report())
@@ -168,6 +179,7 @@ def run_tracker(args: Namespace, model: nn.Module, source: FrameSource, name: st
         frames=window.start + torch.arange(len(result.tracks)) * window.stride,
         queries=torch.cat([births, result.queries[:, 1:]], dim=-1),
         fps=result.fps and result.fps / window.stride,
+        playback_fps=result.playback_fps and result.playback_fps / window.stride,
     )
 
 
@@ -203,6 +215,17 @@ def _layout(args: Namespace, window: Window) -> Layout:
     return Grid(DEFAULT_GRID if args.grid is None else args.grid, frame)
 
 
+def print_rate(args: Namespace, source: FrameSource, result: TrackResult) -> None:
+    """Say where times and speeds come from, unless it is from the playback of a video or from --fps."""
+    if args.fps is not None or isinstance(source, LiveSource):
+        return
+    if result.times is None and args.scale:
+        say(f"{source.where} stores no frame rate, so the table has no times or speeds; --fps adds them")
+    elif source.fps and (result.playback_fps or not isinstance(source, VideoFile)):
+        rate = f"at {source.fps:.5g} fps" if source.fps >= 1 else f"{1 / source.fps:.5g} s apart"
+        say(f"the file says that its frames were taken {rate}; times and speeds follow that, or --fps")
+
+
 def print_cuts(result: TrackResult, window: Window) -> None:
     """Print the frames at which new shots start."""
     if not result.cuts:
@@ -214,11 +237,11 @@ def print_cuts(result: TrackResult, window: Window) -> None:
     say(f"{where}; after a cut, points are hidden until they are confidently re-detected")
 
 
-def print_scenes(video: str, window: Window) -> None:
+def print_scenes(video: str, window: Window, fps: float | None = None) -> None:
     """Print a line for each scene of a video."""
     if is_live(video):
         raise ValueError(f"--scenes: expected a recorded video, got {source_name(video)}")
-    source, finder, times = open_frames(video, window), CutFinder(), []
+    source, finder, times = open_frames(video, window, fps), CutFinder(), []
     for time_s, frame in shell.with_progress(source.timed(), f"scanning {video}", source.declared()):
         finder.see(frame)
         times.append(time_s)
@@ -253,6 +276,10 @@ class LiveSource(FrameStream):
         self._latencies: list[float] = []
         super().__init__(self._latest(), window, source_name(video))
 
+    @property
+    def playback_fps(self) -> float:
+        return self.fps or float(UNKNOWN_FPS)
+
     def _latest(self) -> Iterator:
         start = None
         for frame, arrival, _ in self._grabber.latest():
@@ -262,7 +289,7 @@ class LiveSource(FrameStream):
 
     def timed(self) -> Iterator[tuple[float | None, Tensor]]:
         # The recording is kept if the reader stops early.
-        with VideoWriter(self.recording, self.fps or float(UNKNOWN_FPS)) as writer, suppress(GeneratorExit):
+        with VideoWriter(self.recording, self.playback_fps) as writer, suppress(GeneratorExit):
             for time_s, frame in super().timed():
                 writer.write(frame, time_s)
                 yield time_s, frame

@@ -48,7 +48,8 @@ def after_effects(result: VideoTracks, _video: str) -> str:
     After Effects counts frames from 0 on and px from the upper left corner.
     """
     (height, width), points = _keyframes(result)
-    fps = (result.fps or float(UNKNOWN_FPS)) * _stride(result)  # of the video, not of what was tracked
+    played = result.playback_fps or result.fps or float(UNKNOWN_FPS)
+    fps = played * _stride(result)  # of the video, not of what was tracked
     about = {"Units Per Second": f"{fps:.6g}", "Source Width": width, "Source Height": height}
     about |= {"Source Pixel Aspect Ratio": 1, "Comp Pixel Aspect Ratio": 1}
     lines = ["Adobe After Effects 8.0 Keyframe Data", "", *(f"\t{key}\t{about[key]}" for key in about)]

@@ -17,7 +17,8 @@ from jaxtyping import UInt8
 from torch import Tensor
 
 from retracker.media.image import TiffPages, is_tiff, read_pixels, to_bytes, to_rgb, value_range
-from retracker.media.video import SQUARE, count_frames, iterate_timed, probe, read_frames
+from retracker.media.timing import check_fps, is_watchable
+from retracker.media.video import SQUARE, UNKNOWN_FPS, count_frames, iterate_timed, probe, read_frames
 
 PICTURE_ENDINGS = frozenset(
     "avif bmp heic heif jfif jp2 jpe jpeg jpg pbm pgm png pnm ppm tif tiff webp".split()
@@ -31,7 +32,7 @@ SAMPLES = 16  # frames of a video from which its range of values is estimated
 CHANNELS = (1, 3, 4)  # grey, colours, colours with alpha
 
 Frame = UInt8[Tensor, "3 H W"]
-TimedFrame = tuple[float | None, Tensor]  # s, when it is shown (None: unknown), and the frame
+TimedFrame = tuple[float | None, Tensor]  # s, when it was taken (None: unknown), and the frame
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -69,7 +70,7 @@ class FrameSource(ABC):
 
     window: Window
     where: str  # as users named it
-    fps: float | None = None  # of the source; None: unknown
+    fps: float | None = None  # at which the source's frames were taken; None: unknown
     pixel_aspect: Fraction = SQUARE
     repeatable = True  # whether all frames can be read more than once
 
@@ -80,6 +81,11 @@ class FrameSource(ABC):
     @abstractmethod
     def read(self, indices: Sequence[int]) -> UInt8[Tensor, "T 3 H W"]:
         """The frames at these indices into the window."""
+
+    @property
+    def playback_fps(self) -> float:
+        """The rate at which the source's frames are played."""
+        return self.fps if self.fps and is_watchable(self.fps) else float(UNKNOWN_FPS)
 
     def name(self, index: int) -> str:
         """A frame's name for messages."""
@@ -115,10 +121,15 @@ class VideoFile(FrameSource):
     def __init__(self, path: str | Path, window: Window = WHOLE) -> None:
         self.path, self.where, self.window = Path(path), str(path), window
         self._info = probe(path)
-        self.fps, self.pixel_aspect = self._info.fps, self._info.pixel_aspect
+        self.fps, self.pixel_aspect = self._info.capture_fps, self._info.pixel_aspect
+
+    @property
+    def playback_fps(self) -> float:
+        return self._info.fps
 
     def timed(self) -> Iterator[TimedFrame]:
-        return self.window.take(iterate_timed(self.path))
+        shown = self.window.take(iterate_timed(self.path))
+        return ((time / self._info.slowdown, frame) for time, frame in shown)
 
     def read(self, indices: Sequence[int]) -> UInt8[Tensor, "T 3 H W"]:
         return read_frames(self.path, [self.window.number(index) for index in indices])
@@ -236,10 +247,54 @@ class FrameStream(FrameSource):
         return torch.stack([self._kept[index] for index in indices])
 
 
+class Retimed(FrameSource):
+    """The frames of another source, taken evenly at a rate that the user states."""
+
+    def __init__(self, source: FrameSource, fps: float | int) -> None:
+        self.fps: float = check_fps(fps)
+        self._source = source
+        self.window = source.window
+        self.where = source.where
+        self.pixel_aspect = source.pixel_aspect
+        self.repeatable = source.repeatable
+
+    @property
+    def playback_fps(self) -> float:
+        return self._source.playback_fps if isinstance(self._source, VideoFile) else super().playback_fps
+
+    def timed(self) -> Iterator[TimedFrame]:
+        return ((self.window.number(index) / self.fps, frame) for index, frame in enumerate(self._source))
+
+    def read(self, indices: Sequence[int]) -> UInt8[Tensor, "T 3 H W"]:
+        return self._source.read(indices)
+
+    def name(self, index: int) -> str:
+        return self._source.name(index)
+
+    def first(self) -> Tensor | None:
+        return self._source.first()
+
+    def size(self) -> tuple[int, int]:
+        return self._source.size()
+
+    def keep(self, count: int) -> None:
+        self._source.keep(count)
+
+    def declared(self, *, exact: bool = False) -> int | None:
+        return self._source.declared(exact=exact)
+
+
 def open_frames(
-    video: Tensor | np.ndarray | str | Path | Iterable | FrameSource, window: Window = WHOLE
+    video: Tensor | np.ndarray | str | Path | Iterable | FrameSource,
+    window: Window = WHOLE,
+    fps: float | int | None = None,
 ) -> FrameSource:
-    """The frames of a file, a folder of pictures, an array, a sequence or an iterator."""
+    """The frames of a file, a folder of pictures, an array, a sequence or an iterator.
+
+    ``fps`` is the rate at which they were taken; it replaces the times that they come with.
+    """
+    if fps is not None:
+        return Retimed(open_frames(video, window), fps)
     if isinstance(video, FrameSource):
         if window != WHOLE:
             raise ValueError("expected no window (max_frames) beside frames that have one of their own")

@@ -30,7 +30,8 @@ def write_tracks_npz(path: Path, result: VideoTracks, video: str) -> None:
     """The fields of a result that are known, and the video's name."""
     names = ("tracks", "visible", "confidence", "fps", "times", "frames", "ids", "names", "size", "queries")
     reason = _unless_stale(result.reason, result.visible)
-    write_npz(path, video=video, reason=reason, **{name: getattr(result, name) for name in names})
+    arrays = {name: getattr(result, name) for name in (*names, "playback_fps")}
+    write_npz(path, video=video, reason=reason, **arrays)
 
 
 def write_tracks_csv(
@@ -132,8 +133,8 @@ def _read_npz(archive: Mapping[str, np.ndarray]) -> VideoTracks:
         height, width = stored("size").tolist()
         known["size"] = int(height), int(width)
     known["reason"] = _read_reason(archive, visible)
-    fps = float(stored("fps")) if "fps" in archive else None
-    return _fill_gaps(VideoTracks(tracks=tracks, visible=visible, confidence=confidence, fps=fps, **known))
+    known |= {name: float(stored(name)) for name in ("fps", "playback_fps") if name in archive}
+    return _fill_gaps(VideoTracks(tracks=tracks, visible=visible, confidence=confidence, **known))
 
 
 def _read_reason(

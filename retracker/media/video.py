@@ -8,7 +8,7 @@ from contextlib import closing, contextmanager, suppress
 from dataclasses import dataclass
 from fractions import Fraction
 from itertools import groupby, islice
-from math import inf
+from math import ceil, inf
 from pathlib import Path
 from typing import Any, NamedTuple
 
@@ -24,6 +24,7 @@ from jaxtyping import UInt8
 from torch import Tensor
 
 from retracker.media.files import existing_file, replacing
+from retracker.media.timing import is_same_rate, stored_slowdown
 
 SQUARE = Fraction(1)  # the width of a pixel by its height
 UNKNOWN_FPS = Fraction(25)  # for the rare container that does not say
@@ -50,9 +51,15 @@ class VideoInfo:
 
     height: int  # px, upright
     width: int
-    fps: float
+    fps: float  # of playback
     num_frames: int | None  # as its index declares (if fragmented: of the first fragment); None without one
     pixel_aspect: Fraction  # a pixel's width by its height, upright
+    slowdown: float = 1.0  # seconds of playback for a real second: 8 for slow motion, below 1 for time-lapse
+
+    @property
+    def capture_fps(self) -> float:
+        """The rate at which the frames were taken, as far as the file tells."""
+        return self.fps * self.slowdown
 
 
 def read_video(path: str | Path, max_frames: int | None = None) -> tuple[UInt8[Tensor, "T 3 H W"], float]:
@@ -110,7 +117,10 @@ def probe(path: str | Path) -> VideoInfo:
         if _orientation(first)[0]:
             height, width, aspect = width, height, 1 / aspect
         fps, count = float(_rate(stream)), stream.frames or None
-        return VideoInfo(height=height, width=width, fps=fps, num_frames=count, pixel_aspect=aspect)
+        slowdown = _slowdown(Path(path), stream)
+    return VideoInfo(
+        height=height, width=width, fps=fps, num_frames=count, pixel_aspect=aspect, slowdown=slowdown
+    )
 
 
 def count_frames(path: str | Path) -> int:
@@ -151,7 +161,8 @@ class VideoWriter:
     def __init__(self, path: str | Path, fps: float | int) -> None:
         if not 0 < fps < inf:
             raise ValueError(f"expected a positive number of frames per second, got {fps}")
-        self.path, self.fps = Path(path), Fraction(fps).limit_denominator(1001)  # 29.97 is 30000/1001
+        self.path = Path(path)
+        self.fps = Fraction(fps).limit_denominator(max(1001, ceil(1 / fps)))  # 29.97 is 30000/1001
         self._session = self._write_file()
         self._size: tuple[int, int] | None = None  # H, W of the first frame
         self._start, self._ticks = 0.0, -1
@@ -355,7 +366,7 @@ def _open(path: str | Path) -> Iterator[tuple[InputContainer, av.VideoStream]]:
     # An absolute path: FFmpeg would read "12:" of 12:30.mp4 as a protocol.
     name = str(existing_file(path).resolve())
     try:
-        with av.open(name) as container:
+        with av.open(name, metadata_errors="replace") as container:  # tags come in any encoding
             if container.format.name == "tty":  # FFmpeg would draw the letters of a text file
                 raise ValueError(f"{path}: cannot be read as a video (it is text)")
             if not container.streams.video:
@@ -377,7 +388,7 @@ def _open(path: str | Path) -> Iterator[tuple[InputContainer, av.VideoStream]]:
 
 def _main_stream(name: str, streams: list[av.VideoStream]) -> av.VideoStream:
     """The stream that moves, if only one does; else that marked as default, or the largest."""
-    with av.open(name) as ahead:
+    with av.open(name, metadata_errors="replace") as ahead:
         packets = islice(ahead.demux(ahead.streams.video), LOOK_AHEAD)
         count = Counter(packet.stream_index for packet in packets if packet.size)
 
@@ -393,6 +404,14 @@ def _rate(stream: av.VideoStream) -> Fraction:
     if rate and most and rate >= 2 * most:  # DV's header counts ticks
         rate = most
     return rate or stream.guessed_rate or UNKNOWN_FPS
+
+
+def _slowdown(path: Path, stream: av.VideoStream) -> float:
+    average = float(_rate(stream))
+    nominal = float(stream.base_rate or average)  # dropped frames lower the average
+    playback_fps = nominal if is_same_rate(nominal, average) else average
+    tags = stream.container.metadata | stream.metadata
+    return stored_slowdown(path, tags, playback_fps, has_sound=bool(stream.container.streams.audio))
 
 
 def _orientation(frame: av.VideoFrame) -> tuple[bool, int, int]:

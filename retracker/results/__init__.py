@@ -26,8 +26,9 @@ class TrackResult(VideoTracks):
         reason: Why a point is not visible, (T, N), as values of ``Reason``. Of the file formats, only .npz
             stores it.
         size: Height and width of the video.
-        fps: Frame rate of the tracked frames.
-        times: Timestamp of each frame in seconds, (T,).
+        fps: The rate at which the tracked frames were taken.
+        playback_fps: The rate at which they are played, if that is another, as in slow motion and time-lapse.
+        times: When each frame was taken, in seconds, (T,).
         frames: Number of each frame in the video, (T,). None means 0, 1, 2, ...
         queries: The queries (t, x, y) as they were given, (N, 3).
         ids: Number of each point, (N,). None means 0, 1, 2, ...

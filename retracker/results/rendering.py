@@ -15,9 +15,10 @@ from torch import Tensor
 from retracker.media.image import check_image_name, write_animation, write_image
 from retracker.media.resizing import with_square_pixels
 from retracker.media.sources import FrameSource
+from retracker.media.timing import is_watchable
 from retracker.media.track_files import evenly_spaced
-from retracker.media.video import UNKNOWN_FPS, write_video
-from retracker.results.tracked_frames import Progress, silently, source_of, uneven_times
+from retracker.media.video import write_video
+from retracker.results.tracked_frames import Progress, as_played, silently, source_of, uneven_times
 from retracker.types import VideoTracks
 from retracker.visualize.panels import MatchLines, SideBySide, picture_sheet, spread_evenly
 from retracker.visualize.spacetime import SpaceTime
@@ -81,12 +82,13 @@ def write_overlay(
         return _write_sheet(out, overlay, source, span, num_tiles, progress)
     if out.suffix.lower() == ".gif" and len(span) > MAX_GIF_FRAMES:
         raise ValueError(f"{out}: expected at most {MAX_GIF_FRAMES} frames in a GIF (see --start and --end)")
-    fps = _frame_rate(result, source)
-    times = uneven_times(replace(result, fps=fps))
+    played = as_played(_with_rates(result, source))
+    assert played.fps is not None
+    times = uneven_times(played)
     if times is not None:
         times = times[span.start : span.stop]
     drawn = _draw_frames(overlay, source, islice(source, span.start, None), span, progress)
-    write_gif_or_mp4(out, drawn, fps, times)
+    write_gif_or_mp4(out, drawn, played.fps, times)
 
 
 def write_spacetime(  # noqa: PLR0913 -- what is drawn (5), how (2), and who is told
@@ -154,12 +156,14 @@ def _draw_frames(
         yield with_square_pixels(overlay.draw(frame, t), source.pixel_aspect)
 
 
-def _frame_rate(result: VideoTracks, source: FrameSource) -> float:
-    """The result's frame rate, else that of its timestamps (a .csv stores only those), else the video's."""
+def _with_rates(result: VideoTracks, source: FrameSource) -> VideoTracks:
+    """The result with a frame rate: its own, that of its times (a .csv stores only those), or the video's."""
     if result.fps is not None:
-        return result.fps
+        return result
+    playback_fps = source.playback_fps / source.window.stride
     if result.times is not None and len(result.times) >= 2:
         interval = result.times.diff().median().item()
         if interval > 0:
-            return 1 / interval
-    return (source.fps or float(UNKNOWN_FPS)) / source.window.stride
+            fps = 1 / interval
+            return replace(result, fps=fps, playback_fps=None if is_watchable(fps) else playback_fps)
+    return replace(result, fps=playback_fps)

@@ -15,7 +15,7 @@ from retracker.media.track_files import write_rrd, write_tracks_csv
 from retracker.media.track_formats import TRACK_FORMATS, WITH_VIDEO, check_installed, write_tracks
 from retracker.media.units import Scale, measure
 from retracker.media.video import UNKNOWN_FPS, write_video
-from retracker.results.tracked_frames import Progress, silently, source_of, uneven_times
+from retracker.results.tracked_frames import Progress, as_played, silently, source_of, uneven_times
 from retracker.types import VideoTracks
 from retracker.visualize.drawing import rainbow
 from retracker.visualize.tracks import TrackPainter, TrackStyle, readable_zoom
@@ -87,4 +87,5 @@ def _save_with_frames(
     else:
         numbered = enumerate(progress(frames, "drawing", num_frames))
         drawn = (with_square_pixels(painter.draw(frame, t), source.pixel_aspect) for t, frame in numbered)
-        write_video(path, drawn, result.fps or float(UNKNOWN_FPS), uneven_times(result))
+        played = as_played(result)
+        write_video(path, drawn, played.fps or float(UNKNOWN_FPS), uneven_times(played))

@@ -1,6 +1,7 @@
 """Reopening the frames of a video that a result was tracked in."""
 
 from collections.abc import Callable, Iterable
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
@@ -41,6 +42,15 @@ def uneven_times(result: VideoTracks) -> list[float] | None:
         return None
     even = ((result.times.diff() - 1 / result.fps).abs() < TIME_TOLERANCE_S).all()
     return None if even else result.times.tolist()
+
+
+def as_played(result: VideoTracks) -> VideoTracks:
+    """The result with the rate and the times of playback: slow motion is drawn in slow motion."""
+    if result.playback_fps is None or result.fps is None:
+        return result
+    slowdown = result.fps / result.playback_fps
+    times = None if result.times is None else result.times * slowdown
+    return replace(result, fps=result.playback_fps, playback_fps=None, times=times)
 
 
 def silently(frames: Iterable, _title: str, _total: int) -> Iterable:

@@ -48,12 +48,14 @@ def track(  # noqa: PLR0913 -- what is tracked (3), how (7), how much of it and 
     visible_threshold: float | int | None = None,
     *,
     config: Overrides = None,
+    fps: float | int | None = None,
 ) -> TrackResult:
     """Track points through a video.
 
     ``queries`` has one row (t, x, y) for each point: its frame, and its position there in raster pixels. It
     may also be a ``Grid``, a ``Mask`` or a ``Dense`` layout. ``video`` is a file, a folder of images, an
-    array or list of uint8 frames, (3, H, W) or (H, W, 3), or an iterator of them.
+    array or list of uint8 frames, (3, H, W) or (H, W, 3), or an iterator of them. ``fps`` is the rate at
+    which the frames were taken, if the video does not store it or stores another.
 
     Before its query's frame a point rests at its query, hidden, with confidence 0. With ``backward`` it is
     also tracked from its query back to the start; an iterator's frames up to the last query are then kept in
@@ -69,7 +71,7 @@ def track(  # noqa: PLR0913 -- what is tracked (3), how (7), how much of it and 
     and a query that is not finite, outside the frame or after the end; OSError for an unreadable file.
     """
     tracker = OnlineTracker(model, image_size, None, subpixel, max_size, visible_threshold, config=config)
-    source = open_frames(video, WHOLE if max_frames is None else Window(end=max_frames))
+    source = open_frames(video, WHOLE if max_frames is None else Window(end=max_frames), fps)
     points = parse_queries(queries, source.size())
     return _track_source(tracker, source, points, backward, points_per_chunk, progress, stop)
 
@@ -103,6 +105,7 @@ def _track_source(
         **vars(tracks),
         size=size,
         fps=source.fps,
+        playback_fps=None if source.fps in (None, source.playback_fps) else source.playback_fps,
         times=None if None in clip.times else torch.tensor(clip.times, dtype=torch.float64),
         queries=torch.cat([points.frame[:, None].double(), points.xy.double()], dim=-1),
         cuts=tuple(cuts),

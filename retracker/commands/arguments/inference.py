@@ -4,7 +4,7 @@ import argparse
 from collections.abc import Sequence
 from pathlib import Path
 
-from retracker.commands.arguments.parser import OneLineParser
+from retracker.commands.arguments.parser import OneLineParser, frame_rate
 
 # Copies of constants whose modules import torch; tests/commands/test_arguments.py keeps them equal.
 TRACK_FORMATS = tuple("npz csv deeplabcut slp aftereffects jsx nuke 3dequalizer blender mp4 rrd".split())
@@ -43,6 +43,16 @@ def _add_output(parser: OneLineParser, formats: tuple[str, ...], default: str) -
     add("--out", type=Path, default=Path("."), help="folder for the files (default: this one)")
 
 
+def _add_frames(parser: OneLineParser) -> None:
+    add = parser.add_argument
+    add("--start", type=int, default=0, help="the first frame (default: 0)")
+    add("--end", type=int, help="the frame before which to stop")
+    add("--stride", type=int, default=1, help="take every N-th frame")
+    add("--max-frames", type=int, help="stop after this many frames")
+    rate = "frames per second when filming, such as 240 or 1/30 (default: what the file says)"
+    add("--fps", type=frame_rate, metavar="RATE", help=rate)
+
+
 def parse_track(argv: Sequence[str] | None) -> argparse.Namespace:
     parser = OneLineParser(prog="retracker track", description="Track points through videos.")
     add = parser.add_argument
@@ -63,10 +73,7 @@ def parse_track(argv: Sequence[str] | None) -> argparse.Namespace:
 
     add("--backward", action="store_true", help="also track backward from each query")
     add("--scenes", action="store_true", help="track nothing; list the scenes between hard cuts")
-    add("--start", type=int, default=0, help="the first frame (default: 0)")
-    add("--end", type=int, help="the frame before which to stop")
-    add("--stride", type=int, default=1, help="take every N-th frame")
-    add("--max-frames", type=int, help="stop after this many frames")
+    _add_frames(parser)
     add("--max-size", type=int, metavar="N", help="longest frame side for refinement and drawing")
     add("--points-per-chunk", type=int, metavar="N", help="track at most N points at a time")
     add("--precision", choices=("fp32", "bf16"), default="fp32", help="the network's precision")

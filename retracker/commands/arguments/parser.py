@@ -4,6 +4,7 @@ import argparse
 import sys
 from collections.abc import Iterable, Mapping, Sequence
 from difflib import get_close_matches
+from math import inf
 from typing import Any, NoReturn
 
 from retracker.host import MISTAKE
@@ -51,3 +52,16 @@ def positive(text: str) -> int:
     if int(text) < 1:
         raise argparse.ArgumentTypeError(f"expected at least 1, got {text}")
     return int(text)
+
+
+def frame_rate(text: str) -> float:
+    """The type of an option that takes frames per second, as a number or as a fraction."""
+    frames, slash, seconds = text.replace(",", ".").partition("/")
+    try:
+        fps = float(frames) / (float(seconds) if slash else 1)
+    except (ValueError, ZeroDivisionError):
+        fps = 0.0
+    if not 0 < fps < inf:
+        examples = "such as 240, or 1/30 for a frame every 30 s"
+        raise argparse.ArgumentTypeError(f"expected frames per second, {examples}, got {text!r}")
+    return fps
