@@ -11,7 +11,9 @@ if TYPE_CHECKING:
     from retracker.checkpoint import load
     from retracker.matching.matcher import PairMatcher, match, warp
     from retracker.matching.ransac import verify
+    from retracker.media.units import Axes, Scale
     from retracker.results import TrackResult, read_tracks
+    from retracker.results.measuring import measure
     from retracker.tracking.config import TrackingConfig
     from retracker.tracking.cotracker import CoTrackerOnlinePredictor, CoTrackerPredictor
     from retracker.tracking.online import OnlineTracker
@@ -20,6 +22,7 @@ if TYPE_CHECKING:
     from retracker.types import Reason
 
 __all__ = [
+    "Axes",
     "CoTrackerOnlinePredictor",
     "CoTrackerPredictor",
     "Dense",
@@ -28,10 +31,12 @@ __all__ = [
     "OnlineTracker",
     "PairMatcher",
     "Reason",
+    "Scale",
     "TrackResult",
     "TrackingConfig",
     "load",
     "match",
+    "measure",
     "read_tracks",
     "track",
     "verify",
@@ -45,6 +50,7 @@ os.environ.setdefault("MKL_CBWR", "AUTO,STRICT")
 # Where each public name is defined; imported on first use, so that one module does not load all others.
 _HOMES = MappingProxyType(
     {
+        "Axes": "retracker.media.units",
         "CoTrackerOnlinePredictor": "retracker.tracking.cotracker",
         "CoTrackerPredictor": "retracker.tracking.cotracker",
         "Dense": "retracker.tracking.queries",
@@ -53,10 +59,12 @@ _HOMES = MappingProxyType(
         "OnlineTracker": "retracker.tracking.online",
         "PairMatcher": "retracker.matching.matcher",
         "Reason": "retracker.types",
+        "Scale": "retracker.media.units",
         "TrackResult": "retracker.results",
         "TrackingConfig": "retracker.tracking.config",
         "load": "retracker.checkpoint",
         "match": "retracker.matching.matcher",
+        "measure": "retracker.results.measuring",
         "read_tracks": "retracker.results",
         "track": "retracker.tracking.video",
         "verify": "retracker.matching.ransac",

@@ -15,6 +15,7 @@ COMMANDS = {
     "eval": "evaluate a checkpoint, e.g. eval benchmark=synthetic_val ckpt=tiny",
     "track": "track points through a video",
     "visualize": "draw tracks onto their video, also side by side",
+    "measure": "velocities, accelerations and angles of saved tracks, as a table and a plot",
     "match": "find the points of one image in another",
     "boost": "boost the descriptors of images",
     "demo": "a local page: click points in a video, watch them tracked",

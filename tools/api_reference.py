@@ -26,6 +26,13 @@ WIDTH = 100  # longer signatures get one argument per line
 SECTIONS = {
     "Loading weights": ["load"],
     "Tracking videos": ["track", "Grid", "Mask", "Dense", "TrackResult", "Reason", "read_tracks"],
+    "Measuring": [
+        "measure",
+        "Scale",
+        "Axes",
+        "retracker.results.measuring.Measurement",
+        "retracker.media.units.Angle",
+    ],
     "Tracking frame by frame": [
         "OnlineTracker",
         "retracker.types.FrameTracks",

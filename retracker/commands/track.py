@@ -18,7 +18,7 @@ from av.error import FFmpegError
 from jaxtyping import Float
 from torch import Tensor, nn
 
-from retracker.commands import shell, tables
+from retracker.commands import measure, shell, tables
 from retracker.commands.arguments import DEFAULT_GRID, DEFAULT_SPACING
 from retracker.commands.shell import say
 from retracker.cpu.accelerate import can_accelerate
@@ -79,15 +79,13 @@ def check_arguments(args: Namespace) -> None:
     formats = shell.parse_formats(args.save, TRACK_FORMATS)
     for kind in formats:
         check_installed(kind)
-    if args.scale is not None:
-        tables.parse_scale(args.scale)
+    measure.check_options(args, formats)
     shell.check_numbers(args, "max_frames", "max_size", "points_per_chunk", "stride")
     check_probability("--visible-threshold", args.visible_threshold)
     with_frames = args.grid_frame is not None and (args.queries or args.points is not None)
     is_camera = any(map(is_live, args.video))
     shell.refuse(
         (args.fps and is_camera, "--fps: is for recordings; a camera's frames are timed as they arrive"),
-        (args.scale and "csv" not in formats, "--scale: adds columns to a table; expected csv in --save"),
         (args.spacing is not None and args.mask is None, "--spacing: is for --mask"),
         (with_frames, "--grid-frame: is for --grid, --dense and --mask; queries name their frames"),
     )
@@ -138,13 +136,13 @@ def track_video(args: Namespace, model: nn.Module, video: str, name: str, stop: 
             say(source.report())
             source = open_frames(source.recording)
 
-        scale = args.scale and tables.parse_scale(args.scale, float(source.pixel_aspect))
         failures = []
         # Videos last: they are slow, and fail most often.
         for kind in sorted(shell.parse_formats(args.save, TRACK_FORMATS), key=WITH_VIDEO.__contains__):
             path = args.out / f"{name}_tracks{TRACK_FORMATS[kind].ending}"
             try:
-                save_tracks(path, kind, result, video, source, args.max_size, scale, shell.with_progress)
+                motion = measure.motion_for(kind, args, result, float(source.pixel_aspect))
+                save_tracks(path, kind, result, video, source, args.max_size, motion, shell.with_progress)
                 say(f"wrote {path}")
             except (ValueError, OSError, RuntimeError, MemoryError, FFmpegError) as error:
                 reason = getattr(error, "strerror", None) or str(error) or "out of memory"
@@ -160,6 +158,7 @@ def run_tracker(args: Namespace, model: nn.Module, source: FrameSource, name: st
         names = args.queries and tables.read_names(args.queries)
     elif len(names := tables.parse_names(args.names)) != len(queries):
         raise ValueError(f"--names: expected one for each of the {len(queries)} points, got {len(names)}")
+    measure.check_angles(args, names, len(queries))
     if total is not None:  # frames that will be looked at, chunk by chunk, and on the way back
         chunks = queries[:, 0].split(args.points_per_chunk or len(queries))
         back = sum(int(births.max()) + 1 for births in chunks if births.max() > 0)
@@ -219,7 +218,7 @@ def print_rate(args: Namespace, source: FrameSource, result: TrackResult) -> Non
     """Say where times and speeds come from, unless it is from the playback of a video or from --fps."""
     if args.fps is not None or isinstance(source, LiveSource):
         return
-    if result.times is None and args.scale:
+    if result.times is None and measure.given_options(args):
         say(f"{source.where} stores no frame rate, so the table has no times or speeds; --fps adds them")
     elif source.fps and (result.playback_fps or not isinstance(source, VideoFile)):
         rate = f"at {source.fps:.5g} fps" if source.fps >= 1 else f"{1 / source.fps:.5g} s apart"

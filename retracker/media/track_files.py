@@ -47,7 +47,7 @@ def write_tracks_csv(
     ids = range(result.tracks.shape[1]) if result.ids is None else result.ids.tolist()
     names = [()] * len(ids) if result.names is None else [(escape_formula(name),) for name in result.names]
     # Excel recognises UTF-8 only by a byte order mark.
-    encoding = "utf-8" if "".join(result.names or ()).isascii() else "utf-8-sig"
+    encoding = "utf-8" if "".join([*measured, *(result.names or ())]).isascii() else "utf-8-sig"
     with replacing(path) as partial, partial.open("w", newline="", encoding=encoding) as file:
         writer = csv.writer(file)
         writer.writerow((*COLUMNS, *measured, *([] if result.names is None else [NAME])))

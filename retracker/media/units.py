@@ -13,15 +13,16 @@ from jaxtyping import Float, Int
 from torch import Tensor
 
 from retracker.media.kinematics import derivative, direction, joint_angle, path_length
+from retracker.media.timing import check_fps
 from retracker.types import VideoTracks
 
 UNITS = ("px", "µm", "mm", "cm", "m", "km", "in", "ft")
 HALF_WINDOW_S = 1 / 30  # half of the default smoothing; over less, noise would dominate a speed
 MIN_SMOOTHING, MAX_SMOOTHING = 3, 301  # frames; a parabola needs three
-MIN_FPS, MAX_FPS = 1e-7, 1e9  # from a frame in months to the fastest cameras
 MAX_LISTED = 12  # names of points, in a message
 # The quantities of a point, in the order of their columns, and the power of seconds in their unit.
 QUANTITIES = {"x": 0, "y": 0, "path": 0, "speed": 1, "vx": 1, "vy": 1, "ax": 2, "ay": 2, "acceleration": 2}
+OF_ANGLES = ("angle", "angular_velocity")  # what else a plot can show
 
 PointName = str | int  # a point's name, or its id
 Stretch = tuple[PointName, int, int]  # a point, and a first and a last frame of the video
@@ -112,13 +113,22 @@ class Motion:
     """Tracks in ``unit`` and seconds. Values are NaN where a point is hidden, as its position is a guess."""
 
     tracks: VideoTracks  # what was measured: with the times that were used, and without wrong stretches
-    unit: str
+    scale: Scale
+    axes: Axes
     smoothing: int  # frames
     xy: Float[Tensor, "T N 2"]
     path: Float[Tensor, "T N"]  # distance travelled since the point was first visible
     velocity: Float[Tensor, "T N 2"]  # NaN if the times are not known
     acceleration: Float[Tensor, "T N 2"]
     angles: tuple[Angle, ...]
+
+    @property
+    def unit(self) -> str:
+        return self.scale.unit
+
+    @property
+    def times(self) -> Float[Tensor, " T"] | None:
+        return self.tracks.times
 
     @property
     def speed(self) -> Float[Tensor, "T N"]:
@@ -128,7 +138,7 @@ class Motion:
     def curves(self) -> dict[str, Float[Tensor, "T N"]]:
         """Each of ``QUANTITIES`` by its name; lengths only, if the times are not known."""
         curves = {"x": self.xy[..., 0], "y": self.xy[..., 1], "path": self.path}
-        if self.tracks.times is None:
+        if self.times is None:
             return curves
         curves |= {"speed": self.speed, "vx": self.velocity[..., 0], "vy": self.velocity[..., 1]}
         curves |= {"ax": self.acceleration[..., 0], "ay": self.acceleration[..., 1]}
@@ -146,12 +156,12 @@ class Motion:
             per_time = ("", "_per_s", "_per_s2")[QUANTITIES[name]]
             columns[f"{name}_{self.unit}{per_time}"] = values
         for angle in self.angles:
-            heading = "angle_" + re.sub(r"\W+", "_", angle.name)
+            heading = re.sub(r"[\W_]+", "_", f"angle {angle.name}")
             while f"{heading}_deg" in columns:  # names may differ in punctuation only
                 heading += "_"
             at_vertex = torch.arange(self.xy.shape[1]) == angle.points[-2]
             columns[f"{heading}_deg"] = angle.degrees[:, None].where(at_vertex, torch.nan)
-            if self.tracks.times is not None:
+            if self.times is not None:
                 columns[f"{heading}_deg_per_s"] = angle.degrees_per_s[:, None].where(at_vertex, torch.nan)
         return columns
 
@@ -164,7 +174,7 @@ def measure(
     smoothing: int | None = None,
     angles: Iterable[Sequence[PointName]] = (),
     wrong: Iterable[Stretch] = (),
-    fps: float | None = None,
+    fps: float | int | None = None,
 ) -> Motion:
     """Convert tracks to physical units; ``retracker.measure`` describes the arguments."""
     scale = scale or Scale(unit_per_px=1.0, unit="px")
@@ -177,7 +187,7 @@ def measure(
     xy = xy.where(result.visible[..., None] & xy.isfinite().all(-1, keepdim=True), torch.nan)
 
     # Without times, the frame numbers still give the path; rates of change stay unknown.
-    clock = _frame_numbers(result).double() if result.times is None else result.times
+    clock = frame_numbers(result).double() if result.times is None else result.times
     per_second = torch.nan if result.times is None else 1.0
     window = _default_smoothing(result.times) if smoothing is None else checked_smoothing(smoothing)
     velocity = derivative(xy, clock, window)
@@ -191,7 +201,8 @@ def measure(
         measured_angles.append(Angle(name, points, angle, rate * per_second))
     return Motion(
         tracks=result,
-        unit=scale.unit,
+        scale=scale,
+        axes=axes,
         smoothing=window,
         xy=xy,
         path=path_length(xy, velocity.norm(dim=-1), clock),
@@ -209,10 +220,10 @@ def checked_smoothing(smoothing: object) -> int:
     return int(smoothing) // 2 * 2 + 1
 
 
-def checked_fps(fps: float) -> float:
-    if not MIN_FPS <= fps <= MAX_FPS:  # also for NaN
-        raise ValueError(f"fps: expected a positive number of frames per second, got {float(fps):g}")
-    return float(fps)
+def check_quantity(quantity: str) -> None:
+    """Raise ValueError unless a plot can show it."""
+    if quantity not in (*QUANTITIES, *OF_ANGLES):
+        raise ValueError(f"plot: expected some of {', '.join((*QUANTITIES, *OF_ANGLES))}, got {quantity!r}")
 
 
 def point_index(result: VideoTracks, point: PointName) -> int:
@@ -240,16 +251,17 @@ def angle_points(result: VideoTracks, names: Sequence[PointName]) -> tuple[int, 
     return points
 
 
-def _frame_numbers(result: VideoTracks) -> Int[Tensor, " T"]:
+def frame_numbers(result: VideoTracks) -> Int[Tensor, " T"]:
     return torch.arange(len(result.tracks)) if result.frames is None else result.frames
 
 
-def _timed(result: VideoTracks, fps: float | None) -> VideoTracks:
+def _timed(result: VideoTracks, fps: float | int | None) -> VideoTracks:
     """The tracks with their times: from the video's rate ``fps``, their timestamps, or their own rate."""
-    frames = _frame_numbers(result)
+    frames = frame_numbers(result)
     stride = max(1, int(frames.diff().min())) if len(frames) > 1 else 1
     if fps is not None:
-        return replace(result, times=frames.double() / checked_fps(fps), fps=fps / stride)
+        times = frames.double() / check_fps(fps)
+        return replace(result, times=times, fps=fps / stride, playback_fps=result.playback_fps or result.fps)
     if result.times is not None:
         return replace(result, times=result.times.double())
     if result.fps is not None:  # the rate of the tracked frames, not that of the video
@@ -259,7 +271,7 @@ def _timed(result: VideoTracks, fps: float | None) -> VideoTracks:
 
 def _without_stretches(result: VideoTracks, wrong: Iterable[Stretch]) -> VideoTracks:
     """The tracks as if some points had not been tracked in some frames."""
-    frames = _frame_numbers(result)
+    frames = frame_numbers(result)
     dropped = torch.zeros_like(result.visible)
     for point, first, last in wrong:
         inside = (first <= frames) & (frames <= last)

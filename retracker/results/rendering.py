@@ -20,6 +20,7 @@ from retracker.media.track_files import evenly_spaced
 from retracker.media.video import write_video
 from retracker.results.tracked_frames import Progress, as_played, silently, source_of, uneven_times
 from retracker.types import VideoTracks
+from retracker.visualize.angles import AnglePainter
 from retracker.visualize.panels import MatchLines, SideBySide, picture_sheet, spread_evenly
 from retracker.visualize.spacetime import SpaceTime
 from retracker.visualize.tracks import TrackPainter, TrackStyle, readable_zoom
@@ -33,7 +34,7 @@ VIDEO_PX = 960  # longer side of the video
 VIDEO_FPS = 20.0
 VIDEO_FRAMES = 80
 
-Overlay = TrackPainter | SideBySide | MatchLines  # each has draw(frame, t)
+Overlay = TrackPainter | AnglePainter | SideBySide | MatchLines  # each has draw(frame, t)
 
 
 def draw_result(result: VideoTracks, video: Any, path: str | PathLike, **style: Any) -> None:

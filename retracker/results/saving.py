@@ -13,10 +13,11 @@ from retracker.media.resizing import finest_size, resize, with_square_pixels
 from retracker.media.sources import FrameSource
 from retracker.media.track_files import write_rrd, write_tracks_csv
 from retracker.media.track_formats import TRACK_FORMATS, WITH_VIDEO, check_installed, write_tracks
-from retracker.media.units import Scale, measure
+from retracker.media.units import Motion
 from retracker.media.video import UNKNOWN_FPS, write_video
 from retracker.results.tracked_frames import Progress, as_played, silently, source_of, uneven_times
 from retracker.types import VideoTracks
+from retracker.visualize.angles import AnglePainter
 from retracker.visualize.drawing import rainbow
 from retracker.visualize.tracks import TrackPainter, TrackStyle, readable_zoom
 
@@ -43,19 +44,19 @@ def save_tracks(  # noqa: PLR0913 -- what is written (5), and options that only 
     video: str,
     source: FrameSource | None,
     max_size: int | None = None,
-    scale: Scale | None = None,
+    motion: Motion | None = None,
     progress: Progress = silently,
 ) -> None:
     """Write one of ``TRACK_FORMATS``.
 
     Formats that contain frames decode ``source`` again and limit its longer side to ``max_size`` pixels.
-    A ``scale`` adds positions and speeds in physical units to a .csv.
+    The ``motion`` of these tracks adds its columns to a .csv, and its angles to an .mp4.
     """
     if kind in WITH_VIDEO:
         assert source is not None
-        _save_with_frames(path, kind, result, source, max_size, progress)
-    elif kind == "csv" and scale is not None:
-        write_tracks_csv(path, result, measure(result, scale).columns)
+        _save_with_frames(path, kind, result, source, max_size, motion, progress)
+    elif kind == "csv" and motion is not None:
+        write_tracks_csv(path, result, motion.columns)
     else:
         write_tracks(path, result, kind, video)
 
@@ -70,7 +71,13 @@ def _format_of(path: Path) -> str:
 
 
 def _save_with_frames(
-    path: Path, kind: str, result: VideoTracks, source: FrameSource, max_size: int | None, progress: Progress
+    path: Path,
+    kind: str,
+    result: VideoTracks,
+    source: FrameSource,
+    max_size: int | None,
+    motion: Motion | None,
+    progress: Progress,
 ) -> None:
     """Write an MP4 with the tracks drawn on it, or a rerun recording."""
     assert result.size is not None
@@ -85,7 +92,8 @@ def _save_with_frames(
         colours = np.array(rainbow(painter.scene.anchors, height, width), np.uint8).reshape(-1, 3)
         write_rrd(path, replace(result, tracks=tracks), frames, colours)
     else:
+        overlay = painter if motion is None else AnglePainter(painter, motion)
         numbered = enumerate(progress(frames, "drawing", num_frames))
-        drawn = (with_square_pixels(painter.draw(frame, t), source.pixel_aspect) for t, frame in numbered)
+        drawn = (with_square_pixels(overlay.draw(frame, t), source.pixel_aspect) for t, frame in numbered)
         played = as_played(result)
         write_video(path, drawn, played.fps or float(UNKNOWN_FPS), uneven_times(played))

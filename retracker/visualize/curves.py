@@ -1,4 +1,4 @@
-"""Scores over thresholds and quantities over steps, drawn by matplotlib: as PNG files, or within a page."""
+"""Scores over thresholds, and quantities over steps or time, drawn by matplotlib: as files, or in a page."""
 
 import textwrap
 from collections.abc import Callable, Mapping, Sequence
@@ -7,6 +7,8 @@ from io import StringIO
 from itertools import pairwise
 from math import ceil, isfinite
 from pathlib import Path
+from statistics import fmean
+from typing import NamedTuple
 
 from matplotlib import style
 from matplotlib.axes import Axes
@@ -26,6 +28,9 @@ POINTS = 240  # of a line over steps: more are not seen
 LONG = 40  # points from which on such a line has no dots
 NOISY = 3  # total variation over range, from which on it is smoothed
 SMOOTH = 0.9  # decay of the moving average
+TIME_PANEL_SIZE = (8.0, 2.6)  # inches
+MAX_DOTS = 120  # frames of a plot over time, up to which each gets a dot
+PLOT_SUFFIXES = (".png", ".pdf", ".svg")
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -46,6 +51,44 @@ class Chart:
     lines: Mapping[str, Sequence[tuple[int, float]]]  # (step, value); values that are not finite are left out
     from_zero: bool = True  # what grows by a percent should not look steep
     marks: Sequence[int] = ()  # steps at which something happened: dotted lines
+
+
+class TimePanel(NamedTuple):
+    """One quantity over time."""
+
+    title: str  # with its unit
+    lines: Sequence[tuple[str, Sequence[float]]]  # a name, and a value for each time; NaN leaves a gap
+    with_means: bool = False  # whether the legend gives the mean of each line
+
+
+def write_time_plot(path: Path, axis: str, times: Sequence[float], panels: Sequence[TimePanel]) -> None:
+    """Draw panels one below the other, over a common axis with this title."""
+    if path.suffix.lower() not in PLOT_SUFFIXES:
+        raise ValueError(f"{path}: expected a name that ends in {', '.join(PLOT_SUFFIXES)}")
+    with style.context(["default", {"text.parse_math": False}]):  # a name may contain $
+        width, height = TIME_PANEL_SIZE
+        figure = Figure(figsize=(width, 1 + height * len(panels)), dpi=150, layout="constrained")
+        rows = figure.subplots(len(panels), sharex=True, squeeze=False)[:, 0]
+        for axes, panel in zip(rows, panels, strict=True):
+            _draw_over_time(axes, times, panel)
+        rows[-1].set_xlabel(axis)
+        with replacing(path) as partial:
+            figure.savefig(partial)
+
+
+def _draw_over_time(axes: Axes, times: Sequence[float], panel: TimePanel) -> None:
+    colours, marker, names = (CHOSEN, *OTHERS), "o" if len(times) <= MAX_DOTS else "", []
+    for index, (name, values) in enumerate(panel.lines):
+        dashes = "-" if index < len(colours) else "--"
+        axes.plot(times, values, dashes, color=colours[index % len(colours)], marker=marker, markersize=3)
+        known = [value for value in values if isfinite(value)]
+        names.append(f"{name}: mean {fmean(known):.4g}" if panel.with_means and known else name)
+    axes.legend(list(axes.lines), names, fontsize=9, framealpha=0.85, edgecolor="none")
+    if panel.with_means:  # with zero in view, a constant rate does not look like noise
+        axes.axhline(0, color=GREY, linewidth=0.8)
+    axes.set_ylabel(panel.title)
+    axes.ticklabel_format(useOffset=False)
+    clean_axes(axes)
 
 
 def write_curves(path: Path, title: str, panels: Sequence[Panel | Chart]) -> Path:

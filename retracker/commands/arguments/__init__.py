@@ -11,6 +11,7 @@ from retracker.commands.arguments.inference import (
     parse_track,
     parse_visualize,
 )
+from retracker.commands.arguments.measure import parse_measure
 from retracker.commands.arguments.parser import OneLineParser as OneLineParser
 from retracker.commands.arguments.parser import did_you_mean as did_you_mean
 from retracker.commands.arguments.self_train import parse_self_train
@@ -19,6 +20,7 @@ from retracker.commands.arguments.weights import parse_weights
 PARSE = {
     "track": parse_track,
     "visualize": parse_visualize,
+    "measure": parse_measure,
     "match": parse_match,
     "boost": parse_boost,
     "demo": parse_demo,

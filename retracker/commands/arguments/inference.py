@@ -4,6 +4,7 @@ import argparse
 from collections.abc import Sequence
 from pathlib import Path
 
+from retracker.commands.arguments.measure import add_measuring
 from retracker.commands.arguments.parser import OneLineParser, frame_rate
 
 # Copies of constants whose modules import torch; tests/commands/test_arguments.py keeps them equal.
@@ -67,8 +68,7 @@ def parse_track(argv: Sequence[str] | None) -> argparse.Namespace:
     points("--mask", type=Path, metavar="IMAGE", help=mask)
     add("--spacing", type=int, metavar="PX", help=f"between points in a mask (default: {DEFAULT_SPACING})")
     add("--names", metavar="A,B,...", help="names of the points, in their order")
-    scale = "a known length: 120px=30cm, or x,y;x,y=30cm; adds positions and speeds to the .csv"
-    add("--scale", metavar="PX=LENGTH", help=scale)
+    add_measuring(parser)
     add("--grid-frame", type=int, metavar="T", help="the frame of a grid or a mask (default: the first)")
 
     add("--backward", action="store_true", help="also track backward from each query")
