@@ -109,7 +109,10 @@ def blender(result: VideoTracks, video: str) -> str:
     for point in points:
         fractions = (point.xy / (width, height) * (1, -1) + (0, 1)).round(8)
         markers = [(t + 1, x, y) for t, x, y in point._replace(xy=fractions).keys()]
-        rows.append(f"    {ascii((point.name, markers, [run.stop + 1 for run in point.runs]))},")
+        gaps = [run.stop + 1 for run in point.runs]
+        if point.frames[0] > 0:  # before its first marker, a track is as that marker is
+            gaps.insert(0, markers[0][0] - 1)
+        rows.append(f"    {ascii((point.name, markers, gaps))},")
     return BLENDER % (ascii(str(video)), "\n".join(rows))
 
 
@@ -167,7 +170,7 @@ import os
 import bpy
 
 VIDEO = %s
-# Of each track: its name; frame, x and y of its markers; the frames from which it is hidden.
+# Of each track: its name; frame, x and y of its markers; the frames of its disabled markers.
 TRACKS = [
 %s
 ]
@@ -192,8 +195,7 @@ for name, markers, gaps in TRACKS:
     track = clip.tracking.tracks.new(name=name, frame=markers[0][0])
     for frame, x, y in markers:
         track.markers.insert_frame(frame, co=(x, y))
-    places = {frame: (x, y) for frame, x, y in markers}
     for frame in gaps:
-        before = max(other for other in places if other < frame)
-        track.markers.insert_frame(frame, co=places[before]).mute = True
+        nearest = track.markers.find_frame(frame, exact=False)
+        track.markers.insert_frame(frame, co=tuple(nearest.co)).mute = True
 print(f"{len(TRACKS)} tracks added to {clip.name}")'''

@@ -4,18 +4,22 @@ import csv
 import importlib
 import importlib.util
 from collections.abc import Callable
+from dataclasses import replace
+from math import isnan
 from pathlib import Path
 from types import MappingProxyType
 from typing import NamedTuple
 
 import numpy as np
+import torch
 
 from retracker.media import compositing
 from retracker.media.files import replacing, write_text
+from retracker.media.labels import PIXEL_CENTRE
 from retracker.media.track_files import distinct_names, frame_numbers, write_tracks_csv, write_tracks_npz
 from retracker.types import VideoTracks
 
-PIXEL_CENTRE = 0.5  # of the upper-left pixel, which DeepLabCut and SLEAP call (0, 0)
+MAX_ROWS = 10**8  # of a DeepLabCut file: more than a month of video
 SCORER = "retracker"  # the annotator, in DeepLabCut's files
 
 
@@ -73,16 +77,38 @@ def write_tracks(path: Path, result: VideoTracks, kind: str, video: str = "") ->
         write_text(path, text(result, video) + "\n")
 
 
+def only_confident(result: VideoTracks, min_confidence: float) -> VideoTracks:
+    """The result with NaN for positions that are hidden or less confident. A threshold of 0 keeps all."""
+    if min_confidence == 0:
+        return result
+    kept = result.visible & (result.confidence >= min_confidence)
+    return replace(result, tracks=result.tracks.where(kept[..., None], torch.nan))
+
+
 def _write_deeplabcut(path: Path, result: VideoTracks) -> None:
-    """One row per frame, three columns (x, y, likelihood) per point, under DeepLabCut's three headings."""
+    """Three columns (x, y, likelihood) per point, under DeepLabCut's three headings.
+
+    Its readers take row k for frame k, so frames that were not tracked get a row without positions.
+    """
+    frames = frame_numbers(result)
+    if frames and not 0 <= min(frames) <= max(frames) < MAX_ROWS:
+        raise ValueError(f"expected frames from 0 to {MAX_ROWS - 1}, got {min(frames)} to {max(frames)}")
     names = [name for name in distinct_names(result) for _ in range(3)]
     cells = np.dstack([result.tracks - PIXEL_CENTRE, result.confidence])  # T N 3
+    cells_of_frame = dict(zip(frames, cells, strict=True))
+    not_tracked = ["", "", 0.0] * result.tracks.shape[1]
     with replacing(path) as partial, partial.open("w", newline="", encoding="utf-8") as file:
         writer = csv.writer(file)
         writer.writerow(["scorer", *[SCORER] * len(names)])
         writer.writerow(["bodyparts", *names])
         writer.writerow(["coords", *["x", "y", "likelihood"] * result.tracks.shape[1]])
-        writer.writerows([frame, *row.flat] for frame, row in zip(frame_numbers(result), cells, strict=True))
+        for frame in range(max(frames, default=-1) + 1):
+            if frame in cells_of_frame:
+                writer.writerow(
+                    [frame, *("" if isnan(cell) else cell for cell in cells_of_frame[frame].flat)]
+                )
+            else:
+                writer.writerow([frame, *not_tracked])
 
 
 def _write_sleap(path: Path, result: VideoTracks, video: str) -> None:

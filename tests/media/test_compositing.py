@@ -3,11 +3,14 @@
 import ast
 import json
 import re
+import shutil
+import subprocess
 
 import pytest
 import torch
 
 from retracker.media.track_formats import TRACK_FORMATS, write_tracks
+from retracker.media.video import write_video
 from retracker.results import TrackResult
 
 NAMES = ('the "nose" {left\\', "=1+1 🐭")
@@ -91,7 +94,10 @@ def blender(text, height):
     named = {node.targets[0].id: node.value for node in ast.parse(text).body if isinstance(node, ast.Assign)}
     points = []
     for name, markers, gaps in ast.literal_eval(named["TRACKS"]):
-        assert set(gaps) == {t + 1 for t, *_ in markers} - {t for t, *_ in markers}
+        enabled = dict.fromkeys(gaps, False) | {t: True for t, *_ in markers}
+        # A frame takes the marker before it, or else the first one.
+        shown = [t for t in range(1, 7) if enabled[max([min(enabled), *(m for m in enabled if m <= t)])]]
+        assert shown == [t for t, *_ in markers]
         points.append((name, {t - 1: (64 * x, height * (1 - y)) for t, x, y in markers}))
     return points
 
@@ -115,3 +121,17 @@ def test_a_point_lies_on_the_same_pixel_and_is_missing_where_it_is_hidden(result
         assert keys.keys() == expected.keys()
         for t, xy in expected.items():
             assert keys[t] == pytest.approx(xy, abs=1e-4)
+
+
+@pytest.mark.skipif(shutil.which("blender") is None, reason="needs Blender")
+def test_blender_enables_a_track_only_where_its_point_is_visible(result, tmp_path):
+    video, script = tmp_path / "shot.mp4", tmp_path / "shot_blender.py"
+    write_video(video, torch.zeros(4, 3, 48, 64, dtype=torch.uint8), 24)
+    write_tracks(script, result, "blender", str(video))
+    report = (
+        "import bpy; tracks = bpy.data.movieclips[0].tracking.tracks; print('enabled', "
+        "[[t for t in range(4) if not one.markers.find_frame(t + 1, exact=False).mute] for one in tracks])"
+    )
+    command = ["blender", "-b", "--factory-startup", "-P", script, "--python-expr", report]
+    said = subprocess.run(command, capture_output=True, text=True, check=True).stdout
+    assert f"enabled {[list(keys) for keys in KEYS]}" in said

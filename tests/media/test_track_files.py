@@ -8,7 +8,7 @@ import pytest
 import torch
 
 from retracker.media.track_files import COLUMNS, evenly_spaced
-from retracker.media.track_formats import TRACK_FORMATS, write_tracks
+from retracker.media.track_formats import TRACK_FORMATS, only_confident, write_tracks
 from retracker.results import TrackResult, read_tracks
 from retracker.types import Reason
 
@@ -246,6 +246,25 @@ def test_other_programs_find_what_they_expect(save):
     numbers = torch.tensor([[float(cell) for cell in row[1:]] for row in rows[3:]]).view(4, 2, 3)
     torch.testing.assert_close(numbers[..., :2], RESULT.tracks - 0.5)  # of pixels' centres
     torch.testing.assert_close(numbers[..., 2], RESULT.confidence)
+
+
+def test_row_k_of_a_deeplabcut_file_is_frame_k(save):
+    every = rows_of(save(RESULT, "deeplabcut"))[3:]
+    rows = rows_of(save(replace(RESULT, frames=torch.tensor([3, 5, 7, 9])), "deeplabcut"))[3:]
+    assert [int(row[0]) for row in rows] == list(range(10))
+    assert [row[1:] for row in rows[3::2]] == [row[1:] for row in every]
+    assert [rows[t][1:] for t in (0, 1, 2, 4, 6, 8)] == 6 * [2 * ["", "", "0.0"]]
+    with pytest.raises(ValueError, match="got -1 to 2"):
+        save(replace(RESULT, frames=torch.arange(-1, 3)), "deeplabcut")
+
+
+@pytest.mark.parametrize(("threshold", "kept"), [(0.75, [0]), (0.5, [0, 1]), (0.0, [0, 1, 2])])
+def test_deeplabcut_gets_positions_from_a_confidence_on_and_all_likelihoods(save, threshold, kept):
+    confidence = torch.tensor([[0.75], [0.5], [0.875]])
+    result = TrackResult(tracks=torch.ones(3, 1, 2), visible=confidence < 0.8, confidence=confidence)
+    rows = rows_of(save(only_confident(result, threshold), "deeplabcut"))[3:]
+    assert [int(frame) for frame, x, y, _ in rows if x + y] == kept
+    assert [row[3] for row in rows] == ["0.75", "0.5", "0.875"]
 
 
 def test_sleap_reads_names_and_positions_and_misses_hidden_points(tmp_path):
