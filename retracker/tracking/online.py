@@ -21,19 +21,17 @@ from retracker.tracking.encoding import encode_frame, keep_freed_memory, trackin
 from retracker.tracking.groups import GROUP_SIZE, PointGroup, balanced_group_size
 from retracker.tracking.queries import check_inside
 from retracker.tracking.snapshot import (
+    ARGUMENTS,
     SNAPSHOT_VERSION,
-    blank_state,
-    check_snapshot,
     digest,
     plain,
-    restore_group,
+    read_snapshot,
     store_group,
+    with_checksum,
 )
 from retracker.tracking.state import EncodedFrame
 from retracker.tracking.visibility import not_tracked
 from retracker.types import FrameTracks
-
-SETTINGS = ("image_size", "group_size", "subpixel", "max_size", "visible_threshold")  # that a snapshot holds
 
 
 class OnlineTracker:
@@ -199,11 +197,11 @@ class OnlineTracker:
 
     def snapshot(self) -> dict[str, Any]:
         """All that the tracks in later frames depend on: plain containers of tensors, for ``torch.save``."""
-        return {
+        snapshot = {
             "version": SNAPSHOT_VERSION,
             "weights": digest(self.model),
-            "settings": {name: getattr(self, name) for name in SETTINGS},
-            "config": self._config.to_dict(),
+            "settings": {name: plain(getattr(self, name)) for name in ARGUMENTS},
+            "config": plain(self._config.to_dict()),
             "size": self._size,
             "small": self._working_size,
             "previous": plain(self._previous),
@@ -211,19 +209,16 @@ class OnlineTracker:
             "born": plain(self._born),
             "groups": [store_group(group) for group in self._groups],
         }
+        return with_checksum(snapshot)
 
     def restore(self, kept: Mapping[str, Any]) -> None:
         """Go on from a ``snapshot`` as if nothing had been in between, to the bit; also in another process.
 
-        All settings, and the working size, are the snapshot's. Raises ValueError if it is none, or one that
-        was taken with other weights.
+        All settings, and the working size, are the snapshot's. Raises ValueError if it is none, is damaged,
+        or was taken with other weights.
         """
-        check_snapshot(kept, self.model)
-        with inference(self.net):
-            blank = blank_state(self.net)
-        groups = [restore_group(stored, blank) for stored in kept["groups"]]
-        config = self.model.tracking.override(kept.get("config"))
-        for name in SETTINGS:
+        config, groups = read_snapshot(kept, self.model, self.net)
+        for name in ARGUMENTS:
             setattr(self, name, kept["settings"][name])
         self.reset()
         self._config = config
@@ -231,7 +226,7 @@ class OnlineTracker:
         self._working_size = kept.get("small") and tuple(kept["small"])  # some of version 3 lack it
         self._previous = plain(kept.get("previous"))
         self._next_id = kept["next_id"]
-        self._born = plain(kept["born"])
+        self._born = plain(dict(kept["born"]))
         self._groups = groups
 
     def __getstate__(self) -> dict[str, Any]:

@@ -1,112 +1,278 @@
-"""The saved state of an ``OnlineTracker``: plain containers of tensors, and how older versions are read."""
+"""The saved state of an ``OnlineTracker``: plain containers of tensors, checked when they are read.
+
+No stage needs code here. A field of ``GroupState`` is stored under its name, is None if a snapshot lacks it,
+and must otherwise look as it does in ``blank_state``: after two frames, with every stage switched on.
+"""
 
 import hashlib
-from collections.abc import Mapping
-from dataclasses import fields
+import reprlib
+import zlib
+from collections.abc import Callable, Iterator, Mapping
+from copy import copy
+from dataclasses import fields, replace
+from itertools import pairwise
 from typing import Any
 
+import numpy as np
 import torch
 from torch import Tensor, nn
 
 from retracker.checkpoint import load, packaged
-from retracker.media.resizing import SHORTEST_PX
+from retracker.cpu.accelerate import inference
+from retracker.media.resizing import SHORTEST_PX, finest_size
 from retracker.models.tracker import ReTracker
-from retracker.tracking.alignment import Patches
-from retracker.tracking.groups import PointGroup
-from retracker.tracking.motion_layers import unknown_layers
-from retracker.tracking.state import GroupState, MotionLayers, PatchState, PatchTracks
-from retracker.types import Estimate, TemporalMemory, TensorStruct, TrackState
+from retracker.tracking.config import SETTINGS, TrackingConfig
+from retracker.tracking.encoding import encode_frame, pyramid_sizes, tracking_size
+from retracker.tracking.groups import SLOT_STEP, PointGroup
+from retracker.tracking.state import GroupState, PatchTracks
+from retracker.types import TensorStruct
 
-# 5 lacks config, and has tensors for all slots; 4 also lacks layers, verifier_state and previous; 3 also
-# patch_tracks.
-SNAPSHOT_VERSION = 6
+# 6 lacks checksum; 5 also config, and has tensors for all slots; 4 also lacks layers, verifier_state and
+# previous; 3 also patch_tracks.
+SNAPSHOT_VERSION = 7
 OLDEST_VERSION = 3
+FIRST_WITH_CHECKSUM = 7
 SNAPSHOT_KEYS = {"version", "weights", "settings", "size", "next_id", "born", "groups"}
+SUMMED_KEYS = ("size", "small", "previous", "next_id", "born", "groups")  # all but what people may edit
+STORED_NAMES = {"network": "state", "verifier": "verifier_state"}  # of fields of ``GroupState``
+AUTOCAST_DTYPES = {torch.float32, torch.bfloat16, torch.float16}  # a state may have any of them
+LARGEST = 2**31  # of sizes and counts: far beyond any that could be tracked
+
+# The arguments of ``OnlineTracker`` that a snapshot holds, and which values they can have.
+ARGUMENTS: Mapping[str, Callable[[Any], bool]] = {
+    "image_size": lambda x: x is None or is_number(x, 0, LARGEST),
+    "group_size": lambda x: is_whole(x, 1, LARGEST),
+    "subpixel": lambda x: x is None or isinstance(x, int | np.bool_),
+    "max_size": lambda x: x is None or x == torch.inf or is_number(x, 0, LARGEST),
+    "visible_threshold": lambda x: x is None or is_number(x, 0, 1),
+}
+
+
+def with_checksum(snapshot: dict[str, Any]) -> dict[str, Any]:
+    """The snapshot with a CRC-32 of its state: ``torch.load`` does not notice changed bytes in a tensor."""
+    return snapshot | {"checksum": checksum(snapshot)}
+
+
+def store_group(group: PointGroup) -> dict[str, Any]:
+    """A group as a snapshot holds it."""
+    stored = {STORED_NAMES.get(name, name): part for name, part in plain(group.state).items()}
+    patches = stored["patches"] or {"levels": [], "tracks": None}
+    stored["patches"] = patches.pop("levels")
+    stored |= {f"patch_{name}": part for name, part in patches.items()}
+    return {"ids": list(group.ids), **stored}
+
+
+def read_snapshot(snapshot: Any, model: ReTracker, net: ReTracker) -> tuple[TrackingConfig, list[PointGroup]]:
+    """Check all of a snapshot; returns its thresholds and groups. ``net`` is what computes for ``model``.
+
+    Raises ValueError if it is none, is damaged, or was taken with other weights.
+    """
+    check_snapshot(snapshot, model)
+    check_arguments(snapshot["settings"])
+    check_frames(snapshot)
+    check_ids(snapshot)
+    try:
+        config = model.tracking.override(snapshot.get("config"))
+    except ValueError as error:
+        raise ValueError(f"this snapshot is damaged, or from a later version: {error}") from None
+
+    groups = []
+    if snapshot["groups"]:
+        blank = blank_state(net, config, num_grey_levels(snapshot, model))
+        groups = [restore_group(stored, blank) for stored in snapshot["groups"]]
+    if snapshot["version"] >= FIRST_WITH_CHECKSUM:
+        stated = snapshot.get("checksum")
+        if not (isinstance(stated, int) and stated == checksum(snapshot)):
+            raise ValueError("this snapshot is damaged: its numbers have changed since it was taken")
+    elif not all(x.isfinite().all() for group in groups for x in group.state.tensors()):
+        raise ValueError("this snapshot is damaged: some of its numbers are not finite")
+    return config, groups
 
 
 def check_snapshot(snapshot: object, net: nn.Module) -> None:
     """Raise ValueError unless this is a snapshot of a known version, taken with the weights of ``net``."""
     if not (isinstance(snapshot, Mapping) and snapshot.keys() >= SNAPSHOT_KEYS):
         raise ValueError("expected what OnlineTracker.snapshot() returned")
-    if snapshot["version"] not in range(OLDEST_VERSION, SNAPSHOT_VERSION + 1):
+    if not is_whole(snapshot["version"], OLDEST_VERSION, SNAPSHOT_VERSION):
         known = f"{OLDEST_VERSION} to {SNAPSHOT_VERSION}"
-        raise ValueError(f"expected a snapshot of version {known}, got {snapshot['version']}")
+        raise ValueError(f"expected a snapshot of version {known}, got {describe(snapshot['version'])}")
+    if not isinstance(snapshot["weights"], str):
+        raise damaged("weights", "a hash", snapshot["weights"])
     if snapshot["weights"] != digest(net):
         name = next((name for name in packaged() if digest(load(name)) == snapshot["weights"]), None)
         advice = f": retracker.load({name!r}) has them" if name else ", which do not come with this version"
         raise ValueError(f"this snapshot was taken with other weights{advice}")
 
 
-def store_group(group: PointGroup) -> dict[str, Any]:
-    """A group as a snapshot holds it."""
-    state = group.state
-    stored = {
-        "ids": group.ids,
-        "state": state.network,
-        "patches": () if state.patches is None else state.patches.levels,
-        "patch_tracks": None if state.patches is None else state.patches.tracks,
-        "layers": state.layers,
-        "verifier_state": state.verifier,
-    }
-    return plain(stored)
+def check_arguments(settings: object) -> None:
+    if not (isinstance(settings, Mapping) and settings.keys() >= ARGUMENTS.keys()):
+        raise damaged("settings", ", ".join(ARGUMENTS), settings)
+    for name, is_valid in ARGUMENTS.items():
+        if isinstance(settings[name], Tensor | np.ndarray) or not is_valid(settings[name]):
+            raise damaged(f"settings.{name}", "what OnlineTracker takes for it", settings[name])
+
+
+def check_frames(snapshot: Mapping[str, Any]) -> None:
+    """The size of the frames, the working size, and the last frame at that size."""
+    for name, shortest in (("size", 1), ("small", SHORTEST_PX)):
+        size = snapshot.get(name)
+        is_pair = isinstance(size, tuple | list) and len(size) == 2
+        if size is not None and not (is_pair and all(is_whole(side, shortest, LARGEST) for side in size)):
+            raise damaged(name, "a height and a width", size)
+    previous = snapshot.get("previous")
+    if previous is not None:
+        shape = tuple(snapshot.get("small") or ())
+        if not (shape and is_dense(previous) and previous.shape == shape and previous.dtype == torch.uint8):
+            raise damaged("previous", "a grey frame of the working size", previous)
+
+
+def check_ids(snapshot: Mapping[str, Any]) -> None:
+    """Every point has an id of its own below ``next_id``; those of the next frame's queries come last."""
+    groups = snapshot["groups"]
+    if not isinstance(groups, list | tuple):
+        raise damaged("groups", "a list", groups)
+    ids = [key for group in groups for key in taken_ids(group)]
+    born = snapshot["born"]
+    if not isinstance(born, Mapping):
+        raise damaged("born", "positions by id", born)
+    for xy in born.values():
+        if not (is_dense(xy) and xy.shape == (2,) and xy.dtype == torch.float32 and xy.isfinite().all()):
+            raise damaged("born", "a finite x and y", xy)
+
+    later = [*born, snapshot["next_id"]]
+    are_ids = all(is_whole(key, 0, torch.iinfo(torch.int64).max // 2) for key in ids + later)
+    if not (are_ids and all(one < other for one, other in pairwise(sorted(ids) + later))):
+        raise damaged("ids", "different whole numbers that end with next_id", ids + later)
+
+
+def taken_ids(group: object) -> list[Any]:
+    if not (isinstance(group, Mapping) and group.keys() >= {"ids", "state", "patches"}):
+        raise damaged("groups", "ids, state and patches", group)
+    slots = group["ids"]
+    if not isinstance(slots, list | tuple) or all(key is None for key in slots):
+        raise damaged("ids", "a list with at least one id", slots)
+    return [key for key in slots if key is not None]
+
+
+def num_grey_levels(snapshot: Mapping[str, Any], model: ReTracker) -> int:
+    """At how many sizes the next frame's patches will be aligned."""
+    size = snapshot["size"]
+    if size is None:
+        raise damaged("size", "a height and a width", size)
+    settings = snapshot["settings"]
+    working_size = snapshot.get("small") or tracking_size(model, size, settings["image_size"])
+    return len(pyramid_sizes(working_size, finest_size(size, settings["max_size"])))
+
+
+def blank_state(net: ReTracker, config: TrackingConfig, num_levels: int) -> GroupState:
+    """The state after two black frames with every stage switched on: what a state looks like."""
+    config = config.override({name: True for name in SETTINGS if name.endswith(".enabled")})
+    net = copy(getattr(net, "_orig_mod", net).with_tracking(config))
+    for name in ("encode", "follow"):
+        vars(net).pop(name, None)  # their compiled forms, which would take minutes for this size
+    size = (SHORTEST_PX, SHORTEST_PX)
+    black = torch.zeros(3, *size, dtype=torch.uint8)
+    group = PointGroup(SLOT_STEP)
+    group.add(0, torch.full((2,), SHORTEST_PX / 2))
+    previous = None
+    with inference(net):
+        for _ in range(2):
+            frame = encode_frame(net, black, size, size, config, previous)
+            group.step(net, replace(frame, grey_levels=frame.grey_levels * num_levels))
+            previous = frame.flow_image
+    return group.state
 
 
 def restore_group(stored: Mapping[str, Any], blank: GroupState) -> PointGroup:
-    """The group that ``store_group`` was given. What an older version lacks starts anew.
+    """The group that ``store_group`` was given. What an older version lacks starts anew."""
+    field_names = {stored_name: name for name, stored_name in STORED_NAMES.items()}
+    parts = {field_names.get(name, name): part for name, part in stored.items()}
+    ids = list(parts.pop("ids"))
 
-    Raises ValueError if its tensors lack the shapes of the ``blank`` state, which also gives the device.
-    """
-    network = restore_track_state(stored["state"])
-    patches = None
-    if stored["patches"]:
-        tracks = stored.get("patch_tracks")
-        patches = PatchState(
-            levels=tuple(Patches(**level) for level in stored["patches"]),
-            tracks=PatchTracks(**tracks) if tracks else PatchTracks.resting(network.last.xy[0]),
-        )
-    layers = MotionLayers(**stored["layers"]) if stored.get("layers") else None
-    state = GroupState(network=network, patches=patches, layers=layers, verifier=stored.get("verifier_state"))
-    taken = [slot for slot, key in enumerate(stored["ids"]) if key is not None]
-    blank = blank.resized(max(network.alive.shape[1], max(taken, default=0) + 1))
-    for actual, expected in ((network, blank.network), (layers, blank.layers)):
-        if actual is not None and shapes(actual) != shapes(expected):
-            raise ValueError("this snapshot is damaged: its tensors have the wrong shapes")
-    device = blank.tensors()[0].device
+    alive = parts["network"].get("alive") if isinstance(parts["network"], Mapping) else None
+    last_taken = max(slot for slot, key in enumerate(ids) if key is not None)
+    if not (is_dense(alive) and alive.ndim == 2 and last_taken < alive.shape[1] < len(ids) + SLOT_STEP):
+        raise damaged("group.network.alive", f"a tensor for {last_taken + 1} points or more", alive)
+    blank = blank.resized(alive.shape[1])
 
-    group = PointGroup(len(stored["ids"]))
-    group.ids = list(stored["ids"])
-    group.state = state.map(lambda x: x.to(device))
+    levels = parts["patches"]
+    patch_names = [name for name in parts if str(name).startswith("patch_") and not hasattr(blank, name)]
+    patches = {name.removeprefix("patch_"): parts.pop(name) for name in patch_names}
+    if isinstance(levels, list | tuple) and not levels:
+        parts["patches"] = None
+    else:
+        if patches.get("tracks") is None:
+            network = rebuild(parts["network"], blank.network, "group.network")
+            patches["tracks"] = plain(PatchTracks.resting(network.last.xy[0]))
+        parts["patches"] = patches | {"levels": levels}
+
+    group = PointGroup(len(ids))
+    group.ids = ids
+    group.state = rebuild(parts, blank, "group")
     return group
 
 
-@torch.no_grad()
-def blank_state(net: ReTracker) -> GroupState:
-    """The state of one point in an empty frame: what a network's state looks like."""
-    device = next(net.parameters()).device
-    frame = torch.zeros(1, 3, SHORTEST_PX, SHORTEST_PX, dtype=torch.uint8, device=device)
-    features = type(net).encode(net, frame)  # not compiled, which would take minutes for this size
-    xy = torch.zeros(1, 2, device=device)
-    return GroupState(network=net.empty_state(features, xy[None]), layers=unknown_layers(xy))
+def rebuild(stored: Any, blank: Any, where: str) -> Any:
+    """The inverse of ``plain``, for a value with the structure, shapes and types of ``blank``."""
+    if isinstance(blank, TensorStruct):
+        return rebuild_record(stored, blank, where)
+    if isinstance(blank, tuple):
+        if not (isinstance(stored, list | tuple) and len(stored) == len(blank)):
+            raise damaged(where, f"a list of length {len(blank)}", stored)
+        return tuple(rebuild(part, blank[index], f"{where}[{index}]") for index, part in enumerate(stored))
+    if isinstance(blank, Tensor):
+        dtypes = AUTOCAST_DTYPES if blank.dtype in AUTOCAST_DTYPES else {blank.dtype}
+        if not (is_dense(stored) and stored.shape == blank.shape and stored.dtype in dtypes):
+            raise damaged(where, describe(blank), stored)
+        return stored.detach().to(blank.device)
+    if type(stored) is not type(blank):
+        raise damaged(where, f"a value like {describe(blank)}", stored)
+    return stored
 
 
-def shapes(record: Any) -> list[torch.Size]:
-    return [x.shape for x in record.tensors()]
-
-
-def restore_track_state(values: Mapping[str, Any]) -> TrackState:
-    memory = values["memory"]
-    records = {
-        "templates": tuple(values["templates"]),
-        "last": Estimate(**values["last"]),
-        "memory": TemporalMemory(**memory | {"patches": tuple(memory["patches"])}),
+def rebuild_record(stored: Any, blank: TensorStruct, where: str) -> TensorStruct:
+    """Fields whose default is None may be missing."""
+    names = [field.name for field in fields(blank)]
+    if not (isinstance(stored, Mapping) and stored.keys() <= set(names)):
+        raise damaged(where, ", ".join(names), stored)
+    values = {
+        field.name: rebuild(stored.get(field.name), getattr(blank, field.name), f"{where}.{field.name}")
+        for field in fields(blank)
+        if field.default is not None or stored.get(field.name) is not None
     }
-    return TrackState(**{**values, **records})
+    return type(blank)(**values)
+
+
+def damaged(where: str, expected: str, value: object) -> ValueError:
+    return ValueError(f"this snapshot is damaged: {where}: expected {expected}, got {describe(value)}")
+
+
+def describe(value: object) -> str:
+    """A value in a few words."""
+    if isinstance(value, Tensor):
+        return f"a tensor of {value.dtype} and shape {tuple(value.shape)}"
+    return " ".join(reprlib.repr(list(value) if isinstance(value, Mapping) else value).split())
+
+
+def is_dense(value: Any) -> bool:
+    return isinstance(value, Tensor) and value.layout == torch.strided and not value.is_meta
+
+
+def is_number(value: Any, lowest: int, highest: int) -> bool:
+    return isinstance(value, int | float | np.integer | np.floating) and bool(lowest <= value <= highest)
+
+
+def is_whole(value: Any, lowest: int, highest: int) -> bool:
+    is_integer = isinstance(value, int | np.integer) and not isinstance(value, bool)
+    return is_integer and bool(lowest <= value <= highest)
 
 
 def plain(value: Any) -> Any:
     """Records as dicts and tuples as lists, with copies of their tensors on the CPU."""
     if isinstance(value, Tensor):
         return value.detach().cpu().clone()
+    if isinstance(value, np.generic):  # ``torch.load`` refuses NumPy's numbers
+        return value.item()
     if isinstance(value, TensorStruct):
         return {field.name: plain(getattr(value, field.name)) for field in fields(value)}
     if isinstance(value, dict):
@@ -114,10 +280,38 @@ def plain(value: Any) -> Any:
     return [plain(part) for part in value] if isinstance(value, tuple | list) else value
 
 
+def checksum(snapshot: Mapping[str, Any]) -> int:
+    crc = 0
+    for part in serialised([snapshot.get(key) for key in SUMMED_KEYS]):
+        crc = zlib.crc32(part, crc)
+    return crc
+
+
+def serialised(value: Any) -> Iterator[Any]:
+    """The bytes of plain containers, whatever their devices, strides and order of keys."""
+    if is_dense(value):
+        yield describe(value).encode()
+        yield tensor_bytes(value)
+    elif isinstance(value, Mapping):
+        yield from serialised(sorted(value.items(), key=lambda item: str(item[0])))
+    elif isinstance(value, tuple | list):
+        yield f"[{len(value)}]".encode()
+        for part in value:
+            yield from serialised(part)
+    else:
+        yield f"{value};".encode(errors="replace")
+
+
 def digest(net: nn.Module) -> str:
     """A hash of a network's weights."""
     sha256 = hashlib.sha256()
     for name, value in sorted(net.state_dict().items()):
         sha256.update(name.encode())
-        sha256.update(value.detach().cpu().contiguous().flatten().view(torch.uint8).numpy())
+        sha256.update(tensor_bytes(value))
     return sha256.hexdigest()
+
+
+def tensor_bytes(x: Tensor) -> np.ndarray:
+    values = x.detach().cpu().contiguous()
+    flat = values.as_strided((values.numel(),), (1,))  # ``flatten`` keeps the stride of a single number
+    return flat.view(torch.uint8).numpy()

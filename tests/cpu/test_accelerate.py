@@ -133,9 +133,8 @@ def test_a_damaged_snapshot_is_not_read_beyond_its_end(path):
     snapshot, (*parents, name) = tracker.snapshot(), path.split()
     part = reduce(dict.get, parents, snapshot["groups"][0] if parents else snapshot)
     part[name] = [x[..., :1] for x in part[name]] if name == "patches" else part[name][..., :1]
-    with pytest.raises(ValueError, match="shapes"):
+    with pytest.raises(ValueError, match=f"damaged: .*{name}.*shape"):
         tracker.restore(snapshot)
-        tracker.step(VIDEO[1])
 
 
 def test_a_users_subclass_keeps_its_method():

@@ -302,7 +302,7 @@ def test_the_working_size_is_the_snapshots_even_if_the_net_would_choose_another(
     tracker.restore(kept)
     assert same(tracker.step(sample.video[1]), expected)
     del kept["small"], kept["previous"]  # as in early ones: the net chooses
-    tracker.restore(kept)
+    tracker.restore(kept | {"version": 3})
     assert not same(tracker.step(sample.video[1]), expected)
 
 
