@@ -2,11 +2,12 @@
 
 import re
 import struct
+import warnings
+import zlib
 from collections.abc import Iterable, Iterator, Sequence
-from contextlib import closing, contextmanager
+from contextlib import closing, contextmanager, suppress
 from io import BytesIO
 from itertools import accumulate
-from math import prod
 from pathlib import Path
 from typing import Any
 
@@ -22,7 +23,9 @@ from tifffile import PHOTOMETRIC
 from torch import Tensor
 
 from retracker.media.files import existing_file, replacing
+from retracker.media.tiff import NoVideoError, Plane, find_video
 
+SAMPLES = 16  # frames of a video from which its range of values is estimated
 PNG_END = b"IEND\xaeB`\x82"
 LARGEST = 2**29  # px: 32,768 x 16,384; a network needs some 20 bytes of memory for each
 DEEP_GREY = frozenset("I I;16 I;16B I;16L F".split())  # PIL's modes of deep grey, which it would clip at 255
@@ -44,18 +47,21 @@ FOREIGN = (  # signatures of unsupported formats, and their messages
     (rb"....ftyp|\x1a\x45\xdf\xa3|RIFF....AVI ", "is a video, not a picture"),
 )
 TIFF_SIGNATURES = (b"II*\0", b"MM\0*", b"II+\0", b"MM\0+")  # in both byte orders; + is BigTIFF
-TIFF_ERRORS = (ValueError, OSError, LookupError, TypeError, struct.error)  # raised for damaged files
+DECODING_ERRORS = (  # what Pillow, tifffile and OpenCV raise for damaged files
+    *(ValueError, OSError, LookupError, TypeError, ArithmeticError, AttributeError, AssertionError),
+    *(RuntimeError, EOFError, SyntaxError, struct.error, zlib.error, cv2.error),
+)
 TIFFFILE_CODECS = (1, 8, 32946)  # compressions that tifffile decodes by itself: none and deflate
 # Tags that say how a page's pixels are stored, but not where.
 STORAGE_TAGS = (256, 257, 258, 259, 262, 266, 277, 278, 284, 317, 320, 322, 323, 338, 339, 347, 530)
 
 
 def read_image(path: str | Path) -> UInt8[Tensor, "3 H W"]:
-    """Read an image as RGB with its EXIF orientation applied; of several pages, the first.
+    """Read an image as RGB with its EXIF orientation applied; of several frames, the first, with a warning.
 
     Bit depths above 8 are scaled by ``value_range``; transparent pixels become grey.
     """
-    pixels = read_pixels(path)
+    pixels = _first_frame(path)
     return to_rgb(pixels if pixels.dtype == np.uint8 else to_bytes(pixels, value_range([pixels])))
 
 
@@ -64,7 +70,7 @@ def read_mask(path: str | Path) -> Bool[Tensor, "H W"]:
 
     Black is below 0.5, and in a JPEG below half the maximum, because of its compression artefacts.
     """
-    colours, alpha = _split(read_pixels(path))
+    colours, alpha = _split(_first_frame(path))
     with existing_file(path).open("rb") as file:
         lossy = file.read(2) == b"\xff\xd8"
     least = colours.max() / 2 if lossy else 0.5
@@ -79,7 +85,19 @@ def read_pixels(path: str | Path) -> np.ndarray:
     path = existing_file(path)
     if path.suffix.lower()[1:] in RAW_ENDINGS:  # PIL would read the thumbnail
         raise ValueError(f"{path}: is a camera's raw file, which is not read; {SAVE_AS}")
-    return TiffPages(path)[0] if is_tiff(path) else _decode(path, str(path))
+    return TiffPages(path, as_image=True)[0] if is_tiff(path) else _decode(path, str(path))
+
+
+def _first_frame(path: str | Path) -> np.ndarray:
+    pixels = read_pixels(path)
+    if (num_frames := count_pages(Path(path))) > 1:
+        warnings.warn(f"{path}: holds {num_frames} frames; only the first is used", stacklevel=1)
+    return pixels
+
+
+def sample_frames(num_frames: int) -> list[int]:
+    """The numbers of the frames of a video from which ``value_range`` is estimated."""
+    return sorted({round(sample * (num_frames - 1) / (SAMPLES - 1)) for sample in range(SAMPLES)})
 
 
 def value_range(frames: Iterable[np.ndarray]) -> tuple[float, float]:
@@ -88,6 +106,7 @@ def value_range(frames: Iterable[np.ndarray]) -> tuple[float, float]:
     The full range of the bit depth in use (8 to 16; [0, 1] for floats) if the frames cover half of it,
     else their own range. Percentiles ignore hot pixels.
     """
+    frames = map(_without_alpha, frames)
     values = [frame[:: 1 + frame.shape[0] // 512, :: 1 + frame.shape[1] // 512].ravel() for frame in frames]
     together = np.concatenate(values).astype(np.float64)
     together = together[np.isfinite(together)]
@@ -97,6 +116,12 @@ def value_range(frames: Iterable[np.ndarray]) -> tuple[float, float]:
     shares = values[0].dtype.kind in "fb" and high <= 1
     top = 1.0 if shares else next((2.0**bits - 1 for bits in (8, 10, 12, 14, 16) if high < 2**bits), high)
     return (0.0, top) if low >= 0 and (high - low > top / 2 or high == low) else (low, high)
+
+
+def _without_alpha(frame: np.ndarray) -> np.ndarray:
+    if frame.ndim == 3 and frame.shape[-1] in (2, 4):
+        return frame[..., :-1]
+    return frame[:3] if frame.ndim == 3 and len(frame) == 4 else frame
 
 
 def to_bytes(pixels: np.ndarray, span: tuple[float, float]) -> UInt8[np.ndarray, "..."]:
@@ -139,17 +164,16 @@ def _upright(pixels: np.ndarray, orientation: int) -> np.ndarray:
 
 def _decode(file: Path | BytesIO, where: str) -> np.ndarray:
     with _opened(file, where) as image:
-        if image.mode in DEEP_GREY:
-            pixels = np.asarray(image)
-        elif DEEP_COLOUR.search(str(image.tile)):
+        if image.mode not in DEEP_GREY and DEEP_COLOUR.search(str(image.tile)):
             bgr = _imdecode(file.read_bytes() if isinstance(file, Path) else file.getvalue())
             if bgr is None:
                 raise ValueError("it ends too early")
             pixels = bgr[..., [2, 1, 0, 3][: bgr.shape[-1]]]
         else:
-            grey = "L" if image.mode in ("1", "L") else "RGB"
-            pixels = np.asarray(image.convert("RGBA" if image.has_transparency_data else grey))
-        return _upright(pixels, image.getexif().get(ORIENTATION, 1))
+            pixels = pillow_pixels(image)
+        with suppress(*DECODING_ERRORS):  # viewers, too, show a photograph whose EXIF is damaged
+            pixels = _upright(pixels, image.getexif().get(ORIENTATION, 1))
+        return pixels
 
 
 @contextmanager
@@ -158,9 +182,18 @@ def _opened(file: Path | BytesIO, where: str) -> Iterator[ImageFile]:
     allowed = Image.MAX_IMAGE_PIXELS
     try:
         Image.MAX_IMAGE_PIXELS = LARGEST // 2  # PIL warns from there on, and refuses twice as many
-        with Image.open(file) as image:
+        with _decoding(file, where), Image.open(file) as image:
             Image.MAX_IMAGE_PIXELS = allowed
             yield image
+    finally:
+        Image.MAX_IMAGE_PIXELS = allowed
+
+
+@contextmanager
+def _decoding(file: Path | BytesIO, where: str) -> Iterator[None]:
+    """Turn what PIL raises into a ValueError that names the file and the cause."""
+    try:
+        yield
     except Image.DecompressionBombError as error:
         raise ValueError(f"{where}: is too large, the limit is {LARGEST // 10**6} megapixels") from error
     except UnidentifiedImageError as error:
@@ -169,10 +202,8 @@ def _opened(file: Path | BytesIO, where: str) -> Iterator[ImageFile]:
         known = (what for begins, what in FOREIGN if re.match(begins, start, re.DOTALL | re.IGNORECASE))
         reason = next(known, "cannot be read as an image (it is damaged, or of a format that is not read)")
         raise ValueError(f"{where}: {reason}") from error
-    except (OSError, SyntaxError, ValueError, cv2.error) as error:
+    except DECODING_ERRORS as error:
         raise ValueError(f"{where}: cannot be read as an image ({error})") from error
-    finally:
-        Image.MAX_IMAGE_PIXELS = allowed
 
 
 def is_tiff(path: Path) -> bool:
@@ -184,87 +215,128 @@ def is_tiff(path: Path) -> bool:
 class TiffPages(Sequence):
     """The frames of a TIFF of any bit depth, as ``read_pixels`` gives images; closed between reads."""
 
-    def __init__(self, path: Path) -> None:
+    def __init__(self, path: Path, *, as_image: bool = False) -> None:
         self.path = path
         try:
-            with tifffile.TiffFile(path, _multifile=False) as tiff:  # a folder names its files itself
-                self._file, self._series, self._key = tiff, tiff.series[0], tiff.series[0].keyframe
-                self._orientation = int(self._key.tags.valueof(ORIENTATION, 1))
-                tiff.filehandle.seek(tiff.pages.next_page_offset or 0)
-                if any(tiff.filehandle.read(tiff.tiff.offsetsize)):  # there should be another page
-                    raise ValueError(f"it ends too early, after page {len(tiff.pages) - 1}")
-        except TIFF_ERRORS as error:
+            self.video = find_video(path, as_image=as_image)
+        except NoVideoError as error:
+            raise ValueError(f"{path}: {error}") from error
+        except DECODING_ERRORS as error:
             raise ValueError(f"{path}: cannot be read as a TIFF ({error})") from error
-        sides, axes = self._series.shape[: self._series.ndim - self._key.ndim], self._series.axes
-        numbers = np.arange(prod(sides)).reshape(sides)
-        if len(sides) <= 1:
-            self._planes: np.ndarray = numbers.reshape(-1, 1)
-        elif len(sides) == 2 and "C" in axes[:2] and sides[axes.index("C")] == 3:  # a page for each colour
-            self._planes = np.moveaxis(numbers, axes.index("C"), -1)
-        else:
-            shape = " x ".join(f"{side} ({axis})" for side, axis in zip(sides, axes, strict=False))
-            raise ValueError(
-                f"{path}: holds {shape} pages, expected a film; save one channel, one slice deep"
-            )
 
     def __len__(self) -> int:
-        return len(self._planes)
+        return len(self.video.frames)
 
     def __getitem__(self, index: Any) -> Any:
-        key, where = self._key, f"{self.path}, page {index}"
-        plain = key.compression in TIFFFILE_CODECS and key.photometric <= PHOTOMETRIC.RGB
-        by_tifffile = (plain and key.bitspersample >= 8) or key.planarconfig != 1
-        numbers, read = self._planes[index].tolist(), self._pixels if by_tifffile else self._single_page
+        planes = self.video.frames[index]
         try:
-            with closing(self._file.filehandle) as file:
-                file.open()
-                stored = [read(number) for number in numbers]
-        except TIFF_ERRORS as error:
+            stored = [_read_plane(plane) for plane in planes]
+            orientation = int(planes[0].page.keyframe.tags.valueof(ORIENTATION, 1))
+        except DECODING_ERRORS as error:
             raise ValueError(f"{self.path}: page {index} cannot be read ({error})") from error
-        planes = [_decode(plane, where) if isinstance(plane, BytesIO) else plane for plane in stored]
-        return _upright(planes[0] if len(planes) == 1 else np.stack(planes, axis=-1), self._orientation)
+        where = f"{self.path}, page {index}"
+        pixels = [_decode(plane, where) if isinstance(plane, BytesIO) else plane for plane in stored]
+        return _upright(pixels[0] if len(pixels) == 1 else np.stack(pixels, axis=-1), orientation)
 
-    def _pixels(self, number: int) -> np.ndarray:
-        """A page, without channels that are neither colours nor alpha, such as infrared."""
-        key, start = self._key, self._series.dataoffset
-        if start is None or key.dtype is None:
-            pixels = self._page(number).asarray()
-        else:  # ImageJ's large videos have one page, followed by the pixels of all frames
-            stored = np.dtype(f"{self._file.byteorder}{key.dtype.char}")
-            pixels = np.fromfile(self.path, stored, key.size, offset=start + number * key.nbytes)
-            if len(pixels) < key.size:
-                raise ValueError("the file ends too early")
-            pixels = pixels.reshape(key.shape).astype(key.dtype, copy=False)
-        if key.photometric == PHOTOMETRIC.MINISWHITE:
-            pixels = pixels.max() - pixels if pixels.dtype.kind == "f" else ~pixels
-        if pixels.ndim == 2:
-            return pixels
-        pixels = np.moveaxis(pixels, 0, -1) if key.axes == "SYX" else pixels
-        is_rgb, has_alpha = key.photometric == PHOTOMETRIC.RGB, key.extrasamples[:1] in ((1,), (2,))
-        if not is_rgb and not has_alpha:
-            raise ValueError(f"it has {pixels.shape[-1]} channels, expected one, or RGB")
-        return pixels[..., : (3 if is_rgb else 1) + has_alpha]
 
-    def _single_page(self, number: int) -> BytesIO:
-        """A page, still compressed, as a TIFF of its own, for Pillow to decode."""
-        page, content = self._page(number), BytesIO()
-        tags = ImageFileDirectory_v2(prefix=b"II" if self._file.byteorder == "<" else b"MM")
-        for tag in page.aspage().tags:
-            if tag.code in STORAGE_TAGS:
-                is_array = isinstance(tag.value, np.ndarray)
-                tags[tag.code] = tuple(tag.value.ravel().tolist()) if is_array else tag.value
-        tags[STRIPBYTECOUNTS] = page.databytecounts
-        tags[STRIPOFFSETS] = tuple(accumulate(page.databytecounts[:-1], initial=0))  # from the tags' end
-        tags.save(content)
-        for start, size in zip(page.dataoffsets, page.databytecounts, strict=True):
-            self._file.filehandle.seek(start)
-            content.write(self._file.filehandle.read(size))
-        return content
+def _read_plane(plane: Plane) -> np.ndarray | BytesIO:
+    """Its pixels, or a file for Pillow if tifffile cannot decode them."""
+    key = plane.page.keyframe
+    if not 0 < key.imagewidth * key.imagelength <= LARGEST:
+        limit = f"the limit is {LARGEST // 10**6} megapixels"
+        raise ValueError(f"it has {key.imagewidth} x {key.imagelength} px, and {limit}")
+    plain = key.compression in TIFFFILE_CODECS and key.photometric <= PHOTOMETRIC.RGB
+    by_tifffile = (plain and key.bitspersample >= 8) or key.planarconfig != 1
+    with closing(key.parent.filehandle) as file:
+        file.open()
+        return _plane_pixels(plane) if by_tifffile else _single_page(plane.page)
 
-    def _page(self, number: int) -> tifffile.TiffPage | tifffile.TiffFrame:
-        page = self._series.pages[number]
-        assert page is not None  # only series of several files have gaps
-        return page
+
+def _plane_pixels(plane: Plane) -> np.ndarray:
+    """A page, without channels that are neither colours nor alpha, such as infrared."""
+    key = plane.page.keyframe
+    if plane.offset is None or key.dtype is None:
+        pixels = plane.page.asarray()
+    else:
+        stored = np.dtype(f"{key.parent.byteorder}{key.dtype.char}")
+        pixels = np.fromfile(key.parent.filehandle.path, stored, key.size, offset=plane.offset)
+        if len(pixels) < key.size:
+            raise ValueError("the file ends too early")
+        pixels = pixels.reshape(key.shape).astype(key.dtype, copy=False)
+    if plane.sample is not None:
+        return pixels[plane.sample]
+    if key.photometric == PHOTOMETRIC.MINISWHITE:
+        pixels = pixels.max() - pixels if pixels.dtype.kind == "f" else ~pixels
+    if pixels.ndim == 2:
+        return pixels
+    pixels = np.moveaxis(pixels, 0, -1) if key.axes == "SYX" else pixels
+    is_rgb, has_alpha = key.photometric == PHOTOMETRIC.RGB, key.extrasamples[:1] in ((1,), (2,))
+    if not is_rgb and not has_alpha:
+        raise ValueError(f"it has {pixels.shape[-1]} channels, expected one, or RGB")
+    return pixels[..., : (3 if is_rgb else 1) + has_alpha]
+
+
+def _single_page(page: tifffile.TiffPage | tifffile.TiffFrame) -> BytesIO:
+    """A page, still compressed, as a TIFF of its own, for Pillow to decode."""
+    file, content = page.parent.filehandle, BytesIO()
+    tags = ImageFileDirectory_v2(prefix=b"II" if page.parent.byteorder == "<" else b"MM")
+    for tag in page.aspage().tags:
+        if tag.code in STORAGE_TAGS:
+            is_array = isinstance(tag.value, np.ndarray)
+            tags[tag.code] = tuple(tag.value.ravel().tolist()) if is_array else tag.value
+    tags[STRIPBYTECOUNTS] = page.databytecounts
+    tags[STRIPOFFSETS] = tuple(accumulate(page.databytecounts[:-1], initial=0))  # from the tags' end
+    tags.save(content)
+    for start, size in zip(page.dataoffsets, page.databytecounts, strict=True):
+        file.seek(start)
+        content.write(file.read(min(size, file.size)))
+    return content
+
+
+class AnimationFrames(Sequence):
+    """The frames of an image that Pillow can seek in, as pairs of a time in seconds, or None, and pixels."""
+
+    def __init__(self, image: Image.Image, where: str) -> None:
+        self._image = image
+        self._where = where
+
+    @staticmethod
+    def open(path: Path) -> "AnimationFrames":
+        """Holds the compressed file in memory, since each frame builds on the one before."""
+        with _decoding(path, str(path)):
+            return AnimationFrames(Image.open(BytesIO(path.read_bytes())), str(path))
+
+    def __len__(self) -> int:
+        return num_frames_of(self._image)
+
+    def __getitem__(self, index: Any) -> Any:
+        number = range(len(self))[index]
+        with _decoding(BytesIO(), f"{self._where}, frame {number}"):
+            self._image.seek(number)
+            pixels = pillow_pixels(self._image)
+        shown_ms = self._image.info.get("timestamp") if self._image.info.get("duration") else None
+        return None if shown_ms is None else shown_ms / 1000, pixels
+
+
+def count_pages(path: Path) -> int:
+    """How many frames an image file holds."""
+    if is_tiff(existing_file(path)):
+        return len(TiffPages(path, as_image=True))
+    with _opened(path, str(path)) as image:
+        return num_frames_of(image)
+
+
+def num_frames_of(image: Image.Image) -> int:
+    """How many frames Pillow's image has; the previews and depth maps in a photograph are none."""
+    return 1 if image.format in ("MPO", "PSD") else getattr(image, "n_frames", 1)
+
+
+def pillow_pixels(image: Image.Image) -> np.ndarray:
+    """Pillow's image as ``read_pixels`` gives it, but as it is stored, not upright."""
+    if image.mode in DEEP_GREY:
+        return np.asarray(image)
+    grey = "L" if image.mode in ("1", "L") else "RGB"
+    return np.asarray(image.convert("RGBA" if image.has_transparency_data else grey))
 
 
 def write_image(path: str | Path, image: UInt8[Tensor, "3 H W"]) -> None:

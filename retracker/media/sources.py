@@ -1,8 +1,9 @@
 """Frame sources: a video file, image files, an array or an iterator. A window selects some of the frames."""
 
-import re
+import os
+import warnings
 from abc import ABC, abstractmethod
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence, Sized
 from contextlib import suppress
 from dataclasses import dataclass
 from fractions import Fraction
@@ -11,24 +12,36 @@ from itertools import chain, islice
 from pathlib import Path
 from typing import Any
 
+import av
 import numpy as np
 import torch
 from jaxtyping import UInt8
+from PIL import Image
 from torch import Tensor
+from torch.utils.data import IterableDataset
 
-from retracker.media.image import TiffPages, is_tiff, read_pixels, to_bytes, to_rgb, value_range
+from retracker.media.files import existing_file
+from retracker.media.folders import PICTURE_ENDINGS as PICTURE_ENDINGS
+from retracker.media.folders import VIDEO_ENDINGS as VIDEO_ENDINGS
+from retracker.media.folders import files_matching, is_picture, is_video, pictures_in
+from retracker.media.folders import videos_in as videos_in
+from retracker.media.image import (
+    AnimationFrames,
+    TiffPages,
+    count_pages,
+    is_tiff,
+    num_frames_of,
+    pillow_pixels,
+    read_pixels,
+    sample_frames,
+    to_bytes,
+    to_rgb,
+    value_range,
+)
+from retracker.media.series import find_series, order_listed
 from retracker.media.timing import check_fps, is_watchable
 from retracker.media.video import SQUARE, UNKNOWN_FPS, count_frames, iterate_timed, probe, read_frames
 
-PICTURE_ENDINGS = frozenset(
-    "avif bmp heic heif jfif jp2 jpe jpeg jpg pbm pgm png pnm ppm tif tiff webp".split()
-)
-VIDEO_ENDINGS = frozenset(  # of what FFmpeg reads; its own lists do not tell videos from sound and text
-    "264 265 3g2 3gp 3gpp amv apng asf av1 avc avi cine divx dv dvr-ms evo f4v flv gif gxf h261 h263 h264 "
-    "h265 hevc insv ivf lrv m1v m2p m2t m2ts m2v m4v mj2 mjpeg mjpg mk3d mkv mod mov mp4 mp4v mpe mpeg mpg "
-    "mpv mts mxf nsv nut obu ogm ogv ogx qt rm rmvb ser tod tp trp ts vc1 vob webm wmv wtv xvid y4m".split()
-)
-SAMPLES = 16  # frames of a video from which its range of values is estimated
 CHANNELS = (1, 3, 4)  # grey, colours, colours with alpha
 
 Frame = UInt8[Tensor, "3 H W"]
@@ -150,7 +163,7 @@ class FrameArray(FrameSource):
     """An array, or a sequence of frames (see ``rgb``) or of (time, frame); any dtype, all scaled alike."""
 
     def __init__(self, video: Tensor | np.ndarray | Sequence, window: Window = WHOLE) -> None:
-        if isinstance(video, (Tensor, np.ndarray)):
+        if isinstance(video, (Tensor, np.ndarray)) and video.dtype != object:
             shape = tuple(video.shape)
             if len(shape) not in (3, 4) or (len(shape) == 3 and 3 in shape):
                 raise ValueError(f"expected a video of shape (T, 3, H, W) or (T, H, W, 3), got {shape}")
@@ -180,36 +193,47 @@ class FrameArray(FrameSource):
     @cached_property
     def _levels(self) -> tuple[float, float]:
         """Black and white levels, sampled from the whole video so that all windows agree."""
-        frames, last = [], len(self._video) - 1
-        for number in sorted({round(sample * last / (SAMPLES - 1)) for sample in range(SAMPLES)}):
+        frames = []
+        for number in sample_frames(len(self._video)):
             with suppress(ValueError, OSError):  # raised again if that frame is read
                 frames.append(_to_numpy(self._stored(number)[1]))
         return value_range([frame for frame in frames if frame.dtype != np.uint8])
 
 
 class ImageFiles(FrameArray):
-    """An image sequence, or a multi-page TIFF."""
+    """An image sequence, or one image file of several frames, such as a multi-page TIFF."""
 
     def __init__(self, where: str | Path, files: Sequence[Path], window: Window) -> None:
         if not files:
             raise ValueError(f"{where}: holds no picture and no video")
-        self._files, self._is_stack = files, len(files) == 1 and is_tiff(files[0])
-        super().__init__(TiffPages(files[0]) if self._is_stack else files, window)
+        self._files = files
+        self._times: list[float] | None = None
+        self._is_stack = len(files) == 1 and (is_tiff(files[0]) or count_pages(files[0]) > 1)
+        super().__init__(self._open_stack(files[0]) if self._is_stack else files, window)
         self.where = str(files[0] if self._is_stack else where)
+        if not self._is_stack and is_tiff(existing_file(files[0])):
+            self.fps = TiffPages(files[0], as_image=True).video.fps
 
     def name(self, index: int) -> str:
         return super().name(index) if self._is_stack else str(self._files[self.window.number(index)])
 
+    def _open_stack(self, path: Path) -> Sequence:
+        if not is_tiff(path):
+            frames = AnimationFrames.open(path)
+            second_s, _ = frames[1]
+            self.fps = 1 / second_s if second_s else None
+            return frames
+        pages = TiffPages(path)
+        self.fps, self._times = pages.video.fps, pages.video.times
+        for doubt in dict.fromkeys(pages.video.doubts):
+            warnings.warn(f"{path}: {doubt}", stacklevel=1)
+        return pages
+
     def _stored(self, number: int) -> tuple[float | None, Any]:
-        if self._is_stack:
-            return super()._stored(number)
-        path = self._files[number]
-        pages = TiffPages(path) if is_tiff(path) else [read_pixels(path)]
-        if len(pages) > 1:
-            raise ValueError(
-                f"{path}: is a film of {len(pages)} pages; name it, not a folder of several files"
-            )
-        return None, pages[0]
+        time, pixels = super()._stored(number) if self._is_stack else (None, _read_still(self._files[number]))
+        if time is None and self.fps is not None:
+            time = number / self.fps if self._times is None else self._times[number]
+        return time, pixels
 
     def _rgb(self, frame: np.ndarray) -> Frame:
         return to_rgb(frame)
@@ -285,11 +309,11 @@ class Retimed(FrameSource):
 
 
 def open_frames(
-    video: Tensor | np.ndarray | str | Path | Iterable | FrameSource,
+    video: Tensor | np.ndarray | str | os.PathLike | Image.Image | Iterable | FrameSource,
     window: Window = WHOLE,
     fps: float | int | None = None,
 ) -> FrameSource:
-    """The frames of a file, a folder of pictures, an array, a sequence or an iterator.
+    """The frames of a file, a folder or a pattern of images, an array, or any iterable of frames or files.
 
     ``fps`` is the rate at which they were taken; it replaces the times that they come with.
     """
@@ -299,24 +323,92 @@ def open_frames(
         if window != WHOLE:
             raise ValueError("expected no window (max_frames) beside frames that have one of their own")
         return video
-    if isinstance(video, (str, Path)):
-        path = Path(video)
-        if path.is_dir():
-            return ImageFiles(video, pictures_in(path), window)
-        is_stack = path.is_file() and is_tiff(path)
-        return ImageFiles(video, [path], window) if is_stack else VideoFile(video, window)
-    if isinstance(video, (Tensor, np.ndarray, Sequence)):
+    if isinstance(video, (str, os.PathLike)):
+        return _open_path(os.fspath(video), window)
+    if isinstance(video, Image.Image):
+        if num_frames_of(video) > 1 and os.path.isfile(name := getattr(video, "filename", "")):
+            return _open_path(name, window)
+        return FrameArray(AnimationFrames(video, "the video"), window)
+    if isinstance(video, Mapping | bytes) or not (isinstance(video, Iterable) or _is_indexed(video)):
+        expected = "a file, a folder, an array, or an iterable of frames or of their files"
+        raise ValueError(f"expected a video: {expected}, got {type(video).__name__}")
+    return _open_items(video, window)
+
+
+def _open_path(name: str, window: Window) -> FrameSource:
+    path = Path(name)
+    if path.is_dir():
+        return _open_series(name, pictures_in(path), window)
+    if path.is_file():
+        is_stack = is_tiff(path) or _needs_pillow(path)
+        return ImageFiles(name, [path], window) if is_stack else VideoFile(name, window)
+    pictures = list(filter(is_picture, files_matching(name)))
+    return _open_series(name, pictures, window) if pictures else VideoFile(name, window)
+
+
+def _open_series(where: str, pictures: list[Path], window: Window) -> FrameSource:
+    """The video that some image files hold, one frame each or as the parts of an OME-TIFF."""
+    if len(pictures) > 1 and ".ome." in pictures[0].name.lower():
+        with suppress(ValueError):
+            frames = TiffPages(pictures[0]).video.frames
+            if {plane.page.parent.filename for plane, *_ in frames} == {path.name for path in pictures}:
+                return ImageFiles(where, pictures[:1], window)
+    try:
+        files = find_series(pictures, where)
+    except ValueError:
+        _read_still(pictures[0])  # if these are videos, that says more than their names do
+        raise
+    return _open_files(where, files, window)
+
+
+def _open_files(where: str, files: list[Path], window: Window) -> FrameSource:
+    if len(files) == 1 and (is_video(files[0]) or count_pages(files[0]) > 1):
+        return _open_path(str(files[0]), window)
+    return ImageFiles(where, files, window)
+
+
+def _open_items(video: Any, window: Window) -> FrameSource:
+    """The frames in a collection or an iterator, or in the files that it names."""
+    if len(getattr(video, "shape", ())) > 1 or isinstance(video, Tensor):
         return FrameArray(video, window)
-    return FrameStream(video, window)
+    is_indexed = _is_indexed(video)
+    items = iter(video)
+    head = list(islice(items, 1))
+    if head and isinstance(head[0], (str, os.PathLike)):
+        files = [existing_file(name) for name in chain(head, items)]
+        return _open_files("the video", order_listed(files, "the video"), window)
+    return FrameArray(video, window) if is_indexed else FrameStream(chain(head, items), window)
 
 
-def rgb(frame: Tensor | np.ndarray) -> Frame:
+def _is_indexed(video: object) -> bool:
+    """Whether frames can be taken by their numbers, as from a list, h5py, Zarr or Dask."""
+    has_items = hasattr(video, "__getitem__") and (isinstance(video, Sized) or hasattr(video, "shape"))
+    return has_items and not isinstance(video, Iterator | IterableDataset)
+
+
+def _needs_pillow(path: Path) -> bool:
+    """Whether this is a WebP or an AVIF, of whose animations FFmpeg reads no frame, or only the cover."""
+    with path.open("rb") as file:
+        return file.read(12)[8:] in (b"WEBP", b"avis")
+
+
+def _read_still(path: Path) -> np.ndarray:
+    """The pixels of a file of one frame."""
+    pages = TiffPages(path, as_image=True) if is_tiff(existing_file(path)) else None
+    if (num_frames := count_pages(path) if pages is None else len(pages)) > 1:
+        advice = f'name it, or "*{path.suffix}" in its folder to track each file by itself'
+        raise ValueError(f"{path}: is a video of {num_frames} pages, not one frame; {advice}")
+    return read_pixels(path) if pages is None else pages[0]
+
+
+def rgb(frame: Tensor | np.ndarray | Image.Image | av.VideoFrame) -> Frame:
     """A uint8 frame, channels first or last, as (3,H,W); it may be grey, or have alpha, which is dropped."""
+    frame = _as_array(frame)
     if isinstance(frame, np.ndarray) and (min(frame.strides, default=0) < 0 or not frame.flags.writeable):
         frame = frame.copy()  # torch does not support negative strides, and warns of read-only memory
-    frame = torch.as_tensor(frame)
-    shape = tuple(frame.shape)
-    if frame.dtype == torch.uint8 and 0 not in shape:
+    shape, dtype = tuple(frame.shape), str(frame.dtype).removeprefix("torch.")
+    if dtype == "uint8" and 0 not in shape:
+        frame = torch.as_tensor(frame)
         if len(shape) == 2:
             return frame.expand(3, -1, -1)
         if len(shape) == 3 and shape[0] in CHANNELS:
@@ -325,32 +417,35 @@ def rgb(frame: Tensor | np.ndarray) -> Frame:
             return rgb(frame.permute(2, 0, 1))
     raise ValueError(
         f"expected a frame of shape (3, H, W) or (H, W, 3) and type uint8, "
-        f"got shape {shape} and type {str(frame.dtype).removeprefix('torch.')}; "
+        f"got shape {shape} and type {dtype}; "
         "bring deeper ones to 0 ... 255, all frames of a film alike"
     )
 
 
-def pictures_in(folder: str | Path) -> list[Path]:
-    """The images in a folder, in natural order."""
-    return _files_in(folder, PICTURE_ENDINGS)
+def _with_time(item: Any) -> tuple[float | None, Tensor | np.ndarray]:
+    if not isinstance(item, tuple):
+        return item.time if isinstance(item, av.VideoFrame) else None, _as_array(item)
+    if len(item) != 2 or np.ndim(item[0]) != 0:
+        kinds = ", ".join(type(part).__name__ for part in item[:3])
+        raise ValueError(f"expected a frame, or a pair of a time in seconds and a frame, got ({kinds})")
+    time, frame = item
+    return None if isinstance(time, bool) else time, _as_array(frame)  # OpenCV's read() gives (True, frame)
 
 
-def videos_in(folder: str | Path) -> list[Path]:
-    """The videos in a folder, in natural order."""
-    return _files_in(folder, VIDEO_ENDINGS)
-
-
-def _files_in(folder: str | Path, endings: frozenset[str]) -> list[Path]:
-    def key(path: Path) -> list[tuple[int, str]]:
-        # Numbers by size, not letter by letter: frame_10 comes after frame_9.
-        return [(int(part), "") if part.isdigit() else (-1, part) for part in re.split(r"(\d+)", path.name)]
-
-    paths = (path for path in Path(folder).iterdir() if path.suffix.lower()[1:] in endings)
-    return sorted((path for path in paths if path.is_file() and not path.name.startswith(".")), key=key)
-
-
-def _with_time(item: Any) -> tuple[float | None, Any]:
-    return item if isinstance(item, tuple) else (None, item)
+def _as_array(frame: Any) -> Tensor | np.ndarray:
+    """The pixels of a frame as Pillow, PyAV or an array library holds it."""
+    if isinstance(frame, Tensor | np.ndarray):
+        return frame
+    if isinstance(frame, av.VideoFrame):
+        return frame.to_ndarray(format="rgb24")
+    if isinstance(frame, Image.Image):
+        pixels = pillow_pixels(frame)
+        return to_rgb(pixels) if pixels.dtype == np.uint8 else pixels
+    pixels = np.asarray(frame)
+    if pixels.dtype.kind not in "buif" or not pixels.ndim:
+        hint = ", which OpenCV returns for what it cannot read" if frame is None else ""
+        raise ValueError(f"expected a frame, got {'None' if frame is None else type(frame).__name__}{hint}")
+    return pixels
 
 
 def _to_numpy(frame: Tensor | np.ndarray) -> np.ndarray:

@@ -1,12 +1,14 @@
 """Videos on disk <-> RGB tensors, frame by frame or whole, through FFmpeg's libraries (PyAV)."""
 
+import re
 import warnings
-from bisect import bisect_left
+from bisect import bisect_left, bisect_right
 from collections import Counter
 from collections.abc import Generator, Iterable, Iterator, Sequence
 from contextlib import closing, contextmanager, suppress
 from dataclasses import dataclass
 from fractions import Fraction
+from functools import lru_cache
 from itertools import groupby, islice
 from math import ceil, inf
 from pathlib import Path
@@ -24,6 +26,7 @@ from jaxtyping import UInt8
 from torch import Tensor
 
 from retracker.media.files import existing_file, replacing
+from retracker.media.image import sample_frames, to_bytes, value_range
 from retracker.media.timing import is_same_rate, stored_slowdown
 
 SQUARE = Fraction(1)  # the width of a pixel by its height
@@ -39,6 +42,7 @@ STILL_IMAGE = Disposition.attached_pic | Disposition.timed_thumbnails
 LOOK_AHEAD = 20  # packets that are read to tell video streams from cover images
 LONGEST_GAP = 10.0  # s: in formats that allow discontinuities, FFmpeg takes a longer gap for one
 BT_709 = 1  # the code of that standard's matrix, primaries and transfer curve: what browsers assume
+UNSPECIFIED = 2  # the code for none of the standards
 LIMITED_RANGE = 1
 TICK = Fraction(1, 90_000)  # s, of files whose frames have times of their own (as in MPEG-2)
 
@@ -106,7 +110,7 @@ def iterate_timed(path: str | Path) -> Iterator[tuple[float, UInt8[Tensor, "3 H 
             # A tenth of a step later is soon enough for the next frame to be on time.
             time = stamp if time is None else max(stamp + shift, time + step / 10)
             last_stamp = stamp
-        yield time, _to_tensor(frame, colours)
+        yield time, _to_tensor(frame, colours, path)
 
 
 def probe(path: str | Path) -> VideoInfo:
@@ -272,7 +276,7 @@ def _frames_from_key(path: str | Path, wanted: set[int]) -> dict[int, UInt8[Tens
             if frame.pts != times[t] or frame.is_corrupt or not whole:
                 return {}
             if t in wanted:
-                found[t] = _to_tensor(frame, colours)
+                found[t] = _to_tensor(frame, colours, path)
             if t == max(wanted):
                 break
     return found
@@ -424,9 +428,76 @@ def _orientation(frame: av.VideoFrame) -> tuple[bool, int, int]:
     return sideways, -1 if down < 0 else 1, -1 if right < 0 else 1
 
 
-def _to_tensor(frame: av.VideoFrame, colours: VideoReformatter) -> UInt8[Tensor, "3 H W"]:
-    """A frame upright and in RGB."""
-    pixels = colours.reformat(frame, format="rgb24").to_ndarray()  # H W 3
+def _to_tensor(frame: av.VideoFrame, colours: VideoReformatter, path: str | Path) -> UInt8[Tensor, "3 H W"]:
+    """A frame of the video at ``path``, upright and in RGB."""
+    try:
+        if _is_deep(frame.format):
+            state = Path(path).stat()
+            levels = _levels(Path(path).resolve(), (state.st_size, state.st_mtime_ns))
+            pixels = to_bytes(_deep_pixels(frame, colours), levels)
+            pixels = pixels if pixels.ndim == 3 else np.dstack([pixels] * 3)
+        else:
+            pixels = _converted(frame, colours, "rgb24")  # H W 3
+    except av.error.FFmpegError as error:
+        raise ValueError(f"{path}: its pixels ({frame.format.name}) cannot be converted to RGB") from error
     sideways, down, right = _orientation(frame)
     upright = (pixels.swapaxes(0, 1) if sideways else pixels)[::down, ::right]
     return torch.from_numpy(np.ascontiguousarray(upright.transpose(2, 0, 1)))
+
+
+def _converted(frame: av.VideoFrame, colours: VideoReformatter, pixel_format: str) -> np.ndarray:
+    try:
+        return colours.reformat(frame, format=pixel_format).to_ndarray()
+    except av.error.FFmpegError:  # tagged with colours that FFmpeg does not convert; players show it anyway
+        frame.colorspace = frame.color_primaries = frame.color_trc = UNSPECIFIED
+        return colours.reformat(frame, format=pixel_format).to_ndarray()
+
+
+def _is_deep(form: av.VideoFormat) -> bool:
+    """Whether pixels are a sensor's counts, which may fill any part of their range; 10-bit YUV's are not."""
+    bits = _bits(form)
+    return bits >= 16 or (bits > 8 and (form.is_rgb or len(form.components) < 3))
+
+
+def _bits(form: av.VideoFormat) -> int:
+    sizes = [component.bits for component in form.components]
+    return sum(sizes) if form.is_bayer else max(sizes, default=8)
+
+
+def _deep_pixels(frame: av.VideoFrame, colours: VideoReformatter) -> np.ndarray:
+    """The stored values, (H, W) or (H, W, 3)."""
+    is_grey = len(frame.format.components) < 3
+    if re.search(r"f(16|32)", frame.format.name):
+        return _converted(frame, colours, "grayf32le" if is_grey else "gbrpf32le")
+    unused_bits = max(0, 16 - _bits(frame.format))
+    return _converted(frame, colours, "gray16le" if is_grey else "rgb48le") >> unused_bits
+
+
+@lru_cache(maxsize=64)
+def _levels(path: Path, _state: tuple[int, int]) -> tuple[float, float]:
+    """Black and white levels of a deep video, kept as long as its size and time (``_state``) stay."""
+    return value_range(_samples(path))
+
+
+def _samples(path: Path) -> Iterator[np.ndarray]:
+    """The stored values of frames all over a video; only they and what they build on are decoded."""
+    with _open(path) as (container, stream):
+        is_key = [packet.is_keyframe for packet in container.demux(stream) if packet.size]
+    keys = [0, *(t for t, key in enumerate(is_key) if key)]
+    wanted = sample_frames(len(is_key))
+    needed = {t for last in wanted for t in range(keys[bisect_right(keys, last) - 1], last + 1)}
+
+    colours, num_samples = VideoReformatter(), 0
+    with _open(path) as (container, stream):
+        is_due = False  # a decoder may hold frames back
+        for t, packet in enumerate(packet for packet in container.demux(stream) if packet.size):
+            is_due = is_due or t in wanted
+            with suppress(av.error.FFmpegError):  # told when that frame is read
+                frames = packet.decode() if t in needed else []
+                frames += stream.decode(None) if t == wanted[-1] else []
+                if is_due and frames:
+                    yield _deep_pixels(frames[-1], colours)
+                    is_due = False
+                    num_samples += 1
+    if not num_samples:
+        raise ValueError(f"{path}: cannot be read as a video (no frame can be decoded)")

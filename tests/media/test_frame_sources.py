@@ -159,7 +159,7 @@ def test_a_tiff_that_is_no_single_film_is_told(tmp_path):
     tifffile.imwrite(tmp_path / "a.tif", DEEP)
     tifffile.imwrite(tmp_path / "two.tif", np.stack([DEEP] * 2, 1), imagej=True)
     (tmp_path / "cut.tif").write_bytes((tmp_path / "a.tif").read_bytes()[:-5000])
-    causes = {"two.tif": r"6 \(Z\) x 2 \(C\) pages", "cut.tif": "ends too early", ".": "film of 6 pages"}
+    causes = {"two.tif": r"6 \(Z\) x 2 \(C\) pages", "cut.tif": "ends too early", ".": "video of 6 pages"}
     for name, cause in causes.items():
         with pytest.raises(ValueError, match=cause):
             list(open_frames(tmp_path / name))

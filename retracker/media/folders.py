@@ -1,0 +1,53 @@
+"""The images and videos in a folder, or that a pattern names."""
+
+import glob
+import re
+from collections.abc import Iterable
+from pathlib import Path
+
+from retracker.media.series import natural_order
+
+PICTURE_ENDINGS = frozenset(
+    "avif bmp heic heif jfif jp2 jpe jpeg jpg pbm pgm png pnm ppm tif tiff webp".split()
+)
+VIDEO_ENDINGS = frozenset(  # of what FFmpeg reads; its own lists do not tell videos from sound and text
+    "264 265 3g2 3gp 3gpp amv apng asf av1 avc avi cine divx dv dvr-ms evo f4v flv gif gxf h261 h263 h264 "
+    "h265 hevc insv ivf lrv m1v m2p m2t m2ts m2v m4v mj2 mjpeg mjpg mk3d mkv mod mov mp4 mp4v mpe mpeg mpg "
+    "mpv mts mxf nsv nut obu ogm ogv ogx qt rm rmvb ser tod tp trp ts vc1 vob webm wmv wtv xvid y4m".split()
+)
+COUNTER = re.compile(r"%\d*d")  # FFmpeg's, as in frame_%04d.png
+
+
+def pictures_in(folder: str | Path) -> list[Path]:
+    """The images in a folder, in natural order."""
+    return _visible_files(filter(is_picture, Path(folder).iterdir()))
+
+
+def videos_in(folder: str | Path) -> list[Path]:
+    """The videos in a folder, in natural order."""
+    return _visible_files(filter(is_video, Path(folder).iterdir()))
+
+
+def files_matching(pattern: str) -> list[Path]:
+    """The files that a pattern with *, ? or FFmpeg's %04d names, in natural order."""
+    starred = COUNTER.sub("*", pattern)
+    # Brackets are first taken as they stand, as in "run [2]/*.png".
+    names = glob.glob(starred.replace("[", "[[]")) or glob.glob(starred)
+    if starred != pattern and "*" not in pattern:
+        numbered = re.compile(r"\d+".join(map(re.escape, COUNTER.split(Path(pattern).name))))
+        names = [name for name in names if numbered.fullmatch(Path(name).name)]
+    return _visible_files(map(Path, names))
+
+
+def is_picture(path: Path) -> bool:
+    return path.suffix.lower()[1:] in PICTURE_ENDINGS
+
+
+def is_video(path: Path) -> bool:
+    return path.suffix.lower()[1:] in VIDEO_ENDINGS
+
+
+def _visible_files(paths: Iterable[Path]) -> list[Path]:
+    return sorted(
+        (path for path in paths if path.is_file() and not path.name.startswith(".")), key=natural_order
+    )
