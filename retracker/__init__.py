@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from retracker.tracking.cotracker import CoTrackerOnlinePredictor, CoTrackerPredictor
     from retracker.tracking.online import OnlineTracker
     from retracker.tracking.queries import Dense, Grid, Mask
-    from retracker.tracking.video import track
+    from retracker.tracking.video import correct, track
     from retracker.types import Reason
 
 __all__ = [
@@ -34,6 +34,7 @@ __all__ = [
     "Scale",
     "TrackResult",
     "TrackingConfig",
+    "correct",
     "load",
     "match",
     "measure",
@@ -62,6 +63,7 @@ _HOMES = MappingProxyType(
         "Scale": "retracker.media.units",
         "TrackResult": "retracker.results",
         "TrackingConfig": "retracker.tracking.config",
+        "correct": "retracker.tracking.video",
         "load": "retracker.checkpoint",
         "match": "retracker.matching.matcher",
         "measure": "retracker.results.measuring",

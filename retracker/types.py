@@ -322,6 +322,7 @@ class VideoTracks(Tracks):
     ids: Int[Tensor, " N"] | None = None  # the points' numbers; None: all from 0 on
     cuts: tuple[int, ...] = ()  # rows of the first frames behind hard cuts
     names: tuple[str, ...] | None = None  # what people call the points; "" for one without a name
+    keyframes: Float[Tensor, "K 4"] | None = None  # float64 (column, t, x, y); None: only the queries
 
     @property
     def labels(self) -> list[str]:

@@ -75,6 +75,7 @@ TABLE = {
     "tracking": Rule(
         {"types", "geometry", "models", "cpu", "media", "results", "checkpoint"}, TENSORS | {"numpy", "cv2"}
     ),
+    "tracking/fusion.py": Rule({"types", "media"}, TENSORS | {"scipy"}),
     "tracking/config.py": Rule(set(), set(), OUTSIDE),
     "matching": Rule({"types", "geometry", "models", "cpu", "media", "tracking"}, TENSORS | {"numpy", "cv2"}),
     # models and tracking: the layers and operators that it replaces.

@@ -30,7 +30,7 @@ def write_tracks_npz(path: Path, result: VideoTracks, video: str) -> None:
     """The fields of a result that are known, and the video's name."""
     names = ("tracks", "visible", "confidence", "fps", "times", "frames", "ids", "names", "size", "queries")
     reason = _unless_stale(result.reason, result.visible)
-    arrays = {name: getattr(result, name) for name in (*names, "playback_fps")}
+    arrays = {name: getattr(result, name) for name in (*names, "playback_fps", "keyframes")}
     write_npz(path, video=video, reason=reason, **arrays)
 
 
@@ -132,9 +132,22 @@ def _read_npz(archive: Mapping[str, np.ndarray]) -> VideoTracks:
     if "size" in archive:
         height, width = stored("size").tolist()
         known["size"] = int(height), int(width)
+    known["keyframes"] = _read_keyframes(archive, tracks.shape[1])
     known["reason"] = _read_reason(archive, visible)
     known |= {name: float(stored(name)) for name in ("fps", "playback_fps") if name in archive}
     return _fill_gaps(VideoTracks(tracks=tracks, visible=visible, confidence=confidence, **known))
+
+
+def _read_keyframes(archive: Mapping[str, np.ndarray], num_points: int) -> Float[Tensor, "K 4"] | None:
+    if "keyframes" not in archive:
+        return None
+    rows = torch.from_numpy(archive["keyframes"]).double()
+    is_table = rows.ndim == 2 and rows.shape[1] == 4 and bool(rows.isfinite().all())
+    if not is_table or rows[:, 0].unique().tolist() != list(range(num_points)):
+        raise ValueError(f"keyframes: expected rows (n, t, x, y) for each of the {num_points} points")
+    if len(rows[:, :2].long().unique(dim=0)) < len(rows):
+        raise ValueError("keyframes: expected at most one for each point and frame")
+    return rows
 
 
 def _read_reason(

@@ -34,6 +34,8 @@ class TrackResult(VideoTracks):
         ids: Number of each point, (N,). None means 0, 1, 2, ...
         cuts: Indices of the frames that follow a hard cut.
         names: Name of each point; an empty string for a point without one.
+        keyframes: All positions that were given, as rows (n, t, x, y), where n is the point's column in
+            ``tracks``, (K, 4). ``queries`` then holds each point's first. None means one for each point.
     """
 
     def save(self, *paths: str | PathLike, video: object = None) -> None:

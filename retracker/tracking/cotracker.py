@@ -11,9 +11,10 @@ from torch import Tensor, nn
 from retracker.checkpoint import load
 from retracker.models.tracker import ReTracker
 from retracker.tracking.checks import check_tracker
+from retracker.tracking.clips import ClipTracker
 from retracker.tracking.online import OnlineTracker
 from retracker.tracking.queries import Dense, Layout, parse_queries
-from retracker.tracking.video import ClipTracker, track
+from retracker.tracking.video import track
 from retracker.types import Tracks
 
 POINTS_AT_ONCE = 4096  # limits memory in the dense mode: each point takes about 60 KB

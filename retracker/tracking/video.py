@@ -1,39 +1,36 @@
 """Tracking points through a whole video: in chunks of points, forward and backward."""
 
-from collections.abc import Callable, Generator, Iterable, Iterator, Sequence
-from contextlib import closing
-from dataclasses import fields
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from dataclasses import replace
 from pathlib import Path
-from typing import TypeVar
+from typing import Any, TypeVar
+from unicodedata import normalize
 
 import numpy as np
 import torch
-from jaxtyping import Int
 from torch import Tensor, nn
 
-from retracker.cpu.accelerate import can_accelerate
 from retracker.media.resizing import Size, format_size
 from retracker.media.sources import WHOLE, Frame, FrameSource, Window, open_frames
 from retracker.results import TrackResult
+from retracker.results.tracked_frames import source_of
+from retracker.tracking.clips import ClipTracker, KeyframeTracker, Stretch
 from retracker.tracking.config import CutConfig, Overrides
 from retracker.tracking.cuts import CutFinder
-from retracker.tracking.encoding import encode_ahead
+from retracker.tracking.keyframes import Keyframes, affected_frames, group_by_name, keyframes_of
 from retracker.tracking.online import OnlineTracker
 from retracker.tracking.queries import Layout, parse_queries
-from retracker.tracking.state import EncodedFrame
-from retracker.tracking.visibility import hide_behind_cuts, not_tracked
-from retracker.types import Queries, Tracks
+from retracker.types import Queries
 
-# The tracks of several frames share one block of memory: at most so many frames, and so many positions.
-BLOCK_FRAMES = 128
-BLOCK_POSITIONS = 2**20
+__all__ = ["ClipTracker", "correct", "track"]
+
 # To track backward, so many frames are read at a time, or as many as fit in so many bytes.
 READ_BACK = 32
 READ_BACK_BYTES = 2**27
 Numbered = TypeVar("Numbered")
 
 
-def track(  # noqa: PLR0913 -- what is tracked (3), how (7), how much of it and who is told (3)
+def track(  # noqa: PLR0913 -- what is tracked (4), how (8), how much of it and who is told (3)
     model: nn.Module,
     video: Tensor | np.ndarray | str | Path | Iterable | FrameSource,
     queries: Tensor | np.ndarray | Sequence | Layout,
@@ -49,6 +46,8 @@ def track(  # noqa: PLR0913 -- what is tracked (3), how (7), how much of it and 
     *,
     config: Overrides = None,
     fps: float | int | None = None,
+    names: Sequence[str] | None = None,
+    min_distance: float | int | None = None,
 ) -> TrackResult:
     """Track points through a video.
 
@@ -62,6 +61,12 @@ def track(  # noqa: PLR0913 -- what is tracked (3), how (7), how much of it and 
     memory. Behind a hard cut, points are hidden until they are confidently re-detected, unless
     ``visible_threshold`` is given. The result's ``reason`` says why a point is hidden.
 
+    ``names`` has a name for each query. Queries with the same name are *keyframes* of one point: its track
+    passes through all of them, and the frames between two are tracked from both ends, as with ``backward``.
+    The result lists the points in the order of their first rows. A name that is empty, or occurs twice in one
+    frame, joins no queries. With ``min_distance``, no two named points are visible within so many pixels of
+    each other, unless both were given there; tracks then depend on the other named points.
+
     ``image_size``, ``subpixel``, ``max_size``, ``visible_threshold`` and ``config`` are those of
     ``OnlineTracker``. ``points_per_chunk`` limits the points of one pass through the video, which bounds
     memory and changes no track. ``progress`` is called after each frame, and ``stop`` before it. Once
@@ -72,113 +77,124 @@ def track(  # noqa: PLR0913 -- what is tracked (3), how (7), how much of it and 
     """
     tracker = OnlineTracker(model, image_size, None, subpixel, max_size, visible_threshold, config=config)
     source = open_frames(video, WHOLE if max_frames is None else Window(end=max_frames), fps)
-    points = parse_queries(queries, source.size())
-    return _track_source(tracker, source, points, backward, points_per_chunk, progress, stop)
+    keyframes, point_names = group_by_name(parse_queries(queries, source.size()), names)
+    clip_tracker = KeyframeTracker(
+        tracker, keyframes, backward=backward, min_distance=min_distance, names=point_names or ()
+    )
+    clip = _Clip(source, source.size(), stop, tracker.config.cuts)
+    _track_clip(clip_tracker, clip, keyframes, points_per_chunk, progress)
+    return _result(clip_tracker, clip, keyframes, point_names)
 
 
-def _track_source(
-    tracker: OnlineTracker,
-    source: FrameSource,
-    points: Queries,
-    backward: bool,
+def correct(
+    model: nn.Module,
+    video: Tensor | np.ndarray | str | Path | Sequence,
+    result: TrackResult,
+    point: int | str,
+    keyframe: Tensor | np.ndarray | Sequence,
+    **options: Any,
+) -> TrackResult:
+    """Put a point of a result right in one frame, and track it again as far as that matters.
+
+    ``point`` is its name, or its column in ``result.tracks``. ``keyframe`` is (t, x, y), where t is a frame
+    number of ``video``; it replaces an earlier keyframe in that frame. Only the frames from the point's
+    previous keyframe to its next one, or to the end, are tracked. All else is copied into the new result.
+    ``options`` are those of ``OnlineTracker``.
+
+    Raises ValueError for an unknown point, a keyframe outside the tracked frames, or another video.
+    """
+    source = source_of(result, video)
+    column = _column_of(result, point)
+    new = parse_queries(torch.as_tensor(keyframe, dtype=torch.float64)[None], source.size())
+    numbers = range(source.window.start, source.window.number(len(result.tracks)), source.window.stride)
+    number = int(new.frame)
+    if number not in numbers:
+        tracked = f"every {numbers.step} from {numbers.start} to {numbers[-1]}"
+        raise ValueError(f"frame {number} is not one of the result's: {tracked}")
+
+    before = keyframes_of(result)
+    kept = before.map(lambda x: x[(before.point != column) | (before.frame != number)])
+    added = Keyframes(**vars(new), point=torch.tensor([column]))
+    keyframes = kept.map(lambda *parts: torch.cat(parts), added).in_order()
+
+    own = keyframes.map(lambda x: x[keyframes.point == column])
+    rows = (own.frame - numbers.start) // numbers.step
+    tracked_backward = bool(result.confidence[0, column] > 0)
+    frames = affected_frames(rows.tolist(), numbers.index(number), len(numbers), backward=tracked_backward)
+    alone = Keyframes(xy=own.xy, frame=rows, point=torch.zeros_like(rows))
+    stretch = Stretch(OnlineTracker(model, **options), alone, frames)
+    for span in stretch.passes:
+        for t, frame in read_span(source, span):
+            stretch.step(t, frame)
+
+    mended = result.map(Tensor.clone)
+    for name, values in vars(stretch.tracks()).items():
+        if getattr(mended, name) is not None:
+            getattr(mended, name)[frames.start : frames.stop, column] = values[:, 0]
+    return replace(mended, queries=keyframes.first_queries(), keyframes=keyframes.table())
+
+
+def read_span(source: FrameSource, span: range) -> Iterator[tuple[int, Frame]]:
+    """Numbered frames in the order of ``span``, which may run backward; a few are read at a time."""
+    height, width = source.size()
+    count = max(1, min(READ_BACK, READ_BACK_BYTES // (3 * height * width)))
+    for start in range(0, len(span), count):
+        batch = span[start : start + count]
+        ascending = sorted(batch)
+        frames = source.read(ascending)
+        yield from ((t, frames[t - ascending[0]]) for t in batch)
+
+
+def _column_of(result: TrackResult, point: int | str) -> int:
+    num_points = result.tracks.shape[1]
+    if not isinstance(point, str):
+        if not 0 <= point < num_points:
+            raise ValueError(f"expected a point from 0 to {num_points - 1}, got {point}")
+        return int(point)
+    wanted = normalize("NFC", point)
+    columns = [n for n, name in enumerate(result.names or ()) if normalize("NFC", name) == wanted]
+    if len(columns) != 1:
+        raise ValueError(f"expected the name of one point, but {len(columns)} are called {point!r}")
+    return columns[0]
+
+
+def _track_clip(
+    clip_tracker: KeyframeTracker,
+    clip: "_Clip",
+    keyframes: Keyframes,
     points_per_chunk: int | None,
     progress: Callable[[], None] | None,
-    stop: Callable[[], bool] | None,
-) -> TrackResult:
-    size = source.size()
+) -> None:
+    source = clip.source
     declared = source.declared()
-    if declared is not None and bool((points.frame >= declared).any()):  # before a long video is tracked
-        _check_end(points, source.declared(exact=True) or declared)
+    if declared is not None and bool((keyframes.frame >= declared).any()):  # before a long video is tracked
+        _check_end(keyframes, source.declared(exact=True) or declared)
 
-    clip = _Clip(source, size, stop, tracker.config.cuts)
-    clip_tracker = ClipTracker(tracker, points)
-    for chunk in _chunks(len(points.frame), points_per_chunk, source):
-        last = int(points.frame[chunk].max()) if backward and len(chunk) else 0
-        for frames in (clip.forward(last), clip.backward(last)):
-            clip_tracker.track_through(frames, chunk, progress, ahead=source.repeatable)
-    if not clip.stopped:
-        _check_end(points, len(clip.times))
+    for points in _chunks(keyframes.num_points, points_per_chunk, source):
+        forward_runs = clip_tracker.runs_of(points, backward=False)
+        backward_runs = clip_tracker.runs_of(points, backward=True)
+        back = clip_tracker.backward_frames(backward_runs)
+        clip_tracker.track_through(clip.forward(back), forward_runs, progress, ahead=source.repeatable)
+        if not clip.stopped:
+            _check_end(keyframes, len(clip.times))
+            clip_tracker.track_through(clip.backward(back), backward_runs, progress, ahead=source.repeatable)
 
-    cuts = clip.shots.cuts
-    tracks = hide_behind_cuts(clip_tracker.tracks(len(clip.times)), points.frame, cuts, tracker.config)
+
+def _result(
+    clip_tracker: KeyframeTracker, clip: "_Clip", keyframes: Keyframes, names: tuple[str, ...] | None
+) -> TrackResult:
+    source = clip.source
     return TrackResult(
-        **vars(tracks),
-        size=size,
+        **vars(clip_tracker.fused_tracks(len(clip.times), clip.size, clip.shots.cuts)),
+        size=clip.size,
         fps=source.fps,
         playback_fps=None if source.fps in (None, source.playback_fps) else source.playback_fps,
         times=None if None in clip.times else torch.tensor(clip.times, dtype=torch.float64),
-        queries=torch.cat([points.frame[:, None].double(), points.xy.double()], dim=-1),
-        cuts=tuple(cuts),
+        queries=keyframes.first_queries(),
+        cuts=tuple(clip.shots.cuts),
+        names=names,
+        keyframes=keyframes.table() if len(keyframes.point) > keyframes.num_points else None,
     )
-
-
-class ClipTracker:
-    """Tracks queries that are born in any frame, and keeps their tracks in all frames."""
-
-    def __init__(self, tracker: OnlineTracker, queries: Queries) -> None:
-        self._tracker = tracker
-        self._queries = queries
-        self._resting = not_tracked(queries.xy)
-        # Frames share memory: small pieces would lie scattered, and what is freed between them would be lost.
-        self._block_frames = min(BLOCK_FRAMES, 1 + BLOCK_POSITIONS // (1 + len(queries.xy)))
-        self._blocks: list[Tracks] = []
-        self.begin(torch.arange(len(queries.xy)))
-
-    def begin(self, chosen: Int[Tensor, " n"]) -> None:
-        """Go through the frames anew, to track only some of the queries."""
-        self._tracker.reset()
-        self._chosen = chosen
-        self._query_of_id = chosen[:0]
-
-    def track_through(
-        self,
-        frames: Iterable[tuple[int, Frame]],
-        chosen: Int[Tensor, " n"],
-        progress: Callable[[], None] | None,
-        ahead: bool,
-    ) -> None:
-        """Track some of the queries through numbered frames; ``ahead``: frames may be read in advance."""
-        self.begin(chosen)
-        encoded: Generator[tuple[int, Frame | EncodedFrame], None, None] = (pair for pair in frames)
-        if ahead and self._gains_from_encoding_ahead():
-            births = set(self._queries.frame[chosen].tolist())
-            encoded = encode_ahead(self._tracker.encode, frames, births, self._tracker.config.flow)
-        with closing(encoded):
-            for t, frame in encoded:
-                self.step(t, frame)
-                if progress is not None:
-                    progress()
-
-    def step(self, t: int, frame: Frame | EncodedFrame) -> None:
-        """Track through frame ``t``: one that came before, or the next."""
-        born = self._chosen[self._queries.frame[self._chosen] == t]
-        if len(born):
-            self._query_of_id = torch.cat([self._query_of_id, born])
-            self._tracker.add_queries(self._queries.xy[born])
-        tracks = self._tracker.step(frame)
-
-        block, row = divmod(t, self._block_frames)
-        if block == len(self._blocks):
-            self._blocks.append(self._resting.map(lambda x: x.expand(self._block_frames, *x.shape).clone()))
-        columns = self._query_of_id[tracks.ids]
-        for field in fields(Tracks):
-            getattr(self._blocks[block], field.name)[row, columns] = getattr(tracks, field.name)
-
-    def tracks(self, num_frames: int) -> Tracks:
-        """The tracks (T N) in the first frames."""
-        first, *others = self._blocks or [self._resting.map(lambda x: x[None])]
-        return first.map(lambda *blocks: torch.cat(blocks)[:num_frames].clone(), *others)
-
-    def _gains_from_encoding_ahead(self) -> bool:
-        """Whether a CPU has threads to spare, and little else to do for each frame."""
-        model = self._tracker.model
-        return (
-            torch.get_num_threads() > 1
-            and len(self._chosen) <= self._tracker.group_size
-            and next(model.parameters()).device.type == "cpu"
-            and (not model.compiled or can_accelerate(model))  # whole graphs gain more from all threads
-            and not torch.is_autocast_enabled("cpu")  # it holds in one thread only
-        )
 
 
 class _Clip:
@@ -194,9 +210,9 @@ class _Clip:
         self.shots = CutFinder(cuts)
         self._stop = stop
 
-    def forward(self, last: int) -> Iterator[tuple[int, Frame]]:
-        """All frames; those up to ``last`` will be read backward, unless that is 0."""
-        self.source.keep(last + 1 if last else 0)
+    def forward(self, back: range) -> Iterator[tuple[int, Frame]]:
+        """All frames; those of ``back`` will be read again."""
+        self.source.keep(back.start + 1 if back else 0)
         for t, (time, frame) in self._until_stopped(enumerate(self.source.timed())):
             if frame.shape[-2:] != self.size:
                 got = format_size((frame.shape[-2], frame.shape[-1]))
@@ -207,14 +223,8 @@ class _Clip:
                 self.shots.see(frame)
             yield t, frame
 
-    def backward(self, last: int) -> Iterator[tuple[int, Frame]]:
-        """From frame ``last`` to the first; none if that is the first."""
-        last = min(last, len(self.times) - 1)
-        count = max(1, min(READ_BACK, READ_BACK_BYTES // (3 * self.size[0] * self.size[1])))
-        for end in range(last + 1, 0, -count) if last > 0 else ():
-            start = max(0, end - count)
-            frames = self.source.read(range(start, end))
-            yield from self._until_stopped(reversed(list(enumerate(frames, start))))
+    def backward(self, back: range) -> Iterator[tuple[int, Frame]]:
+        return self._until_stopped(read_span(self.source, back))
 
     def _until_stopped(self, frames: Iterable[Numbered]) -> Iterator[Numbered]:
         for frame in frames:
@@ -224,11 +234,12 @@ class _Clip:
             yield frame
 
 
-def _chunks(count: int, size: int | None, source: FrameSource) -> tuple[Int[Tensor, " n"], ...]:
-    """The queries of each pass through the video, by index."""
+def _chunks(count: int, size: int | None, source: FrameSource) -> list[range]:
+    """The points of each pass through the video."""
     if size is not None and size < 1:
         raise ValueError(f"points_per_chunk: expected a positive number, got {size}")
-    chunks = torch.arange(count).split(size or max(1, count))
+    size = size or max(1, count)
+    chunks = [range(start, min(start + size, count)) for start in range(0, max(1, count), size)]
     if len(chunks) > 1 and not source.repeatable:
         raise ValueError(
             "points_per_chunk: an iterator's frames can be read only once; give it a file or a list"

@@ -1,0 +1,260 @@
+"""Trackers that are handed the numbered frames of a clip, in either direction, and keep all tracks."""
+
+import math
+from bisect import bisect
+from collections.abc import Callable, Generator, Iterable, Sequence
+from contextlib import closing
+from dataclasses import fields, replace
+from operator import itemgetter
+
+import numpy as np
+import torch
+from jaxtyping import Int
+from torch import Tensor
+
+from retracker.cpu.accelerate import can_accelerate
+from retracker.media.resizing import Size
+from retracker.media.sources import Frame, rgb
+from retracker.tracking.cuts import CutFinder
+from retracker.tracking.encoding import encode_ahead
+from retracker.tracking.fusion import Candidates, fuse
+from retracker.tracking.keyframes import ENDLESS, LANES, Keyframes, Runs, plan_runs
+from retracker.tracking.online import OnlineTracker
+from retracker.tracking.state import EncodedFrame
+from retracker.tracking.visibility import hide_behind_cuts, not_tracked
+from retracker.types import Queries, Tracks
+
+# The tracks of several frames share one block of memory: at most so many frames, and so many positions.
+BLOCK_FRAMES = 128
+BLOCK_POSITIONS = 2**20
+
+
+class ClipTracker:
+    """Tracks queries that are born in any frame, and keeps their tracks in all frames.
+
+    Each query has a column of tracks and is tracked to the end, unless they are ``Runs``, which say
+    otherwise. ``resting`` then says where each column is while nothing is tracked in it.
+    """
+
+    def __init__(self, tracker: OnlineTracker, queries: Queries, resting: Tensor | None = None) -> None:
+        self._tracker = tracker
+        self._queries = queries
+        self._column = queries.column if isinstance(queries, Runs) else torch.arange(len(queries.xy))
+        self._last = queries.last if isinstance(queries, Runs) else torch.full_like(queries.frame, ENDLESS)
+        self._id = torch.zeros_like(self._column)  # the tracker's, of each query that was born
+        self._resting = not_tracked(queries.xy if resting is None else resting)
+        # Frames share memory: small pieces would lie scattered, and what is freed between them would be lost.
+        self._block_frames = min(BLOCK_FRAMES, 1 + BLOCK_POSITIONS // (1 + len(self._resting.tracks)))
+        self._blocks: list[Tracks] = []
+        self.begin(torch.arange(len(queries.xy)))
+
+    def begin(self, chosen: Int[Tensor, " n"]) -> None:
+        """Go through the frames anew, to track only some of the queries."""
+        self._tracker.reset()
+        self._births = by_frame(chosen, self._queries.frame[chosen])
+        self._ends = by_frame(chosen, self._last[chosen])
+        self._column_of_id = torch.zeros_like(chosen)
+
+    def track_through(
+        self,
+        frames: Iterable[tuple[int, Frame]],
+        chosen: Int[Tensor, " n"],
+        progress: Callable[[], None] | None,
+        ahead: bool,
+    ) -> None:
+        """Track some of the queries through numbered frames; ``ahead``: frames may be read in advance."""
+        self.begin(chosen)
+        encoded: Generator[tuple[int, Frame | EncodedFrame], None, None] = (pair for pair in frames)
+        if ahead and self._gains_from_encoding_ahead(len(self._column[chosen].unique())):
+            encoded = encode_ahead(self._tracker.encode, frames, set(self._births), self._tracker.config.flow)
+        with closing(encoded):
+            for t, frame in encoded:
+                self.step(t, frame)
+                if progress is not None:
+                    progress()
+
+    def step(self, t: int, frame: Frame | EncodedFrame) -> None:
+        """Track through frame ``t``: one that came before, or the next."""
+        born = self.born_in(t)
+        if len(born):
+            self._id[born] = self._tracker.add_queries(self._queries.xy[born])
+            self._column_of_id[self._id[born]] = self._column[born]
+        tracks = self._tracker.step(frame)
+        if t in self._ends:
+            self._tracker.remove_queries(self._id[self._ends[t]])
+
+        block, row = divmod(t, self._block_frames)
+        if block == len(self._blocks):
+            self._blocks.append(self._resting.map(lambda x: x.expand(self._block_frames, *x.shape).clone()))
+        columns = self._column_of_id[tracks.ids]
+        for field in fields(Tracks):
+            getattr(self._blocks[block], field.name)[row, columns] = getattr(tracks, field.name)
+
+    def born_in(self, t: int) -> Int[Tensor, " n"]:
+        """The chosen queries of frame ``t``."""
+        return self._births.get(t, self._column[:0])
+
+    def row(self, t: int) -> Tracks:
+        """The tracks (N) in a frame that was stepped through."""
+        block, row = divmod(t, self._block_frames)
+        return self._blocks[block].map(lambda x: x[row])
+
+    def tracks(self, num_frames: int) -> Tracks:
+        """The tracks (T N) in the first frames."""
+        blocks = self._blocks or [self._resting.map(lambda x: x[None])]
+        whole, rest = divmod(num_frames, self._block_frames)
+        partial = [block.map(lambda x: x[:rest]) for block in blocks[whole : whole + 1]]
+        first, *others = blocks[:whole] + partial
+        return first.map(lambda *parts: torch.cat(parts), *others)
+
+    def _gains_from_encoding_ahead(self, num_points: int) -> bool:
+        """Whether a CPU has threads to spare, and little else to do for each frame."""
+        model = self._tracker.model
+        return (
+            torch.get_num_threads() > 1
+            and num_points <= self._tracker.group_size
+            and next(model.parameters()).device.type == "cpu"
+            and (not model.compiled or can_accelerate(model))  # whole graphs gain more from all threads
+            and not torch.is_autocast_enabled("cpu")  # it holds in one thread only
+        )
+
+
+class KeyframeTracker(ClipTracker):
+    """Tracks the runs of keyframes, and makes one track of those of each point.
+
+    With ``backward``, points are also tracked before their first keyframe. No two points are visible within
+    ``min_distance`` pixels; if ``names`` are given, that holds for the points that have one.
+    """
+
+    def __init__(
+        self,
+        tracker: OnlineTracker,
+        keyframes: Keyframes,
+        *,
+        backward: bool,
+        min_distance: float | int | None = None,
+        names: Sequence[str] | None = None,
+    ) -> None:
+        self._earliest = keyframes.earliest()
+        self._min_distance = None if min_distance is None else float(min_distance)
+        self._exclusive = torch.zeros(keyframes.num_points, dtype=torch.bool)
+        if min_distance is not None:
+            self._exclusive = ~self._exclusive if names is None else torch.tensor(list(map(bool, names)))
+            if not self._exclusive.any():
+                raise ValueError("a minimum distance keeps named points apart, but no point has a name")
+            if not 0 < min_distance < math.inf:
+                raise ValueError(f"min_distance: expected a number of pixels above 0, got {min_distance:g}")
+        self._fused = (keyframes.point.bincount() > 1) | self._exclusive
+        self.runs = plan_runs(keyframes, self._fused, backward=backward)
+        lanes = self._earliest.xy[self._fused].repeat_interleave(LANES, dim=0)
+        super().__init__(tracker, self.runs, resting=torch.cat([self._earliest.xy, lanes]))
+
+    def runs_of(self, points: range, *, backward: bool) -> Int[Tensor, " n"]:
+        """The runs of some points in one direction, for ``begin`` and ``track_through``."""
+        runs = self.runs
+        chosen = (runs.point >= points.start) & (runs.point < points.stop) & (runs.backward == backward)
+        return chosen.nonzero()[:, 0]
+
+    def backward_frames(self, chosen: Int[Tensor, " n"]) -> range:
+        """The frames that these backward runs need, from the last to the first."""
+        if not len(chosen):
+            return range(0)
+        return range(int(self.runs.frame[chosen].max()), int(self.runs.last[chosen].min()) - 1, -1)
+
+    def fused_tracks(self, num_frames: int, size: Size, cuts: Sequence[int]) -> Tracks:
+        """The tracks (T N) of the points in the first frames."""
+        columns = self.tracks(num_frames)
+        num_points = len(self._fused)
+        own = columns.map(lambda x: x[:, :num_points].contiguous())
+        tracks = hide_behind_cuts(own, self._earliest.frame, cuts, self._tracker.config)
+        if not num_frames or not self._fused.any():
+            return tracks
+
+        fused = fuse(self._candidates(columns, cuts), size, self._min_distance, self._exclusive[self._fused])
+        for field in fields(Tracks):
+            getattr(tracks, field.name)[:, self._fused] = getattr(fused, field.name)
+        return tracks
+
+    def _candidates(self, columns: Tracks, cuts: Sequence[int]) -> Candidates:
+        """The lanes of the points that are fused; each run is hidden behind cuts as any track would be."""
+        assert columns.reason is not None
+        num_frames, num_points = len(columns.tracks), len(self._fused)
+        runs = self.runs.map(lambda x: x[(self.runs.column >= num_points) & (self.runs.frame < num_frames)])
+        born = torch.zeros_like(columns.visible)
+        born[runs.frame, runs.column] = True
+
+        for birth, last, column in torch.column_stack([runs.frame, runs.last, runs.column]).tolist():
+            start, end = sorted([birth, num_frames - 1 if last == ENDLESS else last])
+            crossed = [cut - start for cut in cuts[bisect(cuts, start) : bisect(cuts, end)]]
+            if crossed:
+                place = slice(start, end + 1), slice(column, column + 1)
+                run = columns.map(itemgetter(place))
+                hidden = hide_behind_cuts(run, torch.tensor([birth - start]), crossed, self._tracker.config)
+                columns.visible[place] = hidden.visible
+                columns.reason[place] = hidden.reason
+        lanes = Candidates(**vars(columns), born=born)
+        return lanes.map(lambda x: x[:, num_points:].unflatten(1, (-1, LANES)))
+
+
+class Stretch:
+    """Tracks points through some ``frames`` of a video from their keyframes there, one frame a call.
+
+    Hand ``step`` the frames of each of ``passes`` in turn, and then ask for ``tracks``. Keyframes outside of
+    ``frames`` are left out. Raises ValueError for a point that has none inside.
+    """
+
+    def __init__(
+        self,
+        tracker: OnlineTracker,
+        keyframes: Keyframes,
+        frames: range,
+        min_distance: float | int | None = None,
+    ) -> None:
+        is_inside = (keyframes.frame >= frames.start) & (keyframes.frame < frames.stop)
+        inside = keyframes.map(lambda x: x[is_inside])
+        if missing := set(range(keyframes.num_points)) - set(inside.point.tolist()):
+            raise ValueError(f"point {min(missing)} has no keyframe from {frames.start} to {frames.stop - 1}")
+        inside = replace(inside, frame=inside.frame - frames.start)
+        self.frames = frames
+        self._clip = KeyframeTracker(tracker, inside, backward=True, min_distance=min_distance)
+        self._shots = CutFinder(tracker.config.cuts)
+        self._size: Size = (0, 0)
+        self._steps = 0
+        self._shown = torch.arange(keyframes.num_points)  # the column of each point's newest run
+
+        points = range(keyframes.num_points)
+        self._forward = self._clip.runs_of(points, backward=False)
+        self._backward = self._clip.runs_of(points, backward=True)
+        back = self._clip.backward_frames(self._backward)
+        self.passes = [frames]
+        if back:
+            self.passes.append(range(frames.start + back.start, frames.start + back.stop, -1))
+
+    def step(self, t: int, frame: Tensor | np.ndarray) -> Tracks:
+        """Track through frame ``t`` of the video; returns a preview (N), from each point's newest run."""
+        index = t - self.frames.start
+        frame = rgb(frame)
+        if self._steps == 0:
+            self._clip.begin(self._forward)
+        if self._steps == len(self.frames):
+            self._clip.begin(self._backward)
+        if self._steps < len(self.frames):
+            self._shots.see(frame)
+        self._clip.step(index, frame)
+        self._size = (frame.shape[-2], frame.shape[-1])
+        self._steps += 1
+
+        born = self._clip.born_in(index)
+        self._shown[self._clip.runs.point[born]] = self._clip.runs.column[born]
+        return self._clip.row(index).map(lambda x: x[self._shown])
+
+    def tracks(self) -> Tracks:
+        """The tracks (T N) in ``frames``; in fewer, if the first pass was not finished."""
+        return self._clip.fused_tracks(min(self._steps, len(self.frames)), self._size, self._shots.cuts)
+
+
+def by_frame(queries: Int[Tensor, " n"], frames: Int[Tensor, " n"]) -> dict[int, Tensor]:
+    """The queries of each frame, in their order."""
+    ordered, order = frames.sort(stable=True)
+    numbers, counts = ordered.unique_consecutive(return_counts=True)
+    return dict(zip(numbers.tolist(), queries[order].split(counts.tolist()), strict=True))
