@@ -2,10 +2,10 @@
 
 import re
 from argparse import Namespace
-from collections.abc import Iterator, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from contextlib import suppress
 from functools import partial
-from itertools import count, pairwise, product
+from itertools import pairwise, product
 from pathlib import Path
 from typing import NamedTuple
 
@@ -15,6 +15,7 @@ from torch import Tensor
 
 from retracker.commands import shell
 from retracker.commands.arguments import MATCH_FORMATS, SOLVERS
+from retracker.commands.output_names import folded, unused_stem
 from retracker.commands.shell import say
 from retracker.commands.tables import POSITION, parse_points, read_queries
 from retracker.host import MISTAKE
@@ -53,11 +54,12 @@ def run(args: Namespace) -> int:
         return shell.attempt(where, lambda: match(line.paths(), stem))
 
     if lines:
-        num_matched = list(map(match_line, lines, stems(lines))).count(0)
+        num_matched = list(map(match_line, lines, stems(lines, args.out))).count(0)
         say(f"{num_matched} of {len(lines)} pairs matched")
         return MISTAKE if num_matched < len(lines) else 0
     if args.stitch is None:
-        match([args.image_a, args.image_b], f"{args.image_a.stem}_{args.image_b.stem}")
+        images = [args.image_a, args.image_b]
+        match(images, stem_of(images, args.out))
     else:
         write_panorama(matcher, [*filter(None, [args.image_a, args.image_b]), *args.stitch], args.out)
     return 0
@@ -237,11 +239,15 @@ def file_names(line: str, folder: Path) -> Iterator[str]:
         yield name if "\\" not in name or (folder / name).exists() else name.replace("\\", "/")
 
 
-def stems(lines: Sequence[PairLine]) -> list[str]:
-    """Unique output names for the pairs, from the names of both images."""
-    taken: dict[str, None] = {}
+def stems(lines: Sequence[PairLine], out: Path = Path()) -> list[str]:
+    """Unique output names for the pairs."""
+    names: dict[str, str] = {}
     for line in lines:
-        name = "_".join(Path(word).stem for word in line.names)
-        candidates = (name if n == 1 else f"{name}_{n}" for n in count(1))
-        taken[next(candidate for candidate in candidates if candidate not in taken)] = None
-    return list(taken)
+        name = stem_of([line.folder / word for word in line.names], out, names)
+        names[folded(name)] = name
+    return list(names.values())
+
+
+def stem_of(images: Sequence[Path], out: Path, taken: Collection[str] = ()) -> str:
+    """An output name from the names of both images, which no other pair's matches have."""
+    return unused_stem("_".join(image.stem for image in images), out, "_matches.npz", images, taken)

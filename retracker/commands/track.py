@@ -1,8 +1,6 @@
 """``retracker track``: track points through videos, cameras and streams."""
 
-import re
 from argparse import Namespace
-from collections import Counter
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, nullcontext, suppress
 from dataclasses import replace
@@ -20,6 +18,8 @@ from torch import Tensor, nn
 
 from retracker.commands import measure, shell, tables
 from retracker.commands.arguments import DEFAULT_GRID, DEFAULT_SPACING
+from retracker.commands.inputs import Video, is_live, videos_named
+from retracker.commands.output_names import note_owner, output_names
 from retracker.commands.shell import say
 from retracker.cpu.accelerate import can_accelerate
 from retracker.host import MISTAKE
@@ -31,8 +31,6 @@ from retracker.media.sources import (
     VideoFile,
     Window,
     open_frames,
-    pictures_in,
-    videos_in,
 )
 from retracker.media.track_formats import TRACK_FORMATS, WITH_VIDEO, check_installed
 from retracker.media.video import UNKNOWN_FPS, VideoWriter
@@ -54,7 +52,7 @@ Stop = Callable[[], bool]  # whether Ctrl-C was pressed
 def run(args: Namespace) -> int:
     """Track each video; one that fails does not stop the others. Returns the exit code."""
     check_arguments(args)
-    videos = [video for given in args.video for video in videos_of(given)]
+    videos = videos_named(args.video)
     if args.scenes:
         for video in videos:
             print_scenes(video, chosen_window(args), args.fps)
@@ -64,11 +62,12 @@ def run(args: Namespace) -> int:
         shell.say("--compile: changes nothing for these weights on this CPU, whose loops are always compiled")
     elif args.compile:
         shell.compile_model(model)
+    names = output_names([video.where for video in videos], args.out)
     codes = []
     with shell.interruptible() as stop:
-        for video, name in zip(videos, output_names(videos), strict=True):
+        for video, name in zip(videos, names, strict=True):
             action = partial(track_video, args, model, video, name, stop)
-            codes.append(shell.attempt("retracker track", action, f"{source_name(video)}: "))
+            codes.append(shell.attempt("retracker track", action, f"{source_name(video.where)}: "))
             if stop():
                 return shell.INTERRUPTED
     return MISTAKE if len(codes) > 1 and any(codes) else codes[0]
@@ -92,22 +91,6 @@ def check_arguments(args: Namespace) -> None:
     shell.check_folder("--out", args.out)
 
 
-def videos_of(given: str) -> list[str]:
-    """A file, a folder of frames, a camera, or each video of a folder of videos."""
-    videos = videos_in(given) if Path(given).is_dir() else []
-    if videos and pictures_in(given):
-        raise ValueError(f"{given}: holds videos and pictures; name the videos, or a folder of frames alone")
-    return [str(path) for path in videos] or [given]
-
-
-def output_names(videos: list[str]) -> list[str]:
-    """A unique name for the output files of each video."""
-    paths = [Path(live_name(video)) if is_live(video) else Path(video).resolve() for video in videos]
-    stems = Counter(path.stem for path in paths)
-    names = [path.stem if stems[path.stem] == 1 else path.name.replace(".", "_") for path in paths]
-    return [f"{name}_{k}" if names.count(name) > 1 else name for k, name in enumerate(names)]
-
-
 def chosen_window(args: Namespace) -> Window:
     end = args.end
     if args.max_frames is not None:
@@ -116,11 +99,12 @@ def chosen_window(args: Namespace) -> Window:
     return Window(start=args.start, end=end, stride=args.stride)
 
 
-def track_video(args: Namespace, model: nn.Module, video: str, name: str, stop: Stop) -> None:
+def track_video(args: Namespace, model: nn.Module, given: Video, name: str, stop: Stop) -> None:
     """Track one video or stream, and write ``<name>_tracks`` in the chosen formats."""
-    window = chosen_window(args)
+    window, video = chosen_window(args), given.where
+    formats = shell.parse_formats(args.save, TRACK_FORMATS)
     with ExitStack() as stack:
-        source = LiveSource(video, window, stack) if is_live(video) else open_frames(video, window, args.fps)
+        source = LiveSource(video, window, stack) if is_live(video) else given.open(window, args.fps)
         video = source_name(video) if is_live(video) else video
         result = run_tracker(args, model, source, name, stop)
         num_frames, num_points = result.visible.shape
@@ -136,9 +120,10 @@ def track_video(args: Namespace, model: nn.Module, video: str, name: str, stop: 
             say(source.report())
             source = open_frames(source.recording)
 
+        note_owner(args.out, name, video, formats)
         failures = []
         # Videos last: they are slow, and fail most often.
-        for kind in sorted(shell.parse_formats(args.save, TRACK_FORMATS), key=WITH_VIDEO.__contains__):
+        for kind in sorted(formats, key=WITH_VIDEO.__contains__):
             path = args.out / f"{name}_tracks{TRACK_FORMATS[kind].ending}"
             try:
                 motion = measure.motion_for(kind, args, result, float(source.pixel_aspect))
@@ -236,11 +221,12 @@ def print_cuts(result: TrackResult, window: Window) -> None:
     say(f"{where}; after a cut, points are hidden until they are confidently re-detected")
 
 
-def print_scenes(video: str, window: Window, fps: float | None = None) -> None:
+def print_scenes(given: Video, window: Window, fps: float | None) -> None:
     """Print a line for each scene of a video."""
+    video = given.where
     if is_live(video):
         raise ValueError(f"--scenes: expected a recorded video, got {source_name(video)}")
-    source, finder, times = open_frames(video, window, fps), CutFinder(), []
+    source, finder, times = given.open(window, fps), CutFinder(), []
     for time_s, frame in shell.with_progress(source.timed(), f"scanning {video}", source.declared()):
         finder.see(frame)
         times.append(time_s)
@@ -248,18 +234,6 @@ def print_scenes(video: str, window: Window, fps: float | None = None) -> None:
     for n, (start, end) in enumerate(pairwise([0, *finder.cuts, len(times)]), 1):
         since = "" if times[start] is None else f", from {times[start]:.2f} s on"
         say(f"  {n}: frames {window.number(start)} to {window.number(end - 1)}{since}")
-
-
-def is_live(video: str) -> bool:
-    """Whether this names a camera or a stream, not a file."""
-    return (video.isdecimal() and not Path(video).exists()) or "://" in video
-
-
-def live_name(video: str) -> str:
-    """An output name for a camera or a stream, without credentials."""
-    if video.isdecimal():
-        return f"camera{video}"
-    return re.sub(r"\W+", "_", video.split("://", 1)[1].split("@")[-1].split("?")[0]).strip("_") or "stream"
 
 
 class LiveSource(FrameStream):

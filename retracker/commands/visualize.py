@@ -8,6 +8,7 @@ import torch
 
 from retracker.commands import shell
 from retracker.commands.arguments import SHEET_FRAMES, TRAIL
+from retracker.commands.output_names import possible_names
 from retracker.media.image import check_image_name
 from retracker.media.sources import FrameSource, Window
 from retracker.media.track_files import evenly_spaced
@@ -27,7 +28,7 @@ VIDEO_TURN = "15,65"
 
 def run(args: Namespace) -> None:
     """Raises ValueError for a user's mistake."""
-    out = args.out or Path(f"{args.video.stem}_{'spacetime.png' if args.spacetime else 'visualized.mp4'}")
+    out = args.out or default_output(args)
     _check_arguments(args, out)
     titles, turns = panel_titles(args), chosen_turns(args.turn, out)
     results = read_all([*args.tracks, *filter(None, [args.truth])])
@@ -51,6 +52,14 @@ def run(args: Namespace) -> None:
         overlay = SideBySide(panels=dict(zip(titles, painters, strict=True)), truth=truth)
     write_overlay(out, overlay, first, source, span, args.sheet or SHEET_FRAMES, shell.with_progress)
     shell.say(f"wrote {out}")
+
+
+def default_output(args: Namespace) -> Path:
+    """Named after the video, as its tracks are if they had to be told from those of a namesake."""
+    names = possible_names(str(args.video))
+    tracked = args.tracks[0].stem.removesuffix("_tracks")
+    name = tracked if tracked in names else names[0]
+    return Path(f"{name}_{'spacetime.png' if args.spacetime else 'visualized.mp4'}")
 
 
 # Options. Each function raises ValueError for invalid or conflicting ones.

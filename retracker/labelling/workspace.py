@@ -8,7 +8,7 @@ from typing import cast
 
 from retracker import checkpoint
 from retracker.labelling.labeller import folder_name, read_json
-from retracker.media.sources import pictures_in, videos_in
+from retracker.media.folders import is_result, pictures_in, videos_in
 
 
 def films_in(given: Sequence[str], part: str) -> list[Path]:
@@ -26,7 +26,7 @@ def _videos_below(path: Path) -> list[Path]:
     """Video files and folders of frames, at any depth."""
     if not path.is_dir():
         return [path]
-    videos = videos_in(path)
+    videos = [video for video in videos_in(path) if not is_result(video)]
     frames = pictures_in(path)
     if videos and frames:
         raise ValueError(f"{path}: holds videos and images; name the videos, or a folder of frames alone")

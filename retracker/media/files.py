@@ -65,6 +65,14 @@ def open_npz(path: str | Path, expected: str) -> Iterator[np.lib.npyio.NpzFile]:
         raise ValueError(f"{path}: holds no {expected} ({error})") from error
 
 
+def seen_from(folder: Path, path: str) -> str:
+    """A path relative to a folder, so that it stays right if both are moved together."""
+    try:
+        return Path(os.path.relpath(os.path.realpath(path), folder.resolve())).as_posix()
+    except ValueError:  # on another drive
+        return os.path.realpath(path)
+
+
 def existing_file(path: str | Path) -> Path:
     """Raise FileNotFoundError for a missing file, and ValueError for a folder or an empty file."""
     path = Path(path)

@@ -6,6 +6,7 @@ from collections.abc import Iterable
 from pathlib import Path
 
 from retracker.media.series import natural_order
+from retracker.media.video import DRAWN, read_comment
 
 PICTURE_ENDINGS = frozenset(
     "avif bmp heic heif jfif jp2 jpe jpeg jpg pbm pgm png pnm ppm tif tiff webp".split()
@@ -16,6 +17,8 @@ VIDEO_ENDINGS = frozenset(  # of what FFmpeg reads; its own lists do not tell vi
     "mpv mts mxf nsv nut obu ogm ogv ogx qt rm rmvb ser tod tp trp ts vc1 vob webm wmv wtv xvid y4m".split()
 )
 COUNTER = re.compile(r"%\d*d")  # FFmpeg's, as in frame_%04d.png
+DRAWINGS = ("_visualized", "_spacetime", "_panorama")  # how the names of the commands' outputs end
+BESIDE_ARRAYS = ("_tracks", "_matches", "_warp")  # likewise, but users' own files end in these, too
 
 
 def pictures_in(folder: str | Path) -> list[Path]:
@@ -45,6 +48,17 @@ def is_picture(path: Path) -> bool:
 
 def is_video(path: Path) -> bool:
     return path.suffix.lower()[1:] in VIDEO_ENDINGS
+
+
+def is_result(path: Path) -> bool:
+    """Whether this is a video or an image that one of our commands drew."""
+    if not (is_video(path) or is_picture(path)) or not path.is_file():
+        return False
+    if path.stem.endswith(DRAWINGS):
+        return True
+    if path.stem.endswith(BESIDE_ARRAYS) and path.with_suffix(".npz").exists():
+        return True
+    return path.suffix.lower() == ".mp4" and read_comment(path) == DRAWN
 
 
 def _visible_files(paths: Iterable[Path]) -> list[Path]:

@@ -23,7 +23,7 @@ from torch.utils.data import IterableDataset
 from retracker.media.files import existing_file
 from retracker.media.folders import PICTURE_ENDINGS as PICTURE_ENDINGS
 from retracker.media.folders import VIDEO_ENDINGS as VIDEO_ENDINGS
-from retracker.media.folders import files_matching, is_picture, is_video, pictures_in
+from retracker.media.folders import files_matching, is_picture, is_result, is_video, pictures_in
 from retracker.media.folders import videos_in as videos_in
 from retracker.media.image import (
     AnimationFrames,
@@ -348,6 +348,7 @@ def _open_path(name: str, window: Window) -> FrameSource:
 
 def _open_series(where: str, pictures: list[Path], window: Window) -> FrameSource:
     """The video that some image files hold, one frame each or as the parts of an OME-TIFF."""
+    pictures = [path for path in pictures if not is_result(path)] or pictures
     if len(pictures) > 1 and ".ome." in pictures[0].name.lower():
         with suppress(ValueError):
             frames = TiffPages(pictures[0]).video.frames

@@ -2,6 +2,7 @@
 
 import csv
 import importlib
+import os
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
 from itertools import chain, count
@@ -14,7 +15,7 @@ import torch
 from jaxtyping import Bool, Float, Float64, Int, Int64, UInt8
 from torch import Tensor
 
-from retracker.media.files import existing_file, open_npz, replacing, write_npz
+from retracker.media.files import existing_file, open_npz, replacing, seen_from, write_npz
 from retracker.media.text_tables import NumberTable, escape_formula, read_number_table
 from retracker.types import Reason, VideoTracks
 
@@ -31,7 +32,8 @@ def write_tracks_npz(path: Path, result: VideoTracks, video: str) -> None:
     names = ("tracks", "visible", "confidence", "fps", "times", "frames", "ids", "names", "size", "queries")
     reason = _unless_stale(result.reason, result.visible)
     arrays = {name: getattr(result, name) for name in (*names, "playback_fps", "keyframes")}
-    write_npz(path, video=video, reason=reason, **arrays)
+    source = seen_from(Path(path).parent, video) if os.path.exists(video) or "*" in video else None
+    write_npz(path, video=video, source=source, reason=reason, **arrays)
 
 
 def write_tracks_csv(

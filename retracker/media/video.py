@@ -42,6 +42,7 @@ STILL_IMAGE = Disposition.attached_pic | Disposition.timed_thumbnails
 LOOK_AHEAD = 20  # packets that are read to tell video streams from cover images
 LONGEST_GAP = 10.0  # s: in formats that allow discontinuities, FFmpeg takes a longer gap for one
 BT_709 = 1  # the code of that standard's matrix, primaries and transfer curve: what browsers assume
+DRAWN = "Tracks drawn by ReTracker"  # the comment by which a result is told from a recording
 UNSPECIFIED = 2  # the code for none of the standards
 LIMITED_RANGE = 1
 TICK = Fraction(1, 90_000)  # s, of files whose frames have times of their own (as in MPEG-2)
@@ -127,6 +128,13 @@ def probe(path: str | Path) -> VideoInfo:
     )
 
 
+def read_comment(path: str | Path) -> str:
+    """A video's comment; empty if it has none or cannot be opened."""
+    with suppress(ValueError, OSError), _open(path) as (container, _):
+        return container.metadata.get("comment", "")
+    return ""
+
+
 def count_frames(path: str | Path) -> int:
     """The number of frames, without decoding more than the first."""
     return scan_packets(path)[0]
@@ -146,10 +154,14 @@ def scan_packets(path: str | Path) -> tuple[int, list[float] | None]:
 
 
 def write_video(
-    path: str | Path, frames: Iterable[Tensor], fps: float | int, times: Sequence[float] | None = None
+    path: str | Path,
+    frames: Iterable[Tensor],
+    fps: float | int,
+    times: Sequence[float] | None = None,
+    comment: str = "",
 ) -> None:
     """Write RGB frames (3, H, W) as H.264 in MP4; ``times`` (s) are for a variable frame rate."""
-    with VideoWriter(path, fps) as writer:
+    with VideoWriter(path, fps, comment) as writer:
         for t, frame in enumerate(frames):
             writer.write(frame, None if times is None else times[t])
 
@@ -162,11 +174,12 @@ class VideoWriter:
     Frames that do not come at an even rate are all written with their times.
     """
 
-    def __init__(self, path: str | Path, fps: float | int) -> None:
+    def __init__(self, path: str | Path, fps: float | int, comment: str = "") -> None:
         if not 0 < fps < inf:
             raise ValueError(f"expected a positive number of frames per second, got {fps}")
         self.path = Path(path)
         self.fps = Fraction(fps).limit_denominator(max(1001, ceil(1 / fps)))  # 29.97 is 30000/1001
+        self._tags = {"comment": comment} if comment else {}
         self._session = self._write_file()
         self._size: tuple[int, int] | None = None  # H, W of the first frame
         self._start, self._ticks = 0.0, -1
@@ -184,6 +197,7 @@ class VideoWriter:
         web = {"movflags": "+faststart"}  # the index comes first, so that a browser can start at once
         with replacing(self.path) as partial:
             with av.open(str(partial.resolve()), "w", format="mp4", options=web) as self._container:
+                self._container.metadata.update(self._tags)
                 yield
                 if self._size is None:
                     raise ValueError(f"{self.path}: a video needs at least one frame, got none")

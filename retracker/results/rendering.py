@@ -17,7 +17,7 @@ from retracker.media.resizing import with_square_pixels
 from retracker.media.sources import FrameSource
 from retracker.media.timing import is_watchable
 from retracker.media.track_files import evenly_spaced
-from retracker.media.video import write_video
+from retracker.media.video import DRAWN, write_video
 from retracker.results.tracked_frames import Progress, as_played, silently, source_of, uneven_times
 from retracker.types import VideoTracks
 from retracker.visualize.angles import AnglePainter
@@ -125,7 +125,7 @@ def write_gif_or_mp4(
     if out.suffix.lower() == ".gif":
         write_animation(out, frames, fps)
     else:
-        write_video(out, frames, fps, times)
+        write_video(out, frames, fps, times, DRAWN)
 
 
 def _write_sheet(

@@ -14,7 +14,7 @@ from retracker.media.sources import FrameSource
 from retracker.media.track_files import write_rrd, write_tracks_csv
 from retracker.media.track_formats import TRACK_FORMATS, WITH_VIDEO, check_installed, write_tracks
 from retracker.media.units import Motion
-from retracker.media.video import UNKNOWN_FPS, write_video
+from retracker.media.video import DRAWN, UNKNOWN_FPS, write_video
 from retracker.results.tracked_frames import Progress, as_played, silently, source_of, uneven_times
 from retracker.types import VideoTracks
 from retracker.visualize.angles import AnglePainter
@@ -96,4 +96,4 @@ def _save_with_frames(
         numbered = enumerate(progress(frames, "drawing", num_frames))
         drawn = (with_square_pixels(overlay.draw(frame, t), source.pixel_aspect) for t, frame in numbered)
         played = as_played(result)
-        write_video(path, drawn, played.fps or float(UNKNOWN_FPS), uneven_times(played))
+        write_video(path, drawn, played.fps or float(UNKNOWN_FPS), uneven_times(played), DRAWN)

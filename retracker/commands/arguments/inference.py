@@ -57,7 +57,7 @@ def _add_frames(parser: OneLineParser) -> None:
 def parse_track(argv: Sequence[str] | None) -> argparse.Namespace:
     parser = OneLineParser(prog="retracker track", description="Track points through videos.")
     add = parser.add_argument
-    add("video", nargs="+", help="a video, a folder of its frames or of videos, a camera's number, or a URL")
+    add("video", nargs="+", help="a video, a folder or pattern of frames or videos, a camera's number, a URL")
 
     points = parser.add_mutually_exclusive_group().add_argument
     points("--queries", type=Path, metavar="FILE", help=".csv of lines t,x,y (frame, px), or .npz of tracks")
