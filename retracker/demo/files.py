@@ -2,7 +2,7 @@
 
 import re
 from collections import deque
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from http import HTTPStatus
@@ -11,17 +11,19 @@ from secrets import token_hex
 
 import numpy as np
 import torch
-from jaxtyping import Bool
+from jaxtyping import Bool, Float
 from torch import Tensor
 
+from retracker.demo.measuring import Measuring
 from retracker.demo.points import UserError, naming
-from retracker.demo.session import Session, Work
+from retracker.demo.session import Session, SessionClip, Work
 from retracker.media.resizing import with_square_pixels
 from retracker.media.track_files import write_rrd, write_tracks_csv
 from retracker.media.track_formats import TRACK_FORMATS, is_installed, write_tracks
-from retracker.media.units import measure
 from retracker.media.video import VideoWriter
 from retracker.results import TrackResult
+from retracker.results.measuring import Measurement, measure
+from retracker.visualize.angles import AnglePainter
 from retracker.visualize.tracks import TrackPainter, TrackStyle
 
 HEAD_BYTES = 512
@@ -63,8 +65,13 @@ def with_suffix(path: Path, name: str) -> Path:
     raise UserError(f"{name}: is no video (known are {known})")
 
 
-def write_download(session: Session, kind: str, style: TrackStyle | None = None) -> Path:
-    """A new file in the session's folder, for the caller to delete. Raises UserError if there is no point."""
+def write_download(
+    session: Session, kind: str, style: TrackStyle | None = None, *, measured: bool = False
+) -> Path:
+    """A new file in the session's folder, for the caller to delete. Raises UserError if there is no point.
+
+    A table has measured columns if ``measured`` asks for them, or the user has chosen how to measure.
+    """
     if kind not in FORMATS:
         raise UserError(f"expected one of {', '.join(FORMATS)}, got {kind!r}", HTTPStatus.NOT_FOUND)
     if not session.points:
@@ -78,8 +85,8 @@ def write_download(session: Session, kind: str, style: TrackStyle | None = None)
             clip, work, (result, known) = session.clip, session.work, result_of(session, session.points)
         with_gaps = replace(result, tracks=result.tracks.where(known[..., None], torch.nan))
         if kind == "csv":
-            measured = measure(with_gaps, clip.scale(work.ruler)).columns if work.ruler else None
-            write_tracks_csv(path, with_gaps, measured)
+            measured = measured or work.ruler is not None or work.measuring != Measuring()
+            write_tracks_csv(path, with_gaps, measure_work(result, clip, work).columns if measured else None)
         elif kind == "rrd":
             colours = np.array([point.colour for point in work.points.values()], np.uint8)
             write_rrd(path, result, (frame for _, frame in session.decode(work.span)), colours)
@@ -87,6 +94,17 @@ def write_download(session: Session, kind: str, style: TrackStyle | None = None)
             write_mp4(path, session, work, with_gaps, style)
         else:
             write_tracks(path, result, kind, clip.name)
+    return path
+
+
+def write_plot(session: Session, quantity: str, keys: Sequence[int]) -> Path:
+    """A quantity of some points as a PNG in the session's folder, for the caller to delete."""
+    measurement = measure_points(session, keys)
+    if measurement is None:
+        raise UserError("there are no points yet", HTTPStatus.CONFLICT)
+    path = session.folder / f"{token_hex(8)}.png"
+    with naming(path, "plot"):
+        measurement.plot(path, [quantity], keys)
     return path
 
 
@@ -101,32 +119,70 @@ def write_mp4(
     painter.ids = result.labels
     colours = np.array([point.colour for point in points], float)
     painter.scene = replace(painter.scene, colours=colours, jumps=corrected)
+    overlay: TrackPainter | AnglePainter = painter
+    if work.measuring.angles:
+        overlay = AnglePainter(painter, measure_work(result, session.clip, work))
     with VideoWriter(path, session.clip.fps) as writer:
         for t, frame in session.decode(span):
-            drawn = with_square_pixels(painter.draw(frame, t - span.start), session.clip.pixel_aspect)
+            drawn = with_square_pixels(overlay.draw(frame, t - span.start), session.clip.pixel_aspect)
             writer.write(drawn, session.times[t])
+
+
+def measure_points(session: Session, keys: Sequence[int]) -> Measurement | None:
+    """The motion of these points and of those of all angles, in the chosen frames; None if there are none."""
+    with session.lock:
+        clip, work = session.clip, session.work
+        wanted = set(keys).union(*work.measuring.angles)
+        if not (present := [key for key in work.points if key in wanted]):
+            return None
+        result, _ = result_of(session, present)
+    return measure_work(result, clip, work)
+
+
+def measure_work(result: TrackResult, clip: SessionClip, work: Work) -> Measurement:
+    """Measure some of a session's tracks as the user has chosen."""
+    chosen = work.measuring
+    scale = clip.scale(work.ruler)
+    return measure(result, scale, axes=chosen.axes, smoothing=chosen.smoothing, angles=chosen.angles)
 
 
 def result_of(session: Session, keys: Iterable[int]) -> tuple[TrackResult, Bool[Tensor, "T N"]]:
     """Some points in the chosen frames, and where their positions are known.
 
-    Unknown positions repeat the last known one (else the first), hidden and with confidence 0.
+    Unknown positions repeat the last known one (else the first), hidden and with confidence 0. Those that
+    are marked as wrong count as unknown.
     """
     points, clip, span = [session.points[key] for key in keys], session.clip, session.work.span
     tracks = np.stack([point.track for point in points], axis=1)  # T N
+    for n, point in enumerate(points):
+        for first, final in point.wrong:
+            tracks["known"][first : final + 1, n] = False
     last = np.maximum.accumulate(np.where(tracks["known"], np.arange(len(tracks))[:, None], -1))
     last = np.where(last < 0, tracks["known"].argmax(0), last)[span]
-    known, times = tracks["known"][span], dict(enumerate(clip.times or ())) | session.times
+    known = tracks["known"][span]
+    fps = session.work.measuring.fps or clip.fps * clip.slowdown
     result = TrackResult(
         tracks=torch.from_numpy(np.take_along_axis(tracks["tracks"], last[..., None], axis=0)),
         visible=torch.from_numpy(tracks["visible"][span] & known),
         confidence=torch.from_numpy(np.where(known, tracks["confidence"][span], np.float32(0))),
         size=clip.size,
-        fps=clip.fps,
-        times=torch.tensor([times[t] for t in span], dtype=torch.float64) if span[-1] in times else None,
+        fps=fps,
+        playback_fps=None if fps == clip.fps else clip.fps,
+        times=_capture_times(session),
         frames=None if len(span) == clip.num_frames else torch.tensor(span),
         queries=torch.tensor([point.anchors[0] for point in points], dtype=torch.float64),
         ids=torch.tensor([point.key for point in points]),
         names=tuple(point.name for point in points) if any(point.name for point in points) else None,
     )
     return result, torch.from_numpy(known)
+
+
+def _capture_times(session: Session) -> Float[Tensor, " T"] | None:
+    """When the chosen frames were taken: at the rate that the user stated, or else by their timestamps."""
+    clip, span, stated_fps = session.clip, session.work.span, session.work.measuring.fps
+    if stated_fps is not None:
+        return torch.tensor(span, dtype=torch.float64) / stated_fps
+    times = dict(enumerate(clip.times or ())) | session.times
+    if span[-1] not in times:
+        return None
+    return torch.tensor([times[t] for t in span], dtype=torch.float64) / clip.slowdown

@@ -1,6 +1,6 @@
 """A point with its query, corrections and track; and the demo's error type."""
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from http import HTTPStatus
@@ -64,6 +64,7 @@ class Point:
     anchors: tuple[Anchor, ...]
     track: Shaped[np.ndarray, " T"]  # of TRACK; tracking writes into it
     name: str = ""  # empty: it is shown by its key
+    wrong: tuple[tuple[int, int], ...] = ()  # first and last frames of stretches that the user has rejected
 
     @staticmethod
     def create(key: int, hue: float, anchor: Anchor, num_frames: int) -> "Point":
@@ -80,20 +81,39 @@ class Point:
     def corrected(self, anchor: Anchor) -> "Point":
         """A copy with a new anchor; the track from there to the next anchor is dropped.
 
-        Before the first anchor, all that was tracked backward is dropped, too.
+        Before the first anchor, all that was tracked backward is dropped, too. A wrong stretch that holds the
+        anchor loses its mark.
         """
         others, track = [old for old in self.anchors if old.t != anchor.t], self.track.copy()
         start = anchor.t if any(old.t < anchor.t for old in others) else 0
         end = min((old.t for old in others if old.t > anchor.t), default=None)
         track["known"][start:end] = False
         track[anchor.t] = (anchor.x, anchor.y), True, 1.0, True
-        return replace(self, anchors=tuple(sorted([*others, anchor])), track=track)
+        wrong = tuple((first, last) for first, last in self.wrong if not first <= anchor.t <= last)
+        return replace(self, anchors=tuple(sorted([*others, anchor])), track=track, wrong=wrong)
+
+    def with_wrong(self, stretches: Iterable[Any]) -> "Point":
+        """A copy in which just these stretches are wrong; those that touch become one. Raises UserError."""
+        merged: list[tuple[int, int]] = []
+        for first, last in sorted(self._stretch(stretch) for stretch in stretches):
+            if merged and first <= merged[-1][1] + 1:
+                merged[-1] = (merged[-1][0], max(last, merged[-1][1]))
+            else:
+                merged.append((first, last))
+        return replace(self, wrong=tuple(merged))
+
+    def _stretch(self, frames: Any) -> tuple[int, int]:
+        is_pair = isinstance(frames, list | tuple) and list(map(type, frames)) == [int, int]
+        if not (is_pair and 0 <= frames[0] <= frames[1] < len(self.track)):
+            raise UserError(f"a wrong stretch needs a first and a last frame of 0 to {len(self.track) - 1}")
+        return frames[0], frames[1]
 
     def with_track_of(self, other: "Point | None") -> "Point":
         """The point with the track of ``other``, if that has the same anchors."""
         if other is None or other.anchors != self.anchors:
             return self
-        return other if other.name == self.name else replace(other, name=self.name)
+        is_same = (other.name, other.wrong) == (self.name, self.wrong)
+        return other if is_same else replace(self, track=other.track)
 
     def open_segments(self, span: range, *, backward: bool) -> Iterator[Segment]:
         """The stretches in one direction in which the point is not known in all frames of ``span``.

@@ -6,7 +6,6 @@ from collections.abc import Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from hashlib import file_digest
 from http import HTTPStatus
-from math import isfinite
 from operator import index
 from pathlib import Path
 from secrets import token_hex
@@ -15,15 +14,18 @@ from typing import Any
 
 import numpy as np
 
+from retracker.demo.measuring import Measuring
 from retracker.demo.points import MAX_NAME, TRACK, TRACK_FIELDS, Point, UserError, checked_name
 from retracker.demo.session import Session, SessionClip, Work
 from retracker.media.files import BROKEN_ARCHIVE, archive_read
 
 SUFFIX = ".retracker"
-VERSION = 1
+VERSION = 2  # adds how to measure, and wrong stretches
 ABOUT, TRACKS, VIDEO = "project.json", "tracks.npz", "film"  # in the archive; the video has its suffix, too
 ARRAYS = (*TRACK_FIELDS, "known")
 MAX_ABOUT_BYTES = 64 * 2**20
+MAX_KEY = 2**31  # of a point: far more than are ever added, and exact in the page and in tables
+COMPRESSIONS = (zipfile.ZIP_STORED, zipfile.ZIP_DEFLATED)  # other decoders raise errors of their own
 # What parsing malformed content may raise.
 UNREADABLE = (KeyError, TypeError, ValueError, AttributeError, OverflowError, MemoryError, *BROKEN_ARCHIVE)
 
@@ -42,13 +44,19 @@ def write_project(session: Session, settings: Mapping[str, Any], limit: int) -> 
         "size": clip.size,
     }
     video = {"name": clip.name, "bytes": clip.path.stat().st_size, "sha256": digest_of(clip.path)}
+    # A release that knows only version 1 would measure otherwise, but can open all other projects.
+    is_plain = work.measuring == Measuring() and not any(point.wrong for point in points)
     about = {
         "format": "retracker project",
-        "version": VERSION,
+        "version": 1 if is_plain else VERSION,
         "film": video | {"width": clip.size[1], "height": clip.size[0], "num_frames": clip.num_frames},
         "frames": [work.span[0], work.span[-1]],
         "ruler": work.ruler and work.ruler._asdict(),
-        "points": [{"id": p.key, "name": p.name, "hue": p.hue, "anchors": p.anchors} for p in points],
+        "measuring": work.measuring.to_json(),
+        "points": [
+            {"id": p.key, "name": p.name, "hue": p.hue, "anchors": p.anchors, "wrong": p.wrong}
+            for p in points
+        ],
         "settings": settings,
     }
     path = session.folder / f"{token_hex(8)}{SUFFIX}"
@@ -81,20 +89,26 @@ class Project:
             if archive.getinfo(ABOUT).file_size > MAX_ABOUT_BYTES:
                 raise ValueError("its description is too long")
             self._about = json.loads(archive.read(ABOUT))
-            version, self._video = self._about["version"], self._about["film"]
-            if version > VERSION:
-                raise UserError(f"{name}: was saved by a newer ReTracker (version {version} of the format)")
+            version = index(self._about["version"])
+        if version > VERSION:
+            raise UserError(f"{name}: was saved by a newer ReTracker (version {version} of the format)")
+        with self._reading():
+            self._video = self._about["film"]
             self.video_name = checked_name(self._video["name"][-MAX_NAME:])
+            self._digest = self._video["sha256"]
             self.settings = dict(self._about["settings"])
+            json.dumps(self.settings, ensure_ascii=False, allow_nan=False).encode()  # as the page gets them
 
     @contextmanager
     def _reading(self) -> Iterator[zipfile.ZipFile]:
         """Open the archive; errors of its content, also in the body, become UserError."""
         try:
             with archive_read(), zipfile.ZipFile(self._path) as archive:
+                if any(member.compress_type not in COMPRESSIONS for member in archive.infolist()):
+                    raise ValueError("its compression is not known")
                 yield archive
-        except UserError:
-            raise
+        except UserError as error:
+            raise UserError(f"{self._name}: is damaged ({error})") from error
         except UNREADABLE as error:
             raise UserError(f"{self._name}: is no project of ReTracker, or is damaged") from error
 
@@ -109,31 +123,35 @@ class Project:
                 with archive.open(inside) as source, (folder / VIDEO).open("wb") as target:
                     copyfileobj(source, target)
                 return folder / VIDEO
-            size, digest = int(self._video["bytes"]), self._video["sha256"]
+            size = int(self._video["bytes"])
+            megabytes = max(0.1, size / 2**20)
         for path in open_videos:
-            if path.exists() and path.stat().st_size == size and digest_of(path) == digest:
+            if path.exists() and path.stat().st_size == size and digest_of(path) == self._digest:
                 return Path(copyfile(path, folder / VIDEO))
-        which = f"{self.video_name} ({max(0.1, size / 2**20):.1f} MB)"
+        which = f"{self.video_name} ({megabytes:.1f} MB)"
         message = f"{self._name}: was saved without its video. Open {which}, too"
         raise UserError(message, HTTPStatus.FAILED_DEPENDENCY)
 
     def work_on(self, clip: SessionClip) -> tuple[Work, str]:
         """The saved work, and a warning if the video's hash differs. Raises UserError if its shape does."""
-        with self._reading() as archive:
+        with self._reading():
             width, height, num_frames = (int(self._video[name]) for name in ("width", "height", "num_frames"))
-            if (height, width, num_frames) != (*clip.size, clip.num_frames):
-                expected = f"{self.video_name} with {width} x {height} px and {num_frames} frames"
-                got = f"{clip.size[1]} x {clip.size[0]} px and {clip.num_frames}"
-                message = f"{clip.name}: {self._name} belongs to {expected}; this has {got}"
-                raise UserError(message, HTTPStatus.CONFLICT)
+        if (height, width, num_frames) != (*clip.size, clip.num_frames):
+            expected = f"{self.video_name} with {width} x {height} px and {num_frames} frames"
+            got = f"{clip.size[1]} x {clip.size[0]} px and {clip.num_frames}"
+            message = f"{clip.name}: {self._name} belongs to {expected}; this has {got}"
+            raise UserError(message, HTTPStatus.CONFLICT)
+        with self._reading() as archive:
             points = self._points(archive, clip)
             first, last = map(int, self._about["frames"])
             if not 0 <= first <= last < num_frames:
                 raise ValueError("its chosen frames are not in the video")
-            ruler = self._about["ruler"] and clip.ruler(**self._about["ruler"])
-        same = self._video["sha256"] == digest_of(clip.path)
+            ruler = clip.ruler(**self._about["ruler"]) if self._about["ruler"] else None
+            measuring = Measuring().updated(self._about.get("measuring", {}), points)
+        same = self._digest == digest_of(clip.path)
         remark = f"{clip.name} is another file than {self.video_name}, of the same size and length"
-        return Work(points=points, span=range(first, last + 1), ruler=ruler), "" if same else remark
+        work = Work(points=points, span=range(first, last + 1), ruler=ruler, measuring=measuring)
+        return work, "" if same else remark
 
     def _points(self, archive: zipfile.ZipFile, clip: SessionClip) -> dict[int, Point]:
         entries = self._about["points"]
@@ -144,15 +162,25 @@ class Project:
             if sum(one.file_size for one in stored.zip.infolist()) > max_bytes(clip.num_frames, len(entries)):
                 raise ValueError("its tracks are longer than its video")
             for name in ARRAYS:
-                values = stored[name].swapaxes(0, 1).astype(tracks[name].dtype)  # N T
+                with np.errstate(over="ignore"):  # what float32 cannot hold is refused below
+                    values = (
+                        stored[name].swapaxes(0, 1).astype(tracks[name].dtype, casting="same_kind")
+                    )  # N T
                 if values.shape != tracks[name].shape or not np.isfinite(values).all():
                     raise ValueError("its tracks do not fit its points")
                 tracks[name] = values
+        if ((tracks["confidence"] < 0) | (tracks["confidence"] > 1)).any():
+            raise ValueError("its confidences are no probabilities")
         points: dict[int, Point] = {}
         for entry, track in zip(entries, tracks, strict=True):
             key, hue = int(entry["id"]), float(entry["hue"])
             anchors = tuple(sorted(clip.anchor(index(t), float(x), float(y)) for t, x, y in entry["anchors"]))
-            if key < 1 or key in points or not isfinite(hue) or not anchors:
+            frames = {anchor.t for anchor in anchors}
+            if (
+                not (0 < key <= MAX_KEY and 0 <= hue <= 360 and 0 < len(anchors) == len(frames))
+                or key in points
+            ):
                 raise ValueError(f"point {key} cannot be used")
             points[key] = Point(key, hue, anchors, track, checked_name(entry["name"]))
+            points[key] = points[key].with_wrong(entry.get("wrong", ()))
         return points

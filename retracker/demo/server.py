@@ -30,12 +30,19 @@ from starlette.staticfiles import StaticFiles
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 from torch import Tensor, nn
 
-from retracker.demo.files import FORMATS, display_name, result_of, with_suffix, write_download
+from retracker.demo.files import (
+    FORMATS,
+    display_name,
+    measure_points,
+    with_suffix,
+    write_download,
+    write_plot,
+)
 from retracker.demo.points import Point, UserError, checked_name, naming, track_json
 from retracker.demo.project import SUFFIX, Project, write_project
 from retracker.demo.session import Session, SessionClip, Sessions, open_clip
 from retracker.demo.worker import Worker
-from retracker.media.units import measure
+from retracker.results.measuring import Measurement
 from retracker.visualize.tracks import TrackStyle
 
 PAGE = Path(__file__).parent / "page"
@@ -101,6 +108,7 @@ class Demo:
             ("POST", "/cancel"): self.cancel,
             ("GET", "/progress"): self.progress,
             ("GET", "/motion"): self.motion,
+            ("GET", "/plot"): self.plot,
             ("GET", "/download/{kind}"): self.download,
             ("POST", "/project"): self.save_project,
             ("PUT", "/project"): self.load_project,
@@ -196,22 +204,28 @@ class Demo:
         return JSONResponse(progress_of(self._session(request), query_numbers(request, "since", 0)[0]))
 
     def motion(self, request: Request) -> Response:
-        """Positions, path and speed of some points, from the first chosen frame on; null where hidden."""
-        session = self._session(request)
+        """The curves of some points and of all angles, from the first chosen frame on; null where hidden."""
+        session, keys = self._session(request), query_numbers(request, "points")[:MAX_CURVES]
         with session.lock:
-            keys = [key for key in query_numbers(request, "points")[:MAX_CURVES] if key in session.points]
-            work, result = session.work, result_of(session, keys)[0] if keys else None
-        scale = session.clip.scale(work.ruler)
-        curves = measure(result, scale).curves if result else {}
-        points = {key: {name: plotted(x[:, n]) for name, x in curves.items()} for n, key in enumerate(keys)}
-        return JSONResponse({"unit": scale.unit, "first": work.span.start, "points": points})
+            work, measurement = session.work, measure_points(session, keys)
+        reply = {"unit": session.clip.scale(work.ruler).unit, "first": work.span.start}
+        if measurement is None:
+            return JSONResponse(reply | {"points": {}, "angles": []})
+        return JSONResponse(reply | curves_json(measurement, keys, request.query_params.get("quantity")))
+
+    def plot(self, request: Request) -> Response:
+        """A quantity of some points as a picture for a report."""
+        session, quantity = self._session(request), request.query_params.get("quantity", "")
+        path = write_plot(session, quantity, query_numbers(request, "points")[:MAX_CURVES])
+        return send_and_delete(path, session, f"_{quantity}.png")
 
     def download(self, request: Request) -> Response:
         """The tracks as a file; a video is drawn as the page shows it."""
         session, kind = self._session(request), request.path_params["kind"]
         trail = query_numbers(request, "trail", TrackStyle.trail)[0]
         hidden = "skip" if request.query_params.get("hidden") == "0" else "ring"
-        path = write_download(session, kind, TrackStyle(trail=trail, dimming=0, hidden=hidden))
+        style = TrackStyle(trail=trail, dimming=0, hidden=hidden)
+        path = write_download(session, kind, style, measured=request.query_params.get("measured") == "1")
         return send_and_delete(path, session, f"_tracks{FORMATS[kind].ending}")
 
     async def save_project(self, request: Request) -> Response:
@@ -243,6 +257,7 @@ class Demo:
             clip, state = session.clip, _changes(session, {}) | {"session": key, "settings": session.settings}
         video = {"name": clip.name, "height": clip.size[0], "width": clip.size[1], "times": clip.times}
         video |= {"num_frames": clip.num_frames, "fps": clip.fps, "pixel_aspect": float(clip.pixel_aspect)}
+        video |= {"slowdown": clip.slowdown}
         return JSONResponse(state | video | {"job": progress_of(session)})
 
 
@@ -274,14 +289,27 @@ def set_ruler(session: Session, body: Json) -> None:
     session.edit(ruler=session.clip.ruler(ends[0], ends[1], body["length"], str(body.get("unit"))))
 
 
+def set_measuring(session: Session, body: Json) -> None:
+    """Change those of the choices that the request names."""
+    session.edit(measuring=session.work.measuring.updated(body, session.points))
+
+
+def mark_wrong(session: Session, body: Json) -> None:
+    if not isinstance(body.get("stretches"), list):
+        raise UserError("stretches: expected pairs of frames [first, last]")
+    session.mark_wrong(body["point"], body["stretches"])
+
+
 EDITS: dict[tuple[str, str], Edit] = {
     ("POST", "/points"): add_points,
     ("DELETE", "/points"): lambda session, _: session.edit(points={}),
     ("PUT", "/points/{point:number}"): correct_point,
     ("DELETE", "/points/{point:number}"): lambda session, body: session.remove(body["point"]),
     ("PUT", "/points/{point:number}/name"): rename_point,
+    ("PUT", "/points/{point:number}/wrong"): mark_wrong,
     ("PUT", "/span"): lambda session, body: session.set_span(integer(body, "first"), integer(body, "last")),
     ("PUT", "/ruler"): set_ruler,
+    ("PUT", "/measuring"): set_measuring,
     ("POST", "/undo"): lambda session, _: session.revert("undo"),
     ("POST", "/redo"): lambda session, _: session.revert("redo"),
 }
@@ -356,15 +384,39 @@ def _changes(session: Session, before: dict[int, Point]) -> Json:
     for point in (point for key, point in work.points.items() if before.get(key) is not point):
         frames = np.flatnonzero(point.track["known"])
         about = {"id": point.key, "name": point.name, "colour": point.colour, "anchors": point.anchors}
-        changed.append({**about, "t": frames.tolist(), **track_json(point.track[frames])})
+        changed.append(
+            {**about, "wrong": point.wrong, "t": frames.tolist(), **track_json(point.track[frames])}
+        )
     return {
         "order": list(work.points),
         "changed": changed,
         "span": [work.span[0], work.span[-1]],
         "ruler": work.ruler and work.ruler._asdict(),
+        "measuring": work.measuring.to_json(),
         "revision": session.revision,
         **{direction: bool(steps) for direction, steps in session.history.items()},
     }
+
+
+def curves_json(measurement: Measurement, keys: Sequence[int], quantity: str | None) -> Json:
+    """One quantity of these points, or all without one; and the angles."""
+    assert measurement.tracks.ids is not None
+    ids = measurement.tracks.ids.tolist()
+    curves = {name: values for name, values in measurement.curves.items() if quantity in (None, name)}
+    points = {
+        key: {name: plotted(values[:, n]) for name, values in curves.items()}
+        for n, key in enumerate(ids)
+        if key in keys
+    }
+    angles = [
+        {
+            "points": [ids[n] for n in angle.points],
+            "angle": plotted(angle.degrees),
+            "angular_velocity": plotted(angle.degrees_per_s),
+        }
+        for angle in measurement.angles
+    ]
+    return {"points": points, "angles": angles, "smoothing": measurement.smoothing}
 
 
 def plotted(curve: Float[Tensor, " T"]) -> list[float | None]:

@@ -20,6 +20,7 @@ import numpy as np
 from jaxtyping import UInt8
 from torch import Tensor
 
+from retracker.demo.measuring import Measuring
 from retracker.demo.points import Anchor, Point, Segment, UserError, naming
 from retracker.media.resizing import finest_size, format_size
 from retracker.media.units import Scale
@@ -57,10 +58,11 @@ class SessionClip:
     path: Path
     name: str
     size: tuple[int, int]  # height and width, px
-    fps: float
+    fps: float  # of playback
     num_frames: int
     times: tuple[float, ...] | None  # s, as the packets declare them
     pixel_aspect: Fraction  # a pixel's width by its height
+    slowdown: float = 1.0  # seconds of playback for a real second, as the file notes
 
     def batch_size(self, most: int) -> int:
         """How many frames to decode at once."""
@@ -109,6 +111,7 @@ def open_clip(path: Path, name: str) -> SessionClip:
         num_frames=max(1, num_frames),
         times=tuple(times) if times and len(times) == num_frames else None,
         pixel_aspect=info.pixel_aspect,
+        slowdown=info.slowdown,
     )
 
 
@@ -173,6 +176,12 @@ class Work:
     points: dict[int, Point]
     span: range  # the frames to track and to save
     ruler: Ruler | None = None
+    measuring: Measuring = Measuring()
+
+    def changed(self, **changes: Any) -> "Work":
+        """A copy with other fields; an angle goes with any of its points."""
+        work = replace(self, **changes)
+        return replace(work, measuring=work.measuring.among(work.points))
 
 
 class Session:
@@ -245,6 +254,10 @@ class Session:
             raise UserError(f"there is already a point {name}", HTTPStatus.CONFLICT)
         self.edit(points=self.points | {key: replace(self._point(key), name=name)})
 
+    def mark_wrong(self, key: int, stretches: Iterable[Any]) -> None:
+        """Set the stretches of a point, each a first and a last frame, that count as not tracked."""
+        self.edit(points=self.points | {key: self._point(key).with_wrong(stretches)})
+
     def remove(self, key: int) -> None:
         removed = self._point(key)
         self.edit(points={point.key: point for point in self.points.values() if point is not removed})
@@ -260,7 +273,7 @@ class Session:
         """Change fields of the work, as one step that can be undone."""
         self._check_idle()
         self.history = {"undo": [*self.history["undo"], self.work][-MAX_UNDO:], "redo": []}
-        self.work, self.revision = replace(self.work, **changes), self.revision + 1
+        self.work, self.revision = self.work.changed(**changes), self.revision + 1
 
     def revert(self, direction: str) -> None:
         """Take one step of "undo" or "redo"; points that it does not touch keep their tracks."""
@@ -282,12 +295,14 @@ class Session:
 
         def cut(work: Work) -> Work:
             points = {
-                key: replace(point, anchors=anchors, track=point.track[:num_frames])
+                key: replace(point, anchors=anchors, track=point.track[:num_frames]).with_wrong(
+                    (first, min(last, num_frames - 1)) for first, last in point.wrong if first < num_frames
+                )
                 for key, point in work.points.items()
                 if (anchors := tuple(anchor for anchor in point.anchors if anchor.t < num_frames))
             }
             span = range(work.span.start, min(work.span.stop, num_frames))
-            return replace(work, points=points, span=span or range(num_frames))
+            return work.changed(points=points, span=span or range(num_frames))
 
         with self.lock:
             self.clip, self.revision = replace(self.clip, num_frames=num_frames), self.revision + 1

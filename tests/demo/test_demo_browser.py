@@ -243,3 +243,56 @@ def test_a_known_length_gives_a_speed_in_the_chosen_frames(page):
     page.select_option("#quantity", "x")
     go(page, 0)
     wait(page, "#strip-label:has-text('1.00 m ')")  # 40 px
+
+
+def test_axes_a_rate_and_a_wrong_stretch_change_the_plotted_numbers(page, tmp_path):
+    rows = "".join(f"{t},{20 + 2 * t * t},60,ball\n" for t in range(6))  # 4 px a frame squared
+    (tmp_path / "ball.csv").write_text("t,x,y,name\n" + rows)
+    page.set_input_files("#file", tmp_path / "ball.csv")
+    wait_for_points(page, 1)
+    page.select_option("#quantity", "ax")
+    wait(page, "#strip-label:has-text('ball: 256 px/s²')")
+    page.fill("#fps", "1/0,5")
+    press(page, "Enter")
+    wait(page, "#strip-label:has-text('ball: 16.0 px/s²')", "#clip:has-text('filmed at 2 frames/s')")
+    press(page, "x")
+    click(page, 100, 60, 1)
+    click(page, 10, 60, 1)  # x points left
+    press(page, "Enter")
+    wait(page, "#strip-label:has-text('ball: -16.0 px/s²')")
+
+    press(page, "p")
+    plot = page.locator("#plot").bounding_box()
+    assert plot["height"] == page.locator("#stage").bounding_box()["height"]
+    page.mouse.click(plot["x"] + plot["width"] - 30, plot["y"] + 99)
+    wait(page, '#stage[data-frame="5"]', "#time:has-text('2.50 s')")
+    press(page, "w")
+    go(page, 4)
+    press(page, "w")
+    wait(page, "#measures:has-text('4 – 5')", "#rows .wrong", "#strip-label:has-text('ball: –')")
+    page.click("#measures button:has-text('✕')")
+    wait(page, "#strip-label:has-text('ball: -16.0 px/s²')")
+    with page.expect_download() as waiting:
+        page.click("#plot-save")
+    assert waiting.value.suggested_filename == "street_ax.png"
+
+
+def test_an_angle_takes_the_points_that_are_clicked_and_makes_those_that_are_missing(page):
+    click(page, 20, 20, 1)
+    press(page, "a")
+    click(page, 20, 20, 1)
+    click(page, 20, 80, 2)
+    click(page, 80, 20, 3)
+    wait(page, "#measures:has-text('angle #1 – #2 – #3')", "#measures:has-text('45.')")
+    page.click("#rows tr:first-child .remove")
+    page.wait_for_selector("#measures:empty", state="attached")
+
+
+def test_slow_playback_waits_longer_for_each_frame(page):
+    page.clock.install(time=0)
+    page.clock.pause_at(3600)
+    press(page, "s", "s", "Space")  # a quarter of 8 frames a second
+    page.clock.run_for(490)
+    assert page.input_value("#frame") == "0"
+    page.clock.run_for(20)
+    assert page.input_value("#frame") == "1"

@@ -25,8 +25,13 @@ export function framePath(t) {
   return `api/sessions/${session}/frames/${t}`;
 }
 
-export async function download(kind, { trail, hidden }) {
-  await saveAs(await fetchOrFail(`api/sessions/${session}/download/${kind}?trail=${trail}&hidden=${Number(hidden)}`, {}), kind);
+export async function download(kind, { trail, hidden, measured }) {
+  const query = `trail=${trail}&hidden=${Number(hidden)}&measured=${Number(measured)}`;
+  await saveAs(await fetchOrFail(`api/sessions/${session}/download/${kind}?${query}`, {}), kind);
+}
+
+export async function downloadPlot(quantity, ids) {
+  await saveAs(await fetchOrFail(`api/sessions/${session}/plot?quantity=${quantity}&points=${ids}`, {}), "png");
 }
 
 // Returns whether the video is in it.

@@ -2,11 +2,10 @@
 
 import { call, download, own, saveProject, send, sendOwn, upload, use } from "./api.js";
 import { describe, listen } from "./keys.js";
-import { Motion, summary, written } from "./motion.js";
+import { Measuring } from "./measuring.js";
 import { Nudge } from "./nudge.js";
 import { Player } from "./player.js";
 import { nextUncertain, Points } from "./points.js";
-import { Ruler } from "./ruler.js";
 import { Span } from "./span.js";
 import { Stage } from "./stage.js";
 import { Strip } from "./strip.js";
@@ -32,7 +31,7 @@ let recorded = 0; // frames received; measured curves are stale when it changes
 let shown = 0; // the frame on the canvas: its picture comes after it is asked for
 
 const stage = new Stage($("stage"), {
-  place: (xy) => ruler.click(xy),
+  place: (xy, point, t) => measuring.place(xy, point, t),
   add: (xy, t) => change(() => own("POST", "/points", { t, points: [[xy.x, xy.y]] })),
   correct: (id, xy, t) => correct(id, xy, t),
   select: (id) => select(id, { reveal: true }),
@@ -57,8 +56,8 @@ const player = new Player({
 });
 const strip = new Strip($("strip"), (t) => go(t));
 const table = new Table($("rows"), {
-  select: (id) => select(id),
-  toggle: (id) => select(id === selected ? null : id),
+  select: (id) => measuring.pick(id) || select(id),
+  toggle: (id) => measuring.pick(id) || select(id === selected ? null : id),
   rename: (id, name) => change(() => own("PUT", `/points/${id}/name`, { name })).then(() => render()),
   remove: (id) => change(() => own("DELETE", `/points/${id}`)),
 });
@@ -67,8 +66,7 @@ const span = new Span({
   moving: (first, last) => strip.show({ span: [first, last] }),
   set: (first, last) => setSpan(first, last),
 });
-const ruler = new Ruler({ changed: () => render(), set: (answer) => setRuler(answer) });
-const motion = new Motion({ measured: () => render(), failed: (error) => toast(error.message, { bad: true }) });
+const measuring = new Measuring({ change, go, toast, render: () => render(), timeOf: (t) => player.timeOf(t) });
 const tracking = new Tracking({
   found: (answers) => {
     for (const found of answers) points.record(found);
@@ -131,7 +129,8 @@ function show(state) {
   use(state.session);
   player.pause();
   player.open(state.num_frames, state.fps, state.times);
-  motion.clear();
+  measuring.cancel();
+  measuring.motion.clear();
   tracking.stop();
   [clip, points, work, selected, shown] = [state, new Points(state.num_frames), state, null, 0];
   history.replaceState(null, "", `#${state.session}`);
@@ -140,15 +139,13 @@ function show(state) {
   document.title = `${state.name} – ReTracker`;
   $("clip-name").textContent = state.name;
   $("clip-name").title = state.name;
-  $("clip-facts").textContent =
-    `${state.width} × ${state.height} px · ${state.num_frames} frames · ${Number(state.fps.toFixed(2))} frames/s`;
   $("last").textContent = `/ ${state.num_frames - 1}`;
   $("frame").max = $("scrubber").max = state.num_frames - 1;
   span.open(state.num_frames);
   nudge.held = null;
-  ruler.close();
   stage.open(state.width, state.height, state.pixel_aspect);
   for (const [id, property] of Object.entries(SETTINGS)) if (id in state.settings) $(id)[property] = state.settings[id];
+  $("quantity").value ||= "confidence";
   $("trail-length").textContent = $("trail").value;
   take(state);
   player.seek(0);
@@ -206,7 +203,7 @@ async function loadPoints(file) {
 }
 
 // What a project remembers of the page.
-const SETTINGS = { trail: "value", hidden: "checked", backward: "checked", quantity: "value" };
+const SETTINGS = { trail: "value", hidden: "checked", backward: "checked", quantity: "value", "plot-large": "checked" };
 
 async function saveAll() {
   if (!clip) return;
@@ -226,6 +223,13 @@ function go(t) {
   if (nudge.held) nudge.end();
   if (tracking.active) $("follow").checked = false;
   return player.seek(t);
+}
+
+// Choose a speed of playback further down the menu.
+function slowDown(steps) {
+  const menu = $("speed");
+  menu.selectedIndex = Math.min(menu.length - 1, Math.max(0, menu.selectedIndex + steps));
+  player.speed = Number(menu.value);
 }
 
 // ---- points
@@ -291,12 +295,6 @@ function setSpan(first, last) {
   return change(() => own("PUT", "/span", { first, last })).then(() => render());
 }
 
-async function setRuler(answer) {
-  if (!await change(() => own("PUT", "/ruler", answer))) return;
-  if ($("quantity").value === "confidence") $("quantity").value = "speed";
-  render();
-}
-
 // Start moving the selected point with the arrow keys.
 function hold() {
   const point = points.get(selected);
@@ -356,7 +354,7 @@ async function save() {
   saving = true;
   render();
   try {
-    await download($("kind").value, { trail: $("trail").value, hidden: $("hidden").checked });
+    await download($("kind").value, { trail: $("trail").value, hidden: $("hidden").checked, measured: measuring.quantity !== "confidence" });
   } catch (error) {
     toast(error.message, { bad: true });
   }
@@ -369,25 +367,17 @@ async function save() {
 function render(picture) {
   const list = points.list;
   const look = { points: list, selected, t: shown };
-  const curves = measured(list);
-  const known = work.ruler && curves ? work.ruler : null;
-  const ends = ruler.ends ?? (known ? [known.start, known.end] : null);
+  const focus = points.get(selected) ?? (list.length === 1 ? list[0] : null);
+  measuring.show({ clip, work, points, selected, focus, t: shown, locked: tracking.active, recorded });
   stage.show(picture, {
-    placing: ruler.placing,
-    ends: ends?.map(([x, y]) => ({ x, y })),
-    length: known && !ruler.ends ? `${known.length} ${known.unit}` : "",
-    ...look, trail: Number($("trail").value), hidden: $("hidden").checked, locked: tracking.active, held: nudge.held,
+    ...look, ...measuring.overlay, trail: Number($("trail").value), hidden: $("hidden").checked, locked: tracking.active, held: nudge.held,
   });
   $("task").replaceChildren(...task());
-  strip.show({ ...look, numFrames: clip?.num_frames ?? 1, span: work.span, curves });
+  strip.show({ ...look, numFrames: clip?.num_frames ?? 1, span: work.span, wrong: measuring.wrongStretches });
   span.show(work.span, !clip || tracking.active);
-  const quantity = $("quantity").value;
-  table.show(list, shown, selected, tracking.active, curves && ((point) => written(motion.at(point.id, quantity, shown))));
-  $("value-title").textContent = curves ? `${quantity}, ${curves.unit}` : "confidence";
-  $("strip-label").textContent = legend(points.get(selected) ?? (list.length === 1 ? list[0] : null), quantity, curves);
-  $("measure").textContent = work.ruler ? "Change scale" : "Set scale";
-  $("measure").disabled = !clip || tracking.active;
-  $("time").textContent = clip ? `· ${player.timeOf(shown).toFixed(2)} s` : "";
+  const { column } = measuring;
+  table.show(list, shown, selected, tracking.active, column?.value);
+  $("value-title").textContent = column?.title ?? "confidence";
   $("count").textContent = list.length || "";
   $("no-points").hidden = list.length > 0;
   const open = points.numOpen(work.span, $("backward").checked);
@@ -404,32 +394,11 @@ function render(picture) {
   $("download").textContent = saving ? "Writing …" : "Download";
 }
 
-// The curves of the chosen quantity; null for the confidence, which the page knows itself.
-function measured(list) {
-  const quantity = $("quantity").value;
-  $("strip-box").classList.toggle("tall", quantity !== "confidence");
-  if (!clip || quantity === "confidence") return null;
-  motion.want(list, selected, `${work.revision} ${recorded}`, tracking.active);
-  const lines = list.map((point) => ({ point, values: motion.curve(point.id, quantity) }));
-  return { unit: motion.unitOf(quantity), first: motion.curves.first, lines: lines.filter(({ values }) => values.length) };
-}
-
-function legend(point, quantity, curves) {
-  if (!point) return points.map.size ? "of all points; select one for its numbers" : "";
-  if (!curves) return `of ${point.title}, mean ${point.mean.toFixed(2)}`;
-  const all = summary(motion.curve(point.id, quantity));
-  if (!all) return `of ${point.title}: not tracked yet`;
-  const now = `${point.title}: ${written(motion.at(point.id, quantity, shown))} ${curves.unit}`;
-  const most = `max ${written(all.most)}`;
-  if (quantity === "path") return now;
-  return `${now} · ${most} · ${quantity === "speed" ? `mean ${written(all.mean)}` : `min ${written(all.least)}`}`;
-}
-
 // The hint over the frame: what to do next.
 function task() {
-  if (ruler.placing) return [ruler.task];
+  if (measuring.task) return [measuring.task];
   if (nudge.held) return [`Arrows move ${nudge.held.title} by 1 px, with Shift 10, with Alt 0.1. Enter ends`];
-  if (clip && !points.map.size) return ["Click what you want to track"];
+  if (clip && !points.map.size && !measuring.ruler.ends) return ["Click what you want to track"];
   return [];
 }
 
@@ -446,6 +415,7 @@ function toast(text, { bad = false } = {}) {
 const KEYS = [
   ["Video", [
     [[" "], "play or pause", () => player.toggle()],
+    [["s"], "play more slowly; with Shift faster", (event) => slowDown(event.shiftKey ? -1 : 1)],
     [["ArrowLeft", "ArrowRight"], "a frame back or on; with Shift ten", step],
     [["Home", "End"], "first or last frame", (_, key) => go(key === "Home" ? 0 : clip.num_frames)],
     [["u"], "next uncertain frame of the selected point, or of all; with Shift the one before", (event) => seekUncertain(event.shiftKey ? -1 : 1)],
@@ -455,24 +425,32 @@ const KEYS = [
   ["Selected point", [
     [["n"], "name it", () => selected !== null && table.edit(selected)],
     [["ArrowUp", "ArrowDown"], "move it by 1 px, then with all arrows; Shift: 10 px, Alt: 0.1 px", move],
-    [["Enter"], "begin or end moving it", () => (nudge.held ? nudge.end() : hold())],
+    [["Enter"], "begin or end moving it", () => measuring.confirm() || (nudge.held ? nudge.end() : hold())],
+    [["w"], "mark it as wrong: press in the first and in the last wrong frame", () => $("wrong").click()],
     [["Delete", "Backspace"], "remove it", () => selected !== null && change(() => own("DELETE", `/points/${selected}`))],
-    [["Escape"], "deselect it", () => (ruler.ends ? ruler.close() : nudge.held ? nudge.end() : select(null))],
+    [["Escape"], "deselect it", () => (measuring.cancel() ? render() : nudge.held ? nudge.end() : select(null))],
   ]],
   ["Work", [
     [["t"], "track", () => startTracking()],
-    [["m"], "measure: set the scale", () => $("measure").click()],
     [["g"], "add a grid of points", () => $("grid").click()],
     [["Control+z"], "undo", (event) => $(event.shiftKey ? "redo" : "undo").click(), ["Ctrl", "z"]],
     [["Control+y"], "redo; also Ctrl Shift Z", () => $("redo").click(), ["Ctrl", "y"]],
     [["Control+s"], "save the project", () => saveAll(), ["Ctrl", "s"]],
     [["?"], "this list", () => $("show-keys").click()],
   ]],
+  ["Measuring", [
+    [["m"], "set the scale", () => $("measure").click()],
+    [["x"], "set the axes", () => $("axes").click()],
+    [["a"], "add an angle", () => $("angle").click()],
+    [["p"], "larger or smaller plot", () => $("plot-large").click()],
+  ]],
 ];
 listen(KEYS, () => clip && !$("keys").open && !document.body.classList.contains("empty"));
 describe(KEYS, $("keys-list"));
 
-// Buttons and sliders give up the focus after use, so that keys go to the video.
+// Buttons, sliders and menus give up the focus after use with the pointer, so that keys go to the video.
+let wasClicked = false;
+for (const kind of ["pointerdown", "keydown"]) document.addEventListener(kind, () => { wasClicked = kind === "pointerdown"; }, true);
 document.addEventListener("pointerup", () => setTimeout(() => {
   const { activeElement: used } = document;
   if (used?.matches("button, summary, input:not([type=number], [type=text])")) used.blur();
@@ -491,7 +469,6 @@ const clicks = {
   download: save,
   save: saveAll,
   later: leaveProject,
-  measure: () => ruler.begin(work.ruler),
   doubt: () => seekUncertain(1),
   "span-label": () => setSpan(0, clip.num_frames - 1),
   "show-keys": () => $("keys").showModal(),
@@ -500,7 +477,9 @@ const clicks = {
   "zoom-fit": () => stage.fit(),
 };
 for (const [id, act] of Object.entries(clicks)) $(id).addEventListener("click", act);
-for (const id of ["hidden", "backward", "quantity"]) $(id).addEventListener("change", () => render());
+for (const id of ["hidden", "backward", "quantity", "plot-large"]) $(id).addEventListener("change", () => render());
+for (const id of ["quantity", "speed"]) $(id).addEventListener("change", () => wasClicked && $(id).blur());
+$("speed").addEventListener("change", () => slowDown(0));
 $("trail").addEventListener("input", () => {
   $("trail-length").textContent = $("trail").value;
   render();

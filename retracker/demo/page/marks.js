@@ -1,7 +1,10 @@
-// How points and their trails are drawn: a dark rim for light footage, a light one for dark.
+// How points, their trails and the marks of measuring are drawn: a dark rim for light footage, a light one for dark.
 
 const INK = "rgb(8 10 14 / .72)";
 const PAPER = "rgb(255 255 255 / .95)";
+const [AXES, ARC, WRONG] = ["#f2a6ff", "#ffd65c", "#ff8a80"];
+const ARROW = 64; // px, the length of an axis' arrow
+const ARC_RADIUS = 34; // px
 const MANY = 120; // points, from where on marks are small and trails plain
 const NAMED = 60; // points, up to which all names are shown
 const FONT = "600 12px system-ui, 'DejaVu Sans', sans-serif";
@@ -15,7 +18,8 @@ export function drawPoints(context, look, { place, inside, hover, dragged, room 
   for (const point of known) drawTrail(context, point, t, trail, at, many);
   const shown = known.filter((point) => inside({ x: point.x[t], y: point.y[t] })); // beyond, it means little
   for (const point of shown) {
-    if (!point.visible(t) && (hidden || point.id === selected)) ring(context, at(point, t), radius, point);
+    if (point.isWrong(t)) cross(context, at(point, t), radius);
+    else if (!point.visible(t) && (hidden || point.id === selected)) ring(context, at(point, t), radius, point);
   }
   for (const point of shown) if (point.visible(t)) dot(context, at(point, t), radius, point);
   for (const point of shown) if (point.id === selected) mark(context, at(point, t), radius, point, { t, room });
@@ -42,14 +46,66 @@ export function drawRuler(context, ends, words, place) {
   text(context, words, middle.x - (dx * side < 0 ? context.measureText(words).width : dx ? 0 : -8), middle.y);
 }
 
-function text(context, words, x, y) {
+// Both axes as thin lines of this length each way, with an arrow in the direction in which they count.
+export function drawAxes(context, origin, { tilt, flip_y: flipped }, length) {
+  for (const [name, degrees] of [["x", tilt], ["y", tilt + (flipped ? -90 : 90)]]) {
+    const turn = (-degrees * Math.PI) / 180; // the canvas counts clockwise
+    const tip = away(origin, turn, ARROW);
+    context.globalAlpha = 0.6;
+    segment(context, away(origin, turn, -length), away(origin, turn, length), 1, AXES);
+    context.globalAlpha = 1;
+    for (const [width, colour] of [[4.5, INK], [2, AXES]]) {
+      for (const from of [origin, away(tip, turn + 0.45, -10), away(tip, turn - 0.45, -10)]) segment(context, from, tip, width, colour);
+    }
+    const { x, y } = away(tip, turn + 1.9, name === "x" ? 14 : -14);
+    text(context, name, x - 4, y);
+  }
+}
+
+// The angle at the second of three places, or between the x axis and the line through two.
+export function drawAngle(context, places, degrees, tilt) {
+  const [first, vertex, last] = places.length === 3 ? places : [away(places[0], (-tilt * Math.PI) / 180, ARROW), ...places];
+  drawArms(context, [first, vertex, last]);
+  const [start, end] = [first, last].map(({ x, y }) => Math.atan2(y - vertex.y, x - vertex.x));
+  const sweep = Math.atan2(Math.sin(end - start), Math.cos(end - start));
+  const radius = Math.min(ARC_RADIUS, ...[first, last].map(({ x, y }) => 0.6 * Math.hypot(x - vertex.x, y - vertex.y)));
+  context.beginPath();
+  context.arc(vertex.x, vertex.y, radius, start, start + sweep, sweep < 0);
+  for (const [width, colour] of [[4.5, INK], [2, ARC]]) {
+    context.lineWidth = width;
+    context.strokeStyle = colour;
+    context.stroke();
+  }
+  const words = `${degrees.toFixed(0)}°`;
+  const { x, y } = away(vertex, start + sweep / 2, radius + 20);
+  context.font = FONT;
+  text(context, words, x - context.measureText(words).width / 2, y, ARC);
+}
+
+export function drawArms(context, places) {
+  for (const [width, colour] of [[4, INK], [1.6, PAPER]]) {
+    places.slice(1).forEach((to, i) => segment(context, places[i], to, width, colour));
+  }
+}
+
+function away({ x, y }, turn, length) {
+  return { x: x + length * Math.cos(turn), y: y + length * Math.sin(turn) };
+}
+
+function cross(context, at, radius) {
+  for (const [width, colour] of [[4.5, INK], [2, WRONG]]) {
+    for (const turn of [Math.PI / 4, -Math.PI / 4]) segment(context, away(at, turn, -1.4 * radius), away(at, turn, 1.4 * radius), width, colour);
+  }
+}
+
+function text(context, words, x, y, colour = PAPER) {
   context.font = FONT;
   context.textBaseline = "middle";
   context.lineJoin = "round";
   context.lineWidth = 3.5;
   context.strokeStyle = INK;
   context.strokeText(words, x, y);
-  context.fillStyle = PAPER;
+  context.fillStyle = colour;
   context.fillText(words, x, y);
 }
 
@@ -108,7 +164,7 @@ function mark(context, at, radius, point, { t, room }) {
     context.strokeStyle = colour;
     context.stroke();
   }
-  const note = point.anchored(t) ? (point.born === t ? " · start" : " · corrected") : "";
+  const note = point.isWrong(t) ? " · marked as wrong" : point.anchored(t) ? (point.born === t ? " · start" : " · corrected") : "";
   label(context, at, radius + 5, point, { room, note });
 }
 

@@ -1,9 +1,13 @@
-// Speeds, paths and positions of points in the ruler's unit, as the server measures them.
+// Positions, velocities, accelerations and angles in the ruler's unit, as the server measures them.
 
 import { own } from "./api.js";
 
 const MOST = 12; // curves at once
 const PAUSE_MS = 700; // between two requests while points are tracked
+const PER_TIME = { speed: "/s", vx: "/s", vy: "/s", angular_velocity: "/s", ax: "/s²", ay: "/s²", acceleration: "/s²" };
+
+export const isRate = (quantity) => quantity in PER_TIME;
+export const isOfAngles = (quantity) => quantity === "angle" || quantity === "angular_velocity";
 
 export class Motion {
   // Callbacks in `on`: measured() when there are new curves, failed(error)
@@ -13,51 +17,53 @@ export class Motion {
   }
 
   clear() {
-    this.curves = { unit: "px", first: 0, points: {} };
+    this.curves = { unit: "px", first: 0, points: {}, angles: [] };
+    this.ids = [];
     this.stamp = "";
     this.asked = 0;
-    this.busy = false;
+    this.request = null;
   }
 
-  // Ask for the curves of these points unless `state` says that they are those known.
-  async want(points, selected, state, tracking) {
-    const some = points.length > MOST && selected !== null ? [selected] : points.slice(0, MOST).map((point) => point.id);
-    const stamp = `${some} ${state}`;
-    if (this.busy || stamp === this.stamp || (tracking && performance.now() - this.asked < PAUSE_MS)) return;
-    [this.busy, this.stamp, this.asked] = [true, stamp, performance.now()];
-    try {
-      this.curves = await own("GET", `/motion?points=${some}`);
-    } catch (error) {
-      this.on.failed(error);
-    }
-    this.busy = false;
+  // Ask for a quantity of these points, and for the angles, unless `state` says that they are those known.
+  async want(points, selected, quantity, state, tracking) {
+    this.ids = points.length > MOST && selected !== null ? [selected] : points.slice(0, MOST).map((point) => point.id);
+    const stamp = `${this.ids} ${quantity} ${state}`;
+    if (this.request || stamp === this.stamp || (tracking && performance.now() - this.asked < PAUSE_MS)) return;
+    const request = own("GET", `/motion?points=${this.ids}&quantity=${quantity}`).catch((error) => this.on.failed(error));
+    [this.request, this.stamp, this.asked] = [request, stamp, performance.now()];
+    const curves = await request;
+    if (this.request !== request) return; // another video was opened meanwhile
+    this.curves = curves ?? this.curves;
+    this.request = null;
     this.on.measured();
   }
 
   unitOf(quantity) {
-    return quantity === "speed" ? `${this.curves.unit}/s` : this.curves.unit;
+    return (isOfAngles(quantity) ? "°" : this.curves.unit) + (PER_TIME[quantity] ?? "");
   }
 
-  // The values of a point, from the first chosen frame on.
-  curve(id, quantity) {
-    return this.curves.points[id]?.[quantity] ?? [];
+  // The values of a point, or of the angle between some points, from the first chosen frame on.
+  curve(owner, quantity) {
+    const curves = Array.isArray(owner) ? this.curves.angles.find(({ points }) => `${points}` === `${owner}`) : this.curves.points[owner];
+    return curves?.[quantity] ?? [];
   }
 
-  at(id, quantity, t) {
-    return this.curve(id, quantity)[t - this.curves.first] ?? null;
+  at(owner, quantity, t) {
+    return this.curve(owner, quantity)[t - this.curves.first] ?? null;
   }
 }
 
 // Three digits or more: what a video can resolve.
-export function written(value) {
+export function written(value, unit = "") {
   if (value === null) return "–";
   const size = Math.abs(value);
-  return value.toFixed(size >= 100 ? 0 : size >= 10 ? 1 : size >= 1 || size === 0 ? 2 : 3);
+  const digits = size >= 100 ? value.toFixed(0) : size < 1e-9 ? "0" : value.toPrecision(3);
+  return `${digits}${!unit || unit.startsWith("°") ? "" : " "}${unit}`;
 }
 
 export function summary(values) {
   const known = values.filter((value) => value !== null);
   if (!known.length) return null;
-  const sum = known.reduce((one, other) => one + other, 0);
-  return { least: Math.min(...known), most: Math.max(...known), mean: sum / known.length };
+  const [least, most, sum] = [Math.min, Math.max, (one, other) => one + other].map((join) => known.reduce((one, other) => join(one, other)));
+  return { least, most, mean: sum / known.length };
 }

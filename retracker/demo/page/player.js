@@ -10,6 +10,7 @@ export class Player {
   constructor(on) {
     this.on = on;
     this.frames = new Frames();
+    this.speed = 1; // 0.5: half as fast as the file plays
     this.open(0, 1);
   }
 
@@ -44,6 +45,7 @@ export class Player {
 
   async play() {
     this.playing = true;
+    const run = (this.run = {}); // in slow playback, an earlier run may still wait for its next frame
     this.on.state(true);
     // Within the frames to track, or beyond them if it starts there.
     if (this.wanted === this.span[1] || this.wanted === this.numFrames - 1) await this.seek(this.span[0]);
@@ -52,9 +54,11 @@ export class Player {
     while (this.playing && this.wanted < last) {
       const until = Math.min(last, this.wanted + AHEAD);
       for (let t = this.wanted + 1; t <= until; t += 1) this.frames.get(t).catch(() => {});
-      due = Math.max(due + 1000 * (this.timeOf(this.wanted + 1) - this.timeOf(this.wanted)), performance.now() - LATE_MS);
+      due = Math.max(due + (1000 / this.speed) * (this.timeOf(this.wanted + 1) - this.timeOf(this.wanted)), performance.now() - LATE_MS);
       await new Promise((resolve) => setTimeout(resolve, due - performance.now()));
+      if (this.run !== run) return;
       if (this.playing) await this.seek(this.wanted + 1);
+      if (this.run !== run) return;
     }
     this.pause();
   }

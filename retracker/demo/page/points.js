@@ -3,6 +3,7 @@
 const KNOWN = 1;
 const VISIBLE = 2;
 export const LOW = 0.5; // confidence: below, a visible point is uncertain
+export const WRONG_BAND = "rgb(255 138 128 / .3)"; // over frames that are marked as wrong
 
 export class Point {
   constructor(data, numFrames) {
@@ -10,6 +11,7 @@ export class Point {
     this.name = data.name;
     this.rgb = data.colour.join(" ");
     this.anchors = data.anchors.map(([t, x, y]) => ({ t, x, y }));
+    this.wrong = data.wrong; // [first, last] of each stretch that is marked as wrong
     this.x = new Float32Array(numFrames);
     this.y = new Float32Array(numFrames);
     this.confidence = new Float32Array(numFrames);
@@ -37,7 +39,11 @@ export class Point {
   }
 
   visible(t) {
-    return (this.flags[t] & VISIBLE) !== 0;
+    return (this.flags[t] & VISIBLE) !== 0 && !this.isWrong(t);
+  }
+
+  isWrong(t) {
+    return this.wrong.some(([first, last]) => first <= t && t <= last);
   }
 
   // What it is called where people read it.
@@ -65,8 +71,8 @@ export class Point {
 
   // What is new and uncertain about frame t, in words; empty if nothing is.
   doubt(t) {
-    if (!this.known(t) || this.anchored(t)) return "";
-    const before = t > 0 && this.known(t - 1);
+    if (!this.known(t) || this.anchored(t) || this.isWrong(t)) return "";
+    const before = t > 0 && this.known(t - 1) && !this.isWrong(t - 1);
     if (before && this.visible(t) !== this.visible(t - 1)) return this.visible(t) ? "is seen again" : "is hidden";
     const unsure = (frame) => this.visible(frame) && this.confidence[frame] < LOW;
     return unsure(t) && !(before && unsure(t - 1)) ? `is uncertain (${this.confidence[t].toFixed(2)})` : "";

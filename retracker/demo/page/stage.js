@@ -1,6 +1,6 @@
 // The frame on its canvas: zoom and pan, and clicking and dragging points.
 
-import { drawPoints, drawRuler } from "./marks.js";
+import { drawAngle, drawArms, drawAxes, drawPoints, drawRuler } from "./marks.js";
 
 const MARGIN = 12; // px around the frame that fits
 const REACH = 12; // px: a click this close to a point means that point
@@ -9,7 +9,7 @@ const MOST_ZOOM = 40;
 const SHOW_PIXELS = 5; // px of the screen per px of the picture, from where on its pixels stay sharp
 
 export class Stage {
-  // Callbacks in `on`: add(xy), place(xy) of a ruler's end, correct(id, xy), select(id or null), look(xy or null), zoomed(zoom)
+  // Callbacks in `on`: add(xy), place(xy, point, t) for a tool, correct(id, xy), select(id or null), look(xy or null), zoomed(zoom)
   constructor(canvas, on) {
     this.canvas = canvas;
     this.on = on;
@@ -123,11 +123,11 @@ export class Stage {
     const at = { x: event.offsetX, y: event.offsetY };
     const press = this.press;
     if (!press) {
-      const point = this.look.placing ? null : this.pointAt(at);
+      const point = this.look.placing && !this.look.picked ? null : this.pointAt(at);
       const here = this.toVideo(at);
       this.pointer = here;
       this.hover = point?.id ?? null;
-      this.canvas.style.cursor = point ? (this.look.locked ? "pointer" : "move") : "crosshair";
+      this.canvas.style.cursor = point ? (this.look.locked || this.look.picked ? "pointer" : "move") : "crosshair";
       this.on.look(this.inside(here) ? here : null);
       this.redraw();
       return;
@@ -160,8 +160,9 @@ export class Stage {
     if (dragged) {
       this.on.correct(press.point.id, dragged, press.t);
     } else if (!press.moved && press.button === 0 && !press.point) {
-      const here = this.toVideo({ x: event.offsetX, y: event.offsetY });
-      if (this.look.placing) this.inside(here) && this.on.place(here);
+      const at = { x: event.offsetX, y: event.offsetY };
+      const here = this.toVideo(at);
+      if (this.look.placing) this.inside(here) && this.on.place(here, this.pointAt(at), press.t);
       else if (!this.inside(here)) this.on.select(null);
       else if (press.shift && this.look.selected !== null) this.on.correct(this.look.selected, here, press.t);
       else this.on.add(here, press.t);
@@ -211,7 +212,11 @@ export class Stage {
     context.beginPath();
     context.rect(corner.x - MARGIN, corner.y - MARGIN, w + 2 * MARGIN, h + 2 * MARGIN);
     context.clip();
-    const { ends } = this.look;
+    const { ends, axes, angles, picked, tilt, t } = this.look;
+    const placed = (points) => points.map((point) => this.toCanvas({ x: point.x[t], y: point.y[t] }));
+    if (axes) drawAxes(context, this.toCanvas({ x: axes.origin[0], y: axes.origin[1] }), axes, w + h);
+    for (const { points, degrees } of angles ?? []) drawAngle(context, placed(points), degrees, tilt);
+    if (picked && this.pointer) drawArms(context, [...placed(picked.filter((point) => point.known(t))), this.toCanvas(this.pointer)]);
     if (ends?.length) drawRuler(context, [...ends, this.pointer].slice(0, 2), this.look.length, (x, y) => this.toCanvas({ x, y }));
     drawPoints(context, this.look, {
       place: (x, y) => this.toCanvas({ x, y }),

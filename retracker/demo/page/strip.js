@@ -1,13 +1,13 @@
 // The strip under the frame's slider: how sure the tracker is of the selected point, or of all of them.
 
-import { summary, written } from "./motion.js";
+import { WRONG_BAND } from "./points.js";
 
 const INSET = 8; // px: half of the slider's thumb, so that both agree on where a frame is
 
 export class Strip {
   constructor(canvas, seek) {
     this.canvas = canvas;
-    this.look = { points: [], selected: null, t: 0, numFrames: 1, span: [0, 0] };
+    this.look = { points: [], selected: null, t: 0, numFrames: 1, span: [0, 0], wrong: [] };
     const go = (event) => event.buttons & 1 && seek(this.frameAt(event.offsetX));
     canvas.addEventListener("pointerdown", (event) => {
       canvas.setPointerCapture(event.pointerId);
@@ -34,56 +34,25 @@ export class Strip {
     Object.assign(this.canvas, { width: Math.round(width * ratio), height: Math.round(height * ratio) });
     const context = this.canvas.getContext("2d");
     context.scale(ratio, ratio);
-    const { numFrames, points, selected, t, span } = this.look;
+    const { numFrames, points, selected, t, span, wrong } = this.look;
     const step = (width - 2 * INSET) / Math.max(1, numFrames - 1);
     const place = { x: (frame) => INSET + frame * step, y: (sure) => height - 3 - sure * (height - 14), step, floor: height - 3 };
     context.fillStyle = "#10131a";
     context.beginPath();
     context.roundRect(0, 0, width, height, 6);
     context.fill();
-    if (!this.look.curves) {
-      context.fillStyle = "#222731";
-      context.fillRect(INSET, place.y(0.5), width - 2 * INSET, 1);
-    }
+    context.fillStyle = "#222731";
+    context.fillRect(INSET, place.y(0.5), width - 2 * INSET, 1);
     const point = points.find((one) => one.id === selected);
-    if (!this.look.curves) {
-      if (point) drawOne(context, point, numFrames, place);
-      else drawAll(context, points, numFrames, place);
-    }
+    if (point) drawOne(context, point, numFrames, place);
+    else drawAll(context, points, numFrames, place);
+    context.fillStyle = WRONG_BAND;
+    for (const [first, last] of wrong) context.fillRect(place.x(first - 0.5), 0, Math.max(2, (last - first + 1) * step), height);
     context.fillStyle = "rgb(14 16 20 / .72)"; // frames that are not to be tracked
     context.fillRect(0, 0, place.x(span[0]), height);
     context.fillRect(place.x(span[1]), 0, width, height);
-    // Above the shade, which would hide the numbers of their axis.
-    if (this.look.curves) drawCurves(context, this.look.curves, selected, { width, height, ...place });
     context.fillStyle = "rgb(255 255 255 / .9)";
     context.fillRect(place.x(t) - 0.75, 0, 1.5, height);
-  }
-}
-
-// Measured curves on one scale, from zero if they come near it: { unit, first, lines: [{ point, values }] }.
-function drawCurves(context, { unit, first, lines }, selected, { width, height, x }) {
-  const whole = summary(lines.flatMap(({ values }) => values));
-  if (!whole) return;
-  const spread = whole.most - whole.least || Math.abs(whole.most) || 1;
-  const least = whole.least >= 0 && whole.least < spread ? 0 : whole.least;
-  const top = whole.most === least ? least + 1 : whole.most;
-  const y = (value) => height - 10 - ((value - least) / (top - least)) * (height - 24);
-  for (const share of [0, 0.5, 1]) {
-    const value = least + share * (top - least);
-    context.fillStyle = "#222731";
-    context.fillRect(INSET, Math.round(y(value)), width - 2 * INSET, 1);
-  }
-  for (const { point, values } of [...lines].sort((one) => (one.point.id === selected ? 1 : -1))) {
-    const alpha = selected === null || point.id === selected ? 1 : 0.3;
-    const place = { x: (i) => x(first + i), y };
-    curve(context, values.length, place, (i) => values[i], point.colour(alpha), point.id === selected ? 2.2 : 1.5);
-  }
-  context.font = "12px system-ui, 'DejaVu Sans', sans-serif";
-  context.textBaseline = "bottom";
-  context.fillStyle = "#9da6b5";
-  for (const share of [0, 0.5, 1]) {
-    const value = least + share * (top - least);
-    context.fillText(`${written(value)}${share === 1 ? ` ${unit}` : ""}`, INSET + 6, y(value) - 1);
   }
 }
 
@@ -121,7 +90,7 @@ function column(context, frame, sure, place) {
   context.fillRect(left, place.y(sure), right - left, place.floor - place.y(sure));
 }
 
-function curve(context, numFrames, place, value, colour, width = 1.5) {
+function curve(context, numFrames, place, value, colour) {
   context.beginPath();
   let before = null;
   for (let frame = 0; frame < numFrames; frame += 1) {
@@ -129,7 +98,7 @@ function curve(context, numFrames, place, value, colour, width = 1.5) {
     if (now !== null) context[before === null ? "moveTo" : "lineTo"](place.x(frame), place.y(now));
     before = now;
   }
-  context.lineWidth = width;
+  context.lineWidth = 1.5;
   context.lineJoin = "round";
   context.strokeStyle = colour;
   context.stroke();

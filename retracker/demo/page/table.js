@@ -36,8 +36,8 @@ export class Table {
       const cells = this.rows.get(point.id);
       if (!cells) continue;
       const known = point.known(t);
-      const state = known ? (point.visible(t) ? "visible" : "concealed") : "unknown";
-      const words = { visible: "visible", concealed: "hidden", unknown: "not tracked" }[state];
+      const state = point.isWrong(t) ? "wrong" : known ? (point.visible(t) ? "visible" : "concealed") : "unknown";
+      const words = { visible: "visible", concealed: "hidden", unknown: "not tracked", wrong: "marked as wrong" }[state];
       if (cells.name !== document.activeElement) cells.name.value = cells.name.defaultValue = point.name;
       set(cells.name, "disabled", locked);
       set(cells.now, "className", `now ${state}`);

@@ -1,0 +1,70 @@
+"""How a session's tracks are measured, apart from the scale: axes, smoothing, angles and the frame rate."""
+
+from collections.abc import Collection, Mapping
+from dataclasses import asdict, dataclass, replace
+from typing import Any
+
+from retracker.demo.points import UserError
+from retracker.media.timing import check_fps
+from retracker.media.units import Axes, checked_smoothing
+
+MAX_ANGLES = 12
+
+
+@dataclass(frozen=True, kw_only=True)
+class Measuring:
+    """The user's choices; None stands for the default of ``measure``."""
+
+    axes: Axes | None = None
+    smoothing: int | None = None
+    angles: tuple[tuple[int, ...], ...] = ()  # the keys of each angle's points
+    fps: float | None = None  # at which the video was filmed
+
+    def to_json(self) -> dict[str, Any]:
+        return asdict(self)
+
+    def updated(self, changes: Mapping[str, Any], keys: Collection[int]) -> "Measuring":
+        """A copy with the fields that a request or a project holds. Raises UserError for an invalid one.
+
+        ``keys`` are those of the points that there are.
+        """
+        given = self.to_json() | dict(changes)
+        try:
+            return Measuring(
+                axes=None if given["axes"] is None else _axes(given["axes"]),
+                smoothing=None if given["smoothing"] is None else checked_smoothing(given["smoothing"]),
+                angles=_angles(given["angles"], keys),
+                fps=None if given["fps"] is None else check_fps(_number(given["fps"], "fps")),
+            )
+        except ValueError as error:
+            raise UserError(str(error)) from error
+        except (TypeError, KeyError, OverflowError) as error:
+            raise UserError(
+                "expected axes with origin, tilt and flip_y, and angles as lists of ids"
+            ) from error
+
+    def among(self, keys: Collection[int]) -> "Measuring":
+        """A copy without the angles that have lost a point."""
+        return replace(self, angles=tuple(angle for angle in self.angles if set(angle).issubset(keys)))
+
+
+def _axes(axes: Mapping[str, Any]) -> Axes:
+    x, y = (_number(value, "origin") for value in axes["origin"])
+    return Axes(origin=(x, y), tilt=_number(axes["tilt"], "tilt"), flip_y=axes["flip_y"] is True)
+
+
+def _angles(angles: Any, keys: Collection[int]) -> tuple[tuple[int, ...], ...]:
+    distinct = tuple(dict.fromkeys(map(tuple, angles)))
+    if len(distinct) > MAX_ANGLES:
+        raise ValueError(f"there can be {MAX_ANGLES} angles")
+    for angle in distinct:
+        exist = all(type(key) is int and key in keys for key in angle)
+        if not (exist and len(set(angle)) == len(angle) and len(angle) in (2, 3)):
+            raise ValueError("an angle needs two or three different points")
+    return distinct
+
+
+def _number(value: object, name: str) -> float:
+    if isinstance(value, bool) or not isinstance(value, int | float):
+        raise ValueError(f"{name}: expected a number")
+    return float(value)

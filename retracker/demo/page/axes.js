@@ -1,0 +1,71 @@
+// Choosing axes: a click sets the origin, and further clicks or a number turn the x axis.
+
+const $ = (id) => document.getElementById(id);
+
+export class Axes {
+  // Callbacks in `on`: changed() at each step, set(axes) in the end, or set(null) for the lower-left corner
+  constructor(on) {
+    this.on = on;
+    this.placing = false;
+    this.origin = null;
+    $("axes-set").addEventListener("click", () => this.finish());
+    $("axes-remove").addEventListener("click", () => this.close(null));
+    $("axes-cancel").addEventListener("click", () => this.close());
+    $("axes-form").addEventListener("input", () => this.on.changed());
+    $("axes-form").addEventListener("keydown", (event) => {
+      if (event.key === "Escape") this.close();
+      else if (event.key === "Enter" && !event.target.matches("button")) this.finish();
+      else return;
+      event.preventDefault();
+      event.stopPropagation();
+    });
+  }
+
+  get task() {
+    if (!this.placing) return "";
+    return this.hasMoved ? "Press Enter, or click a place on the x axis to turn it" : "Click where the origin is";
+  }
+
+  // The axes as they stand while they are being chosen.
+  get draft() {
+    return this.origin && { origin: this.origin, tilt: $("axes-tilt").valueAsNumber || 0, flip_y: $("axes-flip").checked };
+  }
+
+  // With axes that are known, the form is there at once, so that they can be turned or removed.
+  begin(known) {
+    this.placing = true;
+    this.origin = known?.origin ?? null;
+    this.hasMoved = false;
+    $("axes-tilt").value = known?.tilt ?? 0;
+    $("axes-flip").checked = known?.flip_y ?? false;
+    $("axes-remove").hidden = !known;
+    this.showForm();
+  }
+
+  // `aspect`: a pixel's width by its height
+  click({ x, y }, aspect) {
+    if (this.hasMoved) {
+      const turn = Math.atan2(this.origin[1] - y, (x - this.origin[0]) * aspect);
+      $("axes-tilt").value = ((180 * turn) / Math.PI).toFixed(1);
+    } else {
+      [this.origin, this.hasMoved] = [[x, y], true];
+    }
+    this.showForm();
+  }
+
+  showForm() {
+    $("axes-form").hidden = !this.origin;
+    this.on.changed();
+  }
+
+  finish() {
+    if (this.origin) this.close(this.draft);
+  }
+
+  close(answer = undefined) {
+    [this.placing, this.origin] = [false, null];
+    $("axes-form").hidden = true;
+    if (answer !== undefined) this.on.set(answer);
+    this.on.changed();
+  }
+}

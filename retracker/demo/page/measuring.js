@@ -1,0 +1,292 @@
+// Measuring: the tools for the scale, the axes, angles and wrong stretches, their settings, and the plot.
+
+import { downloadPlot, own } from "./api.js";
+import { Axes } from "./axes.js";
+import { isOfAngles, isRate, Motion, summary, written } from "./motion.js";
+import { Plot } from "./plot.js";
+import { Ruler } from "./ruler.js";
+
+const $ = (id) => document.getElementById(id);
+const PICK = [
+  "Click the first of the angle's three points",
+  "Click the point at the angle's vertex",
+  "Click the third point, or press Enter for the direction of these two",
+];
+
+export class Measuring {
+  // Callbacks in `on`: change(ask) makes an edit, render(), go(t), toast(text, options), timeOf(t) of playback
+  constructor(on) {
+    this.on = on;
+    this.view = null; // what show() was given last
+    this.entries = []; // of the list of angles and wrong stretches
+    this.picked = null; // the ids of an angle that is being added
+    this.marking = null; // { id, t } of a wrong stretch that has no end yet
+    const failed = (error) => on.toast(error.message, { bad: true });
+    this.motion = new Motion({ measured: on.render, failed });
+    this.plot = new Plot($("plot"), on.go);
+    this.ruler = new Ruler({ changed: on.render, set: (answer) => this.edit("/ruler", answer, "speed") });
+    this.axes = new Axes({ changed: on.render, set: (axes) => this.edit("/measuring", { axes }, "y") });
+    const clicks = {
+      measure: () => this.begin(() => this.ruler.begin(this.view.work.ruler)),
+      axes: () => this.begin(() => this.axes.begin(this.chosen.axes)),
+      angle: () => this.begin(() => { this.picked = []; }),
+      wrong: () => this.markWrong(),
+      "plot-save": () => downloadPlot(this.quantity, this.motion.ids).catch(failed),
+    };
+    for (const [id, act] of Object.entries(clicks)) $(id).addEventListener("click", act);
+    $("measures").addEventListener("click", ({ target }) => {
+      const entry = this.entries[[...$("measures").children].indexOf(target.parentElement)];
+      if (target.matches("button")) entry[target.nextElementSibling ? "open" : "remove"]();
+    });
+    $("fps").addEventListener("change", () => this.stateRate($("fps").value));
+    $("smoothing").addEventListener("change", () => this.edit("/measuring", { smoothing: $("smoothing").value ? Number($("smoothing").value) : null }, "speed"));
+  }
+
+  get chosen() {
+    return this.view.work.measuring;
+  }
+
+  get quantity() {
+    return $("quantity").value || "confidence";
+  }
+
+  // When a frame was taken, s.
+  timeOf(t) {
+    return this.chosen.fps ? t / this.chosen.fps : this.on.timeOf(t) / this.view.clip.slowdown;
+  }
+
+  // ---- tools
+
+  get task() {
+    if (this.picked) return PICK[this.picked.length];
+    if (this.marking) return `Go to the other end of the wrong stretch of ${this.view.points.get(this.marking.id)?.title}, and press W`;
+    return this.ruler.task || this.axes.task;
+  }
+
+  begin(start) {
+    this.cancel();
+    start();
+    this.on.render();
+  }
+
+  // Put down the tool that is in use; returns whether there was one.
+  cancel() {
+    const inUse = Boolean(this.ruler.ends || this.axes.placing || this.picked || this.marking);
+    this.picked = this.marking = null;
+    if (this.ruler.ends) this.ruler.close();
+    if (this.axes.placing) this.axes.close();
+    return inUse;
+  }
+
+  // Enter; returns whether a tool took it.
+  confirm() {
+    if (this.axes.placing) this.axes.finish();
+    else if (this.picked?.length === 2) this.addAngle();
+    else return Boolean(this.picked);
+    return true;
+  }
+
+  // A click in frame t, perhaps on a point. An angle gets a new point where there is none.
+  async place(xy, point, t) {
+    if (this.ruler.placing) return this.ruler.click(xy);
+    if (this.axes.placing) return this.axes.click(xy, this.view.clip.pixel_aspect);
+    const id = point?.id ?? (await this.on.change(() => own("POST", "/points", { t, points: [[xy.x, xy.y]] })))?.[0];
+    return id === undefined || this.pick(id);
+  }
+
+  // Returns whether an angle is being added, and so takes the point.
+  pick(id) {
+    if (!this.picked) return false;
+    if (!this.picked.includes(id)) this.picked.push(id);
+    if (this.picked.length === 3) this.addAngle();
+    this.on.render();
+    return true;
+  }
+
+  addAngle() {
+    const angles = [...this.chosen.angles, this.picked];
+    this.picked = null;
+    $("quantity").value = "angle";
+    this.edit("/measuring", { angles });
+  }
+
+  // The first call begins a stretch in the frame that is shown, and the second ends it.
+  markWrong() {
+    const { points, focus, t } = this.view;
+    const [start, point] = [this.marking?.t, points.get(this.marking?.id)];
+    if (point) {
+      this.marking = null;
+      this.edit(`/points/${point.id}/wrong`, { stretches: [...point.wrong, [Math.min(start, t), Math.max(start, t)]] });
+    } else if (focus) this.begin(() => { this.marking = { id: focus.id, t }; });
+    else this.on.toast("Select the point that is wrong first");
+  }
+
+  // A number, or a fraction such as 1/30; nothing for what the file says.
+  stateRate(text) {
+    const [frames, seconds = 1, ...rest] = text.replaceAll(",", ".").split("/").map(Number);
+    const fps = text.trim() ? frames / seconds : null;
+    if (fps === null || (fps > 0 && fps < Infinity && !rest.length)) return this.edit("/measuring", { fps });
+    this.on.toast("Expected frames per second, such as 240, or 1/30 for a frame every 30 s", { bad: true });
+    return this.on.render();
+  }
+
+  // Make an edit; if nothing is plotted yet, plot a quantity that shows its effect.
+  async edit(path, body, quantity = "confidence") {
+    const done = await this.on.change(() => own("PUT", path, body));
+    if (done && this.quantity === "confidence") $("quantity").value = quantity;
+    this.on.render();
+  }
+
+  // ---- rendering
+
+  // `view`: { clip, work, points, selected, focus: the selected or the only point, t, locked, recorded }
+  show(view) {
+    this.view = view;
+    const { clip, work, points, selected, locked, recorded } = view;
+    $("plot-box").hidden = !clip || this.quantity === "confidence";
+    if (!clip) return;
+    if (this.picked) this.picked = this.picked.filter((id) => points.get(id));
+    if (!points.get(this.marking?.id)) this.marking = null;
+    if (!$("plot-box").hidden || this.chosen.angles.length) {
+      this.motion.want(points.list, selected, this.quantity, `${work.revision} ${recorded}`, locked);
+    }
+    this.showControls();
+    this.showList();
+    const lines = this.lines();
+    $("strip-label").textContent = this.legend(lines);
+    if (!$("plot-box").hidden) this.showPlot(lines);
+  }
+
+  showControls() {
+    const { clip, work, points, locked, t } = this.view;
+    const filed = clip.fps * clip.slowdown;
+    const fps = this.chosen.fps ?? filed;
+    const rate = fps === clip.fps ? `${rounded(fps)} frames/s` : `filmed at ${rounded(fps)} frames/s, played at ${rounded(clip.fps)}`;
+    $("clip-facts").textContent = `${clip.width} × ${clip.height} px · ${clip.num_frames} frames · ${rate}`;
+    $("time").textContent = `· ${this.timeOf(t).toFixed(Math.max(2, Math.min(9, Math.ceil(Math.log10(fps)))))} s`;
+    $("measure").textContent = work.ruler ? "Change scale" : "Set scale";
+    $("axes").textContent = this.chosen.axes ? "Edit axes" : "Set axes";
+    $("wrong").textContent = this.marking ? "Wrong up to here" : "Mark wrong";
+    for (const id of ["measure", "axes", "angle", "fps", "smoothing"]) $(id).disabled = locked;
+    $("wrong").disabled = locked || !points.map.size;
+    $("views").classList.toggle("beside", $("plot-large").checked);
+    $("fps").placeholder = rounded(filed);
+    $("smoothing").placeholder = $("plot-box").hidden ? "auto" : (this.motion.curves.smoothing ?? "auto");
+    if (document.activeElement !== $("fps")) $("fps").value = this.chosen.fps ? Number(this.chosen.fps.toPrecision(7)) : "";
+    if (document.activeElement !== $("smoothing")) $("smoothing").value = this.chosen.smoothing ?? "";
+  }
+
+  // The angles and the wrong stretches, below the points.
+  showList() {
+    const { points, t, locked } = this.view;
+    const entries = [
+      ...this.chosen.angles.map((ids) => ({
+        words: `${ids.length === 3 ? "angle" : "direction"} ${this.nameOf(ids)}`,
+        value: written(this.motion.at(ids, "angle", t), "°"),
+        open: () => { $("quantity").value = "angle"; this.on.render(); },
+        remove: () => this.edit("/measuring", { angles: this.chosen.angles.filter((other) => `${other}` !== `${ids}`) }),
+      })),
+      ...points.list.flatMap((point) => point.wrong.map(([first, last]) => ({
+        words: `${point.title} is wrong in`,
+        value: first === last ? `${first}` : `${first} – ${last}`,
+        open: () => this.on.go(first),
+        remove: () => this.edit(`/points/${point.id}/wrong`, { stretches: point.wrong.filter(([other]) => other !== first) }),
+      }))),
+    ];
+    this.entries = entries;
+    const list = $("measures");
+    while (list.children.length > entries.length) list.lastChild.remove();
+    while (list.children.length < entries.length) list.append($("measure-row").content.firstElementChild.cloneNode(true));
+    entries.forEach(({ words, value }, i) => {
+      const [name, number, cross] = list.children[i].children;
+      if (name.textContent !== words) name.textContent = name.title = words;
+      number.textContent = value;
+      Object.assign(cross, { disabled: locked, ariaLabel: `Remove: ${words} ${value}` });
+    });
+  }
+
+  nameOf(ids) {
+    return ids.map((id) => this.view.points.get(id).title).join(" – ");
+  }
+
+  // The curves of the chosen quantity. Those that have nothing to do with the selected point are faint.
+  lines() {
+    const { points, selected } = this.view;
+    const owners = isOfAngles(this.quantity) ? this.chosen.angles : points.list.map((point) => point.id);
+    const lines = owners.map((owner) => {
+      const ids = [owner].flat();
+      const vertex = points.get(ids.at(-2) ?? owner);
+      const values = this.motion.curve(owner, this.quantity);
+      return { owner, name: this.nameOf(ids), colour: (alpha) => vertex.colour(alpha), values, concerned: ids.includes(selected) };
+    });
+    const some = lines.some((line) => line.concerned);
+    return lines.filter(({ values }) => values.length).map((line) => ({ ...line, faint: some && !line.concerned }));
+  }
+
+  showPlot(lines) {
+    const { work, t } = this.view;
+    const { quantity, motion } = this;
+    this.plot.show({
+      title: `${quantity.replace("_", " ")} (${motion.unitOf(quantity)})`,
+      lines,
+      first: motion.curves.first,
+      withZero: isRate(quantity),
+      wrong: this.wrongStretches,
+      span: work.span,
+      t,
+      timeOf: (frame) => this.timeOf(frame),
+      hint: isOfAngles(quantity) && !this.chosen.angles.length ? "Press Add angle, and click three points" : "Track a point to see its curve",
+    });
+    $("plot-save").disabled = !lines.length;
+  }
+
+  // Those of the point in focus, and the one that is being marked.
+  get wrongStretches() {
+    const { focus, t } = this.view;
+    const draft = this.marking ? [[Math.min(this.marking.t, t), Math.max(this.marking.t, t)]] : [];
+    return [...(focus?.wrong ?? []), ...draft];
+  }
+
+  legend(lines) {
+    const { points, focus, t } = this.view;
+    const { quantity, motion } = this;
+    if (quantity === "confidence" && focus) return `of ${focus.title}, mean ${focus.mean.toFixed(2)}`;
+    const line = isOfAngles(quantity) ? lines.find(({ faint }) => !faint) : lines.find(({ owner }) => owner === focus?.id);
+    if (!line) return points.map.size && !focus && !isOfAngles(quantity) ? "of all points; select one for its numbers" : "";
+    const all = summary(line.values);
+    if (!all) return `of ${line.name}: not tracked yet`;
+    const now = `${line.name}: ${written(motion.at(line.owner, quantity, t), motion.unitOf(quantity))}`;
+    if (quantity === "path") return now;
+    return `${now} · ${isRate(quantity) ? `mean ${written(all.mean)} · ` : ""}min ${written(all.least)} · max ${written(all.most)}`;
+  }
+
+  // What the list of points shows in place of the confidence: { title, value(point) }, or null.
+  get column() {
+    const { quantity, motion } = this;
+    if (!this.view.clip || quantity === "confidence" || isOfAngles(quantity)) return null;
+    return { title: `${quantity}, ${motion.unitOf(quantity)}`, value: (point) => written(motion.at(point.id, quantity, this.view.t)) };
+  }
+
+  // What the stage draws over the frame, and whether its clicks are for a tool.
+  get overlay() {
+    const { clip, work, points, t } = this.view;
+    if (!clip) return {};
+    const plotted = this.quantity !== "confidence";
+    const ruler = plotted && !this.ruler.ends ? work.ruler : null;
+    const ends = this.ruler.ends ?? (ruler && [ruler.start, ruler.end]);
+    const angles = this.chosen.angles.map((ids) => ({ points: ids.map((id) => points.get(id)), degrees: this.motion.at(ids, "angle", t) }));
+    return {
+      placing: this.ruler.placing || this.axes.placing || this.picked !== null,
+      picked: this.picked?.map((id) => points.get(id)),
+      ends: ends?.map(([x, y]) => ({ x, y })),
+      length: ruler ? `${ruler.length} ${ruler.unit}` : "",
+      axes: this.axes.draft ?? (plotted ? this.chosen.axes : null),
+      tilt: this.chosen.axes?.tilt ?? 0,
+      angles: angles.filter(({ degrees }) => degrees !== null),
+    };
+  }
+}
+
+function rounded(fps) {
+  return Number(fps >= 1 ? fps.toFixed(2) : fps.toPrecision(3));
+}

@@ -1,0 +1,106 @@
+"""Measuring on the page: the numbers of Python, in curves and downloads."""
+
+import csv
+import io
+
+import av
+import numpy as np
+import pytest
+from PIL import Image
+
+import retracker
+from retracker.media.video import probe, read_video
+
+AXES = {"origin": [20, 90], "tilt": 30, "flip_y": True}
+
+
+@pytest.fixture
+def leg(page):
+    """The page with three points that are placed in every frame; the third accelerates to the right."""
+    page.add(0, [20, 10], [20, 50], [40, 50])
+    for t in range(1, 6):
+        for key, xy in enumerate([[20, 10], [20, 50], [40 + 2 * t * t, 50 + t]], 1):
+            page.correct(key, t, xy)
+    return page
+
+
+def rows_of(path):
+    return list(csv.DictReader(path.read_text().splitlines()))
+
+
+def test_the_table_and_the_curves_are_those_of_python(leg, tmp_path):
+    result = leg.tracks()
+    leg.ask("PUT", "/ruler", ends=[[0, 0], [50, 0]], length=2, unit="m")
+    leg.ask("PUT", "/measuring", axes=AXES, smoothing=5)
+    leg.ask("PUT", "/measuring", fps=240, angles=[[1, 2, 3], [2, 3]])
+    motion = retracker.measure(
+        result,
+        retracker.Scale(unit_per_px=0.04, unit="m"),
+        axes=retracker.Axes(origin=(20, 90), tilt=30, flip_y=True),
+        smoothing=5,
+        angles=[(1, 2, 3), (2, 3)],
+        fps=240,
+    )
+    motion.save(tmp_path / "python.csv")
+    assert leg.download("csv").read_text() == (tmp_path / "python.csv").read_text()
+    shown = leg.ask("GET", "/motion?points=3&quantity=ay")
+    assert shown["points"] == {"3": {"ay": pytest.approx(motion.curves["ay"][:, 2].tolist(), rel=1e-4)}}
+    assert shown["angles"][0]["angle"] == pytest.approx(motion.angles[0].degrees.tolist(), rel=1e-4)
+
+
+def test_a_wrong_stretch_is_in_no_download_until_it_is_undone_or_corrected(leg):
+    [point] = leg.ask("PUT", "/points/3/wrong", stretches=[[3, 3], [5, 5], [1, 2]])["changed"]
+    assert point["wrong"] == [[1, 3], [5, 5]]
+    assert [row["x"] for row in rows_of(leg.download("csv"))[2::3]] == ["40.0", "", "", "", "72.0", ""]
+    assert leg.tracks().confidence[:, 2].tolist() == [1, 0, 0, 0, 1, 0]
+    assert leg.ask("POST", "/undo")["changed"][0]["wrong"] == []
+    leg.ask("POST", "/redo")
+    assert leg.correct(3, 2, [9, 9])["wrong"] == [[5, 5]]
+
+
+def test_an_angle_goes_and_comes_back_with_its_point(leg):
+    leg.ask("PUT", "/measuring", angles=[[1, 2, 3], [2, 3]])
+    assert leg.ask("DELETE", "/points/1")["measuring"]["angles"] == [[2, 3]]
+    assert leg.ask("POST", "/undo")["measuring"]["angles"] == [[1, 2, 3], [2, 3]]
+
+
+def test_the_video_shows_angles_and_plays_at_its_own_rate(leg):
+    plain = read_video(leg.download("mp4"))[0].float()
+    leg.ask("PUT", "/measuring", angles=[[1, 2, 3]], fps=240)
+    drawn, fps = read_video(leg.download("mp4"))
+    assert fps == 8 and (drawn - plain)[0, :, 25:35, 19:21].abs().mean() > 20  # the arm from 2 to 1
+
+
+def test_a_plot_is_a_picture(leg):
+    reply = leg.client.get(f"{leg.url}/plot?quantity=vx&points=3")
+    assert Image.open(io.BytesIO(reply.content)).format == "PNG"
+    assert "expected some of x, y" in leg.ask("GET", "/plot?quantity=../x&points=3", 400)["error"]
+
+
+def test_slow_motion_is_timed_by_the_rate_that_its_file_notes(open_page, tmp_path):
+    with av.open(str(tmp_path / "slow.mp4"), "w", options={"movflags": "use_metadata_tags"}) as file:
+        file.metadata["com.android.capture.fps"] = "240"
+        stream = file.add_stream("libx264", rate=30, width=64, height=64)
+        for frame in [*(av.VideoFrame.from_ndarray(np.zeros((64, 64, 3), np.uint8)) for _ in range(3)), None]:
+            file.mux(stream.encode(frame))
+    page = open_page(tmp_path / "slow.mp4")
+    page.add(0, [5, 5])
+    assert page.tracks().times.tolist() == pytest.approx([0, 1 / 240, 2 / 240])
+    assert probe(page.download("mp4")).fps == 30
+
+
+@pytest.mark.parametrize(
+    ("path", "body", "words"),
+    [
+        ("/measuring", {"fps": 0}, "positive number of frames per second"),
+        ("/measuring", {"fps": "fast"}, "fps: expected a number"),
+        ("/measuring", {"smoothing": 2.5}, "frames from 3 to 301"),
+        ("/measuring", {"axes": {"origin": [1, 2]}}, "expected axes with origin, tilt"),
+        ("/measuring", {"angles": [[1, 9]]}, "two or three different points"),
+        ("/points/1/wrong", {"stretches": [[2, 6]]}, "frame of 0 to 5"),
+        ("/points/1/wrong", {}, "expected pairs of frames"),
+    ],
+)
+def test_what_cannot_be_measured_is_refused(page, path, body, words):
+    page.add(0, [5, 5], [9, 9])
+    assert words in page.ask("PUT", path, 400, **body)["error"]
