@@ -200,7 +200,8 @@ class Stretch:
     """Tracks points through some ``frames`` of a video from their keyframes there, one frame a call.
 
     Hand ``step`` the frames of each of ``passes`` in turn, and then ask for ``tracks``. Keyframes outside of
-    ``frames`` are left out. Raises ValueError for a point that has none inside.
+    ``frames`` are left out. Raises ValueError for a point that has none inside. Without ``backward``, a point
+    is not tracked before its first keyframe.
     """
 
     def __init__(
@@ -209,6 +210,8 @@ class Stretch:
         keyframes: Keyframes,
         frames: range,
         min_distance: float | int | None = None,
+        *,
+        backward: bool = True,
     ) -> None:
         is_inside = (keyframes.frame >= frames.start) & (keyframes.frame < frames.stop)
         inside = keyframes.map(lambda x: x[is_inside])
@@ -216,7 +219,7 @@ class Stretch:
             raise ValueError(f"point {min(missing)} has no keyframe from {frames.start} to {frames.stop - 1}")
         inside = replace(inside, frame=inside.frame - frames.start)
         self.frames = frames
-        self._clip = KeyframeTracker(tracker, inside, backward=True, min_distance=min_distance)
+        self._clip = KeyframeTracker(tracker, inside, backward=backward, min_distance=min_distance)
         self._shots = CutFinder(tracker.config.cuts)
         self._size: Size = (0, 0)
         self._steps = 0
