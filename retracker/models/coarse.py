@@ -47,6 +47,9 @@ class CoarseMatcher(nn.Module):
         backend: str,
         position: str = "rope",  # what older checkpoints, which lack the key, have
         pooled_context: bool = False,  # points attend to the pooled map instead of all cells
+        # With XFeat, cosines of unrelated cells lie near 0.5 and of true matches near 0.93, which makes
+        # logsumexp - log(K) about 13.5 for points that are there. The dustbin's logit starts below that.
+        dustbin_start: float = 12.0,
     ) -> None:
         super().__init__()
         if position not in POSITIONS:
@@ -61,9 +64,7 @@ class CoarseMatcher(nn.Module):
         self.decode_map = zero_init(nn.Linear(channels, channels))
         self.temperature = nn.Parameter(torch.tensor(log(20.0)))
         self.dustbin = mlp(channels, channels, 1)
-        # With XFeat, cosines of unrelated cells lie near 0.5 and of true matches near 0.93, which makes
-        # logsumexp - log(K) about 13.5 for points that are there. Start below that.
-        self.dustbin_bias = nn.Parameter(torch.tensor(12.0))
+        self.dustbin_bias = nn.Parameter(torch.tensor(float(dustbin_start)))
         self.belief = nn.Sequential(
             nn.Linear(channels + 3, channels), nn.GELU(), zero_init(nn.Linear(channels, 2))
         )
