@@ -43,6 +43,7 @@ from retracker.checkpoint import (
     read_weights,
 )
 from retracker.checkpoint.building import is_tracker
+from retracker.checkpoint.registers import as_trained, with_variant_of_pretrained
 from retracker.checkpoint.settings import config_to_train
 from retracker.commands.shell import memory_advice, out_of_memory
 from retracker.configuration import RunFailed, compose_config, dotted, run_command, to_dict
@@ -149,14 +150,7 @@ def build_data(cfg: DictConfig) -> pl.LightningDataModule:
 
 def build_module(cfg: DictConfig, *, fresh: bool, resume: str | None = None) -> NetModule:
     """The net and how it is trained. ``fresh`` loads initial weights; Lightning loads those of ``resume``."""
-    model = to_dict(cfg.model)
-    stored = {}
-    if resume is not None:
-        checkpoint: Any = read_torch(Path(resume), mmap=True)
-        stored = checkpoint["net_config"]
-    elif fresh and cfg.ckpt is not None and is_tracker(model):
-        stored, _ = read_weights(str(cfg.ckpt))
-    net_config = config_to_train(model, stored)
+    net_config = configure_net(cfg, fresh=fresh, resume=resume)
     net = build_net(net_config)
     module = instantiate(cfg.module, _convert_="all")
     loss = type(module.keywords.get("loss"))
@@ -177,6 +171,20 @@ def build_module(cfg: DictConfig, *, fresh: bool, resume: str | None = None) -> 
         return module(net=net, net_config=net_config)
     except TypeError as error:  # an unknown key
         raise ValueError(f"module: {error}") from error
+
+
+def configure_net(cfg: DictConfig, *, fresh: bool, resume: str | None) -> dict:
+    """``cfg.model``, with what the weights that it starts from decide."""
+    model = to_dict(cfg.model)
+    stored = {}
+    if resume is not None:
+        checkpoint: Any = read_torch(Path(resume), mmap=True)
+        stored = as_trained(checkpoint["net_config"], checkpoint)
+    elif fresh and cfg.ckpt is not None and is_tracker(model):
+        stored, _ = read_weights(str(cfg.ckpt))
+    elif fresh:
+        model = with_variant_of_pretrained(model, cfg.pretrained, Path(cfg.paths.cache_dir))
+    return config_to_train(model, stored)
 
 
 def init_weights(net: nn.Module, cfg: DictConfig) -> None:

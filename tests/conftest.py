@@ -8,6 +8,7 @@ from pathlib import Path
 
 import pytest
 import torch
+from huggingface_hub import hf_hub_download
 from hydra import compose, initialize_config_dir
 from hydra._internal.config_loader_impl import ConfigLoaderImpl
 from hydra.core.override_parser.overrides_parser import OverridesParser
@@ -17,6 +18,7 @@ from omegaconf import OmegaConf
 
 from retracker import configuration
 from retracker.checkpoint import build_net
+from retracker.checkpoint.pretrained import DOWNLOAD_ERRORS
 from retracker.data.datasets.synthetic import Synthetic
 from retracker.geometry.coords import rescale
 from retracker.types import stack
@@ -91,6 +93,25 @@ def threads():
     before = torch.get_num_threads()
     yield
     torch.set_num_threads(before)
+
+
+@pytest.fixture(scope="session")
+def from_hub():
+    """A function that gives a file of the Hugging Face hub, and skips the test if there is no getting it."""
+
+    @cache
+    def fetch(hub_id, name):
+        for cached in (True, False):
+            with suppress(*DOWNLOAD_ERRORS):
+                return Path(hf_hub_download(hub_id, name, local_files_only=cached))
+        return None
+
+    def file(hub_id, name="model.safetensors"):
+        return fetch(hub_id, name) or pytest.skip(
+            f"needs {hub_id}, and the Hugging Face hub cannot be reached"
+        )
+
+    return file
 
 
 @pytest.fixture

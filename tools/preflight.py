@@ -1,8 +1,9 @@
 """Check this machine before a run: python tools/preflight.py [--json] [--processes N] [override ...].
 
 Takes the overrides of a training (default: +experiment=tracking) and checks GPUs, driver, disk, shared memory
-and an all-reduce between all processes. Under torchrun or srun every process takes part, and they compare
-revision, packages and clocks. Exit code 2 if something must be fixed first, with a line for each problem.
+and an all-reduce between all processes, and fetches the backbone's weights. Under torchrun or srun every
+process takes part, and they compare revision, packages and clocks.
+Exit code 2 if something must be fixed first, with a line for each problem.
 run_a100.sh calls it unless RETRACKER_SKIP_CHECKS=1.
 """
 
@@ -13,9 +14,10 @@ import socket
 import sys
 import tempfile
 import time
-from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from dataclasses import astuple, dataclass
 from datetime import timedelta
+from functools import partial
 from pathlib import Path
 
 import torch
@@ -24,6 +26,8 @@ from omegaconf import DictConfig, ListConfig
 from torch import distributed, multiprocessing
 
 from retracker.checkpoint import build_net
+from retracker.checkpoint.building import is_tracker
+from retracker.checkpoint.registers import fetch_pretrained
 from retracker.commands.arguments import OneLineParser
 from retracker.configuration import compose_config, run_command, to_dict
 from retracker.host import MEGABYTE, MISTAKE, free_space, nearest
@@ -42,6 +46,7 @@ BF16_CAPABILITY = (8, 0)  # Ampere: A100 and later
 # One port per job step, apart from Lightning's (15000 to 24999) and those of torchrun's agents
 # (scripts/train_elastic.sh: 28500 to 31999).
 RENDEZVOUS_PORTS = range(25000, 28500)
+DOWNLOAD_TIMEOUT = timedelta(hours=1)  # for which processes wait for the one that fetches weights
 
 
 @dataclass(frozen=True)
@@ -87,7 +92,7 @@ def run(words: Sequence[str]) -> None:
     findings, nodes = list(check_machine(plan)), []
     if all(finding.level != FAILURE for finding in findings):
         try:
-            nodes, found = check_processes(here, plan, arguments.timeout)
+            nodes, found = check_processes(here, plan, arguments.timeout, partial(check_weights, cfg))
             findings += found
         except GroupFault as error:
             findings.append(Finding("all-reduce", FAILURE, str(error)))
@@ -280,6 +285,21 @@ def check_shared_memory(plan: Plan, folder: Path) -> Finding:
     return Finding("shared memory", OK, text)
 
 
+def check_weights(cfg: DictConfig) -> Finding:
+    """Fetch the weights that the backbone starts from, so that training finds them in a cache."""
+    model = to_dict(cfg.model)
+    has_checkpoints = any(Path(cfg.paths.output_dir).glob("checkpoints/*.ckpt"))
+    resumes = has_checkpoints if cfg.resume == "auto" else cfg.resume is not None
+    if resumes or cfg.ckpt is not None or cfg.pretrained == "none" or not is_tracker(model):
+        return Finding("weights", OK, "no pretrained ones are needed")
+    try:
+        files = fetch_pretrained(model, cfg.pretrained, Path(cfg.paths.cache_dir))
+    except (FileNotFoundError, ValueError) as error:
+        may_resume = cfg.resume == "auto" and DATE not in os.environ  # an earlier run, which has them
+        return Finding("weights", WARNING if may_resume else FAILURE, str(error))
+    return Finding("weights", OK, ", ".join(map(str, files.values())) or "none to download")
+
+
 def size(num_bytes: int) -> str:
     large = num_bytes >= GIGABYTE
     return f"{num_bytes / GIGABYTE:.1f} GB" if large else f"{num_bytes / MEGABYTE:.0f} MB"
@@ -292,14 +312,26 @@ class GroupFault(RuntimeError):
     """The processes of a run cannot reach one another."""
 
 
-def check_processes(here: LaunchInfo, plan: Plan, timeout: int) -> tuple[list[NodeInfo], list[Finding]]:
-    """A launcher's processes by rank, and the findings. Raises GroupFault if they cannot meet."""
+def check_processes(
+    here: LaunchInfo, plan: Plan, timeout: int, fetch: Callable[[], Finding] | None = None
+) -> tuple[list[NodeInfo], list[Finding]]:
+    """A launcher's processes by rank, and the findings. Raises GroupFault if they cannot meet.
+
+    One process of each machine calls ``fetch``.
+    """
     if here.world_size == 1:
-        if plan.num_processes == 1:
-            return [], []
-        reduce_locally(plan.num_processes, timeout, on_gpu=plan.on_gpu)
-        return [], [Finding("all-reduce", OK, f"{plan.num_processes} processes of this machine")]
-    gathered = rendezvous(here, os.environ, timeout, on_gpu=plan.on_gpu)
+        findings = []
+        if plan.num_processes > 1:
+            reduce_locally(plan.num_processes, timeout, on_gpu=plan.on_gpu)
+            findings.append(Finding("all-reduce", OK, f"{plan.num_processes} processes of this machine"))
+        return [], findings + ([fetch()] if fetch else [])
+    fetched: list[Finding] = []
+
+    def together(local_rank: int) -> None:
+        if fetch:
+            fetched.append(fetch_in_turn(fetch, local_rank))
+
+    gathered = rendezvous(here, os.environ, timeout, on_gpu=plan.on_gpu, together=together)
     hosts, clocks = dict.fromkeys(each.host for each in gathered), [each.clock for each in gathered]
     apart = max(clocks) - min(clocks)
     level, advice = (WARNING, ": set them by NTP") if apart > MAX_CLOCK_DIFFERENCE else (OK, "")
@@ -307,10 +339,35 @@ def check_processes(here: LaunchInfo, plan: Plan, timeout: int) -> tuple[list[No
         Finding("all-reduce", OK, f"{len(gathered)} processes on {', '.join(hosts)}"),
         *(Finding("same code", FAILURE, difference) for difference in differences(gathered)),
         Finding("clocks", level, f"{apart:.1f} s apart{advice}"),
+        *fetched,
     ]
 
 
-def rendezvous(here: LaunchInfo, environ: Mapping[str, str], timeout: int, *, on_gpu: bool) -> list[NodeInfo]:
+def fetch_in_turn(fetch: Callable[[], Finding], local_rank: int) -> Finding:
+    """Call ``fetch`` in rank 0, then in the first process of the other machines, which may share its cache.
+
+    All processes wait, and return the same finding.
+    """
+    group = distributed.new_group(backend="gloo", timeout=DOWNLOAD_TIMEOUT)
+    is_first = distributed.get_rank() == 0
+    findings: list[Finding] = []
+    for has_turn in (is_first, local_rank == 0 and not is_first):
+        gathered = [None] * distributed.get_world_size()
+        distributed.all_gather_object(gathered, astuple(fetch()) if has_turn else None, group=group)
+        findings += [Finding(*each) for each in gathered if each]
+        if problems := [each for each in findings if each.level != OK]:
+            return problems[0]
+    return findings[0]
+
+
+def rendezvous(
+    here: LaunchInfo,
+    environ: Mapping[str, str],
+    timeout: int,
+    *,
+    on_gpu: bool,
+    together: Callable[[int], None] | None = None,
+) -> list[NodeInfo]:
     """All-reduce with the other processes of torchrun or SLURM; returns all of them, by rank."""
     local_rank = int(environ["LOCAL_RANK" if here.launcher == ELASTIC else "SLURM_LOCALID"])
     if here.launcher == ELASTIC:
@@ -327,7 +384,9 @@ def rendezvous(here: LaunchInfo, environ: Mapping[str, str], timeout: int, *, on
         tcp = distributed.TCPStore(address, port, is_master=is_master, timeout=limit, wait_for_workers=False)
         # Training will use the same store of an agent, under other names.
         store = distributed.PrefixStore(f"checks/{environ.get('TORCHELASTIC_RESTART_COUNT', 0)}", tcp)
-        return all_reduce(store, here.rank, here.world_size, local_rank, limit, on_gpu=on_gpu)
+        return all_reduce(
+            store, here.rank, here.world_size, local_rank, limit, on_gpu=on_gpu, together=together
+        )
     except (distributed.DistError, RuntimeError) as error:
         reason = (str(error).strip().splitlines() or [type(error).__name__])[0]
         raise GroupFault(
@@ -368,9 +427,19 @@ def reduce_in_folder(rank: int, world_size: int, folder: str, timeout: int, on_g
 
 
 def all_reduce(
-    store: distributed.Store, rank: int, world_size: int, local_rank: int, timeout: timedelta, *, on_gpu: bool
+    store: distributed.Store,
+    rank: int,
+    world_size: int,
+    local_rank: int,
+    timeout: timedelta,
+    *,
+    on_gpu: bool,
+    together: Callable[[int], None] | None = None,
 ) -> list[NodeInfo]:
-    """Sum a tensor over all processes and describe them. Raises RuntimeError if the sum is wrong."""
+    """Sum a tensor over all processes and describe them. Raises RuntimeError if the sum is wrong.
+
+    ``together`` is then called with the local rank, while the processes still form a group.
+    """
     device = torch.device("cuda", local_rank) if on_gpu else torch.device("cpu")
     if on_gpu:
         torch.cuda.set_device(device)
@@ -384,6 +453,8 @@ def all_reduce(
             raise RuntimeError(f"the sum over ranks is {float(numbers[0])}, not {expected}")
         gathered = [None] * world_size
         distributed.all_gather_object(gathered, node_info())
+        if together:
+            together(local_rank)
         return gathered
     finally:
         distributed.destroy_process_group()

@@ -1,5 +1,6 @@
 _target_: retracker.models.backbones.dino.DinoCnn
 channels: [256, 64]
+standardise: true # both parts of each finer level, over the image
 dino:
   _target_: retracker.models.backbones.dino.DinoBody
   model_name: vit_large_patch14_reg4_dinov2

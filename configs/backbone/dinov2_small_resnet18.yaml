@@ -1,8 +1,9 @@
 _target_: retracker.models.backbones.dino.DinoCnn
 channels: [128, 64]
+standardise: true # both parts of each finer level, over the image
 dino:
   _target_: retracker.models.backbones.dino.DinoBody
-  model_name: vit_small_patch14_reg4_dinov2
+  model_name: vit_small_patch14_dinov2
   grid_scale: 1
   residual_channels: 0
 cnn:

@@ -5,10 +5,15 @@ defaults:
   - _self_
 
 image_size: 512
-coarse: {level: 1, heads: 8, blocks: 4}
+coarse:
+  level: 1
+  heads: 8
+  blocks: 4
+  dustbin_start: 6.0 # this level is standardised, so its cosines are lower than those of XFeat
 memory: {context: 24}
 refiner:
   iterations: [3, 3, 4]
   dim: 384
   heads: 8
   template_radius: 3
+  peaks: true

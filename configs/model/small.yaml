@@ -5,10 +5,15 @@ defaults:
   - _self_
 
 image_size: 384
-coarse: {level: 1, heads: 4, blocks: 3}
+coarse:
+  level: 1
+  heads: 4
+  blocks: 3
+  dustbin_start: 6.0 # this level is standardised, so its cosines are lower than those of XFeat
 memory: {context: 16}
 refiner:
   iterations: [2, 2, 3]
   dim: 256
   heads: 8
   template_radius: 2
+  peaks: true

@@ -30,6 +30,7 @@ from retracker.benchmarks.peer_nets import UNTRAINED, device_of
 from retracker.benchmarks.pose import DEGREES, PoseBenchmark
 from retracker.benchmarks.protocol import Benchmark, Matched, NamedMethod, Scores, Tracked, Tracker
 from retracker.benchmarks.runner import SEED
+from retracker.checkpoint.registers import with_variant_of_pretrained
 from retracker.configuration import compose_config, config_dir, to_dict
 from retracker.data.storage import Storage
 from retracker.matching.matcher import grid_points, match, places_of
@@ -96,7 +97,7 @@ def _untrained(parts: str, place: str) -> nn.Module:
     """A net before training: random head, pretrained backbone."""
     model, pretrained, cache_dir, seed = json.loads(parts)
     torch.manual_seed(seed)
-    net = checkpoint.build_net(model)
+    net = checkpoint.build_net(with_variant_of_pretrained(model, pretrained, Path(cache_dir)))
     checkpoint.load_backbone_weights(net, pretrained, Path(cache_dir))
     return net.eval().to(place)
 

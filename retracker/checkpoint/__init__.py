@@ -30,10 +30,11 @@ from retracker.checkpoint.pretrained import check_fit as check_fit
 from retracker.checkpoint.pretrained import enumerate_names
 from retracker.checkpoint.pretrained import load_backbone_weights as load_backbone_weights
 from retracker.checkpoint.pretrained import read_torch as read_torch
+from retracker.checkpoint.registers import as_trained
 from retracker.checkpoint.settings import with_settings
 from retracker.models.descriptor import PRESETS, FeatureBooster, build_booster
 
-FORMAT_VERSION = 6  # of .ckpt and .safetensors files; earlier ones do not state theirs
+FORMAT_VERSION = 7  # of .ckpt and .safetensors files; earlier ones do not state theirs
 PREFIX = "net."  # what Lightning puts before the names of our net's tensors
 
 
@@ -144,7 +145,8 @@ def _read_lightning(path: Path) -> tuple[dict, dict[str, Tensor]]:
     _check_version(path, checkpoint)
     tensors = {key: value for key, value in checkpoint["state_dict"].items() if key.startswith(PREFIX)}
     tensors |= checkpoint.get("ema_state_dict") or {}
-    return checkpoint["net_config"], {key.removeprefix(PREFIX): value for key, value in tensors.items()}
+    config = as_trained(checkpoint["net_config"], checkpoint)
+    return config, {key.removeprefix(PREFIX): value for key, value in tensors.items()}
 
 
 def _read_safetensors(path: Path) -> tuple[dict, dict[str, Tensor]]:
@@ -157,7 +159,7 @@ def _read_safetensors(path: Path) -> tuple[dict, dict[str, Tensor]]:
     if metadata.get("format") != "retracker":
         raise ValueError(f"{path}: not a ReTracker checkpoint: its metadata hold no configuration")
     _check_version(path, metadata)
-    return json.loads(metadata["config"]), tensors
+    return as_trained(json.loads(metadata["config"]), metadata), tensors
 
 
 def _check_version(path: Path, content: Mapping) -> None:

@@ -6,6 +6,8 @@ configuration's other values. ``model=tiny_packaged`` states every switch, and g
 
 from collections.abc import Mapping
 
+from retracker.moved import current_target
+
 # Switches that files of format versions 2 to 5 added, by the part that has them.
 OPTIONAL_LAYERS = (
     ("backbone", "lateral"),
@@ -15,6 +17,8 @@ OPTIONAL_LAYERS = (
     ("choice", "redetect"),
     ("coarse", "pooled_context"),
 )
+# What model=small and model=base state since version 7.
+WITH_STANDARDISE = (("backbone", "standardise"), ("coarse", "dustbin_start"), ("refiner", "peaks"))
 DEFAULT_ITERATIONS = 2  # of configs/model/tiny.yaml: other numbers are the user's, and stay
 
 
@@ -52,6 +56,25 @@ def with_layers_of(config: Mapping, stored: Mapping) -> dict:
             if set(config["refiner"]["iterations"]) == {DEFAULT_ITERATIONS}:
                 config["refiner"] = config["refiner"] | {"iterations": stored["refiner"]["iterations"]}
     return backend | config
+
+
+def with_pyramid_of(config: Mapping, stored: Mapping) -> dict:
+    """A configuration for weights whose pyramid was trained without ``standardise``, as before version 7.
+
+    Their layers mean nothing with it, so it is taken out even though the configuration states it.
+    """
+    config = dict(config)
+    backbone = config["backbone"]
+    stored_backbone = stored.get("backbone", {})
+    if not backbone.get("standardise") or stored_backbone.get("standardise") or not stored_backbone:
+        return config
+    if current_target(stored_backbone["_target_"]) != current_target(backbone["_target_"]):
+        return config
+    for part, key in WITH_STANDARDISE:
+        config[part] = {name: value for name, value in config[part].items() if name != key}
+        if key in stored[part]:
+            config[part][key] = stored[part][key]
+    return config
 
 
 def monitored_the_same(state: Mapping, monitor: str) -> bool:

@@ -1,15 +1,15 @@
-"""Released weights for backbones: from a file, an installed package, a cache or the hub.
-
-Called only when a fresh training starts: a checkpoint holds every weight it needs.
-"""
+"""Released weights for backbones: from a file, a folder, an installed package, a cache or the hub."""
 
 import errno
 import importlib.util
 import os
 import pickle
+import re
 import struct
+import sys
 import warnings
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
+from contextlib import suppress
 from pathlib import Path
 
 import safetensors.torch
@@ -20,8 +20,16 @@ from safetensors import SafetensorError
 from torch import Tensor, nn
 
 from retracker.models.backbones.backbone import Backbone, WeightTarget
+from retracker.models.backbones.dino_layouts import REGISTERS
 
 SUFFIXES = (".safetensors", ".pth", ".pt")
+HUB_FILES = ("model.safetensors", "pytorch_model.bin")  # the weights in a repository of the Hugging Face hub
+HUB_NAME = re.compile(r"\w[\w.-]*/\w[\w.-]*")
+LFS_POINTER = b"version https://git-lfs"
+# What a download raises. The hub's HTTP library changes with its version, and the hub lets that library's
+# errors through, such as a proxy's refusal; they share a base with its own. The others come from its
+# downloader and from proxy settings that it does not support.
+DOWNLOAD_ERRORS = (*HfHubHTTPError.__bases__, OSError, RuntimeError, ValueError, ImportError)
 # What torch's unpickler raises, besides UnpicklingError, for bytes that are no pickle.
 DAMAGED = (RuntimeError, EOFError, OSError, ValueError, LookupError, AttributeError, TypeError, struct.error)
 SHOWN = 4  # names shown in a message before it says "and n more"
@@ -30,8 +38,9 @@ SHOWN = 4  # names shown in a message before it says "and n more"
 def load_backbone_weights(net: nn.Module, source: str, cache_dir: Path | None) -> str:
     """Start a backbone (or the backbone of a net) from released weights, and say which in one line.
 
-    ``source`` is ``auto`` (installed package, then cache, then hub), ``none`` (keep random weights), a file,
-    or a folder of files named after the parts. ``cache_dir`` defaults to ``~/.cache/retracker``.
+    ``source`` is ``auto`` (installed package, then caches, then hub), ``none`` (keep random weights), a
+    folder of files named after the parts, or one model's file, folder or name on the hub; other parts are
+    then ``auto``. ``cache_dir`` defaults to ``~/.cache/retracker``.
     Raises FileNotFoundError where there is nothing to load and ValueError where a file does not fit.
     """
     backbone = net if isinstance(net, Backbone) else getattr(net, "backbone", None)
@@ -39,25 +48,33 @@ def load_backbone_weights(net: nn.Module, source: str, cache_dir: Path | None) -
         raise ValueError(f"expected a backbone or a net that has one, got {type(net).__name__}")
     if source == "none":
         return "random backbone weights"
+    cache_dir = cache_dir or _default_cache()
     targets = backbone.weight_targets()
-    if source == "auto":
-        return "; ".join(_load_auto(target, cache_dir or _default_cache()) for target in targets)
-    path = Path(source)
-    if not path.exists():
-        raise FileNotFoundError(
-            f"pretrained={path}: no such file or folder; auto and none are the other choices"
-        )
-    if path.is_file() and len(targets) > 1:
-        raise ValueError(
-            f"{path}: this backbone has {len(targets)} parts, so give a folder of files named after them"
-        )
+    files = find_weights(targets, source, cache_dir)
     loaded = []
     for target in targets:
-        file = _in_folder(target, path) if path.is_dir() else path
-        if file is None:
-            raise FileNotFoundError(f"{path}: expected {target.name} with one of {', '.join(SUFFIXES)} in it")
-        loaded.append(_fit(target, file))
+        if target.name in files:
+            loaded.append(_fit(target, files[target.name]))
+            continue
+        warnings.warn(
+            f"{target.name}: starting from random weights, since neither the package {target.package} is "
+            f"installed nor {cache_dir / target.name}{SUFFIXES[-1]} exists",
+            stacklevel=2,
+        )
+        loaded.append(f"{target.name}: random weights")
     return "; ".join(loaded)
+
+
+def find_weights(targets: Sequence[WeightTarget], source: str, cache_dir: Path) -> dict[str, Path]:
+    """The files of a ``source`` other than ``none``, by the name of their part; downloaded if need be.
+
+    A part is left out if only a package carries its weights, and that is not installed.
+    """
+    files = {} if source == "auto" else _given(targets, source)
+    for target in targets:
+        if file := files.get(target.name) or _installed(target, cache_dir) or _published(target, cache_dir):
+            files[target.name] = file
+    return files
 
 
 def load_installed(target: WeightTarget) -> None:
@@ -92,17 +109,41 @@ def read_torch(path: Path, *, mmap: bool = False) -> object:
         raise ValueError(f"{path}: not a whole torch file (cut off or damaged)") from error
 
 
-def _load_auto(target: WeightTarget, cache_dir: Path) -> str:
-    if local := _installed(target, cache_dir):
-        return _fit(target, local)
-    if target.hub_id is None and target.url is None:
-        warnings.warn(
-            f"{target.name}: starting from random weights, since neither the package {target.package} is "
-            f"installed nor {cache_dir / target.name}{SUFFIXES[-1]} exists",
-            stacklevel=3,
+def _given(targets: Sequence[WeightTarget], source: str) -> dict[str, Path]:
+    """The files in what the user has named, by the name of their part."""
+    path = Path(source).expanduser()
+    if not path.exists():
+        path = _by_name(source)
+    file = _in_repository(path) if path.is_dir() else path
+    if file is None or (path.is_dir() and all(_in_folder(target, path) for target in targets)):
+        return {target.name: _required_in(target, path) for target in targets}
+    if len(targets) == 1:
+        return {targets[0].name: file}
+    state = read_state(file)
+    fitting = [each for each in targets if each.convert(state).keys() & each.module.state_dict().keys()]
+    if len(fitting) != 1:
+        raise ValueError(
+            f"{path}: this backbone has {len(targets)} parts ({', '.join(each.name for each in targets)}), "
+            "so give the weights of one of them, or a folder of files named after them"
         )
-        return f"{target.name}: random weights"
-    return _fit(target, _download(target, cache_dir))
+    return {fitting[0].name: file}
+
+
+def _by_name(source: str) -> Path:
+    """The weights of the hub's repository that ``source`` names, since it is no path that exists."""
+    path = Path(source)
+    if not HUB_NAME.fullmatch(source) or path.suffix in (*SUFFIXES, ".bin", ".ckpt"):
+        raise FileNotFoundError(
+            f"pretrained={source}: no such file or folder; the other choices are auto, none and a name on "
+            "the Hugging Face hub, such as facebook/dinov2-small"
+        )
+    try:
+        return _in_hub_cache([source]) or Path(hf_hub_download(source, HUB_FILES[0]))
+    except DOWNLOAD_ERRORS as error:
+        raise FileNotFoundError(
+            f"pretrained={source}: no such file or folder, and it could not be downloaded from the hub "
+            f"({type(error).__name__}); save {_address(source)} and give pretrained=<that file>"
+        ) from None
 
 
 def _installed(target: WeightTarget, cache_dir: Path) -> Path | None:
@@ -115,42 +156,92 @@ def _installed(target: WeightTarget, cache_dir: Path) -> Path | None:
     return _in_folder(target, cache_dir)
 
 
+def _required_in(target: WeightTarget, folder: Path) -> Path:
+    if file := _in_folder(target, folder):
+        return file
+    names = [f"a folder {name.rpartition('/')[2]}" for name in target.hub_ids[:1]]
+    expected = " or ".join([f"{target.name} with one of {', '.join(SUFFIXES)}", *names])
+    raise FileNotFoundError(f"{folder}: expected {expected} in it")
+
+
 def _in_folder(target: WeightTarget, folder: Path) -> Path | None:
-    paths = (folder / f"{target.name}{suffix}" for suffix in SUFFIXES)
-    return next((path for path in paths if path.is_file()), None)
+    """A file that is named after the part, or the weights in a copy of its repository."""
+    for name in (target.name, *target.hub_ids, *target.other_names):
+        stem = name.rpartition("/")[2]
+        for suffix in SUFFIXES:
+            if (folder / f"{stem}{suffix}").is_file():
+                return folder / f"{stem}{suffix}"
+        for repository in (stem, name, f"models--{name.replace('/', '--')}"):
+            if file := _in_repository(folder / repository):
+                return file
+    return None
 
 
-def _download(target: WeightTarget, cache_dir: Path) -> Path:
+def _in_repository(folder: Path) -> Path | None:
+    """The weights in a copy of a repository of the hub: a clone, or its folder in the hub's cache."""
+    reference = folder / "refs" / "main"
+    if reference.is_file():
+        folder = folder / "snapshots" / reference.read_text(encoding="utf-8").strip()
+    return next((folder / name for name in HUB_FILES if (folder / name).is_file()), None)
+
+
+def _in_hub_cache(hub_ids: Sequence[str]) -> Path | None:
+    for hub_id in hub_ids:
+        for name in HUB_FILES:
+            with suppress(OSError):
+                return Path(hf_hub_download(hub_id, name, local_files_only=True))
+    return None
+
+
+def _published(target: WeightTarget, cache_dir: Path) -> Path | None:
+    """The weights from the hub's cache, else downloaded; None if they have no address."""
+    if file := _in_hub_cache(target.hub_ids):
+        return file
     failures = []
-    try:
-        if target.hub_id is not None:  # into the hub's own cache, shared with others
-            return Path(hf_hub_download(target.hub_id, "model.safetensors"))
-    except (HfHubHTTPError, OSError) as error:  # an unreachable hub and a refused file are both OSErrors
-        failures.append(f"{target.hub_id} ({type(error).__name__})")
-    try:
-        if target.url is not None:
+    for hub_id in target.hub_ids:
+        try:
+            return Path(hf_hub_download(hub_id, HUB_FILES[0]))  # into the hub's own cache, shared with others
+        except DOWNLOAD_ERRORS as error:
+            failures.append(f"{hub_id} ({type(error).__name__})")
+    if target.url is not None:
+        path = cache_dir / f"{target.name}.pth"
+        try:
             cache_dir.mkdir(parents=True, exist_ok=True)
-            path = cache_dir / f"{target.name}.pth"
-            torch.hub.download_url_to_file(target.url, str(path), progress=False)  # atomic
+            torch.hub.download_url_to_file(target.url, str(path), progress=sys.stderr.isatty())  # atomic
             return path
-    except OSError as error:
-        failures.append(f"{target.url} ({type(error).__name__})")
+        except OSError as error:
+            failures.append(f"{target.url} ({type(error).__name__})")
+    if not failures:
+        return None
+    address, suffix = (_address(target.hub_ids[0]), SUFFIXES[0]) if target.hub_ids else (target.url, ".pth")
     raise FileNotFoundError(
-        f"no weights for {target.name}: looked for {cache_dir / target.name}{SUFFIXES[0]} and could not "
-        f"download {' or '.join(failures)}; put the file there, or give pretrained=<path>, "
-        "or pretrained=none to go on with random weights"
+        f"no weights for {target.name}: could not download {' or '.join(failures)}; save {address} as "
+        f"{cache_dir / target.name}{suffix}, or in training give pretrained=<path>, or pretrained=none to go "
+        "on with random weights"
     )
+
+
+def _address(hub_id: str) -> str:
+    return f"https://huggingface.co/{hub_id}/resolve/main/{HUB_FILES[0]}"
 
 
 def _fit(target: WeightTarget, path: Path) -> str:
     """Load a file of weights into its part of the backbone; raises ValueError if it does not fit."""
-    state, own = target.convert(_read_state(path)), target.module.state_dict()
+    target.module.load_state_dict(converted(target, path))
+    return f"{target.name}: {path.name} from {path.parent}"
+
+
+def converted(target: WeightTarget, path: Path) -> dict[str, Tensor]:
+    """The tensors of a file under the names that the part has for them; ValueError if they do not fit it."""
+    state, own = target.convert(read_state(path)), target.module.state_dict()
     for key in own:
         if key.endswith("num_batches_tracked"):  # missing in old files, and not used by frozen statistics
             state.setdefault(key, own[key])
-    check_fit(own, state, f"{path}: expected weights of {target.name}")
-    target.module.load_state_dict(state)
-    return f"{target.name}: {path.name} from {path.parent}"
+    complaint = f"{path}: expected weights of {target.name}"
+    if state.keys() ^ own.keys() == {REGISTERS}:
+        raise ValueError(f"{complaint}, got DINOv2 {'with' if REGISTERS in state else 'without'} registers")
+    check_fit(own, state, complaint)
+    return state
 
 
 def check_fit(own: Mapping[str, Tensor], tensors: Mapping[str, Tensor], complaint: str) -> None:
@@ -177,9 +268,14 @@ def enumerate_names(names: Iterable[str]) -> str:
     return ", ".join(names[:SHOWN]) + more
 
 
-def _read_state(path: Path) -> dict[str, Tensor]:
+def read_state(path: Path) -> dict[str, Tensor]:
     """The tensors of a .safetensors, .pth or .pt file, unwrapped; ValueError if it holds anything else."""
-    if path.suffix == ".safetensors":
+    with path.open("rb") as file:
+        start = file.read(len(LFS_POINTER))
+    if start == LFS_POINTER:
+        raise ValueError(f"{path}: a pointer of Git LFS in place of the weights: run `git lfs pull` there")
+    # Files in the hub's cache are links to files without a suffix. Safetensors: a length, then JSON.
+    if path.suffix == ".safetensors" or start[8:10] == b'{"':
         try:
             return safetensors.torch.load_file(path)
         except SafetensorError as error:
@@ -194,4 +290,6 @@ def _read_state(path: Path) -> dict[str, Tensor]:
 
 
 def _default_cache() -> Path:
+    if folder := os.environ.get("RETRACKER_CACHE"):  # as in training
+        return Path(folder)
     return Path(os.environ.get("XDG_CACHE_HOME", Path.home() / ".cache")) / "retracker"

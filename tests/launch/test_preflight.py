@@ -144,6 +144,35 @@ def test_the_tasks_of_a_job_meet_and_all_refuse_to_train_with_different_code(tmp
     start_processes(meet_as_task, (environ, str(tmp_path / "store")), 2, start_method="fork")
 
 
+def fetch_as_task(rank, folder, level):
+    def fetch():
+        with open(folder / "fetched", "a") as file:
+            file.write(f"{rank} ")
+        return preflight.Finding("weights", level, f"by {rank}")
+
+    store = distributed.FileStore(str(folder / "store"), 4)
+    distributed.init_process_group("gloo", store=store, rank=rank, world_size=4)
+    assert preflight.fetch_in_turn(fetch, local_rank=rank % 2) == preflight.Finding("weights", level, "by 0")
+    distributed.barrier()
+
+
+@pytest.mark.parametrize(("level", "fetched"), [(OK, "0 2 "), (FAILURE, "0 ")])
+def test_one_process_of_each_machine_fetches_weights_and_all_hear_the_result(tmp_path, level, fetched):
+    start_processes(fetch_as_task, (tmp_path, level), 4, start_method="fork")
+    assert (tmp_path / "fetched").read_text() == fetched
+
+
+def test_missing_weights_stop_only_a_run_that_starts_from_them(tmp_path):
+    def level(*overrides):
+        own = [f"pretrained={tmp_path / 'missing'}", f"paths.output_dir={tmp_path}"]
+        return preflight.check_weights(compose_config("train", [*ON_CPU, *own, *overrides])).level
+
+    assert level() == FAILURE and level("ckpt=tiny") == OK
+    (tmp_path / "checkpoints").mkdir()
+    (tmp_path / "checkpoints" / "last.ckpt").touch()
+    assert level("resume=auto") == OK
+
+
 def test_a_host_with_other_code_or_packages_is_named_once():
     same, unknown = replace(HERE, host="b"), replace(HERE, host="b", revision="unknown")
     other = replace(HERE, host="c", revision="abd", versions={"torch": "2.14.0", "numpy": "2.4.6"})

@@ -17,6 +17,7 @@ from omegaconf import OmegaConf
 import retracker
 from retracker.checkpoint import build_net, fitted, load, same_net, save_safetensors
 from retracker.checkpoint.pretrained import load_backbone_weights
+from retracker.checkpoint.settings import config_to_train
 from retracker.commands.boost import xfeat as released_xfeat
 from retracker.configuration import compose_config, to_dict
 from retracker.geometry.coords import patch_offsets, sample
@@ -32,7 +33,7 @@ BACKBONE, BASE = "backbone@model.backbone", pytest.param("model=base", marks=pyt
 VIT = "vit_small_patch14_reg4_dinov2"
 BUILDERS = {
     "xfeat": lambda: XFeat(channels=[64, 16, 8], stem_channels=8, frozen=True),
-    "resnet": lambda: CnnFpn(CnnBody("resnet18", [16, 8, 2], [0.5, 0.5, 0.5]), channels=[32, 16, 8]),
+    "resnet": lambda: CnnFpn(CnnBody("resnet18", [16, 8, 2], [0.5, 0.5, 0.5]), [32, 16, 8], standardise=True),
     "vgg": lambda: CnnFpn(CnnBody("vgg11_bn", [8, 4, 2], [4.0, 2.0, 1.0]), channels=[32, 16, 8]),
     "dino": lambda: Dino(DinoBody(VIT, grid_scale=1, residual_channels=8)),
     "dino_vgg": lambda: DinoCnn(DinoBody(VIT, 1, 0), CnnBody("vgg11_bn", [4, 2], [2.0, 1.0]), [16, 8]),
@@ -156,6 +157,49 @@ def test_a_blank_frame_has_finite_features_and_gradients(shade):
     sum((level.map**3).sum() for level in pyramid.levels).backward()
     assert all(level.map.isfinite().all() for level in pyramid.levels)
     assert all(p.grad.isfinite().all() for p in net.parameters() if p.requires_grad)
+
+
+def peak_height(level):
+    """How much more a cell is like itself than like its right neighbour, on average."""
+    return 1 - (level.map[..., 1:] * level.map[..., :-1]).sum(1).mean()
+
+
+@pytest.mark.parametrize("backbone", ["resnet18_fpn", "vgg16_bn", "dinov2_small_resnet18"])
+@torch.no_grad()
+def test_local_correlation_of_the_finest_level_has_a_peak(backbone):
+    torch.manual_seed(0)
+    net = build_net(config_of(backbone)["backbone"])
+    photograph = as_video([skimage.data.astronaut()[:256:4, 128:384:4].copy()]) / 255
+    assert peak_height(net(photograph).levels[-1]) > 0.2
+
+
+@pytest.mark.parametrize("side", [16, 48])  # at 16 px the coarsest level has a single cell
+def test_a_standardised_pyramid_of_a_blank_frame_has_finite_features_and_gradients(side):
+    net = build("resnet").train()
+    pyramid = net(torch.tensor(IMAGENET_MEAN)[:, None, None].expand(1, 3, side, side))
+    sum((level.map**3).sum() for level in pyramid.levels).backward()
+    assert all(level.map.isfinite().all() for level in pyramid.levels)
+    assert all(p.grad.isfinite().all() for p in net.parameters())
+
+
+@torch.no_grad()
+def test_a_pyramid_whose_configuration_lacks_standardise_is_the_plain_sum():
+    config = config_of("resnet18_fpn")["backbone"]
+    del config["standardise"]
+    top_down = build_net(config).top_down
+    coarse, own = torch.rand(1, 256, 1, 1), torch.rand(1, 128, 2, 2)
+    expected = top_down.smooth[0](top_down.lateral[0](own) + top_down.handed[0](coarse))
+    torch.testing.assert_close(top_down(coarse, [own])[1], expected)
+
+
+@pytest.mark.parametrize("choice", ["model=small", "model=base", f"{BACKBONE}=vgg16_bn"])
+def test_a_checkpoint_of_version_6_goes_on_training_as_the_net_that_it_is(choice):
+    model = to_dict(compose_config("train", [choice]).model)
+    stored = fitted(deepcopy(model))
+    for part, key in (("backbone", "standardise"), ("coarse", "dustbin_start"), ("refiner", "peaks")):
+        stored[part].pop(key, None)
+    assert same_net(config_to_train(model, stored), stored)
+    assert config_to_train(model, fitted(model))["backbone"]["standardise"]
 
 
 def test_a_finer_token_grid_halves_stride_and_offset():

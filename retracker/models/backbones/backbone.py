@@ -67,6 +67,12 @@ class WeightTarget:
     package: str | None = None  # an installed package that carries them as weights/<name>.pt
     hub_id: str | None = None  # a repository of the Hugging Face hub with model.safetensors
     url: str | None = None  # a .pth file
+    publisher_hub_id: str | None = None  # another such repository, which is tried first
+    other_names: tuple[str, ...] = ()  # of files, folders or repositories that may hold them
+
+    @property
+    def hub_ids(self) -> tuple[str, ...]:
+        return tuple(name for name in (self.publisher_hub_id, self.hub_id) if name)
 
 
 class ImageNetNormalise(nn.Module):

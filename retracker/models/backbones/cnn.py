@@ -2,6 +2,7 @@
 
 import re
 from collections.abc import Sequence
+from functools import partial
 from typing import Any
 
 import timm
@@ -18,11 +19,17 @@ from retracker.models.backbones.backbone import (
 )
 from retracker.types import FeaturePyramid
 
+# Weight of the coarser level beside a level's own features, both standardised. It is smooth, so it widens the
+# peak of local correlation: that helps to match in the whole frame, and costs accuracy in the finest level.
+COARSER_GAIN = 0.5
+COARSER_GAIN_IN_FINEST = 0.2
+VARIANCE_EPSILON = 1e-5  # InstanceNorm2d's
+
 
 class CnnFpn(Backbone):
     """A convolutional body and its top-down pathway; ``channels`` are those of the levels, coarse to fine."""
 
-    def __init__(self, body: "CnnBody", channels: Sequence[int]) -> None:
+    def __init__(self, body: "CnnBody", channels: Sequence[int], standardise: bool = False) -> None:
         super().__init__()
         if len(channels) != len(body.strides):
             raise ValueError(
@@ -32,7 +39,7 @@ class CnnFpn(Backbone):
         self.normalise = ImageNetNormalise()
         self.body = body
         self.top = nn.Conv2d(body.channels[0], channels[0], 1)
-        self.top_down = TopDown(body.channels[1:], channels, body.strides, body.offsets)
+        self.top_down = TopDown(body.channels[1:], channels, body.strides, body.offsets, standardise)
         self.train(self.training)
 
     def forward(self, images: Float[Tensor, "B 3 H W"]) -> FeaturePyramid:
@@ -101,6 +108,9 @@ class TopDown(nn.Module):
 
     ``in_channels`` are those of the network's finer maps; ``channels`` those of all levels, the coarse one
     included. The coarse map is projected before it is upsampled, which is cheap.
+
+    With ``standardise`` each channel of both parts is standardised over the image. Without it, as in older
+    checkpoints, the channels' means and the coarser level swamp the detail, and local correlation is flat.
     """
 
     def __init__(
@@ -109,12 +119,15 @@ class TopDown(nn.Module):
         channels: Sequence[int],
         strides: Sequence[float],
         offsets: Sequence[float],
+        standardise: bool = False,
     ) -> None:
         super().__init__()
+        self.standardise = standardise
         self.strides, self.offsets = tuple(strides), tuple(offsets)
         out = channels[1:]
-        self.lateral = nn.ModuleList(nn.Conv2d(a, b, 1) for a, b in zip(in_channels, out, strict=True))
-        self.handed = nn.ModuleList(nn.Conv2d(a, b, 1) for a, b in zip(channels[:-1], out, strict=True))
+        project = partial(nn.Conv2d, kernel_size=1, bias=not standardise)  # which would remove a bias
+        self.lateral = nn.ModuleList(project(a, b) for a, b in zip(in_channels, out, strict=True))
+        self.handed = nn.ModuleList(project(a, b) for a, b in zip(channels[:-1], out, strict=True))
         smooth = [nn.Conv2d(c, c, 3, padding=1) for c in out]
         for convolution in smooth:
             nn.init.dirac_(convolution.weight)  # starts as the plain sum
@@ -126,6 +139,18 @@ class TopDown(nn.Module):
         for i, own in enumerate(finer):
             ratio = self.strides[i + 1] / self.strides[i]
             shift = (self.offsets[i + 1] - self.offsets[i]) / self.strides[i]
-            above = resample(self.handed[i](maps[-1]), own.shape[-2:], ratio, shift)
-            maps.append(self.smooth[i](self.lateral[i](own) + above))
+            detail = self.lateral[i](own)
+            coarser = self.handed[i](maps[-1])
+            if self.standardise:
+                gain = COARSER_GAIN_IN_FINEST if i == len(finer) - 1 else COARSER_GAIN
+                detail = standardised(detail)
+                coarser = gain * standardised(coarser)
+            maps.append(self.smooth[i](detail + resample(coarser, own.shape[-2:], ratio, shift)))
         return maps
+
+
+def standardised(level: Float[Tensor, "B C H W"]) -> Float[Tensor, "B C H W"]:
+    """Each channel of each image with mean 0 and variance 1. Unlike InstanceNorm2d it takes a single cell."""
+    centred = level.float() - level.float().mean((-2, -1), keepdim=True)
+    variance = centred.square().mean((-2, -1), keepdim=True)
+    return centred * (variance + VARIANCE_EPSILON).rsqrt()

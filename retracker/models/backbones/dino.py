@@ -1,7 +1,6 @@
 """DINOv2 and DINOv3 vision transformers from timm, frozen: alone, or above a convolutional network."""
 
 from collections.abc import Sequence
-from types import MappingProxyType
 from typing import Any
 
 import timm
@@ -9,6 +8,7 @@ import torch
 import torch.nn.functional as F
 from einops import rearrange
 from jaxtyping import Float
+from timm.layers import resample_abs_pos_embed
 from torch import Tensor, nn
 
 from retracker.models.backbones.backbone import (
@@ -20,15 +20,16 @@ from retracker.models.backbones.backbone import (
     zero_residual,
 )
 from retracker.models.backbones.cnn import CnnBody, TopDown, find_hub_id
+from retracker.models.backbones.dino_layouts import (
+    HUB_IDS,
+    OFFICIAL,
+    has_registers,
+    published_names,
+    to_timm,
+    with_registers,
+)
 from retracker.types import FeaturePyramid
 
-OFFICIAL = MappingProxyType(
-    {
-        f"vit_{size}_patch14_reg4_dinov2": "https://dl.fbaipublicfiles.com/dinov2/"
-        f"dinov2_vit{size[0]}14/dinov2_vit{size[0]}14_reg4_pretrain.pth"
-        for size in ("small", "base", "large")
-    }
-)
 GRID_STRIDE = 16  # the input is resized so that one token covers this many pixels
 
 
@@ -55,7 +56,9 @@ class DinoCnn(Backbone):
     ``channels`` are those of the finer levels; the coarsest keeps the transformer's own.
     """
 
-    def __init__(self, dino: "DinoBody", cnn: CnnBody, channels: Sequence[int]) -> None:
+    def __init__(
+        self, dino: "DinoBody", cnn: CnnBody, channels: Sequence[int], standardise: bool = False
+    ) -> None:
         super().__init__()
         if len(channels) != len(cnn.strides) or cnn.strides[0] > dino.stride:
             raise ValueError(
@@ -67,7 +70,7 @@ class DinoCnn(Backbone):
         self.channels = (dino.channels, *channels)
         self.strides = (dino.stride, *cnn.strides)
         self.offsets = (dino.offset, *cnn.offsets)
-        self.top_down = TopDown(cnn.channels, self.channels, self.strides, self.offsets)
+        self.top_down = TopDown(cnn.channels, self.channels, self.strides, self.offsets, standardise)
         self.train(self.training)
 
     def forward(self, images: Float[Tensor, "B 3 H W"]) -> FeaturePyramid:
@@ -83,17 +86,21 @@ class DinoBody(nn.Module):
     """A frozen vision transformer whose tokens fall on a grid of stride 16, or ``grid_scale`` times finer.
 
     ``residual_channels`` is the width of a trained correction that starts at zero; 0 leaves it out.
+    ``timm_positions`` resizes the grid of positions as timm does, also where the released model does not.
     """
 
     vit: Any  # timm's VisionTransformer
 
-    def __init__(self, model_name: str, grid_scale: int, residual_channels: int) -> None:
+    def __init__(
+        self, model_name: str, grid_scale: int, residual_channels: int, timm_positions: bool = False
+    ) -> None:
         super().__init__()
         self.vit = freeze(
             timm.create_model(model_name, pretrained=False, num_classes=0, dynamic_img_size=True)
         )
         self.model_name = model_name
         self.grid_scale = grid_scale
+        self.timm_positions = timm_positions
         self.channels: int = self.vit.embed_dim
         self.stride = GRID_STRIDE / grid_scale
         self.offset = self.stride / 2  # a token's centre is the middle of its patch
@@ -107,9 +114,20 @@ class DinoBody(nn.Module):
         size = (rows * patch, columns * patch)
         with torch.no_grad():
             resized = F.interpolate(image, size, mode="bilinear", align_corners=False, antialias=True)
-            tokens = self.vit.forward_features(resized)[:, self.vit.num_prefix_tokens :]
+            tokens = self.tokens(resized)
         grid = rearrange(tokens, "b (h w) c -> b c h w", h=rows)
         return grid if self.residual is None else grid + self.residual(grid)
+
+    def tokens(self, image: Float[Tensor, "B 3 H W"]) -> Float[Tensor, "B tokens C"]:
+        """The patches' tokens, row by row, of a normalised image whose sides are multiples of the patch's."""
+        vit = self.vit
+        if self.timm_positions or self.model_name not in HUB_IDS or has_registers(self.model_name):
+            return vit.forward_features(image)[:, vit.num_prefix_tokens :]
+        # timm antialiases the grid of positions when it resizes it; DINOv2 without registers does not.
+        patches = vit.patch_embed(image)  # B h w C
+        position = resample_abs_pos_embed(vit.pos_embed, list(patches.shape[1:3]), antialias=False)
+        tokens = torch.cat([vit.cls_token.expand(len(image), -1, -1), patches.flatten(1, 2)], dim=1)
+        return vit.norm(vit.blocks(tokens + position))[:, 1:]
 
     def train(self, mode: bool = True) -> "DinoBody":
         """Switch the mode of the correction; the transformer stays as it was released."""
@@ -118,24 +136,15 @@ class DinoBody(nn.Module):
         return self
 
     def weight_target(self) -> WeightTarget:
-        """The transformer; weights from timm and from the DINOv2 repository both fit."""
+        """The transformer; weights from timm, Hugging Face and the DINOv2 repository all fit."""
+        # Files of the other variant are found, too: checkpoint/registers.py lets a configuration follow them.
+        other = with_registers(self.model_name, registers=not has_registers(self.model_name))
         return WeightTarget(
             name=self.model_name,
             module=self.vit,
-            convert=_from_official,
+            convert=to_timm,
             hub_id=find_hub_id(self.model_name),
+            publisher_hub_id=HUB_IDS.get(self.model_name),
+            other_names=published_names(self.model_name) + published_names(other),
             url=OFFICIAL.get(self.model_name),
         )
-
-
-def _from_official(state: dict[str, Tensor]) -> dict[str, Tensor]:
-    """Rename the keys of the DINOv2 repository; timm's own pass unchanged."""
-    if "register_tokens" not in state:
-        return state
-    state = {key: value for key, value in state.items() if key != "mask_token"}
-    position = state.pop("pos_embed")  # 1 (1 + patches) C: timm adds the class token's own to the token
-    return state | {
-        "reg_token": state.pop("register_tokens"),
-        "cls_token": state["cls_token"] + position[:, :1],
-        "pos_embed": position[:, 1:],
-    }

@@ -1,0 +1,85 @@
+"""DINOv2 comes with and without registers. A configuration names the size; the weights decide the variant."""
+
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Any
+
+import torch
+
+from retracker.checkpoint.building import build_net, is_tracker
+from retracker.checkpoint.pretrained import converted, find_weights, read_state
+from retracker.models.backbones.backbone import WeightTarget
+from retracker.models.backbones.dino_layouts import HUB_IDS, REGISTERS, has_registers, to_timm, with_registers
+
+
+def with_variant_of_stored(model: Mapping, stored: Mapping) -> dict:
+    """A tracker's configuration with the variant of DINOv2 that a ``stored`` one has."""
+    name = _dinov2_name(stored)
+    if name is None:
+        return dict(model)
+    if stored["backbone"][_dinov2_key(stored)].get("timm_positions"):
+        model = _with_dinov2(model, timm_positions=True)
+    return _with_variant(model, registers=has_registers(name))
+
+
+def as_trained(config: Mapping, header: Mapping) -> dict:
+    """The configuration of a file whose ``header`` may state its version, as this version would write it.
+
+    Before version 7, DINOv2 without registers ran with timm's positions.
+    """
+    name = _dinov2_name(config)
+    if name is None or has_registers(name) or int(header.get("format_version", 1)) >= 7:
+        return dict(config)
+    return _with_dinov2(config, timm_positions=True)
+
+
+def with_variant_of_pretrained(model: Mapping, source: str, cache_dir: Path) -> dict:
+    """A configuration with the variant of DINOv2 that ``load_backbone_weights`` finds in ``source``."""
+    name = _dinov2_name(model)
+    if name is None or source == "none":
+        return dict(model)
+    file = find_weights(_targets(model), source, cache_dir)[name]
+    return _with_variant(model, registers=REGISTERS in to_timm(read_state(file)))
+
+
+def fetch_pretrained(model: Mapping, source: str, cache_dir: Path) -> dict[str, Path]:
+    """The files that a tracker's backbone starts from, by part, downloaded and checked but not loaded."""
+    targets = _targets(with_variant_of_pretrained(model, source, cache_dir))
+    files = find_weights(targets, source, cache_dir)
+    for target in targets:
+        if target.name in files:
+            converted(target, files[target.name])
+    return files
+
+
+def _targets(model: Mapping) -> tuple[WeightTarget, ...]:
+    with torch.device("meta"):  # only names and shapes are needed
+        backbone: Any = build_net(model["backbone"])
+    return backbone.weight_targets()
+
+
+def _dinov2_key(model: Mapping) -> str | None:
+    """The key of the backbone's part that is a DINOv2, if it has one."""
+    parts = model["backbone"].items() if is_tracker(model) else ()
+    keys = (key for key, part in parts if isinstance(part, Mapping) and part.get("model_name") in HUB_IDS)
+    return next(keys, None)
+
+
+def _dinov2_name(model: Mapping) -> str | None:
+    key = _dinov2_key(model)
+    return None if key is None else model["backbone"][key]["model_name"]
+
+
+def _with_variant(model: Mapping, *, registers: bool) -> dict:
+    name = _dinov2_name(model)
+    if name is None:
+        return dict(model)
+    return _with_dinov2(model, model_name=with_registers(name, registers=registers))
+
+
+def _with_dinov2(model: Mapping, **changes: object) -> dict:
+    key = _dinov2_key(model)
+    if key is None:
+        return dict(model)
+    backbone = model["backbone"]
+    return {**model, "backbone": {**backbone, key: {**backbone[key], **changes}}}
