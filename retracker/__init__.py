@@ -11,6 +11,7 @@ if TYPE_CHECKING:
     from retracker.checkpoint import load
     from retracker.matching.matcher import PairMatcher, match, warp
     from retracker.matching.ransac import verify
+    from retracker.media.labels.reading import Labels, read_labels
     from retracker.media.units import Axes, Scale
     from retracker.results import TrackResult, read_tracks
     from retracker.results.measuring import measure
@@ -27,6 +28,7 @@ __all__ = [
     "CoTrackerPredictor",
     "Dense",
     "Grid",
+    "Labels",
     "Mask",
     "OnlineTracker",
     "PairMatcher",
@@ -38,6 +40,7 @@ __all__ = [
     "load",
     "match",
     "measure",
+    "read_labels",
     "read_tracks",
     "track",
     "verify",
@@ -56,6 +59,7 @@ _HOMES = MappingProxyType(
         "CoTrackerPredictor": "retracker.tracking.cotracker",
         "Dense": "retracker.tracking.queries",
         "Grid": "retracker.tracking.queries",
+        "Labels": "retracker.media.labels.reading",
         "Mask": "retracker.tracking.queries",
         "OnlineTracker": "retracker.tracking.online",
         "PairMatcher": "retracker.matching.matcher",
@@ -67,6 +71,7 @@ _HOMES = MappingProxyType(
         "load": "retracker.checkpoint",
         "match": "retracker.matching.matcher",
         "measure": "retracker.results.measuring",
+        "read_labels": "retracker.media.labels.reading",
         "read_tracks": "retracker.results",
         "track": "retracker.tracking.video",
         "verify": "retracker.matching.ransac",

@@ -26,6 +26,7 @@ WIDTH = 100  # longer signatures get one argument per line
 SECTIONS = {
     "Loading weights": ["load"],
     "Tracking videos": ["track", "correct", "Grid", "Mask", "Dense", "TrackResult", "Reason", "read_tracks"],
+    "Labels of other programs": ["read_labels", "Labels"],
     "Measuring": [
         "measure",
         "Scale",

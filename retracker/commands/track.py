@@ -25,6 +25,7 @@ from retracker.cpu.accelerate import can_accelerate
 from retracker.host import MISTAKE
 from retracker.media.camera import open_camera, source_name
 from retracker.media.image import read_mask
+from retracker.media.labels import MIN_CONFIDENCE
 from retracker.media.sources import (
     FrameSource,
     FrameStream,
@@ -32,16 +33,16 @@ from retracker.media.sources import (
     Window,
     open_frames,
 )
-from retracker.media.track_formats import TRACK_FORMATS, WITH_VIDEO, check_installed
+from retracker.media.track_formats import TRACK_FORMATS, WITH_VIDEO, check_installed, only_confident
 from retracker.media.video import UNKNOWN_FPS, VideoWriter
 from retracker.results import TrackResult
 from retracker.results.saving import save_tracks
-from retracker.results.tracked_frames import check_size
 from retracker.tracking.checks import check_probability, check_tracker
 from retracker.tracking.cuts import CutFinder
 from retracker.tracking.live import FrameGrabber
 from retracker.tracking.queries import Dense, Grid, Layout, Mask
 from retracker.tracking.video import track
+from retracker.types import VideoTracks
 
 MAX_PRINTED = 8  # cuts; --scenes lists all
 COMPILING = "the first run compiles for a while"
@@ -81,11 +82,16 @@ def check_arguments(args: Namespace) -> None:
     measure.check_options(args, formats)
     shell.check_numbers(args, "max_frames", "max_size", "points_per_chunk", "stride")
     check_probability("--visible-threshold", args.visible_threshold)
+    check_probability("--min-confidence", args.min_confidence)
     with_frames = args.grid_frame is not None and (args.queries or args.points is not None)
     is_camera = any(map(is_live, args.video))
     shell.refuse(
         (args.fps and is_camera, "--fps: is for recordings; a camera's frames are timed as they arrive"),
         (args.spacing is not None and args.mask is None, "--spacing: is for --mask"),
+        (
+            args.min_confidence is not None and "deeplabcut" not in formats,
+            "--min-confidence: is for --save deeplabcut",
+        ),
         (with_frames, "--grid-frame: is for --grid, --dense and --mask; queries name their frames"),
     )
     shell.check_folder("--out", args.out)
@@ -126,9 +132,7 @@ def track_video(args: Namespace, model: nn.Module, given: Video, name: str, stop
         for kind in sorted(formats, key=WITH_VIDEO.__contains__):
             path = args.out / f"{name}_tracks{TRACK_FORMATS[kind].ending}"
             try:
-                motion = measure.motion_for(kind, args, result, float(source.pixel_aspect))
-                save_tracks(path, kind, result, video, source, args.max_size, motion, shell.with_progress)
-                say(f"wrote {path}")
+                write_format(path, kind, result, video, source, args)
             except (ValueError, OSError, RuntimeError, MemoryError, FFmpegError) as error:
                 reason = getattr(error, "strerror", None) or str(error) or "out of memory"
                 failures.append(f"{path}: cannot be written ({reason})")
@@ -136,12 +140,26 @@ def track_video(args: Namespace, model: nn.Module, given: Video, name: str, stop
         raise ValueError("; ".join(failures))
 
 
+def write_format(
+    path: Path, kind: str, result: VideoTracks, video: str, source: FrameSource, args: Namespace
+) -> None:
+    """Write one file, with the options that concern its format."""
+    motion = measure.motion_for(kind, args, result, float(source.pixel_aspect))
+    remark = ""
+    if kind == "deeplabcut":
+        threshold = MIN_CONFIDENCE if args.min_confidence is None else args.min_confidence
+        result = only_confident(result, threshold)
+        share = result.tracks.isfinite().float().mean().item()
+        remark = f", with the {share:.0%} of positions that pass --min-confidence {threshold:g}"
+    save_tracks(path, kind, result, video, source, args.max_size, motion, shell.with_progress)
+    say(f"wrote {path}{remark}")
+
+
 def run_tracker(args: Namespace, model: nn.Module, source: FrameSource, name: str, stop: Stop) -> TrackResult:
     """Track the source's window; frames and queries of the result are numbered as in the whole video."""
-    queries, total, window = chosen_queries(args, source), source.declared(), source.window
-    if args.names is None:
-        names = args.queries and tables.read_names(args.queries)
-    elif len(names := tables.parse_names(args.names)) != len(queries):
+    queries, names = chosen_queries(args, source)
+    total, window = source.declared(), source.window
+    if args.names is not None and len(names := tables.parse_names(args.names)) != len(queries):
         raise ValueError(f"--names: expected one for each of the {len(queries)} points, got {len(names)}")
     measure.check_angles(args, names, len(queries))
     if total is not None:  # frames that will be looked at, chunk by chunk, and on the way back
@@ -167,18 +185,22 @@ def run_tracker(args: Namespace, model: nn.Module, source: FrameSource, name: st
     )
 
 
-def chosen_queries(args: Namespace, source: FrameSource) -> Float[Tensor, "N 3"]:
-    """The queries (t, x, y), t counted in the source's window. Raises ValueError if that skips one."""
-    window = source.window
+def chosen_queries(
+    args: Namespace, source: FrameSource
+) -> tuple[Float[Tensor, "N 3"], tuple[str, ...] | None]:
+    """The queries (t, x, y), t counted in the source's window, and the names that their file gives them.
+
+    Raises ValueError if the window skips one.
+    """
+    window, names = source.window, None
     if args.queries is not None:
-        queries = tables.read_queries(args.queries)
-        check_size(tables.read_video_size(args.queries), source, args.queries)
+        queries, names = tables.read_for_video(args.queries, source)
     elif args.points is not None:
         queries = tables.parse_points(args.points)
     else:
         queries = _layout(args, window).queries(source.size())
     if window.start == 0 and window.stride == 1:  # ``track`` checks the queries
-        return queries
+        return queries, names
     t = queries[:, 0]
     index = (t - window.start) / window.stride
     skipped = (index < 0) | (index % 1 != 0) | (t >= (window.end or torch.inf))
@@ -186,7 +208,7 @@ def chosen_queries(args: Namespace, source: FrameSource) -> Float[Tensor, "N 3"]
         n, end = int(skipped.int().argmax()), f" before {window.end}" if window.end else ""
         tracked = f"every {window.stride} from {window.start} on{end}"
         raise ValueError(f"query {n} is in frame {t[n]:g}, which is not tracked: {tracked}")
-    return torch.cat([index[:, None], queries[:, 1:]], dim=-1)
+    return torch.cat([index[:, None], queries[:, 1:]], dim=-1), names
 
 
 def _layout(args: Namespace, window: Window) -> Layout:

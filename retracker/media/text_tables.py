@@ -5,13 +5,13 @@ import io
 import math
 import re
 from array import array
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from itertools import chain, islice
 from operator import itemgetter
 from pathlib import Path
 from sys import intern
-from typing import Any
+from typing import Any, NamedTuple, TypeVar
 
 import numpy as np
 from jaxtyping import Float64, Int64
@@ -27,7 +27,10 @@ COMMENTS = ("#", "sep=")  # the latter tells Excel the delimiter
 FRAME = ("frame", "t")  # where a table has both, t may be seconds
 MISSING = frozenset({"", "na", "n/a", "#n/a", "#nv", "<na>", "null", "none", "-"})
 TRUTH = {"true": 1.0, "false": 0.0, "wahr": 1.0, "falsch": 0.0, "vrai": 1.0, "faux": 0.0}  # Excel translates
+DECIMAL_COMMA = re.compile(r"""(?:^|[;\t|])[ "]*-?\d+,\d+(?:[eE][-+]?\d+)?[ "]*(?:[;\t|\r\n]|$)""")  # a cell
 FORMULA = re.compile(r"'*[=+\-@\t\r]")  # what spreadsheets compute, unless there is an apostrophe before it
+
+Kind = TypeVar("Kind")
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -210,7 +213,9 @@ def _read_rows(text: Iterable[str], layout: _Layout, texts: Sequence[str]) -> Nu
         return values
 
     while chunk := [(layout.start + reader.line_num, row) for row in islice(reader, CHUNK)]:
-        rows = {n: row for n, row in chunk if "".join(row).strip() and not row[0].startswith(COMMENTS)}
+        rows = {
+            n: row for n, row in chunk if _holds_data(row, starts_with_name=0 not in layout.places.values())
+        }
         lines.extend(rows)
         fitted = checked([row if len(row) == width else layout.fitted(row) for row in rows.values()])
         for name, place in layout.places.items():
@@ -220,3 +225,111 @@ def _read_rows(text: Iterable[str], layout: _Layout, texts: Sequence[str]) -> Nu
             cells += [intern(_unescape_formula(row[place].strip())) for row in fitted]
     columns = {name: np.asarray(values) for name, values in numbers.items()}
     return NumberTable(columns=columns, texts=words, lines=np.fromiter(lines, np.int64), names=layout.names)
+
+
+def _holds_data(row: list[str], *, starts_with_name: bool) -> bool:
+    """Whether a row is neither empty nor a comment. People call their points #1 and #2."""
+    if not "".join(row).strip():
+        return False
+    is_numbered = starts_with_name and len(row) > 1 and row[0][1:2].isdecimal()
+    return is_numbered or not row[0].startswith(COMMENTS)
+
+
+class Sheet:
+    """A table whose columns only its reader knows, such as one with several rows of headings."""
+
+    def __init__(self, path: str | Path, lines: list[str], delimiter: str, start: int) -> None:
+        """``start`` lines reach down to the header, and include it."""
+        self.path = path
+        *self.above, self.header = (_headings(line, delimiter) for line in lines[:start])
+        self.names = [cell.strip().lower() for cell in self.header]
+        self.delimiter = delimiter
+        self._lines = lines
+        self._start = start
+        self._place_of = {name: place for place, name in reversed(list(enumerate(self.names)))}
+        # In a table delimited by commas, one in a number may separate thousands.
+        self.has_decimal_commas = delimiter != "," and any(map(DECIMAL_COMMA.search, lines[start:]))
+
+    def find(self, *names: str) -> int | None:
+        """The place of the first of these columns that is there."""
+        return next((self._place_of[name] for name in map(str.lower, names) if name in self._place_of), None)
+
+    def place(self, name: str) -> int:
+        """The place of a column that must be there, once."""
+        count = self.names.count(name.lower())
+        if count != 1:
+            raise self.mistake(f"expected one column {name}, got {count}")
+        return self._place_of[name.lower()]
+
+    def rows(self) -> Iterator["Row"]:
+        """The rows below the header that are not empty."""
+        reader = _reader(self._lines[self._start :], self.delimiter)
+        try:
+            for cells in reader:
+                row = Row(self, self._start + reader.line_num, cells)
+                if not _holds_data(cells, starts_with_name=True):
+                    continue
+                if "".join(cells[len(self.names) :]).strip():
+                    raise row.mistake(f"expected {len(self.names)} cells as in the header, got {len(cells)}")
+                yield row
+        except csv.Error as error:
+            raise ValueError(f"{self.path}, line {self._start + reader.line_num}: {error}") from error
+
+    def mistake(self, message: str) -> ValueError:
+        return ValueError(f"{self.path}, line {self._start}: {message}")
+
+
+class Row(NamedTuple):
+    """The cells of a line. A place of None stands for a column that is not there, whose cells are empty."""
+
+    sheet: Sheet
+    line: int  # of the file, from 1
+    cells: list[str]
+
+    def text(self, place: int | None) -> str:
+        return self.cells[place].strip() if place is not None and place < len(self.cells) else ""
+
+    def number(self, place: int | None) -> float:
+        """NaN for an empty cell. Raises ValueError for one that holds no number."""
+        number = _number(self.text(place).lower(), "", comma=self.sheet.has_decimal_commas)
+        if number is None:
+            raise self._expected("a number", place)
+        return number
+
+    def frame(self, place: int, first: int = 0) -> float:
+        """A frame's number from 0 on, in a table that calls the first frame ``first``."""
+        number = self.number(place)
+        if not (number >= first and number % 1 == 0):
+            raise self._expected(f"a whole number from {first} on", place)
+        return number - first
+
+    def mistake(self, message: str) -> ValueError:
+        return ValueError(f"{self.sheet.path}, line {self.line}: {message}")
+
+    def _expected(self, what: str, place: int | None) -> ValueError:
+        column = self.sheet.header[place or 0]
+        return self.mistake(f"expected {what} in column {column}, got {self.text(place)[:80]!r}")
+
+
+def open_sheet(
+    path: str | Path, kind_of: Callable[[list[str], list[list[str]]], Kind | None]
+) -> tuple[Sheet, Kind] | None:
+    """The table below the first line that ``kind_of`` takes for a header, and its kind; None without one.
+
+    ``kind_of`` gets the cells of a line, and those of the lines above it.
+    """
+    with open_text(path, newline="", code_page="cp1252") as file:
+        top = list(islice(file, TOP))
+        for delimiter in DELIMITERS[:-1]:  # headings have blanks in them
+            rows = [_headings(line, delimiter) for line in top]
+            for start, header in enumerate(rows, 1):
+                kind = kind_of(header, rows[: start - 1]) if len(header) > 1 else None
+                if kind is not None:
+                    return Sheet(path, [*top, *file], delimiter, start), kind
+    return None
+
+
+def _headings(line: str, delimiter: str) -> list[str]:
+    """The cells of a line without blanks around them, but for the blank that ImageJ's headers start with."""
+    cells = [cell.strip() for cell in _cells(line, delimiter)]
+    return [" ", *cells[1:]] if cells and line.startswith((f" {delimiter}", f'" "{delimiter}')) else cells

@@ -3,7 +3,7 @@
 import csv
 import importlib
 import os
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from itertools import chain, count
 from pathlib import Path
@@ -69,12 +69,20 @@ def frame_numbers(result: VideoTracks) -> Sequence[int]:
 
 def distinct_names(result: VideoTracks) -> list[str]:
     """A unique single-line name for each point."""
-    taken: dict[str, None] = {}
-    for n, name in enumerate(result.names or [""] * result.tracks.shape[1]):
+    return distinct(result.names or [""] * result.tracks.shape[1])
+
+
+def distinct(names: Sequence[str]) -> list[str]:
+    """The names on one line each, and numbered where they are missing or repeated, in any Unicode form."""
+    taken: dict[str, str] = {}
+    endings: dict[str, Iterator[str]] = {}  # those that a name has not tried so far
+    for n, name in enumerate(names):
         first = " ".join(name.split()) or f"point{n}"
-        candidates = chain([first], (f"{first}_{again}" for again in count(2)))
-        taken[next(word for word in candidates if word not in taken)] = None
-    return list(taken)
+        composed = normalize("NFC", first)
+        untried = endings.setdefault(composed, chain([""], (f"_{again}" for again in count(2))))
+        ending = next(ending for ending in untried if composed + ending not in taken)
+        taken[composed + ending] = first + ending
+    return list(taken.values())
 
 
 def read_track_file(path: str | Path) -> VideoTracks:
@@ -186,10 +194,11 @@ def _read_csv(path: Path) -> VideoTracks:
     unknown = np.full(len(table.lines), np.nan)
     frame, point, x, y, visible, confidence, time = (table.columns.get(name, unknown) for name in COLUMNS)
     for name, fine, what in (
-        ("frame", (frame % 1 == 0) & (abs(frame) < MAX_EXACT_INT), "a whole number"),
-        ("id", (point % 1 == 0) & (abs(point) < MAX_EXACT_INT), "a whole number"),
+        ("frame", (frame == frame.round()) & (abs(frame) < MAX_EXACT_INT), "a whole number"),
+        ("id", (point == point.round()) & (abs(point) < MAX_EXACT_INT), "a whole number"),
         ("x", ~np.isinf(x), "a finite number"),
         ("y", ~np.isinf(y), "a finite number"),
+        ("time", ~np.isinf(time), "a finite number"),
         ("confidence", ~((confidence < 0) | (confidence > 1)), "0 to 1"),
     ):
         if not fine.all():

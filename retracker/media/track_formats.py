@@ -77,8 +77,10 @@ def write_tracks(path: Path, result: VideoTracks, kind: str, video: str = "") ->
         write_text(path, text(result, video) + "\n")
 
 
-def only_confident(result: VideoTracks, min_confidence: float) -> VideoTracks:
+def only_confident(result: VideoTracks, min_confidence: float | int) -> VideoTracks:
     """The result with NaN for positions that are hidden or less confident. A threshold of 0 keeps all."""
+    if not 0 <= min_confidence <= 1:
+        raise ValueError(f"min_confidence: expected a number from 0 to 1, got {min_confidence:g}")
     if min_confidence == 0:
         return result
     kept = result.visible & (result.confidence >= min_confidence)

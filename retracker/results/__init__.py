@@ -38,14 +38,15 @@ class TrackResult(VideoTracks):
             ``tracks``, (K, 4). ``queries`` then holds each point's first. None means one for each point.
     """
 
-    def save(self, *paths: str | PathLike, video: object = None) -> None:
+    def save(self, *paths: str | PathLike, video: object = None, min_confidence: float | int = 0) -> None:
         """Write the tracks to one or more files, in the formats of ``retracker track --save``.
 
         Args:
             paths: The ending of each name selects its format, such as .npz, .csv, _deeplabcut.csv or .mp4.
             video: The video that was tracked. Required for .mp4 and .rrd, which contain its frames.
+            min_confidence: If above 0, DeepLabCut's file gets only visible positions that are so confident.
         """
-        save_result(self, paths, video)
+        save_result(self, paths, video, min_confidence)
 
     def draw(self, video: object, path: str | PathLike, **style: Any) -> None:
         """Draw the tracks onto their video.

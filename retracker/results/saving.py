@@ -12,7 +12,13 @@ import numpy as np
 from retracker.media.resizing import finest_size, resize, with_square_pixels
 from retracker.media.sources import FrameSource
 from retracker.media.track_files import write_rrd, write_tracks_csv
-from retracker.media.track_formats import TRACK_FORMATS, WITH_VIDEO, check_installed, write_tracks
+from retracker.media.track_formats import (
+    TRACK_FORMATS,
+    WITH_VIDEO,
+    check_installed,
+    only_confident,
+    write_tracks,
+)
 from retracker.media.units import Motion
 from retracker.media.video import DRAWN, UNKNOWN_FPS, write_video
 from retracker.results.tracked_frames import Progress, as_played, silently, source_of, uneven_times
@@ -22,7 +28,9 @@ from retracker.visualize.drawing import rainbow
 from retracker.visualize.tracks import TrackPainter, TrackStyle, readable_zoom
 
 
-def save_result(result: VideoTracks, paths: Sequence[str | PathLike], video: Any = None) -> None:
+def save_result(
+    result: VideoTracks, paths: Sequence[str | PathLike], video: Any = None, min_confidence: float | int = 0
+) -> None:
     """Write the tracks to each path, in the format that its ending selects."""
     source = None
     if video is not None:
@@ -34,7 +42,8 @@ def save_result(result: VideoTracks, paths: Sequence[str | PathLike], video: Any
         if kind in WITH_VIDEO and video is None:
             raise ValueError(f"{path}: shows the video, too: expected it as video=")
         check_installed(kind)
-        save_tracks(path, kind, result, video_name, source)
+        saved = only_confident(result, min_confidence) if kind == "deeplabcut" else result
+        save_tracks(path, kind, saved, video_name, source)
 
 
 def save_tracks(  # noqa: PLR0913 -- what is written (5), and options that only some formats use (3)

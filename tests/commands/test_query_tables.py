@@ -40,6 +40,10 @@ def test_queries_are_read_as_they_are_meant(tmp_path, text, encoding):
         ("t,x,y\n0,1,2\n0,,2", "line 3: expected finite numbers t,x,y, got 0,nan,2"),
         ('t,x,y\n0,"1,234",2', "line 2: expected three numbers"),
         ("t,x,x,y\n0,1,2,3", "expected one column x, got 2"),
+        (
+            "ball\nt,x,y\n0,1,2\n0.04,1,2",
+            "line 4: expected a whole frame number as t, got 0.04; if these are",
+        ),
         ("0,1,2,3", "line 1: expected three numbers t,x,y"),
     ],
 )
@@ -55,6 +59,7 @@ def test_what_can_be_meant_in_two_ways_is_refused(tmp_path, text, message):
         ('name,t,x,y\nnose,0,1,2\n"tail, tip",1,3,4', "utf-8", ("nose", "tail, tip")),
         ("t;x;y;Name\n0;1,5;2;Größe\n1;3;4;'=1+1", "cp1252", ("Größe", "=1+1")),
         ("t\tx\ty\tname\n0\t1\t2\t鼻\n1\t3\t4\t", "utf-16", ("鼻", "")),
+        ("name,t,x,y\n#1,0,1,2\n# wheel,0,1,2\n#2,0,3,4", "utf-8", ("#1", "#2")),
         ("t,x,y,name\n0,1,2,\n", "utf-8", None),
         ("0,1,2\n", "utf-8", None),
     ],

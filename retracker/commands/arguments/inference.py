@@ -6,6 +6,7 @@ from pathlib import Path
 
 from retracker.commands.arguments.measure import add_measuring
 from retracker.commands.arguments.parser import OneLineParser, frame_rate
+from retracker.media.labels import MIN_CONFIDENCE
 
 # Copies of constants whose modules import torch; tests/commands/test_arguments.py keeps them equal.
 TRACK_FORMATS = tuple("npz csv deeplabcut slp aftereffects jsx nuke 3dequalizer blender mp4 rrd".split())
@@ -60,7 +61,8 @@ def parse_track(argv: Sequence[str] | None) -> argparse.Namespace:
     add("video", nargs="+", help="a video, a folder or pattern of frames or videos, a camera's number, a URL")
 
     points = parser.add_mutually_exclusive_group().add_argument
-    points("--queries", type=Path, metavar="FILE", help=".csv of lines t,x,y (frame, px), or .npz of tracks")
+    queries = ".csv of rows t,x,y; .npz of tracks; labels of DeepLabCut, SLEAP, napari, Fiji or Tracker"
+    points("--queries", type=Path, metavar="FILE", help=queries)
     points("--points", metavar="'T,X,Y;...'", help="queries as frame,x,y")
     points("--grid", type=int, metavar="N", help=f"N x N points (default: {DEFAULT_GRID})")
     points("--dense", type=int, metavar="PX", help="points PX px apart; 1: every pixel")
@@ -83,6 +85,8 @@ def parse_track(argv: Sequence[str] | None) -> argparse.Namespace:
     add("--compile", action="store_true", help="torch.compile: may be faster, after minutes of compiling")
     _add_model(parser)
     _add_output(parser, TRACK_FORMATS, default="npz,mp4")
+    confident = f"of a position in DeepLabCut's file; 0 keeps hidden ones, too (default: {MIN_CONFIDENCE})"
+    add("--min-confidence", type=float, metavar="P", help=confident)
     return parser.parse_args(argv)
 
 

@@ -170,7 +170,7 @@ function memory() {
 }
 
 async function openFile(file) {
-  if (/\.(csv|tsv|txt|npz)$/i.test(file.name)) {
+  if (/\.(csv|tsv|txt|npz|slp|trk|trz|roi|zip)$/i.test(file.name)) {
     loadPoints(file);
     return;
   }

@@ -1,0 +1,41 @@
+"""Labels of other programs go into ``retracker track``, and confident positions come out for DeepLabCut."""
+
+import csv
+
+import pytest
+
+from retracker import read_tracks
+
+HEADINGS = "scorer,,,me,me,me,me\nbodyparts,,,nose,nose,tail,tail\ncoords,,,x,y,x,y\n"
+
+
+@pytest.fixture
+def labels(folder):
+    rows = "labeled-data,clip,img2.png,30,20,40,41\nlabeled-data,clip,img5.png,33,22,,\n"
+    (folder / "labels.csv").write_text(HEADINGS + rows)
+    return folder / "labels.csv"
+
+
+@pytest.mark.usefixtures("labels")
+def test_labels_in_frames_that_are_skipped_are_left_out_and_counted(run, capsys):
+    assert run("track clip.mp4 --queries labels.csv --stride 2 --save npz") == 0
+    assert "2 labels of DeepLabCut, without 1 in frames that are not tracked" in capsys.readouterr().out
+    result = read_tracks("out/clip_tracks.npz")
+    assert (result.names, result.queries.tolist()) == (("nose", "tail"), [[2, 30.5, 20.5], [2, 40.5, 41.5]])
+
+
+def test_a_label_outside_the_frame_is_named(run, labels, capsys):
+    labels.write_text(HEADINGS + "labeled-data,clip,img2.png,30,20,400,41\n")
+    assert run("track clip.mp4 --queries labels.csv") == 2
+    assert "labels.csv: tail at (400.5, 41.5) lies outside frame 2" in capsys.readouterr().err
+
+
+@pytest.mark.parametrize(("option", "threshold"), [("", 0.6), ("--min-confidence 1", 1.0)])
+def test_deeplabcut_gets_the_positions_that_pass_a_stated_threshold(run, capsys, option, threshold):
+    assert run(f"track clip.mp4 --points 2,30,20 --save npz,deeplabcut {option}") == 0
+    assert f"--min-confidence {threshold:g}" in capsys.readouterr().out
+    result = read_tracks("out/clip_tracks.npz")
+    with open("out/clip_tracks_deeplabcut.csv", newline="") as file:
+        kept = [x != "" for _, x, *_ in list(csv.reader(file))[3:]]
+    assert kept == (result.visible & (result.confidence >= threshold))[:, 0].tolist()
+    assert kept[:3] == [False, False, True]
