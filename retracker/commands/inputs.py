@@ -2,13 +2,12 @@
 
 from collections import defaultdict
 from collections.abc import Sequence
-from contextlib import suppress
 from pathlib import Path
 from typing import NamedTuple
 
 from retracker.commands.shell import say
 from retracker.media.folders import files_matching, is_picture, is_result, is_video, pictures_in, videos_in
-from retracker.media.image import count_pages
+from retracker.media.image import TiffPages, count_pages, is_tiff
 from retracker.media.series import find_series, pattern_of
 from retracker.media.sources import FrameSource, ImageFiles, Retimed, Window, open_frames
 
@@ -37,9 +36,12 @@ def videos_named(words: Sequence[str]) -> list[Video]:
             say(f"skipped {name}, which is an earlier result")
         names = [name for name in names if name not in results]
 
+    is_still = {name: len(names) > 1 and _is_still(name) for name in names}
+    with_frames = {Path(name).parent for name in names if is_still[name]}
     groups = defaultdict(list)
     for name in names:
-        is_frame = len(names) > 1 and _is_still(name)
+        # A damaged image stays among its neighbours, or the video would lose a frame.
+        is_frame = is_still[name] is not False and Path(name).parent in with_frames
         groups[(patterns[name], Path(name).parent) if is_frame else name].append(name)
     return [_as_video(group) for group in groups.values()]
 
@@ -65,13 +67,16 @@ def _expand(word: str) -> list[str]:
     return [word] if has_frames else list(map(str, videos))
 
 
-def _is_still(name: str) -> bool:
-    """Whether this is an image of one frame. One that is damaged counts, so that no frame drops out."""
+def _is_still(name: str) -> bool | None:
+    """Whether this is an image of one frame; None if it cannot be read."""
     if is_live(name) or not is_picture(Path(name)) or not Path(name).is_file():
         return False
-    with suppress(ValueError, OSError):
+    try:
+        if is_tiff(Path(name)) and ".ome." not in name.lower():  # OME's may count the frames of other files
+            return len(TiffPages(Path(name))) == 1
         return count_pages(Path(name)) == 1
-    return True
+    except (ValueError, OSError):
+        return None
 
 
 def _as_video(names: list[str]) -> Video:

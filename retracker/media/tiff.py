@@ -78,11 +78,12 @@ def find_video(path: Path, *, as_image: bool = False) -> TiffVideo:
         if not as_image:
             parts = _with_colours_as_frames(parts, doubts)
             _check_single_video(parts, tiff)
-        frames = [
-            frame
-            for part in parts
-            for frame in _frames_of(part, tiff, doubts, is_frame=as_image or len(parts) > 1)
-        ]
+        frames: list[Planes] = []
+        for part in parts:
+            numbers, axes = _stored_planes(part, tiff, doubts)
+            rows = _rows_of_frames(numbers, axes, part, doubts, as_image=as_image, is_alone=len(parts) == 1)
+            planes = ([part.planes[number] for number in row] for row in rows.tolist())
+            frames += [tuple(filter(None, frame)) for frame in planes if None not in frame]
         interval, times = _timing(tiff, len(frames))
     return TiffVideo(frames=frames, times=times, fps=interval and 1 / interval, doubts=doubts)
 
@@ -210,8 +211,8 @@ def _check_single_video(parts: list[_Part], tiff: TiffFile) -> None:
         raise ValueError(f"it ends too early, before the last of its {stated} frames")
 
 
-def _frames_of(part: _Part, tiff: TiffFile, doubts: list[str], *, is_frame: bool) -> list[Planes]:
-    """The planes of a part, frame by frame. ``is_frame``: channels or slices alone are not taken for time."""
+def _stored_planes(part: _Part, tiff: TiffFile, doubts: list[str]) -> tuple[np.ndarray, str]:
+    """The numbers of the planes to read, along the axes that have more than one; and those axes."""
     numbers = np.arange(prod(part.sides)).reshape(part.sides)
     is_stored = np.array([plane is not None for plane in part.planes]).reshape(part.sides)
     if not (is_stored.all() and _is_video(part.sides, part.axes)):  # this file's share of a set may be one
@@ -222,23 +223,29 @@ def _frames_of(part: _Part, tiff: TiffFile, doubts: list[str], *, is_frame: bool
             doubts.append(f"{np.sum(~is_stored)} of the {is_stored.size} pages that it lists are missing")
 
     axes = "".join(axis for axis, side in zip(part.axes, numbers.shape, strict=True) if side > 1)
-    numbers = numbers.squeeze()
+    return numbers.squeeze(), axes
+
+
+def _rows_of_frames(
+    numbers: np.ndarray, axes: str, part: _Part, doubts: list[str], *, as_image: bool, is_alone: bool
+) -> np.ndarray:
+    """The numbers of the planes, a row for each frame. Raises NoVideoError for channels and volumes."""
+    key = _key(part)
+    is_composite = "mode=composite" in key.description
+    has_colours = "C" in axes and numbers.shape[axes.index("C")] == 3
+    if has_colours and (len(axes) == 2 or (len(axes) == 1 and (as_image or is_composite or not is_alone))):
+        return np.moveaxis(numbers, axes.index("C"), -1).reshape(-1, 3)
+
     # Given no axes, tifffile calls the frames of a stack channels, and ImageJ calls them slices.
-    is_composite = "mode=composite" in _key(part).description
-    is_colour = "C" in axes and numbers.shape[axes.index("C")] == 3
-    is_colour = is_colour and (len(axes) == 2 or is_frame or is_composite)
-    is_volume = is_frame and axes in ("C", "Z") and not tiff.is_imagej and len(tiff.pages) > numbers.size
-    if not _is_video(numbers.shape, axes) or (
-        not is_colour and (is_volume or (is_composite and axes == "C"))
-    ):
+    is_moment = (axes == "C" and is_composite) or (
+        axes in ("C", "Z") and not (is_alone or key.parent.is_imagej)
+    )
+    if len(axes) > 1 or (is_moment and not as_image):
         shape = " x ".join(f"{side} ({axis})" for side, axis in zip(numbers.shape, axes, strict=True))
         raise NoVideoError(f"holds {shape} pages, expected a video; save one channel, one slice deep")
-    if axes == "C" and not is_colour and numbers.size <= 4:
+    if axes == "C" and numbers.size <= 4:
         doubts.append(f"its {numbers.size} channels are read as frames")
-
-    rows = np.moveaxis(numbers, axes.index("C"), -1).reshape(-1, 3) if is_colour else numbers.reshape(-1, 1)
-    frames = [[part.planes[number] for number in row] for row in rows.tolist()]
-    return [tuple(filter(None, planes)) for planes in frames if None not in planes]
+    return numbers.reshape(-1, 1)
 
 
 def _is_video(sides: tuple[int, ...], axes: str) -> bool:

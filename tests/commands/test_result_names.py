@@ -5,6 +5,7 @@ from pathlib import Path
 
 import numpy as np
 import pytest
+import tifffile
 
 from retracker.commands.output_names import output_names
 from retracker.results import read_tracks
@@ -83,6 +84,15 @@ def test_each_pattern_is_a_video_of_its_own(run):
     copy("a.png", *(f"cells/t{t}_ch{channel}.png" for t in (0, 1) for channel in (0, 1)))
     assert run(f"track cells/*ch0.png cells/*ch1.png {QUICK} --save npz") == 0
     assert written() == ["cells_t_ch0_tracks.npz", "cells_t_ch1_tracks.npz"]
+
+
+@pytest.mark.filterwarnings("ignore::DeprecationWarning")
+def test_stacks_are_videos_of_their_own_even_if_one_is_damaged(run, capsys):
+    for number in (1, 2):
+        tifffile.imwrite(f"run{number}.tif", np.zeros((4, 64, 64), np.uint8))
+    Path("run3.tif").write_bytes(b"II*\0")
+    assert run(f"track run*.tif {QUICK} --save npz") == 2 and "run3.tif: cannot" in capsys.readouterr().err
+    assert written() == ["run1_tracks.npz", "run2_tracks.npz"]
 
 
 def test_matches_of_namesakes_are_kept(run):
