@@ -82,7 +82,9 @@ def complain(program: str, error: Exception | str) -> None:
 
 
 def say(line: str) -> None:
-    """Write one line for the user."""
+    """Write one line for the user; what the terminal's encoding lacks, as in a file's name, is escaped."""
+    encoding = sys.stdout.encoding or "utf-8"
+    line = line.encode(encoding, "backslashreplace").decode(encoding)
     sys.stdout.write(f"{line}\n")
 
 

@@ -45,6 +45,14 @@ BT_709 = 1  # the code of that standard's matrix, primaries and transfer curve: 
 DRAWN = "Tracks drawn by ReTracker"  # the comment by which a result is told from a recording
 UNSPECIFIED = 2  # the code for none of the standards
 LIMITED_RANGE = 1
+LARGEST_JPEG = 2**25  # bytes, of a frame
+JPEG_HEADER = 24  # bytes at the start that the frames of a stream share, but a photograph's previews do not
+FOREIGN_ENDINGS = {  # of stacks that are not read, and what to do about them
+    **dict.fromkeys("czi dcm ims lif nd2 oib oif oir vsi zvi".split(), "export it as TIFF, as Fiji can"),
+    **dict.fromkeys(
+        "h5 hdf5 mat npy npz".split(), "load the array in Python, and pass it to retracker.track"
+    ),
+}
 TICK = Fraction(1, 90_000)  # s, of files whose frames have times of their own (as in MPEG-2)
 
 Decoded = tuple[av.VideoStream, av.VideoFrame, bool]  # the bool: whether it replaces a lost frame
@@ -384,7 +392,8 @@ def _open(path: str | Path) -> Iterator[tuple[InputContainer, av.VideoStream]]:
     # An absolute path: FFmpeg would read "12:" of 12:30.mp4 as a protocol.
     name = str(existing_file(path).resolve())
     try:
-        with av.open(name, metadata_errors="replace") as container:  # tags come in any encoding
+        form = "mjpeg" if _holds_several_jpegs(Path(name)) else None
+        with av.open(name, format=form, metadata_errors="replace") as container:  # tags come in any encoding
             if container.format.name == "tty":  # FFmpeg would draw the letters of a text file
                 raise ValueError(f"{path}: cannot be read as a video (it is text)")
             if not container.streams.video:
@@ -401,7 +410,17 @@ def _open(path: str | Path) -> Iterator[tuple[InputContainer, av.VideoStream]]:
         with open(name, "rb") as file:
             if file.read(8)[4:] == b"ftyp":  # MP4 and MOV, whose index is written last
                 reason = "its index is missing or damaged, as when a recording or a download was cut off"
+        reason = FOREIGN_ENDINGS.get(Path(path).suffix.lower()[1:], reason)
         raise ValueError(f"{path}: cannot be read as a video ({reason})") from error
+
+
+def _holds_several_jpegs(path: Path) -> bool:
+    """Whether a file that FFmpeg would take for one photograph, by its name, is a stream of them."""
+    if path.suffix.lower() not in (".jpg", ".jpeg"):
+        return path.suffix.lower() == ".mpo"
+    with path.open("rb") as file:
+        content = file.read(LARGEST_JPEG)
+    return b"\xff\xd9" + content[:JPEG_HEADER] in content  # one ends, and one like it begins
 
 
 def _main_stream(name: str, streams: list[av.VideoStream]) -> av.VideoStream:
@@ -414,7 +433,11 @@ def _main_stream(name: str, streams: list[av.VideoStream]) -> av.VideoStream:
         is_default = bool(stream.disposition & Disposition.default)
         return count[stream.index] > 1, is_default, stream.width * stream.height
 
-    return max(streams, key=rank)
+    main = max(streams, key=rank)
+    if (num_moving := sum(count[stream.index] > 1 for stream in streams)) > 1:
+        chosen = f"stream {main.index} ({main.width} x {main.height} px)"
+        warnings.warn(f"{name}: holds {num_moving} videos; only {chosen} is read", stacklevel=1)
+    return main
 
 
 def _rate(stream: av.VideoStream) -> Fraction:

@@ -1,5 +1,6 @@
 """No result overwrites another, none is taken for input, and a command does again what it did before."""
 
+import io
 import shutil
 from pathlib import Path
 
@@ -93,6 +94,12 @@ def test_stacks_are_videos_of_their_own_even_if_one_is_damaged(run, capsys):
     Path("run3.tif").write_bytes(b"II*\0")
     assert run(f"track run*.tif {QUICK} --save npz") == 2 and "run3.tif: cannot" in capsys.readouterr().err
     assert written() == ["run1_tracks.npz", "run2_tracks.npz"]
+
+
+def test_a_name_that_the_terminal_cannot_show_does_not_cost_the_result(run, monkeypatch):
+    copy("clip.mp4", "細胞.mp4")
+    monkeypatch.setattr("sys.stdout", io.TextIOWrapper(io.BytesIO(), "cp1252"))
+    assert run(f"track 細胞.mp4 {QUICK} --save npz") == 0 and written() == ["細胞_tracks.npz"]
 
 
 def test_matches_of_namesakes_are_kept(run):

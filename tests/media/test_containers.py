@@ -2,6 +2,7 @@
 
 import glob
 import io
+from itertools import product
 
 import av
 import h5py
@@ -163,6 +164,29 @@ def test_an_animation_is_a_video_and_never_one_frame_in_silence(tmp_path, name):
         grey([path, path])
 
 
+def test_jpegs_written_into_one_file_are_a_video(tmp_path):
+    with (tmp_path / "a.jpg").open("wb") as file:
+        for frame in GREY:
+            Image.fromarray(frame).save(file, "JPEG", quality=100)
+    for path in (tmp_path / "a.jpg", write_animation(tmp_path / "a.mpo", quality=100)):
+        assert np.abs(grey(path) - GREY.astype(int)).max() <= 2
+
+
+def test_a_second_video_in_a_file_is_told(tmp_path):
+    with av.open(str(tmp_path / "a.mkv"), "w") as file:
+        streams = [file.add_stream("ffv1", rate=30, width=32, height=24, pix_fmt="gray") for _ in range(2)]
+        for frame, stream in product(GREY, streams):
+            file.mux(stream.encode(av.VideoFrame.from_ndarray(frame, format="gray")))
+    with pytest.warns(UserWarning, match="holds 2 videos; only stream 0"):
+        assert np.array_equal(grey(tmp_path / "a.mkv"), GREY)
+
+
+def test_a_stack_in_a_format_that_is_not_read_says_what_to_do(tmp_path):
+    np.save(tmp_path / "a.npy", GREY)
+    with pytest.raises(ValueError, match=r"a\.npy: .*load the array in Python"):
+        open_frames(tmp_path / "a.npy")
+
+
 # Depth
 
 
@@ -183,6 +207,12 @@ def test_a_deep_video_is_scaled_as_its_frames_are(tmp_path, pixel_format, gain, 
     path = encode(tmp_path / name, frames, pixel_format, codec)
     assert np.array_equal(grey(path), grey(frames))
     assert torch.equal(open_frames(path).read([35]), open_frames(frames).read([35]))
+
+
+def test_a_video_of_floating_point_values_is_scaled_as_its_frames_are(tmp_path):
+    kelvins = (290 + GREY / 20).astype(np.float32)
+    path = encode(tmp_path / "a.mov", kelvins, "grayf32le", "exr")
+    assert np.array_equal(grey(path), grey(kelvins))
 
 
 def test_opaque_alpha_is_no_part_of_the_range():
