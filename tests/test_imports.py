@@ -123,7 +123,8 @@ TABLE = {
     # importlib: what napari imports each time it starts, or opens a film, does not load torch.
     "napari": Rule(
         {"types", "tracking", "matching", "media", "visualize", "checkpoint"},
-        {"torch", "jaxtyping", "numpy", "pandas", "dask", "magicgui", "napari", "napari_deeplabcut", "qtpy"},
+        {"torch", "jaxtyping", "numpy", "pandas", "dask", "magicgui", "napari", "napari_deeplabcut", "qtpy"}
+        | {"psygnal"},
     ),
     "checkpoint": Rule({"types", "models", "moved", "host"}, {"torch", "safetensors"}, {"logging"}),
     "checkpoint/pretrained.py": Rule(

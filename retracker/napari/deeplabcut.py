@@ -4,6 +4,7 @@ import importlib
 from typing import Any
 
 import numpy as np
+from napari.utils.notifications import show_info
 from napari_deeplabcut.tracking.core.data import (
     RawModelOutputs,
     TrackingModelInputs,
@@ -14,16 +15,21 @@ from napari_deeplabcut.tracking.core.data import (
 )
 from napari_deeplabcut.tracking.core.models import TrackingModel, register_backbone
 
+from retracker.napari.confidence import THRESHOLD, to_likelihood
+
+THRESHOLD_MENU = "Plugins > ReTracker > Confidence threshold"
+
 
 @register_backbone("ReTracker")
 class ReTrackerPoints(TrackingModel):
-    """Tracks keypoints from the reference frame on; where one is hidden, that frame gets no row for it."""
+    """Tracks keypoints from the reference frame on; where one is hidden or unsure, it gets no row."""
 
     name = "ReTracker"
     info_text = (
         "ReTracker, with the weights that come with it: nothing is downloaded, and it runs on any laptop.\n"
         "Frames need not follow each other in time, but it finds most where little changes in between.\n"
-        "A keypoint gets no label in frames where it is hidden or not found."
+        "A keypoint gets no label in frames where it is hidden, or less confident than you set in\n"
+        f"{THRESHOLD_MENU}."
     )
 
     def auto_set_device(self) -> str:
@@ -48,15 +54,17 @@ class ReTrackerPoints(TrackingModel):
         found = tracking.track_points(
             self.model, film, xy, range(len(film)), progress_callback, stop_callback
         )
+        yx = tracking.to_yx(found.tracks)
+        yx[:1] = inputs.keypoints[:, 1:]  # to the bit: else merging reports a conflict with each label
         return RawModelOutputs(
-            keypoints=tracking.to_yx(found.tracks),
+            keypoints=yx,
             keypoint_features={"visible": found.visible.numpy(), "confidence": found.confidence.numpy()},
         )
 
     def prepare_outputs(
         self, model_outputs: RawModelOutputs, worker_inputs: TrackingWorkerData, **_: Any
     ) -> TrackingWorkerOutput:
-        """Rows (frame, y, x) of the keypoints that are seen, each with the features of its query."""
+        """Rows (frame, y, x) of the confident keypoints, each with the features of its query."""
         start, end = worker_inputs.keypoint_range
         frames = np.arange(start, end)
         order = slice(None, None, -1 if worker_inputs.backward_tracking else 1)
@@ -72,9 +80,16 @@ class ReTrackerPoints(TrackingModel):
         )
         features["tracking_confidence"] = confidence.reshape(-1)
         rows = np.column_stack([np.repeat(frames, yx.shape[1]), yx.reshape(-1, 2)])
-        seen = visible.reshape(-1)
+        given = rows[:, 0] == frames[order][0]
+        likelihood = to_likelihood(confidence.reshape(-1), rows[:, 1:])
+        features["likelihood"] = np.where(given, features.get("likelihood", 1.0), likelihood)
+        kept = visible.reshape(-1) & (given | (confidence.reshape(-1) >= THRESHOLD.value))
+        show_info(
+            f"ReTracker kept {kept.sum()} of {len(kept)} keypoints: those that are visible with a confidence "
+            f"of {THRESHOLD.value:g} or more. You can change that in {THRESHOLD_MENU}."
+        )
         return TrackingWorkerOutput(
-            keypoints=rows[seen], keypoint_features=features[seen].reset_index(drop=True)
+            keypoints=rows[kept], keypoint_features=features[kept].reset_index(drop=True)
         )
 
     def validate_outputs(

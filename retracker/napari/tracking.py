@@ -6,6 +6,7 @@ whole numbers at their corners.
 
 from collections.abc import Callable, Sequence
 from dataclasses import replace
+from itertools import chain
 from typing import Any
 
 import numpy as np
@@ -14,13 +15,15 @@ from jaxtyping import Bool, Float, Float32, Int, UInt8
 from torch import Tensor, nn
 
 from retracker.matching.matcher import Matches, match
+from retracker.media.labels import PIXEL_CENTRE
 from retracker.media.sources import FrameArray
+from retracker.tracking.clips import Stretch
 from retracker.tracking.cuts import differ, shared_structure, thumbnail
+from retracker.tracking.keyframes import Keyframes
 from retracker.tracking.online import OnlineTracker
 from retracker.tracking.queries import inside
 from retracker.types import FrameTracks, Tracks
 
-PIXEL_CENTRE = 0.5
 FAR_APART = 0.65  # shared structure of two frames; fast pans stay above it
 SURROUNDINGS, FAR_APART_NEARBY = 0.25, 0.8  # share of the sides around a point, and the same limit there
 STILL = 4  # grey levels by which most pixels of a static camera differ at most
@@ -34,6 +37,12 @@ def to_xy(points: Float[np.ndarray, "N D"]) -> Float32[Tensor, "N 2"]:
 def to_yx(xy: Float[Tensor, "*B 2"]) -> Float[np.ndarray, "*B 2"]:
     """napari's y and x of raster px."""
     return (xy.double() - PIXEL_CENTRE).flip(-1).numpy()
+
+
+def to_keyframes(points: Float[np.ndarray, "K 3"], point: Int[np.ndarray, " K"]) -> Keyframes:
+    """napari's points as keyframes; ``point`` numbers, from 0 on, whose keyframe each one is."""
+    frame = torch.tensor(points[:, 0]).long()
+    return Keyframes(xy=to_xy(points), frame=frame, point=torch.tensor(point).long())
 
 
 class LayerFrames(Sequence):
@@ -96,6 +105,26 @@ def track_points(
         progress(done, len(numbers))
     given, *others = answers
     return given.map(lambda *parts: torch.stack(parts)[1:], *others)
+
+
+def track_keyframes(
+    model: nn.Module,
+    film: LayerFrames,
+    keyframes: Keyframes,
+    numbers: range,
+    progress: Callable[[int, int], None],
+    stop: Callable[[], bool],
+) -> Tracks:
+    """Track points through their keyframes, from both sides; the rest is as in ``track_points``."""
+    frames = FrameArray(film)
+    stretch = Stretch(OnlineTracker(model), keyframes, numbers)
+    total = sum(map(len, stretch.passes))
+    for done, number in enumerate(chain(*stretch.passes), start=1):
+        stretch.step(number, frames.read([number])[0])
+        progress(done, total)
+        if stop():
+            break
+    return stretch.tracks()
 
 
 def far_apart(

@@ -1,6 +1,7 @@
 """Labelled frames of a film as pictures in a DeepLabCut project: that is what DeepLabCut learns from."""
 
 import importlib
+import json
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
@@ -11,11 +12,21 @@ from magicgui import magic_factory
 from napari.layers import Image, Points
 from napari.utils.notifications import show_info
 
+from retracker.media.files import write_text
 from retracker.media.image import write_image
+from retracker.media.labels import MIN_CONFIDENCE
 from retracker.media.sources import FrameArray
+from retracker.napari.confidence import BOX_OPTIONS, THRESHOLD, is_tracked
+from retracker.napari.point_tables import POSITION, is_accepted, is_result, name_column, table_of_result
 from retracker.napari.tracking import LayerFrames
 
 KEY = "df_with_missing"  # under which DeepLabCut stores its tables
+TRACKED = "tracked_frames.json"  # the pictures whose labels nobody placed, each with a checksum of these
+SAME_SUM_PX = 1e-6
+NO_PROJECT = (
+    "Open a film from your project's folder 'videos', and its config.yaml, with napari-deeplabcut, "
+    "and choose the two layers."
+)
 
 
 @magic_factory(
@@ -24,34 +35,66 @@ KEY = "df_with_missing"  # under which DeepLabCut stores its tables
         "label": "every n-th",
         "min": 1,
         "max": 10**6,
-        "tooltip": "Of the labelled frames: neighbours teach little",
+        "tooltip": "Of the tracked frames. Those that you labelled or corrected are always saved.",
     },
+    min_confidence=BOX_OPTIONS,
+    widget_init=lambda widget: THRESHOLD.show_in(widget.min_confidence),
 )
-def save_training_frames(film: Image, keypoints: Points, every: int = 1) -> None:
+def save_training_frames(
+    film: Image, keypoints: Points, every: int = 1, min_confidence: float = MIN_CONFIDENCE
+) -> None:
     """Save labelled frames in the film's folder of ``labeled-data``, and their labels in ``CollectedData``.
 
-    Labels of other frames stay. Raises ValueError if the layers are not those of a project.
+    Labels of other frames stay, and so do a person's labels of frames that the layer has only tracked.
+    Raises ValueError if the layers are not those of a project.
     """
-    if film is None or keypoints is None or "root" not in film.metadata or "header" not in keypoints.metadata:
-        raise ValueError(
-            "Open a film from your project's folder 'videos', and its config.yaml, with napari-deeplabcut, "
-            "and choose the two layers."
-        )
+    if film is None or keypoints is None or "root" not in film.metadata:
+        raise ValueError(NO_PROJECT)
     dataset = Dataset(Path(film.metadata["root"]), LayerFrames(film.data))
-    frames = keypoints.data[:, 0].round().astype(int)
-    chosen = np.unique(frames)[::every]
-    kept = np.isin(frames, chosen)
-    data = keypoints.data[kept]
-    data[:, 0] = np.searchsorted(chosen, frames[kept])
-    paths = ["/".join(dataset.row(number)) for number in chosen.tolist()]
-    attributes = {
-        "name": keypoints.name,
-        "properties": {name: values[kept] for name, values in keypoints.properties.items()},
-        "metadata": keypoints.metadata | {"paths": paths},
-    }
-    dataset.save_pictures(chosen)
-    dataset.save_labels(data, attributes, frames)
-    show_info(f"{len(chosen)} labelled frames are in {dataset.folder}")
+    metadata = keypoints.metadata if "header" in keypoints.metadata else dataset.project_metadata()
+    labels = _labels(keypoints, film, min_confidence)
+    if unknown := set(labels["label"]) - set(metadata["header"].bodyparts):
+        raise ValueError(f"{keypoints.name}: {min(unknown)!r} is none of the project's bodyparts.")
+
+    earlier = dataset.earlier_labels(labels)
+    by_person = set(labels.loc[labels["by_person"], "frame"])
+    labelled_earlier = dataset.labelled_by_people(earlier)
+    frames = sorted(set(labels.loc[labels["accepted"], "frame"]))
+    tracked = [t for t in frames[::every] if t not in by_person and dataset.row(t) not in labelled_earlier]
+    chosen = labels[labels["accepted"] & labels["frame"].isin([*by_person, *tracked])]
+    if not len(chosen):
+        raise ValueError(f"{keypoints.name}: has no labels that are not in the project already.")
+    dataset.save(chosen, earlier, {"name": keypoints.name, "metadata": metadata})
+    dataset.note_tracked(chosen[chosen["frame"].isin(tracked)])
+    show_info(
+        f"Saved {len(by_person)} frames that you labelled or corrected, and {len(tracked)} tracked ones with "
+        f"a confidence of {min_confidence:g} or more, in {dataset.folder}"
+    )
+
+
+def _labels(keypoints: Points, film: Image, min_confidence: float) -> pd.DataFrame:
+    """A row for each point of a layer of napari-deeplabcut, or of a result of Track points."""
+    if is_result(keypoints):
+        table = table_of_result(keypoints, film)
+        table = table.assign(by_person=table["keyframe"], accepted=is_accepted(table, min_confidence))
+    else:
+        table = keypoints.features.reset_index(drop=True)
+        if keypoints.ndim != 3 or "likelihood" not in table:
+            raise ValueError(NO_PROJECT)
+        table[POSITION] = keypoints.data
+        table["frame"] = table["frame"].round().astype(int)
+        likelihood = table["likelihood"].to_numpy(dtype=float)
+        table["by_person"] = ~is_tracked(likelihood, keypoints.data[:, 1:])
+        table["accepted"] = table["by_person"] | (likelihood >= min_confidence)
+    if (column := name_column(table)) is None:
+        raise ValueError(f"{keypoints.name}: its points have no names; label them with napari-deeplabcut.")
+    table = table.assign(label=table[column], id=table.get("id", ""))
+    return table[table[POSITION].notna().all(axis=1)]
+
+
+def _checksums(labels: pd.DataFrame) -> pd.Series:
+    """By frame, the sum of its coordinates, which is also that of its row in DeepLabCut's table."""
+    return (labels["x"] + labels["y"]).groupby(labels["frame"]).sum()
 
 
 @dataclass(frozen=True)
@@ -66,35 +109,93 @@ class Dataset:
         digits = len(str(len(self.film) - 1))
         return self.folder.parent.name, self.folder.name, f"img{number:0{digits}d}.png"
 
-    def save_pictures(self, numbers: np.ndarray) -> None:
+    def project_metadata(self) -> dict[str, Any]:
+        """What a layer of the project's labels would know."""
+        config = self.folder.parent.parent / "config.yaml"
+        if not config.is_file():
+            raise ValueError(NO_PROJECT)
+        read = importlib.import_module("napari_deeplabcut").get_config_reader(str(config))
+        [(_, options, _)] = read(str(config))
+        return options["metadata"] | {"root": str(self.folder)}
+
+    def earlier_labels(self, labels: pd.DataFrame) -> pd.DataFrame:
+        """The project's table, with a row for each picture; empty if there is none."""
+        path = self._table()
+        if path is None:
+            return pd.DataFrame()
+        table = pd.read_hdf(path)
+        if table.index.nlevels > 1:
+            return table
+        if table.index.dtype.kind != "i":  # paths, as DeepLabCut wrote them before version 2.2
+            return table.set_axis(table.index.str.split(r"[/\\]", expand=True))
+        # Saved from a film, rows have the frames' numbers and no pictures. This layer's own are dropped.
+        is_of_layer = (table.sum(axis=1) - _checksums(labels).reindex(table.index)).abs() < SAME_SUM_PX
+        table = table[~is_of_layer]
+        self._save_pictures(table.index.tolist())
+        return table.set_axis(
+            pd.MultiIndex.from_tuples(map(self.row, table.index.tolist()), names=[None] * 3)
+        )
+
+    def labelled_by_people(self, table: pd.DataFrame) -> set[tuple[str, ...]]:
+        """The rows of the project's table that have labels, but for those that are as they were tracked."""
+        tracked = self._tracked()
+        sums = table.dropna(how="all").sum(axis=1)
+        return {
+            row for row, total in sums.items() if not abs(total - tracked.get(row[-1], np.nan)) < SAME_SUM_PX
+        }
+
+    def note_tracked(self, labels: pd.DataFrame) -> None:
+        """Remember which saved labels nobody placed, so that tracking them again may replace them."""
+        sums = {self.row(number)[-1]: total for number, total in _checksums(labels).items()}
+        write_text(self.folder / TRACKED, json.dumps(self._tracked() | sums, indent=0, sort_keys=True))
+
+    def save(self, labels: pd.DataFrame, earlier: pd.DataFrame, attributes: dict[str, Any]) -> None:
+        """Write pictures and, with napari-deeplabcut, their labels. Other ``earlier`` rows stay."""
+        numbers, picture = np.unique(labels["frame"], return_inverse=True)
+        self._save_pictures(numbers.tolist())
+        data = np.column_stack([picture, labels["y"], labels["x"]])
+        paths = ["/".join(self.row(number)) for number in numbers.tolist()]
+        properties = {name: labels[name].to_numpy(dtype=object) for name in ("label", "id")}
+        attributes = attributes | {
+            "properties": properties,
+            "metadata": attributes["metadata"] | {"paths": paths},
+        }
+        write = importlib.import_module("napari_deeplabcut").write_hdf_napari_dlc
+        table = self._table()
+        if table is None:
+            write("", data, attributes)
+            return
+        aside = table.replace(table.with_suffix(".before"))  # it refuses tables that have no frame in common
+        try:
+            [written] = [Path(path) for path in write("", data, attributes) if path.endswith(".h5")]
+            saved = pd.read_hdf(written)
+            merged = pd.concat([saved, earlier[~earlier.index.isin(saved.index)]]).sort_index()
+            merged.to_hdf(written, key=KEY, mode="w")
+            merged.to_csv(written.with_suffix(".csv"))
+            aside.unlink()
+        finally:
+            if aside.exists():
+                aside.replace(table)
+
+    def _save_pictures(self, numbers: list[int]) -> None:
         """Write the frames that have no picture so far."""
         source = FrameArray(self.film)
-        for number in numbers.tolist():
+        for number in numbers:
             path = self.folder / self.row(number)[-1]
             if not path.exists():
                 write_image(path, source.read([number])[0])
 
-    def save_labels(self, data: np.ndarray, attributes: dict[str, Any], frames: np.ndarray) -> None:
-        """Let napari-deeplabcut write a layer of labels, and keep those of other frames than ``frames``."""
-        table = next(self.folder.glob("CollectedData_*.h5"), None)
-        write = importlib.import_module("napari_deeplabcut").write_hdf_napari_dlc
-        if table is None:
-            write("", data, attributes)
-            return
-        earlier = pd.read_hdf(table)
-        # Labels that were saved from a film have the frames' numbers, and no pictures.
-        if earlier.index.nlevels == 1 and earlier.index.dtype.kind == "i":
-            earlier = earlier[~earlier.index.isin(frames)]
-            self.save_pictures(earlier.index.to_numpy())
-            earlier.index = pd.MultiIndex.from_tuples([self.row(number) for number in earlier.index.tolist()])
-        aside = table.rename(table.with_suffix(".before"))  # it refuses tables that have no frame in common
+    def _table(self) -> Path | None:
+        tables = sorted(self.folder.glob("CollectedData_*.h5"))
+        if len(tables) > 1:
+            raise ValueError(
+                f"{self.folder}: expected the labels of one scorer, got {tables[0].name} and others."
+            )
+        return tables[0] if tables else None
+
+    def _tracked(self) -> dict[str, float]:
+        """Without a readable note, all saved labels count as a person's, and none is lost."""
         try:
-            [written] = [path for path in write("", data, attributes) if path.endswith(".h5")]
-        except ValueError:
-            aside.rename(table)
-            raise
-        saved = pd.read_hdf(written)
-        merged = pd.concat([saved, earlier[~earlier.index.isin(saved.index)]]).sort_index()
-        merged.to_hdf(written, key=KEY, mode="w")
-        merged.to_csv(Path(written).with_suffix(".csv"))
-        aside.unlink()
+            return dict(json.loads((self.folder / TRACKED).read_bytes()))
+        except (FileNotFoundError, ValueError, TypeError):
+            return {}

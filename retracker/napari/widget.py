@@ -1,34 +1,44 @@
 """The napari widget that tracks the points of a layer through a film."""
 
-from collections.abc import Sequence
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass
+from itertools import count
 from threading import Event
 from typing import Any
 
-import numpy as np
 import pandas as pd
 import torch
-from jaxtyping import Float
-from magicgui.widgets import ComboBox, Container, Label, ProgressBar, PushButton, SpinBox, create_widget
+from magicgui.widgets import (
+    ComboBox,
+    Container,
+    FloatSpinBox,
+    Label,
+    ProgressBar,
+    PushButton,
+    SpinBox,
+    create_widget,
+)
 from napari.components import ViewerModel
-from napari.layers import Image, Points, Tracks
+from napari.layers import Image, Points
 from napari.qt.threading import create_worker
-from napari.utils import Colormap
 from napari.utils.notifications import show_warning
 from qtpy.QtCore import QObject, Signal
 
-from retracker import types
 from retracker.checkpoint import load
-from retracker.napari.tracking import LayerFrames, to_xy, to_yx, track_points
-from retracker.visualize.drawing import rainbow
+from retracker.napari import point_tables
+from retracker.napari.confidence import BOX_OPTIONS, THRESHOLD
+from retracker.napari.layers import place_of, show_paths, show_points
+from retracker.napari.point_tables import (
+    POSITION,
+    Task,
+    frames_of,
+    is_result,
+    table_of_result,
+    table_of_tracks,
+)
+from retracker.napari.tracking import LayerFrames, to_keyframes, to_xy, track_keyframes, track_points
 
-POSITION = ["frame", "y", "x"]  # of a row, in pixels of the film as napari counts them
-FOUND = ["found_y", "found_x"]  # where tracking put the point; NaN if a person did
-KEY = ["track", "frame"]
 FORWARD, BACKWARD, BOTH = "forward", "backward", "both ways"
-NAMES = ("label", "name")  # features that hold the names of points
-RESULT = "retracker"  # in the metadata of a layer that tracking made
-PLACE = ("scale", "translate", "rotate", "shear", "affine")  # how a layer lies in the world
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -37,9 +47,8 @@ class TrackRequest:
 
     film: Image
     points: Points
-    queries: pd.DataFrame  # rows of the layer's table, all in frame ``start``
-    start: int
-    ways: tuple[range, ...]  # the frames to go through, each way from ``start`` on
+    table: pd.DataFrame  # of the layer, when tracking starts
+    tasks: list[Task]
 
 
 class _Progress(QObject):
@@ -51,8 +60,8 @@ class _Progress(QObject):
 class TrackPoints(Container):
     """Tracks the points of the current frame, and adds them as a layer of points and one of tracks.
 
-    If the points are such a result, and some were moved by hand in the current frame, only these are tracked,
-    up to where they were moved before or after. napari gives its viewer to an argument of this name.
+    If the points are such a result and some were moved or added by hand, these are keyframes, and only the
+    frames around them are tracked. napari gives its viewer to an argument of this name.
     """
 
     def __init__(self, napari_viewer: ViewerModel) -> None:
@@ -63,20 +72,22 @@ class TrackPoints(Container):
         self.points = create_widget(annotation=Points, label="points")
         self.direction = ComboBox(choices=[FORWARD, BACKWARD, BOTH], label="direction")
         self.frames = SpinBox(value=100, min=1, max=10**6, label="frames", tooltip="At most, each way")
+        self.min_confidence = THRESHOLD.show_in(FloatSpinBox(**BOX_OPTIONS))
         self.start = PushButton(text="Track")
         self.halt = PushButton(text="Stop", enabled=False)
         self.bar = ProgressBar(label=" ")
         self.status = Label(label=" ", value="Add points to a frame, then track them.")
         buttons = Container(widgets=[self.start, self.halt], layout="horizontal", labels=False, label=" ")
-        super().__init__(
-            widgets=[self.film, self.points, self.direction, self.frames, buttons, self.bar, self.status]
-        )
+        settings = [self.film, self.points, self.direction, self.frames, self.min_confidence]
+        super().__init__(widgets=[*settings, buttons, self.bar, self.status])
         self.start.changed.connect(lambda _: self.track())
         self.halt.changed.connect(lambda _: self._stop.set())
+        self.points.changed.connect(self._redraw)
+        self.min_confidence.changed.connect(self._redraw)
         self._progress.made.connect(self._show_progress)
 
     def track(self) -> None:
-        """Track in the background, from the current frame on."""
+        """Track in the background: around the corrections, or else from the current frame on."""
         try:
             job = self._job()
         except ValueError as error:
@@ -102,38 +113,47 @@ class TrackPoints(Container):
             raise ValueError(
                 f"{film.name}: expected frames of (y, x), got {film.ndim} axes; split it into single stacks."
             )
-        now = film.world_to_data(self._viewer.dims.point)
-        start, last = round(now[0]), len(_array(film)) - 1
-        table = table_of_layer(points, film, self._viewer.dims.point)
-        queries = table[table["frame"] == start]
-        if by_hand(queries).any():
-            queries = queries[by_hand(queries)]
-        if not len(queries):
+        now = self._viewer.dims.point
+        start = round(film.world_to_data(now)[0])
+        if is_result(points):
+            table = table_of_result(points, film)
+        else:
+            table = point_tables.table_of_labels(points, film, now)
+        reach = {frame: self._reach(frame, film) for frame in table["frame"].unique().tolist()}
+        tasks = point_tables.plan_corrections(table, reach)
+        if not tasks and start not in reach:
             raise ValueError(
                 f"{points.name}: has no points in frame {start}. Add some there, or go to a frame that has."
             )
-        count = self.frames.value
-        forward = range(start, min(start + count, last) + 1)
-        backward = range(start, max(start - count, 0) - 1, -1)
-        ways = {FORWARD: (forward,), BACKWARD: (backward,), BOTH: (forward, backward)}[self.direction.value]
-        return TrackRequest(film=film, points=points, queries=queries, start=start, ways=ways)
+        tasks = tasks or point_tables.plan_tracking(table, start, reach[start], self.min_confidence.value)
+        if not tasks:
+            raise ValueError(f"{points.name}: none of its points in frame {start} lies in {film.name}.")
+        return TrackRequest(film=film, points=points, table=table, tasks=tasks)
+
+    def _reach(self, start: int, film: Image) -> range:
+        """The frames that the chosen direction and number cover."""
+        before = 0 if self.direction.value == FORWARD else self.frames.value
+        after = 0 if self.direction.value == BACKWARD else self.frames.value
+        return range(max(start - before, 0), min(start + after + 1, len(frames_of(film))))
 
     def _run(self, job: TrackRequest) -> pd.DataFrame:
-        """Not in the window's thread: it may take minutes."""
+        """The rows that were tracked. Not in the window's thread: it may take minutes."""
         if self._model is None:
             self._model = load("tiny").to("cuda" if torch.cuda.is_available() else "cpu")
-        xy = to_xy(job.queries[POSITION].to_numpy(dtype=float))
-        total, tables = sum(map(len, job.ways)), []
-        for way, numbers in enumerate(job.ways):
-            before = sum(map(len, job.ways[:way]))
+        total = sum(map(_num_steps, job.tasks))
+        done = count(1)
 
-            def progress(done: int, _: int, before: int = before) -> None:
-                self._progress.made.emit(before + done, total)
+        def progress(*_: int) -> None:
+            self._progress.made.emit(next(done), total)
 
-            film = LayerFrames(_array(job.film))
-            found = track_points(self._model, film, xy, numbers, progress, self._halted)
-            tables.append(table_of_tracks(found, numbers, job.queries))
-        return pd.concat(tables, ignore_index=True).drop_duplicates(["track", "frame"])
+        film = LayerFrames(frames_of(job.film))
+        tables = [job.table[:0]]
+        for task in job.tasks:
+            tables += _track(self._model, film, task, progress, self._halted)
+            if self._halted():  # its corrections are still to be tracked
+                break
+            tables.append(point_tables.as_tracked(task.queries))
+        return pd.concat(tables, ignore_index=True)
 
     def _halted(self) -> bool:
         """Whether somebody pressed Stop, or napari is closing."""
@@ -141,45 +161,60 @@ class TrackPoints(Container):
 
     def _show(self, job: TrackRequest, found: pd.DataFrame) -> None:
         """Add a layer of points and one of tracks, or bring those of an earlier result up to date."""
-        is_result = RESULT in job.points.metadata
-        if is_result:  # as it is now: other points may have been moved in the meantime
-            table = table_of_layer(job.points, job.film, self._viewer.dims.point)
-            table = replaced(table, found, job.start)
-        else:
-            table = found.sort_values(KEY[::-1])
-        name = job.points.name if is_result else f"{job.points.name} tracked"
         layers, step = self._viewer.layers, self._viewer.dims.current_step
-        for old in [layer for layer in layers if is_result and layer.name in (name, f"{name}: paths")]:
-            layers.remove(old)
-        place = {key: getattr(job.film, key) for key in PLACE}
-        seen = table[table["visible"]].sort_values(KEY)
-        names = next((column for column in NAMES if column in table), None)
-        colours = _colours(table, _array(job.film).shape[1:3])
-        shades = Colormap(colours[np.unique(table["track"], return_index=True)[1]], interpolation="zero")
-        paths = Tracks(
-            seen[["track", *POSITION]].to_numpy(),
-            name=f"{name}: paths",
-            colormaps_dict={"track_id": shades},
-            **place,
-        )
-        layers.append(paths)
-        result = Points(
-            table[POSITION].to_numpy(dtype=float),
-            name=name,
-            features=table.drop(columns=POSITION).reset_index(drop=True),
-            text=names and {"string": f"{{{names}}}", "color": "white", "size": 9, "translation": [0, -4, 4]},
-            symbol=np.where(table["visible"], "disc", "ring"),
-            size=job.points.current_size * job.points.scale[-1] / job.film.scale[-1],
-            face_color=colours,
-            border_color=colours,
-            metadata={RESULT: True},
-            **place,
-        )
-        layers.append(result)
+        if is_result(job.points) and job.points in layers:
+            result = job.points
+            table = point_tables.merged(
+                table_of_result(result, job.film), found
+            )  # points may have been moved
+            result.selected_data = set()
+            with result.events.data.blocker(self._on_edit):
+                result.data = table[POSITION].to_numpy(dtype=float)
+        else:
+            table = point_tables.merged(job.table, found)
+            size = job.points.current_size * job.points.scale[-1] / job.film.scale[-1]
+            result = Points(
+                table[POSITION].to_numpy(dtype=float), name=f"{job.points.name} tracked", size=size
+            )
+            layers.append(result)
+        self._draw(result, table, job.film)
         self._viewer.dims.current_step = step
-        self.points.value = result
-        share = table["visible"].mean()
-        self.status.value = f"{table['frame'].nunique()} frames; points are visible in {share:.0%} of them."
+        with self.points.changed.blocked():
+            self.points.value = result
+
+    def _redraw(self) -> None:
+        """Apply the threshold to the chosen result, which may just have been opened from a file."""
+        film, points = self.film.value, self.points.value
+        if (
+            film is not None
+            and film.ndim == 3
+            and points is not None
+            and is_result(points)
+            and len(points.data)
+        ):
+            self._draw(points, table_of_result(points, film), film)
+
+    def _draw(self, result: Points, table: pd.DataFrame, film: Image) -> None:
+        threshold = self.min_confidence.value
+        for key, value in place_of(film).items():
+            setattr(result, key, value)
+        show_points(result, table, film, threshold)
+        with self.points.changed.blocked():  # napari offers the layers anew whenever one is added
+            show_paths(self._viewer.layers, result, table, film)
+        result.events.data.connect(self._on_edit)
+        share = result.features["accepted"].mean()
+        self.status.value = f"{table['frame'].nunique()} frames; {share:.0%} of the points are accepted."
+
+    def _on_edit(self, event: Any) -> None:
+        """Show a point as a label as soon as it is moved, and name one that is added."""
+        result, film = event.source, self.film.value
+        if (
+            event.action in ("added", "changed")
+            and film is not None
+            and is_result(result)
+            and len(result.data)
+        ):
+            show_points(result, table_of_result(result, film), film, self.min_confidence.value)
 
     def _set_running(self, *, running: bool) -> None:
         self.start.enabled, self.halt.enabled = not running, running
@@ -190,69 +225,37 @@ class TrackPoints(Container):
         self.status.value = f"{done} of {total} frames"
 
 
-def _colours(table: pd.DataFrame, size: tuple[int, int]) -> Float[np.ndarray, "R 3"]:
-    """One for each point, the same in all frames; they tell few points well apart."""
-    starts = table.drop_duplicates("track").sort_values("track")
-    colours = np.array(rainbow(starts[["x", "y"]].to_numpy(dtype=float), *size)) / 255
-    return colours[np.searchsorted(starts["track"], table["track"])]
+def _track(
+    model: torch.nn.Module,
+    film: LayerFrames,
+    task: Task,
+    progress: Callable[..., None],
+    stop: Callable[[], bool],
+) -> Iterator[pd.DataFrame]:
+    """The rows that a task gives."""
+    queries, frames = task
+    positions = queries[POSITION].to_numpy(dtype=float)
+    if queries["track"].is_unique:
+        for way in _ways(task):
+            yield table_of_tracks(
+                track_points(model, film, to_xy(positions), way, progress, stop), way, queries
+            )
+    else:
+        keyframes = to_keyframes(positions, queries["track"].factorize()[0])
+        yield table_of_tracks(
+            track_keyframes(model, film, keyframes, frames, progress, stop), frames, queries
+        )
 
 
-def _array(film: Image) -> Any:
-    """A film's frames at full resolution."""
-    return film.data[0] if film.multiscale else film.data
+def _ways(task: Task) -> list[range]:
+    """From the one frame of a task's queries to either end."""
+    start = int(task.queries["frame"].iloc[0])
+    ways = range(start, task.frames.stop), range(start, task.frames.start - 1, -1)
+    return [way for way in ways if len(way) > 1]
 
 
-def table_of_layer(points: Points, film: Image, now: Sequence[float]) -> pd.DataFrame:
-    """A row for each point: where it lies in the film (napari's px), its features, its track's number.
-
-    Points without time lie in the frame that is shown ``now`` (in the world's units).
-    """
-
-    def move(position: np.ndarray) -> np.ndarray:
-        world = points.data_to_world(position)
-        return np.array(film.world_to_data([*now[: len(now) - len(world)], *world]))
-
-    # The way from one layer to the other is affine: where it takes the origin and the axes says all.
-    origin = move(np.zeros(points.ndim))
-    axes = np.array([move(axis) - origin for axis in np.eye(points.ndim)])
-    table = points.features.reset_index(drop=True)
-    table[POSITION] = points.data @ axes + origin
-    table["frame"] = table["frame"].round().astype(int)
-    if RESULT not in points.metadata:
-        table["track"] = table.groupby("frame").cumcount()
-        table[FOUND] = np.nan
-    added = table.duplicated(KEY).to_numpy()  # to a result, by hand: napari gives them a neighbour's features
-    table.loc[added, "track"] = table["track"].max() + 1 + np.arange(added.sum())
-    names = np.broadcast_to(np.asarray(points.text.values, dtype=str), len(table))
-    if not set(NAMES) & set(table) and names.any():
-        table["name"] = names
-    return table
-
-
-def table_of_tracks(found: types.Tracks, numbers: range, queries: pd.DataFrame) -> pd.DataFrame:
-    """The tracks (T N) of queries with a ``track`` number each, which were given in the first frame."""
-    frames = list(numbers)[: len(found.tracks)]
-    table = pd.concat([queries] * len(frames), ignore_index=True)
-    table["frame"] = np.repeat(frames, len(queries))
-    table[POSITION[1:]] = table[FOUND] = to_yx(found.tracks).reshape(-1, 2)
-    table["visible"] = found.visible.numpy().reshape(-1)
-    table["confidence"] = found.confidence.numpy().reshape(-1)
-    table.loc[table["frame"] == numbers.start, FOUND] = np.nan
-    return table
-
-
-def by_hand(table: pd.DataFrame) -> np.ndarray:
-    """Which rows a person placed or moved."""
-    return ~np.isclose(table[POSITION[1:]], table[FOUND], atol=1e-3).all(axis=1)
-
-
-def replaced(table: pd.DataFrame, found: pd.DataFrame, start: int) -> pd.DataFrame:
-    """A table with newly found rows in place of its own, for each point up to where it was placed by hand."""
-    hand = table[by_hand(table)]
-    parts = []
-    for track, rows in found.groupby("track"):
-        fixed = hand.loc[hand["track"] == track, "frame"]
-        before, after = fixed[fixed < start].max(), fixed[fixed > start].min()  # NaN where there is none
-        parts.append(rows[~((rows["frame"] <= before) | (rows["frame"] >= after))])
-    table = pd.concat([*parts, table]).drop_duplicates(KEY)
-    return table.sort_values(["frame", "track"], ignore_index=True)
+def _num_steps(task: Task) -> int:
+    """How many frames are looked at; between keyframes, that is twice."""
+    if task.queries["track"].is_unique:
+        return sum(map(len, _ways(task)))
+    return len(task.frames) + int(task.queries["frame"].max()) - task.frames.start + 1

@@ -26,3 +26,13 @@ def model():
 def film(batch):
     """A clip of 5 frames, 64 x 64, as napari has it: (T, H, W, 3)."""
     return batch.video[0].permute(0, 2, 3, 1).numpy()
+
+
+@pytest.fixture
+def threshold(application):  # noqa: ARG001 -- its module needs Qt
+    """The confidence that all widgets share: 0 to begin with, and as before afterwards."""
+    shared = pytest.importorskip("retracker.napari.confidence").THRESHOLD
+    before = shared.value
+    shared.set(0.0)
+    yield shared
+    shared.set(before)

@@ -11,11 +11,16 @@ contributions:
     - id: retracker.save_training_frames
       python_name: retracker.napari.training_frames:save_training_frames
       title: Save labelled frames for DeepLabCut
+    - id: retracker.confidence_threshold
+      python_name: retracker.napari.confidence:ConfidenceThreshold
+      title: Confidence threshold
   widgets:
     - command: retracker.make_widget
       display_name: Track points
     - command: retracker.save_training_frames
       display_name: Save labelled frames for DeepLabCut
+    - command: retracker.confidence_threshold
+      display_name: Confidence threshold
   readers:
     - command: retracker.get_film_reader
       accepts_directories: false
