@@ -161,6 +161,7 @@ def result_of(session: Session, keys: Iterable[int]) -> tuple[TrackResult, Bool[
     last = np.where(last < 0, tracks["known"].argmax(0), last)[span]
     known = tracks["known"][span]
     fps = session.work.measuring.fps or clip.fps * clip.slowdown
+    keyframes = [(n, *anchor) for n, point in enumerate(points) for anchor in point.anchors]
     result = TrackResult(
         tracks=torch.from_numpy(np.take_along_axis(tracks["tracks"], last[..., None], axis=0)),
         visible=torch.from_numpy(tracks["visible"][span] & known),
@@ -171,6 +172,7 @@ def result_of(session: Session, keys: Iterable[int]) -> tuple[TrackResult, Bool[
         times=_capture_times(session),
         frames=None if len(span) == clip.num_frames else torch.tensor(span),
         queries=torch.tensor([point.anchors[0] for point in points], dtype=torch.float64),
+        keyframes=torch.tensor(keyframes, dtype=torch.float64) if len(keyframes) > len(points) else None,
         ids=torch.tensor([point.key for point in points]),
         names=tuple(point.name for point in points) if any(point.name for point in points) else None,
     )

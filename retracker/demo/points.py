@@ -4,6 +4,7 @@ from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from http import HTTPStatus
+from itertools import pairwise
 from pathlib import Path
 from typing import Any, NamedTuple
 
@@ -13,9 +14,12 @@ from jaxtyping import Shaped
 
 LIGHTNESS, CHROMA = 74.0, 60.0  # of CIELAB, in which all hues are equally light, unlike HSL
 MAX_NAME = 60  # characters
-# A point in one frame: the fields of ``Tracks``, and whether it was tracked or placed by the user there.
+# A point in one frame: the fields of ``Tracks``; whether it was tracked or placed by the user there; and
+# whether that position is stale: it has yet to be fused with the track from a later anchor.
 TRACK_FIELDS = ("tracks", "visible", "confidence")
-TRACK = np.dtype([("tracks", np.float32, 2), ("visible", bool), ("confidence", np.float32), ("known", bool)])
+TRACK = np.dtype(
+    [("tracks", "f4", 2), ("visible", bool), ("confidence", "f4"), ("known", bool), ("stale", bool)]
+)
 
 
 class UserError(ValueError):
@@ -48,11 +52,11 @@ class Anchor(NamedTuple):
 
 
 class Segment(NamedTuple):
-    """A stretch of a point to track: from an anchor, forward or backward, to the exclusive frame ``end``."""
+    """Frames of a point to track, and its anchors in them, which are the keyframes."""
 
     key: int
-    start: Anchor
-    end: int
+    anchors: tuple[Anchor, ...]
+    frames: range
 
 
 @dataclass(frozen=True)
@@ -79,18 +83,25 @@ class Point:
         return (255 * cv2.cvtColor(lab, cv2.COLOR_Lab2RGB)[0, 0]).round().astype(int).tolist()
 
     def corrected(self, anchor: Anchor) -> "Point":
-        """A copy with a new anchor; the track from there to the next anchor is dropped.
+        """A copy with a new anchor, which is to be tracked again between the anchors before and after it.
 
-        Before the first anchor, all that was tracked backward is dropped, too. A wrong stretch that holds the
-        anchor loses its mark.
+        The track after the anchor is dropped. That before it is stale, or dropped if it was tracked backward.
+        So is a wrong stretch that holds the anchor, which loses its mark between those two anchors.
         """
         others, track = [old for old in self.anchors if old.t != anchor.t], self.track.copy()
-        start = anchor.t if any(old.t < anchor.t for old in others) else 0
-        end = min((old.t for old in others if old.t > anchor.t), default=None)
-        track["known"][start:end] = False
-        track[anchor.t] = (anchor.x, anchor.y), True, 1.0, True
-        wrong = tuple((first, last) for first, last in self.wrong if not first <= anchor.t <= last)
-        return replace(self, anchors=tuple(sorted([*others, anchor])), track=track, wrong=wrong)
+        start = max((old.t + 1 for old in others if old.t < anchor.t), default=0)
+        end = min((old.t for old in others if old.t > anchor.t), default=len(track))
+        track["stale"][start : anchor.t] = start > 0
+        track["known"][anchor.t if start else 0 : end] = False
+        wrong = []
+        for first, last in self.wrong:
+            if first <= anchor.t <= last:
+                track["known"][max(first, start) : anchor.t] = False
+                wrong += [(begin, stop) for begin, stop in ((first, start - 1), (end, last)) if begin <= stop]
+            else:
+                wrong.append((first, last))
+        track[anchor.t] = (anchor.x, anchor.y), True, 1.0, True, False
+        return replace(self, anchors=tuple(sorted([*others, anchor])), track=track, wrong=tuple(wrong))
 
     def with_wrong(self, stretches: Iterable[Any]) -> "Point":
         """A copy in which just these stretches are wrong; those that touch become one. Raises UserError."""
@@ -116,19 +127,22 @@ class Point:
         return other if is_same else replace(self, track=other.track)
 
     def open_segments(self, span: range, *, backward: bool) -> Iterator[Segment]:
-        """The stretches in one direction in which the point is not known in all frames of ``span``.
+        """What must be tracked for the point to be known, and not stale, in all frames of ``span``.
 
-        They start at an anchor, also if that lies outside the span.
+        A segment reaches from anchor to anchor, also if those lie outside the span, or else to an end of the
+        span: to its start only with ``backward``.
         """
-        known, first = self.track["known"], self.anchors[0]
-        if backward:
-            if not known[span.start : min(first.t, span.stop)].all():
-                yield Segment(self.key, first, span.start - 1)
-            return
-        ends = [min(anchor.t, span.stop) for anchor in self.anchors[1:]]
-        for start, end in zip(self.anchors, [*ends, span.stop], strict=True):
-            if not known[max(start.t, span.start) : end].all():
-                yield Segment(self.key, start, end)
+        is_open = ~self.track["known"] | self.track["stale"]
+        bounds = [anchor.t for anchor in self.anchors]
+        bounds = [min(bounds[0], span.start if backward else bounds[0]), *bounds, max(bounds[-1], span[-1])]
+        stretches: list[range] = []
+        for first, last in pairwise(bounds):
+            if first == last or not is_open[max(first, span.start) : min(last + 1, span.stop)].any():
+                continue
+            start = stretches.pop().start if stretches and stretches[-1][-1] == first else first
+            stretches.append(range(start, last + 1))
+        for frames in stretches:
+            yield Segment(self.key, tuple(anchor for anchor in self.anchors if anchor.t in frames), frames)
 
 
 born, corrected = Point.create, Point.corrected  # as scripts of version 0.1 call them

@@ -22,7 +22,7 @@ from retracker.media.files import BROKEN_ARCHIVE, archive_read
 SUFFIX = ".retracker"
 VERSION = 2  # adds how to measure, and wrong stretches
 ABOUT, TRACKS, VIDEO = "project.json", "tracks.npz", "film"  # in the archive; the video has its suffix, too
-ARRAYS = (*TRACK_FIELDS, "known")
+ARRAYS = (*TRACK_FIELDS, "known", "stale")
 MAX_ABOUT_BYTES = 64 * 2**20
 MAX_KEY = 2**31  # of a point: far more than are ever added, and exact in the page and in tables
 COMPRESSIONS = (zipfile.ZIP_STORED, zipfile.ZIP_DEFLATED)  # other decoders raise errors of their own
@@ -161,7 +161,7 @@ class Project:
         with archive.open(TRACKS) as file, np.load(file, allow_pickle=False) as stored:
             if sum(one.file_size for one in stored.zip.infolist()) > max_bytes(clip.num_frames, len(entries)):
                 raise ValueError("its tracks are longer than its video")
-            for name in ARRAYS:
+            for name in ARRAYS if "stale" in stored else ARRAYS[:-1]:  # older projects have nothing stale
                 with np.errstate(over="ignore"):  # what float32 cannot hold is refused below
                     values = (
                         stored[name].swapaxes(0, 1).astype(tracks[name].dtype, casting="same_kind")

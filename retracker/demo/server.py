@@ -384,9 +384,8 @@ def _changes(session: Session, before: dict[int, Point]) -> Json:
     for point in (point for key, point in work.points.items() if before.get(key) is not point):
         frames = np.flatnonzero(point.track["known"])
         about = {"id": point.key, "name": point.name, "colour": point.colour, "anchors": point.anchors}
-        changed.append(
-            {**about, "wrong": point.wrong, "t": frames.tolist(), **track_json(point.track[frames])}
-        )
+        about |= {"wrong": point.wrong, "stale": np.flatnonzero(point.track["stale"]).tolist()}
+        changed.append({**about, "t": frames.tolist(), **track_json(point.track[frames])})
     return {
         "order": list(work.points),
         "changed": changed,

@@ -1,19 +1,20 @@
 """Sessions of the demo: one video each, with its frame cache, points and undo history."""
 
 import shutil
-from collections import OrderedDict
+from collections import Counter, OrderedDict
 from collections.abc import Iterable, Iterator, Sequence
 from concurrent.futures import Future
 from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from fractions import Fraction
 from http import HTTPStatus
-from itertools import islice, zip_longest
+from itertools import count, islice, zip_longest
 from pathlib import Path
 from secrets import token_urlsafe
 from threading import Lock, RLock
 from time import monotonic
 from typing import Any, NamedTuple
+from unicodedata import normalize
 
 import cv2
 import numpy as np
@@ -21,7 +22,7 @@ from jaxtyping import UInt8
 from torch import Tensor
 
 from retracker.demo.measuring import Measuring
-from retracker.demo.points import Anchor, Point, Segment, UserError, naming
+from retracker.demo.points import MAX_NAME, Anchor, Point, Segment, UserError, naming
 from retracker.media.resizing import finest_size, format_size
 from retracker.media.units import Scale
 from retracker.media.video import iterate_timed, probe, read_frames, scan_packets
@@ -29,7 +30,7 @@ from retracker.tracking.queries import grid_points
 
 MAX_SESSIONS = 8
 MAX_UNDO = 100
-MAX_POSITIONS = 5_000_000  # points times frames, of 14 bytes each
+MAX_POSITIONS = 5_000_000  # points times frames, of 15 bytes each
 MAX_PIXELS = 8192 * 4608
 MAX_GRID = 40  # points a side
 GOLDEN_ANGLE = 137.508  # degrees: hues that follow one another at this angle stay far apart
@@ -139,6 +140,10 @@ class Job:
         self.stopped = True
         self.future.cancel()
 
+    def expect(self, num_frames: int) -> None:
+        """Set how many frames are still to come."""
+        self._total = len(self._frames) + num_frames
+
     def advance(self, found: dict[str, Any]) -> None:
         self._frames.append((monotonic(), found))
 
@@ -230,27 +235,30 @@ class Session:
         self, queries: list[Anchor], names: Sequence[str] = (), hues: Sequence[float] = ()
     ) -> None:
         """Add points, by default of distant hues; a repeated name corrects the point of that name."""
+        names = _numbered_within_frames(names, queries)
         num_frames, points, key = self.clip.num_frames, dict(self.points), self._next_key
         if len(points) + len(queries) > (most := MAX_POSITIONS // num_frames):
             raise UserError(f"in a video of {num_frames} frames there can be {most} points")
-        keys = {point.name: point.key for point in points.values()}
+        keys = {normalize("NFC", point.name): point.key for point in points.values()}
         for anchor, name, hue in zip_longest(queries, names[: len(queries)], hues):
-            if name and name in keys:
-                points[keys[name]] = points[keys[name]].corrected(anchor)
+            spelling = normalize("NFC", name or "")
+            if name and spelling in keys:
+                points[keys[spelling]] = points[keys[spelling]].corrected(anchor)
             else:
                 hue = (190 + GOLDEN_ANGLE * key) % 360 if hue is None else hue
                 points[key] = replace(Point.create(key, hue, anchor, num_frames), name=name or "")
-                keys[name], key = key, key + 1
+                keys[spelling], key = key, key + 1
         self.edit(points=points)
         self._next_key = key
 
     def correct(self, key: int, t: int, xy: Sequence[float]) -> None:
-        """Set a point's position in frame ``t``; it will be tracked again up to its next anchor."""
+        """Set a point's position in frame ``t``; it will be tracked again between its nearest anchors."""
         self.edit(points=self.points | {key: self._point(key).corrected(self.clip.anchor(t, *xy))})
 
     def rename(self, key: int, name: str) -> None:
         """Give a point a name that no other has; an empty one removes it."""
-        if name and any(point.name == name and point.key != key for point in self.points.values()):
+        taken = {normalize("NFC", point.name) for point in self.points.values() if point.key != key}
+        if name and normalize("NFC", name) in taken:
             raise UserError(f"there is already a point {name}", HTTPStatus.CONFLICT)
         self.edit(points=self.points | {key: replace(self._point(key), name=name)})
 
@@ -286,7 +294,7 @@ class Session:
         self.work, self.revision = replace(work, points=points), self.revision + 1
 
     def open_segments(self, *, backward: bool) -> list[Segment]:
-        """All that is left to be tracked in one direction."""
+        """All that is left to be tracked; with ``backward``, also before each point's first anchor."""
         points, span = self.points.values(), self.work.span
         return [segment for point in points for segment in point.open_segments(span, backward=backward)]
 
@@ -326,6 +334,17 @@ class Session:
     def _check_idle(self) -> None:
         if self.job.active:
             raise UserError("points cannot be changed while tracking: cancel first", HTTPStatus.CONFLICT)
+
+
+def _numbered_within_frames(names: Sequence[str], queries: Sequence[Anchor]) -> list[str]:
+    """A name that occurs twice in one frame, such as "fish", names a kind: each of its rows gets a number."""
+    spellings = [normalize("NFC", name) for name in names]
+    uses = Counter(zip(spellings, (query.t for query in queries), strict=False))
+    numbers = {name: count(1) for (name, _), num_uses in uses.items() if name and num_uses > 1}
+    return [
+        f"{name[: MAX_NAME - 8]} {next(numbers[spelling])}" if spelling in numbers else name
+        for name, spelling in zip(names, spellings, strict=True)
+    ]
 
 
 class Sessions:

@@ -1,23 +1,23 @@
 """Tracking in one background thread: jobs take turns, because they share a network and a device."""
 
 import traceback
+from bisect import bisect
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor, wait
 from http import HTTPStatus
+from operator import attrgetter
 
 import numpy as np
 import torch
-from jaxtyping import UInt8
+from jaxtyping import Shaped, UInt8
 from torch import Tensor, nn
 
 from retracker.demo.points import TRACK, TRACK_FIELDS, Segment, UserError, naming, track_json
 from retracker.demo.session import Job, Session, SessionClip
 from retracker.media.video import read_frames
-from retracker.tracking.checks import check_tracker
-from retracker.tracking.config import CutConfig
-from retracker.tracking.cuts import CutFinder
+from retracker.tracking.clips import Stretch
+from retracker.tracking.keyframes import Keyframes
 from retracker.tracking.online import OnlineTracker
-from retracker.tracking.visibility import visible_across_cuts
 from retracker.types import Tracks
 
 BACKWARD_BATCH = 32  # frames, at most
@@ -36,14 +36,13 @@ class Worker:
         with session.lock:
             if session.job.active:
                 raise UserError("these points are being tracked already", HTTPStatus.CONFLICT)
-            directions = [False, True] if backward else [False]
-            passes = [segments for back in directions if (segments := session.open_segments(backward=back))]
-            if not passes:
+            segments = session.open_segments(backward=backward)
+            if not segments:
                 raise UserError("there is nothing to track: all points are known", HTTPStatus.CONFLICT)
-            job = session.job = Job(sum(len(frame_span(segments)) for segments in passes))
+            job = session.job = Job(len(frames_spanned(segments)))
             session.revision += 1
             self._jobs = [other for other in self._jobs if other.active] + [job]
-        self._executor.submit(self._take_turn, job, self._steps(session, passes))
+        self._executor.submit(self._take_turn, job, self._steps(session, segments, backward=backward))
 
     def close(self) -> None:
         """Stop at the next frame, and wait for that."""
@@ -65,36 +64,71 @@ class Worker:
                 traceback.print_exception(error)
             job.future.set_exception(error)
 
-    def _steps(self, session: Session, passes: list[list[Segment]]) -> Iterator[int]:
+    def _stretch(self, segments: list[Segment], *, backward: bool) -> Stretch:
+        """The tracker of all segments, each as a point of its own, so that they share the frames."""
+        anchors = [anchor for segment in segments for anchor in segment.anchors]
+        keyframes = Keyframes(
+            xy=torch.tensor([anchor[1:] for anchor in anchors], dtype=torch.float32),
+            frame=torch.tensor([anchor.t for anchor in anchors]),
+            point=torch.tensor([n for n, segment in enumerate(segments) for _ in segment.anchors]),
+        )
+        tracker = OnlineTracker(self._net, self._image_size)
+        return Stretch(tracker, keyframes, frames_spanned(segments), backward=backward)
+
+    def _steps(self, session: Session, segments: list[Segment], *, backward: bool) -> Iterator[int]:
         """The work of a session's job; yields the number of each frame that is done."""
         job = session.job
         if not job.future.set_running_or_notify_cancel():
             return
-        for segments in passes:
-            rules = check_tracker(self._net).tracking.cuts
-            span, shots, done = frame_span(segments), CutFinder(rules), []
-            frames = session.decode(span) if span.step > 0 else decode_backward(session.clip, span)
-            tracked: dict[int, Segment] = {}
+        while segments and not job.stopped:
             with naming(session.clip.path, session.clip.name):
-                tracker = OnlineTracker(self._net, self._image_size)
-                for t, frame in frames:
-                    tracked = track_frame(session, tracker, t, frame, segments, tracked)
-                    session.frames.put(t, frame)
-                    shots.see(frame)
-                    done.append(t)
-                    yield t
-                    if job.stopped:
-                        break
-            if shots.cuts and rules.enabled:
-                hide_after_cuts(session, segments, done, shots.cuts, rules)
-            if job.stopped:
-                return
+                stretch = self._stretch(segments, backward=backward)
+                job.expect(sum(map(len, stretch.passes)))
+                yield from track_segments(session, segments, stretch)
+            was_shortened = session.clip.num_frames < stretch.frames.stop
+            segments = session.open_segments(backward=backward) if was_shortened else []
 
 
-def frame_span(segments: list[Segment]) -> range:
-    """The frames that segments of one direction need, in that direction."""
-    starts, ends = [one.start.t for one in segments], [one.end for one in segments]
-    return range(min(starts), max(ends)) if ends[0] > starts[0] else range(max(starts), min(ends), -1)
+def frames_spanned(segments: list[Segment]) -> range:
+    return range(min(one.frames.start for one in segments), max(one.frames.stop for one in segments))
+
+
+def track_segments(session: Session, segments: list[Segment], stretch: Stretch) -> Iterator[int]:
+    """Track, and write each frame into the points at once; in the end, replace those by the fused tracks."""
+    written = np.zeros((len(stretch.frames), len(segments)), bool)
+    steps_left = sum(map(len, stretch.passes))
+    for span, t, frame in frames_of(session, stretch.passes):
+        chosen = [n for n, segment in enumerate(segments) if is_reached(segment, t, backward=span.step < 0)]
+        entries = entries_of(stretch.step(t, frame))[chosen]
+        with session.lock:
+            for n, entry in zip(chosen, entries, strict=True):
+                entry["stale"] = len(segments[n].anchors) > 1 and not is_anchored(segments[n], t)
+                session.points[segments[n].key].track[t] = entry
+        written[t - stretch.frames.start, chosen] = True
+        session.frames.put(t, frame)
+        session.job.advance({"t": t, "ids": [segments[n].key for n in chosen], **track_json(entries)})
+        steps_left -= 1
+        yield t
+        if session.job.stopped:
+            break
+
+    final = entries_of(stretch.tracks())
+    with session.lock:
+        for n, segment in enumerate(segments):
+            rows = np.flatnonzero(written[:, n])
+            if len(rows) and not (steps_left and len(segment.anchors) > 1):  # else it stays stale
+                session.points[segment.key].track[stretch.frames.start + rows] = final[rows, n]
+        session.job.cuts |= set(stretch.cuts)
+        if stretch.cuts or any(len(segment.anchors) > 1 for segment in segments):
+            session.revision += 1  # pages have seen other tracks than these
+
+
+def frames_of(session: Session, passes: list[range]) -> Iterator[tuple[range, int, UInt8[Tensor, "3 H W"]]]:
+    """The numbered frames of each pass; only those of the first, if the video turns out to be shorter."""
+    forward, *others = passes
+    yield from ((forward, t, frame) for t, frame in session.decode(forward))
+    for span in others if session.clip.num_frames >= forward.stop else ():
+        yield from ((span, t, frame) for t, frame in decode_backward(session.clip, span))
 
 
 def decode_backward(clip: SessionClip, span: range) -> Iterator[tuple[int, UInt8[Tensor, "3 H W"]]]:
@@ -104,40 +138,22 @@ def decode_backward(clip: SessionClip, span: range) -> Iterator[tuple[int, UInt8
         yield from zip(batch, read_frames(clip.path, batch), strict=True)
 
 
-def track_frame(
-    session: Session,
-    tracker: OnlineTracker,
-    t: int,
-    frame: UInt8[Tensor, "3 H W"],
-    segments: list[Segment],
-    tracked: dict[int, Segment],  # by the tracker's ids
-) -> dict[int, Segment]:
-    """Write frame ``t`` of the segments that contain it, and report it to the job; returns those segments."""
-    tracker.remove_queries([n for n, one in tracked.items() if one.end == t])
-    tracked = {n: one for n, one in tracked.items() if one.end != t}
-    if starting := [one for one in segments if one.start.t == t]:
-        ids = tracker.add_queries([[one.start.x, one.start.y] for one in starting])
-        tracked |= zip(ids.tolist(), starting, strict=True)
-    found = tracker.step(frame)
-    keys, entries = [tracked[n].key for n in found.ids.tolist()], np.ones(len(found.ids), TRACK)  # all known
+def is_reached(segment: Segment, t: int, *, backward: bool) -> bool:
+    """Whether a pass in this direction has something to say about a frame of a segment."""
+    if backward:
+        return segment.frames.start <= t < segment.anchors[-1].t and not is_anchored(segment, t)
+    return segment.anchors[0].t <= t < segment.frames.stop
+
+
+def is_anchored(segment: Segment, t: int) -> bool:
+    later = bisect(segment.anchors, t, key=attrgetter("t"))
+    return segment.anchors[later - 1].t == t
+
+
+def entries_of(tracks: Tracks) -> Shaped[np.ndarray, "*B"]:
+    """Tracks as known entries of ``TRACK``."""
+    entries = np.zeros(tracks.visible.shape, TRACK)
+    entries["known"] = True
     for name in TRACK_FIELDS:
-        entries[name] = getattr(found, name).numpy()
-    with session.lock:
-        for key, entry in zip(keys, entries, strict=True):
-            session.points[key].track[t] = entry
-    session.job.advance({"t": t, "ids": keys, **track_json(entries)})
-    return tracked
-
-
-def hide_after_cuts(
-    session: Session, segments: list[Segment], done: list[int], cuts: list[int], rules: CutConfig
-) -> None:
-    """Hide points after cuts (indices into ``done``) until they are confidently re-detected."""
-    with session.lock:
-        session.job.cuts |= {max(done[cut - 1], done[cut]) for cut in cuts}
-        for key, start, end in (one for one in segments if one.start.t in done):
-            first, track = done.index(start.t), session.points[key].track
-            times = done[first : first + abs(end - start.t)]
-            found = Tracks(**{name: torch.from_numpy(track[name][times])[:, None] for name in TRACK_FIELDS})
-            own = [cut - first for cut in cuts if 0 < cut - first < len(times)]
-            track["visible"][times] = visible_across_cuts(found, torch.tensor([0]), own, rules)[:, 0].numpy()
+        entries[name] = getattr(tracks, name).numpy()
+    return entries

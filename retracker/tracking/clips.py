@@ -251,6 +251,11 @@ class Stretch:
         self._shown[self._clip.runs.point[born]] = self._clip.runs.column[born]
         return self._clip.row(index).map(lambda x: x[self._shown])
 
+    @property
+    def cuts(self) -> list[int]:
+        """The frames of the video that follow a hard cut, as far as they were seen."""
+        return [self.frames.start + cut for cut in self._shots.cuts]
+
     def tracks(self) -> Tracks:
         """The tracks (T N) in ``frames``; in fewer, if the first pass was not finished."""
         return self._clip.fused_tracks(min(self._steps, len(self.frames)), self._size, self._shots.cuts)

@@ -138,7 +138,7 @@ def test_points_are_clicked_tracked_corrected_and_downloaded(page, tmp_path):
     track(page)
     after = read_tracks(download(page, "csv", tmp_path))
     assert torch.equal(after.tracks[:, 0], before.tracks[:, 0])
-    assert torch.equal(after.tracks[:3], before.tracks[:3])
+    assert torch.equal(after.tracks[:2], before.tracks[:2])  # up to its keyframe before
     for n, point in enumerate(on_server(page)):
         np.testing.assert_allclose(after.tracks[point["t"], n], point["xy"], atol=0.006)  # in hundredths
     video = probe(download(page, "mp4", tmp_path))

@@ -55,7 +55,7 @@ def test_a_wrong_stretch_is_in_no_download_until_it_is_undone_or_corrected(leg):
     assert leg.tracks().confidence[:, 2].tolist() == [1, 0, 0, 0, 1, 0]
     assert leg.ask("POST", "/undo")["changed"][0]["wrong"] == []
     leg.ask("POST", "/redo")
-    assert leg.correct(3, 2, [9, 9])["wrong"] == [[5, 5]]
+    assert leg.correct(3, 2, [9, 9])["wrong"] == [[1, 1], [3, 3], [5, 5]]  # its neighbours stay
 
 
 def test_an_angle_goes_and_comes_back_with_its_point(leg):

@@ -13,7 +13,7 @@ from retracker.demo.session import FrameCache, Job, Session, open_clip
 from retracker.demo.worker import Worker
 from retracker.media.video import iterate_timed, probe, read_video, write_video
 from retracker.results import read_tracks
-from retracker.tracking.video import track
+from retracker.tracking.video import correct, track
 
 CLICKS = [[40.5, 30.25], [100.0, 60.0]]
 WHOLE = list(range(6))  # the clip's frames
@@ -48,17 +48,40 @@ def test_tracks_are_those_of_python_to_the_bit(open_page, net, clip, name, t, ba
     assert name != "cut" or not found.visible[:, :2].all()
 
 
-def test_a_correction_changes_this_point_from_there_on_and_nothing_else(page, net, clip):
+@pytest.mark.parametrize(("name", "backward"), [("street", False), ("cut", True)])
+def test_a_correction_mends_the_frames_around_it_as_in_python(open_page, net, clip, name, backward):
+    video = clip.with_stem(name)
+    page = open_page(video)
     page.add(1, *CLICKS, [70.0, 20.0])
+    page.track(backward=backward)
+    expected = page.tracks()
+    for corrections in ([(2, 5, [90, 40]), (3, 3, [60, 30])], [(2, 3, [95, 50])]):
+        for key, t, xy in corrections:
+            page.correct(key, t, xy)
+            expected = correct(net, video, expected, key - 1, [t, *xy])
+        page.track(backward=backward)
+        mended = page.tracks()
+        for field in (*ARRAYS, "keyframes"):
+            assert torch.equal(getattr(mended, field), getattr(expected, field)), field
+        page.ask("POST", "/track", 409, backward=backward)
+
+
+def test_frames_before_a_correction_stay_until_they_are_tracked_again(page, monkeypatch):
+    page.add(1, CLICKS[0])
     page.track()
-    before, changed = page.tracks(), page.correct(2, 4, [90, 40])
-    assert (changed["id"], changed["t"], changed["anchors"]) == (2, [1, 2, 3, 4], [[1, 100, 60], [4, 90, 40]])
-    assert page.track()["total"] == 2  # no frame before is looked at again
-    after, fresh = page.tracks(), track(net, clip, [[4, 90, 40]])
-    for name in ARRAYS:
-        old, new = getattr(before, name), getattr(after, name)
-        assert torch.equal(old[:, [0, 2]], new[:, [0, 2]]) and torch.equal(old[:4, 1], new[:4, 1]), name
-        assert torch.equal(getattr(fresh, name)[4:, 0], new[4:, 1]), name
+    changed = page.correct(1, 4, [90, 40])
+    assert (changed["t"], changed["stale"]) == ([1, 2, 3, 4], [2, 3])
+    with monkeypatch.context() as patch:
+        patch.setattr(Job, "advance", lambda job, found: found["t"] == 5 and job.cancel())
+        assert page.track()["condition"] == "cancelled"  # before the way back
+    assert page.ask("GET")["changed"][0]["stale"] == [2, 3, 5]
+    assert page.track()["total"] == 5 + 4 and page.ask("GET")["changed"][0]["stale"] == []
+
+
+def test_a_table_gives_keyframes_unless_a_name_occurs_twice_in_a_frame(page):
+    table = "t,x,y,name\n0,1,1,fish\n0,2,2,fish\n0,3,3,kn\u00e9e\n4,5,5,kne\u0301e\n"
+    points = page.client.post(f"{page.url}/points/table", content=table.encode()).json()["changed"]
+    assert {point["name"]: len(point["anchors"]) for point in points} == {"fish 1": 1, "fish 2": 1, "knée": 2}
 
 
 def test_a_correction_is_replaced_only_by_another_in_its_frame(page):
@@ -80,7 +103,7 @@ def test_a_point_corrected_before_its_query_starts_there_and_passes_both_positio
     assert (earlier["anchors"], earlier["t"]) == ([[1, 7, 8], [3, 5, 6]], [1, 3, 4, 5])
     page.add(4, CLICKS[1])  # only what is new is tracked
     found = {frame["t"]: frame["ids"] for frame in page.track()["found"]}
-    assert found == {1: [1], 2: [1], 3: [], 4: [2], 5: [2]}
+    assert found == {1: [], 2: [1], 3: [], 4: [2], 5: [2]}  # in frames 1 to 3, of the way back
     assert "nothing to track" in page.ask("POST", "/track", 409)["error"]
 
 

@@ -36,7 +36,7 @@ def points(draw, key):
     track = np.zeros(NUM_FRAMES, TRACK)
     track["tracks"] = draw(arrays(np.float32, (NUM_FRAMES, 2), elements=st.floats(-999, 999, width=32)))
     track["confidence"] = draw(arrays(np.float32, NUM_FRAMES, elements=st.floats(0, 1, width=32)))
-    for name in ("visible", "known"):
+    for name in ("visible", "known", "stale"):
         track[name] = draw(arrays(bool, NUM_FRAMES))
     anchors = tuple(Anchor(t, draw(xs), draw(ys)) for t in sorted(draw(st.sets(frames, min_size=1))))
     name = checked_name(draw(st.text(max_size=MAX_NAME)))
@@ -155,7 +155,11 @@ def test_a_project_of_version_1_opens_and_stays_one(new_session, saved):
     del about["measuring"]
     for point in about["points"]:
         del point["wrong"]
-    session = opened(new_session(), with_member(saved, ABOUT, json.dumps(about)))
+    stored = dict(np.load(zipfile.ZipFile(io.BytesIO(saved)).open(TRACKS)))
+    del stored["stale"]
+    np.savez(tracks := io.BytesIO(), **stored)
+    older = with_member(with_member(saved, ABOUT, json.dumps(about)), TRACKS, tracks.getvalue())
+    session = opened(new_session(), older)
     assert session.work.measuring == Measuring() and session.points[1].track["known"].sum() == 4
     again, _ = write_project(session, {}, limit=0)
     assert (about_of(again.read_bytes())["version"], about_of(saved)["version"]) == (1, 2)

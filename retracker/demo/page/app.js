@@ -77,7 +77,7 @@ const tracking = new Tracking({
   ended: (progress) => {
     if (progress.condition === "failed") toast(progress.error, { bad: true });
     if (progress.num_frames !== clip.num_frames) reopen();
-    else if (progress.cuts.length) own("GET").then(take).then(() => render());
+    else if (progress.revision > work.revision) catchUp().catch((error) => toast(error.message, { bad: true }));
     if (progress.cuts.length && progress.condition !== "failed") {
       toast(`Cut before frame ${progress.cuts.join(", ")}: after a cut, points are hidden until they are confidently re-detected`);
     }
@@ -288,7 +288,7 @@ function take(reply) {
 async function correct(id, { x, y }, t) {
   const again = points.get(id).count > 1;
   const changed = await change(() => own("PUT", `/points/${id}`, { t, xy: [x, y] }));
-  if (changed && again) toast(`${points.get(id).title} is corrected in frame ${t}: Track continues from there`);
+  if (changed && again) toast(`${points.get(id).title} is corrected in frame ${t}: Track mends the frames before and after it`);
 }
 
 function setSpan(first, last) {

@@ -2,6 +2,7 @@
 
 const KNOWN = 1;
 const VISIBLE = 2;
+const STALE = 4; // known, but to be tracked again from a later correction
 export const LOW = 0.5; // confidence: below, a visible point is uncertain
 export const WRONG_BAND = "rgb(255 138 128 / .3)"; // over frames that are marked as wrong
 
@@ -19,6 +20,7 @@ export class Point {
     this.sum = 0;
     this.count = 0;
     data.t.forEach((t, i) => this.put(t, data.xy[i], data.visible[i], data.confidence[i]));
+    for (const t of data.stale) this.flags[t] |= STALE;
   }
 
   put(t, [x, y], visible, confidence) {
@@ -65,7 +67,7 @@ export class Point {
 
   open([first, last], backward) {
     const start = backward ? first : Math.max(first, this.born);
-    for (let t = start; t <= last; t += 1) if (!(this.flags[t] & KNOWN)) return true;
+    for (let t = start; t <= last; t += 1) if ((this.flags[t] & (KNOWN | STALE)) !== KNOWN) return true;
     return false;
   }
 
