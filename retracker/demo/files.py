@@ -17,9 +17,10 @@ from torch import Tensor
 from retracker.demo.measuring import Measuring
 from retracker.demo.points import UserError, naming
 from retracker.demo.session import Session, SessionClip, Work
+from retracker.media.labels import MIN_CONFIDENCE
 from retracker.media.resizing import with_square_pixels
 from retracker.media.track_files import write_rrd, write_tracks_csv
-from retracker.media.track_formats import TRACK_FORMATS, is_installed, write_tracks
+from retracker.media.track_formats import TRACK_FORMATS, is_installed, only_confident, write_tracks
 from retracker.media.video import VideoWriter
 from retracker.results import TrackResult
 from retracker.results.measuring import Measurement, measure
@@ -66,11 +67,17 @@ def with_suffix(path: Path, name: str) -> Path:
 
 
 def write_download(
-    session: Session, kind: str, style: TrackStyle | None = None, *, measured: bool = False
+    session: Session,
+    kind: str,
+    style: TrackStyle | None = None,
+    *,
+    measured: bool = False,
+    min_confidence: float = MIN_CONFIDENCE,
 ) -> Path:
     """A new file in the session's folder, for the caller to delete. Raises UserError if there is no point.
 
     A table has measured columns if ``measured`` asks for them, or the user has chosen how to measure.
+    DeepLabCut gets only the visible positions of at least ``min_confidence``.
     """
     if kind not in FORMATS:
         raise UserError(f"expected one of {', '.join(FORMATS)}, got {kind!r}", HTTPStatus.NOT_FOUND)
@@ -87,6 +94,8 @@ def write_download(
         if kind == "csv":
             measured = measured or work.ruler is not None or work.measuring != Measuring()
             write_tracks_csv(path, with_gaps, measure_work(result, clip, work).columns if measured else None)
+        elif kind == "deeplabcut":
+            write_tracks(path, only_confident(result, min_confidence), kind, clip.name)
         elif kind == "rrd":
             colours = np.array([point.colour for point in work.points.values()], np.uint8)
             write_rrd(path, result, (frame for _, frame in session.decode(work.span)), colours)

@@ -42,6 +42,7 @@ from retracker.demo.points import Point, UserError, checked_name, naming, track_
 from retracker.demo.project import SUFFIX, Project, write_project
 from retracker.demo.session import Session, SessionClip, Sessions, open_clip
 from retracker.demo.worker import Worker
+from retracker.media.labels import MIN_CONFIDENCE
 from retracker.results.measuring import Measurement
 from retracker.visualize.tracks import TrackStyle
 
@@ -137,7 +138,9 @@ class Demo:
         formats = {kind: known.title for kind, known in FORMATS.items()}
         limits = {"max_upload_mb": self.max_upload_mb, "full": self._sessions.full}
         first = self._first if self._first in self._sessions else None
-        return JSONResponse({"session": first, "formats": formats, **limits})
+        return JSONResponse(
+            {"session": first, "formats": formats, "min_confidence": MIN_CONFIDENCE, **limits}
+        )
 
     def example(self, _: Request) -> Response:
         with self._sessions.new_folder() as folder:
@@ -225,7 +228,9 @@ class Demo:
         trail = query_numbers(request, "trail", TrackStyle.trail)[0]
         hidden = "skip" if request.query_params.get("hidden") == "0" else "ring"
         style = TrackStyle(trail=trail, dimming=0, hidden=hidden)
-        path = write_download(session, kind, style, measured=request.query_params.get("measured") == "1")
+        measured = request.query_params.get("measured") == "1"
+        percent = query_numbers(request, "min_confidence_percent", round(100 * MIN_CONFIDENCE))[0]
+        path = write_download(session, kind, style, measured=measured, min_confidence=min(percent, 100) / 100)
         return send_and_delete(path, session, f"_tracks{FORMATS[kind].ending}")
 
     async def save_project(self, request: Request) -> Response:

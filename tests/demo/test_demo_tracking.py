@@ -268,3 +268,13 @@ def test_a_video_with_fewer_frames_than_packets_is_as_long_as_its_frames(net, cl
     assert session.clip.num_frames == 6 and session.work.span == range(2, 6)
     assert list(session.points) == [1, 2] and len(session.points[2].anchors) == 1
     assert session.open_segments(backward=False) == []
+
+
+def test_deeplabcut_gets_only_positions_of_the_chosen_confidence(clip, tmp_path):
+    session = Session(open_clip(clip, "street.mp4"), tmp_path)
+    session.add(0, CLICKS[:1])
+    for t, confidence in ((1, 0.7), (2, 0.3)):
+        session.points[1].track[t] = (5.5, 5.5), True, confidence, True, False
+    for options, expected in (({}, ["40.0", "5.0", ""]), ({"min_confidence": 0.9}, ["40.0", "", ""])):
+        rows = write_download(session, "deeplabcut", **options).read_text().splitlines()
+        assert [row.split(",")[1] for row in rows[3:6]] == expected

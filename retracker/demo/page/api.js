@@ -25,8 +25,8 @@ export function framePath(t) {
   return `api/sessions/${session}/frames/${t}`;
 }
 
-export async function download(kind, { trail, hidden, measured }) {
-  const query = `trail=${trail}&hidden=${Number(hidden)}&measured=${Number(measured)}`;
+export async function download(kind, { trail, hidden, measured, minConfidence }) {
+  const query = `trail=${trail}&hidden=${Number(hidden)}&measured=${Number(measured)}&min_confidence_percent=${Math.round(100 * minConfidence)}`;
   await saveAs(await fetchOrFail(`api/sessions/${session}/download/${kind}?${query}`, {}), kind);
 }
 

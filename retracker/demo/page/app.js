@@ -354,7 +354,8 @@ async function save() {
   saving = true;
   render();
   try {
-    await download($("kind").value, { trail: $("trail").value, hidden: $("hidden").checked, measured: measuring.quantity !== "confidence" });
+    const drawn = { trail: $("trail").value, hidden: $("hidden").checked };
+    await download($("kind").value, { ...drawn, measured: measuring.quantity !== "confidence", minConfidence: $("min-confidence").value });
   } catch (error) {
     toast(error.message, { bad: true });
   }
@@ -390,6 +391,8 @@ function render(picture) {
   $("redo").disabled = !work.redo || tracking.active;
   $("clear").disabled = !list.length || tracking.active;
   $("doubt").disabled = !list.some((point) => point.count > 1);
+  $("threshold").hidden = $("kind").value !== "deeplabcut";
+  $("min-confidence-value").textContent = $("min-confidence").valueAsNumber.toFixed(2);
   $("download").disabled = !list.length || saving;
   $("download").textContent = saving ? "Writing …" : "Download";
 }
@@ -477,13 +480,14 @@ const clicks = {
   "zoom-fit": () => stage.fit(),
 };
 for (const [id, act] of Object.entries(clicks)) $(id).addEventListener("click", act);
-for (const id of ["hidden", "backward", "quantity", "plot-large"]) $(id).addEventListener("change", () => render());
+for (const id of ["hidden", "backward", "quantity", "plot-large", "kind"]) $(id).addEventListener("change", () => render());
 for (const id of ["quantity", "speed"]) $(id).addEventListener("change", () => wasClicked && $(id).blur());
 $("speed").addEventListener("change", () => slowDown(0));
 $("trail").addEventListener("input", () => {
   $("trail-length").textContent = $("trail").value;
   render();
 });
+$("min-confidence").addEventListener("input", () => render());
 $("scrubber").addEventListener("input", () => go($("scrubber").value));
 $("frame").addEventListener("change", () => go($("frame").value));
 
@@ -493,6 +497,7 @@ async function start() {
   try {
     welcome.hello = await call("GET", "api/hello");
     welcome.invite();
+    $("min-confidence").value = welcome.hello.min_confidence;
     $("kind").replaceChildren(...Object.entries(welcome.hello.formats).map(([kind, title]) => new Option(title, kind)));
     for (const key of [location.hash.slice(1), memory().session, welcome.hello.session].filter(Boolean)) {
       if (await visit(key).then(() => true, gone)) return;

@@ -4,7 +4,7 @@ const SHOWN = { ArrowLeft: "←", ArrowRight: "→", ArrowUp: "↑", ArrowDown: 
 // Keys that what has the focus needs itself; all others mean the video.
 const NEEDED = [
   ["input[type=number]", /^([-+.\d]|Arrow.*|Home|End|Delete|Backspace)$/],
-  ["#trail, .bound, select", /^(Arrow.*|Home|End)$/],
+  ["#trail, #min-confidence, .bound, select", /^(Arrow.*|Home|End)$/],
   ["button, input[type=checkbox], select, summary", /^( |Enter)$/],
 ];
 
