@@ -53,7 +53,9 @@ def save_training_frames(
     dataset = Dataset(Path(film.metadata["root"]), LayerFrames(film.data))
     metadata = keypoints.metadata if "header" in keypoints.metadata else dataset.project_metadata()
     labels = _labels(keypoints, film, min_confidence)
-    if unknown := set(labels["label"]) - set(metadata["header"].bodyparts):
+    models = importlib.import_module("napari_deeplabcut.config.models")
+    header = models.DLCHeaderModel.model_validate(metadata["header"])  # in a viewer, it becomes a dict
+    if unknown := set(labels["label"]) - set(header.bodyparts):
         raise ValueError(f"{keypoints.name}: {min(unknown)!r} is none of the project's bodyparts.")
 
     earlier = dataset.earlier_labels(labels)

@@ -101,6 +101,7 @@ def project(film, tmp_path):
     config.write_text(CONFIG)
     [(_, options, _)] = napari_deeplabcut.get_config_reader(str(config))(str(config))
     metadata = options["metadata"] | {"root": str(folder)}
+    metadata["header"] = metadata["header"].model_dump()  # as napari-deeplabcut leaves it in a viewer
 
     def layer(by_person=(), tracked=(), x=20.25, confidence=0.9):
         rows = np.array([[t, 10.0 + t, x] for t in sorted([*by_person, *tracked]) for _ in range(2)])
