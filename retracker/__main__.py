@@ -8,7 +8,7 @@ from importlib.metadata import version
 
 from retracker.commands.arguments import PARSE, did_you_mean
 from retracker.configuration import EVERY, compose_config, run_command
-from retracker.host import MISTAKE
+from retracker.host import MISTAKE, tolerate_any_text
 
 COMMANDS = {
     "train": "train a network, e.g. train +experiment=tracking",
@@ -29,6 +29,7 @@ COMMANDS = {
 
 def main(argv: Sequence[str] | None = None) -> int:
     """Hand over to the command that the first argument names; returns the exit code."""
+    tolerate_any_text()
     command, *rest = (sys.argv[1:] if argv is None else argv) or ["help"]
     if command == "help" and rest:  # help track: as track --help
         command, *rest = [*rest, "--help"]

@@ -140,7 +140,7 @@ def help_text(name: str) -> str:
     for group in [*groups, *NESTED_GROUPS[name]]:
         folder = config_dir() / group.removeprefix("+").partition("@")[0]
         choices.append(f"  {group}={'|'.join(sorted(file.stem for file in folder.glob('*.yaml')))}")
-    lines = path.read_text().splitlines()
+    lines = path.read_text("utf-8").splitlines()
     return "\n".join(
         [f"usage: retracker {name} [group=choice] [key=value] ... [--cfg job]", "", "groups:", *choices]
         + ["", "keys, also those of a group (data.batch_size=2); +key=value adds a new one:"]

@@ -16,7 +16,6 @@ import inspect
 import logging
 import os
 import shlex
-import signal
 import warnings
 from collections.abc import Mapping, Sequence
 from pathlib import Path
@@ -105,7 +104,7 @@ def set_up_process(cfg: DictConfig) -> None:
     """Seeds, threads, logs and memory of this process."""
     logging.basicConfig(level=logging.INFO, format="%(asctime)s %(name)s: %(message)s", stream=sys.stderr)
     if "LOCAL_RANK" in os.environ:  # started by torchrun, or by the first process
-        die_with_parent(signal.SIGKILL)
+        die_with_parent()
         warn_of_shared_store()
     pl.seed_everything(cfg.seed, workers=True, verbose=False)
     if "OMP_NUM_THREADS" not in os.environ:

@@ -45,7 +45,7 @@ TABLE = {
     "host": Rule(set(), set()),
     "moved": Rule(set(), set(), OUTSIDE),
     "geometry": Rule({"types"}, TENSORS, OUTSIDE),
-    "media": Rule({"types"}, TENSORS | {"numpy", "av", "cv2", "PIL", "h5py", "tifffile"}),
+    "media": Rule({"types", "host"}, TENSORS | {"numpy", "av", "cv2", "PIL", "h5py", "tifffile"}),
     "models": Rule({"types", "geometry"}, TENSORS, OUTSIDE),
     "models/backbones": Rule({"types", "geometry"}, TENSORS | {"timm", "kornia"}, OUTSIDE),
     "models/attention.py": Rule({"types", "geometry"}, TENSORS | {"flash_attn"}, OUTSIDE),
@@ -63,7 +63,7 @@ TABLE = {
         {"types", "geometry", "media", "host"}, TENSORS | {"numpy", "cv2", "pytorch_lightning"}
     ),
     "benchmarks": Rule(
-        {"types", "geometry", "metrics", "data", "media", "visualize"},
+        {"types", "geometry", "metrics", "data", "media", "visualize", "host"},
         TENSORS | {"numpy", "cv2", "rich", "yaml"},
         {"pickle"},
     ),
@@ -80,6 +80,8 @@ TABLE = {
     "matching": Rule({"types", "geometry", "models", "cpu", "media", "tracking"}, TENSORS | {"numpy", "cv2"}),
     # models and tracking: the layers and operators that it replaces.
     "cpu": Rule({"types", "geometry", "models", "tracking"}, TENSORS | {"numpy", "cv2", "numba", "llvmlite"}),
+    # logging: to say that it compiles. pickle: Numba's form of machine code.
+    "cpu/cache.py": Rule(set(), {"numba", "llvmlite"}, set()),
     "export": Rule({"types", "models", "tracking", "media"}, TENSORS | {"numpy"}),
     "export/check.py": Rule({"models", "tracking", "media", "data"}, TENSORS | {"numpy"}),
     "export/runtime.py": Rule(set(), {"numpy", "onnxruntime"}),

@@ -9,8 +9,6 @@ The folder of an evaluation holds:
     timing/rank0.jsonl              the only part that differs between two equal runs
 """
 
-import errno
-import fcntl
 import json
 import math
 import re
@@ -18,7 +16,7 @@ import shutil
 import textwrap
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from contextlib import contextmanager, suppress
+from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
@@ -30,6 +28,7 @@ import torch
 
 from retracker.benchmarks.protocol import Benchmark, NamedMethod, Scores
 from retracker.benchmarks.tracking import TrackBenchmark
+from retracker.host import locked
 from retracker.media.files import write_npz, write_text
 
 ALL = "all"  # the group of all items
@@ -79,12 +78,11 @@ class Evaluation:
         """
         directory = self.directory
         directory.mkdir(parents=True, exist_ok=True)
-        with (directory / ".lock").open("w") as lock:
+        with (directory / ".lock").open("ab") as lock, ExitStack() as held:
             try:
-                fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
-            except OSError as error:
-                if error.errno in (errno.EWOULDBLOCK, errno.EACCES):  # else a file system without locks
-                    raise ValueError(f"{directory}: another run is writing here; wait for its end") from None
+                held.enter_context(locked(lock.fileno(), wait=False))
+            except BlockingIOError:
+                raise ValueError(f"{directory}: another run is writing here; wait for its end") from None
             path, wanted = directory / "run.json", json.loads(json.dumps(self.identity))
             if overwrite:
                 for name in ("items", "predictions", "timing", "worst"):
@@ -230,7 +228,7 @@ class Evaluation:
     def _per_second(self, method: NamedMethod) -> float | None:
         size, seconds = 0, 0.0
         for path in self.directory.glob("timing/rank*.jsonl"):
-            for line in path.read_text().splitlines():
+            for line in path.read_text("utf-8").splitlines():
                 with suppress(json.JSONDecodeError):  # cut short when the process was killed
                     timed = json.loads(line)
                     if timed["contestant"] == method.name:
@@ -258,7 +256,7 @@ def strict_json(scores: Scores) -> dict[str, float | str | None]:
 def _read_json(path: Path) -> dict[str, Any] | None:
     """The content of a json file; None if it is missing or damaged."""
     try:
-        return json.loads(path.read_text())
+        return json.loads(path.read_text("utf-8"))
     except (FileNotFoundError, ValueError):
         return None
 

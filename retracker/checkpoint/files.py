@@ -19,7 +19,7 @@ from typing import BinaryIO
 import torch
 
 from retracker.checkpoint.pretrained import read_torch
-from retracker.host import flush
+from retracker.host import flush, replace
 
 MARK = b"sha256:"
 COMMENT = len(MARK) + 64  # bytes: the mark and hexadecimal digits
@@ -57,7 +57,7 @@ def committing(path: Path) -> Iterator[Path]:
     try:
         yield unfinished
         flush(unfinished)
-        os.replace(unfinished, path)
+        replace(unfinished, path)
         with suppress(OSError):  # not every file system can flush a folder
             flush(path.parent)
     finally:

@@ -202,7 +202,7 @@ def known_data_sets() -> dict[str, str]:
     """Name and first comment of each yaml."""
     found = {}
     for file in sorted((config_dir() / "dataset").glob("*.yaml")):
-        comment = takewhile(lambda line: line.startswith("#"), file.read_text().splitlines())
+        comment = takewhile(lambda line: line.startswith("#"), file.read_text("utf-8").splitlines())
         found[file.stem] = " ".join(line.lstrip("# ") for line in comment)
     return found
 

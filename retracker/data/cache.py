@@ -1,19 +1,19 @@
 """Files that were costly to fetch or decode, kept on local disk and shared by all workers and processes."""
 
 import errno
-import fcntl
 import hashlib
 import os
 import re
 import tempfile
 import time
+import uuid
 import warnings
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
-from typing import TypeVar
+from typing import BinaryIO, TypeVar
 
-from retracker.host import flush
+from retracker import host
 
 T = TypeVar("T")
 
@@ -25,12 +25,13 @@ class DiskCache:
     """Up to ``limit_gb`` (10^9 bytes) of files in ``folder``; evicts the least recently used. 0: no cache.
 
         <folder>/3fa/3fa9...c1.786560.npy   an entry: the hash of its key, and its size in bytes
-        <folder>/making/3fa9...c1.lock .partial.npy   held while it is made; others who want it wait
+        <folder>/making/3fa9...c1.lock .*.partial.npy   held while it is made; others who want it wait
         <folder>/total                      the size of all entries
 
     An entry appears by a rename when it is complete and on disk; a crash of the machine may still truncate
     it, which the size in its name shows. Nothing is open between calls: the cache may be forked and pickled,
-    and a process may be killed at any time. A memory map of an entry outlives it.
+    and a process may be killed at any time. A memory map of an entry outlives it; Windows keeps the entry
+    as long.
     """
 
     def __init__(self, folder: str, limit_gb: float | int) -> None:
@@ -60,7 +61,7 @@ class DiskCache:
             if not self.warned:
                 warnings.warn(f"{self.folder}: no room left on the disk, not caching more", stacklevel=2)
                 self.warned = True
-        with tempfile.TemporaryDirectory(prefix="retracker-") as folder:
+        with tempfile.TemporaryDirectory(prefix="retracker-", ignore_cleanup_errors=True) as folder:
             path = Path(folder) / f"file{suffix}"
             make(path)
             return load(path)
@@ -86,43 +87,55 @@ class DiskCache:
         with _locked(self.making / f"{name}.lock"):
             with suppress(OSError, ValueError):  # the previous lock holder may have made it
                 return self._load(name, load)
-            partial = self.making / f"{name}.partial{suffix}"
+            # A name of its own: on Windows, an earlier one may still be mapped.
+            partial = self.making / f"{name}.{uuid.uuid4().hex[:8]}.partial{suffix}"
             try:
                 make(partial)
-                flush(partial)
+                host.flush(partial)
                 # Load it before it can be evicted; a file that cannot be loaded is not kept.
                 value = load(partial)
-                if partial.stat().st_size <= self.limit:
-                    self._keep(partial, name, suffix)
+                if partial.stat().st_size > self.limit:
+                    return value
+                if host.WINDOWS:  # which renames no file that is mapped
+                    del value
+                    with self._keeping(partial, name, suffix) as entry:
+                        return load(entry)
+                with self._keeping(partial, name, suffix):
+                    return value
             finally:
-                partial.unlink(missing_ok=True)
-        return value
+                host.remove(partial)
 
-    def _keep(self, partial: Path, name: str, suffix: str) -> None:
-        """Commit a finished file, and evict others if the cache exceeds its limit."""
+    @contextmanager
+    def _keeping(self, partial: Path, name: str, suffix: str) -> Iterator[Path]:
+        """Commit a finished file and yield it; then evict others if the cache exceeds its limit."""
         size, shard = partial.stat().st_size, self._shard(name)
+        entry = shard / f"{name}.{size}{suffix}"
         shard.mkdir(exist_ok=True)
         with _locked(self.folder / "total", remove=False) as file:
-            text = os.pread(file, 32, 0).strip()
+            text = file.read(32).strip()
             total = size + (int(text) if text.isdigit() else sum(held for _, held, _ in self._entries()))
             # Count it before the rename: a process killed in between leaves a total that is too high, which
             # the next eviction corrects, never one that is too low.
-            os.pwrite(file, b"%-20d\n" % total, 0)  # fixed width, to overwrite all old digits
+            _write_total(file, total)
             for damaged in shard.glob(f"{name}*"):
-                damaged.unlink(missing_ok=True)
+                host.remove(damaged)
             os.utime(partial, ns=(time.time_ns(),) * 2)
-            os.replace(partial, shard / f"{name}.{size}{suffix}")
-            if total <= self.limit:
-                return
-            self._sweep()
-            entries = sorted(self._entries())
-            total = sum(held for _, held, _ in entries)
-            for _, held, path in entries[:-1]:
-                if total <= LOW_WATER * self.limit:
-                    break
-                Path(path).unlink(missing_ok=True)
+            host.replace(partial, entry)
+            yield entry
+            if total > self.limit:
+                self._sweep()
+                _write_total(file, self._evict())
+
+    def _evict(self) -> int:
+        """Remove the least recently used entries, but never the newest; returns the size of the rest."""
+        entries = sorted(self._entries())
+        total = sum(held for _, held, _ in entries)
+        for _, held, path in entries[:-1]:
+            if total <= LOW_WATER * self.limit:
+                break
+            if host.remove(Path(path)):
                 total -= held
-            os.pwrite(file, b"%-20d\n" % total, 0)
+        return total
 
     def _entries(self) -> list[tuple[int, int, str]]:
         """(time of last use, size, path) of every entry."""
@@ -137,26 +150,34 @@ class DiskCache:
         """Remove the partial files of killed processes: those whose lock is free."""
         for name in {found.split(".")[0] for found in os.listdir(self.making)}:
             with suppress(BlockingIOError), _locked(self.making / f"{name}.lock", wait=False):
-                for partial in self.making.glob(f"{name}.partial*"):
-                    partial.unlink(missing_ok=True)
+                for partial in self.making.glob(f"{name}*.partial*"):
+                    host.remove(partial)
+
+
+def _write_total(file: BinaryIO, total: int) -> None:
+    file.seek(0)
+    file.write(b"%-20d\n" % total)  # fixed width, to overwrite all old digits
 
 
 @contextmanager
-def _locked(path: Path, *, remove: bool = True, wait: bool = True) -> Iterator[int]:
+def _locked(path: Path, *, remove: bool = True, wait: bool = True) -> Iterator[BinaryIO]:
     """Hold a lock file, one process or thread at a time; the kernel releases it if this one is killed. Raises
     BlockingIOError if another holds it and ``wait`` is false."""
-    while True:
-        file = os.open(path, os.O_RDWR | os.O_CREAT, 0o666)
-        try:
-            fcntl.flock(file, fcntl.LOCK_EX | (0 if wait else fcntl.LOCK_NB))
-            if os.fstat(file).st_nlink == 0:  # removed by its last holder while we waited
-                continue
-            try:
-                yield file
-            finally:
-                if remove:
-                    path.unlink(missing_ok=True)
-                fcntl.flock(file, fcntl.LOCK_UN)  # a process forked meanwhile has the file open, too
-            return
-        finally:
-            os.close(file)
+
+    def create(name: str, flags: int) -> int:
+        return os.open(name, flags | os.O_CREAT, 0o666)
+
+    try:
+        while True:
+            with open(path, "r+b", buffering=0, opener=create) as file, host.locked(file.fileno(), wait=wait):
+                if os.fstat(file.fileno()).st_nlink == 0:  # removed by its last holder while we waited
+                    continue
+                try:
+                    yield file
+                finally:
+                    if remove and not host.WINDOWS:
+                        path.unlink(missing_ok=True)
+                return
+    finally:
+        if remove and host.WINDOWS:  # which removes it only if nobody has it open, or waits for it
+            host.remove(path)

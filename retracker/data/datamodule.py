@@ -34,10 +34,10 @@ from retracker.types import DenseFlow, FeaturePair, TensorStruct, VideoSample, s
 GRACE_S = 120  # the longest that a cluster waits between SIGTERM and SIGKILL
 IDLE = -1
 ADVICE = {
-    signal.SIGKILL: "most likely the machine ran out of memory: lower data.num_workers or data.batch_size",
-    signal.SIGBUS: "most likely /dev/shm is full: make it larger (docker run --shm-size=8g), or lower "
+    "SIGKILL": "most likely the machine ran out of memory: lower data.num_workers or data.batch_size",
+    "SIGBUS": "most likely /dev/shm is full: make it larger (docker run --shm-size=8g), or lower "
     "data.num_workers or data.batch_size",
-    signal.SIGSEGV: "most likely a decoder failed on a damaged file: data.num_workers=0 shows which",
+    "SIGSEGV": "most likely a decoder failed on a damaged file: data.num_workers=0 shows which",
 }
 
 
@@ -246,9 +246,10 @@ def init_worker(_: int) -> None:
     """
     torch.set_num_threads(1)
     cv2.setNumThreads(0)  # 0: in the caller's own thread
-    signal.signal(signal.SIGUSR1, signal.SIG_IGN)
-    signal.signal(signal.SIGTERM, lambda *_: signal.alarm(GRACE_S))
-    die_with_parent(signal.SIGKILL)
+    if hasattr(signal, "alarm"):  # not on Windows
+        signal.signal(signal.SIGUSR1, signal.SIG_IGN)
+        signal.signal(signal.SIGTERM, lambda *_: signal.alarm(GRACE_S))
+    die_with_parent()
 
 
 class MonitoredDataset(Dataset[Any]):
@@ -282,7 +283,7 @@ def describe_dead_workers(loaders: Iterable[DataLoader], rank: int) -> str:
             else:
                 killer = signal.Signals(-worker.exitcode)
                 end = f"was killed by {killer.name}"
-                advice = ADVICE.get(killer, "it was sent from outside")
+                advice = ADVICE.get(killer.name, "it was sent from outside")
             index = data.reading[number]
             doing = "between two samples" if index == IDLE else f"while reading sample {index}"
             messages.append(

@@ -1,6 +1,7 @@
 """The demo's HTTP server and its JSON API."""
 
 import json
+import mimetypes
 import re
 from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import asynccontextmanager, suppress
@@ -114,6 +115,9 @@ class Demo:
             ("POST", "/project"): self.save_project,
             ("PUT", "/project"): self.load_project,
         } | {route: partial(self.edit, edit) for route, edit in EDITS.items()}
+        # Windows' registry may call these plain text, and browsers then refuse them.
+        for suffix, kind in ((".js", "text/javascript"), (".css", "text/css"), (".html", "text/html")):
+            mimetypes.add_type(kind, suffix)
         routes = [
             Route("/", lambda _: FileResponse(PAGE / "index.html")),
             Mount("/page", StaticFiles(directory=PAGE)),

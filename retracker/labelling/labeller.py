@@ -319,7 +319,7 @@ def folder_name(path: Path) -> str:
 def read_json(path: Path) -> dict:
     """Raises ValueError, naming the file, if it is damaged."""
     try:
-        return json.loads(path.read_text())
+        return json.loads(path.read_text("utf-8"))
     except ValueError as error:
         raise ValueError(f"{path}: is damaged ({error}); remove it, and label again") from error
 

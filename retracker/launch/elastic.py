@@ -5,7 +5,6 @@ the run at once, and the exit code is that of the processes that failed.
 """
 
 import os
-import signal
 import sys
 from collections.abc import Sequence
 from typing import Any
@@ -16,7 +15,7 @@ from torch.distributed.elastic.multiprocessing import SignalException
 from torch.distributed.elastic.multiprocessing.errors import ChildFailedError
 from torch.distributed.launcher import api
 
-from retracker.host import FAILURE, HUNG, MISTAKE, STOPPED
+from retracker.host import FAILURE, HUNG, MISTAKE, STOPPED, signals
 
 
 class Agent(LocalElasticAgent):
@@ -52,7 +51,7 @@ def main(argv: Sequence[str] | None = None) -> int:
         codes = {failure.exitcode for failure in error.failures.values()}
         return next((code for code in (MISTAKE, HUNG, STOPPED) if code in codes), FAILURE)
     except SignalException as received:
-        if received.sigval in (signal.SIGTERM, signal.SIGUSR1):  # forwarded; all processes have saved
+        if received.sigval in signals("SIGTERM", "SIGUSR1"):  # forwarded; all processes have saved
             return STOPPED
         raise
     return 0

@@ -11,6 +11,8 @@ from typing import Any
 
 import numpy as np
 
+from retracker import host
+
 # What zipfile raises for damage, encryption or an unknown compression.
 BROKEN_ARCHIVE = (zipfile.BadZipFile, zlib.error, EOFError, NotImplementedError, RuntimeError)
 
@@ -37,9 +39,24 @@ def replacing(path: str | Path) -> Iterator[Path]:
     partial = path.with_name(f".{path.stem}.{os.getpid()}.partial{path.suffix}")
     try:
         yield partial
-        os.replace(partial, path)
+        _replace_or_keep(partial, path)
     finally:
-        partial.unlink(missing_ok=True)
+        host.remove(partial)
+
+
+def _replace_or_keep(finished: Path, path: Path) -> None:
+    """Windows replaces no file that is open, as in Excel; the work is then kept under another name."""
+    try:
+        host.replace(finished, path)
+    except OSError as error:
+        if not (host.is_in_use(error) and path.is_file()):
+            raise
+        spare = path
+        while spare.exists():
+            spare = spare.with_name(f"new_{spare.name}")
+        host.replace(finished, spare)
+        reason = f"it is open in another program or write-protected, so this one was saved as {spare.name}"
+        raise PermissionError(errno.EACCES, reason, str(path)) from None
 
 
 def write_text(path: str | Path, text: str) -> None:

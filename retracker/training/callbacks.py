@@ -22,11 +22,11 @@ from torch.utils._pytree import tree_leaves
 
 from retracker.checkpoint import clear_unfinished, write_atomically
 from retracker.checkpoint.legacy import monitored_the_same
-from retracker.host import HUNG, MEGABYTE, free_space
+from retracker.host import HUNG, MEGABYTE, free_space, signals
 
 log = logging.getLogger(__name__)
 STDERR = 2  # its file descriptor: sys.stderr may be replaced
-SIGNALS = (signal.SIGTERM, signal.SIGUSR1)  # sent by clusters before they take the machine away
+SIGNALS = signals("SIGTERM", "SIGUSR1")  # sent by clusters before they take the machine away
 
 
 class Preempted(Exception):
@@ -281,7 +281,7 @@ class Watchdog(pl.Callback):
         faulthandler.dump_traceback(STDERR, all_threads=True)
         try:
             self.directory.mkdir(parents=True, exist_ok=True)
-            with stacks.open("a") as file:
+            with stacks.open("a", encoding="utf-8") as file:
                 file.write(f"{message}\n")
                 file.flush()
                 faulthandler.dump_traceback(file, all_threads=True)

@@ -62,7 +62,7 @@ def write_summary(directory: Path) -> Path:
     )
     context = template_variables(directory)
     for name in ("summary.md", "summary.html"):
-        (directory / name).write_text(templates.get_template(name).render(context))
+        (directory / name).write_text(templates.get_template(name).render(context), "utf-8")
     return directory / "summary.html"
 
 
@@ -88,7 +88,7 @@ def template_variables(directory: Path) -> dict[str, object]:
         "scores": [(name, f"{last:.4g}", f"{best:.4g}", f"{step:,}") for name, last, best, step in scores],
         "checkpoints": [
             (
-                str(path.relative_to(directory)),
+                path.relative_to(directory).as_posix(),
                 f"{path.stat().st_size / 2**20:.1f} MiB",
                 f"{datetime.fromtimestamp(path.stat().st_mtime):%Y-%m-%d %H:%M}",
             )
@@ -204,7 +204,7 @@ def hydra_quoted(path: Path) -> str:
 def read_record(directory: Path) -> dict | None:
     """The content of ``run.json``; None if it is missing or not readable by this version."""
     try:
-        record = json.loads((directory / RECORD).read_text())
+        record = json.loads((directory / RECORD).read_text("utf-8"))
     except (OSError, ValueError):
         return None
     return record if isinstance(record, dict) and record.get("format") == FORMAT else None
@@ -237,7 +237,7 @@ def read_starts(directory: Path) -> Iterator[Mapping[str, Curve]]:
         yield {tag: [(event.step + 1, event.value) for event in accumulator.Scalars(tag)] for tag in tags}
     for file in [] if events else sorted(directory.rglob("metrics.csv")):
         found: dict[str, Curve] = {}
-        with file.open(newline="") as lines:
+        with file.open(newline="", encoding="utf-8") as lines:
             for row in csv.DictReader(lines):
                 for name, value in row.items():
                     if name not in ("step", "epoch") and value:

@@ -1,8 +1,7 @@
 # ruff: noqa: ARG002 - Lightning fixes the signatures of its hooks
 """Speed, memory and where the time of a step goes, over all ranks."""
 
-import resource
-import sys
+import mmap
 import time
 from collections import Counter, defaultdict
 from collections.abc import Callable
@@ -13,7 +12,7 @@ from typing import NamedTuple
 import pytorch_lightning as pl
 import torch
 
-from retracker.host import MEGABYTE
+from retracker.host import MEGABYTE, peak_memory
 
 PROC = Path("/proc")
 PHASES = ("data", "forward_backward", "optimiser", "validation", "saving")
@@ -108,14 +107,13 @@ def peak_memory_mb(device: torch.device) -> float:
     """Peak memory of the GPU, or of this process on a CPU."""
     if device.type == "cuda":
         return torch.cuda.max_memory_allocated(device) / MEGABYTE
-    peak = resource.getrusage(resource.RUSAGE_SELF).ru_maxrss  # kB on Linux, bytes on macOS
-    return peak / (MEGABYTE if sys.platform == "darwin" else 1024)
+    return peak_memory() / MEGABYTE
 
 
 def resident_mb(process: str) -> float:
     """Resident memory of a process; 0 if it has ended, or without /proc."""
     try:
-        return int((PROC / process / "statm").read_text().split()[1]) * resource.getpagesize() / MEGABYTE
+        return int((PROC / process / "statm").read_text().split()[1]) * mmap.PAGESIZE / MEGABYTE
     except OSError:
         return 0.0
 

@@ -2,6 +2,7 @@
 
 import io
 import json
+import mimetypes
 import tempfile
 import zipfile
 from pathlib import Path
@@ -266,3 +267,8 @@ def test_what_is_no_project_is_refused(client, save):
     refused(upload(client, changed(version=3)), 400, "saved by a newer ReTracker (version 3")
     ruler = {"start": [0, 0], "end": [0, 999], "length": 1, "unit": "m"}
     refused(upload(client, changed(ruler=ruler)), 400, "outside the frame")
+
+
+def test_scripts_are_served_as_such_whatever_the_system_calls_them(connect):
+    mimetypes.add_type("text/plain", ".js")  # as some programs write into Windows' registry
+    assert connect(None).get("/page/app.js").headers["content-type"].startswith("text/javascript")

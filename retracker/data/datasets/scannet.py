@@ -108,4 +108,4 @@ def read_intrinsics(path: Path) -> dict[str, Float64[np.ndarray, "3 3"]]:
 def read_matrix(path: Path) -> Float64[np.ndarray, "4 4"]:
     """The matrix in a text file of a pose (camera -> world) or of intrinsics."""
     with parsing(path, "expected 4 x 4 numbers"):
-        return np.array(path.read_text().split(), np.float64).reshape(4, 4)
+        return np.array(path.read_text("utf-8").split(), np.float64).reshape(4, 4)
