@@ -1,5 +1,6 @@
 """The videos that the words of a command line name: files, folders, patterns, frames and cameras."""
 
+import os
 from collections import defaultdict
 from collections.abc import Sequence
 from pathlib import Path
@@ -29,7 +30,7 @@ class Video(NamedTuple):
 def videos_named(words: Sequence[str]) -> list[Video]:
     """The videos, each once. Images of one folder are the frames of one; earlier results are skipped."""
     patterns = {name: "" if name == word else word for word in words for name in _expand(word)}
-    names = list(patterns)
+    names = list({name if is_live(name) else os.path.abspath(name): name for name in patterns}.values())
     results = {name for name in names if not is_live(name) and is_result(Path(name))}
     if len(results) < len(names):  # else they are meant
         for name in sorted(results):

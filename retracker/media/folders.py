@@ -17,7 +17,11 @@ VIDEO_ENDINGS = frozenset(  # of what FFmpeg reads; its own lists do not tell vi
     "mpv mts mxf nsv nut obu ogm ogv ogx qt rm rmvb ser tod tp trp ts vc1 vob webm wmv wtv xvid y4m".split()
 )
 COUNTER = re.compile(r"%\d*d")  # FFmpeg's, as in frame_%04d.png
-DRAWINGS = ("_visualized", "_spacetime", "_panorama")  # how the names of the commands' outputs end
+DRAWINGS = (
+    "_visualized.mp4",
+    "_spacetime.png",
+    "_panorama.png",
+)  # how the names of the commands' outputs end
 BESIDE_ARRAYS = ("_tracks", "_matches", "_warp")  # likewise, but users' own files end in these, too
 
 
@@ -54,7 +58,7 @@ def is_result(path: Path) -> bool:
     """Whether this is a video or an image that one of our commands drew."""
     if not (is_video(path) or is_picture(path)) or not path.is_file():
         return False
-    if path.stem.endswith(DRAWINGS):
+    if path.name.endswith(DRAWINGS):
         return True
     if path.stem.endswith(BESIDE_ARRAYS) and path.with_suffix(".npz").exists():
         return True

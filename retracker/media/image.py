@@ -231,7 +231,7 @@ class TiffPages(Sequence):
         planes = self.video.frames[index]
         try:
             stored = [_read_plane(plane) for plane in planes]
-            orientation = int(planes[0].page.keyframe.tags.valueof(ORIENTATION, 1))
+            orientation = int(planes[0].key.tags.valueof(ORIENTATION, 1))
         except DECODING_ERRORS as error:
             raise ValueError(f"{self.path}: page {index} cannot be read ({error})") from error
         where = f"{self.path}, page {index}"
@@ -241,7 +241,7 @@ class TiffPages(Sequence):
 
 def _read_plane(plane: Plane) -> np.ndarray | BytesIO:
     """Its pixels, or a file for Pillow if tifffile cannot decode them."""
-    key = plane.page.keyframe
+    key = plane.key
     if not 0 < key.imagewidth * key.imagelength <= LARGEST:
         limit = f"the limit is {LARGEST // 10**6} megapixels"
         raise ValueError(f"it has {key.imagewidth} x {key.imagelength} px, and {limit}")
@@ -254,7 +254,7 @@ def _read_plane(plane: Plane) -> np.ndarray | BytesIO:
 
 def _plane_pixels(plane: Plane) -> np.ndarray:
     """A page, without channels that are neither colours nor alpha, such as infrared."""
-    key = plane.page.keyframe
+    key = plane.key
     if plane.offset is None or key.dtype is None:
         pixels = plane.page.asarray()
     else:

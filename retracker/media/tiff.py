@@ -39,6 +39,12 @@ class Plane(NamedTuple):
     offset: int | None = None  # in the file, if planes follow each other there without pages of their own
     sample: int | None = None  # if frames were stored as the colours of one page
 
+    @property
+    def key(self) -> TiffPage:
+        """The page whose tags say how the pixels are stored."""
+        assert self.page.keyframe is not None
+        return self.page.keyframe
+
 
 Planes = tuple[Plane, ...]  # of one frame: one, or red, green and blue
 
@@ -148,7 +154,7 @@ def _description(page: TiffPage) -> tuple[tuple[int, ...], str, str, bool]:
 
 
 def _key(part: _Part) -> TiffPage:
-    return next(plane for plane in part.planes if plane is not None).page.keyframe
+    return next(plane for plane in part.planes if plane is not None).key
 
 
 def _of_one_size(parts: list[_Part], doubts: list[str], *, strict: bool) -> list[_Part]:

@@ -52,9 +52,9 @@ def track(  # noqa: PLR0913 -- what is tracked (4), how (8), how much of it and 
     """Track points through a video.
 
     ``queries`` has one row (t, x, y) for each point: its frame, and its position there in raster pixels. It
-    may also be a ``Grid``, a ``Mask`` or a ``Dense`` layout. ``video`` is a file, a folder of images, an
-    array or list of uint8 frames, (3, H, W) or (H, W, 3), or an iterator of them. ``fps`` is the rate at
-    which the frames were taken, if the video does not store it or stores another.
+    may also be a ``Grid``, a ``Mask`` or a ``Dense`` layout. ``video`` is a file, a folder or a pattern of
+    images, an array, or a list or an iterator of frames: arrays (3, H, W) or (H, W, 3), Pillow's images, or
+    paths. ``fps`` is the rate at which they were taken, if the video does not store it or stores another.
 
     Before its query's frame a point rests at its query, hidden, with confidence 0. With ``backward`` it is
     also tracked from its query back to the start; an iterator's frames up to the last query are then kept in

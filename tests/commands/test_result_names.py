@@ -76,7 +76,10 @@ def test_results_may_lie_among_their_frames(run, monkeypatch):
 
 
 def test_images_that_a_shell_lists_are_one_video(run):
-    assert run("track frames/2.png frames/1.png frames/3.png clip.mp4 --grid 1 --save npz --end 4") == 0
+    assert (
+        run("track frames/2.png frames/1.png frames/3.png clip.mp4 ./clip.mp4 --grid 1 --save npz --end 4")
+        == 0
+    )
     assert written() == ["clip_tracks.npz", "frames_tracks.npz"]
     assert len(read_tracks("out/frames_tracks.npz").tracks) == 3
 
