@@ -22,16 +22,16 @@ from retracker.media.resizing import Size
 from retracker.tracking.keyframes import FORWARD_LANES
 from retracker.types import Reason, Tracks
 
-SAME_PLACE = 3 / 256  # of the square root of a frame's area: runs that are so close mostly agree
+SAME_PLACE = 5 / 256  # of the square root of a frame's area: runs that are so close mostly agree
 # The probability that a run leaves its point in one frame: always, at confidence 0, and in a jump.
-LEAVES, LEAVES_UNSURE, LEAVES_JUMPING = 0.002, 0.05, 0.4
-JUMP = 2.0  # times ``SAME_PLACE``: a change of velocity that is as likely a jump as not
+LEAVES, LEAVES_UNSURE, LEAVES_JUMPING = 0.001, 0.02, 0.4
+JUMP = 1.2  # times ``SAME_PLACE``: a change of velocity that is as likely a jump as not
 RETURNS = 0.3  # the probability to come back, as a share of that to leave
 STRAY_CLICK = 0.02  # the likelihood that a keyframe misleads about a run
 HIDDEN_AT_KEYFRAME = 0.2  # the likelihood that a run which still has its point hides it there
 HIDDEN_WEIGHT = 0.2  # of a run's support, where it hides its point
 SWITCH_COST = 2.0  # of changing to a run that is elsewhere, in negative log support
-REFUTED = 0.25  # a run is hidden where the keyframes that follow leave it less than this share of its trust
+REFUTED = 0.3  # a run is hidden where the keyframes that follow leave it less than this share of its trust
 ROUNDS = 3  # in which points that lose a place to another look for a different path
 TINY = 1e-6  # keeps logarithms and weights finite
 
