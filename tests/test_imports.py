@@ -69,7 +69,17 @@ TABLE = {
     ),
     # It builds the methods that benchmarks are given, from their configurations.
     "benchmarks/methods.py": Rule(
-        {"types", "data", "models", "tracking", "matching", "checkpoint", "configuration", "__init__"},
+        {
+            "types",
+            "data",
+            "media",
+            "models",
+            "tracking",
+            "matching",
+            "checkpoint",
+            "configuration",
+            "__init__",
+        },
         TENSORS | {"cv2", "hydra", "omegaconf"},
     ),
     "tracking": Rule(

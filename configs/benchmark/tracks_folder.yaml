@@ -7,3 +7,6 @@ needs: [tracks_folder/*.npz, tracks_folder/*/*.npz] # with these, benchmark=all 
 # Pixels by which a right position may miss its label, for clips whose .npz has no array `tolerance`.
 # null: 8 pixels at 256 x 256, to which `confidence` refers.
 tolerance: null
+# Give each point again every so many frames, as a keyframe; null: only once.
+keyframe_every: null
+min_distance: null # pixels that ReTracker keeps between any two points; needs keyframe_every

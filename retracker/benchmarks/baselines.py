@@ -54,10 +54,15 @@ def lucas_kanade(
 
     A lost point keeps its last position and is searched for by its last visible patch.
     """
-    stream = LucasKanadeStream(settings)
+    return through_video(LucasKanadeStream(settings), video, queries)
+
+
+def through_video(stream: Stream, video: UInt8[Tensor, "T 3 H W"], queries: Float[Tensor, "N 3"]) -> Tracked:
+    """The tracks of a frame-by-frame tracker that has no points yet."""
     start = queries[:, 0].long()
     tracks = queries[:, 1:].float().repeat(len(video), 1, 1)
     visible = torch.zeros(tracks.shape[:2], dtype=torch.bool)
+    confidence = torch.zeros(tracks.shape[:2])
     query_of_id = start[:0]
     for t, frame in enumerate(video):
         born = (start == t).nonzero()[:, 0]
@@ -66,7 +71,8 @@ def lucas_kanade(
         answer = stream.step(frame)
         tracks[t, query_of_id] = answer.tracks
         visible[t, query_of_id] = answer.visible
-    return Tracked(tracks=tracks, visible=visible, confidence=visible.float())
+        confidence[t, query_of_id] = answer.confidence
+    return Tracked(tracks=tracks, visible=visible, confidence=confidence)
 
 
 @dataclass(frozen=True)
@@ -82,12 +88,10 @@ class LucasKanade:
         return nullcontext(LucasKanadeStream(self.settings))
 
 
-class LucasKanadeStream:
-    """The points of ``lucas_kanade`` between two frames."""
+class PointStream:
+    """The points of a classical tracker, which may come and go between two frames."""
 
-    def __init__(self, settings: LucasKanadeSettings) -> None:
-        self.settings = settings
-        self._frames: dict[int, np.ndarray] = {}  # those in which a lost point may have been visible last
+    def __init__(self) -> None:
         self._time = 0  # the number of the next frame
         self._next_id = 0
         self._ids = np.zeros(0, np.int64)
@@ -108,6 +112,15 @@ class LucasKanadeStream:
         self._xy = self._xy[stays]
         self._last_visible = self._last_visible[stays]
 
+
+class LucasKanadeStream(PointStream):
+    """The points of ``lucas_kanade`` between two frames."""
+
+    def __init__(self, settings: LucasKanadeSettings) -> None:
+        super().__init__()
+        self.settings = settings
+        self._frames: dict[int, np.ndarray] = {}  # those in which a lost point may have been visible last
+
     def step(self, frame: UInt8[Tensor, "3 H W"]) -> FrameTracks:
         t, grey = self._time, opencv_grey(frame)
         for last in np.intersect1d(self._last_visible, list(self._frames)):
@@ -125,6 +138,55 @@ class LucasKanadeStream:
         ids = torch.tensor(self._ids)
         return FrameTracks(
             tracks=torch.tensor(self._xy), visible=visible, confidence=visible.float(), ids=ids
+        )
+
+
+@dataclass(frozen=True, kw_only=True)
+class PlainLucasKanade:
+    """OpenCV's pyramidal Lucas-Kanade from each frame to the next. It has no confidence: that is always 0.
+
+    A point is hidden in a frame from which the way back misses by ``round_trip`` px, but moves on regardless.
+    """
+
+    window: int  # px, side of the patch that is aligned
+    pyramid: int  # levels above the frame itself
+    round_trip: float | int
+
+    def __call__(self, video: UInt8[Tensor, "T 3 H W"], queries: Float[Tensor, "N 3"]) -> Tracked:
+        return through_video(PlainLucasKanadeStream(self), video, queries)
+
+    def online(self) -> AbstractContextManager[Stream]:
+        return nullcontext(PlainLucasKanadeStream(self))
+
+
+class PlainLucasKanadeStream(PointStream):
+    """The points of ``PlainLucasKanade`` between two frames."""
+
+    def __init__(self, settings: PlainLucasKanade) -> None:
+        super().__init__()
+        window = (settings.window, settings.window)
+        self._flow = partial(cv2.calcOpticalFlowPyrLK, winSize=window, maxLevel=settings.pyramid)
+        self._round_trip = settings.round_trip
+        self._previous = np.zeros((0, 0), np.uint8)
+
+    def step(self, frame: UInt8[Tensor, "3 H W"]) -> FrameTracks:
+        grey = opencv_grey(frame)
+        visible = self._last_visible == self._time  # the new ones
+        moving = np.flatnonzero(~visible)
+        if len(moving):
+            origin = self._xy[moving, None] - np.float32(HALF)
+            forward, found, _ = self._flow(self._previous, grey, origin, None)
+            back, _, _ = self._flow(grey, self._previous, forward, None)
+            returned = np.linalg.norm(back - origin, axis=-1)[:, 0] < self._round_trip
+            self._xy[moving] = forward[:, 0] + np.float32(HALF)
+            visible[moving] = returned & (found[:, 0] == 1)
+        self._previous = grey
+        self._time += 1
+        return FrameTracks(
+            tracks=torch.tensor(self._xy),
+            visible=torch.from_numpy(visible),
+            confidence=torch.zeros(len(visible)),
+            ids=torch.tensor(self._ids),
         )
 
 

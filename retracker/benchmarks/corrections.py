@@ -1,4 +1,4 @@
-"""How often someone who watches a video would have to put a point back on its label."""
+"""Putting points back on their labels: whenever someone who watches would, or at regular keyframes."""
 
 from collections.abc import Iterable
 
@@ -52,6 +52,33 @@ def track_and_correct(
         right = outcomes(rows_of(answer, watched[counted]), labels[t, counted], tolerance).right
         misses[counted] = torch.where(right, 0, misses[counted] + 1)
     return tracks, corrected
+
+
+def regular_keyframes(visible: Bool[Tensor, "T N"], every: int) -> Bool[Tensor, "T N"]:
+    """Each point's first visible label, and then always the first that is at least so many frames later."""
+    given = torch.zeros_like(visible)
+    due = torch.zeros(visible.shape[1], dtype=torch.long)
+    for t in range(len(visible)):
+        given[t] = visible[t] & (due <= t)
+        due[given[t]] = t + every
+    return given
+
+
+def track_from_latest(
+    stream: Stream, frames: Iterable[Tensor], clicks: Float[Tensor, "T N 2"], given: Bool[Tensor, "T N"]
+) -> Tracks:
+    """Track every point from its latest keyframe: what a tracker can do that knows nothing of keyframes."""
+    ids = torch.full((given.shape[1],), -1)
+    tracks = Tracks(
+        tracks=clicks.clone(), visible=torch.zeros_like(given), confidence=torch.zeros(given.shape)
+    )
+    for t, frame in enumerate(frames):
+        stream.remove_queries(ids[given[t] & (ids >= 0)])
+        ids[given[t]] = stream.add_queries(clicks[t, given[t]])
+        answer = rows_of(stream.step(frame), ids[ids >= 0])
+        for field in ("tracks", "visible", "confidence"):
+            getattr(tracks, field)[t, ids >= 0] = getattr(answer, field)
+    return tracks
 
 
 def rows_of(answer: FrameTracks, ids: Tensor) -> FrameTracks:

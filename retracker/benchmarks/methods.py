@@ -4,7 +4,7 @@ import hashlib
 import importlib
 import json
 import platform
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, contextmanager, suppress
 from dataclasses import dataclass, replace
 from functools import lru_cache
@@ -34,6 +34,7 @@ from retracker.checkpoint.registers import with_variant_of_pretrained
 from retracker.configuration import compose_config, config_dir, to_dict
 from retracker.data.storage import Storage
 from retracker.matching.matcher import grid_points, match, places_of
+from retracker.media.sources import FrameSource
 from retracker.models.descriptor import boost
 from retracker.tracking.checks import check_tracker
 from retracker.tracking.online import OnlineTracker
@@ -117,6 +118,16 @@ class RetrackerTracker(NetMethod):
             raise ValueError(f"points_at_once: expected a positive number or null, got {self.points_at_once}")
 
     def __call__(self, video: UInt8[Tensor, "T 3 H W"], queries: Float[Tensor, "N 3"]) -> Tracked:
+        return self.with_keyframes(video, queries, None, None)
+
+    def with_keyframes(
+        self,
+        video: UInt8[Tensor, "T 3 H W"] | FrameSource,
+        queries: Float[Tensor, "K 3"],
+        names: Sequence[str] | None,
+        min_distance: float | None,
+    ) -> Tracked:
+        """One track for each name; without names, for each query."""
         with self.autocast():
             found = track(
                 self.net(),
@@ -127,6 +138,8 @@ class RetrackerTracker(NetMethod):
                 points_per_chunk=self.points_at_once,
                 visible_threshold=self.visible_threshold,
                 config=self.tracking,
+                names=names,
+                min_distance=min_distance,
             )
         return Tracked(tracks=found.tracks, visible=found.visible, confidence=found.confidence)
 

@@ -14,6 +14,7 @@ from jaxtyping import Float
 from torch import Tensor
 
 from retracker.data.storage import Storage
+from retracker.media.sources import FrameSource
 from retracker.types import FrameTracks, TensorStruct, Tracks
 
 Item = TypeVar("Item")
@@ -64,6 +65,15 @@ class OnlineMethod(Protocol):
     """A tracker that can also be given one frame at a time."""
 
     def online(self) -> AbstractContextManager[Stream]: ...
+
+
+@runtime_checkable
+class KeyframeMethod(Protocol):
+    """A tracker that makes one track of the queries (t, x, y) that share a name, as ``retracker.track``."""
+
+    def with_keyframes(
+        self, video: FrameSource, queries: Tensor, names: Sequence[str], min_distance: float | None
+    ) -> Tracked: ...
 
 
 @dataclass(frozen=True, kw_only=True)

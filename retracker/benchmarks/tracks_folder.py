@@ -13,11 +13,20 @@ from pathlib import Path
 import numpy as np
 import torch
 
+from retracker.benchmarks.corrections import regular_keyframes
 from retracker.benchmarks.protocol import find_files
-from retracker.benchmarks.watched import RULES, Frames, LabelledVideo, WatchedBenchmark
+from retracker.benchmarks.watched import (
+    RIGHT,
+    RULES,
+    SURE_AND_WRONG,
+    WRONG,
+    Frames,
+    LabelledVideo,
+    WatchedBenchmark,
+)
 from retracker.data.datasets.tracks_folder import TracksFolder
 from retracker.data.storage import Storage, npz_names
-from retracker.media.sources import open_frames
+from retracker.media.sources import Window, open_frames
 from retracker.types import Queries
 
 DEFAULT_TOLERANCE = 8 / 256  # of the square root of a frame's area, as for ``confidence``
@@ -26,7 +35,15 @@ DEFAULT_TOLERANCE = 8 / 256  # of the square root of a frame's area, as for ``co
 class TracksFolderBenchmark(WatchedBenchmark):
     """Raises FileNotFoundError or ValueError if ``root`` is no local folder with labelled videos."""
 
-    def __init__(self, name: str, root: str, needs: Sequence[str], tolerance: float | int | None) -> None:
+    def __init__(
+        self,
+        name: str,
+        root: str,
+        needs: Sequence[str],
+        tolerance: float | int | None,
+        keyframe_every: int | None = None,
+        min_distance: float | int | None = None,
+    ) -> None:
         if "://" in root:
             raise ValueError(f"{name}: expected a folder on this computer, got {root}")
         folder = Path(root, name) if find_files(Storage(root, None), needs) else Path(root)
@@ -43,6 +60,27 @@ class TracksFolderBenchmark(WatchedBenchmark):
             **RULES,
             "mean": "of the videos of each subfolder, and then of the subfolders",
             "files": self._files_digest(),
+            "default_tolerance_px": self.tolerance,
+        }
+        self.keyframe_every = keyframe_every
+        if keyframe_every is not None:
+            self._give_keyframes(keyframe_every, min_distance)
+        elif min_distance is not None:
+            raise ValueError("benchmark.min_distance: needs benchmark.keyframe_every")
+
+    def _give_keyframes(self, every: int, min_distance: float | int | None) -> None:
+        """Nobody watches then, so there are no corrections."""
+        if not isinstance(every, int) or every < 2:
+            raise ValueError(f"benchmark.keyframe_every: expected 2 or more frames, got {every!r}")
+        if min_distance is not None:
+            self.min_distance = checked_tolerance(min_distance, "benchmark.min_distance")
+        self.columns = self.headline = (RIGHT, WRONG, SURE_AND_WRONG)
+        self.title += f", with a keyframe every {every} frames"
+        del self.protocol["corrections"]
+        self.protocol |= {
+            "queries": f"each point where it is first labelled visible, and again every {every} frames",
+            "counted_frames": "those after the first query in which it is labelled visible, but not given",
+            "min_distance_px": self.min_distance,
         }
 
     def read(self, index: int) -> LabelledVideo:
@@ -59,7 +97,7 @@ class TracksFolderBenchmark(WatchedBenchmark):
         tracks = torch.from_numpy(stored.tracks.astype(np.float32))[:, points].nan_to_num(0, 0, 0)
         first = visible.int().argmax(0)
 
-        source = open_frames(storage.where(clip.images))
+        source = open_frames(storage.where(clip.images), Window(end=len(tracks)))
         return LabelledVideo(
             video=Frames(source, (len(tracks), 3, *source.size())),
             queries=Queries(xy=tracks[first, torch.arange(len(first))], frame=first),
@@ -70,6 +108,9 @@ class TracksFolderBenchmark(WatchedBenchmark):
             name=f"{self.name}/{clip.folder}",
             tolerance=self._tolerance_of(clip.labels, source.size()),
             weight=self.weights[index],
+            keyframes=None
+            if self.keyframe_every is None
+            else regular_keyframes(visible, self.keyframe_every),
         )
 
     def _tolerance_of(self, labels: str, size: tuple[int, int]) -> float:

@@ -16,9 +16,10 @@ import torch
 from jaxtyping import Bool
 from torch import Tensor
 
-from retracker.benchmarks.corrections import PATIENCE, track_and_correct
-from retracker.benchmarks.protocol import Column, OnlineMethod, Scores, Tracked, Tracker
+from retracker.benchmarks.corrections import PATIENCE, track_and_correct, track_from_latest
+from retracker.benchmarks.protocol import Column, KeyframeMethod, OnlineMethod, Scores, Tracked, Tracker
 from retracker.benchmarks.tracking import (
+    ANSWER,
     DRAWN_POINTS,
     FRAMES_PER_SECOND,
     TrackBenchmark,
@@ -69,11 +70,13 @@ class LabelledVideo(VideoSample):
     video: Frames  # type: ignore[assignment]  # not a tensor: users' videos are long
     tolerance: float  # pixels
     weight: float  # in the mean: one over the number of videos of its kind
+    keyframes: Bool[Tensor, "T N"] | None = None  # the labels that trackers are given; None: the queries
 
     @property
     def counted(self) -> Bool[Tensor, "T N"]:
-        """The positions that are scored: the visible ones after each query."""
-        return self.visible & (torch.arange(len(self.video))[:, None] > self.queries.frame)
+        """The positions that are scored: the visible ones after each query, except keyframes."""
+        later = self.visible & (torch.arange(len(self.video))[:, None] > self.queries.frame)
+        return later if self.keyframes is None else later & ~self.keyframes
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -86,14 +89,18 @@ class Watched(Tracked):
 class WatchedBenchmark(TrackBenchmark, ABC):
     """Its items are ``LabelledVideo``."""
 
-    default_baselines = ("lucas_kanade",)
-    columns = headline = (RIGHT, WRONG, SURE_AND_WRONG, CORRECTIONS)
+    default_baselines = ("lucas_kanade_plain",)
+    columns: Sequence[Column] = (RIGHT, WRONG, SURE_AND_WRONG, CORRECTIONS)
+    headline = columns
     curves = ()
     ranked_by = RIGHT.metric
+    min_distance: float | None = None  # pixels between points, for trackers that are given keyframes
 
     def run_method(self, method: Tracker, item: VideoSample) -> Tracked:
         """Only a tracker that works frame by frame can be corrected."""
         assert isinstance(item, LabelledVideo)
+        if item.keyframes is not None:
+            return checked_answer(track_keyframes(method, item, self.min_distance), item)
         if not isinstance(method, OnlineMethod):
             return checked_answer(method(torch.stack(list(item.video)), queries_txy(item)), item)
         with method.online() as stream:
@@ -136,6 +143,27 @@ class WatchedBenchmark(TrackBenchmark, ABC):
         file = Path(f"{path}_frames_{frames.start}-{frames.stop - 1}.mp4")
         write_video(file, drawn, FRAMES_PER_SECOND)
         return file
+
+
+def track_keyframes(method: Tracker, item: LabelledVideo, min_distance: float | None) -> Tracked:
+    """The tracks of a method that is given all keyframes. One that cannot join them starts anew at each."""
+    assert item.keyframes is not None
+    num_frames, _, height, width = item.video.shape
+    clicks = item.tracks.clamp(min=0).minimum(item.tracks.new_tensor([width, height]))
+    point, frame = item.keyframes.T.nonzero().T
+    queries = torch.column_stack([frame, clicks[frame, point]])
+    if isinstance(method, KeyframeMethod):
+        names = [str(n) for n in point.tolist()]
+        return method.with_keyframes(item.video.source, queries, names, min_distance)
+    if isinstance(method, OnlineMethod):
+        with method.online() as stream:
+            return track_from_latest(stream, item.video, clicks, item.keyframes)
+
+    counts = item.keyframes.sum(0)
+    latest = counts.cumsum(0) - counts + (item.keyframes.cumsum(0) - 1).clamp(min=0)  # T N: which query
+    answer = method(torch.stack(list(item.video)), queries)
+    rows = torch.arange(num_frames)[:, None]
+    return Tracked(**{part: getattr(answer, part).cpu()[rows, latest] for part in ANSWER})
 
 
 def worst_stretch(item: LabelledVideo, answer: Tracked) -> range:
