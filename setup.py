@@ -37,6 +37,7 @@ setup(
         "omegaconf>=2.3",
         "opencv-python-headless>=4.12",
         "pillow>=10.1",
+        "psutil>=5.9",
         "pytorch-lightning>=2.6",
         "pyyaml>=6",
         "rich>=13.8",

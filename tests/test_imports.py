@@ -86,6 +86,7 @@ TABLE = {
         {"types", "geometry", "models", "cpu", "media", "results", "checkpoint"}, TENSORS | {"numpy", "cv2"}
     ),
     "tracking/fusion.py": Rule({"types", "media"}, TENSORS | {"scipy"}),
+    "tracking/memory.py": Rule(set(), {"torch", "psutil"}),
     "tracking/config.py": Rule(set(), set(), OUTSIDE),
     "matching": Rule({"types", "geometry", "models", "cpu", "media", "tracking"}, TENSORS | {"numpy", "cv2"}),
     # models and tracking: the layers and operators that it replaces.

@@ -10,6 +10,7 @@ from jaxtyping import Bool, Float
 from torch import Tensor
 
 from retracker.media.resizing import Size, format_size
+from retracker.tracking.memory import check_room
 from retracker.types import Queries
 
 LAST_FRAME = 2**31 - 1  # no video is this long, and larger numbers may overflow an integer
@@ -23,6 +24,10 @@ class Layout(ABC):
     @abstractmethod
     def points(self, height: int, width: int) -> Float[Tensor, "N 2"]:
         """The positions (x, y) of the points in a frame of this size, in row-major order."""
+
+    def count(self, size: Size) -> int:
+        """The number of points in a frame of ``size`` (height, width)."""
+        return len(self.points(*size))
 
     def queries(self, size: Size) -> Float[Tensor, "N 3"]:
         """The points as queries (t, x, y), for a video whose frames have ``size`` (height, width)."""
@@ -45,12 +50,15 @@ class Grid(Layout):
     def points(self, height: int, width: int) -> Float[Tensor, "N 2"]:
         return grid_points(height, width, self.side)
 
+    def count(self, size: Size) -> int:  # noqa: ARG002 -- the same at any size
+        return max(0, self.side) ** 2
+
 
 @dataclass(frozen=True)
 class Dense(Layout):
     """Queries at the centres of all pixels, or of every ``spacing``-th pixel in both directions.
 
-    So many points take a lot of memory; limit it with the argument ``points_per_chunk`` of ``track``.
+    ``track`` takes so many points through the video in several passes, each with as many as fit into memory.
 
     Attributes:
         spacing: Distance between neighbouring points in pixels.
@@ -131,6 +139,7 @@ def grid_points(height: int, width: int, count: int) -> Float[Tensor, "N 2"]:
 
 def tile_centres(size: Size, rows: int, columns: int) -> Float[Tensor, "rows columns 2"]:
     """The centres of ``rows`` x ``columns`` equal tiles of an image."""
+    check_room(rows * columns, None)
     height, width = size
     x = (torch.arange(columns) + 0.5) * width / columns
     y = (torch.arange(rows) + 0.5) * height / rows

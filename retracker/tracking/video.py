@@ -1,5 +1,6 @@
 """Tracking points through a whole video: in chunks of points, forward and backward."""
 
+import warnings
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import replace
 from pathlib import Path
@@ -10,7 +11,7 @@ import numpy as np
 import torch
 from torch import Tensor, nn
 
-from retracker.media.resizing import Size, format_size
+from retracker.media.resizing import format_size
 from retracker.media.sources import WHOLE, Frame, FrameSource, Window, open_frames
 from retracker.results import TrackResult
 from retracker.results.tracked_frames import source_of
@@ -18,7 +19,9 @@ from retracker.tracking.clips import ClipTracker, KeyframeTracker, Stretch
 from retracker.tracking.config import CutConfig, Overrides
 from retracker.tracking.cuts import CutFinder
 from retracker.tracking.keyframes import Keyframes, affected_frames, group_by_name, keyframes_of
+from retracker.tracking.memory import check_room
 from retracker.tracking.online import OnlineTracker
+from retracker.tracking.passes import Passes, plan_passes
 from retracker.tracking.queries import Layout, parse_queries
 from retracker.types import Queries
 
@@ -27,6 +30,7 @@ __all__ = ["ClipTracker", "correct", "track"]
 # To track backward, so many frames are read at a time, or as many as fit in so many bytes.
 READ_BACK = 32
 READ_BACK_BYTES = 2**27
+LONG_S = 600  # a caller that is not told of progress is warned of longer work
 Numbered = TypeVar("Numbered")
 
 
@@ -68,22 +72,27 @@ def track(  # noqa: PLR0913 -- what is tracked (4), how (8), how much of it and 
     each other, unless both were given there; tracks then depend on the other named points.
 
     ``image_size``, ``subpixel``, ``max_size``, ``visible_threshold`` and ``config`` are those of
-    ``OnlineTracker``. ``points_per_chunk`` limits the points of one pass through the video, which bounds
-    memory and changes no track. ``progress`` is called after each frame, and ``stop`` before it. Once
-    ``stop`` returns True, tracking ends at most two frames later, and what was not tracked has confidence 0.
+    ``OnlineTracker``. ``points_per_chunk`` limits the points of one pass through the video, as the free
+    memory does anyway; it changes no track. ``progress`` is called after each frame, and ``stop`` before it.
+    Once that is True, tracking ends at most two frames later, and what was not tracked has confidence 0.
 
     Raises ValueError for a network that tracks no points, an unknown setting, a video that cannot be decoded,
-    and a query that is not finite, outside the frame or after the end; OSError for an unreadable file.
+    a query that is not finite, outside the frame or after the end, and tracks that would not fit into memory;
+    OSError for an unreadable file.
     """
     tracker = OnlineTracker(model, image_size, None, subpixel, max_size, visible_threshold, config=config)
     source = open_frames(video, WHOLE if max_frames is None else Window(end=max_frames), fps)
+    if isinstance(queries, Layout):
+        check_room(queries.count(source.size()), source.declared())
     keyframes, point_names = group_by_name(parse_queries(queries, source.size()), names)
+    clip = _Clip(source, keyframes, stop, tracker.config.cuts)
+    apart = min_distance is not None
+    passes = plan_passes(tracker, source, keyframes, points_per_chunk, backward=backward, apart=apart)
     clip_tracker = KeyframeTracker(
         tracker, keyframes, backward=backward, min_distance=min_distance, names=point_names or ()
     )
-    clip = _Clip(source, source.size(), stop, tracker.config.cuts)
-    _track_clip(clip_tracker, clip, keyframes, points_per_chunk, progress)
-    return _result(clip_tracker, clip, keyframes, point_names)
+    _track_clip(clip_tracker, clip, passes, progress)
+    return _result(clip_tracker, clip, point_names)
 
 
 def correct(
@@ -159,31 +168,25 @@ def _column_of(result: TrackResult, point: int | str) -> int:
 
 
 def _track_clip(
-    clip_tracker: KeyframeTracker,
-    clip: "_Clip",
-    keyframes: Keyframes,
-    points_per_chunk: int | None,
-    progress: Callable[[], None] | None,
+    clip_tracker: KeyframeTracker, clip: "_Clip", passes: Passes, progress: Callable[[], None] | None
 ) -> None:
+    if progress is None and passes.seconds is not None and passes.seconds > LONG_S:
+        warnings.warn(f"tracking {passes.summary}", stacklevel=5)
     source = clip.source
-    declared = source.declared()
-    if declared is not None and bool((keyframes.frame >= declared).any()):  # before a long video is tracked
-        _check_end(keyframes, source.declared(exact=True) or declared)
-
-    for points in _chunks(keyframes.num_points, points_per_chunk, source):
+    for points in passes.chunks:
         forward_runs = clip_tracker.runs_of(points, backward=False)
         backward_runs = clip_tracker.runs_of(points, backward=True)
         back = clip_tracker.backward_frames(backward_runs)
         clip_tracker.track_through(clip.forward(back), forward_runs, progress, ahead=source.repeatable)
-        if not clip.stopped:
-            _check_end(keyframes, len(clip.times))
-            clip_tracker.track_through(clip.backward(back), backward_runs, progress, ahead=source.repeatable)
+        if clip.stopped:
+            break
+        _check_end(clip.keyframes, len(clip.times))
+        clip_tracker.track_through(clip.backward(back), backward_runs, progress, ahead=source.repeatable)
 
 
-def _result(
-    clip_tracker: KeyframeTracker, clip: "_Clip", keyframes: Keyframes, names: tuple[str, ...] | None
-) -> TrackResult:
+def _result(clip_tracker: KeyframeTracker, clip: "_Clip", names: tuple[str, ...] | None) -> TrackResult:
     source = clip.source
+    keyframes = clip.keyframes
     return TrackResult(
         **vars(clip_tracker.fused_tracks(len(clip.times), clip.size, clip.shots.cuts)),
         size=clip.size,
@@ -201,10 +204,14 @@ class _Clip:
     """The numbered frames of a video, forward and backward, until ``stop`` returns True."""
 
     def __init__(
-        self, source: FrameSource, size: Size, stop: Callable[[], bool] | None, cuts: CutConfig
+        self, source: FrameSource, keyframes: Keyframes, stop: Callable[[], bool] | None, cuts: CutConfig
     ) -> None:
+        declared = source.declared()
+        if declared is not None and bool((keyframes.frame >= declared).any()):  # before a long video is tracked
+            _check_end(keyframes, source.declared(exact=True) or declared)
         self.source = source
-        self.size = size
+        self.keyframes = keyframes
+        self.size = source.size()
         self.stopped = False
         self.times: list[float | None] = []  # of the frames that were read
         self.shots = CutFinder(cuts)
@@ -232,19 +239,6 @@ class _Clip:
             if self.stopped:
                 return
             yield frame
-
-
-def _chunks(count: int, size: int | None, source: FrameSource) -> list[range]:
-    """The points of each pass through the video."""
-    if size is not None and size < 1:
-        raise ValueError(f"points_per_chunk: expected a positive number, got {size}")
-    size = size or max(1, count)
-    chunks = [range(start, min(start + size, count)) for start in range(0, max(1, count), size)]
-    if len(chunks) > 1 and not source.repeatable:
-        raise ValueError(
-            "points_per_chunk: an iterator's frames can be read only once; give it a file or a list"
-        )
-    return chunks
 
 
 def _check_end(queries: Queries, num_frames: int) -> None:
