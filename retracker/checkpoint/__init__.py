@@ -32,12 +32,14 @@ from retracker.checkpoint.pretrained import load_backbone_weights as load_backbo
 from retracker.checkpoint.pretrained import read_torch as read_torch
 from retracker.checkpoint.registers import as_trained
 from retracker.checkpoint.settings import with_settings
+from retracker.defaults import usual_defaults
 from retracker.models.descriptor import PRESETS, FeatureBooster, build_booster
 
 FORMAT_VERSION = 7  # of .ckpt and .safetensors files; earlier ones do not state theirs
 PREFIX = "net."  # what Lightning puts before the names of our net's tensors
 
 
+@usual_defaults()
 def load(source: str | Path) -> nn.Module:
     """Rebuild a net from a packaged name such as "tiny", or from the path of a .ckpt or .safetensors file.
 
@@ -55,6 +57,7 @@ def read_weights(source: str | Path) -> tuple[dict, dict[str, Tensor]]:
     return _read_safetensors(path) if path.suffix == ".safetensors" else _read_lightning(path)
 
 
+@usual_defaults()
 def load_booster(source: str | Path) -> FeatureBooster:
     """A FeatureBooster from a source that ``load`` takes, or from a file of the paper's authors.
 

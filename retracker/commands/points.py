@@ -1,5 +1,6 @@
 """The points of ``retracker track``: which queries are keyframes of one point, and what tracking takes."""
 
+import sys
 from argparse import Namespace
 from dataclasses import dataclass
 from pathlib import Path
@@ -67,10 +68,13 @@ def plan(args: Namespace, model: nn.Module, source: FrameSource, points: Points)
     keyframes = points.keyframes
     tracker = OnlineTracker(model, **shell.pick(args, "image_size", "subpixel", "max_size"))
     apart = args.min_distance is not None
-    passes = plan_passes(tracker, source, keyframes, args.points_per_chunk, backward=args.backward, apart=apart)
+    passes = plan_passes(
+        tracker, source, keyframes, args.points_per_chunk, backward=args.backward, apart=apart
+    )
     if len(keyframes.point) > keyframes.num_points:
         what = "1 point" if keyframes.num_points == 1 else f"{keyframes.num_points} points"
         shell.say(f"{len(keyframes.point)} queries are the keyframes of {what}")
     if passes.summary:
         shell.say(passes.summary)
+        sys.stdout.flush()  # into a pipe or a log, too, before the long wait
     return passes

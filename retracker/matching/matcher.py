@@ -9,6 +9,7 @@ import torch
 from jaxtyping import Bool, Float, Int, UInt8
 from torch import Tensor, nn
 
+from retracker.defaults import usual_defaults
 from retracker.geometry.coords import rescale, sample_image
 from retracker.matching.pair import KEPT_IMAGES, ImageEncoder, ImageSource, View
 from retracker.matching.rectify import RectifiedPair
@@ -82,6 +83,7 @@ class Warp(TensorStruct):
         """The displacement in pixels from each tile's centre in image a to its position in image b."""
         return self.positions - self.start
 
+    @usual_defaults()
     def resized(self, height: int, width: int) -> "Warp":
         """Interpolate the warp bilinearly to ``height`` x ``width`` tiles; coordinates keep their scale.
 
@@ -98,6 +100,7 @@ class Warp(TensorStruct):
         return replace(self, positions=centres + flow, certainty=sampled[..., 3])
 
 
+@usual_defaults()
 def match(  # noqa: PLR0913 -- what is matched (3), where (3), and how
     model: nn.Module,
     image_a: ImageSource,
@@ -150,6 +153,7 @@ def match(  # noqa: PLR0913 -- what is matched (3), where (3), and how
     return matcher.match(image_a, image_b, points, grid, corners, mutual, round_trip_px, num, seed, subpixel)
 
 
+@usual_defaults()
 def warp(
     model: nn.Module,
     image_a: ImageSource,
@@ -189,6 +193,7 @@ class PairMatcher:
         self.rectify = rectify
         self.encoder = ImageEncoder(model, image_size, kept_images)
 
+    @usual_defaults()
     def match(  # noqa: PLR0913 -- what is matched (2), where (2), how the matches are filtered (4)
         self,
         image_a: ImageSource,
@@ -232,6 +237,7 @@ class PairMatcher:
         ends = torch.cat([matches.points_a, matches.points_b], dim=-1) / extents
         return matches[balanced_sample(ends, matches.confidence, num, seed)]
 
+    @usual_defaults()
     def warp(self, image_a: ImageSource, image_b: ImageSource, grid: int = DEFAULT_WARP_GRID) -> Warp:
         """Estimate a correspondence field from image a to image b. See ``retracker.warp``."""
         view_a = self.encoder.open(image_a)

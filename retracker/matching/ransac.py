@@ -18,6 +18,7 @@ import torch
 from jaxtyping import Bool, Float, Float64
 from torch import Tensor
 
+from retracker.defaults import usual_defaults
 from retracker.types import TensorStruct
 
 # Minimal samples. Any matches of this number fit some matrix exactly, so only further inliers are evidence.
@@ -69,6 +70,7 @@ class Geometry(TensorStruct):
         return int(self.inliers.sum())
 
 
+@usual_defaults()
 def verify(
     points_a: Float[Tensor, "M 2"],
     points_b: Float[Tensor, "M 2"],

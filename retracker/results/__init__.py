@@ -5,6 +5,7 @@ from os import PathLike
 from pathlib import Path
 from typing import Any
 
+from retracker.defaults import usual_defaults
 from retracker.media.track_files import read_track_file
 from retracker.results.rendering import draw_result
 from retracker.results.saving import save_result
@@ -38,6 +39,7 @@ class TrackResult(VideoTracks):
             ``tracks``, (K, 4). ``queries`` then holds each point's first. None means one for each point.
     """
 
+    @usual_defaults()
     def save(self, *paths: str | PathLike, video: object = None, min_confidence: float | int = 0) -> None:
         """Write the tracks to one or more files, in the formats of ``retracker track --save``.
 
@@ -48,6 +50,7 @@ class TrackResult(VideoTracks):
         """
         save_result(self, paths, video, min_confidence)
 
+    @usual_defaults()
     def draw(self, video: object, path: str | PathLike, **style: Any) -> None:
         """Draw the tracks onto their video.
 
@@ -59,6 +62,7 @@ class TrackResult(VideoTracks):
         draw_result(self, video, path, **style)
 
 
+@usual_defaults()
 def read_tracks(path: str | Path) -> TrackResult:
     """Read tracks from an .npz or .csv file written by ``retracker track`` or ``TrackResult.save``.
 

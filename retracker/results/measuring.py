@@ -7,6 +7,7 @@ from os import PathLike
 from pathlib import Path
 from typing import Any
 
+from retracker.defaults import usual_defaults
 from retracker.media import units
 from retracker.media.image import check_image_name
 from retracker.media.track_files import write_tracks_csv
@@ -58,6 +59,7 @@ class Measurement(Motion):
         plotting = importlib.import_module("retracker.results.plotting")  # matplotlib is slow to load
         plotting.plot_motion(Path(path), self, quantities, points)
 
+    @usual_defaults()
     def draw(self, video: object, path: str | PathLike, **style: Any) -> None:
         """Draw the tracks and angles onto their video, with the arguments of ``TrackResult.draw``."""
         tracks, out = self.tracks, Path(path)
@@ -72,6 +74,7 @@ class Measurement(Motion):
         write_overlay(out, AnglePainter(painter, self), tracks, source, range(len(self.xy)), SHEET_FRAMES)
 
 
+@usual_defaults()
 def measure(
     result: VideoTracks,
     scale: Scale | None = None,

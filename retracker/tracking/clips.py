@@ -13,6 +13,7 @@ from jaxtyping import Int
 from torch import Tensor
 
 from retracker.cpu.accelerate import can_accelerate
+from retracker.defaults import usual_defaults
 from retracker.media.resizing import Size
 from retracker.media.sources import Frame, rgb
 from retracker.tracking.cuts import CutFinder
@@ -204,6 +205,7 @@ class Stretch:
     is not tracked before its first keyframe.
     """
 
+    @usual_defaults()
     def __init__(
         self,
         tracker: OnlineTracker,
@@ -233,6 +235,7 @@ class Stretch:
         if back:
             self.passes.append(range(frames.start + back.start, frames.start + back.stop, -1))
 
+    @usual_defaults()
     def step(self, t: int, frame: Tensor | np.ndarray) -> Tracks:
         """Track through frame ``t`` of the video; returns a preview (N), from each point's newest run."""
         index = t - self.frames.start
@@ -256,6 +259,7 @@ class Stretch:
         """The frames of the video that follow a hard cut, as far as they were seen."""
         return [self.frames.start + cut for cut in self._shots.cuts]
 
+    @usual_defaults()
     def tracks(self) -> Tracks:
         """The tracks (T N) in ``frames``; in fewer, if the first pass was not finished."""
         return self._clip.fused_tracks(min(self._steps, len(self.frames)), self._size, self._shots.cuts)

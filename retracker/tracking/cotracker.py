@@ -9,9 +9,11 @@ from jaxtyping import Bool, Float, Num, UInt8
 from torch import Tensor, nn
 
 from retracker.checkpoint import load
+from retracker.defaults import usual_defaults
 from retracker.models.tracker import ReTracker
 from retracker.tracking.checks import check_tracker
 from retracker.tracking.clips import ClipTracker
+from retracker.tracking.memory import check_room
 from retracker.tracking.online import OnlineTracker
 from retracker.tracking.queries import Dense, Layout, parse_queries
 from retracker.tracking.video import track
@@ -50,6 +52,7 @@ class CoTrackerPredictor(nn.Module):
         super().__init__()
         self.model = _net(model, checkpoint)
 
+    @usual_defaults()
     def forward(
         self,
         video: Num[Tensor, "B T 3 H W"],
@@ -116,6 +119,7 @@ class CoTrackerOnlinePredictor(nn.Module):
         self._start = 0  # the first frame of the next chunk
         self._num_frames = 0  # tracked so far
 
+    @usual_defaults()
     def forward(
         self,
         video_chunk: Num[Tensor, "B T 3 H W"],
@@ -175,6 +179,7 @@ def grid_with_margin(height: int, width: int, count: int) -> Float[Tensor, "N 2"
     """
     if count == 1:
         return torch.tensor([[width / 2, height / 2]])
+    check_room(count**2, None)
     margin_x = width / 64
     margin_y = min(margin_x, height / 4)
     x = torch.linspace(margin_x, width - margin_x, count)

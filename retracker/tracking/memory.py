@@ -44,7 +44,7 @@ def free_memory(device: torch.device | None = None) -> int:
 
 def format_bytes(count: float | int) -> str:
     """Such as "350 MB", "1.2 GB" or "4,500 GB"."""
-    if count < 1e9:
+    if count < 10**9:
         return f"{count / 1e6:.0f} MB"
     gigabytes = int(count) // 10**9
     return f"{count / 1e9:.1f} GB" if gigabytes < 10 else f"{gigabytes:,} GB"

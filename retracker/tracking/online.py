@@ -11,6 +11,7 @@ from jaxtyping import Float, Int
 from torch import Tensor, nn
 
 from retracker.cpu.accelerate import accelerate, can_accelerate, inference, map_groups, rows_are_independent
+from retracker.defaults import usual_defaults
 from retracker.geometry.coords import rescale
 from retracker.media.resizing import Size, finest_size, format_size
 from retracker.media.sources import Frame, rgb
@@ -96,6 +97,7 @@ class OnlineTracker:
         return self._config.override(arguments)
 
     @cached_property
+    @usual_defaults()
     def net(self) -> ReTracker:
         """What computes: the model, with the CPU backend's layers if it can have them."""
         keep_freed_memory()
@@ -128,10 +130,12 @@ class OnlineTracker:
                 groups[key].ids[groups[key].ids.index(key)] = None
         self._groups = [group for group in self._groups if any(key is not None for key in group.ids)]
 
+    @usual_defaults()
     def encode(self, frame: Tensor | np.ndarray) -> EncodedFrame:
         """Encode a frame for ``step``, which takes the result; points and earlier frames do not matter."""
         return self._encode(rgb(frame), previous=None)
 
+    @usual_defaults()
     def step(self, frame: Tensor | np.ndarray | EncodedFrame) -> FrameTracks:
         """Find all points in the next frame: uint8, (3, H, W) or (H, W, 3); also grey or with alpha.
 
@@ -185,7 +189,7 @@ class OnlineTracker:
         return replace(tracks, tracks=xy)
 
     def _group_with_room(self, new_size: int) -> PointGroup:
-        for group in self._groups:
+        for group in reversed(self._groups):  # many new points fill the last one, without a search
             if None in group.ids:
                 return group
         self._groups.append(PointGroup(new_size))
@@ -211,6 +215,7 @@ class OnlineTracker:
         }
         return with_checksum(snapshot)
 
+    @usual_defaults()
     def restore(self, kept: Mapping[str, Any]) -> None:
         """Go on from a ``snapshot`` as if nothing had been in between, to the bit; also in another process.
 

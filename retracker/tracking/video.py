@@ -11,6 +11,7 @@ import numpy as np
 import torch
 from torch import Tensor, nn
 
+from retracker.defaults import usual_defaults
 from retracker.media.resizing import format_size
 from retracker.media.sources import WHOLE, Frame, FrameSource, Window, open_frames
 from retracker.results import TrackResult
@@ -34,6 +35,7 @@ LONG_S = 600  # a caller that is not told of progress is warned of longer work
 Numbered = TypeVar("Numbered")
 
 
+@usual_defaults()
 def track(  # noqa: PLR0913 -- what is tracked (4), how (8), how much of it and who is told (3)
     model: nn.Module,
     video: Tensor | np.ndarray | str | Path | Iterable | FrameSource,
@@ -95,6 +97,7 @@ def track(  # noqa: PLR0913 -- what is tracked (4), how (8), how much of it and 
     return _result(clip_tracker, clip, point_names)
 
 
+@usual_defaults()
 def correct(
     model: nn.Module,
     video: Tensor | np.ndarray | str | Path | Sequence,
@@ -171,7 +174,7 @@ def _track_clip(
     clip_tracker: KeyframeTracker, clip: "_Clip", passes: Passes, progress: Callable[[], None] | None
 ) -> None:
     if progress is None and passes.seconds is not None and passes.seconds > LONG_S:
-        warnings.warn(f"tracking {passes.summary}", stacklevel=5)
+        warnings.warn(f"tracking {passes.summary}", stacklevel=4)
     source = clip.source
     for points in passes.chunks:
         forward_runs = clip_tracker.runs_of(points, backward=False)
@@ -207,7 +210,9 @@ class _Clip:
         self, source: FrameSource, keyframes: Keyframes, stop: Callable[[], bool] | None, cuts: CutConfig
     ) -> None:
         declared = source.declared()
-        if declared is not None and bool((keyframes.frame >= declared).any()):  # before a long video is tracked
+        if declared is not None and bool(
+            (keyframes.frame >= declared).any()
+        ):  # before a long video is tracked
             _check_end(keyframes, source.declared(exact=True) or declared)
         self.source = source
         self.keyframes = keyframes

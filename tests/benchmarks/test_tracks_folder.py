@@ -10,6 +10,7 @@ from benchmarking import method, open_benchmark, score, tracked
 from skimage import data
 
 from retracker.benchmarks.baselines import stay
+from retracker.benchmarks.corrections import regular_keyframes
 from retracker.benchmarks.watched import worst_stretch
 from retracker.media.image import write_image
 from retracker.types import FrameTracks
@@ -72,11 +73,32 @@ def test_a_tracker_of_whole_videos_is_not_corrected(tmp_path):
     assert scores["right"] == pytest.approx(0.1) and math.isnan(scores["corrections"])
 
 
-@pytest.mark.parametrize("name", ["lucas_kanade", "retracker"])
+@pytest.mark.parametrize("name", ["lucas_kanade", "lucas_kanade_plain", "retracker"])
 def test_real_trackers_follow_a_photograph_without_corrections(tmp_path, name):
     benchmark = open_benchmark("tracks_folder", write_clip(tmp_path, "a", num_frames=5))
     scores = score(benchmark, method=method("tracker", name))
     assert (scores["right"], scores["corrections"]) == (1, 0)
+
+
+@pytest.mark.parametrize("tracker", [Resting(), stay])
+def test_a_tracker_that_cannot_join_keyframes_starts_anew_at_each(tmp_path, tracker):
+    benchmark = open_benchmark("tracks_folder", write_clip(tmp_path, "a"), "benchmark.keyframe_every=4")
+    scores = score(benchmark, method=tracker)
+    # Frames 0, 4 and 8 are given, and do not count. In the others it is 3, 6, 9, 3, 6, 9, 3, 6 pixels away.
+    assert (scores["right"], scores["wrong"]) == (3 / 8, 2 / 8)
+
+
+def test_retracker_is_given_all_keyframes(tmp_path):
+    """The photograph stands still, so only the later keyframe leads to the labels before it."""
+    tracks = np.array([[[20.0, 30.0]], [[20.0, 30.0]], [[20.0, 30.0]], [[20.0, 34.0]], [[20.0, 34.0]]])
+    write_clip(tmp_path, "a", speed=0.0, num_frames=5, tracks=tracks)
+    item = (benchmark := open_benchmark("tracks_folder", tmp_path, "benchmark.keyframe_every=4")).read(0)
+    assert benchmark.run_method(method("tracker", "retracker"), item).tracks[3, 0, 1] > 32
+
+
+def test_a_keyframe_waits_for_the_next_label():
+    visible = torch.tensor([0, 1, 1, 1, 0, 0, 1, 1, 1, 1], dtype=torch.bool)[:, None]
+    assert regular_keyframes(visible, 3).nonzero()[:, 0].tolist() == [1, 6, 9]
 
 
 def test_frames_without_a_label_do_not_count(tmp_path):
