@@ -166,6 +166,7 @@ class PlainLucasKanadeStream(PointStream):
         super().__init__()
         window = (settings.window, settings.window)
         self._flow = partial(cv2.calcOpticalFlowPyrLK, winSize=window, maxLevel=settings.pyramid)
+        self._xy = np.zeros((0, 2))  # double: adding half a pixel must not round OpenCV's positions
         self._round_trip = settings.round_trip
         self._previous = np.zeros((0, 0), np.uint8)
 
@@ -174,16 +175,16 @@ class PlainLucasKanadeStream(PointStream):
         visible = self._last_visible == self._time  # the new ones
         moving = np.flatnonzero(~visible)
         if len(moving):
-            origin = self._xy[moving, None] - np.float32(HALF)
+            origin = (self._xy[moving, None] - HALF).astype(np.float32)
             forward, found, _ = self._flow(self._previous, grey, origin, None)
             back, _, _ = self._flow(grey, self._previous, forward, None)
             returned = np.linalg.norm(back - origin, axis=-1)[:, 0] < self._round_trip
-            self._xy[moving] = forward[:, 0] + np.float32(HALF)
+            self._xy[moving] = forward[:, 0].astype(np.float64) + HALF
             visible[moving] = returned & (found[:, 0] == 1)
         self._previous = grey
         self._time += 1
         return FrameTracks(
-            tracks=torch.tensor(self._xy),
+            tracks=torch.tensor(self._xy).float(),
             visible=torch.from_numpy(visible),
             confidence=torch.zeros(len(visible)),
             ids=torch.tensor(self._ids),

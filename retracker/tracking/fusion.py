@@ -23,6 +23,7 @@ from retracker.tracking.keyframes import FORWARD_LANES
 from retracker.types import Reason, Tracks
 
 SAME_PLACE = 5 / 256  # of the square root of a frame's area: runs that are so close mostly agree
+CLICK_PX = 2.0  # in small videos, at least the precision of a click
 # The probability that a run leaves its point in one frame: always, at confidence 0, and in a jump.
 LEAVES, LEAVES_UNSURE, LEAVES_JUMPING = 0.001, 0.02, 0.4
 JUMP = 1.2  # times ``SAME_PLACE``: a change of velocity that is as likely a jump as not
@@ -30,6 +31,7 @@ RETURNS = 0.3  # the probability to come back, as a share of that to leave
 STRAY_CLICK = 0.02  # the likelihood that a keyframe misleads about a run
 HIDDEN_AT_KEYFRAME = 0.2  # the likelihood that a run which still has its point hides it there
 HIDDEN_WEIGHT = 0.2  # of a run's support, where it hides its point
+AGE_EXPONENT = 0.1  # support falls with this power of the time since a run's keyframe
 SWITCH_COST = 2.0  # of changing to a run that is elsewhere, in negative log support
 REFUTED = 0.3  # a run is hidden where the keyframes that follow leave it less than this share of its trust
 ROUNDS = 3  # in which points that lose a place to another look for a different path
@@ -62,7 +64,7 @@ def fuse(
 ) -> Tracks:
     """The tracks (T N). Of the ``exclusive`` points, no two are visible within ``min_distance`` pixels,
     unless both are at their keyframes."""
-    radius = SAME_PLACE * math.sqrt(size[0] * size[1])
+    radius = max(CLICK_PX, SAME_PLACE * math.sqrt(size[0] * size[1]))
     runs = judge(candidates, radius)
     tracks, trust = blend(runs, best_path(runs, radius), radius)
     if min_distance is None:
@@ -149,7 +151,7 @@ def follow_probability(
 
 def best_path(runs: Judged, radius: float) -> Int[Tensor, "T N"]:
     """The lane to follow in each frame."""
-    weight = runs.weight
+    weight = runs.weight / (1 + runs.age) ** AGE_EXPONENT
     support = torch.zeros_like(weight)
     for lane in range(weight.shape[-1]):
         support += weight[..., lane, None] * nearness(runs.tracks - runs.tracks[:, :, lane, None], radius)
