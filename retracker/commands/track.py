@@ -16,7 +16,7 @@ from av.error import FFmpegError
 from jaxtyping import Float
 from torch import Tensor, nn
 
-from retracker.commands import measure, shell, tables
+from retracker.commands import measure, points, shell, tables
 from retracker.commands.arguments import DEFAULT_GRID, DEFAULT_SPACING
 from retracker.commands.inputs import Video, is_live, videos_named
 from retracker.commands.output_names import note_owner, output_names
@@ -40,6 +40,7 @@ from retracker.results.saving import save_tracks
 from retracker.tracking.checks import check_probability, check_tracker
 from retracker.tracking.cuts import CutFinder
 from retracker.tracking.live import FrameGrabber
+from retracker.tracking.memory import check_room
 from retracker.tracking.queries import Dense, Grid, Layout, Mask
 from retracker.tracking.video import track
 from retracker.types import VideoTracks
@@ -92,6 +93,7 @@ def check_arguments(args: Namespace) -> None:
             args.min_confidence is not None and "deeplabcut" not in formats,
             "--min-confidence: is for --save deeplabcut",
         ),
+        (not (args.min_distance is None or args.min_distance > 0), "--min-distance: expected more than 0 px"),
         (with_frames, "--grid-frame: is for --grid, --dense and --mask; queries name their frames"),
     )
     shell.check_folder("--out", args.out)
@@ -158,28 +160,27 @@ def write_format(
 def run_tracker(args: Namespace, model: nn.Module, source: FrameSource, name: str, stop: Stop) -> TrackResult:
     """Track the source's window; frames and queries of the result are numbered as in the whole video."""
     queries, names = chosen_queries(args, source)
-    total, window = source.declared(), source.window
-    if args.names is not None and len(names := tables.parse_names(args.names)) != len(queries):
-        raise ValueError(f"--names: expected one for each of the {len(queries)} points, got {len(names)}")
-    measure.check_angles(args, names, len(queries))
-    if total is not None:  # frames that will be looked at, chunk by chunk, and on the way back
-        chunks = queries[:, 0].split(args.points_per_chunk or len(queries))
-        back = sum(int(births.max()) + 1 for births in chunks if births.max() > 0)
-        total = len(chunks) * total + (back if args.backward else 0)
+    chosen = points.join(args, queries, names, source)
+    measure.check_angles(args, chosen.names, chosen.keyframes.num_points)
     device = next(model.parameters()).device.type
     precision = torch.autocast(device, dtype=torch.bfloat16) if args.precision == "bf16" else nullcontext()
-    options = ("backward", "image_size", "subpixel", "points_per_chunk", "max_size", "visible_threshold")
-    with shell.progress_bar(f"tracking {name}", total, "frames", COMPILING) as progress, precision:
-        result = track(model, source, queries, progress=progress, stop=stop, **shell.pick(args, *options))
+    options = shell.pick(args, "backward", "image_size", "subpixel", "max_size", "visible_threshold")
+    options |= {"names": chosen.keys, "min_distance": args.min_distance}
+    with precision:
+        passes = points.plan(args, model, source, chosen)
+        options["points_per_chunk"] = len(passes.chunks[0])
+        with shell.progress_bar(f"tracking {name}", passes.steps, "frames", COMPILING) as progress:
+            result = track(model, source, queries, progress=progress, stop=stop, **options)
+    result = replace(result, names=chosen.names)
+    window = source.window
     if window.start == 0 and window.stride == 1:
-        return replace(result, names=names)
-    assert result.queries is not None
-    births = window.start + result.queries[:, :1] * window.stride
+        return result
+    renumbered = replace(chosen.keyframes, frame=window.start + chosen.keyframes.frame * window.stride)
     return replace(
         result,
-        names=names,
         frames=window.start + torch.arange(len(result.tracks)) * window.stride,
-        queries=torch.cat([births, result.queries[:, 1:]], dim=-1),
+        queries=renumbered.first_queries(),
+        keyframes=None if result.keyframes is None else renumbered.table(),
         fps=result.fps and result.fps / window.stride,
         playback_fps=result.playback_fps and result.playback_fps / window.stride,
     )
@@ -195,10 +196,14 @@ def chosen_queries(
     window, names = source.window, None
     if args.queries is not None:
         queries, names = tables.read_for_video(args.queries, source)
+        if (earlier := points.earlier_keyframes(args.queries)) is not None:
+            queries = earlier[:, 1:]
     elif args.points is not None:
         queries = tables.parse_points(args.points)
     else:
-        queries = _layout(args, window).queries(source.size())
+        layout = _layout(args, window)
+        check_room(layout.count(source.size()), source.declared())
+        queries = layout.queries(source.size())
     if window.start == 0 and window.stride == 1:  # ``track`` checks the queries
         return queries, names
     t = queries[:, 0]

@@ -209,10 +209,8 @@ class _Clip:
     def __init__(
         self, source: FrameSource, keyframes: Keyframes, stop: Callable[[], bool] | None, cuts: CutConfig
     ) -> None:
-        declared = source.declared()
-        if declared is not None and bool(
-            (keyframes.frame >= declared).any()
-        ):  # before a long video is tracked
+        declared = source.declared()  # to refuse late queries before a long video is tracked
+        if declared is not None and bool((keyframes.frame >= declared).any()):
             _check_end(keyframes, source.declared(exact=True) or declared)
         self.source = source
         self.keyframes = keyframes

@@ -69,7 +69,8 @@ def parse_track(argv: Sequence[str] | None) -> argparse.Namespace:
     mask = "points where a picture of the frame's size is neither black nor transparent"
     points("--mask", type=Path, metavar="IMAGE", help=mask)
     add("--spacing", type=int, metavar="PX", help=f"between points in a mask (default: {DEFAULT_SPACING})")
-    add("--names", metavar="A,B,...", help="names of the points, in their order")
+    add("--names", metavar="A,B,...", help="names of the queries; those of one name are keyframes of a point")
+    add("--min-distance", type=float, metavar="PX", help="no two named points are visible within PX pixels")
     add_measuring(parser)
     add("--grid-frame", type=int, metavar="T", help="the frame of a grid or a mask (default: the first)")
 
@@ -77,7 +78,7 @@ def parse_track(argv: Sequence[str] | None) -> argparse.Namespace:
     add("--scenes", action="store_true", help="track nothing; list the scenes between hard cuts")
     _add_frames(parser)
     add("--max-size", type=int, metavar="N", help="longest frame side for refinement and drawing")
-    add("--points-per-chunk", type=int, metavar="N", help="track at most N points at a time")
+    add("--points-per-chunk", type=int, metavar="N", help="at most N points at a time (default: what fits)")
     add("--precision", choices=("fp32", "bf16"), default="fp32", help="the network's precision")
     add("--no-subpixel", dest="subpixel", action="store_false", help=NO_SUBPIXEL)
     visible = "minimum probability for a visible point, in [0, 1] (default: the model's)"

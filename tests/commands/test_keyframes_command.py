@@ -1,0 +1,52 @@
+"""``retracker track`` with points that are given in several frames, and with too many points."""
+
+import torch
+
+from retracker import read_tracks
+from retracker.tracking import passes
+
+TABLE = "t,x,y,name\n1,5,6,nose\n1,30,40,tail\n3,8.5,7,nose\n"
+
+
+def test_rows_of_one_name_are_one_point_and_keep_the_videos_frame_numbers(folder, run, capsys):
+    (folder / "q.csv").write_text(TABLE)
+    assert run("track clip.mp4 --queries q.csv --start 1 --stride 2 --end 4 --save npz --out a") == 0
+    result = read_tracks("a/clip_tracks.npz")
+    assert result.names == ("nose", "tail")
+    assert result.keyframes.tolist() == [[0, 1, 5, 6], [1, 1, 30, 40], [0, 3, 8.5, 7]]
+    assert result.tracks[:, 0].tolist() == [[5, 6], [8.5, 7]]
+    assert "3 queries are the keyframes of 2 points" in capsys.readouterr().out
+
+
+def test_an_earlier_result_gives_its_keyframes_again(folder, run):
+    (folder / "q.csv").write_text(TABLE)
+    assert run("track clip.mp4 --queries q.csv --end 4 --save npz --out a") == 0
+    assert run("track clip.mp4 --queries a/clip_tracks.npz --names same,same --end 4 --save npz --out b") == 0
+    first, second = (read_tracks(f"{out}/clip_tracks.npz") for out in "ab")
+    assert torch.equal(first.tracks, second.tracks)
+    assert second.names == ("same", "same")
+
+
+def test_the_points_of_an_earlier_result_stay_apart_whatever_their_names(run):
+    assert run("track clip.mp4 --points 0,5,6;2,30,40 --end 3 --save npz --out a") == 0
+    assert run("track clip.mp4 --queries a/clip_tracks.npz --names fish,fish --end 3 --save npz --out b") == 0
+    assert read_tracks("b/clip_tracks.npz").tracks.shape == (3, 2, 2)
+
+
+def test_named_points_keep_a_distance_on_request(run):
+    line = "track clip.mp4 --points 0,5,6;0,6,6 --end 3 --visible-threshold 0 --save npz --min-distance 500"
+    assert run(line) == 2
+    assert run(f"{line} --names a,b --out a") == 0
+    assert read_tracks("a/clip_tracks.npz").visible.sum(1).tolist() == [2, 1, 1]
+
+
+def test_a_grid_that_cannot_fit_is_refused_in_one_line(run, capsys):
+    assert run("track clip.mp4 --grid 1000000") == 2
+    [line] = capsys.readouterr().err.splitlines()
+    assert "1,000,000,000,000 points in" in line and "GB of memory" in line
+
+
+def test_many_points_are_announced_with_their_time(run, capsys, monkeypatch):
+    monkeypatch.setattr(passes, "MANY_POINTS", 3)
+    assert run("track clip.mp4 --grid 2 --points-per-chunk 3 --end 2 --save npz") == 0
+    assert capsys.readouterr().out.startswith("4 points, in 2 passes of 3: about ")
