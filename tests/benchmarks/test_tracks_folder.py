@@ -89,11 +89,11 @@ def test_a_tracker_that_cannot_join_keyframes_starts_anew_at_each(tmp_path, trac
 
 
 def test_retracker_is_given_all_keyframes(tmp_path):
-    """The photograph stands still, so only the later keyframe leads to the labels before it."""
-    tracks = np.array([[[20.0, 30.0]], [[20.0, 30.0]], [[20.0, 30.0]], [[20.0, 34.0]], [[20.0, 34.0]]])
+    """The photograph stands still, so only the later keyframe can bend the track before it."""
+    tracks = np.array([[[20.0, 30.0]], [[20.0, 30.0]], [[20.0, 30.0]], [[20.0, 32.0]], [[20.0, 32.0]]])
     write_clip(tmp_path, "a", speed=0.0, num_frames=5, tracks=tracks)
     item = (benchmark := open_benchmark("tracks_folder", tmp_path, "benchmark.keyframe_every=4")).read(0)
-    assert benchmark.run_method(method("tracker", "retracker"), item).tracks[3, 0, 1] > 32
+    assert benchmark.run_method(method("tracker", "retracker"), item).tracks[3, 0, 1] > 31
 
 
 def test_a_keyframe_waits_for_the_next_label():
