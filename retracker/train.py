@@ -150,7 +150,7 @@ def build_data(cfg: DictConfig) -> pl.LightningDataModule:
 def build_module(cfg: DictConfig, *, fresh: bool, resume: str | None = None) -> NetModule:
     """The net and how it is trained. ``fresh`` loads initial weights; Lightning loads those of ``resume``."""
     net_config = configure_net(cfg, fresh=fresh, resume=resume)
-    net = build_net(net_config)
+    net = build_net(net_config, cfg.pretrained, Path(cfg.paths.cache_dir))
     module = instantiate(cfg.module, _convert_="all")
     loss = type(module.keywords.get("loss"))
     check_kinds({"model": type(net), "module": module.func, "loss@module.loss": loss})

@@ -290,14 +290,15 @@ def check_weights(cfg: DictConfig) -> Finding:
     model = to_dict(cfg.model)
     has_checkpoints = any(Path(cfg.paths.output_dir).glob("checkpoints/*.ckpt"))
     resumes = has_checkpoints if cfg.resume == "auto" else cfg.resume is not None
-    if resumes or cfg.ckpt is not None or cfg.pretrained == "none" or not is_tracker(model):
+    fresh = not resumes and cfg.ckpt is None
+    if cfg.pretrained == "none" or not is_tracker(model):
         return Finding("weights", OK, "no pretrained ones are needed")
     try:
-        files = fetch_pretrained(model, cfg.pretrained, Path(cfg.paths.cache_dir))
+        files = fetch_pretrained(model, cfg.pretrained, Path(cfg.paths.cache_dir), fresh=fresh)
     except (FileNotFoundError, ValueError) as error:
         may_resume = cfg.resume == "auto" and DATE not in os.environ  # an earlier run, which has them
         return Finding("weights", WARNING if may_resume else FAILURE, str(error))
-    return Finding("weights", OK, ", ".join(map(str, files.values())) or "none to download")
+    return Finding("weights", OK, ", ".join(map(str, files.values())) or "nothing to download")
 
 
 def size(num_bytes: int) -> str:

@@ -3,13 +3,14 @@
 import importlib
 import inspect
 from collections.abc import Callable, Mapping
+from pathlib import Path
 from types import MappingProxyType
 from typing import Any
 
 import torch
 from torch import nn
 
-from retracker.checkpoint.pretrained import enumerate_names
+from retracker.checkpoint.pretrained import enumerate_names, load_external_weights
 from retracker.tracking.config import VisibilityConfig
 
 MODELS = "retracker.models."  # the only package that a checkpoint may name
@@ -19,16 +20,18 @@ UNCALIBRATED = MappingProxyType(
 )
 
 
-def build_net(config: Mapping) -> nn.Module:
+def build_net(config: Mapping, pretrained: str = "auto", cache_dir: Path | None = None) -> nn.Module:
     """Build a net from a nested mapping in which ``_target_`` names what builds it in ``retracker.models``.
 
     Nested mappings with a ``_target_`` are built first, lists item by item; all else is passed on.
-    What the configuration leaves open is ``fitted`` first.
+    What the configuration leaves open is ``fitted`` first. Parts that checkpoints do not hold get their
+    released weights from ``pretrained``, as in ``load_backbone_weights``.
     Raises ValueError for a foreign target and for keys that the target does not take or lacks.
     """
     net = _build(fitted(config), "config")
     if not isinstance(net, nn.Module):
         raise ValueError(f"config: expected a _target_ that builds a net, got a {type(net).__name__}")
+    load_external_weights(net, pretrained, cache_dir)
     return net
 
 

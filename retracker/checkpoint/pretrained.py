@@ -11,6 +11,7 @@ import warnings
 from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
+from typing import Any
 
 import safetensors.torch
 import torch
@@ -29,7 +30,7 @@ LFS_POINTER = b"version https://git-lfs"
 # What a download raises. The hub's HTTP library changes with its version, and the hub lets that library's
 # errors through, such as a proxy's refusal; they share a base with its own. The others come from its
 # downloader and from proxy settings that it does not support.
-DOWNLOAD_ERRORS = (*HfHubHTTPError.__bases__, OSError, RuntimeError, ValueError, ImportError)
+DOWNLOAD_ERRORS: tuple[Any, ...] = (*HfHubHTTPError.__bases__, OSError, RuntimeError, ValueError, ImportError)
 # What torch's unpickler raises, besides UnpicklingError, for bytes that are no pickle.
 DAMAGED = (RuntimeError, EOFError, OSError, ValueError, LookupError, AttributeError, TypeError, struct.error)
 SHOWN = 4  # names shown in a message before it says "and n more"
@@ -63,6 +64,17 @@ def load_backbone_weights(net: nn.Module, source: str, cache_dir: Path | None) -
         )
         loaded.append(f"{target.name}: random weights")
     return "; ".join(loaded)
+
+
+def load_external_weights(net: nn.Module, source: str, cache_dir: Path | None) -> None:
+    """Fill the frozen parts that checkpoints do not hold, unless the net only exists for its shapes."""
+    backbone = getattr(net, "backbone", net)
+    targets = backbone.external_targets() if isinstance(backbone, Backbone) else ()
+    if not targets or source == "none" or next(net.parameters()).is_meta:
+        return
+    files = find_weights(targets, source, cache_dir or _default_cache())
+    for target in targets:
+        _fit(target, files[target.name])
 
 
 def find_weights(targets: Sequence[WeightTarget], source: str, cache_dir: Path) -> dict[str, Path]:

@@ -2,13 +2,13 @@
 
 from collections.abc import Mapping
 from pathlib import Path
-from typing import Any
+from typing import cast
 
 import torch
 
 from retracker.checkpoint.building import build_net, is_tracker
 from retracker.checkpoint.pretrained import converted, find_weights, read_state
-from retracker.models.backbones.backbone import WeightTarget
+from retracker.models.backbones.backbone import Backbone
 from retracker.models.backbones.dino_layouts import HUB_IDS, REGISTERS, has_registers, to_timm, with_registers
 
 
@@ -38,24 +38,27 @@ def with_variant_of_pretrained(model: Mapping, source: str, cache_dir: Path) -> 
     name = _dinov2_name(model)
     if name is None or source == "none":
         return dict(model)
-    file = find_weights(_targets(model), source, cache_dir)[name]
+    file = find_weights(_backbone(model).weight_targets(), source, cache_dir)[name]
     return _with_variant(model, registers=REGISTERS in to_timm(read_state(file)))
 
 
-def fetch_pretrained(model: Mapping, source: str, cache_dir: Path) -> dict[str, Path]:
-    """The files that a tracker's backbone starts from, by part, downloaded and checked but not loaded."""
-    targets = _targets(with_variant_of_pretrained(model, source, cache_dir))
-    files = find_weights(targets, source, cache_dir)
+def fetch_pretrained(model: Mapping, source: str, cache_dir: Path, *, fresh: bool = True) -> dict[str, Path]:
+    """The files that a tracker's backbone needs, by part, downloaded and checked but not loaded.
+
+    Unless it starts ``fresh``, it only needs the parts that checkpoints do not hold.
+    """
+    backbone = _backbone(with_variant_of_pretrained(model, source, cache_dir) if fresh else model)
+    targets = backbone.external_targets() + (backbone.weight_targets() if fresh else ())
+    files = find_weights(targets, source, cache_dir) if targets else {}
     for target in targets:
         if target.name in files:
             converted(target, files[target.name])
     return files
 
 
-def _targets(model: Mapping) -> tuple[WeightTarget, ...]:
+def _backbone(model: Mapping) -> Backbone:
     with torch.device("meta"):  # only names and shapes are needed
-        backbone: Any = build_net(model["backbone"])
-    return backbone.weight_targets()
+        return cast(Backbone, build_net(model["backbone"]))
 
 
 def _dinov2_key(model: Mapping) -> str | None:

@@ -32,6 +32,10 @@ class Backbone(nn.Module):
         """The parts that can start from released weights: none, unless a subclass names them."""
         return ()
 
+    def external_targets(self) -> "tuple[WeightTarget, ...]":
+        """The frozen parts that checkpoints do not hold: they always get their released weights."""
+        return ()
+
     def train(self, mode: bool = True) -> "Backbone":
         """Switch the mode, but never let batch statistics move: a frame must not depend on its batch."""
         super().train(mode)

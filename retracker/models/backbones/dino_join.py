@@ -1,0 +1,53 @@
+"""Frozen DINOv2 as an addition to the coarsest map of a backbone that is trained already."""
+
+from dataclasses import replace
+from typing import Any
+
+import torch.nn.functional as F
+from jaxtyping import Float
+from torch import Tensor, nn
+
+from retracker.models.attention import zero_init
+from retracker.models.backbones.backbone import ImageNetNormalise, WeightTarget, pad_to_multiple, resample
+from retracker.models.backbones.dino import GRID_STRIDE, DinoBody
+from retracker.models.backbones.dino_layouts import published_names
+from retracker.types import FeatureLevel
+
+VIT = "body.vit."  # the prefix of the transformer's tensors
+
+
+class DinoJoin(nn.Module):
+    """Add what DINOv2 sees to a map of ``channels``, through a connection that starts at zero.
+
+    The transformer is no part of ``state_dict``: ``build_net`` fills it with its released weights.
+    """
+
+    def __init__(self, body: DinoBody, channels: int, hidden_channels: int) -> None:
+        super().__init__()
+        self.normalise = ImageNetNormalise()
+        self.body = body
+        self.from_tokens = nn.Conv2d(body.channels, hidden_channels, 1)
+        self.from_map = nn.Conv2d(channels, hidden_channels, 1)
+        self.to_map = zero_init(nn.Conv2d(hidden_channels, channels, 1))
+        self.register_state_dict_post_hook(_leave_out_transformer)
+
+    def forward(self, images: Float[Tensor, "B 3 H W"], level: FeatureLevel) -> Float[Tensor, "B C h w"]:
+        """The map of ``level``, which was computed from ``images`` (RGB in [0, 1]), with the addition."""
+        tokens = self.body(pad_to_multiple(self.normalise(images), GRID_STRIDE))
+        ratio = level.stride / self.body.stride
+        shift = (level.offset - self.body.offset) / self.body.stride
+        semantics = resample(self.from_tokens(tokens), level.map.shape[-2:], ratio, shift)
+        return level.map + self.to_map(F.gelu(semantics + self.from_map(level.map)))
+
+    def weight_target(self) -> WeightTarget:
+        """The transformer, in exactly the variant that the connection is trained with."""
+        return replace(self.body.weight_target(), other_names=published_names(self.body.model_name))
+
+    def _load_from_state_dict(self, state: dict[str, Tensor], prefix: str, *others: Any) -> None:
+        state.update(self.body.vit.state_dict(prefix=prefix + VIT))  # so that it does not count as missing
+        super()._load_from_state_dict(state, prefix, *others)
+
+
+def _leave_out_transformer(_join: nn.Module, state: dict[str, Tensor], prefix: str, _metadata: dict) -> None:
+    for key in [key for key in state if key.startswith(prefix + VIT)]:
+        del state[key]
