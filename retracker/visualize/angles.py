@@ -55,7 +55,9 @@ def _with_angle(canvas: Picture, xy: Float[np.ndarray, "3 2"], degrees: float) -
     layer.lines(np.stack([arc[:-1], arc[1:]], axis=1), 0.25 * mark, 1.0, ARC_COLOUR, rim=0.6)
     canvas = layer.onto(canvas)
     size = max(SMALLEST_TEXT, 3.6 * mark)
-    x, y = vertex + (radius + 1.5 * size) * outward[ARC_STEPS // 2]
+    middle = outward[ARC_STEPS // 2]
+    is_on_name = middle[0] > 0.5  # the vertex has its name on the right
+    x, y = vertex + middle * (-2 * size if is_on_name else radius + 1.5 * size)
     if 0 <= x <= width and 0 <= y <= height:
         text(canvas, (x, y), f"{degrees:.0f}°", size, anchor="mm")
     return canvas

@@ -77,7 +77,8 @@ export function drawAngle(context, places, degrees, tilt) {
     context.stroke();
   }
   const words = `${degrees.toFixed(0)}°`;
-  const { x, y } = away(vertex, start + sweep / 2, radius + 20);
+  const middle = start + sweep / 2;
+  const { x, y } = away(vertex, middle, Math.cos(middle) > 0.5 ? -30 : radius + 20); // the vertex has its name on the right
   context.font = FONT;
   text(context, words, x - context.measureText(words).width / 2, y, ARC);
 }

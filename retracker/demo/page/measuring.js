@@ -272,7 +272,7 @@ export class Measuring {
     const { clip, work, points, t } = this.view;
     if (!clip) return {};
     const plotted = this.quantity !== "confidence";
-    const ruler = plotted && !this.ruler.ends ? work.ruler : null;
+    const ruler = plotted && !isOfAngles(this.quantity) && !this.ruler.ends ? work.ruler : null;
     const ends = this.ruler.ends ?? (ruler && [ruler.start, ruler.end]);
     const angles = this.chosen.angles.map((ids) => ({ points: ids.map((id) => points.get(id)), degrees: this.motion.at(ids, "angle", t) }));
     return {
