@@ -85,8 +85,8 @@ class ReTrackerPoints(TrackingModel):
         features["likelihood"] = np.where(given, features.get("likelihood", 1.0), likelihood)
         kept = visible.reshape(-1) & (given | (confidence.reshape(-1) >= THRESHOLD.value))
         show_info(
-            f"ReTracker kept {kept.sum()} of {len(kept)} keypoints: those that are visible with a confidence "
-            f"of {THRESHOLD.value:g} or more. You can change that in {THRESHOLD_MENU}."
+            f"Confidence {THRESHOLD.value:g} or more: kept {kept.sum()} of {len(kept)} keypoints. "
+            f"Change the threshold in {THRESHOLD_MENU}."
         )
         return TrackingWorkerOutput(
             keypoints=rows[kept], keypoint_features=features[kept].reset_index(drop=True)

@@ -11,6 +11,7 @@ from retracker.napari.point_tables import KEY, PLACE, POSITION, frames_of, is_ac
 from retracker.visualize.drawing import rainbow
 
 TEXT = {"color": "white", "size": 9, "translation": [0, -4, 4]}
+FAINT = 0.4  # opacity; a small ring alone looks like a disc
 
 
 def place_of(film: Image) -> dict:
@@ -20,12 +21,13 @@ def place_of(film: Image) -> dict:
 def show_points(points: Points, table: pd.DataFrame, film: Image, min_confidence: float) -> None:
     """Give a layer the features and the look of a table, which has a row for each of its points.
 
-    Labels are discs with a name. Points that are hidden or less confident are rings without one.
+    Labels are discs with a name. Points that are hidden or less confident are faint rings without one.
     """
     accepted = is_accepted(table, min_confidence)
     points.features = table.drop(columns=POSITION).assign(accepted=accepted).reset_index(drop=True)
     points.symbol = np.where(accepted, "disc", "ring")
-    points.face_color = points.border_color = _colours(table, film)
+    opacity = np.where(accepted, 1.0, FAINT)
+    points.face_color = points.border_color = np.column_stack([_colours(table, film), opacity])
     if column := name_column(table):
         points.text = TEXT | {
             "string": {"array": np.where(accepted, table[column].to_numpy(str), ""), "default": ""}

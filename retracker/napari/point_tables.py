@@ -15,6 +15,7 @@ from napari.layers import Image, Points
 
 from retracker.media.labels import PIXEL_CENTRE
 from retracker.media.track_files import distinct
+from retracker.napari.confidence import is_tracked
 from retracker.napari.tracking import to_yx
 from retracker.tracking.keyframes import affected_frames
 from retracker.types import Tracks
@@ -61,6 +62,9 @@ def table_of_labels(points: Points, film: Image, now: Sequence[float]) -> pd.Dat
     column = name_column(table)
     names = _texts(table[column]) if column else pd.Series("", table.index)
     animals = _animals(table)
+    likelihood = table["likelihood"].to_numpy(float) if "likelihood" in table else np.ones(len(table))
+    table["keyframe"] = ~is_tracked(likelihood, points.data[:, -2:])  # not what a merge has brought in
+    table["confidence"] = np.where(table["keyframe"], 1.0, likelihood)
 
     # A name that occurs twice in a frame was copied by napari, or names a kind of thing: it joins nothing.
     point = animals + "\n" + names.map(lambda name: normalize("NFC", name))
@@ -73,7 +77,9 @@ def table_of_labels(points: Points, film: Image, now: Sequence[float]) -> pd.Dat
         table[column] = table["track"].map(dict(enumerate(own)))
     table = table[(table["track"] >= 0) & table["frame"].between(0, len(frames_of(film)) - 1)]
     inside = _inside(table, film)
-    return as_tracked(table).assign(visible=inside, confidence=inside.astype(float), keyframe=inside)
+    return as_tracked(table).assign(
+        visible=inside, confidence=table["confidence"] * inside, keyframe=table["keyframe"] & inside
+    )
 
 
 def table_of_result(points: Points, film: Image) -> pd.DataFrame:

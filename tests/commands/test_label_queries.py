@@ -39,3 +39,11 @@ def test_deeplabcut_gets_the_positions_that_pass_a_stated_threshold(run, capsys,
         kept = [x != "" for _, x, *_ in list(csv.reader(file))[3:]]
     assert kept == (result.visible & (result.confidence >= threshold))[:, 0].tolist()
     assert kept[:3] == [False, False, True]
+
+
+@pytest.mark.usefixtures("labels")
+def test_a_point_passes_through_all_its_labelled_frames(run):
+    assert run("track clip.mp4 --queries labels.csv --save npz") == 0
+    result = read_tracks("out/clip_tracks.npz")
+    assert result.names == ("nose", "tail")
+    assert result.tracks[[2, 5], 0].tolist() == [[30.5, 20.5], [33.5, 22.5]]

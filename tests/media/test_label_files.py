@@ -62,6 +62,17 @@ def test_a_prediction_starts_its_point_where_it_is_first_confident(write):
     assert (labels.queries.tolist(), labels.names) == ([[1, 3.5, 3.5], [2, 6.5, 6.5]], ("nose", "tail"))
 
 
+def test_deeplabcuts_columns_may_spell_a_name_in_two_forms_and_have_notes_beside_them(write):
+    path = write("scorer,me,me,\nbodyparts,\u00e4,a\u0308,\ncoords,x,y,note\n2,1,1,checked\n")
+    assert read_labels(path).names == ("\u00e4",)
+
+
+def test_fijis_points_without_a_frame_are_said_to_be_in_the_first(write):
+    labels = read_labels(write(" ,X,Y\n1,5,6\n"))
+    assert labels.queries.tolist() == [[0, 5.5, 6.5]]
+    assert "in the first frame" in labels.description
+
+
 def test_only_the_frames_that_are_tracked_count(write):
     path = write(TABLES["DeepLabCut"][0])
     labels = find_labels(path, window=Window(start=1, stride=3))
@@ -129,7 +140,7 @@ def test_fijis_selections_are_read_with_their_frames(tmp_path, microscope):
         return roi
 
     oval = roifile.ImagejRoi(roitype=roifile.ROI_TYPE.OVAL, left=35, right=46, top=25, bottom=36)
-    oval.name, oval.position = "0003-0030-0040", 3
+    oval.name = "0003-0030-0040"
     selections = [
         points([[80.25, 60]], name="nose", position=3),
         oval,

@@ -15,7 +15,7 @@ from napari_builtins.io import csv_to_layer_data, napari_write_points
 
 from retracker.media.labels.reading import read_labels
 from retracker.media.video import read_video, write_video
-from retracker.napari.confidence import ConfidenceThreshold
+from retracker.napari.confidence import ConfidenceThreshold, to_likelihood
 from retracker.napari.films import get_film_reader
 from retracker.napari.widget import TrackPoints
 
@@ -100,6 +100,16 @@ def test_labels_of_one_name_are_keyframes_and_a_copied_name_is_numbered(widget, 
     assert result.features["name"].tolist() == ["\u00e4", "b", "b_2"] * 5
     assert result.data[row_of(result, "\u00e4", 3)].tolist() == given[1]
     assert keyframes(result) == [("b", 0), ("b_2", 0), ("\u00e4", 0), ("\u00e4", 3)]
+
+
+def test_of_deeplabcuts_labels_those_of_a_person_are_keyframes_of_their_animal(widget, film):
+    given = np.array([[0, 20.0, 30], [0, 40, 11], [2, 9, 9], [3, 41, 12]])
+    likelihood = np.where([0, 0, 1, 0], to_likelihood(np.full(4, 0.9), given[:, 1:]), 1.0)
+    features = {"label": ["nose"] * 4, "id": ["a", "b", "a", "b"], "likelihood": likelihood}
+    result = widget(Image(film), Points(given, features=features), frame=0)
+    assert result.features["label"].tolist() == ["nose"] * 10
+    assert result.features["id"].tolist() == ["a", "b"] * 5
+    assert result.data[result.features["keyframe"]].tolist() == given[[0, 1, 3]].tolist()
 
 
 def test_a_correction_is_a_keyframe_that_also_changes_the_frames_before_it(widget, tracked):

@@ -133,7 +133,7 @@ def _selections(path: Path, contents: list[bytes], video: LabelledVideo) -> Labe
         selections = [roifile.ImagejRoi.frombytes(content) for content in contents]
     except DAMAGED as error:
         raise ValueError(f"{path}: holds a damaged selection of Fiji ({error})") from error
-    labels = []
+    labels, remark = [], ""
     for roi in selections:
         if roi.roitype == roifile.ROI_TYPE.POINT:
             points = (roi.coordinates().astype(float) + PIXEL_CENTRE).tolist()
@@ -146,15 +146,19 @@ def _selections(path: Path, contents: list[bytes], video: LabelledVideo) -> Labe
         name = roi.name if len(points) == 1 and not re.fullmatch(r"\d{4,}(-\d+)+", roi.name) else ""
         planes = [0] * len(points) if roi.counter_positions is None else roi.counter_positions.tolist()
         for (x, y), plane in zip(points, planes, strict=False):
-            labels.append(Label(name, _frame_of_selection(roi, plane, video), x, y))
-    return LabelFile("Fiji", labels)
+            frame = _frame_of_selection(roi, plane, video)
+            labels.append(Label(name, frame or 0, x, y))
+            remark = "in the first frame where a selection stores none" if frame is None else remark
+    return LabelFile("Fiji", labels, remark=remark)
 
 
-def _frame_of_selection(roi: Any, plane: int, video: LabelledVideo) -> int:
+def _frame_of_selection(roi: Any, plane: int, video: LabelledVideo) -> int | None:
     """Fiji counts from 1, and stores 0 for what belongs to all frames. A point may have its own ``plane``."""
     if not plane and (roi.t_position or roi.z_position):
         return (roi.t_position if roi.t_position > 1 else max(roi.z_position, 1)) - 1
-    return max((plane or roi.position) - 1, 0) // video.calibration.planes_per_frame
+    named = re.match(r"(\d{4,})-\d+-\d+", roi.name)  # the ROI Manager's names are slice-y-x
+    plane = plane or roi.position or (int(named[1]) if named else 0)
+    return (plane - 1) // video.calibration.planes_per_frame if plane > 0 else None
 
 
 def _tracker(path: Path, content: bytes) -> LabelFile:

@@ -88,7 +88,7 @@ def stem_of(path: str) -> str:
 
 def point_name(animal: str, part: str, num_animals: int) -> str:
     """The name of a body part; among several animals, it starts with the animal's."""
-    return f"{animal}_{part}" if animal and num_animals > 1 else part
+    return normalize("NFC", f"{animal}_{part}" if animal and num_animals > 1 else part)
 
 
 def _calibration(tiff: TiffFile) -> Calibration:

@@ -51,6 +51,7 @@ def _reader_for(header: list[str], above: list[list[str]]) -> Reader | None:
         ({"position_x", "position_y", "frame"} <= names, _trackmate),
         (has_fiji_position and any(name.startswith("track n") for name in names), _manual_tracking),
         (has_fiji_position and has_fiji_columns and "t" not in names, _fiji_results),
+        ({"x", "y", "slice"} <= names and not {"t", "frame"} & names, _fiji_results),
         ("pixelx" in map(_without_subscript, names) or (has_tracker_title and {"t", "x"} <= names), _tracker),
     )
     return next((read for fits, read in kinds if fits), None)
@@ -85,7 +86,7 @@ def _deeplabcut_columns(sheet: Sheet) -> dict[str, dict[str, int]]:
     num_animals = len(set(animals[first:]) - {""})
     columns: dict[str, dict[str, int]] = {}
     for place in range(first, len(sheet.names)):
-        if sheet.names[place]:
+        if sheet.names[place] in ("x", "y", "likelihood"):
             name = point_name(animals[place] if animals else "", headings["bodyparts"][place], num_animals)
             if columns.setdefault(name, {}).setdefault(sheet.names[place], place) != place:
                 raise sheet.mistake(f"expected one column {sheet.names[place]} for {name!r}, got several")
@@ -185,7 +186,8 @@ def _fiji_results(sheet: Sheet, video: LabelledVideo) -> LabelFile:
             t = 0 if frame is None else row.frame(frame, first=1)
             yield Label(row.text(name), t, column + centre, line + centre)
 
-    return LabelFile("Fiji", labels(), remark=_units_remark(video.calibration))
+    where = "all in the first frame, for want of a column Slice or Frame, " if frame is None else ""
+    return LabelFile("Fiji", labels(), remark=where + _units_remark(video.calibration))
 
 
 def _manual_tracking(sheet: Sheet, _video: LabelledVideo) -> LabelFile:
