@@ -30,7 +30,7 @@ from retracker.cpu import (
     sparse,
 )
 from retracker.cpu.fingerprints import is_as_tested
-from retracker.cpu.jit import Unsupported
+from retracker.cpu.jit import Unsupported, can_compile
 from retracker.cpu.layers import Forward
 from retracker.cpu.threads import divided_threads, own_threads, spare_threads
 from retracker.models import ops as network
@@ -94,7 +94,7 @@ Result = TypeVar("Result")
 def can_accelerate(net: ReTracker) -> bool:
     """Whether the network asks for it and is on a processor with AVX2, and nobody asks for bf16."""
     on_cpu = next(net.parameters()).device.type == "cpu"
-    return net.fast_cpu and on_cpu and not torch.is_autocast_enabled("cpu") and has_avx2()
+    return net.fast_cpu and on_cpu and not torch.is_autocast_enabled("cpu") and has_avx2() and can_compile()
 
 
 def is_accelerated(net: ReTracker) -> bool:
@@ -169,7 +169,7 @@ def map_groups(net: ReTracker, work: Callable[[Group], Result], groups: Sequence
 
 @cache
 def _tracker_kernels() -> Kernels:
-    return _usable(TRACKER_OPERATORS)
+    return _usable(TRACKER_OPERATORS) if can_compile() else {}
 
 
 def _usable(table: Kernels) -> Kernels:

@@ -56,7 +56,7 @@ def _check(image: Tensor, xy: Tensor, affine: Tensor, window: PatchWindow) -> No
 @jit
 def _luma(pixels: Array, red: np.float32, green: np.float32, blue: np.float32) -> Array:
     grey = np.empty(pixels.shape[:2], np.float32)
-    flat, out = pixels.ravel(), grey.ravel()
+    flat, out = pixels.reshape(-1), grey.reshape(-1)
     for i in range(len(out)):
         out[i] = red * flat[3 * i] + green * flat[3 * i + 1] + blue * flat[3 * i + 2]
     return grey

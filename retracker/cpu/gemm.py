@@ -96,7 +96,7 @@ def convolve(image: Array, weights: Weights, geometry: Geometry, least: float, o
     lines = image.reshape(height, width * channels)
     apart = stride[1] * channels  # numbers from one cell's window to the next
     integers = np.empty((size[0], (ROWS - 1) * apart + size[1] * channels + 1), np.int16)
-    starts = np.arange(ROWS) * apart
+    starts = _multiples(ROWS, apart)
     steps = np.empty(ROWS, np.float32)
     for row in range(rows):
         for column in range(0, columns, ROWS):
@@ -130,7 +130,15 @@ def convolve_tiles(image: Array, weights: Weights, least: float, out: Array) -> 
 def _buffers(rows: int, depth: int) -> tuple[Array, Array, Array]:
     """For rows of integers, where they start, and their steps."""
     depth += depth % 2
-    return np.zeros((rows, depth), np.int16), np.arange(rows) * depth, np.empty(rows, np.float32)
+    return np.zeros((rows, depth), np.int16), _multiples(rows, depth), np.empty(rows, np.float32)
+
+
+@inline
+def _multiples(count: int, step: int) -> Array:
+    multiples = np.empty(count, np.intp)
+    for n in range(count):
+        multiples[n] = n * step
+    return multiples
 
 
 @inline
@@ -314,7 +322,7 @@ def dot_products(rows: Array, columns: Array, spare: int = 0) -> Array:
     panels = np.zeros((-(-(len(columns) + spare) // LANES), columns.shape[1] + 1, LANES), np.float32)
     lay_out(columns, np.intp(0), panels)
     out = np.empty((len(rows), len(panels) * LANES), np.float32)
-    matmul(rows, np.arange(len(rows)) * rows.shape[1], 1, panels, out)
+    matmul(rows, _multiples(len(rows), rows.shape[1]), 1, panels, out)
     return out
 
 

@@ -55,7 +55,7 @@ def unpadded(images: Tensor) -> ScaledImage:
 
 @jit
 def _grey_statistics(pixels: Array) -> tuple[float, float]:
-    flat = pixels.ravel()
+    flat = pixels.reshape(-1)
     count = len(flat) // 3
     total = squares = 0
     for i in range(count):
@@ -89,7 +89,7 @@ def crop(pixels: Array, scaling: Scaling, left: int, top: int, out: Array) -> No
 def _scale_row(pixels: Array, at: int, first: int, end: int, offset: float, gain: float, out: Array) -> None:
     """The bytes from a flat index on, into ``out`` from ``first`` to ``end``; zeros behind them."""
     if end - first < LANES:  # no vector fits
-        flat = pixels.ravel()
+        flat = pixels.reshape(-1)
         for k in range(first, end):
             out[k] = (flat[at + k] - offset) * gain
     else:

@@ -34,7 +34,7 @@ def relu_of_sum_with_sine(first: Tensor, angles: Tensor, last: Tensor) -> Tensor
     maps = cells_of(first), cells_of(angles), cells_of(last)
     if not maps[0].shape == maps[1].shape == maps[2].shape:
         raise Unsupported
-    return map_of(_relu_of_sum_with_sine(*maps))
+    return map_of(_relu_of_sum_with_sine(*(x.ravel() for x in maps)).reshape(maps[0].shape))
 
 
 def cells_of(x: Float[Tensor, "B C H W"]) -> Array:
@@ -52,17 +52,16 @@ def map_of(image: Array) -> Float[Tensor, "1 C H W"]:
 
 
 @jit
-def _relu_of_sum_with_sine(first: Array, angles: Array, last: Array) -> Array:
-    summed = np.empty_like(first)
-    one, radians, other, out = first.ravel(), angles.ravel(), last.ravel(), summed.ravel()
+def _relu_of_sum_with_sine(first: Array, radians: Array, last: Array) -> Array:
+    out = np.empty(len(first), np.float32)
     for k in range(len(out)):
         turns = radians[k] * np.float32(0.5 / np.pi)
         x = turns - np.rint(turns)
         sine = np.float32(0)
         for coefficient in SINE:
             sine = sine * x * x + coefficient
-        out[k] = max(one[k] + x * sine + other[k], np.float32(0))
-    return summed
+        out[k] = max(first[k] + x * sine + last[k], np.float32(0))
+    return out
 
 
 @jit

@@ -6,12 +6,13 @@ the registers that a processor has, and instructions. Arrays are contiguous; ind
 
 import operator
 from collections.abc import Callable
+from functools import partial
 from typing import Any
 
 import numpy as np
 from llvmlite import ir
 from numba.core import cgutils, types
-from numba.extending import intrinsic, models, overload, register_model
+from numba.extending import intrinsic, lower_builtin, models, register_model, type_callable
 
 from retracker.cpu.jit import Array, inline
 
@@ -58,13 +59,7 @@ def instruction(result: Any, *kinds: Any) -> Callable[[Callable], Any]:
 
     def decorate(emit: Callable) -> Any:
         def generate(context: Any, builder: Any, signature: Any, arguments: Any) -> Any:
-            def convert(value: Any, given: Any, kind: Any) -> Any:
-                if kind is types.Array:
-                    return context.make_array(given)(context, builder, value).data
-                if kind is FLOATS and given != FLOATS:
-                    return _repeat(builder, context.cast(builder, value, given, types.float32))
-                return context.cast(builder, value, given, kind)
-
+            convert = partial(_convert, context, builder)
             values = cgutils.unpack_tuple(builder, arguments[0])
             emitted = emit(builder, *map(convert, values, signature.args[0], kinds))
             return context.get_dummy_value() if result is types.void else emitted
@@ -72,6 +67,14 @@ def instruction(result: Any, *kinds: Any) -> Callable[[Callable], Any]:
         return intrinsic(lambda _, *given: (result(types.StarArgTuple.from_types(given)), generate))
 
     return decorate
+
+
+def _convert(context: Any, builder: Any, value: Any, given: Any, kind: Any) -> Any:
+    if kind is types.Array:
+        return context.data_model_manager[given].get(builder, value, "data")
+    if kind is FLOATS and given != FLOATS:
+        return _repeat(builder, context.cast(builder, value, given, types.float32))
+    return context.cast(builder, value, given, kind)
 
 
 def _repeat(builder: Any, value: Any) -> Any:
@@ -143,7 +146,10 @@ def total(builder: Any, lanes: Any) -> Any:
 def largest(numbers: Array) -> np.float32:
     """Of a contiguous row."""
     if len(numbers) < LANES:
-        return numbers.max()
+        highest = numbers[0]
+        for k in range(len(numbers)):
+            highest = max(highest, numbers[k])
+        return highest
     most = load(numbers, len(numbers) - LANES)
     for k in range(0, len(numbers) - LANES, LANES):
         most = at_least(most, load(numbers, k))
@@ -165,10 +171,14 @@ def _fold(builder: Any, lanes: Any, combine: Callable) -> Any:
 
 def _define(operation: Callable, name: str) -> None:
     """An operator between vectors, or a vector and a number. A product and a sum may be fused."""
-    emit = instruction(FLOATS, FLOATS, FLOATS)(
-        lambda builder, a, b: getattr(builder, name)(a, b, flags=["contract"])
-    )
-    overload(operation)(lambda a, b: (lambda a, b: emit(a, b)) if FLOATS in (a, b) else None)
+
+    def generate(context: Any, builder: Any, signature: Any, arguments: Any) -> Any:
+        operands = map(partial(_convert, context, builder), arguments, signature.args, (FLOATS, FLOATS))
+        return getattr(builder, name)(*operands, flags=["contract"])
+
+    type_callable(operation)(lambda _: lambda a, b: FLOATS if FLOATS in (a, b) else None)
+    for kinds in ((Vector, Vector), (Vector, types.Any), (types.Any, Vector)):
+        lower_builtin(operation, *kinds)(generate)
 
 
 for _operation, _name in {

@@ -5,6 +5,7 @@ from collections import defaultdict
 from copy import deepcopy
 from functools import reduce
 
+import numba
 import pytest
 import torch
 from skimage import data
@@ -13,7 +14,7 @@ from torch.nn.utils import parametrizations, prune
 
 from retracker import Grid, OnlineTracker, PairMatcher, load, match, track
 from retracker.checkpoint import build_net
-from retracker.cpu.accelerate import accelerate, has_avx2, inference
+from retracker.cpu.accelerate import accelerate, can_accelerate, has_avx2, inference
 from retracker.cpu.sparse import SparseMap
 from retracker.geometry.coords import sample_patches
 from retracker.media.resizing import resize, resize_bytes
@@ -313,3 +314,8 @@ def test_a_finest_level_that_is_matched_is_dense():
     net.coarse = CoarseMatcher(16, level=2, heads=1, blocks=0, pool=8, window=1, backend="full")
     features = OnlineTracker(net, image_size=32, subpixel=False).encode(PHOTO).features
     assert features.matching.map.shape == (1, 16, 16, 16)
+
+
+def test_pytorch_computes_where_numba_is_switched_off(monkeypatch):
+    monkeypatch.setattr(numba.config, "DISABLE_JIT", 1)
+    assert not can_accelerate(load("tiny"))

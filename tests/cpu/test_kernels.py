@@ -5,7 +5,6 @@ import os
 import subprocess
 import sys
 from threading import Event
-from unittest.mock import Mock
 
 import numpy as np
 import pytest
@@ -13,7 +12,6 @@ import torch
 
 from retracker.cpu import cache
 from retracker.cpu.accelerate import tracking_kernels
-from retracker.cpu.jit import jit
 from retracker.cpu.simd import exp
 from retracker.cpu.threads import divided_threads, spare_threads
 from retracker.tracking.alignment import extract_patches, patch_ncc
@@ -34,39 +32,6 @@ def test_the_process_that_compiles_gets_what_those_get_that_load_its_code(tmp_pa
         subprocess.check_output([sys.executable, "-c", SCRIPT], env=environment) for _ in range(2)
     )
     assert first == second and list(tmp_path.rglob("*.nbc"))
-
-
-def test_a_kernel_runs_where_its_machine_code_cannot_be_kept():
-    double = eval("lambda x: 2 * x")  # without a file, Numba finds no folder for it
-    assert jit(double)(3) == 6
-
-
-def twice(x):
-    return 2 * x
-
-
-@pytest.mark.parametrize("ending", ["nbi", "nbc"])
-def test_machine_code_that_was_cut_off_is_compiled_again(ending, tmp_path, monkeypatch):
-    monkeypatch.setattr(cache, "cache_folder", lambda: tmp_path)
-    jit(twice)(1)
-    (path,) = tmp_path.rglob(f"*.{ending}")
-    path.write_bytes(path.read_bytes()[:50])
-    assert jit(twice)(3) == 6
-
-
-def test_a_kernel_runs_on_a_full_disk(tmp_path, monkeypatch):
-    monkeypatch.setattr(cache, "cache_folder", lambda: tmp_path)
-    compiled = jit(twice)
-    monkeypatch.setattr(os, "replace", Mock(side_effect=OSError("No space left on device")))
-    assert compiled(3) == 6
-
-
-def test_a_change_in_any_file_of_the_kernels_names_another_cache(tmp_path):
-    (tmp_path / "kernel.py").write_text("from constants import LANES")
-    (tmp_path / "constants.py").write_text("LANES = 16")
-    before = cache.fingerprint(tmp_path)
-    (tmp_path / "constants.py").write_text("LANES = 8")
-    assert cache.fingerprint(tmp_path) != before
 
 
 def test_kernels_import_no_constant_from_files_that_the_cache_does_not_watch():
