@@ -130,6 +130,7 @@ class Benchmark(ABC, Generic[Item, Answer]):
     columns: Sequence[Column]
     headline: Sequence[Column]  # the few that papers report, for the table of all benchmarks
     curves: Sequence[Curve] = ()
+    lists_items = False  # whether tables have a row for each item, too
     ranked_by: str  # the metric that finds the worst items; higher is better
 
     def __len__(self) -> int:

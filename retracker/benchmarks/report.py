@@ -182,14 +182,28 @@ def _measured(benchmark: Benchmark, results: Results, group: str) -> list[Row]:
     return rows
 
 
+def _item_rows(benchmark: Benchmark, results: Results) -> Iterator[Row]:
+    """A section for each item, with a row for each method."""
+    percent = {column.metric for column in benchmark.columns if column.percent}
+    for item in results[0].scores:
+        yield Row("heading", item)
+        for result in results:
+            values = {name: 100 * x if name in percent else x for name, x in result.scores[item].items()}
+            yield Row("baseline", result.name, values, origin="here")
+
+
 def _contents(benchmark: Benchmark, results: Results, limit: int | None) -> tuple[list[Row], list[str]]:
     """The rows and footnotes of a run's table.
 
-    The ``limit`` best comparable published rows are shown, and half as many others; None: all.
+    The ``limit`` best comparable published rows are shown, and half as many others; None: all. Items get
+    rows of their own only if there are no more than ``limit``.
     """
     rows = []
+    if benchmark.lists_items and 1 < len(results[0].scores) <= (limit or math.inf):
+        rows += _item_rows(benchmark, results)
+    has_sections = bool(rows) or len(results[0].means) > 1
     for group in results[0].means:
-        if len(results[0].means) > 1:
+        if has_sections:
             count = sum(group in (ALL, name) for name in results[0].groups.values())
             rows.append(Row("heading", f"{group} ({_count(count, UNITS[benchmark.kind][0])})"))
         rows += _measured(benchmark, results, group)

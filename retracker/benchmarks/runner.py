@@ -209,7 +209,8 @@ class Evaluation:
         folder.mkdir()
         for place, index in enumerate(worst[:count], start=1):
             item, path = benchmark.read(index), folder / f"{place:02d}_{slug(benchmark.items[index])}"
-            yield benchmark.picture(item, self._answer(self.methods[-1], item), path)
+            benchmark.picture(item, self._answer(self.methods[-1], item), path)
+            yield from sorted(folder.glob(f"{place:02d}_*"))  # a benchmark may draw more than one
 
     def _answer(self, method: NamedMethod, item: Any) -> Any:
         seed_all()

@@ -35,6 +35,8 @@ DEFAULT_TOLERANCE = 8 / 256  # of the square root of a frame's area, as for ``co
 class TracksFolderBenchmark(WatchedBenchmark):
     """Raises FileNotFoundError or ValueError if ``root`` is no local folder with labelled videos."""
 
+    lists_items = True
+
     def __init__(
         self,
         name: str,
@@ -108,6 +110,7 @@ class TracksFolderBenchmark(WatchedBenchmark):
             name=f"{self.name}/{clip.folder}",
             tolerance=self._tolerance_of(clip.labels, source.size()),
             weight=self.weights[index],
+            ids=tuple(points.nonzero()[:, 0].tolist()),
             keyframes=None
             if self.keyframe_every is None
             else regular_keyframes(visible, self.keyframe_every),

@@ -17,6 +17,7 @@ from jaxtyping import Bool
 from torch import Tensor
 
 from retracker.benchmarks.corrections import PATIENCE, track_and_correct, track_from_latest
+from retracker.benchmarks.failures import draw_failures, longest_failures
 from retracker.benchmarks.protocol import Column, KeyframeMethod, OnlineMethod, Scores, Tracked, Tracker
 from retracker.benchmarks.tracking import (
     ANSWER,
@@ -26,6 +27,7 @@ from retracker.benchmarks.tracking import (
     checked_answer,
     queries_txy,
 )
+from retracker.media.image import write_image
 from retracker.media.sources import FrameSource
 from retracker.media.video import write_video
 from retracker.metrics.labelled import SURE, WRONG_FROM, outcomes
@@ -70,6 +72,7 @@ class LabelledVideo(VideoSample):
     video: Frames  # type: ignore[assignment]  # not a tensor: users' videos are long
     tolerance: float  # pixels
     weight: float  # in the mean: one over the number of videos of its kind
+    ids: tuple[int, ...] | None = None  # of the points in their file; None: 0, 1, 2, ...
     keyframes: Bool[Tensor, "T N"] | None = None  # the labels that trackers are given; None: the queries
 
     @property
@@ -130,8 +133,17 @@ class WatchedBenchmark(TrackBenchmark, ABC):
         return means
 
     def picture(self, item: VideoSample, answer: Tracked, path: Path) -> Path:
-        """An mp4 of the worst stretch, with prediction and labels side by side."""
+        """An mp4 of the worst stretch, with prediction and labels side by side.
+
+        Beside it goes a sheet with close-ups of the longest failures, if there are any.
+        """
         assert isinstance(item, LabelledVideo)
+        missed = item.counted & ~outcomes(answer, item.tracks, item.tolerance).right
+        if failures := longest_failures(missed, item.visible):
+            ids = list(item.ids or range(item.tracks.shape[1]))
+            sheet = draw_failures(item.video.source, failures, answer, item.tracks, item.tolerance, ids)
+            write_image(Path(f"{path}_failures.png"), sheet)
+
         frames = worst_stretch(item, answer)
         points = spread_evenly(item.tracks.shape[1], DRAWN_POINTS)
         parts = (answer.tracks, answer.visible, item.tracks, item.visible)

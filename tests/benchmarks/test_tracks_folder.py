@@ -9,8 +9,10 @@ import torch
 from benchmarking import method, open_benchmark, score, tracked
 from skimage import data
 
+from retracker.__main__ import main
 from retracker.benchmarks.baselines import stay
 from retracker.benchmarks.corrections import regular_keyframes
+from retracker.benchmarks.failures import longest_failures
 from retracker.benchmarks.watched import worst_stretch
 from retracker.media.image import write_image
 from retracker.types import FrameTracks
@@ -148,6 +150,22 @@ def test_the_worst_stretch_shows_where_a_track_goes_wrong(tmp_path, monkeypatch)
     answer = tracked(item.tracks + 20 * (torch.arange(11) >= 5)[:, None, None])
     assert worst_stretch(item, answer) == range(4, 8)
     assert benchmark.picture(item, answer, tmp_path / "01_a").name == "01_a_frames_4-7.mp4"
+
+
+def test_failures_run_across_frames_without_a_label_and_the_longest_comes_first():
+    labelled = torch.tensor([1, 1, 1, 1, 0, 1, 1], dtype=torch.bool)[:, None]
+    missed = torch.tensor([0, 1, 0, 1, 0, 1, 0], dtype=torch.bool)[:, None]
+    assert [failure.shown() for failure in longest_failures(missed, labelled)] == [[2, 3, 5], [0, 1]]
+
+
+def test_the_command_lists_each_video_and_draws_the_failures_of_the_worst(tmp_path):
+    write_clip(tmp_path / "videos", "slow", speed=0.0, num_frames=3)
+    write_clip(tmp_path / "videos", "fast", speed=3.0, num_frames=3)
+    words = [f"data_root={tmp_path / 'videos'}", f"paths.output_dir={tmp_path / 'out'}", "tracker=stay"]
+    assert main(["eval", "benchmark=tracks_folder", *words]) == 0
+    table = (tmp_path / "out/table.md").read_text()
+    assert table.index("| *fast* |") < table.index("| stay | 50.0 |") < table.index("| *slow* |")
+    assert [path.name for path in (tmp_path / "out/worst").glob("*.png")] == ["01_fast_failures.png"]
 
 
 def test_the_truth_of_rendered_clips_is_right_everywhere():
