@@ -7,10 +7,10 @@ from pathlib import Path
 import psutil
 import torch
 
-# Bytes at the peak, measured and rounded up.
+# Bytes at the peak, rounded up.
 POINT_BYTES = 400  # of the tables that describe a query
 POSITION_BYTES = 48  # of one point in one frame: the result, and copies while it is put together and saved
-FUSED_POSITION_BYTES = 1000  # the same for a point with keyframes, whose runs are kept until they are fused
+FUSED_POSITION_BYTES = 1100  # the same for a point with keyframes, whose runs are kept until they are fused
 NEGLIGIBLE_BYTES = 2**24  # for less, the system is not asked
 # Where Linux states the limit of a container or a cluster job, and its use; in versions 2 and 1 of cgroups.
 CGROUPS = Path("/sys/fs/cgroup")
