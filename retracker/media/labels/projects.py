@@ -83,7 +83,7 @@ def _sleap(path: Path, video: LabelledVideo, *, is_project: bool) -> LabelFile:
     return LabelFile("SLEAP", labels, size=(int(shape[1]), int(shape[2])) if shape else None)
 
 
-def _sleap_labels(stored: Any, predicted: type) -> Iterator[Label]:
+def _sleap_labels(stored: Any, predicted: Any) -> Iterator[Label]:
     for frame in stored.labeled_frames:
         video_name = _sleap_name(frame.video)
         for instance in frame.instances:
