@@ -1,10 +1,13 @@
 """The entry point ``retracker COMMAND ...``, the same as ``python -m retracker COMMAND ...``."""
 
+import glob
 import importlib
 import os
 import sys
+from argparse import Namespace
 from collections.abc import Callable, Sequence
 from importlib.metadata import version
+from typing import Any
 
 from retracker.commands.arguments import PARSE, did_you_mean
 from retracker.configuration import EVERY, compose_config, run_command
@@ -25,6 +28,7 @@ COMMANDS = {
     "export": "export the network for ONNX and torch.export",
     "weights": "after training: convert, calibrate, train the verifier, distil",
 }
+FILE_LISTS = ("images", "stitch", "tracks", "videos")  # arguments; track reads patterns itself
 
 
 def main(argv: Sequence[str] | None = None) -> int:
@@ -47,7 +51,7 @@ def main(argv: Sequence[str] | None = None) -> int:
 
     # Arguments are checked before a command's module is imported: loading torch takes seconds.
     if command in PARSE:
-        arguments = PARSE[command](rest)
+        arguments = with_wildcards_expanded(PARSE[command](rest))
         shell = importlib.import_module("retracker.commands.shell")
         module = importlib.import_module(f"retracker.commands.{command.replace('-', '_')}")
         program = f"retracker {command} {getattr(arguments, 'action', '')}".rstrip()
@@ -60,6 +64,22 @@ def main(argv: Sequence[str] | None = None) -> int:
         return importlib.import_module(f"retracker.{command}").main(overrides)
 
     return run_command(run, rest)
+
+
+def with_wildcards_expanded(arguments: Namespace) -> Namespace:
+    """Windows' shells hand over ``*.jpg`` as it stands. A pattern that matches nothing stays."""
+
+    def expand(path: Any) -> list[Any]:
+        pattern = str(path).replace("[", "[[]")  # brackets are no wildcards there
+        names = [] if os.path.exists(path) else sorted(glob.glob(pattern))
+        return list(map(type(path), names)) or [path]
+
+    expanded = {
+        name: [found for path in paths for found in expand(path)]
+        for name, paths in vars(arguments).items()
+        if name in FILE_LISTS and isinstance(paths, list)
+    }
+    return Namespace(**vars(arguments) | expanded)
 
 
 def alias(*command: str) -> Callable[..., int]:

@@ -16,7 +16,8 @@ import pytest
 
 import retracker
 from retracker import host
-from retracker.__main__ import main
+from retracker.__main__ import main, with_wildcards_expanded
+from retracker.commands.arguments import PARSE
 from retracker.data.cache import DiskCache
 from retracker.data.storage import map_array, write_array
 from retracker.media.files import write_text
@@ -31,6 +32,7 @@ UNIX_NAMES = {
 ASKING = {"host.py", "data/datamodule.py", "launch/place.py"}
 # They read and write only ASCII: /proc, and JSON.
 ASCII_ONLY = {"launch/place.py", "launch/processes.py", "training/throughput.py", "training/run_record.py"}
+ASCII_ONLY |= {"tracking/memory.py"}
 
 
 @pytest.fixture(scope="module")
@@ -77,6 +79,15 @@ def test_a_name_that_a_pipe_cannot_encode_is_escaped(monkeypatch):
     main(["help"])
     print("µm 鼠", end="", flush=True)  # noqa: T201
     assert pipe.buffer.getvalue().endswith(b"\xb5m \\u9f20")
+
+
+def test_wildcards_that_the_shell_left_are_expanded(tmp_path):
+    folder = tmp_path / "run [2]"
+    folder.mkdir()
+    for name in ("b.npz", "a.npz", "a.csv"):
+        (folder / name).touch()
+    arguments = with_wildcards_expanded(PARSE["visualize"](["a.mp4", str(folder / "*.npz"), "none*.npz"]))
+    assert arguments.tracks == [folder / "a.npz", folder / "b.npz", Path("none*.npz")]
 
 
 def test_a_lock_keeps_others_out_until_it_is_released(tmp_path):
