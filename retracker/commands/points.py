@@ -2,7 +2,6 @@
 
 import sys
 from argparse import Namespace
-from dataclasses import dataclass
 from pathlib import Path
 
 import torch
@@ -12,22 +11,18 @@ from torch import Tensor, nn
 from retracker.commands import shell, tables
 from retracker.media.files import open_npz
 from retracker.media.sources import FrameSource
+from retracker.media.track_formats import TRACK_FORMATS
 from retracker.results import read_tracks
+from retracker.tracking.clips import KeyframeTracker
 from retracker.tracking.keyframes import Keyframes, group_by_name, keyframes_of
+from retracker.tracking.memory import format_bytes, free_memory
 from retracker.tracking.online import OnlineTracker
 from retracker.tracking.passes import Passes, plan_passes
 from retracker.tracking.queries import parse_queries
 
+DRAWING_BYTES = 10_000  # of one point with its trail
+
 Names = tuple[str, ...] | None
-
-
-@dataclass(frozen=True, kw_only=True)
-class Points:
-    """The queries of a command, joined into points."""
-
-    keyframes: Keyframes
-    keys: Names  # of each query: what ``track`` joins them by
-    names: Names  # of each point
 
 
 def earlier_keyframes(path: Path | None) -> Float[Tensor, "K 4"] | None:
@@ -43,38 +38,48 @@ def earlier_keyframes(path: Path | None) -> Float[Tensor, "K 4"] | None:
     return keyframes_of(read_tracks(path)).in_order().table()
 
 
-def join(args: Namespace, queries: Float[Tensor, "K 3"], names: Names, source: FrameSource) -> Points:
+def join(
+    args: Namespace, queries: Float[Tensor, "K 3"], names: Names, source: FrameSource
+) -> tuple[Keyframes, Names]:
     """Make one point of the queries that share a name. The points of an earlier result stay as they were.
 
     ``names`` are those of the file of queries, which ``--names`` replaces.
     """
     earlier = earlier_keyframes(args.queries)
-    columns = range(len(queries)) if earlier is None else earlier[:, 0].long().tolist()
-    count = columns[-1] + 1
+    count = len(queries) if earlier is None else int(earlier[-1, 0]) + 1
     if args.names is not None and len(names := tables.parse_names(args.names)) != count:
         raise ValueError(f"--names: expected one for each of the {count} points, got {len(names)}")
     parsed = parse_queries(queries, source.size())
     if earlier is None:
-        keyframes, point_names = group_by_name(parsed, names)
-        return Points(keyframes=keyframes, keys=names, names=point_names)
-
-    num_keyframes = torch.tensor(columns).bincount().tolist()
-    keys = tuple(str(n) if num_keyframes[n] > 1 or (names and names[n]) else "" for n in columns)
-    return Points(keyframes=group_by_name(parsed, keys)[0], keys=keys, names=names)
+        return group_by_name(parsed, names)
+    return Keyframes(**vars(parsed), point=earlier[:, 0].long()), names
 
 
-def plan(args: Namespace, model: nn.Module, source: FrameSource, points: Points) -> Passes:
-    """Say what will be tracked, if that is not obvious, and how long many points will take."""
-    keyframes = points.keyframes
-    tracker = OnlineTracker(model, **shell.pick(args, "image_size", "subpixel", "max_size"))
-    apart = args.min_distance is not None
-    passes = plan_passes(
-        tracker, source, keyframes, args.points_per_chunk, backward=args.backward, apart=apart
+def prepare(
+    args: Namespace, model: nn.Module, source: FrameSource, keyframes: Keyframes, names: Names
+) -> tuple[KeyframeTracker, Passes]:
+    """Plan the work, and say what it is if that is not obvious. Raises ValueError if it cannot fit."""
+    tracker = OnlineTracker(
+        model, **shell.pick(args, "image_size", "subpixel", "max_size", "visible_threshold")
     )
-    if len(keyframes.point) > keyframes.num_points:
-        what = "1 point" if keyframes.num_points == 1 else f"{keyframes.num_points} points"
+    num_points = keyframes.num_points
+    options = {"backward": args.backward, "apart": args.min_distance is not None}
+    passes = plan_passes(tracker, source, keyframes, args.points_per_chunk, **options)
+    is_drawn = "mp4" in shell.parse_formats(args.save, TRACK_FORMATS)
+    drawing_bytes = num_points * DRAWING_BYTES
+    if is_drawn and passes.summary and drawing_bytes > (free := free_memory()):
+        raise ValueError(
+            f"drawing {num_points:,} points needs about {format_bytes(drawing_bytes)} of memory, "
+            f"but {format_bytes(free)} are free; use fewer points, or --save npz"
+        )
+    clip_tracker = KeyframeTracker(
+        tracker, keyframes, backward=args.backward, min_distance=args.min_distance, names=names or ()
+    )
+
+    if len(keyframes.point) > num_points:
+        what = "1 point" if num_points == 1 else f"{num_points} points"
         shell.say(f"{len(keyframes.point)} queries are the keyframes of {what}")
     if passes.summary:
-        shell.say(passes.summary)
+        shell.say(passes.summary + ("; drawing them takes further time" if is_drawn else ""))
         sys.stdout.flush()  # into a pipe or a log, too, before the long wait
-    return passes
+    return clip_tracker, passes

@@ -42,7 +42,7 @@ from retracker.tracking.cuts import CutFinder
 from retracker.tracking.live import FrameGrabber
 from retracker.tracking.memory import check_room
 from retracker.tracking.queries import Dense, Grid, Layout, Mask
-from retracker.tracking.video import track
+from retracker.tracking.video import track_passes
 from retracker.types import VideoTracks
 
 MAX_PRINTED = 8  # cuts; --scenes lists all
@@ -160,22 +160,19 @@ def write_format(
 def run_tracker(args: Namespace, model: nn.Module, source: FrameSource, name: str, stop: Stop) -> TrackResult:
     """Track the source's window; frames and queries of the result are numbered as in the whole video."""
     queries, names = chosen_queries(args, source)
-    chosen = points.join(args, queries, names, source)
-    measure.check_angles(args, chosen.names, chosen.keyframes.num_points)
+    keyframes, names = points.join(args, queries, names, source)
+    measure.check_angles(args, names, keyframes.num_points)
     device = next(model.parameters()).device.type
     precision = torch.autocast(device, dtype=torch.bfloat16) if args.precision == "bf16" else nullcontext()
-    options = shell.pick(args, "backward", "image_size", "subpixel", "max_size", "visible_threshold")
-    options |= {"names": chosen.keys, "min_distance": args.min_distance}
     with precision:
-        passes = points.plan(args, model, source, chosen)
-        options["points_per_chunk"] = len(passes.chunks[0])
+        tracker, passes = points.prepare(args, model, source, keyframes, names)
         with shell.progress_bar(f"tracking {name}", passes.steps, "frames", COMPILING) as progress:
-            result = track(model, source, queries, progress=progress, stop=stop, **options)
-    result = replace(result, names=chosen.names)
+            result = track_passes(tracker, source, passes, progress, stop)
+    result = replace(result, names=names)
     window = source.window
     if window.start == 0 and window.stride == 1:
         return result
-    renumbered = replace(chosen.keyframes, frame=window.start + chosen.keyframes.frame * window.stride)
+    renumbered = replace(keyframes, frame=window.start + keyframes.frame * window.stride)
     return replace(
         result,
         frames=window.start + torch.arange(len(result.tracks)) * window.stride,

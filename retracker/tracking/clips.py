@@ -136,6 +136,8 @@ class KeyframeTracker(ClipTracker):
         min_distance: float | int | None = None,
         names: Sequence[str] | None = None,
     ) -> None:
+        self.keyframes = keyframes
+        self.config = tracker.config
         self._earliest = keyframes.earliest()
         self._min_distance = None if min_distance is None else float(min_distance)
         self._exclusive = torch.zeros(keyframes.num_points, dtype=torch.bool)
@@ -167,7 +169,7 @@ class KeyframeTracker(ClipTracker):
         columns = self.tracks(num_frames)
         num_points = len(self._fused)
         own = columns.map(lambda x: x[:, :num_points].contiguous())
-        tracks = hide_behind_cuts(own, self._earliest.frame, cuts, self._tracker.config)
+        tracks = hide_behind_cuts(own, self._earliest.frame, cuts, self.config)
         if not num_frames or not self._fused.any():
             return tracks
 
@@ -190,7 +192,7 @@ class KeyframeTracker(ClipTracker):
             if crossed:
                 place = slice(start, end + 1), slice(column, column + 1)
                 run = columns.map(itemgetter(place))
-                hidden = hide_behind_cuts(run, torch.tensor([birth - start]), crossed, self._tracker.config)
+                hidden = hide_behind_cuts(run, torch.tensor([birth - start]), crossed, self.config)
                 columns.visible[place] = hidden.visible
                 columns.reason[place] = hidden.reason
         lanes = Candidates(**vars(columns), born=born)

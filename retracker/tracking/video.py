@@ -12,7 +12,7 @@ import torch
 from torch import Tensor, nn
 
 from retracker.defaults import usual_defaults
-from retracker.media.resizing import format_size
+from retracker.media.resizing import Size, format_size
 from retracker.media.sources import WHOLE, Frame, FrameSource, Window, open_frames
 from retracker.results import TrackResult
 from retracker.results.tracked_frames import source_of
@@ -26,7 +26,7 @@ from retracker.tracking.passes import Passes, plan_passes
 from retracker.tracking.queries import Layout, parse_queries
 from retracker.types import Queries
 
-__all__ = ["ClipTracker", "correct", "track"]
+__all__ = ["ClipTracker", "correct", "read_span", "track", "track_passes"]
 
 # To track backward, so many frames are read at a time, or as many as fit in so many bytes.
 READ_BACK = 32
@@ -87,17 +87,16 @@ def track(  # noqa: PLR0913 -- what is tracked (4), how (8), how much of it and 
     if isinstance(queries, Layout):
         check_room(queries.count(source.size()), source.declared())
     keyframes, point_names = group_by_name(parse_queries(queries, source.size()), names)
-    clip = _Clip(source, keyframes, stop, tracker.config.cuts)
     apart = min_distance is not None
     passes = plan_passes(tracker, source, keyframes, points_per_chunk, backward=backward, apart=apart)
+    if progress is None and passes.seconds is not None and passes.seconds > LONG_S:
+        warnings.warn(f"tracking {passes.summary}", stacklevel=3)  # past the decorator
     clip_tracker = KeyframeTracker(
         tracker, keyframes, backward=backward, min_distance=min_distance, names=point_names or ()
     )
-    _track_clip(clip_tracker, clip, passes, progress)
-    return _result(clip_tracker, clip, point_names)
+    return replace(track_passes(clip_tracker, source, passes, progress, stop), names=point_names)
 
 
-@usual_defaults()
 def correct(
     model: nn.Module,
     video: Tensor | np.ndarray | str | Path | Sequence,
@@ -170,12 +169,20 @@ def _column_of(result: TrackResult, point: int | str) -> int:
     return columns[0]
 
 
-def _track_clip(
-    clip_tracker: KeyframeTracker, clip: "_Clip", passes: Passes, progress: Callable[[], None] | None
-) -> None:
-    if progress is None and passes.seconds is not None and passes.seconds > LONG_S:
-        warnings.warn(f"tracking {passes.summary}", stacklevel=4)
-    source = clip.source
+def track_passes(
+    clip_tracker: KeyframeTracker,
+    source: FrameSource,
+    passes: Passes,
+    progress: Callable[[], None] | None,
+    stop: Callable[[], bool] | None,
+) -> TrackResult:
+    """The work of ``track``, once it is planned."""
+    keyframes = clip_tracker.keyframes
+    declared = source.declared()
+    if declared is not None and bool((keyframes.frame >= declared).any()):  # before a long video is tracked
+        _check_end(keyframes, source.declared(exact=True) or declared)
+
+    clip = _Clip(source, source.size(), stop, clip_tracker.config.cuts)
     for points in passes.chunks:
         forward_runs = clip_tracker.runs_of(points, backward=False)
         backward_runs = clip_tracker.runs_of(points, backward=True)
@@ -183,13 +190,9 @@ def _track_clip(
         clip_tracker.track_through(clip.forward(back), forward_runs, progress, ahead=source.repeatable)
         if clip.stopped:
             break
-        _check_end(clip.keyframes, len(clip.times))
+        _check_end(keyframes, len(clip.times))
         clip_tracker.track_through(clip.backward(back), backward_runs, progress, ahead=source.repeatable)
 
-
-def _result(clip_tracker: KeyframeTracker, clip: "_Clip", names: tuple[str, ...] | None) -> TrackResult:
-    source = clip.source
-    keyframes = clip.keyframes
     return TrackResult(
         **vars(clip_tracker.fused_tracks(len(clip.times), clip.size, clip.shots.cuts)),
         size=clip.size,
@@ -198,7 +201,6 @@ def _result(clip_tracker: KeyframeTracker, clip: "_Clip", names: tuple[str, ...]
         times=None if None in clip.times else torch.tensor(clip.times, dtype=torch.float64),
         queries=keyframes.first_queries(),
         cuts=tuple(clip.shots.cuts),
-        names=names,
         keyframes=keyframes.table() if len(keyframes.point) > keyframes.num_points else None,
     )
 
@@ -207,14 +209,10 @@ class _Clip:
     """The numbered frames of a video, forward and backward, until ``stop`` returns True."""
 
     def __init__(
-        self, source: FrameSource, keyframes: Keyframes, stop: Callable[[], bool] | None, cuts: CutConfig
+        self, source: FrameSource, size: Size, stop: Callable[[], bool] | None, cuts: CutConfig
     ) -> None:
-        declared = source.declared()  # to refuse late queries before a long video is tracked
-        if declared is not None and bool((keyframes.frame >= declared).any()):
-            _check_end(keyframes, source.declared(exact=True) or declared)
         self.source = source
-        self.keyframes = keyframes
-        self.size = source.size()
+        self.size = size
         self.stopped = False
         self.times: list[float | None] = []  # of the frames that were read
         self.shots = CutFinder(cuts)

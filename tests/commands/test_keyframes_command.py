@@ -46,6 +46,13 @@ def test_a_grid_that_cannot_fit_is_refused_in_one_line(run, capsys):
     assert "1,000,000,000,000 points in" in line and "GB of memory" in line
 
 
+def test_points_that_could_be_tracked_but_not_drawn_are_refused_beforehand(run, capsys, monkeypatch):
+    monkeypatch.setattr(passes, "MANY_POINTS", 3)
+    monkeypatch.setattr("retracker.commands.points.DRAWING_BYTES", 10**15)
+    assert run("track clip.mp4 --grid 2") == 2
+    assert "--save npz" in capsys.readouterr().err
+
+
 def test_many_points_are_announced_with_their_time(run, capsys, monkeypatch):
     monkeypatch.setattr(passes, "MANY_POINTS", 3)
     assert run("track clip.mp4 --grid 2 --points-per-chunk 3 --end 2 --save npz") == 0
