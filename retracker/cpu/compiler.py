@@ -191,7 +191,7 @@ class LoopLower(Lower):
 
     def _index_types(self, index: Any) -> list[Any]:
         kind = self.typeof(index.name)
-        return list(kind) if isinstance(kind, types.BaseTuple) else [kind]
+        return list(getattr(kind, "types", [kind]))  # those of a tuple
 
     def _address(self, array: Any, index: Any) -> Any:
         """Only constants count from the end: to prove other indices positive, LLVM needs a second round."""

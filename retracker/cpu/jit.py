@@ -35,7 +35,8 @@ def jit(function: Callable) -> Callable:
     No index is checked, and only a constant one may count from the end.
     """
     function = unwrap(function)  # without a type checker's wrapper
-    compiled: Any = numba.njit(function, no_cfunc_wrapper=True, **OPTIONS, **_pipeline("KernelCompiler"))
+    options = OPTIONS | {"no_cfunc_wrapper": True}
+    compiled: Any = numba.njit(function, **options, **_pipeline("KernelCompiler"))
     compiled._cache = KernelCache(function)
     return compiled
 

@@ -189,7 +189,7 @@ def restore_group(stored: Mapping[str, Any], blank: GroupState) -> PointGroup:
     parts = {field_names.get(name, name): part for name, part in stored.items()}
     ids = list(parts.pop("ids"))
 
-    alive = parts["network"].get("alive") if isinstance(parts["network"], Mapping) else None
+    alive: Any = parts["network"].get("alive") if isinstance(parts["network"], Mapping) else None
     last_taken = max(slot for slot, key in enumerate(ids) if key is not None)
     if not (is_dense(alive) and alive.ndim == 2 and last_taken < alive.shape[1] < len(ids) + SLOT_STEP):
         raise damaged("group.network.alive", f"a tensor for {last_taken + 1} points or more", alive)
@@ -311,7 +311,7 @@ def digest(net: nn.Module) -> str:
     return sha256.hexdigest()
 
 
-def tensor_bytes(x: Tensor) -> np.ndarray:
+def tensor_bytes(x: Tensor) -> memoryview:
     values = x.detach().cpu().contiguous()
     flat = values.as_strided((values.numel(),), (1,))  # ``flatten`` keeps the stride of a single number
-    return flat.view(torch.uint8).numpy()
+    return flat.view(torch.uint8).numpy().data
