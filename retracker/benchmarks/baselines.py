@@ -95,7 +95,7 @@ class PointStream:
         self._time = 0  # the number of the next frame
         self._next_id = 0
         self._ids = np.zeros(0, np.int64)
-        self._xy = np.zeros((0, 2), np.float32)
+        self._xy: np.ndarray = np.zeros((0, 2), np.float32)
         self._last_visible = np.zeros(0, np.int64)
 
     def add_queries(self, points_xy: Float[Tensor, "N 2"]) -> Tensor:

@@ -198,7 +198,7 @@ def _contents(benchmark: Benchmark, results: Results, limit: int | None) -> tupl
     The ``limit`` best comparable published rows are shown, and half as many others; None: all. Items get
     rows of their own only if there are no more than ``limit``.
     """
-    rows = []
+    rows: list[Row] = []
     if benchmark.lists_items and 1 < len(results[0].scores) <= (limit or math.inf):
         rows += _item_rows(benchmark, results)
     has_sections = bool(rows) or len(results[0].means) > 1

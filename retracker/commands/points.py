@@ -47,8 +47,10 @@ def join(
     """
     earlier = earlier_keyframes(args.queries)
     count = len(queries) if earlier is None else int(earlier[-1, 0]) + 1
-    if args.names is not None and len(names := tables.parse_names(args.names)) != count:
-        raise ValueError(f"--names: expected one for each of the {count} points, got {len(names)}")
+    if args.names is not None:
+        names = tables.parse_names(args.names)
+        if len(names) != count:
+            raise ValueError(f"--names: expected one for each of the {count} points, got {len(names)}")
     parsed = parse_queries(queries, source.size())
     if earlier is None:
         return group_by_name(parsed, names)

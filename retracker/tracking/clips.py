@@ -193,6 +193,7 @@ class KeyframeTracker(ClipTracker):
                 place = slice(start, end + 1), slice(column, column + 1)
                 run = columns.map(itemgetter(place))
                 hidden = hide_behind_cuts(run, torch.tensor([birth - start]), crossed, self.config)
+                assert hidden.reason is not None
                 columns.visible[place] = hidden.visible
                 columns.reason[place] = hidden.reason
         lanes = Candidates(**vars(columns), born=born)

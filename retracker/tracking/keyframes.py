@@ -83,7 +83,8 @@ def group_by_name(queries: Queries, names: Sequence[str] | None) -> tuple[Keyfra
     separate = {""} | {key for (key, _), count in uses.items() if count > 1}
 
     point_of: dict[str | int, int] = {}
-    points, point_names = [], []
+    points: list[int] = []
+    point_names: list[str] = []
     for row, key in enumerate(keys):
         point = point_of.setdefault(row if key in separate else key, len(point_of))
         points.append(point)

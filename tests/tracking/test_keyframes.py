@@ -123,6 +123,17 @@ def test_a_later_keyframe_mends_the_frames_before_it(sample):
     assert result.visible[2:].all()
 
 
+def test_behind_a_cut_a_point_is_shown_only_in_the_shot_of_a_keyframe(model, sample):
+    """No run is ever confident enough to return, and each sees its point everywhere."""
+    other_shot = torch.randint(40, (3, 64, 64), generator=torch.Generator().manual_seed(0)).byte()
+    video = [sample.video[0]] * 3 + [other_shot] * 6
+    config = {"cuts.return_confidence": 1.0, "visibility.threshold": 0.0}
+    for last, expected in ((2, [False] * 6), (8, [True] * 6)):
+        result = retracker.track(model, video, [[0, 30, 30], [last, 30, 30]], names=["a", "a"], config=config)
+        assert result.cuts == (3,)
+        assert result.visible[3:, 0].tolist() == expected
+
+
 def test_named_points_keep_their_distance_except_where_both_were_given(model, sample):
     rows = [[0, 30, 30], [0, 30.5, 30], [0, 30, 30.5]]
     options = {"names": ["a", "b", ""], "visible_threshold": 0}
