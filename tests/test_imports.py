@@ -55,6 +55,8 @@ TABLE = {
     "data": Rule(
         {"types", "geometry", "media", "host"}, TENSORS | {"numpy", "cv2", "h5py", "fsspec", "skimage"}
     ),
+    # models: it places things as the spotter expects them.
+    "data/arena/thrown.py": Rule({"models"}, {"numpy", "cv2", "jaxtyping"}),
     # pickle: to restrict its unpickler.
     "data/safe_pickle.py": Rule({"media"}, {"numpy"}, {"logging"}),
     # pickle: to write index files as LoFTR does.
@@ -122,8 +124,8 @@ TABLE = {
     "training/summary.py": Rule({"media", "visualize"}, {"jinja2", "tensorboard"}),
     "release": Rule(
         {"types", "geometry", "models", "metrics", "media", "data", "benchmarks", "tracking", "training"}
-        | {"checkpoint"},
-        TENSORS | {"numpy", "pytorch_lightning", "rich"},
+        | {"checkpoint", "cpu"},
+        TENSORS | {"numpy", "cv2", "pytorch_lightning", "rich"},
     ),
     "launch": Rule({"host"}, {"torch", "lightning_fabric", "pytorch_lightning"}, {"pickle"}),
     "visualize": Rule({"types", "geometry", "media"}, TENSORS | {"numpy", "cv2", "PIL"}),
