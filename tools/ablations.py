@@ -27,9 +27,11 @@ VARIANTS = {
     BASELINE: [],
     "no verifier": ["tracking.verifier.enabled=false"],
     "no motion layers (and no verifier)": ["tracking.motion.enabled=false"],
-    "no patches (the network alone)": ["tracking.patches.enabled=false"],
+    "no patches (the network alone)": ["tracking.patches.enabled=false", "tracking.turning.enabled=false"],
     "upright patches": ["tracking.patches.follow=false"],
     "no re-detection": ["tracking.redetection.enabled=false"],
+    "no turning": ["tracking.turning.enabled=false"],
+    "no spots": ["tracking.spots.enabled=false"],
     "working size 256": ["image_size=256"],
 }
 DAVIS_VIDEOS = (

@@ -3,7 +3,7 @@
 #
 #     bash tools/train_release.sh [MINUTES] [hydra overrides]    # trains for MINUTES, by default 10
 #
-# Steps: train, interpolate with the start, distil (unless the start is distilled), verifier, calibrate, compare.
+# Steps: train, interpolate with the start, distil (unless the start is distilled), steerer, verifier, calibrate, compare.
 # The start's verifier and thresholds are replaced only where held-out rendered clips show a clear gain, and so are
 # the start weights themselves. Writes tiny.safetensors, and a folder with the candidate and the tables of this call.
 # Run the same command again after an interruption. Nothing is installed: a gain on rendered clips can be a loss on
@@ -12,6 +12,7 @@
 #     RETRACKER_START           tiny (default), other weights, or none: XFeat's, which needs many hours
 #     RETRACKER_OUT             the folder to write into (outputs/release)
 #     RETRACKER_VERIFIER_CLIPS  clips for the verifier: 24 to adapt that of the start, 200 for a new one
+#     RETRACKER_STEERER_IMAGES  images to which the steerer is fitted (80)
 #     RETRACKER_HELD_OUT_CLIPS  clips of each kind for calibration (4); the comparison takes twice as many
 #     RETRACKER_DISTIL          options of `retracker weights distil`, whose defaults take two hours on one core
 #
@@ -120,7 +121,8 @@ if holds "$LATEST" 'config["backbone"]["_target_"].endswith("XFeat") and not con
     fi
 fi
 
-# 4. The verifier, and then the calibration, which judges the pipeline with that verifier.
+# 4. The steerer for the new features, the verifier, and then the calibration, which judges the pipeline with both.
+make_once steered steerer "$LATEST" --images "${RETRACKER_STEERER_IMAGES:-80}" ${TEXTURES[@]+"${TEXTURES[@]}"}
 VERIFIER_CLIPS=200
 [[ "$EXPERIMENT" != fine_tune ]] || VERIFIER_CLIPS=24
 make_once verified verifier "$LATEST" --clips "${RETRACKER_VERIFIER_CLIPS:-$VERIFIER_CLIPS}" \

@@ -10,6 +10,9 @@ visible_threshold: 0.12
 confidence_scale: 0.8974
 confidence_shift: 0.1843
 fast_cpu: true # on x86 CPUs, track with the int16 backend
+tracking: # where it differs from the defaults of retracker/tracking/config.py
+  redetection: {rival_cells: 1.5}
+  visibility: {veto_odds: 4.0}
 backbone:
   channels: [64, 64, 16]
   stem_channels: 40
@@ -28,3 +31,11 @@ refiner:
 verifier: # frozen in training; `retracker weights verifier` trains it
   _target_: retracker.models.verifier.Verifier
   dim: 48
+  cues: true # it also hears of look-alikes, spots and turning
+steerer: # likewise; `retracker weights steerer` fits it to the features
+  _target_: retracker.models.steerer.Steerer
+  channels: [64, 64, 16, 64] # of the backbone's levels, and of the coarse matcher
+  num_angles: 16
+spotter: # likewise; `retracker weights spotter`
+  _target_: retracker.models.spotter.Spotter
+  dim: 16

@@ -35,6 +35,15 @@ def with_settings(config: Mapping, changes: Overrides = None) -> dict:
     return config | {"tracking": complete_settings(settings)}
 
 
+def with_fitted_parts_of(model: Mapping, stored: Mapping) -> dict:
+    """A configuration without the steerer, spotter or cues that the weights lack: training makes none."""
+    lacking = [part for part in ("steerer", "spotter") if model.get(part) and not stored.get(part)]
+    model = dict(model) | dict.fromkeys(lacking)
+    if model.get("verifier") and stored.get("verifier") and "cues" not in stored["verifier"]:
+        model["verifier"] = {key: value for key, value in model["verifier"].items() if key != "cues"}
+    return model
+
+
 def config_to_train(model: Mapping, stored: Mapping) -> dict:
     """The configuration of a net that starts or resumes from weights with the configuration ``stored``.
 
@@ -46,6 +55,7 @@ def config_to_train(model: Mapping, stored: Mapping) -> dict:
         return dict(model)
     stored = with_settings(stored)
     model = with_pyramid_of(with_variant_of_stored(model, stored), stored)
+    model = with_fitted_parts_of(model, stored)
     calibration = {key: stored.get(key) for key in UNCALIBRATED if key in model and model[key] is None}
     config = fitted(dict(model) | calibration | {"tracking": stored.get("tracking")})
     return with_settings(with_layers_of(config, stored), model.get("tracking"))

@@ -20,6 +20,8 @@ from retracker.release.files import convert, load_tracker, reconfigured
 from retracker.release.held_out import KINDS, Scores, describe_change, is_better
 from retracker.release.interpolate import interpolate
 from retracker.release.prune import prune
+from retracker.release.spotter import train_spotter
+from retracker.release.steerer import with_fitted_steerer
 from retracker.release.verifier import train_verifier
 from retracker.tracking.checks import check_probability
 
@@ -34,6 +36,8 @@ def run(args: Namespace) -> None:
         "convert": run_convert,
         "calibrate": run_calibrate,
         "verifier": run_verifier,
+        "steerer": run_steerer,
+        "spotter": run_spotter,
         "distil": run_distil,
         "interpolate": run_interpolate,
         "prune": run_prune,
@@ -87,6 +91,20 @@ def run_verifier(args: Namespace) -> None:
     if not outcome.is_trained:
         say(f"that is no clear gain, so the verifier of {args.start} stays")
     write(outcome.net, args.out, half=args.half)
+
+
+def run_steerer(args: Namespace) -> None:
+    check_at_least(args, images=1)
+    check_output(args.out)
+    write(with_fitted_steerer(load_tracker(args.start), args.images, args.textures), args.out, half=args.half)
+
+
+def run_spotter(args: Namespace) -> None:
+    check_at_least(args, windows=2, steps=1)
+    check_output(args.out)
+    net, found_share = train_spotter(load_tracker(args.start), args.films, args.windows, args.steps)
+    say(f"the spotter finds {found_share:.0%} of the visible spots in held-out windows")
+    write(net, args.out, half=args.half)
 
 
 def run_distil(args: Namespace) -> None:

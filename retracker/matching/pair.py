@@ -93,9 +93,9 @@ class ImageEncoder:
         self.model = check_tracker(model)
         self.kept_images = max(2, kept_images)  # at least one pair
         self.image_size = image_size or self.model.image_size
-        self.net = (
-            accelerate(self.model, sparse=False) if can_accelerate(self.model) else self.model
-        )  # what computes
+        # In another image a point's former position says nothing about which of two matches is right.
+        net = self.model.with_tracking(self.model.tracking.override({"redetection.rival_cells": None}))
+        self.net = accelerate(net, sparse=False) if can_accelerate(net) else net  # what computes
         self._views: OrderedDict[Key, View] = OrderedDict()
         self._encoded: dict[Key, dict[Size, EncodedView]] = {}
         self._num_arrays = 0

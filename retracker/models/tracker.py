@@ -25,6 +25,8 @@ from retracker.models.memory import Memory, push_context
 from retracker.models.ops import probability
 from retracker.models.refiner import Refiner, age_angles
 from retracker.models.shorthand import Shorthand
+from retracker.models.spotter import Spotter
+from retracker.models.steerer import Steerer
 from retracker.models.verifier import Verifier
 from retracker.tracking.config import SHORTHANDS, RedetectionConfig, TrackingConfig
 from retracker.types import (
@@ -41,6 +43,8 @@ from retracker.types import (
 )
 
 QUERY_LOGIT = 10.0  # certainty of a point in the frame of its query
+SAME_PEAK_CELLS = 2.0  # a cell within this distance of the match belongs to it
+FITTED_PARTS = ("verifier", "steerer", "spotter")  # optional; ``retracker weights`` fits them after training
 MAX_GRAPHS = 64  # compiled versions of one function, for different sizes, dtypes and modes
 T = TypeVar("T")
 
@@ -232,6 +236,8 @@ class ReTracker(nn.Module):
         int8: bool = False,  # the name of fast_cpu in version 0.2
         fast_cpu: bool = False,
         tracking: Mapping[str, Any] | None = None,  # settings of ``tracking/config.py``, by stage
+        steerer: Steerer | None = None,
+        spotter: Spotter | None = None,
     ) -> None:
         super().__init__()
         self.backbone = backbone
@@ -240,7 +246,10 @@ class ReTracker(nn.Module):
         self.choice = choice
         self.refiner = refiner
         self.memory = memory
-        self.verifier = verifier  # not part of ``follow``: the pipeline calls it
+        # Not part of ``follow``: the pipeline calls these three, and training leaves them as they are.
+        self.verifier = verifier
+        self.steerer = steerer
+        self.spotter = spotter
         self.image_size = image_size
         self.most_enlarged = most_enlarged
         self.fast_cpu = fast_cpu or int8  # on x86 CPUs, track with the backend of ``retracker/cpu/``
@@ -290,8 +299,10 @@ class ReTracker(nn.Module):
         self.fast_cpu = value
 
     def __setstate__(self, state: dict[str, Any]) -> None:
-        """A network that version 0.2 pickled has plain attributes in place of ``tracking``."""
+        """A network that version 0.2 pickled has plain attributes for ``tracking``, and fewer parts."""
         super().__setstate__(state)
+        for name in FITTED_PARTS:
+            setattr(self, name, getattr(self, name, None))
         if "_tracking" not in state:
             self.tracking = TrackingConfig()
             for name in (*SHORTHANDS, "int8"):
@@ -382,6 +393,7 @@ class Choice(nn.Module):
         """Start at a match that is certain and not in the dustbin, if it is far from the previous position or
         the point was hidden there."""
         certain = (match.certainty.sigmoid() > self.sure) & (cells[..., :-1].amax(-1) >= cells[..., -1])
+        match = replace(match, xy=self.nearest_rival(cells.detach(), grid, match, last))
         far = (match.xy - last.xy).norm(dim=-1) > self.far_cells * grid.stride
         jump = certain & (far | (last.occlusion > 0))
         if noise is not None:
@@ -391,6 +403,17 @@ class Choice(nn.Module):
         # Certainty and occlusion start from this frame's match: sums over frames would drift.
         start = replace(match.detach(), xy=torch.where(jump[..., None], match.xy.detach(), xy))
         return start if noise is None else replace(start, xy=start.xy + self.jitter_px * noise.jitter)
+
+    def nearest_rival(
+        self, cells: Float[Tensor, "B N classes"], grid: CellGrid, match: Estimate, last: Estimate
+    ) -> Float[Tensor, "B N 2"]:
+        """The match, unless another place fits so well that its being nearer decides."""
+        if self.redetection.rival_cells is None:
+            return match.xy
+        best = ops.best_cell_near(cells[..., :-1], grid, last.xy, self.redetection.rival_cells * grid.stride)
+        xy = cell_centres(grid, cells.device)[best]
+        is_other = (xy - match.xy).norm(dim=-1) > SAME_PEAK_CELLS * grid.stride
+        return torch.where(is_other[..., None], xy, match.xy)
 
     def redetected(
         self, cells: Float[Tensor, "B N classes"], grid: CellGrid, last: Estimate

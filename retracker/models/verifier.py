@@ -6,15 +6,18 @@ once disagreed still shows here. It sees no pixels. ``retracker weights verifier
 """
 
 from dataclasses import dataclass
+from typing import Any
 
 import torch
 from jaxtyping import Bool, Float
 from torch import Tensor, nn
 
+from retracker.models.attention import zero_init
 from retracker.tracking.config import VerifierConfig
 from retracker.types import Estimate, TensorStruct
 
 NUM_FEATURES = 25  # 15 distances between six positions, 4 logits, 6 others
+NUM_CUES = 10  # of ``tracking/cues.py``
 PRECISION = 0.1  # px: smaller distances look alike
 BORDER = 4.0  # px from the frame's border within which the distance to it matters
 
@@ -34,6 +37,7 @@ class Evidence(TensorStruct):
     layer_motion: Float[Tensor, "T N 2"]
     layer_votes: Float[Tensor, "T N"]
     extent: Float[Tensor, "T N 2"]  # the frame's width and height
+    cues: Float[Tensor, "T N cues"] | None = None  # for verifiers that take them
 
     def features(self) -> Float[Tensor, "T N F"]:
         """Numbers of about unit size, which do not depend on the direction of motion."""
@@ -52,15 +56,26 @@ class Evidence(TensorStruct):
 
 
 class Verifier(nn.Module):
-    """A GRU with a state of ``dim`` numbers for each point. It is frozen: no tracking loss reaches it."""
+    """A GRU with a state of ``dim`` numbers for each point. It is frozen: no tracking loss reaches it.
 
-    def __init__(self, dim: int) -> None:
+    With ``cues`` it also hears of look-alikes, spots and turning, through a layer that starts at zero.
+    """
+
+    def __init__(self, dim: int, cues: bool = False) -> None:
         super().__init__()
         self.dim = dim
         self.embed = nn.Sequential(nn.Linear(NUM_FEATURES, dim), nn.GELU())
+        self.cues = None
+        if cues:
+            self.cues = nn.Sequential(nn.Linear(NUM_CUES, dim), nn.GELU(), zero_init(nn.Linear(dim, dim)))
         self.gru = nn.GRUCell(dim, dim)
         self.head = nn.Sequential(nn.Linear(2 * dim, dim), nn.GELU(), nn.Linear(dim, 2))
         self.requires_grad_(requires_grad=False)
+
+    def __setstate__(self, state: dict[str, Any]) -> None:
+        """One that version 0.2 pickled has no ``cues``."""
+        super().__setstate__(state)
+        self.cues = getattr(self, "cues", None)
 
     def forward(
         self,
@@ -72,6 +87,8 @@ class Verifier(nn.Module):
         there, and the next state. That of a new point is zero."""
         with torch.autocast(evidence.ncc.device.type, enabled=False):
             tokens = self.embed(evidence.features())
+            if self.cues is not None:
+                tokens = tokens + self.cues(evidence.cues)
             states = torch.stack([state := self.gru(token, state) for token in tokens])
             blend, correct = (x.sigmoid() for x in self.head(torch.cat([tokens, states], -1)).unbind(-1))
         blend = blend * (max_blend * (1 - evidence.ncc)).clamp(0, 1)

@@ -26,6 +26,16 @@ def reconfigured(net: ReTracker, changes: Mapping) -> ReTracker:
     return copy
 
 
+def with_part(net: ReTracker, name: str, part: Mapping | None) -> ReTracker:
+    """A copy of a tracker with a new, untrained part of this configuration; with None, without the part."""
+    config = with_settings(net.config) | {name: part}
+    copy = check_tracker(build_net(config)).eval()
+    kept = {key: tensor for key, tensor in net.state_dict().items() if not key.startswith(f"{name}.")}
+    copy.load_state_dict(copy.state_dict() | kept)
+    copy.config = config
+    return copy
+
+
 def convert(source: str | Path, target: Path, *, half: bool) -> None:
     """Write ``target`` in the format of its suffix. Raises ValueError for another suffix, or a bad source."""
     if target.suffix not in (".safetensors", ".ckpt"):

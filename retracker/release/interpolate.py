@@ -10,7 +10,7 @@ import torch
 from torch import Tensor
 
 from retracker.checkpoint import check_fit
-from retracker.models.tracker import ReTracker
+from retracker.models.tracker import FITTED_PARTS, ReTracker
 from retracker.release.files import reconfigured
 
 
@@ -24,8 +24,8 @@ def interpolate(
     they were tuned. Raises ValueError if ``start`` belongs to another net.
     """
     net = reconfigured(tuned, {})
-    if net.verifier is None:
-        start = {name: tensor for name, tensor in start.items() if not name.startswith("verifier.")}
+    absent = tuple(f"{part}." for part in FITTED_PARTS if getattr(net, part) is None)
+    start = {name: tensor for name, tensor in start.items() if not name.startswith(absent)}
     start = net.state_dict() | dict(start)
     check_fit(net.state_dict(), start, "the start weights are not those of the tuned net")
     pretrained = {weight for target in net.backbone.weight_targets() for weight in target.module.parameters()}

@@ -14,6 +14,7 @@ from retracker.checkpoint import build_net
 from retracker.data.sprites import Sprites
 from retracker.models.backbones.xfeat import XFeat
 from retracker.models.tracker import ReTracker
+from retracker.release.files import with_part
 from retracker.tracking.checks import check_tracker
 
 IMAGE_SIZE = 160  # pixels
@@ -22,6 +23,8 @@ IMAGE_SIZE = 160  # pixels
 @torch.no_grad()
 def prune(net: ReTracker, channels: Sequence[int], num_images: int, textures: str | None) -> ReTracker:
     """The net with so many ``channels`` at its middle and fine level, chosen on rendered images."""
+    if net.steerer is not None:  # it is fitted to the channels
+        net = with_part(net, "steerer", None)
     backbone = net.backbone
     if not (isinstance(backbone, XFeat) and backbone.separate_fine and backbone.lateral is not None):
         raise ValueError("expected an XFeat backbone with lateral and separate_fine")

@@ -16,6 +16,7 @@ from torch import Tensor
 from retracker.benchmarks.tracking import queries_txy
 from retracker.checkpoint import build_net, tracker_tensors
 from retracker.checkpoint.settings import with_settings
+from retracker.data.arena import Arena
 from retracker.data.datasets.synthetic import Synthetic
 from retracker.data.sprites import Sprites
 from retracker.metrics.tracks import METRIC_SIZE, SURE_PIXELS
@@ -29,7 +30,8 @@ from retracker.types import TensorStruct, VideoSample
 
 SEED = 27182818  # far from any training run's
 NUM_FRAMES = 40
-NEW_VERIFIER = {"_target_": "retracker.models.verifier.Verifier", "dim": 48}
+NUM_POINTS = 48
+NEW_VERIFIER = {"_target_": "retracker.models.verifier.Verifier", "dim": 48, "cues": True}
 STAGES = ("patches.enabled", "patches.follow", "motion.enabled", "verifier.enabled")  # that it needs
 BATCH_SIZE = 128  # tracks
 LEARNING_RATE = 5e-3  # of a new verifier
@@ -102,14 +104,17 @@ def with_verifier(start: ReTracker, *, is_new: bool) -> ReTracker:
 
 
 def render(count: int, textures: str | None, seed: int) -> Iterator[VideoSample]:
-    """Rooms and sprites in turn; the last tenth are easy, and have mostly static cameras."""
-    shared = {"length": count, "num_frames": NUM_FRAMES, "num_points": GROUP_SIZE, "seed": seed}
+    """Rooms, sprites and the arena in turn; the last tenth are easy, and have mostly static cameras."""
+    shared = {"length": count, "num_frames": NUM_FRAMES, "num_points": NUM_POINTS, "seed": seed}
     hard = Synthetic(difficulty="hard", size=256, **shared)
     mixed = Synthetic(difficulty="train", size=256, **shared)
     easy = Synthetic(difficulty="easy", size=256, locked=0.7, **shared)
-    small = Sprites(textures, size=256, pace=[0.3, 2.0], **shared)
-    large = Sprites(textures, size=480, pace=[0.3, 1.5], **shared)
-    turns = (hard, small, large, hard, mixed, small, large)
+    sprites = Sprites(textures, size=256, pace=[0.3, 2.0], **shared)
+    swarm, others = (
+        Arena(textures, size=256, pace=[0.5, 1.4], kinds=kinds, held_out=False, **shared)
+        for kinds in (["swarm"], ["animals", "walkers", "balls"])
+    )
+    turns = (hard, sprites, swarm, others, mixed, sprites, swarm, others)
     for index in range(count):
         dataset = turns[index % len(turns)] if index < 0.9 * count else easy
         yield dataset[index]

@@ -72,6 +72,9 @@ class RedetectionConfig:
     prior_cells: Scale = 3.0
     # Logits by which a cell may stay below the dustbin and still be tried; refinement rejects wrong ones.
     dustbin_margin: Amount = 3.5
+    # Cells: scale of such a prior for certain matches, of any point. One far away must then beat the best
+    # cell nearby by as much as the prior asks. None: any certain match wins, a look-alike too.
+    rival_cells: Scale | None = None
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -115,6 +118,70 @@ class AlignmentConfig:
 
 
 @dataclass(frozen=True, kw_only=True)
+class TurningConfig:
+    """Templates turn with their points (``turning.py``). Probabilities of being visible are the network's."""
+
+    enabled: bool = True  # only weights with a steerer have this stage
+    # Cosine by which a point's centre cell must fit better at another angle, for its angle to be estimated.
+    min_gain: Amount = 0.05
+    # Cosine between that cell and the query's below which the point's look has changed, and is renewed.
+    min_likeness: NCC = 0.8
+    # Mean cosine by which another angle must beat the upright one until the point is known to turn: the
+    # first look is exact, and the turned ones are estimates.
+    upright_bonus: Amount = 0.05
+    # Probability that a point turns by one step of the steerer between two frames, and to any given angle.
+    step_probability: Probability = 0.3
+    leap_probability: Probability = 1e-4
+    # Logits per unit of the mean cosine between a turned template and the frame.
+    sharpness: Amount = 40.0
+    # Probability of being visible above which a point's look enters its mean, and its angle counts as seen.
+    renew_probability: Probability = 0.55
+    # Share by which one frame changes that mean.
+    renew_rate: Probability = 0.12
+    # Share of the mean in the templates. The rest is the first look, which pulls a drifting point back.
+    mean_share: Probability = 0.5
+    # Frames in which a point must have been seen turned to be known to turn. Others are looked for upright:
+    # each further angle is a further chance of a false match.
+    turned_frames: Count = 3
+    # Probability of being visible below which a point is lost.
+    lost_probability: Probability = 0.2
+    # Frames between two searches of the whole frame for a lost point that turns.
+    search_every: Count = 3
+    # What a place loses in that search, of the sum of two cosines, per logarithm of its distance in cells.
+    distance_cost: Amount = 0.05
+
+
+@dataclass(frozen=True, kw_only=True)
+class SpotConfig:
+    """Small things that move against their ground (``spots.py``). Needs ``motion.enabled``."""
+
+    enabled: bool = True  # only weights with a spotter have this stage
+    # Length in RGB by which a query must stand out on nearly all sides to be a spot.
+    min_isolation: Amount = 30.0
+    # Share of its contrast by which a spot's place must change from frame to frame: then it has moved.
+    min_change: Amount = 0.2
+    # The same share, by which the ground around it may change. Beyond it the spot is part of something
+    # larger, which the network follows better.
+    max_ground_change: Amount = 0.15
+    # Share of a spot's contrast from which it counts as present at a place.
+    min_presence: Amount = 0.35
+    # The spotter's probability above which it has found its spot.
+    found_probability: Probability = 0.5
+    # Radii within which network and spotter agree; the network's position is then the more precise.
+    agreement: Amount = 1.5
+    # Confidence above which a network that moves along is believed, though the spot is not seen there.
+    trust_confidence: Probability = 0.6
+    # Share of its contrast below which a spot's place is unchanged: it rests, or the video repeats a frame.
+    repeat_change: Amount = 0.08
+    # Share of its probability that such a spot keeps, so that before long the network alone vouches for it.
+    rest_decay: Probability = 0.85
+    # Radii per frame above which a spot that was found is looked for in the next frame, too.
+    min_speed: Amount = 0.5
+    # Frames for which a spot that has vanished is looked for along its last course.
+    patience: Count = 12
+
+
+@dataclass(frozen=True, kw_only=True)
 class VerifierConfig:
     """The learned check of each track (``models/verifier.py``). Needs ``motion.enabled``."""
 
@@ -134,6 +201,9 @@ class VisibilityConfig:
     # Replaces ``threshold`` in what is reported, while positions and confidence stay the same: 0 shows every
     # point, 1 none after its query. It is the ``visible_threshold`` of ``track``, and turns ``cuts`` off.
     report_threshold: Probability | None = None
+    # Factor on the odds of that threshold for the verifier's veto: 4 makes 0.35 of 0.12. A verifier that
+    # knows of look-alikes is worth hearing sooner.
+    veto_odds: Scale = 1.0
     # Confidence of a point whose patch is certain, at least: about how often such a point is right.
     patch_confidence: Probability = 0.9
     # The network's probability of occlusion above which a hidden point is called occluded, not lost. It
@@ -170,6 +240,8 @@ class TrackingConfig:
     redetection: RedetectionConfig = RedetectionConfig()
     patches: PatchConfig = PatchConfig()
     alignment: AlignmentConfig = AlignmentConfig()
+    turning: TurningConfig = TurningConfig()
+    spots: SpotConfig = SpotConfig()
     verifier: VerifierConfig = VerifierConfig()
     visibility: VisibilityConfig = VisibilityConfig()
     cuts: CutConfig = CutConfig()

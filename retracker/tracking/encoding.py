@@ -59,6 +59,8 @@ def encode_frame(
     with meanwhile(greys_and_flow, in_thread=is_accelerated(net) and previous is not None) as result:
         features = net.encode(images[net_size][None], *for_finest_level)
         greys, flow_image, flow = result()
+    follows_spots = net.spotter is not None and config.spots.enabled and config.needs_flow
+    colours = as_colours(images[grey_sizes[-1]]) if follows_spots else None
     scales = [zoom(net_size, size).to(device) for size in grey_sizes]
     return EncodedFrame(
         size=(frame.shape[-2], frame.shape[-1]),
@@ -67,6 +69,7 @@ def encode_frame(
         grey_levels=tuple((values.to(device), scale) for values, scale in zip(greys, scales, strict=True)),
         flow_image=flow_image,
         flow=flow,
+        colours=colours,
     )
 
 
@@ -94,6 +97,11 @@ def flow_between(
 def as_bytes(values: Float[Tensor, "h w"]) -> UInt8[Tensor, "h w"]:
     """Rounded by NumPy: torch would start threads of its own in the thread that computes the flow."""
     return torch.from_numpy(np.rint(values.numpy()).astype(np.uint8))
+
+
+def as_colours(image: UInt8[Tensor, "3 H W"]) -> UInt8[Tensor, "H W 3"]:
+    """A copy on the CPU: it is kept for the next frame, for which the caller may reuse its buffer."""
+    return torch.from_numpy(image.cpu().numpy().transpose(1, 2, 0).copy())
 
 
 def encode_ahead(

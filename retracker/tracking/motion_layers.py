@@ -153,6 +153,14 @@ def forget_occluders(
     return replace(network, memory=memory.map(undo, unwritten))
 
 
+def move_layers(layers: MotionLayers | None, before: TrackState, after: TrackState) -> MotionLayers | None:
+    """Let the layers go along with the points that a search has put elsewhere."""
+    if layers is None or after is before:
+        return layers
+    moved = (after.last.xy != before.last.xy)[0].any(-1, keepdim=True)
+    return replace(layers, xy=torch.where(moved, after.last.xy[0], layers.xy))
+
+
 def unknown_layers(xy: Float[Tensor, "N 2"]) -> MotionLayers:
     """Those of points that have not been seen to move yet."""
     ones = torch.ones_like(xy[:, 0])

@@ -46,7 +46,7 @@ class OnlineTracker:
     None is 104, or with the CPU backend what keeps its cores equally busy.
 
     With ``subpixel``, the patch around each query is aligned with the frames, up to their full resolution or
-    up to a longer side of ``max_size`` pixels. Motion layers and the verifier need this stage.
+    up to a longer side of ``max_size`` pixels. Without it the network runs alone, as in an exported graph.
 
     ``visible_threshold``, from 0 to 1, replaces the model's: 0 calls every point visible, 1 none after its
     first frame; positions and confidence stay the same. ``config`` overrides any other setting of the model's
@@ -83,6 +83,7 @@ class OnlineTracker:
         self._size: Size | None = None  # of the frames
         self._working_size: Size | None = None
         self._previous: Tensor | None = None  # the last frame at that size, grey
+        self._previous_colours: Tensor | None = None  # and at the finest size, if spots are followed
         self._next_id = 0
         self._born: dict[int, Tensor] = {}  # queries of the next frame, by id
 
@@ -92,6 +93,7 @@ class OnlineTracker:
         arguments: dict[str, Any] = {}
         if not self.subpixel:
             arguments["patches.enabled"] = False
+            arguments["turning.enabled"] = False
         if self.visible_threshold is not None:
             arguments["visibility.report_threshold"] = float(self.visible_threshold)
         return self._config.override(arguments)
@@ -171,7 +173,9 @@ class OnlineTracker:
         """Run the pipeline on every group; returns all points by id, in pixels of the frame as given."""
         config = self.config
         frame = with_flow(frame, self._previous, config.flow)
+        frame = replace(frame, previous_colours=self._previous_colours)
         self._previous = frame.flow_image
+        self._previous_colours = frame.colours
         self._working_size = frame.net_size
         flexible = self._chooses_group_size and rows_are_independent(self.net)
         group_size = balanced_group_size(len(queries)) if flexible else self.group_size
@@ -209,6 +213,7 @@ class OnlineTracker:
             "size": self._size,
             "small": self._working_size,
             "previous": plain(self._previous),
+            "previous_colours": plain(self._previous_colours),
             "next_id": self._next_id,
             "born": plain(self._born),
             "groups": [store_group(group) for group in self._groups],
@@ -230,6 +235,7 @@ class OnlineTracker:
         self._size = kept["size"] and tuple(kept["size"])
         self._working_size = kept.get("small") and tuple(kept["small"])  # some of version 3 lack it
         self._previous = plain(kept.get("previous"))
+        self._previous_colours = plain(kept.get("previous_colours"))
         self._next_id = kept["next_id"]
         self._born = plain(dict(kept["born"]))
         self._groups = groups

@@ -85,6 +85,21 @@ def correct(network: TrackState, prediction: FramePrediction, aligned: PatchAlig
     return network.moved_to(aligned.xy[None], moved)
 
 
+def release(
+    state: PatchState | None, aligned: PatchAlignment, xy: Float[Tensor, "N 2"], which: Bool[Tensor, " N"]
+) -> tuple[PatchAlignment, PatchState | None]:
+    """Put some points at ``xy``, where their patches do not hold them: those have stayed with the ground."""
+    aligned = replace(
+        aligned,
+        xy=torch.where(which[:, None], xy, aligned.xy),
+        accepted=aligned.accepted & ~which,
+        ncc=aligned.ncc * ~which,
+    )
+    if state is None:
+        return aligned, state
+    return aligned, replace(state, tracks=replace(state.tracks, held=state.tracks.held & ~which))
+
+
 def is_certain(aligned: PatchAlignment, config: PatchConfig) -> Bool[Tensor, " N"]:
     """Which followed patches fit so well that their points are there, whatever the network says."""
     return aligned.accepted & (aligned.ncc > config.certain_ncc) & config.follow

@@ -5,8 +5,9 @@ given. ``visibility.py`` decides what users see. Positions are pixels of the wor
 """
 
 from retracker.models.tracker import ReTracker
-from retracker.tracking import motion_layers, patches, verification, visibility
+from retracker.tracking import motion_layers, patches, spots, turning, verification, visibility
 from retracker.tracking.config import TrackingConfig
+from retracker.tracking.cues import with_cues
 from retracker.tracking.state import Births, EncodedFrame, GroupState
 from retracker.types import Tracks
 
@@ -26,20 +27,36 @@ def step(
     templates = patches.admit(state.patches, frame.grey_levels, births)
     aligned, templates = patches.align(templates, frame.grey_levels, prediction, births.born, config)
     templates = patches.renew(templates, frame.grey_levels, aligned, config.patches)
+    confidence = visibility.confidence_before_verifier(prediction, aligned, config)
+
+    # 4. Spots: follow small things that have left network and patch behind, and take both along.
+    sighting, small = spots.follow(
+        net.spotter, frame, state.spots, aligned.xy, confidence, births, config.spots
+    )
+    if sighting is not None:
+        aligned, templates = patches.release(templates, aligned, sighting.xy, sighting.is_elsewhere)
+        confidence = visibility.confidence_before_verifier(prediction, aligned, config)
     network = patches.correct(network, prediction, aligned)
 
-    # 4. Motion layers: learn what each point moves with, and keep occluders out of the network's memory.
-    confidence = visibility.confidence_before_verifier(prediction, aligned, config)
+    # 5. Motion layers: learn what each point moves with, and keep occluders out of the network's memory.
     observed = motion_layers.observe(state.network, aligned.xy, confidence, births.born)
     layers = motion_layers.update(prior, observed, config)
     network = motion_layers.forget_occluders(network, state.network, prior, observed, config.motion)
 
-    # 5. Verifier: judge each track by how well network, patch and layer have agreed. Nothing is fed back.
+    # 6. Turning: turn the network's templates as far as their points have turned, for the next frame.
+    turns, turned = turning.turn(net.steerer, frame.features, state.turns, network, births, config.turning)
+    layers = motion_layers.move_layers(layers, network, turned)
+
+    # 7. Verifier: judge each track by how well the stages have agreed. Nothing is fed back.
     evidence = verification.gather_evidence(state.network, prediction, aligned, prior, layers)
+    if evidence is not None and net.verifier is not None and net.verifier.cues is not None:
+        evidence = with_cues(evidence, frame.features, network, prediction, sighting, turns)
     verdict, verifier = verification.verify(
         net.verifier, evidence, state.verifier, births.born, config.verifier
     )
 
-    # 6. Visibility: what is reported, and why a point is hidden.
-    tracks = visibility.decide(prediction, aligned, verdict, births.born, frame.net_size, config)
-    return tracks, GroupState(network=network, patches=templates, layers=layers, verifier=verifier)
+    # 8. Visibility: what is reported, and why a point is hidden.
+    tracks = visibility.decide(prediction, aligned, verdict, births.born, frame.net_size, config, sighting)
+    return tracks, GroupState(
+        network=turned, patches=templates, layers=layers, verifier=verifier, turns=turns, spots=small
+    )

@@ -33,7 +33,8 @@ SNAPSHOT_VERSION = 7
 OLDEST_VERSION = 3
 FIRST_WITH_CHECKSUM = 7
 SNAPSHOT_KEYS = {"version", "weights", "settings", "size", "next_id", "born", "groups"}
-SUMMED_KEYS = ("size", "small", "previous", "next_id", "born", "groups")  # all but what people may edit
+# All but what people may edit.
+SUMMED_KEYS = ("size", "small", "previous", "previous_colours", "next_id", "born", "groups")
 STORED_NAMES = {"network": "state", "verifier": "verifier_state"}  # of fields of ``GroupState``
 AUTOCAST_DTYPES = {torch.float32, torch.bfloat16, torch.float16}  # a state may have any of them
 LARGEST = 2**31  # of sizes and counts: far beyond any that could be tracked
@@ -124,6 +125,11 @@ def check_frames(snapshot: Mapping[str, Any]) -> None:
         shape = tuple(snapshot.get("small") or ())
         if not (shape and is_dense(previous) and previous.shape == shape and previous.dtype == torch.uint8):
             raise damaged("previous", "a grey frame of the working size", previous)
+    colours = snapshot.get("previous_colours")
+    if colours is not None:
+        is_image = is_dense(colours) and colours.ndim == 3 and colours.shape[2] == 3 and colours.numel()
+        if not (is_image and colours.dtype == torch.uint8):
+            raise damaged("previous_colours", "an RGB frame", colours)
 
 
 def check_ids(snapshot: Mapping[str, Any]) -> None:
@@ -282,7 +288,7 @@ def plain(value: Any) -> Any:
 
 def checksum(snapshot: Mapping[str, Any]) -> int:
     crc = 0
-    for part in serialised([snapshot.get(key) for key in SUMMED_KEYS]):
+    for part in serialised([snapshot[key] for key in SUMMED_KEYS if key in snapshot]):
         crc = zlib.crc32(part, crc)
     return crc
 

@@ -9,9 +9,11 @@ from torch import Tensor
 from retracker.media.resizing import Size
 from retracker.tracking.alignment import Patches
 from retracker.tracking.flow import GridFlow
+from retracker.tracking.spot_windows import Colours, SpotLooks
 from retracker.types import FeaturePyramid, TensorStruct, TrackState
 
 GreyLevel = tuple[Tensor, Tensor]  # a frame's grey values, and their (x, y) pixels per working pixel
+Looks = tuple[Tensor, ...]  # N P C of each feature level, and last N 1 C of the coarse matcher's
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -24,6 +26,8 @@ class EncodedFrame:
     grey_levels: tuple[GreyLevel, ...]  # from the working size up; none if patches are switched off
     flow_image: UInt8[Tensor, "h w"] | None  # grey, at the working size, if motion layers need optical flow
     flow: GridFlow | None = None  # since the previous frame; None in the first, and until it is computed
+    colours: Colours | None = None  # the frame at the finest size, if spots are followed
+    previous_colours: Colours | None = None  # the same of the previous frame, once this one is tracked
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -71,6 +75,34 @@ class MotionLayers(TensorStruct):
 
 
 @dataclass(frozen=True, kw_only=True)
+class Turns(TensorStruct):
+    """How each point looks when it is upright, and how far it has turned."""
+
+    first: Looks  # at its query
+    mean: Looks  # since then
+    centres: Float[
+        Tensor, "N A C"
+    ]  # the centre cell of the first look, on the coarsest level, at every angle
+    belief: Float[Tensor, "N A"]  # probabilities of the steerer's angles
+    turned_frames: Int[Tensor, " N"]  # in which it was seen turned
+    lost_frames: Int[Tensor, " N"]  # in a row, up to the last one
+
+
+@dataclass(frozen=True, kw_only=True)
+class Spots(TensorStruct):
+    """Each point as a small thing on its course; on the CPU, in pixels of the colour image."""
+
+    looks: SpotLooks
+    xy: Float[Tensor, "*N 2"]  # its centre
+    tracked_xy: Float[Tensor, "*N 2"]  # where the network has that
+    velocity: Float[Tensor, "*N 2"]  # against the ground
+    probability: Float[Tensor, "*N"]  # with which the spotter last found it; 0 if it did not
+    is_moving: Bool[Tensor, "*N"]  # it did so in the last frame, and the spot was not slow
+    leads: Bool[Tensor, "*N"]  # the network had lost it in the last frame
+    missing: Int[Tensor, "*N"]  # frames in a row in which the spotter, too, had
+
+
+@dataclass(frozen=True, kw_only=True)
 class GroupState(TensorStruct):
     """What each stage remembers of the points; None before the first frame, and if the stage is off."""
 
@@ -78,6 +110,8 @@ class GroupState(TensorStruct):
     patches: PatchState | None = None
     layers: MotionLayers | None = None
     verifier: Float[Tensor, "N D"] | None = None
+    turns: Turns | None = None
+    spots: Spots | None = None
 
     def resized(self, num_slots: int) -> "GroupState":
         """The state with slots cut off or added at the end. Added ones copy the last, so they are valid."""
@@ -85,5 +119,5 @@ class GroupState(TensorStruct):
             return self
         alive = self.network.alive
         slots = torch.arange(num_slots, device=alive.device).clamp(max=alive.shape[1] - 1)
-        others = replace(self, network=None).map(lambda x: x[slots])
+        others = replace(self, network=None).map(lambda x: x[slots.to(x.device)])
         return replace(others, network=self.network.map(lambda x: x[:, slots]))

@@ -1,7 +1,8 @@
 """The one place that decides ``visible`` and ``confidence``, and why a point is hidden (``Reason``).
 
-A point is visible if the network sees it or its patch is certain, unless the verifier vetoes it. In ``track``
-it is also hidden behind a hard cut, until it is found again with confidence. ``config.py`` has the numbers.
+A point is visible if the network sees it, its patch is certain or the spotter finds it, unless the verifier
+vetoes it or its spot has left. In ``track`` it is also hidden behind a hard cut, until it is found again with
+confidence. ``config.py`` has the numbers.
 """
 
 from collections.abc import Sequence
@@ -19,8 +20,11 @@ from retracker.tracking.alignment import PatchAlignment
 from retracker.tracking.config import CutConfig, TrackingConfig
 from retracker.tracking.patches import is_certain
 from retracker.tracking.queries import inside
+from retracker.tracking.spots import Sighting
 from retracker.tracking.verification import Verdict
 from retracker.types import FramePrediction, Reason, Tracks
+
+LEAST_CONFIDENCE = 1e-6  # of a point that is tracked: 0 says that it is not
 
 
 def decide(
@@ -30,8 +34,9 @@ def decide(
     born: Bool[Tensor, " N"],
     size: Size,
     config: TrackingConfig,
+    sighting: Sighting | None = None,
 ) -> Tracks:
-    """What is reported of one frame, from the network's prediction, the patches and the verifier."""
+    """What is reported of one frame, from the network's prediction, the patches, spotter and verifier."""
     rules = config.visibility
     threshold = rules.threshold if rules.report_threshold is None else rules.report_threshold
     estimate = prediction.refined[-1]
@@ -47,8 +52,17 @@ def decide(
     vetoed = torch.zeros_like(found)
     if verdict is not None:
         # The verifier may only veto: on real video, points that it alone calls visible are mostly hidden.
-        vetoed = ~(verdict.probability >= threshold)
+        veto = threshold * rules.veto_odds / (1 + threshold * (rules.veto_odds - 1))
+        vetoed = ~(verdict.probability >= veto)
         xy = verdict.xy
+    if sighting is not None:
+        # The spotter finds a point, too. Where it leads, the others speak of another place, and do not count.
+        spotted = sighting.is_found & (sighting.probability > threshold)
+        found = (found & ~sighting.leads) | spotted | (threshold == 0)
+        vetoed = vetoed & ~sighting.leads
+        xy = torch.where(sighting.is_elsewhere[:, None], sighting.xy, xy)
+        confidence = torch.where(sighting.leads, LEAST_CONFIDENCE, confidence).maximum(sighting.probability)
+    if verdict is not None:
         confidence = (confidence + verdict.probability) / 2
     visible = found & ~vetoed
 

@@ -11,6 +11,7 @@ from retracker.checkpoint.building import is_tracker
 from retracker.checkpoint.comparing import differences
 from retracker.checkpoint.pretrained import enumerate_names
 from retracker.checkpoint.settings import config_to_train
+from retracker.models.tracker import FITTED_PARTS
 
 log = logging.getLogger(__name__)
 VERIFIER = "verifier."
@@ -28,7 +29,7 @@ def start_from(net: nn.Module, model: Mapping, source: str, skip: Sequence[str])
     """Copy the tensors of ``source`` into a net that was configured by ``model``, and log what differs.
 
     Layers that the file lacks keep their initial values, as do those that match a pattern of ``skip``.
-    Raises ValueError if any other tensor of the file, except the verifier's, has no place in the net.
+    Raises ValueError if any other tensor of the file, except those of ``FITTED_PARTS``, has no place in it.
     """
     stored, tensors = read_weights(source)
     if not is_tracker(stored):
@@ -37,8 +38,8 @@ def start_from(net: nn.Module, model: Mapping, source: str, skip: Sequence[str])
         )
     initial = net.state_dict()
     skipped = matching_names([*tensors, *initial], skip)
-    if not any(name.startswith(VERIFIER) for name in initial):
-        skipped |= {name for name in tensors if name.startswith(VERIFIER)}
+    absent = tuple(f"{part}." for part in FITTED_PARTS if getattr(net, part, None) is None)
+    skipped |= {name for name in tensors if name.startswith(absent)}
     tensors = {name: tensor for name, tensor in tensors.items() if name not in skipped}
 
     changes = ", ".join(map(str, differences(config_to_train(model, stored), stored)))

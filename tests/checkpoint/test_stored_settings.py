@@ -13,7 +13,7 @@ from retracker.checkpoint.settings import config_to_train, with_settings
 from retracker.configuration import compose_config, to_dict
 from retracker.tracking.config import SETTINGS, SHORTHANDS, TrackingConfig, flatten
 
-PACKAGED_BY_VERSION = {1: "tiny-v1", 2: "tiny-v2", 3: "tiny-v3", 4: "tiny-fast", 5: "tiny"}
+PACKAGED_BY_VERSION = {1: "tiny-v1", 2: "tiny-v2", 3: "tiny-v3", 4: "tiny-fast", 5: "tiny-v4"}
 
 
 @pytest.fixture(scope="module")
@@ -78,7 +78,9 @@ def test_a_later_format_is_refused_by_its_version(tiny, tmp_path):
     ],
 )
 def test_only_what_changes_training_makes_another_net(tiny, change, is_same):
-    changed = with_settings(tiny.config | change)
+    changed = with_settings(
+        tiny.config | change | {"tracking": tiny.config["tracking"]}, change.get("tracking")
+    )
     assert same_net(changed, tiny.config) == same_net(tiny.config, changed) == is_same
 
 

@@ -92,7 +92,7 @@ BAD_REQUESTS = [  # method and path, body, status, words
     ("POST points", b'{"t": 0, "points": [[NaN, 1]]}', 400, "lies outside"),
     ("POST points/table?name=a.csv", b"0,500,1", 400, "outside the frame"),
     ("POST points/table?name=a.csv", b"a,b", 400, "a.csv, line 1"),
-    ("POST points/table?name=a.csv", b"0.5,1,1", 400, "no frame"),
+    ("POST points/table?name=a.csv", b"0.5,1,1", 400, "whole frame number"),
     ("PUT points/1/name", {"name": 7}, 400, "name: expected text"),
     ("PUT points/1/name", {"name": "x" * 61}, 400, "at most 60 letters"),
     ("PUT span", {"first": 3, "last": 2}, 400, "frame of 0 to 5, got 3 to 2"),

@@ -67,7 +67,7 @@ def test_a_threshold_from_numpy_can_be_stored():
 
 
 def test_a_network_that_version_0_2_pickled_keeps_its_thresholds():
-    net = load("tiny")
+    net = load("tiny-v4")
     state = {key: value for key, value in vars(net).items() if key not in ("_tracking", "fast_cpu")}
     older = object.__new__(type(net))
     older.__setstate__(

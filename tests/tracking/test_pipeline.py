@@ -1,5 +1,7 @@
 """The pipeline as a whole: stages can be switched off, and hidden points have a reason."""
 
+from copy import deepcopy
+
 import pytest
 import torch
 from skimage import data
@@ -155,3 +157,18 @@ def test_few_points_take_few_slots_with_the_cpu_backend(tiny):
         return tracker.state_bytes()
 
     assert state_bytes(32) == (4 if can_accelerate(tiny) else 1) * state_bytes(3)
+
+
+def test_the_weights_own_threshold_reports_what_they_report(tiny, whole):
+    assert torch.equal(run(tiny, visible_threshold=tiny.visible_threshold).visible, whole.visible)
+
+
+def test_without_subpixel_the_network_runs_alone(tiny):
+    assert not OnlineTracker(tiny, subpixel=False).config.turning.enabled
+
+
+def test_a_verifier_that_was_pickled_without_cues_still_runs():
+    net = load("tiny-v4")
+    expected = run(net).confidence
+    del net.verifier.cues
+    assert torch.equal(run(deepcopy(net)).confidence, expected)

@@ -10,6 +10,8 @@ ACTIONS = {
     "convert": "turn a training's .ckpt into a .safetensors file, or back",
     "calibrate": "fit confidence and visible threshold; each changes only for a clear gain",
     "verifier": "train the verifier on the tracker's mistakes in rendered clips",
+    "steerer": "fit the maps by which templates are turned; again after the features have changed",
+    "spotter": "train the net that follows small things, on such things painted into videos",
     "distil": "train a faster network that tracks as a teacher does",
     "interpolate": "blend fine-tuned weights with those they started from",
     "prune": "drop channels of the two finer feature levels",
@@ -34,6 +36,8 @@ def parse_weights(argv: Sequence[str] | None) -> argparse.Namespace:
         "convert": _add_convert,
         "calibrate": _add_calibrate,
         "verifier": _add_verifier,
+        "steerer": _add_steerer,
+        "spotter": _add_spotter,
         "distil": _add_distil,
         "interpolate": _add_interpolate,
         "prune": _add_prune,
@@ -72,6 +76,25 @@ def _add_verifier(parser: OneLineParser) -> None:
     add("--steps", type=int, default=2000, help="at most; fewer if held-out clips stop gaining" + DEFAULT)
     add("--textures", help=TEXTURES)
     add("--from-scratch", action="store_true", help="discard the verifier that the weights have")
+    _add_half(parser)
+
+
+def _add_steerer(parser: OneLineParser) -> None:
+    add = parser.add_argument
+    add("start", help=SOURCE)
+    add("out", type=Path, help=OUT)
+    add("--images", type=int, default=80, help="rendered images to fit on, about 1 s each" + DEFAULT)
+    add("--textures", help=TEXTURES)
+    _add_half(parser)
+
+
+def _add_spotter(parser: OneLineParser) -> None:
+    add = parser.add_argument
+    add("start", help=SOURCE)
+    add("out", type=Path, help=OUT)
+    add("--films", required=True, help="a folder of videos, best with still cameras and people who move")
+    add("--windows", type=int, default=20000, help="to train on, 10 ms and 80 kB each" + DEFAULT)
+    add("--steps", type=int, default=3000, help="0.15 s each" + DEFAULT)
     _add_half(parser)
 
 

@@ -1,0 +1,247 @@
+"""Small things that move against their ground are followed by the spotter where the network loses them.
+
+The network stays behind when a ball leaves, because what surrounds the ball is still there. So a query that
+is a spot is watched: when its place changes and the ground around does not, the spotter looks for it along
+its course. The spotter leads until the network agrees with it again. All this happens on the CPU, in pixels
+of the colour image, and costs nothing for points that are no spots or do not move.
+"""
+
+from dataclasses import dataclass, replace
+
+import torch
+import torch.nn.functional as F
+from jaxtyping import Bool, Float
+from torch import Tensor
+
+from retracker.media.resizing import zoom
+from retracker.models.spotter import Spotter, SpotWindow, coasted
+from retracker.tracking import spot_windows
+from retracker.tracking.config import SpotConfig
+from retracker.tracking.spot_windows import Colours, FramePair
+from retracker.tracking.state import Births, EncodedFrame, Spots
+from retracker.types import TensorStruct, where
+
+SIDE = 48  # cells of the window around a spot whose course is known
+WIDE_SIDE = 96  # and around one that has just set out, or has vanished
+MIN_RADIUS = 2.0  # pixels: the network cannot place a point more precisely than that
+PEAK_RADIUS = 2  # cells around the best one whose probability counts for it
+
+
+@dataclass(frozen=True, kw_only=True)
+class Sighting(TensorStruct):
+    """What this stage says of each point; pixels are of the working size."""
+
+    xy: Float[Tensor, "N 2"]  # the spotter's position
+    leads: Bool[Tensor, " N"]  # the spot is not where the network is: it is missing, or
+    is_elsewhere: Bool[Tensor, " N"]  # at ``xy``
+    probability: Float[Tensor, " N"]  # that the spot is at ``xy``; 0 where it was not looked for or not found
+    is_found: Bool[Tensor, " N"]  # that probability is high enough to call the point visible
+
+
+@dataclass(frozen=True, kw_only=True)
+class TrackedPlace:
+    """Where network and patch have put the centres of some spots, and what is to be seen there."""
+
+    xy: Float[Tensor, "n 2"]
+    step: Float[Tensor, " n"]  # how far they have moved it against the ground since the last frame
+    is_confident: Bool[Tensor, " n"]
+    is_present: Bool[Tensor, " n"]  # something like the spot is there
+    is_new: Bool[Tensor, " n"]  # the place looked different in the last frame
+    is_carried: Bool[Tensor, " n"]  # so did its surroundings: it lies on something larger that moves
+
+
+def follow(
+    spotter: Spotter | None,
+    frame: EncodedFrame,
+    state: Spots | None,
+    tracked: Float[Tensor, "N 2"],
+    confidence: Float[Tensor, " N"],
+    births: Births,
+    config: SpotConfig,
+) -> tuple[Sighting | None, Spots | None]:
+    """Check where network and patches have ``tracked`` the spots that move. None: none was looked at."""
+    if spotter is None or frame.colours is None or not config.enabled:
+        return None, None
+    scale = zoom(frame.net_size, (frame.colours.shape[0], frame.colours.shape[1]))
+    born = births.born.cpu()
+    xy = tracked.cpu() * scale
+    state = admit(state, frame.colours, xy, born)
+    is_spot = (state.looks.isolation > config.min_isolation) & ~born
+    if frame.previous_colours is None or not is_spot.any():
+        return None, state
+
+    frames = FramePair(frame.previous_colours, frame.colours, spot_windows.camera_motion(frame.flow) * scale)
+    centres = xy - state.looks.offset
+    slots = (is_spot & (state.leads | state.is_moving | has_left(frames, state, config))).nonzero()[:, 0]
+    velocity = (centres - state.xy - frames.camera) * ~born[:, None]
+    with_network = replace(state, xy=centres, tracked_xy=centres, velocity=velocity)
+    if not len(slots):
+        return None, with_network
+
+    spots = state.map(lambda x: x[slots])
+    place = examine(frames, spots, centres[slots], confidence.cpu()[slots], config)
+    spots = chase(spotter, frames, spots, place, config)
+    state = with_network.map(lambda old, new: old.index_copy(0, slots, new), spots)
+    probability = torch.zeros(len(born)).index_copy(0, slots, spots.probability)
+    sighting = Sighting(
+        xy=(state.xy + state.looks.offset) / scale,
+        leads=state.leads,
+        is_elsewhere=state.leads & (state.missing == 0),
+        probability=probability,
+        is_found=probability > config.found_probability,
+    )
+    return sighting.to(tracked.device), state
+
+
+def admit(state: Spots | None, image: Colours, xy: Float[Tensor, "N 2"], born: Bool[Tensor, " N"]) -> Spots:
+    """Describe the new points."""
+    slots = born.nonzero()[:, 0]
+    if state is not None and not len(slots):
+        return state
+    looks = spot_windows.describe(image, xy[slots])
+    looks = looks.map(lambda x: x.new_zeros(len(xy), *x.shape[1:]).index_copy(0, slots, x))
+    never = torch.zeros_like(born)
+    fresh = Spots(
+        looks=looks,
+        xy=xy - looks.offset,
+        tracked_xy=xy - looks.offset,
+        velocity=torch.zeros_like(xy),
+        probability=torch.zeros_like(xy[:, 0]),
+        is_moving=never,
+        leads=never,
+        missing=never.long(),
+    )
+    return fresh if state is None else where(born, fresh, state)
+
+
+def has_left(frames: FramePair, spots: Spots, config: SpotConfig) -> Bool[Tensor, " N"]:
+    """Which spots were at their place in the last frame, and have moved against the ground since."""
+    own, around = spot_windows.change(frames, spots.xy, spots.looks)
+    has_moved = (own > config.min_change) & (around < config.max_ground_change)
+    if not has_moved.any():
+        return has_moved
+    return has_moved & (spot_windows.presence(frames.before, spots.xy, spots.looks) > config.min_presence)
+
+
+def examine(
+    frames: FramePair,
+    spots: Spots,
+    xy: Float[Tensor, "n 2"],
+    confidence: Float[Tensor, " n"],
+    config: SpotConfig,
+) -> TrackedPlace:
+    own, around = spot_windows.change(frames, xy - frames.camera, spots.looks)
+    return TrackedPlace(
+        xy=xy,
+        step=(xy - spots.tracked_xy - frames.camera).norm(dim=-1),
+        is_confident=confidence > config.trust_confidence,
+        is_present=spot_windows.presence(frames.after, xy, spots.looks) > config.min_presence,
+        is_new=own > config.min_change,
+        is_carried=around > config.max_ground_change,
+    )
+
+
+def chase(
+    spotter: Spotter, frames: FramePair, spots: Spots, place: TrackedPlace, config: SpotConfig
+) -> Spots:
+    """Look for each spot of which there is doubt, and decide between that and the network's ``place``."""
+    has_spot = place.is_present & place.is_new
+    _, around = spot_windows.change(frames, spots.xy, spots.looks)
+    is_part = (around > config.max_ground_change) & ~spots.leads  # of something larger that moves
+    is_settled = is_part | (place.is_confident & (place.is_carried | (has_spot & ~spots.leads)))
+    found = search(spotter, frames, spots, ~is_settled, config)
+    radius = spots.looks.radius.clamp(min=MIN_RADIUS)
+    start = spots.xy + frames.camera
+    distance = (found.xy - start).norm(dim=-1)
+    is_slow = (found.missing == 0) & (distance < config.min_speed * radius)
+    keeps_up = is_slow | (place.step > (distance / 2).maximum(config.min_speed * radius))
+    is_near = (found.xy - place.xy).norm(dim=-1) < config.agreement * radius
+    agrees = (found.missing == 0) & is_near & keeps_up
+    leads = ~(is_settled | agrees | is_believed(spots, found, place, keeps_up, config))
+
+    with_network = replace(
+        found,
+        xy=place.xy,
+        velocity=place.xy - start,
+        probability=torch.zeros_like(found.probability),
+        missing=torch.zeros_like(found.missing),
+    )
+    is_spotted = leads | agrees
+    spots = where(is_spotted, found, with_network)
+    is_fast = spots.velocity.norm(dim=-1) > config.min_speed * spots.looks.radius
+    return replace(
+        spots,
+        tracked_xy=torch.where((leads & (found.missing == 0))[:, None], found.xy, place.xy),
+        leads=leads,
+        is_moving=is_fast & (is_spotted | (has_spot & ~place.is_carried & ~is_part)),
+    )
+
+
+def is_believed(
+    spots: Spots, found: Spots, place: TrackedPlace, keeps_up: Bool[Tensor, " n"], config: SpotConfig
+) -> Bool[Tensor, " n"]:
+    """Where the network's place holds against what the spotter has ``found``, or has not."""
+    may_rest = ~(spots.leads | spots.is_moving) | (found.missing > config.patience)
+    is_on_spot = place.is_present & (place.is_new | may_rest)  # and not on a mark on the ground
+    keeps_pace = spots.is_moving & ~spots.leads & (place.step > spots.velocity.norm(dim=-1) / 2)
+    moves_along = place.is_confident & ((place.is_new & keeps_up) | (keeps_pace & (found.missing > 0)))
+    is_outrun = spots.leads & (found.missing == 0)  # then the network has to catch up first
+    return (is_on_spot | moves_along) & ~is_outrun
+
+
+def search(
+    spotter: Spotter, frames: FramePair, spots: Spots, wanted: Bool[Tensor, " n"], config: SpotConfig
+) -> Spots:
+    """The spots where the spotter finds them; a missing one is where it was last seen, moved with the ground.
+
+    One whose place has not changed is still there, and keeps its velocity: videos repeat frames.
+    """
+    if not wanted.any():
+        return replace(spots, missing=spots.missing + 1)
+    own, _ = spot_windows.change(frames, spots.xy, spots.looks)
+    has_stayed = wanted & (spots.missing == 0) & (own < config.repeat_change)
+    start = spots.xy + frames.camera
+    xy = start.clone()
+    probability = config.rest_decay * spots.probability * has_stayed
+    for index in (wanted & ~has_stayed & (spots.missing <= config.patience)).nonzero()[:, 0].tolist():
+        xy[index], probability[index] = locate(spotter, frames, spots.map(lambda x, index=index: x[index]))
+
+    # A place that looks as it did is a mark on the ground, unless the spot was there already.
+    arrival, _ = spot_windows.change(frames, xy - frames.camera, spots.looks)
+    is_near = ((xy - start).norm(dim=-1) < spots.looks.radius) & (spots.missing == 0)
+    has_arrived = (probability > config.found_probability) & (is_near | (arrival > config.min_change))
+    is_found = has_stayed | has_arrived
+    has_moved = (is_found & ~has_stayed)[:, None]
+    return replace(
+        spots,
+        xy=torch.where(has_moved, xy, start),
+        velocity=torch.where(has_moved, (xy - start) / (1 + spots.missing[:, None]), spots.velocity),
+        probability=probability * is_found,
+        missing=(spots.missing + 1) * ~is_found,
+    )
+
+
+def locate(spotter: Spotter, frames: FramePair, spot: Spots) -> tuple[Float[Tensor, "2"], Float[Tensor, ""]]:
+    """The most probable place of one spot along its course, and its probability."""
+    has_velocity = spot.velocity.any()
+    expected = spot.xy + frames.camera + spot.velocity * coasted(spot.missing)
+    velocity = spot.velocity / spot.looks.cell
+    is_steady = spot.is_moving and not spot.missing and velocity.norm() < SIDE / 8
+    side = SIDE if is_steady else WIDE_SIDE
+    window = SpotWindow(
+        planes=spot_windows.cut_planes(frames, expected, spot.looks, side)[None],
+        velocity=velocity[None],
+        has_velocity=has_velocity[None].float(),
+        missing=spot.missing[None].float(),
+    )
+    classes = spotter(window.to(next(spotter.parameters()).device))[0].cpu().softmax(-1)
+    cells = F.pad(classes[:-1].view(side, side), [PEAK_RADIUS] * 4)
+
+    row, column = divmod(int(classes[:-1].argmax()), side)
+    peak = cells[row : row + 2 * PEAK_RADIUS + 1, column : column + 2 * PEAK_RADIUS + 1]
+    steps = torch.arange(-PEAK_RADIUS, PEAK_RADIUS + 1)
+    probability = peak.sum()
+    shift = torch.stack([(peak.sum(0) * steps).sum(), (peak.sum(1) * steps).sum()]) / probability.clamp(
+        min=1e-9
+    )
+    return expected + (torch.tensor([column, row]) + 0.5 - side / 2 + shift) * spot.looks.cell, probability

@@ -1,0 +1,196 @@
+"""Templates turn with their points, so that an animal is still recognised when it has turned round.
+
+The network compares each frame with the query as it first looked. Here that look is kept upright, beside a
+running mean of later looks that are turned back. The network gets their blend at the angle that fits best.
+The first look always keeps its share, which bounds the drift.
+"""
+
+from dataclasses import replace
+from math import isqrt
+
+import torch
+import torch.nn.functional as F
+from jaxtyping import Bool, Float, Int
+from torch import Tensor
+
+from retracker.geometry.coords import cell_centres, grid_of
+from retracker.models import ops
+from retracker.models.steerer import Steerer, turned_offsets
+from retracker.models.tracker import visible_probability
+from retracker.tracking.config import TurningConfig
+from retracker.tracking.queries import inside
+from retracker.tracking.state import Births, Looks, Turns
+from retracker.types import FeaturePyramid, TrackState, where
+
+NUM_CANDIDATES = 16  # cells of a frame at which a lost point's whole template is tried
+
+
+def turn(
+    steerer: Steerer | None,
+    features: FeaturePyramid,
+    state: Turns | None,
+    network: TrackState,
+    births: Births,
+    config: TurningConfig,
+) -> tuple[Turns | None, TrackState]:
+    """Estimate each point's angle in this frame, and give the network its templates for the next."""
+    if steerer is None or not config.enabled:
+        return None, network
+    state = admit(steerer, state, network, births)
+    radius = isqrt(network.templates[0].shape[2]) // 2
+    probability = visible_probability(network.last)[0].float()
+    look = ops.sample_patches(features.levels[0], network.last.xy, radius)[0].float()
+    slots = (may_be_turned(state, look, probability, config) & ~births.born).nonzero()[:, 0]
+    if not len(slots):
+        return state, network
+
+    with torch.autocast(look.device.type, enabled=False):
+        turns = state.map(lambda x: x[slots])
+        xy = network.last.xy[0, slots]
+        turns = estimate_angles(steerer, turns, look[slots], probability[slots], config)
+        turns = renew(steerer, features, turns, xy, probability[slots] > config.renew_probability, config)
+        turns, xy = search(steerer, features, turns, xy, config)
+        angle = turns.belief.argmax(-1)
+        turned = [steerer(patches, level, angle) for level, patches in enumerate(blend(turns, config))]
+    state = state.map(lambda old, new: old.index_copy(0, slots, new), turns)
+    return state, with_templates(network, slots, turned, xy)
+
+
+def admit(steerer: Steerer, state: Turns | None, network: TrackState, births: Births) -> Turns:
+    """New points are upright, and have only their first look."""
+    if state is not None and not len(births.slots):
+        return state
+    first = (*(template[0].float() for template in network.templates), network.token[0, :, None].float())
+    with torch.autocast(first[0].device.type, enabled=False):
+        centres = steerer.centres(first[0], level=0)
+    never = torch.zeros_like(births.born, dtype=torch.long)
+    belief = F.one_hot(never, steerer.num_angles).float()
+    fresh = Turns(
+        first=first, mean=first, centres=centres, belief=belief, turned_frames=never, lost_frames=never
+    )
+    return fresh if state is None else where(births.born, fresh, state)
+
+
+def may_be_turned(
+    turns: Turns, look: Float[Tensor, "N P C"], probability: Float[Tensor, " N"], config: TurningConfig
+) -> Bool[Tensor, " N"]:
+    """Points that are turned, or whose centre cell fits clearly better so. The others cost nothing more."""
+    cosine = (turns.centres * look[:, look.shape[1] // 2, None]).sum(-1)
+    fits_turned = cosine.amax(-1) - cosine[:, 0] > config.min_gain
+    is_turned = (turns.belief.argmax(-1) != 0) | (turns.turned_frames >= config.turned_frames)
+    fits_turned = fits_turned | (cosine[:, 0] < config.min_likeness)
+    return is_turned | (fits_turned & (probability > config.lost_probability))
+
+
+def estimate_angles(
+    steerer: Steerer,
+    turns: Turns,
+    look: Float[Tensor, "n P C"],
+    probability: Float[Tensor, " n"],
+    config: TurningConfig,
+) -> Turns:
+    """One step of a Bayes filter over the angles. A lost point that has never turned is upright again."""
+    belief = turns.belief
+    neighbours = (belief.roll(1, -1) + belief.roll(-1, -1)) / 2
+    prior = belief.lerp(neighbours, config.step_probability) + config.leap_probability
+    similarity = steerer.similarities(turns.first[0].lerp(turns.mean[0], config.mean_share), look, level=0)
+    similarity[:, 0] += config.upright_bonus * (turns.turned_frames < config.turned_frames)
+    trust = probability.clamp(min=config.lost_probability)[:, None]
+    belief = (prior.log() + config.sharpness * trust * similarity).softmax(-1)
+
+    is_lost = probability < config.lost_probability
+    is_seen_turned = (belief.argmax(-1) != 0) & (probability > config.renew_probability)
+    turned_frames = turns.turned_frames + is_seen_turned
+    upright = F.one_hot(torch.zeros_like(turned_frames), steerer.num_angles)
+    belief = torch.where((is_lost & (turned_frames < config.turned_frames))[:, None], upright, belief)
+    lost_frames = (turns.lost_frames + 1) * is_lost
+    return replace(turns, belief=belief, turned_frames=turned_frames, lost_frames=lost_frames)
+
+
+def renew(
+    steerer: Steerer,
+    features: FeaturePyramid,
+    turns: Turns,
+    xy: Float[Tensor, "n 2"],
+    is_found: Bool[Tensor, " n"],
+    config: TurningConfig,
+) -> Turns:
+    """Move the mean towards the present look, turned back. What surrounds a moving animal averages out."""
+    assert features.matching is not None
+    angle = turns.belief.argmax(-1)
+    rate = config.renew_rate * is_found[:, None, None]
+    means = []
+    for index, (level, mean) in enumerate(
+        zip((*features.levels, features.matching), turns.mean, strict=True)
+    ):
+        radius = isqrt(mean.shape[1]) // 2
+        places = xy[:, None] + level.stride * turned_offsets(radius, steerer.num_angles, xy.device)[angle]
+        cells = ops.sample_patches(level, places.flatten(0, 1)[None], 0).float().view_as(mean)
+        means.append(mean + rate * (steerer.steer(cells, index, -angle) - mean))
+    return replace(turns, mean=tuple(means))
+
+
+def search(
+    steerer: Steerer, features: FeaturePyramid, turns: Turns, xy: Float[Tensor, "n 2"], config: TurningConfig
+) -> tuple[Turns, Float[Tensor, "n 2"]]:
+    """Move lost points that are known to turn to the best place in the frame, at any angle.
+
+    The network judges that place in the next frames.
+    """
+    is_due = (turns.lost_frames > 0) & (turns.lost_frames % config.search_every == 0)
+    is_due = is_due & (turns.turned_frames >= config.turned_frames)
+    wanted = (is_due & inside(xy, (features.height, features.width))).nonzero()[:, 0]
+    if not len(wanted):
+        return turns, xy
+    looks = tuple(patches[wanted] for patches in blend(turns, config))
+    found, angle = best_places(steerer, features, looks, xy[wanted], config)
+    belief = (F.one_hot(angle, steerer.num_angles) + 1 / steerer.num_angles) / 2
+    return replace(turns, belief=turns.belief.index_copy(0, wanted, belief)), xy.index_copy(0, wanted, found)
+
+
+def best_places(
+    steerer: Steerer, features: FeaturePyramid, looks: Looks, xy: Float[Tensor, "n 2"], config: TurningConfig
+) -> tuple[Float[Tensor, "n 2"], Int[Tensor, " n"]]:
+    """The centre of each look proposes cells and angles; its two coarsest patches choose among them."""
+    level = features.levels[0]
+    grid = grid_of(level, features.height, features.width)
+    cells = level.map[0, :, : grid.rows, : grid.columns].flatten(1).float()
+    count, area, _ = looks[0].shape
+    cosine, angles = torch.bmm(steerer.centres(looks[0], level=0), cells.expand(count, -1, -1)).max(1)
+    proposed = cosine.topk(min(NUM_CANDIDATES, cosine.shape[1])).indices  # n K
+    places = cell_centres(grid, xy.device)[proposed]
+    angles = angles.gather(1, proposed)
+
+    score = -config.distance_cost * ((places - xy[:, None]).norm(dim=-1) / level.stride).log1p()
+    for index, level in enumerate(features.levels[:2]):
+        seen = ops.sample_patches(level, places.flatten(0, 1)[None], isqrt(area) // 2)[0].float()
+        turned = steerer(looks[index].repeat_interleave(proposed.shape[1], 0), index, angles.flatten())
+        score = score + F.cosine_similarity(turned, seen, dim=-1).mean(-1).view_as(score)
+    points = torch.arange(count, device=xy.device)
+    best = score.argmax(1)
+    return places[points, best], angles[points, best]
+
+
+def blend(turns: Turns, config: TurningConfig) -> Looks:
+    """The upright templates: between the first look and the mean of the later ones."""
+    return tuple(
+        F.normalize(first.lerp(mean, config.mean_share), dim=-1) * first.norm(dim=-1, keepdim=True)
+        for first, mean in zip(turns.first, turns.mean, strict=True)
+    )
+
+
+def with_templates(
+    network: TrackState, slots: Int[Tensor, " n"], turned: list[Tensor], xy: Float[Tensor, "n 2"]
+) -> TrackState:
+    """The network's state with other templates and positions in some slots."""
+
+    def replaced(old: Tensor, new: Tensor) -> Tensor:
+        return old.index_copy(1, slots, new[None].to(old.dtype))
+
+    *patches, token = turned
+    return replace(
+        network,
+        templates=tuple(replaced(old, new) for old, new in zip(network.templates, patches, strict=True)),
+        token=replaced(network.token, token[:, 0]),
+        last=replace(network.last, xy=replaced(network.last.xy, xy)),
+    )

@@ -1,0 +1,60 @@
+"""The steerer and the spotter are fitted after training, and training passes them on."""
+
+import cv2
+import numpy as np
+import pytest
+import torch
+from skimage import data
+
+from retracker import load
+from retracker.__main__ import main
+from retracker.checkpoint import read_weights
+from retracker.checkpoint.settings import config_to_train
+from retracker.data.arena.thrown import Thing, paint
+from retracker.media.video import write_video
+from retracker.release import steerer
+from retracker.release.files import with_part
+
+
+def test_a_fitted_steerer_predicts_the_features_of_a_turned_image():
+    net = steerer.with_fitted_steerer(load("tiny-v4"), 2, None)
+    image = cv2.resize(data.astronaut(), (steerer.SIZE, steerer.SIZE))
+    xy = steerer.textured_points(image, np.random.default_rng(0))
+    upright, turned = (steerer.features(net, image, xy, turns)[1].clone() for turns in (0, 0.25))
+    quarter = torch.full((len(xy),), steerer.NUM_ANGLES // 4)
+    predicted = net.steerer.steer(upright[:, None], 1, quarter)[:, 0]
+    gain = torch.cosine_similarity(predicted, turned) - torch.cosine_similarity(upright, turned)
+    assert gain.mean() > 0.3
+
+
+def test_a_painted_thing_is_centred_on_its_label():
+    image = np.zeros((40, 60, 3), np.uint8)
+    ball = Thing(colour=np.full(3, 255), radius=3, stretch=1, tail=0, softness=1, shutter=0.8, bleeding=0)
+    paint(image, ball, np.array([30.25, 18.75]), np.array([12.0, 5.0]))
+    rows, columns = np.mgrid[:40, :60] + 0.5
+    centre = [np.average(axis, weights=image[..., 0]) for axis in (columns, rows)]
+    np.testing.assert_allclose(centre, [30.25, 18.75], atol=0.05)
+
+
+def test_the_command_adds_a_spotter_and_changes_nothing_else(tmp_path):
+    frame = torch.from_numpy(data.coffee()[:200, :200]).permute(2, 0, 1)
+    write_video(tmp_path / "still.mp4", [frame] * 3, 10)
+    out = tmp_path / "out.safetensors"
+    main(["weights", "spotter", "tiny-v4", str(out), f"--films={tmp_path}", "--windows=8", "--steps=2"])
+    rest = with_part(load(out), "spotter", None).state_dict()
+    assert load(out).spotter is not None
+    torch.testing.assert_close(rest, load("tiny-v4").state_dict(), atol=0, rtol=0)
+
+
+def test_a_folder_without_videos_is_named(tmp_path, capsys):
+    assert main(["weights", "spotter", "tiny", str(tmp_path / "x.safetensors"), f"--films={tmp_path}"]) == 2
+    assert "holds no video" in capsys.readouterr().err
+
+
+@pytest.mark.parametrize("part", ["steerer", "spotter"])
+def test_training_leaves_out_a_part_that_its_weights_lack(part):
+    assert config_to_train(read_weights("tiny")[0], read_weights("tiny-v4")[0])[part] is None
+
+
+def test_training_keeps_a_verifier_without_cues():
+    assert "cues" not in config_to_train(read_weights("tiny")[0], read_weights("tiny-v4")[0])["verifier"]

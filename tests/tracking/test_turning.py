@@ -1,0 +1,78 @@
+"""Templates turn with their points."""
+
+import cv2
+import numpy as np
+import pytest
+import torch
+from skimage import data
+
+from retracker import OnlineTracker, load, track
+from retracker.models.steerer import Steerer
+
+SIZE, NUM_FRAMES = 160, 25
+ANGLES = np.linspace(0, 180, NUM_FRAMES)  # degrees, clockwise
+POINTS = np.array([[80.0 + x, 80.0 + y] for x in (-24, 0, 24) for y in (-24, 0, 24)])
+NETWORK_ALONE = {"patches.enabled": False}  # patches follow a rigid rotation by themselves
+
+
+def motion(degrees):
+    return cv2.getRotationMatrix2D((SIZE / 2 - 0.5, SIZE / 2 - 0.5), -degrees, 1)
+
+
+FACE = cv2.resize(data.astronaut()[:320, 70:390], (SIZE, SIZE), interpolation=cv2.INTER_AREA)
+VIDEO = np.stack([cv2.warpAffine(FACE, motion(angle), (SIZE, SIZE)) for angle in ANGLES])
+LAST = torch.tensor((POINTS - 0.5) @ motion(180)[:, :2].T + motion(180)[:, 2] + 0.5)
+QUERIES = np.pad(POINTS, ((0, 0), (1, 0)))
+
+
+@pytest.fixture(scope="module")
+def tiny():
+    return load("tiny")
+
+
+def share_right(result):
+    return float((result.visible[-1] & ((result.tracks[-1] - LAST).norm(dim=-1) < 4)).float().mean())
+
+
+def test_a_quarter_turn_moves_the_cells_of_a_patch_clockwise():
+    patch = torch.arange(1.0, 10.0).view(1, 9, 1)
+    turned = Steerer([1], num_angles=4)(patch, 0, torch.tensor([1]))
+    torch.testing.assert_close(turned.flatten(), torch.tensor([7.0, 4, 1, 8, 5, 2, 9, 6, 3]))
+
+
+@pytest.mark.parametrize("angle", range(4))
+def test_a_turned_patch_is_most_similar_at_its_angle(angle):
+    steerer = Steerer([8], num_angles=4)
+    patch = torch.randn(1, 9, 8, generator=torch.Generator().manual_seed(0))
+    turned = steerer(patch, 0, torch.tensor([angle]))
+    assert steerer.similarities(patch, turned, 0).argmax() == angle
+
+
+def test_points_are_still_found_upside_down(tiny):
+    assert share_right(track(tiny, VIDEO, QUERIES, config=NETWORK_ALONE)) > 0.75
+
+
+def test_without_turning_most_are_not(tiny):
+    assert share_right(track(tiny, VIDEO, QUERIES, config=NETWORK_ALONE | {"turning.enabled": False})) < 0.5
+
+
+def test_points_that_look_as_they_did_keep_their_templates(tiny):
+    video = np.stack([FACE] * 4)
+    upright = track(tiny, video, QUERIES, config=NETWORK_ALONE | {"turning.enabled": False})
+    assert torch.equal(track(tiny, video, QUERIES, config=NETWORK_ALONE).tracks, upright.tracks)
+
+
+def test_a_turning_point_does_not_depend_on_its_company(tiny):
+    together = track(tiny, VIDEO[:12], QUERIES)
+    assert torch.equal(track(tiny, VIDEO[:12], QUERIES[2:3]).tracks, together.tracks[:, 2:3])
+
+
+def test_a_snapshot_holds_the_angles(tiny):
+    tracker = OnlineTracker(tiny)
+    tracker.add_queries(POINTS)
+    for frame in VIDEO[:9]:
+        tracker.step(frame)
+    restored = OnlineTracker(tiny)
+    restored.restore(tracker.snapshot())
+    for frame in VIDEO[9:11]:
+        assert torch.equal(restored.step(frame).tracks, tracker.step(frame).tracks)
