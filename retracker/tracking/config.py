@@ -128,7 +128,7 @@ class TurningConfig:
     min_likeness: NCC = 0.8
     # Mean cosine by which another angle must beat the upright one until the point is known to turn: the
     # first look is exact, and the turned ones are estimates.
-    upright_bonus: Amount = 0.05
+    upright_bonus: Amount = 0.1
     # Probability that a point turns by one step of the steerer between two frames, and to any given angle.
     step_probability: Probability = 0.3
     leap_probability: Probability = 1e-4
@@ -137,7 +137,7 @@ class TurningConfig:
     # Probability of being visible above which a point's look enters its mean, and its angle counts as seen.
     renew_probability: Probability = 0.55
     # Share by which one frame changes that mean.
-    renew_rate: Probability = 0.12
+    renew_rate: Probability = 0.06
     # Share of the mean in the templates. The rest is the first look, which pulls a drifting point back.
     mean_share: Probability = 0.5
     # Frames in which a point must have been seen turned to be known to turn. Others are looked for upright:
