@@ -50,6 +50,7 @@ Tracker = Callable[[Tensor, Tensor], Tracked]  # (video UInt8[T 3 H W], queries 
 Matcher = Callable[[Tensor, Tensor], Matched]  # (image0 UInt8[3 H0 W0], image1 UInt8[3 H1 W1])
 
 
+@runtime_checkable
 class Stream(Protocol):
     """What tracks frame by frame, as ``retracker.OnlineTracker`` does; ids only grow."""
 
