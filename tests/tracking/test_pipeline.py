@@ -67,8 +67,9 @@ def test_a_point_that_is_not_taken_for_occluded_is_lost(tiny, whole):
 def test_what_only_the_verifier_hides_is_vetoed(tiny):
     strict = load("tiny")
     strict.verifier.head[-1].bias[1] = -1000.0
-    found = run(tiny, config={"verifier.enabled": False}).visible
-    assert torch.equal(run(strict).reason[1:] == Reason.VETOED, found[1:])
+    no_spots = {"spots.enabled": False}  # it does not veto a spot that only the spotter follows
+    found = run(tiny, config=no_spots | {"verifier.enabled": False}).visible
+    assert torch.equal(run(strict, config=no_spots).reason[1:] == Reason.VETOED, found[1:])
 
 
 def test_a_point_is_not_tracked_before_its_query(tiny):
