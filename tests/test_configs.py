@@ -21,6 +21,7 @@ from omegaconf import DictConfig, OmegaConf
 
 import retracker
 from retracker import configuration
+from retracker.configuration import compose_config
 
 PACKAGE, CONFIGS = Path(retracker.__file__).parent, Path(__file__).parents[1] / "configs"
 OURS = ("retracker.", __name__)  # the latter: the planted examples below
@@ -200,3 +201,8 @@ def test_a_planted_key_without_an_effect_is_found():
     assert unused(f"{__name__}.Keeps", keys | {"used"}) == keys
     assert unused(f"{__name__}.Record", {"planted_field", "planted_read"}) == {"planted_field"}
     assert "total_steps" not in read_by_commands()  # read by other keys, as ${total_steps}
+
+
+@pytest.mark.parametrize("model", ["tiny", "small", "base"])
+def test_a_command_line_of_version_0_2_can_still_add_peaks(model):
+    assert compose_config("train", [f"model={model}", "+model.refiner.peaks=true"]).model.refiner.peaks

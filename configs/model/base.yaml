@@ -16,4 +16,3 @@ refiner:
   dim: 384
   heads: 8
   template_radius: 3
-  peaks: true

@@ -16,4 +16,3 @@ refiner:
   dim: 256
   heads: 8
   template_radius: 2
-  peaks: true
