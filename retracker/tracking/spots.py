@@ -3,7 +3,7 @@
 The network stays behind when a ball leaves, because what surrounds the ball is still there. So a query that
 is a spot is watched: when its place changes and the ground around does not, the spotter looks for it along
 its course. The spotter leads until the network agrees with it again. All this happens on the CPU, in pixels
-of the colour image, and costs nothing for points that are no spots or do not move.
+of the colour image, and the spotter runs only for spots that move.
 """
 
 from dataclasses import dataclass, replace

@@ -74,7 +74,7 @@ def admit(steerer: Steerer, state: Turns | None, network: TrackState, births: Bi
 def may_be_turned(
     turns: Turns, look: Float[Tensor, "N P C"], probability: Float[Tensor, " N"], config: TurningConfig
 ) -> Bool[Tensor, " N"]:
-    """Points that are turned, or whose centre cell fits clearly better so. The others cost nothing more."""
+    """Points that are turned, or whose centre cell has changed or fits clearly better at another angle."""
     cosine = (turns.centres * look[:, look.shape[1] // 2, None]).sum(-1)
     fits_turned = cosine.amax(-1) - cosine[:, 0] > config.min_gain
     is_turned = (turns.belief.argmax(-1) != 0) | (turns.turned_frames >= config.turned_frames)
