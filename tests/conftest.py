@@ -58,9 +58,9 @@ def pytest_collection_modifyitems(config, items):
     slow = pytest.mark.skip(reason="takes longer than a minute: run with --slow")
     gpu = pytest.mark.skip(reason="needs a CUDA device, and torch sees none")
     for item in items:
-        if "slow" in item.keywords and not config.getoption("--slow"):
+        if item.get_closest_marker("slow") and not config.getoption("--slow"):
             item.add_marker(slow)
-        if "gpu" in item.keywords and not torch.cuda.is_available():
+        if item.get_closest_marker("gpu") and not torch.cuda.is_available():
             item.add_marker(gpu)
 
 

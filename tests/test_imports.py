@@ -45,6 +45,7 @@ TABLE = {
     "host": Rule(set(), set()),
     "moved": Rule(set(), set(), OUTSIDE),
     "defaults": Rule(set(), {"torch"}, OUTSIDE),  # every room may shield its public functions with it
+    "devices": Rule(set(), {"torch"}, OUTSIDE),  # every room may ask it
     "geometry": Rule({"types"}, TENSORS, OUTSIDE),
     "media": Rule({"types", "host"}, TENSORS | {"numpy", "av", "cv2", "PIL", "h5py", "tifffile"}),
     "models": Rule({"types", "geometry"}, TENSORS, OUTSIDE),
@@ -182,7 +183,7 @@ def broken_rules(file: str, source: str) -> list[str]:
             fine = True
         elif top == "retracker":
             room = inner if inner in ROOMS else "__init__"
-            fine = room in (own, "defaults") or room in rule.rooms or name.startswith(SETTINGS)
+            fine = room in (own, "defaults", "devices") or room in rule.rooms or name.startswith(SETTINGS)
         else:
             fine = top in rule.packages or (top in sys.stdlib_module_names and top not in rule.never)
         broken += [] if fine else [f"{file} may not import {name}"]

@@ -26,6 +26,7 @@ from retracker.cpu import (
     layers,
     lucas_kanade,
     maps,
+    pixels,
     points,
     sparse,
 )
@@ -77,12 +78,17 @@ NETWORK_OPERATORS: Kernels = {
 # For all networks, on any CPU.
 TRACKER_OPERATORS: Kernels = {
     tracker.luma: alignment.luma,
+    tracker.blur: pixels.blur,
+    tracker.image_pyramid: pixels.image_pyramid,
     tracker.read_patches: alignment.read_patches,
     tracker.align_patches: alignment.align_patches,
     tracker.determinant: alignment.determinant,
     tracker.lucas_kanade: lucas_kanade.lucas_kanade,
     tracker.sample_masks: affine_fit.sample_masks,
     tracker.fit_affine_flow: affine_fit.fit_affine_flow,
+    tracker.read_circles: pixels.read_circles,
+    tracker.circle_changes: pixels.circle_changes,
+    tracker.crop_cells: pixels.crop_cells,
 }
 
 MOST_WORKERS = 4  # groups tracked at once: each holds the GIL for part of its time

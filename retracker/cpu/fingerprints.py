@@ -28,7 +28,7 @@ TESTED = MappingProxyType(
         "attention": "13e36f16acfa",
         "attend_to_past": "fdf0d49553e2",
         "dot_products": "42f33ff10a5e",
-        "best_cell": "e6b179f87e44",
+        "best_cell": "023937668ce3",
         "best_cell_near": "1399c4cd4efa",
         "sample_patches": "dc95f1df424f",
         "stack_patches": "a74e9ce2206e",
@@ -40,12 +40,17 @@ TESTED = MappingProxyType(
         "probability": "bc7cb695a557",
         "shift": "6da708e9a05e",
         "luma": "4718dba96213",
+        "blur": "a48081da3e39",
+        "image_pyramid": "b9be40a13a8b",
         "read_patches": "4d79135247c1",
         "align_patches": "3f1c8b1f4aa2",
         "determinant": "dcdf89331de2",
-        "lucas_kanade": "8dee2030aa2f",
+        "lucas_kanade": "173363aa6792",
         "sample_masks": "b7a9daae2b19",
         "fit_affine_flow": "d8d3fe416834",
+        "read_circles": "a6ae926e582b",
+        "circle_changes": "bf738aae7c9a",
+        "crop_cells": "c5f0707f33d6",
     }
 )
 IGNORED_FIELDS = {"annotation", "returns", "decorator_list", "ctx", "type_comment", "kind"}

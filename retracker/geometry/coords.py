@@ -20,7 +20,7 @@ def constant(make: Make) -> Make:
 
     Nobody may write into them.
     """
-    kept = lru_cache(maxsize=32)(torch.inference_mode(mode=False)(make))  # fit for training, too
+    kept = lru_cache(maxsize=256)(torch.inference_mode(mode=False)(make))  # fit for training, too
 
     @wraps(make)
     def get(*sizes: Any, **named: Any) -> Any:
@@ -141,6 +141,14 @@ def rescale(
     """
     (height, width), (new_height, new_width) = size, new_size
     return xy * xy.new_tensor([new_width / width, new_height / height])
+
+
+def scale_factors(
+    size: tuple[int, int], new_size: tuple[int, int], device: torch.device
+) -> Float[Tensor, "2"]:
+    """The factors by which x and y grow from ``size`` to ``new_size``, as a ``constant`` of a device."""
+    (height, width), (new_height, new_width) = size, new_size
+    return vector(device, new_width / width, new_height / height)
 
 
 def scale_256(video: Tensor) -> float:

@@ -22,7 +22,7 @@ from retracker.media.resizing import SHORTEST_PX, Size, resize, working_size, zo
 from retracker.media.sources import FrameArray
 from retracker.models.tracker import above_threshold
 from retracker.tracking.checks import check_tracker
-from retracker.tracking.groups import GROUP_SIZE
+from retracker.tracking.groups import GROUP_SIZE, gpu_group_size
 from retracker.tracking.queries import grid_points, inside
 from retracker.types import FeaturePyramid, TensorStruct
 
@@ -209,19 +209,20 @@ class EncodedPair:
         The search starts at the same pixel or, with ``relative``, at the same fraction of the frame.
         """
         device = self.source.features.levels[0].map.device
+        size = GROUP_SIZE if device.type == "cpu" else gpu_group_size(self.net, target.features, len(xy))
 
         def find(group: Float[Tensor, "n 2"]) -> tuple[Tensor, Tensor, Tensor]:
             """Track one group of points, padded to a fixed size so that none depends on the others."""
-            start = F.pad(group, (0, 0, 0, GROUP_SIZE - len(group)))[None].to(device)
-            born = (torch.arange(GROUP_SIZE) < len(group))[None].to(device)
+            start = F.pad(group, (0, 0, 0, size - len(group)))[None].to(device)
+            born = (torch.arange(size, device=device) < len(group))[None]
             _, state = self.net.step(self.source.features, None, start, born)
             if relative:
                 last = rescale(state.last.xy, self.source.net_size, target.net_size)
                 state = replace(state, last=replace(state.last, xy=last))
-            frame, _ = self.net.step(target.features, state, start, torch.zeros_like(born))
+            frame, _ = self.net.step(target.features, state, start, torch.zeros_like(born), births=False)
             return frame.xy, above_threshold(frame.refined[-1], threshold), frame.confidence
 
-        groups = map_groups(self.net, find, xy.split(GROUP_SIZE))
+        groups = map_groups(self.net, find, xy.split(size))
         # Concatenate outside inference mode, so that users get ordinary tensors which they can modify.
         end, matched, confidence = (torch.cat(x, 1)[0, : len(xy)].cpu() for x in zip(*groups, strict=True))
         matched = matched & self.source.has_texture(xy) & target.has_texture(end)

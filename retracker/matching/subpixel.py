@@ -29,7 +29,7 @@ def refine_subpixel(
     where objects appear about equally large in both images. From there, the patches are aligned once for
     each doubling of the resolution.
     """
-    image_a, image_b = images
+    image_a, image_b = (image.cpu() for image in images)
     points_a, points_b = (points.float() for points in ends)
     full_a, full_b = ((image.shape[-2], image.shape[-1]) for image in images)
     growth_a = zoom(working[0], full_a)

@@ -12,7 +12,7 @@ from einops import rearrange
 from jaxtyping import Bool, Float, Int
 from torch import Tensor, nn
 
-from retracker.geometry.coords import cell_centres
+from retracker.geometry.coords import cell_centres, vector
 from retracker.models.attention import zero_init
 from retracker.types import CellGrid, FeaturePyramid, LocalFeatures
 
@@ -313,8 +313,8 @@ class GridBooster(nn.Module):
         batch, _, rows, columns = level.map.shape
         grid = CellGrid(rows=rows, columns=columns, stride=level.stride, offset=level.offset)
         centres = cell_centres(grid, level.map.device)
-        inside = (centres < centres.new_tensor([pyramid.width, pyramid.height])).all(-1)
-        size = torch.tensor([pyramid.height, pyramid.width], device=centres.device)
+        inside = (centres < vector(centres.device, pyramid.width, pyramid.height)).all(-1)
+        size = vector(centres.device, pyramid.height, pyramid.width).long()
         update = self.booster(
             rearrange(level.map, "b c h w -> b (h w) c"),
             normalise_keypoints(centres, size).expand(batch, -1, -1),

@@ -152,7 +152,7 @@ def best_cell(
     best = scores.argmax(-1)
     cell = torch.stack([best % grid.columns, best // grid.columns], dim=-1)  # B N 2, (column, row)
     around = cell[:, :, None] + patch_offsets(window, scores.device).long()  # B N P 2
-    limit = around.new_tensor([grid.columns, grid.rows])
+    limit = vector(scores.device, grid.columns, grid.rows).long()
     inside = ((around >= 0) & (around < limit)).all(-1)
     column, row = torch.minimum(around.clamp(min=0), limit - 1).unbind(-1)
     near = scores.gather(-1, row * grid.columns + column).masked_fill(~inside, float("-inf"))

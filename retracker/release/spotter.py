@@ -13,7 +13,9 @@ from jaxtyping import Bool, Float
 from numpy.random import Generator
 from torch import Tensor
 
+from retracker.cpu.accelerate import tracking_kernels
 from retracker.data.arena.thrown import Image, Throw, Vector, throw
+from retracker.devices import net_device
 from retracker.media.sources import videos_in
 from retracker.media.video import iterate_video
 from retracker.models.spotter import Spotter, SpotWindow
@@ -55,12 +57,14 @@ def train_spotter(start: ReTracker, films: str, num_windows: int, steps: int) ->
     """
     rng = np.random.default_rng(SEED)
     torch.manual_seed(SEED)
-    pairs = [pair for path in progress(videos_in(films), "reading") for pair in read_pairs(path, rng)]
+    with tracking_kernels():
+        pairs = [pair for path in progress(videos_in(films), "reading") for pair in read_pairs(path, rng)]
     if not pairs:
         raise ValueError(f"{films}: holds no video to paint small things into")
     net = with_part(start, "spotter", NEW_SPOTTER) if start.spotter is None else reconfigured(start, {})
     assert net.spotter is not None
-    examples = make_examples(pairs, num_windows, rng)
+    with tracking_kernels():
+        examples = make_examples(pairs, num_windows, rng)
     num_held_out = max(1, round(HELD_OUT_SHARE * num_windows))
     fit(net.spotter, examples.map(lambda x: x[num_held_out:]), steps)
     return net, found_share(net.spotter, examples.map(lambda x: x[:num_held_out]))
@@ -109,7 +113,7 @@ def as_example(thrown: Throw, rng: Generator) -> Examples | None:
         return None
     before, after = (torch.from_numpy(image) for image in (thrown.before, thrown.after))
     frames = spot_windows.FramePair(before, after, vector(thrown.camera))
-    planes = spot_windows.cut_planes(frames, vector(thrown.expected), look, SIDE)
+    planes = spot_windows.cut_planes(frames, vector(thrown.expected)[None], looks, SIDE)[0]
     noise = NOISE * rng.random() ** 3 / look.contrast.norm().clamp(min=spot_windows.MIN_CONTRAST)
     gains = torch.tensor([spot_windows.COLOUR_GAIN, spot_windows.CHANGE_GAIN])
     planes[[0, 2]] += gains[:, None, None] * noise * torch.randn(SIDE, SIDE)
@@ -141,7 +145,9 @@ def fit(spotter: Spotter, examples: Examples, steps: int) -> None:
 
 
 def classify(spotter: Spotter, batch: Examples) -> Float[Tensor, "B classes"]:
-    return spotter(replace(batch.window, planes=batch.window.planes.float()))
+    """The logits, on the CPU like the examples."""
+    window = batch.window.to(net_device(spotter))
+    return spotter(replace(window, planes=window.planes.float())).cpu()
 
 
 def target_classes(batch: Examples) -> Float[Tensor, "B classes"]:

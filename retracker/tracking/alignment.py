@@ -9,7 +9,6 @@ one that does not come to fit better stays where it started.
 from dataclasses import dataclass
 from typing import TypeAlias
 
-import cv2
 import numpy as np
 import torch
 import torch.nn.functional as F
@@ -29,7 +28,7 @@ ROUNDS = 8  # Gauss-Newton steps, unless the caller knows a better start
 DAMPING = 1e-3  # of the normal equations' diagonal (Levenberg 1944)
 STEP_LIMITS = StepLimits(shift=1.0, turn=0.3, min_gain=0.05)
 LUMA = (0.299, 0.587, 0.114)  # Rec. 601
-SOLVED_AT_ONCE = 8  # patches, always as many: products of other sizes round differently
+SOLVED_AT_ONCE = 8  # patches on a CPU, always as many: products of other sizes round differently
 
 Grey: TypeAlias = Float[Tensor, "_ _"]  # an image's grey values
 
@@ -63,10 +62,8 @@ class Patches(TensorStruct):
 
 
 def grey(image: UInt8[Tensor, "3 H W"]) -> Grey:
-    """Grey values from 0 to 255, a little blurred, on the CPU."""
-    sharp = ops.luma(image.cpu(), LUMA).numpy()
-    side = 2 * round(3 * BLUR) + 1
-    return torch.from_numpy(cv2.GaussianBlur(sharp, (side, side), BLUR, borderType=cv2.BORDER_REPLICATE))
+    """Grey values from 0 to 255, a little blurred."""
+    return ops.blur(ops.luma(image, LUMA), BLUR, round(3 * BLUR))
 
 
 def extract_patches(image: Grey, points: Float[Tensor, "N 2"]) -> Patches:
@@ -77,13 +74,14 @@ def extract_patches(image: Grey, points: Float[Tensor, "N 2"]) -> Patches:
     gradient_y = (padded[2:, 1:-1] - padded[:-2, 1:-1]) / 2
 
     count = len(points)
-    points = F.pad(points, (0, 0, 0, -count % SOLVED_AT_ONCE))
+    at_once = SOLVED_AT_ONCE if image.is_cpu else count
+    points = F.pad(points, (0, 0, 0, -count % at_once))
     upright = torch.eye(2, device=points.device).expand(len(points), 2, 2)
     samples = torch.stack(
         [ops.read_patches(x, points, upright, window) for x in (image, gradient_x, gradient_y)]
     )
     with torch.autocast(image.device.type, enabled=False):  # half precision cannot tell a tenth of a pixel
-        first, *others = (solve(some, window) for some in samples.split(SOLVED_AT_ONCE, dim=1))
+        first, *others = (solve(some, window) for some in samples.split(at_once, dim=1))
     return first.map(lambda *parts: torch.cat(parts)[:count], *others)
 
 
@@ -132,7 +130,8 @@ def solve(samples: Float[Tensor, "3 n P"], window: PatchWindow) -> Patches:
     weighted = columns * window.weights
     normal = weighted @ columns.mT
     damping = normal.diagonal(dim1=-2, dim2=-1) * DAMPING + 1e-6
-    solver = torch.linalg.solve(normal + torch.diag_embed(damping), weighted)
+    # Damped equations have a solution; ``solve`` would wait for a GPU to say so.
+    solver, _ = torch.linalg.solve_ex(normal + torch.diag_embed(damping), weighted)
     return Patches(values=columns[:, -1], solver=solver.contiguous())
 
 

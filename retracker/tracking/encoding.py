@@ -14,7 +14,8 @@ from torch import Tensor
 
 from retracker.cpu.accelerate import is_accelerated, tracking_kernels
 from retracker.cpu.threads import divided_threads, meanwhile
-from retracker.media.resizing import Size, resize, resize_bytes, working_size, zoom
+from retracker.geometry.coords import scale_factors
+from retracker.media.resizing import Size, resize, resize_bytes, working_size
 from retracker.media.sources import Frame
 from retracker.models.tracker import ReTracker
 from retracker.tracking.alignment import grey
@@ -53,7 +54,7 @@ def encode_frame(
         with torch.inference_mode(), tracking_kernels():
             greys = [grey(images[size]) for size in grey_sizes]
             flow_image = as_bytes(greys[0]) if config.needs_flow else None
-            return greys, flow_image, flow_between(previous, flow_image, config.flow, device)
+            return greys, flow_image, flow_between(previous, flow_image, config.flow)
 
     for_finest_level = () if larger == net_size else (images[larger][None], fine_zoom)
     with meanwhile(greys_and_flow, in_thread=is_accelerated(net) and previous is not None) as result:
@@ -61,12 +62,12 @@ def encode_frame(
         greys, flow_image, flow = result()
     follows_spots = net.spotter is not None and config.spots.enabled and config.needs_flow
     colours = as_colours(images[grey_sizes[-1]]) if follows_spots else None
-    scales = [zoom(net_size, size).to(device) for size in grey_sizes]
+    scales = [scale_factors(net_size, size, device) for size in grey_sizes]
     return EncodedFrame(
         size=(frame.shape[-2], frame.shape[-1]),
         net_size=net_size,
         features=features,
-        grey_levels=tuple((values.to(device), scale) for values, scale in zip(greys, scales, strict=True)),
+        grey_levels=tuple(zip(greys, scales, strict=True)),
         flow_image=flow_image,
         flow=flow,
         colours=colours,
@@ -77,31 +78,29 @@ def with_flow(frame: EncodedFrame, previous: UInt8[Tensor, "h w"] | None, config
     """The frame with the optical flow since the ``previous`` one, unless it has that already."""
     if previous is not None and frame.flow is not None:
         return frame
-    device = frame.features.levels[0].map.device
-    return replace(frame, flow=flow_between(previous, frame.flow_image, config, device))
+    return replace(frame, flow=flow_between(previous, frame.flow_image, config))
 
 
 def flow_between(
-    previous: UInt8[Tensor, "h w"] | None,
-    current: UInt8[Tensor, "h w"] | None,
-    config: FlowConfig,
-    device: torch.device,
+    previous: UInt8[Tensor, "h w"] | None, current: UInt8[Tensor, "h w"] | None, config: FlowConfig
 ) -> GridFlow | None:
     """None in the first frame, and without motion layers."""
     if previous is None or current is None:
         return None
     with tracking_kernels():
-        return grid_flow(previous, current, config).to(device)
+        return grid_flow(previous, current, config)
 
 
 def as_bytes(values: Float[Tensor, "h w"]) -> UInt8[Tensor, "h w"]:
-    """Rounded by NumPy: torch would start threads of its own in the thread that computes the flow."""
+    """On a CPU NumPy rounds: torch would start threads of its own in the thread that computes the flow."""
+    if not values.is_cpu:
+        return values.round().byte()
     return torch.from_numpy(np.rint(values.numpy()).astype(np.uint8))
 
 
 def as_colours(image: UInt8[Tensor, "3 H W"]) -> UInt8[Tensor, "H W 3"]:
-    """A copy on the CPU: it is kept for the next frame, for which the caller may reuse its buffer."""
-    return torch.from_numpy(image.cpu().numpy().transpose(1, 2, 0).copy())
+    """A copy: it is kept for the next frame, for which the caller may reuse its buffer."""
+    return image.permute(1, 2, 0).clone(memory_format=torch.contiguous_format)
 
 
 def encode_ahead(

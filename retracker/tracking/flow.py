@@ -2,8 +2,6 @@
 
 from dataclasses import dataclass
 
-import cv2
-import numpy as np
 import torch
 from jaxtyping import Float, UInt8
 from torch import Tensor
@@ -36,16 +34,18 @@ class GridFlow(TensorStruct):
 def grid_flow(
     previous: UInt8[Tensor, "H W"], current: UInt8[Tensor, "H W"], config: FlowConfig = FlowConfig()
 ) -> GridFlow:
-    """Between two grey frames on the CPU; where it fails, no motion of weight 0."""
+    """Between two grey frames; where it fails, no motion of weight 0."""
     size = current.shape[0], current.shape[1]
     if previous.shape != current.shape:
         raise ValueError(f"expected two frames of equal shapes, got {tuple(previous.shape)} and {size}")
     solver = ops.FlowSolver(WINDOW, BORDER, ROUNDS, SHORTEST_STEP, config.min_texture)
     before = pyramid(previous)
     after = pyramid(current)
-    centres = cell_centres(*size)
-    start = ops.lucas_kanade(after, before, centres, solver)
-    squared_error = (ops.lucas_kanade(before, after, start, solver) - centres).square().sum(-1)
+    centres = cell_centres(*size, current.device)
+    with torch.autocast(current.device.type, enabled=False):  # half precision cannot tell a tenth of a pixel
+        start = ops.lucas_kanade(after, before, centres, solver)
+        end = ops.lucas_kanade(before, after, start, solver)
+    squared_error = (end - centres).square().sum(-1)
 
     valid = squared_error < config.max_cycle_error**2
     valid = valid & (valid.float().mean() > config.min_valid_share)
@@ -55,14 +55,12 @@ def grid_flow(
 
 
 @constant
-def cell_centres(height: int, width: int) -> Float[Tensor, "K 2"]:
-    return grid_points(height, width, SIDE)
+def cell_centres(height: int, width: int, device: torch.device) -> Float[Tensor, "K 2"]:
+    return grid_points(height, width, SIDE).to(device)
 
 
 def pyramid(image: UInt8[Tensor, "H W"]) -> list[Tensor]:
-    """An image and its halvings, as floats, each with a mirrored border."""
-    levels = [np.ascontiguousarray(image.numpy(), np.float32)]
-    while len(levels) < LEVELS and min(levels[-1].shape) > 2 * WINDOW:
-        levels.append(np.asarray(cv2.pyrDown(levels[-1])))
-    framed = (cv2.copyMakeBorder(x, BORDER, BORDER, BORDER, BORDER, cv2.BORDER_REFLECT_101) for x in levels)
-    return [torch.from_numpy(level) for level in framed]
+    """An image and its halvings, until a side has room for no more than two windows."""
+    shortest = min(image.shape)
+    num_halvings = sum(shortest > 2 * WINDOW * 2**level for level in range(LEVELS - 1))
+    return list(ops.image_pyramid(image, 1 + num_halvings, BORDER))

@@ -1,5 +1,6 @@
 """Groups of points: which point has which slot of the pipeline's tensors."""
 
+from collections.abc import Sequence
 from math import ceil
 
 import torch
@@ -10,12 +11,18 @@ from retracker.cpu.accelerate import MOST_WORKERS, rows_are_independent
 from retracker.cpu.threads import spare_threads
 from retracker.models.tracker import ReTracker
 from retracker.tracking import pipeline
+from retracker.tracking.memory import free_memory
 from retracker.tracking.state import Births, EncodedFrame, GroupState
-from retracker.types import FrameTracks
+from retracker.types import FeaturePyramid, FrameTracks, Tracks
 
 GROUP_SIZE = 104  # points that go through the pipeline at once: a grid of 10 x 10 fits
 LARGEST_GROUP = 256  # with the CPU backend, where each group costs as much again as some 40 points
 SLOT_STEP = 8  # the CPU backend computes a multiple of so many slots, which fills torch's vectors alike
+GROWTH = 1.25  # of a GPU's group, at least: a compiled network is compiled anew for each size
+MEMORY_SHARE = 0.4  # of a GPU's free memory that a group may take; ``passes.py`` fills half with states
+# What a point takes at the peak of a frame, rounded up: copies of its network's state and of its coarse
+# logits, and the bytes of all other stages.
+STATE_COPIES, LOGIT_COPIES, STAGE_BYTES = 6, 6, 400_000
 
 
 def balanced_group_size(num_points: int) -> int:
@@ -27,8 +34,19 @@ def balanced_group_size(num_points: int) -> int:
     return SLOT_STEP * ceil(num_points / (num_groups * SLOT_STEP))
 
 
+def gpu_group_size(net: ReTracker, features: FeaturePyramid, num_points: int) -> int:
+    """The size of a group that holds so many points, or as many as fit into a GPU's free memory."""
+    assert features.matching is not None
+    cells = features.matching.directions
+    state = net.empty_state(features, torch.zeros(1, 1, 2, device=cells.device))
+    state_bytes = sum(x.nbytes for x in state.tensors())
+    point_bytes = STATE_COPIES * state_bytes + LOGIT_COPIES * cells[..., 0].nbytes + STAGE_BYTES
+    fitting = int(MEMORY_SHARE * free_memory(cells.device) / point_bytes)
+    return GROUP_SIZE * max(1, min(ceil(num_points / GROUP_SIZE), fitting // GROUP_SIZE))
+
+
 class PointGroup:
-    """A fixed number of slots for points, and what is remembered of each point.
+    """A number of slots for points, and what is remembered of each point.
 
     A track must not depend on its company, but torch's matrix products round differently for different
     sizes. So all slots are computed, taken or not. The kernels of the CPU backend compute each point by
@@ -38,30 +56,47 @@ class PointGroup:
     def __init__(self, size: int) -> None:
         self.ids: list[int | None] = [None] * size
         self.state = GroupState()
-        self._queries: dict[int, Tensor] = {}  # slot -> where its point starts in the next frame
+        self._queries = torch.zeros(0, 3)  # rows (slot, x, y) of the points that start in the next frame
 
-    def add(self, key: int, xy: Float[Tensor, "2"]) -> None:
-        """Let a point start at ``xy`` (pixels of the working size) in the next frame, in a free slot."""
-        slot = self.ids.index(None)
-        self.ids[slot] = key
-        self._queries[slot] = xy
+    def add(self, keys: Sequence[int], xy: Float[Tensor, "n 2"]) -> int:
+        """Let points start at ``xy`` (pixels of the working size) in the next frame; returns how many fit."""
+        slots = [slot for slot, key in enumerate(self.ids) if key is None][: len(keys)]
+        for slot, key in zip(slots, keys, strict=False):
+            self.ids[slot] = key
+        queries = torch.column_stack([torch.tensor(slots), xy[: len(slots)]])
+        self._queries = torch.cat([self._queries, queries])
+        return len(slots)
+
+    def enlarge(self, size: int) -> None:
+        """Append free slots until there are so many."""
+        self.ids += [None] * (size - len(self.ids))
 
     def step(self, net: ReTracker, frame: EncodedFrame) -> FrameTracks:
         """Advance by one frame; returns the points of the slots that are taken, slot by slot, on the CPU."""
         taken = [slot for slot, key in enumerate(self.ids) if key is not None]
         num_slots = (taken[-1] // SLOT_STEP + 1) * SLOT_STEP if rows_are_independent(net) else len(self.ids)
-        births = self._births(num_slots).to(frame.features.levels[0].map.device)
+        births = self._births(num_slots, frame.features.levels[0].map.device)
         tracks, self.state = pipeline.step(net, frame, self.state.resized(num_slots), births, net.tracking)
-        self._queries = {}
+        self._queries = self._queries[:0]
 
         slots = torch.tensor(taken)
-        tracks = tracks.map(lambda x: x.cpu()[slots])
+        tracks = to_host(tracks).map(lambda x: x[slots])
         return FrameTracks(**vars(tracks), ids=torch.tensor([self.ids[slot] for slot in taken]))
 
-    def _births(self, num_slots: int) -> Births:
-        xy = torch.zeros(num_slots, 2)
-        born = torch.zeros(num_slots, dtype=torch.bool)
-        for slot, query in self._queries.items():
-            xy[slot] = query
-            born[slot] = True
-        return Births(xy=xy, born=born, slots=torch.tensor(list(self._queries), dtype=torch.long))
+    def _births(self, num_slots: int, device: torch.device) -> Births:
+        """A GPU gets them in one copy, and in none if there are none."""
+        queries = self._queries.to(device) if len(self._queries) else torch.zeros(0, 3, device=device)
+        slots = queries[:, 0].long()
+        xy = queries.new_zeros(num_slots, 2).index_copy(0, slots, queries[:, 1:])
+        born = torch.zeros(num_slots, dtype=torch.bool, device=device).index_fill(0, slots, value=True)
+        return Births(xy=xy, born=born, slots=slots)
+
+
+def to_host(tracks: Tracks) -> Tracks:
+    """The tracks (N) on the CPU; from a GPU they come in one copy."""
+    if tracks.tracks.is_cpu:
+        return tracks
+    assert tracks.reason is not None
+    table = torch.column_stack([x.float() for x in tracks.tensors()]).cpu()
+    visible, confidence, reason = table[:, 2:].unbind(1)
+    return Tracks(tracks=table[:, :2], visible=visible.bool(), confidence=confidence, reason=reason.byte())

@@ -13,9 +13,11 @@ import torch.nn.functional as F
 from jaxtyping import Bool, Float
 from torch import Tensor
 
+from retracker.geometry.coords import vector
 from retracker.tracking import ops
 from retracker.tracking.config import MotionConfig, TrackingConfig
 from retracker.tracking.flow import SIDE, GridFlow
+from retracker.tracking.selection import select
 from retracker.tracking.state import MotionLayers
 from retracker.types import TensorStruct, TrackState, where
 
@@ -57,7 +59,7 @@ def predict(layers: MotionLayers | None, flow: GridFlow | None, config: MotionCo
     """Fit each layer's motion to the flow; None in a group's first frame, and without flow."""
     if layers is None or flow is None:
         return None
-    extent = layers.xy.new_tensor(flow.size[::-1])
+    extent = vector(layers.xy.device, *flow.size[::-1])
     mask = ops.sample_masks(layers.mask.unflatten(1, (SIDE, SIDE)), flow.start * SIDE / extent)
     points = centred(layers.xy, extent, config)
     cells = centred(flow.start, extent, config)
@@ -139,14 +141,14 @@ def forget_occluders(
     if before is None or prior is None:
         return network
     uncertain = observed.confidence < config.trust_confidence
-    dragged = (prior.reliable & uncertain & ~agrees(prior, observed, config)).nonzero()[:, 0]
-    if not len(dragged):
+    dragged = select(prior.reliable & uncertain & ~agrees(prior, observed, config))
+    if dragged.is_empty:
         return network
 
     def undo(written: Tensor, unwritten: Tensor) -> Tensor:
         if written is unwritten:
             return written
-        return written.index_copy(1, dragged, unwritten[:, dragged].to(written.dtype))
+        return dragged.put(written, dragged.take(unwritten, dim=1), dim=1)
 
     memory = network.memory
     unwritten = replace(before.memory, keys=memory.keys, values=memory.values, filled=memory.filled)

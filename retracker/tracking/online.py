@@ -19,7 +19,7 @@ from retracker.models.tracker import ReTracker
 from retracker.tracking.checks import check_probability, check_tracker
 from retracker.tracking.config import Overrides, TrackingConfig
 from retracker.tracking.encoding import encode_frame, keep_freed_memory, tracking_size, with_flow
-from retracker.tracking.groups import GROUP_SIZE, PointGroup, balanced_group_size
+from retracker.tracking.groups import GROUP_SIZE, GROWTH, PointGroup, balanced_group_size, gpu_group_size
 from retracker.tracking.queries import check_inside
 from retracker.tracking.snapshot import (
     ARGUMENTS,
@@ -43,7 +43,8 @@ class OnlineTracker:
 
     ``image_size``: the network works on about ``image_size ** 2`` pixels of each frame; None is the model's
     own size, or less for small videos. ``group_size``: how many points go through the network at once;
-    None is 104, or with the CPU backend what keeps its cores equally busy.
+    None is 104, with the CPU backend what keeps its cores equally busy, and on a GPU all that fit into its
+    memory. There, rounding depends on how many points are tracked.
 
     With ``subpixel``, the patch around each query is aligned with the frames, up to their full resolution or
     up to a longer side of ``max_size`` pixels. Without it the network runs alone, as in an exported graph.
@@ -65,6 +66,8 @@ class OnlineTracker:
         config: Overrides = None,
     ) -> None:
         check_probability("visible_threshold", visible_threshold)
+        if group_size is not None and group_size < 1:
+            raise ValueError(f"group_size: expected a positive number, got {group_size}")
         self.model = check_tracker(model)
         self.image_size = image_size
         self.group_size = GROUP_SIZE if group_size is None else group_size
@@ -122,14 +125,15 @@ class OnlineTracker:
 
     def remove_queries(self, ids: Iterable[int] | Int[Tensor, " N"]) -> None:
         """Stop tracking these points. Raises ValueError for an id that is not being tracked."""
-        groups = {key: group for group in self._groups for key in group.ids if key is not None}
+        places = {key: (group, slot) for group in self._groups for slot, key in enumerate(group.ids)}
         keys = {int(key) for key in ids}
-        unknown = keys - groups.keys() - self._born.keys()
+        unknown = keys - places.keys() - self._born.keys()
         if unknown:
             raise ValueError(f"point {min(unknown)} is not being followed")
         for key in keys:
             if self._born.pop(key, None) is None:
-                groups[key].ids[groups[key].ids.index(key)] = None
+                group, slot = places[key]
+                group.ids[slot] = None
         self._groups = [group for group in self._groups if any(key is not None for key in group.ids)]
 
     @usual_defaults()
@@ -177,10 +181,8 @@ class OnlineTracker:
         self._previous = frame.flow_image
         self._previous_colours = frame.colours
         self._working_size = frame.net_size
-        flexible = self._chooses_group_size and rows_are_independent(self.net)
-        group_size = balanced_group_size(len(queries)) if flexible else self.group_size
-        for key, xy in zip(self._born, rescale(queries, frame.size, frame.net_size), strict=True):
-            self._group_with_room(group_size).add(key, xy)
+        if len(queries):
+            self._admit(list(self._born), rescale(queries, frame.size, frame.net_size), frame)
 
         net = self.net.with_tracking(config)
         first, *others = map_groups(net, lambda group: group.step(net, frame), self._groups)
@@ -192,12 +194,24 @@ class OnlineTracker:
         self._born = {}
         return replace(tracks, tracks=xy)
 
-    def _group_with_room(self, new_size: int) -> PointGroup:
-        for group in reversed(self._groups):  # many new points fill the last one, without a search
-            if None in group.ids:
-                return group
-        self._groups.append(PointGroup(new_size))
-        return self._groups[-1]
+    def _admit(self, keys: list[int], xy: Float[Tensor, "n 2"], frame: EncodedFrame) -> None:
+        """Give new points the free slots, and then those of new groups. On a GPU the last group grows."""
+        size = self.group_size
+        if self._chooses_group_size and rows_are_independent(self.net):
+            size = balanced_group_size(len(keys))
+        lacking = len(keys) - sum(group.ids.count(None) for group in self._groups)
+        if self._chooses_group_size and not frame.features.levels[0].map.is_cpu and lacking > 0:
+            last_size = len(self._groups[-1].ids) if self._groups else 0
+            size = gpu_group_size(self.net, frame.features, max(last_size + lacking, int(GROWTH * last_size)))
+            if self._groups:
+                self._groups[-1].enlarge(size)
+
+        placed = 0
+        for group in reversed(self._groups):
+            placed += group.add(keys[placed:], xy[placed:])
+        for start in range(placed, len(keys), size):
+            self._groups.append(PointGroup(size))
+            self._groups[-1].add(keys[start : start + size], xy[start : start + size])
 
     def state_bytes(self) -> int:
         """The memory that the points take; it does not grow with time."""
@@ -234,8 +248,11 @@ class OnlineTracker:
         self._config = config
         self._size = kept["size"] and tuple(kept["size"])
         self._working_size = kept.get("small") and tuple(kept["small"])  # some of version 3 lack it
-        self._previous = plain(kept.get("previous"))
-        self._previous_colours = plain(kept.get("previous_colours"))
+        device = next(self.model.parameters()).device
+        self._previous, self._previous_colours = (
+            None if image is None else plain(image).to(device)
+            for image in (kept.get("previous"), kept.get("previous_colours"))
+        )
         self._next_id = kept["next_id"]
         self._born = plain(dict(kept["born"]))
         self._groups = groups

@@ -1,20 +1,22 @@
-"""The operators of the tracker's stages, defined in plain PyTorch: patch alignment, flow and the affine fit.
+"""The operators of the tracker's stages, defined in plain PyTorch: patches, flow, the affine fit and spots.
 
 On a CPU the kernels of ``retracker/cpu/`` run in their place, unless an operator is edited. Constants
 reach them as arguments. Every point is computed by itself.
 """
 
+from math import exp
 from typing import NamedTuple
 
 import torch
 import torch.nn.functional as F
-from jaxtyping import Bool, Float, UInt8
+from jaxtyping import Bool, Float, Int, UInt8
 from torch import Tensor
 
-from retracker.geometry.coords import sample_image
+from retracker.geometry.coords import constant, sample_image, vector
 from retracker.models.dispatch import operator
 
-SCHARR = ((-3.0, 0.0, 3.0), (-10.0, 0.0, 10.0), (-3.0, 0.0, 3.0))  # 32 times the gradient along x
+SCHARR = (-3.0, 0.0, 3.0, -10.0, 0.0, 10.0, -3.0, 0.0, 3.0)  # row by row; 32 times the gradient along x
+BINOMIAL = (1.0, 4.0, 6.0, 4.0, 1.0)  # smooths an image before it is halved (Burt & Adelson 1983)
 
 
 class PatchWindow(NamedTuple):
@@ -47,6 +49,22 @@ def luma(image: UInt8[Tensor, "3 H W"], weights: tuple[float, float, float]) -> 
     """The weighted sum of red, green and blue."""
     red, green, blue = image.float()
     return weights[0] * red + weights[1] * green + weights[2] * blue
+
+
+@operator
+def blur(image: Float[Tensor, "H W"], deviation: float, radius: int) -> Float[Tensor, "H W"]:
+    """A Gaussian filter that is cut off beyond ``radius`` pixels; the border repeats."""
+    taps = tuple(exp(-((step / deviation) ** 2) / 2) for step in range(-radius, radius + 1))
+    return smooth(F.pad(image[None], [radius] * 4, mode="replicate")[0], taps, stride=1)
+
+
+@operator
+def image_pyramid(image: UInt8[Tensor, "H W"], num_levels: int, border: int) -> tuple[Tensor, ...]:
+    """An image and its halvings, as floats, each with a mirrored border."""
+    levels = [image.float()]
+    for _ in range(num_levels - 1):
+        levels.append(smooth(pad_mirrored(levels[-1], len(BINOMIAL) // 2), BINOMIAL, stride=2))
+    return tuple(pad_mirrored(level, border) for level in levels)
 
 
 @operator
@@ -110,7 +128,7 @@ def refine_motion(
 
     ``corner`` is the (column, row) of each window's first pixel, counted without the border.
     """
-    extent = corner.new_tensor(source.shape[::-1]) - 2 * solver.border
+    extent = vector(corner.device, *source.shape[::-1]) - 2 * solver.border
 
     def overlaps(first: Float[Tensor, "K 2"]) -> Bool[Tensor, " K"]:
         return ((first >= -solver.window) & (first < extent)).all(-1)
@@ -123,6 +141,7 @@ def refine_motion(
     smaller_eigenvalue = (xx + yy - ((xx - yy) ** 2 + 4 * xy**2).sqrt()) / 2
 
     found = overlaps(corner) & (smaller_eigenvalue >= solver.min_texture * solver.window**2)
+    inverse_structure = inverse(structure)
     moving = found
     last_step = torch.full_like(motion, torch.inf)
     for _ in range(solver.rounds):
@@ -130,7 +149,7 @@ def refine_motion(
         moving = moving & found
         difference = window - read_windows(target, corner + motion + solver.border, solver.window)
         mismatch = (gradients * difference[:, None]).sum((-2, -1))
-        step = (inverse(structure) * mismatch[:, None]).sum(-1)
+        step = (inverse_structure * mismatch[:, None]).sum(-1)
         # A window that swings back and forth ends in the middle.
         swings = (step + last_step).abs().amax(-1) < solver.shortest_step / 3
         motion = torch.where(moving[:, None], motion + torch.where(swings[:, None], step / 2, step), motion)
@@ -189,6 +208,71 @@ def weighted_affine_fit(
     return torch.cat([offset[..., None], linear], dim=-1)
 
 
+@operator
+def read_circles(
+    image: UInt8[Tensor, "H W 3"],
+    centres: Float[Tensor, "... 2"],
+    radius: Float[Tensor, "..."],
+    directions: Float[Tensor, "P 2"],
+) -> Float[Tensor, "... P 3"]:
+    """The nearest pixel in each direction on a circle around each centre; the border repeats."""
+    height, width = image.shape[:2]
+    places = centres[..., None, :] + radius[..., None, None] * directions
+    columns, rows = places.long().unbind(-1)
+    return image[rows.clamp(0, height - 1), columns.clamp(0, width - 1)].float()
+
+
+@operator
+def circle_changes(
+    before: UInt8[Tensor, "H W 3"],
+    after: UInt8[Tensor, "h w 3"],
+    centres: Float[Tensor, "... 2"],
+    shift: Float[Tensor, "2"],
+    radius: Float[Tensor, "..."],
+    directions: Float[Tensor, "P 2"],
+) -> Float[Tensor, "... P"]:
+    """The distances in RGB between the pixels of circles in one image, and of shifted ones in another."""
+    old = read_circles(before, centres, radius, directions)
+    new = read_circles(after, centres + shift, radius, directions)
+    return (new - old).norm(dim=-1)
+
+
+@operator
+def crop_cells(
+    image: UInt8[Tensor, "H W 3"], centres: Float[Tensor, "N 2"], cell: Float[Tensor, " N"], side: int
+) -> Float[Tensor, "N 3 S S"]:
+    """Square cells of ``cell`` pixels around each centre; the border repeats.
+
+    A cell is the mean of four bilinear samples. Both are whole numbers, as in an image of bytes.
+    """
+    steps = (torch.arange(2 * side, device=centres.device) + 0.5 - side) / 2
+    offsets = torch.stack(torch.meshgrid(steps, steps, indexing="xy"), dim=-1)
+    places = centres[:, None, None] + cell[:, None, None, None] * offsets  # N 2S 2S 2
+    samples = sample_image(image.permute(2, 0, 1)[None].float(), places.reshape(1, -1, 2))
+    samples = samples.reshape(len(centres), 2 * side, 2 * side, 3).permute(0, 3, 1, 2)
+    return (F.avg_pool2d(samples.round(), 2) + 0.5).floor()
+
+
+def smooth(image: Float[Tensor, "H W"], taps: tuple[float, ...], stride: int) -> Float[Tensor, "h w"]:
+    """Weighted means along rows and columns. It is no convolution, which GPUs compute with fewer digits."""
+    weights = vector(image.device, *taps) / sum(taps)
+    across = (image.unfold(1, len(taps), stride) * weights).sum(-1)
+    return (across.unfold(0, len(taps), stride) * weights).sum(-1)
+
+
+def pad_mirrored(image: Float[Tensor, "H W"], border: int) -> Float[Tensor, "h w"]:
+    """Unlike torch's own reflection, it takes a border that is wider than the image."""
+    rows, columns = (mirrored_indices(length, border, image.device) for length in image.shape)
+    return image[rows[:, None], columns]
+
+
+@constant
+def mirrored_indices(length: int, border: int, device: torch.device) -> Int[Tensor, " n"]:
+    period = max(1, 2 * (length - 1))
+    indices = torch.arange(-border, length + border, device=device) % period
+    return torch.minimum(indices, period - indices)
+
+
 def cross_correlation(
     seen: Float[Tensor, "N P"], centred: Float[Tensor, "N P"], weights: Float[Tensor, " P"]
 ) -> Float[Tensor, " N"]:
@@ -213,7 +297,7 @@ def read_windows(
 
 
 def scharr_gradients(windows: Float[Tensor, "K S S"]) -> Float[Tensor, "K 2 S-2 S-2"]:
-    along_x = windows.new_tensor(SCHARR) / 32
+    along_x = vector(windows.device, *SCHARR).view(3, 3) / 32
     return F.conv2d(windows[:, None], torch.stack([along_x, along_x.T])[:, None])
 
 

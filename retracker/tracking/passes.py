@@ -76,6 +76,8 @@ def plan_passes(
     if source.repeatable:
         chunk_size = min(chunk_size, max(TRIAL_POINTS, fitting))
     passes = _passes(keyframes, chunk_size, num_frames, backward=backward)
+    if device.type != "cpu":  # a GPU takes hardly longer for many points than for those of the trial
+        return passes
     return _with_estimate(passes, cost, num_runs, tracks_bytes + chunk_size * point_bytes)
 
 

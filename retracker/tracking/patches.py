@@ -8,7 +8,7 @@ from collections.abc import Sequence
 from dataclasses import replace
 
 import torch
-from jaxtyping import Bool, Float, Int
+from jaxtyping import Bool, Float
 from torch import Tensor
 
 from retracker.tracking.alignment import (
@@ -20,6 +20,7 @@ from retracker.tracking.alignment import (
 )
 from retracker.tracking.config import PatchConfig, TrackingConfig
 from retracker.tracking.ops import determinant
+from retracker.tracking.selection import Selection, select
 from retracker.tracking.state import Births, GreyLevel, PatchState, PatchTracks
 from retracker.types import FramePrediction, TrackState, where
 
@@ -32,7 +33,7 @@ def admit(state: PatchState | None, levels: Sequence[GreyLevel], births: Births)
     if state is None:
         state = PatchState(levels=(), tracks=tracks)
     state = replace(state, tracks=where(births.born, tracks, state.tracks))
-    return take_patches(state, levels, births.xy, births.slots)
+    return take_patches(state, levels, births.xy, Selection(births.born, births.slots))
 
 
 def align(
@@ -74,9 +75,8 @@ def renew(
     """Take new patches where the old ones are certain, but have shrunk too far."""
     if state is None:
         return state
-    shrunk = is_certain(aligned, config) & (determinant(aligned.affine) < config.renew_area)
-    slots = shrunk.nonzero()[:, 0]
-    return take_patches(state, levels, aligned.xy, slots) if len(slots) else state
+    shrunk = select(is_certain(aligned, config) & (determinant(aligned.affine) < config.renew_area))
+    return state if shrunk.is_empty else take_patches(state, levels, aligned.xy, shrunk)
 
 
 def correct(network: TrackState, prediction: FramePrediction, aligned: PatchAlignment) -> TrackState:
@@ -176,14 +176,11 @@ def followed(last: PatchTracks, aligned: PatchAlignment, born: Bool[Tensor, " N"
 
 
 def take_patches(
-    state: PatchState, levels: Sequence[GreyLevel], xy: Float[Tensor, "N 2"], slots: Int[Tensor, " n"]
+    state: PatchState, levels: Sequence[GreyLevel], xy: Float[Tensor, "N 2"], chosen: Selection
 ) -> PatchState:
-    """From this frame on, compare the points of some slots with what lies around ``xy`` in it."""
-    fresh = [extract_patches(grey, xy[slots] * scale) for grey, scale in levels]
+    """From this frame on, compare the chosen points with what lies around ``xy`` in it."""
+    fresh = [extract_patches(grey, chosen.take(xy) * scale) for grey, scale in levels]
     empty = (patches.map(lambda x: x.new_zeros(len(xy), *x.shape[1:])) for patches in fresh)
-    templates = tuple(
-        old.map(lambda kept, taken: kept.index_copy(0, slots, taken), new)
-        for old, new in zip(state.levels or empty, fresh, strict=True)
-    )
-    affine = state.tracks.affine.index_put((slots,), torch.eye(2, device=xy.device))
+    templates = tuple(old.map(chosen.put, new) for old, new in zip(state.levels or empty, fresh, strict=True))
+    affine = torch.where(chosen.mask[:, None, None], torch.eye(2, device=xy.device), state.tracks.affine)
     return PatchState(levels=templates, tracks=replace(state.tracks, affine=affine))

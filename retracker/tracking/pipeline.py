@@ -2,6 +2,7 @@
 
 Every threshold is in ``config.py``, where stages are also switched off; such a stage hands on what it is
 given. ``visibility.py`` decides what users see. Positions are pixels of the working size.
+All stages run on the network's device; ``selection.py`` is how they avoid waiting for a GPU.
 """
 
 from retracker.models.tracker import ReTracker
@@ -21,7 +22,10 @@ def step(
     search = motion_layers.move_lost_points(state.network, prior, config.motion)
 
     # 2. Network: match in the whole frame, re-detect lost points, refine (``ReTracker.follow``).
-    prediction, network = net.step(frame.features, search, births.xy[None], births.born[None])
+    any_born = len(births.slots) > 0
+    prediction, network = net.step(
+        frame.features, search, births.xy[None], births.born[None], births=any_born
+    )
 
     # 3. Patches: align the grey values around each query; where they fit, tracking goes on from there.
     templates = patches.admit(state.patches, frame.grey_levels, births)

@@ -9,6 +9,7 @@ import torch
 from jaxtyping import Bool, Float
 from torch import Tensor
 
+from retracker.geometry.coords import vector
 from retracker.media.resizing import Size, format_size
 from retracker.tracking.memory import check_room
 from retracker.types import Queries
@@ -149,7 +150,7 @@ def tile_centres(size: Size, rows: int, columns: int) -> Float[Tensor, "rows col
 def inside(xy: Float[Tensor, "N 2"], size: Size) -> Bool[Tensor, " N"]:
     """Which points lie in an image of this size, borders included."""
     height, width = size
-    return ((xy >= 0) & (xy <= xy.new_tensor([width, height]))).all(-1)
+    return ((xy >= 0) & (xy <= vector(xy.device, width, height))).all(-1)
 
 
 def check_inside(points: Float[Tensor, "N 2"], size: Size | None, ids: Sequence[int] | None = None) -> None:

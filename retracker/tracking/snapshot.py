@@ -179,7 +179,7 @@ def blank_state(net: ReTracker, config: TrackingConfig, num_levels: int) -> Grou
     size = (SHORTEST_PX, SHORTEST_PX)
     black = torch.zeros(3, *size, dtype=torch.uint8)
     group = PointGroup(SLOT_STEP)
-    group.add(0, torch.full((2,), SHORTEST_PX / 2))
+    group.add([0], torch.full((1, 2), SHORTEST_PX / 2))
     previous = None
     with inference(net):
         for _ in range(2):

@@ -1,20 +1,20 @@
 """What a spot looks like, and the windows in which ``models/spotter.py`` looks for it.
 
 A spot is a query that differs from its surroundings on nearly all sides. Pixels are those of the colour image
-at the finest size; images stay in bytes on the CPU, and only small parts of them are read.
+at the finest size; images stay in bytes, and only small parts of them are read.
 """
 
 from dataclasses import dataclass
 from math import tau
 from typing import NamedTuple
 
-import cv2
-import numpy as np
 import torch
+import torch.nn.functional as F
 from jaxtyping import Float, UInt8
 from torch import Tensor
 
-from retracker.geometry.coords import constant
+from retracker.geometry.coords import constant, vector
+from retracker.tracking import ops
 from retracker.tracking.flow import GridFlow
 from retracker.types import TensorStruct
 
@@ -27,7 +27,7 @@ TOUCHING = 2  # directions in which something of its own colour may touch a spot
 OFF_CENTRE = 0.6  # radii by which a click may miss the centre
 CELLS_PER_RADIUS = 1.5
 MIN_CELL = 1.75  # pixels: with finer cells the smallest spots would outrun their windows
-COLOUR_GAIN, CHANGE_GAIN = 1.5, 4.0
+COLOUR_GAIN, CHANGE_GAIN = 1.5, 4.0  # a blurred spot changes a pixel but little
 MIN_CONTRAST = 20.0  # length in RGB by which windows are divided, at least: noise must stay small
 
 
@@ -57,9 +57,7 @@ class SpotLooks(TensorStruct):
 
 def describe(image: Colours, xy: Float[Tensor, "N 2"]) -> SpotLooks:
     """Of the discs that hold each point, the one that stands out most."""
-    shifts = torch.cat([torch.zeros(1, 2), OFF_CENTRE * directions()[::2]])
-    radius = torch.tensor(RADII).repeat_interleave(len(shifts))  # D discs
-    offset = radius[:, None] * shifts.repeat(len(RADII), 1)
+    radius, offset = discs(xy.device)
     centres = xy[:, None] - offset  # N D 2
     core = circle(image, centres, CORE * radius, step=2)
     rim = circle(image, centres, RIM * radius)
@@ -68,7 +66,7 @@ def describe(image: Colours, xy: Float[Tensor, "N 2"]) -> SpotLooks:
     isolation = stands_out(core, rim, contrast)
 
     best = isolation.argmax(1)
-    points = torch.arange(len(xy))
+    points = torch.arange(len(xy), device=xy.device)
     return SpotLooks(
         colour=colour[points, best],
         contrast=contrast[points, best],
@@ -104,75 +102,56 @@ def change(
     """
     before, after, camera = frames
     scale = looks.contrast.norm(dim=-1).clamp(min=MIN_CONTRAST)
-
-    def on_circle(radius: Tensor) -> Tensor:
-        return (circle(after, centres + camera, radius) - circle(before, centres, radius)).norm(dim=-1)
-
-    own = on_circle(CORE * looks.radius).mean(-1)
-    around = on_circle(OUTSKIRTS * looks.radius).median(-1).values
-    return own / scale, around / scale
+    radii = vector(centres.device, CORE, OUTSKIRTS)[:, None] * looks.radius
+    own, around = ops.circle_changes(before, after, centres, camera, radii, directions(centres.device))
+    return own.mean(-1) / scale, around.median(-1).values / scale
 
 
 def cut_planes(
-    frames: FramePair, centre: Float[Tensor, "2"], look: SpotLooks, side: int
-) -> Float[Tensor, "C S S"]:
-    """The window around one spot in two frames, in units of its contrast and relative to its colour."""
-    cell = float(look.cell)
-    before = crop(frames.before, (centre - frames.camera).numpy(), cell, side)
-    after = crop(frames.after, centre.numpy(), cell, side)
-    colour = look.colour.numpy()
-    contrast = look.contrast.numpy()
-    length = max(float(np.linalg.norm(contrast)), 1.0)
+    frames: FramePair, centres: Float[Tensor, "N 2"], looks: SpotLooks, side: int
+) -> Float[Tensor, "N C S S"]:
+    """The window around each spot in two frames, in units of its contrast and relative to its colour."""
+    cell = looks.cell
+    colour = looks.colour[..., None, None]
+    contrast = looks.contrast[..., None, None]
+    length = contrast.norm(dim=1, keepdim=True)
+    after = ops.crop_cells(frames.after, centres, cell, side)
+    before = ops.crop_cells(frames.before, centres - frames.camera, cell, side)
 
-    # Turn the colours so that the first axis lies along the contrast.
-    axes = np.linalg.qr(contrast[:, None], mode="complete")[0].T
-    axes = axes * np.copysign(1, axes[0] @ contrast) / max(length, MIN_CONTRAST)
-    matrix = np.column_stack([axes, -axes @ colour])
-    after, before = (cv2.transform(cells, matrix) for cells in (after, before))
-    # A blurred spot changes a pixel but little.
-    parts = [
-        cv2.split(x) for x in (COLOUR_GAIN * after, COLOUR_GAIN * before, CHANGE_GAIN * (after - before))
-    ]
-    along = [first for first, _, _ in parts]
-    across = [cv2.magnitude(second, third) for _, second, third in parts]
-    planes = torch.from_numpy(np.stack(along + across))
-    return (
-        planes + (planes * planes + 1).sqrt()
-    ).log()  # asinh, of which torch's own is several times slower
+    gains = vector(centres.device, COLOUR_GAIN, COLOUR_GAIN, CHANGE_GAIN).view(3, 1, 1, 1, 1)
+    differences = torch.stack([after - colour, before - colour, after - before])  # 3 N 3 S S
+    differences = differences * (gains / length.clamp(min=MIN_CONTRAST))
+    axis = contrast / length.clamp(min=1e-6)
+    along = (differences * axis).sum(2)
+    across = (differences - along[:, :, None] * axis).square().sum(2).sqrt()
+    planes = torch.cat([along, across]).transpose(0, 1)
+    # This is asinh, of which torch's own is several times slower.
+    return (planes + (planes * planes + 1).sqrt()).log()
 
 
-def camera_motion(flow: GridFlow | None) -> Float[Tensor, "2"]:
-    """The median of the flow where it is consistent, in pixels of the working size."""
-    if flow is None:
-        return torch.zeros(2)
-    motion = flow.motion[flow.weight > 0].cpu()
-    return motion.median(0).values if len(motion) else torch.zeros(2)
-
-
-def crop(
-    image: Colours, centre: Float[np.ndarray, "2"], cell: float, side: int
-) -> Float[np.ndarray, "S S 3"]:
-    """Square cells around ``centre``, each the mean of four samples; the border repeats."""
-    x, y = centre - cell * side / 2 + cell / 4 - 0.5  # OpenCV counts from the first pixel's centre
-    to_image = np.array([[cell / 2, 0, x], [0, cell / 2, y]])
-    flags = cv2.INTER_LINEAR | cv2.WARP_INVERSE_MAP
-    samples = cv2.warpAffine(image.numpy(), to_image, (2 * side, 2 * side), None, flags, cv2.BORDER_REPLICATE)
-    return cv2.resize(samples, (side, side), interpolation=cv2.INTER_AREA).astype(np.float32)
+def camera_motion(flow: GridFlow) -> Float[Tensor, "2"]:
+    """The median of the flow where it is consistent, in pixels of the working size; 0 if it is nowhere."""
+    motion = torch.where(flow.weight[:, None] > 0, flow.motion, torch.nan)
+    return motion.nanmedian(0).values.nan_to_num()
 
 
 def circle(
     image: Colours, centres: Float[Tensor, "*N 2"], radius: Float[Tensor, "..."], step: int = 1
 ) -> Float[Tensor, "*N P 3"]:
     """The pixels in every ``step``-th direction on a circle around each centre; the border repeats."""
-    places = (centres[..., None, :] + radius[..., None, None] * directions()[::step]).numpy()
-    height, width = image.shape[:2]
-    columns = places[..., 0].clip(0, width - 1).astype(np.intp)
-    rows = places[..., 1].clip(0, height - 1).astype(np.intp)
-    pixels = image.numpy().reshape(-1, 3).take(rows * width + columns, axis=0)
-    return torch.from_numpy(pixels.astype(np.float32))
+    return ops.read_circles(image, centres, radius, directions(centres.device)[::step])
 
 
 @constant
-def directions() -> Float[Tensor, "P 2"]:
+def discs(device: torch.device) -> tuple[Float[Tensor, " D"], Float[Tensor, "D 2"]]:
+    """The radii of the discs that a point may lie in, and the offsets from their centres to the point."""
+    shifts = F.pad(OFF_CENTRE * directions(device)[::2], (0, 0, 1, 0))
+    radius = vector(device, *RADII).repeat_interleave(len(shifts))
+    return radius, radius[:, None] * shifts.repeat(len(RADII), 1)
+
+
+@constant
+def directions(device: torch.device) -> Float[Tensor, "P 2"]:
+    """Computed by the CPU for all devices: their last bits decide which pixels are read."""
     angles = torch.arange(NUM_DIRECTIONS, dtype=torch.float32) * (tau / NUM_DIRECTIONS)
-    return torch.stack([angles.cos(), angles.sin()], dim=-1)
+    return torch.stack([angles.cos(), angles.sin()], dim=-1).to(device)

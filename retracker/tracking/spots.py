@@ -2,21 +2,22 @@
 
 The network stays behind when a ball leaves, because what surrounds the ball is still there. So a query that
 is a spot is watched: when its place changes and the ground around does not, the spotter looks for it along
-its course. The spotter leads until the network agrees with it again. All this happens on the CPU, in pixels
-of the colour image, and the spotter runs only for spots that move.
+its course. The spotter leads until the network agrees with it again. All this happens in pixels of the
+colour image, and the spotter runs only for spots that move.
 """
 
 from dataclasses import dataclass, replace
+from operator import itemgetter
 
 import torch
-import torch.nn.functional as F
 from jaxtyping import Bool, Float
 from torch import Tensor
 
-from retracker.media.resizing import zoom
+from retracker.geometry.coords import patch_offsets, scale_factors
 from retracker.models.spotter import Spotter, SpotWindow, coasted
 from retracker.tracking import spot_windows
 from retracker.tracking.config import SpotConfig
+from retracker.tracking.selection import Selection, batches, select, wait_for_slots
 from retracker.tracking.spot_windows import Colours, FramePair
 from retracker.tracking.state import Births, EncodedFrame, Spots
 from retracker.types import TensorStruct, where
@@ -25,6 +26,7 @@ SIDE = 48  # cells of the window around a spot whose course is known
 WIDE_SIDE = 96  # and around one that has just set out, or has vanished
 MIN_RADIUS = 2.0  # pixels: the network cannot place a point more precisely than that
 PEAK_RADIUS = 2  # cells around the best one whose probability counts for it
+WINDOWS_AT_ONCE = 64  # on a GPU; a CPU takes one at a time, since batches of other sizes round differently
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -62,27 +64,27 @@ def follow(
     """Check where network and patches have ``tracked`` the spots that move. None: none was looked at."""
     if spotter is None or frame.colours is None or not config.enabled:
         return None, None
-    scale = zoom(frame.net_size, (frame.colours.shape[0], frame.colours.shape[1]))
-    born = births.born.cpu()
-    xy = tracked.cpu() * scale
-    state = admit(state, frame.colours, xy, born)
-    is_spot = (state.looks.isolation > config.min_isolation) & ~born
-    if frame.previous_colours is None or not is_spot.any():
+    scale = scale_factors(frame.net_size, (frame.colours.shape[0], frame.colours.shape[1]), tracked.device)
+    xy = tracked * scale
+    state = admit(state, frame.colours, xy, births)
+    is_spot = (state.looks.isolation > config.min_isolation) & ~births.born
+    if frame.previous_colours is None or select(is_spot).is_empty:
         return None, state
 
-    frames = FramePair(frame.previous_colours, frame.colours, spot_windows.camera_motion(frame.flow) * scale)
+    camera = torch.zeros_like(scale) if frame.flow is None else spot_windows.camera_motion(frame.flow) * scale
+    frames = FramePair(frame.previous_colours, frame.colours, camera)
     centres = xy - state.looks.offset
-    slots = (is_spot & (state.leads | state.is_moving | has_left(frames, state, config))).nonzero()[:, 0]
-    velocity = (centres - state.xy - frames.camera) * ~born[:, None]
+    moving = select(is_spot & (state.leads | state.is_moving | has_left(frames, state, is_spot, config)))
+    velocity = (centres - state.xy - camera) * ~births.born[:, None]
     with_network = replace(state, xy=centres, tracked_xy=centres, velocity=velocity)
-    if not len(slots):
+    if moving.is_empty:
         return None, with_network
 
-    spots = state.map(lambda x: x[slots])
-    place = examine(frames, spots, centres[slots], confidence.cpu()[slots], config)
-    spots = chase(spotter, frames, spots, place, config)
-    state = with_network.map(lambda old, new: old.index_copy(0, slots, new), spots)
-    probability = torch.zeros(len(born)).index_copy(0, slots, spots.probability)
+    spots = state.map(moving.take)
+    place = examine(frames, spots, moving.take(centres), moving.take(confidence), config)
+    spots = chase(spotter, frames, spots, place, moving.take(moving.mask), config)
+    state = with_network.map(moving.put, spots)
+    probability = state.probability * moving.mask
     sighting = Sighting(
         xy=(state.xy + state.looks.offset) / scale,
         leads=state.leads,
@@ -90,17 +92,17 @@ def follow(
         probability=probability,
         is_found=probability > config.found_probability,
     )
-    return sighting.to(tracked.device), state
+    return sighting, state
 
 
-def admit(state: Spots | None, image: Colours, xy: Float[Tensor, "N 2"], born: Bool[Tensor, " N"]) -> Spots:
+def admit(state: Spots | None, image: Colours, xy: Float[Tensor, "N 2"], births: Births) -> Spots:
     """Describe the new points."""
-    slots = born.nonzero()[:, 0]
-    if state is not None and not len(slots):
+    if state is not None and not len(births.slots):
         return state
-    looks = spot_windows.describe(image, xy[slots])
-    looks = looks.map(lambda x: x.new_zeros(len(xy), *x.shape[1:]).index_copy(0, slots, x))
-    never = torch.zeros_like(born)
+    new = Selection(births.born, births.slots)
+    looks = spot_windows.describe(image, new.take(xy))
+    looks = looks.map(lambda x: new.put(x.new_zeros(len(xy), *x.shape[1:]), x))
+    never = torch.zeros_like(births.born)
     fresh = Spots(
         looks=looks,
         xy=xy - looks.offset,
@@ -111,14 +113,16 @@ def admit(state: Spots | None, image: Colours, xy: Float[Tensor, "N 2"], born: B
         leads=never,
         missing=never.long(),
     )
-    return fresh if state is None else where(born, fresh, state)
+    return fresh if state is None else where(births.born, fresh, state)
 
 
-def has_left(frames: FramePair, spots: Spots, config: SpotConfig) -> Bool[Tensor, " N"]:
+def has_left(
+    frames: FramePair, spots: Spots, is_spot: Bool[Tensor, " N"], config: SpotConfig
+) -> Bool[Tensor, " N"]:
     """Which spots were at their place in the last frame, and have moved against the ground since."""
     own, around = spot_windows.change(frames, spots.xy, spots.looks)
-    has_moved = (own > config.min_change) & (around < config.max_ground_change)
-    if not has_moved.any():
+    has_moved = is_spot & (own > config.min_change) & (around < config.max_ground_change)
+    if select(has_moved).is_empty:
         return has_moved
     return has_moved & (spot_windows.presence(frames.before, spots.xy, spots.looks) > config.min_presence)
 
@@ -142,14 +146,19 @@ def examine(
 
 
 def chase(
-    spotter: Spotter, frames: FramePair, spots: Spots, place: TrackedPlace, config: SpotConfig
+    spotter: Spotter,
+    frames: FramePair,
+    spots: Spots,
+    place: TrackedPlace,
+    wanted: Bool[Tensor, " n"],
+    config: SpotConfig,
 ) -> Spots:
-    """Look for each spot of which there is doubt, and decide between that and the network's ``place``."""
+    """Look for the ``wanted`` spots that are in doubt; decide between that and the network's ``place``."""
     has_spot = place.is_present & place.is_new
     _, around = spot_windows.change(frames, spots.xy, spots.looks)
     is_part = (around > config.max_ground_change) & ~spots.leads  # of something larger that moves
     is_settled = is_part | (place.is_confident & (place.is_carried | (has_spot & ~spots.leads)))
-    found = search(spotter, frames, spots, ~is_settled, config)
+    found = search(spotter, frames, spots, wanted & ~is_settled, config)
     radius = spots.looks.radius.clamp(min=MIN_RADIUS)
     start = spots.xy + frames.camera
     distance = (found.xy - start).norm(dim=-1)
@@ -196,15 +205,14 @@ def search(
 
     One whose place has not changed is still there, and keeps its velocity: videos repeat frames.
     """
-    if not wanted.any():
+    if select(wanted).is_empty:
         return replace(spots, missing=spots.missing + 1)
     own, _ = spot_windows.change(frames, spots.xy, spots.looks)
     has_stayed = wanted & (spots.missing == 0) & (own < config.repeat_change)
     start = spots.xy + frames.camera
-    xy = start.clone()
-    probability = config.rest_decay * spots.probability * has_stayed
-    for index in (wanted & ~has_stayed & (spots.missing <= config.patience)).nonzero()[:, 0].tolist():
-        xy[index], probability[index] = locate(spotter, frames, spots.map(lambda x, index=index: x[index]))
+    is_sought = wanted & ~has_stayed & (spots.missing <= config.patience)
+    xy, probability = locate_all(spotter, frames, spots, is_sought)
+    probability = torch.where(has_stayed, config.rest_decay * spots.probability, probability)
 
     # A place that looks as it did is a mark on the ground, unless the spot was there already.
     arrival, _ = spot_windows.change(frames, xy - frames.camera, spots.looks)
@@ -221,27 +229,41 @@ def search(
     )
 
 
-def locate(spotter: Spotter, frames: FramePair, spot: Spots) -> tuple[Float[Tensor, "2"], Float[Tensor, ""]]:
-    """The most probable place of one spot along its course, and its probability."""
-    has_velocity = spot.velocity.any()
-    expected = spot.xy + frames.camera + spot.velocity * coasted(spot.missing)
-    velocity = spot.velocity / spot.looks.cell
-    is_steady = spot.is_moving and not spot.missing and velocity.norm() < SIDE / 8
-    side = SIDE if is_steady else WIDE_SIDE
-    window = SpotWindow(
-        planes=spot_windows.cut_planes(frames, expected, spot.looks, side)[None],
-        velocity=velocity[None],
-        has_velocity=has_velocity[None].float(),
-        missing=spot.missing[None].float(),
-    )
-    classes = spotter(window.to(next(spotter.parameters()).device))[0].cpu().softmax(-1)
-    cells = F.pad(classes[:-1].view(side, side), [PEAK_RADIUS] * 4)
+def locate_all(
+    spotter: Spotter, frames: FramePair, spots: Spots, wanted: Bool[Tensor, " n"]
+) -> tuple[Float[Tensor, "n 2"], Float[Tensor, " n"]]:
+    """``locate`` the wanted spots, each in the window that it needs. The others have probability 0."""
+    xy = spots.xy + frames.camera
+    probability = torch.zeros_like(spots.probability)
+    speed = (spots.velocity / spots.looks.cell[:, None]).norm(dim=-1)
+    is_steady = spots.is_moving & (spots.missing == 0) & (speed < SIDE / 8)
+    steady, unsteady = wait_for_slots(wanted & is_steady, wanted & ~is_steady)
+    for side, slots in ((SIDE, steady), (WIDE_SIDE, unsteady)):
+        for batch in batches(slots, 1 if xy.is_cpu else WINDOWS_AT_ONCE):
+            xy[batch], probability[batch] = locate(spotter, frames, spots.map(itemgetter(batch)), side)
+    return xy, probability
 
-    row, column = divmod(int(classes[:-1].argmax()), side)
-    peak = cells[row : row + 2 * PEAK_RADIUS + 1, column : column + 2 * PEAK_RADIUS + 1]
-    steps = torch.arange(-PEAK_RADIUS, PEAK_RADIUS + 1)
-    probability = peak.sum()
-    shift = torch.stack([(peak.sum(0) * steps).sum(), (peak.sum(1) * steps).sum()]) / probability.clamp(
-        min=1e-9
+
+def locate(
+    spotter: Spotter, frames: FramePair, spots: Spots, side: int
+) -> tuple[Float[Tensor, "n 2"], Float[Tensor, " n"]]:
+    """The most probable place of each spot along its course, and its probability."""
+    cell = spots.looks.cell[:, None]
+    expected = spots.xy + frames.camera + spots.velocity * coasted(spots.missing[:, None])
+    window = SpotWindow(
+        planes=spot_windows.cut_planes(frames, expected, spots.looks, side),
+        velocity=spots.velocity / cell,
+        has_velocity=spots.velocity.any(-1).float(),
+        missing=spots.missing.float(),
     )
-    return expected + (torch.tensor([column, row]) + 0.5 - side / 2 + shift) * spot.looks.cell, probability
+    cells = spotter(window).softmax(-1)[:, :-1]
+
+    best = cells.max(-1).indices
+    steps = patch_offsets(PEAK_RADIUS, cells.device)
+    best_xy = torch.stack([best % side, best // side], dim=-1)
+    around = best_xy[:, None] + steps.long()  # n P 2
+    column, row = around.clamp(0, side - 1).unbind(-1)
+    peak = cells.gather(1, row * side + column) * ((around >= 0) & (around < side)).all(-1)
+    probability = peak.sum(-1)
+    shift = (peak[..., None] * steps).sum(1) / probability.clamp(min=1e-9)[:, None]
+    return expected + (best_xy + 0.5 - side / 2 + shift) * cell, probability

@@ -90,7 +90,7 @@ class Turns(TensorStruct):
 
 @dataclass(frozen=True, kw_only=True)
 class Spots(TensorStruct):
-    """Each point as a small thing on its course; on the CPU, in pixels of the colour image."""
+    """Each point as a small thing on its course, in pixels of the colour image."""
 
     looks: SpotLooks
     xy: Float[Tensor, "*N 2"]  # its centre
@@ -118,6 +118,10 @@ class GroupState(TensorStruct):
         if self.network is None or self.network.alive.shape[1] == num_slots:
             return self
         alive = self.network.alive
-        slots = torch.arange(num_slots, device=alive.device).clamp(max=alive.shape[1] - 1)
-        others = replace(self, network=None).map(lambda x: x[slots.to(x.device)])
+        numbers = torch.arange(num_slots, device=alive.device)
+        slots = numbers.clamp(max=alive.shape[1] - 1)
+        others = replace(self, network=None).map(lambda x: x[slots])
+        if others.spots is not None:  # else the spotter would look for each copy of a spot
+            looks = replace(others.spots.looks, isolation=others.spots.looks.isolation * (slots == numbers))
+            others = replace(others, spots=replace(others.spots, looks=looks))
         return replace(others, network=self.network.map(lambda x: x[:, slots]))

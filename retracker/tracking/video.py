@@ -36,7 +36,7 @@ Numbered = TypeVar("Numbered")
 
 
 @usual_defaults()
-def track(  # noqa: PLR0913 -- what is tracked (4), how (8), how much of it and who is told (3)
+def track(  # noqa: PLR0913 -- what is tracked (4), how (9), how much of it and who is told (3)
     model: nn.Module,
     video: Tensor | np.ndarray | str | Path | Iterable | FrameSource,
     queries: Tensor | np.ndarray | Sequence | Layout,
@@ -54,6 +54,7 @@ def track(  # noqa: PLR0913 -- what is tracked (4), how (8), how much of it and 
     fps: float | int | None = None,
     names: Sequence[str] | None = None,
     min_distance: float | int | None = None,
+    group_size: int | None = None,
 ) -> TrackResult:
     """Track points through a video.
 
@@ -73,24 +74,24 @@ def track(  # noqa: PLR0913 -- what is tracked (4), how (8), how much of it and 
     frame, joins no queries. With ``min_distance``, no two named points are visible within so many pixels of
     each other, unless both were given there; tracks then depend on the other named points.
 
-    ``image_size``, ``subpixel``, ``max_size``, ``visible_threshold`` and ``config`` are those of
-    ``OnlineTracker``. ``points_per_chunk`` limits the points of one pass through the video, as the free
+    ``image_size``, ``group_size``, ``subpixel``, ``max_size``, ``visible_threshold`` and ``config`` are those
+    of ``OnlineTracker``. ``points_per_chunk`` limits the points of one pass through the video, as the free
     memory does anyway; it changes no track. ``progress`` is called after each frame, and ``stop`` before it.
     Once that is True, tracking ends at most two frames later, and what was not tracked has confidence 0.
 
-    Raises ValueError for a network that tracks no points, an unknown setting, a video that cannot be decoded,
-    a query that is not finite, outside the frame or after the end, and tracks that would not fit into memory;
-    OSError for an unreadable file.
+    Raises ValueError for a network that tracks no points, an unknown setting, an undecodable video, a query
+    that is not finite or not in the video, and tracks too large for memory; OSError for an unreadable file.
     """
-    tracker = OnlineTracker(model, image_size, None, subpixel, max_size, visible_threshold, config=config)
+    tracker = OnlineTracker(
+        model, image_size, group_size, subpixel, max_size, visible_threshold, config=config
+    )
     source = open_frames(video, WHOLE if max_frames is None else Window(end=max_frames), fps)
     if isinstance(queries, Layout):
         check_room(queries.count(source.size()), source.declared())
     keyframes, point_names = group_by_name(parse_queries(queries, source.size()), names)
     apart = min_distance is not None
     passes = plan_passes(tracker, source, keyframes, points_per_chunk, backward=backward, apart=apart)
-    if progress is None and passes.seconds is not None and passes.seconds > LONG_S:
-        warnings.warn(f"tracking {passes.summary}", stacklevel=3)  # past the decorator
+    _warn_if_long(passes, progress)
     clip_tracker = KeyframeTracker(
         tracker, keyframes, backward=backward, min_distance=min_distance, names=point_names or ()
     )
@@ -154,6 +155,11 @@ def read_span(source: FrameSource, span: range) -> Iterator[tuple[int, Frame]]:
         ascending = sorted(batch)
         frames = source.read(ascending)
         yield from ((t, frames[t - ascending[0]]) for t in batch)
+
+
+def _warn_if_long(passes: Passes, progress: Callable[[], None] | None) -> None:
+    if progress is None and passes.seconds is not None and passes.seconds > LONG_S:
+        warnings.warn(f"tracking {passes.summary}", stacklevel=4)  # past ``track`` and its decorator
 
 
 def _column_of(result: TrackResult, point: int | str) -> int:

@@ -135,6 +135,26 @@ class Examples:
     def luma(self) -> tuple:
         return self.image()[0], (0.2, 0.7, 0.1)
 
+    def blur(self) -> tuple:
+        return self.normal(5, 7), 0.8, 2
+
+    def image_pyramid(self) -> tuple:
+        return self.texture(21, 38).byte(), 3, 7
+
+    def colours(self) -> Tensor:
+        return (255 * self.normal(40, 56, 3).sigmoid()).byte()
+
+    def read_circles(self) -> tuple:
+        return self.colours(), self.floats(POINTS), 6 * self.normal(2, 4).abs(), self.normal(5, 2)
+
+    def circle_changes(self) -> tuple:
+        image, centres, radius, directions = self.read_circles()
+        return image, self.colours(), centres, self.floats([2.5, -1.2]), radius, directions
+
+    def crop_cells(self) -> tuple:
+        # All samples are whole numbers: halves could be rounded either way.
+        return 4 * (self.colours() // 4), self.floats(POINTS).round() + 0.25, self.floats([3, 1, 5, 7]), 4
+
     def read_patches(self) -> tuple:
         offsets = self.floats(list(range(-3, 4)))
         window = tracker.PatchWindow(torch.cartesian_prod(offsets, offsets).T, self.normal(49).softmax(0))

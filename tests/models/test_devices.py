@@ -140,7 +140,8 @@ def test_the_whole_pipeline():
             features=net.encode(moved(torch.empty(1, 3, 32, 32, dtype=torch.uint8))),
             grey_levels=[tuple(map(moved, level)) for level in frame.grey_levels],
             flow=flow.map(moved),
-            colours=None,  # spots are followed on the CPU, which needs real numbers
+            colours=moved(frame.colours),
+            previous_colours=moved(frame.colours),
         )
         state = GroupState()
         for _ in range(2):

@@ -7,7 +7,7 @@ import torch
 from skimage import data
 
 from retracker import OnlineTracker, load, track
-from retracker.tracking import spot_windows
+from retracker.tracking import ops, spot_windows
 
 GROUND = (0.6 * cv2.resize(data.coffee(), (480, 320))).astype(np.uint8)
 TIME = np.arange(8)[:, None]
@@ -50,8 +50,8 @@ def test_a_point_on_an_edge_is_no_spot():
 
 def test_a_window_is_centred_on_its_place():
     ramp = torch.arange(100, dtype=torch.uint8)[None, :, None].repeat(100, 1, 3)
-    cells = spot_windows.crop(ramp, np.array([40.0, 50.0]), cell=3.0, side=4)
-    np.testing.assert_allclose(cells[0, :, 0], [35, 38, 41, 44], atol=0.5)  # pixel 35 is centred on 35.5
+    cells = ops.crop_cells(ramp, torch.tensor([[40.0, 50.0]]), cell=torch.tensor([3.0]), side=4)
+    np.testing.assert_allclose(cells[0, 0, 0], [35, 38, 41, 44], atol=0.5)  # pixel 35 is centred on 35.5
 
 
 def test_a_thrown_ball_is_followed(tiny):

@@ -1,0 +1,32 @@
+"""Which device a network should run on, and which one it is on."""
+
+import torch
+import torch.nn.functional as F
+from torch import nn
+
+
+def best_device() -> str:
+    """The name of an NVIDIA GPU if there is one, else of Apple's if it can track, else of the CPU."""
+    if torch.cuda.is_available():
+        return "cuda"
+    return "mps" if torch.backends.mps.is_available() and has_operators("mps") else "cpu"
+
+
+def net_device(net: nn.Module) -> torch.device:
+    """The device of a network's weights."""
+    return next(net.parameters()).device
+
+
+def has_operators(device: str) -> bool:
+    """Whether a device has the less common operators of tracking: not every torch has them for Apple's."""
+    try:
+        image = torch.ones(1, 1, 2, 2, device=device)
+        F.interpolate(image, (1, 1), mode="bilinear", antialias=True)
+        F.grid_sample(image, image, padding_mode="border", align_corners=False)
+        torch.linalg.solve_ex(torch.eye(2, device=device), image[0, 0])
+        image.nanmedian(-1)
+        image.index_copy(0, torch.zeros(1, dtype=torch.long, device=device), image)
+        torch.triu_indices(2, 2, device=device)
+    except RuntimeError:  # NotImplementedError is one
+        return False
+    return True

@@ -1,0 +1,144 @@
+"""On a GPU the tracks are the CPU's, and the host seldom copies or waits. A stand-in plays the GPU."""
+
+from copy import deepcopy
+
+import cv2
+import numpy as np
+import pytest
+import torch
+from skimage import data
+from stand_in_gpu import GPU, StandInGpu
+
+from retracker import OnlineTracker, load, match, track
+from retracker.tracking import groups
+from retracker.tracking.queries import grid_points
+from retracker.tracking.selection import select, wait_for_slots
+
+MOST_STALLS = 5  # copies and waits in a frame
+SIZE = 128
+THROW = np.array([[20.5 + 17 * t, 100.5 - 22 * t + 2 * t**2] for t in range(6)])
+POINTS = torch.cat([torch.tensor(THROW[:1]).float(), 16 + grid_points(96, 96, 4)])
+QUERIES = torch.column_stack([torch.arange(len(POINTS)) % 2, POINTS])
+TOLERANCE = 0.02  # pixels: a colour that is rounded to another byte moves the spotter's answer
+
+
+def frame(t):
+    """A ball flies over a photograph that turns and shrinks, behind a bar that crosses it."""
+    photo = (0.6 * cv2.resize(data.coffee(), (SIZE, SIZE), interpolation=cv2.INTER_AREA)).astype(np.uint8)
+    motion = cv2.getRotationMatrix2D((SIZE / 2, SIZE / 2), 4 * t, 0.92**t)
+    image = cv2.warpAffine(photo, motion, (SIZE, SIZE), borderMode=cv2.BORDER_REFLECT)
+    image[70:, 112 - 12 * t : 128 - 12 * t] = 70
+    return cv2.circle(image, THROW[t].astype(int).tolist(), 3, (255, 255, 255), -1, cv2.LINE_AA)
+
+
+VIDEO = [frame(t) for t in range(len(THROW))]
+
+
+@pytest.fixture(scope="module")
+def tiny():
+    """In floating point, as on a GPU."""
+    net = load("tiny")
+    net.fast_cpu = False
+    net.image_size = 96
+    return net
+
+
+@pytest.fixture(scope="module")
+def on_gpu(tiny):
+    net = deepcopy(tiny)
+    with StandInGpu():
+        return net.to(GPU)
+
+
+def batch_sizes(tracker):
+    return [len(group["ids"]) for group in tracker.snapshot()["groups"]]
+
+
+@pytest.mark.parametrize("num_copies", [1, 8])
+def test_the_host_copies_or_waits_at_most_five_times_in_a_frame(on_gpu, num_copies):
+    tracker = OnlineTracker(on_gpu, config={"turning.enabled": False})
+    with StandInGpu() as gpu:
+        for image in VIDEO[:3]:  # constants are copied once, in the first two frames
+            gpu.stalls.clear()
+            tracker.add_queries(POINTS.repeat(num_copies, 1))
+            tracker.step(image)
+    assert len(gpu.stalls) <= MOST_STALLS, gpu.stalls
+
+
+@pytest.mark.parametrize(
+    "stall",
+    [
+        lambda x: x.sum().item(),
+        lambda x: bool(x.any()),
+        lambda x: x.tolist(),
+        lambda x: x.nonzero(),
+        lambda x: x[x > 0],
+        lambda x: x[torch.arange(2)],
+        lambda x: x.cpu(),
+        lambda x: x.new_tensor([1.0]),
+        lambda x: torch.ones(2).to(x),
+    ],
+)
+def test_the_stand_in_counts_each_kind_of_stall(stall):
+    with StandInGpu() as gpu:
+        stall(torch.ones(2, device=GPU))
+    assert len(gpu.stalls) == 1
+
+
+def test_the_tracks_are_those_of_the_cpu(tiny, on_gpu):
+    expected = track(tiny, VIDEO, QUERIES)
+    with StandInGpu():
+        actual = track(on_gpu, VIDEO, QUERIES)
+    torch.testing.assert_close(actual.tensors(), expected.tensors(), atol=TOLERANCE, rtol=0)
+
+
+def test_the_matches_are_those_of_the_cpu(tiny, on_gpu):
+    expected = match(tiny, *VIDEO[:2], grid=4, rectify=False)
+    with StandInGpu():
+        actual = match(on_gpu, *VIDEO[:2], grid=4, rectify=False)
+    torch.testing.assert_close(actual.points_b, expected.points_b, atol=TOLERANCE, rtol=0)
+
+
+def test_a_snapshot_of_the_cpu_goes_on_there(tiny, on_gpu):
+    tracker = OnlineTracker(tiny, group_size=24)
+    tracker.add_queries(POINTS)
+    for image in VIDEO[:2]:
+        tracker.step(image)
+    with StandInGpu():
+        restored = OnlineTracker(on_gpu)
+        restored.restore(tracker.snapshot())
+        actual = restored.step(VIDEO[2])
+    torch.testing.assert_close(actual.tracks, tracker.step(VIDEO[2]).tracks, atol=TOLERANCE, rtol=0)
+
+
+@pytest.mark.parametrize(
+    ("free_bytes", "group_size", "expected"),
+    [(2**40, None, [208]), (2**20, None, [104, 104]), (2**40, 64, [64, 64])],
+)
+def test_all_points_share_a_batch_as_far_as_memory_and_caller_allow(
+    on_gpu, free_bytes, group_size, expected, monkeypatch
+):
+    monkeypatch.setattr(groups, "free_memory", lambda _: free_bytes)
+    tracker = OnlineTracker(on_gpu, image_size=32, group_size=group_size, subpixel=False)
+    with StandInGpu():
+        for image in VIDEO[:2]:
+            tracker.add_queries(grid_points(SIZE, SIZE, 8))
+            tracker.step(image)
+        assert batch_sizes(tracker) == expected
+
+
+def test_a_selection_changes_the_same_points_as_on_the_cpu():
+    def doubled(values):
+        large = select(values[0] > 1)
+        return large.put(values, 2 * large.take(values, dim=1), dim=1).tolist()
+
+    values = torch.tensor([[2.0, 1.0, 3.0]])
+    with StandInGpu():
+        assert doubled(values.to(GPU)) == doubled(values) == [[4, 1, 6]]
+
+
+def test_the_slots_of_several_masks_cost_one_wait():
+    with StandInGpu() as gpu:
+        numbers = torch.arange(5, device=GPU)
+        slots = wait_for_slots(numbers % 2 == 1, numbers > 9)
+    assert ([part.tolist() for part in slots], len(gpu.stalls)) == ([[1, 3], []], 1)
