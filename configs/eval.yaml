@@ -17,11 +17,12 @@ data_root: ${paths.data_root} # folder of all benchmarks, or any URL supported b
 # benchmark=all, names that do not apply to a benchmark are ignored.
 baselines: null
 
-device: auto # auto, cpu, cuda, cuda:1, ...
+device: auto # auto, cpu, cuda, cuda:1, mps, ...
 precision: fp32 # or bf16. With fp32, weights with `fast_cpu` track in 16-bit integers on x86 CPUs
 threads: 1 # CPU threads per process. More threads change rounding, hence results: use more processes instead (torchrun)
 image_size: null # working size: frames are resized to about N x N px; null: the model's own, less for small videos
 points_at_once: null # bounds memory: more points are tracked in several passes; null: all at once
+group_size: null # points that go through the network at once; null: on a GPU all that fit into its memory
 visible_threshold: null # minimum probability for a visible point (videos); null: the checkpoint's
 tracking: {} # overrides of retracker/tracking/config.py, such as tracking.verifier.enabled=false
 match_threshold: null # minimum probability of a match (image pairs); null: the checkpoint's

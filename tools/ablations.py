@@ -16,6 +16,7 @@ from scipy import stats
 
 from retracker.benchmarks.protocol import Scores
 from retracker.commands.arguments import OneLineParser
+from retracker.commands.arguments.parser import add_device
 from retracker.commands.shell import exit_code
 from retracker.configuration import compose_config
 from retracker.eval import evaluate
@@ -57,6 +58,7 @@ def main(argv: Sequence[str] | None = None) -> int:
     parser.add_argument("--ckpt", default="tiny", help="packaged weights, or a .ckpt or .safetensors file")
     parser.add_argument("--out", type=Path, default=Path("outputs/ablations"), help="folder for the results")
     parser.add_argument("--also", nargs="+", default=[], metavar="OVERRIDE", help="for all runs, as limit=2")
+    add_device(parser)
     arguments = parser.parse_args(argv)
     return exit_code("ablations", lambda: run(arguments))
 
@@ -66,6 +68,7 @@ def run(arguments: argparse.Namespace) -> None:
     if arguments.data_root is not None:
         benchmarks = {"DAVIS": [*DAVIS, f"data_root='{arguments.data_root}'"], **benchmarks}
     common = [f"ckpt='{arguments.ckpt}'", f"outputs='{arguments.out}'", "baselines=[]", "worst=0"]
+    common.append(f"device={arguments.device}")
 
     scores: dict[str, dict[str, VideoScores]] = {variant: {} for variant in VARIANTS}
     for title, benchmark in benchmarks.items():

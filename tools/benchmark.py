@@ -31,8 +31,11 @@ from torch import Tensor, nn
 from retracker.benchmarks.baselines import LucasKanadeSettings, lucas_kanade
 from retracker.benchmarks.peer_nets import UNTRAINED, CoTrackerSettings, cotracker
 from retracker.checkpoint import build_net, load
+from retracker.commands.arguments.parser import add_device
+from retracker.commands.shell import find_device
 from retracker.configuration import compose_config, to_dict
 from retracker.cpu.accelerate import can_accelerate
+from retracker.devices import net_device
 from retracker.tracking.checks import check_tracker
 from retracker.tracking.online import OnlineTracker
 from retracker.tracking.video import track
@@ -65,6 +68,7 @@ def main(argv: list[str] | None = None) -> int:
         return 0
     video, xy = scene(arguments.frames, (arguments.size, arguments.size), arguments.points)
     report = {
+        "device": str(net_device(net)),
         "threads": arguments.threads,
         "size": arguments.size,
         "points": arguments.points,
@@ -94,14 +98,16 @@ def parse(argv: list[str]) -> argparse.Namespace:
     parser.add_argument("--compile", action="store_true", help="also compiled, in the table: takes minutes")
     parser.add_argument("--cotracker", type=Path, metavar="FOLDER", help="a copy of co-tracker's repository")
     parser.add_argument("--json", type=Path, help="also write the numbers here")
+    add_device(parser, default="cpu")
     return parser.parse_args(argv)
 
 
 def net_of(arguments: argparse.Namespace) -> nn.Module:
     """The checkpoint, or else the model with random weights, which is as fast as a trained one."""
+    device = find_device(arguments.device)
     if arguments.ckpt:
-        return load(arguments.ckpt)
-    return build_net(to_dict(compose_config("eval", [f"model={arguments.model}"]).model)).eval()
+        return load(arguments.ckpt).to(device)
+    return build_net(to_dict(compose_config("eval", [f"model={arguments.model}"]).model)).eval().to(device)
 
 
 def scene(num_frames: int, size: tuple[int, int], num_points: int) -> tuple[Tensor, Tensor]:
@@ -162,7 +168,7 @@ def speed_table(net: nn.Module, arguments: argparse.Namespace) -> dict[str, dict
         nets["ReTracker, compiled"].compile(frozen=True)
     if arguments.cotracker is not None:
         folder = str(arguments.cotracker)
-        peer = cotracker("cotracker3_online", folder, "local", UNTRAINED, TOGETHER, "cpu")
+        peer = cotracker("cotracker3_online", folder, "local", UNTRAINED, TOGETHER, arguments.device)
     for (height, width), num in USUAL:
         video, xy = scene(arguments.frames, (height, width), num)
         queries = torch.cat([torch.zeros(num, 1), xy], dim=1)
@@ -201,12 +207,19 @@ def profile(net: nn.Module, video: Tensor, xy: Tensor) -> dict[str, float]:
     tracker.add_queries(xy)
     parts = [(tracker, "_encode", "encode"), *parts_of(tracker.net)[1:]]  # with resizing and the flow
     started = time.perf_counter()
-    with watched(parts, time.perf_counter, spent):
+    with watched(parts, partial(time_when_done, net_device(net)), spent):
         for frame in video:
             tracker.step(frame)
     spent["all"] = time.perf_counter() - started
     spent["rest"] = spent["all"] - sum(spent[name] for name in ("encode", "coarse", "refiner", "memory"))
     return {name: 1000 * value / len(video) for name, value in spent.items()}
+
+
+def time_when_done(device: torch.device) -> float:
+    """The time in seconds, once a GPU has finished the work that it was given."""
+    if device.type != "cpu":
+        torch.accelerator.synchronize(device)
+    return time.perf_counter()
 
 
 def bytes_per_point(net: nn.Module, video: Tensor, xy: Tensor) -> int:

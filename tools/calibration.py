@@ -22,6 +22,7 @@ from rich.table import Table
 
 from retracker.benchmarks.tracking import queries_txy
 from retracker.commands.arguments import OneLineParser
+from retracker.commands.arguments.parser import add_device
 from retracker.commands.shell import exit_code, load_model, say
 from retracker.data.datasets.synthetic import SyntheticVal
 from retracker.data.synthetic.content import DIFFICULTIES
@@ -38,12 +39,14 @@ def main(argv: list[str] | None = None) -> int:
     parser.add_argument("--ckpt", default="tiny", help="a packaged name or a .ckpt or .safetensors file")
     parser.add_argument("--quick", action="store_true", help="two clips of each group")
     parser.add_argument("--out", type=Path, default=Path("calibration.png"))
+    add_device(parser)
     arguments = parser.parse_args(argv)
     return exit_code("calibration", lambda: run(arguments))
 
 
 def run(arguments: argparse.Namespace) -> None:
-    net, clips = load_model(arguments.ckpt, "cpu"), SyntheticVal(DIFFICULTIES, quick=arguments.quick)
+    net = load_model(arguments.ckpt, arguments.device)
+    clips = SyntheticVal(DIFFICULTIES, quick=arguments.quick)
     answers: dict[str, list] = {}  # by group: of each clip the confidences, and which were correct
     for index in progress(range(len(clips)), console=Console(stderr=True), transient=True):
         clip = clips[index]

@@ -23,7 +23,10 @@ import torch
 from torch import Tensor, nn
 
 from retracker.commands.arguments import OneLineParser
+from retracker.commands.arguments.parser import add_device
 from retracker.commands.shell import check_positive, exit_code, load_model, say
+from retracker.devices import net_device
+from retracker.tracking.groups import GROUP_SIZE
 from retracker.tracking.online import OnlineTracker
 from retracker.visualize.curves import Chart, write_curves
 
@@ -55,6 +58,7 @@ def main(argv: list[str] | None = None) -> int:
     parser.add_argument("--check", type=int, default=100, metavar="N", help="frames; 0: do not check")
     parser.add_argument("--no-subpixel", action="store_true", help="answers as the net says")
     parser.add_argument("--out", type=Path, default=Path("endurance.png"))
+    add_device(parser, default="cpu")
     arguments = parser.parse_args(argv)
     return exit_code("endurance", lambda: run(arguments))
 
@@ -64,7 +68,7 @@ def run(arguments: argparse.Namespace) -> int:
         check_positive(f"--{name}", getattr(arguments, name))
     if arguments.check < 0:
         raise ValueError(f"--check: expected a number of frames or 0, got {arguments.check}")
-    net, size = load_model(arguments.ckpt, "cpu"), (arguments.height, arguments.width)
+    net, size = load_model(arguments.ckpt, arguments.device), (arguments.height, arguments.width)
     start = random_points(arguments.points, size, seed=0)
     tracker = OnlineTracker(net, subpixel=not arguments.no_subpixel)
     record = measure(tracker, start, arguments.frames, size)
@@ -173,7 +177,9 @@ def check(net: nn.Module, start: Tensor, arguments: argparse.Namespace) -> int:
 def follow(net: nn.Module, start: Tensor, arguments: argparse.Namespace, *, joining: bool) -> list[Tensor]:
     """Positions and confidence of the first points in every frame."""
     size = (arguments.height, arguments.width)
-    tracker = OnlineTracker(net, subpixel=not arguments.no_subpixel)
+    # A GPU's own group would grow with the points that join, and then round differently.
+    group_size = None if net_device(net).type == "cpu" else GROUP_SIZE
+    tracker = OnlineTracker(net, group_size=group_size, subpixel=not arguments.no_subpixel)
     tracker.add_queries(start)
     found = []
     for t, frame in enumerate(stream(arguments.check, size)):

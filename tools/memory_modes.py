@@ -49,6 +49,8 @@ def run(words: Sequence[str]) -> None:
     parser.add_argument("--steps", type=int, default=3, help="the fastest counts")
     parser.add_argument("--bf16", action="store_true", help="in mixed precision")
     parser.add_argument("--set", nargs="*", default=[], help="overrides of python -m retracker.train")
+    usual = "cuda" if torch.cuda.is_available() else "cpu"
+    parser.add_argument("--device", choices=("cpu", "cuda"), default=usual, help="(default: %(default)s)")
     arguments = parser.parse_args(words)
     for frames in arguments.frames:
         title = f"{frames} frames of {arguments.size} px, {arguments.points} points, batch {arguments.batch}"
@@ -66,8 +68,9 @@ def run(words: Sequence[str]) -> None:
 
 def measure(arguments: argparse.Namespace, mode: str, frames: int) -> tuple[int, int, float]:
     """Kept and peak bytes, and seconds, of a step."""
-    cfg, on_gpu = compose_config("train", arguments.set), torch.cuda.is_available()
-    device = "cuda" if on_gpu else "cpu"
+    cfg = compose_config("train", arguments.set)
+    device = arguments.device
+    on_gpu = device == "cuda"
     torch.manual_seed(0)
     net = build_net(to_dict(cfg.model)).to(device)
     encode, follow, net.detach_after = MODES[mode]

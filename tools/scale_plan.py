@@ -29,16 +29,17 @@ from statistics import median
 from typing import NamedTuple
 
 import numpy as np
-import torch
 from rich.console import Console
 from rich.table import Table
 from scipy.optimize import nnls
 from step_cost import measure
 
 from retracker.commands.arguments import OneLineParser
+from retracker.commands.arguments.parser import add_training_device, training_overrides
 from retracker.commands.shell import say
 from retracker.configuration import compose_config, run_command
 from retracker.host import MEGABYTE
+from retracker.launch.place import uses_gpu
 
 # Time and memory are sums of these terms, each with a fitted cost. F: frames of all clips on one GPU, A:
 # megapixels of a frame, N: points. FA is the backbone, FAA attention over the map, FN the refiner, FNA global
@@ -94,6 +95,7 @@ def run(words: Sequence[str]) -> None:
     mode.add_argument("--plan", type=Path, metavar="FILE")
     parser.add_argument("--repeats", type=int, default=5, help="steps of each size; the median counts")
     parser.add_argument("--processor-time", action="store_true", help="for CPUs that others use, too")
+    add_training_device(parser)
     arguments, rest = parser.parse_known_args(words)
     if arguments.plan is not None:
         try:
@@ -105,7 +107,9 @@ def run(words: Sequence[str]) -> None:
         show_plans(reports, *parse_settings(rest))
         return
     clock = time.process_time if arguments.processor_time else time.perf_counter
-    device, reports = "cuda" if torch.cuda.is_available() else "cpu", []
+    rest += training_overrides(arguments.device)
+    device = "cuda" if uses_gpu(compose_config("train", rest).trainer.accelerator) else "cpu"
+    reports = []
     arguments.measure.parent.mkdir(parents=True, exist_ok=True)
     for px, frames, points in (*product(*FITTED[device]), *HELD_OUT[device]):
         size = (f"size={px}", f"num_frames={frames}", f"num_points={points}")

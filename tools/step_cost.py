@@ -22,6 +22,7 @@ from torch.autograd.graph import saved_tensors_hooks
 from torch.utils.flop_counter import FlopCounterMode
 
 from retracker.commands.arguments import OneLineParser
+from retracker.commands.arguments.parser import add_training_device, training_overrides
 from retracker.commands.shell import check_positive
 from retracker.configuration import compose_config, run_command
 from retracker.host import MEGABYTE
@@ -49,7 +50,9 @@ def run(words: Sequence[str]) -> None:
     parser.add_argument("--json", type=Path)
     parser.add_argument("--against", type=Path)
     parser.add_argument("--processor-time", action="store_true")
+    add_training_device(parser)
     arguments, overrides = parser.parse_known_args(words)
+    overrides += training_overrides(arguments.device)
     check_positive("--repeats", arguments.repeats)
     before = None if arguments.against is None else read_report(arguments.against)
     clock = time.process_time if arguments.processor_time else time.perf_counter

@@ -12,6 +12,7 @@ from collections.abc import Sequence
 import pytorch_lightning as pl
 
 from retracker.commands.arguments import OneLineParser
+from retracker.commands.arguments.parser import add_training_device, training_overrides
 from retracker.configuration import compose_config, run_command
 from retracker.train import build_data, build_module, build_trainer, set_up_process
 
@@ -42,9 +43,11 @@ def run(words: Sequence[str]) -> None:
     parser = OneLineParser(prog="steps_in", description=__doc__)
     parser.add_argument("minutes", type=float)
     parser.add_argument("experiment")
+    add_training_device(parser)
     arguments, overrides = parser.parse_known_args(words)
     if not arguments.minutes > 0:
         raise ValueError(f"minutes: expected a positive number, got {arguments.minutes:g}")
+    overrides += training_overrides(arguments.device)
     seconds = seconds_per_step([f"+experiment={arguments.experiment}", *overrides])
     sys.stdout.write(f"{max(1, int(SPARE * 60 * arguments.minutes / seconds))}\n")
 

@@ -15,6 +15,7 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 
 from retracker.commands.arguments import OneLineParser
+from retracker.commands.arguments.parser import add_training_device, training_overrides
 from retracker.configuration import run_command
 from retracker.media.files import write_text
 
@@ -61,6 +62,7 @@ def run(words: Sequence[str]) -> None:
     parser.add_argument("--out", type=Path, default=Path("outputs/study"))
     parser.add_argument("--also", nargs="+", default=[], metavar="OVERRIDE", help="for all, as compile=true")
     parser.add_argument("--table", action="store_true", help="only print the finished variants")
+    add_training_device(parser)
     arguments = parser.parse_args(words)
     for name in arguments.only:
         if name not in VARIANTS:
@@ -81,13 +83,15 @@ def study(name: str, arguments: argparse.Namespace) -> None:
     out = f"paths.output_dir={folder}/train"
     fixed = ("+experiment=tracking", f"{CLIPS}.spare_held_out=true", "seed=0", "trainer.limit_val_batches=0")
     fixed += (f"total_steps={arguments.steps}", "module.ema_decay=0.98", "resume=auto", out, *arguments.also)
-    call("-m", "retracker.train", *fixed, *VARIANTS[name])
+    call("-m", "retracker.train", *fixed, *training_overrides(arguments.device), *VARIANTS[name])
     weights = folder / "train" / "checkpoints" / "last.ckpt"
     fixed = ("benchmark=synthetic_val", "baselines=[]", "worst=0", "tracker.method.subpixel=false")
+    fixed += (f"device={arguments.device}",)
     call("-m", "retracker.eval", *fixed, f"ckpt={weights}", f"paths.output_dir={folder}/eval")
     doc = [] if arguments.opencv_doc is None else ["--opencv-doc", str(arguments.opencv_doc)]
     transfer = str(ROOT / "tools" / "transfer.py")
-    call(transfer, "--ckpt", str(weights), "--out", f"{folder}/transfer", "--no-subpixel", *doc)
+    options = ("--out", f"{folder}/transfer", "--no-subpixel", "--device", arguments.device)
+    call(transfer, "--ckpt", str(weights), *options, *doc)
     write_scores(folder)
 
 

@@ -15,6 +15,7 @@ from pathlib import Path
 import numpy as np
 
 from retracker.commands.arguments import OneLineParser
+from retracker.commands.arguments.parser import add_training_device, training_overrides
 from retracker.commands.shell import check_positive, say
 from retracker.configuration import run_command
 from retracker.train import run as train
@@ -41,7 +42,9 @@ def run(words: Sequence[str]) -> None:
     parser.add_argument("--every", type=int, default=50)
     parser.add_argument("--out", type=Path, default=Path("training_endurance"))
     parser.add_argument("--read", type=Path, metavar="FOLDER")
+    add_training_device(parser)
     arguments, overrides = parser.parse_known_args(words)
+    overrides += training_overrides(arguments.device)
     for name in ("steps", "every"):
         check_positive(f"--{name}", getattr(arguments, name))
     if arguments.read is None:

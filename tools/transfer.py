@@ -35,9 +35,9 @@ from torch import Tensor
 from retracker.benchmarks.baselines import stay
 from retracker.benchmarks.methods import load_method
 from retracker.benchmarks.protocol import Tracker, size_of
-from retracker.checkpoint import load
 from retracker.commands.arguments import OneLineParser
-from retracker.commands.shell import check_positive
+from retracker.commands.arguments.parser import add_device
+from retracker.commands.shell import check_positive, load_model
 from retracker.configuration import config_dir, run_command
 from retracker.geometry.coords import rescale
 from retracker.geometry.homography import from_indices, transform
@@ -72,7 +72,7 @@ def run(words: list[str]) -> None:
     trackers: dict[str, Tracker] = {
         "stay": stay,
         "lucas_kanade": load_method(OmegaConf.load(config_dir() / "tracker" / "lucas_kanade.yaml")).method,
-        "ReTracker": partial(track, load(arguments.ckpt), **options),
+        "ReTracker": partial(track, load_model(arguments.ckpt, arguments.device), **options),
     }
     queries = {name: query_points(name, arguments) for name in arguments.clips}  # mistakes show at once
     clips, pairs = {}, {}
@@ -107,6 +107,7 @@ def parse(words: list[str]) -> argparse.Namespace:
     parser.add_argument("--opencv-doc", type=Path, help="examples/data of OpenCV's documentation: graf, aloe")
     parser.add_argument("--threads", type=int, default=1)
     parser.add_argument("--out", type=Path, default=Path("outputs/transfer"))
+    add_device(parser)
     arguments = parser.parse_args(words)
     if arguments.frames < 1 or arguments.grid < 1:
         raise ValueError("--frames and --grid must be at least 1")

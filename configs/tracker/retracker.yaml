@@ -14,6 +14,7 @@ method:
   precision: ${precision}
   image_size: ${image_size}
   points_at_once: ${points_at_once}
+  group_size: ${group_size}
   subpixel: true # refine visible points by least-squares matching
   visible_threshold: ${visible_threshold}
   tracking: ${tracking}

@@ -42,7 +42,7 @@ from retracker.tracking.video import track
 from retracker.types import LocalFeatures
 
 PRECISIONS = MappingProxyType({"fp32": False, "bf16": True})  # whether autocast is on
-NOT_RECORDED = ("_partial_", "device", "cache_dir")  # where a method runs does not matter
+NOT_RECORDED = ("_partial_", "device", "cache_dir", "group_size")  # they change no more than rounding
 REAL, EMBEDDED = "yfcc1500", "synthetic_pose"  # benchmarks that ``auto`` chooses from
 KEPT = 64  # pairs kept in memory, so that they are not rendered again at each validation
 LIBRARIES = ("retracker", "torch", "numpy", "opencv-python-headless", "pillow", "timm", "kornia", "poselib")
@@ -111,11 +111,14 @@ class RetrackerTracker(NetMethod):
     subpixel: bool  # refine positions by least-squares patch alignment
     visible_threshold: float | int | None  # None: the checkpoint's
     tracking: Mapping[str, Any] | None = None  # overrides of the checkpoint's TrackingConfig
+    group_size: int | None = None  # points that go through the network at once; None: the tracker chooses
 
     def __post_init__(self) -> None:
         super().__post_init__()
         if self.points_at_once is not None and self.points_at_once < 1:
             raise ValueError(f"points_at_once: expected a positive number or null, got {self.points_at_once}")
+        if self.group_size is not None and self.group_size < 1:
+            raise ValueError(f"group_size: expected a positive number or null, got {self.group_size}")
 
     def __call__(self, video: UInt8[Tensor, "T 3 H W"], queries: Float[Tensor, "N 3"]) -> Tracked:
         return self.with_keyframes(video, queries, None, None)
@@ -140,6 +143,7 @@ class RetrackerTracker(NetMethod):
                 config=self.tracking,
                 names=names,
                 min_distance=min_distance,
+                group_size=self.group_size,
             )
         return Tracked(tracks=found.tracks, visible=found.visible, confidence=found.confidence)
 
@@ -148,7 +152,7 @@ class RetrackerTracker(NetMethod):
         """The same frame by frame; nothing is hidden behind cuts then."""
         options: dict[str, Any] = {"subpixel": self.subpixel, "visible_threshold": self.visible_threshold}
         with self.autocast():
-            yield OnlineTracker(self.net(), self.image_size, config=self.tracking, **options)
+            yield OnlineTracker(self.net(), self.image_size, self.group_size, config=self.tracking, **options)
 
 
 @dataclass(frozen=True, kw_only=True)

@@ -16,6 +16,7 @@ from torch import Tensor
 
 from retracker.benchmarks.protocol import Matched, Matcher, Tracked, Tracker, keypoint_matches
 from retracker.data.safe_pickle import BROKEN
+from retracker.devices import best_device
 
 HALF = 0.5  # all three call the centre of the upper-left pixel (0, 0); we call it (0.5, 0.5)
 UNTRAINED = "untrained"  # instead of a checkpoint: random weights, which are as fast as released ones
@@ -209,7 +210,7 @@ def device_of(name: str) -> torch.device:
     """
     if name == "auto":
         if not torch.cuda.is_available():
-            return torch.device("cpu")
+            return torch.device(best_device())
         process = int(os.environ.get("LOCAL_RANK", "0"))  # torchrun's number of a process on this machine
         return torch.device("cuda", process % torch.cuda.device_count())
     try:

@@ -62,7 +62,7 @@ def prepare(
 ) -> tuple[KeyframeTracker, Passes]:
     """Plan the work, and say what it is if that is not obvious. Raises ValueError if it cannot fit."""
     tracker = OnlineTracker(
-        model, **shell.pick(args, "image_size", "subpixel", "max_size", "visible_threshold")
+        model, **shell.pick(args, "image_size", "group_size", "subpixel", "max_size", "visible_threshold")
     )
     num_points = keyframes.num_points
     options = {"backward": args.backward, "apart": args.min_distance is not None}

@@ -13,6 +13,7 @@ from rich.console import Console
 from rich.table import Table
 
 from retracker import checkpoint
+from retracker.commands.arguments.parser import training_overrides
 from retracker.commands.arguments.self_train import COMPARED_CLIPS
 from retracker.commands.shell import check_folder, complain, find_device, progress_bar, say
 from retracker.configuration import compose_config, run_command
@@ -55,6 +56,7 @@ def label_train_compare(arguments: Namespace) -> int:
     """Do all three steps, except those that an earlier run has finished; returns the exit code."""
     workspace = Workspace(arguments.out)
     overrides = workspace.training_overrides(arguments.ckpt, arguments.steps, arguments.seed)
+    overrides += training_overrides(arguments.device)
     # Labelling can take hours: mistakes in the training's settings are reported before it.
     checkpoint.resolve(arguments.ckpt)
     if exit_code := run_command(check_overrides, [*overrides, *arguments.overrides]):

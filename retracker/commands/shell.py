@@ -23,6 +23,7 @@ from torch import nn
 
 from retracker.checkpoint import load
 from retracker.configuration import RunFailed
+from retracker.devices import best_device
 from retracker.host import FAILURE, MISTAKE, Outage
 from retracker.media.resizing import SHORTEST_PX
 from retracker.tracking.checks import check_tracker
@@ -157,7 +158,7 @@ def load_model(ckpt: str, device: str) -> nn.Module:
 def find_device(device: str) -> torch.device:
     """The device of a name such as auto or cuda:1; raises ValueError if there is no such device."""
     if device == "auto":
-        device = "cuda" if torch.cuda.is_available() else "cpu"
+        device = best_device()
     try:
         return torch.zeros(0, device=device).device
     except (RuntimeError, AssertionError) as error:

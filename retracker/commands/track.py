@@ -81,7 +81,7 @@ def check_arguments(args: Namespace) -> None:
     for kind in formats:
         check_installed(kind)
     measure.check_options(args, formats)
-    shell.check_numbers(args, "max_frames", "max_size", "points_per_chunk", "stride")
+    shell.check_numbers(args, "max_frames", "max_size", "points_per_chunk", "group_size", "stride")
     check_probability("--visible-threshold", args.visible_threshold)
     check_probability("--min-confidence", args.min_confidence)
     with_frames = args.grid_frame is not None and (args.queries or args.points is not None)

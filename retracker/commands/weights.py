@@ -10,7 +10,7 @@ from rich.console import Console
 from rich.table import Table
 
 from retracker.checkpoint import read_weights, save_safetensors
-from retracker.commands.shell import check_folder, pick, refuse, say
+from retracker.commands.shell import check_folder, find_device, pick, refuse, say
 from retracker.media.sources import videos_in
 from retracker.metrics.tracks import reliability
 from retracker.models.tracker import ReTracker
@@ -61,7 +61,7 @@ def run_calibrate(args: Namespace) -> None:
     )
     check_output(args.write)
     sizes = {key: value for key, value in pick(args, "image_size", "most_enlarged").items() if value}
-    start = reconfigured(load_tracker(args.checkpoint), sizes)
+    start = reconfigured(load_on_device(args.checkpoint, args), sizes)
     calibration = calibrate.calibrate(start, held_out.render_clips(args.clips, calibrate.SEED))
 
     net = calibration.net
@@ -85,7 +85,7 @@ def run_calibrate(args: Namespace) -> None:
 def run_verifier(args: Namespace) -> None:
     check_at_least(args, clips=1, steps=1)
     check_output(args.out)
-    start = load_tracker(args.start)
+    start = load_on_device(args.start, args)
     outcome = train_verifier(start, args.clips, args.steps, args.textures, from_scratch=args.from_scratch)
     say(f"the verifier of step {outcome.best_step}: {describe_change(outcome.after, outcome.before)}")
     if not outcome.is_trained:
@@ -96,13 +96,15 @@ def run_verifier(args: Namespace) -> None:
 def run_steerer(args: Namespace) -> None:
     check_at_least(args, images=1)
     check_output(args.out)
-    write(with_fitted_steerer(load_tracker(args.start), args.images, args.textures), args.out, half=args.half)
+    start = load_on_device(args.start, args)
+    write(with_fitted_steerer(start, args.images, args.textures), args.out, half=args.half)
 
 
 def run_spotter(args: Namespace) -> None:
     check_at_least(args, windows=2, steps=1)
     check_output(args.out)
-    net, found_share = train_spotter(load_tracker(args.start), args.films, args.windows, args.steps)
+    start = load_on_device(args.start, args)
+    net, found_share = train_spotter(start, args.films, args.windows, args.steps)
     say(f"the spotter finds {found_share:.0%} of the visible spots in held-out windows")
     write(net, args.out, half=args.half)
 
@@ -113,7 +115,8 @@ def run_distil(args: Namespace) -> None:
     check_output(args.out)
     if args.films and not videos_in(args.films):
         raise ValueError(f"{args.films}: holds no video")
-    distil(Options(**pick(args, *(field.name for field in fields(Options)))), report=say)
+    options = Options(**pick(args, *(field.name for field in fields(Options))))
+    distil(options, report=say, device=find_device(args.device))
     say_written(args.out)
 
 
@@ -128,15 +131,15 @@ def run_interpolate(args: Namespace) -> None:
 def run_prune(args: Namespace) -> None:
     check_at_least(args, images=1)
     check_output(args.out)
-    write(prune(load_tracker(args.start), args.channels, args.images, args.textures), args.out)
+    write(prune(load_on_device(args.start, args), args.channels, args.images, args.textures), args.out)
 
 
 def run_choose(args: Namespace) -> None:
     check_at_least(args, clips=1)
     refuse((args.half and not args.write, "--half: of the file that --write names"))
     check_output(args.write)
-    new_net = load_tracker(args.new)
-    old_net = load_tracker(args.old)
+    new_net = load_on_device(args.new, args)
+    old_net = load_on_device(args.old, args)
     clips = held_out.render_clips(args.clips, CHOICE_SEED)
     new = held_out.score(new_net, clips)
     old = held_out.score(old_net, clips)
@@ -149,6 +152,11 @@ def run_choose(args: Namespace) -> None:
     else:
         say(f"neither is clearly better, so the old weights stay: {args.old}")
     write(new_net if is_better(new, old) else old_net, args.write, half=args.half)
+
+
+def load_on_device(source: str, args: Namespace) -> ReTracker:
+    """A tracker on the device of ``--device``; raises ValueError if there is no such device."""
+    return load_tracker(source).to(find_device(args.device))
 
 
 def check_at_least(args: Namespace, **lowest: int) -> None:

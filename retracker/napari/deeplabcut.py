@@ -33,7 +33,7 @@ class ReTrackerPoints(TrackingModel):
     )
 
     def auto_set_device(self) -> str:
-        self.device = "cuda" if importlib.import_module("torch").cuda.is_available() else "cpu"
+        self.device = importlib.import_module("retracker.devices").best_device()
         return self.device
 
     def load_model(self, device: str) -> Any:

@@ -25,6 +25,7 @@ from napari.utils.notifications import show_warning
 from qtpy.QtCore import QObject, Signal
 
 from retracker.checkpoint import load
+from retracker.devices import best_device
 from retracker.napari import point_tables
 from retracker.napari.confidence import BOX_OPTIONS, THRESHOLD
 from retracker.napari.layers import place_of, show_paths, show_points
@@ -139,7 +140,7 @@ class TrackPoints(Container):
     def _run(self, job: TrackRequest) -> pd.DataFrame:
         """The rows that were tracked. Not in the window's thread: it may take minutes."""
         if self._model is None:
-            self._model = load("tiny").to("cuda" if torch.cuda.is_available() else "cpu")
+            self._model = load("tiny").to(best_device())
         total = sum(map(_num_steps, job.tasks))
         done = count(1)
 

@@ -8,6 +8,7 @@ import pytorch_lightning as pl
 
 from retracker.checkpoint import FORMAT_VERSION, PREFIX, build_net, load, save_safetensors, write_atomically
 from retracker.checkpoint.settings import with_settings
+from retracker.devices import net_device
 from retracker.models.tracker import ReTracker
 from retracker.tracking.checks import check_tracker
 
@@ -20,7 +21,7 @@ def load_tracker(source: str | Path) -> ReTracker:
 def reconfigured(net: ReTracker, changes: Mapping) -> ReTracker:
     """A copy of a net with other values for some keys of its configuration, and the same tensors."""
     config = with_settings(net.config) | dict(changes)
-    copy = check_tracker(build_net(config)).eval()
+    copy = check_tracker(build_net(config)).eval().to(net_device(net))
     copy.load_state_dict(net.state_dict())
     copy.config = config
     return copy
@@ -29,7 +30,7 @@ def reconfigured(net: ReTracker, changes: Mapping) -> ReTracker:
 def with_part(net: ReTracker, name: str, part: Mapping | None) -> ReTracker:
     """A copy of a tracker with a new, untrained part of this configuration; with None, without the part."""
     config = with_settings(net.config) | {name: part}
-    copy = check_tracker(build_net(config)).eval()
+    copy = check_tracker(build_net(config)).eval().to(net_device(net))
     kept = {key: tensor for key, tensor in net.state_dict().items() if not key.startswith(f"{name}.")}
     copy.load_state_dict(copy.state_dict() | kept)
     copy.config = config

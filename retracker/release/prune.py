@@ -12,6 +12,7 @@ from torch import Tensor
 
 from retracker.checkpoint import build_net
 from retracker.data.sprites import Sprites
+from retracker.devices import net_device
 from retracker.models.backbones.xfeat import XFeat
 from retracker.models.tracker import ReTracker
 from retracker.release.files import with_part
@@ -38,11 +39,11 @@ def prune(net: ReTracker, channels: Sequence[int], num_images: int, textures: st
     images = torch.stack([clips[index].video[0] for index in range(num_images)]) / 255
     outputs: list[Tensor] = []
     with backbone.fuse4.register_forward_hook(lambda _layer, _inputs, output: outputs.append(cells(output))):
-        _, middle, fine = backbone(images).levels
+        _, middle, fine = backbone(images.to(net_device(net))).levels
     middle_axes = principal_axes(cells(middle.map))[: channels[0]]
     fine_axes = principal_axes(cells(fine.map))[: channels[1]]
 
-    tensors = net.state_dict()
+    tensors = {name: x.cpu() for name, x in net.state_dict().items()}
     for layer, axes in {"fuse4": middle_axes, "lateral.to_middle": middle_axes, "fine.2": fine_axes}.items():
         for name in (f"backbone.{layer}.weight", f"backbone.{layer}.bias"):
             tensors[name] = torch.tensordot(axes, tensors[name], dims=1)
@@ -60,8 +61,8 @@ def prune(net: ReTracker, channels: Sequence[int], num_images: int, textures: st
 
 
 def cells(maps: Float[Tensor, "B C H W"]) -> Float[Tensor, "N C"]:
-    """The feature vectors of all cells."""
-    return maps.movedim(1, -1).flatten(0, 2)
+    """The feature vectors of all cells, on the CPU."""
+    return maps.movedim(1, -1).flatten(0, 2).cpu()
 
 
 def principal_axes(features: Float[Tensor, "N C"]) -> Float[Tensor, "C C"]:

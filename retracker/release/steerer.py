@@ -13,6 +13,7 @@ from retracker.cpu.accelerate import accelerate, can_accelerate, inference
 from retracker.data.arena import Arena
 from retracker.data.arena.figures import KINDS
 from retracker.data.sprites import Sprites
+from retracker.devices import net_device
 from retracker.geometry.coords import sample
 from retracker.models.tracker import ReTracker
 from retracker.release.files import with_part
@@ -41,7 +42,7 @@ def fit_steerer(net: ReTracker, num_images: int, textures: str | None) -> None:
     assert steerer is not None
     encoder = accelerate(net, sparse=False) if can_accelerate(net) else net
     rng = np.random.default_rng(SEED)
-    products = [torch.zeros_like(maps, dtype=torch.float64) for maps in steerer.maps]
+    products = [torch.zeros(maps.shape, dtype=torch.float64) for maps in steerer.maps]
     for image in progress(images(num_images, textures), "encoding", total=num_images):
         xy = textured_points(image, rng)
         turned = [
@@ -52,7 +53,7 @@ def fit_steerer(net: ReTracker, num_images: int, textures: str | None) -> None:
 
     for maps, product in zip(steerer.maps, products, strict=True):
         ridge = RIDGE * product[0].diagonal().mean() * torch.eye(product.shape[-1])
-        maps[1:] = torch.linalg.solve(product[0] + ridge, product[1:])
+        maps[1:] = torch.linalg.solve(product[0] + ridge, product[1:]).to(maps)
 
 
 def cyclic_products(cells: Float[Tensor, "A N C"]) -> Float[Tensor, "A C C"]:
@@ -88,7 +89,9 @@ def features(
     motion = cv2.getRotationMatrix2D((SIZE / 2 - 0.5, SIZE / 2 - 0.5), -360 * turns, 1)
     turned = cv2.warpAffine(image, motion, (SIZE, SIZE), None, cv2.INTER_CUBIC, cv2.BORDER_REFLECT)
     moved = torch.tensor((xy - 0.5) @ motion[:, :2].T + motion[:, 2] + 0.5, dtype=torch.float32)
+    device = net_device(net)
     with inference(net):
-        pyramid = net.encode(torch.from_numpy(turned).permute(2, 0, 1)[None])
+        pyramid = net.encode(torch.from_numpy(turned).permute(2, 0, 1)[None].to(device))
         assert pyramid.matching is not None
-        return [sample(level, moved[None])[0] for level in (*pyramid.levels, pyramid.matching)]
+        levels = (*pyramid.levels, pyramid.matching)
+        return [sample(level, moved[None].to(device))[0].cpu() for level in levels]

@@ -19,6 +19,7 @@ from retracker.checkpoint.settings import with_settings
 from retracker.data.arena import Arena
 from retracker.data.datasets.synthetic import Synthetic
 from retracker.data.sprites import Sprites
+from retracker.devices import net_device
 from retracker.metrics.tracks import METRIC_SIZE, SURE_PIXELS
 from retracker.models.tracker import ReTracker
 from retracker.models.verifier import Evidence
@@ -97,7 +98,7 @@ def with_verifier(start: ReTracker, *, is_new: bool) -> ReTracker:
     config = with_settings(start.config, dict.fromkeys(STAGES, True))
     if is_new:
         config["verifier"] = NEW_VERIFIER
-    net = check_tracker(build_net(config)).eval()
+    net = check_tracker(build_net(config)).eval().to(net_device(start))
     net.load_state_dict(net.state_dict() | (tracker_tensors(start) if is_new else start.state_dict()))
     net.config = config
     return net
@@ -126,7 +127,7 @@ def record(net: ReTracker, clip: VideoSample) -> LabelledEvidence:
     frames: list[Evidence] = []
     with net.verifier.register_forward_pre_hook(lambda _, inputs: frames.append(inputs[0].map(pad_slots))):
         track(net, clip.video, queries_txy(clip))
-    evidence = frames[0].map(lambda *parts: torch.cat(parts), *frames[1:])
+    evidence = frames[0].map(lambda *parts: torch.cat(parts).cpu(), *frames[1:])
     births, points = clip.queries.frame.sort(stable=True)  # the order in which they take the slots
     slots = torch.arange(len(points))
     num_frames, _, height, width = clip.video.shape
@@ -155,6 +156,7 @@ def concatenate(clips: Sequence[LabelledEvidence]) -> LabelledEvidence:
 def verifier_loss(net: ReTracker, batch: LabelledEvidence) -> Float[Tensor, ""]:
     """Cross-entropy of being visible and close, plus the error of the positions that are."""
     assert net.verifier is not None
+    batch = batch.to(net_device(net))
     xy, probability, _ = net.verifier(batch.evidence, None, net.tracking.verifier.max_blend)
     error = METRIC_SIZE * (xy / batch.evidence.extent - batch.xy).norm(dim=-1)
     correct = (batch.visible & (error < SURE_PIXELS)).float()

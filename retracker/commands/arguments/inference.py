@@ -5,7 +5,7 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from retracker.commands.arguments.measure import add_measuring
-from retracker.commands.arguments.parser import OneLineParser, frame_rate
+from retracker.commands.arguments.parser import OneLineParser, add_device, frame_rate
 from retracker.media.labels import MIN_CONFIDENCE
 
 # Copies of constants whose modules import torch; tests/commands/test_arguments.py keeps them equal.
@@ -34,7 +34,7 @@ def _add_model(parser: OneLineParser) -> None:
         default="tiny",
         help="tiny (default), other packaged weights, or a .ckpt or .safetensors file",
     )
-    add("--device", default="auto", help="auto, cpu, cuda, cuda:1, ... (default: auto)")
+    add_device(parser)
     size = "working size, about N x N px (default: the model's; less for small videos)"
     add("--image-size", type=int, metavar="N", help=size)
 
@@ -53,6 +53,13 @@ def _add_frames(parser: OneLineParser) -> None:
     add("--max-frames", type=int, help="stop after this many frames")
     rate = "frames per second when filming, such as 240 or 1/30 (default: what the file says)"
     add("--fps", type=frame_rate, metavar="RATE", help=rate)
+
+
+def _add_batches(parser: OneLineParser) -> None:
+    add = parser.add_argument
+    add("--points-per-chunk", type=int, metavar="N", help="at most N points at a time (default: what fits)")
+    batch = "points that go through the network at once (default: on a GPU all that fit)"
+    add("--group-size", type=int, metavar="N", help=batch)
 
 
 def parse_track(argv: Sequence[str] | None) -> argparse.Namespace:
@@ -78,7 +85,7 @@ def parse_track(argv: Sequence[str] | None) -> argparse.Namespace:
     add("--scenes", action="store_true", help="track nothing; list the scenes between hard cuts")
     _add_frames(parser)
     add("--max-size", type=int, metavar="N", help="longest frame side for refinement and drawing")
-    add("--points-per-chunk", type=int, metavar="N", help="at most N points at a time (default: what fits)")
+    _add_batches(parser)
     add("--precision", choices=("fp32", "bf16"), default="fp32", help="the network's precision")
     add("--no-subpixel", dest="subpixel", action="store_false", help=NO_SUBPIXEL)
     visible = "minimum probability for a visible point, in [0, 1] (default: the model's)"
@@ -176,7 +183,7 @@ def parse_boost(argv: Sequence[str] | None) -> argparse.Namespace:
     add("--ckpt", metavar="FILE", help=booster)
     add("--out", type=Path, default=Path("."), help="folder for the files")
     add("--max-keypoints", type=int, default=2048, metavar="N", help="keep the strongest N")
-    add("--device", default="auto", help="auto, cpu, cuda, cuda:1, ...")
+    add_device(parser)
     add("--features", type=Path, metavar="DIR", help="folder of precomputed features (default: the image's)")
     add("--suffix", default=".npz", help="features of x.jpg are in x<SUFFIX> (default: .npz)")
     centre = "the coordinate of the upper-left pixel's centre in those files (default: 0)"

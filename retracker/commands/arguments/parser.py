@@ -47,6 +47,27 @@ def choose_action(
     return chosen.action, chosen.words
 
 
+def add_device(parser: argparse.ArgumentParser, default: str = "auto") -> None:
+    """The option that says where a network runs."""
+    about = "auto, cpu, cuda, cuda:1, mps, ... (default: %(default)s)"
+    parser.add_argument("--device", default=default, help=about)
+
+
+def add_training_device(parser: argparse.ArgumentParser) -> None:
+    """The same for a tool that trains."""
+    about = "sets trainer.accelerator (default: auto, which leaves it as it is)"
+    parser.add_argument("--device", choices=("auto", "cpu", "cuda"), default="auto", help=about)
+
+
+def training_overrides(device: str) -> list[str]:
+    """What lets a training run on the CPU or on an NVIDIA GPU; nothing for another ``--device``."""
+    kind, _, index = device.partition(":")
+    if kind not in ("cpu", "cuda"):
+        return []
+    one_gpu = [f"trainer.devices=[{index}]"] if kind == "cuda" and index else []
+    return [f"trainer.accelerator={kind}", *one_gpu]
+
+
 def positive(text: str) -> int:
     """The type of an option that takes a whole number of at least 1."""
     if int(text) < 1:

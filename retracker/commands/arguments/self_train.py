@@ -4,7 +4,7 @@ import argparse
 from collections.abc import Sequence
 from pathlib import Path
 
-from retracker.commands.arguments.parser import OneLineParser, choose_action, positive
+from retracker.commands.arguments.parser import OneLineParser, add_device, choose_action, positive
 
 # Both sizes are stated: plain "tiny" equals one of them, and one tracker would vote twice.
 TEACHERS = "tiny@256,tiny@384,lucas_kanade"
@@ -36,7 +36,7 @@ def parse_self_train(argv: Sequence[str] | None) -> argparse.Namespace:
     parser.set_defaults(action=action)
     add_options = {"label": _add_label, "control": _add_control, "compare": _add_compare, "run": _add_run}
     add_options[action](parser)
-    parser.add_argument("--device", default="auto", help="auto, cpu, cuda, cuda:1, ..." + DEFAULT)
+    add_device(parser)
     parser.add_argument("--threads", type=positive, default=1, help="CPU threads" + DEFAULT)
     if action != "run":
         return parser.parse_args(words)

@@ -4,7 +4,7 @@ import argparse
 from collections.abc import Sequence
 from pathlib import Path
 
-from retracker.commands.arguments.parser import OneLineParser, choose_action
+from retracker.commands.arguments.parser import OneLineParser, add_device, choose_action
 
 ACTIONS = {
     "convert": "turn a training's .ckpt into a .safetensors file, or back",
@@ -44,6 +44,8 @@ def parse_weights(argv: Sequence[str] | None) -> argparse.Namespace:
         "choose": _add_choose,
     }
     add_options[action](parser)
+    if action not in ("convert", "interpolate"):  # these run no network
+        add_device(parser)
     return parser.parse_args(words)
 
 

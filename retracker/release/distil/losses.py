@@ -10,6 +10,7 @@ import torch.nn.functional as F
 from jaxtyping import Bool, Float
 from torch import Tensor
 
+from retracker.devices import net_device
 from retracker.geometry.coords import cell_index, rescale, scale_256
 from retracker.metrics.tracks import SURE_PIXELS
 from retracker.models.tracker import ReTracker, visible_probability
@@ -44,7 +45,8 @@ def backbone_losses(
     student: ReTracker, teacher: ReTracker, folder: str | None, seed: int
 ) -> Iterator[Iterator[Tensor]]:
     """For each step, the distance between the features of the two backbones."""
-    for images in draw_crops(folder, seed):
+    for crops in draw_crops(folder, seed):
+        images = crops.to(net_device(student))
         levels = zip(student.backbone(images).levels, teacher.backbone(images).levels, strict=True)
         distances = [(level.map - target.map).norm(dim=1).mean() for level, target in levels]
         yield iter([torch.stack(distances).sum()])
@@ -74,13 +76,15 @@ def clip_losses(student: ReTracker, teacher: ReTracker, clip: Clip, image_size: 
     working_size = min(image_size, MOST_ENLARGED * (height * width) ** 0.5)
     student_encoder = OnlineTracker(student, working_size)
     teacher_encoder = OnlineTracker(teacher, working_size)
+    device = net_device(student)
+    queries = clip.queries.to(device)
     state = None
     teacher_state = None
     for t, frame in enumerate(clip.video):
         encoded = student_encoder.encode(frame)
         teacher_features = teacher_encoder.encode(frame).features
-        xy = rescale(clip.queries.xy, size, encoded.net_size)[None]
-        born = (clip.queries.frame == t)[None]
+        xy = rescale(queries.xy, size, encoded.net_size)[None]
+        born = (queries.frame == t)[None]
         if state is not None and teacher_state is not None:
             # Only positions are shared: the teacher cannot read the student's features.
             last = replace(teacher_state.last, xy=state.last.xy)
@@ -94,9 +98,8 @@ def clip_losses(student: ReTracker, teacher: ReTracker, clip: Clip, image_size: 
         truth = None
         if clip.tracks is not None and clip.visible is not None:
             tolerance = SURE_PIXELS * scale_256(encoded.grey_levels[0][0])
-            truth = Truth(
-                rescale(clip.tracks[t], size, encoded.net_size)[None], clip.visible[t][None], tolerance
-            )
+            true_xy = rescale(clip.tracks[t], size, encoded.net_size)
+            truth = Truth(true_xy[None].to(device), clip.visible[t][None].to(device), tolerance)
         yield frame_loss(prediction, target, truth)
 
 

@@ -14,6 +14,7 @@ from pathlib import Path
 import torch
 
 from retracker.checkpoint import build_net, save_safetensors
+from retracker.devices import net_device
 from retracker.models.backbones.xfeat import XFeat
 from retracker.models.tracker import ReTracker
 from retracker.release.distil.losses import backbone_losses, tracker_losses
@@ -45,10 +46,10 @@ class Options:
     half: bool
 
 
-def distil(options: Options, report: Callable[[str], None]) -> None:
+def distil(options: Options, report: Callable[[str], None], device: torch.device | str = "cpu") -> None:
     """Write the student to ``options.out``; a run that was stopped goes on from the file beside it."""
-    teacher = load_tracker(options.teacher).requires_grad_(requires_grad=False)
-    start = load_tracker(options.student or options.teacher).requires_grad_(requires_grad=False)
+    teacher = load_tracker(options.teacher).to(device).requires_grad_(requires_grad=False)
+    start = load_tracker(options.student or options.teacher).to(device).requires_grad_(requires_grad=False)
     student, new_layers = build_student(start, options)
     training = Training(student, options.out.with_suffix(".resume"), asdict(options), options.seed, report)
     if new_layers:
@@ -74,7 +75,7 @@ def build_student(start: ReTracker, options: Options) -> tuple[ReTracker, tuple[
         config["backbone"] = config["backbone"] | stem
         new_layers = STEM_LAYERS if start.backbone.separate_fine else (*STEM_LAYERS, "backbone.fine.")
     torch.manual_seed(0)
-    student = check_tracker(build_net(config)).eval()
+    student = check_tracker(build_net(config)).eval().to(net_device(start))
     student.config = config
     inherited = {name: x for name, x in start.state_dict().items() if not name.startswith(new_layers)}
     student.load_state_dict(inherited, strict=False)

@@ -30,7 +30,7 @@ class Training:
         self.report = report
         self.state: dict[str, Any] = {"arguments": {name: str(x) for name, x in options.items()}, "steps": {}}
         if path.exists():
-            stored = torch.load(path, weights_only=True)
+            stored = torch.load(path, map_location="cpu", weights_only=True)
             if stored["arguments"] != self.state["arguments"]:
                 raise ValueError(f"{path} is of a run with other options: repeat those, or delete it")
             student.load_state_dict(stored["weights"])

@@ -1,0 +1,91 @@
+"""``--device``: what "auto" finds, and that the commands work on a GPU, which a stand-in plays."""
+
+import pytest
+import torch
+from skimage import data
+from stand_in_gpu import GPU, StandInGpu
+
+from retracker import devices, load
+from retracker.__main__ import main
+from retracker.commands.arguments.parser import training_overrides
+from retracker.media.video import write_video
+from retracker.release import steerer, verifier
+from retracker.tracking import pipeline
+
+
+@pytest.fixture
+def video(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    photo = torch.from_numpy(data.coffee()[:200, :200]).permute(2, 0, 1)
+    write_video(tmp_path / "clip.mp4", [photo] * 2, 10)
+    return "clip.mp4"
+
+
+@pytest.mark.parametrize(
+    ("cuda", "mps", "operators", "expected"),
+    [
+        (True, True, True, "cuda"),
+        (False, True, True, "mps"),
+        (False, True, False, "cpu"),
+        (False, False, True, "cpu"),
+    ],
+)
+def test_auto_is_the_best_device_that_can_track(cuda, mps, operators, expected, monkeypatch):
+    monkeypatch.setattr(torch.cuda, "is_available", lambda: cuda)
+    monkeypatch.setattr(torch.backends.mps, "is_available", lambda: mps)
+    monkeypatch.setattr(devices, "has_operators", lambda _: operators)
+    assert devices.best_device() == expected
+
+
+def test_the_cpu_has_the_operators_that_are_asked_of_a_gpu():
+    assert devices.has_operators("cpu")
+
+
+@pytest.mark.parametrize(
+    ("device", "expected"),
+    [
+        ("auto", []),
+        ("cpu", ["trainer.accelerator=cpu"]),
+        ("cuda:1", ["trainer.accelerator=cuda", "trainer.devices=[1]"]),
+    ],
+)
+def test_a_training_is_told_its_device(device, expected):
+    assert training_overrides(device) == expected
+
+
+def test_track_runs_there_in_groups_of_the_given_size(video, monkeypatch):
+    def step(net, frame, state, births, config):
+        batches.append((births.xy.device, len(births.xy)))
+        return usual_step(net, frame, state, births, config)
+
+    batches = []
+    usual_step = pipeline.step
+    monkeypatch.setattr(pipeline, "step", step)
+    with StandInGpu():
+        main(f"track {video} --grid 2 --image-size 32 --save npz --device {GPU} --group-size 3".split())
+    assert batches == [(GPU, 3)] * 4
+
+
+@pytest.mark.parametrize(
+    "words",
+    [
+        "steerer tiny-v4 out.safetensors --images 1",
+        "spotter tiny-v4 out.safetensors --films . --windows 4 --steps 1",
+        "prune tiny-v4 out.safetensors --images 1 --channels 8 8",
+    ],
+    ids=lambda words: words.split()[0],
+)
+@pytest.mark.usefixtures("video")
+def test_weights_are_fitted_there(words, monkeypatch):
+    monkeypatch.setattr(steerer, "NUM_ANGLES", 3)
+    with StandInGpu() as gpu:
+        assert not main(["weights", *words.split(), "--device", str(GPU)])
+    assert gpu.stalls
+
+
+def test_a_verifier_learns_there(sample):
+    with StandInGpu():
+        net = verifier.with_verifier(load("tiny").to(GPU), is_new=True)
+        net.image_size = 32
+        evidence = verifier.record(net, sample)
+        assert verifier.verifier_loss(net, evidence).device == GPU
