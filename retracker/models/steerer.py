@@ -52,7 +52,8 @@ class Steerer(nn.Module):
         count, area, _ = patches.shape
         steered = self.at_all_angles(patches, level)
         # Turning the others' cells back costs less than turning the patch's for each angle.
-        back = resampling(area, self.num_angles, patches.device)[-torch.arange(self.num_angles)]
+        angles = torch.arange(self.num_angles, device=patches.device)
+        back = resampling(area, self.num_angles, patches.device)[-angles]
         unturned = torch.bmm(back.transpose(0, 1).flatten(0, 1).expand(count, -1, -1), others)
         unturned = unturned.view_as(steered)
         lengths = (steered.norm(dim=-1) * unturned.norm(dim=-1)).clamp(min=1e-8)
