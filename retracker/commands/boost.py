@@ -13,6 +13,7 @@ from retracker.checkpoint import load_booster
 from retracker.checkpoint.pretrained import load_installed
 from retracker.commands import shell
 from retracker.commands.arguments import FILE
+from retracker.commands.output_names import note_inputs, unused_stem
 from retracker.data.keypoint_pairs import Extractor, Orb, Sift
 from retracker.media.image import read_image
 from retracker.media.keypoint_files import read_features, write_features
@@ -46,7 +47,9 @@ def run(args: Namespace) -> int:
 
 def boost_image(args: Namespace, booster: FeatureBooster, extract: Extractor | None, path: Path) -> None:
     """Write the boosted features of an image; without ``extract``, of its strongest precomputed ones."""
-    image, out = read_image(path), args.out / f"{path.stem}_{args.descriptor}_boosted.npz"
+    image = read_image(path)
+    ending = f"_{args.descriptor}_boosted.npz"
+    out = args.out / f"{unused_stem(path.stem, args.out, [ending], [path])}{ending}"
     if extract is None:
         stored = (args.features or path.parent) / f"{path.stem}{args.suffix}"
         features = read_features(stored, (image.shape[-2], image.shape[-1]), args.pixel_centre)
@@ -56,6 +59,7 @@ def boost_image(args: Namespace, booster: FeatureBooster, extract: Extractor | N
         features = extract(image)
     boosted = boost_features(booster, features, str(path))
     write_features(out, boosted, binary=booster.binary, image=str(path), detector=args.descriptor)
+    note_inputs(out, [path])
     done = f"{len(boosted.xy)} keypoints boosted" if len(boosted.xy) else "no keypoints found"
     shell.say(f"{path}: {done}, wrote {out}")
 

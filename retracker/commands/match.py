@@ -15,7 +15,7 @@ from torch import Tensor
 
 from retracker.commands import shell
 from retracker.commands.arguments import MATCH_FORMATS, SOLVERS
-from retracker.commands.output_names import folded, unused_stem
+from retracker.commands.output_names import folded, note_inputs, unused_stem
 from retracker.commands.shell import say
 from retracker.commands.tables import POSITION, parse_points, read_queries
 from retracker.host import MISTAKE
@@ -137,6 +137,13 @@ def match_pair(
         else:
             write_npz(path, **arrays, images=[str(path_a), str(path_b)], size_a=a.size, size_b=b.size)
         say(f"wrote {path}")
+    note_images(args.out / f"{stem}_matches.png", paths, formats)
+
+
+def note_images(picture: Path, images: Sequence[Path], formats: Sequence[str]) -> None:
+    """Note whose matches a picture shows, unless an .npz says so."""
+    if "npz" not in formats:
+        note_inputs(picture, images)
 
 
 def print_points(points: Float[Tensor, "N 2"], found: Matches, missing: str) -> None:
@@ -192,8 +199,10 @@ def write_panorama(matcher: PairMatcher, paths: Sequence[Path], folder: Path) ->
         say(f"{a} and {b} overlap: {geometry.num_inliers} of {len(found)} matches are inliers")
         steps.append(geometry.matrix.numpy())
     pictures = [to_array(matcher.encoder.open(path).image) for path in paths]
-    out = folder / f"{paths[0].stem}_{paths[-1].stem}_panorama.png"
+    stem = unused_stem(f"{paths[0].stem}_{paths[-1].stem}", folder, ["_panorama.png"], paths)
+    out = folder / f"{stem}_panorama.png"
     write_image(out, to_image(stitch(pictures, steps)))
+    note_inputs(out, paths)
     say(f"wrote {out}")
 
 
@@ -250,4 +259,5 @@ def stems(lines: Sequence[PairLine], out: Path = Path()) -> list[str]:
 
 def stem_of(images: Sequence[Path], out: Path, taken: Collection[str] = ()) -> str:
     """An output name from the names of both images, which no other pair's matches have."""
-    return unused_stem("_".join(image.stem for image in images), out, "_matches.npz", images, taken)
+    endings = [f"_matches.{ending}" for ending in MATCH_FORMATS]
+    return unused_stem("_".join(image.stem for image in images), out, endings, images, taken)

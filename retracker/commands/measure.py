@@ -9,6 +9,7 @@ from typing import Any
 import torch
 
 from retracker.commands import shell, tables
+from retracker.commands.output_names import note_inputs, unused_stem
 from retracker.commands.shell import say
 from retracker.media.units import Axes, Scale, Stretch, angle_points, check_quantity, checked_smoothing
 from retracker.results import read_tracks
@@ -36,8 +37,10 @@ def run(args: Namespace) -> None:
         say(f"{args.tracks} holds no times, so the table has no velocities; --fps adds them")
 
     shell.check_folder("--out", args.out)
-    table = args.out / f"{args.tracks.stem}_measured.csv"
+    stem = unused_stem(args.tracks.stem, args.out, ["_measured.csv"], [args.tracks])
+    table = args.out / f"{stem}_measured.csv"
     measurement.save(table)
+    note_inputs(table, [args.tracks])
     say(f"wrote {table}")
     if quantities:
         measurement.plot(table.with_suffix(".png"), quantities, tables.parse_names(args.plot_points or ""))

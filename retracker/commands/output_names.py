@@ -71,16 +71,25 @@ def note_owner(out: Path, name: str, video: str, formats: Collection[str]) -> No
             write_text(_note_of(out, name), json.dumps(source))
 
 
-def unused_stem(stem: str, out: Path, ending: str, images: Sequence[Path], taken: Collection[str]) -> str:
-    """``stem``, with a number if it is ``taken`` (folded) or ``<stem><ending>`` is of other images."""
+def unused_stem(
+    stem: str, out: Path, endings: Sequence[str], inputs: Sequence[Path], taken: Collection[str] = ()
+) -> str:
+    """``stem``, with a number if it is ``taken`` (folded) or some ``<stem><ending>`` is of other inputs."""
+    places = list(map(os.path.realpath, inputs))
 
-    def is_of_others(name: str) -> bool:
-        with suppress(ValueError, OSError), open_npz(out / f"{name}{ending}", "images") as stored:
-            return list(map(os.path.realpath, stored["images"])) != list(map(os.path.realpath, images))
-        return False
+    def is_free(name: str) -> bool:
+        return all(_inputs_of(out / f"{name}{ending}") in (None, places) for ending in endings)
 
-    names = chain([stem], _numbered(stem))
-    return next(name for name in names if folded(name) not in taken and not is_of_others(name))
+    return next(
+        name for name in chain([stem], _numbered(stem)) if folded(name) not in taken and is_free(name)
+    )
+
+
+def note_inputs(result: Path, inputs: Sequence[Path]) -> None:
+    """Note in a hidden file what a result was made of, for ``unused_stem``."""
+    with suppress(OSError):  # the result matters more
+        sources = [seen_from(result.parent, str(path)) for path in inputs]
+        write_text(_note_beside(result), json.dumps(sources))
 
 
 def folded(name: str) -> str:
@@ -120,6 +129,22 @@ def _stored_place(out: Path, source: str) -> str:
 
 def _note_of(out: Path, name: str) -> Path:
     return out / f".{name}_tracks.source"
+
+
+def _inputs_of(result: Path) -> list[str] | None:
+    """The places of what a result was made of; None if there is no such result, or it does not say."""
+    if not os.path.isfile(result):
+        return None
+    with suppress(OSError, ValueError, TypeError):
+        sources = json.loads(_note_beside(result).read_bytes())
+        return [os.path.realpath(result.parent / source) for source in sources]
+    with suppress(OSError, ValueError), open_npz(result, "images") as stored:
+        return list(map(os.path.realpath, stored["images"]))
+    return None
+
+
+def _note_beside(result: Path) -> Path:
+    return result.with_name(f".{result.name}.source")
 
 
 def _live_name(video: str) -> str:

@@ -122,3 +122,11 @@ def test_a_mistake_is_one_line(boosted, weights, capsys):
         assert complaint.startswith("retracker boost: ") and message in complaint
     assert main(["match", "photo.png", "photo.png", "--ckpt", str(weights / "sift.safetensors")]) == 2
     assert "which a FeatureBooster does not" in capsys.readouterr().err
+
+
+def test_a_namesake_of_an_earlier_run_keeps_its_features(boosted, tmp_path):
+    write_image(tmp_path / "day2" / "photo.png", PICTURE.flip(-1))
+    for image in ("photo.png", "day2/photo.png", "photo.png"):
+        assert boosted(f"{image} --descriptor orb", "orb") == 0
+    images = {path.name: str(np.load(path)["image"]) for path in (tmp_path / "out").glob("*.npz")}
+    assert images == {"photo_orb_boosted.npz": "photo.png", "photo_2_orb_boosted.npz": "day2/photo.png"}

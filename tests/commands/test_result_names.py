@@ -111,3 +111,18 @@ def test_matches_of_namesakes_are_kept(run):
         assert run(f"match {image} b.png --grid 2 --no-rectify --save npz") == 0
     images = {name: np.load(f"out/{name}")["images"][0] for name in written()}
     assert images == {"a_b_matches.npz": "a.png", "a_b_2_matches.npz": str(Path("other/a.png"))}
+
+
+def test_pictures_of_matches_of_namesakes_are_kept(run):
+    copy("a.png", "other/a.png")
+    for image in ("a.png", "other/a.png", "a.png"):
+        assert run(f"match {image} b.png --grid 2 --no-rectify --save png") == 0
+    assert written() == ["a_b_2_matches.png", "a_b_matches.png"]
+
+
+def test_measurements_of_namesakes_are_kept(run):
+    assert run(f"track clip.mp4 {QUICK} --save npz") == 0
+    copy("out/clip_tracks.npz", "day2/clip_tracks.npz")
+    for folder in ("out", "day2", "day2", "out"):
+        assert run(f"measure {folder}/clip_tracks.npz") == 0
+    assert written(".", "_measured.csv") == ["clip_tracks_2_measured.csv", "clip_tracks_measured.csv"]
