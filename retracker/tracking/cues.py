@@ -4,10 +4,10 @@ from dataclasses import replace
 
 import torch
 import torch.nn.functional as F
-from jaxtyping import Float
+from jaxtyping import Bool, Float, Int
 from torch import Tensor
 
-from retracker.geometry.coords import cell_centres, constant, patch_offsets
+from retracker.geometry.coords import cell_centres, patch_offsets
 from retracker.models import ops
 from retracker.models.verifier import Evidence
 from retracker.tracking.spots import Sighting
@@ -45,11 +45,12 @@ def rivalry(prediction: FramePrediction, xy: Float[Tensor, "N 2"]) -> Float[Tens
     scores = prediction.cells[0, :, :-1]
     cell = ((xy - grid.offset) / grid.stride).round()
     around = (cell[:, None] + patch_offsets(NEAR_CELLS, xy.device)).long()  # N P 2
-    index = around[..., 1].clamp(0, grid.rows - 1) * grid.columns + around[..., 0].clamp(0, grid.columns - 1)
+    column, row = around[..., 0].clamp(0, grid.columns - 1), around[..., 1].clamp(0, grid.rows - 1)
+    index = row * grid.columns + column
     window = scores.gather(1, index)
-    is_own = own_cells(xy.device)
+    is_own = is_near_centre(column) & is_near_centre(row)  # beyond the border, the window repeats own cells
     own = window.masked_fill(~is_own, -torch.inf).amax(-1)
-    near = window.masked_fill(is_own, -torch.inf).amax(-1)
+    near = window.masked_fill(is_own, 0.0).amax(-1)
     far, far_cell = scores.scatter(1, index, 0.0).max(-1)
 
     margins = own[:, None] - torch.stack([prediction.cells[0, :, -1], near, far], dim=-1)
@@ -68,6 +69,5 @@ def likeness(features: FeaturePyramid, network: TrackState) -> Float[Tensor, "N 
     return 3 * torch.stack(cosines, dim=-1) - 2
 
 
-@constant
-def own_cells(device: torch.device) -> Tensor:
-    return patch_offsets(NEAR_CELLS, device).abs().amax(-1) <= OWN_CELLS
+def is_near_centre(coordinate: Int[Tensor, "N P"]) -> Bool[Tensor, "N P"]:
+    return (coordinate - coordinate[:, coordinate.shape[1] // 2, None]).abs() <= OWN_CELLS
