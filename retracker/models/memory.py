@@ -133,6 +133,21 @@ def push_context(
     )
 
 
+def emptied(memory: TemporalMemory, points: Bool[Tensor, "B N"]) -> TemporalMemory:
+    """The memory in which some points have no past, as at their birth."""
+
+    def cleared(values: Tensor) -> Tensor:
+        return values.masked_fill(points.view(*points.shape, *[1] * (values.ndim - 2)), 0)
+
+    return replace(
+        memory,
+        patches=tuple(map(cleared, memory.patches)),
+        gate=cleared(memory.gate),
+        written=cleared(memory.written),
+        filled=cleared(memory.filled),
+    )
+
+
 def bytes_per_point(memory: TemporalMemory) -> int:
     """How many bytes one point's memory takes, whatever the length of the video."""
     return sum(x.nbytes for x in memory.tensors()) // memory.written.numel()

@@ -67,8 +67,8 @@ class ReTracker(nn.Module):
         cells, grid, match = self.coarse(
             state.token, memory.tokens, memory.gate > 0, state.last.xy, features.matching
         )
-        # Choice: start from the match, or from the previous position.
-        start = self.choice(cells, grid, match, state.last, noise)
+        # Choice: start from the match, or from where the point is expected.
+        start = self.choice(cells, grid, match, expected(state, grid, self.tracking.redetection), noise)
         # Refinement: correct the start, level by level, from local correlation and the point's past.
         refined, keys, values, token = self.refiner(replace(state, memory=memory), features, start)
         found = where(born, state.last, refined[-1])
@@ -358,6 +358,15 @@ def allow_graphs() -> None:
 def visible_probability(found: Estimate) -> Float[Tensor, "B N"]:
     """The probability that a point is visible and close to where it was found."""
     return probability(found.certainty) * (1 - probability(found.occlusion))
+
+
+def expected(state: TrackState, grid: CellGrid, config: RedetectionConfig) -> Estimate:
+    """The last estimate, moved on by its velocity where that can be trusted."""
+    if not config.max_speed_cells:
+        return state.last
+    is_steady = state.velocity.norm(dim=-1) < config.max_speed_cells * grid.stride
+    is_steady = is_steady & (visible_probability(state.last) > config.moving_probability)
+    return replace(state.last, xy=state.last.xy + state.velocity * is_steady[..., None])
 
 
 def above_threshold(found: Estimate, threshold: float | int) -> Bool[Tensor, "B N"]:

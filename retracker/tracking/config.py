@@ -75,6 +75,11 @@ class RedetectionConfig:
     # Cells: scale of such a prior for certain matches, of any point. One far away must then beat the best
     # cell nearby by as much as the prior asks. None: any certain match wins, a look-alike too.
     rival_cells: Scale | None = None
+    # Cells per frame up to which a point is expected to keep its velocity, so that look-alikes which cross
+    # each go their way. A larger step was rather a re-detection. 0: it is expected where it was.
+    max_speed_cells: Amount = 0.0
+    # Probability of being visible above which its velocity counts.
+    moving_probability: Probability = 0.5
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -145,6 +150,11 @@ class TurningConfig:
     turned_frames: Count = 3
     # Probability of being visible below which a point is lost.
     lost_probability: Probability = 0.2
+    # Frames for which a point that turns must be lost to forget what it last looked like: that is at another
+    # angle, or of the place where it slipped off. None: it never forgets.
+    forget_frames: Count | None = None
+    # Share by which each further such frame takes its mean back to the first look.
+    forget_rate: Probability = 0.15
     # Frames between two searches of the whole frame for a lost point that turns.
     search_every: Count = 3
     # What a place loses in that search, of the sum of two cosines, per logarithm of its distance in cells.

@@ -15,10 +15,12 @@ from torch import Tensor
 
 from retracker.geometry.coords import cell_centres, grid_of
 from retracker.models import ops
+from retracker.models.memory import emptied
 from retracker.models.steerer import Steerer, turned_offsets
 from retracker.models.tracker import visible_probability
 from retracker.tracking.config import TurningConfig
 from retracker.tracking.queries import inside
+from retracker.tracking.selection import select
 from retracker.tracking.state import Births, Looks, Turns
 from retracker.types import FeaturePyramid, TrackState, where
 
@@ -53,7 +55,7 @@ def turn(
         angle = turns.belief.argmax(-1)
         turned = [steerer(patches, level, angle) for level, patches in enumerate(blend(turns, config))]
     state = state.map(lambda old, new: old.index_copy(0, slots, new), turns)
-    return state, with_templates(network, slots, turned, xy)
+    return forget(state, with_templates(network, slots, turned, xy), config)
 
 
 def admit(steerer: Steerer, state: Turns | None, network: TrackState, births: Births) -> Turns:
@@ -169,6 +171,21 @@ def best_places(
     points = torch.arange(count, device=xy.device)
     best = score.argmax(1)
     return places[points, best], angles[points, best]
+
+
+def forget(turns: Turns, network: TrackState, config: TurningConfig) -> tuple[Turns, TrackState]:
+    """Points that turn and stay lost fall back on their first look.
+
+    With a memory that fits no more, the network would call them hidden even where they are found again.
+    """
+    if config.forget_frames is None:
+        return turns, network
+    is_stale = (turns.lost_frames >= config.forget_frames) & (turns.turned_frames >= config.turned_frames)
+    if select(is_stale).is_empty:
+        return turns, network
+    rate = config.forget_rate * is_stale[:, None, None]
+    means = tuple(mean + rate * (first - mean) for first, mean in zip(turns.first, turns.mean, strict=True))
+    return replace(turns, mean=means), replace(network, memory=emptied(network.memory, is_stale[None]))
 
 
 def blend(turns: Turns, config: TurningConfig) -> Looks:

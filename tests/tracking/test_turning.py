@@ -8,6 +8,9 @@ from skimage import data
 
 from retracker import OnlineTracker, load, track
 from retracker.models.steerer import Steerer
+from retracker.tracking.config import TurningConfig
+from retracker.tracking.state import Turns
+from retracker.tracking.turning import forget
 
 SIZE, NUM_FRAMES = 160, 25
 ANGLES = np.linspace(0, 180, NUM_FRAMES)  # degrees, clockwise
@@ -76,3 +79,22 @@ def test_a_snapshot_holds_the_angles(tiny):
     restored.restore(tracker.snapshot())
     for frame in VIDEO[9:11]:
         assert torch.equal(restored.step(frame).tracks, tracker.step(frame).tracks)
+
+
+def test_only_a_point_that_turns_and_stays_lost_forgets(tiny):
+    features = tiny.encode(torch.from_numpy(FACE).permute(2, 0, 1)[None])
+    xy, born = torch.tensor(POINTS[None, :3]).float(), torch.ones(1, 3, dtype=torch.bool)
+    with torch.no_grad():
+        _, network = tiny.step(features, None, xy, born)
+    first = (torch.ones(3, 1, 1),)
+    turns = Turns(
+        first=first,
+        mean=(torch.zeros(3, 1, 1),),
+        centres=torch.zeros(3, 16, 1),
+        belief=torch.zeros(3, 16),
+        turned_frames=torch.tensor([9, 9, 0]),
+        lost_frames=torch.tensor([3, 2, 3]),
+    )
+    turns, network = forget(turns, network, TurningConfig(forget_frames=3, forget_rate=0.25))
+    assert turns.mean[0].flatten().tolist() == [0.25, 0, 0]
+    assert network.memory.gate[0].any(-1).tolist() == [False, True, True]
