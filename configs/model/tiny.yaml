@@ -49,3 +49,4 @@ refiner:
   target_radius: 3
   memory_size: ${..memory.size}
   dense: false
+  centred: ${oc.select:..backbone.standardise,false} # correlation maps less their means; ResNets and VGGs need it to learn

@@ -18,7 +18,12 @@ OPTIONAL_LAYERS = (
     ("coarse", "pooled_context"),
 )
 # What model=small and model=base state since version 7.
-WITH_STANDARDISE = (("backbone", "standardise"), ("coarse", "dustbin_start"), ("refiner", "peaks"))
+WITH_STANDARDISE = (
+    ("backbone", "standardise"),
+    ("coarse", "dustbin_start"),
+    ("refiner", "peaks"),
+    ("refiner", "centred"),
+)
 DEFAULT_ITERATIONS = 2  # of configs/model/tiny.yaml: other numbers are the user's, and stay
 
 

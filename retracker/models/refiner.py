@@ -34,6 +34,7 @@ class Refiner(nn.Module):
         memory_size: int,
         dense: bool,
         peaks: bool = False,
+        centred: bool = False,
     ) -> None:
         super().__init__()
         if min(iterations, default=0) < 1:
@@ -45,19 +46,29 @@ class Refiner(nn.Module):
         self.iterations, self.dim, self.template_radius = iterations, dim, template_radius
         self.memory_size = memory_size
         self.levels = nn.ModuleList(
-            RefinerLevel(num, dim, heads, template_radius, target_radius, memory_size, peaks)
+            RefinerLevel(num, dim, heads, template_radius, target_radius, memory_size, peaks, centred)
             for num in iterations
         )
         self.hand_down = nn.ModuleList(zero_init(nn.Linear(dim, dim)) for _ in iterations[1:])
         self.level_of_iteration = tuple(i for i, num in enumerate(iterations) for _ in range(num))
         area = (2 * template_radius + 1) ** 2
         self.spread = mlp(dim, dim, 2 * area) if dense else None
+        self.add_layers()
+
+    def add_layers(self) -> None:
+        """Where a subclass that takes the same configuration adds its layers."""
 
     def forward(
         self, state: TrackState, features: FeaturePyramid, start: Estimate
     ) -> tuple[tuple[Estimate, ...], Float[Tensor, "B N L D"], Float[Tensor, "B N L D"], Tensor]:
         """Estimates after every iteration; keys and values to remember of each level; the last token."""
-        token = above = start.xy.new_zeros(*start.xy.shape[:2], self.dim)
+        return self.refine(state, features, start, start.xy.new_zeros(*start.xy.shape[:2], self.dim))
+
+    def refine(
+        self, state: TrackState, features: FeaturePyramid, start: Estimate, above: Float[Tensor, "B N D"]
+    ) -> tuple[tuple[Estimate, ...], Float[Tensor, "B N L D"], Float[Tensor, "B N L D"], Tensor]:
+        """As ``forward``; the coarsest level is handed ``above``, as each finer one is the last token."""
+        token = above
         estimates, keys, values = [start], [], []
         rings = zip(state.memory.keys.unbind(2), state.memory.values.unbind(2), strict=True)
         for i, (refine, level, ring) in enumerate(zip(self.levels, features.levels, rings, strict=True)):
@@ -81,7 +92,9 @@ class Refiner(nn.Module):
 class RefinerLevel(nn.Module):
     """One feature level: each iteration correlates, attends to the point's past, corrects the estimate."""
 
-    def __init__(
+    centred = False  # also in a level that version 0.2 pickled
+
+    def __init__(  # noqa: PLR0913 -- those of the refiner
         self,
         iterations: int,
         dim: int,
@@ -90,8 +103,10 @@ class RefinerLevel(nn.Module):
         target_radius: int,
         memory_size: int,
         peaks: bool,
+        centred: bool = False,
     ) -> None:
         super().__init__()
+        self.centred = centred
         self.iterations, self.heads, self.target_radius = iterations, heads, target_radius
         self.template_area = (2 * template_radius + 1) ** 2
         volume = self.template_area * (2 * target_radius + 1) ** 2
@@ -133,7 +148,7 @@ class RefinerLevel(nn.Module):
             # Detach: an iteration must not move the estimate it starts from (RAFT, Teed & Deng 2020).
             estimate = estimate.detach()
             volume = ops.correlation(patches, level, estimate.xy, self.target_radius)
-            correlated = embed(volume)
+            correlated = embed(self._centre(volume) if self.centred else volume)
             if self.peaks is not None:
                 correlated = correlated + self.peaks(self._peak_features(volume))
             token = self.mix(correlated + self.motion(self._motion(state, level, estimate)) + above)
@@ -153,6 +168,15 @@ class RefinerLevel(nn.Module):
         """How far the point has moved, how fast it was, and how sure the tracker is."""
         features = ops.motion_features(estimate, state.last, state.velocity, level.stride, NUM_BANDS, REACH)
         return torch.cat([features, state.memory.gate], dim=-1)
+
+    def _centre(self, volume: Float[Tensor, "B N volume"]) -> Float[Tensor, "B N volume"]:
+        """Each correlation map less its mean.
+
+        The mean says nothing of the position. It is common to thousands of inputs, though, so that each step
+        of Adam on it moves the layer's output by more than any peak does.
+        """
+        maps = volume.unflatten(-1, ((2 * self.target_radius + 1) ** 2, -1))
+        return (maps - maps.mean(-2, keepdim=True)).flatten(-2)
 
     def _peak_features(self, volume: Float[Tensor, "B N volume"]) -> Float[Tensor, "B N features"]:
         """Where the centre of each patch correlates best."""

@@ -196,7 +196,7 @@ def test_a_pyramid_whose_configuration_lacks_standardise_is_the_plain_sum():
 def test_a_checkpoint_of_version_6_goes_on_training_as_the_net_that_it_is(choice):
     model = to_dict(compose_config("train", [choice]).model)
     stored = fitted(deepcopy(model))
-    for part, key in (("backbone", "standardise"), ("coarse", "dustbin_start"), ("refiner", "peaks")):
+    for part, key in (("backbone", "standardise"), ("coarse", "dustbin_start"), ("refiner", "centred")):
         stored[part].pop(key, None)
     assert same_net(config_to_train(model, stored), stored)
     assert config_to_train(model, fitted(model))["backbone"]["standardise"]

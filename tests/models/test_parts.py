@@ -1,6 +1,7 @@
 """The parts of the tracker: coarse matcher, choice, memory, refiner."""
 
 from dataclasses import replace
+from types import SimpleNamespace
 
 import pytest
 import torch
@@ -15,8 +16,9 @@ from retracker.models.coarse import CoarseMatcher
 from retracker.models.descriptor import FeatureBooster
 from retracker.models.memory import Memory
 from retracker.models.ops import attend_to_past, correlation
-from retracker.models.refiner import Refiner, fourier
-from retracker.models.tracker import Choice
+from retracker.models.refiner import Refiner, RefinerLevel, fourier
+from retracker.models.tracker import Choice, expected
+from retracker.tracking.config import RedetectionConfig
 from retracker.types import CellGrid, Estimate, FeatureLevel, FeaturePyramid, MatchLevel, Noise
 
 
@@ -208,3 +210,21 @@ def test_a_lost_point_is_redetected_nearby(certainty, near, distant, expected):
     choice = Choice(sure=0.5, far_cells=1.5, random_share=0.0, jitter_px=0.0, redetect=True)
     start = choice(cells, CellGrid(rows=1, columns=16, stride=8.0, offset=4.0), last, last, None)
     assert start.xy.tolist() == [[[expected, 4]]]
+
+
+def test_a_point_is_expected_to_go_on_unless_it_jumped_or_is_unsure():
+    certainty = torch.tensor([[5.0, 5.0, -5.0]])
+    last = Estimate(xy=torch.zeros(1, 3, 2), certainty=certainty, occlusion=-certainty)
+    state = SimpleNamespace(last=last, velocity=torch.tensor([[[3.0, -4], [17, 0], [3, -4]]]))
+    grid = CellGrid(rows=4, columns=4, stride=8.0, offset=4.0)
+    found = expected(state, grid, RedetectionConfig(max_speed_cells=2))
+    assert found.xy.tolist() == [[[3, -4], [0, 0], [0, 0]]]
+
+
+def test_a_centred_level_takes_each_correlation_map_less_its_own_mean():
+    level = RefinerLevel(
+        1, 8, 2, template_radius=0, target_radius=1, memory_size=1, peaks=False, centred=True
+    )
+    maps = torch.stack([torch.arange(9.0), torch.full((9,), 0.7)], dim=-1)  # of the template, and of a memory
+    centred = level._centre(maps.view(1, 1, 18)).view(9, 2)
+    torch.testing.assert_close(centred, torch.stack([torch.arange(-4.0, 5), torch.zeros(9)], dim=-1))
