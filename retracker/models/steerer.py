@@ -41,9 +41,14 @@ class Steerer(nn.Module):
     def steer(
         self, cells: Float[Tensor, "N P C"], level: int, angle: Int[Tensor, " N"]
     ) -> Float[Tensor, "N P C"]:
-        """Turn the features of each cell where it is; they keep their length."""
-        turned = torch.bmm(cells, self.maps[level][angle])
-        return F.normalize(turned, dim=-1) * cells.norm(dim=-1, keepdim=True)
+        """Turn the features of each cell where it is; they keep their length.
+
+        Channels beyond those of the maps, which are DINOv2's, stay as they are.
+        """
+        maps = self.maps[level][angle]
+        own, others = cells[..., : maps.shape[-1]], cells[..., maps.shape[-1] :]
+        turned = F.normalize(torch.bmm(own, maps), dim=-1) * own.norm(dim=-1, keepdim=True)
+        return torch.cat([turned, others], dim=-1)
 
     def similarities(
         self, patches: Float[Tensor, "N P C"], others: Float[Tensor, "N P C"], level: int

@@ -94,4 +94,5 @@ def features(
         pyramid = net.encode(torch.from_numpy(turned).permute(2, 0, 1)[None].to(device))
         assert pyramid.matching is not None
         levels = (*pyramid.levels, pyramid.matching)
-        return [sample(level, moved[None].to(device))[0].cpu() for level in levels]
+        *cells, token = (sample(level, moved[None].to(device))[0].cpu() for level in levels)
+        return [*cells, token[:, : net.coarse.channels]]
