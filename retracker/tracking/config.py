@@ -155,8 +155,11 @@ class TurningConfig:
     forget_frames: Count | None = None
     # Share by which each further such frame takes its mean back to the first look.
     forget_rate: Probability = 0.15
-    # Frames between two searches of the whole frame for a lost point that turns.
+    # Frames between two searches for a lost point that turns.
     search_every: Count = 3
+    # Cells by which that search widens in each frame for which the point is lost. A look-alike further away
+    # fits as well as the point itself, and better while that is half hidden.
+    search_speed: Scale = 1.0
     # What a place loses in that search, of the sum of two cosines, per logarithm of its distance in cells.
     distance_cost: Amount = 0.05
 

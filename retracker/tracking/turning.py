@@ -25,6 +25,7 @@ from retracker.tracking.state import Births, Looks, Turns
 from retracker.types import FeaturePyramid, TrackState, where
 
 NUM_CANDIDATES = 16  # cells of a frame at which a lost point's whole template is tried
+OUT_OF_REACH = 10.0  # what a cell loses for that: more than any sum of cosines
 
 
 def turn(
@@ -135,7 +136,7 @@ def renew(
 def search(
     steerer: Steerer, features: FeaturePyramid, turns: Turns, xy: Float[Tensor, "n 2"], config: TurningConfig
 ) -> tuple[Turns, Float[Tensor, "n 2"]]:
-    """Move lost points that are known to turn to the best place in the frame, at any angle.
+    """Move lost points that are known to turn to the best place that they can have reached, at any angle.
 
     The network judges that place in the next frames.
     """
@@ -145,13 +146,19 @@ def search(
     if not len(wanted):
         return turns, xy
     looks = tuple(patches[wanted] for patches in blend(turns, config))
-    found, angle = best_places(steerer, features, looks, xy[wanted], config)
+    reach = config.search_speed * turns.lost_frames[wanted]
+    found, angle = best_places(steerer, features, looks, xy[wanted], reach, config)
     belief = (F.one_hot(angle, steerer.num_angles) + 1 / steerer.num_angles) / 2
     return replace(turns, belief=turns.belief.index_copy(0, wanted, belief)), xy.index_copy(0, wanted, found)
 
 
 def best_places(
-    steerer: Steerer, features: FeaturePyramid, looks: Looks, xy: Float[Tensor, "n 2"], config: TurningConfig
+    steerer: Steerer,
+    features: FeaturePyramid,
+    looks: Looks,
+    xy: Float[Tensor, "n 2"],
+    reach: Float[Tensor, " n"],  # cells
+    config: TurningConfig,
 ) -> tuple[Float[Tensor, "n 2"], Int[Tensor, " n"]]:
     """The centre of each look proposes cells and angles; its two coarsest patches choose among them."""
     level = features.levels[0]
@@ -159,11 +166,14 @@ def best_places(
     cells = level.map[0, :, : grid.rows, : grid.columns].flatten(1).float()
     count, area, _ = looks[0].shape
     cosine, angles = torch.bmm(steerer.centres(looks[0], level=0), cells.expand(count, -1, -1)).max(1)
-    proposed = cosine.topk(min(NUM_CANDIDATES, cosine.shape[1])).indices  # n K
-    places = cell_centres(grid, xy.device)[proposed]
+    centres = cell_centres(grid, xy.device)
+    distance = (centres - xy[:, None]).norm(dim=-1) / level.stride
+    penalty = OUT_OF_REACH * (distance > reach[:, None])
+    proposed = (cosine - penalty).topk(min(NUM_CANDIDATES, cosine.shape[1])).indices  # n K
+    places = centres[proposed]
     angles = angles.gather(1, proposed)
 
-    score = -config.distance_cost * ((places - xy[:, None]).norm(dim=-1) / level.stride).log1p()
+    score = -(config.distance_cost * distance.log1p() + penalty).gather(1, proposed)
     for index, level in enumerate(features.levels[:2]):
         seen = ops.sample_patches(level, places.flatten(0, 1)[None], isqrt(area) // 2)[0].float()
         turned = steerer(looks[index].repeat_interleave(proposed.shape[1], 0), index, angles.flatten())

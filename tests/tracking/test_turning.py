@@ -10,7 +10,8 @@ from retracker import OnlineTracker, load, track
 from retracker.models.steerer import Steerer
 from retracker.tracking.config import TurningConfig
 from retracker.tracking.state import Turns
-from retracker.tracking.turning import forget
+from retracker.tracking.turning import best_places, forget
+from retracker.types import FeatureLevel, FeaturePyramid
 
 SIZE, NUM_FRAMES = 160, 25
 ANGLES = np.linspace(0, 180, NUM_FRAMES)  # degrees, clockwise
@@ -98,3 +99,15 @@ def test_only_a_point_that_turns_and_stays_lost_forgets(tiny):
     turns, network = forget(turns, network, TurningConfig(forget_frames=3, forget_rate=0.25))
     assert turns.mean[0].flatten().tolist() == [0.25, 0, 0]
     assert network.memory.gate[0].any(-1).tolist() == [False, True, True]
+
+
+@pytest.mark.parametrize(("reach", "column"), [(3.0, 2), (30.0, 12)])
+def test_a_better_look_alike_wins_the_search_only_within_reach(reach, column):
+    cells = torch.zeros(1, 2, 1, 16)
+    cells[0, :, 0, 2] = torch.tensor([0.6, 0.8])
+    cells[0, :, 0, 12] = torch.tensor([1.0, 0.0])
+    level = FeatureLevel(map=cells, stride=8.0, offset=4.0)
+    features = FeaturePyramid(levels=(level,), height=8, width=128)
+    look, xy = torch.tensor([[[1.0, 0.0]]]), torch.tensor([[4.0, 4.0]])
+    found, _ = best_places(Steerer([2], 4), features, (look,), xy, torch.tensor([reach]), TurningConfig())
+    assert found.tolist() == [[4 + 8 * column, 4]]
