@@ -22,7 +22,7 @@ GROWTH = 1.25  # of a GPU's group, at least: a compiled network is compiled anew
 MEMORY_SHARE = 0.4  # of a GPU's free memory that a group may take; ``passes.py`` fills half with states
 # What a point takes at the peak of a frame, rounded up: copies of its network's state and of its coarse
 # logits, and the bytes of all other stages.
-STATE_COPIES, LOGIT_COPIES, STAGE_BYTES = 6, 6, 400_000
+STATE_COPIES, LOGIT_COPIES, STAGE_BYTES = 4, 6, 200_000
 
 
 def balanced_group_size(num_points: int) -> int:
