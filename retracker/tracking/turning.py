@@ -7,6 +7,7 @@ The first look always keeps its share, which bounds the drift.
 
 from dataclasses import replace
 from math import isqrt
+from operator import itemgetter
 
 import torch
 import torch.nn.functional as F
@@ -20,11 +21,12 @@ from retracker.models.steerer import Steerer, turned_offsets
 from retracker.models.tracker import visible_probability
 from retracker.tracking.config import TurningConfig
 from retracker.tracking.queries import inside
-from retracker.tracking.selection import select
+from retracker.tracking.selection import Selection, batches, select, wait_for_slots
 from retracker.tracking.state import Births, Looks, Turns
 from retracker.types import FeaturePyramid, TrackState, where
 
 NUM_CANDIDATES = 16  # cells of a frame at which a lost point's whole template is tried
+SEARCHED_AT_ONCE = 256  # lost points: each is compared with all cells at all angles
 OUT_OF_REACH = 10.0  # what a cell loses for that: more than any sum of cosines
 
 
@@ -43,20 +45,21 @@ def turn(
     radius = isqrt(network.templates[0].shape[2]) // 2
     probability = visible_probability(network.last)[0].float()
     look = ops.sample_patches(features.levels[0], network.last.xy, radius)[0].float()
-    slots = (may_be_turned(state, look, probability, config) & ~births.born).nonzero()[:, 0]
-    if not len(slots):
+    chosen = select(may_be_turned(state, look, probability, config) & ~births.born)
+    if chosen.is_empty:
         return state, network
 
     with torch.autocast(look.device.type, enabled=False):
-        turns = state.map(lambda x: x[slots])
-        xy = network.last.xy[0, slots]
-        turns = estimate_angles(steerer, turns, look[slots], probability[slots], config)
-        turns = renew(steerer, features, turns, xy, probability[slots] > config.renew_probability, config)
-        turns, xy = search(steerer, features, turns, xy, config)
+        turns = state.map(chosen.take)
+        xy = chosen.take(network.last.xy[0])
+        probability = chosen.take(probability)
+        turns = estimate_angles(steerer, turns, chosen.take(look), probability, config)
+        turns = renew(steerer, features, turns, xy, probability > config.renew_probability, config)
+        turns, xy = search(steerer, features, turns, xy, chosen.take(chosen.mask), config)
         angle = turns.belief.argmax(-1)
         turned = [steerer(patches, level, angle) for level, patches in enumerate(blend(turns, config))]
-    state = state.map(lambda old, new: old.index_copy(0, slots, new), turns)
-    return forget(state, with_templates(network, slots, turned, xy), config)
+    state = state.map(chosen.put, turns)
+    return forget(state, with_templates(network, chosen, turned, xy), config)
 
 
 def admit(steerer: Steerer, state: Turns | None, network: TrackState, births: Births) -> Turns:
@@ -134,7 +137,12 @@ def renew(
 
 
 def search(
-    steerer: Steerer, features: FeaturePyramid, turns: Turns, xy: Float[Tensor, "n 2"], config: TurningConfig
+    steerer: Steerer,
+    features: FeaturePyramid,
+    turns: Turns,
+    xy: Float[Tensor, "n 2"],
+    allowed: Bool[Tensor, " n"],
+    config: TurningConfig,
 ) -> tuple[Turns, Float[Tensor, "n 2"]]:
     """Move lost points that are known to turn to the best place that they can have reached, at any angle.
 
@@ -142,14 +150,15 @@ def search(
     """
     is_due = (turns.lost_frames > 0) & (turns.lost_frames % config.search_every == 0)
     is_due = is_due & (turns.turned_frames >= config.turned_frames)
-    wanted = (is_due & inside(xy, (features.height, features.width))).nonzero()[:, 0]
-    if not len(wanted):
-        return turns, xy
-    looks = tuple(patches[wanted] for patches in blend(turns, config))
-    reach = config.search_speed * turns.lost_frames[wanted]
-    found, angle = best_places(steerer, features, looks, xy[wanted], reach, config)
-    belief = (F.one_hot(angle, steerer.num_angles) + 1 / steerer.num_angles) / 2
-    return replace(turns, belief=turns.belief.index_copy(0, wanted, belief)), xy.index_copy(0, wanted, found)
+    [slots] = wait_for_slots(allowed & is_due & inside(xy, (features.height, features.width)))
+    for batch in batches(slots, SEARCHED_AT_ONCE):
+        looks = blend(turns.map(itemgetter(batch)), config)
+        reach = config.search_speed * turns.lost_frames[batch]
+        found, angle = best_places(steerer, features, looks, xy[batch], reach, config)
+        belief = (F.one_hot(angle, steerer.num_angles) + 1 / steerer.num_angles) / 2
+        turns = replace(turns, belief=turns.belief.index_copy(0, batch, belief))
+        xy = xy.index_copy(0, batch, found)
+    return turns, xy
 
 
 def best_places(
@@ -207,12 +216,12 @@ def blend(turns: Turns, config: TurningConfig) -> Looks:
 
 
 def with_templates(
-    network: TrackState, slots: Int[Tensor, " n"], turned: list[Tensor], xy: Float[Tensor, "n 2"]
+    network: TrackState, chosen: Selection, turned: list[Tensor], xy: Float[Tensor, "n 2"]
 ) -> TrackState:
-    """The network's state with other templates and positions in some slots."""
+    """The network's state with other templates and positions for the chosen points."""
 
     def replaced(old: Tensor, new: Tensor) -> Tensor:
-        return old.index_copy(1, slots, new[None].to(old.dtype))
+        return chosen.put(old, new[None], dim=1)
 
     *patches, token = turned
     return replace(

@@ -56,7 +56,7 @@ def batch_sizes(tracker):
 
 @pytest.mark.parametrize("num_copies", [1, 8])
 def test_the_host_copies_or_waits_at_most_five_times_in_a_frame(on_gpu, num_copies):
-    tracker = OnlineTracker(on_gpu, config={"turning.enabled": False})
+    tracker = OnlineTracker(on_gpu)
     with StandInGpu() as gpu:
         for image in VIDEO[:3]:  # constants are copied once, in the first two frames
             gpu.stalls.clear()
@@ -90,6 +90,20 @@ def test_the_tracks_are_those_of_the_cpu(tiny, on_gpu):
     with StandInGpu():
         actual = track(on_gpu, VIDEO, QUERIES)
     torch.testing.assert_close(actual.tensors(), expected.tensors(), atol=TOLERANCE, rtol=0)
+
+
+def test_lost_points_that_turn_are_searched_as_on_the_cpu(tiny, on_gpu):
+    def turned(degrees):
+        motion = cv2.getRotationMatrix2D((SIZE / 2, SIZE / 2), degrees, 1)
+        return cv2.warpAffine(VIDEO[0], motion, (SIZE, SIZE), borderMode=cv2.BORDER_REFLECT)
+
+    video = [turned(degrees) for degrees in (0, 15, 30, 45, 150, 150)]
+    soon = {"turned_frames": 1, "search_every": 1, "forget_frames": 1, "search_speed": 4, "upright_bonus": 0}
+    config = {"turning": soon, "patches.enabled": False}
+    expected = track(tiny, video, QUERIES, config=config)
+    with StandInGpu():
+        actual = track(on_gpu, video, QUERIES, config=config)
+    torch.testing.assert_close(actual.tracks, expected.tracks, atol=TOLERANCE, rtol=0)
 
 
 def test_the_matches_are_those_of_the_cpu(tiny, on_gpu):
