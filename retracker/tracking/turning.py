@@ -56,8 +56,7 @@ def turn(
         turns = estimate_angles(steerer, turns, chosen.take(look), probability, config)
         turns = renew(steerer, features, turns, xy, probability > config.renew_probability, config)
         turns, xy = search(steerer, features, turns, xy, chosen.take(chosen.mask), config)
-        angle = turns.belief.argmax(-1)
-        turned = [steerer(patches, level, angle) for level, patches in enumerate(blend(turns, config))]
+        turned = at_angles(steerer, blend(turns, config), turns.belief.argmax(-1))
     state = state.map(chosen.put, turns)
     return forget(state, with_templates(network, chosen, turned, xy), config)
 
@@ -125,15 +124,31 @@ def renew(
     assert features.matching is not None
     angle = turns.belief.argmax(-1)
     rate = config.renew_rate * is_found[:, None, None]
+    tilted = select(angle != 0)
     means = []
     for index, (level, mean) in enumerate(
         zip((*features.levels, features.matching), turns.mean, strict=True)
     ):
         radius = isqrt(mean.shape[1]) // 2
-        places = xy[:, None] + level.stride * turned_offsets(radius, steerer.num_angles, xy.device)[angle]
-        cells = ops.sample_patches(level, places.flatten(0, 1)[None], 0).float().view_as(mean)
-        means.append(mean + rate * (steerer.steer(cells, index, -angle) - mean))
+        look = ops.sample_patches(level, xy[None], radius)[0].float()
+        if not tilted.is_empty:
+            offsets = turned_offsets(radius, steerer.num_angles, xy.device)[tilted.take(angle)]
+            places = tilted.take(xy)[:, None] + level.stride * offsets
+            cells = ops.sample_patches(level, places.flatten(0, 1)[None], 0).float().view(-1, *mean.shape[1:])
+            look = tilted.put(look, steerer.steer(cells, index, -tilted.take(angle)))
+        means.append(mean + rate * (look - mean))
     return replace(turns, mean=tuple(means))
+
+
+def at_angles(steerer: Steerer, looks: Looks, angle: Int[Tensor, " n"]) -> list[Tensor]:
+    """Upright looks, turned. Most points that have changed are still upright, and cost nothing here."""
+    tilted = select(angle != 0)
+    if tilted.is_empty:
+        return list(looks)
+    return [
+        tilted.put(patches, steerer(tilted.take(patches), level, tilted.take(angle)))
+        for level, patches in enumerate(looks)
+    ]
 
 
 def search(
