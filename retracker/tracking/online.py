@@ -223,6 +223,7 @@ class OnlineTracker:
             "version": SNAPSHOT_VERSION,
             "weights": digest(self.model),
             "settings": {name: plain(getattr(self, name)) for name in ARGUMENTS},
+            "chooses_group_size": self._chooses_group_size,
             "config": plain(self._config.to_dict()),
             "size": self._size,
             "small": self._working_size,
@@ -244,6 +245,7 @@ class OnlineTracker:
         config, groups = read_snapshot(kept, self.model, self.net)
         for name in ARGUMENTS:
             setattr(self, name, kept["settings"][name])
+        self._chooses_group_size = kept.get("chooses_group_size", self._chooses_group_size) is True
         self.reset()
         self._config = config
         self._size = kept["size"] and tuple(kept["size"])

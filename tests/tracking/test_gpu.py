@@ -156,3 +156,12 @@ def test_the_slots_of_several_masks_cost_one_wait():
         numbers = torch.arange(5, device=GPU)
         slots = wait_for_slots(numbers % 2 == 1, numbers > 9)
     assert ([part.tolist() for part in slots], len(gpu.stalls)) == ([[1, 3], []], 1)
+
+
+def test_a_restored_tracker_keeps_to_the_batch_size_that_was_set(on_gpu):
+    limited, restored = OnlineTracker(on_gpu, group_size=8), OnlineTracker(on_gpu)
+    with StandInGpu():
+        restored.restore(limited.snapshot())
+        restored.add_queries(POINTS[:12])
+        restored.step(VIDEO[0])
+        assert batch_sizes(restored) == [8, 8]
