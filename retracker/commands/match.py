@@ -134,16 +134,10 @@ def match_pair(
         path = args.out / f"{stem}_{kind}.{ending}"
         if ending == "png":
             write_image(path, draw())
+            note_inputs(path, paths)
         else:
             write_npz(path, **arrays, images=[str(path_a), str(path_b)], size_a=a.size, size_b=b.size)
         say(f"wrote {path}")
-    note_images(args.out / f"{stem}_matches.png", paths, formats)
-
-
-def note_images(picture: Path, images: Sequence[Path], formats: Sequence[str]) -> None:
-    """Note whose matches a picture shows, unless an .npz says so."""
-    if "npz" not in formats:
-        note_inputs(picture, images)
 
 
 def print_points(points: Float[Tensor, "N 2"], found: Matches, missing: str) -> None:
