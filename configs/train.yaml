@@ -16,6 +16,7 @@ seed: 0
 resume: null # null, auto (the latest valid checkpoint in the output directory), or a path
 ckpt: null # fine-tune these weights: a packaged name or a path
 ckpt_skip: [] # layers that start anew instead, because you removed or resized them: [refiner.levels.*.motion]
+train_only: [] # layers that learn, while all others are frozen: [refiner.levels.2]; none: all that the model trains
 pretrained: auto # initial backbone weights: auto, none, or a path
 compile: false
 attention: auto # attention kernel: auto (torch decides), math, flash, efficient, cudnn, or flash_attn (the package)
@@ -28,4 +29,5 @@ cache:
   _target_: retracker.data.cache.DiskCache
   folder: ${paths.cache_dir}/data
   limit_gb: 0 # size of the local disk cache of decoded files, shared by all processes of a machine; 0: off
+cache_tokens: false # keep DINOv2's tokens in that cache, too; it pays when clips repeat (data.distinct)
 total_steps: 2000 # length of the training and of its learning-rate schedule; trainer.max_steps only stops earlier

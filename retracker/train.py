@@ -57,11 +57,12 @@ from retracker.models.descriptor import FeatureBooster, init_identity
 from retracker.models.tracker import ReTracker
 from retracker.training.booster import BoosterModule
 from retracker.training.callbacks import Checkpoints, Preempted
-from retracker.training.fine_tuning import UNTRAINED_STEM, UNTRAINED_VERIFIER, start_from
+from retracker.training.fine_tuning import UNTRAINED_STEM, UNTRAINED_VERIFIER, start_from, train_only
 from retracker.training.image_logging import MatchPictures, Pictures
 from retracker.training.module import NetModule, keep_global_batch
 from retracker.training.resume import checkpoint_to_resume, run_to_resume
 from retracker.training.run_record import RunRecord
+from retracker.training.token_cache import cache_tokens
 from retracker.training.validation import HeldOutLabels, PipelineValidation, PoseValidation
 
 log = logging.getLogger(__name__)
@@ -156,6 +157,9 @@ def build_module(cfg: DictConfig, *, fresh: bool, resume: str | None = None) -> 
     check_kinds({"model": type(net), "module": module.func, "loss@module.loss": loss})
     if fresh:
         init_weights(net, cfg)
+    train_only(net, cfg.get("train_only", []))
+    if cfg.get("cache_tokens"):
+        cache_tokens(net, instantiate(cfg.cache))
     choose_kernel(net, cfg.attention)
     encode, follow = cfg.recompute.encode, cfg.recompute.follow
     if isinstance(net, ReTracker):

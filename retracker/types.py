@@ -191,6 +191,11 @@ class MatchLevel(FeatureLevel):
     directions: Float[Tensor, "*B K C"]  # of unit length: class logits are cosines with these
     contexts: tuple[tuple[Tensor, Tensor], ...]  # keys and values, *B h K d, for each block of attention
 
+    @property
+    def grid(self) -> "CellGrid":
+        rows, columns = self.map.shape[-2:]
+        return CellGrid(rows=rows, columns=columns, stride=self.stride, offset=self.offset)
+
 
 @dataclass(frozen=True, kw_only=True)
 class FeaturePyramid(TensorStruct):
@@ -200,6 +205,7 @@ class FeaturePyramid(TensorStruct):
     height: int  # px of the frame itself; cells beyond it are padding
     width: int
     matching: MatchLevel | None = None  # None: not encoded by the coarse matcher
+    semantic: FeatureLevel | None = None  # DINOv2's, on the cells of the first level: ``models/semantics.py``
 
 
 @dataclass(frozen=True, kw_only=True)

@@ -58,7 +58,7 @@ def label_train_compare(arguments: Namespace) -> int:
     overrides = workspace.training_overrides(arguments.ckpt, arguments.steps, arguments.seed)
     overrides += training_overrides(arguments.device)
     # Labelling can take hours: mistakes in the training's settings are reported before it.
-    checkpoint.resolve(arguments.ckpt)
+    overrides += model_for(arguments.ckpt)
     if exit_code := run_command(check_overrides, [*overrides, *arguments.overrides]):
         return exit_code
 
@@ -81,6 +81,12 @@ def label_train_compare(arguments: Namespace) -> int:
         trackers = f"lucas_kanade,{arguments.ckpt},{workspace.last_checkpoint}"
         compare(arguments, workspace.labels, trackers, COMPARED_CLIPS, workspace.results)
     return 0
+
+
+def model_for(ckpt: str) -> list[str]:
+    """The choice of model that some weights need, if the default does not fit them."""
+    stored, _ = checkpoint.read_weights(ckpt)
+    return ["model=dino"] if stored.get("backbone", {}).get("dino") else []
 
 
 def check_overrides(overrides: Sequence[str]) -> None:

@@ -68,6 +68,10 @@ class CoarseMatcher(nn.Module):
         self.belief = nn.Sequential(
             nn.Linear(channels + 3, channels), nn.GELU(), zero_init(nn.Linear(channels, 2))
         )
+        self.add_layers()
+
+    def add_layers(self) -> None:
+        """Where a subclass that takes the same configuration adds its layers."""
 
     def forward(
         self,
@@ -82,8 +86,7 @@ class CoarseMatcher(nn.Module):
         ``token`` and ``remembered`` describe the points, ``usable`` marks memories that count; ``xy`` (px),
         the previous position, only tells attention how far away a cell is.
         """
-        rows, columns = target.map.shape[-2:]
-        grid = CellGrid(rows=rows, columns=columns, stride=target.stride, offset=target.offset)
+        grid = target.grid
         query = self._attend(token, remembered, usable, xy, target)
         cells = self._score(query, target)
         with full_precision(query):

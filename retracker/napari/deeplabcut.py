@@ -25,6 +25,7 @@ class ReTrackerPoints(TrackingModel):
     """Tracks keypoints from the reference frame on; where one is hidden or unsure, it gets no row."""
 
     name = "ReTracker"
+    weights = "tiny"
     info_text = (
         "ReTracker, with the weights that come with it: nothing is downloaded, and it runs on any laptop.\n"
         "Frames need not follow each other in time, but it finds most where little changes in between.\n"
@@ -37,7 +38,7 @@ class ReTrackerPoints(TrackingModel):
         return self.device
 
     def load_model(self, device: str) -> Any:
-        return importlib.import_module("retracker.checkpoint").load("tiny").to(device)
+        return importlib.import_module("retracker.checkpoint").load(self.weights).to(device)
 
     def prepare_inputs(self, cfg: TrackingWorkerData, **_: Any) -> TrackingModelInputs:
         """The reference frame is the first of ``cfg.video``, also when tracking backward."""
@@ -98,3 +99,15 @@ class ReTrackerPoints(TrackingModel):
         """Every keypoint that lies in the picture is seen at least in the reference frame."""
         found = len(outputs.keypoints) > 0
         return found, "" if found else f"none of the {len(inputs.keypoints)} keypoints lies in the picture"
+
+
+@register_backbone("ReTracker with DINOv2")
+class ReTrackerDinoPoints(ReTrackerPoints):
+    """The same with the weights ``dino``."""
+
+    name = "ReTracker with DINOv2"
+    weights = "dino"
+    info_text = (
+        "As ReTracker, but it also goes by what DINOv2 sees, which is downloaded at its first use (88 MB).\n"
+        "Without a GPU it is about five times slower."
+    )

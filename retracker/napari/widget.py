@@ -40,6 +40,8 @@ from retracker.napari.point_tables import (
 from retracker.napari.tracking import LayerFrames, to_keyframes, to_xy, track_keyframes, track_points
 
 FORWARD, BACKWARD, BOTH = "forward", "backward", "both ways"
+WEIGHTS = ("tiny", "dino")
+ABOUT_WEIGHTS = "dino is about five times slower on a CPU, and downloads DINOv2 (88 MB) at its first use"
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -50,6 +52,7 @@ class TrackRequest:
     points: Points
     table: pd.DataFrame  # of the layer, when tracking starts
     tasks: list[Task]
+    weights: str
 
 
 class _Progress(QObject):
@@ -67,10 +70,11 @@ class TrackPoints(Container):
 
     def __init__(self, napari_viewer: ViewerModel) -> None:
         self._viewer, self._stop, self._progress = napari_viewer, Event(), _Progress()
-        self._model: torch.nn.Module | None = None
+        self._models: dict[str, torch.nn.Module] = {}
         self._worker: Any = None
         self.film = create_widget(annotation=Image, label="film")
         self.points = create_widget(annotation=Points, label="points")
+        self.weights = ComboBox(choices=WEIGHTS, label="weights", tooltip=ABOUT_WEIGHTS)
         self.direction = ComboBox(choices=[FORWARD, BACKWARD, BOTH], label="direction")
         self.frames = SpinBox(value=100, min=1, max=10**6, label="frames", tooltip="At most, each way")
         self.min_confidence = THRESHOLD.show_in(FloatSpinBox(**BOX_OPTIONS))
@@ -79,7 +83,7 @@ class TrackPoints(Container):
         self.bar = ProgressBar(label=" ")
         self.status = Label(label=" ", value="Add points to a frame, then track them.")
         buttons = Container(widgets=[self.start, self.halt], layout="horizontal", labels=False, label=" ")
-        settings = [self.film, self.points, self.direction, self.frames, self.min_confidence]
+        settings = [self.film, self.points, self.weights, self.direction, self.frames, self.min_confidence]
         super().__init__(widgets=[*settings, buttons, self.bar, self.status])
         self.start.changed.connect(lambda _: self.track())
         self.halt.changed.connect(lambda _: self._stop.set())
@@ -129,7 +133,7 @@ class TrackPoints(Container):
         tasks = tasks or point_tables.plan_tracking(table, start, reach[start], self.min_confidence.value)
         if not tasks:
             raise ValueError(f"{points.name}: none of its points in frame {start} lies in {film.name}.")
-        return TrackRequest(film=film, points=points, table=table, tasks=tasks)
+        return TrackRequest(film=film, points=points, table=table, tasks=tasks, weights=self.weights.value)
 
     def _reach(self, start: int, film: Image) -> range:
         """The frames that the chosen direction and number cover."""
@@ -139,8 +143,8 @@ class TrackPoints(Container):
 
     def _run(self, job: TrackRequest) -> pd.DataFrame:
         """The rows that were tracked. Not in the window's thread: it may take minutes."""
-        if self._model is None:
-            self._model = load("tiny").to(best_device())
+        if job.weights not in self._models:
+            self._models[job.weights] = load(job.weights).to(best_device())
         total = sum(map(_num_steps, job.tasks))
         done = count(1)
 
@@ -150,7 +154,7 @@ class TrackPoints(Container):
         film = LayerFrames(frames_of(job.film))
         tables = [job.table[:0]]
         for task in job.tasks:
-            tables += _track(self._model, film, task, progress, self._halted)
+            tables += _track(self._models[job.weights], film, task, progress, self._halted)
             if self._halted():  # its corrections are still to be tracked
                 break
             tables.append(point_tables.as_tracked(task.queries))

@@ -17,7 +17,7 @@ import numpy as np
 import torch
 from torch import Tensor, nn
 
-from retracker.checkpoint import load, packaged
+from retracker.checkpoint import packaged, read_weights
 from retracker.cpu.accelerate import inference
 from retracker.media.resizing import SHORTEST_PX, finest_size
 from retracker.models.tracker import ReTracker
@@ -100,7 +100,7 @@ def check_snapshot(snapshot: object, net: nn.Module) -> None:
     if not isinstance(snapshot["weights"], str):
         raise damaged("weights", "a hash", snapshot["weights"])
     if snapshot["weights"] != digest(net):
-        name = next((name for name in packaged() if digest(load(name)) == snapshot["weights"]), None)
+        name = next((name for name in packaged() if digest_of_file(name) == snapshot["weights"]), None)
         advice = f": retracker.load({name!r}) has them" if name else ", which do not come with this version"
         raise ValueError(f"this snapshot was taken with other weights{advice}")
 
@@ -310,8 +310,18 @@ def serialised(value: Any) -> Iterator[Any]:
 
 def digest(net: nn.Module) -> str:
     """A hash of a network's weights."""
+    return digest_of_tensors(net.state_dict())
+
+
+def digest_of_file(source: str) -> str:
+    """That of the network in a file. It is not built, for which DINOv2 might have to be downloaded."""
+    _, tensors = read_weights(source)
+    return digest_of_tensors({name: x.float() if x.is_floating_point() else x for name, x in tensors.items()})
+
+
+def digest_of_tensors(tensors: Mapping[str, Tensor]) -> str:
     sha256 = hashlib.sha256()
-    for name, value in sorted(net.state_dict().items()):
+    for name, value in sorted(tensors.items()):
         sha256.update(name.encode())
         sha256.update(tensor_bytes(value))
     return sha256.hexdigest()

@@ -37,7 +37,7 @@ def start_from(net: nn.Module, model: Mapping, source: str, skip: Sequence[str])
             f"{source}: expected the weights of a tracker, got those of {stored.get('_target_')}"
         )
     initial = net.state_dict()
-    skipped = matching_names([*tensors, *initial], skip)
+    skipped = matching_names([*tensors, *initial], skip, "ckpt_skip")
     absent = tuple(f"{part}." for part in FITTED_PARTS if getattr(net, part, None) is None)
     skipped |= {name for name in tensors if name.startswith(absent)}
     tensors = {name: tensor for name, tensor in tensors.items() if name not in skipped}
@@ -48,8 +48,8 @@ def start_from(net: nn.Module, model: Mapping, source: str, skip: Sequence[str])
     except ValueError as error:
         cause = f"The model differs from it in {changes}" if changes else "The model's code has changed"
         raise ValueError(
-            f"{error}. {cause}. Choose the model that it was trained with (for tiny: model=tiny_packaged), "
-            "or let these layers start anew with ckpt_skip=[NAME,...]"
+            f"{error}. {cause}. Choose the model that it was trained with (for tiny: model=tiny_packaged; "
+            "for dino: model=dino), or let these layers start anew with ckpt_skip=[NAME,...]"
         ) from None
     new = initial.keys() - tensors.keys()
     if any(name.startswith(VERIFIER) for name in new):
@@ -67,16 +67,22 @@ def start_from(net: nn.Module, model: Mapping, source: str, skip: Sequence[str])
         )
 
 
-def matching_names(names: Sequence[str], patterns: Sequence[str]) -> set[str]:
+def train_only(net: nn.Module, patterns: Sequence[str]) -> None:
+    """Freeze all layers but those that the patterns name; without any, leave the net as it is."""
+    parameters = dict(net.named_parameters())
+    trained = matching_names(list(parameters), patterns, "train_only")
+    for name in parameters.keys() - trained if trained else ():
+        parameters[name].requires_grad = False
+
+
+def matching_names(names: Sequence[str], patterns: Sequence[str], key: str) -> set[str]:
     """The tensors that the patterns name, or that belong to layers they name; ``*`` stands for anything."""
     if isinstance(patterns, str) or not isinstance(patterns, Sequence):
-        raise ValueError(
-            f"ckpt_skip: expected a list of layers, such as [refiner.hand_down], got {patterns!r}"
-        )
+        raise ValueError(f"{key}: expected a list of layers, such as [refiner.hand_down], got {patterns!r}")
     matched: set[str] = set()
     for pattern in patterns:
         matches = {name for name in names if fnmatchcase(f"{name}.", f"{pattern}.*")}
         if not matches:
-            raise ValueError(f"ckpt_skip: neither the model nor ckpt has a layer {pattern!r}")
+            raise ValueError(f"{key}: neither the model nor ckpt has a layer {pattern!r}")
         matched |= matches
     return matched

@@ -1,7 +1,7 @@
 """Find the checkpoint that a training resumes from, and keep it from overwriting those of another run."""
 
 import logging
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from datetime import datetime
 from pathlib import Path
@@ -15,6 +15,7 @@ from retracker.checkpoint.files import LAST, is_truncated, newest_valid, steps_o
 from retracker.checkpoint.pretrained import check_fit, read_torch
 from retracker.checkpoint.settings import config_to_train
 from retracker.configuration import RunFailed, to_dict
+from retracker.training.fine_tuning import train_only
 from retracker.training.module import trainable
 from retracker.training.summary import read_record
 
@@ -43,7 +44,7 @@ def checkpoint_to_resume(cfg: DictConfig) -> str | None:
         found = newest_intact(directory) if auto else latest_from(resolve(cfg.resume), directory)
         if found is None:
             return None
-        check_resumable(found, to_dict(cfg.model))
+        check_resumable(found, to_dict(cfg.model), cfg.get("train_only", []))
     return str(found)
 
 
@@ -134,7 +135,7 @@ def last_active(run: Path) -> float:
     return max(path.stat().st_mtime for path in (run / "checkpoints").glob("*.ckpt*"))
 
 
-def check_resumable(path: Path, config: Mapping) -> None:
+def check_resumable(path: Path, config: Mapping, trained_layers: Sequence[str] = ()) -> None:
     """Raise ValueError unless ``path`` is the checkpoint of a training of this net."""
     if path.suffix == ".safetensors":
         raise ValueError(f"{path}: holds weights only; resume needs the .ckpt of a training")
@@ -146,6 +147,7 @@ def check_resumable(path: Path, config: Mapping) -> None:
         raise ValueError(f"{path}: not a checkpoint to resume from: it lacks {', '.join(missing)}")
     with torch.device("meta"):  # only names and shapes are needed
         net = build_net(config_to_train(config, checkpoint["net_config"]))
+    train_only(net, trained_layers)
     state = checkpoint["state_dict"].items()
     tensors = {key.removeprefix(PREFIX): value for key, value in state if key.startswith(PREFIX)}
     check_fit(net.state_dict(), tensors, f"{path}: its tensors are not those of the model")

@@ -212,13 +212,15 @@ def test_what_is_no_booster_is_refused_in_one_sentence(tmp_path):
 # The weights that ship.
 
 
-def test_the_shipped_nets_load_by_name_are_small_and_described():
+@pytest.mark.parametrize("name", checkpoint.packaged())
+def test_the_shipped_nets_load_by_name_are_small_and_described(name, from_hub):
+    if name == "dino":
+        from_hub("facebook/dinov2-small")
     weights = resources.files("retracker") / "weights"
-    for name in checkpoint.packaged():
-        net = load(name)
-        assert not net.training and net.config["image_size"] == net.image_size
-        assert len((weights / f"{name}.safetensors").read_bytes()) <= 16_000_000
-        assert name in (weights / "MODEL_CARD.md").read_text()
+    net = load(name)
+    assert not net.training and net.config["image_size"] == net.image_size
+    assert len((weights / f"{name}.safetensors").read_bytes()) <= 16_000_000
+    assert name in (weights / "MODEL_CARD.md").read_text()
 
 
 def test_tiny_tracks_what_it_has_never_seen():

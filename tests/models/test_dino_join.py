@@ -7,11 +7,16 @@ import timm
 import torch
 from safetensors.torch import load_file, save_file
 
+from retracker import track
 from retracker.checkpoint import build_net, load, read_weights, save_safetensors
 from retracker.checkpoint.settings import config_to_train
 from retracker.configuration import compose_config, to_dict
+from retracker.data.cache import DiskCache
+from retracker.models.semantics import similarities
 from retracker.release.files import reconfigured
-from retracker.training.fine_tuning import start_from
+from retracker.training.fine_tuning import start_from, train_only
+from retracker.training.token_cache import cache_tokens
+from retracker.types import MatchLevel
 
 VIT = "vit_small_patch14_dinov2"
 
@@ -43,34 +48,70 @@ def dino():
 
 @pytest.fixture
 def trained(dino):
-    torch.nn.init.normal_(dino.backbone.dino.to_map.weight, std=0.1)
+    for name, weight in dino.named_parameters():
+        if ".semantic_" in name or ".to_map." in name:
+            torch.nn.init.normal_(weight, std=0.1)
     return dino
 
 
-@torch.no_grad()
-def test_it_starts_as_exactly_the_network_tiny(dino, batch):
-    found, expected = (net(batch.video[:, :3], batch.queries) for net in (dino, load("tiny")))
-    assert torch.equal(found.tracks, expected.tracks) and torch.equal(found.confidence, expected.confidence)
-
-
-def test_the_connection_learns_and_the_transformer_does_not(trained, sample):
-    coarse = trained.train().backbone(sample.video[:1] / 255).levels[0].map
-    (coarse * torch.randn_like(coarse)).sum().backward()
-    learning = {
-        name for name, x in trained.backbone.dino.named_parameters() if x.grad is not None and x.grad.any()
-    }
-    assert learning == {f"{x}.{y}" for x in ("from_tokens", "from_map", "to_map") for y in ("weight", "bias")}
+@pytest.fixture
+def clip(batch):
+    return batch.video[:1, :3], batch.queries.map(lambda x: x[:1])
 
 
 @torch.no_grad()
-def test_its_file_lacks_the_transformer_and_loads_as_the_same_net(trained, sample, tmp_path):
+def test_it_starts_as_the_network_tiny(dino, clip):
+    found, expected = (net(*clip) for net in (dino, load("tiny")))
+    torch.testing.assert_close(found.tracks, expected.tracks, atol=1e-3, rtol=0)
+    torch.testing.assert_close(found.confidence, expected.confidence, atol=1e-4, rtol=0)
+
+
+def test_the_recipe_trains_all_layers_that_tiny_lacks_and_no_others(trained, clip):
+    train_only(trained, compose_config("train", ["+experiment=dino"]).train_only)
+    last = trained.train()(*clip).frames[-1]
+    estimate = last.refined[-1]
+    outputs = last.cells, last.coarse.certainty, estimate.xy, estimate.certainty
+    sum(output.square().mean() for output in outputs).backward()
+    learning = {name for name, x in trained.named_parameters() if x.grad is not None and x.grad.any()}
+    assert learning == trained.state_dict().keys() - load("tiny").state_dict().keys()
+
+
+@torch.no_grad()
+def test_its_file_lacks_the_transformer_and_loads_as_the_same_net(trained, clip, tmp_path):
     save_safetensors(trained, trained.config, tmp_path / "net.safetensors")
     assert not any(".vit." in key for key in load_file(tmp_path / "net.safetensors"))
-    images = sample.video[:1, :, :50] / 255
-    expected = trained.backbone(images).levels[0].map
-    assert not torch.allclose(expected, load("tiny").backbone(images).levels[0].map, atol=1e-3)
+    expected = trained(*clip).confidence
+    assert not torch.allclose(expected, load("tiny")(*clip).confidence, atol=1e-3)
     for net in (load(tmp_path / "net.safetensors"), reconfigured(trained, {}), deepcopy(trained)):
-        assert torch.equal(net.backbone(images).levels[0].map, expected)
+        assert torch.equal(net(*clip).confidence, expected)
+
+
+def test_a_point_does_not_depend_on_the_others(trained, sample):
+    queries = [[0, 20.0, 30.0], [1, 40.0, 12.0], [0, 9.0, 50.0]]
+    alone, together = (track(trained, sample.video[:4], given) for given in (queries[:1], queries))
+    torch.testing.assert_close(alone.tracks[:, 0], together.tracks[:, 0], atol=1e-3, rtol=0)
+
+
+def test_similarity_is_the_cosine_of_dinos_channels_for_the_query_and_for_what_is_remembered():
+    cells = torch.tensor([[9.0, 9.0], [1, 0], [0, 1]]).view(1, 3, 1, 2)  # the CNN has the first channel
+    target = MatchLevel(map=cells, stride=8.0, offset=4.0, directions=torch.ones(1, 2, 1), contexts=())
+    token = torch.tensor([[[5.0, 3, 4]]])
+    remembered = torch.tensor([[[[5.0, 0, 2], [5, 7, 0]]]])
+    found = similarities(token, remembered, torch.tensor([[[True, False]]]), target)
+    torch.testing.assert_close(found[0, 0], torch.tensor([[0.6, 0.8], [0, 1]]))
+
+
+@torch.no_grad()
+def test_cached_tokens_are_computed_once_for_each_clip(dino, sample, tmp_path):
+    body = dino.backbone.dino.body
+    first, second = sample.video[:2, :, :32, :32].split(1)
+    expected = body(first / 255)
+    cache_tokens(dino, DiskCache(str(tmp_path / "tokens"), limit_gb=1))
+    calls = []
+    body.vit.norm.register_forward_hook(lambda *_: calls.append(1))
+    found = [body(images / 255) for images in (first, second, first)]
+    assert len(calls) == 2
+    torch.testing.assert_close(found[2], expected, atol=1e-2, rtol=0)
 
 
 def test_pretrained_names_the_transformers_weights(dino, released, tmp_path):

@@ -27,7 +27,7 @@ def widget(model):
     """The widget, and a function that tracks the points of a layer from a frame on, and waits."""
     viewer = ViewerModel()
     panel = TrackPoints(viewer)
-    panel._model = model
+    panel._models["tiny"] = model
 
     def offer_layers(*_):  # as napari does for widgets in its window
         for box, kind in ((panel.film, Image), (panel.points, Points)):

@@ -5,7 +5,7 @@ from training_runs import NO_SAVING, run
 
 STEPS = ("+experiment=tracking", "data.batch_size=1", "total_steps=150", "trainer.val_check_interval=150")
 # model=tiny reaches 0.50 in these steps; with flat local correlation a net stays below 0.2.
-MIN_DELTA_AVG = 0.42
+MIN_DELTA_AVG = 0.47
 
 
 @pytest.mark.slow

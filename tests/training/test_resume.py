@@ -113,3 +113,11 @@ def test_a_run_from_distilled_weights_resumes_with_their_layers(tmp_path):
     resumed = run(tmp_path, NO_SAVING, "resume=auto", "trainer.max_steps=2", base=base)
     net = resumed.lightning_module.net
     assert resumed.global_step == 2 and net.backbone.patch_stem and net.refiner.iterations == [1, 2, 1]
+
+
+def test_a_run_that_trains_only_some_layers_resumes_and_leaves_the_others(tmp_path):
+    only = "train_only=[refiner]", NO_VALIDATION
+    first = run(tmp_path, "trainer.max_steps=1", *only).lightning_module.net
+    second = run(tmp_path, "trainer.max_steps=2", "resume=auto", *only).lightning_module.net
+    changed = {key for key, x in second.state_dict().items() if not torch.equal(x, first.state_dict()[key])}
+    assert {key.partition(".")[0] for key in changed} == {"refiner"}

@@ -1,6 +1,7 @@
-"""Frozen DINOv2 as an addition to the coarsest map of a backbone that is trained already."""
+"""Frozen DINOv2 beside a backbone that is trained already."""
 
 from dataclasses import replace
+from functools import partial
 from typing import Any
 
 import torch.nn.functional as F
@@ -17,7 +18,7 @@ VIT = "body.vit."  # the prefix of the transformer's tensors
 
 
 class DinoJoin(nn.Module):
-    """Add what DINOv2 sees to a map of ``channels``, through a connection that starts at zero.
+    """DINOv2's tokens on the finer cells of a map of ``channels``, with a correction that starts at zero.
 
     The transformer is no part of ``state_dict``: ``build_net`` fills it with its released weights.
     """
@@ -28,16 +29,18 @@ class DinoJoin(nn.Module):
         self.body = body
         self.from_tokens = nn.Conv2d(body.channels, hidden_channels, 1)
         self.from_map = nn.Conv2d(channels, hidden_channels, 1)
-        self.to_map = zero_init(nn.Conv2d(hidden_channels, channels, 1))
+        self.to_map = zero_init(nn.Conv2d(hidden_channels, body.channels, 1))
         self.register_state_dict_post_hook(_leave_out_transformer)
 
-    def forward(self, images: Float[Tensor, "B 3 H W"], level: FeatureLevel) -> Float[Tensor, "B C h w"]:
-        """The map of ``level``, which was computed from ``images`` (RGB in [0, 1]), with the addition."""
+    def forward(self, images: Float[Tensor, "B 3 H W"], level: FeatureLevel) -> FeatureLevel:
+        """Cells of unit length where those of ``level`` are, which is of ``images`` (RGB in [0, 1])."""
         tokens = self.body(pad_to_multiple(self.normalise(images), GRID_STRIDE))
         ratio = level.stride / self.body.stride
         shift = (level.offset - self.body.offset) / self.body.stride
-        semantics = resample(self.from_tokens(tokens), level.map.shape[-2:], ratio, shift)
-        return level.map + self.to_map(F.gelu(semantics + self.from_map(level.map)))
+        on_cells = partial(resample, size=level.map.shape[-2:], ratio=ratio, shift=shift)
+        detail = self.from_map(level.map * level.map.shape[1] ** 0.5)
+        correction = self.to_map(F.gelu(on_cells(self.from_tokens(tokens)) + detail))
+        return replace(level, map=F.normalize((on_cells(tokens) + correction).float(), dim=1))
 
     def weight_target(self) -> WeightTarget:
         """The transformer, in exactly the variant that the connection is trained with."""

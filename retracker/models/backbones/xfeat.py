@@ -15,7 +15,7 @@ from torch import Tensor, nn
 from retracker.models import ops
 from retracker.models.attention import zero_init
 from retracker.models.backbones.backbone import Backbone, WeightTarget, freeze, zero_residual
-from retracker.types import FeatureLevel, FeaturePyramid, LocalFeatures
+from retracker.types import FeaturePyramid, LocalFeatures
 
 STRIDE = 32  # px: XFeat takes images whose sides are multiples of it
 NORM_EPSILON = 1e-5  # InstanceNorm2d's, which XFeat is trained with
@@ -34,7 +34,7 @@ class XFeat(Backbone):
     ``frozen`` keeps XFeat's own weights as they are; with ``lateral`` the levels exchange features. With
     ``separate_fine`` the finest level has two layers of its own, cheap enough to run on a larger image.
     ``patch_stem`` replaces all other layers up to stride 4, XFeat's too, by ``patch_layers``.
-    ``dino`` adds DINOv2's tokens to the coarsest level.
+    ``dino`` gives the pyramid its ``semantic`` map.
     """
 
     strides = (8.0, 4.0, 2.0)
@@ -94,9 +94,6 @@ class XFeat(Backbone):
         mean, gain = normalisation(images)
         image = ops.standardise(images, mean, gain, STRIDE)
         maps = self.maps(image)
-        if self.dino is not None:
-            coarse = FeatureLevel(map=maps[0], stride=self.strides[0], offset=self.offsets[0])
-            maps = self.dino(images, coarse), *maps[1:]
         if self.separate_fine:
             source, multiple = (images, STRIDE) if larger is None else (larger, 2)
             sharp = ops.standardise(source, mean, gain, multiple)
@@ -104,7 +101,8 @@ class XFeat(Backbone):
         pyramid = self.pyramid(maps, images)
         *coarser, fine = pyramid.levels
         fine = replace(fine, stride=fine.stride / zoom, offset=fine.offset / zoom)
-        return replace(pyramid, levels=(*coarser, fine))
+        semantic = None if self.dino is None else self.dino(images, coarser[0])
+        return replace(pyramid, levels=(*coarser, fine), semantic=semantic)
 
     def maps(self, image: Float[Tensor, "B 3 H W"]) -> tuple[Tensor, ...]:
         """The maps of a standardised and padded image, coarse to fine, except a ``separate_fine`` one."""

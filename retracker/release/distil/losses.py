@@ -106,7 +106,8 @@ def clip_losses(student: ReTracker, teacher: ReTracker, clip: Clip, image_size: 
 def trainable_features(student: ReTracker, features: FeaturePyramid) -> FeaturePyramid:
     """Copies of maps that were made in inference mode, and a matching map through which gradients flow."""
     levels = tuple(replace(level, map=level.map.clone()) for level in features.levels)
-    features = replace(features, levels=levels)
+    semantic = features.semantic and replace(features.semantic, map=features.semantic.map.clone())
+    features = replace(features, levels=levels, semantic=semantic)
     return replace(features, matching=student.coarse.encode(features))
 
 

@@ -1,0 +1,33 @@
+# @package _global_
+# The recipe of the weights `dino`: `tiny` stays as it is, and the layers that join DINOv2 to it learn from what needs meaning:
+# long gaps, turning bodies, wide baselines, and model-labelled films (retracker self-train label --frames 64, then labels=).
+defaults:
+  - arena
+  - /dataset@data.train.films: pseudo_labels
+  - override /model: dino
+  - override /transform@data.transform: full
+  - override /loss@module.loss: self_training
+  - _self_
+
+name: dino
+total_steps: 2304
+labels: ${data_root}/self_training
+train_only: [backbone.dino.from_*, backbone.dino.to_map, "*.semantic_*"]
+cache_tokens: true
+cache: {limit_gb: 20}
+data:
+  distinct: 768 # a further pass takes half as long
+  train:
+    films: {root: "${labels}/train"}
+    sprites: {pace: [1.5, 5.0]}
+    arena: {num_frames: 8, pace: [1.0, 4.0]}
+  weights: {films: 6.0, sprites: 4.0, arena: 2.5, clips: 1.0, wide: 1.5, posed: 2.0, moving: 0.2, still: 0.2, long: 0.0, long_arena: 0.0}
+  window: {num_frames: 8, strides: [2, 4, 8]}
+  block: 1
+  transform:
+    transforms:
+      crop: {size: [256, 256], zoom: [1.0, 1.3]}
+      points: {num_points: 96, num_pair_points: 96}
+module:
+  ema_decay: 0.99
+  optimisation: {optimizer: {lr: 1.5e-3}} # for new layers alone
