@@ -4,6 +4,8 @@ import torch
 import torch.nn.functional as F
 from torch import nn
 
+from retracker.geometry.coords import sample_image
+
 
 def best_device() -> str:
     """The name of an NVIDIA GPU if there is one, else of Apple's if it can track, else of the CPU."""
@@ -22,7 +24,7 @@ def has_operators(device: str) -> bool:
     try:
         image = torch.ones(1, 1, 2, 2, device=device)
         F.interpolate(image, (1, 1), mode="bilinear", antialias=True)
-        F.grid_sample(image, image, padding_mode="border", align_corners=False)
+        sample_image(image, image[0])
         torch.linalg.solve_ex(torch.eye(2, device=device), image[0, 0])
         image.nanmedian(-1)
         image.index_copy(0, torch.zeros(1, dtype=torch.long, device=device), image)

@@ -157,9 +157,7 @@ def build_module(cfg: DictConfig, *, fresh: bool, resume: str | None = None) -> 
     check_kinds({"model": type(net), "module": module.func, "loss@module.loss": loss})
     if fresh:
         init_weights(net, cfg)
-    train_only(net, cfg.get("train_only", []))
-    if cfg.get("cache_tokens"):
-        cache_tokens(net, instantiate(cfg.cache))
+    freeze_and_cache(net, cfg)
     choose_kernel(net, cfg.attention)
     encode, follow = cfg.recompute.encode, cfg.recompute.follow
     if isinstance(net, ReTracker):
@@ -174,6 +172,14 @@ def build_module(cfg: DictConfig, *, fresh: bool, resume: str | None = None) -> 
         return module(net=net, net_config=net_config)
     except TypeError as error:  # an unknown key
         raise ValueError(f"module: {error}") from error
+
+
+def freeze_and_cache(net: nn.Module, cfg: DictConfig) -> None:
+    """Apply ``train_only`` and ``cache_tokens``, which the saved configurations of 0.2.0 lack."""
+    if "train_only" in cfg:
+        train_only(net, cfg.train_only)
+    if "cache_tokens" in cfg and cfg.cache_tokens:
+        cache_tokens(net, instantiate(cfg.cache))
 
 
 def configure_net(cfg: DictConfig, *, fresh: bool, resume: str | None) -> dict:

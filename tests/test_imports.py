@@ -45,7 +45,7 @@ TABLE = {
     "host": Rule(set(), set()),
     "moved": Rule(set(), set(), OUTSIDE),
     "defaults": Rule(set(), {"torch"}, OUTSIDE),  # every room may shield its public functions with it
-    "devices": Rule(set(), {"torch"}, OUTSIDE),  # every room may ask it
+    "devices": Rule({"geometry"}, {"torch"}, OUTSIDE),  # every room may ask it
     "geometry": Rule({"types"}, TENSORS, OUTSIDE),
     "media": Rule({"types", "host"}, TENSORS | {"numpy", "av", "cv2", "PIL", "h5py", "tifffile"}),
     "models": Rule({"types", "geometry"}, TENSORS, OUTSIDE),
@@ -122,6 +122,7 @@ TABLE = {
     "training/validation.py": Rule(
         {"types", "metrics", "benchmarks", "tracking", "checkpoint"}, {"torch", "pytorch_lightning"}
     ),
+    "training/token_cache.py": Rule({"data", "models"}, TENSORS | {"numpy"}),
     "training/summary.py": Rule({"media", "visualize"}, {"jinja2", "tensorboard"}),
     "release": Rule(
         {"types", "geometry", "models", "metrics", "media", "data", "benchmarks", "tracking", "training"}

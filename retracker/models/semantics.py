@@ -12,12 +12,12 @@ import torch.nn.functional as F
 from jaxtyping import Bool, Float
 from torch import Tensor, nn
 
-from retracker.geometry.coords import grid_of, patch_offsets
+from retracker.geometry.coords import grid_of, patch_offsets, sample
 from retracker.models import ops
 from retracker.models.attention import full_precision, zero_init
 from retracker.models.coarse import CoarseMatcher
 from retracker.models.refiner import Refiner
-from retracker.types import CellGrid, Estimate, FeaturePyramid, MatchLevel, TrackState
+from retracker.types import CellGrid, Estimate, FeatureLevel, FeaturePyramid, MatchLevel, TrackState
 
 NUM_LOOKS = 2  # of a point: that of its query, and the mean of the remembered ones
 RADIUS = 2  # of the window in which similarity is read around a place, in steps of
@@ -122,12 +122,11 @@ def around(
     similarity: Float[Tensor, "B N looks K"], grid: CellGrid, xy: Float[Tensor, "B N 2"]
 ) -> Float[Tensor, "B N features"]:
     """The similarity at ``xy`` (px), and how its surroundings, the best cell and the mean differ from it."""
-    cell = (xy.detach().float().nan_to_num() - grid.offset) / grid.stride
-    x, y = (cell[:, :, None] + STEP_CELLS * patch_offsets(RADIUS, xy.device)).unbind(-1)
-    places = torch.stack([(2 * x + 1) / grid.columns, (2 * y + 1) / grid.rows], dim=-1) - 1
-    maps = similarity.flatten(0, 1).unflatten(-1, (grid.rows, grid.columns))
-    window = F.grid_sample(maps, places.flatten(0, 1)[:, None], padding_mode="border", align_corners=False)
-    window = window.view(*similarity.shape[:3], -1)
+    offsets = STEP_CELLS * grid.stride * patch_offsets(RADIUS, xy.device)
+    places = xy.detach().float().flatten(0, 1)[:, None] + offsets
+    maps = similarity.flatten(0, 1).unflatten(-1, (grid.rows, grid.columns))  # each point has its own
+    window = sample(FeatureLevel(map=maps, stride=grid.stride, offset=grid.offset), places)
+    window = window.mT.unflatten(0, similarity.shape[:2])  # B N looks P
     centre = window[..., window.shape[-1] // 2, None]
     others = torch.cat([window, similarity.amax(-1, keepdim=True), similarity.mean(-1, keepdim=True)], -1)
     return COSINE_GAIN * torch.cat([centre - 0.5, others - centre], dim=-1).flatten(2)

@@ -217,7 +217,7 @@ def test_a_point_is_expected_to_go_on_unless_it_jumped_or_is_unsure():
     last = Estimate(xy=torch.zeros(1, 3, 2), certainty=certainty, occlusion=-certainty)
     state = SimpleNamespace(last=last, velocity=torch.tensor([[[3.0, -4], [17, 0], [3, -4]]]))
     grid = CellGrid(rows=4, columns=4, stride=8.0, offset=4.0)
-    found = expected(state, grid, RedetectionConfig(max_speed_cells=2))
+    found = expected(state, grid, RedetectionConfig(max_speed_cells=2.0))
     assert found.xy.tolist() == [[[3, -4], [0, 0], [0, 0]]]
 
 
