@@ -223,9 +223,12 @@ def test_the_shipped_nets_load_by_name_are_small_and_described(name, from_hub):
     assert name in (weights / "MODEL_CARD.md").read_text()
 
 
-def test_tiny_tracks_what_it_has_never_seen():
+@pytest.mark.parametrize("name", ["tiny", "dino"])
+def test_the_weights_track_what_they_have_never_seen(name, from_hub):
+    if name == "dino":
+        from_hub("facebook/dinov2-small")
     clip = Synthetic(1, "medium", num_frames=12, num_points=32, size=256, seed=2718281)[0]
-    found = retracker.track(load("tiny"), clip.video, queries_txy(clip))
+    found = retracker.track(load(name), clip.video, queries_txy(clip))
     ours = score_clip(clip, Tracked(tracks=found.tracks, visible=found.visible, confidence=found.confidence))
     unmoved = score_clip(clip, stay(clip.video, queries_txy(clip)))
     for score in ("average_jaccard", "average_pts_within_thresh"):
