@@ -80,9 +80,8 @@ def unused_stem(
     def is_free(name: str) -> bool:
         return all(_inputs_of(out / f"{name}{ending}") in (None, places) for ending in endings)
 
-    return next(
-        name for name in chain([stem], _numbered(stem)) if folded(name) not in taken and is_free(name)
-    )
+    names = chain([stem], _numbered(stem))
+    return next(name for name in names if folded(name) not in taken and is_free(name))
 
 
 def note_inputs(result: Path, inputs: Sequence[Path]) -> None:

@@ -57,8 +57,8 @@ def label_train_compare(arguments: Namespace) -> int:
     workspace = Workspace(arguments.out)
     overrides = workspace.training_overrides(arguments.ckpt, arguments.steps, arguments.seed)
     overrides += training_overrides(arguments.device)
-    # Labelling can take hours: mistakes in the training's settings are reported before it.
     overrides += model_for(arguments.ckpt)
+    # Labelling can take hours: mistakes in the training's settings are reported before it.
     if exit_code := run_command(check_overrides, [*overrides, *arguments.overrides]):
         return exit_code
 

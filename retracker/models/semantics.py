@@ -20,8 +20,8 @@ from retracker.models.refiner import Refiner
 from retracker.types import CellGrid, Estimate, FeatureLevel, FeaturePyramid, MatchLevel, TrackState
 
 NUM_LOOKS = 2  # of a point: that of its query, and the mean of the remembered ones
-RADIUS = 2  # of the window in which similarity is read around a place, in steps of
-STEP_CELLS = 1.5
+RADIUS = 2  # steps: the window in which similarity is read around a place
+STEP_CELLS = 1.5  # cells of one such step
 NUM_FEATURES = NUM_LOOKS * ((2 * RADIUS + 1) ** 2 + 3)
 HIDDEN = 64
 COSINE_GAIN = 4.0  # brings differences of cosines to about unit size
@@ -29,7 +29,7 @@ LOGIT_GAIN = 10.0  # so that a few hundred steps suffice to weigh DINOv2 against
 
 
 class SemanticMatcher(CoarseMatcher):
-    """Cells lose by how much less they are like the point, to DINOv2, than the best one."""
+    """A cell's logit falls with its shortfall: how far DINOv2's cosine there is below the frame's best."""
 
     def add_layers(self) -> None:
         self.semantic_cells = nn.Parameter(torch.zeros(2, NUM_LOOKS, 1))  # of the shortfall, and its square
@@ -81,7 +81,7 @@ class SemanticMatcher(CoarseMatcher):
 
 
 class SemanticRefiner(Refiner):
-    """It starts from how DINOv2's similarity lies around the start, which also judges its result."""
+    """DINOv2's similarity around the start enters the first token, and that at the result its certainty."""
 
     def add_layers(self) -> None:
         self.semantic_token = head(NUM_FEATURES, self.dim)

@@ -27,7 +27,7 @@ from retracker.types import FeaturePyramid, TrackState, where
 
 NUM_CANDIDATES = 16  # cells of a frame at which a lost point's whole template is tried
 SEARCHED_AT_ONCE = 256  # lost points: each is compared with all cells at all angles
-OUT_OF_REACH = 10.0  # what a cell loses for that: more than any sum of cosines
+OUT_OF_REACH = 10.0  # what a cell beyond a point's reach loses: more than any sum of cosines
 
 
 def turn(
@@ -134,7 +134,8 @@ def renew(
         if not tilted.is_empty:
             offsets = turned_offsets(radius, steerer.num_angles, xy.device)[tilted.take(angle)]
             places = tilted.take(xy)[:, None] + level.stride * offsets
-            cells = ops.sample_patches(level, places.flatten(0, 1)[None], 0).float().view(-1, *mean.shape[1:])
+            cells = ops.sample_patches(level, places.flatten(0, 1)[None], 0).float()
+            cells = cells.view(-1, *mean.shape[1:])
             look = tilted.put(look, steerer.steer(cells, index, -tilted.take(angle)))
         means.append(mean + rate * (look - mean))
     return replace(turns, mean=tuple(means))

@@ -76,7 +76,7 @@ def track(  # noqa: PLR0913 -- what is tracked (4), how (9), how much of it and 
 
     ``image_size``, ``group_size``, ``subpixel``, ``max_size``, ``visible_threshold`` and ``config`` are those
     of ``OnlineTracker``. ``points_per_chunk`` limits the points of one pass through the video, as the free
-    memory does anyway; only a GPU rounds otherwise. ``progress`` is called after each frame, ``stop`` before.
+    memory does anyway; it changes at most rounding. ``progress`` is called after each frame, ``stop`` before.
     Once that is True, tracking ends at most two frames later, and what was not tracked has confidence 0.
 
     Raises ValueError for a network that tracks no points, an unknown setting, an undecodable video, a query

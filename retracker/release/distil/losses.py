@@ -106,8 +106,9 @@ def clip_losses(student: ReTracker, teacher: ReTracker, clip: Clip, image_size: 
 def trainable_features(student: ReTracker, features: FeaturePyramid) -> FeaturePyramid:
     """Copies of maps that were made in inference mode, and a matching map through which gradients flow."""
     levels = tuple(replace(level, map=level.map.clone()) for level in features.levels)
-    semantic = features.semantic and replace(features.semantic, map=features.semantic.map.clone())
-    features = replace(features, levels=levels, semantic=semantic)
+    features = replace(features, levels=levels)
+    if features.semantic is not None:
+        features = replace(features, semantic=replace(features.semantic, map=features.semantic.map.clone()))
     return replace(features, matching=student.coarse.encode(features))
 
 
