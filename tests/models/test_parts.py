@@ -1,7 +1,7 @@
 """The parts of the tracker: coarse matcher, choice, memory, refiner."""
 
 from dataclasses import replace
-from types import SimpleNamespace
+from unittest.mock import Mock
 
 import pytest
 import torch
@@ -19,7 +19,7 @@ from retracker.models.ops import attend_to_past, correlation
 from retracker.models.refiner import Refiner, RefinerLevel, fourier
 from retracker.models.tracker import Choice, expected
 from retracker.tracking.config import RedetectionConfig
-from retracker.types import CellGrid, Estimate, FeatureLevel, FeaturePyramid, MatchLevel, Noise
+from retracker.types import CellGrid, Estimate, FeatureLevel, FeaturePyramid, MatchLevel, Noise, TrackState
 
 
 @pytest.fixture(autouse=True)
@@ -215,7 +215,7 @@ def test_a_lost_point_is_redetected_nearby(certainty, near, distant, expected):
 def test_a_point_is_expected_to_go_on_unless_it_jumped_or_is_unsure():
     certainty = torch.tensor([[5.0, 5.0, -5.0]])
     last = Estimate(xy=torch.zeros(1, 3, 2), certainty=certainty, occlusion=-certainty)
-    state = SimpleNamespace(last=last, velocity=torch.tensor([[[3.0, -4], [17, 0], [3, -4]]]))
+    state = Mock(TrackState, last=last, velocity=torch.tensor([[[3.0, -4], [17, 0], [3, -4]]]))
     grid = CellGrid(rows=4, columns=4, stride=8.0, offset=4.0)
     found = expected(state, grid, RedetectionConfig(max_speed_cells=2.0))
     assert found.xy.tolist() == [[[3, -4], [0, 0], [0, 0]]]
