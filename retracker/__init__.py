@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     from retracker.tracking.cotracker import CoTrackerOnlinePredictor, CoTrackerPredictor
     from retracker.tracking.online import OnlineTracker
     from retracker.tracking.queries import Dense, Grid, Mask
-    from retracker.tracking.video import correct, track
+    from retracker.tracking.video import check, correct, track
     from retracker.types import Reason
 
 __all__ = [
@@ -36,6 +36,7 @@ __all__ = [
     "Scale",
     "TrackResult",
     "TrackingConfig",
+    "check",
     "correct",
     "load",
     "match",
@@ -67,6 +68,7 @@ _HOMES = MappingProxyType(
         "Scale": "retracker.media.units",
         "TrackResult": "retracker.results",
         "TrackingConfig": "retracker.tracking.config",
+        "check": "retracker.tracking.video",
         "correct": "retracker.tracking.video",
         "load": "retracker.checkpoint",
         "match": "retracker.matching.matcher",

@@ -57,13 +57,17 @@ def join(
     return Keyframes(**vars(parsed), point=earlier[:, 0].long()), names
 
 
+def online_tracker(args: Namespace, model: nn.Module) -> OnlineTracker:
+    return OnlineTracker(
+        model, **shell.pick(args, "image_size", "group_size", "subpixel", "max_size", "visible_threshold")
+    )
+
+
 def prepare(
     args: Namespace, model: nn.Module, source: FrameSource, keyframes: Keyframes, names: Names
 ) -> tuple[KeyframeTracker, Passes]:
     """Plan the work, and say what it is if that is not obvious. Raises ValueError if it cannot fit."""
-    tracker = OnlineTracker(
-        model, **shell.pick(args, "image_size", "group_size", "subpixel", "max_size", "visible_threshold")
-    )
+    tracker = online_tracker(args, model)
     num_points = keyframes.num_points
     options = {"backward": args.backward, "apart": args.min_distance is not None}
     passes = plan_passes(tracker, source, keyframes, args.points_per_chunk, **options)

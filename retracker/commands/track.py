@@ -2,10 +2,10 @@
 
 from argparse import Namespace
 from collections.abc import Callable, Iterator
-from contextlib import ExitStack, nullcontext, suppress
+from contextlib import AbstractContextManager, ExitStack, nullcontext, suppress
 from dataclasses import replace
 from functools import partial
-from itertools import pairwise
+from itertools import pairwise, takewhile
 from pathlib import Path
 from statistics import median
 from tempfile import TemporaryDirectory
@@ -27,6 +27,7 @@ from retracker.media.camera import open_camera, source_name
 from retracker.media.image import read_mask
 from retracker.media.labels import MIN_CONFIDENCE
 from retracker.media.sources import (
+    Frame,
     FrameSource,
     FrameStream,
     VideoFile,
@@ -42,7 +43,8 @@ from retracker.tracking.cuts import CutFinder
 from retracker.tracking.live import FrameGrabber
 from retracker.tracking.memory import check_room
 from retracker.tracking.queries import Dense, Grid, Layout, Mask
-from retracker.tracking.video import track_passes
+from retracker.tracking.video import read_span, track_passes, way_back_of
+from retracker.tracking.way_back import with_doubt
 from retracker.types import VideoTracks
 
 MAX_PRINTED = 8  # cuts; --scenes lists all
@@ -88,6 +90,7 @@ def check_arguments(args: Namespace) -> None:
     is_camera = any(map(is_live, args.video))
     shell.refuse(
         (args.fps and is_camera, "--fps: is for recordings; a camera's frames are timed as they arrive"),
+        (args.check and is_camera, "--check: is for recordings, which can be read again"),
         (args.spacing is not None and args.mask is None, "--spacing: is for --mask"),
         (
             args.min_confidence is not None and "deeplabcut" not in formats,
@@ -124,6 +127,8 @@ def track_video(args: Namespace, model: nn.Module, given: Video, name: str, stop
         say(f"{num_points} points in {num_frames} frames of {video}, visible in {share:.0%}")
         print_rate(args, source, result)
         print_cuts(result, window)
+        if args.check and result.visible.any():
+            result = run_check(args, model, source, result, stop)
         if isinstance(source, LiveSource):
             say(source.report())
             source = open_frames(source.recording)
@@ -162,9 +167,7 @@ def run_tracker(args: Namespace, model: nn.Module, source: FrameSource, name: st
     queries, names = chosen_queries(args, source)
     keyframes, names = points.join(args, queries, names, source)
     measure.check_angles(args, names, keyframes.num_points)
-    device = next(model.parameters()).device.type
-    precision = torch.autocast(device, dtype=torch.bfloat16) if args.precision == "bf16" else nullcontext()
-    with precision:
+    with chosen_precision(args, model):
         tracker, passes = points.prepare(args, model, source, keyframes, names)
         with shell.progress_bar(f"tracking {name}", passes.steps, "frames", COMPILING) as progress:
             result = track_passes(tracker, source, passes, progress, stop)
@@ -181,6 +184,32 @@ def run_tracker(args: Namespace, model: nn.Module, source: FrameSource, name: st
         fps=result.fps and result.fps / window.stride,
         playback_fps=result.playback_fps and result.playback_fps / window.stride,
     )
+
+
+def chosen_precision(args: Namespace, model: nn.Module) -> AbstractContextManager:
+    device = next(model.parameters()).device.type
+    return torch.autocast(device, dtype=torch.bfloat16) if args.precision == "bf16" else nullcontext()
+
+
+def run_check(
+    args: Namespace, model: nn.Module, source: FrameSource, result: TrackResult, stop: Stop
+) -> TrackResult:
+    """The result after ``--check``; as it was, if that is interrupted."""
+    way_back = way_back_of(result, source)
+    with chosen_precision(args, model), shell.progress_bar("checking", way_back.steps, "frames") as progress:
+
+        def read(span: range) -> Iterator[tuple[int, Frame]]:
+            for numbered in takewhile(lambda _: not stop(), read_span(source, span)):
+                yield numbered
+                progress()
+
+        confirmed = way_back.confirmed(points.online_tracker(args, model), read)
+    if confirmed is None:
+        say("--check was interrupted; the tracks are kept unchecked")
+        return result
+    share = confirmed[result.visible].float().mean().item()
+    say(f"{share:.0%} of the visible positions lead back to their queries; the others' confidence is halved")
+    return with_doubt(result, confirmed)
 
 
 def chosen_queries(

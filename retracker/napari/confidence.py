@@ -1,9 +1,11 @@
-"""Which tracked points count as labels: a threshold that all widgets share, and how to tell them from those
+"""Which tracked points count as labels: settings that all widgets share, and how to tell them from those
 of a person."""
+
+from typing import TypeVar
 
 import numpy as np
 from jaxtyping import Bool, Float
-from magicgui.widgets import Container, FloatSpinBox, Label
+from magicgui.widgets import CheckBox, Container, FloatSpinBox, Label
 from psygnal import Signal
 
 from retracker.media.labels import MIN_CONFIDENCE
@@ -15,25 +17,32 @@ BOX_OPTIONS = {
     "step": 0.05,
     "tooltip": "Tracked points that are less confident are no labels. All of ReTracker's widgets share this.",
 }
+CHECK_OPTIONS = {
+    "text": "check by tracking back",
+    "label": " ",
+    "tooltip": "Halves the confidence of points that do not return, as after a change to another paw.",
+}
 STEPS = 10_000  # a likelihood keeps four decimals of the confidence
 MIXERS = (2**0.5, 3**0.5)  # irrational: no move by whole pixels leaves a checksum as it was
 
+Box = TypeVar("Box", FloatSpinBox, CheckBox)
 
-class Threshold:
-    """The least confidence of a label."""
 
-    changed = Signal(float)
+class Shared:
+    """A setting of all widgets."""
 
-    def __init__(self) -> None:
-        self.value = MIN_CONFIDENCE
+    changed = Signal(object)
+
+    def __init__(self, value: float) -> None:
+        self.value = value
 
     def set(self, value: float) -> None:
         if value != self.value:
             self.value = value
             self.changed.emit(value)
 
-    def show_in(self, box: FloatSpinBox) -> FloatSpinBox:
-        """Let a spin box show and change it."""
+    def show_in(self, box: Box) -> Box:
+        """Let a box show and change it."""
         box.value = self.value
         box.changed.connect(self.set)
         self.changed.connect_setattr(box, "value", maxargs=1)
@@ -41,16 +50,18 @@ class Threshold:
 
 
 # Global, for a reason: napari-deeplabcut builds its tracker itself, and passes it no settings.
-THRESHOLD = Threshold()
+THRESHOLD = Shared(MIN_CONFIDENCE)  # the least confidence of a label
+CHECK = Shared(value=True)  # whether tracks are tracked back
 
 
 class ConfidenceThreshold(Container):
-    """The threshold alone, to be docked beside napari-deeplabcut's Tracking controls."""
+    """The shared settings alone, to be docked beside napari-deeplabcut's Tracking controls."""
 
     def __init__(self) -> None:
         self.min_confidence = THRESHOLD.show_in(FloatSpinBox(**BOX_OPTIONS))
+        self.check = CHECK.show_in(CheckBox(**CHECK_OPTIONS))
         hint = Label(value="Applies the next time you track.", label=" ")
-        super().__init__(widgets=[self.min_confidence, hint])
+        super().__init__(widgets=[self.min_confidence, self.check, hint])
 
 
 def to_likelihood(

@@ -15,7 +15,7 @@ from napari_deeplabcut.tracking.core.data import (
 )
 from napari_deeplabcut.tracking.core.models import TrackingModel, register_backbone
 
-from retracker.napari.confidence import THRESHOLD, to_likelihood
+from retracker.napari.confidence import CHECK, THRESHOLD, to_likelihood
 
 THRESHOLD_MENU = "Plugins > ReTracker > Confidence threshold"
 
@@ -29,6 +29,7 @@ class ReTrackerPoints(TrackingModel):
     info_text = (
         "ReTracker, with the weights that come with it: nothing is downloaded, and it runs on any laptop.\n"
         "Frames need not follow each other in time, but it finds most where little changes in between.\n"
+        "Each track is checked by tracking it back, which finds most changes to another paw or animal.\n"
         "A keypoint gets no label in frames where it is hidden, or less confident than you set in\n"
         f"{THRESHOLD_MENU}."
     )
@@ -53,7 +54,7 @@ class ReTrackerPoints(TrackingModel):
 
         film, xy = tracking.LayerFrames(inputs.video), tracking.to_xy(inputs.keypoints)
         found = tracking.track_points(
-            self.model, film, xy, range(len(film)), progress_callback, stop_callback
+            self.model, film, xy, range(len(film)), progress_callback, stop_callback, check=bool(CHECK.value)
         )
         yx = tracking.to_yx(found.tracks)
         yx[:1] = inputs.keypoints[:, 1:]  # to the bit: else merging reports a conflict with each label

@@ -4,9 +4,9 @@ napari's points are (frame, y, x), with whole numbers at the centres of pixels; 
 whole numbers at their corners.
 """
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import replace
-from itertools import chain
+from itertools import chain, count, takewhile
 from typing import Any
 
 import numpy as np
@@ -19,9 +19,11 @@ from retracker.media.labels import PIXEL_CENTRE
 from retracker.media.sources import FrameArray
 from retracker.tracking.clips import Stretch
 from retracker.tracking.cuts import differ, shared_structure, thumbnail
+from retracker.tracking.fusion import CLICK_PX
 from retracker.tracking.keyframes import Keyframes
 from retracker.tracking.online import OnlineTracker
 from retracker.tracking.queries import inside
+from retracker.tracking.way_back import WayBack, with_doubt
 from retracker.types import FrameTracks, Tracks
 
 FAR_APART = 0.65  # shared structure of two frames; fast pans stay above it
@@ -71,28 +73,53 @@ def track_points(
     numbers: Sequence[int],
     progress: Callable[[int, int], None],
     stop: Callable[[], bool],
+    *,
+    check: bool = False,
 ) -> Tracks:
     """Find points, given in the first of some frames (raster px), in all of them, one after another.
 
     ``numbers`` say which frames of the video, in any order. A frame that is far apart from the one before is
     also matched with the first. Points go on from their matches if these are more confident, and are hidden
     from there until they are found confidently. Points outside the frame are hidden everywhere.
-    ``progress`` gets the frames done and their total; once ``stop`` returns True, the tracks end.
+    With ``check``, the tracks are then tracked back, as by ``retracker.check``; where most points jump,
+    no way leads back, and their matches count as keyframes.
+    ``progress`` gets the frames done and their total; once ``stop`` returns True, the tracks end, unchecked.
     """
-    frames, tracker, hidden = FrameArray(film), OnlineTracker(model), torch.zeros(len(xy))
+    frames = FrameArray(film)
+    tracker = OnlineTracker(model)
+    done = count(1)
+
+    def read(span: range) -> Iterator[tuple[int, Tensor]]:
+        for t in takewhile(lambda _: not stop(), span):
+            yield t, frames.read([numbers[t]])[0]
+            progress(next(done), len(numbers) * (2 if check else 1))
+
+    tracks, is_matched = follow_across_jumps(tracker, read(range(len(numbers))), xy)
+    if not check:
+        return tracks
+    confirmed = WayBack(tracks, is_matched, frames.size(), both_ways=False).confirmed(tracker, read)
+    return tracks if confirmed is None else with_doubt(tracks, confirmed)
+
+
+def follow_across_jumps(
+    tracker: OnlineTracker, frames: Iterable[tuple[int, Tensor]], xy: Float[Tensor, "N 2"]
+) -> tuple[Tracks, Bool[Tensor, "T N"]]:
+    """The tracks of ``track_points``, and where they are at their queries or, after a jump, at a match."""
+    hidden = torch.zeros(len(xy))
     answers, lost = [Tracks(tracks=xy, visible=hidden.bool(), confidence=hidden)], hidden.bool()
-    for done, number in enumerate(numbers, start=1):
-        if stop():
-            break
-        frame = frames.read([number])[0]
-        if done == 1:
+    matched = [xy]
+    for t, frame in frames:
+        if t == 0:
             first = before = frame
             asked = rows = inside(xy, (frame.shape[-2], frame.shape[-1])).nonzero()[:, 0]  # rows: by id
             tracker.add_queries(xy[asked])
+        matched.append(torch.full_like(xy, torch.nan) if t else xy)
         jumped = asked[far_apart(before, frame, answers[-1].tracks[asked])]
         if len(jumped):
-            matches = match(model, first, frame, xy[jumped])
+            matches = match(tracker.model, first, frame, xy[jumped])
             matches, lost[jumped] = matches[matches.confidence > tracker.config.cuts.return_confidence], True
+            if 2 * len(jumped) >= len(asked):  # else the film goes on, and a limb has only moved fast
+                matched[-1][jumped[matches.index]] = matches.points_b
             rows = torch.cat([rows, jumped[matches.index]])
             found = step_with_matches(tracker, frame, matches, rows)
         else:
@@ -102,9 +129,9 @@ def track_points(
             getattr(here, name)[rows[found.ids]] = getattr(found, name)
         lost, before = lost & (here.confidence <= tracker.config.cuts.return_confidence), frame
         answers.append(replace(here, visible=here.visible & ~lost))
-        progress(done, len(numbers))
     given, *others = answers
-    return given.map(lambda *parts: torch.stack(parts)[1:], *others)
+    tracks = given.map(lambda *parts: torch.stack(parts)[1:], *others)
+    return tracks, (tracks.tracks - torch.stack(matched)[1:]).norm(dim=-1) < CLICK_PX
 
 
 def track_keyframes(

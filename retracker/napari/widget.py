@@ -9,6 +9,7 @@ from typing import Any
 import pandas as pd
 import torch
 from magicgui.widgets import (
+    CheckBox,
     ComboBox,
     Container,
     FloatSpinBox,
@@ -27,7 +28,7 @@ from qtpy.QtCore import QObject, Signal
 from retracker.checkpoint import load
 from retracker.devices import best_device
 from retracker.napari import point_tables
-from retracker.napari.confidence import BOX_OPTIONS, THRESHOLD
+from retracker.napari.confidence import BOX_OPTIONS, CHECK, CHECK_OPTIONS, THRESHOLD
 from retracker.napari.layers import place_of, show_paths, show_points
 from retracker.napari.point_tables import (
     POSITION,
@@ -53,6 +54,7 @@ class TrackRequest:
     table: pd.DataFrame  # of the layer, when tracking starts
     tasks: list[Task]
     weights: str
+    check: bool
 
 
 class _Progress(QObject):
@@ -78,13 +80,14 @@ class TrackPoints(Container):
         self.direction = ComboBox(choices=[FORWARD, BACKWARD, BOTH], label="direction")
         self.frames = SpinBox(value=100, min=1, max=10**6, label="frames", tooltip="At most, each way")
         self.min_confidence = THRESHOLD.show_in(FloatSpinBox(**BOX_OPTIONS))
+        self.check = CHECK.show_in(CheckBox(**CHECK_OPTIONS))
         self.start = PushButton(text="Track")
         self.halt = PushButton(text="Stop", enabled=False)
         self.bar = ProgressBar(label=" ")
         self.status = Label(label=" ", value="Add points to a frame, then track them.")
         buttons = Container(widgets=[self.start, self.halt], layout="horizontal", labels=False, label=" ")
         settings = [self.film, self.points, self.weights, self.direction, self.frames, self.min_confidence]
-        super().__init__(widgets=[*settings, buttons, self.bar, self.status])
+        super().__init__(widgets=[*settings, self.check, buttons, self.bar, self.status])
         self.start.changed.connect(lambda _: self.track())
         self.halt.changed.connect(lambda _: self._stop.set())
         self.points.changed.connect(self._redraw)
@@ -133,7 +136,14 @@ class TrackPoints(Container):
         tasks = tasks or point_tables.plan_tracking(table, start, reach[start], self.min_confidence.value)
         if not tasks:
             raise ValueError(f"{points.name}: none of its points in frame {start} lies in {film.name}.")
-        return TrackRequest(film=film, points=points, table=table, tasks=tasks, weights=self.weights.value)
+        return TrackRequest(
+            film=film,
+            points=points,
+            table=table,
+            tasks=tasks,
+            weights=self.weights.value,
+            check=self.check.value,
+        )
 
     def _reach(self, start: int, film: Image) -> range:
         """The frames that the chosen direction and number cover."""
@@ -145,7 +155,7 @@ class TrackPoints(Container):
         """The rows that were tracked. Not in the window's thread: it may take minutes."""
         if job.weights not in self._models:
             self._models[job.weights] = load(job.weights).to(best_device())
-        total = sum(map(_num_steps, job.tasks))
+        total = sum(_num_steps(task, check=job.check) for task in job.tasks)
         done = count(1)
 
         def progress(*_: int) -> None:
@@ -154,7 +164,7 @@ class TrackPoints(Container):
         film = LayerFrames(frames_of(job.film))
         tables = [job.table[:0]]
         for task in job.tasks:
-            tables += _track(self._models[job.weights], film, task, progress, self._halted)
+            tables += _track(self._models[job.weights], film, task, progress, self._halted, check=job.check)
             if self._halted():  # its corrections are still to be tracked
                 break
             tables.append(point_tables.as_tracked(task.queries))
@@ -236,6 +246,8 @@ def _track(
     task: Task,
     progress: Callable[..., None],
     stop: Callable[[], bool],
+    *,
+    check: bool,
 ) -> Iterator[pd.DataFrame]:
     """The rows that a task gives."""
     queries, frames = task
@@ -243,7 +255,7 @@ def _track(
     if queries["track"].is_unique:
         for way in _ways(task):
             yield table_of_tracks(
-                track_points(model, film, to_xy(positions), way, progress, stop), way, queries
+                track_points(model, film, to_xy(positions), way, progress, stop, check=check), way, queries
             )
     else:
         keyframes = to_keyframes(positions, queries["track"].factorize()[0])
@@ -259,8 +271,8 @@ def _ways(task: Task) -> list[range]:
     return [way for way in ways if len(way) > 1]
 
 
-def _num_steps(task: Task) -> int:
-    """How many frames are looked at; between keyframes, that is twice."""
+def _num_steps(task: Task, *, check: bool) -> int:
+    """How many frames are looked at; for a check and between keyframes, that is twice."""
     if task.queries["track"].is_unique:
-        return sum(map(len, _ways(task)))
+        return sum(map(len, _ways(task))) * (2 if check else 1)
     return len(task.frames) + int(task.queries["frame"].max()) - task.frames.start + 1

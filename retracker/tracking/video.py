@@ -3,6 +3,7 @@
 import warnings
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 from typing import Any, TypeVar
 from unicodedata import normalize
@@ -24,9 +25,10 @@ from retracker.tracking.memory import check_room
 from retracker.tracking.online import OnlineTracker
 from retracker.tracking.passes import Passes, plan_passes
 from retracker.tracking.queries import Layout, parse_queries
+from retracker.tracking.way_back import WayBack, with_doubt
 from retracker.types import Queries
 
-__all__ = ["ClipTracker", "correct", "read_span", "track", "track_passes"]
+__all__ = ["ClipTracker", "check", "correct", "read_span", "track", "track_passes"]
 
 # To track backward, so many frames are read at a time, or as many as fit in so many bytes.
 READ_BACK = 32
@@ -144,6 +146,36 @@ def correct(
         if getattr(mended, name) is not None:
             getattr(mended, name)[frames.start : frames.stop, column] = values[:, 0]
     return replace(mended, queries=keyframes.first_queries(), keyframes=keyframes.table())
+
+
+@usual_defaults()
+def check(
+    model: nn.Module, video: Tensor | np.ndarray | str | Path | Sequence, result: TrackResult, **options: Any
+) -> TrackResult:
+    """Track a result back to its queries, and halve its confidence wherever it does not lead there.
+
+    This finds most points that have changed to a look-alike, such as another paw or another fish, which the
+    confidence alone does not show. Positions and visibility stay as they are. It costs as much as tracking
+    six times as many points. ``options`` are those of ``OnlineTracker``.
+
+    Raises ValueError for another video.
+    """
+    source = source_of(result, video)
+    confirmed = way_back_of(result, source).confirmed(
+        OnlineTracker(model, **options), partial(read_span, source)
+    )
+    assert confirmed is not None
+    return with_doubt(result, confirmed)
+
+
+def way_back_of(result: TrackResult, source: FrameSource) -> WayBack:
+    """The check of a result whose frames are those of ``source``."""
+    keyframes = keyframes_of(result)
+    rows = (keyframes.frame - source.window.start) // source.window.stride
+    is_tracked = rows < len(result.tracks)  # tracking may have been stopped
+    given = torch.zeros_like(result.visible)
+    given[rows[is_tracked], keyframes.point[is_tracked]] = True
+    return WayBack(result, given, source.size())
 
 
 def read_span(source: FrameSource, span: range) -> Iterator[tuple[int, Frame]]:

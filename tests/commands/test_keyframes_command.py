@@ -40,6 +40,21 @@ def test_named_points_keep_a_distance_on_request(run):
     assert read_tracks("a/clip_tracks.npz").visible.sum(1).tolist() == [2, 1, 1]
 
 
+def test_a_check_changes_only_the_confidence_and_knows_the_frames_of_a_window(run, capsys):
+    line = "track clip.mp4 --points 1,20,30;3,30,40 --start 1 --stride 2 --visible-threshold 0 --save npz"
+    assert run(f"{line} --out a") == run(f"{line} --check --out b") == 0
+    plain, checked = (read_tracks(f"{folder}/clip_tracks.npz") for folder in "ab")
+    assert "lead back to their queries" in capsys.readouterr().out
+    assert checked.tracks.equal(plain.tracks)
+    assert ((checked.confidence == plain.confidence) | (checked.confidence == plain.confidence / 2)).all()
+    assert checked.confidence[[0, 1], [0, 1]].tolist() == [1, 1]
+
+
+def test_a_camera_cannot_be_checked(run, capsys):
+    assert run("track 0 --check") == 2
+    assert "--check: is for recordings" in capsys.readouterr().err
+
+
 def test_a_grid_that_cannot_fit_is_refused_in_one_line(run, capsys):
     assert run("track clip.mp4 --grid 1000000") == 2
     [line] = capsys.readouterr().err.splitlines()

@@ -7,11 +7,11 @@ import torch
 
 from retracker.checkpoint import load
 from retracker.napari.tracking import LayerFrames, far_apart, to_xy, to_yx, track_points
-from retracker.tracking.video import track
+from retracker.tracking.video import check, track
 
 
-def follow(model, video, xy, numbers, progress=lambda *_: None, stop=lambda: False):
-    return track_points(model, LayerFrames(video), xy, numbers, progress, stop)
+def follow(model, video, xy, numbers, progress=lambda *_: None, stop=lambda: False, **options):
+    return track_points(model, LayerFrames(video), xy, numbers, progress, stop, **options)
 
 
 def test_whole_numbers_are_centres_of_pixels_in_napari_and_corners_here():
@@ -55,6 +55,25 @@ def test_points_are_followed_as_by_track(model, film, backward):
     found = follow(model, film, xy, numbers)
     for name in ("tracks", "visible", "confidence"):
         assert torch.equal(getattr(found, name), getattr(expected, name))
+
+
+def test_points_are_checked_as_by_check(model, film):
+    xy = torch.tensor([[20.5, 30.0], [40.0, 11.25], [3.0, 60.0]])
+    expected = check(model, film, track(model, film, torch.cat([torch.zeros(3, 1), xy], dim=-1)))
+    reports = []
+    found = follow(model, film, xy, range(5), lambda *n: reports.append(n), check=True)
+    assert torch.equal(found.confidence, expected.confidence)
+    assert reports == [(done, 10) for done in range(1, 11)]
+
+
+def test_a_check_does_not_doubt_points_for_a_jump_of_the_camera():
+    net, photo = load("tiny"), skimage.data.astronaut()[::2, ::2]
+    net.image_size, turned = 192, photo[::-1, ::-1]
+    film = np.stack([photo, np.roll(photo, 2, axis=1), turned, np.roll(turned, 3, axis=1)])
+    xy = torch.tensor([[102.0, 51.0], [84.0, 174.0]])
+    plain, checked = (follow(net, film, xy, range(4), check=wanted) for wanted in (False, True))
+    assert checked.visible.all()
+    assert torch.equal(checked.confidence, plain.confidence)
 
 
 def test_frames_that_do_not_belong_together_are_matched_and_tracked_on():

@@ -62,11 +62,8 @@ def _add_batches(parser: OneLineParser) -> None:
     add("--group-size", type=int, metavar="N", help=batch)
 
 
-def parse_track(argv: Sequence[str] | None) -> argparse.Namespace:
-    parser = OneLineParser(prog="retracker track", description="Track points through videos.")
+def _add_queries(parser: OneLineParser) -> None:
     add = parser.add_argument
-    add("video", nargs="+", help="a video, a folder or pattern of frames or videos, a camera's number, a URL")
-
     points = parser.add_mutually_exclusive_group().add_argument
     queries = ".csv of rows t,x,y; .npz of tracks; labels of DeepLabCut, SLEAP, napari, Fiji or Tracker"
     points("--queries", type=Path, metavar="FILE", help=queries)
@@ -78,10 +75,18 @@ def parse_track(argv: Sequence[str] | None) -> argparse.Namespace:
     add("--spacing", type=int, metavar="PX", help=f"between points in a mask (default: {DEFAULT_SPACING})")
     add("--names", metavar="A,B,...", help="names of the queries; those of one name are keyframes of a point")
     add("--min-distance", type=float, metavar="PX", help="no two named points are visible within PX pixels")
+
+
+def parse_track(argv: Sequence[str] | None) -> argparse.Namespace:
+    parser = OneLineParser(prog="retracker track", description="Track points through videos.")
+    add = parser.add_argument
+    add("video", nargs="+", help="a video, a folder or pattern of frames or videos, a camera's number, a URL")
+    _add_queries(parser)
     add_measuring(parser)
     add("--grid-frame", type=int, metavar="T", help="the frame of a grid or a mask (default: the first)")
 
     add("--backward", action="store_true", help="also track backward from each query")
+    add("--check", action="store_true", help="track back, and halve the confidence of what does not return")
     add("--scenes", action="store_true", help="track nothing; list the scenes between hard cuts")
     _add_frames(parser)
     add("--max-size", type=int, metavar="N", help="longest frame side for refinement and drawing")

@@ -1,0 +1,144 @@
+"""Finished tracks are checked by tracking them back: a point that has changed places does not return.
+
+1. Stations: a point's keyframes, and one frame in every few in which it is visible.
+2. Probes: at each station the point is taken anew where it is, and tracked back past some earlier stations.
+3. Vote: a station is confirmed if most of the probes that pass through it go on to a confirmed one.
+
+This is the forward-backward error (Kalal et al. 2010) in overlapping pieces, so that time grows with the
+video's length and not with its square. Hidden frames have no stations, so probes outlast any occlusion.
+"""
+
+from collections.abc import Callable, Iterable
+from dataclasses import replace
+from math import sqrt
+from typing import TypeVar
+
+import torch
+import torch.nn.functional as F
+from jaxtyping import Bool, Float
+from torch import Tensor
+
+from retracker.media.resizing import Size
+from retracker.media.sources import Frame
+from retracker.tracking.fusion import CLICK_PX, SAME_PLACE
+from retracker.tracking.online import OnlineTracker
+from retracker.tracking.queries import inside
+from retracker.types import Tracks
+
+SPACING = 6  # frames that share a station
+REACH = 6  # earlier stations that a probe visits; about so many probes of a point are tracked at once
+QUORUM = 2 / 3  # where legs meet, about half of the probes follow each of them
+DOUBT = 0.5  # factor on the confidence of what is not confirmed: about half of that is right all the same
+POINTS_PER_PASS = 512
+
+AnyTracks = TypeVar("AnyTracks", bound=Tracks)
+Reader = Callable[[range], Iterable[tuple[int, Frame]]]  # yields the numbered frames of a span, in its order
+
+
+class WayBack:
+    """The check of some tracks (T N) of frames of ``size``; ``given`` marks their keyframes.
+
+    Each pass goes through all frames once. What follows a keyframe is tracked backward, and with
+    ``both_ways`` what precedes one forward; a position is confirmed if it leads to any of them.
+    """
+
+    def __init__(
+        self, tracks: Tracks, given: Bool[Tensor, "T N"], size: Size, *, both_ways: bool = True
+    ) -> None:
+        self._xy = tracks.tracks.float()
+        self._given = given
+        self._seen = tracks.visible & inside(self._xy.flatten(0, 1), size).view_as(given)
+        self._radius = max(CLICK_PX, SAME_PLACE * sqrt(size[0] * size[1]))
+        forward = range(len(given))
+        self._passes: list[tuple[slice, range, Tensor]] = []
+        for start in range(0, given.shape[1], POINTS_PER_PASS):
+            points = slice(start, start + POINTS_PER_PASS)
+            for times in (forward, forward[::-1]) if both_ways else (forward,):
+                starts = probe_starts(self._seen[times, points], given[times, points])
+                if starts.any():
+                    self._passes.append((points, times, starts))
+
+    @property
+    def steps(self) -> int:
+        """How many frames are read."""
+        return len(self._passes) * len(self._given)
+
+    def confirmed(self, tracker: OnlineTracker, read: Reader) -> Bool[Tensor, "T N"] | None:
+        """The positions that lead to a keyframe. None if ``read`` ends early, as it does to stop the work."""
+        confirmed = self._given.clone()
+        for points, times, starts in self._passes:
+            given = self._given[times, points]
+            frames = (frame for _, frame in read(times[::-1]))
+            meets = run_probes(tracker, frames, self._xy[times, points], starts, given, self._radius)
+            if meets is None:
+                return None
+            confirmed[times, points] |= vote(meets, starts, given)
+        return confirmed & self._seen
+
+
+def with_doubt(tracks: AnyTracks, confirmed: Bool[Tensor, "T N"]) -> AnyTracks:
+    """The tracks, less confident where they are visible but not confirmed."""
+    is_doubtful = tracks.visible & ~confirmed
+    return replace(tracks, confidence=torch.where(is_doubtful, DOUBT * tracks.confidence, tracks.confidence))
+
+
+def probe_starts(seen: Bool[Tensor, "T N"], given: Bool[Tensor, "T N"]) -> Bool[Tensor, "T N"]:
+    """After a point's first keyframe: where it is last seen in each few frames, and before each keyframe."""
+    candidates = seen & ~given & (given.cumsum(0) > 0)
+    starts = torch.zeros_like(given)
+    is_covered = given.new_zeros(given.shape[1])
+    for t in reversed(range(len(given))):
+        starts[t] = candidates[t] & ~is_covered
+        is_covered = (is_covered | starts[t]) & ~given[t] & (t % SPACING != 0)
+    return starts
+
+
+def run_probes(
+    tracker: OnlineTracker,
+    frames: Iterable[Frame],
+    xy: Float[Tensor, "T N 2"],
+    starts: Bool[Tensor, "T N"],
+    given: Bool[Tensor, "T N"],
+    radius: float,
+) -> Bool[Tensor, "T N probes"] | None:
+    """Which probes are on their point's track in each frame; ``frames`` come from the last to the first.
+
+    Probe 0 of a frame is that of the next station, probe 1 that of the station after it, and so on.
+    None if frames are missing.
+    """
+    is_station = starts | given
+    next_station = is_station.cumsum(0) - is_station.long()
+    birth, point = starts.flip(0).nonzero().T  # by id: in the order in which the tracker gets them
+    own_station = next_station.flip(0)[birth, point]
+    meets = given.new_zeros(*given.shape, REACH + 1)
+    tracker.reset()
+    t = len(xy)
+    for frame in frames:
+        t -= 1
+        tracker.add_queries(xy[t, starts[t]])
+        found = tracker.step(frame)
+        points = point[found.ids]
+        passed = own_station[found.ids] - next_station[t, points]
+        meets[t, points, passed] = (found.tracks - xy[t, points]).norm(dim=-1) < radius
+        has_arrived = given[t, points] | (is_station[t, points] & (passed == REACH))
+        tracker.remove_queries(found.ids[has_arrived])
+    return meets if t == 0 else None
+
+
+def vote(
+    meets: Bool[Tensor, "T N probes"], starts: Bool[Tensor, "T N"], given: Bool[Tensor, "T N"]
+) -> Bool[Tensor, "T N"]:
+    """The confirmed stations, and the frames before each in which its probe is on the track."""
+    is_station = starts | given
+    holds = torch.zeros_like(given)
+    gets_home = meets.new_zeros(meets.shape[1:])  # the probe meets a confirmed station before this frame
+    for t in range(len(given)):
+        voters = meets[t, :, :REACH]  # the last probe ends here
+        ayes = voters & gets_home[:, :REACH]
+        holds[t] = given[t] | (ayes.any(-1) & (ayes.sum(-1) >= QUORUM * voters.sum(-1)))
+        after_station = F.pad((gets_home | (meets[t] & holds[t, :, None]))[:, 1:], (0, 1))
+        gets_home = torch.where(is_station[t, :, None], after_station, gets_home)
+
+    for t in reversed(range(len(given) - 1)):
+        holds[t] = torch.where(is_station[t], holds[t], holds[t + 1])
+    return given | (holds & meets[..., 0])
