@@ -25,7 +25,17 @@ WIDTH = 100  # longer signatures get one argument per line
 # A name without a module is one of ``retracker.__all__``. Those that are not listed go into a last section.
 SECTIONS = {
     "Loading weights": ["load"],
-    "Tracking videos": ["track", "correct", "Grid", "Mask", "Dense", "TrackResult", "Reason", "read_tracks"],
+    "Tracking videos": [
+        "track",
+        "correct",
+        "check",
+        "Grid",
+        "Mask",
+        "Dense",
+        "TrackResult",
+        "Reason",
+        "read_tracks",
+    ],
     "Labels of other programs": ["read_labels", "Labels"],
     "Measuring": [
         "measure",
