@@ -120,6 +120,15 @@ def test_pictures_of_matches_of_namesakes_are_kept(run):
     assert written() == ["a_b_2_matches.png", "a_b_matches.png"]
 
 
+def test_a_deleted_picture_of_matches_leaves_its_name_to_the_next_pair(run):
+    copy("a.png", "other/a.png")
+    assert run("match a.png b.png --grid 2 --no-rectify --save png") == 0
+    Path("out/a_b_matches.png").unlink()
+    for _ in range(2):
+        assert run("match other/a.png b.png --grid 2 --no-rectify --save png,npz") == 0
+    assert written() == ["a_b_matches.npz", "a_b_matches.png"]
+
+
 def test_measurements_of_namesakes_are_kept(run):
     assert run(f"track clip.mp4 {QUICK} --save npz") == 0
     copy("out/clip_tracks.npz", "day2/clip_tracks.npz")

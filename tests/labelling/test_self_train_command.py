@@ -9,6 +9,7 @@ from small_training import CHECKED
 from retracker.__main__ import main
 from retracker.checkpoint import load
 from retracker.commands.arguments.self_train import TEACHERS
+from retracker.commands.self_train import model_for
 from retracker.labelling.teachers import teacher_names
 from retracker.media.image import write_image
 from tests.labelling.toys import film, pan
@@ -103,3 +104,8 @@ def test_no_default_teacher_votes_twice():
     own = [name for name in teacher_names(TEACHERS) if name.startswith("tiny")]
     sizes = {int(name.partition("@")[2] or load("tiny").image_size) for name in own}
     assert len(sizes) == len(own) == 2
+
+
+@pytest.mark.parametrize(("ckpt", "overrides"), [("tiny", []), ("dino", ["model=dino"])])
+def test_weights_are_trained_with_the_model_that_fits_them(ckpt, overrides):
+    assert model_for(ckpt) == overrides

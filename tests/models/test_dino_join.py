@@ -114,6 +114,17 @@ def test_cached_tokens_are_computed_once_for_each_clip(dino, sample, tmp_path):
     torch.testing.assert_close(found[2], expected, atol=1e-2, rtol=0)
 
 
+@torch.no_grad()
+def test_tokens_are_cached_for_the_weights_that_a_resumed_run_loads_late(dino, sample, tmp_path):
+    images = sample.video[:1, :, :32, :32] / 255
+    resumed = deepcopy(dino)
+    for net in (dino, resumed):
+        cache_tokens(net, DiskCache(str(tmp_path / "tokens"), limit_gb=1))
+    resumed.backbone.dino.body.vit.norm.bias += 1
+    first, second = (net.backbone.dino.body(images) for net in (dino, resumed))
+    assert not torch.equal(first, second)
+
+
 def test_pretrained_names_the_transformers_weights(dino, released, tmp_path):
     other = {key: value + 1 for key, value in released.items()}
     save_file(other, tmp_path / "mine.safetensors")
