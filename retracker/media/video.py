@@ -27,6 +27,7 @@ from torch import Tensor
 
 from retracker.media.files import existing_file, replacing
 from retracker.media.image import sample_frames, to_bytes, value_range
+from retracker.media.seeking import SeekTable, known_video
 from retracker.media.timing import is_same_rate, stored_slowdown
 
 SQUARE = Fraction(1)  # the width of a pixel by its height
@@ -83,12 +84,13 @@ def read_video(path: str | Path, max_frames: int | None = None) -> tuple[UInt8[T
 def read_frames(path: str | Path, frames: Sequence[int]) -> UInt8[Tensor, "T 3 H W"]:
     """Read some frames of a video, in the order given: those that ``read_video`` gives under these numbers.
 
-    Seeks to the key frame before them if the file numbers its frames reliably, else decodes from the start.
+    Seeks to the key frame before them if the file numbers its frames reliably, or if they were decoded
+    before. Else it decodes from the start.
     """
     wanted, last = set(frames), max(frames)
     found = _frames_from_key(path, wanted) if min(wanted) > SEEK_BEHIND else {}
     if len(found) < len(wanted):
-        found = {t: frame for t, frame in enumerate(islice(iterate_video(path), last + 1)) if t in wanted}
+        found = _frames_from_start(path, wanted)
     if len(found) < len(wanted):
         raise ValueError(f"{path}: ends before frame {last}")
     return torch.stack([found[t] for t in frames])
@@ -267,7 +269,7 @@ def _presentation_times(stream: av.VideoStream, packets: Sequence[_Packet]) -> l
         stream.codec_context.name in ONE_FRAME_A_PACKET
         and len(set(pts)) == len(packets)
         and dts == sorted(dts)  # else another recording begins
-        and not (stream.container.format.name == "avi" and stream.codec_context.has_b_frames)
+        and not _stores_only_order(stream)
     )
     return sorted(pts) if known else []
 
@@ -283,12 +285,13 @@ def _frames_from_key(path: str | Path, wanted: set[int]) -> dict[int, UInt8[Tens
     colours = VideoReformatter()
     with _open(path) as (container, stream), suppress(av.error.FFmpegError):
         stream.thread_type = "AUTO"
-        packets = _packets(container.demux(stream))
-        times = _presentation_times(stream, packets)
-        if max(wanted) >= len(times) or not packets[0].is_key or packets[0].pts != times[0]:
+        known = known_video(Path(path))
+        table = known.table or _table_of_packets(stream, _packets(container.demux(stream)))
+        known.learn(table)
+        times = table.times
+        if max(wanted) >= len(times):
             return {}
-        keys = {packet.pts for packet in packets if packet.is_key}
-        first = max(t for t in range(min(wanted) + 1) if times[t] in keys)
+        first = table.key_before(min(wanted))
         container.seek(times[first], stream=stream)
         decoded = container.decode(stream)  # earlier ones belong to the pictures before
         later = (frame for frame in decoded if frame.pts is None or frame.pts >= times[first])
@@ -302,6 +305,35 @@ def _frames_from_key(path: str | Path, wanted: set[int]) -> dict[int, UInt8[Tens
             if t == max(wanted):
                 break
     return found
+
+
+def _table_of_packets(stream: av.VideoStream, packets: Sequence[_Packet]) -> SeekTable:
+    times = _presentation_times(stream, packets)
+    if not times or packets[0].pts != times[0]:
+        return SeekTable()
+    keys = {packet.pts for packet in packets if packet.is_key}
+    return SeekTable.of([(time, time in keys) for time in times])
+
+
+def _frames_from_start(path: str | Path, wanted: set[int]) -> dict[int, UInt8[Tensor, "3 H W"]]:
+    """The wanted frames that the video has. The key frames on the way are remembered."""
+    found: dict[int, Tensor] = {}
+    colours = VideoReformatter()
+    passed: list[tuple[int | None, bool]] = []
+    for t, (stream, frame, repeated) in enumerate(islice(_decode(path), max(wanted) + 1)):
+        is_timed = not (repeated or frame.is_corrupt or _stores_only_order(stream))
+        passed.append((frame.pts if is_timed else None, frame.key_frame))
+        if t in wanted:
+            found[t] = _to_tensor(frame, colours, path)
+    known = known_video(Path(path))
+    if known.table is not None:  # else the packets, which tell of the whole video, are asked first
+        known.learn(SeekTable.of(passed))
+    return found
+
+
+def _stores_only_order(stream: av.VideoStream) -> bool:
+    """Whether frames are shown in another order than the file's, which does not say when."""
+    return stream.container.format.name == "avi" and bool(stream.codec_context.has_b_frames)
 
 
 def _decode(path: str | Path) -> Generator[Decoded, None, None]:

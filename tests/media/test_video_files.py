@@ -341,8 +341,27 @@ def test_frames_late_in_a_video_are_those_of_the_whole(tmp_path, monkeypatch, na
     whole = read_video(path)[0]
     monkeypatch.setattr(video_module, "SEEK_BEHIND", 0)
     if seeks:  # decoding from the start is then an error
-        monkeypatch.setattr(video_module, "iterate_video", lambda _: pytest.fail("decoded from the start"))
-    for frames in ([41, 40, 45], [39], [19, 21], [89, 60], [3], [88, 88]):
-        assert torch.equal(read_frames(path, frames), whole[list(frames)]), frames
+        monkeypatch.setattr(video_module, "_decode", lambda _: pytest.fail("decoded from the start"))
     if seeks is False:
         assert video_module._frames_from_key(path, {60}) == {}
+    for frames in ([41, 40, 45], [39], [19, 21], [89, 60], [3], [88, 88]):
+        assert torch.equal(read_frames(path, frames), whole[list(frames)]), frames
+
+
+@pytest.mark.parametrize("encoding", ["B frames", "vp8", "mpeg4", "mpeg4 with B frames"])
+def test_a_video_that_is_read_backward_is_gone_through_only_once(tmp_path, monkeypatch, encoding):
+    name, film, *_ = ENCODINGS[encoding]
+    path = encode(tmp_path / name, (*film, numbered(90)))
+    whole = read_video(path)[0]
+    assert torch.equal(read_frames(path, range(80, 90)), whole[80:])
+    for function in ("_decode", "_packets"):
+        monkeypatch.setattr(video_module, function, lambda _: pytest.fail("went through it again"))
+    for start in range(72, 31, -8):
+        assert torch.equal(read_frames(path, range(start, start + 8)), whole[start : start + 8])
+
+
+def test_a_video_that_was_replaced_is_read_anew(tmp_path):
+    for length, group in ((50, "20"), (90, "33")):
+        path = encode(tmp_path / "a.mp4", ("libx264", "yuv420p", {"g": group}, numbered(length)))
+        found = video_module._frames_from_key(path, {length - 1})
+        assert numbers(found[length - 1][None]) == [length - 1]

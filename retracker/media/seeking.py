@@ -1,0 +1,51 @@
+"""Where a video's key frames are. It is remembered, so that reading a video backward takes linear time."""
+
+from bisect import bisect_right
+from dataclasses import dataclass
+from functools import lru_cache
+from itertools import pairwise
+from pathlib import Path
+
+KEPT_VIDEOS = 16
+
+
+@dataclass(frozen=True)
+class SeekTable:
+    """A video's first frames, or all of them. It is empty where their numbers are not certain."""
+
+    times: tuple[int, ...] = ()  # the presentation time of each, in the stream's ticks
+    keys: tuple[int, ...] = ()  # the numbers of the key frames
+
+    @classmethod
+    def of(cls, frames: list[tuple[int | None, bool]]) -> "SeekTable":
+        """From the time of each frame, and whether it is a key frame."""
+        times = tuple(time for time, _ in frames if time is not None)
+        keys = tuple(t for t, (_, is_key) in enumerate(frames) if is_key)
+        is_ordered = len(times) == len(frames) and all(one < other for one, other in pairwise(times))
+        return cls(times, keys) if is_ordered and keys[:1] == (0,) else cls()
+
+    def key_before(self, number: int) -> int:
+        """The last key frame up to this frame."""
+        return self.keys[bisect_right(self.keys, number) - 1]
+
+
+@dataclass
+class KnownVideo:
+    """What has been learnt of a file."""
+
+    table: SeekTable | None = None  # None: nothing yet
+
+    def learn(self, table: SeekTable) -> None:
+        if self.table is None or len(table.times) > len(self.table.times):
+            self.table = table
+
+
+def known_video(path: Path) -> KnownVideo:
+    """The same object for as long as the file stays as it is."""
+    status = path.stat()
+    return _known(path.resolve(), status.st_ino, status.st_size, status.st_mtime_ns)
+
+
+@lru_cache(maxsize=KEPT_VIDEOS)
+def _known(*_version: object) -> KnownVideo:
+    return KnownVideo()
