@@ -2,6 +2,7 @@
 
 import sys
 from argparse import Namespace
+from contextlib import AbstractContextManager, nullcontext
 from pathlib import Path
 
 import torch
@@ -61,6 +62,11 @@ def online_tracker(args: Namespace, model: nn.Module) -> OnlineTracker:
     return OnlineTracker(
         model, **shell.pick(args, "image_size", "group_size", "subpixel", "max_size", "visible_threshold")
     )
+
+
+def precision(args: Namespace, model: nn.Module) -> AbstractContextManager:
+    device = next(model.parameters()).device.type
+    return torch.autocast(device, dtype=torch.bfloat16) if args.precision == "bf16" else nullcontext()
 
 
 def prepare(

@@ -2,10 +2,10 @@
 
 from argparse import Namespace
 from collections.abc import Callable, Iterator
-from contextlib import AbstractContextManager, ExitStack, nullcontext, suppress
+from contextlib import ExitStack, suppress
 from dataclasses import replace
 from functools import partial
-from itertools import pairwise, takewhile
+from itertools import pairwise
 from pathlib import Path
 from statistics import median
 from tempfile import TemporaryDirectory
@@ -16,7 +16,7 @@ from av.error import FFmpegError
 from jaxtyping import Float
 from torch import Tensor, nn
 
-from retracker.commands import measure, points, shell, tables
+from retracker.commands import checking, measure, points, shell, tables
 from retracker.commands.arguments import DEFAULT_GRID, DEFAULT_SPACING
 from retracker.commands.inputs import Video, is_live, videos_named
 from retracker.commands.output_names import note_owner, output_names
@@ -27,7 +27,6 @@ from retracker.media.camera import open_camera, source_name
 from retracker.media.image import read_mask
 from retracker.media.labels import MIN_CONFIDENCE
 from retracker.media.sources import (
-    Frame,
     FrameSource,
     FrameStream,
     VideoFile,
@@ -43,12 +42,12 @@ from retracker.tracking.cuts import CutFinder
 from retracker.tracking.live import FrameGrabber
 from retracker.tracking.memory import check_room
 from retracker.tracking.queries import Dense, Grid, Layout, Mask
-from retracker.tracking.video import read_span, track_passes, way_back_of
-from retracker.tracking.way_back import with_doubt
+from retracker.tracking.video import track_passes
 from retracker.types import VideoTracks
 
 MAX_PRINTED = 8  # cuts; --scenes lists all
 COMPILING = "the first run compiles for a while"
+FAILURES = (ValueError, OSError, RuntimeError, MemoryError, FFmpegError)  # that must not cost the tracks
 
 Stop = Callable[[], bool]  # whether Ctrl-C was pressed
 
@@ -127,24 +126,37 @@ def track_video(args: Namespace, model: nn.Module, given: Video, name: str, stop
         say(f"{num_points} points in {num_frames} frames of {video}, visible in {share:.0%}")
         print_rate(args, source, result)
         print_cuts(result, window)
-        if args.check and result.visible.any():
-            result = run_check(args, model, source, result, stop)
+        result, failures = checked_on_request(args, model, source, result, stop)
         if isinstance(source, LiveSource):
             say(source.report())
             source = open_frames(source.recording)
 
         note_owner(args.out, name, video, formats)
-        failures = []
         # Videos last: they are slow, and fail most often.
         for kind in sorted(formats, key=WITH_VIDEO.__contains__):
             path = args.out / f"{name}_tracks{TRACK_FORMATS[kind].ending}"
             try:
                 write_format(path, kind, result, video, source, args)
-            except (ValueError, OSError, RuntimeError, MemoryError, FFmpegError) as error:
-                reason = getattr(error, "strerror", None) or str(error) or "out of memory"
-                failures.append(f"{path}: cannot be written ({reason})")
+            except FAILURES as error:
+                failures.append(f"{path}: cannot be written ({reason_of(error)})")
     if failures:
         raise ValueError("; ".join(failures))
+
+
+def checked_on_request(
+    args: Namespace, model: nn.Module, source: FrameSource, result: TrackResult, stop: Stop
+) -> tuple[TrackResult, list[str]]:
+    """The result to save, and what went wrong."""
+    if not args.check:
+        return result, []
+    try:
+        return checking.run(args, model, source, result, stop), []
+    except FAILURES as error:
+        return result, [f"--check failed, so the tracks are unchecked ({reason_of(error)})"]
+
+
+def reason_of(error: Exception) -> str:
+    return getattr(error, "strerror", None) or str(error) or "out of memory"
 
 
 def write_format(
@@ -167,7 +179,7 @@ def run_tracker(args: Namespace, model: nn.Module, source: FrameSource, name: st
     queries, names = chosen_queries(args, source)
     keyframes, names = points.join(args, queries, names, source)
     measure.check_angles(args, names, keyframes.num_points)
-    with chosen_precision(args, model):
+    with points.precision(args, model):
         tracker, passes = points.prepare(args, model, source, keyframes, names)
         with shell.progress_bar(f"tracking {name}", passes.steps, "frames", COMPILING) as progress:
             result = track_passes(tracker, source, passes, progress, stop)
@@ -184,32 +196,6 @@ def run_tracker(args: Namespace, model: nn.Module, source: FrameSource, name: st
         fps=result.fps and result.fps / window.stride,
         playback_fps=result.playback_fps and result.playback_fps / window.stride,
     )
-
-
-def chosen_precision(args: Namespace, model: nn.Module) -> AbstractContextManager:
-    device = next(model.parameters()).device.type
-    return torch.autocast(device, dtype=torch.bfloat16) if args.precision == "bf16" else nullcontext()
-
-
-def run_check(
-    args: Namespace, model: nn.Module, source: FrameSource, result: TrackResult, stop: Stop
-) -> TrackResult:
-    """The result after ``--check``; as it was, if that is interrupted."""
-    way_back = way_back_of(result, source)
-    with chosen_precision(args, model), shell.progress_bar("checking", way_back.steps, "frames") as progress:
-
-        def read(span: range) -> Iterator[tuple[int, Frame]]:
-            for numbered in takewhile(lambda _: not stop(), read_span(source, span)):
-                yield numbered
-                progress()
-
-        confirmed = way_back.confirmed(points.online_tracker(args, model), read)
-    if confirmed is None:
-        say("--check was interrupted; the tracks are kept unchecked")
-        return result
-    share = confirmed[result.visible].float().mean().item()
-    say(f"{share:.0%} of the visible positions lead back to their queries; the others' confidence is halved")
-    return with_doubt(result, confirmed)
 
 
 def chosen_queries(

@@ -19,8 +19,7 @@ BOX_OPTIONS = {
 }
 CHECK_OPTIONS = {
     "text": "check by tracking back",
-    "label": " ",
-    "tooltip": "Halves the confidence of points that do not return, as after a change to another paw.",
+    "tooltip": "Lowers the confidence of points that do not return, as after a change to another paw.",
 }
 STEPS = 10_000  # a likelihood keeps four decimals of the confidence
 MIXERS = (2**0.5, 3**0.5)  # irrational: no move by whole pixels leaves a checksum as it was

@@ -5,8 +5,8 @@ whole numbers at their corners.
 """
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from dataclasses import replace
-from itertools import chain, count, takewhile
+from dataclasses import dataclass, replace
+from itertools import takewhile
 from typing import Any
 
 import numpy as np
@@ -23,7 +23,7 @@ from retracker.tracking.fusion import CLICK_PX
 from retracker.tracking.keyframes import Keyframes
 from retracker.tracking.online import OnlineTracker
 from retracker.tracking.queries import inside
-from retracker.tracking.way_back import WayBack, with_doubt
+from retracker.tracking.way_back import WayBack, keyframe_mask, with_doubt
 from retracker.types import FrameTracks, Tracks
 
 FAR_APART = 0.65  # shared structure of two frames; fast pans stay above it
@@ -66,6 +66,24 @@ class LayerFrames(Sequence):
         return self._block[number - self._start]
 
 
+@dataclass
+class CountingReader:
+    """Reads some frames of a film by their places in ``numbers``, reports progress, and ends on request."""
+
+    frames: FrameArray
+    numbers: Sequence[int]
+    total: int
+    progress: Callable[[int, int], None]
+    stop: Callable[[], bool]
+    done: int = 0
+
+    def __call__(self, span: range) -> Iterator[tuple[int, Tensor]]:
+        for t in takewhile(lambda _: not self.stop(), span):
+            yield t, self.frames.read([self.numbers[t]])[0]
+            self.done += 1
+            self.progress(self.done, self.total)
+
+
 def track_points(
     model: nn.Module,
     film: LayerFrames,
@@ -87,18 +105,11 @@ def track_points(
     """
     frames = FrameArray(film)
     tracker = OnlineTracker(model)
-    done = count(1)
-
-    def read(span: range) -> Iterator[tuple[int, Tensor]]:
-        for t in takewhile(lambda _: not stop(), span):
-            yield t, frames.read([numbers[t]])[0]
-            progress(next(done), len(numbers) * (2 if check else 1))
-
-    tracks, is_matched = follow_across_jumps(tracker, read(range(len(numbers))), xy)
+    reader = CountingReader(frames, numbers, len(numbers) * (2 if check else 1), progress, stop)
+    tracks, is_matched = follow_across_jumps(tracker, reader(range(len(numbers))), xy)
     if not check:
         return tracks
-    confirmed = WayBack(tracks, is_matched, frames.size(), both_ways=False).confirmed(tracker, read)
-    return tracks if confirmed is None else with_doubt(tracks, confirmed)
+    return checked(tracks, WayBack(tracks, is_matched, frames.size(), both_ways=False), tracker, reader)
 
 
 def follow_across_jumps(
@@ -141,17 +152,30 @@ def track_keyframes(
     numbers: range,
     progress: Callable[[int, int], None],
     stop: Callable[[], bool],
+    *,
+    check: bool = False,
 ) -> Tracks:
     """Track points through their keyframes, from both sides; the rest is as in ``track_points``."""
     frames = FrameArray(film)
-    stretch = Stretch(OnlineTracker(model), keyframes, numbers)
-    total = sum(map(len, stretch.passes))
-    for done, number in enumerate(chain(*stretch.passes), start=1):
-        stretch.step(number, frames.read([number])[0])
-        progress(done, total)
-        if stop():
-            break
-    return stretch.tracks()
+    tracker = OnlineTracker(model)
+    stretch = Stretch(tracker, keyframes, numbers)
+    total = sum(map(len, stretch.passes)) + (2 * len(numbers) if check else 0)
+    reader = CountingReader(frames, numbers, total, progress, stop)
+    for span in stretch.passes:
+        for t, frame in reader(range(span.start - numbers.start, span.stop - numbers.start, span.step)):
+            stretch.step(numbers[t], frame)
+    tracks = stretch.tracks()
+    if not check:
+        return tracks
+    given = keyframe_mask(keyframes.frame - numbers.start, keyframes.point, tracks)
+    return checked(tracks, WayBack(tracks, given, frames.size()), tracker, reader)
+
+
+def checked(tracks: Tracks, way_back: WayBack, tracker: OnlineTracker, reader: CountingReader) -> Tracks:
+    """The tracks after their check; as they were, if that is stopped."""
+    reader.total = reader.done + way_back.steps
+    confirmed = way_back.confirmed(tracker, reader)
+    return tracks if confirmed is None else with_doubt(tracks, confirmed)
 
 
 def far_apart(

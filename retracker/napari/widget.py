@@ -159,7 +159,7 @@ class TrackPoints(Container):
         done = count(1)
 
         def progress(*_: int) -> None:
-            self._progress.made.emit(next(done), total)
+            self._progress.made.emit(min(next(done), total), total)
 
         film = LayerFrames(frames_of(job.film))
         tables = [job.table[:0]]
@@ -260,7 +260,7 @@ def _track(
     else:
         keyframes = to_keyframes(positions, queries["track"].factorize()[0])
         yield table_of_tracks(
-            track_keyframes(model, film, keyframes, frames, progress, stop), frames, queries
+            track_keyframes(model, film, keyframes, frames, progress, stop, check=check), frames, queries
         )
 
 
@@ -272,7 +272,8 @@ def _ways(task: Task) -> list[range]:
 
 
 def _num_steps(task: Task, *, check: bool) -> int:
-    """How many frames are looked at; for a check and between keyframes, that is twice."""
+    """How many frames are looked at; keyframes and the check each take further passes."""
     if task.queries["track"].is_unique:
         return sum(map(len, _ways(task))) * (2 if check else 1)
-    return len(task.frames) + int(task.queries["frame"].max()) - task.frames.start + 1
+    way_back = int(task.queries["frame"].max()) - task.frames.start + 1
+    return way_back + len(task.frames) * (3 if check else 1)

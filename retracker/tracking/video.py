@@ -25,7 +25,7 @@ from retracker.tracking.memory import check_room
 from retracker.tracking.online import OnlineTracker
 from retracker.tracking.passes import Passes, plan_passes
 from retracker.tracking.queries import Layout, parse_queries
-from retracker.tracking.way_back import WayBack, with_doubt
+from retracker.tracking.way_back import WayBack, keyframe_mask, with_doubt
 from retracker.types import Queries
 
 __all__ = ["ClipTracker", "check", "correct", "read_span", "track", "track_passes"]
@@ -152,30 +152,32 @@ def correct(
 def check(
     model: nn.Module, video: Tensor | np.ndarray | str | Path | Sequence, result: TrackResult, **options: Any
 ) -> TrackResult:
-    """Track a result back to its queries, and halve its confidence wherever it does not lead there.
+    """Track a result back to its queries, and lower its confidence to 0.5 wherever it does not lead there.
 
     This finds most points that have changed to a look-alike, such as another paw or another fish, which the
     confidence alone does not show. Positions and visibility stay as they are. It costs as much as tracking
-    six times as many points. ``options`` are those of ``OnlineTracker``.
+    six times as many points. ``options`` are those of ``OnlineTracker``. A result that was read from a table
+    has lost all keyframes of a point but the first; an .npz keeps them.
 
-    Raises ValueError for another video.
+    Raises ValueError for an iterator, and for a video of another size or with too few frames.
     """
+    if not result.visible.any():
+        return result
     source = source_of(result, video)
-    confirmed = way_back_of(result, source).confirmed(
-        OnlineTracker(model, **options), partial(read_span, source)
-    )
+    if not source.repeatable:
+        raise ValueError("video: an iterator's frames can be read only once; give a file or a list")
+    tracker = OnlineTracker(model, **options)
+    confirmed = way_back_of(result, source).confirmed(tracker, partial(read_span, source))
     assert confirmed is not None
     return with_doubt(result, confirmed)
 
 
-def way_back_of(result: TrackResult, source: FrameSource) -> WayBack:
+def way_back_of(result: TrackResult, source: FrameSource, at_once: int | None = None) -> WayBack:
     """The check of a result whose frames are those of ``source``."""
     keyframes = keyframes_of(result)
     rows = (keyframes.frame - source.window.start) // source.window.stride
-    is_tracked = rows < len(result.tracks)  # tracking may have been stopped
-    given = torch.zeros_like(result.visible)
-    given[rows[is_tracked], keyframes.point[is_tracked]] = True
-    return WayBack(result, given, source.size())
+    given = keyframe_mask(rows, keyframes.point, result)
+    return WayBack(result, given, source.size(), at_once=at_once)
 
 
 def read_span(source: FrameSource, span: range) -> Iterator[tuple[int, Frame]]:

@@ -15,7 +15,7 @@ from typing import TypeVar
 
 import torch
 import torch.nn.functional as F
-from jaxtyping import Bool, Float
+from jaxtyping import Bool, Float, Int
 from torch import Tensor
 
 from retracker.media.resizing import Size
@@ -28,8 +28,8 @@ from retracker.types import Tracks
 SPACING = 6  # frames that share a station
 REACH = 6  # earlier stations that a probe visits; about so many probes of a point are tracked at once
 QUORUM = 2 / 3  # where legs meet, about half of the probes follow each of them
-DOUBT = 0.5  # factor on the confidence of what is not confirmed: about half of that is right all the same
-POINTS_PER_PASS = 512
+DOUBTFUL = 0.5  # the confidence of what is not confirmed, at most: about half of that is right all the same
+PROBES_AT_ONCE = 2048
 
 AnyTracks = TypeVar("AnyTracks", bound=Tracks)
 Reader = Callable[[range], Iterable[tuple[int, Frame]]]  # yields the numbered frames of a span, in its order
@@ -40,10 +40,17 @@ class WayBack:
 
     Each pass goes through all frames once. What follows a keyframe is tracked backward, and with
     ``both_ways`` what precedes one forward; a position is confirmed if it leads to any of them.
+    A pass has at most ``at_once`` probes at a time, or those of one point.
     """
 
     def __init__(
-        self, tracks: Tracks, given: Bool[Tensor, "T N"], size: Size, *, both_ways: bool = True
+        self,
+        tracks: Tracks,
+        given: Bool[Tensor, "T N"],
+        size: Size,
+        *,
+        both_ways: bool = True,
+        at_once: int | None = None,
     ) -> None:
         self._xy = tracks.tracks.float()
         self._given = given
@@ -51,8 +58,9 @@ class WayBack:
         self._radius = max(CLICK_PX, SAME_PLACE * sqrt(size[0] * size[1]))
         forward = range(len(given))
         self._passes: list[tuple[slice, range, Tensor]] = []
-        for start in range(0, given.shape[1], POINTS_PER_PASS):
-            points = slice(start, start + POINTS_PER_PASS)
+        per_pass = max(1, min(at_once or PROBES_AT_ONCE, PROBES_AT_ONCE) // (REACH + 1))
+        for start in range(0, given.shape[1], per_pass):
+            points = slice(start, start + per_pass)
             for times in (forward, forward[::-1]) if both_ways else (forward,):
                 starts = probe_starts(self._seen[times, points], given[times, points])
                 if starts.any():
@@ -76,10 +84,18 @@ class WayBack:
         return confirmed & self._seen
 
 
+def keyframe_mask(rows: Int[Tensor, " K"], points: Int[Tensor, " K"], tracks: Tracks) -> Bool[Tensor, "T N"]:
+    """Marks the keyframes that lie in the tracks' frames; tracking may have been stopped before others."""
+    is_tracked = (rows >= 0) & (rows < len(tracks.visible))
+    given = torch.zeros_like(tracks.visible)
+    given[rows[is_tracked], points[is_tracked]] = True
+    return given
+
+
 def with_doubt(tracks: AnyTracks, confirmed: Bool[Tensor, "T N"]) -> AnyTracks:
     """The tracks, less confident where they are visible but not confirmed."""
-    is_doubtful = tracks.visible & ~confirmed
-    return replace(tracks, confidence=torch.where(is_doubtful, DOUBT * tracks.confidence, tracks.confidence))
+    most = torch.where(tracks.visible & ~confirmed, DOUBTFUL, 1.0)
+    return replace(tracks, confidence=tracks.confidence.minimum(most))
 
 
 def probe_starts(seen: Bool[Tensor, "T N"], given: Bool[Tensor, "T N"]) -> Bool[Tensor, "T N"]:

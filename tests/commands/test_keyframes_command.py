@@ -1,9 +1,14 @@
 """``retracker track`` with points that are given in several frames, and with too many points."""
 
+from unittest.mock import Mock
+
 import torch
 
-from retracker import read_tracks
+from retracker import TrackResult, read_tracks
+from retracker.commands.checking import summary
+from retracker.media.sources import Window
 from retracker.tracking import passes
+from retracker.tracking.way_back import WayBack
 
 TABLE = "t,x,y,name\n1,5,6,nose\n1,30,40,tail\n3,8.5,7,nose\n"
 
@@ -46,8 +51,26 @@ def test_a_check_changes_only_the_confidence_and_knows_the_frames_of_a_window(ru
     plain, checked = (read_tracks(f"{folder}/clip_tracks.npz") for folder in "ab")
     assert "lead back to their queries" in capsys.readouterr().out
     assert checked.tracks.equal(plain.tracks)
-    assert ((checked.confidence == plain.confidence) | (checked.confidence == plain.confidence / 2)).all()
+    assert ((checked.confidence == plain.confidence) | (checked.confidence == 0.5)).all()
     assert checked.confidence[[0, 1], [0, 1]].tolist() == [1, 1]
+
+
+def test_a_check_that_fails_does_not_cost_the_tracks(run, capsys, monkeypatch):
+    monkeypatch.setattr(WayBack, "confirmed", Mock(side_effect=MemoryError))
+    assert run("track clip.mp4 --points 0,20,30 --check --save npz --out a") == 2
+    assert "the tracks are unchecked (out of memory)" in capsys.readouterr().err
+    assert read_tracks("a/clip_tracks.npz").visible[0].all()
+
+
+def test_a_check_names_the_points_in_doubt_and_their_first_such_frames():
+    visible = torch.ones(4, 3, dtype=torch.bool)
+    result = TrackResult(
+        tracks=torch.zeros(4, 3, 2), visible=visible, confidence=visible.float(), names=("nose", "", "paw")
+    )
+    confirmed = torch.arange(4)[:, None] < torch.tensor([4, 3, 1])
+    head, *places = summary(result, confirmed, Window(start=10, stride=2)).splitlines()
+    assert "4 of 12 visible positions" in head
+    assert places == ["  paw: 3, the first in frame 12", "  point 1: 1, the first in frame 16"]
 
 
 def test_a_camera_cannot_be_checked(run, capsys):

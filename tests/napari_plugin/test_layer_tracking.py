@@ -6,7 +6,15 @@ import skimage.data
 import torch
 
 from retracker.checkpoint import load
-from retracker.napari.tracking import LayerFrames, far_apart, to_xy, to_yx, track_points
+from retracker.napari.tracking import (
+    LayerFrames,
+    far_apart,
+    to_keyframes,
+    to_xy,
+    to_yx,
+    track_keyframes,
+    track_points,
+)
 from retracker.tracking.video import check, track
 
 
@@ -64,6 +72,17 @@ def test_points_are_checked_as_by_check(model, film):
     found = follow(model, film, xy, range(5), lambda *n: reports.append(n), check=True)
     assert torch.equal(found.confidence, expected.confidence)
     assert reports == [(done, 10) for done in range(1, 11)]
+
+
+def test_points_with_keyframes_are_checked_as_by_check(model, film):
+    given = np.array([[1, 30.0, 20.0], [4, 8.0, 50.0]])  # frame, y, x
+    keyframes = to_keyframes(given, np.array([0, 0]))
+    queries = torch.column_stack([keyframes.frame - 1, keyframes.xy])
+    plain = track(model, film[1:], queries, names=["nose", "nose"])
+    found = track_keyframes(
+        model, LayerFrames(film), keyframes, range(1, 5), lambda *_: None, lambda: False, check=True
+    )
+    assert torch.equal(found.confidence, check(model, film[1:], plain).confidence)
 
 
 def test_a_check_does_not_doubt_points_for_a_jump_of_the_camera():

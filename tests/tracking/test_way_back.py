@@ -7,7 +7,6 @@ import skimage.data
 import torch
 
 import retracker
-from retracker.tracking import way_back
 from retracker.tracking.way_back import REACH, SPACING, WayBack, probe_starts, vote
 from retracker.types import FrameTracks, Tracks
 
@@ -38,7 +37,7 @@ class Resting:
         return FrameTracks(tracks=xy, visible=ones.bool(), confidence=ones, ids=ids)
 
 
-def confirmed(*stories, tracker=None, read=lambda span: ((t, None) for t in span)):
+def confirmed(*stories, tracker=None, read=lambda span: ((t, None) for t in span), **options):
     """A letter a frame: K a keyframe, o right, x on something else, - hidden. Returns + where confirmed."""
 
     def marked(letters):
@@ -46,7 +45,7 @@ def confirmed(*stories, tracker=None, read=lambda span: ((t, None) for t in span
 
     xy = torch.where(marked("x")[..., None], THERE, HERE)
     tracks = Tracks(tracks=xy, visible=~marked("-"), confidence=torch.ones(xy.shape[:2]))
-    found = WayBack(tracks, marked("K"), (100, 100)).confirmed(tracker or Resting(), read)
+    found = WayBack(tracks, marked("K"), (100, 100), **options).confirmed(tracker or Resting(), read)
     return None if found is None else ["".join(".+"[x] for x in column) for column in found.T.tolist()]
 
 
@@ -68,12 +67,13 @@ def test_just_the_right_positions_are_confirmed(story):
     assert confirmed(story) == ["".join("+" if letter in "Ko" else "." for letter in story)]
 
 
-def test_points_are_checked_independently_and_in_any_number_of_passes(monkeypatch):
+def test_points_are_checked_independently_and_in_any_number_of_passes():
     stories = "K" + "o" * 29, "---K" + "o" * 8 + "x" * 18, "o-o" * 9 + "Kxx"
     alone = [confirmed(story)[0] for story in stories]
     assert confirmed(*stories) == alone
-    monkeypatch.setattr(way_back, "POINTS_PER_PASS", 2)
-    assert confirmed(*stories) == alone
+    tracker = Resting()
+    assert confirmed(*stories, tracker=tracker, at_once=REACH + 1) == alone
+    assert tracker.most <= REACH + 1
 
 
 def test_few_probes_are_tracked_at_once_however_long_the_video():
@@ -102,7 +102,7 @@ def test_two_of_three_probes_must_return(returning, holds):
     assert vote(meets, ~given, given)[1, 0] == holds
 
 
-def test_check_halves_the_confidence_of_points_from_where_they_are_swapped():
+def test_check_lowers_the_confidence_of_points_from_where_they_are_swapped():
     model = retracker.load("tiny")
     photo = torch.from_numpy(skimage.data.astronaut()[::3, ::3]).permute(2, 0, 1)
     video = torch.stack([photo.roll(t, -1) for t in range(2 * SPACING)])
@@ -112,7 +112,14 @@ def test_check_halves_the_confidence_of_points_from_where_they_are_swapped():
     checked = retracker.check(model, video, swapped)
 
     expected = result.confidence.clone()
-    expected[SPACING:, :2] /= 2
+    expected[SPACING:, :2] = 0.5
     assert torch.equal(checked.confidence, expected)
     assert torch.equal(checked.tracks, swapped.tracks)
     assert checked.visible.all()
+    assert torch.equal(retracker.check(model, video, checked).confidence, expected)
+
+
+def test_an_iterator_cannot_be_checked(model, sample):
+    result = retracker.track(model, sample.video, [[0, 30.0, 30.0]])
+    with pytest.raises(ValueError, match="can be read only once"):
+        retracker.check(model, iter(sample.video), result)

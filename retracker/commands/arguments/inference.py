@@ -86,7 +86,7 @@ def parse_track(argv: Sequence[str] | None) -> argparse.Namespace:
     add("--grid-frame", type=int, metavar="T", help="the frame of a grid or a mask (default: the first)")
 
     add("--backward", action="store_true", help="also track backward from each query")
-    add("--check", action="store_true", help="track back, and halve the confidence of what does not return")
+    add("--check", action="store_true", help="track back, and lower the confidence of what does not return")
     add("--scenes", action="store_true", help="track nothing; list the scenes between hard cuts")
     _add_frames(parser)
     add("--max-size", type=int, metavar="N", help="longest frame side for refinement and drawing")
