@@ -24,6 +24,7 @@ from retracker.types import TensorStruct, where
 
 SIDE = 48  # cells of the window around a spot whose course is known
 WIDE_SIDE = 96  # and around one that has just set out, or has vanished
+FAR_ENOUGH = 280.0  # pixels: a large spot, whose narrow window spans so many, needs no wide one
 MIN_RADIUS = 2.0  # pixels: the network cannot place a point more precisely than that
 PEAK_RADIUS = 2  # cells around the best one whose probability counts for it
 WINDOWS_AT_ONCE = 64  # on a GPU; a CPU takes one at a time, since batches of other sizes round differently
@@ -236,9 +237,10 @@ def locate_all(
     xy = spots.xy + frames.camera
     probability = torch.zeros_like(spots.probability)
     speed = (spots.velocity / spots.looks.cell[:, None]).norm(dim=-1)
-    is_steady = spots.is_moving & (spots.missing == 0) & (speed < SIDE / 8)
-    steady, unsteady = wait_for_slots(wanted & is_steady, wanted & ~is_steady)
-    for side, slots in ((SIDE, steady), (WIDE_SIDE, unsteady)):
+    is_steady = spots.is_moving & (spots.missing == 0)
+    is_near = (is_steady | (SIDE * spots.looks.cell > FAR_ENOUGH)) & (speed < SIDE / 8)
+    near, far = wait_for_slots(wanted & is_near, wanted & ~is_near)
+    for side, slots in ((SIDE, near), (WIDE_SIDE, far)):
         for batch in batches(slots, 1 if xy.is_cpu else WINDOWS_AT_ONCE):
             xy[batch], probability[batch] = locate(spotter, frames, spots.map(itemgetter(batch)), side)
     return xy, probability

@@ -7,7 +7,7 @@ import torch
 from skimage import data
 
 from retracker import OnlineTracker, load, track
-from retracker.tracking import ops, spot_windows
+from retracker.tracking import ops, spot_windows, spots
 
 GROUND = (0.6 * cv2.resize(data.coffee(), (480, 320))).astype(np.uint8)
 TIME = np.arange(8)[:, None]
@@ -128,3 +128,10 @@ def test_a_ball_is_not_lost_while_the_network_is_still_near_it(tiny):
     path = np.array([200.5, 60.5]) + TIME * [9, 4]  # by about its radius in each frame
     video = [with_balls([xy], radius=8) for xy in path]
     assert is_right(track(tiny, video, [[0, *path[0]]], image_size=128), path)[-1]
+
+
+def test_a_large_ball_is_followed_in_a_narrow_window(tiny, monkeypatch):
+    monkeypatch.setattr(spots, "WIDE_SIDE", None)
+    path = np.array([60.5, 150.5]) + TIME[:6] * [60, 4]
+    result = track(tiny, [with_balls([xy], radius=12) for xy in path], [[0, *path[0]]])
+    assert is_right(result, path).all()
