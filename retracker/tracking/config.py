@@ -133,10 +133,10 @@ class TurningConfig:
     min_likeness: NCC = 0.8
     # Mean cosine by which another angle must beat the upright one until the point is known to turn: the
     # first look is exact, and the turned ones are estimates.
-    upright_bonus: Amount = 0.1
+    upright_bonus: Amount = 0.075
     # Probability that a point turns by one step of the steerer between two frames, and to any given angle.
     step_probability: Probability = 0.3
-    leap_probability: Probability = 1e-4
+    leap_probability: Probability = 1e-7
     # Logits per unit of the mean cosine between a turned template and the frame.
     sharpness: Amount = 40.0
     # Probability of being visible above which a point's look enters its mean, and its angle counts as seen.

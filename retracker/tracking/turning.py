@@ -45,7 +45,10 @@ def turn(
     radius = isqrt(network.templates[0].shape[2]) // 2
     probability = visible_probability(network.last)[0].float()
     look = ops.sample_patches(features.levels[0], network.last.xy, radius)[0].float()
-    chosen = select(may_be_turned(state, look, probability, config) & ~births.born)
+    cosines = (state.centres * look[:, look.shape[1] // 2, None]).sum(-1)  # of the centre cell, N A
+    has_changed = (cosines[:, 0] < config.min_likeness) & (probability > config.lost_probability)
+    in_doubt = may_be_turned(state, cosines, probability, config)
+    chosen = select((in_doubt | has_changed) & ~births.born)
     if chosen.is_empty:
         return state, network
 
@@ -53,7 +56,8 @@ def turn(
         turns = state.map(chosen.take)
         xy = chosen.take(network.last.xy[0])
         probability = chosen.take(probability)
-        turns = estimate_angles(steerer, turns, chosen.take(look), probability, config)
+        fits = fit_of_angles(steerer, turns, *map(chosen.take, (look, cosines, in_doubt)))
+        turns = estimate_angles(turns, fits, probability, config)
         turns = renew(steerer, features, turns, xy, probability > config.renew_probability, config)
         turns, xy = search(steerer, features, turns, xy, chosen.take(chosen.mask), config)
         turned = at_angles(steerer, blend(turns, config), turns.belief.argmax(-1))
@@ -77,36 +81,47 @@ def admit(steerer: Steerer, state: Turns | None, network: TrackState, births: Bi
 
 
 def may_be_turned(
-    turns: Turns, look: Float[Tensor, "N P C"], probability: Float[Tensor, " N"], config: TurningConfig
+    turns: Turns, cosines: Float[Tensor, "N A"], probability: Float[Tensor, " N"], config: TurningConfig
 ) -> Bool[Tensor, " N"]:
-    """Points that are turned, or whose centre cell has changed or fits clearly better at another angle."""
-    cosine = (turns.centres * look[:, look.shape[1] // 2, None]).sum(-1)
-    fits_turned = cosine.amax(-1) - cosine[:, 0] > config.min_gain
+    """Points that are turned, or whose centre cell fits clearly better at another angle."""
+    fits_turned = cosines.amax(-1) - cosines[:, 0] > config.min_gain
     is_turned = (turns.belief.argmax(-1) != 0) | (turns.turned_frames >= config.turned_frames)
-    fits_turned = fits_turned | (cosine[:, 0] < config.min_likeness)
     return is_turned | (fits_turned & (probability > config.lost_probability))
 
 
-def estimate_angles(
+def fit_of_angles(
     steerer: Steerer,
     turns: Turns,
     look: Float[Tensor, "n P C"],
-    probability: Float[Tensor, " n"],
-    config: TurningConfig,
+    cosines: Float[Tensor, "n A"],
+    in_doubt: Bool[Tensor, " n"],
+) -> Float[Tensor, "n A"]:
+    """How well the first look fits at each angle: by the centre's ``cosines``, in doubt by the whole patch.
+
+    The mean has no part in it: it was turned back by estimated angles, and would confirm their errors.
+    """
+    doubtful = select(in_doubt)
+    if doubtful.is_empty:
+        return cosines
+    first = doubtful.take(turns.first[0])
+    return doubtful.put(cosines, steerer.similarities(first, doubtful.take(look), level=0))
+
+
+def estimate_angles(
+    turns: Turns, fits: Float[Tensor, "n A"], probability: Float[Tensor, " n"], config: TurningConfig
 ) -> Turns:
     """One step of a Bayes filter over the angles. A lost point that has never turned is upright again."""
+    upright = F.one_hot(torch.zeros_like(turns.turned_frames), fits.shape[1])
     belief = turns.belief
     neighbours = (belief.roll(1, -1) + belief.roll(-1, -1)) / 2
     prior = belief.lerp(neighbours, config.step_probability) + config.leap_probability
-    similarity = steerer.similarities(turns.first[0].lerp(turns.mean[0], config.mean_share), look, level=0)
-    similarity[:, 0] += config.upright_bonus * (turns.turned_frames < config.turned_frames)
+    fits = fits + config.upright_bonus * upright * (turns.turned_frames < config.turned_frames)[:, None]
     trust = probability.clamp(min=config.lost_probability)[:, None]
-    belief = (prior.log() + config.sharpness * trust * similarity).softmax(-1)
+    belief = (prior.log() + config.sharpness * trust * fits).softmax(-1)
 
     is_lost = probability < config.lost_probability
     is_seen_turned = (belief.argmax(-1) != 0) & (probability > config.renew_probability)
     turned_frames = turns.turned_frames + is_seen_turned
-    upright = F.one_hot(torch.zeros_like(turned_frames), steerer.num_angles)
     belief = torch.where((is_lost & (turned_frames < config.turned_frames))[:, None], upright, belief)
     lost_frames = (turns.lost_frames + 1) * is_lost
     return replace(turns, belief=belief, turned_frames=turned_frames, lost_frames=lost_frames)

@@ -10,7 +10,7 @@ from retracker import OnlineTracker, load, track
 from retracker.models.steerer import Steerer
 from retracker.tracking.config import TurningConfig
 from retracker.tracking.state import Turns
-from retracker.tracking.turning import best_places, forget
+from retracker.tracking.turning import best_places, fit_of_angles, forget
 from retracker.types import FeatureLevel, FeaturePyramid
 
 SIZE, NUM_FRAMES = 160, 25
@@ -52,8 +52,31 @@ def test_a_turned_patch_is_most_similar_at_its_angle(angle):
     assert steerer.similarities(patch, turned, 0).argmax() == angle
 
 
+def test_a_mean_that_has_turned_does_not_mislead_the_angle():
+    steerer = Steerer([8], num_angles=4)
+    first = torch.randn(1, 9, 8, generator=torch.Generator().manual_seed(0))
+    mean = 3 * steerer(first, 0, torch.tensor([1]))
+    never, unknown = torch.zeros(1, dtype=torch.long), torch.zeros(1, 4)
+    turns = Turns(
+        first=(first,),
+        mean=(mean,),
+        centres=steerer.centres(first, 0),
+        belief=unknown,
+        turned_frames=never,
+        lost_frames=never,
+    )
+    look = steerer(first, 0, torch.tensor([2]))
+    assert fit_of_angles(steerer, turns, look, unknown, in_doubt=torch.tensor([True])).argmax() == 2
+
+
 def test_points_are_still_found_upside_down(tiny):
     assert share_right(track(tiny, VIDEO, QUERIES, config=NETWORK_ALONE)) > 0.75
+
+
+def test_points_that_only_change_are_not_tried_at_all_angles(tiny, monkeypatch):
+    monkeypatch.delattr(Steerer, "similarities")
+    all_have_changed = {"turning.min_likeness": 1.0}
+    assert track(tiny, [FACE, FACE // 2, FACE // 2], QUERIES, config=all_have_changed).visible.all()
 
 
 def test_without_turning_most_are_not(tiny):
