@@ -208,6 +208,18 @@ def test_a_finer_token_grid_halves_stride_and_offset():
     assert (level.stride, level.offset, level.map.shape) == (8.0, 4.0, (1, 384, 4, 6))
 
 
+def test_a_coarser_token_grid_covers_the_image_with_whole_tokens():
+    net = Dino(DinoBody(VIT, grid_scale=0.8, residual_channels=0))
+    level = net(smooth_images(1, 40, 61)).levels[0]
+    assert (level.stride, level.offset, level.map.shape) == (20.0, 10.0, (1, 384, 2, 4))
+
+
+@pytest.mark.parametrize("scale", [0, -1, 0.7, 1.5])
+def test_a_token_grid_that_fits_no_whole_pixels_is_refused(scale):
+    with pytest.raises(ValueError, match="grid_scale: expected a whole number"):
+        DinoBody(VIT, grid_scale=scale, residual_channels=0)
+
+
 def test_dinov3_has_a_position_of_its_own_in_every_token():
     """A rotation, not an encoding that is added: no two cells of a frame may come out alike."""
     net = build_net(config_of("dinov3_small")["backbone"])

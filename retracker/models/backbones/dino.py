@@ -44,7 +44,7 @@ class Dino(Backbone):
 
     def forward(self, images: Float[Tensor, "B 3 H W"]) -> FeaturePyramid:
         """Encode RGB in [0, 1] of any size."""
-        return self.pyramid([self.body(pad_to_multiple(self.normalise(images), GRID_STRIDE))], images)
+        return self.pyramid([self.body(self.normalise(images))], images)
 
     def weight_targets(self) -> tuple[WeightTarget, ...]:
         return (self.body.weight_target(),)
@@ -85,6 +85,7 @@ class DinoCnn(Backbone):
 class DinoBody(nn.Module):
     """A frozen vision transformer whose tokens fall on a grid of stride 16, or ``grid_scale`` times finer.
 
+    A scale below 1 makes the grid coarser: at 0.8 a token covers 20 pixels.
     ``residual_channels`` is the width of a trained correction that starts at zero; 0 leaves it out.
     ``timm_positions`` resizes the grid of positions as timm does, also where the released model does not.
     """
@@ -92,9 +93,13 @@ class DinoBody(nn.Module):
     vit: Any  # timm's VisionTransformer
 
     def __init__(
-        self, model_name: str, grid_scale: int, residual_channels: int, timm_positions: bool = False
+        self, model_name: str, grid_scale: float | int, residual_channels: int, timm_positions: bool = False
     ) -> None:
         super().__init__()
+        if not (grid_scale > 0 and (grid_scale % 1 == 0 or GRID_STRIDE / grid_scale % 1 == 0)):
+            raise ValueError(
+                f"grid_scale: expected a whole number, or {GRID_STRIDE} divided by one, got {grid_scale}"
+            )
         self.vit = freeze(
             timm.create_model(model_name, pretrained=False, num_classes=0, dynamic_img_size=True)
         )
@@ -108,8 +113,9 @@ class DinoBody(nn.Module):
         self.train(self.training)
 
     def forward(self, image: Float[Tensor, "B 3 H W"]) -> Float[Tensor, "B C h w"]:
-        """Tokens of a normalised image whose sides are multiples of 16."""
-        rows, columns = (side // GRID_STRIDE * self.grid_scale for side in image.shape[-2:])
+        """Tokens of a normalised image, which is padded to whole tokens."""
+        image = pad_to_multiple(image, GRID_STRIDE if self.grid_scale % 1 == 0 else round(self.stride))
+        rows, columns = (round(side / self.stride) for side in image.shape[-2:])
         patch = self.vit.patch_embed.patch_size[0]
         size = (rows * patch, columns * patch)
         with torch.no_grad():

@@ -9,8 +9,8 @@ from jaxtyping import Float
 from torch import Tensor, nn
 
 from retracker.models.attention import zero_init
-from retracker.models.backbones.backbone import ImageNetNormalise, WeightTarget, pad_to_multiple, resample
-from retracker.models.backbones.dino import GRID_STRIDE, DinoBody
+from retracker.models.backbones.backbone import ImageNetNormalise, WeightTarget, resample
+from retracker.models.backbones.dino import DinoBody
 from retracker.models.backbones.dino_layouts import published_names
 from retracker.types import FeatureLevel
 
@@ -34,7 +34,7 @@ class DinoJoin(nn.Module):
 
     def forward(self, images: Float[Tensor, "B 3 H W"], level: FeatureLevel) -> FeatureLevel:
         """Cells of unit length where those of ``level`` are, which is of ``images`` (RGB in [0, 1])."""
-        tokens = self.body(pad_to_multiple(self.normalise(images), GRID_STRIDE))
+        tokens = self.body(self.normalise(images))
         ratio = level.stride / self.body.stride
         shift = (level.offset - self.body.offset) / self.body.stride
         on_cells = partial(resample, size=level.map.shape[-2:], ratio=ratio, shift=shift)
