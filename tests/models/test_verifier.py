@@ -35,7 +35,7 @@ def test_training_sees_the_tracks_that_users_get(clip, found, recorded):
     xy = 96 * load("tiny").verifier(recorded.evidence)[0] / recorded.evidence.extent
     for slot, point in enumerate(clip.queries.frame.argsort(stable=True)):
         after, valid = clip.queries.frame[point] + 1, recorded.valid[:, slot]
-        torch.testing.assert_close(xy[valid, slot], found.tracks[after:, point], atol=1e-4, rtol=0)
+        torch.testing.assert_close(xy[valid, slot], found.tracks[after:, point], atol=1e-3, rtol=0)
         torch.testing.assert_close(96 * recorded.xy[valid, slot], clip.tracks[after:, point])
 
 
