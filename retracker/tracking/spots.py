@@ -24,7 +24,7 @@ from retracker.types import TensorStruct, where
 
 SIDE = 48  # cells of the window around a spot whose course is known
 WIDE_SIDE = 96  # and around one that has just set out, or has vanished
-FAR_ENOUGH = 280.0  # pixels: a large spot, whose narrow window spans so many, needs no wide one
+FAR_ENOUGH = 280.0  # pixels: where the narrow window spans this many, the wide one is not needed
 MIN_RADIUS = 2.0  # pixels: the network cannot place a point more precisely than that
 PEAK_RADIUS = 2  # cells around the best one whose probability counts for it
 WINDOWS_AT_ONCE = 64  # on a GPU; a CPU takes one at a time, since batches of other sizes round differently
@@ -238,7 +238,8 @@ def locate_all(
     probability = torch.zeros_like(spots.probability)
     speed = (spots.velocity / spots.looks.cell[:, None]).norm(dim=-1)
     is_steady = spots.is_moving & (spots.missing == 0)
-    is_near = (is_steady | (SIDE * spots.looks.cell > FAR_ENOUGH)) & (speed < SIDE / 8)
+    is_large = SIDE * spots.looks.cell > FAR_ENOUGH
+    is_near = (is_steady | is_large) & (speed < SIDE / 8)
     near, far = wait_for_slots(wanted & is_near, wanted & ~is_near)
     for side, slots in ((SIDE, near), (WIDE_SIDE, far)):
         for batch in batches(slots, 1 if xy.is_cpu else WINDOWS_AT_ONCE):

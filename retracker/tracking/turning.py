@@ -56,7 +56,7 @@ def turn(
         turns = state.map(chosen.take)
         xy = chosen.take(network.last.xy[0])
         probability = chosen.take(probability)
-        fits = fit_of_angles(steerer, turns, *map(chosen.take, (look, cosines, in_doubt)))
+        fits = fit_of_angles(steerer, turns, chosen.take(look), chosen.take(cosines), chosen.take(in_doubt))
         turns = estimate_angles(turns, fits, probability, config)
         turns = renew(steerer, features, turns, xy, probability > config.renew_probability, config)
         turns, xy = search(steerer, features, turns, xy, chosen.take(chosen.mask), config)
@@ -115,7 +115,8 @@ def estimate_angles(
     belief = turns.belief
     neighbours = (belief.roll(1, -1) + belief.roll(-1, -1)) / 2
     prior = belief.lerp(neighbours, config.step_probability) + config.leap_probability
-    fits = fits + config.upright_bonus * upright * (turns.turned_frames < config.turned_frames)[:, None]
+    bonus = config.upright_bonus * (turns.turned_frames < config.turned_frames)
+    fits = fits + bonus[:, None] * upright
     trust = probability.clamp(min=config.lost_probability)[:, None]
     belief = (prior.log() + config.sharpness * trust * fits).softmax(-1)
 
