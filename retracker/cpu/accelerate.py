@@ -26,6 +26,7 @@ from retracker.cpu import (
     layers,
     lucas_kanade,
     maps,
+    narrow,
     pixels,
     points,
     sparse,
@@ -33,7 +34,7 @@ from retracker.cpu import (
 from retracker.cpu.fingerprints import is_as_tested
 from retracker.cpu.jit import Unsupported, can_compile
 from retracker.cpu.layers import Forward
-from retracker.cpu.threads import divided_threads, own_threads, spare_threads
+from retracker.cpu.threads import divided_threads, spare_threads, threads_for_kernels
 from retracker.models import ops as network
 from retracker.models.attention import Attention
 from retracker.models.dispatch import Kernels, using
@@ -46,7 +47,7 @@ LAYERS: Mapping[type, Callable[[Any], Forward | None]] = {
     nn.LayerNorm: layers.row_layers,
     nn.GELU: layers.row_layers,
     nn.Conv2d: layers.convolutions,
-    nn.Sequential: layers.sequence,
+    nn.Sequential: lambda module: layers.sequence(module) or narrow.narrow_layers(module),
     nn.AvgPool2d: layers.average_pool,
     nn.GRUCell: layers.gru_cell,
 }
@@ -65,6 +66,7 @@ NETWORK_OPERATORS: Kernels = {
     network.dot_products: classification.dot_products,
     network.best_cell: classification.best_cell,
     network.best_cell_near: classification.best_cell_near,
+    network.best_cells_in_rings: classification.best_cells_in_rings,
     network.sample_patches: points.sample_patches,
     network.stack_patches: points.stack_patches,
     network.correlation: points.correlation,
@@ -89,10 +91,12 @@ TRACKER_OPERATORS: Kernels = {
     tracker.read_circles: pixels.read_circles,
     tracker.circle_changes: pixels.circle_changes,
     tracker.crop_cells: pixels.crop_cells,
+    tracker.colour_planes: pixels.colour_planes,
 }
 
 MOST_WORKERS = 4  # groups tracked at once: each holds the GIL for part of its time
 KEPT_EMBEDDINGS = 16  # packed weights of ``volume_embedding``: more than a refiner has levels
+LARGE_LAYER = 500_000  # weights of a linear layer: a vision transformer has such
 Group = TypeVar("Group")
 Result = TypeVar("Result")
 
@@ -127,7 +131,14 @@ def accelerate(net: ReTracker, sparse: bool = True) -> ReTracker:
     fast.rows_are_independent = len(fast.kernels) == len(table) and not any(
         map(_multiplies_in_torch, fast.modules())
     )
+    linear_layers = (layer for layer in net.modules() if isinstance(layer, nn.Linear))
+    fast.has_large_layers = any(layer.weight.numel() > LARGE_LAYER for layer in linear_layers)
     return fast
+
+
+def has_large_layers(net: ReTracker) -> bool:
+    """Whether an accelerated network encodes a frame fastest with all threads for its kernels."""
+    return vars(net).get("has_large_layers", False)
 
 
 def rows_are_independent(net: ReTracker) -> bool:
@@ -166,7 +177,7 @@ def map_groups(net: ReTracker, work: Callable[[Group], Result], groups: Sequence
         return [run(group) for group in groups]
     if workers <= 1:
         # Between the kernels there is too little for torch's threads, which would wait long for a busy core.
-        with own_threads(1, threads):
+        with threads_for_kernels():
             return [run(group) for group in groups]
     with divided_threads(1, workers, 1) as submit:
         futures = [submit(run, group) for group in groups]

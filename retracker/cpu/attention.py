@@ -7,6 +7,7 @@ from torch import Tensor
 from retracker.cpu.gemm import dot_products
 from retracker.cpu.jit import Array, Unsupported, array, expect, inline, jit, spaced_rows, view
 from retracker.cpu.simd import LANES, exp, largest, load, repeat, store, total
+from retracker.cpu.threads import in_parts
 
 
 def rotate(x: Tensor, angles: tuple[Tensor, Tensor]) -> Tensor:
@@ -23,15 +24,19 @@ def rotate(x: Tensor, angles: tuple[Tensor, Tensor]) -> Tensor:
 
 
 def attention(q: Tensor, k: Tensor, v: Tensor, mask: Tensor | None) -> Tensor:
-    queries, keys, values = array(q), array(k), array(v)
+    arrays = queries, keys, values = view(q), view(k), view(v)
     batch, heads, _, dim = queries.shape
     size = keys.shape[2]
     if not keys.shape == values.shape == (batch, heads, size, dim):
         raise Unsupported
+
+    def of_heads(part: slice) -> Array:
+        return _attend_to_many(*(np.ascontiguousarray(x[0, part]) for x in arrays))
+
     if mask is None and batch == 1:
-        attended = _attend_to_many(queries[0], keys[0], values[0])[None]
+        attended = np.concatenate(in_parts(of_heads, heads, 2 * queries.size * size), axis=1)[None]
     elif mask is not None and mask.dtype == torch.bool and mask.shape == (batch, 1, 1, size):
-        attended = _attend_to_few(queries, keys, values, np.ascontiguousarray(mask.numpy()[:, 0, 0]))
+        attended = _attend_to_few(*map(np.ascontiguousarray, (*arrays, mask.numpy()[:, 0, 0])))
     else:
         raise Unsupported
     return torch.from_numpy(attended.transpose(0, 2, 1, 3))

@@ -7,6 +7,7 @@ from torch import Tensor
 from retracker.cpu import gemm
 from retracker.cpu.jit import Array, Unsupported, array, expect, inline, jit, spaced_rows, view
 from retracker.cpu.simd import exp, largest, to_index
+from retracker.cpu.threads import in_parts
 from retracker.types import CellGrid
 
 Shape = tuple[int, int, int]
@@ -17,7 +18,12 @@ def dot_products(queries: Tensor, cells: Tensor) -> Tensor:
     if len(rows) != 1 or len(columns) != 1:
         raise Unsupported
     expect(rows.shape[2] == columns.shape[2], "the points' tokens and the frame's features")
-    return torch.from_numpy(_dot_products(rows[0], columns[0])[None, :, : columns.shape[1]])
+
+    def with_cells(part: slice) -> Array:
+        return _dot_products(rows[0], columns[0, part])[:, : part.stop - part.start]
+
+    parts = in_parts(with_cells, columns.shape[1], rows.size * columns.shape[1])
+    return torch.from_numpy((parts[0] if len(parts) == 1 else np.concatenate(parts, axis=1))[None])
 
 
 def best_cell(scores: Tensor, grid: CellGrid, window: int) -> tuple[Tensor, ...]:
@@ -31,6 +37,16 @@ def best_cell_near(scores: Tensor, grid: CellGrid, xy: Tensor, scale: float) -> 
     expect(xy.shape == (1, scores.shape[1], 2), "the points' positions")
     at = (array(xy)[0] - np.float32(grid.offset)) / np.float32(grid.stride)
     return torch.from_numpy(_best_cells_near(*rows, at, np.float32(scale / grid.stride))[None])
+
+
+def best_cells_in_rings(
+    scores: Tensor, grid: CellGrid, xy: Tensor, inner: int, outer: int
+) -> tuple[Tensor, Tensor]:
+    rows = _scores_of(scores, grid)
+    expect(xy.shape == (1, scores.shape[1], 2), "the points' positions")
+    at = np.rint((array(xy)[0] - np.float32(grid.offset)) / np.float32(grid.stride))
+    best, index = _best_cells_in_rings(*rows, at, inner, outer)
+    return torch.from_numpy(best[None]), torch.from_numpy(index[None])
 
 
 def _scores_of(scores: Tensor, grid: CellGrid) -> tuple[Array, int, Shape]:
@@ -58,10 +74,7 @@ def _best_cells(scores: Array, step: int, shape: Shape, window: int) -> tuple[Ar
         row_sum = np.float32(0)
         for k in range(size):
             row_sum += exp(row[k] - top)
-        best = 0
-        while best < size - 1 and row[best] < top:
-            best += 1
-        cell[n, 0], cell[n, 1] = _expected_cell(row, best, columns, window)
+        cell[n, 0], cell[n, 1] = _expected_cell(row, _first_at_least(row, top), columns, window)
         highest[n] = top
         total[n] = top + np.log(row_sum)
     return cell, highest, total
@@ -102,6 +115,38 @@ def _best_cells_near(scores: Array, step: int, shape: Shape, at: Array, scale: n
                     highest = line[j] - _penalty(j - x, i - y, scale)
                     best[n] = i * columns + j
     return best
+
+
+@jit
+def _best_cells_in_rings(
+    scores: Array, step: int, shape: Shape, at: Array, inner: int, outer: int
+) -> tuple[Array, Array]:
+    count, rows, columns = shape
+    best = np.empty((count, 3), np.float32)
+    index = np.empty(count, np.int64)
+    beyond = np.empty(rows * columns, np.float32)
+    for n in range(count):
+        for k in range(len(beyond)):
+            beyond[k] = scores[np.uintp(n * step + k)]
+        row, column = to_index(at[n, 1], 0, rows - 1), to_index(at[n, 0], 0, columns - 1)
+        best[n, 0], best[n, 1] = -np.inf, 0
+        for i in range(max(0, row - outer), min(rows, row + outer + 1)):
+            for j in range(max(0, column - outer), min(columns, column + outer + 1)):
+                ring = int(max(abs(i - row), abs(j - column)) > inner)
+                best[n, ring] = max(best[n, ring], beyond[i * columns + j])
+                beyond[i * columns + j] = 0
+        best[n, 2] = largest(beyond)
+        index[n] = _first_at_least(beyond, best[n, 2])
+    return best, index
+
+
+@inline
+def _first_at_least(scores: Array, least: np.float32) -> int:
+    """The index of the first such score, or else of the last one."""
+    index = 0
+    while index < len(scores) - 1 and scores[index] < least:
+        index += 1
+    return index
 
 
 @inline

@@ -30,6 +30,7 @@ TESTED = MappingProxyType(
         "dot_products": "42f33ff10a5e",
         "best_cell": "023937668ce3",
         "best_cell_near": "1399c4cd4efa",
+        "best_cells_in_rings": "39988262ee0f",
         "sample_patches": "dc95f1df424f",
         "stack_patches": "a74e9ce2206e",
         "correlation": "aad5636cbefc",
@@ -51,6 +52,7 @@ TESTED = MappingProxyType(
         "read_circles": "a6ae926e582b",
         "circle_changes": "bf738aae7c9a",
         "crop_cells": "c5f0707f33d6",
+        "colour_planes": "28a8652bd6c4",
     }
 )
 IGNORED_FIELDS = {"annotation", "returns", "decorator_list", "ctx", "type_comment", "kind"}

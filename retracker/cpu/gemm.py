@@ -87,18 +87,23 @@ def linear(rows: Array, weights: Weights, out: Array) -> None:
 
 
 @jit
-def convolve(image: Array, weights: Weights, geometry: Geometry, least: float, out: Array) -> None:
-    """Convolve an image (H W C) that is padded with zeros, into ``out`` (h w width); no result is below
-    ``least``. Each row of the kernel has an even number of weights, the last of which may be a spare zero."""
+def convolve(
+    image: Array, weights: Weights, geometry: Geometry, least: float, out: Array, rows: Pair
+) -> None:
+    """Convolve an image (H W C) that is padded with zeros, into a range of ``rows`` of ``out`` (h w width).
+
+    No result is below ``least``. Each row of the kernel has an even number of weights, the last of which may
+    be a spare zero.
+    """
     height, width, channels = image.shape
-    rows, columns, _ = out.shape
+    columns = out.shape[1]
     size, stride, padding = geometry
     lines = image.reshape(height, width * channels)
     apart = stride[1] * channels  # numbers from one cell's window to the next
     integers = np.empty((size[0], (ROWS - 1) * apart + size[1] * channels + 1), np.int16)
     starts = _multiples(ROWS, apart)
     steps = np.empty(ROWS, np.float32)
-    for row in range(rows):
+    for row in range(rows[0], rows[1]):
         for column in range(0, columns, ROWS):
             top, left = row * stride[0] - padding[0], column * apart - padding[1] * channels
             # Only neighbours share a step: with one for the image, a lamp would cost the dark its precision.
@@ -108,16 +113,20 @@ def convolve(image: Array, weights: Weights, geometry: Geometry, least: float, o
 
 
 @jit
-def convolve_tiles(image: Array, weights: Weights, least: float, out: Array) -> None:
-    """``convolve`` with a kernel of 3 x 3 and a padding of 1, for ``LANES`` channels or more."""
-    height, width, channels = image.shape
-    down, across = (height + 3) // 4, (width + 3) // 4
+def convolve_tiles(image: Array, weights: Weights, least: float, out: Array, rows: Pair) -> None:
+    """``convolve`` with a kernel of 3 x 3 and a padding of 1, for ``LANES`` channels or more.
+
+    It computes the tiles whose first row is among the ``rows``.
+    """
+    _, width, channels = image.shape
+    across = (width + 3) // 4
+    start, end = (rows[0] + 3) // 4 * across, (rows[1] + 3) // 4 * across
     half = np.empty(36 * LANES, np.float32)  # a tile that is transformed along one axis
     tile = np.empty((36, channels), np.float32)
     products = np.empty((TILES, 36, out.shape[2]), np.float32)
     integers, starts, steps = _buffers(TILES * 36, channels)
-    for first in range(0, down * across, TILES):
-        count = min(TILES, down * across - first)
+    for first in range(start, end, TILES):
+        count = min(TILES, end - first)
         for n in range(count):
             _read_tile(image, (first + n) // across * 4 - 1, (first + n) % across * 4 - 1, half, tile)
             _quantise(tile, integers, steps, 36 * n)

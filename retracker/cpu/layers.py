@@ -19,9 +19,11 @@ from retracker.cpu import maps
 from retracker.cpu.gemm import Pair, convolve, convolve_tiles, linear, pack, pack_tiles
 from retracker.cpu.jit import Array, Unsupported, array, expect, inline, jit
 from retracker.cpu.simd import LANES
+from retracker.cpu.threads import in_parts
 
 Forward = Callable[..., Tensor]
 CONVOLUTION = "cb?r?"  # see ``_letter``
+GELU_PRODUCTS = 40  # of a linear layer take as long as the GELU of one number
 # 1 - erf(x) is a polynomial to the power of -16, to 3e-7 (Abramowitz & Stegun, 7.1.28); the highest first.
 ERF = tuple(
     map(np.float32, [4.30638e-5, 2.765672e-4, 1.520143e-4, 9.2705272e-3, 4.22820123e-2, 7.05230784e-2, 1])
@@ -184,6 +186,7 @@ class Convolution:
 
     def __init__(self, weight: Array, bias: Array, stride: Pair, padding: Pair, relu: bool) -> None:
         height, width, self.channels, self.columns = weight.shape
+        self.depth = height * width * self.channels
         self.geometry = (height, width), stride, padding
         self.least = 0.0 if relu else -np.inf
         self.tiled = self.geometry == ((3, 3), (1, 1), (1, 1)) and self.channels >= LANES
@@ -199,10 +202,14 @@ class Convolution:
         rows, columns = ((side + 2 * padding - size) // stride + 1 for side, size, stride, padding in axes)
         expect(image.shape[2] == self.channels and min(rows, columns) >= 1, "a convolution and its image")
         out = np.empty((rows, columns, self.columns), np.float32)
-        if self.tiled:
-            convolve_tiles(image, self.weights, self.least, out)
-        else:
-            convolve(image, self.weights, self.geometry, self.least, out)
+
+        def compute(part: slice) -> None:
+            if self.tiled:
+                convolve_tiles(image, self.weights, self.least, out, (part.start, part.stop))
+            else:
+                convolve(image, self.weights, self.geometry, self.least, out, (part.start, part.stop))
+
+        in_parts(compute, rows, products=out.size * self.depth)
         return out
 
 
@@ -221,7 +228,7 @@ class Linear:
         if self.spare:
             rows = np.pad(rows, ((0, 0), (0, self.spare)))
         out = np.empty((len(rows), max(self.columns, LANES)), np.float32)
-        linear(rows, self.weights, out)
+        in_parts(lambda part: linear(rows[part], self.weights, out[part]), len(rows), out.size * self.depth)
         return out if self.columns >= LANES else out[:, : self.columns].copy()
 
 
@@ -244,9 +251,14 @@ def _layer_norm(weight: Array, bias: Array, epsilon: float, rows: Array) -> Arra
     return out
 
 
-@jit
 def _gelu(rows: Array) -> Array:
     out = np.empty_like(rows)
+    in_parts(lambda part: _gelu_into(rows[part], out[part]), len(rows), GELU_PRODUCTS * rows.size)
+    return out
+
+
+@jit
+def _gelu_into(rows: Array, out: Array) -> None:
     for n in range(len(rows)):  # row by row, so that each is rounded alike
         for k in range(rows.shape[1]):
             x = rows[n, k]
@@ -256,7 +268,6 @@ def _gelu(rows: Array) -> Array:
             for _ in range(4):
                 power *= power
             out[n, k] = np.float32(0.5) * (x + abs(x) - abs(x) / power)
-    return out
 
 
 @jit

@@ -51,6 +51,15 @@ def crop_cells(image: Tensor, centres: Tensor, cell: Tensor, side: int) -> Tenso
     return torch.from_numpy(windows)
 
 
+def colour_planes(after: Tensor, before: Tensor, colour: Tensor, axis: Tensor, gains: Tensor) -> Tensor:
+    windows, per_window = (array(after), array(before)), (array(colour), array(axis), array(gains))
+    count, channels, height, width = after.shape
+    fit = channels == 3 and before.shape == after.shape and all(x.shape == (count, 3) for x in per_window)
+    expect(fit, "two windows and their colours")
+    planes = _colour_planes(*(x.reshape(count, 3, height * width) for x in windows), *per_window)
+    return torch.from_numpy(np.log(planes, out=planes).reshape(count, 6, height, width))
+
+
 def _bytes(image: Tensor) -> Array:
     if not image.is_cpu or image.dtype != torch.uint8:
         raise Unsupported
@@ -91,6 +100,36 @@ def _distances(before: Array, after: Array, places: Array, moved: Array) -> Arra
             squares += change * change
         lengths[n] = np.sqrt(squares)
     return lengths
+
+
+@jit
+def _colour_planes(after: Array, before: Array, colour: Array, axis: Array, gains: Array) -> Array:
+    """All but the logarithm of asinh, for which NumPy has vector instructions."""
+    planes = np.empty((len(after), 6, after.shape[2]), np.float32)
+    plain = np.empty_like(after[0])
+    for n in range(len(after)):
+        for channel in range(3):
+            plain[channel] = colour[n, channel]
+        _split(after[n], plain, axis[n], gains[n, 0], planes[n, 0], planes[n, 3])
+        _split(before[n], plain, axis[n], gains[n, 1], planes[n, 1], planes[n, 4])
+        _split(after[n], before[n], axis[n], gains[n, 2], planes[n, 2], planes[n, 5])
+    return planes
+
+
+@inline
+def _split(one: Array, other: Array, axis: Array, gain: np.float32, along: Array, across: Array) -> None:
+    x, y, z = axis[0], axis[1], axis[2]
+    for k in range(len(along)):
+        red, green, blue = one[0, k] - other[0, k], one[1, k] - other[1, k], one[2, k] - other[2, k]
+        share = red * x + green * y + blue * z
+        red, green, blue = red - share * x, green - share * y, blue - share * z
+        along[k] = _exp_of_asinh(gain * share)
+        across[k] = _exp_of_asinh(gain * np.sqrt(red * red + green * green + blue * blue))
+
+
+@inline
+def _exp_of_asinh(x: np.float32) -> np.float32:
+    return x + np.sqrt(x * x + np.float32(1))
 
 
 @inline

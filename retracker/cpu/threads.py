@@ -9,8 +9,10 @@ from typing import Any, TypeVar
 
 import torch
 
+SMALLEST_PART = 15_000_000  # products that are worth waking a thread for
 Result = TypeVar("Result")
-_this_thread = local()  # its attribute ``divided`` says whether it has only a share of torch's threads
+# ``divided`` says whether it has only a share of torch's threads; ``helpers`` are a pool and its size.
+_this_thread = local()
 
 
 def spare_threads() -> int:
@@ -26,6 +28,35 @@ def meanwhile(work: Callable[[], Result], in_thread: bool) -> Iterator[Callable[
         return
     with ThreadPoolExecutor(1) as pool:
         yield _submit(pool, work).result
+
+
+@contextmanager
+def threads_for_kernels() -> Iterator[None]:
+    """Hand torch's threads to ``in_parts``. Its own would keep the cores busy while they wait for work."""
+    threads = spare_threads()
+    if threads == 1:
+        yield
+        return
+    with ThreadPoolExecutor(threads - 1) as pool, own_threads(1, threads):
+        _this_thread.helpers = pool, threads - 1
+        try:
+            yield
+        finally:
+            del _this_thread.helpers
+
+
+def in_parts(work: Callable[[slice], Result], count: int, products: int) -> list[Result]:
+    """Work on ``count`` things, which takes so many ``products``.
+
+    Within ``threads_for_kernels``, work that is worth it is done in equal parts, side by side.
+    """
+    if products < 2 * SMALLEST_PART or not hasattr(_this_thread, "helpers"):
+        return [work(slice(0, count))]
+    pool, helpers = _this_thread.helpers
+    size = -(-count // min(helpers + 1, products // SMALLEST_PART))
+    first, *others = (slice(start, min(start + size, count)) for start in range(0, count, size))
+    futures = [_submit(pool, work, part) for part in others]
+    return [work(first), *(future.result() for future in futures)]
 
 
 @contextmanager

@@ -172,6 +172,24 @@ def best_cell_near(
     return scores.sub(spread.log(), alpha=2).argmax(-1)
 
 
+@operator
+def best_cells_in_rings(
+    scores: Float[Tensor, "B N K"], grid: CellGrid, xy: Float[Tensor, "B N 2"], inner: int, outer: int
+) -> tuple[Float[Tensor, "B N 3"], Int[Tensor, "B N"]]:
+    """The best score up to ``inner`` cells from ``xy`` along each axis, further out up to ``outer``, and
+    beyond, the last two 0 at least; and the index of the best cell beyond."""
+    cell = ((xy - grid.offset) / grid.stride).round()
+    columns = torch.arange(grid.columns, device=xy.device)
+    rows = torch.arange(grid.rows, device=xy.device)
+    across = (columns - cell[..., :1].clamp(0, grid.columns - 1)).abs()
+    down = (rows - cell[..., 1:].clamp(0, grid.rows - 1)).abs()
+    distance = torch.maximum(down[..., None], across[..., None, :]).flatten(-2)
+    own = scores.masked_fill(distance > inner, -torch.inf).amax(-1)
+    near = scores.masked_fill((distance <= inner) | (distance > outer), 0.0).amax(-1)
+    far, index = scores.masked_fill(distance <= outer, 0.0).max(-1)
+    return torch.stack([own, near, far], dim=-1), index
+
+
 # Refinement and memory.
 
 

@@ -48,7 +48,7 @@ class Steerer(nn.Module):
         maps = self.maps[level][angle]
         own, others = cells[..., : maps.shape[-1]], cells[..., maps.shape[-1] :]
         turned = F.normalize(torch.bmm(own, maps), dim=-1) * own.norm(dim=-1, keepdim=True)
-        return torch.cat([turned, others], dim=-1)
+        return torch.cat([turned, others], dim=-1) if others.shape[-1] else turned
 
     def similarities(
         self, patches: Float[Tensor, "N P C"], others: Float[Tensor, "N P C"], level: int

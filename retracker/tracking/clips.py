@@ -12,7 +12,7 @@ import torch
 from jaxtyping import Int
 from torch import Tensor
 
-from retracker.cpu.accelerate import can_accelerate
+from retracker.cpu.accelerate import can_accelerate, has_large_layers
 from retracker.defaults import usual_defaults
 from retracker.media.resizing import Size
 from retracker.media.sources import Frame, rgb
@@ -116,6 +116,7 @@ class ClipTracker:
             and num_points <= self._tracker.group_size
             and next(model.parameters()).device.type == "cpu"
             and (not model.compiled or can_accelerate(model))  # whole graphs gain more from all threads
+            and not has_large_layers(self._tracker.net)  # and so do these
             and not torch.is_autocast_enabled("cpu")  # it holds in one thread only
         )
 

@@ -192,6 +192,30 @@ class SpotConfig:
     min_speed: Amount = 0.5
     # Frames for which a spot that has vanished is looked for along its last course.
     patience: Count = 12
+    # The same for one that was slow. It is rather covered than gone, and the network finds it again.
+    patience_at_rest: Count = 2
+    # Pixels. Where the spotter's narrow window spans this many, its wide one is not needed.
+    far_enough: Amount = 280.0
+
+
+@dataclass(frozen=True, kw_only=True)
+class DotConfig:
+    """Dots that are too small for the network (``dots.py``). Needs ``patches.enabled``."""
+
+    enabled: bool = False  # off for weights that do not mention it
+    # Pixels from a dot's centre to the ring that it is compared with. The network sees larger things itself.
+    radius: Scale = 1.5
+    # Grey levels by which a query must differ from that ring to be a dot.
+    min_contrast: Amount = 8.0
+    # Factor by which its contrast may grow with a ring twice as wide. Beyond it, it is part of a larger blob.
+    max_growth: Amount = 2.5
+    # Factor by which its contrast must exceed that of every place nearby: at its query, and later.
+    first_margin: Amount = 2.0
+    margin: Amount = 1.5
+    # Share of its first contrast that it must keep.
+    min_share: Amount = 0.35
+    # Pixels by which the tracker may be off. Further away it has not slipped, but follows something else.
+    max_slip: Amount = 32.0
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -255,6 +279,7 @@ class TrackingConfig:
     alignment: AlignmentConfig = AlignmentConfig()
     turning: TurningConfig = TurningConfig()
     spots: SpotConfig = SpotConfig()
+    dots: DotConfig = DotConfig()
     verifier: VerifierConfig = VerifierConfig()
     visibility: VisibilityConfig = VisibilityConfig()
     cuts: CutConfig = CutConfig()

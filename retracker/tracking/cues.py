@@ -4,10 +4,10 @@ from dataclasses import replace
 
 import torch
 import torch.nn.functional as F
-from jaxtyping import Bool, Float, Int
+from jaxtyping import Float
 from torch import Tensor
 
-from retracker.geometry.coords import cell_centres, patch_offsets
+from retracker.geometry.coords import cell_centres
 from retracker.models import ops
 from retracker.models.verifier import Evidence
 from retracker.tracking.spots import Sighting
@@ -42,19 +42,12 @@ def rivalry(prediction: FramePrediction, xy: Float[Tensor, "N 2"]) -> Float[Tens
     """By how much the place ``xy`` beats the dustbin, the cells near it and all others, and how far away the
     best of those others is."""
     grid = prediction.grid
-    scores = prediction.cells[0, :, :-1]
-    cell = ((xy - grid.offset) / grid.stride).round()
-    around = (cell[:, None] + patch_offsets(NEAR_CELLS, xy.device)).long()  # N P 2
-    column, row = around[..., 0].clamp(0, grid.columns - 1), around[..., 1].clamp(0, grid.rows - 1)
-    index = row * grid.columns + column
-    window = scores.gather(1, index)
-    is_own = is_near_centre(column) & is_near_centre(row)  # beyond the border, the window repeats own cells
-    own = window.masked_fill(~is_own, -torch.inf).amax(-1)
-    near = window.masked_fill(is_own, 0.0).amax(-1)
-    far, far_cell = scores.scatter(1, index, 0.0).max(-1)
-
-    margins = own[:, None] - torch.stack([prediction.cells[0, :, -1], near, far], dim=-1)
-    distance = (cell_centres(grid, xy.device)[far_cell] - xy).norm(dim=-1, keepdim=True) / grid.stride
+    best, far_cell = ops.best_cells_in_rings(
+        prediction.cells[..., :-1], grid, xy[None], OWN_CELLS, NEAR_CELLS
+    )
+    own, others = best[0, :, :1], best[0, :, 1:]
+    margins = own - torch.cat([prediction.cells[0, :, -1:], others], dim=-1)
+    distance = (cell_centres(grid, xy.device)[far_cell[0]] - xy).norm(dim=-1, keepdim=True) / grid.stride
     return torch.cat([(0.5 * margins).asinh(), 0.5 * distance.log1p() - 1], dim=-1)
 
 
@@ -67,7 +60,3 @@ def likeness(features: FeaturePyramid, network: TrackState) -> Float[Tensor, "N 
             F.cosine_similarity(seen.float(), template[0, :, template.shape[2] // 2].float(), dim=-1)
         )
     return 3 * torch.stack(cosines, dim=-1) - 2
-
-
-def is_near_centre(coordinate: Int[Tensor, "N P"]) -> Bool[Tensor, "N P"]:
-    return (coordinate - coordinate[:, coordinate.shape[1] // 2, None]).abs() <= OWN_CELLS

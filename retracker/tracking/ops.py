@@ -253,6 +253,27 @@ def crop_cells(
     return (F.avg_pool2d(samples.round(), 2) + 0.5).floor()
 
 
+@operator
+def colour_planes(
+    after: Float[Tensor, "N 3 S S"],
+    before: Float[Tensor, "N 3 S S"],
+    colour: Float[Tensor, "N 3"],
+    axis: Float[Tensor, "N 3"],
+    gains: Float[Tensor, "N 3"],
+) -> Float[Tensor, "N 6 S S"]:
+    """How two windows differ from a ``colour``, and from each other, each times its gain.
+
+    First the three differences along a unit ``axis`` in RGB, then their lengths across it; of all the asinh.
+    """
+    colour = colour[..., None, None]
+    axis = axis[:, None, :, None, None]
+    differences = torch.stack([after - colour, before - colour, after - before], dim=1)  # N 3 3 S S
+    differences = differences * gains[..., None, None, None]
+    along = (differences * axis).sum(2)
+    across = (differences - along[:, :, None] * axis).square().sum(2).sqrt()
+    return torch.cat([along, across], dim=1).asinh()
+
+
 def smooth(image: Float[Tensor, "H W"], taps: tuple[float, ...], stride: int) -> Float[Tensor, "h w"]:
     """Weighted means along rows and columns. It is no convolution, which GPUs compute with fewer digits."""
     weights = vector(image.device, *taps) / sum(taps)

@@ -42,6 +42,8 @@ def select(mask: Bool[Tensor, " N"]) -> Selection:
 
 def wait_for_slots(*masks: Bool[Tensor, " N"]) -> list[Int[Tensor, " n"]]:
     """The slots of each mask, for work that costs too much to be done for all points. It waits once."""
+    if masks[0].is_cpu:
+        return [mask.nonzero()[:, 0] for mask in masks]
     flags = torch.stack(masks).int()
     order = flags.argsort(dim=1, descending=True, stable=True)
     return [slots[:count] for slots, count in zip(order, flags.sum(1).tolist(), strict=True)]

@@ -55,6 +55,14 @@ class SpotLooks(TensorStruct):
         return (self.radius / CELLS_PER_RADIUS).clamp(min=MIN_CELL)
 
 
+@dataclass(frozen=True, kw_only=True)
+class Change(TensorStruct):
+    """How much a place has changed from one frame to the next, as a share of its spot's contrast."""
+
+    own: Float[Tensor, " N"]  # within the spot's radius
+    around: Float[Tensor, " N"]  # the ground well clear of it
+
+
 def describe(image: Colours, xy: Float[Tensor, "N 2"]) -> SpotLooks:
     """Of the discs that hold each point, the one that stands out most."""
     radius, offset = discs(xy.device)
@@ -93,18 +101,13 @@ def presence(image: Colours, centres: Float[Tensor, "N 2"], looks: SpotLooks) ->
     return stands_out(core, rim, looks.contrast) / looks.isolation.clamp(min=1)
 
 
-def change(
-    frames: FramePair, centres: Float[Tensor, "N 2"], looks: SpotLooks
-) -> tuple[Float[Tensor, " N"], Float[Tensor, " N"]]:
-    """How much a spot's place in the first frame has changed in the second, and how much the ground around.
-
-    Both are shares of the spot's contrast.
-    """
+def change(frames: FramePair, centres: Float[Tensor, "N 2"], looks: SpotLooks) -> Change:
+    """How the places ``centres`` of the first frame have changed in the second."""
     before, after, camera = frames
     scale = looks.contrast.norm(dim=-1).clamp(min=MIN_CONTRAST)
     radii = vector(centres.device, CORE, OUTSKIRTS)[:, None] * looks.radius
     own, around = ops.circle_changes(before, after, centres, camera, radii, directions(centres.device))
-    return own.mean(-1) / scale, around.median(-1).values / scale
+    return Change(own=own.mean(-1) / scale, around=around.median(-1).values / scale)
 
 
 def cut_planes(
@@ -112,21 +115,11 @@ def cut_planes(
 ) -> Float[Tensor, "N C S S"]:
     """The window around each spot in two frames, in units of its contrast and relative to its colour."""
     cell = looks.cell
-    colour = looks.colour[..., None, None]
-    contrast = looks.contrast[..., None, None]
-    length = contrast.norm(dim=1, keepdim=True)
     after = ops.crop_cells(frames.after, centres, cell, side)
     before = ops.crop_cells(frames.before, centres - frames.camera, cell, side)
-
-    gains = vector(centres.device, COLOUR_GAIN, COLOUR_GAIN, CHANGE_GAIN).view(3, 1, 1, 1, 1)
-    differences = torch.stack([after - colour, before - colour, after - before])  # 3 N 3 S S
-    differences = differences * (gains / length.clamp(min=MIN_CONTRAST))
-    axis = contrast / length.clamp(min=1e-6)
-    along = (differences * axis).sum(2)
-    across = (differences - along[:, :, None] * axis).square().sum(2).sqrt()
-    planes = torch.cat([along, across]).transpose(0, 1)
-    # This is asinh, of which torch's own is several times slower.
-    return (planes + (planes * planes + 1).sqrt()).log()
+    length = looks.contrast.norm(dim=1, keepdim=True)
+    gains = vector(centres.device, COLOUR_GAIN, COLOUR_GAIN, CHANGE_GAIN) / length.clamp(min=MIN_CONTRAST)
+    return ops.colour_planes(after, before, looks.colour, looks.contrast / length.clamp(min=1e-6), gains)
 
 
 def camera_motion(flow: GridFlow) -> Float[Tensor, "2"]:

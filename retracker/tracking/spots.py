@@ -18,13 +18,12 @@ from retracker.models.spotter import Spotter, SpotWindow, coasted
 from retracker.tracking import spot_windows
 from retracker.tracking.config import SpotConfig
 from retracker.tracking.selection import Selection, batches, select, wait_for_slots
-from retracker.tracking.spot_windows import Colours, FramePair
+from retracker.tracking.spot_windows import Change, Colours, FramePair
 from retracker.tracking.state import Births, EncodedFrame, Spots
 from retracker.types import TensorStruct, where
 
 SIDE = 48  # cells of the window around a spot whose course is known
 WIDE_SIDE = 96  # and around one that has just set out, or has vanished
-FAR_ENOUGH = 280.0  # pixels: where the narrow window spans this many, the wide one is not needed
 MIN_RADIUS = 2.0  # pixels: the network cannot place a point more precisely than that
 PEAK_RADIUS = 2  # cells around the best one whose probability counts for it
 WINDOWS_AT_ONCE = 64  # on a GPU; a CPU takes one at a time, since batches of other sizes round differently
@@ -75,7 +74,9 @@ def follow(
     camera = torch.zeros_like(scale) if frame.flow is None else spot_windows.camera_motion(frame.flow) * scale
     frames = FramePair(frame.previous_colours, frame.colours, camera)
     centres = xy - state.looks.offset
-    moving = select(is_spot & (state.leads | state.is_moving | has_left(frames, state, is_spot, config)))
+    left_behind = spot_windows.change(frames, state.xy, state.looks)
+    has_moved = has_left(frames, state, left_behind, is_spot, config)
+    moving = select(has_moved | (is_spot & (state.leads | state.is_moving)))
     velocity = (centres - state.xy - camera) * ~births.born[:, None]
     with_network = replace(state, xy=centres, tracked_xy=centres, velocity=velocity)
     if moving.is_empty:
@@ -83,7 +84,9 @@ def follow(
 
     spots = state.map(moving.take)
     place = examine(frames, spots, moving.take(centres), moving.take(confidence), config)
-    spots = chase(spotter, frames, spots, place, moving.take(moving.mask), config)
+    spots = chase(
+        spotter, frames, spots, place, left_behind.map(moving.take), moving.take(moving.mask), config
+    )
     state = with_network.map(moving.put, spots)
     probability = state.probability * moving.mask
     sighting = Sighting(
@@ -118,11 +121,12 @@ def admit(state: Spots | None, image: Colours, xy: Float[Tensor, "N 2"], births:
 
 
 def has_left(
-    frames: FramePair, spots: Spots, is_spot: Bool[Tensor, " N"], config: SpotConfig
+    frames: FramePair, spots: Spots, left_behind: Change, is_spot: Bool[Tensor, " N"], config: SpotConfig
 ) -> Bool[Tensor, " N"]:
     """Which spots were at their place in the last frame, and have moved against the ground since."""
-    own, around = spot_windows.change(frames, spots.xy, spots.looks)
-    has_moved = is_spot & (own > config.min_change) & (around < config.max_ground_change)
+    has_moved = (
+        is_spot & (left_behind.own > config.min_change) & (left_behind.around < config.max_ground_change)
+    )
     if select(has_moved).is_empty:
         return has_moved
     return has_moved & (spot_windows.presence(frames.before, spots.xy, spots.looks) > config.min_presence)
@@ -135,14 +139,14 @@ def examine(
     confidence: Float[Tensor, " n"],
     config: SpotConfig,
 ) -> TrackedPlace:
-    own, around = spot_windows.change(frames, xy - frames.camera, spots.looks)
+    change = spot_windows.change(frames, xy - frames.camera, spots.looks)
     return TrackedPlace(
         xy=xy,
         step=(xy - spots.tracked_xy - frames.camera).norm(dim=-1),
         is_confident=confidence > config.trust_confidence,
         is_present=spot_windows.presence(frames.after, xy, spots.looks) > config.min_presence,
-        is_new=own > config.min_change,
-        is_carried=around > config.max_ground_change,
+        is_new=change.own > config.min_change,
+        is_carried=change.around > config.max_ground_change,
     )
 
 
@@ -151,15 +155,16 @@ def chase(
     frames: FramePair,
     spots: Spots,
     place: TrackedPlace,
+    left_behind: Change,
     wanted: Bool[Tensor, " n"],
     config: SpotConfig,
 ) -> Spots:
     """Look for the ``wanted`` spots that are in doubt; decide between that and the network's ``place``."""
     has_spot = place.is_present & place.is_new
-    _, around = spot_windows.change(frames, spots.xy, spots.looks)
-    is_part = (around > config.max_ground_change) & ~spots.leads  # of something larger that moves
-    is_settled = is_part | (place.is_confident & (place.is_carried | (has_spot & ~spots.leads)))
-    found = search(spotter, frames, spots, wanted & ~is_settled, config)
+    is_part = (left_behind.around > config.max_ground_change) & ~spots.leads  # of something larger that moves
+    is_on_spot = (has_spot | (place.is_present & ~spots.is_moving)) & ~spots.leads
+    is_settled = is_part | (place.is_confident & (place.is_carried | is_on_spot))
+    found = search(spotter, frames, spots, left_behind, wanted & ~is_settled, config)
     radius = spots.looks.radius.clamp(min=MIN_RADIUS)
     start = spots.xy + frames.camera
     distance = (found.xy - start).norm(dim=-1)
@@ -200,7 +205,12 @@ def is_believed(
 
 
 def search(
-    spotter: Spotter, frames: FramePair, spots: Spots, wanted: Bool[Tensor, " n"], config: SpotConfig
+    spotter: Spotter,
+    frames: FramePair,
+    spots: Spots,
+    left_behind: Change,
+    wanted: Bool[Tensor, " n"],
+    config: SpotConfig,
 ) -> Spots:
     """The spots where the spotter finds them; a missing one is where it was last seen, moved with the ground.
 
@@ -208,15 +218,15 @@ def search(
     """
     if select(wanted).is_empty:
         return replace(spots, missing=spots.missing + 1)
-    own, _ = spot_windows.change(frames, spots.xy, spots.looks)
-    has_stayed = wanted & (spots.missing == 0) & (own < config.repeat_change)
+    has_stayed = wanted & (spots.missing == 0) & (left_behind.own < config.repeat_change)
     start = spots.xy + frames.camera
-    is_sought = wanted & ~has_stayed & (spots.missing <= config.patience)
-    xy, probability = locate_all(spotter, frames, spots, is_sought)
+    patience = torch.where(spots.is_moving, config.patience, config.patience_at_rest)
+    is_sought = wanted & ~has_stayed & (spots.missing <= patience)
+    xy, probability = locate_all(spotter, frames, spots, is_sought, config)
     probability = torch.where(has_stayed, config.rest_decay * spots.probability, probability)
 
     # A place that looks as it did is a mark on the ground, unless the spot was there already.
-    arrival, _ = spot_windows.change(frames, xy - frames.camera, spots.looks)
+    arrival = spot_windows.change(frames, xy - frames.camera, spots.looks).own
     is_near = ((xy - start).norm(dim=-1) < spots.looks.radius) & (spots.missing == 0)
     has_arrived = (probability > config.found_probability) & (is_near | (arrival > config.min_change))
     is_found = has_stayed | has_arrived
@@ -231,14 +241,14 @@ def search(
 
 
 def locate_all(
-    spotter: Spotter, frames: FramePair, spots: Spots, wanted: Bool[Tensor, " n"]
+    spotter: Spotter, frames: FramePair, spots: Spots, wanted: Bool[Tensor, " n"], config: SpotConfig
 ) -> tuple[Float[Tensor, "n 2"], Float[Tensor, " n"]]:
     """``locate`` the wanted spots, each in the window that it needs. The others have probability 0."""
     xy = spots.xy + frames.camera
     probability = torch.zeros_like(spots.probability)
     speed = (spots.velocity / spots.looks.cell[:, None]).norm(dim=-1)
     is_steady = spots.is_moving & (spots.missing == 0)
-    is_large = SIDE * spots.looks.cell > FAR_ENOUGH
+    is_large = SIDE * spots.looks.cell > config.far_enough
     is_near = (is_steady | is_large) & (speed < SIDE / 8)
     near, far = wait_for_slots(wanted & is_near, wanted & ~is_near)
     for side, slots in ((SIDE, near), (WIDE_SIDE, far)):

@@ -61,8 +61,7 @@ def turn(
         turns = renew(steerer, features, turns, xy, probability > config.renew_probability, config)
         turns, xy = search(steerer, features, turns, xy, chosen.take(chosen.mask), config)
         turned = at_angles(steerer, blend(turns, config), turns.belief.argmax(-1))
-    state = state.map(chosen.put, turns)
-    return forget(state, with_templates(network, chosen, turned, xy), config)
+    return forget(with_turns(state, chosen, turns), with_templates(network, chosen, turned, xy), config)
 
 
 def admit(steerer: Steerer, state: Turns | None, network: TrackState, births: Births) -> Turns:
@@ -153,7 +152,7 @@ def renew(
             cells = ops.sample_patches(level, places.flatten(0, 1)[None], 0).float()
             cells = cells.view(-1, *mean.shape[1:])
             look = tilted.put(look, steerer.steer(cells, index, -tilted.take(angle)))
-        means.append(mean + rate * (look - mean))
+        means.append(mean.lerp(look, rate))
     return replace(turns, mean=tuple(means))
 
 
@@ -182,6 +181,8 @@ def search(
     """
     is_due = (turns.lost_frames > 0) & (turns.lost_frames % config.search_every == 0)
     is_due = is_due & (turns.turned_frames >= config.turned_frames)
+    if select(is_due).is_empty:
+        return turns, xy
     [slots] = wait_for_slots(allowed & is_due & inside(xy, (features.height, features.width)))
     for batch in batches(slots, SEARCHED_AT_ONCE):
         looks = blend(turns.map(itemgetter(batch)), config)
@@ -244,6 +245,17 @@ def blend(turns: Turns, config: TurningConfig) -> Looks:
     return tuple(
         F.normalize(first.lerp(mean, config.mean_share), dim=-1) * first.norm(dim=-1, keepdim=True)
         for first, mean in zip(turns.first, turns.mean, strict=True)
+    )
+
+
+def with_turns(state: Turns, chosen: Selection, turns: Turns) -> Turns:
+    """The state with the ``turns`` of the chosen points. Their first looks never change."""
+    return replace(
+        state,
+        mean=tuple(map(chosen.put, state.mean, turns.mean)),
+        belief=chosen.put(state.belief, turns.belief),
+        turned_frames=chosen.put(state.turned_frames, turns.turned_frames),
+        lost_frames=chosen.put(state.lost_frames, turns.lost_frames),
     )
 
 

@@ -111,6 +111,9 @@ class Examples:
     def best_cell_near(self) -> tuple:
         return 2 * self.normal(1, 32, 35), GRID, self.floats([8 * POINTS]), 12.0
 
+    def best_cells_in_rings(self) -> tuple:
+        return 2 * self.normal(1, 32, 35), GRID, self.floats([8 * POINTS]), 1, 2
+
     def sample_patches(self) -> tuple:
         return self.level(), self.floats([POINTS]), 1
 
@@ -154,6 +157,15 @@ class Examples:
     def crop_cells(self) -> tuple:
         # All samples are whole numbers: halves could be rounded either way.
         return 4 * (self.colours() // 4), self.floats(POINTS).round() + 0.25, self.floats([3, 1, 5, 7]), 4
+
+    def colour_planes(self) -> tuple:
+        windows = 128 + 40 * self.normal(2, 4, 3, 5, 5)
+        return (
+            *windows,
+            128 + 40 * self.normal(4, 3),
+            F.normalize(self.normal(4, 3)),
+            self.normal(4, 3).sigmoid() / 20,
+        )
 
     def read_patches(self) -> tuple:
         offsets = self.floats(list(range(-3, 4)))

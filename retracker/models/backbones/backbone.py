@@ -112,11 +112,12 @@ def resample(
 
     A level of (stride, offset) (s, o) is read at the cells of (s', o') with ratio s'/s and shift (o' - o)/s.
     """
-    for dim, count in zip((-2, -1), size, strict=True):
+    level = level.permute(0, 2, 3, 1)  # with the channels last, whole cells are picked at once
+    for dim, count in zip((1, 2), size, strict=True):
         last = level.shape[dim] - 1
         at = (torch.arange(count, device=level.device, dtype=torch.float32) * ratio + shift).clamp(0, last)
         low = at.floor().long()
-        weight = (at - low).to(level.dtype).reshape([-1, 1] if dim == -2 else [-1])
+        weight = (at - low).to(level.dtype).reshape([-1, 1, 1] if dim == 1 else [-1, 1])
         high = (low + 1).clamp(max=last)
         level = torch.lerp(level.index_select(dim, low), level.index_select(dim, high), weight)
-    return level
+    return level.permute(0, 3, 1, 2)

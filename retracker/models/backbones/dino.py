@@ -11,6 +11,7 @@ from jaxtyping import Float
 from timm.layers import resample_abs_pos_embed
 from torch import Tensor, nn
 
+from retracker.models import ops
 from retracker.models.backbones.backbone import (
     Backbone,
     ImageNetNormalise,
@@ -133,7 +134,11 @@ class DinoBody(nn.Module):
         patches = vit.patch_embed(image)  # B h w C
         position = resample_abs_pos_embed(vit.pos_embed, list(patches.shape[1:3]), antialias=False)
         tokens = torch.cat([vit.cls_token.expand(len(image), -1, -1), patches.flatten(1, 2)], dim=1)
-        return vit.norm(vit.blocks(tokens + position))[:, 1:]
+        tokens = tokens + position
+        for block in vit.blocks:
+            tokens = tokens + block.ls1(self_attention(block.attn, block.norm1(tokens)))
+            tokens = tokens + block.ls2(block.mlp(block.norm2(tokens)))
+        return vit.norm(tokens)[:, 1:]
 
     def train(self, mode: bool = True) -> "DinoBody":
         """Switch the mode of the correction; the transformer stays as it was released."""
@@ -154,3 +159,11 @@ class DinoBody(nn.Module):
             other_names=published_names(self.model_name) + published_names(other),
             url=OFFICIAL.get(self.model_name),
         )
+
+
+def self_attention(layer: Any, tokens: Float[Tensor, "B L C"]) -> Float[Tensor, "B L C"]:
+    """What timm's attention ``layer`` computes in DINOv2, by the operator that the CPU backend replaces."""
+    query, key, value = rearrange(
+        layer.qkv(tokens), "b l (part h d) -> part b h l d", part=3, h=layer.num_heads
+    )
+    return layer.proj(rearrange(ops.attention(query, key, value, None), "b h l d -> b l (h d)"))
