@@ -13,6 +13,7 @@ fast_cpu: true # on x86 CPUs, track with the int16 backend
 tracking: # where it differs from the defaults of retracker/tracking/config.py
   redetection: {rival_cells: 1.5, max_speed_cells: 2.0}
   turning: {forget_frames: 3}
+  dots: {enabled: true}
   visibility: {veto_odds: 4.0}
 backbone:
   channels: [64, 64, 16]

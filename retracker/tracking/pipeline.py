@@ -6,7 +6,7 @@ All stages run on the network's device; ``selection.py`` is how they avoid waiti
 """
 
 from retracker.models.tracker import ReTracker
-from retracker.tracking import motion_layers, patches, spots, turning, verification, visibility
+from retracker.tracking import dots, motion_layers, patches, spots, turning, verification, visibility
 from retracker.tracking.config import TrackingConfig
 from retracker.tracking.cues import with_cues
 from retracker.tracking.state import Births, EncodedFrame, GroupState
@@ -61,6 +61,15 @@ def step(
 
     # 8. Visibility: what is reported, and why a point is hidden.
     tracks = visibility.decide(prediction, aligned, verdict, births.born, frame.net_size, config, sighting)
+
+    # 9. Dots: put points back on dots that are too small for all other stages. Nothing is fed back.
+    tracks, markers = dots.follow(frame.grey_levels, state.dots, tracks, births, config.dots)
     return tracks, GroupState(
-        network=turned, patches=templates, layers=layers, verifier=verifier, turns=turns, spots=small
+        network=turned,
+        patches=templates,
+        layers=layers,
+        verifier=verifier,
+        turns=turns,
+        spots=small,
+        dots=markers,
     )

@@ -103,6 +103,17 @@ class Spots(TensorStruct):
 
 
 @dataclass(frozen=True, kw_only=True)
+class Dots(TensorStruct):
+    """Each point as a dot, in pixels of the finest grey level."""
+
+    contrast: Float[Tensor, " N"]  # at its query, in grey levels: negative if it is dark, 0 if it is no dot
+    offset: Float[Tensor, "N 2"]  # from its centre to the point
+    xy: Float[Tensor, "N 2"]  # its centre
+    velocity: Float[Tensor, "N 2"]
+    held: Bool[Tensor, " N"]  # whether it was found there
+
+
+@dataclass(frozen=True, kw_only=True)
 class GroupState(TensorStruct):
     """What each stage remembers of the points; None before the first frame, and if the stage is off."""
 
@@ -112,6 +123,7 @@ class GroupState(TensorStruct):
     verifier: Float[Tensor, "N D"] | None = None
     turns: Turns | None = None
     spots: Spots | None = None
+    dots: Dots | None = None
 
     def resized(self, num_slots: int) -> "GroupState":
         """The state with slots cut off or added at the end. Added ones copy the last, so they are valid."""

@@ -61,9 +61,9 @@ def test_a_later_format_is_refused_by_its_version(tiny, tmp_path):
     save_safetensors(tiny, tiny.config, tmp_path / "net.safetensors")
     with safe_open(tmp_path / "net.safetensors", framework="pt") as file:
         metadata = file.metadata()
-    assert json.loads(metadata["format_version"]) == FORMAT_VERSION == 7
-    save_file({}, tmp_path / "later.safetensors", metadata | {"format_version": "8"})
-    with pytest.raises(ValueError, match="version 8, and this ReTracker reads 1 to 7"):
+    assert json.loads(metadata["format_version"]) == FORMAT_VERSION == 8
+    save_file({}, tmp_path / "later.safetensors", metadata | {"format_version": "9"})
+    with pytest.raises(ValueError, match="version 9, and this ReTracker reads 1 to 8"):
         load(tmp_path / "later.safetensors")
 
 
