@@ -141,6 +141,11 @@ def has_large_layers(net: ReTracker) -> bool:
     return vars(net).get("has_large_layers", False)
 
 
+def threads_to_encode(net: ReTracker) -> AbstractContextManager:
+    """The use of threads with which this network encodes a frame fastest."""
+    return threads_for_kernels() if has_large_layers(net) else nullcontext()
+
+
 def rows_are_independent(net: ReTracker) -> bool:
     """Whether a point's result is the same to the bit however many points are computed with it.
 

@@ -9,6 +9,8 @@ from retracker.cpu.jit import Array, Unsupported, array, expect, inline, jit, sp
 from retracker.cpu.simd import LANES, exp, largest, load, repeat, store, total
 from retracker.cpu.threads import in_parts
 
+QUERIES_AT_ONCE = 320  # so that memory does not grow with the square of a frame's cells
+
 
 def rotate(x: Tensor, angles: tuple[Tensor, Tensor]) -> Tensor:
     values = view(x)
@@ -89,21 +91,22 @@ def _attend_to_many(queries: Array, keys: Array, values: Array) -> Array:
     heads, count, dim = queries.shape
     size = keys.shape[1]
     gain = np.float32(dim**-0.5)
-    sums = np.empty(count, np.float32)
+    sums = np.empty(QUERIES_AT_ONCE, np.float32)
     out = np.empty((count, heads, dim), np.float32)
     for h in range(heads):
-        weights = dot_products(queries[h], keys[h])
-        for n in range(count):
-            highest = largest(weights[n, :size])
-            row_sum = np.float32(0)
-            for k in range(size):
-                weights[n, k] = exp(gain * (weights[n, k] - highest))
-                row_sum += weights[n, k]
-            sums[n] = row_sum
-        attended = dot_products(weights, values[h].T)
-        for n in range(count):
-            for k in range(dim):
-                out[n, h, k] = attended[n, k] / sums[n]
+        for first in range(0, count, QUERIES_AT_ONCE):
+            weights = dot_products(queries[h, first : first + QUERIES_AT_ONCE], keys[h])
+            for n in range(len(weights)):
+                highest = largest(weights[n, :size])
+                row_sum = np.float32(0)
+                for k in range(size):
+                    weights[n, k] = exp(gain * (weights[n, k] - highest))
+                    row_sum += weights[n, k]
+                sums[n] = row_sum
+            attended = dot_products(weights, values[h].T)
+            for n in range(len(weights)):
+                for k in range(dim):
+                    out[first + n, h, k] = attended[n, k] / sums[n]
     return out
 
 

@@ -45,6 +45,7 @@ def best_cells_in_rings(
     rows = _scores_of(scores, grid)
     expect(xy.shape == (1, scores.shape[1], 2), "the points' positions")
     at = np.rint((array(xy)[0] - np.float32(grid.offset)) / np.float32(grid.stride))
+    at[np.isnan(at)] = 0
     best, index = _best_cells_in_rings(*rows, at, inner, outer)
     return torch.from_numpy(best[None]), torch.from_numpy(index[None])
 
@@ -130,8 +131,10 @@ def _best_cells_in_rings(
             beyond[k] = scores[np.uintp(n * step + k)]
         row, column = to_index(at[n, 1], 0, rows - 1), to_index(at[n, 0], 0, columns - 1)
         best[n, 0], best[n, 1] = -np.inf, 0
-        for i in range(max(0, row - outer), min(rows, row + outer + 1)):
-            for j in range(max(0, column - outer), min(columns, column + outer + 1)):
+        top, bottom = to_index(at[n, 1] - outer, 0, rows - 1), to_index(at[n, 1] + outer, 0, rows - 1)
+        left, right = to_index(at[n, 0] - outer, 0, columns - 1), to_index(at[n, 0] + outer, 0, columns - 1)
+        for i in range(top, bottom + 1):
+            for j in range(left, right + 1):
                 ring = int(max(abs(i - row), abs(j - column)) > inner)
                 best[n, ring] = max(best[n, ring], beyond[i * columns + j])
                 beyond[i * columns + j] = 0

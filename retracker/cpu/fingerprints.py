@@ -30,7 +30,7 @@ TESTED = MappingProxyType(
         "dot_products": "42f33ff10a5e",
         "best_cell": "023937668ce3",
         "best_cell_near": "1399c4cd4efa",
-        "best_cells_in_rings": "39988262ee0f",
+        "best_cells_in_rings": "2f5279ecb2a8",
         "sample_patches": "dc95f1df424f",
         "stack_patches": "a74e9ce2206e",
         "correlation": "aad5636cbefc",

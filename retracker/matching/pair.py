@@ -12,7 +12,7 @@ import torch.nn.functional as F
 from jaxtyping import Bool, Float, Float64, UInt8
 from torch import Tensor, nn
 
-from retracker.cpu.accelerate import accelerate, can_accelerate, inference, map_groups
+from retracker.cpu.accelerate import accelerate, can_accelerate, inference, map_groups, threads_to_encode
 from retracker.geometry.coords import rescale
 from retracker.geometry.homography import for_indices, jacobian, transform
 from retracker.matching.subpixel import refine_subpixel
@@ -127,7 +127,7 @@ class ImageEncoder:
         encoded = cache.pop(small, None)
         if encoded is None:
             frame = resize(view.image.to(next(self.model.parameters()).device), small)
-            with inference(self.net):
+            with inference(self.net), threads_to_encode(self.net):
                 features = self.net.encode(frame[None])
             encoded = EncodedView(features=features, textured=textured(frame), size=view.size, net_size=small)
         cache[small] = encoded  # the most recently used comes last

@@ -176,17 +176,25 @@ def best_cell_near(
 def best_cells_in_rings(
     scores: Float[Tensor, "B N K"], grid: CellGrid, xy: Float[Tensor, "B N 2"], inner: int, outer: int
 ) -> tuple[Float[Tensor, "B N 3"], Int[Tensor, "B N"]]:
-    """The best score up to ``inner`` cells from ``xy`` along each axis, further out up to ``outer``, and
-    beyond, the last two 0 at least; and the index of the best cell beyond."""
-    cell = ((xy - grid.offset) / grid.stride).round()
-    columns = torch.arange(grid.columns, device=xy.device)
-    rows = torch.arange(grid.rows, device=xy.device)
-    across = (columns - cell[..., :1].clamp(0, grid.columns - 1)).abs()
-    down = (rows - cell[..., 1:].clamp(0, grid.rows - 1)).abs()
-    distance = torch.maximum(down[..., None], across[..., None, :]).flatten(-2)
-    own = scores.masked_fill(distance > inner, -torch.inf).amax(-1)
-    near = scores.masked_fill((distance <= inner) | (distance > outer), 0.0).amax(-1)
-    far, index = scores.masked_fill(distance <= outer, 0.0).max(-1)
+    """The best scores of three rings around ``xy``, and the index of the best cell in the last.
+
+    The rings reach ``inner`` cells along each axis, ``outer`` cells, and everywhere; the last two score 0 at
+    least. Where the first two leave the grid, its border stands in.
+    """
+    cell = ((xy - grid.offset) / grid.stride).round().nan_to_num()
+    last = vector(xy.device, grid.columns - 1, grid.rows - 1)
+
+    def square(centre: Tensor, reach: int) -> Bool[Tensor, "B N K"]:
+        low, high = ((centre + step).clamp(min=0).minimum(last)[..., None] for step in (-reach, reach))
+        index = torch.arange(max(grid.rows, grid.columns), device=xy.device)
+        across, down = ((index >= low) & (index <= high)).unbind(-2)
+        return (down[..., : grid.rows, None] & across[..., None, : grid.columns]).flatten(-2)
+
+    is_near = square(cell, outer)
+    is_own = square(cell.clamp(min=0).minimum(last), inner) & is_near
+    own = scores.masked_fill(~is_own, -torch.inf).amax(-1)
+    near = scores.masked_fill(is_own | ~is_near, 0.0).amax(-1)
+    far, index = scores.masked_fill(is_near, 0.0).max(-1)
     return torch.stack([own, near, far], dim=-1), index
 
 

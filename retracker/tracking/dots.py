@@ -97,7 +97,8 @@ def follow(
         found = where(has_slipped, ahead, found)
         held = held | has_slipped
         reported = torch.where(has_slipped[:, None], (ahead.xy + dots.offset) / scale, reported)
-    dots = replace(dots, xy=found.xy, velocity=(found.xy - dots.xy) * dots.held[:, None], held=held)
+    velocity = torch.where(dots.held[:, None], found.xy - dots.xy, 0.0)
+    dots = replace(dots, xy=found.xy, velocity=velocity, held=held)
     return replace(tracks, tracks=chosen.put(tracks.tracks, reported)), state.map(chosen.put, dots)
 
 

@@ -3,7 +3,6 @@
 from collections import deque
 from collections.abc import Callable, Generator, Iterable
 from concurrent.futures import Future
-from contextlib import nullcontext
 from dataclasses import replace
 from functools import cache
 from math import log2
@@ -13,8 +12,8 @@ import torch
 from jaxtyping import Float, UInt8
 from torch import Tensor
 
-from retracker.cpu.accelerate import has_large_layers, is_accelerated, tracking_kernels
-from retracker.cpu.threads import divided_threads, meanwhile, threads_for_kernels
+from retracker.cpu.accelerate import is_accelerated, threads_to_encode, tracking_kernels
+from retracker.cpu.threads import divided_threads, meanwhile
 from retracker.geometry.coords import scale_factors
 from retracker.media.resizing import Size, resize, resize_bytes, working_size
 from retracker.media.sources import Frame
@@ -59,7 +58,7 @@ def encode_frame(
 
     for_finest_level = () if larger == net_size else (images[larger][None], fine_zoom)
     with meanwhile(greys_and_flow, in_thread=is_accelerated(net) and previous is not None) as result:
-        with threads_for_kernels() if has_large_layers(net) else nullcontext():
+        with threads_to_encode(net):
             features = net.encode(images[net_size][None], *for_finest_level)
         greys, flow_image, flow = result()
     follows_spots = net.spotter is not None and config.spots.enabled and config.needs_flow

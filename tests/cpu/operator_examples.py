@@ -112,7 +112,7 @@ class Examples:
         return 2 * self.normal(1, 32, 35), GRID, self.floats([8 * POINTS]), 12.0
 
     def best_cells_in_rings(self) -> tuple:
-        return 2 * self.normal(1, 32, 35), GRID, self.floats([8 * POINTS]), 1, 2
+        return 2 * self.normal(1, 32, 35), GRID, 2 * self.floats([8 * POINTS]) - 16, 1, 2
 
     def sample_patches(self) -> tuple:
         return self.level(), self.floats([POINTS]), 1

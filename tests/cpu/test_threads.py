@@ -50,3 +50,9 @@ def test_a_kernel_gives_the_same_bits_in_parts(kernel, shapes):
     whole = kernel(*inputs)
     with threads.threads_for_kernels():
         assert torch.equal(kernel(*inputs), whole)
+
+
+def test_attention_in_blocks_of_queries_is_torchs():
+    q, k, v = torch.randn(3, 1, 2, attention.QUERIES_AT_ONCE + 5, 16)
+    expected = nn.functional.scaled_dot_product_attention(q, k, v)
+    torch.testing.assert_close(attention.attention(q, k, v, None), expected, atol=1e-4, rtol=0)
