@@ -7,7 +7,7 @@ defaults:
 
 ckpt: dino
 model:
-  image_size: 480 # beside DINOv2, more pixels cost the CNN little
+  image_size: 448 # beside DINOv2, more pixels cost the CNN little
   backbone:
     dino:
       _target_: retracker.models.backbones.dino_join.DinoJoin
@@ -16,7 +16,7 @@ model:
       body:
         _target_: retracker.models.backbones.dino.DinoBody
         model_name: vit_small_patch14_dinov2
-        grid_scale: 0.8 # 24 x 24 tokens
+        grid_scale: 0.8 # a token for 20 x 20 pixels
         residual_channels: 0
   coarse:
     _target_: retracker.models.semantics.SemanticMatcher
