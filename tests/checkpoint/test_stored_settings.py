@@ -112,3 +112,11 @@ def test_the_packaged_model_takes_no_switch_from_a_checkpoint(tiny):
 def test_an_older_command_line_can_switch_the_cpu_backend_off(tiny):
     for key in ("int8", "fast_cpu"):
         assert config_to_train(model_of(f"+model.{key}=false"), tiny.config)["fast_cpu"] is False
+
+
+def test_weights_of_version_7_follow_no_dots(tiny, tmp_path):
+    config, tensors = read_weights("tiny")
+    del config["tracking"]["dots"], config["tracking"]["spots"]["far_enough"]
+    metadata = {"format": "retracker", "format_version": "7", "config": json.dumps(config)}
+    save_file(tensors, tmp_path / "older.safetensors", metadata)
+    assert load(tmp_path / "older.safetensors").tracking == tiny.tracking.override({"dots.enabled": False})
