@@ -23,7 +23,7 @@ from retracker.cpu.threads import in_parts
 
 Forward = Callable[..., Tensor]
 CONVOLUTION = "cb?r?"  # see ``_letter``
-GELU_PRODUCTS = 40  # of a linear layer take as long as the GELU of one number
+GELU_PRODUCTS = 40  # the GELU of one number takes as long as so many products of a linear layer
 # 1 - erf(x) is a polynomial to the power of -16, to 3e-7 (Abramowitz & Stegun, 7.1.28); the highest first.
 ERF = tuple(
     map(np.float32, [4.30638e-5, 2.765672e-4, 1.520143e-4, 9.2705272e-3, 4.22820123e-2, 7.05230784e-2, 1])

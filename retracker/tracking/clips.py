@@ -116,7 +116,7 @@ class ClipTracker:
             and num_points <= self._tracker.group_size
             and next(model.parameters()).device.type == "cpu"
             and (not model.compiled or can_accelerate(model))  # whole graphs gain more from all threads
-            and not has_large_layers(self._tracker.net)  # and so do these
+            and not has_large_layers(self._tracker.net)  # such layers share out all threads themselves
             and not torch.is_autocast_enabled("cpu")  # it holds in one thread only
         )
 
