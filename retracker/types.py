@@ -34,7 +34,8 @@ class TensorStruct:
             return value
 
         structs = (self, *others)
-        return replace(self, **{f.name: visit(*(getattr(s, f.name) for s in structs)) for f in fields(self)})
+        names = self.__dataclass_fields__  # ``fields`` and ``replace`` would take longer than most ``fn``
+        return type(self)(**{name: visit(*[getattr(s, name) for s in structs]) for name in names})
 
     def tensors(self) -> list[Tensor]:
         """Every tensor inside, in the order of ``map``."""

@@ -30,6 +30,7 @@ from retracker.cpu import (
     pixels,
     points,
     sparse,
+    steering,
 )
 from retracker.cpu.fingerprints import is_as_tested
 from retracker.cpu.jit import Unsupported, can_compile
@@ -76,6 +77,8 @@ NETWORK_OPERATORS: Kernels = {
     network.corrected: points.corrected,
     network.probability: points.probability,
     network.shift: points.shift,
+    network.with_lengths: steering.with_lengths,
+    network.mapped: steering.mapped,
 }
 # For all networks, on any CPU.
 TRACKER_OPERATORS: Kernels = {
@@ -90,6 +93,7 @@ TRACKER_OPERATORS: Kernels = {
     tracker.fit_affine_flow: affine_fit.fit_affine_flow,
     tracker.read_circles: pixels.read_circles,
     tracker.circle_changes: pixels.circle_changes,
+    tracker.stands_out: pixels.stands_out,
     tracker.crop_cells: pixels.crop_cells,
     tracker.colour_planes: pixels.colour_planes,
 }

@@ -40,6 +40,8 @@ TESTED = MappingProxyType(
         "corrected": "34f23e87240d",
         "probability": "bc7cb695a557",
         "shift": "6da708e9a05e",
+        "with_lengths": "94c805d5c7d8",
+        "mapped": "bc7918b2fc69",
         "luma": "4718dba96213",
         "blur": "a48081da3e39",
         "image_pyramid": "b9be40a13a8b",
@@ -51,6 +53,7 @@ TESTED = MappingProxyType(
         "fit_affine_flow": "d8d3fe416834",
         "read_circles": "a6ae926e582b",
         "circle_changes": "bf738aae7c9a",
+        "stands_out": "1ba8381cf555",
         "crop_cells": "c5f0707f33d6",
         "colour_planes": "28a8652bd6c4",
     }

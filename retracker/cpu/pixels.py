@@ -39,6 +39,15 @@ def circle_changes(
     return torch.from_numpy(lengths.reshape(moved.shape[:-1]))
 
 
+def stands_out(core: Tensor, rim: Tensor, contrast: Tensor, spared: int) -> Tensor:
+    shape = contrast.shape[:-1]
+    if core.shape[:-2] != shape or rim.shape[:-2] != shape:
+        raise Unsupported
+    expect(all(x.shape[-1] == 3 for x in (core, rim, contrast)) and spared >= 0, "circles and their colours")
+    circles = (array(x).reshape(-1, x.shape[-2], 3) for x in (core, rim))
+    return torch.from_numpy(_stands_out(*circles, array(contrast).reshape(-1, 3), spared).reshape(shape))
+
+
 def crop_cells(image: Tensor, centres: Tensor, cell: Tensor, side: int) -> Tensor:
     pixels = _colours(image)
     flags = cv2.INTER_LINEAR | cv2.WARP_INVERSE_MAP
@@ -100,6 +109,32 @@ def _distances(before: Array, after: Array, places: Array, moved: Array) -> Arra
             squares += change * change
         lengths[n] = np.sqrt(squares)
     return lengths
+
+
+@jit
+def _stands_out(core: Array, rim: Array, contrast: Array, spared: int) -> Array:
+    margins = np.empty(len(core), np.float32)
+    highest = np.empty(1 + spared, np.float32)  # of the rim, in falling order
+    for n in range(len(core)):
+        total = np.float32(0)
+        least = np.float32(np.inf)
+        for k in range(core.shape[1]):
+            inside = _dot(core[n, k], contrast[n])
+            total += inside
+            least = min(least, inside)
+        highest[:] = -np.inf
+        for k in range(rim.shape[1]):
+            outside = _dot(rim[n, k], contrast[n])
+            for rank in range(len(highest)):
+                highest[rank], outside = max(highest[rank], outside), min(highest[rank], outside)
+        length = max(np.sqrt(_dot(contrast[n], contrast[n])), np.float32(1))
+        margins[n] = ((total / core.shape[1] + least) / 2 - highest[spared]) / length
+    return margins
+
+
+@inline
+def _dot(one: Array, other: Array) -> np.float32:
+    return one[0] * other[0] + one[1] * other[1] + one[2] * other[2]
 
 
 @jit

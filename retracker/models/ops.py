@@ -283,6 +283,20 @@ def probability(logit: Float[Tensor, "B N"]) -> Float[Tensor, "B N"]:
     return F.pad(logit, (0, -count % VECTOR)).sigmoid()[..., :count]
 
 
+@operator
+def with_lengths(x: Float[Tensor, "N P C"], like: Float[Tensor, "N P C"]) -> Float[Tensor, "N P C"]:
+    """Vectors with the directions of ``x`` and the lengths of ``like``."""
+    return F.normalize(x, dim=-1, eps=TINY_NORM) * like.norm(dim=-1, keepdim=True)
+
+
+@operator
+def mapped(
+    rows: Float[Tensor, "N P C"], maps: Float[Tensor, "A C D"], choice: Int[Tensor, " N"]
+) -> Float[Tensor, "N P D"]:
+    """Each point's rows times the matrix of its ``choice``."""
+    return torch.bmm(rows, maps[choice])
+
+
 def fourier(x: Float[Tensor, "*B A"], num_bands: int, reach: float) -> Float[Tensor, "*B features"]:
     """Sines and cosines of displacements, clamped to ``reach``; wavelengths of 2, 4, 8 ... units."""
     bands = vector(x.device, *(torch.pi / 2**band for band in range(num_bands)))

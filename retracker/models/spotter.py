@@ -12,6 +12,7 @@ import torch
 from jaxtyping import Float
 from torch import Tensor, nn
 
+from retracker.geometry.coords import constant
 from retracker.types import TensorStruct
 
 NUM_PLANES = 6  # likeness to the spot's colour and difference of hue: in both frames, and of their change
@@ -31,14 +32,11 @@ class SpotWindow(TensorStruct):
 
     def priors(self) -> Float[Tensor, "B P S S"]:
         """How far each cell is from where the spot is expected, and from where it was."""
-        side = self.planes.shape[-1]
-        steps = torch.arange(side, device=self.planes.device) + 0.5 - side / 2
+        steps, from_expected = window_cells(self.planes.shape[-1], self.planes.device)
         speed = self.velocity.norm(dim=-1)[:, None, None]
         missing = self.missing[:, None, None]
         travelled = (self.velocity * coasted(self.missing[:, None]))[..., None, None]
-        x, y = steps, steps[:, None]
-        from_expected = (x**2 + y**2).sqrt()
-        from_last = ((x + travelled[:, 0]) ** 2 + (y + travelled[:, 1]) ** 2).sqrt()
+        from_last = ((steps + travelled[:, 0]).square() + (steps[:, None] + travelled[:, 1]).square()).sqrt()
         priors = (
             from_expected.log1p() - 2,
             (from_expected / (1 + 0.25 * speed) / (1 + missing)).log1p() - 1,
@@ -78,3 +76,10 @@ class Spotter(nn.Module):
 def coasted(missing: Frames) -> Frames:
     """How far a spot is expected from where it was last seen, in steps of the speed that it had there."""
     return (1 - COASTING ** (1 + missing)) / (1 - COASTING)
+
+
+@constant
+def window_cells(side: int, device: torch.device) -> tuple[Float[Tensor, " S"], Float[Tensor, "S S"]]:
+    """How far a window's rows and columns are from its centre, and how far its cells."""
+    steps = torch.arange(side, device=device, dtype=torch.float32) + 0.5 - side / 2
+    return steps, (steps.square() + steps[:, None].square()).sqrt()

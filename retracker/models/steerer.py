@@ -14,6 +14,7 @@ from jaxtyping import Float, Int
 from torch import Tensor, nn
 
 from retracker.geometry.coords import constant, patch_offsets
+from retracker.models import ops
 
 
 class Steerer(nn.Module):
@@ -45,9 +46,9 @@ class Steerer(nn.Module):
 
         Channels beyond those of the maps, which are DINOv2's, stay as they are.
         """
-        maps = self.maps[level][angle]
+        maps = self.maps[level]
         own, others = cells[..., : maps.shape[-1]], cells[..., maps.shape[-1] :]
-        turned = F.normalize(torch.bmm(own, maps), dim=-1) * own.norm(dim=-1, keepdim=True)
+        turned = ops.with_lengths(ops.mapped(own, maps, angle), own)
         return torch.cat([turned, others], dim=-1) if others.shape[-1] else turned
 
     def similarities(
@@ -57,10 +58,8 @@ class Steerer(nn.Module):
         count, area, _ = patches.shape
         steered = self.at_all_angles(patches, level)
         # Turning the others' cells back costs less than turning the patch's for each angle.
-        angles = torch.arange(self.num_angles, device=patches.device)
-        back = resampling(area, self.num_angles, patches.device)[-angles]
-        unturned = torch.bmm(back.transpose(0, 1).flatten(0, 1).expand(count, -1, -1), others)
-        unturned = unturned.view_as(steered)
+        back = resampling_back(area, self.num_angles, patches.device)
+        unturned = torch.bmm(back.expand(count, -1, -1), others).view_as(steered)
         lengths = (steered.norm(dim=-1) * unturned.norm(dim=-1)).clamp(min=1e-8)
         return ((steered * unturned).sum(-1) / lengths).mean(1)
 
@@ -89,3 +88,10 @@ def resampling(area: int, num_angles: int, device: torch.device) -> Float[Tensor
     sources = turned_offsets(radius, num_angles, device)[-torch.arange(num_angles)].clamp(-radius, radius)
     distance = (sources[:, :, None] - patch_offsets(radius, device)).abs()
     return (1 - distance).clamp(min=0).prod(-1)
+
+
+@constant
+def resampling_back(area: int, num_angles: int, device: torch.device) -> Float[Tensor, "PA P"]:
+    """The weights that turn a patch back: a row for each cell and, within that, for each angle."""
+    back = resampling(area, num_angles, device)[-torch.arange(num_angles, device=device)]
+    return back.transpose(0, 1).flatten(0, 1)

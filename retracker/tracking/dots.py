@@ -12,7 +12,8 @@ import torch
 from jaxtyping import Bool, Float
 from torch import Tensor
 
-from retracker.geometry.coords import patch_offsets, sample_image
+from retracker.geometry.coords import constant, patch_offsets
+from retracker.tracking import ops
 from retracker.tracking.config import DotConfig
 from retracker.tracking.selection import Selection, select
 from retracker.tracking.state import Births, Dots, GreyLevel
@@ -50,8 +51,8 @@ class BlobFilter:
         So a slope counts for nothing, and nor does an edge or a line.
         """
         side = 2 * reach + 1
-        places = xy[:, None] + self.step * patch_offsets(reach + RADIUS, xy.device)
-        values = sample_image(self.grey[None, None], places.view(1, -1, 2))
+        spacing = (self.step * torch.eye(2, device=xy.device)).expand(len(xy), 2, 2)
+        values = ops.read_patches(self.grey, xy, spacing, square_window(reach + RADIUS, xy.device))
         values = sign[:, None, None] * values.view(-1, side + 2 * RADIUS, side + 2 * RADIUS)
 
         def shifted(x: int, y: int) -> Tensor:
@@ -133,3 +134,9 @@ def is_like(found: Peak, dots: Dots, config: DotConfig) -> Bool[Tensor, " N"]:
     """Whether each peak is about as strong as its dot was, and stands alone."""
     is_strong = found.contrast > config.min_share * dots.contrast.abs()
     return is_strong & (found.contrast > config.margin * found.clutter)
+
+
+@constant
+def square_window(radius: int, device: torch.device) -> ops.PatchWindow:
+    steps = patch_offsets(radius, device)
+    return ops.PatchWindow(steps.T.contiguous(), torch.full_like(steps[:, 0], 1 / len(steps)))

@@ -238,6 +238,17 @@ def circle_changes(
 
 
 @operator
+def stands_out(
+    core: Float[Tensor, "*N I 3"], rim: Float[Tensor, "*N O 3"], contrast: Float[Tensor, "*N 3"], spared: int
+) -> Float[Tensor, "*N"]:
+    """By how much the colours of a core exceed all but ``spared`` of those around it, along ``contrast``."""
+    axis = (contrast / contrast.norm(dim=-1, keepdim=True).clamp(min=1))[..., None, :]
+    inside = (core * axis).sum(-1)
+    outside = (rim * axis).sum(-1).topk(1 + spared).values[..., -1]
+    return (inside.mean(-1) + inside.amin(-1)) / 2 - outside
+
+
+@operator
 def crop_cells(
     image: UInt8[Tensor, "H W 3"], centres: Float[Tensor, "N 2"], cell: Float[Tensor, " N"], side: int
 ) -> Float[Tensor, "N 3 S S"]:

@@ -71,7 +71,7 @@ def describe(image: Colours, xy: Float[Tensor, "N 2"]) -> SpotLooks:
     rim = circle(image, centres, RIM * radius)
     colour = core.mean(-2)
     contrast = colour - rim.mean(-2)
-    isolation = stands_out(core, rim, contrast)
+    isolation = ops.stands_out(core, rim, contrast, TOUCHING)
 
     best = isolation.argmax(1)
     points = torch.arange(len(xy), device=xy.device)
@@ -84,21 +84,11 @@ def describe(image: Colours, xy: Float[Tensor, "N 2"]) -> SpotLooks:
     )
 
 
-def stands_out(
-    core: Float[Tensor, "*N I 3"], rim: Float[Tensor, "*N O 3"], contrast: Float[Tensor, "*N 3"]
-) -> Float[Tensor, "*N"]:
-    """By how much the colours of a core exceed nearly all of those around it, along ``contrast``."""
-    axis = (contrast / contrast.norm(dim=-1, keepdim=True).clamp(min=1))[..., None, :]
-    inside = (core * axis).sum(-1)
-    outside = (rim * axis).sum(-1).topk(1 + TOUCHING).values[..., -1]
-    return (inside.mean(-1) + inside.amin(-1)) / 2 - outside
-
-
 def presence(image: Colours, centres: Float[Tensor, "N 2"], looks: SpotLooks) -> Float[Tensor, " N"]:
     """How much of each spot is at ``centres``: 1 as at its query, 0 or less on even ground."""
     core = circle(image, centres, CORE * looks.radius, step=2)
     rim = circle(image, centres, RIM * looks.radius)
-    return stands_out(core, rim, looks.contrast) / looks.isolation.clamp(min=1)
+    return ops.stands_out(core, rim, looks.contrast, TOUCHING) / looks.isolation.clamp(min=1)
 
 
 def change(frames: FramePair, centres: Float[Tensor, "N 2"], looks: SpotLooks) -> Change:

@@ -129,6 +129,12 @@ class Examples:
     def peak_features(self) -> tuple:
         return self.normal(1, 1, 3, 25) * self.floats([[3.0], [0.3], [0.01]]), 2.0, 1e-3, (0.5, 3.0)
 
+    def with_lengths(self) -> tuple:
+        return self.normal(3, 2, 21) * self.floats([[1], [0]]), self.normal(3, 2, 30)[..., :21]
+
+    def mapped(self) -> tuple:
+        return self.normal(4, 5, 30)[..., :21], self.normal(3, 21, 32), torch.tensor([2, 0, -1, -2])
+
     def shift(self) -> tuple:
         moves = self.floats([[[1, 1, 0], [0, 0, 0], [1, 0, 1]]]).bool()
         return self.normal(1, 3, 3, 2, 5), self.normal(1, 3, 2, 5), moves
@@ -153,6 +159,10 @@ class Examples:
     def circle_changes(self) -> tuple:
         image, centres, radius, directions = self.read_circles()
         return image, self.colours(), centres, self.floats([2.5, -1.2]), radius, directions
+
+    def stands_out(self) -> tuple:
+        contrast = self.normal(2, 4, 3) * self.floats([[40], [0.1], [0], [5]])
+        return 128 + 40 * self.normal(2, 4, 6, 3), 128 + 40 * self.normal(2, 4, 12, 3), contrast, 2
 
     def crop_cells(self) -> tuple:
         # All samples are whole numbers: halves could be rounded either way.
