@@ -47,6 +47,8 @@ SAME_PEAK_CELLS = 2.0  # a cell within this distance of the match belongs to it
 FITTED_PARTS = ("verifier", "steerer", "spotter")  # optional; ``retracker weights`` fits them after training
 MAX_GRAPHS = 64  # compiled versions of one function, for different sizes, dtypes and modes
 T = TypeVar("T")
+# It takes a frame's features, the state, ``born`` and what it has kept; it returns state and what to keep.
+BetweenFrames = Callable[[FeaturePyramid, TrackState, Tensor, Any], tuple[TrackState, Any]]
 
 
 class ReTracker(nn.Module):
@@ -170,11 +172,13 @@ class ReTracker(nn.Module):
         anchors: Float[Tensor, "B A 2"] | None = None,
         noise: Noise | None = None,
         true_visible: Bool[Tensor, "B T N"] | None = None,
+        between_frames: BetweenFrames | None = None,
     ) -> Prediction:
         """Track the queries (px) forward through a clip, one frame after another.
 
         ``anchors`` are points of frame 0 that only take part in coarse matching. In training ``noise`` turns
-        the random options on, and ``true_visible`` decides what is stored in memory.
+        the random options on, and ``true_visible`` decides what is stored in memory. ``between_frames`` may
+        change the state after each frame, as a stage of tracking does.
         """
         num_frames = video.shape[1]
         features: list[FeaturePyramid] = []
@@ -187,8 +191,8 @@ class ReTracker(nn.Module):
         anchor = None if anchors is None else (sample(matching[0], anchors), anchors)
 
         def follow_frames(
-            times: range, state: TrackState | None
-        ) -> tuple[list[FramePrediction], TrackState | None]:
+            times: range, state: TrackState | None, kept: Any
+        ) -> tuple[list[FramePrediction], TrackState | None, Any]:
             frames = []
             for t in times:
                 if state is not None and self.detach_after and t % self.detach_after == 0:
@@ -201,12 +205,17 @@ class ReTracker(nn.Module):
                 if anchor is not None and t > 0:  # in frame 0 there is nothing to find
                     frame = replace(frame, anchor_cells=self.coarse.classify(*anchor, matching[t]))
                 frames.append(frame)
-            return frames, state
+                if between_frames is not None:
+                    state, kept = between_frames(features[t], state, born[t], kept)
+            return frames, state, kept
 
         frames, state, size = [], None, self.followed_at_once or num_frames
+        kept = None
         for first in range(0, num_frames, size):
             times = range(first, min(first + size, num_frames))
-            found, state = run_part(follow_frames, times, state, recompute=self.followed_at_once > 0)
+            found, state, kept = run_part(
+                follow_frames, times, state, kept, recompute=self.followed_at_once > 0
+            )
             frames += found
         return Prediction(
             tracks=torch.stack([frame.xy for frame in frames], dim=1),

@@ -19,6 +19,7 @@ from retracker.checkpoint import FORMAT_VERSION
 from retracker.losses.tracking import anchor_grid
 from retracker.metrics.tracks import pck_scores, tapvid_scores
 from retracker.training.optimisation import Optimisation
+from retracker.training.turning import TurnTemplates
 from retracker.types import Prediction, Queries, VideoSample
 
 log = logging.getLogger(__name__)
@@ -143,6 +144,7 @@ class Supervision:
 
     forced_writes_until: int  # step until which true visibility decides what enters the memory
     num_anchors: int  # extra points of frame 0 for global matching, if the clip has dense flow; 0: none
+    turn_templates: bool = False  # between frames, as in tracking; the network needs a steerer
 
 
 class TrackingModule(NetModule):
@@ -160,13 +162,14 @@ class TrackingModule(NetModule):
     ) -> None:
         super().__init__(net, net_config, loss, optimisation, ema_decay, guard)
         self.supervision = supervision
+        self.stages = {"between_frames": TurnTemplates(net)} if supervision.turn_templates else {}
 
     def compute_loss(self, batch: VideoSample) -> tuple[Prediction, Tensor, dict[str, Tensor]]:
         num_anchors = self.supervision.num_anchors if batch.flow is not None else 0
         anchors = anchor_grid(batch, num_anchors) if num_anchors else None
         visible = batch.visible if self.global_step < self.supervision.forced_writes_until else None
         given = {"anchors": anchors, "noise": batch.noise, "true_visible": visible}
-        prediction = self.net(batch.video, batch.queries, **given)
+        prediction = self.net(batch.video, batch.queries, **given, **self.stages)
         return prediction, *self._loss(prediction, batch)
 
     def validation_step(self, batch: VideoSample, batch_idx: int) -> dict[str, Prediction]:
@@ -180,7 +183,7 @@ class TrackingModule(NetModule):
 
     def predict(self, video: UInt8[Tensor, "B T 3 H W"], queries: Queries) -> Prediction:
         """Track with the averaged weights."""
-        return functional_call(self.net, self.average.weights, (video, queries))
+        return functional_call(self.net, self.average.weights, (video, queries), self.stages)
 
     def training_scores(self, prediction: Prediction, batch: VideoSample) -> Mapping[str, Tensor]:
         return pck_scores(prediction, batch)

@@ -1,0 +1,46 @@
+"""Turn and renew templates between the frames of training clips, so that the network learns with the
+templates that it gets in tracking."""
+
+from dataclasses import dataclass
+from typing import Any
+
+import torch
+from jaxtyping import Bool
+from torch import Tensor
+
+from retracker.tracking import turning
+from retracker.tracking.state import Births, Turns
+from retracker.types import FeaturePyramid, TrackState, chunk
+
+
+@dataclass(frozen=True)
+class TurnTemplates:
+    """The stage of ``tracking/turning.py`` as the ``between_frames`` of ``ReTracker.forward``."""
+
+    net: Any  # a ReTracker, or what ``torch.compile`` makes of one
+
+    def __post_init__(self) -> None:
+        if getattr(self.net, "steerer", None) is None:
+            raise ValueError(
+                "module.supervision.turn_templates: the network has no steerer; "
+                "start from weights that have one, such as ckpt=tiny"
+            )
+
+    def __call__(
+        self,
+        features: FeaturePyramid,
+        state: TrackState,
+        born: Bool[Tensor, "B N"],
+        turns: list[Turns | None] | None,
+    ) -> tuple[TrackState, list[Turns | None]]:
+        """The stage takes one clip at a time, and keeps ``turns`` for each."""
+        count = len(born)
+        clips = zip(chunk(features, count), chunk(state, count), born, turns or [None] * count, strict=True)
+        turns, states = map(list, zip(*(self.turn(*clip) for clip in clips), strict=True))
+        return states[0].map(lambda *parts: torch.cat(parts), *states[1:]), turns
+
+    def turn(
+        self, features: FeaturePyramid, state: TrackState, born: Bool[Tensor, " N"], turns: Turns | None
+    ) -> tuple[Turns | None, TrackState]:
+        births = Births(xy=state.last.xy[0] * born[:, None], born=born, slots=born.nonzero()[:, 0])
+        return turning.turn(self.net.steerer, features, turns, state, births, self.net.tracking.turning)
