@@ -19,15 +19,16 @@ data:
   distinct: 768 # a further pass takes half as long
   train:
     films: {root: "${labels}/train"}
-    sprites: {pace: [1.5, 5.0]}
-    arena: {num_frames: 8, pace: [1.0, 4.0]}
-  weights: {films: 6.0, sprites: 4.0, arena: 2.5, clips: 1.0, wide: 1.5, posed: 2.0, moving: 0.2, still: 0.2, long: 0.0, long_arena: 0.0}
+    sprites: {num_frames: 10, pace: [1.2, 4.0]}
+    arena: {num_frames: 14, size: 224, pace: [0.8, 2.5], kinds: [animals, swarm, animals, walkers, swarm]}
+  weights: {films: 5.0, sprites: 3.5, arena: 6.5, clips: 0.5, wide: 1.5, posed: 2.0, moving: 0.0, still: 0.0, long: 0.0, long_arena: 0.0}
   window: {num_frames: 8, strides: [2, 4, 8]}
   block: 1
   transform:
     transforms:
-      crop: {size: [256, 256], zoom: [1.0, 1.3]}
-      points: {num_points: 96, num_pair_points: 96}
+      crop: {size: [280, 280], zoom: [1.0, 1.3]}
+      points: {num_points: 64, num_pair_points: 96}
 module:
   ema_decay: 0.99
+  supervision: {turn_templates: true}
   optimisation: {optimizer: {lr: 1.5e-3}} # for new layers alone
