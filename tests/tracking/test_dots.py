@@ -99,3 +99,8 @@ def test_a_snapshot_of_version_7_goes_on_without_dots():
     del older["config"]["dots"], older["groups"][0]["dots"]
     other.restore(with_checksum(older))
     assert torch.equal(other.step(frame).tracks, one.step(frame).tracks)
+
+
+def test_a_position_that_is_no_number_loses_the_dot():
+    _, state = follow([SLOPE + dot(*place) for place in WALK[:2]], [WALK[0], (np.nan, np.nan)])
+    assert not state.held.any()
