@@ -221,6 +221,9 @@ class PairMatcher:
 
         a_to_b = self.views(view_a, view_b)
         b_to_a = self.views(view_b, view_a) if mutual else None
+        if b_to_a is not None:
+            b_to_a.learn_from(a_to_b)
+            a_to_b.learn_from(b_to_a)
         matches = self._match_points(queries, a_to_b, b_to_a, round_trip_px, subpixel)
 
         # Also start from image b: if it shows a small part of image a, few of a's points fall into it.

@@ -59,12 +59,17 @@ class RectifiedPair:
     def __init__(
         self, encoder: ImageEncoder, first: View, second: View, threshold: float | int | None, rectify: bool
     ) -> None:
+        self._encoder = encoder
         self._first = first
         self._second = second
         self._probes = grid_points(*first.size, FIT_PROBES)
         self.plain = EncodedPair(encoder, first, second)
         self.threshold = self.plain.own_threshold if threshold is None else threshold
-        self.rectification = self._search(encoder) if rectify else None
+        self.rectification: EncodedPair | None = None
+        self._best_score = MIN_SCORE
+        self._is_good_enough = False
+        if rectify:
+            self._search()
 
     def find(self, xy: Float[Tensor, "N 2"]) -> tuple[PairMatches, Bool[Tensor, " N"]]:
         """Look for points of the first view. Also returns which matches come from the warped view."""
@@ -85,35 +90,41 @@ class RectifiedPair:
             refined[rectified] = self.rectification.refine(xy[rectified], found[rectified])
         return refined
 
-    def _search(self, encoder: ImageEncoder) -> EncodedPair | None:
-        """The pair under the homography that helps most; None if the views need none, or none helps."""
-        plain_score, plain_fit = self._probe(self.plain)
-        if (
-            plain_fit is not None
-            and self._well_matched(plain_score, plain_fit)
-            and self._distortion(plain_fit) < MIN_DISTORTION
-        ):
-            return None
+    def learn_from(self, reverse: "RectifiedPair") -> None:
+        """Try the inverse of the homography of the same views in the other order.
 
-        best_pair = None
-        best_score = max(plain_score, MIN_SCORE)
-        good_enough = False
+        The search often succeeds in one direction alone, and a mutual check would then reject all matches.
+        """
+        homography = None if reverse.rectification is None else reverse.rectification.homography
+        if homography is not None and not self._is_good_enough:
+            self._try(homography.inverse())
+
+    def _search(self) -> None:
+        """Find the homography that helps most, unless the views need none."""
+        plain_score, plain_fit = self._probe(self.plain)
+        self._best_score = max(plain_score, MIN_SCORE)
+        if plain_fit is not None and self._distortion(plain_fit) < MIN_DISTORTION:
+            self._is_good_enough = self._well_matched(plain_score, plain_fit)
+        if self._is_good_enough:
+            return
         for homography in chain([plain_fit], sift_homographies(self._first, self._second)):
-            # Refit each proposal to its own matches for as long as that raises the score.
-            for _ in range(1 + REFITS):
-                if homography is None:
-                    break
-                pair = EncodedPair(encoder, self._first, self._second, homography)
-                score, refitted = self._probe(pair)
-                if score <= MIN_GAIN * best_score:
-                    break
-                best_pair = pair
-                best_score = score
-                good_enough = self._well_matched(score, homography)
-                homography = refitted
-            if good_enough:
+            self._try(homography)
+            if self._is_good_enough:
                 break
-        return best_pair
+
+    def _try(self, homography: Homography | None) -> None:
+        """Keep a homography that beats the best so far, and refit it to its matches while that gains."""
+        for _ in range(1 + REFITS):
+            if homography is None:
+                return
+            pair = EncodedPair(self._encoder, self._first, self._second, homography)
+            score, refitted = self._probe(pair)
+            if score <= MIN_GAIN * self._best_score:
+                return
+            self.rectification = pair
+            self._best_score = score
+            self._is_good_enough = self._well_matched(score, homography)
+            homography = refitted
 
     def _probe(self, pair: EncodedPair) -> tuple[float, Homography | None]:
         """Match the probes, and return their score and the homography that fits their matches."""

@@ -38,6 +38,19 @@ def test_views_far_apart_are_matched_and_each_point_by_itself(matcher, change):
         assert torch.equal(matcher.match(PHOTO, other, found.points_a[[9]]).points_b, found.points_b[[9]])
 
 
+@pytest.mark.parametrize("lucky", [0, 1], ids=["forward", "backward"])
+def test_a_homography_found_in_one_direction_serves_the_mutual_check(matcher, monkeypatch, lucky):
+    truth = about_the_middle(*ROLL)
+    images = PHOTO, warp_image(PHOTO, truth.inverse(), SIZE)
+
+    def proposals(first, _second):
+        return [(truth, truth.inverse())[lucky]] if torch.equal(first.image, images[lucky]) else []
+
+    monkeypatch.setattr("retracker.matching.rectify.sift_homographies", proposals)
+    found = matcher.match(*images, grid_points(*SIZE, 8), mutual=True)
+    assert ((found.points_b - transform(truth, found.points_a)[0]).norm(dim=-1) < 1).sum() >= 30
+
+
 @pytest.mark.parametrize(
     "other", [PHOTO.roll(9, -1), skimage.data.coffee(), PHOTO * 0], ids=["shifted", "unrelated", "black"]
 )
