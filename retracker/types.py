@@ -34,8 +34,7 @@ class TensorStruct:
             return value
 
         structs = (self, *others)
-        names = self.__dataclass_fields__  # ``fields`` and ``replace`` would take longer than most ``fn``
-        return type(self)(**{name: visit(*[getattr(s, name) for s in structs]) for name in names})
+        return replace(self, **{f.name: visit(*(getattr(s, f.name) for s in structs)) for f in fields(self)})
 
     def tensors(self) -> list[Tensor]:
         """Every tensor inside, in the order of ``map``."""

@@ -43,7 +43,8 @@ def stands_out(core: Tensor, rim: Tensor, contrast: Tensor, spared: int) -> Tens
     shape = contrast.shape[:-1]
     if core.shape[:-2] != shape or rim.shape[:-2] != shape:
         raise Unsupported
-    expect(all(x.shape[-1] == 3 for x in (core, rim, contrast)) and spared >= 0, "circles and their colours")
+    are_colours = all(x.shape[-1] == 3 for x in (core, rim, contrast))
+    expect(are_colours and 0 <= spared < rim.shape[-2], "circles and their colours")
     circles = (array(x).reshape(-1, x.shape[-2], 3) for x in (core, rim))
     return torch.from_numpy(_stands_out(*circles, array(contrast).reshape(-1, 3), spared).reshape(shape))
 

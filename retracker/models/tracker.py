@@ -37,6 +37,7 @@ from retracker.types import (
     Noise,
     Prediction,
     Queries,
+    TensorStruct,
     TrackState,
     chunk,
     where,
@@ -47,8 +48,8 @@ SAME_PEAK_CELLS = 2.0  # a cell within this distance of the match belongs to it
 FITTED_PARTS = ("verifier", "steerer", "spotter")  # optional; ``retracker weights`` fits them after training
 MAX_GRAPHS = 64  # compiled versions of one function, for different sizes, dtypes and modes
 T = TypeVar("T")
-# It takes a frame's features, the state, ``born`` and what it has kept; it returns state and what to keep.
-BetweenFrames = Callable[[FeaturePyramid, TrackState, Tensor, Any], tuple[TrackState, Any]]
+Kept = tuple[TensorStruct, ...]  # what a stage between frames carries from one to the next; empty at first
+BetweenFrames = Callable[[FeaturePyramid, TrackState, Tensor, Kept], tuple[TrackState, Kept]]
 
 
 class ReTracker(nn.Module):
@@ -178,7 +179,7 @@ class ReTracker(nn.Module):
 
         ``anchors`` are points of frame 0 that only take part in coarse matching. In training ``noise`` turns
         the random options on, and ``true_visible`` decides what is stored in memory. ``between_frames`` may
-        change the state after each frame, as a stage of tracking does.
+        change the state, as a stage of tracking does; it is told which points were born.
         """
         num_frames = video.shape[1]
         features: list[FeaturePyramid] = []
@@ -191,12 +192,13 @@ class ReTracker(nn.Module):
         anchor = None if anchors is None else (sample(matching[0], anchors), anchors)
 
         def follow_frames(
-            times: range, state: TrackState | None, kept: Any
-        ) -> tuple[list[FramePrediction], TrackState | None, Any]:
+            times: range, state: TrackState | None, kept: Kept
+        ) -> tuple[list[FramePrediction], TrackState | None, Kept]:
             frames = []
             for t in times:
                 if state is not None and self.detach_after and t % self.detach_after == 0:
                     state = state.detach()
+                    kept = tuple(part.detach() for part in kept)
                 frame_noise = None if noise is None else noise.map(lambda x, t=t: x[:, t])
                 visible = None if true_visible is None else true_visible[:, t]
                 frame, state = self.step(
@@ -205,12 +207,12 @@ class ReTracker(nn.Module):
                 if anchor is not None and t > 0:  # in frame 0 there is nothing to find
                     frame = replace(frame, anchor_cells=self.coarse.classify(*anchor, matching[t]))
                 frames.append(frame)
-                if between_frames is not None:
+                if between_frames is not None and t + 1 < num_frames:
                     state, kept = between_frames(features[t], state, born[t], kept)
             return frames, state, kept
 
         frames, state, size = [], None, self.followed_at_once or num_frames
-        kept = None
+        kept: Kept = ()
         for first in range(0, num_frames, size):
             times = range(first, min(first + size, num_frames))
             found, state, kept = run_part(

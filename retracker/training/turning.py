@@ -8,8 +8,9 @@ import torch
 from jaxtyping import Bool
 from torch import Tensor
 
+from retracker.models.tracker import Kept
 from retracker.tracking import turning
-from retracker.tracking.state import Births, Turns
+from retracker.tracking.state import Births
 from retracker.types import FeaturePyramid, TrackState, chunk
 
 
@@ -20,27 +21,23 @@ class TurnTemplates:
     net: Any  # a ReTracker, or what ``torch.compile`` makes of one
 
     def __post_init__(self) -> None:
-        if getattr(self.net, "steerer", None) is None:
+        if getattr(self.net, "steerer", None) is None or not self.net.tracking.turning.enabled:
             raise ValueError(
-                "module.supervision.turn_templates: the network has no steerer; "
-                "start from weights that have one, such as ckpt=tiny"
+                "module.supervision.turn_templates: the network has no steerer, or its turning is switched "
+                "off; start from weights that turn, such as ckpt=tiny"
             )
 
     def __call__(
-        self,
-        features: FeaturePyramid,
-        state: TrackState,
-        born: Bool[Tensor, "B N"],
-        turns: list[Turns | None] | None,
-    ) -> tuple[TrackState, list[Turns | None]]:
-        """The stage takes one clip at a time, and keeps ``turns`` for each."""
+        self, features: FeaturePyramid, state: TrackState, born: Bool[Tensor, "B N"], kept: Kept
+    ) -> tuple[TrackState, Kept]:
+        """The stage takes one clip at a time, and keeps its ``Turns`` for each."""
         count = len(born)
-        clips = zip(chunk(features, count), chunk(state, count), born, turns or [None] * count, strict=True)
-        turns, states = map(list, zip(*(self.turn(*clip) for clip in clips), strict=True))
+        clips = zip(chunk(features, count), chunk(state, count), born, kept or [None] * count, strict=True)
+        turns, states = zip(*(self.turn(*clip) for clip in clips), strict=True)
         return states[0].map(lambda *parts: torch.cat(parts), *states[1:]), turns
 
     def turn(
-        self, features: FeaturePyramid, state: TrackState, born: Bool[Tensor, " N"], turns: Turns | None
-    ) -> tuple[Turns | None, TrackState]:
+        self, features: FeaturePyramid, state: TrackState, born: Bool[Tensor, " N"], turns: Any
+    ) -> tuple[Any, TrackState]:
         births = Births(xy=state.last.xy[0] * born[:, None], born=born, slots=born.nonzero()[:, 0])
         return turning.turn(self.net.steerer, features, turns, state, births, self.net.tracking.turning)

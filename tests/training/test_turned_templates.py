@@ -62,6 +62,18 @@ def test_recomputing_frames_leaves_the_gradient_as_it_is(tiny):
     torch.testing.assert_close(gradient(), kept)
 
 
-def test_a_network_without_a_steerer_is_refused():
-    with pytest.raises(ValueError, match="has no steerer"):
-        TurnTemplates(load("tiny-v4"))
+def test_no_gradient_reaches_the_frames_before_a_cut(tiny):
+    maps = []
+    tiny.backbone.fuse4.requires_grad_().register_forward_hook(lambda _layer, _given, out: maps.append(out))
+    tiny.detach_after = 3
+    prediction = predict(tiny, [turning_clip(135)[0][:8]], between_frames=TurnTemplates(tiny))
+    [gradient] = torch.autograd.grad(prediction.tracks[:, -1].sum(), maps)
+    assert gradient.flatten(1).any(1).tolist() == [False] * 6 + [True] * 2
+
+
+@pytest.mark.parametrize("name", ["tiny-v4", "tiny"])
+def test_a_network_that_does_not_turn_is_refused(name):
+    net = load(name)
+    net.tracking = net.tracking.override({"turning.enabled": name == "tiny-v4"})
+    with pytest.raises(ValueError, match="start from weights that turn"):
+        TurnTemplates(net)
