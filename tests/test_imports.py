@@ -111,6 +111,8 @@ TABLE = {
         {"benchmarks", "media", "tracking", "checkpoint", "configuration"}, {"torch", "hydra", "omegaconf"}
     ),
     "labelling/workspace.py": Rule({"checkpoint", "media"}, set()),
+    # tracking: the stage that it runs between the frames of a clip.
+    "training/turning.py": Rule({"types", "models", "tracking"}, TENSORS),
     "training": Rule(
         {"types", "models", "losses", "metrics", "media", "visualize", "checkpoint", "host"},
         TENSORS | {"numpy", "pytorch_lightning", "rich"},

@@ -40,7 +40,7 @@ TESTED = MappingProxyType(
         "corrected": "34f23e87240d",
         "probability": "bc7cb695a557",
         "shift": "6da708e9a05e",
-        "with_lengths": "94c805d5c7d8",
+        "with_lengths": "85069cdb8991",
         "mapped": "bc7918b2fc69",
         "luma": "4718dba96213",
         "blur": "a48081da3e39",

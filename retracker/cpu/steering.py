@@ -6,12 +6,11 @@ from torch import Tensor
 
 from retracker.cpu.jit import Array, Unsupported, array, expect, jit
 from retracker.cpu.simd import LANES, load, load_one, store
-from retracker.models.ops import TINY_NORM
 
 
-def with_lengths(x: Tensor, like: Tensor) -> Tensor:
+def with_lengths(x: Tensor, like: Tensor, min_norm: float) -> Tensor:
     expect(x.shape == like.shape, "two sets of vectors")
-    return torch.from_numpy(_with_lengths(array(x), array(like), np.float32(TINY_NORM)))
+    return torch.from_numpy(_with_lengths(array(x), array(like), np.float32(min_norm)))
 
 
 def mapped(rows: Tensor, maps: Tensor, choice: Tensor) -> Tensor:

@@ -284,9 +284,11 @@ def probability(logit: Float[Tensor, "B N"]) -> Float[Tensor, "B N"]:
 
 
 @operator
-def with_lengths(x: Float[Tensor, "N P C"], like: Float[Tensor, "N P C"]) -> Float[Tensor, "N P C"]:
+def with_lengths(
+    x: Float[Tensor, "N P C"], like: Float[Tensor, "N P C"], min_norm: float
+) -> Float[Tensor, "N P C"]:
     """Vectors with the directions of ``x`` and the lengths of ``like``."""
-    return F.normalize(x, dim=-1, eps=TINY_NORM) * like.norm(dim=-1, keepdim=True)
+    return F.normalize(x, dim=-1, eps=min_norm) * like.norm(dim=-1, keepdim=True)
 
 
 @operator

@@ -48,7 +48,7 @@ class Steerer(nn.Module):
         """
         maps = self.maps[level]
         own, others = cells[..., : maps.shape[-1]], cells[..., maps.shape[-1] :]
-        turned = ops.with_lengths(ops.mapped(own, maps, angle), own)
+        turned = ops.with_lengths(ops.mapped(own, maps, angle), own, ops.TINY_NORM)
         return torch.cat([turned, others], dim=-1) if others.shape[-1] else turned
 
     def similarities(

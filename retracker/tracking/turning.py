@@ -243,7 +243,7 @@ def forget(turns: Turns, network: TrackState, config: TurningConfig) -> tuple[Tu
 def blend(turns: Turns, config: TurningConfig) -> Looks:
     """The upright templates: between the first look and the mean of the later ones."""
     return tuple(
-        ops.with_lengths(first.lerp(mean, config.mean_share), first)
+        ops.with_lengths(first.lerp(mean, config.mean_share), first, ops.TINY_NORM)
         for first, mean in zip(turns.first, turns.mean, strict=True)
     )
 

@@ -130,7 +130,7 @@ class Examples:
         return self.normal(1, 1, 3, 25) * self.floats([[3.0], [0.3], [0.01]]), 2.0, 1e-3, (0.5, 3.0)
 
     def with_lengths(self) -> tuple:
-        return self.normal(3, 2, 21) * self.floats([[1], [0]]), self.normal(3, 2, 30)[..., :21]
+        return self.normal(3, 2, 21) * self.floats([[1], [0]]), self.normal(3, 2, 30)[..., :21], 1e-12
 
     def mapped(self) -> tuple:
         return self.normal(4, 5, 30)[..., :21], self.normal(3, 21, 32), torch.tensor([2, 0, -1, -2])
