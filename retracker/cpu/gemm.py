@@ -12,9 +12,13 @@ import torch
 
 from retracker.cpu.jit import Array, inline, jit
 from retracker.cpu.simd import (
+    BLOCK,
     LANES,
+    add_multiples,
     add_products,
     at_least,
+    block_of,
+    for_each_row,
     load,
     load_one,
     load_pairs,
@@ -101,7 +105,7 @@ def convolve(
     lines = image.reshape(height, width * channels)
     apart = stride[1] * channels  # numbers from one cell's window to the next
     integers = np.empty((size[0], (ROWS - 1) * apart + size[1] * channels + 1), np.int16)
-    starts = _multiples(ROWS, apart)
+    starts = multiples(ROWS, apart)
     steps = np.empty(ROWS, np.float32)
     for row in range(rows[0], rows[1]):
         for column in range(0, columns, ROWS):
@@ -139,15 +143,15 @@ def convolve_tiles(image: Array, weights: Weights, least: float, out: Array, row
 def _buffers(rows: int, depth: int) -> tuple[Array, Array, Array]:
     """For rows of integers, where they start, and their steps."""
     depth += depth % 2
-    return np.zeros((rows, depth), np.int16), _multiples(rows, depth), np.empty(rows, np.float32)
+    return np.zeros((rows, depth), np.int16), multiples(rows, depth), np.empty(rows, np.float32)
 
 
 @inline
-def _multiples(count: int, step: int) -> Array:
-    multiples = np.empty(count, np.intp)
+def multiples(count: int, step: int) -> Array:
+    numbers = np.empty(count, np.intp)
     for n in range(count):
-        multiples[n] = n * step
-    return multiples
+        numbers[n] = n * step
+    return numbers
 
 
 @inline
@@ -225,23 +229,18 @@ def _multiply(rows: Rows, count: int, weights: Weights, out: Array, first: int, 
         for panel in range(number):
             column = min(panel * LANES, width - LANES)
             start = (m * number + panel) * pairs * 2 * LANES
-            for a in range(m, last + 1, 4 * matrices):  # beyond the last row, that is computed again
-                b, c, d = min(a + matrices, last), min(a + 2 * matrices, last), min(a + 3 * matrices, last)
-                at_a, at_b = starts[np.uintp(a)], starts[np.uintp(b)]
-                at_c, at_d = starts[np.uintp(c)], starts[np.uintp(d)]
-                sum_a = sum_b = sum_c = sum_d = no_sums()
+            for top in range(m, last + 1, BLOCK * matrices):
+                block = block_of(starts, top, matrices, last)
+                sums = no_sums()
                 for run in range(runs):
                     for k in range(length):
                         lanes = load_pairs(panels, start + 2 * (run * length + k) * LANES)
-                        shift = run * integers.shape[1] + 2 * k
-                        sum_a = add_products(sum_a, lanes, integers, at_a + shift)
-                        sum_b = add_products(sum_b, lanes, integers, at_b + shift)
-                        sum_c = add_products(sum_c, lanes, integers, at_c + shift)
-                        sum_d = add_products(sum_d, lanes, integers, at_d + shift)
+                        sums = add_products(sums, lanes, integers, block, run * integers.shape[1] + 2 * k)
                 step = load(factors, 2 * m * width + column)
                 bias = load(factors, (2 * m + 1) * width + column)
-                for row, sums in ((a, sum_a), (b, sum_b), (c, sum_c), (d, sum_d)):
-                    products = to_floats(sums) * step * load_one(steps, row) + bias
+                for n in range(BLOCK):
+                    row = min(top + n * matrices, last)
+                    products = to_floats(sums[n]) * step * load_one(steps, row) + bias
                     store(out, (first + row) * width + column, at_least(products, least))
 
 
@@ -331,7 +330,7 @@ def dot_products(rows: Array, columns: Array, spare: int = 0) -> Array:
     panels = np.zeros((-(-(len(columns) + spare) // LANES), columns.shape[1] + 1, LANES), np.float32)
     lay_out(columns, np.intp(0), panels)
     out = np.empty((len(rows), len(panels) * LANES), np.float32)
-    matmul(rows, _multiples(len(rows), rows.shape[1]), 1, panels, out)
+    matmul(rows, multiples(len(rows), rows.shape[1]), 1, panels, out)
     return out
 
 
@@ -347,17 +346,12 @@ def matmul(x: Array, starts: Array, runs: int, panels: Array, out: Array) -> Non
     length = depth // runs
     for column in range(0, len(panels) * LANES, LANES):
         panel = column * (depth + 1)
-        for a in range(0, last + 1, 4):
-            b, c, d = min(a + 1, last), min(a + 2, last), min(a + 3, last)
-            sum_a = sum_b = sum_c = sum_d = load(panels, panel + depth * LANES)
-            start_a, start_b, start_c, start_d = starts[a], starts[b], starts[c], starts[d]
+        for top in range(0, last + 1, BLOCK):
+            block = block_of(starts, top, 1, last)
+            sums = for_each_row(load(panels, panel + depth * LANES))
             for run in range(runs):
                 for k in range(length):
                     lanes = load(panels, panel + (run * length + k) * LANES)
-                    step = run * x.shape[1] + k
-                    sum_a += lanes * load_one(x, start_a + step)
-                    sum_b += lanes * load_one(x, start_b + step)
-                    sum_c += lanes * load_one(x, start_c + step)
-                    sum_d += lanes * load_one(x, start_d + step)
-            for row, sums in ((a, sum_a), (b, sum_b), (c, sum_c), (d, sum_d)):
-                store(out, row * out.shape[1] + column, sums)
+                    sums = add_multiples(sums, lanes, x, block, run * x.shape[1] + k)
+            for n in range(BLOCK):
+                store(out, min(top + n, last) * out.shape[1] + column, sums[n])

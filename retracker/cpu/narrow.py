@@ -7,10 +7,10 @@ import numpy as np
 from torch import Tensor, nn
 
 from retracker.cpu import maps
-from retracker.cpu.gemm import Pair, panels_of
+from retracker.cpu.gemm import Pair, multiples, panels_of
 from retracker.cpu.jit import Array, array, expect, jit
 from retracker.cpu.layers import bias_of, leaves
-from retracker.cpu.simd import LANES, at_least, load, load_one, store
+from retracker.cpu.simd import BLOCK, LANES, add_multiples, at_least, block_of, for_each_row, load, store
 
 
 def narrow_layers(module: nn.Module) -> "NarrowLayers | None":
@@ -70,21 +70,19 @@ def _pad(image: Array, padding: Pair) -> Array:
 
 @jit
 def _convolve(padded: Array, panel: Array, size: Pair, dilation: Pair, least: float, out: Array) -> None:
-    """Four cells at once; beyond the end of a row its last one is computed again."""
+    """A block of cells at once; beyond the end of a row its last one is computed again."""
     _, width, channels = padded.shape
     rows, columns, _ = out.shape
+    starts = multiples(columns, channels)
     for row in range(rows):
-        for a in range(0, columns, 4):
-            b, c, d = min(a + 1, columns - 1), min(a + 2, columns - 1), min(a + 3, columns - 1)
-            sum_a = sum_b = sum_c = sum_d = load(panel, (len(panel) - 1) * LANES)
+        for left in range(0, columns, BLOCK):
+            block = block_of(starts, left, 1, columns - 1)
+            sums = for_each_row(load(panel, (len(panel) - 1) * LANES))
             for i in range(size[0]):
                 for j in range(size[1]):
                     start = ((row + i * dilation[0]) * width + j * dilation[1]) * channels
                     for k in range(channels):
                         lanes = load(panel, ((i * size[1] + j) * channels + k) * LANES)
-                        sum_a += lanes * load_one(padded, start + a * channels + k)
-                        sum_b += lanes * load_one(padded, start + b * channels + k)
-                        sum_c += lanes * load_one(padded, start + c * channels + k)
-                        sum_d += lanes * load_one(padded, start + d * channels + k)
-            for column, sums in ((a, sum_a), (b, sum_b), (c, sum_c), (d, sum_d)):
-                store(out, (row * columns + column) * LANES, at_least(sums, least))
+                        sums = add_multiples(sums, lanes, padded, block, start + k)
+            for n in range(BLOCK):
+                store(out, (row * columns + min(left + n, columns - 1)) * LANES, at_least(sums[n], least))

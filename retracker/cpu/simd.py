@@ -12,8 +12,10 @@ from typing import Any
 import numpy as np
 from llvmlite import ir
 from numba.core import cgutils, types
+from numba.core.codegen import get_host_cpu_features
 from numba.extending import intrinsic, lower_builtin, models, register_model, type_callable
 
+from retracker.cpu.cache import NUMBA_SETTINGS
 from retracker.cpu.jit import Array, inline
 
 
@@ -190,6 +192,42 @@ for _operation, _name in {
     _define(_operation, _name)
 
 
+# A matrix product works on a block of rows at once, so that no sum waits for the one before it. Each row is
+# computed by itself, whatever the size of the block. That is as many as fit into the registers.
+
+BLOCK = 8 if "+avx512f" in (NUMBA_SETTINGS.CPU_FEATURES or get_host_cpu_features()) else 4
+STARTS, FLOAT_BLOCK, SUM_BLOCK = (types.UniTuple(kind, BLOCK) for kind in (types.intp, FLOATS, SUMS))
+
+
+@instruction(STARTS, types.Array, types.intp, types.intp, types.intp)
+def block_of(builder: Any, starts: Any, first: Any, apart: Any, last: Any) -> Any:
+    """The ``starts`` of rows so far ``apart``, from the ``first`` on; beyond the ``last``, that repeats."""
+    rows = (builder.add(first, builder.mul(apart, apart.type(n))) for n in range(BLOCK))
+    rows = (builder.select(builder.icmp_signed("<", row, last), row, last) for row in rows)
+    return cgutils.pack_array(builder, [builder.load(builder.gep(starts, [row])) for row in rows])
+
+
+@instruction(FLOAT_BLOCK, FLOATS)
+def for_each_row(builder: Any, lanes: Any) -> Any:
+    return cgutils.pack_array(builder, [lanes] * BLOCK)
+
+
+@instruction(FLOAT_BLOCK, FLOAT_BLOCK, FLOATS, types.Array, STARTS, types.intp)
+def add_multiples(builder: Any, block: Any, lanes: Any, array: Any, starts: Any, shift: Any) -> Any:
+    """To each row add the lanes times its own number, which lies a ``shift`` after its start."""
+
+    def add(sums: Any, address: Any) -> Any:
+        products = builder.fmul(lanes, _repeat(builder, builder.load(address)), flags=["contract"])
+        return builder.fadd(sums, products, flags=["contract"])
+
+    return _map_rows(builder, add, block, builder.gep(array, [shift]), starts)
+
+
+def _map_rows(builder: Any, add: Callable, block: Any, array: Any, starts: Any) -> Any:
+    addresses = (builder.gep(array, [start]) for start in cgutils.unpack_tuple(builder, starts))
+    return cgutils.pack_array(builder, list(map(add, cgutils.unpack_tuple(builder, block), addresses)))
+
+
 # Products of 16-bit integers: x86 processors compute twice as many at once as of floats.
 
 
@@ -206,20 +244,23 @@ def load_pairs(builder: Any, array: Any, index: Any) -> Any:
     return builder.load(_at(builder, array, index, PAIRS.llvm), align=2)
 
 
-@instruction(SUMS)
-def no_sums(_: Any) -> Any:
-    return SUMS.llvm(None)
+@instruction(SUM_BLOCK)
+def no_sums(builder: Any) -> Any:
+    return cgutils.pack_array(builder, [SUMS.llvm(None)] * BLOCK)
 
 
-@instruction(SUMS, SUMS, PAIRS, types.Array, types.intp)
-def add_products(builder: Any, sums: Any, pairs: Any, array: Any, index: Any) -> Any:
-    """Add the dot product of each pair with the one at an index: to LLVM, this is one instruction."""
-    other = builder.bitcast(
-        _repeat(builder, builder.load(_at(builder, array, index, INT), align=2)), PAIRS.llvm
-    )
-    products = builder.mul(*(builder.sext(x, ir.VectorType(INT, 2 * LANES)) for x in (pairs, other)))
-    halves = (_choose(builder, products, range(first, 2 * LANES, 2)) for first in (0, 1))
-    return builder.add(sums, builder.add(*halves))
+@instruction(SUM_BLOCK, SUM_BLOCK, PAIRS, types.Array, STARTS, types.intp)
+def add_products(builder: Any, block: Any, pairs: Any, array: Any, starts: Any, shift: Any) -> Any:
+    """To each row add the dot products of the pairs with its own pair: x86 has an instruction for that."""
+
+    def add(sums: Any, address: Any) -> Any:
+        own = builder.load(builder.bitcast(address, INT.as_pointer()), align=2)
+        others = builder.bitcast(_repeat(builder, own), PAIRS.llvm)
+        products = builder.mul(*(builder.sext(x, ir.VectorType(INT, 2 * LANES)) for x in (pairs, others)))
+        halves = (_choose(builder, products, range(first, 2 * LANES, 2)) for first in (0, 1))
+        return builder.add(sums, builder.add(*halves))
+
+    return _map_rows(builder, add, block, builder.gep(array, [shift]), starts)
 
 
 @instruction(FLOATS, SUMS)
