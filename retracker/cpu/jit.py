@@ -88,7 +88,7 @@ def spaced_rows(rows: Array) -> tuple[Array, int]:
 
     Returns all numbers from the first row to the last, and the step from one row to the next.
     """
-    if len(rows) < 2 or rows.strides[1] != rows.itemsize or rows.strides[0] < rows[0].nbytes:
+    if rows.flags.c_contiguous or rows.strides[1] != rows.itemsize or rows.strides[0] < rows[0].nbytes:
         return rows.ravel(), rows.shape[1]
     step = rows.strides[0] // rows.itemsize
     return as_strided(rows, ((len(rows) - 1) * step + rows.shape[1],), (rows.itemsize,)), step

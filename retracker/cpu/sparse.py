@@ -20,6 +20,8 @@ from retracker.cpu.simd import LANES, at_least, load, store, to_index
 SIDE = 6
 PADDING = 2
 FIRST = (3, LANES, (SIDE, SIDE), (2, 2), (PADDING, PADDING))
+# A map (h w C), and which of its cells are computed (h w). A cell is the same to the bit in any window.
+Known = tuple[Array, Array]
 
 
 def sparse_layers(module: nn.Module) -> "SparseLayers | None":
@@ -55,8 +57,10 @@ class SparseLayers:
 
     def deferred(self, image: ScaledImage, min_norm: float | None) -> "SparseMap":
         height, width, _ = image.cells.shape
+        size = height // 2, width // 2
+        known = np.empty((*size, self.channels), np.float32), np.zeros(size, np.bool_)
         return SparseMap.of_shape(
-            height // 2, width // 2, self.channels, layers=self, image=image, min_norm=min_norm
+            *size, self.channels, layers=self, image=image, min_norm=min_norm, known=known
         )
 
     @cached_property
@@ -73,13 +77,13 @@ class SparseMap(DeferredMap):
     layers: SparseLayers
     image: ScaledImage
     min_norm: float | None
+    known: Known  # memory and turning mostly read cells that refinement has read before
 
     def windows(self, corner: Array, side: int) -> Array:
         """Squares of normalised cells (N side side C) from a (column, row) on; the border is repeated."""
         assert self.min_norm is not None
-        image, size = (self.image.pixels, self.image.scaling), self.cells.shape[:2]
-        cells = _windows(image, size, self.layers.panels, np.float32(self.min_norm), corner, side)
-        return np.ascontiguousarray(cells[..., : self.layers.channels])
+        image = self.image.pixels, self.image.scaling
+        return _windows(image, self.known, self.layers.panels, np.float32(self.min_norm), corner, side)
 
     def fill_cells(self) -> None:
         with torch.inference_mode(), torch.autocast("cpu", enabled=False):
@@ -90,14 +94,15 @@ class SparseMap(DeferredMap):
 @jit
 def _windows(
     image: tuple[Array, Scaling],
-    size: tuple[int, int],
+    known: Known,
     panels: tuple[Array, Array],
     min_norm: np.float32,
     corner: Array,
     side: int,
 ) -> Array:
     pixels, scaling = image
-    rows, columns = size
+    known_cells, is_known = known
+    rows, columns, channels = known_cells.shape
     first, second = panels
     wide = side + 2  # cells of the hidden layer
     patch = np.empty((2 * wide + SIDE - 2, 3 * (2 * wide + SIDE - 2)), np.float32)
@@ -105,23 +110,47 @@ def _windows(
     cells = np.empty((side * side, len(second) * LANES), np.float32)
     in_patch = _starts(wide, 2 * patch.shape[1], 2 * 3)
     in_hidden = _starts(side, wide * LANES, LANES)
-    out = np.empty((len(corner), side, side, cells.shape[1]), np.float32)
+    out = np.empty((len(corner), side, side, channels), np.float32)
     for n in range(len(corner)):
         x, y = to_index(corner[n, 0], -side, columns), to_index(corner[n, 1], -side, rows)
         left, top = min(max(x, 0), columns - 1), min(max(y, 0), rows - 1)
-        crop(pixels, scaling, 2 * (left - 1) - PADDING, 2 * (top - 1) - PADDING, patch)
-        matmul(patch, in_patch, SIDE, first, hidden)
-        for i in range(wide):
-            for j in range(wide):
-                inside = 0 <= top + i - 1 < rows and 0 <= left + j - 1 < columns  # else zeros pad the map
-                at = (i * wide + j) * LANES
-                store(hidden, at, at_least(load(hidden, at), 0) * inside)
-        matmul(hidden.reshape(wide, -1), in_hidden, 3, second, cells)
-        for i in range(side):
-            for j in range(side):
-                row, column = min(max(y + i, 0), rows - 1), min(max(x + j, 0), columns - 1)
-                normalise_cell(cells[(row - top) * side + column - left], min_norm, out[n, i, j])
+        right, bottom = min(left + side, columns), min(top + side, rows)
+        if not _all_true(is_known, top, bottom, left, right):
+            crop(pixels, scaling, 2 * (left - 1) - PADDING, 2 * (top - 1) - PADDING, patch)
+            matmul(patch, in_patch, SIDE, first, hidden)
+            for i in range(wide):
+                for j in range(wide):
+                    inside = 0 <= top + i - 1 < rows and 0 <= left + j - 1 < columns  # else zeros pad the map
+                    at = (i * wide + j) * LANES
+                    store(hidden, at, at_least(load(hidden, at), 0) * inside)
+            matmul(hidden.reshape(wide, -1), in_hidden, 3, second, cells)
+            for row in range(top, bottom):
+                for column in range(left, right):
+                    cell = cells[(row - top) * side + column - left, :channels]
+                    normalise_cell(cell, min_norm, known_cells[row, column])
+            is_known[top:bottom, left:right] = True
+        _copy_window(known_cells, x, y, out[n])
     return out
+
+
+@inline
+def _all_true(flags: Array, top: int, bottom: int, left: int, right: int) -> bool:
+    count = 0
+    for row in range(top, bottom):
+        for column in range(left, right):
+            count += flags[row, column]
+    return count == (bottom - top) * (right - left)
+
+
+@inline
+def _copy_window(cells: Array, left: int, top: int, out: Array) -> None:
+    """The border is repeated."""
+    rows, columns, channels = cells.shape
+    for i in range(out.shape[0]):
+        for j in range(out.shape[1]):
+            row, column = min(max(top + i, 0), rows - 1), min(max(left + j, 0), columns - 1)
+            for k in range(channels):
+                out[i, j, k] = cells[row, column, k]
 
 
 @inline

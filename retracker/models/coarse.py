@@ -1,6 +1,7 @@
 """Global matching: each point is classified into one cell of the frame, or into the dustbin."""
 
 from collections.abc import Callable, Iterable
+from dataclasses import replace
 from math import log
 from typing import cast
 
@@ -10,7 +11,7 @@ from einops import rearrange
 from jaxtyping import Bool, Float
 from torch import Tensor, nn
 
-from retracker.geometry.coords import cell_centres, grid_of
+from retracker.geometry.coords import cell_centres, constant, grid_of
 from retracker.models import ops
 from retracker.models.attention import (
     Block,
@@ -113,8 +114,8 @@ class CoarseMatcher(nn.Module):
         pooled = ops.average_pool(cells, self.pool)
         before = rearrange(pooled, "b c h w -> b (h w) c")
         rows, columns = pooled.shape[-2:]
-        corner = CellGrid(rows=rows, columns=columns, stride=float(self.pool), offset=0.0)
-        position = self._encode_position(cell_centres(corner, cells.device))
+        corners = CellGrid(rows=rows, columns=columns, stride=float(self.pool), offset=0.0)
+        position = grid_positions(self.position, corners, self.pool, self._position_dim, cells.device)
         tokens = before
         for block in self.map_blocks:
             tokens = block(tokens, tokens, position=position)
@@ -125,7 +126,8 @@ class CoarseMatcher(nn.Module):
         with full_precision(flat):  # in bf16 neighbouring cells would tie
             directions = ops.normalise(flat.float() + self.decode_map(flat.float()), -1, ops.TINY_NORM)
         if self.pooled_context:
-            position = self._encode_position(cell_centres(corner, flat.device) + (self.pool - 1) / 2)
+            centres = replace(corners, offset=(self.pool - 1) / 2)
+            position = grid_positions(self.position, centres, self.pool, self._position_dim, flat.device)
         else:
             tokens = flat
             position = self._encode_position((cell_centres(grid, flat.device) - grid.offset) / grid.stride)
@@ -158,8 +160,11 @@ class CoarseMatcher(nn.Module):
 
     def _encode_position(self, cell: Float[Tensor, "*B 2"]) -> Position:
         """Positions as attention takes them; ``cell`` counts cells of the matched level."""
-        dim = self.channels // self.heads if self.position == "rope" else self.channels
-        return POSITIONS[self.position](cell / self.pool, dim, LONGEST)
+        return POSITIONS[self.position](cell / self.pool, self._position_dim, LONGEST)
+
+    @property
+    def _position_dim(self) -> int:
+        return self.channels // self.heads if self.position == "rope" else self.channels
 
     def _score(self, query: Float[Tensor, "B N C"], target: MatchLevel) -> Float[Tensor, "B N classes"]:
         """The logits of all cells, and of the dustbin."""
@@ -188,3 +193,9 @@ class CoarseMatcher(nn.Module):
         """The logits of certainty and occlusion."""
         content = F.layer_norm(query, query.shape[-1:])
         return self.belief(torch.cat([content, EVIDENCE_GAIN * evidence.detach()], dim=-1))
+
+
+@constant
+def grid_positions(kind: str, grid: CellGrid, pool: int, dim: int, device: torch.device) -> Position:
+    """The encoded positions of a pooled map, whose ``grid`` counts cells of the matched level."""
+    return POSITIONS[kind](cell_centres(grid, device) / pool, dim, LONGEST)

@@ -48,6 +48,7 @@ def encode_frame(
     if is_accelerated(net):
         images = resize_bytes(frame, sizes)
     else:
+        frame = frame.clone()  # the colours are kept for the next frame, for which the caller may reuse this
         images = {size: resize(frame, size) for size in sizes}
 
     def greys_and_flow() -> tuple[list[Tensor], Tensor | None, GridFlow | None]:
@@ -62,7 +63,7 @@ def encode_frame(
             features = net.encode(images[net_size][None], *for_finest_level)
         greys, flow_image, flow = result()
     follows_spots = net.spotter is not None and config.spots.enabled and config.needs_flow
-    colours = as_colours(images[grey_sizes[-1]]) if follows_spots else None
+    colours = images[grey_sizes[-1]].permute(1, 2, 0).contiguous() if follows_spots else None
     scales = [scale_factors(net_size, size, device) for size in grey_sizes]
     return EncodedFrame(
         size=(frame.shape[-2], frame.shape[-1]),
@@ -97,11 +98,6 @@ def as_bytes(values: Float[Tensor, "h w"]) -> UInt8[Tensor, "h w"]:
     if not values.is_cpu:
         return values.round().byte()
     return torch.from_numpy(np.rint(values.numpy()).astype(np.uint8))
-
-
-def as_colours(image: UInt8[Tensor, "3 H W"]) -> UInt8[Tensor, "H W 3"]:
-    """A copy: it is kept for the next frame, for which the caller may reuse its buffer."""
-    return image.permute(1, 2, 0).clone(memory_format=torch.contiguous_format)
 
 
 def encode_ahead(

@@ -239,6 +239,15 @@ def test_the_sparse_level_reads_as_the_dense_one_also_beyond_its_border(size, la
     torch.testing.assert_close(patches, sample_patches(dense, xy, 3), atol=1e-3, rtol=0, equal_nan=True)
 
 
+def test_the_sparse_level_reads_the_same_to_the_bit_whatever_was_read_before():
+    fast = accelerate(load("tiny"))
+    xy = torch.tensor([[[20.3, 31.7], [0.5, 1.0], [-9.0, 500.0]]])
+    unread, read = (encode(fast, VIDEO[:1]).levels[-1] for _ in range(2))
+    with inference(fast):
+        ops.sample_patches(read, xy + 1.5, 3)
+        assert torch.equal(ops.sample_patches(read, xy, 1), ops.sample_patches(unread, xy, 1))
+
+
 @pytest.mark.parametrize(
     "use",
     [

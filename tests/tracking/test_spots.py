@@ -98,7 +98,9 @@ def test_a_snapshot_holds_a_ball_in_flight(tiny):
     assert torch.equal(restored.step(frame).tracks, tracker.step(frame).tracks)
 
 
-def test_a_caller_may_reuse_its_buffer(tiny):
+@pytest.mark.parametrize("fast_cpu", [True, False])
+def test_a_caller_may_reuse_its_buffer(tiny, fast_cpu, monkeypatch):
+    monkeypatch.setattr(tiny, "fast_cpu", fast_cpu)
     tracker = OnlineTracker(tiny)
     tracker.add_queries(THROW[:1])
     buffer = np.empty_like(GROUND)
