@@ -71,7 +71,7 @@ MOVED: Mapping[str, str | tuple[str, ...]] = MappingProxyType(
         "inference.matching": "matching.matcher",
         "inference.motion": "media.units",
         "inference.motion_layers": "tracking.motion_layers",
-        "inference.pair": ("matching.pair", "matching.rectify"),
+        "inference.pair": ("matching.pair", "matching.rectify", "matching.proposals"),
         "inference.panorama": "matching.panorama",
         "inference.point_group": "tracking.groups",
         "inference.predictor": "tracking.cotracker",

@@ -1,35 +1,19 @@
 """Wide-baseline matching: the second view is warped onto the first, so that the network can match them."""
 
-from collections.abc import Iterator
 from itertools import chain
-from math import radians
 from typing import NamedTuple
 
-import cv2
 import torch
-import torch.nn.functional as F
-from jaxtyping import Bool, Float
+from jaxtyping import Bool, Float, Int
 from torch import Tensor
 
-from retracker.geometry.homography import affine, jacobian, transform, turned
-from retracker.matching.pair import (
-    FIT_PROBES,
-    EncodedPair,
-    Homography,
-    ImageEncoder,
-    PairMatches,
-    View,
-    warp_image,
-)
-from retracker.matching.ransac import MAX_ITERATIONS
-from retracker.media.resizing import Size, zoom
+from retracker.geometry.homography import jacobian, transform
+from retracker.matching.pair import FIT_PROBES, EncodedPair, Homography, ImageEncoder, PairMatches, View
+from retracker.matching.proposals import MIN_INLIERS, SiftPair, fit_homography
+from retracker.media.resizing import zoom
+from retracker.tracking.groups import GROUP_SIZE
 from retracker.tracking.queries import grid_points, inside
 from retracker.types import where
-
-# Fitting a homography.
-INLIER_SHARE = 0.015  # inlier threshold relative to the image's side; generous, since scenes are not planar
-MIN_INLIERS = 10
-MAX_DISTORTION = 8.0  # largest factor by which a plausible homography stretches or shrinks
 
 # Choosing among homographies. The score of one is roughly the number of probes matched with confidence.
 MIN_DISTORTION = 0.15  # the network needs no help with a homography that is closer than this to a translation
@@ -39,13 +23,32 @@ REFITS = 2  # how often a homography is refitted to the matches that it led to
 MIN_GAIN = 1.03  # factor by which a homography must raise the best score
 MARGIN = 0.3  # a match in the plain view must be this much more confident to beat the one in the warped view
 
-# Proposing homographies with SIFT.
-SIFT_SIZE = 640  # larger images are shrunk to this mean side
-SIFT_KEYPOINTS = 2000
-SIFT_RATIO = 0.85  # Lowe's ratio test
-TILT = 2.2  # factor of the simulated foreshortening
-TILT_DEGREES = (0, 90, 45, 135)  # its directions
-TILTS_TRIED = 3  # only the tilts with the most matches propose a homography
+# Matches of SIFT that the network finds, too.
+CONFIRM_PX = 3.0  # by which the two may differ, at the working size
+MIN_CONFIRMED = 3  # so many do not come about by chance
+MISLEADING = 5  # a view that confirms so many times fewer than the warped views has matched look-alikes
+PARTS_TRIED = 6  # further warps, for the parts of a scene that the best one leaves unconfirmed
+
+
+class Trial(NamedTuple):
+    """How well the network matches with one warp of the second view."""
+
+    pair: EncodedPair
+    probes: Float[Tensor, " P"]  # the squared confidence of each; 0 if it is not matched
+    confirmed: Bool[Tensor, " S"]  # of SIFT's coherent matches
+    fit: Homography | None  # to the matched probes
+
+    @property
+    def evidence(self) -> Float[Tensor, " K"]:
+        return torch.cat([self.probes, self.confirmed])
+
+    @property
+    def score(self) -> float:
+        return self.evidence.sum().item()
+
+    def adds_to(self, confirmed: Bool[Tensor, " S"]) -> bool:
+        """Whether it confirms several matches beyond these."""
+        return bool((self.confirmed & ~confirmed).sum() >= MIN_CONFIRMED)
 
 
 class RectifiedPair:
@@ -53,7 +56,10 @@ class RectifiedPair:
 
     The network's features tolerate little rotation, zoom or foreshortening. The second view is therefore also
     warped onto the first, by the homography under which a fixed grid of probes is matched most confidently.
-    The scene need not be planar: each point is looked for in both the plain and the warped view.
+    On a repeated texture wrong homographies give confidence too, so SIFT's matches count as further probes.
+
+    The scene need not be planar: its other parts get warps of their own. A point is looked for in the plain
+    view, and with the warp that does best around it.
     """
 
     def __init__(
@@ -63,20 +69,32 @@ class RectifiedPair:
         self._first = first
         self._second = second
         self._probes = grid_points(*first.size, FIT_PROBES)
+        self._coherent = torch.zeros(2, 0, 2)  # SIFT's matches, if the views need help
         self.plain = EncodedPair(encoder, first, second)
         self.threshold = self.plain.own_threshold if threshold is None else threshold
-        self.rectification: EncodedPair | None = None
+        self._warps: list[Trial] = []  # the best of the whole scene, and then those of its parts
+        self._plain_misleads = False
         self._best_score = MIN_SCORE
         self._is_good_enough = False
         if rectify:
             self._search()
 
+    @property
+    def rectification(self) -> EncodedPair | None:
+        """The views under the best warp; None if no warp helps."""
+        return self._warps[0].pair if self._warps else None
+
     def find(self, xy: Float[Tensor, "N 2"]) -> tuple[PairMatches, Bool[Tensor, " N"]]:
-        """Look for points of the first view. Also returns which matches come from the warped view."""
+        """Look for points of the first view. Also returns which matches come from a warped view."""
+        if not self._warps or not len(xy):
+            return self.plain.find(xy, self.threshold), torch.zeros(len(xy), dtype=torch.bool)
+        shares = self._share_out(xy)
+        first, *others = (pair.find(xy[index], self.threshold) for pair, index in shares)
+        order = torch.cat([index for _, index in shares]).argsort()
+        warped = first.map(lambda *parts: torch.cat(parts)[order], *others)
+        if self._plain_misleads:
+            return warped, torch.ones_like(warped.matched)
         plain = self.plain.find(xy, self.threshold)
-        if self.rectification is None:
-            return plain, torch.zeros_like(plain.matched)
-        warped = self.rectification.find(xy, self.threshold)
         rectified = warped.confidence + MARGIN > plain.confidence
         return where(rectified, warped, plain), rectified
 
@@ -86,8 +104,9 @@ class RectifiedPair:
         """Refine matches by patch alignment, each in the view in which it was found."""
         refined = found.clone()
         refined[~rectified] = self.plain.refine(xy[~rectified], found[~rectified])
-        if self.rectification is not None:
-            refined[rectified] = self.rectification.refine(xy[rectified], found[rectified])
+        for pair, share in self._share_out(xy):
+            index = share[rectified[share]]
+            refined[index] = pair.refine(xy[index], found[index])
         return refined
 
     def learn_from(self, reverse: "RectifiedPair") -> None:
@@ -99,40 +118,88 @@ class RectifiedPair:
         if homography is not None and not self._is_good_enough:
             self._try(homography.inverse())
 
+    def _share_out(self, xy: Float[Tensor, "N 2"]) -> list[tuple[EncodedPair, Int[Tensor, " _"]]]:
+        """The warps, each with the points around which it has more evidence than the others."""
+        if len(self._warps) < 2:
+            return [(warp.pair, torch.arange(len(xy))) for warp in self._warps]
+        places = torch.cat([self._probes, self._coherent[0]])
+        spacing = sum(self._first.size) / (2 * FIT_PROBES)
+        evidence = torch.stack([warp.evidence for warp in self._warps])
+
+        def best_warps(points: Float[Tensor, "n 2"]) -> Int[Tensor, " n"]:
+            nearness = (1 + ((points[:, None] - places) / spacing).square().sum(-1)) ** -3
+            return (nearness[:, None] * evidence).sum(-1).argmax(-1)
+
+        best = torch.cat([best_warps(points) for points in xy.split(GROUP_SIZE)])
+        return [(self._warps[k].pair, (best == k).nonzero()[:, 0]) for k in best.unique().tolist()]
+
     def _search(self) -> None:
-        """Find the homography that helps most, unless the views need none."""
-        plain_score, plain_fit = self._probe(self.plain)
-        self._best_score = max(plain_score, MIN_SCORE)
-        if plain_fit is not None and self._distortion(plain_fit) < MIN_DISTORTION:
-            self._is_good_enough = self._well_matched(plain_score, plain_fit)
+        """Find the warps that help most, unless the views need none."""
+        plain = self._probe(self.plain)
+        if plain.fit is not None and self._distortion(plain.fit) < MIN_DISTORTION:
+            self._is_good_enough = self._well_matched(plain.score, plain.fit)
         if self._is_good_enough:
             return
-        for homography in chain([plain_fit], sift_homographies(self._first, self._second)):
+
+        sift = SiftPair(self._first, self._second)
+        self._coherent = sift.coherent
+        plain = plain._replace(confirmed=self._confirm(self.plain))
+        self._best_score = max(plain.score, MIN_SCORE)
+        for homography in chain([plain.fit], sift.homographies()):
             self._try(homography)
             if self._is_good_enough:
                 break
+        self._add_parts(sift, plain)
 
     def _try(self, homography: Homography | None) -> None:
         """Keep a homography that beats the best so far, and refit it to its matches while that gains."""
         for _ in range(1 + REFITS):
             if homography is None:
                 return
-            pair = EncodedPair(self._encoder, self._first, self._second, homography)
-            score, refitted = self._probe(pair)
-            if score <= MIN_GAIN * self._best_score:
+            trial = self._probe(EncodedPair(self._encoder, self._first, self._second, homography))
+            if trial.score <= MIN_GAIN * self._best_score:
                 return
-            self.rectification = pair
-            self._best_score = score
-            self._is_good_enough = self._well_matched(score, homography)
-            homography = refitted
+            self._warps = [trial, *(warp for warp in self._warps if warp.adds_to(trial.confirmed))]
+            self._best_score = trial.score
+            self._is_good_enough = self._well_matched(trial.probes.sum().item(), homography)
+            homography = trial.fit
 
-    def _probe(self, pair: EncodedPair) -> tuple[float, Homography | None]:
-        """Match the probes, and return their score and the homography that fits their matches."""
+    def _add_parts(self, sift: SiftPair, plain: Trial) -> None:
+        """Warp the clusters of SIFT's matches that are still unconfirmed, and drop views that mislead."""
+        confirmed = torch.stack([trial.confirmed for trial in (plain, *self._warps)]).any(0)
+        tried = torch.zeros_like(confirmed)
+        for _ in range(PARTS_TRIED):
+            members = sift.largest_cluster(~confirmed & ~tried)
+            if members.sum() < MIN_CONFIRMED:
+                break
+            tried = tried | members
+            homography = sift.local_map(members)
+            if homography is None:
+                continue
+            trial = self._probe(EncodedPair(self._encoder, self._first, self._second, homography))
+            if trial.adds_to(confirmed):
+                self._warps.append(trial)
+                confirmed = confirmed | trial.confirmed
+
+        if confirmed.sum() > MISLEADING * (1 + plain.confirmed.sum()):
+            self._plain_misleads = True
+            self._warps = [warp for warp in self._warps if warp.adds_to(plain.confirmed)]
+
+    def _probe(self, pair: EncodedPair) -> Trial:
         matches = pair.find(self._probes, pair.own_threshold)
-        score = matches.confidence[matches.matched].square().sum().item()
         points_a = self._probes[matches.matched]
         points_b = matches.xy[matches.matched]
-        return score, fit_homography(points_a, points_b, self._first.size, self._second.size)
+        fit = fit_homography(points_a, points_b, self._first.size, self._second.size)
+        return Trial(pair, matches.confidence.square() * matches.matched, self._confirm(pair), fit)
+
+    def _confirm(self, pair: EncodedPair) -> Bool[Tensor, " S"]:
+        """Which of SIFT's coherent matches the network finds, too."""
+        points_a, points_b = self._coherent
+        if not len(points_a):
+            return torch.zeros(0, dtype=torch.bool)
+        matches = pair.find(points_a, pair.own_threshold)
+        error = (matches.xy - points_b) * zoom(self._second.size, self._encoder.own_size(self._second))
+        return matches.matched & (error.norm(dim=-1) < CONFIRM_PX)
 
     def _well_matched(self, score: float, homography: Homography) -> bool:
         """Whether a score is high, given how many probes the homography maps into the second view."""
@@ -145,82 +212,3 @@ class RectifiedPair:
         zoom_a, zoom_b = (zoom(view.size, view.net_size) for view in (self.plain.source, self.plain.target))
         jacobians = zoom_b[:, None] * jacobian(homography, self._probes) / zoom_a
         return (jacobians - torch.eye(2)).abs().amax((-2, -1)).median().item()
-
-
-def fit_homography(
-    a: Float[Tensor, "M 2"], b: Float[Tensor, "M 2"], size_a: Size, size_b: Size
-) -> Homography | None:
-    """The homography that most matches roughly agree on; None if few do, or it mirrors or collapses them."""
-    if len(a) < MIN_INLIERS:
-        return None
-    side_a, side_b = ((height * width) ** 0.5 for height, width in (size_a, size_b))
-    matrix, inliers = cv2.findHomography(
-        a.numpy(), b.numpy(), cv2.USAC_MAGSAC, INLIER_SHARE * side_b, maxIters=MAX_ITERATIONS
-    )
-    if matrix is None or inliers.sum() < MIN_INLIERS:
-        return None
-
-    # Choose the sign that puts the inliers in front of the camera.
-    centre = a[torch.from_numpy(inliers.ravel() > 0)].double().mean(0, keepdim=True)
-    homography = torch.from_numpy(matrix)
-    homography = homography / (centre[0] @ homography[2, :2] + homography[2, 2])
-
-    linear = jacobian(homography, centre)[0] * side_a / side_b
-    if not linear.det() > 0:
-        return None
-    stretch = torch.linalg.svdvals(linear).log().abs().max().exp()
-    return None if stretch > MAX_DISTORTION else homography
-
-
-def sift_homographies(first: View, second: View) -> Iterator[Homography | None]:
-    """Propose homographies from SIFT matches, which tolerate rotation and zoom.
-
-    The first proposal comes from the views as they are. The others foreshorten one of the views (as in ASIFT,
-    Morel & Yu 2009), and are computed only if they are asked for.
-    """
-    upright_a = _sift(first, 1.0, 0)
-    upright_b = _sift(second, 1.0, 0)
-    points_a, points_b = _match_keypoints(upright_a, upright_b)
-    yield fit_homography(points_a, points_b, first.size, second.size)
-
-    tilted = [_match_keypoints(_sift(first, TILT, angle), upright_b) for angle in TILT_DEGREES]
-    tilted += [_match_keypoints(upright_a, _sift(second, TILT, angle)) for angle in TILT_DEGREES]
-    for points_a, points_b in sorted(tilted, key=Tensor.numel, reverse=True)[:TILTS_TRIED]:
-        yield fit_homography(points_a, points_b, first.size, second.size)
-
-
-class _Keypoints(NamedTuple):
-    xy: Float[Tensor, "K 2"]  # in pixels of the view
-    descriptors: Float[Tensor, "K 128"]  # RootSIFT
-
-
-def _sift(view: View, tilt: float, degrees: int) -> _Keypoints:
-    """Detect keypoints in a view that is squeezed by the factor ``tilt`` along the direction ``degrees``."""
-    extent = torch.tensor(view.size[::-1], dtype=torch.float64)
-    shrink = (extent.sum() / (2 * SIFT_SIZE)).clamp(min=1)
-    linear = turned(extent.new_tensor(radians(degrees)), extent.new_tensor([tilt, 1.0]) * shrink)
-    squeezed_extent = (linear.inverse().abs() @ extent).ceil()
-    to_view = affine(linear, squeezed_extent / 2, extent / 2)
-    width, height = squeezed_extent.long().tolist()
-    squeezed = warp_image(view.image, to_view, (height, width)).permute(1, 2, 0).numpy()
-
-    sift = cv2.SIFT.create(SIFT_KEYPOINTS, contrastThreshold=0.01)
-    keypoints, descriptors = sift.detectAndCompute(cv2.cvtColor(squeezed, cv2.COLOR_RGB2GRAY), None)
-    if not keypoints:
-        return _Keypoints(torch.zeros(0, 2), torch.zeros(0, 128))
-    xy, _ = transform(to_view, torch.tensor([keypoint.pt for keypoint in keypoints]) + 0.5)
-    return _Keypoints(xy.float(), F.normalize(torch.from_numpy(descriptors), p=1).sqrt())
-
-
-def _match_keypoints(a: _Keypoints, b: _Keypoints) -> Float[Tensor, "2 M 2"]:
-    """The positions in both views of the mutual nearest neighbours that pass the ratio test."""
-    if min(len(a.xy), len(b.xy)) < MIN_INLIERS:
-        return torch.zeros(2, 0, 2)
-    distances = torch.cdist(a.descriptors, b.descriptors)
-    two_smallest, neighbours = distances.topk(2, largest=False)
-    smallest, runner_up = two_smallest.unbind(-1)
-    nearest = neighbours[:, 0]
-    distinctive = smallest < SIFT_RATIO * runner_up
-    mutual = smallest == distances.amin(0)[nearest]
-    accepted = distinctive & mutual
-    return torch.stack([a.xy[accepted], b.xy[nearest[accepted]]])

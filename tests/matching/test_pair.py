@@ -7,7 +7,7 @@ import torch
 import retracker
 from retracker.geometry.homography import affine, transform, turned
 from retracker.matching.pair import warp_image
-from retracker.matching.rectify import fit_homography
+from retracker.matching.proposals import SiftPair, agreement, fit_affine, fit_homography
 from retracker.tracking.queries import grid_points
 
 SIZE = (300, 451)
@@ -43,10 +43,11 @@ def test_a_homography_found_in_one_direction_serves_the_mutual_check(matcher, mo
     truth = about_the_middle(*ROLL)
     images = PHOTO, warp_image(PHOTO, truth.inverse(), SIZE)
 
-    def proposals(first, _second):
-        return [(truth, truth.inverse())[lucky]] if torch.equal(first.image, images[lucky]) else []
+    def proposals(sift):
+        return [(truth, truth.inverse())[lucky]] if torch.equal(sift._first.image, images[lucky]) else []
 
-    monkeypatch.setattr("retracker.matching.rectify.sift_homographies", proposals)
+    monkeypatch.setattr(SiftPair, "homographies", proposals)
+    monkeypatch.setattr("retracker.matching.rectify.PARTS_TRIED", 0)
     found = matcher.match(*images, grid_points(*SIZE, 8), mutual=True)
     assert ((found.points_b - transform(truth, found.points_a)[0]).norm(dim=-1) < 1).sum() >= 30
 
@@ -64,6 +65,45 @@ def test_a_homography_neither_mirrors_nor_collapses(scale, plausible):
     there, _ = transform(about_the_middle(0.3, *scale), points)
     found = fit_homography(points, there.float(), SIZE, SIZE)
     assert (transform(found, points)[0] - there).abs().max() < 0.01 if plausible else found is None
+
+
+@pytest.fixture(scope="module")
+def two_planes(matcher):
+    """Two photographs side by side, turned against each other: the images, their matches, and the errors."""
+    left, right = (
+        torch.from_numpy(photo[20:220, 130:330]).permute(2, 0, 1)
+        for photo in (skimage.data.astronaut(), skimage.data.chelsea())
+    )
+    images = torch.cat([left, right], -1), torch.cat([left.rot90(1, (1, 2)), right.rot90(-1, (1, 2))], -1)
+    matches = matcher.match(*images, grid=10)
+    x, y = matches.points_a.T
+    truth = torch.where(x < 200, torch.stack([y, 200 - x]), torch.stack([400 - y, x - 200])).T
+    return images, matches, (matches.points_b - truth).norm(dim=-1)
+
+
+@pytest.mark.parametrize("plane", [0, 1])
+def test_planes_that_share_no_homography_are_each_matched(two_planes, plane):
+    _, matches, error = two_planes
+    assert (error[matches.points_a[:, 0] // 200 == plane] < 1).sum() >= 35  # of 50
+
+
+@pytest.mark.parametrize("point", [0, -1])
+def test_a_point_takes_the_same_warp_without_the_others(matcher, two_planes, point):
+    images, matches, _ = two_planes
+    assert torch.equal(matcher.match(*images, matches.points_a[[point]]).points_b, matches.points_b[[point]])
+
+
+@pytest.mark.parametrize(
+    ("change", "reach", "agree"), [(2j, 11.0, True), (-2j, 11.0, False), (1j, 11.0, False), (2j, 9.0, False)]
+)
+def test_neighbours_agree_if_their_line_turns_and_grows_as_their_keypoints(change, reach, agree):
+    ends = torch.tensor([[[0.0, 0], [10, 0]], [[5, 5], [5, 25]]])
+    assert agreement(ends, torch.tensor([2j, change]), reach).tolist() == [[True, agree], [agree, True]]
+
+
+def test_matches_on_a_line_give_a_similarity():
+    ends = torch.tensor([[[0.0, 0], [1, 0], [3, 0]], [[5, 5], [5, 7], [5, 11]]])
+    torch.testing.assert_close(fit_affine(ends), torch.tensor([[0, -2, 5], [2, 0, 5], [0, 0, 1]]).double())
 
 
 def test_a_quarter_turn_moves_whole_pixels():
