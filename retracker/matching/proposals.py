@@ -14,7 +14,6 @@ from retracker.geometry.homography import affine, jacobian, transform, turned
 from retracker.matching.pair import Homography, View, warp_image
 from retracker.matching.ransac import MAX_ITERATIONS
 from retracker.media.resizing import Size
-from retracker.tracking.groups import GROUP_SIZE
 
 # Fitting a homography.
 INLIER_SHARE = 0.015  # inlier threshold relative to the image's side; generous, since scenes are not planar
@@ -34,6 +33,7 @@ CLUSTER_RATIO = 0.95  # a laxer ratio test, since the clusters sort out false ma
 CLUSTER_TOLERANCE = 0.35  # radians of rotation, or logarithm of scale, by which two matches may differ
 CLUSTER_REACH = 0.2  # of the image's side: matches farther apart seldom lie on one surface
 MIN_CLUSTER = 3  # matches
+MAX_COHERENT = 104  # matches that are kept: the network looks for them under every warp, in one group
 STIFFNESS = 0.1  # share of a cluster's spread by which its affine map is held to a similarity
 
 
@@ -58,7 +58,8 @@ class SiftPair:
         agree = agreement(ends, change[~is_repeated], CLUSTER_REACH * sum(first.size) / 2)
         votes, order = agree.sum(-1).sort(descending=True, stable=True)
         kept = order[votes >= MIN_CLUSTER]
-        kept = kept[torch.linspace(0, len(kept) - 1, min(len(kept), GROUP_SIZE)).round().long()]
+        # Thin them evenly: those with the most votes all lie on the largest surface.
+        kept = kept[torch.linspace(0, len(kept) - 1, min(len(kept), MAX_COHERENT)).round().long()]
         self.coherent = ends[:, kept]
         self._agree = agree[kept][:, kept]
 
@@ -173,7 +174,9 @@ def _sift(view: View, tilt: float, degrees: int) -> _Keypoints:
         return _Keypoints(torch.zeros(0, 2), torch.zeros(0, dtype=torch.complex64), torch.zeros(0, 128))
     xy, _ = transform(to_view, torch.tensor([keypoint.pt for keypoint in keypoints]) + 0.5)
     size, angle = torch.tensor([(keypoint.size, radians(keypoint.angle)) for keypoint in keypoints]).T
-    axes = torch.view_as_complex(torch.view_as_real(torch.polar(size, angle)) @ linear.float().T)
+    axes = torch.view_as_complex(
+        torch.view_as_real(torch.polar(size.float(), angle.float())) @ linear.float().T
+    )
     return _Keypoints(xy.float(), axes, F.normalize(torch.from_numpy(descriptors), p=1).sqrt())
 
 

@@ -26,7 +26,8 @@ MARGIN = 0.3  # a match in the plain view must be this much more confident to be
 # Matches of SIFT that the network finds, too.
 CONFIRM_PX = 3.0  # by which the two may differ, at the working size
 MIN_CONFIRMED = 3  # so many do not come about by chance
-MISLEADING = 5  # a view that confirms so many times fewer than the warped views has matched look-alikes
+WELL_CONFIRMED = 6  # if warps confirm so many and the plain view adds none, that may have matched look-alikes
+BEYOND_DOUBT = 0.7  # the confidence that its matches need then
 PARTS_TRIED = 6  # further warps, for the parts of a scene that the best one leaves unconfirmed
 
 
@@ -34,13 +35,13 @@ class Trial(NamedTuple):
     """How well the network matches with one warp of the second view."""
 
     pair: EncodedPair
-    probes: Float[Tensor, " P"]  # the squared confidence of each; 0 if it is not matched
+    probe_scores: Float[Tensor, " P"]  # the squared confidence of each; 0 if it is not matched
     confirmed: Bool[Tensor, " S"]  # of SIFT's coherent matches
     fit: Homography | None  # to the matched probes
 
     @property
     def evidence(self) -> Float[Tensor, " K"]:
-        return torch.cat([self.probes, self.confirmed])
+        return torch.cat([self.probe_scores, self.confirmed])
 
     @property
     def score(self) -> float:
@@ -72,8 +73,8 @@ class RectifiedPair:
         self._coherent = torch.zeros(2, 0, 2)  # SIFT's matches, if the views need help
         self.plain = EncodedPair(encoder, first, second)
         self.threshold = self.plain.own_threshold if threshold is None else threshold
-        self._warps: list[Trial] = []  # the best of the whole scene, and then those of its parts
-        self._plain_misleads = False
+        self._warps: list[Trial] = []  # the best first
+        self._plain_needs = 0.0  # the confidence from which a match in the plain view counts
         self._best_score = MIN_SCORE
         self._is_good_enough = False
         if rectify:
@@ -92,10 +93,8 @@ class RectifiedPair:
         first, *others = (pair.find(xy[index], self.threshold) for pair, index in shares)
         order = torch.cat([index for _, index in shares]).argsort()
         warped = first.map(lambda *parts: torch.cat(parts)[order], *others)
-        if self._plain_misleads:
-            return warped, torch.ones_like(warped.matched)
         plain = self.plain.find(xy, self.threshold)
-        rectified = warped.confidence + MARGIN > plain.confidence
+        rectified = (warped.confidence + MARGIN).clamp(min=self._plain_needs) > plain.confidence
         return where(rectified, warped, plain), rectified
 
     def refine(
@@ -127,6 +126,7 @@ class RectifiedPair:
         evidence = torch.stack([warp.evidence for warp in self._warps])
 
         def best_warps(points: Float[Tensor, "n 2"]) -> Int[Tensor, " n"]:
+            # It falls so steeply that the next few places outweigh any number of distant ones.
             nearness = (1 + ((points[:, None] - places) / spacing).square().sum(-1)) ** -3
             return (nearness[:, None] * evidence).sum(-1).argmax(-1)
 
@@ -150,9 +150,13 @@ class RectifiedPair:
             if self._is_good_enough:
                 break
         self._add_parts(sift, plain)
+        self._doubt_unconfirmed(plain)
 
     def _try(self, homography: Homography | None) -> None:
-        """Keep a homography that beats the best so far, and refit it to its matches while that gains."""
+        """Keep a homography that beats the best so far, and refit it to its matches while that gains.
+
+        Earlier warps stay only if they confirm matches that it does not.
+        """
         for _ in range(1 + REFITS):
             if homography is None:
                 return
@@ -161,11 +165,11 @@ class RectifiedPair:
                 return
             self._warps = [trial, *(warp for warp in self._warps if warp.adds_to(trial.confirmed))]
             self._best_score = trial.score
-            self._is_good_enough = self._well_matched(trial.probes.sum().item(), homography)
+            self._is_good_enough = self._well_matched(trial.probe_scores.sum().item(), homography)
             homography = trial.fit
 
     def _add_parts(self, sift: SiftPair, plain: Trial) -> None:
-        """Warp the clusters of SIFT's matches that are still unconfirmed, and drop views that mislead."""
+        """Warp the clusters of SIFT's matches that are still unconfirmed."""
         confirmed = torch.stack([trial.confirmed for trial in (plain, *self._warps)]).any(0)
         tried = torch.zeros_like(confirmed)
         for _ in range(PARTS_TRIED):
@@ -180,10 +184,22 @@ class RectifiedPair:
             if trial.adds_to(confirmed):
                 self._warps.append(trial)
                 confirmed = confirmed | trial.confirmed
+        self._warps.sort(key=lambda warp: warp.score, reverse=True)
 
-        if confirmed.sum() > MISLEADING * (1 + plain.confirmed.sum()):
-            self._plain_misleads = True
-            self._warps = [warp for warp in self._warps if warp.adds_to(plain.confirmed)]
+    def _doubt_unconfirmed(self, plain: Trial) -> None:
+        """Once SIFT bears out some warps, drop those that it does not, and ask more of such a plain view."""
+        if not self._warps:
+            return
+        confirmed = torch.stack([warp.confirmed for warp in self._warps]).any(0)
+        borne_out = [warp for warp in self._warps if warp.confirmed.sum() >= MIN_CONFIRMED]
+        if not borne_out or (confirmed & ~plain.confirmed).sum() < WELL_CONFIRMED:
+            return
+        if borne_out[0] is not self._warps[0]:  # so that ``learn_from`` need not beat a warp that is gone
+            self._best_score = borne_out[0].score
+            self._is_good_enough = False
+        self._warps = borne_out
+        if not plain.adds_to(confirmed):
+            self._plain_needs = BEYOND_DOUBT
 
     def _probe(self, pair: EncodedPair) -> Trial:
         matches = pair.find(self._probes, pair.own_threshold)

@@ -1,5 +1,6 @@
 """Views that are far apart are matched with one warped onto the other."""
 
+import cv2
 import pytest
 import skimage.data
 import torch
@@ -104,6 +105,27 @@ def test_neighbours_agree_if_their_line_turns_and_grows_as_their_keypoints(chang
 def test_matches_on_a_line_give_a_similarity():
     ends = torch.tensor([[[0.0, 0], [1, 0], [3, 0]], [[5, 5], [5, 7], [5, 11]]])
     torch.testing.assert_close(fit_affine(ends), torch.tensor([[0, -2, 5], [2, 0, 5], [0, 0, 1]]).double())
+
+
+@pytest.mark.parametrize("blur", [0.1, 2.0])
+def test_a_still_background_is_matched_beside_a_rich_texture_that_turns(matcher, blur):
+    gravel = torch.from_numpy(skimage.data.gravel()[:300, :300]).expand(3, -1, -1)
+    strip = cv2.GaussianBlur(skimage.data.chelsea()[:, 150:300], (0, 0), blur)
+    still = torch.from_numpy(strip).permute(2, 0, 1)
+    images = (torch.cat([still, gravel.rot90(turns, (1, 2))], -1) for turns in (0, 1))
+    matches = matcher.match(*images, grid_points(300, 120, 6))
+    assert ((matches.points_b - matches.points_a).norm(dim=-1) < 1).sum() >= 33  # of 36
+
+
+def test_sift_proposes_the_same_whatever_the_default_dtype(matcher):
+    views = matcher.encoder.open(PHOTO), matcher.encoder.open(PHOTO.rot90(1, (1, 2)))
+    usual = next(SiftPair(*views).homographies())
+    torch.set_default_dtype(torch.float64)
+    try:
+        proposed = next(SiftPair(*views).homographies())
+    finally:
+        torch.set_default_dtype(torch.float32)
+    torch.testing.assert_close(proposed, usual, atol=0.01, rtol=0)  # positions round differently
 
 
 def test_a_quarter_turn_moves_whole_pixels():
