@@ -185,12 +185,12 @@ def test_a_stream_is_tracked_as_it_comes_and_kept_when_interrupted(folder, run, 
     assert int(came[0]) - int(came[1]) == len(found.tracks) > 0
     assert (found.times.diff() > 0).all() and found.tracks[0, 0].tolist() == [20.0, 30.0]
     assert probe(path.with_suffix(".mp4")).num_frames == len(found.tracks)
-    asked = iter([False, False, True])
+    asked = iter([False])  # a busy machine may get no second frame
     stop = nullcontext(lambda: next(asked, True))
     monkeypatch.setattr("retracker.commands.shell.interruptible", lambda: stop)
     assert run("track --grid 2 --save npz,mp4", url) == 130
     assert "what was done is kept" in capsys.readouterr().out
-    assert probe(path.with_suffix(".mp4")).num_frames in (1, 2)  # as many as came before the third question
+    assert probe(path.with_suffix(".mp4")).num_frames == 1
 
 
 def test_a_long_table_is_not_held_in_memory(tmp_path):

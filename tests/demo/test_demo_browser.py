@@ -147,6 +147,14 @@ def test_points_are_clicked_tracked_corrected_and_downloaded(page, tmp_path):
     wait_for_points(page, 2)
 
 
+def test_the_stage_names_no_frame_until_one_of_a_new_video_is_drawn(page, clip):
+    page.evaluate("() => { Image.prototype.decode = () => new Promise(() => {}); }")
+    other = clip.with_stem("cut")
+    page.set_input_files("#file", other)
+    wait(page, f"#clip-name:has-text('{other.name}')")
+    assert page.get_attribute("#stage", "data-frame") is None
+
+
 def test_tabs_share_their_points_and_another_video_leaves_them_there(page, address, clip):
     other = page.context.new_page()
     other.goto(page.url)

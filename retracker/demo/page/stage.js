@@ -36,6 +36,7 @@ export class Stage {
     this.size = { width, height };
     this.aspect = aspect;
     this.picture = null;
+    delete this.canvas.dataset.frame;
     this.fit();
   }
 
