@@ -28,7 +28,7 @@ TILT = 2.2  # factor of the simulated foreshortening
 TILT_DEGREES = (0, 90, 45, 135)  # its directions
 TILTS_TRIED = 3  # only the tilts with the most matches propose a homography
 
-# Clusters of matches that turn and scale alike (Lowe 2004, section 7.3).
+# Clusters of matches that turn and scale alike (Lowe 2004).
 CLUSTER_RATIO = 0.95  # a laxer ratio test, since the clusters sort out false matches
 CLUSTER_TOLERANCE = 0.35  # radians of rotation, or logarithm of scale, by which two matches may differ
 CLUSTER_REACH = 0.2  # of the image's side: matches farther apart seldom lie on one surface
@@ -120,8 +120,9 @@ def fit_affine(ends: Float[Tensor, "2 M 2"]) -> Homography:
 
     source, target = centred
     ridge = STIFFNESS * spread
-    linear = (target.T @ source + ridge * similarity) @ (source.T @ source + ridge * torch.eye(2)).inverse()
-    return affine(linear, *centres)
+    normal = source.T @ source + ridge * torch.eye(2)
+    covariance = target.T @ source + ridge * similarity
+    return affine(covariance @ normal.inverse(), *centres)
 
 
 def fit_homography(

@@ -26,8 +26,8 @@ MARGIN = 0.3  # a match in the plain view must be this much more confident to be
 # Matches of SIFT that the network finds, too.
 CONFIRM_PX = 3.0  # by which the two may differ, at the working size
 MIN_CONFIRMED = 3  # so many do not come about by chance
-WELL_CONFIRMED = 6  # if warps confirm so many and the plain view adds none, that may have matched look-alikes
-BEYOND_DOUBT = 0.7  # the confidence that its matches need then
+WELL_CONFIRMED = 6  # if warps confirm so many that the plain view misses, unconfirmed views are in doubt
+BEYOND_DOUBT = 0.7  # the confidence that a match needs in a plain view that is in doubt
 PARTS_TRIED = 6  # further warps, for the parts of a scene that the best one leaves unconfirmed
 
 
@@ -126,7 +126,7 @@ class RectifiedPair:
         evidence = torch.stack([warp.evidence for warp in self._warps])
 
         def best_warps(points: Float[Tensor, "n 2"]) -> Int[Tensor, " n"]:
-            # It falls so steeply that the next few places outweigh any number of distant ones.
+            # Nearness falls steeply, so that a few places nearby outweigh many distant ones.
             nearness = (1 + ((points[:, None] - places) / spacing).square().sum(-1)) ** -3
             return (nearness[:, None] * evidence).sum(-1).argmax(-1)
 
@@ -187,7 +187,7 @@ class RectifiedPair:
         self._warps.sort(key=lambda warp: warp.score, reverse=True)
 
     def _doubt_unconfirmed(self, plain: Trial) -> None:
-        """Once SIFT bears out some warps, drop those that it does not, and ask more of such a plain view."""
+        """Unconfirmed views may have matched look-alikes: drop such warps, and doubt such a plain view."""
         if not self._warps:
             return
         confirmed = torch.stack([warp.confirmed for warp in self._warps]).any(0)
