@@ -41,3 +41,6 @@ steerer: # likewise; `retracker weights steerer` fits it to the features
 spotter: # likewise; `retracker weights spotter`
   _target_: retracker.models.spotter.Spotter
   dim: 16
+lookout: # likewise; `retracker weights lookout`
+  _target_: retracker.models.lookout.Lookout
+  dim: 48

@@ -36,8 +36,9 @@ def with_settings(config: Mapping, changes: Overrides = None) -> dict:
 
 
 def with_fitted_parts_of(model: Mapping, stored: Mapping) -> dict:
-    """A configuration without the steerer, spotter or cues that the weights lack: training makes none."""
-    lacking = [part for part in ("steerer", "spotter") if model.get(part) and not stored.get(part)]
+    """A configuration without the fitted parts or cues that the weights lack: training makes none."""
+    parts = ("steerer", "spotter", "lookout")
+    lacking = [part for part in parts if model.get(part) and not stored.get(part)]
     model = dict(model) | dict.fromkeys(lacking)
     if model.get("verifier") and stored.get("verifier") and "cues" not in stored["verifier"]:
         model["verifier"] = {key: value for key, value in model["verifier"].items() if key != "cues"}

@@ -19,6 +19,7 @@ from retracker.release.distil.student import Options, distil
 from retracker.release.files import convert, load_tracker, reconfigured
 from retracker.release.held_out import KINDS, Scores, describe_change, is_better
 from retracker.release.interpolate import interpolate
+from retracker.release.lookout import train_lookout
 from retracker.release.prune import prune
 from retracker.release.spotter import train_spotter
 from retracker.release.steerer import with_fitted_steerer
@@ -38,6 +39,7 @@ def run(args: Namespace) -> None:
         "verifier": run_verifier,
         "steerer": run_steerer,
         "spotter": run_spotter,
+        "lookout": run_lookout,
         "distil": run_distil,
         "interpolate": run_interpolate,
         "prune": run_prune,
@@ -106,6 +108,16 @@ def run_spotter(args: Namespace) -> None:
     start = load_on_device(args.start, args)
     net, found_share = train_spotter(start, args.films, args.windows, args.steps)
     say(f"the spotter finds {found_share:.0%} of the visible spots in held-out windows")
+    write(net, args.out, half=args.half)
+
+
+def run_lookout(args: Namespace) -> None:
+    check_at_least(args, places=1, steps=1)
+    check_output(args.out)
+    start = load_on_device(args.start, args)
+    net, scores = train_lookout(start, args.films, args.places, args.steps)
+    say(f"in held-out places the lookout notices {scores.noticed:.0%} of the things that have left")
+    say(f"it raises a false alarm in {scores.mistaken:.1%} of the other places about which it is asked")
     write(net, args.out, half=args.half)
 
 

@@ -21,6 +21,7 @@ from retracker.geometry.coords import cell_centres, sample
 from retracker.models import ops
 from retracker.models.backbones.backbone import Backbone
 from retracker.models.coarse import CoarseMatcher
+from retracker.models.lookout import Lookout
 from retracker.models.memory import Memory, push_context
 from retracker.models.ops import probability
 from retracker.models.refiner import Refiner, age_angles
@@ -45,7 +46,8 @@ from retracker.types import (
 
 QUERY_LOGIT = 10.0  # certainty of a point in the frame of its query
 SAME_PEAK_CELLS = 2.0  # a cell within this distance of the match belongs to it
-FITTED_PARTS = ("verifier", "steerer", "spotter")  # optional; ``retracker weights`` fits them after training
+# Optional; ``retracker weights`` fits them after training.
+FITTED_PARTS = ("verifier", "steerer", "spotter", "lookout")
 MAX_GRAPHS = 64  # compiled versions of one function, for different sizes, dtypes and modes
 T = TypeVar("T")
 Kept = tuple[TensorStruct, ...]  # what a stage between frames carries from one to the next; empty at first
@@ -249,6 +251,7 @@ class ReTracker(nn.Module):
         tracking: Mapping[str, Any] | None = None,  # settings of ``tracking/config.py``, by stage
         steerer: Steerer | None = None,
         spotter: Spotter | None = None,
+        lookout: Lookout | None = None,
     ) -> None:
         super().__init__()
         self.backbone = backbone
@@ -257,10 +260,11 @@ class ReTracker(nn.Module):
         self.choice = choice
         self.refiner = refiner
         self.memory = memory
-        # Not part of ``follow``: the pipeline calls these three, and training leaves them as they are.
+        # Not part of ``follow``: the pipeline calls these four, and training leaves them as they are.
         self.verifier = verifier
         self.steerer = steerer
         self.spotter = spotter
+        self.lookout = lookout
         self.image_size = image_size
         self.most_enlarged = most_enlarged
         self.fast_cpu = fast_cpu or int8  # on x86 CPUs, track with the backend of ``retracker/cpu/``

@@ -1,8 +1,9 @@
 """Train ``models/spotter.py`` on small things that are painted into videos (``data/arena/thrown.py``)."""
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
 from itertools import islice
+from operator import itemgetter
 from pathlib import Path
 
 import cv2
@@ -11,7 +12,7 @@ import torch
 import torch.nn.functional as F
 from jaxtyping import Bool, Float
 from numpy.random import Generator
-from torch import Tensor
+from torch import Tensor, nn
 
 from retracker.cpu.accelerate import tracking_kernels
 from retracker.data.arena.thrown import Image, Throw, Vector, throw
@@ -130,18 +131,25 @@ def as_example(thrown: Throw, rng: Generator) -> Examples | None:
 
 
 def fit(spotter: Spotter, examples: Examples, steps: int) -> None:
-    weights = list(spotter.requires_grad_().parameters())
-    optimizer = torch.optim.AdamW(weights, LEARNING_RATE, betas=(0.9, 0.99))
-    schedule = torch.optim.lr_scheduler.OneCycleLR(optimizer, LEARNING_RATE, steps + 2, pct_start=0.1)
+    def loss() -> Tensor:
+        batch = examples.map(itemgetter(torch.randint(len(examples.xy), (BATCH_SIZE,))))
+        return F.cross_entropy(classify(spotter, batch), target_classes(batch))
+
+    minimise(spotter, loss, steps, LEARNING_RATE)
+
+
+def minimise(part: nn.Module, loss: Callable[[], Tensor], steps: int, learning_rate: float) -> None:
+    """Train a frozen part of a tracker, and freeze it again. ``loss`` draws a new batch each time."""
+    weights = list(part.requires_grad_().parameters())
+    optimizer = torch.optim.AdamW(weights, learning_rate, betas=(0.9, 0.99))
+    schedule = torch.optim.lr_scheduler.OneCycleLR(optimizer, learning_rate, steps + 2, pct_start=0.1)
     for _ in progress(range(steps), "training"):
-        chosen = torch.randint(len(examples.xy), (BATCH_SIZE,))
-        batch = examples.map(lambda x, chosen=chosen: x[chosen])
         optimizer.zero_grad()
-        F.cross_entropy(classify(spotter, batch), target_classes(batch)).backward()
+        loss().backward()
         torch.nn.utils.clip_grad_norm_(weights, 1.0)
         optimizer.step()
         schedule.step()
-    spotter.requires_grad_(requires_grad=False)
+    part.requires_grad_(requires_grad=False)
 
 
 def classify(spotter: Spotter, batch: Examples) -> Float[Tensor, "B classes"]:

@@ -196,6 +196,15 @@ class SpotConfig:
     patience_at_rest: Count = 2
     # Pixels. Where the spotter's narrow window spans this many, its wide one is not needed.
     far_enough: Amount = 280.0
+    # Pixels of the working size within which a point counts as having stayed at its origin. Only there is the
+    # lookout asked (``departures.py``): elsewhere it would take a limb that moves for a thing that has left.
+    max_slip: Amount = 4.0
+    # It is asked if the point differs from its query by this length in RGB, and some circle around it by less
+    # than this share of that. It is trained on such places alone.
+    min_departure: Amount = 10.0
+    max_circle_change: Amount = 0.35
+    # Odds from which it is believed. A false alarm costs a point that the network had right.
+    departure_odds: Scale = 3.0
 
 
 @dataclass(frozen=True, kw_only=True)

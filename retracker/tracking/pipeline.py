@@ -34,9 +34,7 @@ def step(
     confidence = visibility.confidence_before_verifier(prediction, aligned, config)
 
     # 4. Spots: follow small things that have left network and patch behind, and take both along.
-    sighting, small = spots.follow(
-        net.spotter, frame, state.spots, aligned.xy, confidence, births, config.spots
-    )
+    sighting, small = spots.follow(net, frame, state.spots, aligned.xy, confidence, births, config.spots)
     if sighting is not None:
         aligned, templates = patches.release(templates, aligned, sighting.xy, sighting.is_elsewhere)
         confidence = visibility.confidence_before_verifier(prediction, aligned, config)

@@ -3,7 +3,8 @@
 The network stays behind when a ball leaves, because what surrounds the ball is still there. So a query that
 is a spot is watched: when its place changes and the ground around does not, the spotter looks for it along
 its course. The spotter leads until the network agrees with it again. All this happens in pixels of the
-colour image, and the spotter runs only for spots that move.
+colour image, and the spotter runs only for spots that move. ``departures.py`` catches what this misses:
+things that creep away, are faint, or were clicked on a line.
 """
 
 from dataclasses import dataclass, replace
@@ -15,7 +16,8 @@ from torch import Tensor
 
 from retracker.geometry.coords import patch_offsets, scale_factors
 from retracker.models.spotter import Spotter, SpotWindow, coasted
-from retracker.tracking import spot_windows
+from retracker.models.tracker import ReTracker
+from retracker.tracking import departures, spot_windows
 from retracker.tracking.config import SpotConfig
 from retracker.tracking.selection import Selection, batches, select, wait_for_slots
 from retracker.tracking.spot_windows import Change, Colours, FramePair
@@ -50,10 +52,11 @@ class TrackedPlace:
     is_present: Bool[Tensor, " n"]  # something like the spot is there
     is_new: Bool[Tensor, " n"]  # the place looked different in the last frame
     is_carried: Bool[Tensor, " n"]  # so did its surroundings: it lies on something larger that moves
+    is_vacated: Bool[Tensor, " n"]  # the lookout sees the ground of the query there, without the spot
 
 
 def follow(
-    spotter: Spotter | None,
+    net: ReTracker,
     frame: EncodedFrame,
     state: Spots | None,
     tracked: Float[Tensor, "N 2"],
@@ -62,30 +65,40 @@ def follow(
     config: SpotConfig,
 ) -> tuple[Sighting | None, Spots | None]:
     """Check where network and patches have ``tracked`` the spots that move. None: none was looked at."""
-    if spotter is None or frame.colours is None or not config.enabled:
+    if net.spotter is None or frame.colours is None or not config.enabled:
         return None, None
     scale = scale_factors(frame.net_size, (frame.colours.shape[0], frame.colours.shape[1]), tracked.device)
     xy = tracked * scale
-    state = admit(state, frame.colours, xy, births)
-    is_spot = (state.looks.isolation > config.min_isolation) & ~births.born
-    if frame.previous_colours is None or select(is_spot).is_empty:
+    camera = torch.zeros_like(scale) if frame.flow is None else spot_windows.camera_motion(frame.flow) * scale
+    if state is not None and state.origin is not None:
+        state = replace(state, origin=replace(state.origin, xy=state.origin.xy + camera))
+    state = admit(state, frame.colours, xy, births, has_lookout=net.lookout is not None)
+    if frame.previous_colours is None:
         return None, state
 
-    camera = torch.zeros_like(scale) if frame.flow is None else spot_windows.camera_motion(frame.flow) * scale
-    frames = FramePair(frame.previous_colours, frame.colours, camera)
+    is_vacated = torch.zeros_like(births.born)
+    if net.lookout is not None:
+        state, is_vacated = departures.watch(net.lookout, frame.colours, state, xy, scale, config)
     centres = xy - state.looks.offset
-    left_behind = spot_windows.change(frames, state.xy, state.looks)
-    has_moved = has_left(frames, state, left_behind, is_spot, config)
-    moving = select(has_moved | (is_spot & (state.leads | state.is_moving)))
     velocity = (centres - state.xy - camera) * ~births.born[:, None]
     with_network = replace(state, xy=centres, tracked_xy=centres, velocity=velocity)
+    is_spot = (state.looks.isolation > config.min_isolation) & ~births.born
+    if select(is_spot).is_empty:
+        return None, with_network
+
+    frames = FramePair(frame.previous_colours, frame.colours, camera)
+    left_behind = spot_windows.change(frames, state.xy, state.looks)
+    has_moved = has_left(frames, state, left_behind, is_spot, config)
+    moving = select(has_moved | (is_spot & (state.leads | state.is_moving | is_vacated)))
     if moving.is_empty:
         return None, with_network
 
     spots = state.map(moving.take)
-    place = examine(frames, spots, moving.take(centres), moving.take(confidence), config)
+    place = examine(
+        frames, spots, moving.take(centres), moving.take(confidence), moving.take(is_vacated), config
+    )
     spots = chase(
-        spotter, frames, spots, place, left_behind.map(moving.take), moving.take(moving.mask), config
+        net.spotter, frames, spots, place, left_behind.map(moving.take), moving.take(moving.mask), config
     )
     state = with_network.map(moving.put, spots)
     probability = state.probability * moving.mask
@@ -99,7 +112,9 @@ def follow(
     return sighting, state
 
 
-def admit(state: Spots | None, image: Colours, xy: Float[Tensor, "N 2"], births: Births) -> Spots:
+def admit(
+    state: Spots | None, image: Colours, xy: Float[Tensor, "N 2"], births: Births, has_lookout: bool
+) -> Spots:
     """Describe the new points."""
     if state is not None and not len(births.slots):
         return state
@@ -116,6 +131,7 @@ def admit(state: Spots | None, image: Colours, xy: Float[Tensor, "N 2"], births:
         is_moving=never,
         leads=never,
         missing=never.long(),
+        origin=departures.origins(image, xy, new) if has_lookout else None,
     )
     return fresh if state is None else where(births.born, fresh, state)
 
@@ -137,6 +153,7 @@ def examine(
     spots: Spots,
     xy: Float[Tensor, "n 2"],
     confidence: Float[Tensor, " n"],
+    is_vacated: Bool[Tensor, " n"],
     config: SpotConfig,
 ) -> TrackedPlace:
     change = spot_windows.change(frames, xy - frames.camera, spots.looks)
@@ -147,6 +164,7 @@ def examine(
         is_present=spot_windows.presence(frames.after, xy, spots.looks) > config.min_presence,
         is_new=change.own > config.min_change,
         is_carried=change.around > config.max_ground_change,
+        is_vacated=is_vacated,
     )
 
 
@@ -163,7 +181,7 @@ def chase(
     has_spot = place.is_present & place.is_new
     is_part = (left_behind.around > config.max_ground_change) & ~spots.leads  # of something larger that moves
     is_on_spot = (has_spot | (place.is_present & ~spots.is_moving)) & ~spots.leads
-    is_settled = is_part | (place.is_confident & (place.is_carried | is_on_spot))
+    is_settled = (is_part | (place.is_confident & (place.is_carried | is_on_spot))) & ~place.is_vacated
     found = search(spotter, frames, spots, left_behind, wanted & ~is_settled, config)
     radius = spots.looks.radius.clamp(min=MIN_RADIUS)
     start = spots.xy + frames.camera
@@ -172,7 +190,7 @@ def chase(
     keeps_up = is_slow | (place.step > (distance / 2).maximum(config.min_speed * radius))
     is_near = (found.xy - place.xy).norm(dim=-1) < config.agreement * radius
     agrees = (found.missing == 0) & is_near & keeps_up
-    leads = ~(is_settled | agrees | is_believed(spots, found, place, keeps_up, config))
+    leads = place.is_vacated | ~(is_settled | agrees | is_believed(spots, found, place, keeps_up, config))
 
     with_network = replace(
         found,

@@ -89,6 +89,15 @@ class Turns(TensorStruct):
 
 
 @dataclass(frozen=True, kw_only=True)
+class Origins(TensorStruct):
+    """The place of each point's query, in pixels of the colour image."""
+
+    rays: UInt8[Tensor, "*N R P 3"]  # the colours around it in the frame of the query
+    xy: Float[Tensor, "*N 2"]  # it moves with the camera
+    is_watched: Bool[Tensor, "*N"]  # False in slots that have had no query
+
+
+@dataclass(frozen=True, kw_only=True)
 class Spots(TensorStruct):
     """Each point as a small thing on its course, in pixels of the colour image."""
 
@@ -100,6 +109,15 @@ class Spots(TensorStruct):
     is_moving: Bool[Tensor, "*N"]  # it did so in the last frame, and the spot was not slow
     leads: Bool[Tensor, "*N"]  # the network had lost it in the last frame
     missing: Int[Tensor, "*N"]  # frames in a row in which the spotter, too, had
+    origin: Origins | None = None  # only with a lookout
+
+    def only(self, kept: Bool[Tensor, "*N"]) -> "Spots":
+        """These spots, of which no others than the ``kept`` ones are looked for."""
+        looks = replace(self.looks, isolation=self.looks.isolation * kept)
+        if self.origin is None:
+            return replace(self, looks=looks)
+        origin = replace(self.origin, is_watched=self.origin.is_watched & kept)
+        return replace(self, looks=looks, origin=origin)
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -134,6 +152,5 @@ class GroupState(TensorStruct):
         slots = numbers.clamp(max=alive.shape[1] - 1)
         others = replace(self, network=None).map(lambda x: x[slots])
         if others.spots is not None:  # else the spotter would look for each copy of a spot
-            looks = replace(others.spots.looks, isolation=others.spots.looks.isolation * (slots == numbers))
-            others = replace(others, spots=replace(others.spots, looks=looks))
+            others = replace(others, spots=others.spots.only(slots == numbers))
         return replace(others, network=self.network.map(lambda x: x[:, slots]))

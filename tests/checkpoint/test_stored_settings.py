@@ -61,9 +61,9 @@ def test_a_later_format_is_refused_by_its_version(tiny, tmp_path):
     save_safetensors(tiny, tiny.config, tmp_path / "net.safetensors")
     with safe_open(tmp_path / "net.safetensors", framework="pt") as file:
         metadata = file.metadata()
-    assert json.loads(metadata["format_version"]) == FORMAT_VERSION == 8
-    save_file({}, tmp_path / "later.safetensors", metadata | {"format_version": "9"})
-    with pytest.raises(ValueError, match="version 9, and this ReTracker reads 1 to 8"):
+    assert json.loads(metadata["format_version"]) == FORMAT_VERSION == 9
+    save_file({}, tmp_path / "later.safetensors", metadata | {"format_version": "10"})
+    with pytest.raises(ValueError, match="version 10, and this ReTracker reads 1 to 9"):
         load(tmp_path / "later.safetensors")
 
 
@@ -120,3 +120,12 @@ def test_weights_of_version_7_follow_no_dots(tiny, tmp_path):
     metadata = {"format": "retracker", "format_version": "7", "config": json.dumps(config)}
     save_file(tensors, tmp_path / "older.safetensors", metadata)
     assert load(tmp_path / "older.safetensors").tracking == tiny.tracking.override({"dots.enabled": False})
+
+
+def test_weights_of_version_8_have_no_lookout(tmp_path):
+    config, tensors = read_weights("tiny")
+    del config["lookout"], config["tracking"]["spots"]["departure_odds"]
+    tensors = {name: x for name, x in tensors.items() if not name.startswith("lookout.")}
+    metadata = {"format": "retracker", "format_version": "8", "config": json.dumps(config)}
+    save_file(tensors, tmp_path / "older.safetensors", metadata)
+    assert load(tmp_path / "older.safetensors").lookout is None

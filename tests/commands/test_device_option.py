@@ -71,6 +71,7 @@ def test_track_runs_there_in_groups_of_the_given_size(video, monkeypatch):
     [
         "steerer tiny-v4 out.safetensors --images 1",
         "spotter tiny-v4 out.safetensors --films . --windows 4 --steps 1",
+        "lookout tiny out.safetensors --films . --places 60 --steps 1",
         "prune tiny-v4 out.safetensors --images 1 --channels 8 8",
     ],
     ids=lambda words: words.split()[0],

@@ -1,4 +1,4 @@
-"""The steerer and the spotter are fitted after training, and training passes them on."""
+"""Steerer, spotter and lookout are fitted after training, and training passes them on."""
 
 import cv2
 import numpy as np
@@ -46,12 +46,27 @@ def test_the_command_adds_a_spotter_and_changes_nothing_else(tmp_path):
     torch.testing.assert_close(rest, load("tiny-v4").state_dict(), atol=0, rtol=0)
 
 
-def test_a_folder_without_videos_is_named(tmp_path, capsys):
-    assert main(["weights", "spotter", "tiny", str(tmp_path / "x.safetensors"), f"--films={tmp_path}"]) == 2
+def test_the_command_trains_the_lookout_and_changes_nothing_else(tmp_path):
+    frame = torch.from_numpy(data.coffee()[:200, :200]).permute(2, 0, 1)
+    write_video(tmp_path / "still.mp4", [frame] * 3, 10)
+    out = tmp_path / "out.safetensors"
+    main(["weights", "lookout", "tiny", str(out), f"--films={tmp_path}", "--places=60", "--steps=2"])
+    before, after = load("tiny").state_dict(), load(out).state_dict()
+    assert {name.split(".")[0] for name in before if not before[name].equal(after[name])} == {"lookout"}
+
+
+def test_a_lookout_needs_a_spotter(tmp_path, capsys):
+    assert main(["weights", "lookout", "tiny-v4", str(tmp_path / "x.safetensors"), "--films=."]) == 2
+    assert "have no spotter" in capsys.readouterr().err
+
+
+@pytest.mark.parametrize("part", ["spotter", "lookout"])
+def test_a_folder_without_videos_is_named(tmp_path, capsys, part):
+    assert main(["weights", part, "tiny", str(tmp_path / "x.safetensors"), f"--films={tmp_path}"]) == 2
     assert "holds no video" in capsys.readouterr().err
 
 
-@pytest.mark.parametrize("part", ["steerer", "spotter"])
+@pytest.mark.parametrize("part", ["steerer", "spotter", "lookout"])
 def test_training_leaves_out_a_part_that_its_weights_lack(part):
     assert config_to_train(read_weights("tiny")[0], read_weights("tiny-v4")[0])[part] is None
 

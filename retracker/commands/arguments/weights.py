@@ -12,6 +12,7 @@ ACTIONS = {
     "verifier": "train the verifier on the tracker's mistakes in rendered clips",
     "steerer": "fit the maps by which templates are turned; again after the features have changed",
     "spotter": "train the net that follows small things, on such things painted into videos",
+    "lookout": "train the net that notices when a small thing has left its point behind",
     "distil": "train a faster network that tracks as a teacher does",
     "interpolate": "blend fine-tuned weights with those they started from",
     "prune": "drop channels of the two finer feature levels",
@@ -38,6 +39,7 @@ def parse_weights(argv: Sequence[str] | None) -> argparse.Namespace:
         "verifier": _add_verifier,
         "steerer": _add_steerer,
         "spotter": _add_spotter,
+        "lookout": _add_lookout,
         "distil": _add_distil,
         "interpolate": _add_interpolate,
         "prune": _add_prune,
@@ -97,6 +99,16 @@ def _add_spotter(parser: OneLineParser) -> None:
     add("--films", required=True, help="a folder of videos, best with still cameras and people who move")
     add("--windows", type=int, default=20000, help="to train on, 10 ms and 80 kB each" + DEFAULT)
     add("--steps", type=int, default=3000, help="0.15 s each" + DEFAULT)
+    _add_half(parser)
+
+
+def _add_lookout(parser: OneLineParser) -> None:
+    add = parser.add_argument
+    add("start", help=SOURCE)
+    add("out", type=Path, help=OUT)
+    add("--films", required=True, help="a folder of videos, the more varied the better")
+    add("--places", type=int, default=170000, help="to paint, 2 ms each" + DEFAULT)
+    add("--steps", type=int, default=5000, help="15 ms each" + DEFAULT)
     _add_half(parser)
 
 
