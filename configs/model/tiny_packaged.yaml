@@ -9,6 +9,7 @@ most_enlarged: 1.25
 visible_threshold: 0.12
 confidence_scale: 0.8974
 confidence_shift: 0.1843
+match_confidence: 0.5 # a match without a mutual check must be rather right than wrong
 fast_cpu: true # on x86 CPUs, track with the int16 backend
 tracking: # where it differs from the defaults of retracker/tracking/config.py
   redetection: {rival_cells: 1.5, max_speed_cells: 2.0}

@@ -10,7 +10,7 @@ from retracker.moved import current_target
 
 # Keys that change neither a net's layers nor what it learns.
 INFERENCE_ONLY = {"follow_patches", "motion_layers", "int8", "fast_cpu", "most_enlarged", "match_threshold"}
-INFERENCE_ONLY |= {"tracking", *UNCALIBRATED}
+INFERENCE_ONLY |= {"match_confidence", "tracking", *UNCALIBRATED}
 IN_TRAINING = "tracking.redetection."  # the one stage of tracking that is part of the network
 
 

@@ -138,7 +138,8 @@ def match(  # noqa: PLR0913 -- what is matched (3), where (3), and how
         seed: Seed of that sampling.
         corners: Look for up to this many corners instead of a grid. This is best for relative pose.
         subpixel: Refine the matches by least-squares patch alignment at full resolution.
-        match_threshold: The probability that a match must exceed. None uses the model's; 0 accepts all.
+        match_threshold: The probability that a match must exceed. None uses the model's and, without
+            ``mutual``, its least confidence, too; 0 accepts all.
         rectify: If the views differ much in rotation, scale or perspective, also look for the points in
             image b warped onto image a.
 
@@ -166,7 +167,7 @@ def warp(
     """Estimate a correspondence field from image a to image b.
 
     Image a is divided into ``grid`` x ``grid`` equal tiles, and the centre of each is looked for in image b.
-    Tiles that ``match`` would drop get certainty 0. Call ``resized(height, width)`` on the result to get a
+    Tiles below the threshold get certainty 0. Call ``resized(height, width)`` on the result to get a
     position for every pixel. The other arguments and the errors are those of ``match``.
     """
     matcher = PairMatcher(model, image_size, kept_images=0, match_threshold=match_threshold, rectify=rectify)
@@ -273,6 +274,8 @@ class PairMatcher:
             start_view = backward.plain.second
             error = rescale(returned.xy - xy[index], start_view.size, self.encoder.own_size(start_view))
             index = index[returned.matched & (error.norm(dim=-1) < round_trip_px)]
+        elif self.match_threshold is None:
+            index = index[candidates.confidence[index] >= self.encoder.model.match_confidence]
         start = xy[index]
         end = candidates.xy[index]
         if subpixel:

@@ -252,6 +252,7 @@ class ReTracker(nn.Module):
         steerer: Steerer | None = None,
         spotter: Spotter | None = None,
         lookout: Lookout | None = None,
+        match_confidence: float = 0.0,
     ) -> None:
         super().__init__()
         self.backbone = backbone
@@ -270,6 +271,7 @@ class ReTracker(nn.Module):
         self.fast_cpu = fast_cpu or int8  # on x86 CPUs, track with the backend of ``retracker/cpu/``
         # It may be lower than the visible threshold: matches are verified in both directions and by geometry.
         self.match_threshold = match_threshold
+        self.match_confidence = match_confidence  # that a match needs, too, unless it is checked both ways
         # Platt scaling (1999) of the certainty logit, fitted after training.
         self.confidence_scale = confidence_scale
         self.confidence_shift = confidence_shift
@@ -289,6 +291,7 @@ class ReTracker(nn.Module):
         check_parts(self)
 
     config: dict[str, Any]  # what rebuilds a net that was loaded from a file
+    match_confidence = 0.0  # also in a network that version 0.2 pickled
     visible_threshold = Shorthand()
     follow_patches = Shorthand()
     motion_layers = Shorthand()

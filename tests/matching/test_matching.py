@@ -157,6 +157,21 @@ def test_a_threshold_decides_what_is_matched_and_moves_no_match(model, pair, mut
     assert len(match(model, a, b, **asked)) == 0
 
 
+def test_a_match_needs_the_confidence_that_the_weights_ask_for(model, pair):
+    model.match_threshold = 0.0
+    every = match(model, *pair, grid=4, rectify=False)
+    model.match_confidence = every.confidence.median().item()
+    kept = match(model, *pair, grid=4, rectify=False)
+    assert torch.equal(kept.index, every.index[every.confidence >= model.match_confidence])
+
+
+@pytest.mark.parametrize("options", [{"match_threshold": 0}, {"mutual": True, "round_trip_px": 100}])
+def test_a_given_threshold_or_a_mutual_check_takes_the_place_of_that_confidence(model, pair, options):
+    model.match_threshold = 0.0
+    model.match_confidence = 1.0
+    assert len(match(model, *pair, grid=4, rectify=False, **options))
+
+
 def test_a_file_is_encoded_once_until_others_came_or_it_changed(model, sample, tmp_path, encoded):
     paths = [tmp_path / f"{index}.png" for index in range(3)]
     for path, frame in zip(paths, sample.video, strict=False):
