@@ -14,6 +14,7 @@ from torch import Tensor
 
 from retracker.geometry.coords import constant, vector
 from retracker.models.lookout import NUM_INNER, RADII, Lookout, Rays, inner_colour
+from retracker.models.ops import probability
 from retracker.tracking import spot_windows
 from retracker.tracking.config import SpotConfig
 from retracker.tracking.selection import Selection, select
@@ -64,7 +65,8 @@ def watch(
     is_described = is_vacated & ~spots.leads  # the spotter keeps to what it is following
     if select(is_described).is_empty:
         return spots, is_vacated
-    looks = spots.looks.map(changed.put, describe(first, present, thing.sigmoid(), config))
+    covered = probability(thing.flatten()[None]).view(thing.shape)
+    looks = spots.looks.map(changed.put, describe(first, present, covered, config))
     return with_looks(spots, where(is_described, looks, spots.looks)), is_vacated
 
 
