@@ -84,7 +84,8 @@ def test_as_a_matcher_it_finds_a_known_similarity_at_corners_or_on_a_grid(small_
     for points, image in zip((found.points0, found.points1), pair, strict=True):  # corners of both images
         at_corner = (points[:, None] == corner_points(image, 20)).all(-1).any(-1)
         assert 5 < at_corner.sum() <= 20 and error[at_corner].median() < 1.5
-    grid = replace(matcher, corners=None, grid=10, both=False)
+    unfiltered = method("matcher", "retracker", "image_size=128", "match_threshold=0.12")  # by confidence
+    grid = replace(unfiltered, corners=None, grid=10, both=False, rectify=False)
     returning, everything = grid(*pair), replace(grid, round_trip=None)(*pair)
     assert 30 < len(returning.points0) < len(everything.points0) <= 100
     strict = method("matcher", "retracker", f"ckpt={small_ckpt}", "match_threshold=1.0")
