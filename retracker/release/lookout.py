@@ -2,7 +2,6 @@
 
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
-from itertools import islice
 from math import ceil, log
 from operator import itemgetter
 from typing import NamedTuple
@@ -19,12 +18,11 @@ from retracker.data.arena.departed import CENTRE, Departure, places, stage
 from retracker.data.arena.thrown import Image
 from retracker.devices import net_device
 from retracker.media.sources import videos_in
-from retracker.media.video import iterate_video
 from retracker.models.lookout import Lookout, Rays
 from retracker.models.tracker import ReTracker
 from retracker.release.files import reconfigured, with_part
+from retracker.release.fitting import HELD_OUT_SHARE, first_frames, minimise
 from retracker.release.held_out import progress
-from retracker.release.spotter import FURTHEST, HELD_OUT_SHARE, minimise, shrunk
 from retracker.tracking.config import SpotConfig
 from retracker.tracking.departures import is_suspect, read_rays
 from retracker.types import TensorStruct
@@ -64,7 +62,7 @@ def train_lookout(start: ReTracker, films: str, num_places: int, steps: int) -> 
     if start.spotter is None:
         raise ValueError("these weights have no spotter: `retracker weights spotter` adds one")
     torch.manual_seed(SEED)
-    examples = make_examples(films, num_places, np.random.default_rng(SEED))
+    examples = make_examples(films, num_places, start.tracking.spots, np.random.default_rng(SEED))
     net = with_part(start, "lookout", NEW_LOOKOUT) if start.lookout is None else reconfigured(start, {})
     assert net.lookout is not None
     num_held_out = max(1, round(HELD_OUT_SHARE * len(examples.has_left)))
@@ -72,14 +70,14 @@ def train_lookout(start: ReTracker, films: str, num_places: int, steps: int) -> 
     return net, score(net.lookout, examples.map(lambda x: x[:num_held_out]), net.tracking.spots)
 
 
-def make_examples(films: str, num_places: int, rng: Generator) -> Examples:
+def make_examples(films: str, num_places: int, config: SpotConfig, rng: Generator) -> Examples:
     """Video by video, those places about which tracking would ask the lookout."""
     paths = videos_in(films)
     batches: list[Examples] = []
     for path in progress(paths, "painting"):
-        frames = list(map(shrunk, islice(iterate_video(path), FURTHEST)))
+        frames = first_frames(path)
         if len(frames) >= 2:
-            batches += batches_of(frames, ceil(num_places / len(paths)), rng)
+            batches += batches_of(frames, ceil(num_places / len(paths)), config, rng)
     if not batches:
         raise ValueError(f"{films}: holds no video to paint small things into")
     examples = batches[0].map(lambda *parts: torch.cat(parts), *batches[1:])
@@ -88,14 +86,14 @@ def make_examples(films: str, num_places: int, rng: Generator) -> Examples:
     return examples
 
 
-def batches_of(frames: Sequence[Image], count: int, rng: Generator) -> Iterator[Examples]:
+def batches_of(frames: Sequence[Image], count: int, config: SpotConfig, rng: Generator) -> Iterator[Examples]:
     """The examples of so many places in one video."""
     for done in range(0, count, PLACES_AT_ONCE):
         chosen = places(frames, min(count - done, PLACES_AT_ONCE), rng)
         with tracking_kernels():
             first, *others = (as_example(stage(place, rng)) for place in chosen)
         batch = first.map(lambda *parts: torch.cat(parts), *others)
-        asked = is_suspect(batch.first.float(), batch.present.float(), SpotConfig())
+        asked = is_suspect(batch.first.float(), batch.present.float(), config)
         yield batch.map(itemgetter(asked))
 
 

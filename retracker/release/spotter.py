@@ -1,8 +1,7 @@
 """Train ``models/spotter.py`` on small things that are painted into videos (``data/arena/thrown.py``)."""
 
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass, replace
-from itertools import islice
 from operator import itemgetter
 from pathlib import Path
 
@@ -12,16 +11,16 @@ import torch
 import torch.nn.functional as F
 from jaxtyping import Bool, Float
 from numpy.random import Generator
-from torch import Tensor, nn
+from torch import Tensor
 
 from retracker.cpu.accelerate import tracking_kernels
 from retracker.data.arena.thrown import Image, Throw, Vector, throw
 from retracker.devices import net_device
 from retracker.media.sources import videos_in
-from retracker.media.video import iterate_video
 from retracker.models.spotter import Spotter, SpotWindow
 from retracker.models.tracker import ReTracker
 from retracker.release.files import reconfigured, with_part
+from retracker.release.fitting import HELD_OUT_SHARE, first_frames, minimise
 from retracker.release.held_out import progress
 from retracker.tracking import spot_windows
 from retracker.tracking.config import SpotConfig
@@ -31,14 +30,11 @@ from retracker.types import TensorStruct
 SEED = 57721566
 NEW_SPOTTER = {"_target_": "retracker.models.spotter.Spotter", "dim": 16}
 PAIRS_PER_VIDEO = 4
-FURTHEST = 120  # frames into a video from which pairs are taken
-SHORT_SIDE = 360  # pixels: larger videos are shrunk
 SIDE = 56  # cells of a training window; the net is convolutional, so it takes larger ones too
 TARGET_DEVIATION = 0.6  # cells
 NOISE = 6.0  # grey levels that are added to the frames, at most
 BATCH_SIZE = 32
 LEARNING_RATE = 8e-3
-HELD_OUT_SHARE = 0.05
 Pair = tuple[tuple[Image, Image], Vector]  # two frames, and how far the ground moves between them
 
 
@@ -73,7 +69,7 @@ def train_spotter(start: ReTracker, films: str, num_windows: int, steps: int) ->
 
 def read_pairs(path: Path, rng: Generator) -> list[Pair]:
     """Some frames of a video, each with the next."""
-    frames = list(map(shrunk, islice(iterate_video(path), FURTHEST)))
+    frames = first_frames(path)
     if len(frames) < 2:
         return []
     firsts = np.unique(rng.integers(len(frames) - 1, size=PAIRS_PER_VIDEO)).tolist()
@@ -83,12 +79,6 @@ def read_pairs(path: Path, rng: Generator) -> list[Pair]:
         before, after = (torch.from_numpy(cv2.cvtColor(image, cv2.COLOR_RGB2GRAY)) for image in images)
         pairs.append((images, spot_windows.camera_motion(grid_flow(before, after)).numpy()))
     return pairs
-
-
-def shrunk(frame: Tensor) -> Image:
-    image = frame.permute(1, 2, 0).contiguous().numpy()
-    scale = min(1.0, SHORT_SIDE / min(image.shape[:2]))
-    return np.asarray(cv2.resize(image, None, fx=scale, fy=scale, interpolation=cv2.INTER_AREA))
 
 
 def make_examples(pairs: Sequence[Pair], count: int, rng: Generator) -> Examples:
@@ -136,20 +126,6 @@ def fit(spotter: Spotter, examples: Examples, steps: int) -> None:
         return F.cross_entropy(classify(spotter, batch), target_classes(batch))
 
     minimise(spotter, loss, steps, LEARNING_RATE)
-
-
-def minimise(part: nn.Module, loss: Callable[[], Tensor], steps: int, learning_rate: float) -> None:
-    """Train a frozen part of a tracker, and freeze it again. ``loss`` draws a new batch each time."""
-    weights = list(part.requires_grad_().parameters())
-    optimizer = torch.optim.AdamW(weights, learning_rate, betas=(0.9, 0.99))
-    schedule = torch.optim.lr_scheduler.OneCycleLR(optimizer, learning_rate, steps + 2, pct_start=0.1)
-    for _ in progress(range(steps), "training"):
-        optimizer.zero_grad()
-        loss().backward()
-        torch.nn.utils.clip_grad_norm_(weights, 1.0)
-        optimizer.step()
-        schedule.step()
-    part.requires_grad_(requires_grad=False)
 
 
 def classify(spotter: Spotter, batch: Examples) -> Float[Tensor, "B classes"]:

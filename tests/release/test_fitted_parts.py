@@ -10,10 +10,12 @@ from retracker import load
 from retracker.__main__ import main
 from retracker.checkpoint import read_weights
 from retracker.checkpoint.settings import config_to_train
+from retracker.data.arena import departed
 from retracker.data.arena.thrown import Thing, paint
 from retracker.media.video import write_video
 from retracker.release import steerer
 from retracker.release.files import with_part
+from retracker.release.fitting import minimise
 
 
 def test_a_fitted_steerer_predicts_the_features_of_a_turned_image():
@@ -73,3 +75,20 @@ def test_training_leaves_out_a_part_that_its_weights_lack(part):
 
 def test_training_keeps_a_verifier_without_cues():
     assert "cues" not in config_to_train(read_weights("tiny")[0], read_weights("tiny-v4")[0])["verifier"]
+
+
+@pytest.mark.parametrize("steps", [1, 8, 9, 30])
+def test_a_part_can_be_trained_for_any_number_of_steps(steps):
+    part = torch.nn.Linear(1, 1)
+    torch.nn.init.zeros_(part.bias)
+    minimise(part, lambda: part.bias.sum(), steps, learning_rate=0.1)
+    assert part.bias < 0
+
+
+def test_places_where_nothing_is_painted_are_compressed_too(monkeypatch):
+    monkeypatch.setattr(departed, "EVENTS", {"nothing": 1.0})
+    image = data.coffee()[: departed.SIDE, : departed.SIDE]
+    staged = departed.stage(departed.Place(first=image, later=image), np.random.default_rng(0))
+    monkeypatch.setattr(departed, "compressed", lambda image, _: image)
+    plain = departed.stage(departed.Place(first=image, later=image), np.random.default_rng(0))
+    assert not np.array_equal(staged.later, plain.later)

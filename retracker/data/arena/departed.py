@@ -107,9 +107,16 @@ def stage(place: Place, rng: Generator) -> Departure:
     opacity = np.zeros_like(first)
     if event == "a body passes":
         later = with_body(later, rng)
-    if event in ("nothing", "a body passes"):
-        return Departure(first=first, later=later, has_left=False, opacity=opacity)
+    elif event != "nothing":
+        paint_event(event, first, later, opacity, rng)
 
+    quality = int(rng.integers(40, 100))  # also where nothing is painted, or its blocks would give that away
+    first, later = (compressed(image, quality) for image in (first, later))
+    return Departure(first=first, later=later, has_left=event == "leaves", opacity=opacity)
+
+
+def paint_event(event: str, first: Image, later: Image, opacity: Image, rng: Generator) -> None:
+    """Draw what a small thing does at the centre of two views, and its ``opacity`` in the first."""
     ground = first[SIDE // 2, SIDE // 2]
     thing = sample_thing(ground, rng)
     if rng.random() < FAINT_SHARE:
@@ -123,10 +130,6 @@ def stage(place: Place, rng: Generator) -> Departure:
         paint(first, thing, xy, velocity)
         paint(opacity, replace(thing, colour=np.full(3, 255.0), tail=0), xy, velocity)
     paint_later(later, event, thing, xy, velocity, rng)
-
-    quality = int(rng.integers(40, 100))
-    first, later = (compressed(image, quality) for image in (first, later))
-    return Departure(first=first, later=later, has_left=event == "leaves", opacity=opacity)
 
 
 def with_body(image: Image, rng: Generator) -> Image:
