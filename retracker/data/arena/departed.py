@@ -37,8 +37,9 @@ CLEAR = 1.3  # radii by which a thing must have moved to have left
 STILL_THERE = 0.6  # and by which it may move without having done so
 # What happens at the query, and how often.
 EVENTS = {
-    "nothing": 0.7,
+    "nothing": 0.66,
     "a body passes": 0.08,
+    "a shadow lifts": 0.04,
     "leaves": 0.14,
     "stays": 0.03,
     "arrives": 0.03,
@@ -107,6 +108,8 @@ def stage(place: Place, rng: Generator) -> Departure:
     opacity = np.zeros_like(first)
     if event == "a body passes":
         later = with_body(later, rng)
+    elif event == "a shadow lifts":
+        first = with_shadow(first, rng)
     elif event != "nothing":
         paint_event(event, first, later, opacity, rng)
 
@@ -134,14 +137,25 @@ def paint_event(event: str, first: Image, later: Image, opacity: Image, rng: Gen
 
 def with_body(image: Image, rng: Generator) -> Image:
     """The image with something over its centre that is cut from another part of it, such as a hand."""
-    width = log_uniform(rng, 3, 30)
-    middle = CENTRE + width * rng.random() * direction(rng)
-    outline = np.zeros((SIDE, SIDE), np.float32)
-    ellipse = (middle.tolist(), (2 * width, 2 * width * log_uniform(rng, 1, 8)), rng.uniform(0, 180))
-    cv2.ellipse(outline, ellipse, 1.0, cv2.FILLED)
-    opacity = cv2.GaussianBlur(outline, (0, 0), log_uniform(rng, 0.5, 3))
+    opacity = soft_ellipse(log_uniform(rng, 3, 30), rng)
     texture = cut(image, rng.uniform(0.2, 0.8, 2) * SIDE, zoom=2.0)
     return np.asarray(cv2.blendLinear(texture, image, opacity, 1 - opacity))
+
+
+def with_shadow(image: Image, rng: Generator) -> Image:
+    """The image with a shadow over its centre. Unlike a dark thing, it lets the ground show through."""
+    opacity = soft_ellipse(log_uniform(rng, 8, 30), rng)
+    light = rng.uniform(0.25, 0.7) * rng.uniform(0.85, 1.15, 3)
+    return np.asarray(cv2.blendLinear(cv2.transform(image, np.diag(light)), image, opacity, 1 - opacity))
+
+
+def soft_ellipse(radius: float, rng: Generator) -> Float[np.ndarray, "S S"]:
+    """The opacity of an ellipse that covers the centre; ``radius`` is its shorter one."""
+    middle = CENTRE + radius * rng.random() * direction(rng)
+    outline = np.zeros((SIDE, SIDE), np.float32)
+    ellipse = (middle.tolist(), (2 * radius, 2 * radius * log_uniform(rng, 1, 8)), rng.uniform(0, 180))
+    cv2.ellipse(outline, ellipse, 1.0, cv2.FILLED)
+    return np.asarray(cv2.GaussianBlur(outline, (0, 0), log_uniform(rng, 0.5, 3)))
 
 
 def paint_line(views: tuple[Image, Image], thing: Thing, xy: Vector, rng: Generator) -> None:
