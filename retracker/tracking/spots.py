@@ -28,6 +28,7 @@ SIDE = 48  # cells of the window around a spot whose course is known
 WIDE_SIDE = 96  # and around one that has just set out, or has vanished
 MIN_RADIUS = 2.0  # pixels: the network cannot place a point more precisely than that
 PEAK_RADIUS = 2  # cells around the best one whose probability counts for it
+OVERLAP = 2.0  # radii within which two places of a spot overlap
 WINDOWS_AT_ONCE = 64  # on a GPU; a CPU takes one at a time, since batches of other sizes round differently
 
 
@@ -182,7 +183,7 @@ def chase(
     is_part = (left_behind.around > config.max_ground_change) & ~spots.leads  # of something larger that moves
     is_on_spot = (has_spot | (place.is_present & ~spots.is_moving)) & ~spots.leads
     is_settled = (is_part | (place.is_confident & (place.is_carried | is_on_spot))) & ~place.is_vacated
-    found = search(spotter, frames, spots, left_behind, wanted & ~is_settled, config)
+    found = search(spotter, frames, spots, left_behind, wanted & ~is_settled, place.is_vacated, config)
     radius = spots.looks.radius.clamp(min=MIN_RADIUS)
     start = spots.xy + frames.camera
     distance = (found.xy - start).norm(dim=-1)
@@ -228,26 +229,25 @@ def search(
     spots: Spots,
     left_behind: Change,
     wanted: Bool[Tensor, " n"],
+    is_vacated: Bool[Tensor, " n"],
     config: SpotConfig,
 ) -> Spots:
     """The spots where the spotter finds them; a missing one is where it was last seen, moved with the ground.
 
     One whose place has not changed is still there, and keeps its velocity: videos repeat frames.
+    One that has crept off a vacated place changes too little from frame to frame to be judged so.
     """
     if select(wanted).is_empty:
         return replace(spots, missing=spots.missing + 1)
-    has_stayed = wanted & (spots.missing == 0) & (left_behind.own < config.repeat_change)
+    has_stayed = wanted & (spots.missing == 0) & (left_behind.own < config.repeat_change) & ~is_vacated
     start = spots.xy + frames.camera
     patience = torch.where(spots.is_moving, config.patience, config.patience_at_rest)
     is_sought = wanted & ~has_stayed & (spots.missing <= patience)
     xy, probability = locate_all(spotter, frames, spots, is_sought, config)
     probability = torch.where(has_stayed, config.rest_decay * spots.probability, probability)
 
-    # A place that looks as it did is a mark on the ground, unless the spot was there already.
-    arrival = spot_windows.change(frames, xy - frames.camera, spots.looks).own
-    is_near = ((xy - start).norm(dim=-1) < spots.looks.radius) & (spots.missing == 0)
-    has_arrived = (probability > config.found_probability) & (is_near | (arrival > config.min_change))
-    is_found = has_stayed | has_arrived
+    has_arrived = is_arrival(frames, spots, xy, left_behind, is_vacated, config)
+    is_found = has_stayed | (has_arrived & (probability > config.found_probability))
     has_moved = (is_found & ~has_stayed)[:, None]
     return replace(
         spots,
@@ -256,6 +256,26 @@ def search(
         probability=probability * is_found,
         missing=(spots.missing + 1) * ~is_found,
     )
+
+
+def is_arrival(
+    frames: FramePair,
+    spots: Spots,
+    xy: Float[Tensor, "n 2"],
+    left_behind: Change,
+    is_vacated: Bool[Tensor, " n"],
+    config: SpotConfig,
+) -> Bool[Tensor, " n"]:
+    """Whether what the spotter sees at ``xy`` is the spot, and not a mark on the ground.
+
+    A mark looks as it did in the last frame; so does a spot that was there already. Beside a place that has
+    just been vacated, that test fails both ways: a mark was uncovered at once, and a spot has crept there.
+    """
+    radii = (xy - (spots.xy + frames.camera)).norm(dim=-1) / spots.looks.radius
+    was_there = (radii < 1) & (spots.missing == 0)
+    has_changed = spot_windows.change(frames, xy - frames.camera, spots.looks).own > config.min_change
+    is_beside = is_vacated & ~spots.leads & (radii < OVERLAP)
+    return torch.where(is_beside, left_behind.own < config.min_change, was_there | has_changed)
 
 
 def locate_all(

@@ -49,6 +49,15 @@ def test_without_the_lookout_its_point_stays_on_the_line(tiny, path):
     assert last_error(with_part(tiny, "lookout", None), path) > 16
 
 
+def test_so_is_one_that_creeps_by_less_than_a_pixel_a_frame(tiny):
+    path = FROM_LINES[0] + [0, 3] + np.arange(40)[:, None] * [0.28, -0.28]
+    video = [COURT.copy() for _ in path]
+    for frame, sixteenths in zip(video, (16 * (path - 0.5)).astype(int).tolist(), strict=True):
+        cv2.circle(frame, sixteenths, 4 * 16, (235, 235, 235), -1, cv2.LINE_AA, shift=4)
+    end = track(tiny, video, [[0, *path[0]]]).tracks[-1, 0]
+    assert np.linalg.norm(end.numpy() - path[-1]) < 4
+
+
 def test_it_is_followed_from_a_line_that_the_camera_has_moved(tiny):
     path = FROM_LINES[[0, 0, 0, 0, 1, 2, 3]]
     video = [np.roll(with_shuttle(xy), 5 * t, axis=1) for t, xy in enumerate(path)]
