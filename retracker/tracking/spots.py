@@ -183,7 +183,8 @@ def chase(
     is_part = (left_behind.around > config.max_ground_change) & ~spots.leads  # of something larger that moves
     is_on_spot = (has_spot | (place.is_present & ~spots.is_moving)) & ~spots.leads
     is_settled = (is_part | (place.is_confident & (place.is_carried | is_on_spot))) & ~place.is_vacated
-    found = search(spotter, frames, spots, left_behind, wanted & ~is_settled, place.is_vacated, config)
+    is_gone = place.is_vacated & ~spots.leads  # from where it was held until this frame
+    found = search(spotter, frames, spots, left_behind, wanted & ~is_settled, is_gone, config)
     radius = spots.looks.radius.clamp(min=MIN_RADIUS)
     start = spots.xy + frames.camera
     distance = (found.xy - start).norm(dim=-1)
@@ -229,24 +230,24 @@ def search(
     spots: Spots,
     left_behind: Change,
     wanted: Bool[Tensor, " n"],
-    is_vacated: Bool[Tensor, " n"],
+    is_gone: Bool[Tensor, " n"],
     config: SpotConfig,
 ) -> Spots:
     """The spots where the spotter finds them; a missing one is where it was last seen, moved with the ground.
 
     One whose place has not changed is still there, and keeps its velocity: videos repeat frames.
-    One that has crept off a vacated place changes too little from frame to frame to be judged so.
+    That does not hold for one that the lookout says ``is_gone``: it may have crept away.
     """
     if select(wanted).is_empty:
         return replace(spots, missing=spots.missing + 1)
-    has_stayed = wanted & (spots.missing == 0) & (left_behind.own < config.repeat_change) & ~is_vacated
+    has_stayed = wanted & (spots.missing == 0) & (left_behind.own < config.repeat_change) & ~is_gone
     start = spots.xy + frames.camera
     patience = torch.where(spots.is_moving, config.patience, config.patience_at_rest)
     is_sought = wanted & ~has_stayed & (spots.missing <= patience)
     xy, probability = locate_all(spotter, frames, spots, is_sought, config)
     probability = torch.where(has_stayed, config.rest_decay * spots.probability, probability)
 
-    has_arrived = is_arrival(frames, spots, xy, left_behind, is_vacated, config)
+    has_arrived = is_arrival(frames, spots, xy, left_behind, is_gone, config)
     is_found = has_stayed | (has_arrived & (probability > config.found_probability))
     has_moved = (is_found & ~has_stayed)[:, None]
     return replace(
@@ -263,7 +264,7 @@ def is_arrival(
     spots: Spots,
     xy: Float[Tensor, "n 2"],
     left_behind: Change,
-    is_vacated: Bool[Tensor, " n"],
+    is_gone: Bool[Tensor, " n"],
     config: SpotConfig,
 ) -> Bool[Tensor, " n"]:
     """Whether what the spotter sees at ``xy`` is the spot, and not a mark on the ground.
@@ -274,7 +275,7 @@ def is_arrival(
     radii = (xy - (spots.xy + frames.camera)).norm(dim=-1) / spots.looks.radius
     was_there = (radii < 1) & (spots.missing == 0)
     has_changed = spot_windows.change(frames, xy - frames.camera, spots.looks).own > config.min_change
-    is_beside = is_vacated & ~spots.leads & (radii < OVERLAP)
+    is_beside = is_gone & (radii < OVERLAP)
     return torch.where(is_beside, left_behind.own < config.min_change, was_there | has_changed)
 
 

@@ -96,5 +96,6 @@ def test_places_where_nothing_is_painted_are_compressed_too(monkeypatch):
 
 def test_a_shadow_darkens_the_centre_of_a_place_and_lets_its_ground_show():
     ground = np.full((departed.SIDE, departed.SIDE, 3), 100, np.uint8)
-    dim, bright = (departed.with_shadow(x, np.random.default_rng(0))[48, 48] for x in (ground, 2 * ground))
+    centre = (departed.SIDE // 2,) * 2
+    dim, bright = (departed.with_shadow(x, np.random.default_rng(0))[centre] for x in (ground, 2 * ground))
     assert (dim < 90).all() and bright == pytest.approx(2 * dim, abs=2)

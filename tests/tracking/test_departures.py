@@ -49,7 +49,7 @@ def test_without_the_lookout_its_point_stays_on_the_line(tiny, path):
     assert last_error(with_part(tiny, "lookout", None), path) > 16
 
 
-def test_so_is_one_that_creeps_by_less_than_a_pixel_a_frame(tiny):
+def test_a_shuttle_that_creeps_by_less_than_a_pixel_a_frame_is_followed(tiny):
     path = FROM_LINES[0] + [0, 3] + np.arange(40)[:, None] * [0.28, -0.28]
     video = [COURT.copy() for _ in path]
     for frame, sixteenths in zip(video, (16 * (path - 0.5)).astype(int).tolist(), strict=True):

@@ -107,8 +107,8 @@ def _add_lookout(parser: OneLineParser) -> None:
     add("start", help=SOURCE)
     add("out", type=Path, help=OUT)
     add("--films", required=True, help="a folder of videos, the more varied the better")
-    add("--places", type=int, default=170000, help="to paint, 2 ms each" + DEFAULT)
-    add("--steps", type=int, default=5000, help="15 ms each" + DEFAULT)
+    add("--places", type=int, default=240000, help="to paint, 3 ms each" + DEFAULT)
+    add("--steps", type=int, default=15000, help="20 ms each" + DEFAULT)
     _add_half(parser)
 
 
