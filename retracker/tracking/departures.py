@@ -71,7 +71,8 @@ def watch(
 
 
 def read_rays(image: Colours, xy: Float[Tensor, "N 2"], radii: tuple[float, ...] = RADII) -> Rays:
-    return spot_windows.circle(image, xy[:, None], vector(xy.device, *radii))
+    centres = xy[:, None].expand(-1, len(radii), -1)
+    return spot_windows.circle(image, centres, vector(xy.device, *radii))
 
 
 def inner_change(first: Rays, present: Rays) -> Float[Tensor, " N"]:
