@@ -3,6 +3,7 @@
 import csv
 import io
 import re
+import unicodedata
 from unicodedata import normalize
 
 import pytest
@@ -102,7 +103,8 @@ def test_a_table_of_tracks_comes_back_to_the_bit(path, result):
 def test_a_deeplabcut_file_of_ours_gives_queries_on_its_tracks(path, result):
     result.confidence[-1] = 1.0
     write_tracks(path, result, "deeplabcut")
-    called = distinct(result.names or [""] * result.tracks.shape[1])
+    written = distinct(result.names or [""] * result.tracks.shape[1])
+    called = [unicodedata.normalize("NFC", name) for name in written]  # as the reader composes accents
     found = dict(zip(read_names(path), read_queries(path).tolist(), strict=True))
     for n, row in enumerate((result.confidence >= 0.6).int().argmax(0).tolist()):
         expected = [int(result.frames[row]), *result.tracks[row, n].tolist()]
