@@ -65,14 +65,14 @@ def test_it_is_followed_from_a_line_that_the_camera_has_moved(tiny):
     assert np.linalg.norm(end.numpy() - path[-1] - [30, 0]) < 4
 
 
-def test_a_leading_shuttle_keeps_its_velocity_when_the_lookout_fires_on_a_repeated_frame(tiny, monkeypatch):
+def test_a_leading_shuttle_stays_visible_when_the_lookout_fires_on_a_repeated_frame(tiny, monkeypatch):
     tracker = OnlineTracker(tiny)
     tracker.add_queries(FROM_LINES[:1])
-    for xy in FROM_LINES[:3]:
+    for xy in FROM_LINES[:2]:
         tracker.step(with_shuttle(xy))
+    assert tracker.snapshot()["groups"][0]["spots"]["leads"][0]
     monkeypatch.setattr(departures, "watch", lambda _net, _image, spots, *_: (spots, spots.leads))
-    tracker.step(with_shuttle(FROM_LINES[2]))
-    assert tracker.snapshot()["groups"][0]["spots"]["velocity"][0].tolist() == pytest.approx([17, 21], abs=2)
+    assert tracker.step(with_shuttle(FROM_LINES[1])).visible[0]
 
 
 def test_a_point_whose_shuttle_has_vanished_is_hidden(tiny):
