@@ -12,3 +12,4 @@ query_mode: first # first, or strided: queries in every 5th frame, tracked forwa
 resolution: 256 # px per side; other sizes, or native, are reported as a category of their own
 videos: null # a list of names: evaluates only these videos
 max_frames: null # evaluates only the first frames of each video, as a category of its own
+four_orientations: false # also evaluates each video mirrored, transposed, and both, as a category of its own

@@ -14,6 +14,7 @@ import numpy as np
 import torch
 from jaxtyping import Bool, Float64, UInt8
 
+from retracker.benchmarks.orientations import ORIENTATIONS, ORIGINAL
 from retracker.benchmarks.protocol import Scores, Tracked, locate, size_of
 from retracker.benchmarks.tracking import (
     AJ_RD,
@@ -66,7 +67,8 @@ class ResizedBenchmark(TrackBenchmark):
 class TapVidBenchmark(ResizedBenchmark):
     """One of the four public sets, with its queries ``first`` or ``strided``.
 
-    ``videos`` selects some of its videos by name, and ``max_frames`` the first frames of each.
+    ``videos`` selects some of its videos by name, and ``max_frames`` the first frames of each. With
+    ``four_orientations`` each video is four items, and each orientation a group.
     """
 
     def __init__(  # noqa: PLR0913 -- a yaml's keys, one for one
@@ -79,6 +81,8 @@ class TapVidBenchmark(ResizedBenchmark):
         resolution: Resolution,
         videos: Sequence[str] | None = None,
         max_frames: int | None = None,
+        *,
+        four_orientations: bool = False,
     ) -> None:
         if subset not in PUBLIC:
             raise ValueError(f"{name}: expected as subset one of {', '.join(PUBLIC)}, got {subset!r}")
@@ -96,14 +100,8 @@ class TapVidBenchmark(ResizedBenchmark):
         self.selected = _indices_of(videos, items)
         self.items = [items[index] for index in self.selected]
         self.groups = [files[index] for index in self.selected] if subset == "robotap" else ()
-        there = {PurePosixPath(path).name for path in self.clips.files}
-        if others := there - set(public_files):
-            raise ValueError(
-                f"{self.clips.storage.where(min(others))}: is not of {title}, whose files are "
-                f"{public_files[0]} to {public_files[-1]}"
-            )
         self.protocol["videos"] = f"{len(self)} of {num_videos}"
-        if missing := [file for file in public_files if file not in there]:
+        if missing := self._missing_files(title, public_files):
             self.protocol["missing_files"] = ", ".join(missing)
         if len(self) != num_videos:
             self.title += f" ({self.protocol['videos']} videos)"
@@ -111,6 +109,19 @@ class TapVidBenchmark(ResizedBenchmark):
             self.columns = (*self.columns, AJ_RD)
             self.protocol["AJ_RD"] = RETURNS
         self._limit_frames(max_frames)
+        self.orientations = [ORIGINAL] * len(self)  # of each item
+        if four_orientations:
+            self._repeat_in_four_orientations()
+
+    def _missing_files(self, title: str, public_files: Sequence[str]) -> list[str]:
+        """The public files that are not there. Raises ValueError if there is another file."""
+        there = {PurePosixPath(path).name for path in self.clips.files}
+        if others := there - set(public_files):
+            raise ValueError(
+                f"{self.clips.storage.where(min(others))}: is not of {title}, whose files are "
+                f"{public_files[0]} to {public_files[-1]}"
+            )
+        return [file for file in public_files if file not in there]
 
     def _limit_frames(self, max_frames: int | None) -> None:
         """Shortened videos are easier, so they are a category of their own."""
@@ -122,6 +133,16 @@ class TapVidBenchmark(ResizedBenchmark):
         self.title += f", first {max_frames} frames"
         self.protocol["input"] += f", first {max_frames} frames"  # so no published row counts as comparable
         self.protocol["category"] = "shortened videos: not to be compared with results on whole ones"
+
+    def _repeat_in_four_orientations(self) -> None:
+        """Published results are of the original videos alone, so these are a category of their own."""
+        self.orientations = [name for name in ORIENTATIONS for _ in self.items]
+        self.items = [f"{item}/{name}" for name in ORIENTATIONS for item in self.items]
+        self.selected *= len(ORIENTATIONS)
+        self.groups = self.orientations
+        self.title += ", four orientations"
+        self.protocol["input"] += ", four orientations"
+        self.protocol["category"] = "four orientations: not to be compared with published results"
 
     def read(self, index: int) -> VideoSample:
         """A video and its queries, each with the whole track that it was taken from."""
@@ -140,7 +161,7 @@ class TapVidBenchmark(ResizedBenchmark):
         if not len(points):
             raise ValueError(f"{where}: no point is visible where queries are taken from")
         shown = torch.from_numpy(visible[:, points])
-        return VideoSample(
+        clip = VideoSample(
             video=stored.video,
             queries=Queries(xy=torch.from_numpy(tracks[frames, points]), frame=torch.from_numpy(frames)),
             tracks=torch.from_numpy(tracks[:, points]),
@@ -149,6 +170,7 @@ class TapVidBenchmark(ResizedBenchmark):
             located=shown,
             name=f"tapvid/{self.subset}/{self.items[index]}",
         )
+        return ORIENTATIONS[self.orientations[index]](clip)
 
     def score(self, item: VideoSample, answer: Tracked) -> Scores:
         """TAP-Vid's metrics; for RoboTAP also Jaccard after re-detection."""

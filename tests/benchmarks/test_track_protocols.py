@@ -18,12 +18,14 @@ from PIL import Image
 
 from retracker.benchmarks.baselines import stay
 from retracker.benchmarks.egopoints import EgoClip
+from retracker.benchmarks.report import published_rows
 from retracker.benchmarks.tracking import queries_txy
 from retracker.media.video import count_frames
 from retracker.metrics.tapvid import THRESHOLDS
 from retracker.types import Queries
 
 NATIVE = "benchmark.resolution=native"
+FOUR_ORIENTATIONS = "benchmark.four_orientations=true"
 
 
 def davis(root, video, *overrides, count=1):
@@ -112,6 +114,33 @@ def test_max_frames_equals_a_file_of_shorter_videos(tmp_path):
 def test_shortened_videos_are_a_category_of_their_own(tmp_path):
     benchmark = davis(tmp_path, tapvid_clip(), "benchmark.max_frames=2")
     assert "not to be compared" in benchmark.protocol["category"]
+
+
+def test_four_orientations_move_a_pixel_and_its_labels_alike(tmp_path):
+    video = np.zeros((3, 4, 8, 3), np.uint8)
+    video[:, 1, 2] = 255
+    points = np.broadcast_to(np.float32([2.5 / 8, 1.5 / 4]), (3, 3, 2))
+    benchmark = davis(tmp_path, tapvid_clip(video=video, points=points), NATIVE, FOUR_ORIENTATIONS)
+    for index, (x, y) in enumerate([(2.5, 1.5), (5.5, 1.5), (1.5, 2.5), (1.5, 5.5)]):
+        item = benchmark.read(index)
+        assert item.video[0, 0].nonzero().tolist() == [[int(y), int(x)]]
+        assert item.tracks[0, 0].tolist() == item.queries.xy[0].tolist() == [x, y]
+
+
+def test_each_orientation_is_a_group_of_all_selected_videos(tmp_path):
+    content = {"goat": tapvid_clip(3), "swan": tapvid_clip(4), "pigs": tapvid_clip(5)}
+    (tmp_path / "tapvid_davis.pkl").write_bytes(pickle.dumps(content))
+    benchmark = open_benchmark("tapvid_davis", tmp_path, "benchmark.videos=[pigs,swan]", FOUR_ORIENTATIONS)
+    mirrored = [index for index, group in enumerate(benchmark.groups) if group == "mirrored"]
+    lengths = {benchmark.items[index]: len(benchmark.read(index).video) for index in mirrored}
+    assert lengths == {"swan/mirrored": 4, "pigs/mirrored": 5}
+
+
+def test_no_published_result_is_comparable_with_four_orientations(tmp_path):
+    plain = davis(tmp_path, tapvid_clip(), count=30)
+    oriented = davis(tmp_path, tapvid_clip(), FOUR_ORIENTATIONS, count=30)
+    assert any(row.comparable for row in published_rows(plain))
+    assert not any(row.comparable for row in published_rows(oriented))
 
 
 @pytest.mark.parametrize(
