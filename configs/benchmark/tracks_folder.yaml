@@ -7,6 +7,7 @@ needs: [tracks_folder/*.npz, tracks_folder/*/*.npz] # with these, benchmark=all 
 # Pixels by which a right position may miss its label, for clips whose .npz has no array `tolerance`.
 # null: 8 pixels at 256 x 256, to which `confidence` refers.
 tolerance: null
+clicks: 1 # frames in which each point is clicked; each click is tracked and scored by itself
 # Give each point again every so many frames, as a keyframe; null: only once.
 keyframe_every: null
 min_distance: null # pixels that ReTracker keeps between any two points; needs keyframe_every

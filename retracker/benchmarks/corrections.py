@@ -1,4 +1,4 @@
-"""Putting points back on their labels: whenever someone who watches would, or at regular keyframes."""
+"""When points are put on their labels: whenever someone who watches would, or at regular frames."""
 
 from collections.abc import Iterable
 
@@ -62,6 +62,16 @@ def regular_keyframes(visible: Bool[Tensor, "T N"], every: int) -> Bool[Tensor, 
         given[t] = visible[t] & (due <= t)
         due[given[t]] = t + every
     return given
+
+
+def from_several_clicks(visible: Bool[Tensor, "T N"], clicks: int) -> Bool[Tensor, "T copies"]:
+    """Each point ``clicks`` times in a row, every copy without the labels before its click.
+
+    The clicks are spread evenly over the first half of a point's visible labels.
+    """
+    skipped = visible.sum(0)[:, None] * torch.arange(clicks) // (2 * clicks)  # N clicks
+    is_reached = visible.cumsum(0)[..., None] > skipped
+    return (visible[..., None] & is_reached).flatten(1)
 
 
 def track_from_latest(

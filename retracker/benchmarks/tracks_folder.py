@@ -13,7 +13,7 @@ from pathlib import Path
 import numpy as np
 import torch
 
-from retracker.benchmarks.corrections import regular_keyframes
+from retracker.benchmarks.corrections import from_several_clicks, regular_keyframes
 from retracker.benchmarks.protocol import find_files
 from retracker.benchmarks.watched import (
     RIGHT,
@@ -45,6 +45,7 @@ class TracksFolderBenchmark(WatchedBenchmark):
         tolerance: float | int | None,
         keyframe_every: int | None = None,
         min_distance: float | int | None = None,
+        clicks: int = 1,
     ) -> None:
         if "://" in root:
             raise ValueError(f"{name}: expected a folder on this computer, got {root}")
@@ -69,6 +70,21 @@ class TracksFolderBenchmark(WatchedBenchmark):
             self._give_keyframes(keyframe_every, min_distance)
         elif min_distance is not None:
             raise ValueError("benchmark.min_distance: needs benchmark.keyframe_every")
+        self.clicks = clicks
+        if clicks != 1:
+            self._click_several_times()
+
+    def _click_several_times(self) -> None:
+        """A score depends much on the frame of the click, and the mean over several less."""
+        if not isinstance(self.clicks, int) or self.clicks < 1:
+            raise ValueError(f"benchmark.clicks: expected 1 or more, got {self.clicks!r}")
+        if self.keyframe_every is not None:
+            raise ValueError("benchmark.clicks: cannot be combined with benchmark.keyframe_every")
+        self.title += f", {self.clicks} separate clicks for each point"
+        self.protocol["queries"] = (
+            f"each point {self.clicks} times, spread evenly over the first half of its visible labels; "
+            "each is tracked by itself"
+        )
 
     def _give_keyframes(self, every: int, min_distance: float | int | None) -> None:
         """Nobody watches then, so there are no corrections."""
@@ -92,10 +108,11 @@ class TracksFolderBenchmark(WatchedBenchmark):
         known = [mask for mask in (masks.labelled, masks.located) if mask is not None]
         has_position = np.isfinite(stored.tracks).all(-1)
         visible = torch.from_numpy(np.all([masks.visible, has_position, *known], axis=0))
-        points = visible.any(0)
-        if not points.any():
+        points = visible.any(0).nonzero()[:, 0]
+        if not len(points):
             raise ValueError(f"{storage.where(clip.labels)}: no point is labelled visible in any frame")
-        visible = visible[:, points]
+        visible = from_several_clicks(visible[:, points], self.clicks)
+        points = points.repeat_interleave(self.clicks)
         tracks = torch.from_numpy(stored.tracks.astype(np.float32))[:, points].nan_to_num(0, 0, 0)
         first = visible.int().argmax(0)
 
@@ -110,7 +127,7 @@ class TracksFolderBenchmark(WatchedBenchmark):
             name=f"{self.name}/{clip.folder}",
             tolerance=self._tolerance_of(clip.labels, source.size()),
             weight=self.weights[index],
-            ids=tuple(points.nonzero()[:, 0].tolist()),
+            ids=tuple(points.tolist()),
             keyframes=None
             if self.keyframe_every is None
             else regular_keyframes(visible, self.keyframe_every),

@@ -11,7 +11,7 @@ from skimage import data
 
 from retracker.__main__ import main
 from retracker.benchmarks.baselines import stay
-from retracker.benchmarks.corrections import regular_keyframes
+from retracker.benchmarks.corrections import from_several_clicks, regular_keyframes
 from retracker.benchmarks.failures import longest_failures
 from retracker.benchmarks.watched import worst_stretch
 from retracker.media.image import write_image
@@ -101,6 +101,34 @@ def test_retracker_is_given_all_keyframes(tmp_path):
 def test_a_keyframe_waits_for_the_next_label():
     visible = torch.tensor([0, 1, 1, 1, 0, 0, 1, 1, 1, 1], dtype=torch.bool)[:, None]
     assert regular_keyframes(visible, 3).nonzero()[:, 0].tolist() == [1, 6, 9]
+
+
+def test_clicks_are_spread_over_the_first_half_of_each_points_labels():
+    visible = torch.tensor([[0, 1, 1, 0, 1, 1, 1, 1, 1, 1], [0, 0, 0, 0, 0, 0, 0, 0, 1, 0]]).bool().T
+    assert from_several_clicks(visible, 4).int().argmax(0).tolist() == [1, 2, 4, 5, 8, 8, 8, 8]
+
+
+def test_each_of_several_clicks_is_scored_from_its_own_frame(tmp_path):
+    benchmark = open_benchmark("tracks_folder", write_clip(tmp_path, "a"), "benchmark.clicks=2")
+    scores = score(benchmark, method=Resting())
+    # Frames 0 and 2 are clicked, and 10 and 8 follow. After each click one is right and one is doubtful.
+    assert (scores["right"], scores["wrong"]) == pytest.approx((2 / 18, 14 / 18))
+
+
+def test_several_clicks_keep_their_points_label_and_number(tmp_path):
+    tracks = np.tile([[10.0, 30.0], [np.nan, np.nan], [50.0, 30.0]], (11, 1, 1))
+    write_clip(tmp_path, "a", tracks=tracks, visible=np.ones((11, 3), bool))
+    item = open_benchmark("tracks_folder", tmp_path, "benchmark.clicks=2").read(0)
+    assert (item.ids, item.queries.xy[:, 0].tolist()) == ((0, 0, 2, 2), [10, 10, 50, 50])
+
+
+@pytest.mark.parametrize(
+    ("overrides", "message"),
+    [(["clicks=0"], "1 or more"), (["clicks=2", "keyframe_every=4"], "cannot be combined")],
+)
+def test_wrong_clicks_are_refused(tmp_path, overrides, message):
+    with pytest.raises(ValueError, match=message):
+        open_benchmark("tracks_folder", write_clip(tmp_path, "a"), *(f"benchmark.{x}" for x in overrides))
 
 
 def test_frames_without_a_label_do_not_count(tmp_path):
