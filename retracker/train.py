@@ -103,7 +103,7 @@ def train(cfg: DictConfig) -> pl.Trainer:
 
 def set_up_process(cfg: DictConfig) -> None:
     """Seeds, threads, logs and memory of this process."""
-    logging.basicConfig(level=logging.INFO, format="%(asctime)s %(name)s: %(message)s", stream=sys.stderr)
+    set_up_logs()
     if "LOCAL_RANK" in os.environ:  # started by torchrun, or by the first process
         die_with_parent()
         warn_of_shared_store()
@@ -119,6 +119,13 @@ def set_up_process(cfg: DictConfig) -> None:
         set_option(m_trim_threshold, 2**31 - 1)
     except (OSError, AttributeError, TypeError):
         pass  # another C library
+
+
+def set_up_logs() -> None:
+    """Progress goes to stderr, without what libraries say that is of no use to the reader."""
+    logging.basicConfig(level=logging.INFO, format="%(asctime)s %(name)s: %(message)s", stream=sys.stderr)
+    for client in ("httpx", "httpx2"):  # they report every request of a download from the hub
+        logging.getLogger(client).setLevel(logging.WARNING)
     for message in IGNORED_WARNINGS:
         warnings.filterwarnings("ignore", message=message)
     lightning = logging.getLogger("pytorch_lightning.utilities.rank_zero")

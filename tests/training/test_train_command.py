@@ -1,11 +1,12 @@
-"""``python -m retracker.train``: user errors."""
+"""``python -m retracker.train``: user errors, and what the log leaves out."""
 
+import logging
 from pathlib import Path
 
 import pytest
 import torch
 
-from retracker.train import main
+from retracker.train import main, set_up_logs
 
 BOOSTER = "+experiment=booster"
 
@@ -61,3 +62,12 @@ def test_a_users_mistake_is_one_line_and_exit_code_2(overrides, message, capsys,
     assert message in lines[-1] and lines[-1].startswith("error: ")
     assert not any("Traceback" in line for line in lines)
     assert "Error in call to target" not in lines[-1]  # Hydra's repetition of the same
+
+
+@pytest.mark.parametrize("client", ["httpx", "httpx2"])
+def test_the_requests_of_a_download_stay_out_of_the_log(client, caplog):
+    caplog.set_level(logging.INFO)
+    set_up_logs()
+    logging.getLogger(client).info("HTTP Request: GET")
+    logging.getLogger(client).warning("a warning")
+    assert caplog.messages == ["a warning"]
