@@ -30,5 +30,7 @@ def interpolate(
     check_fit(net.state_dict(), start, "the start weights are not those of the tuned net")
     pretrained = {weight for target in net.backbone.weight_targets() for weight in target.module.parameters()}
     for name, weight in net.named_parameters():
+        if name not in start:  # of a frozen DINOv2, which is in no file of ours
+            continue
         weight.copy_(start[name].to(weight).lerp(weight, pretrained_share if weight in pretrained else share))
     return net

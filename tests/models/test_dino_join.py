@@ -14,6 +14,7 @@ from retracker.configuration import compose_config, to_dict
 from retracker.data.cache import DiskCache
 from retracker.models.semantics import similarities
 from retracker.release.files import reconfigured
+from retracker.release.interpolate import interpolate
 from retracker.training.fine_tuning import start_from, train_only
 from retracker.training.token_cache import cache_tokens
 from retracker.types import MatchLevel
@@ -130,3 +131,10 @@ def test_pretrained_names_the_transformers_weights(dino, released, tmp_path):
     save_file(other, tmp_path / "mine.safetensors")
     net = build_net(dino.config, pretrained=str(tmp_path / "mine.safetensors"))
     torch.testing.assert_close(dict(net.backbone.dino.body.vit.state_dict()), other)
+
+
+def test_interpolation_blends_the_trained_layers_and_keeps_dinov2(trained, released):
+    start = trained.state_dict() | {"backbone.dino.to_map.bias": -trained.backbone.dino.to_map.bias}
+    join = interpolate(start, trained, share=0.5, pretrained_share=0.5).backbone.dino
+    assert not join.to_map.bias.any()
+    assert torch.equal(join.body.vit.cls_token, released["cls_token"])
