@@ -169,7 +169,7 @@ def prepare(cfg: DictConfig) -> Evaluation:
         raise ValueError(f"{benchmark.name}: has no item to evaluate")
     if cfg.check_independence and benchmark.kind != "tracker":
         raise ValueError(f"check_independence: {benchmark.name} has no queries that could depend on others")
-    indices = _spread(range(len(benchmark)), cfg.limit or len(benchmark))
+    indices = _limited(benchmark, cfg.limit)
     checked = _spread(indices, cfg.independence.videos) if cfg.check_independence else []
     methods, settings = methods_of(cfg, benchmark), to_dict(cfg.benchmark)
     if "root" in settings and "://" not in settings["root"]:
@@ -194,6 +194,13 @@ def prepare(cfg: DictConfig) -> Evaluation:
         keep_predictions=cfg.save_predictions,
         identity=identity,
     )
+
+
+def _limited(benchmark: Benchmark, limit: int | None) -> list[int]:
+    """The items of ``limit`` videos or pairs (or all), each in all its variants."""
+    count = len(benchmark) // benchmark.variants
+    chosen = _spread(range(count), limit or count)
+    return [variant * count + index for variant in range(benchmark.variants) for index in chosen]
 
 
 def _spread(indices: Sequence[int], count: int) -> list[int]:

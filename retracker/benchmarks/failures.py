@@ -46,8 +46,13 @@ class Failure:
         return [self.before, *(self.frames[place - 1] for place in places if place <= count)]
 
 
-def longest_failures(missed: Bool[Tensor, "T N"], labelled: Bool[Tensor, "T N"]) -> list[Failure]:
-    """The longest first. A point's first label is given, so it is never ``missed``."""
+def longest_failures(
+    missed: Bool[Tensor, "T N"], labelled: Bool[Tensor, "T N"], ids: list[int]
+) -> list[Failure]:
+    """The longest first. A point's first label is given, so it is never ``missed``.
+
+    Points of one id are clicks on the same thing: of their failures that end together, the longest is kept.
+    """
     failures = []
     for point in range(missed.shape[1]):
         before = 0
@@ -57,7 +62,10 @@ def longest_failures(missed: Bool[Tensor, "T N"], labelled: Bool[Tensor, "T N"])
             if failed:
                 failures.append(Failure(point=point, frames=frames, before=before))
             before = frames[-1]
-    return sorted(failures, key=lambda failure: -len(failure.frames))[:ROWS]
+    distinct: dict[tuple[int, int], Failure] = {}
+    for failure in sorted(failures, key=lambda failure: -len(failure.frames)):
+        distinct.setdefault((ids[failure.point], failure.frames[-1]), failure)
+    return list(distinct.values())[:ROWS]
 
 
 def draw_failures(

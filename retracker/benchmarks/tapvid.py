@@ -110,6 +110,8 @@ class TapVidBenchmark(ResizedBenchmark):
             self.protocol["AJ_RD"] = RETURNS
         self._limit_frames(max_frames)
         self.orientations = [ORIGINAL] * len(self)  # of each item
+        if not isinstance(four_orientations, bool):
+            raise ValueError(f"{name}: expected four_orientations true or false, got {four_orientations!r}")
         if four_orientations:
             self._repeat_in_four_orientations()
 
@@ -138,7 +140,8 @@ class TapVidBenchmark(ResizedBenchmark):
         """Published results are of the original videos alone, so these are a category of their own."""
         self.orientations = [name for name in ORIENTATIONS for _ in self.items]
         self.items = [f"{item}/{name}" for name in ORIENTATIONS for item in self.items]
-        self.selected *= len(ORIENTATIONS)
+        self.variants = len(ORIENTATIONS)
+        self.selected *= self.variants
         self.groups = self.orientations
         self.title += ", four orientations"
         self.protocol["input"] += ", four orientations"

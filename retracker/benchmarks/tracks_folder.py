@@ -70,14 +70,14 @@ class TracksFolderBenchmark(WatchedBenchmark):
             self._give_keyframes(keyframe_every, min_distance)
         elif min_distance is not None:
             raise ValueError("benchmark.min_distance: needs benchmark.keyframe_every")
+        if isinstance(clicks, bool) or not isinstance(clicks, int) or clicks < 1:
+            raise ValueError(f"benchmark.clicks: expected a whole number of 1 or more, got {clicks!r}")
         self.clicks = clicks
-        if clicks != 1:
+        if clicks > 1:
             self._click_several_times()
 
     def _click_several_times(self) -> None:
         """A score depends much on the frame of the click, and the mean over several less."""
-        if not isinstance(self.clicks, int) or self.clicks < 1:
-            raise ValueError(f"benchmark.clicks: expected 1 or more, got {self.clicks!r}")
         if self.keyframe_every is not None:
             raise ValueError("benchmark.clicks: cannot be combined with benchmark.keyframe_every")
         self.title += f", {self.clicks} separate clicks for each point"

@@ -139,8 +139,8 @@ class WatchedBenchmark(TrackBenchmark, ABC):
         """
         assert isinstance(item, LabelledVideo)
         missed = item.counted & ~outcomes(answer, item.tracks, item.tolerance).right
-        if failures := longest_failures(missed, item.visible):
-            ids = list(item.ids or range(item.tracks.shape[1]))
+        ids = list(item.ids or range(item.tracks.shape[1]))
+        if failures := longest_failures(missed, item.visible, ids):
             sheet = draw_failures(item.video.source, failures, answer, item.tracks, item.tolerance, ids)
             write_image(Path(f"{path}_failures.png"), sheet)
 

@@ -128,6 +128,13 @@ def quickly(davis, monkeypatch):
     return lambda *overrides, benchmark="tapvid_davis": main([f"benchmark={benchmark}", *few, *overrides])
 
 
+def test_a_limit_keeps_all_four_orientations_of_its_videos(quickly, tmp_path):
+    assert quickly("benchmark.four_orientations=true", "baselines=[]", f"paths.output_dir={tmp_path}") == 0
+    (scores,) = json.loads((tmp_path / "results.json").read_text())["contestants"].values()
+    videos = [item.split("/")[0] for item in scores["items"]]
+    assert videos == videos[:1] * 4
+
+
 def test_a_folder_is_named_after_what_numbers_depend_on_and_baselines_may_join(quickly, tmp_path, capsys):
     for window, baselines in ((21, "[stay]"), (21, "[dis_flow]"), (15, "[]")):
         settings = [f"tracker.method.settings.window={window}", f"baselines={baselines}"]

@@ -145,7 +145,12 @@ def test_no_published_result_is_comparable_with_four_orientations(tmp_path):
 
 @pytest.mark.parametrize(
     ("override", "message"),
-    [("videos=[gaot0]", "did you mean goat0"), ("videos=goat0", "a list"), ("max_frames=1", "2 or more")],
+    [
+        ("videos=[gaot0]", "did you mean goat0"),
+        ("videos=goat0", "a list"),
+        ("max_frames=1", "2 or more"),
+        ("four_orientations='no'", "true or false"),
+    ],
 )
 def test_a_wrong_selection_is_refused(tmp_path, override, message):
     with pytest.raises(ValueError, match=message):

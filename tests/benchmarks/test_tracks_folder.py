@@ -124,7 +124,10 @@ def test_several_clicks_keep_their_points_label_and_number(tmp_path):
 
 @pytest.mark.parametrize(
     ("overrides", "message"),
-    [(["clicks=0"], "1 or more"), (["clicks=2", "keyframe_every=4"], "cannot be combined")],
+    [
+        *(([f"clicks={value}"], "whole number of 1 or more") for value in (0, 1.0, "true")),
+        (["clicks=2", "keyframe_every=4"], "cannot be combined"),
+    ],
 )
 def test_wrong_clicks_are_refused(tmp_path, overrides, message):
     with pytest.raises(ValueError, match=message):
@@ -183,7 +186,13 @@ def test_the_worst_stretch_shows_where_a_track_goes_wrong(tmp_path, monkeypatch)
 def test_failures_run_across_frames_without_a_label_and_the_longest_comes_first():
     labelled = torch.tensor([1, 1, 1, 1, 0, 1, 1], dtype=torch.bool)[:, None]
     missed = torch.tensor([0, 1, 0, 1, 0, 1, 0], dtype=torch.bool)[:, None]
-    assert [failure.shown() for failure in longest_failures(missed, labelled)] == [[2, 3, 5], [0, 1]]
+    assert [failure.shown() for failure in longest_failures(missed, labelled, [0])] == [[2, 3, 5], [0, 1]]
+
+
+def test_a_failure_that_several_clicks_share_is_shown_once():
+    missed = torch.arange(6)[:, None] >= torch.tensor([3, 2, 5])
+    failures = longest_failures(missed, torch.ones_like(missed), ids=[7, 7, 8])
+    assert [failure.point for failure in failures] == [1, 2]
 
 
 def test_the_command_lists_each_video_and_draws_the_failures_of_the_worst(tmp_path):
