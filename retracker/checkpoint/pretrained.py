@@ -66,10 +66,15 @@ def load_backbone_weights(net: nn.Module, source: str, cache_dir: Path | None) -
     return "; ".join(loaded)
 
 
-def load_external_weights(net: nn.Module, source: str, cache_dir: Path | None) -> None:
-    """Fill the frozen parts that checkpoints do not hold, unless the net only exists for its shapes."""
+def external_parts(net: nn.Module) -> tuple[WeightTarget, ...]:
+    """The frozen parts of a net or a backbone that checkpoints do not hold."""
     backbone = getattr(net, "backbone", net)
-    targets = backbone.external_targets() if isinstance(backbone, Backbone) else ()
+    return backbone.external_targets() if isinstance(backbone, Backbone) else ()
+
+
+def load_external_weights(net: nn.Module, source: str, cache_dir: Path | None) -> None:
+    """Fill the ``external_parts``, unless the net only exists for its shapes."""
+    targets = external_parts(net)
     if not targets or source == "none" or next(net.parameters()).is_meta:
         return
     files = find_weights(targets, source, cache_dir or _default_cache())

@@ -13,6 +13,7 @@ from torch.utils.data import ConcatDataset
 
 from retracker.benchmarks.tracking import queries_txy
 from retracker.checkpoint import build_net
+from retracker.checkpoint.pretrained import external_parts
 from retracker.metrics.tracks import pck_scores, tapvid_scores
 from retracker.tracking.video import track
 from retracker.training.module import NetModule, TrackingModule, of_all_ranks
@@ -50,7 +51,9 @@ def net_as_shipped(module: NetModule) -> nn.Module:
     It is a net of its own, as the CPU backend copies weights and would miss those of ``functional_call``.
     """
     with torch.random.fork_rng(devices=[]):  # building draws random weights, which must not change training
-        net = build_net(module.net_config)
+        net = build_net(module.net_config, pretrained="none")
+    for part, trained_with in zip(external_parts(net), external_parts(module.net), strict=True):
+        part.module.load_state_dict(trained_with.module.state_dict())
     net.load_state_dict(module.net.state_dict() | module.average.weights)
     return net.to(module.device).eval()
 

@@ -15,8 +15,10 @@ from retracker.data.cache import DiskCache
 from retracker.models.semantics import similarities
 from retracker.release.files import reconfigured
 from retracker.release.interpolate import interpolate
+from retracker.train import build_module
 from retracker.training.fine_tuning import start_from, train_only
 from retracker.training.token_cache import cache_tokens
+from retracker.training.validation import net_as_shipped
 from retracker.types import MatchLevel
 
 VIT = "vit_small_patch14_dinov2"
@@ -130,6 +132,18 @@ def test_pretrained_names_the_transformers_weights(dino, released, tmp_path):
     other = {key: value + 1 for key, value in released.items()}
     save_file(other, tmp_path / "mine.safetensors")
     net = build_net(dino.config, pretrained=str(tmp_path / "mine.safetensors"))
+    torch.testing.assert_close(dict(net.backbone.dino.body.vit.state_dict()), other)
+
+
+def fine_tuning(pretrained):
+    config = compose_config("train", ["+experiment=fine_tune", "model=dino", f"pretrained={pretrained}"])
+    return build_module(config, fresh=True)
+
+
+def test_the_pipeline_is_validated_with_the_transformer_that_training_was_given(released, tmp_path):
+    other = {key: value + 1 for key, value in released.items()}
+    save_file(other, tmp_path / "mine.safetensors")
+    net = net_as_shipped(fine_tuning(tmp_path / "mine.safetensors"))
     torch.testing.assert_close(dict(net.backbone.dino.body.vit.state_dict()), other)
 
 
