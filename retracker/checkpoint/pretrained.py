@@ -15,6 +15,7 @@ from typing import Any
 
 import safetensors.torch
 import torch
+from huggingface_hub import constants as hub_settings
 from huggingface_hub import hf_hub_download
 from huggingface_hub.errors import HfHubHTTPError
 from safetensors import SafetensorError
@@ -214,6 +215,10 @@ def _published(target: WeightTarget, cache_dir: Path) -> Path | None:
     """The weights from the hub's cache, else downloaded; None if they have no address."""
     if file := _in_hub_cache(target.hub_ids):
         return file
+    if not target.hub_ids and target.url is None:
+        return None
+    if hub_settings.HF_HUB_OFFLINE:
+        raise _missing(target, cache_dir, "HF_HUB_OFFLINE forbids downloads")
     failures = []
     for hub_id in target.hub_ids:
         try:
@@ -228,13 +233,15 @@ def _published(target: WeightTarget, cache_dir: Path) -> Path | None:
             return path
         except OSError as error:
             failures.append(f"{target.url} ({type(error).__name__})")
-    if not failures:
-        return None
+    raise _missing(target, cache_dir, f"could not download {' or '.join(failures)}")
+
+
+def _missing(target: WeightTarget, cache_dir: Path, cause: str) -> FileNotFoundError:
+    """What to put where comes first, since the list of failed downloads is long."""
     address, suffix = (_address(target.hub_ids[0]), SUFFIXES[0]) if target.hub_ids else (target.url, ".pth")
-    raise FileNotFoundError(
-        f"no weights for {target.name}: could not download {' or '.join(failures)}; save {address} as "
-        f"{cache_dir / target.name}{suffix}, or in training give pretrained=<path>, or pretrained=none to go "
-        "on with random weights"
+    return FileNotFoundError(
+        f"no weights for {target.name}: save {address} as {cache_dir / target.name}{suffix}, or in training "
+        f"give pretrained=<path>, or pretrained=none to go on with random weights; {cause}"
     )
 
 

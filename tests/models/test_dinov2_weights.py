@@ -208,6 +208,14 @@ def test_behind_a_proxy_one_sentence_says_what_to_put_where(tmp_path):
     assert_loads("auto", expected, tmp_path)
 
 
+@pytest.mark.usefixtures("shallow", "hub_cache")
+def test_offline_meta_is_not_asked_either(tmp_path, monkeypatch):
+    monkeypatch.setattr(huggingface_hub.constants, "HF_HUB_OFFLINE", True)
+    monkeypatch.setattr(torch.hub, "download_url_to_file", lambda url, *_, **__: pytest.fail(url))
+    with pytest.raises(FileNotFoundError, match="HF_HUB_OFFLINE forbids downloads"):
+        load_backbone_weights(random_dino(), "auto", tmp_path)
+
+
 @pytest.mark.parametrize(("name", "other"), [(PLAIN, WITH_REGISTERS), (WITH_REGISTERS, PLAIN)])
 @pytest.mark.usefixtures("shallow")
 def test_the_weights_decide_the_variant_and_the_other_part_is_auto(name, other, hub_cache, tmp_path):
