@@ -42,6 +42,7 @@ from retracker.checkpoint import (
     read_weights,
 )
 from retracker.checkpoint.building import is_tracker
+from retracker.checkpoint.pretrained import external_parts
 from retracker.checkpoint.registers import as_trained, with_variant_of_pretrained
 from retracker.checkpoint.settings import config_to_train
 from retracker.commands.shell import memory_advice, out_of_memory
@@ -159,6 +160,11 @@ def build_module(cfg: DictConfig, *, fresh: bool, resume: str | None = None) -> 
     """The net and how it is trained. ``fresh`` loads initial weights; Lightning loads those of ``resume``."""
     net_config = configure_net(cfg, fresh=fresh, resume=resume)
     net = build_net(net_config, cfg.pretrained, Path(cfg.paths.cache_dir))
+    if cfg.pretrained == "none" and external_parts(net):
+        log.warning(
+            "pretrained=none: DINOv2 is random, and this model's checkpoints do not hold it; they will be "
+            "loaded with the released DINOv2, so use this run only as a trial"
+        )
     module = instantiate(cfg.module, _convert_="all")
     loss = type(module.keywords.get("loss"))
     check_kinds({"model": type(net), "module": module.func, "loss@module.loss": loss})

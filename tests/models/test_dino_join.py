@@ -147,6 +147,12 @@ def test_the_pipeline_is_validated_with_the_transformer_that_training_was_given(
     torch.testing.assert_close(dict(net.backbone.dino.body.vit.state_dict()), other)
 
 
+@pytest.mark.parametrize(("pretrained", "warns"), [("none", True), ("auto", False)])
+def test_training_warns_of_a_random_transformer(pretrained, warns, caplog):
+    fine_tuning(pretrained)
+    assert ("DINOv2 is random" in caplog.text) == warns
+
+
 def test_interpolation_blends_the_trained_layers_and_keeps_dinov2(trained, released):
     start = trained.state_dict() | {"backbone.dino.to_map.bias": -trained.backbone.dino.to_map.bias}
     join = interpolate(start, trained, share=0.5, pretrained_share=0.5).backbone.dino
