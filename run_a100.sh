@@ -8,7 +8,7 @@
 # data_root=, RETRACKER_DATA or the site's data root (./data where there is no site); where there is none of these, rendered data of
 # the size that base works at. A data= of your own replaces that. Without GPUs it adds model=tiny, to try a command before the cluster
 # sees it. The booster has a model of its own, and makes its data of any folder of images; self_training says by ckpt= and labels= what
-# it starts from; fine_tune, teacher, tiny_release and tiny_sprites are recipes of model and rendered data. Overrides come last and win.
+# it starts from; fine_tune, arena, dino, teacher, tiny_release and tiny_sprites are recipes of model and data. Overrides come last and win.
 #
 # It finds out by itself where it is: in a SLURM allocation (it calls srun), in a step of one (one task per GPU: they are the
 # processes; one per node: scripts/train_elastic.sh starts one process per GPU), under torchrun --no-python, on one of several nodes
@@ -82,8 +82,8 @@ case "$experiment" in
     *) mixture=tracking_mix rendered=(train.synthetic val) ;;
 esac
 if [[ "$num_gpus" -eq 0 ]]; then
-    [[ "$experiment" == @(booster|fine_tune) ]] || words+=(model=tiny)
-elif [[ "$experiment" == @(booster|self_training|tiny_release|tiny_sprites|fine_tune|teacher) ]]; then
+    [[ "$experiment" == @(booster|fine_tune|arena|dino) ]] || words+=(model=tiny)
+elif [[ "$experiment" == @(booster|self_training|tiny_release|tiny_sprites|fine_tune|arena|dino|teacher) ]]; then
     words+=(trainer=ddp data.num_workers=8)
 else
     words+=(model=base trainer=ddp data.num_workers=8)

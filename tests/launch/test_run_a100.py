@@ -56,6 +56,10 @@ def launch(tmp_path):
         ("tiny_release", 8, "data", "trainer=ddp data.num_workers=8"),
         ("fine_tune", 8, "data", "trainer=ddp data.num_workers=8"),
         ("fine_tune seed=1", 0, "data", "seed=1"),
+        ("arena", 8, "data", "trainer=ddp data.num_workers=8"),
+        ("arena seed=1", 0, "data", "seed=1"),
+        ("dino", 8, "data", "trainer=ddp data.num_workers=8"),
+        ("dino seed=1", 0, "data", "seed=1"),
         ("booster seed=1", 0, "data", "seed=1"),
     ],
 )

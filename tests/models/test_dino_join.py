@@ -79,6 +79,11 @@ def test_the_recipe_trains_all_layers_that_tiny_lacks_and_no_others(trained, cli
     assert learning == trained.state_dict().keys() - load("tiny").state_dict().keys()
 
 
+def test_the_recipes_clips_can_be_shared_among_the_eight_gpus_of_a_node():
+    data = compose_config("train", ["+experiment=dino"]).data
+    assert data.block % (8 * data.batch_size) == 0 and data.distinct % data.block == 0
+
+
 @torch.no_grad()
 def test_its_file_lacks_the_transformer_and_loads_as_the_same_net(trained, clip, tmp_path):
     save_safetensors(trained, trained.config, tmp_path / "net.safetensors")
