@@ -111,11 +111,11 @@ def render(count: int, textures: str | None, seed: int) -> Iterator[VideoSample]
     mixed = Synthetic(difficulty="train", size=256, **shared)
     easy = Synthetic(difficulty="easy", size=256, locked=0.7, **shared)
     sprites = Sprites(textures, size=256, pace=[0.3, 2.0], **shared)
-    swarm, others = (
+    swarm, creatures, others = (
         Arena(textures, size=256, pace=[0.5, 1.4], kinds=kinds, held_out=False, **shared)
-        for kinds in (["swarm"], ["animals", "walkers", "balls"])
+        for kinds in (["swarm"], ["creatures"], ["animals", "walkers", "balls"])
     )
-    turns = (hard, sprites, swarm, others, mixed, sprites, swarm, others)
+    turns = (hard, sprites, swarm, creatures, mixed, sprites, creatures, others)
     for index in range(count):
         dataset = turns[index % len(turns)] if index < 0.9 * count else easy
         yield dataset[index]

@@ -5,6 +5,7 @@ import pytest
 import torch
 
 from retracker.data.arena import Arena
+from retracker.data.arena.creatures import anatomy, dart
 from retracker.data.arena.figures import KINDS, bounced, roam
 from retracker.data.arena.scene import Scene
 from retracker.geometry.coords import sample_image
@@ -63,6 +64,17 @@ def test_some_balls_fly_faster_than_60_pixels_a_frame():
 
 def test_some_animals_turn_fully():
     assert max(np.ptp(roam(scene(seed), speed=3, agility=0.12)[1]) for seed in range(10)) > 2 * np.pi
+
+
+def test_a_creature_has_the_same_outline_left_and_right():
+    mask = anatomy(scene(0)).mask
+    assert mask.any()
+    np.testing.assert_array_equal(mask, mask[:, ::-1])
+
+
+def test_some_creatures_make_a_quarter_turn_in_five_frames():
+    headings = np.stack([dart(scene(seed), speed=1.0)[1] for seed in range(10)])
+    assert np.abs(headings[:, 5:] - headings[:, :-5]).max() > np.pi / 2
 
 
 def test_a_path_bounces_between_its_walls():

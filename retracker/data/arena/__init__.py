@@ -1,4 +1,4 @@
-"""Rendered clips of what people film to measure it: swarms, balls, animals and walkers.
+"""Rendered clips of what people film to measure it: swarms, balls, animals, walkers and creatures.
 
 They show what ``sprites.py`` lacks: still cameras, look-alikes, small and fast things, and full turns.
 """
@@ -16,6 +16,7 @@ from retracker.data.arena.figures import KINDS
 from retracker.data.arena.scene import Scene
 from retracker.data.recordings import labelled_clip, positions_at
 from retracker.data.sprites import FIRST_FRAME_SHARE, Sprites, composite, log_uniform, trace
+from retracker.data.sprites import sample_queries as sample_corners
 from retracker.media.image import as_video
 from retracker.types import Queries, VideoSample
 
@@ -52,7 +53,12 @@ class Arena(Sprites):
 
         drawn = [composite(scene.sprites, t, self.size, scene.shutter) for t in range(self.num_frames)]
         frames, owners = (np.stack(part) for part in zip(*drawn, strict=True))
-        birth, xy = sample_queries(scene, owners, self.num_points, rng)
+        if scene.has_landmarks:
+            birth, xy = sample_corners(scene.sprites, frames, owners, self.num_points, rng)
+            # With a margin, a point on an outline is visible however its position is rounded.
+            owners = np.stack([cv2.dilate(owner, np.ones((3, 3), np.uint8)) for owner in owners])
+        else:
+            birth, xy = sample_queries(scene, owners, self.num_points, rng)
         tracks, visible = trace(scene.sprites, owners, birth, xy)
         noise = rng.uniform(4, 14) if rng.random() < NOISY_SHARE else rng.uniform(0, 4)  # grey levels
         frames += noise * rng.standard_normal((*owners.shape, 1), dtype=np.float32)

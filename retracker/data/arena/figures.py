@@ -7,14 +7,12 @@ from collections.abc import Callable, Mapping
 from types import MappingProxyType
 
 import numpy as np
-from jaxtyping import Float
 
-from retracker.data.arena.scene import Look, Scene, direction, disc, oriented
+from retracker.data.arena.creatures import creatures
+from retracker.data.arena.scene import Angles, Look, Path, Scene, direction, disc, oriented
 from retracker.data.sprites import blob, log_uniform, wander
 
 LONGEST_STREAK = 4.0  # diameters of a ball: a longer blur would hide a ball that is labelled visible
-Path = Float[np.ndarray, "T 2"]
-Angles = Float[np.ndarray, " T"]
 
 
 def swarm(scene: Scene) -> None:
@@ -153,5 +151,5 @@ def bounced(path: Path, low: float, high: float) -> Path:
 
 
 KINDS: Mapping[str, Callable[[Scene], None]] = MappingProxyType(
-    {"swarm": swarm, "balls": balls, "animals": animals, "walkers": walkers}
+    {"swarm": swarm, "balls": balls, "animals": animals, "walkers": walkers, "creatures": creatures}
 )

@@ -22,6 +22,8 @@ MOVING_SHARE = 0.25  # of the cameras; the others stand still
 PLAIN_SHARE = 0.55  # of the grounds: a tank, a wall, a dark field
 MIN_CONTRAST = 45  # grey levels between a figure and the mean of the ground
 SKIN = 112  # pixels, side of a figure's texture
+Path = Float[np.ndarray, "T 2"]
+Angles = Float[np.ndarray, " T"]
 
 
 @dataclass(frozen=True)
@@ -43,6 +45,7 @@ class Scene:
         self.size = size
         self.rng = rng
         self.shutter = rng.uniform(0.0, 0.6)  # frames
+        self.has_landmarks = False  # whether points lie at the tips and on the outlines of its figures
         self._picture = picture
         self._pan = wander(time, 2.0, rng, 2) * (rng.random() < MOVING_SHARE)
 
@@ -50,7 +53,7 @@ class Scene:
             ground = self._tinted(level=rng.uniform(5, 245), contrast=rng.uniform(0, 0.15))
         else:
             ground = cut_texture(picture(), SHORT_SIDE, rng)
-        self._ground_level = float(ground.mean())
+        self.ground_level = float(ground.mean())
         middle = np.full((len(time), 2), size / 2)
         pose = self._pose(oriented(np.zeros_like(time), size / 2, size / 2), middle)
         sprite = make_sprite(ground, None, pose, time, 0.0, rng)
@@ -59,7 +62,7 @@ class Scene:
     def look(self, mask: Float[np.ndarray, "K K"]) -> Look:
         """A skin that stands out from the ground: flat, faint, or as rich as a photograph."""
         levels = np.arange(256)
-        level = self.rng.choice(levels[np.abs(levels - self._ground_level) >= MIN_CONTRAST])
+        level = self.rng.choice(levels[np.abs(levels - self.ground_level) >= MIN_CONTRAST])
         texture = self._tinted(float(level), contrast=self.rng.choice((0.0, 0.2, 0.8)))
         return Look(texture, mask, self.rng.uniform(0.8, 1.3))
 
