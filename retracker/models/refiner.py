@@ -5,8 +5,11 @@ and values (as in causal language models), and correlation is 4-D: template patc
 LocoTrack (Cho et al. 2024).
 """
 
+from collections.abc import Callable
+from typing import NamedTuple
+
 import torch
-from jaxtyping import Float
+from jaxtyping import Bool, Float
 from torch import Tensor, nn
 
 from retracker.geometry.coords import constant, patch_offsets
@@ -89,6 +92,23 @@ class Refiner(nn.Module):
         return {"dense": offsets + change, "dense_offsets": offsets}
 
 
+class Present(NamedTuple):
+    """Each point's token of one iteration. It has age 0, so its key is not rotated."""
+
+    token: Float[Tensor, "B N D"]
+    query: Float[Tensor, "B N D"]
+    key: Float[Tensor, "B N D"]
+    value: Float[Tensor, "B N D"]
+
+
+class Past(NamedTuple):
+    """What each point remembers of its last F frames on one level."""
+
+    keys: Float[Tensor, "B N F h d"]
+    values: Float[Tensor, "B N F h d"]
+    filled: Bool[Tensor, "B N F"]
+
+
 class RefinerLevel(nn.Module):
     """One feature level: each iteration correlates, attends to the point's past, corrects the estimate."""
 
@@ -140,34 +160,54 @@ class RefinerLevel(nn.Module):
         """
         patches = ops.stack_patches(state.templates[index], state.memory.patches[index].float())
         embed = ops.volume_embedding(self.embed, self.template_area)
-        keys, values = (x.float().unflatten(-1, (self.heads, -1)) for x in ring)  # B N F h d
-        keys = ops.rotate(keys, age_angles(keys.shape[2], self.heads, keys.shape[-1], keys.device))
-        filled = state.memory.filled > 0
+        past = self.recall(ring, state.memory.filled > 0)
         estimates = []
         for _ in range(self.iterations):
             # Detach: an iteration must not move the estimate it starts from (RAFT, Teed & Deng 2020).
             estimate = estimate.detach()
             volume = ops.correlation(patches, level, estimate.xy, self.target_radius)
-            correlated = embed(self._centre(volume) if self.centred else volume)
-            if self.peaks is not None:
-                correlated = correlated + self.peaks(self._peak_features(volume))
-            token = self.mix(correlated + self.motion(self._motion(state, level, estimate)) + above)
-            # The present token has age 0, so its key is not rotated.
-            query, key, value = self.query_key_value(self.norm(token)).chunk(3, dim=-1)
-            token = token + self.attended(ops.attend_to_past(query, key, value, keys, values, filled))
-            token = token + self.think(token)
-            with full_precision(token):  # 201.3 px in bf16 is 201
-                change = self.head(self.norm_out(token.float()))
-            estimate = ops.corrected(estimate, change, level.stride)
+            present = self.tokenise(embed, volume, self._motion(state, level, estimate), above)
+            estimate, token = self.update(estimate, present, past, level.stride)
             estimates.append(estimate)
-        return estimates, token, key, value
+        return estimates, token, present.key, present.value
+
+    def recall(
+        self, ring: tuple[Float[Tensor, "B N F D"], Float[Tensor, "B N F D"]], filled: Bool[Tensor, "B N F"]
+    ) -> Past:
+        """Keys and values of the last frames, split into heads; the keys are rotated by their age."""
+        keys, values = (x.float().unflatten(-1, (self.heads, -1)) for x in ring)
+        keys = ops.rotate(keys, age_angles(keys.shape[2], self.heads, keys.shape[-1], keys.device))
+        return Past(keys, values, filled)
+
+    def tokenise(
+        self,
+        embed: Callable[[Tensor], Tensor],
+        volume: Float[Tensor, "B N volume"],
+        motion: Float[Tensor, "B N features"],
+        above: Float[Tensor, "B N D"],
+    ) -> Present:
+        """One token for all that an iteration sees of this frame."""
+        correlated = embed(self._centre(volume) if self.centred else volume)
+        if self.peaks is not None:
+            correlated = correlated + self.peaks(self._peak_features(volume))
+        token = self.mix(correlated + self.motion(motion) + above)
+        return Present(token, *self.query_key_value(self.norm(token)).chunk(3, dim=-1))
+
+    def update(
+        self, estimate: Estimate, present: Present, past: Past, stride: float
+    ) -> tuple[Estimate, Float[Tensor, "B N D"]]:
+        """Attend to the past and correct the estimate; also returns the resulting token."""
+        token, query, key, value = present
+        token = token + self.attended(ops.attend_to_past(query, key, value, *past))
+        token = token + self.think(token)
+        with full_precision(token):  # 201.3 px in bf16 is 201
+            change = self.head(self.norm_out(token.float()))
+        return ops.corrected(estimate, change, stride), token
 
     def _motion(
         self, state: TrackState, level: FeatureLevel, estimate: Estimate
     ) -> Float[Tensor, "B N features"]:
-        """How far the point has moved, how fast it was, and how sure the tracker is."""
-        features = ops.motion_features(estimate, state.last, state.velocity, level.stride, NUM_BANDS, REACH)
-        return torch.cat([features, state.memory.gate], dim=-1)
+        return motion_inputs(estimate, state.last, state.velocity, state.memory.gate, level.stride)
 
     def _centre(self, volume: Float[Tensor, "B N volume"]) -> Float[Tensor, "B N volume"]:
         """Each correlation map less its mean.
@@ -183,6 +223,18 @@ class RefinerLevel(nn.Module):
         by_patch = volume.unflatten(-1, (-1, len(self.embed), self.template_area))  # B N S M P
         of_centres = by_patch[..., self.template_area // 2].mT
         return ops.peak_features(of_centres, PEAK_SHARPNESS, PEAK_EPSILON, PEAK_GAINS)
+
+
+def motion_inputs(
+    estimate: Estimate,
+    last: Estimate,
+    velocity: Float[Tensor, "B N 2"],
+    gate: Float[Tensor, "B N M"],
+    stride: float,
+) -> Float[Tensor, "B N features"]:
+    """How far the point has moved, how fast it was, and how sure the tracker is."""
+    features = ops.motion_features(estimate, last, velocity, stride, NUM_BANDS, REACH)
+    return torch.cat([features, gate], dim=-1)
 
 
 @constant
