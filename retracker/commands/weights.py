@@ -16,11 +16,13 @@ from retracker.metrics.tracks import reliability
 from retracker.models.tracker import ReTracker
 from retracker.release import calibrate, held_out
 from retracker.release.distil.student import Options, distil
+from retracker.release.distil.training import REFRESH_STEPS
 from retracker.release.files import convert, load_tracker, reconfigured
 from retracker.release.held_out import KINDS, Scores, describe_change, is_better
 from retracker.release.interpolate import interpolate
 from retracker.release.lookout import train_lookout
 from retracker.release.prune import prune
+from retracker.release.refiner.training import RefinerOptions, train_refiner
 from retracker.release.spotter import train_spotter
 from retracker.release.steerer import with_fitted_steerer
 from retracker.release.verifier import train_verifier
@@ -40,6 +42,7 @@ def run(args: Namespace) -> None:
         "steerer": run_steerer,
         "spotter": run_spotter,
         "lookout": run_lookout,
+        "refiner": run_refiner,
         "distil": run_distil,
         "interpolate": run_interpolate,
         "prune": run_prune,
@@ -119,6 +122,15 @@ def run_lookout(args: Namespace) -> None:
     say(f"in held-out places the lookout notices {scores.noticed:.0%} of the things that have left")
     say(f"it raises a false alarm in {scores.mistaken:.1%} of the other places about which it is asked")
     write(net, args.out, half=args.half)
+
+
+def run_refiner(args: Namespace) -> None:
+    check_at_least(args, clips=1, steps=REFRESH_STEPS + 1, seed=0)
+    refuse((not 0 < args.lr < 1, f"--lr: expected a number between 0 and 1, got {args.lr}"))
+    check_output(args.out)
+    options = RefinerOptions(**pick(args, *(field.name for field in fields(RefinerOptions))))
+    train_refiner(options, report=say, device=find_device(args.device))
+    say_written(args.out)
 
 
 def run_distil(args: Namespace) -> None:

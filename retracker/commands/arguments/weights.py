@@ -13,12 +13,13 @@ ACTIONS = {
     "steerer": "fit the maps by which templates are turned; again after the features have changed",
     "spotter": "train the net that follows small things, on such things painted into videos",
     "lookout": "train the net that notices when a small thing has left its point behind",
+    "refiner": "train the refiner on its own long tracks, above all of animals",
     "distil": "train a faster network that tracks as a teacher does",
     "interpolate": "blend fine-tuned weights with those they started from",
     "prune": "drop channels of the two finer feature levels",
     "choose": "say whether new weights are clearly better than old ones on held-out rendered clips",
 }
-ABOUT = "What follows training. tools/train_release.sh runs these steps in order."
+ABOUT = "What follows training. tools/train_release.sh runs most of these steps in order."
 SOURCE = "a .ckpt or .safetensors file, or a packaged name"
 OUT = "the .safetensors file to write"
 TEXTURES = "a folder of images or videos (default: scikit-image's photographs)"
@@ -40,6 +41,7 @@ def parse_weights(argv: Sequence[str] | None) -> argparse.Namespace:
         "steerer": _add_steerer,
         "spotter": _add_spotter,
         "lookout": _add_lookout,
+        "refiner": _add_refiner,
         "distil": _add_distil,
         "interpolate": _add_interpolate,
         "prune": _add_prune,
@@ -109,6 +111,19 @@ def _add_lookout(parser: OneLineParser) -> None:
     add("--films", required=True, help="a folder of videos, the more varied the better")
     add("--places", type=int, default=240000, help="to paint, 3 ms each" + DEFAULT)
     add("--steps", type=int, default=15000, help="20 ms each" + DEFAULT)
+    _add_half(parser)
+
+
+def _add_refiner(parser: OneLineParser) -> None:
+    add = parser.add_argument
+    add("start", help=SOURCE)
+    add("out", type=Path, help=f"{OUT}; repeat the command to continue a stopped run")
+    add("--textures", help=TEXTURES)
+    add("--labels", help="a folder of labelled videos, such as train/ of `retracker self-train label`")
+    add("--clips", type=int, default=600, help="whose recordings are kept in memory, 15 MB each" + DEFAULT)
+    add("--steps", type=int, default=4000, help="2 s each" + DEFAULT)
+    add("--lr", type=float, default=2.5e-3, help="the peak learning rate" + DEFAULT)
+    add("--seed", type=int, default=0, help="another one gives other clips" + DEFAULT)
     _add_half(parser)
 
 

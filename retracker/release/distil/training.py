@@ -12,7 +12,8 @@ from retracker.media.files import replacing
 from retracker.release.held_out import progress
 from retracker.training.optimisation import SOAP, onecycle
 
-SAVE_EVERY = {"backbone": 1000, "tracker": 50}  # steps
+SAVE_EVERY = {"backbone": 1000, "tracker": 50, "refiner": 100}  # steps
+REFRESH_STEPS = 25  # between two computations of SOAP's eigenvectors
 
 
 class Training:
@@ -43,15 +44,19 @@ class Training:
         losses: Callable[[int], Iterator[Iterator[Tensor]]],
         steps: int,
         lr: float,
+        after_step: Callable[[int, float], None] = lambda _step, _lr: None,
     ) -> None:
-        """Train the layers whose names begin so. ``losses`` yields, for a seed, the losses of each step."""
+        """Train the layers whose names begin so. ``losses`` yields, for a seed, the losses of each step.
+
+        ``after_step`` is given the number of each step and its learning rate.
+        """
         done = self.state["steps"].get(stage, 0)
         if done == steps:
             return
         for name, weight in self.student.named_parameters():
             weight.requires_grad_(name.startswith(layers))
         weights = [weight for weight in self.student.parameters() if weight.requires_grad]
-        optimizer = SOAP(weights, lr=lr, betas=(0.95, 0.99), weight_decay=0.0, refresh=25)
+        optimizer = SOAP(weights, lr=lr, betas=(0.95, 0.99), weight_decay=0.0, refresh=REFRESH_STEPS)
         schedule = onecycle(optimizer, steps, warmup_share=0.02, final=0.0)
         if done:
             optimizer.load_state_dict(self.state["optimizer"])
@@ -66,6 +71,7 @@ class Training:
             if not nn.utils.clip_grad_norm_(weights, 1.0).isfinite():
                 raise ValueError(f"step {step}: the gradients are not finite; try a lower --lr")
             optimizer.step()
+            after_step(step, optimizer.param_groups[0]["lr"])
             schedule.step()
             if step % SAVE_EVERY[stage] == 0 or step == steps:
                 self.state["steps"][stage] = step
