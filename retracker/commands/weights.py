@@ -131,6 +131,7 @@ def run_refiner(args: Namespace) -> None:
     options = RefinerOptions(**pick(args, *(field.name for field in fields(RefinerOptions))))
     train_refiner(options, report=say, device=find_device(args.device))
     say_written(args.out)
+    say("its verifier knows the old refiner: `retracker weights verifier` adapts it")
 
 
 def run_distil(args: Namespace) -> None:

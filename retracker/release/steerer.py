@@ -11,7 +11,6 @@ from torch import Tensor
 
 from retracker.cpu.accelerate import accelerate, can_accelerate, inference
 from retracker.data.arena import Arena
-from retracker.data.arena.figures import KINDS
 from retracker.data.sprites import Sprites
 from retracker.devices import net_device
 from retracker.geometry.coords import sample
@@ -22,6 +21,7 @@ from retracker.release.held_out import progress
 SEED = 26149721
 NUM_ANGLES = 16
 SIZE = 256
+KINDS = ("swarm", "balls", "animals", "walkers")  # of the arena
 MARGIN = 24  # pixels between the points and the circle that stays inside a turned image
 NUM_POINTS = 400  # of each image
 RIDGE = 0.01  # of the features' mean energy; it pulls towards zero

@@ -10,6 +10,8 @@ from retracker.__main__ import main
 from retracker.commands.arguments.parser import training_overrides
 from retracker.media.video import write_video
 from retracker.release import steerer, verifier
+from retracker.release.refiner.clips import Source
+from retracker.release.refiner.training import step_losses
 from retracker.tracking import pipeline
 
 
@@ -82,6 +84,14 @@ def test_weights_are_fitted_there(words, monkeypatch):
     with StandInGpu() as gpu:
         assert not main(["weights", *words.split(), "--device", str(GPU)])
     assert gpu.stalls
+
+
+def test_a_refiner_learns_there(sample):
+    source = Source(draw=lambda _: sample, num_tracks=2, retention=0.1)
+    with StandInGpu():
+        net = load("tiny").to(GPU)
+        losses = next(step_losses(net, net.refiner, [source], capacity=1, seed=0))
+        assert next(losses).device == GPU
 
 
 def test_a_verifier_learns_there(sample):

@@ -13,6 +13,7 @@ from retracker.__main__ import main
 from retracker.data.sprites import Sprites
 from retracker.media.video import write_video
 from retracker.models import ops
+from retracker.release.distil.training import SAVE_EVERY
 from retracker.release.refiner import clips, examples, training
 from retracker.release.refiner.recording import Symmetry, earlier, record, replay
 from retracker.types import FeatureLevel, Queries
@@ -115,6 +116,48 @@ def test_the_command_trains_the_refiner_and_changes_nothing_else(net, clip, tmp_
     main(["weights", "refiner", "tiny", str(out), f"--labels={tmp_path}", "--clips=2", "--steps=26"])
     before, after = net.state_dict(), load(out).state_dict()
     assert {name.split(".")[0] for name in before if not before[name].equal(after[name])} == {"refiner"}
+
+
+@pytest.mark.parametrize(
+    ("num_labels", "is_visible", "cause"), [(6, True, "labels of 6 frames"), (16, False, "no point")]
+)
+def test_labels_of_no_use_are_refused_before_training(clip, tmp_path, num_labels, is_visible, cause):
+    write_video(tmp_path / "clip.mp4", clip.video, 10)
+    tracks = clip.tracks[:num_labels].numpy()
+    np.savez(tmp_path / "clip.npz", tracks=tracks, visible=np.full(tracks.shape[:2], is_visible))
+    with pytest.raises(ValueError, match=cause):
+        clips.mixture(None, str(tmp_path))
+
+
+def test_a_video_of_two_frames_keeps_both(clip, tmp_path):
+    write_video(tmp_path / "clip.mp4", clip.video[:2], 10)
+    np.savez(tmp_path / "clip.npz", tracks=clip.tracks[:2].numpy(), visible=clip.visible[:2].numpy())
+    videos, *_ = clips.mixture(None, str(tmp_path))
+    assert len(videos.draw(np.random.default_rng(0)).video) == 2
+
+
+def test_a_stopped_run_goes_on_with_fewer_clips(tracks, tmp_path, monkeypatch):
+    def losses(net, _reference, _sources, capacity, steps_done):
+        starts.append(steps_done)
+        for _ in range(20):
+            yield [examples.replay_loss(net.refiner, tracks[0])]
+        raise ValueError(f"{capacity} clips are too many")
+
+    starts = []
+    monkeypatch.setattr(training, "step_losses", losses)
+    monkeypatch.setitem(SAVE_EVERY, "refiner", 20)
+    for count in (9, 3):
+        main(
+            [
+                "weights",
+                "refiner",
+                "tiny",
+                str(tmp_path / "out.safetensors"),
+                "--steps=26",
+                f"--clips={count}",
+            ]
+        )
+    assert starts == [0, 20]
 
 
 @pytest.mark.parametrize("option", ["--steps=25", "--clips=0", "--lr=0", "--lr=nan"])

@@ -55,8 +55,9 @@ class Arena(Sprites):
         frames, owners = (np.stack(part) for part in zip(*drawn, strict=True))
         if scene.has_landmarks:
             birth, xy = sample_corners(scene.sprites, frames, owners, self.num_points, rng)
-            # With a margin, a point on an outline is visible however its position is rounded.
-            owners = np.stack([cv2.dilate(owner, np.ones((3, 3), np.uint8)) for owner in owners])
+            # With a margin of ground, a point on an outline is visible however its position is rounded.
+            grown = np.stack([cv2.dilate(owner, np.ones((3, 3), np.uint8)) for owner in owners])
+            owners = np.where(owners == 0, grown, owners)
         else:
             birth, xy = sample_queries(scene, owners, self.num_points, rng)
         tracks, visible = trace(scene.sprites, owners, birth, xy)

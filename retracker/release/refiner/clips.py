@@ -1,6 +1,7 @@
 """The clips whose tracks are recorded: animals to learn from, and everyday scenes not to forget."""
 
 from collections.abc import Callable, Iterator
+from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
 from itertools import cycle
@@ -16,6 +17,7 @@ from retracker.data.datasets.tracks_folder import PseudoLabels
 from retracker.data.recordings import NoUsablePoints
 from retracker.data.sprites import Sprites
 from retracker.release.distil.data import ENDLESS
+from retracker.release.held_out import progress
 from retracker.types import VideoSample
 
 SEED = 66274341  # far from any training run's
@@ -53,7 +55,11 @@ def mixture(textures: str | None, labels: str | None) -> list[Source]:
     sources = [creatures, sprites, pairs, creatures, figures, sprites, creatures, rooms, pairs, sprites]
     if labels is None:
         return sources
-    draw = partial(sped_up_clip, PseudoLabels(labels, hidden=False))
+    videos = PseudoLabels(labels, hidden=False)
+    usable = [index for index in progress(range(len(videos)), "checking") if has_tracks(videos, index)]
+    if not usable:
+        raise ValueError(f"{labels}: no point of its videos is visible in two frames")
+    draw = partial(sped_up_clip, videos, usable)
     return 2 * [Source(draw=draw, num_tracks=48, retention=0.5, label_noise=1.0)] + sources
 
 
@@ -71,12 +77,20 @@ def any_clip(dataset: Sprites | Synthetic, rng: Generator) -> VideoSample:
     return dataset[int(rng.integers(len(dataset)))]
 
 
-def sped_up_clip(videos: PseudoLabels, rng: Generator) -> VideoSample:
+def has_tracks(videos: PseudoLabels, index: int) -> bool:
+    """Whether there is anything to follow. A broken file raises here, and not hours into the training."""
+    with suppress(NoUsablePoints):
+        videos.read(index, [0])
+    visible = videos.stored(videos.clips[index].labels).masks["visible"]
+    return bool((visible.sum(0) > 1).any())
+
+
+def sped_up_clip(videos: PseudoLabels, usable: list[int], rng: Generator) -> VideoSample:
     """A moving view of some frames of a labelled video."""
-    index = int(rng.integers(len(videos)))
+    index = int(rng.choice(usable))
     length = videos.num_frames(index)
-    stride = int(rng.choice(VIDEO_STRIDES))
-    first = int(rng.integers(max(1, length - stride * VIDEO_FRAMES)))
+    stride = min(int(rng.choice(VIDEO_STRIDES)), length - 1)
+    first = int(rng.integers(max(1, length - stride * (VIDEO_FRAMES - 1))))
     clip = videos.read(index, range(first, length, stride)[:VIDEO_FRAMES])
     crop = Crop((SIZE, SIZE), zoom=(0.9, 1.4), stretch=0.15, rotation=20, pan=0.15, drift=0.2, independent=0)
     return Augment([crop, Flip(horizontal=0.5, vertical=0.5), Reverse(share=0.5)])(clip, rng)

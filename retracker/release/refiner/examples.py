@@ -96,7 +96,7 @@ def difficulty(track: Examples) -> Float[Tensor, ""]:
 
 @torch.no_grad()
 def with_reference(tracks: Sequence[Examples], reference: Refiner) -> list[Examples]:
-    """The tracks with the reference's estimates, as copies that keep no other track in memory."""
+    """The tracks with the reference's estimates, copied so that the clip's other tracks are freed."""
     whole = joined(tracks)
     estimates = replay(reference, whole.recording.to(net_device(reference)))
     whole = replace(whole, reference=tuple(estimate.map(Tensor.cpu) for estimate in estimates))

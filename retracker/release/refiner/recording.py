@@ -91,6 +91,7 @@ def replay(refiner: Refiner, recording: Recording) -> tuple[Estimate, ...]:
         embed = ops.volume_embedding(level.embed, level.template_area)
         iterations = [i for i, of in enumerate(refiner.level_of_iteration) if of == index]
         # Later frames attend to a level's last token, so all tokens must be known before the first update.
+        # Within a level, they therefore take the change of the logits from the recording.
         tokens = []
         for i in iterations:
             change = recording.estimates[i].map(torch.sub, recording.estimates[iterations[0]])

@@ -53,22 +53,24 @@ class RefinerOptions:
 def train_refiner(options: RefinerOptions, report: Callable[[str], None], device: torch.device) -> None:
     """Write weights with another refiner to ``options.out``; a stopped run goes on from the file beside it.
 
+    That file holds no recordings, so they are made anew, and there may be another number of them.
     Raises ValueError for a refiner that has other inputs than those which are recorded.
     """
     net = load_tracker(options.start).to(device)
     if type(net.refiner) is not Refiner:
         raise ValueError(f"{options.start}: only a plain Refiner can be replayed, as that of tiny")
     sources = mixture(options.textures, options.labels)
-    reference = deepcopy(net.refiner)
+    reference = deepcopy(net.refiner).to(device)
 
     @torch.no_grad()
     def pull_back(step: int, lr: float) -> None:
-        # Until SOAP has its eigenvectors it is Adam, whose steps are too large for the volumes' embeddings.
+        # The first steps are undone: until SOAP has its eigenvectors it is Adam, for which this rate is high.
         share = 1.0 if step <= REFRESH_STEPS else DECAY * lr
         for weight, first in zip(net.refiner.parameters(), reference.parameters(), strict=True):
             weight.lerp_(first, share)
 
-    training = Training(net, options.out.with_suffix(".resume"), asdict(options), options.seed, report)
+    fixed = {name: value for name, value in asdict(options).items() if name not in ("clips", "half")}
+    training = Training(net, options.out.with_suffix(".resume"), fixed, options.seed, report)
     losses = partial(step_losses, net, reference, sources, options.clips)
     training.learn("refiner", ("refiner.",), losses, options.steps, options.lr, pull_back)
     save_safetensors(net, net.config, options.out, half=options.half)
