@@ -1,6 +1,6 @@
 # @package _global_
 # The network of retracker.load("dino"): that of `tiny`, whose matcher and refiner also go by frozen DINOv2-S.
-# With ckpt=tiny it starts exactly as `tiny`. Checkpoints hold everything but DINOv2 itself.
+# With ckpt=tiny its network starts exactly as that of `tiny`. Checkpoints hold everything but DINOv2 itself.
 defaults:
   - tiny_packaged@model
   - _self_
@@ -8,6 +8,10 @@ defaults:
 ckpt: dino
 model:
   image_size: 448 # beside DINOv2, more pixels cost the CNN little
+  tracking: # as suits the refiner and the verifier of the weights `dino`
+    motion: {forget_occluders: true}
+    turning: {upright_bonus: 0.075, lost_probability: 0.2}
+    visibility: {veto_odds: 4.0}
   backbone:
     dino:
       _target_: retracker.models.backbones.dino_join.DinoJoin

@@ -12,10 +12,11 @@ confidence_shift: 0.1843
 match_confidence: 0.5 # a match without a mutual check must be rather right than wrong
 fast_cpu: true # on x86 CPUs, track with the int16 backend
 tracking: # where it differs from the defaults of retracker/tracking/config.py
+  motion: {forget_occluders: false}
   redetection: {rival_cells: 1.5, max_speed_cells: 2.0}
-  turning: {forget_frames: 3}
+  turning: {forget_frames: 3, upright_bonus: 0.03, lost_probability: 0.4}
   dots: {enabled: true}
-  visibility: {veto_odds: 4.0}
+  visibility: {veto_odds: 3.0}
 backbone:
   channels: [64, 64, 16]
   stem_channels: 40

@@ -59,6 +59,9 @@ class MotionConfig:
     reach: Scale = 64.0
     # Share by which one frame changes a layer's mask, so that a single bad flow does not erase it.
     mask_rate: Probability = 0.3
+    # Keep uncertain points that leave their layer from remembering what they see, which is often an occluder.
+    # An animal that sets off after a rest leaves its layer, too, and then loses its points.
+    forget_occluders: bool = True
 
 
 @dataclass(frozen=True, kw_only=True)

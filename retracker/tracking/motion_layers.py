@@ -138,7 +138,7 @@ def forget_occluders(
 
     Most often they are dragged along by what covers them.
     """
-    if before is None or prior is None:
+    if before is None or prior is None or not config.forget_occluders:
         return network
     uncertain = observed.confidence < config.trust_confidence
     dragged = select(prior.reliable & uncertain & ~agrees(prior, observed, config))

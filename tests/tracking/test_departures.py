@@ -45,8 +45,11 @@ def test_a_shuttle_that_was_clicked_on_a_line_is_followed(tiny, path):
 
 
 @pytest.mark.parametrize("path", [FROM_LINES, CREEPING], ids=["fast", "slow"])
-def test_without_the_lookout_its_point_stays_on_the_line(tiny, path):
-    assert last_error(with_part(tiny, "lookout", None), path) > 16
+def test_it_is_the_lookout_that_takes_its_point_off_the_line(path):
+    net = load("tiny")
+    net.refiner = load("tiny-v4").refiner  # that of tiny follows the slow one unaided
+    assert last_error(net, path) < 4
+    assert last_error(with_part(net, "lookout", None), path) > 16
 
 
 def test_a_shuttle_that_creeps_by_less_than_a_pixel_a_frame_is_followed(tiny):

@@ -10,8 +10,9 @@ from skimage import data
 from retracker import OnlineTracker, load
 from retracker.tracking.config import TrackingConfig
 from retracker.tracking.flow import SIDE, GridFlow, grid_flow
-from retracker.tracking.motion_layers import Observation, predict, unknown_layers, update
+from retracker.tracking.motion_layers import Observation, forget_occluders, predict, unknown_layers, update
 from retracker.tracking.queries import tile_centres
+from retracker.tracking.snapshot import with_checksum
 
 SIZE = (200, 300)
 CENTRES = tile_centres(SIZE, SIDE, SIDE).flatten(0, 1)
@@ -102,3 +103,24 @@ def test_points_are_followed_behind_a_wall_each_by_itself_and_across_a_snapshot(
     assert torch.equal(found.tracks[-1:], single.tracks)
     error = (found.tracks - xy + torch.tensor([6 * 13, 0])).norm(dim=-1)
     assert ((error < 12) & ~found.visible).float().mean() >= 2 / 3  # some stick to the wall's edge
+
+
+@pytest.mark.parametrize(("weights", "entries"), [("tiny", 1), ("tiny-v4", 0)])
+def test_the_weights_decide_whether_a_point_that_sets_off_remembers_its_look(weights, entries):
+    net = load(weights)
+    before = net.empty_state(net.encode(torch.zeros(1, 3, 64, 64, dtype=torch.uint8)), POINT[None])
+    after = replace(before, memory=replace(before.memory, written=before.memory.written + 1))
+    at_rest = replace(unknown_layers(POINT), votes=torch.tensor([10.0]))
+    prior = predict(at_rest, flow(0 * CENTRES), CONFIG.motion)
+    observed = Observation(
+        xy=POINT + DOWN, motion=DOWN[None], confidence=torch.tensor([0.7]), born=torch.tensor([False])
+    )
+    assert forget_occluders(after, before, prior, observed, net.tracking.motion).memory.written == entries
+
+
+def test_a_snapshot_of_version_9_goes_on_forgetting_occluders():
+    tracker = OnlineTracker(load("tiny-v4"))
+    older = tracker.snapshot() | {"version": 9}
+    del older["config"]["motion"]["forget_occluders"]
+    tracker.restore(with_checksum(older))
+    assert tracker.config.motion.forget_occluders

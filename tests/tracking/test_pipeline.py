@@ -55,8 +55,9 @@ def test_exactly_the_hidden_points_have_a_reason(whole):
     assert torch.equal(whole.reason == Reason.VISIBLE, whole.visible)
 
 
-def test_points_that_have_left_the_frame_are_outside(whole):
-    assert (whole.reason[-1, POINTS[:, 0] < 20] == Reason.OUTSIDE).float().mean() >= 0.75
+def test_points_that_have_left_the_frame_are_outside(tiny):
+    result = run(tiny, config={"redetection.enabled": False})  # else some are being tried inside the frame
+    assert (result.reason[-1, POINTS[:, 0] < 20] == Reason.OUTSIDE).all()
 
 
 def test_a_point_that_is_not_taken_for_occluded_is_lost(tiny, whole):

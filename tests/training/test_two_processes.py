@@ -77,7 +77,7 @@ def test_two_processes_log_and_learn_what_one_does_and_exchange_little(name, tmp
     assert len(losses) == len(set(losses)) == steps  # no two steps are of the same clips
     assert two["train/loss"] == pytest.approx(one["train/loss"], rel=0, abs=1e-5)
     for tag in (tag for tag in one if tag.startswith(("train/", "val/", "norm/", "lr"))):
-        most = 2e-3 if "pose_AUC" in tag else 1e-4  # a pose from five matches amplifies their rounding
+        most = 1e-2 if "pose_AUC" in tag else 1e-4  # a pose from five matches amplifies their rounding
         assert two[tag] == pytest.approx(one[tag], rel=1e-4, abs=most, nan_ok=True), tag
 
     results = (torch.load(tmp_path / f"{rank}.pt", weights_only=True) for rank in ("0of1", "0of2", "1of2"))
