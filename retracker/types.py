@@ -8,6 +8,7 @@ y down; (0, 0) is the upper-left corner of the upper-left pixel, so that pixel's
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, fields, replace
 from enum import IntEnum
+from functools import cache
 from typing import Any, TypeVar
 
 import torch
@@ -23,18 +24,11 @@ class TensorStruct:
 
     def map(self: S, fn: Callable[..., Tensor], *others: S) -> S:
         """Apply ``fn`` to every tensor inside, together with its counterparts in ``others``."""
-
-        def visit(value: Any, *rest: Any) -> Any:
-            if isinstance(value, Tensor):
-                return fn(value, *rest)
-            if isinstance(value, TensorStruct):
-                return TensorStruct.map(value, fn, *rest)  # a FeatureLevel's own .map is its tensor
-            if isinstance(value, tuple):
-                return tuple(visit(*parts) for parts in zip(value, *rest, strict=True))
-            return value
-
-        structs = (self, *others)
-        return replace(self, **{f.name: visit(*(getattr(s, f.name) for s in structs)) for f in fields(self)})
+        mapped = {}
+        for name in _field_names(type(self)):
+            counterparts = [getattr(other, name) for other in others]
+            mapped[name] = _map_value(fn, getattr(self, name), *counterparts)
+        return type(self)(**mapped)
 
     def tensors(self) -> list[Tensor]:
         """Every tensor inside, in the order of ``map``."""
@@ -55,6 +49,22 @@ class TensorStruct:
 
     def detach(self: S) -> S:
         return self.map(Tensor.detach)
+
+
+@cache
+def _field_names(kind: type) -> tuple[str, ...]:
+    return tuple(field.name for field in fields(kind))
+
+
+def _map_value(fn: Callable[..., Tensor], value: Any, *counterparts: Any) -> Any:
+    """Not a closure: one that calls itself is a cycle, which keeps what ``fn`` holds until a collection."""
+    if isinstance(value, Tensor):
+        return fn(value, *counterparts)
+    if isinstance(value, TensorStruct):
+        return TensorStruct.map(value, fn, *counterparts)  # a FeatureLevel's own .map is its tensor
+    if isinstance(value, tuple):
+        return tuple(_map_value(fn, *parts) for parts in zip(value, *counterparts, strict=True))
+    return value
 
 
 def where(mask: Bool[Tensor, "*B N"], yes: S, no: S) -> S:
