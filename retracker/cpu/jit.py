@@ -75,7 +75,7 @@ def view(x: Tensor) -> Array:
         raise Unsupported
     if x.dtype is not torch.float32:
         x = x.float()
-    return x.numpy(force=x.requires_grad)
+    return (x.detach() if x.requires_grad else x).numpy()
 
 
 def array(x: Tensor) -> Array:

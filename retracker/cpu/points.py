@@ -17,7 +17,7 @@ from retracker.cpu.gemm import lay_out, matmul
 from retracker.cpu.jit import Array, Unsupported, array, expect, inline, jit, view
 from retracker.cpu.layers import Linear, on_rows
 from retracker.cpu.maps import cells_of
-from retracker.cpu.simd import LANES, exp, largest, load, store, to_index
+from retracker.cpu.simd import BLOCK, LANES, exp, largest, load, prefetch, store, to_index
 from retracker.cpu.sparse import SparseMap
 from retracker.types import Estimate, FeatureLevel
 
@@ -144,9 +144,19 @@ def _correlate(patches: Array, maps: Array, at: Array, radius: int) -> Array:
     for n in range(count):
         lay_out(patches[n], np.intp(0), panels)
         weights = _window(maps, n, at[n], radius, starts)
-        matmul(maps.reshape(-1, channels), starts, 1, panels, products)
+        _multiply_cells(maps.reshape(-1, channels), starts, panels, products)
         _interpolate(products, side, weights, volumes[n])
     return volumes[:count].reshape(count, side * side * area)
+
+
+@inline
+def _multiply_cells(cells: Array, starts: Array, panels: Array, out: Array) -> None:
+    """``matmul`` for cells that are scattered over a map: each block is fetched during the one before."""
+    for top in range(0, len(starts), BLOCK):
+        for start in starts[top + BLOCK : top + 2 * BLOCK]:
+            for channel in range(0, cells.shape[1], LANES):
+                prefetch(cells, start + channel)
+        matmul(cells, starts[top : top + BLOCK], 1, panels, out[top:])
 
 
 @inline

@@ -118,6 +118,15 @@ def store(builder: Any, array: Any, index: Any, lanes: Any) -> None:
     builder.store(lanes, _at(builder, array, index, FLOATS.llvm), align=4)
 
 
+@instruction(types.void, types.Array, types.intp)
+def prefetch(builder: Any, array: Any, index: Any) -> None:
+    """Start to bring a vector into the cache, without waiting for it."""
+    address = _at(builder, array, index, ir.IntType(8))
+    signature = ir.FunctionType(ir.VoidType(), [address.type, INT, INT, INT])
+    function = builder.module.declare_intrinsic("llvm.prefetch", [address.type], signature)
+    builder.call(function, [address, INT(0), INT(3), INT(1)])  # to read, into all caches, data
+
+
 @instruction(types.UniTuple(FLOATS, 2), types.Array, types.intp, types.Array, types.intp)
 def gather_neighbours(builder: Any, array: Any, shift: Any, indices: Any, first: Any) -> Any:
     """The numbers at some ``indices`` plus a shift, and those after them: two are read at once."""

@@ -21,7 +21,7 @@ class Selection:
     @property
     def is_empty(self) -> bool:
         """Whether it is known that there is nothing to compute."""
-        return self.slots is not None and not len(self.slots)
+        return self.slots is not None and not self.slots.numel()
 
     def take(self, values: Tensor, dim: int = 0) -> Tensor:
         """The values of the points to compute; ``dim`` is the axis of points."""

@@ -94,14 +94,14 @@ def follow(
     if moving.is_empty:
         return None, with_network
 
-    spots = state.map(moving.take)
+    spots = replace(state, origin=None).map(moving.take)
     place = examine(
         frames, spots, moving.take(centres), moving.take(confidence), moving.take(is_vacated), config
     )
     spots = chase(
         net.spotter, frames, spots, place, left_behind.map(moving.take), moving.take(moving.mask), config
     )
-    state = with_network.map(moving.put, spots)
+    state = with_courses(with_network, moving, spots)
     probability = state.probability * moving.mask
     sighting = Sighting(
         xy=(state.xy + state.looks.offset) / scale,
@@ -135,6 +135,20 @@ def admit(
         origin=departures.origins(image, xy, new) if has_lookout else None,
     )
     return fresh if state is None else where(births.born, fresh, state)
+
+
+def with_courses(state: Spots, chosen: Selection, spots: Spots) -> Spots:
+    """The state with the courses of the chosen ``spots``. A chase changes neither looks nor origins."""
+    return replace(
+        state,
+        xy=chosen.put(state.xy, spots.xy),
+        tracked_xy=chosen.put(state.tracked_xy, spots.tracked_xy),
+        velocity=chosen.put(state.velocity, spots.velocity),
+        probability=chosen.put(state.probability, spots.probability),
+        is_moving=chosen.put(state.is_moving, spots.is_moving),
+        leads=chosen.put(state.leads, spots.leads),
+        missing=chosen.put(state.missing, spots.missing),
+    )
 
 
 def has_left(
