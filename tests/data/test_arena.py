@@ -5,7 +5,7 @@ import pytest
 import torch
 
 from retracker.data.arena import Arena
-from retracker.data.arena.creatures import anatomy, dart
+from retracker.data.arena.creatures import anatomy, dart, meeting
 from retracker.data.arena.figures import KINDS, bounced, roam
 from retracker.data.arena.scene import Scene
 from retracker.geometry.coords import sample_image
@@ -75,6 +75,17 @@ def test_a_creature_has_the_same_outline_left_and_right():
 def test_some_creatures_make_a_quarter_turn_in_five_frames():
     headings = np.stack([dart(scene(seed), speed=1.0)[1] for seed in range(10)])
     assert np.abs(headings[:, 5:] - headings[:, :-5]).max() > np.pi / 2
+
+
+def test_some_creatures_rest_and_others_never_do():
+    paths = np.stack([dart(scene(seed), speed=1.0)[0] for seed in range(20)])
+    rests = (paths[:, 4:] == paths[:, :-4]).all(-1).any(-1)
+    assert set(rests.tolist()) == {True, False}
+
+
+def test_paths_meet_where_they_were_nearest_in_the_middle_of_the_clip():
+    path = np.array([[0.0, 1.0], [0.0, 5.0], [3.0, 0.0], [1.0, 0.0]])
+    assert meeting(scene(0), path, np.zeros((4, 2)), miss=0.0).tolist() == [[-3, 1], [-3, 5], [0, 0], [-2, 0]]
 
 
 def test_a_path_bounces_between_its_walls():

@@ -1,5 +1,6 @@
 """Recorded tracks are replayed as they were tracked, and the refiner learns from them."""
 
+from collections import Counter
 from copy import deepcopy
 from dataclasses import replace
 from itertools import product
@@ -87,6 +88,19 @@ def test_a_track_is_cut_only_where_it_is_lost_for_good(tracks, lost, kept):
 def test_a_clip_without_a_visible_point_gives_no_tracks(net, clip):
     empty = replace(clip, visible=torch.zeros_like(clip.visible))
     assert not examples.collect(OnlineTracker(net, 96), net.refiner, empty, SOURCE, np.random.default_rng(0))
+
+
+def test_repeated_tracks_take_no_more_memory(net, clip):
+    source = replace(SOURCE, repeats=3)
+    repeated = examples.collect(OnlineTracker(net, 96), net.refiner, clip, source, np.random.default_rng(0))
+    assert list(Counter(map(id, repeated)).values()) == [3] * SOURCE.num_tracks
+
+
+def test_the_textures_are_also_warped_into_pairs(clip, tmp_path):
+    write_video(tmp_path / "clip.mp4", clip.video, 10)
+    pairs = [source for source in clips.mixture(str(tmp_path), None) if source.repeats > 1]
+    names = {source.draw(np.random.default_rng(0)).name.split("/")[0] for source in pairs}
+    assert names == {"sprites", "warped_images"}
 
 
 def head_gradient(net, batch):

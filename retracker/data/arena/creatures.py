@@ -1,4 +1,4 @@
-"""Supple animals from above, from a shoal of larvae to one rodent: they dart, turn on the spot and curl.
+"""Supple animals from above, from a shoal of larvae to one rodent: they rest, dart, turn, curl and cross.
 
 Each is one sprite with little texture, so its outline is most of what there is to go by.
 """
@@ -15,6 +15,8 @@ from retracker.data.sprites import Sprite, log_uniform, wander
 SIDE = 96  # texels of a body's texture and mask
 CROWD = 190  # pixels: the half lengths of a clip's bodies add up to no more
 SHADOW_SHARE = 0.4  # of the clips
+REST_SHARE = 0.3  # of the bodies stand still for a while
+MEETING_SHARE = 0.4  # of the bodies cross the path of the one before, as that one passes
 SHEER = 0.49  # opacity up to which a layer hides no point
 
 
@@ -32,8 +34,12 @@ def creatures(scene: Scene) -> None:
     suppleness = rng.uniform(0, 1)
     has_shadows = rng.random() < SHADOW_SHARE
     shadow_offset = rng.normal(0, 0.3 * width, 2)
+    previous_path = None
     for _ in range(1 + rng.integers(int(CROWD / length))):
         path, heading = dart(scene, speed)
+        if previous_path is not None and rng.random() < MEETING_SHARE:
+            path = meeting(scene, path, previous_path, miss=width)
+        previous_path = path
         stretch = rng.uniform(0.9, 1.1) * np.exp(0.3 * np.tanh(wander(time, 0.07 * suppleness, rng, 2)))
         scene.add(look, oriented(heading, width, length) * stretch[:, None], path, bending=suppleness)
         body = curled(scene, scene.sprites.pop(), heading, amplitude=0.3 * suppleness * length / width)
@@ -98,6 +104,11 @@ def dart(scene: Scene, speed: float) -> tuple[Path, Angles]:
         burst = time[1] * np.exp(-0.5 * ((time - moment) / duration) ** 2)
         turns += burst * rng.normal(0, 0.5) / duration
         paces += burst * speed * rng.uniform(0, 2)
+    if rng.random() < REST_SHARE:
+        middle, half_duration = time[-1] * rng.uniform((0, 0.1), (1, 0.3))
+        activity = ((np.abs(time - middle) - half_duration) / 2).clip(0, 1)
+        turns *= activity
+        paces *= activity
 
     places = [rng.uniform(0.2, 0.8, 2) * scene.size]
     headings = [rng.uniform(0, 2 * np.pi)]
@@ -108,6 +119,14 @@ def dart(scene: Scene, speed: float) -> tuple[Path, Angles]:
         headings.append(headings[-1] + turn + urge * min(0.25, pace / 20) * np.tanh(3 * to_middle))
         places.append(places[-1] + pace * direction(np.array(headings[-1:]))[0])
     return np.array(places), np.array(headings)
+
+
+def meeting(scene: Scene, path: Path, other: Path, miss: float) -> Path:
+    """The path, shifted to pass about ``miss`` pixels from the other in the middle half of the clip."""
+    middle = slice(len(path) // 4, len(path) - len(path) // 4)
+    gaps = (other - path)[middle]
+    smallest = gaps[np.linalg.norm(gaps, axis=1).argmin()]
+    return path + smallest + scene.rng.normal(0, miss / 2, 2)
 
 
 def curled(scene: Scene, body: Sprite, heading: Angles, amplitude: float) -> Sprite:

@@ -2,20 +2,21 @@
 
 from collections.abc import Callable, Iterator
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
 from itertools import cycle
 from typing import Any
 
 from numpy.random import Generator
 
-from retracker.data.appearance import Blur, Compress
+from retracker.data.appearance import Blur, Colour, Compress
 from retracker.data.arena import Arena
 from retracker.data.augment import Augment, Crop, Flip, Reverse
 from retracker.data.datasets.synthetic import Synthetic
 from retracker.data.datasets.tracks_folder import PseudoLabels
 from retracker.data.recordings import NoUsablePoints
 from retracker.data.sprites import Sprites
+from retracker.data.warped_images import WarpedImages, Warping
 from retracker.release.distil.data import ENDLESS
 from retracker.release.held_out import progress
 from retracker.types import VideoSample
@@ -24,6 +25,7 @@ SEED = 66274341  # far from any training run's
 SIZE = 256
 VIDEO_STRIDES = (2, 3, 4)  # the teachers saw every frame, so they knew better
 VIDEO_FRAMES = 24
+PAIR_REPEATS = 3  # a pair has one frame to learn from; among long tracks, matching would be forgotten
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -34,6 +36,7 @@ class Source:
     num_tracks: int  # that are kept of a clip
     retention: float  # weight of the starting refiner's positions as a second target
     label_noise: float = 0.15  # pixels within which the loss of positions is quadratic
+    repeats: int = 1  # how many times as often each of its tracks is replayed
 
 
 def mixture(textures: str | None, labels: str | None) -> list[Source]:
@@ -52,7 +55,9 @@ def mixture(textures: str | None, labels: str | None) -> list[Source]:
     sprites, pairs, rooms = (
         Source(draw=partial(any_clip, x), num_tracks=72, retention=0.25) for x in everyday
     )
-    sources = [creatures, sprites, pairs, creatures, figures, sprites, creatures, rooms, pairs, sprites]
+    pairs = replace(pairs, repeats=PAIR_REPEATS)
+    views = pairs if textures is None else replace(pairs, draw=partial(any_clip, distant_views(textures)))
+    sources = [creatures, sprites, pairs, creatures, figures, sprites, creatures, rooms, views, sprites]
     if labels is None:
         return sources
     videos = PseudoLabels(labels, hidden=False)
@@ -61,6 +66,21 @@ def mixture(textures: str | None, labels: str | None) -> list[Source]:
         raise ValueError(f"{labels}: no point of its videos is visible in two frames")
     draw = partial(sped_up_clip, videos, usable)
     return 2 * [Source(draw=draw, num_tracks=48, retention=0.5, label_noise=1.0)] + sources
+
+
+def distant_views(pictures: str) -> WarpedImages:
+    """Pairs that differ by a homography and in their colours."""
+    return WarpedImages(
+        pictures,
+        length=ENDLESS,
+        num_frames=2,
+        num_points=104,
+        size=SIZE,
+        seed=SEED,
+        warping=Warping(zoom=2, turn=20, scale=0.35, stretch=0.45, shift=0.15, tilt=0.25, bend=0.02),
+        looks=Colour(0.3, 0.3, 0.3, hue=10, gamma=0.2, grey=0.05, drift=0.5, independent=0.5),
+        dense_flow=False,
+    )
 
 
 def draw_clips(sources: list[Source], rng: Generator) -> Iterator[tuple[VideoSample, Source]]:
@@ -73,7 +93,7 @@ def draw_clips(sources: list[Source], rng: Generator) -> Iterator[tuple[VideoSam
             continue
 
 
-def any_clip(dataset: Sprites | Synthetic, rng: Generator) -> VideoSample:
+def any_clip(dataset: Sprites | Synthetic | WarpedImages, rng: Generator) -> VideoSample:
     return dataset[int(rng.integers(len(dataset)))]
 
 
