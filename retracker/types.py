@@ -8,7 +8,6 @@ y down; (0, 0) is the upper-left corner of the upper-left pixel, so that pixel's
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, fields, replace
 from enum import IntEnum
-from functools import cache
 from typing import Any, TypeVar
 
 import torch
@@ -25,9 +24,9 @@ class TensorStruct:
     def map(self: S, fn: Callable[..., Tensor], *others: S) -> S:
         """Apply ``fn`` to every tensor inside, together with its counterparts in ``others``."""
         mapped = {}
-        for name in _field_names(type(self)):
-            counterparts = [getattr(other, name) for other in others]
-            mapped[name] = _map_value(fn, getattr(self, name), *counterparts)
+        for field in fields(self):
+            counterparts = [getattr(other, field.name) for other in others]
+            mapped[field.name] = _map_value(fn, getattr(self, field.name), *counterparts)
         return type(self)(**mapped)
 
     def tensors(self) -> list[Tensor]:
@@ -51,13 +50,11 @@ class TensorStruct:
         return self.map(Tensor.detach)
 
 
-@cache
-def _field_names(kind: type) -> tuple[str, ...]:
-    return tuple(field.name for field in fields(kind))
-
-
 def _map_value(fn: Callable[..., Tensor], value: Any, *counterparts: Any) -> Any:
-    """Not a closure: one that calls itself is a cycle, which keeps what ``fn`` holds until a collection."""
+    """Apply ``fn`` to the tensors of one field.
+
+    As a recursive closure, this would be a reference cycle that keeps tensors alive until a collection.
+    """
     if isinstance(value, Tensor):
         return fn(value, *counterparts)
     if isinstance(value, TensorStruct):
