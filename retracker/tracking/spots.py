@@ -94,7 +94,7 @@ def follow(
     if moving.is_empty:
         return None, with_network
 
-    spots = replace(state, origin=None).map(moving.take)
+    spots = replace(state, origin=None).map(moving.take)  # origins are large, and a chase does not read them
     place = examine(
         frames, spots, moving.take(centres), moving.take(confidence), moving.take(is_vacated), config
     )

@@ -83,6 +83,12 @@ def test_some_creatures_rest_and_others_never_do():
     assert set(rests.tolist()) == {True, False}
 
 
+def test_a_resting_creature_does_not_turn():
+    paths, headings = map(np.stack, zip(*(dart(scene(seed), speed=1.0) for seed in range(20)), strict=True))
+    rests = (paths[:, 1:] == paths[:, :-1]).all(-1)
+    assert np.abs(np.diff(headings)[rests]).max() == 0
+
+
 def test_paths_meet_where_they_were_nearest_in_the_middle_of_the_clip():
     path = np.array([[0.0, 1.0], [0.0, 5.0], [3.0, 0.0], [1.0, 0.0]])
     assert meeting(scene(0), path, np.zeros((4, 2)), miss=0.0).tolist() == [[-3, 1], [-3, 5], [0, 0], [-2, 0]]

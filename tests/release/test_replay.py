@@ -91,14 +91,14 @@ def test_a_clip_without_a_visible_point_gives_no_tracks(net, clip):
 
 
 def test_repeated_tracks_take_no_more_memory(net, clip):
-    source = replace(SOURCE, repeats=3)
+    source = replace(SOURCE, num_repeats=3)
     repeated = examples.collect(OnlineTracker(net, 96), net.refiner, clip, source, np.random.default_rng(0))
     assert list(Counter(map(id, repeated)).values()) == [3] * SOURCE.num_tracks
 
 
 def test_the_textures_are_also_warped_into_pairs(clip, tmp_path):
     write_video(tmp_path / "clip.mp4", clip.video, 10)
-    pairs = [source for source in clips.mixture(str(tmp_path), None) if source.repeats > 1]
+    pairs = [source for source in clips.mixture(str(tmp_path), None) if source.num_repeats > 1]
     names = {source.draw(np.random.default_rng(0)).name.split("/")[0] for source in pairs}
     assert names == {"sprites", "warped_images"}
 
@@ -172,6 +172,19 @@ def test_a_stopped_run_goes_on_with_fewer_clips(tracks, tmp_path, monkeypatch):
             ]
         )
     assert starts == [0, 20]
+
+
+def test_a_short_run_still_warms_up_after_the_steps_that_are_undone(tracks, tmp_path, monkeypatch):
+    def losses(net, *_):
+        for _ in range(30):
+            yield [examples.replay_loss(net.refiner, tracks[0])]
+        raise ValueError("stopped")
+
+    monkeypatch.setattr(training, "step_losses", losses)
+    monkeypatch.setitem(SAVE_EVERY, "refiner", 30)
+    main(["weights", "refiner", "tiny", str(tmp_path / "out.safetensors"), "--steps=200", "--lr=0.001"])
+    [group] = torch.load(tmp_path / "out.resume")["optimizer"]["param_groups"]
+    assert group["lr"] == pytest.approx(0.001 * 31 / 51)
 
 
 @pytest.mark.parametrize("option", ["--steps=25", "--clips=0", "--lr=0", "--lr=nan"])

@@ -16,7 +16,7 @@ SIDE = 96  # texels of a body's texture and mask
 CROWD = 190  # pixels: the half lengths of a clip's bodies add up to no more
 SHADOW_SHARE = 0.4  # of the clips
 REST_SHARE = 0.3  # of the bodies stand still for a while
-MEETING_SHARE = 0.4  # of the bodies cross the path of the one before, as that one passes
+MEETING_SHARE = 0.4  # of the bodies run into another body
 SHEER = 0.49  # opacity up to which a layer hides no point
 
 

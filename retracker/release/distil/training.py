@@ -14,6 +14,7 @@ from retracker.training.optimisation import SOAP, onecycle
 
 SAVE_EVERY = {"backbone": 1000, "tracker": 50, "refiner": 100}  # steps
 REFRESH_STEPS = 25  # between two computations of SOAP's eigenvectors
+WARMUP_SHARE = 0.02  # of the steps
 
 
 class Training:
@@ -45,6 +46,7 @@ class Training:
         steps: int,
         lr: float,
         after_step: Callable[[int, float], None] = lambda _step, _lr: None,
+        min_warmup_steps: int = 0,
     ) -> None:
         """Train the layers whose names begin so. ``losses`` yields, for a seed, the losses of each step.
 
@@ -57,7 +59,8 @@ class Training:
             weight.requires_grad_(name.startswith(layers))
         weights = [weight for weight in self.student.parameters() if weight.requires_grad]
         optimizer = SOAP(weights, lr=lr, betas=(0.95, 0.99), weight_decay=0.0, refresh=REFRESH_STEPS)
-        schedule = onecycle(optimizer, steps, warmup_share=0.02, final=0.0)
+        warmup_share = max(WARMUP_SHARE, min(min_warmup_steps, steps - 1) / steps)
+        schedule = onecycle(optimizer, steps, warmup_share, final=0.0)
         if done:
             optimizer.load_state_dict(self.state["optimizer"])
             schedule.load_state_dict(self.state["schedule"])

@@ -36,7 +36,7 @@ class Source:
     num_tracks: int  # that are kept of a clip
     retention: float  # weight of the starting refiner's positions as a second target
     label_noise: float = 0.15  # pixels within which the loss of positions is quadratic
-    repeats: int = 1  # how many times as often each of its tracks is replayed
+    num_repeats: int = 1  # entries that each of its tracks gets in the replay buffer
 
 
 def mixture(textures: str | None, labels: str | None) -> list[Source]:
@@ -55,8 +55,8 @@ def mixture(textures: str | None, labels: str | None) -> list[Source]:
     sprites, pairs, rooms = (
         Source(draw=partial(any_clip, x), num_tracks=72, retention=0.25) for x in everyday
     )
-    pairs = replace(pairs, repeats=PAIR_REPEATS)
-    views = pairs if textures is None else replace(pairs, draw=partial(any_clip, distant_views(textures)))
+    pairs = replace(pairs, num_repeats=PAIR_REPEATS)
+    views = pairs if textures is None else replace(pairs, draw=partial(any_clip, warped_pairs(textures)))
     sources = [creatures, sprites, pairs, creatures, figures, sprites, creatures, rooms, views, sprites]
     if labels is None:
         return sources
@@ -68,10 +68,10 @@ def mixture(textures: str | None, labels: str | None) -> list[Source]:
     return 2 * [Source(draw=draw, num_tracks=48, retention=0.5, label_noise=1.0)] + sources
 
 
-def distant_views(pictures: str) -> WarpedImages:
-    """Pairs that differ by a homography and in their colours."""
+def warped_pairs(textures: str) -> WarpedImages:
+    """Pairs that differ by a homography, a slight spline warp and a change of colours."""
     return WarpedImages(
-        pictures,
+        textures,
         length=ENDLESS,
         num_frames=2,
         num_points=104,

@@ -80,7 +80,7 @@ def collect(
     weights = torch.stack([EASY_WEIGHT + difficulty(track) for track in tracks]).double().numpy()
     count = min(len(tracks), source.num_tracks)
     chosen = rng.choice(len(tracks), count, replace=False, p=weights / weights.sum())
-    return source.repeats * with_reference([tracks[index] for index in chosen], reference)
+    return source.num_repeats * with_reference([tracks[index] for index in chosen], reference)
 
 
 def until_lost(track: Examples) -> Examples:

@@ -32,6 +32,7 @@ STEPS_PER_ROUND = 25
 FIRST_SHARE = 0.2  # of the buffer is filled before the first step
 BATCHES_PER_STEP = 4
 BATCH_FRAMES = 480
+WARMUP_STEPS = 2 * REFRESH_STEPS  # at least, since the first half of them is undone
 DECAY = 0.3  # weight decay towards the starting weights (Li et al. 2018)
 
 
@@ -72,7 +73,7 @@ def train_refiner(options: RefinerOptions, report: Callable[[str], None], device
     fixed = {name: value for name, value in asdict(options).items() if name not in ("clips", "half")}
     training = Training(net, options.out.with_suffix(".resume"), fixed, options.seed, report)
     losses = partial(step_losses, net, reference, sources, options.clips)
-    training.learn("refiner", ("refiner.",), losses, options.steps, options.lr, pull_back)
+    training.learn("refiner", ("refiner.",), losses, options.steps, options.lr, pull_back, WARMUP_STEPS)
     save_safetensors(net, net.config, options.out, half=options.half)
     training.path.unlink()
 
