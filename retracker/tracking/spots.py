@@ -19,6 +19,7 @@ from retracker.models.spotter import Spotter, SpotWindow, coasted
 from retracker.models.tracker import ReTracker
 from retracker.tracking import departures, spot_windows
 from retracker.tracking.config import SpotConfig
+from retracker.tracking.queries import inside
 from retracker.tracking.selection import Selection, batches, select, wait_for_slots
 from retracker.tracking.spot_windows import Change, Colours, FramePair
 from retracker.tracking.state import Births, EncodedFrame, Spots
@@ -262,7 +263,9 @@ def search(
     probability = torch.where(has_stayed, config.rest_decay * spots.probability, probability)
 
     has_arrived = is_arrival(frames, spots, xy, left_behind, is_gone, config)
-    is_found = has_stayed | (has_arrived & (probability > config.found_probability))
+    height, width, _ = frames.after.shape
+    is_in_frame = inside(xy, (height, width))  # beyond it the border repeats, and looks like a streak
+    is_found = has_stayed | (has_arrived & is_in_frame & (probability > config.found_probability))
     has_moved = (is_found & ~has_stayed)[:, None]
     return replace(
         spots,

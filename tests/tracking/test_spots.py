@@ -81,6 +81,12 @@ def test_a_threshold_of_0_shows_it_all_the_same(tiny):
     assert track(tiny, video, [[0, *THROW[0]]], visible_threshold=0).visible.all()
 
 
+def test_a_ball_that_grazes_the_border_is_not_seen_beyond_it(tiny):
+    path = np.array([60.5, 22.5]) + np.arange(9)[:, None] * [14, -4]
+    video = [with_balls([xy], radius=10) for xy in path]
+    assert not track(tiny, video, [[0, *path[0]]]).visible[-2:].any()
+
+
 def test_a_ball_does_not_depend_on_its_company(tiny):
     video = [with_balls([xy, xy + [0, 40]]) for xy in THROW[:4]]
     together = track(tiny, video, [[0, *THROW[0] + [0, 40]], [0, 200, 100], [0, *THROW[0]]])
