@@ -5,7 +5,7 @@ import pytest
 import torch
 
 from retracker.data.arena import Arena
-from retracker.data.arena.creatures import anatomy, dart, meeting
+from retracker.data.arena.creatures import anatomy, dart, meeting, pulse
 from retracker.data.arena.figures import KINDS, bounced, roam
 from retracker.data.arena.scene import Scene
 from retracker.geometry.coords import sample_image
@@ -75,6 +75,16 @@ def test_a_creature_has_the_same_outline_left_and_right():
 def test_some_creatures_make_a_quarter_turn_in_five_frames():
     headings = np.stack([dart(scene(seed), speed=1.0)[1] for seed in range(10)])
     assert np.abs(headings[:, 5:] - headings[:, :-5]).max() > np.pi / 2
+
+
+def test_startled_creatures_make_a_quarter_turn_in_one_frame():
+    headings = np.stack([dart(scene(seed), speed=1.0, leap=10.0)[1] for seed in range(20)])
+    assert np.abs(np.diff(headings)).max() > np.pi / 2
+
+
+@pytest.mark.parametrize("pace", [0.5, 1.0, 1.3])
+def test_a_burst_adds_up_to_the_same_at_any_frame_rate(pace):
+    assert pulse(pace * np.arange(40), moment=9.3, duration=1.0).sum() == pytest.approx(1, abs=1e-3)
 
 
 def test_some_creatures_rest_and_others_never_do():

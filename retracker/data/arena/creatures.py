@@ -17,13 +17,15 @@ CROWD = 190  # pixels: the half lengths of a clip's bodies add up to no more
 SHADOW_SHARE = 0.4  # of the clips
 REST_SHARE = 0.3  # of the bodies stand still for a while
 MEETING_SHARE = 0.4  # of the bodies run into another body
+LANDMARK_SHARE = 0.7  # of the clips have their queries on corners, the others inside the bodies
+NIMBLE_LENGTH = 40  # pixels: bodies up to this half length can turn and leap from one frame to the next
 SHEER = 0.49  # opacity up to which a layer hides no point
 
 
 def creatures(scene: Scene) -> None:
     """Equal bodies, the smaller the more of them, on a floor with faint walls and seams."""
     rng, time = scene.rng, scene.time
-    scene.has_landmarks = True
+    scene.has_landmarks = rng.random() < LANDMARK_SHARE
     for _ in range(rng.integers(4)):
         add_seam(scene)
 
@@ -34,9 +36,10 @@ def creatures(scene: Scene) -> None:
     suppleness = rng.uniform(0, 1)
     has_shadows = rng.random() < SHADOW_SHARE
     shadow_offset = rng.normal(0, 0.3 * width, 2)
+    leap = rng.uniform(0.3, 1.5) * length if length < NIMBLE_LENGTH else 0.0
     previous_path = None
     for _ in range(1 + rng.integers(int(CROWD / length))):
-        path, heading = dart(scene, speed)
+        path, heading = dart(scene, speed, leap)
         if previous_path is not None and rng.random() < MEETING_SHARE:
             path = meeting(scene, path, previous_path, miss=width)
         previous_path = path
@@ -94,16 +97,23 @@ def softened(look: Look, width: float, length: float, pixels: float) -> Look:
     return replace(look, texture=texture, mask=mask)
 
 
-def dart(scene: Scene, speed: float) -> tuple[Path, Angles]:
-    """The path and heading of something that cruises, with a few bursts in which it turns sharply."""
+def dart(scene: Scene, speed: float, leap: float = 0.0) -> tuple[Path, Angles]:
+    """The path and heading of something that cruises, with a few bursts in which it turns sharply.
+
+    With a ``leap`` it is startled now and then: it turns at once, and flees by up to so many pixels.
+    """
     rng, time = scene.rng, scene.time
     turns = np.diff(wander(time, rng.uniform(0.01, 0.08), rng), prepend=0)
     paces = time[1] * speed * np.exp(wander(time, 0.15, rng).clip(-2, 0.7))
     for moment in rng.uniform(0, time[-1], rng.integers(1, 5)):
         duration = log_uniform(rng, 1, 5)
-        burst = time[1] * np.exp(-0.5 * ((time - moment) / duration) ** 2)
-        turns += burst * rng.normal(0, 0.5) / duration
-        paces += burst * speed * rng.uniform(0, 2)
+        burst = pulse(time, moment, duration)
+        turns += burst * rng.normal(0, 1.25)
+        paces += burst * duration * speed * rng.uniform(0, 5)
+    num_startles = rng.integers(4) if leap else 0
+    for moment in rng.uniform(0, time[-1], num_startles):
+        turns += pulse(time, moment, duration=0.45) * rng.normal(0, 1.2)
+        paces += pulse(time, moment + 0.7, duration=1.0) * leap * rng.uniform(0.3, 1)
     if rng.random() < REST_SHARE:
         middle, half_duration = time[-1] * rng.uniform((0, 0.1), (1, 0.3))
         activity = ((np.abs(time - middle) - half_duration) / 2).clip(0, 1)
@@ -119,6 +129,11 @@ def dart(scene: Scene, speed: float) -> tuple[Path, Angles]:
         headings.append(headings[-1] + turn + urge * min(0.25, pace / 20) * np.tanh(3 * to_middle))
         places.append(places[-1] + pace * direction(np.array(headings[-1:]))[0])
     return np.array(places), np.array(headings)
+
+
+def pulse(time: Float[np.ndarray, " T"], moment: float, duration: float) -> Float[np.ndarray, " T"]:
+    """A bell curve over the frames, whose sum is about 1."""
+    return time[1] * np.exp(-0.5 * ((time - moment) / duration) ** 2) / (duration * np.sqrt(2 * np.pi))
 
 
 def meeting(scene: Scene, path: Path, other: Path, miss: float) -> Path:
