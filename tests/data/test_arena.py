@@ -5,7 +5,7 @@ import pytest
 import torch
 
 from retracker.data.arena import Arena
-from retracker.data.arena.creatures import anatomy, dart, meeting, pulse
+from retracker.data.arena.creatures import anatomy, creatures, dart, meeting, pulse
 from retracker.data.arena.figures import KINDS, bounced, roam
 from retracker.data.arena.scene import Scene
 from retracker.geometry.coords import sample_image
@@ -82,9 +82,32 @@ def test_startled_creatures_make_a_quarter_turn_in_one_frame():
     assert np.abs(np.diff(headings)).max() > np.pi / 2
 
 
-@pytest.mark.parametrize("pace", [0.5, 1.0, 1.3])
+def test_startled_creatures_leap():
+    def longest_step(leap):
+        paths = np.stack([dart(scene(seed), speed=1.0, leap=leap)[0] for seed in range(20)])
+        return np.linalg.norm(np.diff(paths, axis=1), axis=-1).max()
+
+    assert longest_step(leap=0.0) < 10 < longest_step(leap=40.0)
+
+
+def test_a_point_inside_a_lone_small_creature_stays_visible(monkeypatch):
+    def lone_creature(tank):
+        creatures(tank)
+        body = tank.sprites[-1]
+        body.pose[..., :2] *= 12 / np.linalg.norm(body.pose[0, :, 1])
+        body.pose[..., 2] = 48 + body.pose[..., 2] % 1
+        tank.sprites[1:] = [body]
+        tank.has_landmarks = False
+
+    monkeypatch.setattr("retracker.data.arena.KINDS", {"creatures": lone_creature})
+    monkeypatch.setattr("retracker.data.arena.GROUND_SHARE", 0.0)
+    clips = arena("creatures", num_frames=12)
+    assert torch.cat([clips[index].visible for index in range(4)]).float().mean() > 0.995
+
+
+@pytest.mark.parametrize("pace", [0.5, 1.0, 2.5])
 def test_a_burst_adds_up_to_the_same_at_any_frame_rate(pace):
-    assert pulse(pace * np.arange(40), moment=9.3, duration=1.0).sum() == pytest.approx(1, abs=1e-3)
+    assert pulse(pace * np.arange(40), moment=9.3, duration=0.35).sum() == pytest.approx(1, abs=1e-3)
 
 
 def test_some_creatures_rest_and_others_never_do():

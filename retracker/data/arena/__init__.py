@@ -55,11 +55,12 @@ class Arena(Sprites):
         frames, owners = (np.stack(part) for part in zip(*drawn, strict=True))
         if scene.has_landmarks:
             birth, xy = sample_corners(scene.sprites, frames, owners, self.num_points, rng)
+        else:
+            birth, xy = sample_queries(scene, owners, self.num_points, rng)
+        if scene.has_thin_parts:
             # With a margin of ground, a point on an outline is visible however its position is rounded.
             grown = np.stack([cv2.dilate(owner, np.ones((3, 3), np.uint8)) for owner in owners])
             owners = np.where(owners == 0, grown, owners)
-        else:
-            birth, xy = sample_queries(scene, owners, self.num_points, rng)
         tracks, visible = trace(scene.sprites, owners, birth, xy)
         noise = rng.uniform(4, 14) if rng.random() < NOISY_SHARE else rng.uniform(0, 4)  # grey levels
         frames += noise * rng.standard_normal((*owners.shape, 1), dtype=np.float32)

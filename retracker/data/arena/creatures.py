@@ -7,6 +7,7 @@ from dataclasses import replace
 
 import cv2
 import numpy as np
+import torch
 from jaxtyping import Float
 
 from retracker.data.arena.scene import Angles, Look, Path, Scene, direction, oriented
@@ -17,7 +18,7 @@ CROWD = 190  # pixels: the half lengths of a clip's bodies add up to no more
 SHADOW_SHARE = 0.4  # of the clips
 REST_SHARE = 0.3  # of the bodies stand still for a while
 MEETING_SHARE = 0.4  # of the bodies run into another body
-LANDMARK_SHARE = 0.7  # of the clips have their queries on corners, the others inside the bodies
+LANDMARK_SHARE = 0.7  # of the clips favour corners for their queries, the others the insides of bodies
 NIMBLE_LENGTH = 40  # pixels: bodies up to this half length can turn and leap from one frame to the next
 SHEER = 0.49  # opacity up to which a layer hides no point
 
@@ -25,6 +26,7 @@ SHEER = 0.49  # opacity up to which a layer hides no point
 def creatures(scene: Scene) -> None:
     """Equal bodies, the smaller the more of them, on a floor with faint walls and seams."""
     rng, time = scene.rng, scene.time
+    scene.has_thin_parts = True
     scene.has_landmarks = rng.random() < LANDMARK_SHARE
     for _ in range(rng.integers(4)):
         add_seam(scene)
@@ -112,7 +114,7 @@ def dart(scene: Scene, speed: float, leap: float = 0.0) -> tuple[Path, Angles]:
         paces += burst * duration * speed * rng.uniform(0, 5)
     num_startles = rng.integers(4) if leap else 0
     for moment in rng.uniform(0, time[-1], num_startles):
-        turns += pulse(time, moment, duration=0.45) * rng.normal(0, 1.2)
+        turns += pulse(time, moment, duration=0.35) * rng.normal(0, 1.2)
         paces += pulse(time, moment + 0.7, duration=1.0) * leap * rng.uniform(0.3, 1)
     if rng.random() < REST_SHARE:
         middle, half_duration = time[-1] * rng.uniform((0, 0.1), (1, 0.3))
@@ -132,8 +134,9 @@ def dart(scene: Scene, speed: float, leap: float = 0.0) -> tuple[Path, Angles]:
 
 
 def pulse(time: Float[np.ndarray, " T"], moment: float, duration: float) -> Float[np.ndarray, " T"]:
-    """A bell curve over the frames, whose sum is about 1."""
-    return time[1] * np.exp(-0.5 * ((time - moment) / duration) ** 2) / (duration * np.sqrt(2 * np.pi))
+    """The share of a bell curve that falls to each frame."""
+    edges = np.append(time, time[-1] + time[1]) - time[1] / 2
+    return torch.special.ndtr(torch.from_numpy((edges - moment) / duration)).diff().numpy()
 
 
 def meeting(scene: Scene, path: Path, other: Path, miss: float) -> Path:

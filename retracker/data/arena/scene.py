@@ -45,6 +45,7 @@ class Scene:
         self.size = size
         self.rng = rng
         self.shutter = rng.uniform(0.0, 0.6)  # frames
+        self.has_thin_parts = False  # whether any point of a figure may come within a pixel of its outline
         self.has_landmarks = False  # whether points lie at the tips and on the outlines of its figures
         self._picture = picture
         self._pan = wander(time, 2.0, rng, 2) * (rng.random() < MOVING_SHARE)
