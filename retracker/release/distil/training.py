@@ -15,6 +15,7 @@ from retracker.training.optimisation import SOAP, onecycle
 SAVE_EVERY = {"backbone": 1000, "tracker": 50, "refiner": 100}  # steps
 REFRESH_STEPS = 25  # between two computations of SOAP's eigenvectors
 WARMUP_SHARE = 0.02  # of the steps
+MAX_WARMUP_SHARE = 0.5  # the shortest runs need a decay, too
 
 
 class Training:
@@ -59,7 +60,7 @@ class Training:
             weight.requires_grad_(name.startswith(layers))
         weights = [weight for weight in self.student.parameters() if weight.requires_grad]
         optimizer = SOAP(weights, lr=lr, betas=(0.95, 0.99), weight_decay=0.0, refresh=REFRESH_STEPS)
-        warmup_share = max(WARMUP_SHARE, min(min_warmup_steps, steps - 1) / steps)
+        warmup_share = max(WARMUP_SHARE, min(min_warmup_steps / steps, MAX_WARMUP_SHARE))
         schedule = onecycle(optimizer, steps, warmup_share, final=0.0)
         if done:
             optimizer.load_state_dict(self.state["optimizer"])
