@@ -84,7 +84,7 @@ def test_a_threshold_of_0_shows_it_all_the_same(tiny):
 def test_a_ball_that_grazes_the_border_is_not_seen_beyond_it(tiny):
     path = np.array([60.5, 22.5]) + np.arange(9)[:, None] * [14, -4]
     video = [with_balls([xy], radius=10) for xy in path]
-    assert not track(tiny, video, [[0, *path[0]]]).visible[-2:].any()
+    assert track(tiny, video, [[0, *path[0]]]).visible[:, 0].tolist() == 6 * [True] + 3 * [False]
 
 
 def test_a_ball_does_not_depend_on_its_company(tiny):
