@@ -14,7 +14,9 @@ fast_cpu: true # on x86 CPUs, track with the int16 backend
 tracking: # where it differs from the defaults of retracker/tracking/config.py
   motion: {forget_occluders: false}
   redetection: {rival_cells: 1.5, max_speed_cells: 2.0}
+  patches: {crop_at_border: true}
   turning: {forget_frames: 3, upright_bonus: 0.03, lost_probability: 0.4}
+  spots: {held_ncc: 0.97}
   dots: {enabled: true}
   visibility: {veto_odds: 3.0}
 backbone:

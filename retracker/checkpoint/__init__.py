@@ -35,7 +35,7 @@ from retracker.checkpoint.settings import with_settings
 from retracker.defaults import usual_defaults
 from retracker.models.descriptor import PRESETS, FeatureBooster, build_booster
 
-FORMAT_VERSION = 10  # of .ckpt and .safetensors files; earlier ones do not state theirs
+FORMAT_VERSION = 11  # of .ckpt and .safetensors files; earlier ones do not state theirs
 PREFIX = "net."  # what Lightning puts before the names of our net's tensors
 
 

@@ -80,12 +80,13 @@ def _align(
     rounds: int,
 ) -> tuple[Array, Array, Array, Array]:
     values, solver = patches
-    steps, weights = window
+    steps, all_weights = window
     xy, affine = start[0].copy(), start[1].copy()
     before, after = np.empty(len(xy), np.float32), np.empty(len(xy), np.float32)
-    seen = np.empty(len(weights), np.float32)
+    seen = np.empty(len(all_weights), np.float32)
     change = np.empty(7, np.float32)
     for n in range(len(xy)):
+        weights = _weights_in_use(all_weights, solver[n, 6])
         _read_patch(image, xy[n], affine[n], steps, seen)
         before[n] = _ncc(seen, values[n], weights)
         for _ in range(rounds):
@@ -95,6 +96,18 @@ def _align(
             _read_patch(image, xy[n], affine[n], steps, seen)
         after[n] = _ncc(seen, values[n], weights) if rounds else before[n]
     return xy, affine, before, after
+
+
+@inline
+def _weights_in_use(weights: Array, coefficients: Array) -> Array:
+    """The weights, shared among the pixels whose ``coefficients`` are not zero."""
+    ignored = 0
+    for p in range(len(weights)):
+        ignored += coefficients[p] == 0
+    if ignored == 0:
+        return weights
+    kept = weights * (coefficients != 0)
+    return kept / max(kept.sum(), np.float32(1e-12))
 
 
 @inline

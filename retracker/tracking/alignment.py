@@ -19,6 +19,7 @@ from retracker.geometry.coords import constant
 from retracker.tracking import ops
 from retracker.tracking.config import AlignmentConfig
 from retracker.tracking.ops import PatchWindow, StepLimits, determinant
+from retracker.tracking.queries import inside
 from retracker.types import TensorStruct
 
 RADIUS = 11  # pixels: patches are 23 x 23
@@ -57,7 +58,8 @@ class Patches(TensorStruct):
     """
 
     values: Float[Tensor, "N P"]  # grey, without their weighted mean
-    # From grey values to a shift, an affine change (both times the gain), and the gain.
+    # From grey values to a shift, an affine change (both times the gain), and the gain. Pixels that were
+    # cropped have zeros here, and do not count in the correlation either.
     solver: Float[Tensor, "N 7 P"]
 
 
@@ -66,8 +68,8 @@ def grey(image: UInt8[Tensor, "3 H W"]) -> Grey:
     return ops.blur(ops.luma(image, LUMA), BLUR, round(3 * BLUR))
 
 
-def extract_patches(image: Grey, points: Float[Tensor, "N 2"]) -> Patches:
-    """The patches around points of an image's ``grey`` values."""
+def extract_patches(image: Grey, points: Float[Tensor, "N 2"], *, crop: bool = False) -> Patches:
+    """The patches around points of an image's ``grey`` values. Without ``crop`` its border repeats."""
     window = patch_window(image.device)
     padded = F.pad(image[None], (1, 1, 1, 1), mode="replicate")[0]
     gradient_x = (padded[1:-1, 2:] - padded[1:-1, :-2]) / 2
@@ -80,8 +82,9 @@ def extract_patches(image: Grey, points: Float[Tensor, "N 2"]) -> Patches:
     samples = torch.stack(
         [ops.read_patches(x, points, upright, window) for x in (image, gradient_x, gradient_y)]
     )
+    weights = weights_inside(image, points, window) if crop else window.weights.expand(len(points), -1)
     with torch.autocast(image.device.type, enabled=False):  # half precision cannot tell a tenth of a pixel
-        first, *others = (solve(some, window) for some in samples.split(at_once, dim=1))
+        first, *others = map(solve, samples.split(at_once, dim=1), weights.split(at_once))
     return first.map(lambda *parts: torch.cat(parts)[:count], *others)
 
 
@@ -120,14 +123,24 @@ def patch_ncc(
     return ncc
 
 
-def solve(samples: Float[Tensor, "3 n P"], window: PatchWindow) -> Patches:
+def weights_inside(image: Grey, points: Float[Tensor, "N 2"], window: PatchWindow) -> Float[Tensor, "N P"]:
+    """The window's weights around each point, shared among the pixels that lie in the image."""
+    height, width = image.shape
+    pixels = points[:, None] + window.steps.T
+    is_inside = inside(pixels.flatten(0, 1), (height, width)).view(len(points), -1)
+    return F.normalize(window.weights * is_inside, p=1)
+
+
+def solve(samples: Float[Tensor, "3 n P"], weights: Float[Tensor, "n P"]) -> Patches:
     """Solve the normal equations of some patches once, for whatever image they will be aligned with."""
     values, gradient_x, gradient_y = samples
-    x, y = window.steps
+    x, y = patch_window(samples.device).steps
     moves = [gradient_x, gradient_y, gradient_x * x, gradient_x * y, gradient_y * x, gradient_y * y]
     columns = torch.stack([*moves, values], dim=-2)  # n 7 P
-    columns = columns - (columns * window.weights).sum(-1, keepdim=True)  # damping must not pull on the mean
-    weighted = columns * window.weights
+    columns = columns - (columns * weights[:, None]).sum(
+        -1, keepdim=True
+    )  # or damping would pull on the mean
+    weighted = columns * weights[:, None]
     normal = weighted @ columns.mT
     damping = normal.diagonal(dim1=-2, dim2=-1) * DAMPING + 1e-6
     # Damped equations have a solution; ``solve`` would wait for a GPU to say so.

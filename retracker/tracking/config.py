@@ -110,6 +110,9 @@ class PatchConfig:
     motion_start_ratio: Amount = 3.0
     # Share of its first area below which a patch covers too few pixels to be precise, and is renewed.
     renew_area: Amount = 0.5
+    # Leave out the part of a query's patch that lies beyond the frame, and renew no patch there. Otherwise
+    # the border repeats, and the patch stops fitting when its point moves inwards.
+    crop_at_border: bool = False
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -179,6 +182,9 @@ class SpotConfig:
     # The same share, by which the ground around it may change. Beyond it the spot is part of something
     # larger, which the network follows better.
     max_ground_change: Amount = 0.15
+    # NCC above which a patch still holds its spot, however the spot's place has changed: under zoom and
+    # parallax the ground does not move with the camera. None: patches have no say.
+    held_ncc: NCC | None = None
     # Share of a spot's contrast from which it counts as present at a place.
     min_presence: Amount = 0.35
     # The spotter's probability above which it has found its spot.

@@ -90,9 +90,11 @@ def align_patches(  # noqa: PLR0913 -- the patches (2), the image, the start (2)
     """Inverse compositional Gauss-Newton steps (Baker & Matthews 2004) of patches in an image.
 
     Returns where they end, their affine maps, and their normalised cross-correlation before and after.
+    Pixels that the solver ignores do not count in that.
     """
+    weights = F.normalize(window.weights * (solver[:, 6] != 0), p=1)
     seen = read_patches(image, xy, affine, window)
-    before = cross_correlation(seen, values, window.weights)
+    before = cross_correlation(seen, values, weights)
     for _ in range(rounds):
         # The patch would have to move by this change to look as the image does, so the image moves back.
         change = (solver * seen[:, None]).sum(-1)
@@ -102,7 +104,7 @@ def align_patches(  # noqa: PLR0913 -- the patches (2), the image, the start (2)
         affine = (affine[..., None] * inverse(torch.eye(2, device=xy.device) + turn)[:, None]).sum(-2)
         xy = xy - (affine * shift[:, None]).sum(-1)
         seen = read_patches(image, xy, affine, window)
-    return xy, affine, before, cross_correlation(seen, values, window.weights)
+    return xy, affine, before, cross_correlation(seen, values, weights)
 
 
 @operator
@@ -306,7 +308,7 @@ def mirrored_indices(length: int, border: int, device: torch.device) -> Int[Tens
 
 
 def cross_correlation(
-    seen: Float[Tensor, "N P"], centred: Float[Tensor, "N P"], weights: Float[Tensor, " P"]
+    seen: Float[Tensor, "N P"], centred: Float[Tensor, "N P"], weights: Float[Tensor, "N P"]
 ) -> Float[Tensor, " N"]:
     """Weighted and normalised, from -1 to 1; ``centred`` has a weighted mean of zero."""
     seen = seen - (weights * seen).sum(-1, keepdim=True)

@@ -12,6 +12,7 @@ from jaxtyping import Bool, Float
 from torch import Tensor
 
 from retracker.tracking.alignment import (
+    RADIUS,
     PatchAlignment,
     Patches,
     align_patches,
@@ -20,12 +21,15 @@ from retracker.tracking.alignment import (
 )
 from retracker.tracking.config import PatchConfig, TrackingConfig
 from retracker.tracking.ops import determinant
+from retracker.tracking.queries import inside
 from retracker.tracking.selection import Selection, select
 from retracker.tracking.state import Births, GreyLevel, PatchState, PatchTracks
 from retracker.types import FramePrediction, TrackState, where
 
 
-def admit(state: PatchState | None, levels: Sequence[GreyLevel], births: Births) -> PatchState | None:
+def admit(
+    state: PatchState | None, levels: Sequence[GreyLevel], births: Births, config: PatchConfig
+) -> PatchState | None:
     """Take the patches around new points."""
     if not levels or not len(births.slots):
         return state
@@ -33,7 +37,7 @@ def admit(state: PatchState | None, levels: Sequence[GreyLevel], births: Births)
     if state is None:
         state = PatchState(levels=(), tracks=tracks)
     state = replace(state, tracks=where(births.born, tracks, state.tracks))
-    return take_patches(state, levels, births.xy, Selection(births.born, births.slots))
+    return take_patches(state, levels, births.xy, Selection(births.born, births.slots), config)
 
 
 def align(
@@ -75,8 +79,14 @@ def renew(
     """Take new patches where the old ones are certain, but have shrunk too far."""
     if state is None:
         return state
-    shrunk = select(is_certain(aligned, config) & (determinant(aligned.affine) < config.renew_area))
-    return state if shrunk.is_empty else take_patches(state, levels, aligned.xy, shrunk)
+    is_due = is_certain(aligned, config) & (determinant(aligned.affine) < config.renew_area)
+    if config.crop_at_border and levels:
+        # A patch that leaves the frame is squeezed and shifted. A new one would keep that error.
+        grey, scale = levels[0]
+        height, width = grey.shape
+        is_due = is_due & inside(aligned.xy * scale - RADIUS, (height - 2 * RADIUS, width - 2 * RADIUS))
+    shrunk = select(is_due)
+    return state if shrunk.is_empty else take_patches(state, levels, aligned.xy, shrunk, config)
 
 
 def correct(network: TrackState, prediction: FramePrediction, aligned: PatchAlignment) -> TrackState:
@@ -176,10 +186,16 @@ def followed(last: PatchTracks, aligned: PatchAlignment, born: Bool[Tensor, " N"
 
 
 def take_patches(
-    state: PatchState, levels: Sequence[GreyLevel], xy: Float[Tensor, "N 2"], chosen: Selection
+    state: PatchState,
+    levels: Sequence[GreyLevel],
+    xy: Float[Tensor, "N 2"],
+    chosen: Selection,
+    config: PatchConfig,
 ) -> PatchState:
     """From this frame on, compare the chosen points with what lies around ``xy`` in it."""
-    fresh = [extract_patches(grey, chosen.take(xy) * scale) for grey, scale in levels]
+    fresh = [
+        extract_patches(grey, chosen.take(xy) * scale, crop=config.crop_at_border) for grey, scale in levels
+    ]
     empty = (patches.map(lambda x: x.new_zeros(len(xy), *x.shape[1:])) for patches in fresh)
     templates = tuple(old.map(chosen.put, new) for old, new in zip(state.levels or empty, fresh, strict=True))
     affine = torch.where(chosen.mask[:, None, None], torch.eye(2, device=xy.device), state.tracks.affine)

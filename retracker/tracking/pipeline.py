@@ -28,13 +28,13 @@ def step(
     )
 
     # 3. Patches: align the grey values around each query; where they fit, tracking goes on from there.
-    templates = patches.admit(state.patches, frame.grey_levels, births)
+    templates = patches.admit(state.patches, frame.grey_levels, births, config.patches)
     aligned, templates = patches.align(templates, frame.grey_levels, prediction, births.born, config)
     templates = patches.renew(templates, frame.grey_levels, aligned, config.patches)
     confidence = visibility.confidence_before_verifier(prediction, aligned, config)
 
     # 4. Spots: follow small things that have left network and patch behind, and take both along.
-    sighting, small = spots.follow(net, frame, state.spots, aligned.xy, confidence, births, config.spots)
+    sighting, small = spots.follow(net, frame, state.spots, aligned, confidence, births, config.spots)
     if sighting is not None:
         aligned, templates = patches.release(templates, aligned, sighting.xy, sighting.is_elsewhere)
         confidence = visibility.confidence_before_verifier(prediction, aligned, config)

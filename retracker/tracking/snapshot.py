@@ -29,7 +29,7 @@ from retracker.types import TensorStruct
 
 # 8 lacks the origin of spots; 7 also dots; 6 also checksum; 5 also config, and has tensors for all slots;
 # 4 also lacks layers, verifier_state and previous; 3 also patch_tracks.
-SNAPSHOT_VERSION = 10
+SNAPSHOT_VERSION = 11
 OLDEST_VERSION = 3
 FIRST_WITH_CHECKSUM = 7
 SNAPSHOT_KEYS = {"version", "weights", "settings", "size", "next_id", "born", "groups"}

@@ -18,6 +18,7 @@ from retracker.geometry.coords import patch_offsets, scale_factors
 from retracker.models.spotter import Spotter, SpotWindow, coasted
 from retracker.models.tracker import ReTracker
 from retracker.tracking import departures, spot_windows
+from retracker.tracking.alignment import PatchAlignment
 from retracker.tracking.config import SpotConfig
 from retracker.tracking.queries import inside
 from retracker.tracking.selection import Selection, batches, select, wait_for_slots
@@ -61,7 +62,7 @@ def follow(
     net: ReTracker,
     frame: EncodedFrame,
     state: Spots | None,
-    tracked: Float[Tensor, "N 2"],
+    tracked: PatchAlignment,
     confidence: Float[Tensor, " N"],
     births: Births,
     config: SpotConfig,
@@ -69,8 +70,8 @@ def follow(
     """Check where network and patches have ``tracked`` the spots that move. None: none was looked at."""
     if net.spotter is None or frame.colours is None or not config.enabled:
         return None, None
-    scale = scale_factors(frame.net_size, (frame.colours.shape[0], frame.colours.shape[1]), tracked.device)
-    xy = tracked * scale
+    scale = scale_factors(frame.net_size, (frame.colours.shape[0], frame.colours.shape[1]), tracked.xy.device)
+    xy = tracked.xy * scale
     camera = torch.zeros_like(scale) if frame.flow is None else spot_windows.camera_motion(frame.flow) * scale
     if state is not None and state.origin is not None:
         state = replace(state, origin=replace(state.origin, xy=state.origin.xy + camera))
@@ -90,7 +91,7 @@ def follow(
 
     frames = FramePair(frame.previous_colours, frame.colours, camera)
     left_behind = spot_windows.change(frames, state.xy, state.looks)
-    has_moved = has_left(frames, state, left_behind, is_spot, config)
+    has_moved = has_left(frames, state, left_behind, is_spot & ~is_held(tracked, config), config)
     moving = select(has_moved | (is_spot & (state.leads | state.is_moving | is_vacated)))
     if moving.is_empty:
         return None, with_network
@@ -150,6 +151,13 @@ def with_courses(state: Spots, chosen: Selection, spots: Spots) -> Spots:
         leads=chosen.put(state.leads, spots.leads),
         missing=chosen.put(state.missing, spots.missing),
     )
+
+
+def is_held(patches: PatchAlignment, config: SpotConfig) -> Bool[Tensor, " N"]:
+    """Which patches fit so well that nothing has left them."""
+    if config.held_ncc is None:
+        return torch.zeros_like(patches.accepted)
+    return patches.accepted & (patches.ncc > config.held_ncc)
 
 
 def has_left(

@@ -61,9 +61,9 @@ def test_a_later_format_is_refused_by_its_version(tiny, tmp_path):
     save_safetensors(tiny, tiny.config, tmp_path / "net.safetensors")
     with safe_open(tmp_path / "net.safetensors", framework="pt") as file:
         metadata = file.metadata()
-    assert json.loads(metadata["format_version"]) == FORMAT_VERSION == 10
-    save_file({}, tmp_path / "later.safetensors", metadata | {"format_version": "11"})
-    with pytest.raises(ValueError, match="version 11, and this ReTracker reads 1 to 10"):
+    assert json.loads(metadata["format_version"]) == FORMAT_VERSION == 11
+    save_file({}, tmp_path / "later.safetensors", metadata | {"format_version": "12"})
+    with pytest.raises(ValueError, match="version 12, and this ReTracker reads 1 to 11"):
         load(tmp_path / "later.safetensors")
 
 
@@ -120,6 +120,15 @@ def test_weights_of_version_7_follow_no_dots(tiny, tmp_path):
     metadata = {"format": "retracker", "format_version": "7", "config": json.dumps(config)}
     save_file(tensors, tmp_path / "older.safetensors", metadata)
     assert load(tmp_path / "older.safetensors").tracking == tiny.tracking.override({"dots.enabled": False})
+
+
+def test_weights_of_version_10_neither_crop_patches_nor_hold_spots(tiny, tmp_path):
+    config, tensors = read_weights("tiny")
+    del config["tracking"]["patches"]["crop_at_border"], config["tracking"]["spots"]["held_ncc"]
+    metadata = {"format": "retracker", "format_version": "10", "config": json.dumps(config)}
+    save_file(tensors, tmp_path / "older.safetensors", metadata)
+    expected = tiny.tracking.override({"patches.crop_at_border": False, "spots.held_ncc": None})
+    assert load(tmp_path / "older.safetensors").tracking == expected
 
 
 def test_weights_of_version_9_forget_occluders(tmp_path):

@@ -71,6 +71,16 @@ def test_it_does_not_stay_on_an_equal_mark_that_it_passes(tiny):
     assert is_right(follow(tiny, THROW, marks=[THROW[3] + [-12, -10]]), THROW).all()
 
 
+def test_marks_on_the_ground_keep_their_points_under_zoom(tiny):
+    marks = np.array([[60.5, 60.5], [400.5, 80.5], [90.5, 270.5], [420.5, 260.5], [300.5, 40.5]])
+    image = with_balls(marks, radius=3)
+    zooms = [cv2.getRotationMatrix2D((240, 160), 0, 0.95**t) for t in range(24)]
+    video = [cv2.warpAffine(image, zoom, (480, 320), borderMode=cv2.BORDER_REFLECT) for zoom in zooms]
+    expected = np.concatenate([cv2.transform(marks[None] - 0.5, zoom) + 0.5 for zoom in zooms])
+    result = track(tiny, video, [[0, x, y] for x, y in marks])
+    np.testing.assert_allclose(result.tracks, expected, atol=1)
+
+
 def test_a_ball_that_has_vanished_is_hidden(tiny):
     video = [with_balls([xy]) for xy in THROW[:3]] + [GROUND] * 3
     assert not track(tiny, video, [[0, *THROW[0]]]).visible[3:].any()
