@@ -86,7 +86,7 @@ def _align(
     seen = np.empty(len(all_weights), np.float32)
     change = np.empty(7, np.float32)
     for n in range(len(xy)):
-        weights = _weights_in_use(all_weights, solver[n, 6])
+        weights = _weights_in_use(all_weights, solver[n, 6])  # the gain's row
         _read_patch(image, xy[n], affine[n], steps, seen)
         before[n] = _ncc(seen, values[n], weights)
         for _ in range(rounds):

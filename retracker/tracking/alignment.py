@@ -59,7 +59,7 @@ class Patches(TensorStruct):
 
     values: Float[Tensor, "N P"]  # grey, without their weighted mean
     # From grey values to a shift, an affine change (both times the gain), and the gain. Pixels that were
-    # cropped have zeros here, and do not count in the correlation either.
+    # cropped have zeros here, and do not count in the correlation either. A flat patch may have some, too.
     solver: Float[Tensor, "N 7 P"]
 
 
@@ -137,9 +137,8 @@ def solve(samples: Float[Tensor, "3 n P"], weights: Float[Tensor, "n P"]) -> Pat
     x, y = patch_window(samples.device).steps
     moves = [gradient_x, gradient_y, gradient_x * x, gradient_x * y, gradient_y * x, gradient_y * y]
     columns = torch.stack([*moves, values], dim=-2)  # n 7 P
-    columns = columns - (columns * weights[:, None]).sum(
-        -1, keepdim=True
-    )  # or damping would pull on the mean
+    # Damping must not pull on the mean.
+    columns = columns - (columns * weights[:, None]).sum(-1, keepdim=True)
     weighted = columns * weights[:, None]
     normal = weighted @ columns.mT
     damping = normal.diagonal(dim1=-2, dim2=-1) * DAMPING + 1e-6

@@ -182,8 +182,8 @@ class SpotConfig:
     # The same share, by which the ground around it may change. Beyond it the spot is part of something
     # larger, which the network follows better.
     max_ground_change: Amount = 0.15
-    # NCC above which a patch still holds its spot, however the spot's place has changed: under zoom and
-    # parallax the ground does not move with the camera. None: patches have no say.
+    # NCC above which a patch still holds a resting spot, though its place has changed since the last frame:
+    # under zoom and parallax the ground does not move with the camera. None: patches have no say.
     held_ncc: NCC | None = None
     # Share of a spot's contrast from which it counts as present at a place.
     min_presence: Amount = 0.35

@@ -90,7 +90,7 @@ def align_patches(  # noqa: PLR0913 -- the patches (2), the image, the start (2)
     """Inverse compositional Gauss-Newton steps (Baker & Matthews 2004) of patches in an image.
 
     Returns where they end, their affine maps, and their normalised cross-correlation before and after.
-    Pixels that the solver ignores do not count in that.
+    Pixels with a zero in the solver's last row, that of the gain, do not count in the correlation.
     """
     weights = F.normalize(window.weights * (solver[:, 6] != 0), p=1)
     seen = read_patches(image, xy, affine, window)

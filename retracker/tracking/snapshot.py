@@ -27,7 +27,8 @@ from retracker.tracking.groups import SLOT_STEP, PointGroup
 from retracker.tracking.state import GroupState, PatchTracks
 from retracker.types import TensorStruct
 
-# 8 lacks the origin of spots; 7 also dots; 6 also checksum; 5 also config, and has tensors for all slots;
+# 10 and 9 lack some settings in config;
+# 8 also the origin of spots; 7 also dots; 6 also checksum; 5 also config, and has tensors for all slots;
 # 4 also lacks layers, verifier_state and previous; 3 also patch_tracks.
 SNAPSHOT_VERSION = 11
 OLDEST_VERSION = 3

@@ -43,6 +43,7 @@ class Sighting(TensorStruct):
     is_elsewhere: Bool[Tensor, " N"]  # at ``xy``
     probability: Float[Tensor, " N"]  # that the spot is at ``xy``; 0 where it was not looked for or not found
     is_found: Bool[Tensor, " N"]  # that probability is high enough to call the point visible
+    is_paused: Bool[Tensor, " N"]  # it is fast, and yet its place is unchanged: the video repeats a frame
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -91,7 +92,7 @@ def follow(
 
     frames = FramePair(frame.previous_colours, frame.colours, camera)
     left_behind = spot_windows.change(frames, state.xy, state.looks)
-    has_moved = has_left(frames, state, left_behind, is_spot & ~is_held(tracked, config), config)
+    has_moved = has_left(frames, state, left_behind, is_spot & ~is_intact(tracked, config), config)
     moving = select(has_moved | (is_spot & (state.leads | state.is_moving | is_vacated)))
     if moving.is_empty:
         return None, with_network
@@ -103,6 +104,7 @@ def follow(
     spots = chase(
         net.spotter, frames, spots, place, left_behind.map(moving.take), moving.take(moving.mask), config
     )
+    is_paused = state.is_moving & (state.missing == 0) & (left_behind.own < config.repeat_change)
     state = with_courses(with_network, moving, spots)
     probability = state.probability * moving.mask
     sighting = Sighting(
@@ -111,6 +113,7 @@ def follow(
         is_elsewhere=state.leads & (state.missing == 0),
         probability=probability,
         is_found=probability > config.found_probability,
+        is_paused=is_paused,
     )
     return sighting, state
 
@@ -153,8 +156,8 @@ def with_courses(state: Spots, chosen: Selection, spots: Spots) -> Spots:
     )
 
 
-def is_held(patches: PatchAlignment, config: SpotConfig) -> Bool[Tensor, " N"]:
-    """Which patches fit so well that nothing has left them."""
+def is_intact(patches: PatchAlignment, config: SpotConfig) -> Bool[Tensor, " N"]:
+    """Which patches fit so well that a change of their place is no sign of a spot setting out."""
     if config.held_ncc is None:
         return torch.zeros_like(patches.accepted)
     return patches.accepted & (patches.ncc > config.held_ncc)

@@ -59,7 +59,8 @@ def decide(
         # The spotter finds a point, too. Where it leads, the others speak of another place, and do not count.
         spotted = sighting.is_found & (sighting.probability > threshold)
         found = (found & ~sighting.leads) | spotted | (threshold == 0)
-        vetoed = vetoed & ~sighting.leads
+        # The verifier would take a repeated frame for a point that has stayed behind.
+        vetoed = vetoed & ~(sighting.leads | (spotted & sighting.is_paused))
         xy = torch.where(sighting.is_elsewhere[:, None], sighting.xy, xy)
         confidence = torch.where(sighting.leads, LEAST_CONFIDENCE, confidence).maximum(sighting.probability)
     if verdict is not None:

@@ -8,7 +8,7 @@ from skimage import data
 
 from retracker import OnlineTracker, load, track
 from retracker.cpu.accelerate import tracking_kernels
-from retracker.tracking.alignment import PatchAlignment, extract_patches, grey, patch_ncc
+from retracker.tracking.alignment import PatchAlignment, align_patches, extract_patches, grey, patch_ncc
 from retracker.tracking.config import PatchConfig
 from retracker.tracking.patches import renew
 from retracker.tracking.state import PatchState, PatchTracks
@@ -34,6 +34,16 @@ def test_a_patch_that_is_cropped_to_nothing_fits_nowhere(backend):
         assert not patch_ncc(patches, GREY, AT_BORDER, UPRIGHT).any()
 
 
+@pytest.mark.parametrize("backend", [nullcontext, tracking_kernels])
+def test_a_cropped_patch_is_aligned_to_its_true_place(backend):
+    truth = AT_BORDER + torch.tensor([160, 0])
+    zeros = torch.zeros(len(truth))
+    start = PatchAlignment(xy=truth + 0.7, affine=UPRIGHT, accepted=zeros.bool(), ncc=zeros)
+    with backend():
+        aligned = align_patches(extract_patches(GREY[:, 160:], AT_BORDER, crop=True), GREY, start)
+    assert (aligned.xy - truth).norm(dim=-1).median() < 0.02
+
+
 def test_points_that_a_pan_takes_inwards_stay_precise():
     video = torch.stack([PHOTO[:, :384, left : left + 320] for left in range(160, 135, -4)])
     result = track(load("tiny"), video, torch.nn.functional.pad(AT_BORDER, (1, 0)))
@@ -41,12 +51,17 @@ def test_points_that_a_pan_takes_inwards_stay_precise():
     assert error.norm(dim=-1).median() < 0.12  # uncropped: 0.29
 
 
-@pytest.mark.parametrize(("x", "is_renewed"), [(5.0, False), (12.0, True), (500.0, True), (507.0, False)])
-def test_a_shrunk_patch_is_renewed_only_clear_of_the_border(x, is_renewed):
-    xy = torch.tensor([[x, 200.0]])
+@pytest.mark.parametrize(
+    ("x", "y", "is_renewed"),
+    [(5, 99, False), (12, 12, True), (500, 288, True), (507, 99, False), (99, 295, False)],
+)
+def test_a_shrunk_patch_is_renewed_only_clear_of_the_border(x, y, is_renewed):
+    xy = torch.tensor([[x, y]]) / 2
     state = PatchState(levels=(extract_patches(GREY, AT_BORDER[:1]),), tracks=PatchTracks.resting(xy))
     shrunk = PatchAlignment(xy=xy, affine=UPRIGHT[:1] / 2, accepted=torch.tensor([True]), ncc=torch.ones(1))
-    after = renew(state, [(GREY, torch.ones(2))], shrunk, PatchConfig(follow=True, crop_at_border=True))
+    after = renew(
+        state, [(GREY[:300], torch.full((2,), 2.0))], shrunk, PatchConfig(follow=True, crop_at_border=True)
+    )
     assert torch.equal(after.levels[0].values, state.levels[0].values) != is_renewed
 
 

@@ -62,8 +62,9 @@ def test_the_network_alone_loses_it(tiny):
     assert not is_right(follow(tiny, THROW, config={"spots.enabled": False}), THROW).all()
 
 
-def test_it_is_followed_through_repeated_frames(tiny):
-    path = THROW[[0, 1, 2, 2, 3, 4, 4, 5]]
+@pytest.mark.parametrize("shift", [(0, 0), (30, -45), (60, 40), (90, -90)])
+def test_it_is_followed_through_repeated_frames(tiny, shift):
+    path = THROW[[0, 1, 2, 2, 3, 4, 4, 5]] + shift
     assert is_right(follow(tiny, path), path).all()
 
 
