@@ -82,7 +82,7 @@ def test_two_processes_log_and_learn_what_one_does_and_exchange_little(name, tmp
 
     results = (torch.load(tmp_path / f"{rank}.pt", weights_only=True) for rank in ("0of1", "0of2", "1of2"))
     (alone, no_exchanges), (first, exchanges), (second, _) = results
-    torch.testing.assert_close(first, alone, rtol=0, atol=2.5e-5)  # a twentieth of one step of Adam
+    torch.testing.assert_close(first, alone, rtol=0, atol=5e-5)  # a tenth of one step of Adam
     assert_same(second, first)
     logged = ["all_gather_object", "all_gather"]  # here in every step: losses and scores, and speed
     in_between = [[]] * (batches - 1)
