@@ -104,7 +104,7 @@ def follow(
     spots = chase(
         net.spotter, frames, spots, place, left_behind.map(moving.take), moving.take(moving.mask), config
     )
-    is_paused = state.is_moving & (state.missing == 0) & (left_behind.own < config.repeat_change)
+    is_paused = state.is_moving & is_unchanged(state, left_behind, config)
     state = with_courses(with_network, moving, spots)
     probability = state.probability * moving.mask
     sighting = Sighting(
@@ -157,10 +157,15 @@ def with_courses(state: Spots, chosen: Selection, spots: Spots) -> Spots:
 
 
 def is_intact(patches: PatchAlignment, config: SpotConfig) -> Bool[Tensor, " N"]:
-    """Which patches fit so well that a change of their place is no sign of a spot setting out."""
+    """Which patches fit so well that their spots must still be in them."""
     if config.held_ncc is None:
         return torch.zeros_like(patches.accepted)
     return patches.accepted & (patches.ncc > config.held_ncc)
+
+
+def is_unchanged(spots: Spots, left_behind: Change, config: SpotConfig) -> Bool[Tensor, " N"]:
+    """Which spots were seen in the last frame, at a place that looks the same in this one."""
+    return (spots.missing == 0) & (left_behind.own < config.repeat_change)
 
 
 def has_left(
@@ -266,7 +271,7 @@ def search(
     """
     if select(wanted).is_empty:
         return replace(spots, missing=spots.missing + 1)
-    has_stayed = wanted & (spots.missing == 0) & (left_behind.own < config.repeat_change) & ~is_gone
+    has_stayed = wanted & is_unchanged(spots, left_behind, config) & ~is_gone
     start = spots.xy + frames.camera
     patience = torch.where(spots.is_moving, config.patience, config.patience_at_rest)
     is_sought = wanted & ~has_stayed & (spots.missing <= patience)
