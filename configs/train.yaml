@@ -2,6 +2,7 @@
 defaults:
   - _self_
   - model: tiny
+  - tracking: full
   - module: default
   - loss@module.loss: tracking
   - optim@module.optimisation: adamw

@@ -44,7 +44,7 @@ from retracker.checkpoint import (
 from retracker.checkpoint.building import is_tracker
 from retracker.checkpoint.pretrained import external_parts
 from retracker.checkpoint.registers import as_trained, with_variant_of_pretrained
-from retracker.checkpoint.settings import config_to_train
+from retracker.checkpoint.settings import config_to_train, with_preset
 from retracker.commands.shell import memory_advice, out_of_memory
 from retracker.configuration import RunFailed, compose_config, dotted, run_command, to_dict
 from retracker.data.datamodule import FeatureDataModule, StreamModule
@@ -206,6 +206,8 @@ def configure_net(cfg: DictConfig, *, fresh: bool, resume: str | None) -> dict:
         stored, _ = read_weights(str(cfg.ckpt))
     elif fresh:
         model = with_variant_of_pretrained(model, cfg.pretrained, Path(cfg.paths.cache_dir))
+    if not stored and "tracking" in cfg:  # the saved configurations of 0.3.0 have no preset
+        model = with_preset(model, to_dict(cfg.tracking))
     return config_to_train(model, stored)
 
 

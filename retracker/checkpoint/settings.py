@@ -35,6 +35,15 @@ def with_settings(config: Mapping, changes: Overrides = None) -> dict:
     return config | {"tracking": complete_settings(settings)}
 
 
+def with_preset(model: Mapping, preset: Mapping) -> dict:
+    """The configuration of a new network, completed by a preset of ``configs/tracking``."""
+    if not is_tracker(model):
+        return dict(model)
+    layers = {part: switches | model[part] for part, switches in preset["layers"].items()}
+    settings = dict(flatten(preset["settings"])) | dict(flatten(model.get("tracking")))
+    return dict(model) | layers | {"tracking": settings}
+
+
 def with_fitted_parts_of(model: Mapping, stored: Mapping) -> dict:
     """A configuration without the fitted parts or cues that the weights lack: training makes none."""
     parts = ("steerer", "spotter", "lookout")
