@@ -5,7 +5,7 @@ import os
 from types import MappingProxyType
 from typing import TYPE_CHECKING
 
-from retracker import moved
+from retracker.legacy import moved
 
 if TYPE_CHECKING:
     from retracker.checkpoint import load
@@ -15,7 +15,7 @@ if TYPE_CHECKING:
     from retracker.media.units import Axes, Scale
     from retracker.results import TrackResult, read_tracks
     from retracker.results.measuring import measure
-    from retracker.tracking.config import TrackingConfig
+    from retracker.stages.config import TrackingConfig
     from retracker.tracking.cotracker import CoTrackerOnlinePredictor, CoTrackerPredictor
     from retracker.tracking.online import OnlineTracker
     from retracker.tracking.queries import Dense, Grid, Mask
@@ -67,7 +67,7 @@ _HOMES = MappingProxyType(
         "Reason": "retracker.types",
         "Scale": "retracker.media.units",
         "TrackResult": "retracker.results",
-        "TrackingConfig": "retracker.tracking.config",
+        "TrackingConfig": "retracker.stages.config",
         "check": "retracker.tracking.video",
         "correct": "retracker.tracking.video",
         "load": "retracker.checkpoint",

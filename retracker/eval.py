@@ -40,8 +40,8 @@ from retracker.commands.shell import INTERRUPTED, progress_bar, say
 from retracker.configuration import EVERY, MISTAKES, compose_config, one_line, run_command, to_dict
 from retracker.data.storage import Storage
 from retracker.media.files import write_text
+from retracker.stages.config import TrackingConfig
 from retracker.tracking.checks import check_probability
-from retracker.tracking.config import TrackingConfig
 
 TIMEOUT = timedelta(days=7)  # one process may have all the long videos
 TABLE_WIDTH = 120  # columns, where standard output is a file

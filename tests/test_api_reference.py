@@ -6,7 +6,7 @@ from pathlib import Path
 import api_reference
 
 import retracker
-from retracker.tracking.config import SETTINGS
+from retracker.stages.config import SETTINGS
 
 EXAMPLE = '''
 STEPS = 2

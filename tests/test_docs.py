@@ -14,7 +14,7 @@ import pytest
 from retracker.__main__ import COMMANDS
 from retracker.commands.arguments import PARSE
 from retracker.configuration import compose_config
-from retracker.tracking.config import SETTINGS, TrackingConfig
+from retracker.stages.config import SETTINGS, TrackingConfig
 
 ROOT = Path(__file__).parents[1]
 PAGES = [

@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 
 import retracker
-from retracker.moved import MOVED, MOVED_NAMES, homes_of
+from retracker.legacy.moved import MOVED, MOVED_NAMES, homes_of
 
 PACKAGE = Path(retracker.__file__).parent
 FILES = sorted(PACKAGE.rglob("*.py"))
@@ -24,8 +24,8 @@ OUTSIDE |= {"tempfile", "urllib"}
 # They may import everything; no room imports them.
 DOORS = {"commands", "configuration", "train", "eval", "__init__", "__main__"}
 ROOMS = {path.relative_to(PACKAGE).parts[0].removesuffix(".py") for path in FILES}
-SETTINGS = "retracker.tracking.config."  # plain numbers that import nothing: every room may read them
-LAZY = {"retracker", "retracker.__main__", "retracker.moved"}  # they import the others only on demand
+SETTINGS = "retracker.stages.config."  # plain numbers that import nothing: every room may read them
+LAZY = {"retracker", "retracker.__main__", "retracker.legacy.moved"}  # they import the others only on demand
 FILE_LINES = 600
 FUNCTION_LINES = 60  # aim at 40
 DEFINITIONS = (ast.FunctionDef, ast.AsyncFunctionDef)

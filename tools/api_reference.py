@@ -136,7 +136,7 @@ def render_page() -> str:
         blocks.append(f"## {title}")
         for name in names:
             blocks += describe(name)
-    blocks += describe_settings(read_module("retracker.tracking.config"))
+    blocks += describe_settings(read_module("retracker.stages.config"))
     return "\n\n".join(block for block in blocks if block) + "\n"
 
 

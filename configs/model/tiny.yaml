@@ -5,7 +5,7 @@ defaults:
   - /descriptor@descriptor: none
   - _self_
 
-_target_: retracker.models.tracker.ReTracker
+_target_: retracker.stages.tracker.ReTracker
 image_size: 256
 follow_patches: true # patches that refine positions follow zoom and rotation
 motion_layers: true # hidden points move with the surface they lie on
@@ -26,7 +26,7 @@ coarse:
   backend: full
   position: rope # rotary position encoding; sine: added to the features, as in LoFTR
 choice:
-  _target_: retracker.models.tracker.Choice
+  _target_: retracker.models.network.Choice
   sure: 0.5
   far_cells: 1.5
   random_share: 0.2

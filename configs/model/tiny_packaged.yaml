@@ -35,16 +35,16 @@ refiner:
   iterations: [1, 2, 1]
   peaks: true # the refiner also sees where each correlation map peaks
 verifier: # frozen in training; `retracker weights verifier` trains it
-  _target_: retracker.models.verifier.Verifier
+  _target_: retracker.stages.verifier.net.Verifier
   dim: 48
   cues: true # it also hears of look-alikes, spots and turning
 steerer: # likewise; `retracker weights steerer` fits it to the features
-  _target_: retracker.models.steerer.Steerer
+  _target_: retracker.stages.turning.steerer.Steerer
   channels: [64, 64, 16, 64] # of the backbone's levels, and of the coarse matcher
   num_angles: 16
 spotter: # likewise; `retracker weights spotter`
-  _target_: retracker.models.spotter.Spotter
+  _target_: retracker.stages.small_objects.spotter.Spotter
   dim: 16
 lookout: # likewise; `retracker weights lookout`
-  _target_: retracker.models.lookout.Lookout
+  _target_: retracker.legacy.lookout.net.Lookout
   dim: 48

@@ -16,7 +16,7 @@ from rich.text import Text
 
 from retracker.benchmarks.protocol import Benchmark, Column, Scores
 from retracker.benchmarks.runner import ALL, MethodResult
-from retracker.tracking.config import flatten
+from retracker.stages.config import flatten
 from retracker.visualize.curves import Panel, write_curves
 
 PUBLISHED = Path(__file__).with_name("published.yaml")

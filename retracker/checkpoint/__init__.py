@@ -1,7 +1,7 @@
 """Save a net, load it again, and rebuild it from its file alone.
 
 Nothing in a checkpoint can run code: files are read with ``weights_only=True`` (or as safetensors), and only
-targets defined under ``retracker.models`` are built from the configuration they carry.
+our own models and the nets of stages are built from the configuration they carry.
 """
 
 import json
@@ -23,9 +23,6 @@ from retracker.checkpoint.files import clear_unfinished as clear_unfinished
 from retracker.checkpoint.files import committing, verify_hash
 from retracker.checkpoint.files import newest_valid as newest_valid
 from retracker.checkpoint.files import write_atomically as write_atomically
-from retracker.checkpoint.legacy import DEFAULT_ITERATIONS as DEFAULT_ITERATIONS
-from retracker.checkpoint.legacy import OPTIONAL_LAYERS as OPTIONAL_LAYERS
-from retracker.checkpoint.legacy import with_layers_of as with_layers_of
 from retracker.checkpoint.pretrained import check_fit as check_fit
 from retracker.checkpoint.pretrained import enumerate_names
 from retracker.checkpoint.pretrained import load_backbone_weights as load_backbone_weights
@@ -33,9 +30,12 @@ from retracker.checkpoint.pretrained import read_torch as read_torch
 from retracker.checkpoint.registers import as_trained
 from retracker.checkpoint.settings import with_settings
 from retracker.defaults import usual_defaults
+from retracker.legacy.checkpoints import DEFAULT_ITERATIONS as DEFAULT_ITERATIONS
+from retracker.legacy.checkpoints import OPTIONAL_LAYERS as OPTIONAL_LAYERS
+from retracker.legacy.checkpoints import with_layers_of as with_layers_of
 from retracker.models.descriptor import PRESETS, FeatureBooster, build_booster
 
-FORMAT_VERSION = 11  # of .ckpt and .safetensors files; earlier ones do not state theirs
+FORMAT_VERSION = 12  # of .ckpt and .safetensors files; earlier ones do not state theirs
 PREFIX = "net."  # what Lightning puts before the names of our net's tensors
 
 

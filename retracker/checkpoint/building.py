@@ -1,4 +1,4 @@
-"""Build a net from its configuration. Only targets defined under ``retracker.models`` can be named."""
+"""Build a net from its configuration. Only our own models, and the nets of stages, can be named."""
 
 import importlib
 import inspect
@@ -11,9 +11,10 @@ import torch
 from torch import nn
 
 from retracker.checkpoint.pretrained import enumerate_names, load_external_weights
-from retracker.tracking.config import VisibilityConfig
+from retracker.stages.visibility.settings import VisibilityConfig
 
-MODELS = "retracker.models."  # the only package that a checkpoint may name
+MODELS = "retracker.models."  # a checkpoint may name anything that is defined there,
+STAGES = ("retracker.stages.", "retracker.legacy.")  # and the classes of nets there
 # What is fitted to weights after training, and its value until then.
 UNCALIBRATED = MappingProxyType(
     {"visible_threshold": VisibilityConfig().threshold, "confidence_scale": 1.0, "confidence_shift": 0.0}
@@ -21,7 +22,7 @@ UNCALIBRATED = MappingProxyType(
 
 
 def build_net(config: Mapping, pretrained: str = "auto", cache_dir: Path | None = None) -> nn.Module:
-    """Build a net from a nested mapping in which ``_target_`` names what builds it in ``retracker.models``.
+    """Build a net from a nested mapping in which ``_target_`` names what builds it.
 
     Nested mappings with a ``_target_`` are built first, lists item by item; all else is passed on.
     What the configuration leaves open is ``fitted`` first. Parts that checkpoints do not hold get their
@@ -66,15 +67,17 @@ def fitted(config: Mapping) -> dict:
 
 def find_target(target: object, where: str) -> Callable[..., object]:
     """The class or function that a ``_target_`` names; raises ValueError unless it is one of our models'."""
-    if not (isinstance(target, str) and target.startswith(MODELS)):
-        raise ValueError(f"{where}: only parts of {MODELS[:-1]} can be built, not {target!r}")
+    if not (isinstance(target, str) and target.startswith((MODELS, *STAGES))):
+        raise ValueError(f"{where}: only parts of {MODELS[:-1]} and of stages can be built, not {target!r}")
     module_name, _, name = target.rpartition(".")
     try:
         factory = getattr(importlib.import_module(module_name), name, None)
     except ModuleNotFoundError as error:
         raise ValueError(f"{where}: there is no {target!r} (no module {error.name!r})") from error
     # Names that one of our modules merely imports (torch, os) are foreign, too.
-    if not callable(factory) or not getattr(factory, "__module__", "").startswith(MODELS):
+    is_net = isinstance(factory, type) and issubclass(factory, nn.Module)
+    homes = (MODELS, *STAGES) if is_net else (MODELS,)
+    if not callable(factory) or not getattr(factory, "__module__", "").startswith(homes):
         raise ValueError(f"{where}: there is no class {name!r} in {module_name}")
     return factory
 

@@ -3,9 +3,9 @@
 from collections.abc import Mapping
 
 from retracker.checkpoint.building import UNCALIBRATED, fitted, is_tracker
-from retracker.checkpoint.legacy import with_current_names, with_layers_of, with_pyramid_of
 from retracker.checkpoint.registers import with_variant_of_stored
-from retracker.tracking.config import (
+from retracker.legacy.checkpoints import with_current_names, with_layers_of, with_pyramid_of
+from retracker.stages.config import (
     SHORTHANDS,
     Overrides,
     TrackingConfig,

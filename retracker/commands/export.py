@@ -12,7 +12,7 @@ from retracker.commands.shell import check_folder, load_model, require_extra, sa
 from retracker.export.check import LIMIT, Clip, ClipCheck, check_graph, rendered_clips, video_clip
 from retracker.export.graph import check_size, export
 from retracker.host import FAILURE
-from retracker.models.tracker import ReTracker
+from retracker.stages.tracker import ReTracker
 
 TABLE_WIDTH = 110  # characters
 

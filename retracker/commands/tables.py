@@ -11,6 +11,7 @@ from jaxtyping import Float
 from torch import Tensor
 
 from retracker.commands.shell import parse_numbers, say
+from retracker.geometry.coords import inside
 from retracker.media.files import open_npz
 from retracker.media.labels.reading import find_labels
 from retracker.media.resizing import format_size
@@ -19,7 +20,6 @@ from retracker.media.text_tables import expected, read_number_table
 from retracker.media.track_files import NAME
 from retracker.media.units import Scale
 from retracker.results.tracked_frames import check_size
-from retracker.tracking.queries import inside
 
 COLUMNS = ("t", "x", "y")
 POSITION = ("x", "y")

@@ -37,8 +37,8 @@ from retracker.media.track_formats import TRACK_FORMATS, WITH_VIDEO, check_insta
 from retracker.media.video import UNKNOWN_FPS, VideoWriter
 from retracker.results import TrackResult
 from retracker.results.saving import save_tracks
+from retracker.stages.visibility.cuts import CutFinder
 from retracker.tracking.checks import check_probability, check_tracker
-from retracker.tracking.cuts import CutFinder
 from retracker.tracking.live import FrameGrabber
 from retracker.tracking.memory import check_room
 from retracker.tracking.queries import Dense, Grid, Layout, Mask

@@ -13,7 +13,6 @@ from retracker.checkpoint import read_weights, save_safetensors
 from retracker.commands.shell import check_folder, find_device, pick, refuse, say
 from retracker.media.sources import videos_in
 from retracker.metrics.tracks import reliability
-from retracker.models.tracker import ReTracker
 from retracker.release import calibrate, held_out
 from retracker.release.distil.student import Options, distil
 from retracker.release.distil.training import REFRESH_STEPS
@@ -26,6 +25,7 @@ from retracker.release.refiner.training import RefinerOptions, train_refiner
 from retracker.release.spotter import train_spotter
 from retracker.release.steerer import with_fitted_steerer
 from retracker.release.verifier import train_verifier
+from retracker.stages.tracker import ReTracker
 from retracker.tracking.checks import check_probability
 
 CHOICE_SEED = 14142135  # of the clips of ``choose``: neither training nor another action sees them

@@ -39,8 +39,8 @@ from retracker.cpu.threads import divided_threads, spare_threads, threads_for_ke
 from retracker.models import ops as network
 from retracker.models.attention import Attention
 from retracker.models.dispatch import Kernels, using
-from retracker.models.tracker import ReTracker
-from retracker.tracking import ops as tracker
+from retracker.stages import ops as tracker
+from retracker.stages.tracker import ReTracker
 
 # By exact type: a subclass may compute something else.
 LAYERS: Mapping[type, Callable[[Any], Forward | None]] = {

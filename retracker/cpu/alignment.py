@@ -6,7 +6,7 @@ from torch import Tensor
 
 from retracker.cpu.jit import Array, Unsupported, array, expect, inline, jit, view
 from retracker.cpu.simd import LANES, gather_neighbours, load, store
-from retracker.tracking.ops import PatchWindow, StepLimits
+from retracker.stages.ops import PatchWindow, StepLimits
 
 
 def luma(image: Tensor, weights: tuple[float, float, float]) -> Tensor:

@@ -9,7 +9,7 @@ from torch import Tensor
 
 from retracker.cpu.jit import Array, Unsupported, array, expect, inline, jit
 from retracker.cpu.simd import LANES, load, repeat, store, total
-from retracker.tracking.ops import FlowSolver
+from retracker.stages.ops import FlowSolver
 
 WINDOW = LANES
 BORDER = WINDOW + 2

@@ -19,7 +19,7 @@ from retracker.data.synthetic.seeds import training_seed
 from retracker.export.graph import FrameStep
 from retracker.media.resizing import resize
 from retracker.media.video import iterate_video
-from retracker.models.tracker import ReTracker
+from retracker.stages.tracker import ReTracker
 from retracker.tracking.online import OnlineTracker
 
 if TYPE_CHECKING:  # onnxruntime is optional

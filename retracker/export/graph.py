@@ -12,7 +12,7 @@ from jaxtyping import Bool, Float, UInt8
 from torch import Tensor, nn
 
 from retracker.media.files import replacing
-from retracker.models.tracker import ReTracker
+from retracker.stages.tracker import ReTracker
 from retracker.tracking.snapshot import digest
 from retracker.types import TensorStruct, TrackState
 

@@ -154,3 +154,17 @@ def scale_factors(
 def scale_256(video: Tensor) -> float:
     """Pixels of a video or image per pixel of a 256 x 256 one (by area), TAP-Vid's unit of errors."""
     return sqrt(video.shape[-2] * video.shape[-1]) / 256
+
+
+def inside(xy: Float[Tensor, "N 2"], size: tuple[int, int]) -> Bool[Tensor, " N"]:
+    """Which points lie in an image of this size, borders included."""
+    height, width = size
+    return ((xy >= 0) & (xy <= vector(xy.device, width, height))).all(-1)
+
+
+def tile_centres(size: tuple[int, int], rows: int, columns: int) -> Float[Tensor, "rows columns 2"]:
+    """The centres of ``rows`` x ``columns`` equal tiles of an image."""
+    height, width = size
+    x = (torch.arange(columns) + 0.5) * width / columns
+    y = (torch.arange(rows) + 0.5) * height / rows
+    return torch.stack(torch.meshgrid(x, y, indexing="xy"), dim=-1)

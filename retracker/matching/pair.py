@@ -13,17 +13,17 @@ from jaxtyping import Bool, Float, Float64, UInt8
 from torch import Tensor, nn
 
 from retracker.cpu.accelerate import accelerate, can_accelerate, inference, map_groups, threads_to_encode
-from retracker.geometry.coords import rescale
+from retracker.geometry.coords import inside, rescale
 from retracker.geometry.homography import for_indices, jacobian, transform
 from retracker.matching.subpixel import refine_subpixel
 from retracker.media.files import existing_file
 from retracker.media.image import read_image
 from retracker.media.resizing import SHORTEST_PX, Size, resize, working_size, zoom
 from retracker.media.sources import FrameArray
-from retracker.models.tracker import above_threshold
+from retracker.models.network import above_threshold
 from retracker.tracking.checks import check_tracker
 from retracker.tracking.groups import GROUP_SIZE, gpu_group_size
-from retracker.tracking.queries import grid_points, inside
+from retracker.tracking.queries import grid_points
 from retracker.types import FeaturePyramid, TensorStruct
 
 # Choosing the scale of the second view.

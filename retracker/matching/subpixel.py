@@ -10,12 +10,7 @@ from torch import Tensor
 from retracker.cpu.accelerate import tracking_kernels
 from retracker.geometry.coords import rescale
 from retracker.media.resizing import Size, resize, zoom
-from retracker.tracking.alignment import (
-    PatchAlignment,
-    align_patches,
-    extract_patches,
-    grey,
-)
+from retracker.stages.patches.alignment import PatchAlignment, align_patches, extract_patches, grey
 
 
 def refine_subpixel(

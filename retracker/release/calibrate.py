@@ -14,9 +14,9 @@ from torch import Tensor
 
 from retracker.benchmarks.tracking import queries_txy
 from retracker.metrics.tracks import after_query, is_correct
-from retracker.models.tracker import ReTracker
 from retracker.release.files import reconfigured
 from retracker.release.held_out import Gain, Scores, is_better, progress, score
+from retracker.stages.tracker import ReTracker
 from retracker.tracking.video import track
 from retracker.types import VideoSample
 

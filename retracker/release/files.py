@@ -9,7 +9,7 @@ import pytorch_lightning as pl
 from retracker.checkpoint import FORMAT_VERSION, PREFIX, build_net, load, save_safetensors, write_atomically
 from retracker.checkpoint.settings import with_settings
 from retracker.devices import net_device
-from retracker.models.tracker import ReTracker
+from retracker.stages.tracker import ReTracker
 from retracker.tracking.checks import check_tracker
 
 

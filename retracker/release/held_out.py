@@ -20,7 +20,7 @@ from retracker.benchmarks.tracking import queries_txy
 from retracker.data.datasets.synthetic import Synthetic
 from retracker.data.sprites import Sprites
 from retracker.metrics.tracks import TAPVID_NAMES, after_query, brier, is_correct, tapvid_metrics
-from retracker.models.tracker import ReTracker
+from retracker.stages.tracker import ReTracker
 from retracker.tracking.video import track
 from retracker.types import VideoSample
 

@@ -10,8 +10,8 @@ import torch
 from torch import Tensor
 
 from retracker.checkpoint import check_fit
-from retracker.models.tracker import FITTED_PARTS, ReTracker
 from retracker.release.files import reconfigured
+from retracker.stages.tracker import FITTED_PARTS, ReTracker
 
 
 @torch.no_grad()

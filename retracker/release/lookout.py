@@ -17,18 +17,18 @@ from retracker.cpu.accelerate import tracking_kernels
 from retracker.data.arena.departed import CENTRE, Departure, places, stage
 from retracker.data.arena.thrown import Image
 from retracker.devices import net_device
+from retracker.legacy.lookout.net import Lookout, Rays
+from retracker.legacy.lookout.step import is_suspect, read_rays
 from retracker.media.sources import videos_in
-from retracker.models.lookout import Lookout, Rays
-from retracker.models.tracker import ReTracker
 from retracker.release.files import reconfigured, with_part
 from retracker.release.fitting import HELD_OUT_SHARE, first_frames, minimise
 from retracker.release.held_out import progress
-from retracker.tracking.config import SpotConfig
-from retracker.tracking.departures import is_suspect, read_rays
+from retracker.stages.small_objects.settings import SpotConfig
+from retracker.stages.tracker import ReTracker
 from retracker.types import TensorStruct
 
 SEED = 66016181
-NEW_LOOKOUT = {"_target_": "retracker.models.lookout.Lookout", "dim": 48}
+NEW_LOOKOUT = {"_target_": "retracker.legacy.lookout.net.Lookout", "dim": 48}
 PLACES_AT_ONCE = 450  # of one frame
 BATCH_SIZE = 128
 LEARNING_RATE = 4e-3

@@ -14,8 +14,8 @@ from retracker.checkpoint import build_net
 from retracker.data.sprites import Sprites
 from retracker.devices import net_device
 from retracker.models.backbones.xfeat import XFeat
-from retracker.models.tracker import ReTracker
 from retracker.release.files import with_part
+from retracker.stages.tracker import ReTracker
 from retracker.tracking.checks import check_tracker
 
 IMAGE_SIZE = 160  # pixels

@@ -17,18 +17,18 @@ from retracker.cpu.accelerate import tracking_kernels
 from retracker.data.arena.thrown import Image, Throw, Vector, throw
 from retracker.devices import net_device
 from retracker.media.sources import videos_in
-from retracker.models.spotter import Spotter, SpotWindow
-from retracker.models.tracker import ReTracker
 from retracker.release.files import reconfigured, with_part
 from retracker.release.fitting import HELD_OUT_SHARE, first_frames, minimise
 from retracker.release.held_out import progress
-from retracker.tracking import spot_windows
-from retracker.tracking.config import SpotConfig
-from retracker.tracking.flow import grid_flow
+from retracker.stages.motion.flow import grid_flow
+from retracker.stages.small_objects import windows as spot_windows
+from retracker.stages.small_objects.settings import SpotConfig
+from retracker.stages.small_objects.spotter import Spotter, SpotWindow
+from retracker.stages.tracker import ReTracker
 from retracker.types import TensorStruct
 
 SEED = 57721566
-NEW_SPOTTER = {"_target_": "retracker.models.spotter.Spotter", "dim": 16}
+NEW_SPOTTER = {"_target_": "retracker.stages.small_objects.spotter.Spotter", "dim": 16}
 PAIRS_PER_VIDEO = 4
 SIDE = 56  # cells of a training window; the net is convolutional, so it takes larger ones too
 TARGET_DEVIATION = 0.6  # cells

@@ -14,9 +14,9 @@ from retracker.data.arena import Arena
 from retracker.data.sprites import Sprites
 from retracker.devices import net_device
 from retracker.geometry.coords import sample
-from retracker.models.tracker import ReTracker
 from retracker.release.files import with_part
 from retracker.release.held_out import progress
+from retracker.stages.tracker import ReTracker
 
 SEED = 26149721
 NUM_ANGLES = 16
@@ -30,7 +30,11 @@ RIDGE = 0.01  # of the features' mean energy; it pulls towards zero
 def with_fitted_steerer(start: ReTracker, num_images: int, textures: str | None) -> ReTracker:
     """A copy of a tracker with a steerer for its present features, in place of any that it has."""
     channels = [*start.backbone.channels, start.coarse.channels]
-    part = {"_target_": "retracker.models.steerer.Steerer", "channels": channels, "num_angles": NUM_ANGLES}
+    part = {
+        "_target_": "retracker.stages.turning.steerer.Steerer",
+        "channels": channels,
+        "num_angles": NUM_ANGLES,
+    }
     net = with_part(start, "steerer", part)
     fit_steerer(net, num_images, textures)
     return net

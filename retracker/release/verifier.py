@@ -21,9 +21,9 @@ from retracker.data.datasets.synthetic import Synthetic
 from retracker.data.sprites import Sprites
 from retracker.devices import net_device
 from retracker.metrics.tracks import METRIC_SIZE, SURE_PIXELS
-from retracker.models.tracker import ReTracker
-from retracker.models.verifier import Evidence
 from retracker.release.held_out import Scores, is_better, progress, score
+from retracker.stages.tracker import ReTracker
+from retracker.stages.verifier.net import Evidence
 from retracker.tracking.checks import check_tracker
 from retracker.tracking.groups import GROUP_SIZE
 from retracker.tracking.video import track
@@ -32,7 +32,7 @@ from retracker.types import TensorStruct, VideoSample
 SEED = 27182818  # far from any training run's
 NUM_FRAMES = 40
 NUM_POINTS = 48
-NEW_VERIFIER = {"_target_": "retracker.models.verifier.Verifier", "dim": 48, "cues": True}
+NEW_VERIFIER = {"_target_": "retracker.stages.verifier.net.Verifier", "dim": 48, "cues": True}
 STAGES = ("patches.enabled", "patches.follow", "motion.enabled", "verifier.enabled")  # that it needs
 BATCH_SIZE = 128  # tracks
 LEARNING_RATE = 5e-3  # of a new verifier

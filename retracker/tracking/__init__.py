@@ -1,1 +1,1 @@
-"""From the network to a tracker. Read ``pipeline.py`` first."""
+"""The runtime: it leads streams and videos through ``stages/pipeline.py``."""

@@ -5,7 +5,7 @@ from typing import cast
 from torch import nn
 
 from retracker.models.descriptor import FeatureBooster
-from retracker.models.tracker import ReTracker
+from retracker.stages.tracker import ReTracker
 
 
 def check_tracker(net: nn.Module, name: str = "model") -> ReTracker:

@@ -16,13 +16,13 @@ from retracker.cpu.accelerate import can_accelerate, has_large_layers
 from retracker.defaults import usual_defaults
 from retracker.media.resizing import Size
 from retracker.media.sources import Frame, rgb
-from retracker.tracking.cuts import CutFinder
+from retracker.stages.frame import EncodedFrame
+from retracker.stages.visibility.cuts import CutFinder
+from retracker.stages.visibility.step import hide_behind_cuts, not_tracked
 from retracker.tracking.encoding import encode_ahead
 from retracker.tracking.fusion import Candidates, fuse
 from retracker.tracking.keyframes import ENDLESS, LANES, Keyframes, Runs, plan_runs
 from retracker.tracking.online import OnlineTracker
-from retracker.tracking.state import EncodedFrame
-from retracker.tracking.visibility import hide_behind_cuts, not_tracked
 from retracker.types import Queries, Tracks
 
 # The tracks of several frames share one block of memory: at most so many frames, and so many positions.

@@ -10,7 +10,7 @@ from torch import Tensor, nn
 
 from retracker.checkpoint import load
 from retracker.defaults import usual_defaults
-from retracker.models.tracker import ReTracker
+from retracker.stages.tracker import ReTracker
 from retracker.tracking.checks import check_tracker
 from retracker.tracking.clips import ClipTracker
 from retracker.tracking.memory import check_room

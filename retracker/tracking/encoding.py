@@ -17,11 +17,12 @@ from retracker.cpu.threads import divided_threads, meanwhile
 from retracker.geometry.coords import scale_factors
 from retracker.media.resizing import Size, resize, resize_bytes, working_size
 from retracker.media.sources import Frame
-from retracker.models.tracker import ReTracker
-from retracker.tracking.alignment import grey
-from retracker.tracking.config import FlowConfig, TrackingConfig
-from retracker.tracking.flow import GridFlow, grid_flow
-from retracker.tracking.state import EncodedFrame
+from retracker.stages.config import TrackingConfig
+from retracker.stages.frame import EncodedFrame
+from retracker.stages.motion.flow import GridFlow, grid_flow
+from retracker.stages.motion.settings import FlowConfig
+from retracker.stages.patches.alignment import grey
+from retracker.stages.tracker import ReTracker
 
 SMALLEST = 200  # pixels: the square root of the area to which even the smallest videos are enlarged
 AHEAD = 2  # frames that are encoded before they are tracked, at most

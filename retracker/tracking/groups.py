@@ -9,10 +9,11 @@ from torch import Tensor
 
 from retracker.cpu.accelerate import MOST_WORKERS, rows_are_independent
 from retracker.cpu.threads import spare_threads
-from retracker.models.tracker import ReTracker
-from retracker.tracking import pipeline
+from retracker.stages import pipeline
+from retracker.stages.frame import Births, EncodedFrame
+from retracker.stages.state import GroupState
+from retracker.stages.tracker import ReTracker
 from retracker.tracking.memory import free_memory
-from retracker.tracking.state import Births, EncodedFrame, GroupState
 from retracker.types import FeaturePyramid, FrameTracks, Tracks
 
 GROUP_SIZE = 104  # points that go through the pipeline at once: a grid of 10 x 10 fits

@@ -15,9 +15,11 @@ from retracker.defaults import usual_defaults
 from retracker.geometry.coords import rescale
 from retracker.media.resizing import Size, finest_size, format_size
 from retracker.media.sources import Frame, rgb
-from retracker.models.tracker import ReTracker
+from retracker.stages.config import Overrides, TrackingConfig
+from retracker.stages.frame import EncodedFrame
+from retracker.stages.tracker import ReTracker
+from retracker.stages.visibility.step import not_tracked
 from retracker.tracking.checks import check_probability, check_tracker
-from retracker.tracking.config import Overrides, TrackingConfig
 from retracker.tracking.encoding import encode_frame, keep_freed_memory, tracking_size, with_flow
 from retracker.tracking.groups import GROUP_SIZE, GROWTH, PointGroup, balanced_group_size, gpu_group_size
 from retracker.tracking.queries import check_inside
@@ -30,8 +32,6 @@ from retracker.tracking.snapshot import (
     store_group,
     with_checksum,
 )
-from retracker.tracking.state import EncodedFrame
-from retracker.tracking.visibility import not_tracked
 from retracker.types import FrameTracks
 
 

@@ -9,7 +9,8 @@ import torch
 from jaxtyping import Bool, Float
 from torch import Tensor
 
-from retracker.geometry.coords import vector
+from retracker.geometry import coords
+from retracker.geometry.coords import inside
 from retracker.media.resizing import Size, format_size
 from retracker.tracking.memory import check_room
 from retracker.types import Queries
@@ -139,18 +140,9 @@ def grid_points(height: int, width: int, count: int) -> Float[Tensor, "N 2"]:
 
 
 def tile_centres(size: Size, rows: int, columns: int) -> Float[Tensor, "rows columns 2"]:
-    """The centres of ``rows`` x ``columns`` equal tiles of an image."""
+    """The centres of ``rows`` x ``columns`` equal tiles of an image, if there is memory for so many."""
     check_room(rows * columns, None)
-    height, width = size
-    x = (torch.arange(columns) + 0.5) * width / columns
-    y = (torch.arange(rows) + 0.5) * height / rows
-    return torch.stack(torch.meshgrid(x, y, indexing="xy"), dim=-1)
-
-
-def inside(xy: Float[Tensor, "N 2"], size: Size) -> Bool[Tensor, " N"]:
-    """Which points lie in an image of this size, borders included."""
-    height, width = size
-    return ((xy >= 0) & (xy <= vector(xy.device, width, height))).all(-1)
+    return coords.tile_centres(size, rows, columns)
 
 
 def check_inside(points: Float[Tensor, "N 2"], size: Size | None, ids: Sequence[int] | None = None) -> None:

@@ -20,11 +20,12 @@ from torch import Tensor, nn
 from retracker.checkpoint import packaged, read_weights
 from retracker.cpu.accelerate import inference
 from retracker.media.resizing import SHORTEST_PX, finest_size
-from retracker.models.tracker import ReTracker
-from retracker.tracking.config import SETTINGS, TrackingConfig
+from retracker.stages.config import SETTINGS, TrackingConfig
+from retracker.stages.patches.state import PatchTracks
+from retracker.stages.state import GroupState
+from retracker.stages.tracker import ReTracker
 from retracker.tracking.encoding import encode_frame, pyramid_sizes, tracking_size
 from retracker.tracking.groups import SLOT_STEP, PointGroup
-from retracker.tracking.state import GroupState, PatchTracks
 from retracker.types import TensorStruct
 
 # 10 and 9 lack some settings in config;

@@ -17,9 +17,10 @@ from retracker.media.resizing import Size, format_size
 from retracker.media.sources import WHOLE, Frame, FrameSource, Window, open_frames
 from retracker.results import TrackResult
 from retracker.results.tracked_frames import source_of
+from retracker.stages.config import Overrides
+from retracker.stages.visibility.cuts import CutFinder
+from retracker.stages.visibility.settings import CutConfig
 from retracker.tracking.clips import ClipTracker, KeyframeTracker, Stretch
-from retracker.tracking.config import CutConfig, Overrides
-from retracker.tracking.cuts import CutFinder
 from retracker.tracking.keyframes import Keyframes, affected_frames, group_by_name, keyframes_of
 from retracker.tracking.memory import check_room
 from retracker.tracking.online import OnlineTracker

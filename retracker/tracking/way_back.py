@@ -18,11 +18,11 @@ import torch.nn.functional as F
 from jaxtyping import Bool, Float, Int
 from torch import Tensor
 
+from retracker.geometry.coords import inside
 from retracker.media.resizing import Size
 from retracker.media.sources import Frame
 from retracker.tracking.fusion import CLICK_PX, SAME_PLACE
 from retracker.tracking.online import OnlineTracker
-from retracker.tracking.queries import inside
 from retracker.types import Tracks
 
 SPACING = 6  # frames that share a station

@@ -21,8 +21,8 @@ from rich.console import Console
 from torch.utils._pytree import tree_leaves
 
 from retracker.checkpoint import clear_unfinished, write_atomically
-from retracker.checkpoint.legacy import monitored_the_same
 from retracker.host import HUNG, MEGABYTE, free_space, signals
+from retracker.legacy.checkpoints import monitored_the_same
 
 log = logging.getLogger(__name__)
 STDERR = 2  # its file descriptor: sys.stderr may be replaced

@@ -11,7 +11,7 @@ from retracker.checkpoint.building import is_tracker
 from retracker.checkpoint.comparing import differences
 from retracker.checkpoint.pretrained import enumerate_names
 from retracker.checkpoint.settings import config_to_train
-from retracker.models.tracker import FITTED_PARTS
+from retracker.stages.tracker import FITTED_PARTS
 
 log = logging.getLogger(__name__)
 VERIFIER = "verifier."

@@ -8,9 +8,9 @@ import torch
 from jaxtyping import Bool
 from torch import Tensor
 
-from retracker.models.tracker import Kept
-from retracker.tracking import turning
-from retracker.tracking.state import Births
+from retracker.models.network import Kept
+from retracker.stages.frame import Births
+from retracker.stages.turning import step as turning
 from retracker.types import FeaturePyramid, TrackState, chunk
 
 

@@ -118,11 +118,11 @@ def test_no_first_byte_of_a_text_file_escapes_as_another_error(tmp_path):
 @pytest.mark.parametrize(
     "target",
     ["os.system", "torch.nn.Linear", "retracker.data.Anything", "retracker.modelsx.Net", 3, None]
-    + ["retracker.models.tracker.torch", "retracker.models.tracker.absent", "retracker.models.tracker.nn"],
+    + ["retracker.models.network.torch", "retracker.models.network.absent", "retracker.models.network.nn"],
 )
 def test_only_parts_of_the_models_are_built(target):
     with pytest.raises(ValueError, match=r"config\.part"):
-        build_net({"_target_": "retracker.models.tracker.Choice", "part": {"_target_": target}})
+        build_net({"_target_": "retracker.models.network.Choice", "part": {"_target_": target}})
 
 
 @pytest.mark.parametrize(
@@ -135,7 +135,7 @@ def test_only_parts_of_the_models_are_built(target):
 )
 def test_unknown_missing_and_underscored_keys_are_named(changes, message):
     with pytest.raises(ValueError, match=message):
-        build_net({"_target_": "retracker.models.tracker.Choice"} | changes)
+        build_net({"_target_": "retracker.models.network.Choice"} | changes)
 
 
 def test_an_older_configuration_is_of_the_same_net_if_what_it_lacks_is_the_default():

@@ -6,7 +6,7 @@ import pickle
 import pytest
 import torch
 
-from retracker.moved import MOVED, MOVED_NAMES, homes_of
+from retracker.legacy.moved import MOVED, MOVED_NAMES, homes_of
 from retracker.results import TrackResult, read_tracks
 
 

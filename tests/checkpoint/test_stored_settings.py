@@ -11,7 +11,7 @@ from retracker.checkpoint import FORMAT_VERSION, load, read_weights, same_net, s
 from retracker.checkpoint.comparing import differences
 from retracker.checkpoint.settings import config_to_train, with_settings
 from retracker.configuration import compose_config, to_dict
-from retracker.tracking.config import SETTINGS, SHORTHANDS, TrackingConfig, flatten
+from retracker.stages.config import SETTINGS, SHORTHANDS, TrackingConfig, flatten
 
 PACKAGED_BY_VERSION = {1: "tiny-v1", 2: "tiny-v2", 3: "tiny-v3", 4: "tiny-fast", 5: "tiny-v4"}
 

@@ -12,7 +12,7 @@ from retracker.media.video import write_video
 from retracker.release import steerer, verifier
 from retracker.release.refiner.clips import Source
 from retracker.release.refiner.training import step_losses
-from retracker.tracking import pipeline
+from retracker.stages import pipeline
 
 
 @pytest.fixture

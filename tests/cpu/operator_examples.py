@@ -10,7 +10,7 @@ from torch import Tensor
 
 from retracker.cpu import images
 from retracker.models import ops as network
-from retracker.tracking import ops as tracker
+from retracker.stages import ops as tracker
 from retracker.types import CellGrid, Estimate, FeatureLevel
 
 GRID = CellGrid(rows=5, columns=7, stride=8.0, offset=4.0)

@@ -14,7 +14,7 @@ from retracker.cpu import cache
 from retracker.cpu.accelerate import tracking_kernels
 from retracker.cpu.simd import exp
 from retracker.cpu.threads import divided_threads, spare_threads
-from retracker.tracking.alignment import extract_patches, patch_ncc
+from retracker.stages.patches.alignment import extract_patches, patch_ncc
 
 SCRIPT = """
 import sys

@@ -17,9 +17,9 @@ from retracker.cpu.fingerprints import TESTED, fingerprint
 from retracker.cpu.images import to_unit_range
 from retracker.models import ops
 from retracker.models.dispatch import using
-from retracker.tracking import ops as tracker_ops
-from retracker.tracking.alignment import PatchAlignment, align_patches, extract_patches, grey
-from retracker.tracking.flow import grid_flow
+from retracker.stages import ops as tracker_ops
+from retracker.stages.motion.flow import grid_flow
+from retracker.stages.patches.alignment import PatchAlignment, align_patches, extract_patches, grey
 from retracker.tracking.queries import grid_points
 from retracker.types import CellGrid, FeatureLevel
 

@@ -24,10 +24,11 @@ from retracker.losses.tracking import anchor_grid
 from retracker.metrics.matching import mutual_accuracy
 from retracker.metrics.tracks import pck_scores
 from retracker.models.descriptor import booster_inputs, build_booster
-from retracker.models.verifier import Evidence, Verifier
-from retracker.tracking import pipeline
-from retracker.tracking.flow import grid_flow
-from retracker.tracking.state import Births, GroupState
+from retracker.stages import pipeline
+from retracker.stages.frame import Births
+from retracker.stages.motion.flow import grid_flow
+from retracker.stages.state import GroupState
+from retracker.stages.verifier.net import Evidence, Verifier
 from retracker.types import Estimate, FeaturePair, LocalFeatures, Noise, stack
 
 aten = torch.ops.aten

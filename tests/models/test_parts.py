@@ -15,10 +15,10 @@ from retracker.models.backbones.xfeat import XFeat, XFeatKeypoints
 from retracker.models.coarse import CoarseMatcher
 from retracker.models.descriptor import FeatureBooster
 from retracker.models.memory import Memory
+from retracker.models.network import Choice, expected
 from retracker.models.ops import attend_to_past, correlation
 from retracker.models.refiner import Refiner, RefinerLevel, fourier
-from retracker.models.tracker import Choice, expected
-from retracker.tracking.config import RedetectionConfig
+from retracker.models.settings import RedetectionConfig
 from retracker.types import CellGrid, Estimate, FeatureLevel, FeaturePyramid, MatchLevel, Noise, TrackState
 
 

@@ -9,8 +9,8 @@ from retracker import OnlineTracker, load, track
 from retracker.benchmarks.tracking import queries_txy
 from retracker.configuration import compose_config
 from retracker.data.sprites import Sprites
-from retracker.models.verifier import Verifier
 from retracker.release.verifier import record
+from retracker.stages.verifier.net import Verifier
 from retracker.train import build_module
 
 

@@ -10,7 +10,7 @@ import retracker
 from retracker import TrackingConfig, load
 from retracker.checkpoint import build_net
 from retracker.configuration import compose_config, to_dict
-from retracker.tracking.config import SETTINGS, complete_settings
+from retracker.stages.config import SETTINGS, complete_settings
 
 DEFAULT = TrackingConfig()
 

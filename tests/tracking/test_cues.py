@@ -5,7 +5,7 @@ from types import SimpleNamespace
 import pytest
 import torch
 
-from retracker.tracking.cues import rivalry
+from retracker.stages.verifier.cues import rivalry
 from retracker.types import CellGrid
 
 GRID = CellGrid(rows=12, columns=12, stride=8.0, offset=4.0)

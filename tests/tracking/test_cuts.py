@@ -5,8 +5,8 @@ import numpy as np
 import pytest
 import torch
 
-from retracker.tracking.cuts import CutFinder
-from retracker.tracking.visibility import visible_across_cuts
+from retracker.stages.visibility.cuts import CutFinder
+from retracker.stages.visibility.step import visible_across_cuts
 from retracker.types import Tracks
 
 

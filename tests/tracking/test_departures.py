@@ -7,10 +7,10 @@ import torch
 from skimage import data
 
 from retracker import OnlineTracker, load, track
-from retracker.models.lookout import RADII
+from retracker.legacy.lookout import step as departures
+from retracker.legacy.lookout.net import RADII
 from retracker.release.files import with_part
-from retracker.tracking import departures
-from retracker.tracking.config import SpotConfig
+from retracker.stages.small_objects.settings import SpotConfig
 from retracker.tracking.snapshot import with_checksum
 
 COURT = (0.25 * cv2.resize(data.coffee(), (480, 320)) + [30, 110, 60]).astype(np.uint8)

@@ -7,10 +7,10 @@ import torch
 from skimage import data
 
 from retracker import OnlineTracker, load, track
-from retracker.tracking import dots
-from retracker.tracking.config import DotConfig
+from retracker.legacy import dots
+from retracker.legacy.settings import DotConfig
+from retracker.stages.frame import Births
 from retracker.tracking.snapshot import with_checksum
-from retracker.tracking.state import Births
 from retracker.types import Tracks
 
 SCALE = 2.5  # pixels of the frame in one of the working size

@@ -10,9 +10,9 @@ from skimage import data
 from stand_in_gpu import GPU, StandInGpu
 
 from retracker import OnlineTracker, load, match, track
+from retracker.stages.selection import select, wait_for_slots
 from retracker.tracking import groups
 from retracker.tracking.queries import grid_points
-from retracker.tracking.selection import select, wait_for_slots
 
 MOST_STALLS = 5  # copies and waits in a frame
 SIZE = 128

@@ -8,9 +8,9 @@ import torch
 from skimage import data
 
 from retracker import OnlineTracker, load
-from retracker.tracking.config import TrackingConfig
-from retracker.tracking.flow import SIDE, GridFlow, grid_flow
-from retracker.tracking.motion_layers import Observation, forget_occluders, predict, unknown_layers, update
+from retracker.stages.config import TrackingConfig
+from retracker.stages.motion.flow import SIDE, GridFlow, grid_flow
+from retracker.stages.motion.step import Observation, forget_occluders, predict, unknown_layers, update
 from retracker.tracking.queries import tile_centres
 from retracker.tracking.snapshot import with_checksum
 

@@ -8,10 +8,10 @@ from skimage import data
 
 from retracker import OnlineTracker, load, track
 from retracker.cpu.accelerate import tracking_kernels
-from retracker.tracking.alignment import PatchAlignment, align_patches, extract_patches, grey, patch_ncc
-from retracker.tracking.config import PatchConfig
-from retracker.tracking.patches import renew
-from retracker.tracking.state import PatchState, PatchTracks
+from retracker.stages.patches.alignment import PatchAlignment, align_patches, extract_patches, grey, patch_ncc
+from retracker.stages.patches.settings import PatchConfig
+from retracker.stages.patches.state import PatchState, PatchTracks
+from retracker.stages.patches.step import renew
 
 PHOTO = torch.from_numpy(data.astronaut()).permute(2, 0, 1)
 GREY = grey(PHOTO)

@@ -12,8 +12,9 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from retracker import OnlineTracker, load
-from retracker.tracking import groups, pipeline
-from retracker.tracking.state import GroupState
+from retracker.stages import pipeline
+from retracker.stages.state import GroupState
+from retracker.tracking import groups
 
 SIZE = 32  # the working size
 TEXTURE = torch.randint(0, 256, (3, 64, 96), dtype=torch.uint8, generator=torch.Generator().manual_seed(0))

@@ -7,7 +7,9 @@ import torch
 from skimage import data
 
 from retracker import OnlineTracker, load, track
-from retracker.tracking import ops, spot_windows, spots
+from retracker.stages import ops
+from retracker.stages.small_objects import step as spots
+from retracker.stages.small_objects import windows as spot_windows
 
 GROUND = (0.6 * cv2.resize(data.coffee(), (480, 320))).astype(np.uint8)
 TIME = np.arange(8)[:, None]

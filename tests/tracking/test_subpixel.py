@@ -8,7 +8,7 @@ import torch
 from retracker.checkpoint import load
 from retracker.matching.matcher import grid_points, match
 from retracker.matching.subpixel import refine_subpixel
-from retracker.tracking.alignment import RADIUS
+from retracker.stages.patches.alignment import RADIUS
 from retracker.tracking.online import OnlineTracker
 from retracker.tracking.video import track
 

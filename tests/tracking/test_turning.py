@@ -7,10 +7,10 @@ import torch
 from skimage import data
 
 from retracker import OnlineTracker, load, track
-from retracker.models.steerer import Steerer
-from retracker.tracking.config import TurningConfig
-from retracker.tracking.state import Turns
-from retracker.tracking.turning import best_places, fit_of_angles, forget
+from retracker.stages.turning.settings import TurningConfig
+from retracker.stages.turning.state import Turns
+from retracker.stages.turning.steerer import Steerer
+from retracker.stages.turning.step import best_places, fit_of_angles, forget
 from retracker.types import FeatureLevel, FeaturePyramid
 
 SIZE, NUM_FRAMES = 160, 25

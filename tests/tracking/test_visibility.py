@@ -6,9 +6,9 @@ import pytest
 import torch
 
 from retracker import Reason, TrackingConfig
-from retracker.tracking.alignment import PatchAlignment
-from retracker.tracking.verification import Verdict
-from retracker.tracking.visibility import decide
+from retracker.stages.patches.alignment import PatchAlignment
+from retracker.stages.verifier.step import Verdict
+from retracker.stages.visibility.step import decide
 from retracker.types import Estimate
 
 CONFIG = TrackingConfig().override({"patches.follow": True, "visibility.threshold": 0.2})

@@ -12,7 +12,7 @@ from jaxtyping import Float, UInt8
 from numpy.random import Generator
 
 from retracker.data.sprites import log_uniform
-from retracker.models.spotter import coasted
+from retracker.stages.small_objects.spotter import coasted
 
 Image = UInt8[np.ndarray, "H W 3"]
 Vector = Float[np.ndarray, "2"]

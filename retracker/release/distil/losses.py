@@ -13,8 +13,9 @@ from torch import Tensor
 from retracker.devices import net_device
 from retracker.geometry.coords import cell_index, rescale, scale_256
 from retracker.metrics.tracks import SURE_PIXELS
-from retracker.models.tracker import ReTracker, visible_probability
+from retracker.models.network import visible_probability
 from retracker.release.distil.data import NUM_POINTS, Clip, draw_clips, draw_crops
+from retracker.stages.tracker import ReTracker
 from retracker.tracking.online import OnlineTracker
 from retracker.types import Estimate, FeaturePyramid, FramePrediction
 

@@ -16,10 +16,10 @@ import torch
 from retracker.checkpoint import build_net, save_safetensors
 from retracker.devices import net_device
 from retracker.models.backbones.xfeat import XFeat
-from retracker.models.tracker import ReTracker
 from retracker.release.distil.losses import backbone_losses, tracker_losses
 from retracker.release.distil.training import Training
 from retracker.release.files import load_tracker
+from retracker.stages.tracker import ReTracker
 from retracker.tracking.checks import check_tracker
 
 STEM_LAYERS = ("backbone.stem.", "backbone.fuse4.", "backbone.trunk.block3.0.")  # that patch_stem replaces

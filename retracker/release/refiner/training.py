@@ -16,12 +16,12 @@ from torch import Tensor
 from retracker.checkpoint import save_safetensors
 from retracker.devices import net_device
 from retracker.models.refiner import Refiner
-from retracker.models.tracker import ReTracker
 from retracker.release.distil.training import REFRESH_STEPS, Training
 from retracker.release.files import load_tracker
 from retracker.release.refiner.clips import Source, draw_clips, mixture
 from retracker.release.refiner.examples import Examples, collect, joined, mirrored, replay_loss
 from retracker.release.refiner.recording import Symmetry
+from retracker.stages.tracker import ReTracker
 from retracker.tracking.groups import GROUP_SIZE
 from retracker.tracking.online import OnlineTracker
 

@@ -1,0 +1,399 @@
+"""The network: tracking as repeated matching. ``Network.follow`` is its algorithm.
+
+Each frame is encoded once. Every point is then matched in the whole frame, and refined from local correlation
+and a memory of its own past. Points never see each other, and no frame sees the future.
+``stages/pipeline.py`` puts further stages around the network, and decides what users see.
+"""
+
+from collections.abc import Callable
+from dataclasses import replace
+from types import MethodType
+from typing import Any, TypeVar
+
+import torch
+from jaxtyping import Bool, Float, UInt8
+from torch import Tensor, nn
+from torch.utils.checkpoint import checkpoint
+
+from retracker.geometry.coords import cell_centres, sample
+from retracker.models import ops
+from retracker.models.backbones.backbone import Backbone
+from retracker.models.coarse import CoarseMatcher
+from retracker.models.memory import Memory, push_context
+from retracker.models.ops import probability
+from retracker.models.refiner import Refiner, age_angles
+from retracker.models.settings import RedetectionConfig
+from retracker.types import (
+    CellGrid,
+    Estimate,
+    FeaturePyramid,
+    FramePrediction,
+    Noise,
+    Prediction,
+    Queries,
+    TensorStruct,
+    TrackState,
+    chunk,
+    where,
+)
+
+QUERY_LOGIT = 10.0  # certainty of a point in the frame of its query
+SAME_PEAK_CELLS = 2.0  # a cell within this distance of the match belongs to it
+MAX_GRAPHS = 64  # compiled versions of one function, for different sizes, dtypes and modes
+T = TypeVar("T")
+Kept = tuple[TensorStruct, ...]  # what a stage between frames carries from one to the next; empty at first
+BetweenFrames = Callable[[FeaturePyramid, TrackState, Tensor, Kept], tuple[TrackState, Kept]]
+
+
+class Network(nn.Module):
+    """Track any point online. First the method, then how the net is built, saves memory and is compiled."""
+
+    def follow(
+        self,
+        features: FeaturePyramid,
+        state: TrackState,
+        xy: Float[Tensor, "B N 2"],
+        born: Bool[Tensor, "B N"],
+        noise: Noise | None,
+        true_visible: Bool[Tensor, "B N"] | None,
+    ) -> tuple[FramePrediction, TrackState]:
+        """Find every point in a new frame; those ``born`` in it are at their queries ``xy`` (px)."""
+        memory = state.memory if noise is None else self.memory.drop_slots(state.memory, noise.drop)
+        # Coarse match: classify each point into a cell of the whole frame, or into the dustbin.
+        cells, grid, match = self.coarse(
+            state.token, memory.tokens, memory.gate > 0, state.last.xy, features.matching
+        )
+        # Choice: start from the match, or from where the point is expected.
+        start = self.choice(cells, grid, match, expected(state, grid, self.redetection), noise)
+        # Refinement: correct the start, level by level, from local correlation and the point's past.
+        refined, keys, values, token = self.refiner(replace(state, memory=memory), features, start)
+        found = where(born, state.last, refined[-1])
+        # Memory: store how the point looks here, if the tracker is sure of it.
+        write = None if true_visible is None else true_visible | born
+        state = self.remember(features, state, found, noise, write)
+        state = replace(state, memory=push_context(state.memory, keys, values, state.alive))
+
+        tracked = state.alive & ~born  # a point is its query in the frame of its birth, and hidden before
+        confidence = probability(self.confidence_scale * found.certainty + self.confidence_shift)
+        # The network's own view, for training and exported graphs. Users get that of stages/visibility/.
+        frame = FramePrediction(
+            xy=torch.where(tracked[..., None], found.xy, xy),
+            visible=born | (tracked & (visible_probability(found) > self.visible_threshold)),
+            confidence=born + tracked * confidence,
+            supervised=tracked,
+            cells=cells,
+            grid=grid,
+            coarse=match,
+            refined=refined,
+            levels=self.refiner.level_of_iteration,
+            **self.refiner.dense(token, features.levels[-1]),
+        )
+        return frame, state
+
+    def remember(
+        self,
+        features: FeaturePyramid,
+        state: TrackState,
+        found: Estimate,
+        noise: Noise | None,
+        write: Bool[Tensor, "B N"] | None,
+    ) -> TrackState:
+        """Update positions and memory; ``write`` says which points are stored, None: those that are sure."""
+        found = found.detach()  # positions carry no gradient from frame to frame
+        sure = visible_probability(found) if write is None else write.float()
+        xy = found.xy if noise is None else self.memory.jitter_positions(found.xy, noise.drop, noise.jitter)
+        memory = self.memory.write(
+            state.memory, features, xy, sure * state.alive, self.refiner.template_radius
+        )
+        last = where(state.alive, found, state.last)
+        return replace(state, last=last, velocity=last.xy - state.last.xy, memory=memory)
+
+    def encode(
+        self,
+        images: UInt8[Tensor, "B 3 H W"],
+        larger: UInt8[Tensor, "B 3 h w"] | None = None,
+        zoom: float = 1.0,
+    ) -> FeaturePyramid:
+        """Everything that is computed of a frame before any point is looked at.
+
+        A backbone with a ``fine_zoom`` computes its finest level from the frames ``zoom`` times ``larger``.
+        """
+        more = () if larger is None else (ops.to_unit_range(larger), zoom)
+        pyramid = self.descriptor(self.backbone(ops.to_unit_range(images), *more))
+        return replace(pyramid, matching=self.coarse.encode(pyramid))
+
+    def step(
+        self,
+        features: FeaturePyramid,
+        state: TrackState | None,
+        xy: Float[Tensor, "B N 2"],
+        born: Bool[Tensor, "B N"],
+        noise: Noise | None = None,
+        true_visible: Bool[Tensor, "B N"] | None = None,
+        births: bool | None = None,
+    ) -> tuple[FramePrediction, TrackState]:
+        """Find every point in one frame; points that are ``born`` here start at ``xy`` (px).
+
+        ``births``: whether any are, if that is known; reading it from ``born`` makes the host wait for a GPU.
+        """
+        if state is None or (born.any() if births is None else births):
+            fresh = self.empty_state(features, xy)
+            state = fresh if state is None else state
+            # Context that is not marked as filled is never read, so it need not be cleared.
+            memory = replace(fresh.memory, keys=state.memory.keys, values=state.memory.values)
+            state = where(born, replace(fresh, alive=torch.ones_like(born), memory=memory), state)
+        return self.follow(features, state, xy, born, noise, true_visible)
+
+    def empty_state(self, features: FeaturePyramid, xy: Float[Tensor, "B N 2"]) -> TrackState:
+        """The state of points that look as this frame does at ``xy`` (px); none is alive yet."""
+        assert features.matching is not None
+        token = sample(features.matching, xy)
+        templates = tuple(ops.sample_patches(x, xy, self.refiner.template_radius) for x in features.levels)
+        sure = torch.full_like(xy[..., 0], QUERY_LOGIT)
+        return TrackState(
+            alive=torch.zeros_like(sure, dtype=torch.bool),
+            token=token,
+            templates=templates,
+            last=Estimate(xy=xy, certainty=sure, occlusion=-sure),
+            velocity=torch.zeros_like(xy),
+            memory=self.memory.empty(templates, token, self.refiner.dim, len(templates)),
+        )
+
+    def forward(
+        self,
+        video: UInt8[Tensor, "B T 3 H W"],
+        queries: Queries,
+        anchors: Float[Tensor, "B A 2"] | None = None,
+        noise: Noise | None = None,
+        true_visible: Bool[Tensor, "B T N"] | None = None,
+        between_frames: BetweenFrames | None = None,
+    ) -> Prediction:
+        """Track the queries (px) forward through a clip, one frame after another.
+
+        ``anchors`` are points of frame 0 that only take part in coarse matching. In training ``noise`` turns
+        the random options on, and ``true_visible`` decides what is stored in memory. ``between_frames`` may
+        change the state, as a stage of tracking does; it is told which points were born.
+        """
+        num_frames = video.shape[1]
+        features: list[FeaturePyramid] = []
+        for images in video.transpose(0, 1).split(self.encoded_at_once or num_frames):
+            encoded = run_part(self.encode, images.flatten(0, 1), recompute=self.encoded_at_once > 0)
+            features += chunk(encoded, len(images))
+        born = queries.frame == torch.arange(num_frames, device=video.device)[:, None, None]  # T B N
+        births = born.flatten(1).any(1).tolist()  # of all frames at once: the host waits for the GPU here
+        matching = [frame.matching for frame in features if frame.matching is not None]
+        anchor = None if anchors is None else (sample(matching[0], anchors), anchors)
+
+        def follow_frames(
+            times: range, state: TrackState | None, kept: Kept
+        ) -> tuple[list[FramePrediction], TrackState | None, Kept]:
+            frames = []
+            for t in times:
+                if state is not None and self.detach_after and t % self.detach_after == 0:
+                    state = state.detach()
+                    kept = tuple(part.detach() for part in kept)
+                frame_noise = None if noise is None else noise.map(lambda x, t=t: x[:, t])
+                visible = None if true_visible is None else true_visible[:, t]
+                frame, state = self.step(
+                    features[t], state, queries.xy, born[t], frame_noise, visible, births[t]
+                )
+                if anchor is not None and t > 0:  # in frame 0 there is nothing to find
+                    frame = replace(frame, anchor_cells=self.coarse.classify(*anchor, matching[t]))
+                frames.append(frame)
+                if between_frames is not None and t + 1 < num_frames:
+                    state, kept = between_frames(features[t], state, born[t], kept)
+            return frames, state, kept
+
+        frames, state, size = [], None, self.followed_at_once or num_frames
+        kept: Kept = ()
+        for first in range(0, num_frames, size):
+            times = range(first, min(first + size, num_frames))
+            found, state, kept = run_part(
+                follow_frames, times, state, kept, recompute=self.followed_at_once > 0
+            )
+            frames += found
+        return Prediction(
+            tracks=torch.stack([frame.xy for frame in frames], dim=1),
+            visible=torch.stack([frame.visible for frame in frames], dim=1),
+            confidence=torch.stack([frame.confidence for frame in frames], dim=1),
+            frames=tuple(frames),
+        )
+
+    def __init__(  # noqa: PLR0913 -- its parts and their numbers
+        self,
+        backbone: Backbone,
+        descriptor: nn.Module,
+        coarse: CoarseMatcher,
+        memory: Memory,
+        refiner: Refiner,
+        choice: nn.Module,
+        visible_threshold: float,
+        detach_after: int,
+        confidence_scale: float | int,
+        confidence_shift: float | int,
+    ) -> None:
+        super().__init__()
+        self.backbone = backbone
+        self.descriptor = descriptor
+        self.coarse = coarse
+        self.choice = choice
+        self.refiner = refiner
+        self.memory = memory
+        self.visible_threshold = visible_threshold
+        # Platt scaling (1999) of the certainty logit, fitted after training.
+        self.confidence_scale = confidence_scale
+        self.confidence_shift = confidence_shift
+        self.detach_after = detach_after  # frames that gradients flow back through memory; 0: all
+        self.encoded_at_once = self.followed_at_once = 0
+        self.compiled = False
+        check_parts(self)
+
+    @property
+    def redetection(self) -> RedetectionConfig:
+        """Where a point is expected; a tracker answers with its own settings."""
+        return RedetectionConfig()
+
+    def recompute(self, encode: int, follow: int) -> None:
+        """Save memory in training: keep only the features of ``encode`` frames at a time, and only the state
+        after every ``follow`` frames. The rest is computed again for the gradients, which do not change.
+        0 keeps everything.
+        """
+        if encode < 0 or follow < 0:
+            raise ValueError(
+                f"recompute: expected numbers of frames, or 0 for none, got {encode} and {follow}"
+            )
+        self.encoded_at_once, self.followed_at_once = encode, follow
+
+    def compile(self, frozen: bool = False, **options: Any) -> None:
+        """Compile ``encode`` and ``follow`` with ``torch.compile``.
+
+        That happens at their first call, takes minutes, and is repeated for each size of frames and number of
+        points. ``frozen``: weights become constants, which is faster on CPUs; the net can then learn no more.
+        """
+        allow_graphs()
+        # Else Inductor computes them anew for every key. As a decorator it would slow down every import.
+        torch.compiler.assume_constant_result(age_angles)
+        # DDP would cut graphs to fit its buckets, but not where they are recomputed in the backward pass, and
+        # then other tensors are kept. Nor are gradients complete before the clip's first frame is reached.
+        torch._dynamo.config.optimize_ddp = False
+        options |= {"options": {"freezing": True}} if frozen else {}
+        options.setdefault("dynamic", False)  # graphs of any size are slower, and Inductor fails on some
+        self.compiled = True
+        for name in ("encode", "follow"):  # bound to this net, so that a copy of it runs its own weights
+            setattr(self, name, MethodType(torch.compile(getattr(Network, name), **options), self))
+
+
+def allow_graphs() -> None:
+    """Raise this thread's limit of compiled graphs: beyond it, further sizes silently run uncompiled."""
+    torch._dynamo.config.recompile_limit = max(torch._dynamo.config.recompile_limit, MAX_GRAPHS)
+
+
+def visible_probability(found: Estimate) -> Float[Tensor, "B N"]:
+    """The probability that a point is visible and close to where it was found."""
+    return probability(found.certainty) * (1 - probability(found.occlusion))
+
+
+def expected(state: TrackState, grid: CellGrid, config: RedetectionConfig) -> Estimate:
+    """The last estimate, moved on by its velocity where that can be trusted."""
+    if not config.max_speed_cells:
+        return state.last
+    is_steady = state.velocity.norm(dim=-1) < config.max_speed_cells * grid.stride
+    is_steady = is_steady & (visible_probability(state.last) > config.moving_probability)
+    return replace(state.last, xy=state.last.xy + state.velocity * is_steady[..., None])
+
+
+def above_threshold(found: Estimate, threshold: float | int) -> Bool[Tensor, "B N"]:
+    """Which points are visible at a threshold in [0, 1]: none at 1, all at 0."""
+    return (visible_probability(found) > threshold) | (threshold == 0)  # a probability may round to 0
+
+
+class Choice(nn.Module):
+    """Where refinement starts: at this frame's match, or at the previous position.
+
+    The previous position is preferred: replacing a good start costs sub-pixel accuracy. ``sure``: probability
+    from which a match is trusted; ``far_cells``: distance from which it replaces the previous position.
+    With ``redetect`` a lost point starts at a less certain match, too, the nearer the better.
+    In training ``random_share`` of all choices are random, and every start is moved by ``jitter_px``.
+    """
+
+    def __init__(
+        self, sure: float, far_cells: float, random_share: float, jitter_px: float, redetect: bool = False
+    ) -> None:
+        super().__init__()
+        self.sure, self.far_cells, self.redetect = sure, far_cells, redetect
+        self.random_share, self.jitter_px = random_share, jitter_px
+        self.redetection = RedetectionConfig()  # a tracker replaces it by that of its ``tracking``
+
+    def forward(
+        self,
+        cells: Float[Tensor, "B N classes"],
+        grid: CellGrid,
+        match: Estimate,
+        last: Estimate,
+        noise: Noise | None,
+    ) -> Estimate:
+        """Start at a match that is certain and not in the dustbin, if it is far from the previous position or
+        the point was hidden there."""
+        certain = (match.certainty.sigmoid() > self.sure) & (cells[..., :-1].amax(-1) >= cells[..., -1])
+        match = replace(match, xy=self.nearest_rival(cells.detach(), grid, match, last))
+        far = (match.xy - last.xy).norm(dim=-1) > self.far_cells * grid.stride
+        jump = certain & (far | (last.occlusion > 0))
+        if noise is not None:
+            jump = torch.where(noise.choice < self.random_share, noise.choice < self.random_share / 2, jump)
+        redetect = self.redetect and self.redetection.enabled
+        xy = self.redetected(cells.detach(), grid, last) if redetect else last.xy
+        # Certainty and occlusion start from this frame's match: sums over frames would drift.
+        start = replace(match.detach(), xy=torch.where(jump[..., None], match.xy.detach(), xy))
+        return start if noise is None else replace(start, xy=start.xy + self.jitter_px * noise.jitter)
+
+    def nearest_rival(
+        self, cells: Float[Tensor, "B N classes"], grid: CellGrid, match: Estimate, last: Estimate
+    ) -> Float[Tensor, "B N 2"]:
+        """The match, unless another place fits so well that its being nearer decides."""
+        if self.redetection.rival_cells is None:
+            return match.xy
+        best = ops.best_cell_near(cells[..., :-1], grid, last.xy, self.redetection.rival_cells * grid.stride)
+        xy = cell_centres(grid, cells.device)[best]
+        is_other = (xy - match.xy).norm(dim=-1) > SAME_PEAK_CELLS * grid.stride
+        return torch.where(is_other[..., None], xy, match.xy)
+
+    def redetected(
+        self, cells: Float[Tensor, "B N classes"], grid: CellGrid, last: Estimate
+    ) -> Float[Tensor, "B N 2"]:
+        """The previous positions; of lost points the best cell under a Student's t prior around them."""
+        config = self.redetection
+        best = ops.best_cell_near(cells[..., :-1], grid, last.xy, config.prior_cells * grid.stride)
+        xy = cell_centres(grid, cells.device)[best]
+        lost = visible_probability(last) < config.lost_probability
+        plausible = cells.gather(-1, best[..., None])[..., 0] > cells[..., -1] - config.dustbin_margin
+        far = (xy - last.xy).norm(dim=-1) > self.far_cells * grid.stride
+        return torch.where((lost & plausible & far)[..., None], xy, last.xy)
+
+
+def run_part(part: Callable[..., T], *inputs: object, recompute: bool) -> T:
+    """Call a part of the net; with ``recompute`` its activations are computed again in the backward pass
+    instead of kept (Chen et al. 2016)."""
+    again = recompute and torch.is_grad_enabled()
+    return checkpoint(part, *inputs, use_reentrant=False) if again else part(*inputs)
+
+
+def check_parts(net: Network) -> None:
+    """Raise ValueError, naming the key, where a number contradicts another part."""
+    coarse, refiner, memory = net.coarse, net.refiner, net.memory
+    channels = net.backbone.channels
+    levels = f"the backbone's levels, which have {list(channels)} channels"
+    if coarse.level not in range(len(channels)):
+        raise ValueError(f"coarse.level: expected 0 to {len(channels) - 1}, of {levels}, got {coarse.level}")
+    if coarse.channels != channels[coarse.level]:
+        raise ValueError(
+            f"coarse.channels: expected {channels[coarse.level]}, those of level {coarse.level} of {levels}, "
+            f"got {coarse.channels}; null takes the backbone's"
+        )
+    if len(refiner.iterations) != len(channels):
+        raise ValueError(
+            f"refiner.iterations: expected one number, or one for each of {levels}, got {refiner.iterations}"
+        )
+    if refiner.memory_size != memory.size:
+        raise ValueError(
+            f"refiner.memory_size: expected memory.size, {memory.size}, got {refiner.memory_size}"
+        )

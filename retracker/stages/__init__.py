@@ -1,0 +1,1 @@
+"""The stages that make a tracker of the network, one folder each. Read ``pipeline.py`` first."""

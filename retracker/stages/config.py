@@ -1,0 +1,125 @@
+"""The settings of all stages together. Each stage's ``settings.py`` has their units and reasons.
+
+Pixels are those of the working size. NCC is the normalised cross-correlation of a patch with a frame, from -1
+to 1. Weights store these values; those that store none get the defaults, so a changed default changes them.
+Sizes of windows, radii and the numbers of solvers are constants of their modules.
+
+    model.tracking                                                       # the weights' own values
+    retracker.track(model, video, queries, config={"verifier.enabled": False})
+    python -m retracker.eval benchmark=synthetic_val tracking.verifier.enabled=false
+"""
+
+from collections.abc import Iterator, Mapping
+from dataclasses import asdict, dataclass, fields, replace
+from difflib import get_close_matches
+from math import inf
+from typing import Any, get_args
+
+from retracker.legacy.settings import DotConfig
+from retracker.models.settings import RedetectionConfig
+from retracker.stages.motion.settings import FlowConfig, MotionConfig
+from retracker.stages.patches.settings import AlignmentConfig, PatchConfig
+from retracker.stages.small_objects.settings import SpotConfig
+from retracker.stages.turning.settings import TurningConfig
+from retracker.stages.verifier.settings import VerifierConfig
+from retracker.stages.visibility.settings import CutConfig, VisibilityConfig
+
+
+@dataclass(frozen=True, kw_only=True)
+class TrackingConfig:
+    """The settings of all stages. The defaults are those of weights that store none."""
+
+    flow: FlowConfig = FlowConfig()
+    motion: MotionConfig = MotionConfig()
+    redetection: RedetectionConfig = RedetectionConfig()
+    patches: PatchConfig = PatchConfig()
+    alignment: AlignmentConfig = AlignmentConfig()
+    turning: TurningConfig = TurningConfig()
+    spots: SpotConfig = SpotConfig()
+    dots: DotConfig = DotConfig()
+    verifier: VerifierConfig = VerifierConfig()
+    visibility: VisibilityConfig = VisibilityConfig()
+    cuts: CutConfig = CutConfig()
+
+    @property
+    def needs_flow(self) -> bool:
+        """Whether there are motion layers: their flow is computed from the grey values of the patches."""
+        return self.motion.enabled and self.patches.enabled
+
+    def override(self, changes: "TrackingConfig | Mapping[str, Any] | None") -> "TrackingConfig":
+        """A copy with some settings changed: ``{"motion.enabled": False}``, or the same as nested mappings.
+
+        A whole ``TrackingConfig`` replaces all of them. Raises ValueError for an unknown name, and for a
+        value of the wrong kind or out of range.
+        """
+        config = self
+        for name, value in flatten(changes.to_dict() if isinstance(changes, TrackingConfig) else changes):
+            check_setting(name, value)
+            stage, setting = name.split(".")
+            config = replace(config, **{stage: replace(getattr(config, stage), **{setting: value})})
+        return config
+
+    def to_dict(self) -> dict[str, dict[str, Any]]:
+        """Plain values by stage and name, as weights and snapshots store them."""
+        return asdict(self)
+
+
+Overrides = TrackingConfig | Mapping[str, Any] | None
+# The type of every setting, by its full name.
+SETTINGS = {
+    f"{stage.name}.{setting.name}": setting.type
+    for stage in fields(TrackingConfig)
+    for setting in fields(getattr(TrackingConfig, stage.name))
+}
+# Keys of a network's configuration that stand for settings. Its section ``tracking`` goes before them.
+SHORTHANDS = {
+    "visible_threshold": "visibility.threshold",
+    "follow_patches": "patches.follow",
+    "motion_layers": "motion.enabled",
+}
+
+
+def complete_settings(given: Mapping[str, Any] | None) -> dict[str, dict[str, Any]]:
+    """The section ``tracking`` to store with weights: every setting, so that new defaults cannot change them.
+
+    Those that have a shorthand are left to it, unless they are ``given``.
+    """
+    stored = TrackingConfig().override(given).to_dict()
+    for name in set(SHORTHANDS.values()) - dict(flatten(given)).keys():
+        stage, setting = name.split(".")
+        del stored[stage][setting]
+    return stored
+
+
+def flatten(values: Mapping[str, Any] | None, prefix: str = "") -> Iterator[tuple[str, Any]]:
+    """The values of nested mappings, each with its dotted name."""
+    if not isinstance(values, Mapping | None):
+        raise ValueError(f"tracking: expected settings by name, such as motion.enabled, got {values!r}")
+    for key, value in (values or {}).items():
+        if isinstance(value, Mapping):
+            yield from flatten(value, f"{prefix}{key}.")
+        else:
+            yield f"{prefix}{key}", value
+
+
+def check_setting(name: str, value: object) -> None:
+    """Raise ValueError unless there is a setting of this name, and it can have this value."""
+    if name not in SETTINGS:
+        similar = get_close_matches(name, SETTINGS, n=1, cutoff=0.4)
+        advice = f"did you mean {similar[0]}?" if similar else "docs/api.md lists them"
+        raise ValueError(f"tracking.{name}: there is no such setting; {advice}")
+    kind = SETTINGS[name]
+    if kind is bool:
+        if not isinstance(value, bool):
+            raise ValueError(f"tracking.{name}: expected true or false, got {value!r}")
+        return
+    if type(None) in get_args(kind):
+        if value is None:
+            return
+        kind = get_args(kind)[0]
+    number, lowest, highest = get_args(kind)
+    is_number = isinstance(value, int if number is int else int | float) and not isinstance(value, bool)
+    if not (is_number and lowest <= value <= highest):
+        noun = "a whole number" if number is int else "a number"
+        limits = f"of {lowest} or more" if highest == inf else f"from {lowest} to {highest}"
+        raise ValueError(f"tracking.{name}: expected {noun} {limits}, got {value!r}")

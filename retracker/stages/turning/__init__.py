@@ -1,0 +1,1 @@
+"""Turning: templates turn with their points. Start with ``step.py``."""
