@@ -24,7 +24,7 @@ image_size: null # working size: frames are resized to about N x N px; null: the
 points_at_once: null # bounds memory: more points are tracked in several passes; null: all at once
 group_size: null # points that go through the network at once; null: on a GPU all that fit into its memory
 visible_threshold: null # minimum probability for a visible point (videos); null: the checkpoint's
-tracking: {} # overrides of retracker/tracking/config.py, such as tracking.verifier.enabled=false
+tracking: {} # overrides of retracker/stages/*/settings.py, such as tracking.verifier.enabled=false
 match_threshold: null # minimum probability of a match (image pairs); null: the checkpoint's
 rotations: [0] # test-time augmentation by quarter turns; [0, 1, 2, 3]: keeps the most confident of four
 

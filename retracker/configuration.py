@@ -67,7 +67,7 @@ def compose_config(name: str, overrides: Sequence[str]) -> DictConfig:
     if any(word.startswith("-") for word in overrides):
         raise HelpAsked(_help(name, overrides))
     tracking = "tracking." if name == "eval" else "model.tracking."
-    # The settings of tracking/config.py are not repeated in yaml; users need not know that they add a key.
+    # The settings of the stages are not repeated in yaml; users need not know that they add a key.
     overrides = [f"++{word}" if word.startswith(tracking) else word for word in overrides]
     try:
         cfg = _compose(name, overrides)

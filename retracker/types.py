@@ -284,7 +284,7 @@ class CellGrid:
 
 
 class Reason(IntEnum):
-    """Why a point is hidden in a frame; ``tracking/visibility.py`` decides it. Files store these numbers."""
+    """Why a point is hidden in a frame; ``stages/visibility`` decides it. Files store these numbers."""
 
     VISIBLE = 0  # it is not
     OCCLUDED = 1  # the network does not see it, and takes it to be covered

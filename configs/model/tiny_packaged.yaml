@@ -11,7 +11,7 @@ confidence_scale: 0.8974
 confidence_shift: 0.1843
 match_confidence: 0.5 # a match without a mutual check must be rather right than wrong
 fast_cpu: true # on x86 CPUs, track with the int16 backend
-tracking: # where it differs from the defaults of retracker/tracking/config.py
+tracking: # where it differs from the defaults of retracker/stages/*/settings.py
   motion: {forget_occluders: false}
   redetection: {rival_cells: 1.5, max_speed_cells: 2.0}
   patches: {crop_at_border: true}

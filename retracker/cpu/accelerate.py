@@ -2,7 +2,7 @@
 
 It never replaces the ``forward`` of a model. The accelerated network is a shallow copy that runs the code of
 ``models/`` as it stands; only torch's own layers, and the operators of ``models/ops.py`` and
-``tracking/ops.py``, are computed by kernels. Whatever has no kernel runs in PyTorch, and so does an operator
+``stages/ops.py``, are computed by kernels. Whatever has no kernel runs in PyTorch, and so does an operator
 that has been edited (``fingerprints.py``).
 """
 
@@ -169,7 +169,7 @@ def inference(net: ReTracker) -> Iterator[None]:
 
 
 def tracking_kernels() -> AbstractContextManager:
-    """With the kernels of ``tracking/ops.py``, for code that runs no network."""
+    """With the kernels of ``stages/ops.py``, for code that runs no network."""
     return using(_tracker_kernels())
 
 

@@ -1,4 +1,4 @@
-"""The kernels of motion layers: ``sample_masks`` and ``fit_affine_flow`` of ``tracking/ops.py``."""
+"""The kernels of motion layers: ``sample_masks`` and ``fit_affine_flow`` of ``stages/ops.py``."""
 
 import numpy as np
 import torch

@@ -1,4 +1,4 @@
-"""The kernels of patch alignment, for the operators of ``tracking/ops.py``."""
+"""The kernels of patch alignment, for the operators of ``stages/ops.py``."""
 
 import numpy as np
 import torch

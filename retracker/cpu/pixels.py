@@ -1,4 +1,4 @@
-"""The kernels that filter frames and read colours from them, for the operators of ``tracking/ops.py``."""
+"""The kernels that filter frames and read colours from them, for the operators of ``stages/ops.py``."""
 
 import cv2
 import numpy as np

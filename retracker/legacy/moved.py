@@ -130,7 +130,12 @@ MOVED: Mapping[str, str | tuple[str, ...]] = MappingProxyType(
         "tracking.pipeline": "stages.pipeline",
         "tracking.selection": "stages.selection",
         "tracking.spot_windows": "stages.small_objects.windows",
-        "tracking.spots": ("stages.small_objects.step", "stages.small_objects.state"),
+        "tracking.spots": (
+            "stages.small_objects.step",
+            "stages.small_objects.state",
+            "stages.small_objects.phases",
+            "stages.small_objects.search",
+        ),
         "tracking.state": (
             "stages.state",
             "stages.frame",

@@ -16,7 +16,7 @@ from retracker.types import FeaturePyramid, TrackState, chunk
 
 @dataclass(frozen=True)
 class TurnTemplates:
-    """The stage of ``tracking/turning.py`` as the ``between_frames`` of ``ReTracker.forward``."""
+    """The stage of ``stages/turning`` as the ``between_frames`` of ``Network.forward``."""
 
     net: Any  # a ReTracker, or what ``torch.compile`` makes of one
 

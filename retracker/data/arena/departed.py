@@ -1,4 +1,4 @@
-"""Two views of one place in a real video, with small things painted in, for ``models/lookout.py``.
+"""Two views of one place in a real video, with small things painted in, for the lookout.
 
 Lucas-Kanade follows the place from the first view to the second, so the views differ as they do for a tracker
 that holds on to the ground. Lengths are in pixels.

@@ -1,4 +1,4 @@
-"""Small things painted into two frames of real video, for ``models/spotter.py``.
+"""Small things painted into two frames of real video, for the spotter.
 
 The video supplies what is hard to render: people who move, compression, noise and a shaking camera. The
 painted things supply exact labels. Lengths are in pixels, and time is in frames.

@@ -2,7 +2,7 @@
 
 It compares the colours around the query with those around the tracked position, along rays whose samples
 thin out with distance. If they differ only in a blob that belonged to the query, that blob was the thing.
-``tracking/departures.py`` reads the rays, and ``retracker weights lookout`` trains it.
+``step.py`` reads the rays, and ``retracker weights lookout`` trains it.
 """
 
 import torch

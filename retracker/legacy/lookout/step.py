@@ -1,7 +1,7 @@
 """Which points have stayed on the ground that a small thing has left, and what that thing looked like.
 
 One frame cannot tell a shuttle from the line behind it, but the ground that it uncovers can. So as long as
-the network holds a point at its origin, ``models/lookout.py`` compares that place with the query. Pixels are
+the network holds a point at its origin, the lookout compares that place with the query. Pixels are
 those of the colour image.
 """
 

@@ -20,7 +20,7 @@ class FlowConfig:
 
 @dataclass(frozen=True, kw_only=True)
 class MotionConfig:
-    """Lost points move with the surface they lie on (``motion_layers.py``). Needs ``patches.enabled``."""
+    """Lost points move with the surface they lie on. Needs ``patches.enabled``."""
 
     enabled: bool = False  # off for weights that do not mention it; ``model.motion_layers`` in yaml
     # Confidence below which a point is looked for where its layer has taken it, not where it was last found.

@@ -7,7 +7,7 @@ from retracker.ranges import NCC, Amount, Count
 
 @dataclass(frozen=True, kw_only=True)
 class PatchConfig:
-    """Which alignment of a point's patch of grey values to trust, and when to renew it (``patches.py``)."""
+    """Which alignment of a point's patch of grey values to trust, and when to renew it."""
 
     enabled: bool = True  # ``subpixel=False`` switches it off, too
     # Carry each patch's scale, rotation and motion from frame to frame; else it starts upright in each.

@@ -2,12 +2,13 @@
 
 from dataclasses import dataclass
 
-from retracker.ranges import NCC, Amount, Count, Probability, Scale
+from retracker.legacy.settings import LookoutConfig
+from retracker.ranges import NCC, Amount, Count, Probability
 
 
 @dataclass(frozen=True, kw_only=True)
-class SpotConfig:
-    """Small things that move against their ground (``spots.py``). Needs ``motion.enabled``."""
+class SpotConfig(LookoutConfig):
+    """Small things that move against their ground. Needs ``motion.enabled``."""
 
     enabled: bool = True  # only weights with a spotter have this stage
     # Length in RGB by which a query must stand out on nearly all sides to be a spot.
@@ -40,13 +41,3 @@ class SpotConfig:
     patience_at_rest: Count = 2
     # Pixels. Where the spotter's narrow window spans this many, its wide one is not needed.
     far_enough: Amount = 280.0
-    # Pixels of the working size within which a point counts as having stayed at its origin. Only there is the
-    # lookout asked (``departures.py``): elsewhere it would take a limb that moves for a thing that has left.
-    max_slip: Amount = 4.0
-    # Length in RGB by which a point must differ from its query for the lookout to be asked.
-    min_departure: Amount = 10.0
-    # Share of that difference below which some circle around the point must stay, too. The lookout is trained
-    # on such places alone.
-    max_circle_change: Amount = 0.35
-    # Odds from which the lookout is believed. A false alarm costs a point that the network had right.
-    departure_odds: Scale = 3.0

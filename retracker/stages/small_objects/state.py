@@ -12,7 +12,10 @@ from retracker.types import TensorStruct
 
 @dataclass(frozen=True, kw_only=True)
 class Spots(TensorStruct):
-    """Each point as a small thing on its course, in pixels of the colour image."""
+    """Each point as a small object.
+
+    ``phases.py`` names the combinations of ``is_moving``, ``leads`` and ``missing``.
+    """
 
     looks: SpotLooks
     xy: Float[Tensor, "*N 2"]  # its centre

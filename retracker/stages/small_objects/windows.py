@@ -1,4 +1,4 @@
-"""What a spot looks like, and the windows in which ``models/spotter.py`` looks for it.
+"""What a spot looks like, and the windows in which the spotter looks for it.
 
 A spot is a query that differs from its surroundings on nearly all sides. Pixels are those of the colour image
 at the finest size; images stay in bytes, and only small parts of them are read.

@@ -7,7 +7,7 @@ from retracker.ranges import NCC, Amount, Count, Probability, Scale
 
 @dataclass(frozen=True, kw_only=True)
 class TurningConfig:
-    """Templates turn with their points (``turning.py``). Probabilities of being visible are the network's."""
+    """Templates turn with their points. Probabilities of being visible are the network's."""
 
     enabled: bool = True  # only weights with a steerer have this stage
     # Cosine by which a point's centre cell must fit better at another angle, for its angle to be estimated.

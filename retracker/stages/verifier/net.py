@@ -17,7 +17,7 @@ from retracker.stages.verifier.settings import VerifierConfig
 from retracker.types import Estimate, TensorStruct
 
 NUM_FEATURES = 25  # 15 distances between six positions, 4 logits, 6 others
-NUM_CUES = 10  # of ``tracking/cues.py``
+NUM_CUES = 10  # of ``cues.py``
 PRECISION = 0.1  # px: smaller distances look alike
 BORDER = 4.0  # px from the frame's border within which the distance to it matters
 
@@ -33,7 +33,7 @@ class Evidence(TensorStruct):
     ncc: Float[Tensor, "T N"]
     previous: Float[Tensor, "T N 2"]
     velocity: Float[Tensor, "T N 2"]  # into the previous frame
-    layer_xy: Float[Tensor, "T N 2"]  # these three: tracking/motion_layers.py
+    layer_xy: Float[Tensor, "T N 2"]  # these three: of the motion layers
     layer_motion: Float[Tensor, "T N 2"]
     layer_votes: Float[Tensor, "T N"]
     extent: Float[Tensor, "T N 2"]  # the frame's width and height

@@ -7,7 +7,7 @@ from retracker.ranges import Amount
 
 @dataclass(frozen=True, kw_only=True)
 class VerifierConfig:
-    """The learned check of each track (``models/verifier.py``). Needs ``motion.enabled``."""
+    """The learned check of each track. Needs ``motion.enabled``."""
 
     enabled: bool = True  # only weights with a verifier have this stage
     # Times 1 - NCC: the largest share of the way from the patch's position to the network's. A patch that

@@ -1,4 +1,4 @@
-"""The verifier's stage: collect what the other stages said, and let ``models/verifier.py`` judge it."""
+"""The verifier's stage: collect what the other stages said, and let ``net.py`` judge it."""
 
 from dataclasses import dataclass
 

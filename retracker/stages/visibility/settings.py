@@ -7,7 +7,7 @@ from retracker.ranges import NCC, Amount, Count, Probability, Scale
 
 @dataclass(frozen=True, kw_only=True)
 class VisibilityConfig:
-    """What is reported as visible (``visibility.py``)."""
+    """What is reported as visible."""
 
     # Probability above which the network sees a point, so that its patch is aligned, and below which the
     # verifier vetoes it. Chosen for each set of weights; ``model.visible_threshold`` in yaml.

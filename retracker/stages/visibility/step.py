@@ -2,7 +2,7 @@
 
 A point is visible if the network sees it, its patch is certain or the spotter finds it, unless the verifier
 vetoes it or its spot has left. In ``track`` it is also hidden behind a hard cut, until it is found again with
-confidence. ``config.py`` has the numbers.
+confidence. ``settings.py`` has the numbers.
 """
 
 from collections.abc import Sequence
