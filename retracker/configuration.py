@@ -10,6 +10,7 @@ from types import MappingProxyType
 
 from hydra import compose, initialize_config_dir
 from hydra.core.global_hydra import GlobalHydra
+from hydra.core.override_parser.types import Quote, QuotedString
 from hydra.errors import ConfigCompositionException, HydraException
 from omegaconf import DictConfig, OmegaConf
 from omegaconf.errors import OmegaConfBaseException
@@ -99,6 +100,14 @@ def to_dict(cfg: DictConfig) -> dict:
     found = OmegaConf.to_container(cfg, resolve=True)
     assert isinstance(found, dict)
     return found
+
+
+def quoted(text: str | Path | None) -> str:
+    """A user's text as the value of an override: commas, quotes and brackets mean nothing in it."""
+    if text is None:
+        return "null"
+    is_plain = re.fullmatch(r"[\w./-]*[a-zA-Z][./][\w./-]+", str(text), re.ASCII)
+    return str(text) if is_plain else QuotedString(str(text), Quote.single).with_quotes()
 
 
 def dotted(config: object, prefix: str = "") -> Iterator[tuple[str, object]]:

@@ -1,5 +1,6 @@
 """Train: ``python -m retracker.train +experiment=tracking [hydra overrides]``.
 
+After its last step a run fits the tracker's other parts, and writes tracker.safetensors (``finishing.py``).
 Exit codes: 0 done; 2 a user's mistake; 75 stopped by a signal and saved; anything else: crashed. After the
 last two, resume=auto continues from the newest checkpoint.
 """
@@ -17,7 +18,7 @@ import logging
 import os
 import shlex
 import warnings
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
@@ -29,10 +30,10 @@ from omegaconf import DictConfig, OmegaConf
 from pytorch_lightning.plugins.environments import LightningEnvironment
 from pytorch_lightning.strategies import DDPStrategy
 from pytorch_lightning.utilities import rank_zero_only
-from rich.console import Console
 from torch import nn
 from torch.nn.parallel import DistributedDataParallel
 
+from retracker import finishing
 from retracker.checkpoint import (
     build_net,
     fill,
@@ -45,26 +46,28 @@ from retracker.checkpoint.building import is_tracker
 from retracker.checkpoint.pretrained import external_parts
 from retracker.checkpoint.registers import as_trained, with_variant_of_pretrained
 from retracker.checkpoint.settings import config_to_train, with_preset
-from retracker.commands.shell import memory_advice, out_of_memory
+from retracker.commands.shell import memory_advice, out_of_memory, say
 from retracker.configuration import RunFailed, compose_config, dotted, run_command, to_dict
 from retracker.data.datamodule import FeatureDataModule, StreamModule
 from retracker.host import FAILURE, MISTAKE, STOPPED, DataFault, Outage, die_with_parent, num_cores
 from retracker.launch import DATE, REQUEUES
-from retracker.launch.place import choose_precision, run_id, trainer_settings
+from retracker.launch.first import on_first_process
+from retracker.launch.place import ALONE, choose_precision, place, run_id, trainer_settings
 from retracker.launch.processes import recorded
 from retracker.losses.booster import BoosterLoss
 from retracker.models.attention import choose_kernel
 from retracker.models.descriptor import FeatureBooster, init_identity
 from retracker.stages.tracker import ReTracker
 from retracker.training.booster import BoosterModule
-from retracker.training.callbacks import Checkpoints, Preempted
+from retracker.training.callbacks import Checkpoints, FirstValidation, Preempted
 from retracker.training.fine_tuning import UNTRAINED_STEM, UNTRAINED_VERIFIER, start_from, train_only
 from retracker.training.image_logging import MatchPictures, Pictures
 from retracker.training.module import NetModule, keep_global_batch
 from retracker.training.resume import checkpoint_to_resume, run_to_resume
 from retracker.training.run_record import RunRecord
 from retracker.training.token_cache import cache_tokens
-from retracker.training.validation import HeldOutLabels, PipelineValidation, PoseValidation
+from retracker.training.validation import HeldOutLabels, PipelineValidation, PoseValidation, net_as_shipped
+from retracker.training.weight_files import load_tracker
 
 log = logging.getLogger(__name__)
 FOR_BOOSTERS = (FeatureBooster, BoosterModule, BoosterLoss, FeatureDataModule)  # all others: for trackers
@@ -72,6 +75,7 @@ TRACKER_CALLBACKS = (Pictures, MatchPictures, PoseValidation, HeldOutLabels, Pip
 IGNORED_WARNINGS = (
     r".*module\(s\) in eval mode.*",  # frozen parts
     r".*LeafSpec.*",
+    r".*ended before the epoch ended.*",  # the data streams go on from their own positions
     r".*when logging on epoch level in distributed setting.*",  # logged values are already reduced
     r".*torch.distributed.nn.functional.all_gather is deprecated.*",
 )
@@ -84,6 +88,8 @@ def train(cfg: DictConfig) -> pl.Trainer:
     data = build_data(cfg)
     module = build_module(cfg, fresh=resume is None, resume=resume)
     check_kinds({"model": type(module.net), "data": type(data)})
+    if will_finish(cfg, module.net):
+        finishing.build_parts(cfg)  # a mistake in them is named before the training, not after it
     callbacks = build_callbacks(cfg, module.net)
     trainer = build_trainer(cfg, callbacks, instantiate(cfg.logger, _convert_="all"))
     keep_global_batch(trainer, cfg.global_batch, cfg.data.batch_size)
@@ -100,6 +106,11 @@ def train(cfg: DictConfig) -> pl.Trainer:
         explain_error(error, data, cfg)
         raise
     return trainer
+
+
+def will_finish(cfg: DictConfig, net: nn.Module) -> bool:
+    """The saved configurations of 0.3.0 have no key ``finish``."""
+    return cfg.get("finish", default_value=False) and isinstance(net, ReTracker)
 
 
 def set_up_process(cfg: DictConfig) -> None:
@@ -256,13 +267,14 @@ def build_callbacks(cfg: DictConfig, net: nn.Module) -> list[pl.Callback]:
             f"{', '.join(wrong)}: only for trackers, and the net is a {type(net).__name__}; "
             "choose callbacks=booster"
         )
-    return [*chosen.values(), RunRecord(cfg.paths.output_dir, to_dict(cfg))]
+    return [*chosen.values(), FirstValidation(), RunRecord(cfg.paths.output_dir, to_dict(cfg))]
 
 
 def build_trainer(cfg: DictConfig, callbacks: list[pl.Callback], logger: object) -> pl.Trainer:
     """Lightning's trainer; torchrun and SLURM decide the number of devices and nodes."""
     precision = choose_precision(cfg.trainer.precision, cfg.trainer.accelerator)
-    own = {"callbacks": callbacks, "logger": logger, "precision": precision}
+    own: dict[str, object] = {"callbacks": callbacks, "logger": logger, "precision": precision}
+    own |= reporting(cfg)
     trainer = instantiate(cfg.trainer, _convert_="all", **own, **trainer_settings(os.environ))
     if isinstance(trainer.strategy, DDPStrategy):
         # Buffers never differ: batch statistics are frozen. Newer versions of torch rename the option.
@@ -273,6 +285,20 @@ def build_trainer(cfg: DictConfig, callbacks: list[pl.Callback], logger: object)
         # Lightning broadcasts in each batch whether it got SIGTERM: Checkpoints handles that.
         trainer.fit_loop.epoch_loop._broadcast_sigterm_tensor = lambda: None
     return trainer
+
+
+def reporting(cfg: DictConfig) -> dict[str, int]:
+    """Changes to the trainer by which even a short run has curves, and one from weights a first validation."""
+    steps = cfg.trainer.max_steps
+    changes = {}
+    if 0 < steps < cfg.trainer.log_every_n_steps:
+        changes["log_every_n_steps"] = 1
+    batches = steps * cfg.trainer.accumulate_grad_batches
+    if isinstance(cfg.trainer.val_check_interval, int) and 0 < batches < cfg.trainer.val_check_interval:
+        changes["val_check_interval"] = batches
+    if cfg.ckpt is not None and not cfg.trainer.num_sanity_val_steps:
+        changes["num_sanity_val_steps"] = -1  # all batches
+    return changes
 
 
 def explain_error(error: Exception, data: StreamModule, cfg: DictConfig) -> None:
@@ -288,16 +314,18 @@ def explain_error(error: Exception, data: StreamModule, cfg: DictConfig) -> None
         raise ValueError(memory_advice(error, dict(dotted(to_dict(cfg))))) from None
 
 
-def training_exit_code(trainer: pl.Trainer) -> int:
+def training_exit_code(trainer: pl.Trainer, *, has_more_to_do: bool = False) -> int:
     """The exit code of a training that has finished or was stopped by a signal."""
     stopped = [each for each in trainer.callbacks if isinstance(each, Checkpoints) and each.stopped]
-    if not stopped or trainer.global_step >= trainer.max_steps:
+    if not stopped or (trainer.global_step >= trainer.max_steps and not has_more_to_do):
         return 0
-    # Lightning kills the first process at once if another one that it started does not end with 0.
+    return of_this_rank(FAILURE if any(each.num_failures for each in stopped) else STOPPED, trainer)
+
+
+def of_this_rank(code: int, trainer: pl.Trainer) -> int:
+    """Lightning kills the first process at once if another one that it started does not end with 0."""
     started_by_us = isinstance(getattr(trainer.strategy, "cluster_environment", None), LightningEnvironment)
-    if started_by_us and not trainer.is_global_zero:
-        return 0
-    return FAILURE if any(each.num_failures for each in stopped) else STOPPED  # failures: not saved
+    return 0 if started_by_us and not trainer.is_global_zero else code
 
 
 def main(argv: Sequence[str] | None = None) -> int:
@@ -313,17 +341,71 @@ def run(arguments: Sequence[str]) -> None:
     if date is not None:  # all processes and restarts write to the same folder
         os.environ[DATE] = date
     cfg = compose_config("train", arguments)
-    if cfg.resume == "auto" and date is None and (earlier := run_to_resume(cfg)):
+    is_parts_alone = cfg.total_steps == 0
+    earlier_run = finishing.unfinished_run if is_parts_alone else run_to_resume
+    if cfg.resume == "auto" and date is None and (earlier := earlier_run(cfg)):
         os.environ[DATE] = earlier.name
         cfg = compose_config("train", arguments)
     os.environ.setdefault(DATE, cfg.paths.date)  # for the processes that Lightning starts
-    trainer = train(cfg)
-    if trainer.is_global_zero:
-        console, folder = Console(soft_wrap=True, highlight=False), Path(cfg.paths.output_dir)
-        stopped = "" if trainer.global_step >= trainer.max_steps else " (stopped early; resume=auto goes on)"
-        console.print(f"trained {trainer.global_step} steps{stopped}")
-        console.print(f"checkpoints: {folder / 'checkpoints'}")
-        console.print(f"summary: {folder / 'summary.html'}")
-        console.print(f"curves and pictures: tensorboard --logdir {shlex.quote(str(folder))}")
-    if code := training_exit_code(trainer):
+    if code := fit_parts_alone(cfg) if is_parts_alone else train_and_finish(cfg):
         sys.exit(code)
+
+
+def train_and_finish(cfg: DictConfig) -> int:
+    """Train the network and, if it has reached its last step, make a tracker of it; returns the exit code."""
+    trainer = train(cfg)
+    module = trainer.lightning_module
+    if trainer.is_global_zero:
+        print_outcome(trainer, Path(cfg.paths.output_dir))
+    is_due = will_finish(cfg, module.net) and trainer.global_step >= cfg.total_steps
+    code = training_exit_code(trainer, has_more_to_do=is_due)
+    is_stopped = any(isinstance(each, Checkpoints) and each.stopped for each in trainer.callbacks)
+    if is_stopped or not is_due:
+        return code
+    return finish(cfg, trainer, lambda: (net_as_shipped(module), trainer.datamodule))
+
+
+def fit_parts_alone(cfg: DictConfig) -> int:
+    """Make a tracker of the weights ``ckpt``, whatever their model; returns the exit code."""
+    if cfg.ckpt is None:
+        raise ValueError("total_steps=0 trains no network, so ckpt= must name the weights to fit parts to")
+    tracker = Path(cfg.paths.output_dir) / finishing.TRACKER
+    if cfg.resume is None and tracker.exists():
+        raise ValueError(
+            f"{tracker}: is of another run; choose another folder with paths.output_dir=<folder>"
+        )
+    set_up_process(cfg)
+    trainer = build_trainer(cfg, [], logger=False)
+    if place(os.environ).launcher != ALONE:  # its other processes must be able to wait for the first
+        trainer.strategy.setup_environment()
+    return finish(cfg, trainer, lambda: (load_tracker(str(cfg.ckpt)), build_data(cfg)))
+
+
+def finish(cfg: DictConfig, trainer: pl.Trainer, start: Callable[[], tuple[ReTracker, StreamModule]]) -> int:
+    """Let the first process finish the tracker that it gets from ``start``; returns the exit code."""
+
+    def work() -> int:
+        net, data = start()
+        try:
+            path = finishing.finish(cfg, net.to(trainer.strategy.root_device), data)
+        except Preempted:
+            log.warning("signal received while the parts were fitted: stopping; resume=auto goes on")
+            return STOPPED
+        except (RuntimeError, MemoryError) as error:
+            explain_error(error, data, cfg)
+            raise
+        say(f"the tracker: retracker track VIDEO --ckpt {shlex.quote(str(path))}")
+        return 0
+
+    return of_this_rank(on_first_process(work), trainer)
+
+
+def print_outcome(trainer: pl.Trainer, folder: Path) -> None:
+    stopped = "" if trainer.global_step >= trainer.max_steps else " (stopped early; resume=auto goes on)"
+    scores = {"loss": "train/loss", "val AJ": "val/AJ"}
+    latest = trainer.callback_metrics
+    measured = "".join(f", {name} {latest[key]:.3f}" for name, key in scores.items() if key in latest)
+    say(f"trained {trainer.global_step} steps{stopped}{measured}")
+    say(f"checkpoints: {folder / 'checkpoints'}")
+    say(f"summary: {folder / 'summary.html'}")
+    say(f"curves and pictures: tensorboard --logdir {shlex.quote(str(folder))}")

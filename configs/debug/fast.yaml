@@ -1,5 +1,5 @@
 # @package _global_
-# Smoke test: 3 steps with validation, logging and checkpoints.
+# Smoke test: 3 steps with validation, logging and checkpoints, and as many for each part.
 name: debug_fast
 total_steps: 3
 trainer:

@@ -10,5 +10,6 @@ defaults:
   - override /callbacks: booster
 
 name: booster
+finish: false
 total_steps: 2000
 pretrained: auto # starts as the identity; none: random weights, as in the paper

@@ -9,4 +9,5 @@ defaults:
   - override /callbacks: matching
 
 name: matching
+finish: false # the stages of tracking cannot be fitted to pairs
 total_steps: 2000

@@ -33,6 +33,9 @@ module:
   loss:
     terms:
       position: {beta: 0.5, outlier: 6.0}
+part:
+  steerer: {images: 24}
+  verifier: {clips: 48}
 trainer: {val_check_interval: 100}
 callbacks:
   checkpoints: {every_n_steps: 25}

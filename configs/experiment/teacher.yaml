@@ -5,6 +5,7 @@ defaults:
   - _self_
 
 name: teacher
+finish: false # its student gets the stages
 model: # what the student takes over
   image_size: 384
   most_enlarged: 1.25

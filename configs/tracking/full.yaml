@@ -9,3 +9,5 @@ settings: # where they differ from the defaults, which are those of weights that
   turning: {forget_frames: 3, upright_bonus: 0.03, lost_probability: 0.4}
   spots: {held_ncc: 0.97}
   visibility: {veto_odds: 3.0}
+borrowed: # parts that do not depend on the network, and the weights from which a network without one takes them
+  spotter: tiny

@@ -44,6 +44,18 @@ def with_preset(model: Mapping, preset: Mapping) -> dict:
     return dict(model) | layers | {"tracking": settings}
 
 
+def with_preset_settings(config: Mapping, preset: Mapping, model: Mapping) -> dict:
+    """A trained network's configuration with the settings of a preset, where its own are the defaults.
+
+    What the run's ``model`` states goes before both.
+    """
+    defaults = dict(flatten(TrackingConfig().to_dict()))
+    own = {name: x for name, x in flatten(with_settings(config)["tracking"]) if x != defaults[name]}
+    stated = {SHORTHANDS[key]: model[key] for key in ("follow_patches", "motion_layers") if key in model}
+    stated |= flatten(model.get("tracking"))
+    return with_settings(config, dict(flatten(preset["settings"])) | own | stated)
+
+
 def with_fitted_parts_of(model: Mapping, stored: Mapping) -> dict:
     """A configuration without the fitted parts or cues that the weights lack: training makes none."""
     parts = ("steerer", "spotter", "lookout")

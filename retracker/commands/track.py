@@ -1,5 +1,6 @@
 """``retracker track``: track points through videos, cameras and streams."""
 
+import shlex
 from argparse import Namespace
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, suppress
@@ -21,6 +22,7 @@ from retracker.commands.arguments import DEFAULT_GRID, DEFAULT_SPACING
 from retracker.commands.inputs import Video, is_live, videos_named
 from retracker.commands.output_names import note_owner, output_names
 from retracker.commands.shell import say
+from retracker.configuration import quoted
 from retracker.cpu.accelerate import can_accelerate
 from retracker.host import MISTAKE
 from retracker.media.camera import open_camera, source_name
@@ -37,6 +39,7 @@ from retracker.media.track_formats import TRACK_FORMATS, WITH_VIDEO, check_insta
 from retracker.media.video import UNKNOWN_FPS, VideoWriter
 from retracker.results import TrackResult
 from retracker.results.saving import save_tracks
+from retracker.stages.tracker import ReTracker, missing_stages
 from retracker.stages.visibility.cuts import CutFinder
 from retracker.tracking.checks import check_probability, check_tracker
 from retracker.tracking.live import FrameGrabber
@@ -61,6 +64,7 @@ def run(args: Namespace) -> int:
             print_scenes(video, chosen_window(args), args.fps)
         return 0
     model = shell.load_model(args.ckpt, args.device)
+    print_missing_stages(check_tracker(model), args.ckpt)
     if args.compile and args.precision == "fp32" and can_accelerate(check_tracker(model)):
         shell.say("--compile: changes nothing for these weights on this CPU, whose loops are always compiled")
     elif args.compile:
@@ -236,6 +240,13 @@ def _layout(args: Namespace, window: Window) -> Layout:
     if args.dense is not None:
         return Dense(args.dense, frame)
     return Grid(DEFAULT_GRID if args.grid is None else args.grid, frame)
+
+
+def print_missing_stages(model: ReTracker, ckpt: str) -> None:
+    """A checkpoint of a training, and older weights, track worse than they could."""
+    if missing := missing_stages(model):
+        remedy = shlex.join(["retracker", "train", "+experiment=parts", f"ckpt={quoted(ckpt)}"])
+        say(f"these weights track without the stages {', '.join(missing)}; to add them: {remedy}")
 
 
 def print_rate(args: Namespace, source: FrameSource, result: TrackResult) -> None:

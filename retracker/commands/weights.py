@@ -1,54 +1,102 @@
-"""``retracker weights``: check an action's options, run it in ``retracker.release``, print the result."""
+"""``retracker weights``: check an action's options, run it in ``retracker.training``, print the result."""
 
+import json
+import shlex
+import shutil
 from argparse import Namespace
-from collections.abc import Mapping
-from dataclasses import fields
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager, suppress
 from math import inf
 from pathlib import Path
 
 from rich.console import Console
 from rich.table import Table
 
+from retracker import finishing
 from retracker.checkpoint import read_weights, save_safetensors
+from retracker.checkpoint.settings import with_settings
+from retracker.commands.part_options import PARTS, check_at_least
 from retracker.commands.shell import check_folder, find_device, pick, refuse, say
-from retracker.media.sources import videos_in
+from retracker.configuration import compose_config, quoted
+from retracker.host import STOPPED
 from retracker.metrics.tracks import reliability
-from retracker.release import calibrate, held_out
-from retracker.release.distil.student import Options, distil
-from retracker.release.distil.training import REFRESH_STEPS
-from retracker.release.files import convert, load_tracker, reconfigured
-from retracker.release.held_out import KINDS, Scores, describe_change, is_better
-from retracker.release.interpolate import interpolate
-from retracker.release.lookout import train_lookout
-from retracker.release.prune import prune
-from retracker.release.refiner.training import RefinerOptions, train_refiner
-from retracker.release.spotter import train_spotter
-from retracker.release.steerer import with_fitted_steerer
-from retracker.release.verifier import train_verifier
 from retracker.stages.tracker import ReTracker
 from retracker.tracking.checks import check_probability
+from retracker.train import build_data, set_up_logs
+from retracker.training.callbacks import Preempted
+from retracker.training.interpolate import interpolate
+from retracker.training.parts import calibration as calibrate
+from retracker.training.parts import held_out
+from retracker.training.parts.held_out import KINDS, Scores, describe_change, is_better
+from retracker.training.prune import prune
+from retracker.training.weight_files import convert, load_tracker, reconfigured
 
 CHOICE_SEED = 14142135  # of the clips of ``choose``: neither training nor another action sees them
 NUM_BINS = 10  # of confidence
 SMALLEST_IMAGE_SIZE = 64
+VERIFIER_NEEDS = ("patches.enabled", "patches.follow", "motion.enabled", "verifier.enabled")
+MAY_CHANGE = ("clips", "half", "device")  # options, when a stopped run goes on
 
 
-def run(args: Namespace) -> None:
-    """Run the action that the arguments name."""
+def run(args: Namespace) -> int | None:
+    """Run the action that the arguments name; it may return an exit code."""
     actions = {
         "convert": run_convert,
         "calibrate": run_calibrate,
-        "verifier": run_verifier,
-        "steerer": run_steerer,
-        "spotter": run_spotter,
-        "lookout": run_lookout,
-        "refiner": run_refiner,
-        "distil": run_distil,
         "interpolate": run_interpolate,
         "prune": run_prune,
         "choose": run_choose,
     }
-    actions[args.action](args)
+    return run_part(args) if args.action in PARTS else actions[args.action](args)
+
+
+def run_part(args: Namespace) -> int:
+    """Fit one part as ``+experiment=parts`` does, and change nothing else."""
+    overrides = PARTS[args.action](args)
+    check_output(args.out)
+    folder = args.out.with_suffix(".run")
+    cfg = compose_config(
+        "train", [*overrides, "ckpt=null", f"paths.output_dir={quoted(folder)}", "resume=auto"]
+    )
+    start = load_on_device(args.teacher if args.action == "distil" else args.start, args)
+    if args.action == "verifier":
+        start = reconfigured(start, with_settings(start.config, dict.fromkeys(VERIFIER_NEEDS, True)))
+    fitting = finishing.fitting_of(cfg, build_data(cfg), folder / "unfinished", say)
+    set_up_logs()
+    try:
+        with same_options(args, fitting.folder):
+            net = finishing.fit_parts(start, finishing.build_parts(cfg), fitting)
+    except Preempted:
+        say("stopped by a signal; the same command goes on from here")
+        return STOPPED
+    write(net, args.out, half=args.half)
+    shutil.rmtree(fitting.folder)
+    if folder.is_dir() and not any(folder.iterdir()):
+        folder.rmdir()
+    else:
+        say(f"curves: tensorboard --logdir {shlex.quote(str(folder))}")
+    if args.action == "refiner":
+        say("its verifier knows the old refiner: `retracker weights verifier` adapts it")
+    return 0
+
+
+@contextmanager
+def same_options(args: Namespace, folder: Path) -> Iterator[None]:
+    """Raise ValueError if ``folder`` has the checkpoints of other options. Without any, it is not left."""
+    options = json.dumps({name: str(x) for name, x in vars(args).items() if name not in MAY_CHANGE})
+    noted = folder / "options.json"
+    if noted.exists() and noted.read_text() != options and any(folder.glob("*/*.ckpt")):
+        raise ValueError(f"{folder} is of a run with other options: repeat those, or delete it")
+    folder.mkdir(parents=True, exist_ok=True)
+    noted.write_text(options)
+    try:
+        yield
+    except BaseException:
+        if not any(folder.glob("*/*.ckpt")):
+            shutil.rmtree(folder)
+            with suppress(OSError):  # it has curves
+                folder.parent.rmdir()
+        raise
 
 
 def run_convert(args: Namespace) -> None:
@@ -67,7 +115,8 @@ def run_calibrate(args: Namespace) -> None:
     check_output(args.write)
     sizes = {key: value for key, value in pick(args, "image_size", "most_enlarged").items() if value}
     start = reconfigured(load_on_device(args.checkpoint, args), sizes)
-    calibration = calibrate.calibrate(start, held_out.render_clips(args.clips, calibrate.SEED))
+    clips = held_out.render_clips(args.clips // 2, calibrate.SEED + 1)
+    calibration = calibrate.calibrate(start, clips, held_out.render_clips(args.clips, calibrate.SEED))
 
     net = calibration.net
     fit = calibration.confidence
@@ -85,64 +134,6 @@ def run_calibrate(args: Namespace) -> None:
     values = pick(net, "visible_threshold", "confidence_scale", "confidence_shift")
     say(", ".join(f"{key} {value}" for key, value in values.items()))
     write(net, args.write, half=args.half)
-
-
-def run_verifier(args: Namespace) -> None:
-    check_at_least(args, clips=1, steps=1)
-    check_output(args.out)
-    start = load_on_device(args.start, args)
-    outcome = train_verifier(start, args.clips, args.steps, args.textures, from_scratch=args.from_scratch)
-    say(f"the verifier of step {outcome.best_step}: {describe_change(outcome.after, outcome.before)}")
-    if not outcome.is_trained:
-        say(f"that is no clear gain, so the verifier of {args.start} stays")
-    write(outcome.net, args.out, half=args.half)
-
-
-def run_steerer(args: Namespace) -> None:
-    check_at_least(args, images=1)
-    check_output(args.out)
-    start = load_on_device(args.start, args)
-    write(with_fitted_steerer(start, args.images, args.textures), args.out, half=args.half)
-
-
-def run_spotter(args: Namespace) -> None:
-    check_at_least(args, windows=2, steps=1)
-    check_output(args.out)
-    start = load_on_device(args.start, args)
-    net, found_share = train_spotter(start, args.films, args.windows, args.steps)
-    say(f"the spotter finds {found_share:.0%} of the visible spots in held-out windows")
-    write(net, args.out, half=args.half)
-
-
-def run_lookout(args: Namespace) -> None:
-    check_at_least(args, places=1, steps=1)
-    check_output(args.out)
-    start = load_on_device(args.start, args)
-    net, scores = train_lookout(start, args.films, args.places, args.steps)
-    say(f"in held-out places the lookout notices {scores.noticed:.0%} of the things that have left")
-    say(f"it raises a false alarm in {scores.mistaken:.1%} of the other places about which it is asked")
-    write(net, args.out, half=args.half)
-
-
-def run_refiner(args: Namespace) -> None:
-    check_at_least(args, clips=1, steps=REFRESH_STEPS + 1, seed=0)
-    refuse((not 0 < args.lr < 1, f"--lr: expected a number between 0 and 1, got {args.lr}"))
-    check_output(args.out)
-    options = RefinerOptions(**pick(args, *(field.name for field in fields(RefinerOptions))))
-    train_refiner(options, report=say, device=find_device(args.device))
-    say_written(args.out)
-    say("its verifier knows the old refiner: `retracker weights verifier` adapts it")
-
-
-def run_distil(args: Namespace) -> None:
-    check_at_least(args, steps=1, pool=1, channels=1, backbone_steps=0, seed=0)
-    check_probability("--visible-threshold", args.visible_threshold)
-    check_output(args.out)
-    if args.films and not videos_in(args.films):
-        raise ValueError(f"{args.films}: holds no video")
-    options = Options(**pick(args, *(field.name for field in fields(Options))))
-    distil(options, report=say, device=find_device(args.device))
-    say_written(args.out)
 
 
 def run_interpolate(args: Namespace) -> None:
@@ -182,13 +173,6 @@ def run_choose(args: Namespace) -> None:
 def load_on_device(source: str, args: Namespace) -> ReTracker:
     """A tracker on the device of ``--device``; raises ValueError if there is no such device."""
     return load_tracker(source).to(find_device(args.device))
-
-
-def check_at_least(args: Namespace, **lowest: int) -> None:
-    """Raise ValueError if one of these options is given and lower."""
-    for name, value in pick(args, *lowest).items():
-        if value is not None and value < lowest[name]:
-            raise ValueError(f"--{name.replace('_', '-')}: expected {lowest[name]} or more, got {value}")
 
 
 def check_output(path: Path | None) -> None:

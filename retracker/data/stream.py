@@ -101,6 +101,10 @@ class TrainingStream(Dataset[Any]):
         self.offset = np.random.default_rng((seed, 0, 0, LENGTHS)).random()
 
     def __getitem__(self, position: int) -> TensorStruct:
+        return self.with_source(position)[1]
+
+    def with_source(self, position: int) -> tuple[str, TensorStruct]:
+        """The name of the source that a position is drawn from, and its sample."""
         position = position if self.distinct is None else position % self.distinct
         # A golden ratio sequence picks each block's length: random draws would need thousands of blocks to
         # match the weights.
@@ -117,7 +121,7 @@ class TrainingStream(Dataset[Any]):
                 attempt += 1
                 continue
             self.faults.add_valid(which)
-            return self.with_noise(sample, position)
+            return self.names[which], self.with_noise(sample, position)
 
     def _draw(self, which: int, rng: np.random.Generator) -> TensorStruct:
         sample = self.sources[which].draw(rng)

@@ -1,7 +1,7 @@
 """Operators: functions in plain PyTorch that a backend may replace by kernels, for the length of a block."""
 
 from collections.abc import Callable, Iterator, Mapping
-from contextlib import contextmanager
+from contextlib import AbstractContextManager, contextmanager
 from contextvars import ContextVar
 from functools import wraps
 from types import MappingProxyType
@@ -35,3 +35,8 @@ def using(kernels: Kernels) -> Iterator[None]:
         yield
     finally:
         _active.reset(token)
+
+
+def also_using(kernels: Kernels) -> AbstractContextManager[None]:
+    """As ``using``, but the other kernels of this thread stay."""
+    return using({**_active.get(), **kernels})

@@ -15,6 +15,7 @@ from torch import Tensor, nn
 from retracker.geometry.coords import constant, patch_offsets
 from retracker.models import ops
 from retracker.models.attention import full_precision, mlp, rope_angles, zero_init
+from retracker.models.dispatch import operator
 from retracker.types import Estimate, FeatureLevel, FeaturePyramid, TrackState
 
 NUM_BANDS = 6  # Fourier features of displacements: wavelengths from 2 to 64 cells
@@ -164,8 +165,7 @@ class RefinerLevel(nn.Module):
         estimates = []
         for _ in range(self.iterations):
             # Detach: an iteration must not move the estimate it starts from (RAFT, Teed & Deng 2020).
-            estimate = estimate.detach()
-            volume = ops.correlation(patches, level, estimate.xy, self.target_radius)
+            estimate, volume = look(patches, level, estimate.detach(), self.target_radius)
             present = self.tokenise(embed, volume, self._motion(state, level, estimate), above)
             estimate, token = self.update(estimate, present, past, level.stride)
             estimates.append(estimate)
@@ -223,6 +223,14 @@ class RefinerLevel(nn.Module):
         by_patch = volume.unflatten(-1, (-1, len(self.embed), self.template_area))  # B N S M P
         of_centres = by_patch[..., self.template_area // 2].mT
         return ops.peak_features(of_centres, PEAK_SHARPNESS, PEAK_EPSILON, PEAK_GAINS)
+
+
+@operator
+def look(
+    patches: Float[Tensor, "B N Q C"], level: FeatureLevel, estimate: Estimate, radius: int
+) -> tuple[Estimate, Float[Tensor, "B N volume"]]:
+    """From where an iteration looks at the frame, and what it sees. Replay answers from a recording."""
+    return estimate, ops.correlation(patches, level, estimate.xy, radius)
 
 
 def motion_inputs(

@@ -16,6 +16,7 @@ from retracker.geometry.coords import grid_of, patch_offsets, sample
 from retracker.models import ops
 from retracker.models.attention import full_precision, zero_init
 from retracker.models.coarse import CoarseMatcher
+from retracker.models.dispatch import operator
 from retracker.models.refiner import Refiner
 from retracker.types import CellGrid, Estimate, FeatureLevel, FeaturePyramid, MatchLevel, TrackState
 
@@ -118,6 +119,7 @@ def similarities(
     return ops.dot_products(looks.flatten(1, 2), cells).unflatten(1, (-1, NUM_LOOKS))
 
 
+@operator  # so that replay can answer from a recording
 def around(
     similarity: Float[Tensor, "B N looks K"], grid: CellGrid, xy: Float[Tensor, "B N 2"]
 ) -> Float[Tensor, "B N features"]:

@@ -24,6 +24,14 @@ from retracker.stages.turning.settings import TurningConfig
 from retracker.stages.verifier.settings import VerifierConfig
 from retracker.stages.visibility.settings import CutConfig, VisibilityConfig
 
+# A stage does nothing without these.
+NEEDS = {
+    "motion": ("patches",),  # their grey values, for its optical flow
+    "spots": ("patches", "motion"),  # the frame at their finest size; the camera's motion
+    "dots": ("patches",),
+    "verifier": ("patches", "motion"),  # their estimates, to compare with the network's
+}
+
 
 @dataclass(frozen=True, kw_only=True)
 class TrackingConfig:
@@ -44,7 +52,11 @@ class TrackingConfig:
     @property
     def needs_flow(self) -> bool:
         """Whether there are motion layers: their flow is computed from the grey values of the patches."""
-        return self.motion.enabled and self.patches.enabled
+        return self.is_on("motion")
+
+    def is_on(self, stage: str) -> bool:
+        """Whether a stage is enabled, and so are those that it needs."""
+        return all(getattr(self, name).enabled for name in (stage, *NEEDS.get(stage, ())))
 
     def override(self, changes: "TrackingConfig | Mapping[str, Any] | None") -> "TrackingConfig":
         """A copy with some settings changed: ``{"motion.enabled": False}``, or the same as nested mappings.

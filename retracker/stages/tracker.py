@@ -16,7 +16,7 @@ from retracker.models.memory import Memory
 from retracker.models.network import Choice, Network
 from retracker.models.refiner import Refiner
 from retracker.models.settings import RedetectionConfig
-from retracker.stages.config import TrackingConfig
+from retracker.stages.config import NEEDS, TrackingConfig
 from retracker.stages.small_objects.spotter import Spotter
 from retracker.stages.turning.steerer import Steerer
 from retracker.stages.verifier.net import Verifier
@@ -100,6 +100,18 @@ class ReTracker(OlderAttributes, Network):
             if isinstance(method, MethodType) and method.__self__ is self:  # compiled
                 setattr(net, name, MethodType(method.__func__, net))
         return net
+
+
+def missing_stages(net: ReTracker) -> list[str]:
+    """The stages of the whole tracker for which these weights have no net."""
+    nets = {"turning": net.steerer, "spots": net.spotter, "verifier": net.verifier}
+    return [stage for stage, part in nets.items() if part is None]
+
+
+def silenced_stages(net: ReTracker, config: TrackingConfig) -> list[str]:
+    """The stages that these weights use, and that ``config`` leaves enabled but without what they need."""
+    used = (stage for stage in NEEDS if net.tracking.is_on(stage) and stage not in missing_stages(net))
+    return [stage for stage in used if getattr(config, stage).enabled and not config.is_on(stage)]
 
 
 def check_sizes(net: ReTracker) -> None:

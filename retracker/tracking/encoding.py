@@ -63,7 +63,7 @@ def encode_frame(
         with threads_to_encode(net):
             features = net.encode(images[net_size][None], *for_finest_level)
         greys, flow_image, flow = result()
-    follows_spots = net.spotter is not None and config.spots.enabled and config.needs_flow
+    follows_spots = net.spotter is not None and config.is_on("spots")
     colours = images[grey_sizes[-1]].permute(1, 2, 0).contiguous() if follows_spots else None
     scales = [scale_factors(net_size, size, device) for size in grey_sizes]
     return EncodedFrame(

@@ -1,8 +1,9 @@
 """Tracking points frame by frame, as a stream arrives."""
 
+import logging
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
-from functools import cached_property
+from functools import cache, cached_property
 from typing import Any
 
 import numpy as np
@@ -17,7 +18,7 @@ from retracker.media.resizing import Size, finest_size, format_size
 from retracker.media.sources import Frame, rgb
 from retracker.stages.config import Overrides, TrackingConfig
 from retracker.stages.frame import EncodedFrame
-from retracker.stages.tracker import ReTracker
+from retracker.stages.tracker import ReTracker, silenced_stages
 from retracker.stages.visibility.step import not_tracked
 from retracker.tracking.checks import check_probability, check_tracker
 from retracker.tracking.encoding import encode_frame, keep_freed_memory, tracking_size, with_flow
@@ -33,6 +34,8 @@ from retracker.tracking.snapshot import (
     with_checksum,
 )
 from retracker.types import FrameTracks
+
+log = logging.getLogger(__name__)
 
 
 class OnlineTracker:
@@ -82,6 +85,8 @@ class OnlineTracker:
         """Forget all points and the size of the frames; ids start from 0 again."""
         vars(self).pop("net", None)  # it may hold a copy of weights that have changed
         self._config = self.model.tracking.override(self._overrides)
+        if self._overrides:
+            warn_once_of(*silenced_stages(self.model, self._config))
         self._groups: list[PointGroup] = []  # none without points
         self._size: Size | None = None  # of the frames
         self._working_size: Size | None = None
@@ -262,3 +267,9 @@ class OnlineTracker:
     def __getstate__(self) -> dict[str, Any]:
         """A copy builds its own backend, whose kernels cannot be pickled."""
         return {name: value for name, value in vars(self).items() if name != "net"}
+
+
+@cache
+def warn_once_of(*silenced: str) -> None:
+    if silenced:
+        log.warning("these stages need one that is switched off, and do nothing: %s", ", ".join(silenced))

@@ -292,7 +292,8 @@ class Watchdog(pl.Callback):
 class ProgressBar(pl.Callback):
     """Show steps, loss and ``metrics`` (as train/PCK@1, val/AJ); without a terminal, log them as lines."""
 
-    def __init__(self, metrics: Sequence[str], every_n_steps: int) -> None:
+    def __init__(self, metrics: Sequence[str], every_n_steps: int, title: str | None = None) -> None:
+        self.title = title  # None: that of the network's training
         self.metrics, self.every_n_steps = ("train/loss", *metrics), every_n_steps
         self._progress: progress.Progress | None = None
 
@@ -301,7 +302,7 @@ class ProgressBar(pl.Callback):
         if not trainer.is_global_zero or not console.is_terminal:
             return
         self._progress = progress.Progress(
-            "training",
+            self.title or "training",
             progress.BarColumn(),
             progress.MofNCompleteColumn(),
             "{task.description}",
@@ -320,8 +321,9 @@ class ProgressBar(pl.Callback):
             # To read a number the host waits for the GPU: only when it is logged anyway.
             text = None if step % trainer.log_every_n_steps else self._text(trainer)
             self._progress.update(self._progress.task_ids[0], completed=step, description=text)
-        elif trainer.is_global_zero and step % self.every_n_steps == 0:
-            log.info("step %d/%d  %s", step, trainer.max_steps, self._text(trainer))
+        elif trainer.is_global_zero and (step % self.every_n_steps == 0 or step == trainer.max_steps):
+            whose = "" if self.title is None else f"{self.title}, "
+            log.info("%sstep %d/%d  %s", whose, step, trainer.max_steps, self._text(trainer))
 
     def on_train_end(self, trainer: pl.Trainer, pl_module: pl.LightningModule) -> None:
         if self._progress is not None:
@@ -335,6 +337,19 @@ class ProgressBar(pl.Callback):
         values = trainer.callback_metrics
         shown = [(name.removeprefix("train/").replace("/", " "), values.get(name)) for name in self.metrics]
         return "  ".join(f"{name} {value:.3f}" for name, value in shown if value is not None)
+
+
+class FirstValidation(pl.Callback):
+    """Log the scores of Lightning's sanity check at step 0: those of the weights that a run starts from."""
+
+    def on_validation_end(self, trainer: pl.Trainer, pl_module: pl.LightningModule) -> None:
+        if not trainer.sanity_checking:
+            return
+        scores = {name: float(x) for name, x in trainer.callback_metrics.items() if name.startswith("val/")}
+        for logger in trainer.loggers:
+            logger.log_metrics(scores, step=0)
+        if trainer.is_global_zero and "val/AJ" in scores:
+            log.info("step 0/%d  val AJ %.3f", trainer.max_steps, scores["val/AJ"])
 
 
 class PatientLogger(TensorBoardLogger):

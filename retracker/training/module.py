@@ -53,13 +53,13 @@ class NetModule(pl.LightningModule, ABC):
     def compute_loss(self, batch: Any) -> tuple[object, Tensor, dict[str, Tensor]]:
         """The prediction for a training batch, its loss, and the terms of the loss."""
 
-    @abstractmethod
     def training_scores(self, prediction: Any, batch: Any) -> Mapping[str, Tensor]:
         """Scores of each sample of a training batch; NaN where it has none."""
+        return {}
 
-    @abstractmethod
     def num_frames(self, batch: Any) -> int:
         """Frames per sample."""
+        return 1
 
     def on_fit_start(self) -> None:
         self.average.to(self.device)

@@ -12,11 +12,11 @@ from torch.func import functional_call
 from torch.utils.data import ConcatDataset
 
 from retracker.benchmarks.tracking import queries_txy
-from retracker.checkpoint import build_net
-from retracker.checkpoint.pretrained import external_parts
 from retracker.metrics.tracks import pck_scores, tapvid_scores
+from retracker.stages.tracker import ReTracker
 from retracker.tracking.video import track
 from retracker.training.module import NetModule, TrackingModule, of_all_ranks
+from retracker.training.weight_files import rebuilt
 from retracker.types import Tracks, VideoSample, stack
 
 Scores = Mapping[str, float]
@@ -45,17 +45,13 @@ class PipelineValidation(pl.Callback):
         log_means(pl_module, "val/pipeline_", score_on_all_ranks(trainer, len(self.clips), score))
 
 
-def net_as_shipped(module: NetModule) -> nn.Module:
+def net_as_shipped(module: NetModule) -> ReTracker:
     """What ``retracker.load`` would make of a checkpoint of this moment, on the module's device.
 
     It is a net of its own, as the CPU backend copies weights and would miss those of ``functional_call``.
     """
     with torch.random.fork_rng(devices=[]):  # building draws random weights, which must not change training
-        net = build_net(module.net_config, pretrained="none")
-    for part, trained_with in zip(external_parts(net), external_parts(module.net), strict=True):
-        part.module.load_state_dict(trained_with.module.state_dict())
-    net.load_state_dict(module.net.state_dict() | module.average.weights)
-    return net.to(module.device).eval()
+        return rebuilt(module.net, module.net_config, module.net.state_dict() | module.average.weights)
 
 
 class HeldOutLabels(pl.Callback):

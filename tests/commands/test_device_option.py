@@ -9,10 +9,10 @@ from retracker import devices, load
 from retracker.__main__ import main
 from retracker.commands.arguments.parser import training_overrides
 from retracker.media.video import write_video
-from retracker.release import steerer, verifier
-from retracker.release.refiner.clips import Source
-from retracker.release.refiner.training import step_losses
 from retracker.stages import pipeline
+from retracker.training.parts import steerer, verifier
+from retracker.training.parts.refiner.clips import Source
+from retracker.training.parts.refiner.training import step_losses
 
 
 @pytest.fixture

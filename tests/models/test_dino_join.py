@@ -13,12 +13,12 @@ from retracker.checkpoint.settings import config_to_train
 from retracker.configuration import compose_config, to_dict
 from retracker.data.cache import DiskCache
 from retracker.models.semantics import similarities
-from retracker.release.files import reconfigured
-from retracker.release.interpolate import interpolate
 from retracker.train import build_module
 from retracker.training.fine_tuning import start_from, train_only
+from retracker.training.interpolate import interpolate
 from retracker.training.token_cache import cache_tokens
 from retracker.training.validation import net_as_shipped
+from retracker.training.weight_files import reconfigured
 from retracker.types import MatchLevel
 
 VIT = "vit_small_patch14_dinov2"

@@ -9,9 +9,9 @@ from retracker import OnlineTracker, load, track
 from retracker.benchmarks.tracking import queries_txy
 from retracker.configuration import compose_config
 from retracker.data.sprites import Sprites
-from retracker.release.verifier import record
 from retracker.stages.verifier.net import Verifier
 from retracker.train import build_module
+from retracker.training.parts.verifier import record
 
 
 @pytest.fixture(scope="module")

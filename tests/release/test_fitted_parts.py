@@ -13,9 +13,9 @@ from retracker.checkpoint.settings import config_to_train
 from retracker.data.arena import departed
 from retracker.data.arena.thrown import Thing, paint
 from retracker.media.video import write_video
-from retracker.release import steerer
-from retracker.release.files import with_part
 from retracker.release.fitting import minimise
+from retracker.training.parts import steerer
+from retracker.training.weight_files import with_part
 
 
 def test_a_fitted_steerer_predicts_the_features_of_a_turned_image():

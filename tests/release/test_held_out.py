@@ -11,9 +11,10 @@ from retracker.__main__ import main
 from retracker.checkpoint import save_safetensors, tracker_tensors
 from retracker.checkpoint.comparing import differences
 from retracker.data.sprites import Sprites
-from retracker.release import calibrate, held_out, verifier
-from retracker.release.files import reconfigured
-from retracker.release.held_out import Gain, Scores, is_better
+from retracker.training.parts import calibration as calibrate
+from retracker.training.parts import held_out, verifier
+from retracker.training.parts.held_out import Gain, Scores, is_better
+from retracker.training.weight_files import reconfigured
 
 OUT = "out.safetensors"
 

@@ -15,8 +15,8 @@ from retracker.data.sprites import Sprites
 from retracker.media.video import write_video
 from retracker.models import ops
 from retracker.release.distil.training import SAVE_EVERY
-from retracker.release.refiner import clips, examples, training
-from retracker.release.refiner.recording import Symmetry, earlier, record, replay
+from retracker.training.parts.refiner import clips, examples, training
+from retracker.training.parts.refiner.recording import Symmetry, earlier, record, replay
 from retracker.types import FeatureLevel, Queries
 
 SOURCE = clips.Source(draw=lambda _: None, num_tracks=6, retention=0.0)

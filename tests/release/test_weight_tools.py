@@ -20,11 +20,11 @@ from retracker.checkpoint import build_net, load, save_safetensors
 from retracker.commands.shell import INTERRUPTED
 from retracker.configuration import compose_config, to_dict
 from retracker.media.video import write_video
-from retracker.release.distil import data as distil_data
-from retracker.release.distil import losses as distil_losses
 from retracker.release.distil import training as distil_training
 from retracker.tracking.encoding import zoomed_size
 from retracker.train import build_module
+from retracker.training.parts.distillation import data as distil_data
+from retracker.training.parts.distillation import losses as distil_losses
 from retracker.types import Queries
 
 PHOTO = torch.from_numpy(data.astronaut()).permute(2, 0, 1)

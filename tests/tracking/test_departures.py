@@ -9,9 +9,9 @@ from skimage import data
 from retracker import OnlineTracker, load, track
 from retracker.legacy.lookout import step as departures
 from retracker.legacy.lookout.net import RADII
-from retracker.release.files import with_part
 from retracker.stages.small_objects.settings import SpotConfig
 from retracker.tracking.snapshot import with_checksum
+from retracker.training.weight_files import with_part
 
 COURT = (0.25 * cv2.resize(data.coffee(), (480, 320)) + [30, 110, 60]).astype(np.uint8)
 for row in (100, 140, 230):

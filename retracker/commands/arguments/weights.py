@@ -19,7 +19,7 @@ ACTIONS = {
     "prune": "drop channels of the two finer feature levels",
     "choose": "say whether new weights are clearly better than old ones on held-out rendered clips",
 }
-ABOUT = "What follows training. tools/train_release.sh runs most of these steps in order."
+ABOUT = "Change trained weights. What learns here is a part of `retracker train +experiment=parts`."
 SOURCE = "a .ckpt or .safetensors file, or a packaged name"
 OUT = "the .safetensors file to write"
 TEXTURES = "a folder of images or videos (default: scikit-image's photographs)"

@@ -2,7 +2,7 @@
 
 Around a small thing the tracker's features describe mostly the ground. This net sees a window of two frames,
 scaled to the thing's size and expressed relative to its colour, so it has nothing else to hold on to.
-``windows.py`` cuts the windows, and ``retracker weights spotter`` trains it.
+``windows.py`` cuts the windows, and ``loss.py`` has what it learns.
 """
 
 from dataclasses import dataclass

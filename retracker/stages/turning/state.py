@@ -16,9 +16,7 @@ class Turns(TensorStruct):
 
     first: Looks  # at its query
     mean: Looks  # since then
-    centres: Float[
-        Tensor, "N A C"
-    ]  # the centre cell of the first look, on the coarsest level, at every angle
+    centres: Float[Tensor, "N A C"]  # the centre cell of the first look, at every angle
     belief: Float[Tensor, "N A"]  # probabilities of the steerer's angles
     turned_frames: Int[Tensor, " N"]  # in which it was seen turned
     lost_frames: Int[Tensor, " N"]  # in a row, up to the last one

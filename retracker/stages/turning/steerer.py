@@ -1,8 +1,8 @@
 """How a point's features would look if the image were turned: one linear map for each angle and level.
 
 Features that were never trained to be steerable are nearly so all the same (Bökman et al. 2024, "Steerers").
-So a template is turned without its image, and without encoding anything again. ``retracker weights steerer``
-fits the maps by least squares.
+So a template is turned without its image, and without encoding anything again. ``regression.py`` fits the
+maps by least squares.
 """
 
 from collections.abc import Sequence
@@ -20,17 +20,25 @@ from retracker.models import ops
 class Steerer(nn.Module):
     """Maps for ``num_angles`` equal steps of a full turn, clockwise in the image; they start as identities.
 
-    ``channels`` are those of the backbone's levels, and last of the coarse matcher's. It is frozen. Each
-    point has a matrix product of its own, so its result does not depend on how many there are.
+    ``channels`` are those of the backbone's levels, and last of the coarse matcher's; 0 for the coarsest
+    levels leaves their features as they are. It is frozen. Each point has a matrix product of its own, so its
+    result does not depend on how many there are.
     """
 
     def __init__(self, channels: Sequence[int], num_angles: int) -> None:
         super().__init__()
         if num_angles < 3:
             raise ValueError(f"steerer.num_angles: expected 3 or more, got {num_angles}")
+        if not any(channels):
+            raise ValueError(f"steerer.channels: expected some on at least one level, got {channels}")
         self.num_angles = num_angles
         self.maps = nn.ParameterList(torch.eye(count).repeat(num_angles, 1, 1) for count in channels)
         self.requires_grad_(requires_grad=False)
+
+    @property
+    def first_level(self) -> int:
+        """The coarsest level that has maps: angles are estimated there."""
+        return next(level for level, maps in enumerate(self.maps) if maps.numel())
 
     def forward(
         self, patches: Float[Tensor, "N P C"], level: int, angle: Int[Tensor, " N"]
@@ -47,6 +55,8 @@ class Steerer(nn.Module):
         Channels beyond those of the maps, which are DINOv2's, stay as they are.
         """
         maps = self.maps[level]
+        if not maps.numel():
+            return cells
         own, others = cells[..., : maps.shape[-1]], cells[..., maps.shape[-1] :]
         turned = ops.with_lengths(ops.mapped(own, maps, angle), own, ops.TINY_NORM)
         return torch.cat([turned, others], dim=-1) if others.shape[-1] else turned

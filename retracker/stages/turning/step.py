@@ -44,7 +44,7 @@ def turn(
     state = admit(steerer, state, network, births)
     radius = isqrt(network.templates[0].shape[2]) // 2
     probability = visible_probability(network.last)[0].float()
-    look = ops.sample_patches(features.levels[0], network.last.xy, radius)[0].float()
+    look = ops.sample_patches(features.levels[steerer.first_level], network.last.xy, radius)[0].float()
     cosines = (state.centres * look[:, look.shape[1] // 2, None]).sum(-1)  # of the centre cell, N A
     has_changed = (cosines[:, 0] < config.min_likeness) & (probability > config.lost_probability)
     in_doubt = may_be_turned(state, cosines, probability, config)
@@ -70,7 +70,7 @@ def admit(steerer: Steerer, state: Turns | None, network: TrackState, births: Bi
         return state
     first = (*(template[0].float() for template in network.templates), network.token[0, :, None].float())
     with torch.autocast(first[0].device.type, enabled=False):
-        centres = steerer.centres(first[0], level=0)
+        centres = steerer.centres(first[steerer.first_level], steerer.first_level)
     never = torch.zeros_like(births.born, dtype=torch.long)
     belief = F.one_hot(never, steerer.num_angles).float()
     fresh = Turns(
@@ -102,8 +102,9 @@ def fit_of_angles(
     doubtful = select(in_doubt)
     if doubtful.is_empty:
         return cosines
-    first = doubtful.take(turns.first[0])
-    return doubtful.put(cosines, steerer.similarities(first, doubtful.take(look), level=0))
+    level = steerer.first_level
+    first = doubtful.take(turns.first[level])
+    return doubtful.put(cosines, steerer.similarities(first, doubtful.take(look), level))
 
 
 def estimate_angles(
@@ -202,12 +203,13 @@ def best_places(
     reach: Float[Tensor, " n"],  # cells
     config: TurningConfig,
 ) -> tuple[Float[Tensor, "n 2"], Int[Tensor, " n"]]:
-    """The centre of each look proposes cells and angles; its two coarsest patches choose among them."""
-    level = features.levels[0]
+    """The centre of each look proposes cells and angles; its patches on two levels choose among them."""
+    first = steerer.first_level
+    level = features.levels[first]
     grid = grid_of(level, features.height, features.width)
     cells = level.map[0, :, : grid.rows, : grid.columns].flatten(1).float()
-    count, area, _ = looks[0].shape
-    cosine, angles = torch.bmm(steerer.centres(looks[0], level=0), cells.expand(count, -1, -1)).max(1)
+    count, area, _ = looks[first].shape
+    cosine, angles = torch.bmm(steerer.centres(looks[first], first), cells.expand(count, -1, -1)).max(1)
     centres = cell_centres(grid, xy.device)
     distance = (centres - xy[:, None]).norm(dim=-1) / level.stride
     penalty = OUT_OF_REACH * (distance > reach[:, None])
@@ -216,7 +218,7 @@ def best_places(
     angles = angles.gather(1, proposed)
 
     score = -(config.distance_cost * distance.log1p() + penalty).gather(1, proposed)
-    for index, level in enumerate(features.levels[:2]):
+    for index, level in enumerate(features.levels[first : first + 2], first):
         seen = ops.sample_patches(level, places.flatten(0, 1)[None], isqrt(area) // 2)[0].float()
         turned = steerer(looks[index].repeat_interleave(proposed.shape[1], 0), index, angles.flatten())
         score = score + F.cosine_similarity(turned, seen, dim=-1).mean(-1).view_as(score)

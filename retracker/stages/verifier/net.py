@@ -2,7 +2,7 @@
 
 The tracker, the aligned patch and the motion layer each say where a point is. A point that has slipped onto
 an occluder or a similar place soon looks right to the tracker, which remembers the new place; that the three
-once disagreed still shows here. It sees no pixels. ``retracker weights verifier`` trains it.
+once disagreed still shows here. It sees no pixels. ``loss.py`` has what it learns.
 """
 
 from dataclasses import dataclass

@@ -1,0 +1,6 @@
+# The network alone, as in an exported graph. Its run fits only the calibration.
+layers: {}
+settings:
+  patches: {enabled: false}
+  turning: {enabled: false}
+borrowed: {}

@@ -1,0 +1,3 @@
+# The clips as they are.
+_target_: retracker.data.augment.Augment
+transforms: []

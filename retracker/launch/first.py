@@ -1,0 +1,34 @@
+"""Work that the first process of a run does alone."""
+
+import signal
+from collections.abc import Callable
+from contextlib import suppress
+from datetime import timedelta
+
+import torch
+from torch import distributed
+
+from retracker.host import FAILURE, signals
+
+PATIENCE = timedelta(days=7)
+
+
+def on_first_process(work: Callable[[], int]) -> int:
+    """Call ``work`` in rank 0, and return its exit code in all. The others wait without using their GPUs.
+
+    They must not end earlier, also not by a cluster's signal: srun and torchrun would then end the first.
+    """
+    if not distributed.is_initialized():
+        return work()
+    group = distributed.new_group(backend="gloo", timeout=PATIENCE)
+    code = torch.tensor(FAILURE)
+    if distributed.get_rank() > 0:
+        for number in signals("SIGTERM", "SIGUSR1"):
+            signal.signal(number, signal.SIG_IGN)
+    try:
+        if distributed.get_rank() == 0:
+            code.fill_(work())
+    finally:
+        with suppress(RuntimeError):  # a peer was killed; what the first has done stays
+            distributed.broadcast(code, src=0, group=group)
+    return int(code)

@@ -1,1 +1,0 @@
-"""What follows training: distilling, the verifier, calibration, and the choice of the weights to release."""
