@@ -4,11 +4,12 @@
 #     bash run_a100.sh tracking [hydra overrides]
 #     bash run_a100.sh tracking data.batch_size=4 resume=auto
 #
-# With GPUs it adds model=base trainer=ddp and the mixture of the experiment (data=tracking_mix, matching_mix or joint_mix), from
-# data_root=, RETRACKER_DATA or the site's data root (./data where there is no site); where there is none of these, rendered data of
-# the size that base works at. A data= of your own replaces that. Without GPUs it adds model=tiny, to try a command before the cluster
-# sees it. The booster has a model of its own, and makes its data of any folder of images; self_training says by ckpt= and labels= what
-# it starts from; fine_tune, arena, dino, teacher, tiny_release and tiny_sprites are recipes of model and data. Overrides come last and win.
+# With GPUs, `tracking` is the recipe +experiment=base, or with model=small that of small; `matching` and `joint` get model=base. All
+# train with DDP on their mixture (data=tracking_mix, matching_mix or joint_mix), from data_root=, RETRACKER_DATA or the site's data root
+# (./data where there is no site); where there is none of these, on rendered data of the size that the model works at. A data= of your own
+# replaces that. Without GPUs it adds model=tiny, to try a command before the cluster sees it. The booster has a model of its own, and
+# makes its data of any folder of images; self_training and parts say by ckpt= what they start from; the other experiments are recipes of
+# model and data. Overrides come last and win.
 #
 # It finds out by itself where it is: in a SLURM allocation (it calls srun), in a step of one (one task per GPU: they are the
 # processes; one per node: scripts/train_elastic.sh starts one process per GPU), under torchrun --no-python, on one of several nodes
@@ -77,22 +78,28 @@ elif [[ " $*" != *" resume=auto"* ]]; then # which looks for an earlier run
 fi
 
 case "$experiment" in
-    matching) mixture=matching_mix rendered=(train.posed) ;;
-    joint) mixture=joint_mix rendered=(train.posed train.clips val) ;;
-    *) mixture=tracking_mix rendered=(train.synthetic val) ;;
+    matching) large=(model=base) mixture=matching_mix rendered=(data.train.posed.size=512) ;;
+    joint) large=(model=base) mixture=joint_mix rendered=(data.{train.posed,train.clips,val}.size=512) ;;
+    tracking) large=(name=tracking) mixture=tracking_mix rendered=(data=rendered) ;;
+    small | base) large=() mixture=tracking_mix rendered=(data=rendered) ;;
+    *) large=(model=base) mixture=tracking_mix rendered=(data.{train.synthetic,val}.size=512) ;;
 esac
 if [[ "$num_gpus" -eq 0 ]]; then
-    [[ "$experiment" == @(booster|fine_tune|arena|dino) ]] || words+=(model=tiny)
-elif [[ "$experiment" == @(booster|self_training|tiny_release|tiny_sprites|fine_tune|arena|dino|teacher) ]]; then
+    [[ "$experiment" == @(booster|fine_tune|arena|dino|small_cpu) ]] || words+=(model=tiny)
+elif [[ "$experiment" == @(booster|self_training|parts|small_cpu|tiny_release|tiny_sprites|tiny_refiner|tiny_verifier|fine_tune|arena|dino|teacher) ]]; then
     words+=(trainer=ddp data.num_workers=8)
 else
-    words+=(model=base trainer=ddp data.num_workers=8)
+    if [[ "$experiment" == tracking ]]; then
+        words[0]=+experiment=base
+        [[ " $* " != *" model=small "* ]] || words[0]=+experiment=small
+    fi
+    words+=(${large[@]+"${large[@]}"} trainer=ddp data.num_workers=8)
     if [[ " $*" == *" data="* ]]; then
         :
     elif [[ " $*" == *" data_root="* || -n "${RETRACKER_DATA:-}" || -d "$data_root" || "$data_root" == *://* ]]; then
         words+=("data=$mixture" data.batch_size=1)
     else
-        for name in "${rendered[@]}"; do words+=("data.$name.size=512"); done
+        words+=("${rendered[@]}")
     fi
 fi
 words+=("$@")

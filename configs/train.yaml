@@ -26,6 +26,7 @@ recompute: # activation checkpointing: less memory, more time, the same gradient
   encode: 0 # number of frames per segment; 0: off
   follow: 0
 global_batch: null # clips per step over all processes, reached by accumulating gradients; null: no accumulation
+target_batch: null # the same, but where the processes do not divide it, the nearest number that they do
 data_root: ${paths.data_root} # folder of the data sets, or any URL supported by fsspec
 cache:
   _target_: retracker.data.cache.DiskCache

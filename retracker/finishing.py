@@ -105,7 +105,7 @@ def fit_parts(net: ReTracker, parts: Mapping[str, Part], fitting: Fitting) -> Re
 
 
 def unfinished_run(cfg: DictConfig) -> Path | None:
-    """The newest directory of this name whose parts are not all fitted; None if the user chose a directory."""
+    """The newest directory of this name that lacks its tracker; None if the user chose a directory."""
     output = Path(cfg.paths.output_dir)
     if output.name != cfg.paths.date:
         return None

@@ -92,7 +92,7 @@ def train(cfg: DictConfig) -> pl.Trainer:
         finishing.build_parts(cfg)  # a mistake in them is named before the training, not after it
     callbacks = build_callbacks(cfg, module.net)
     trainer = build_trainer(cfg, callbacks, instantiate(cfg.logger, _convert_="all"))
-    keep_global_batch(trainer, cfg.global_batch, cfg.data.batch_size)
+    keep_global_batch(trainer, clips_per_step(cfg, trainer.world_size), cfg.data.batch_size)
     output_dir = Path(cfg.paths.output_dir)
     if trainer.is_global_zero:
         output_dir.mkdir(parents=True, exist_ok=True)
@@ -106,6 +106,15 @@ def train(cfg: DictConfig) -> pl.Trainer:
         explain_error(error, data, cfg)
         raise
     return trainer
+
+
+def clips_per_step(cfg: DictConfig, num_processes: int) -> int | None:
+    """``global_batch``, or what comes nearest to ``target_batch``; None: the trainer's settings decide."""
+    target = cfg.get("target_batch")
+    if cfg.global_batch is not None or target is None or cfg.trainer.accumulate_grad_batches != 1:
+        return cfg.global_batch
+    at_once = cfg.data.batch_size * num_processes
+    return at_once * max(1, round(target / at_once))
 
 
 def will_finish(cfg: DictConfig, net: nn.Module) -> bool:
@@ -288,7 +297,7 @@ def build_trainer(cfg: DictConfig, callbacks: list[pl.Callback], logger: object)
 
 
 def reporting(cfg: DictConfig) -> dict[str, int]:
-    """Changes to the trainer by which even a short run has curves, and one from weights a first validation."""
+    """What gives even a short run its curves, and a run from weights a validation at step 0."""
     steps = cfg.trainer.max_steps
     changes = {}
     if 0 < steps < cfg.trainer.log_every_n_steps:

@@ -5,7 +5,7 @@ set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 STEPS="${RETRACKER_STEPS:-280}"
 OUT="outputs/quickstart/$(date +%Y-%m-%d_%H-%M-%S)" # nothing of an earlier run is overwritten
-LAST="$OUT/checkpoints/last.ckpt"
+TRACKER="$OUT/tracker.safetensors"
 
 section() { printf '\n==== %s   [%d s]\n\n' "$1" "$SECONDS"; }
 evaluate() { "$PYTHON" -m retracker.eval benchmark=synthetic_val quick=true "$@"; }
@@ -16,7 +16,7 @@ cat <<PLAN
 On two CPU cores this takes about:
   1  install into ${RETRACKER_VENV:-.venv}: some minutes, once
   2  track a real video with the weights that ship: under a minute
-  3  train a network of your own for $STEPS steps, scored before and after: ten minutes
+  3  train a tracker of your own for $STEPS steps, scored before and after: a quarter of an hour
 Ctrl-C ends it at any point; what is done stays.
 PLAN
 
@@ -47,9 +47,9 @@ TRACKED
 section "3/3 Train for $STEPS steps on rendered clips, and score the network before and after"
 evaluate ckpt=untrained baselines=[stay] paths.output_dir="$OUT/eval_before" | tee "$OUT/before.txt"
 "$PYTHON" -m retracker.train +experiment=tracking total_steps="$STEPS" trainer.val_check_interval=40 \
-    data.train.synthetic.num_frames=8 data.train.synthetic.num_points=40 paths.output_dir="$OUT" resume=auto "$@"
-evaluate ckpt="$LAST" paths.output_dir="$OUT/eval_after" | tee "$OUT/after.txt"
-track --ckpt "$LAST" --out "$OUT/own"
+    data.train.synthetic.num_frames=8 data.train.synthetic.num_points=40 part_limit=40 paths.output_dir="$OUT" resume=auto "$@"
+evaluate ckpt="$TRACKER" paths.output_dir="$OUT/eval_after" | tee "$OUT/after.txt"
+track --ckpt "$TRACKER" --out "$OUT/own"
 
 section "Done"
 echo "Before training:"; cat "$OUT/before.txt"
@@ -59,6 +59,6 @@ cat <<DONE
 Curves and pictures:   $VENV/bin/tensorboard --logdir $OUT
 The video, tracked by
   the weights that ship: $OUT/bikes_tracks.mp4
-  your network:          $OUT/own/bikes_tracks.mp4
+  your tracker:          $OUT/own/bikes_tracks.mp4
 Time: $SECONDS s in all, $((SECONDS - installed)) s after installation.
 DONE

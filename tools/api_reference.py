@@ -10,7 +10,7 @@ import re
 import sys
 import textwrap
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, fields
 from functools import cache
 from pathlib import Path
 
@@ -18,6 +18,7 @@ import retracker
 from retracker.commands.arguments import OneLineParser
 from retracker.commands.shell import exit_code
 from retracker.media.files import write_text
+from retracker.stages.config import TrackingConfig
 
 ROOT = Path(__file__).parents[1]
 PAGE = ROOT / "docs" / "api.md"
@@ -136,7 +137,7 @@ def render_page() -> str:
         blocks.append(f"## {title}")
         for name in names:
             blocks += describe(name)
-    blocks += describe_settings(read_module("retracker.stages.config"))
+    blocks += describe_settings()
     return "\n\n".join(block for block in blocks if block) + "\n"
 
 
@@ -241,21 +242,23 @@ def section_as_list(paragraph: str) -> str:
     return f"**{heading}**\n\n" + "\n".join(items)
 
 
-def describe_settings(source: Source) -> Iterator[str]:
+def describe_settings() -> Iterator[str]:
     """A table for each stage of ``TrackingConfig``, with the comments of its settings."""
     yield "## Tracking settings"
     yield (
         "Pixels are those of the working size. NCC is normalised cross-correlation, from -1 to 1. The\n"
         "defaults apply to weights that store no value; `model.tracking` shows the values of your weights."
     )
-    for stage in fields_of(source.definitions["TrackingConfig"]):
-        settings = source.definitions[source.code(stage.annotation)]
+    for stage in fields(TrackingConfig):
+        classes = [(read_module(kind.__module__), kind.__name__) for kind in stage.type.__mro__[:-1]]
         rows = ["| setting | default | meaning |", "|---|---|---|"]
-        for setting in fields_of(settings):
-            name = f"{source.code(stage.target)}.{source.code(setting.target)}"
-            rows.append(f"| `{name}` | {source.code(setting.value)} | {source.comment(setting)} |")
-        yield f"### Settings of {source.code(stage.target)}"
-        yield docstring(settings)
+        for source, name in classes:
+            for setting in fields_of(source.definitions[name]):
+                dotted = f"{stage.name}.{source.code(setting.target)}"
+                rows.append(f"| `{dotted}` | {source.code(setting.value)} | {source.comment(setting)} |")
+        source, name = classes[0]
+        yield f"### Settings of {stage.name}"
+        yield docstring(source.definitions[name])
         yield "\n".join(rows)
 
 

@@ -1,8 +1,8 @@
 """Check this machine before a run: python tools/preflight.py [--json] [--processes N] [override ...].
 
 Takes the overrides of a training (default: +experiment=tracking) and checks GPUs, driver, disk, shared memory
-and an all-reduce between all processes, and fetches the backbone's weights. Under torchrun or srun every
-process takes part, and they compare revision, packages and clocks.
+and an all-reduce between all processes, fetches the backbone's weights, and estimates the GPU-days. Under
+torchrun or srun every process takes part, and they compare revision, packages and clocks.
 Exit code 2 if something must be fixed first, with a line for each problem.
 run_a100.sh calls it unless RETRACKER_SKIP_CHECKS=1.
 """
@@ -21,6 +21,7 @@ from functools import partial
 from pathlib import Path
 
 import torch
+from gpu_days import gpu_days
 from lightning_fabric.plugins.environments import SLURMEnvironment
 from omegaconf import DictConfig, ListConfig
 from torch import distributed, multiprocessing
@@ -34,6 +35,7 @@ from retracker.host import MEGABYTE, MISTAKE, free_space, nearest
 from retracker.launch import DATE
 from retracker.launch.group import NodeInfo, differences, node_info
 from retracker.launch.place import ALONE, ELASTIC, LaunchInfo, choose_precision, place, run_id, uses_gpu
+from retracker.train import clips_per_step
 
 OK, WARNING, FAILURE = "ok", "warning", "FAILURE"
 GIGABYTE = 2**30
@@ -141,6 +143,8 @@ def plan_of(cfg: DictConfig, here: LaunchInfo, num_processes: int | None) -> Pla
 def describe(cfg: DictConfig, here: LaunchInfo, plan: Plan, first: NodeInfo) -> dict[str, object]:
     """What is about to run, and where."""
     num_processes = plan.num_processes if here.launcher == ALONE else here.world_size
+    at_once = cfg.data.batch_size * num_processes
+    clips = clips_per_step(cfg, num_processes) or at_once * cfg.trainer.accumulate_grad_batches
     searching = cfg.resume == "auto" and DATE not in os.environ
     return {
         "host": socket.gethostname(),
@@ -148,7 +152,8 @@ def describe(cfg: DictConfig, here: LaunchInfo, plan: Plan, first: NodeInfo) -> 
         "nodes": here.num_nodes,
         "processes": num_processes,
         "precision": plan.precision,
-        "batch": f"{cfg.data.batch_size} x {num_processes} processes x {cfg.trainer.accumulate_grad_batches}",
+        "batch": f"{cfg.data.batch_size} x {num_processes} processes x {clips // at_once}",
+        "length": length_of(cfg, clips, num_processes),
         "parameters": plan.num_parameters,
         "data_root": cfg.data_root,
         "output_dir": f"{plan.output_dir}{' or that of the newest run of this name' if searching else ''}",
@@ -156,6 +161,18 @@ def describe(cfg: DictConfig, here: LaunchInfo, plan: Plan, first: NodeInfo) -> 
         "revision": first.revision,
         "versions": dict(first.versions),
     }
+
+
+def length_of(cfg: DictConfig, clips: int, num_processes: int) -> str:
+    """The steps of a run and, for a tracker, what they would cost on GPUs."""
+    steps = f"{cfg.total_steps:,} steps of {clips} clips"
+    if not is_tracker(to_dict(cfg.model)):
+        return steps
+    with torch.device("meta"):
+        net = build_net(to_dict(cfg.model))
+    days = gpu_days(cfg, net, clips)
+    days, each = (float(f"{x:.2g}") for x in (days, days / num_processes))
+    return f"{steps}: an estimated {days:g} GPU-days of an A100, or {each:g} days on {num_processes}"
 
 
 def show(settings: Mapping[str, object], findings: Sequence[Finding], *, first: bool) -> None:

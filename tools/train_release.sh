@@ -101,7 +101,7 @@ SEED="$(($(cksum <<< "$CHUNK" | cut -d' ' -f1) % 1000000))" # no chunk shows wha
 if [[ ! -f "$RUN/trained.safetensors" ]]; then
     code=0
     "$PYTHON" -m retracker.train "+experiment=$EXPERIMENT" "paths.output_dir='$RUN'" "total_steps=$STEPS" \
-        "trainer.val_check_interval=$INTERVAL" "seed=$SEED" resume=auto "${FROM[@]}" "$@" || code=$?
+        "trainer.val_check_interval=$INTERVAL" "seed=$SEED" resume=auto finish=false "${FROM[@]}" "$@" || code=$?
     if [[ $code -eq 75 ]]; then # told to stop, and saved
         echo "interrupted: run this again to finish the chunk" >&2
         exit 0

@@ -1,6 +1,6 @@
 # @package _global_
 # Point tracking on rendered clips: 2 clips per step, each of 10 frames, 128 x 128 px, 64 points.
-# Trains on a CPU; nothing to download. data=tracking_mix trains on public data sets, model=small or base larger models.
+# Trains on a CPU; nothing to download. It takes any model= and data=; the recipes for GPUs are +experiment=small and base.
 defaults:
   - override /model: tiny
   - override /data: synthetic

@@ -47,7 +47,7 @@ transforms:
     lasting: 12 # frames
   points:
     _target_: retracker.data.augment.ChoosePoints
-    num_points: 256
+    num_points: ${oc.select:clip_points,256}
     num_pair_points: 256 # for image pairs
     first_frame: 0.5
     last_birth: 0.5

@@ -1,4 +1,4 @@
-"""The options of ``retracker weights verifier``, ``refiner`` and the like, as overrides of ``retracker.train``.
+"""The options of ``retracker weights verifier`` and the like, as overrides of ``retracker.train``.
 
 Each function raises ValueError for an option with which nothing could be learnt.
 """

@@ -97,7 +97,7 @@ def record_frame(refiner: Refiner, state: TrackState, features: FeaturePyramid, 
 
 
 def replay(refiner: Refiner, recording: Recording) -> tuple[Estimate, ...]:
-    """The estimate (L F) after each iteration. The rows are the points, and go through the frames together."""
+    """The estimate (L F) after each iteration. The rows go through the frames together, as points."""
     state, features = without_images(refiner, recording)
     frames = []
     for t in range(recording.gate.shape[1]):

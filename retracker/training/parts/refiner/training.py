@@ -136,5 +136,5 @@ def check_replay(refiner: Refiner, tracks: list[Examples]) -> None:
     error = (replay(refiner, rows.recording)[-1].xy - rows.recording.estimates[-1].xy).norm(dim=-1)
     if not (error * rows.counted).mean() < REPLAY_TOLERANCE:
         raise ValueError(
-            f"a {type(refiner).__name__} cannot be replayed: it reads more of a frame than `look` and `around`"
+            f"a {type(refiner).__name__} cannot be replayed: it reads more of a frame than a recording holds"
         )
