@@ -37,13 +37,18 @@ def balanced_group_size(num_points: int) -> int:
 
 def gpu_group_size(net: ReTracker, features: FeaturePyramid, num_points: int) -> int:
     """The size of a group that holds so many points, or as many as fit into a GPU's free memory."""
+    free = free_memory(features.levels[0].map.device)
+    fitting = int(MEMORY_SHARE * free / point_bytes(net, features))
+    return GROUP_SIZE * max(1, min(ceil(num_points / GROUP_SIZE), fitting // GROUP_SIZE))
+
+
+def point_bytes(net: ReTracker, features: FeaturePyramid) -> int:
+    """What one point takes on a GPU at the peak of a frame."""
     assert features.matching is not None
     cells = features.matching.directions
     state = net.empty_state(features, torch.zeros(1, 1, 2, device=cells.device))
     state_bytes = sum(x.nbytes for x in state.tensors())
-    point_bytes = STATE_COPIES * state_bytes + LOGIT_COPIES * cells[..., 0].nbytes + STAGE_BYTES
-    fitting = int(MEMORY_SHARE * free_memory(cells.device) / point_bytes)
-    return GROUP_SIZE * max(1, min(ceil(num_points / GROUP_SIZE), fitting // GROUP_SIZE))
+    return STATE_COPIES * state_bytes + LOGIT_COPIES * cells[..., 0].nbytes + STAGE_BYTES
 
 
 class PointGroup:

@@ -26,7 +26,8 @@ from retracker.stages.turning.steerer import Steerer, turned_offsets
 from retracker.types import FeaturePyramid, TrackState, where
 
 NUM_CANDIDATES = 16  # cells of a frame at which a lost point's whole template is tried
-SEARCHED_AT_ONCE = 256  # lost points: each is compared with all cells at all angles
+# Lost points that are searched at once, times the numbers in a map of the steerer: each candidate copies one.
+SEARCHED_AT_ONCE = 256 * 64**2
 OUT_OF_REACH = 10.0  # what a cell beyond a point's reach loses: more than any sum of cosines
 
 
@@ -185,7 +186,8 @@ def search(
     if select(is_due).is_empty:
         return turns, xy
     [slots] = wait_for_slots(allowed & is_due & inside(xy, (features.height, features.width)))
-    for batch in batches(slots, SEARCHED_AT_ONCE):
+    map_size = steerer.maps[steerer.first_level][0].numel()
+    for batch in batches(slots, max(1, SEARCHED_AT_ONCE // map_size)):
         looks = blend(turns.map(itemgetter(batch)), config)
         reach = config.search_speed * turns.lost_frames[batch]
         found, angle = best_places(steerer, features, looks, xy[batch], reach, config)

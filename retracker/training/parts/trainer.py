@@ -124,10 +124,11 @@ class PartModule(NetModule):
     def optimizer_step(
         self, epoch: int, batch_idx: int, optimizer: Any, optimizer_closure: Any = None
     ) -> None:
+        step = self.global_step + 1
         rate = optimizer.param_groups[0]["lr"]
         super().optimizer_step(epoch, batch_idx, optimizer, optimizer_closure)
         if self.objective.after_step is not None:
-            self.objective.after_step(self.global_step, rate)
+            self.objective.after_step(step, rate)
 
     def validation_step(self, *_: object) -> None:
         self.log_dict(self.scores(), batch_size=1)
