@@ -31,7 +31,7 @@ TIMEOUT = 400  # s within which a run must make progress
 SETTING = (
     *("+experiment=tracking", "pretrained=none", "logger=csv", "~callbacks.pictures", "resume=auto"),
     *("trainer.accelerator=cpu", "trainer.devices=2", "trainer.strategy=ddp", "trainer.limit_val_batches=1"),
-    *("trainer.val_check_interval=7", "data.batch_size=1", "data.num_workers=1"),
+    *("finish=false", "trainer.val_check_interval=7", "data.batch_size=1", "data.num_workers=1"),
     *(f"data.train.synthetic.{setting}" for setting in ("size=64", "num_frames=4", "num_points=5")),
     *("data.val.size=64", "data.val.num_frames=4", "data.val.length=2"),
     *("callbacks.checkpoints.every_n_steps=5", "callbacks.progress.every_n_steps=1000"),

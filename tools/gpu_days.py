@@ -11,11 +11,15 @@ from typing import Any, NamedTuple
 import torch
 from hydra.utils import get_object
 from omegaconf import DictConfig, OmegaConf
+from torch._subclasses import FakeTensorMode
 from torch.utils._python_dispatch import TorchDispatchMode
 from torch.utils.flop_counter import FlopCounterMode
 
+from retracker.checkpoint import build_net
+from retracker.configuration import to_dict
 from retracker.data.recordings import Pairs
 from retracker.stages.tracker import ReTracker
+from retracker.tracking.checks import check_tracker
 
 OPERATIONS_PER_SECOND = 0.2 * 312e12  # a fifth of an A100's peak in bf16
 SECONDS_PER_OPERATOR = 10e-6  # of the host
@@ -32,11 +36,15 @@ class Clips(NamedTuple):
     num_points: int
 
 
-def gpu_days(cfg: DictConfig, net: ReTracker, clips_per_step: int) -> float:
-    """For ``cfg.total_steps``; ``net`` is on the meta device."""
+def gpu_days(cfg: DictConfig, clips_per_step: int) -> float:
+    """Of ``cfg.total_steps`` steps of a tracker."""
     mixture = [clips_of(cfg, name) for name in cfg.data.train]
     mixture = [clips for clips in mixture if clips.weight]
-    costs = {shape: frame_cost(net, *shape) for shape in {(x.size, x.num_points) for x in mixture}}
+    with torch.device("meta"):
+        net = check_tracker(build_net(to_dict(cfg.model)))
+    net.to_empty(device="cpu")  # its memory is never touched
+    with FakeTensorMode(allow_non_fake_inputs=True):
+        costs = {shape: frame_cost(net, *shape) for shape in {(x.size, x.num_points) for x in mixture}}
     seconds = 0.0
     for clips in mixture:
         operations, operators = costs[clips.size, clips.num_points]
@@ -68,9 +76,9 @@ def clips_of(cfg: DictConfig, name: str) -> Clips:
 
 def frame_cost(net: ReTracker, size: tuple[int, int], num_points: int) -> tuple[int, int]:
     """Floating-point operations and operator calls of one frame in training."""
-    image = torch.zeros(1, 3, *size, dtype=torch.uint8, device="meta")
-    xy = torch.zeros(1, num_points, 2, device="meta")
-    born = torch.zeros(1, num_points, dtype=torch.bool, device="meta")
+    image = torch.zeros(1, 3, *size, dtype=torch.uint8)
+    xy = torch.zeros(1, num_points, 2)
+    born = torch.zeros(1, num_points, dtype=torch.bool)
     with FlopCounterMode(display=False) as operations, OperatorCounter() as operators:
         frame, _ = net.step(net.encode(image), None, xy, born)
         (frame.cells.sum() + sum(estimate.xy.sum() for estimate in frame.refined)).backward()
@@ -83,5 +91,5 @@ class OperatorCounter(TorchDispatchMode):
     count = 0
 
     def __torch_dispatch__(self, operator: Callable, _: Any, args: tuple = (), kwargs: Any = None) -> Any:
-        self.count += not operator.is_view
+        self.count += operator.namespace == "aten" and not operator.is_view
         return operator(*args, **(kwargs or {}))

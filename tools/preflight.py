@@ -166,11 +166,9 @@ def describe(cfg: DictConfig, here: LaunchInfo, plan: Plan, first: NodeInfo) -> 
 def length_of(cfg: DictConfig, clips: int, num_processes: int) -> str:
     """The steps of a run and, for a tracker, what they would cost on GPUs."""
     steps = f"{cfg.total_steps:,} steps of {clips} clips"
-    if not is_tracker(to_dict(cfg.model)):
+    if not is_tracker(to_dict(cfg.model)) or not cfg.total_steps:
         return steps
-    with torch.device("meta"):
-        net = build_net(to_dict(cfg.model))
-    days = gpu_days(cfg, net, clips)
+    days = gpu_days(cfg, clips)
     days, each = (float(f"{x:.2g}") for x in (days, days / num_processes))
     return f"{steps}: an estimated {days:g} GPU-days of an A100, or {each:g} days on {num_processes}"
 

@@ -83,6 +83,7 @@ def study(name: str, arguments: argparse.Namespace) -> None:
     out = f"paths.output_dir={folder}/train"
     fixed = ("+experiment=tracking", f"{CLIPS}.spare_held_out=true", "seed=0", "trainer.limit_val_batches=0")
     fixed += (f"total_steps={arguments.steps}", "module.ema_decay=0.98", "resume=auto", out, *arguments.also)
+    fixed += ("finish=false",)  # the networks are compared, without fitted parts
     call("-m", "retracker.train", *fixed, *training_overrides(arguments.device), *VARIANTS[name])
     weights = folder / "train" / "checkpoints" / "last.ckpt"
     fixed = ("benchmark=synthetic_val", "baselines=[]", "worst=0", "tracker.method.subpixel=false")

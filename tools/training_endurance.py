@@ -23,7 +23,7 @@ from retracker.training.summary import read_history
 from retracker.visualize.curves import Chart, write_curves
 
 SMALL = (
-    *("+experiment=tracking", "pretrained=none", "data.batch_size=1", "data.num_workers=1"),
+    *("+experiment=tracking", "pretrained=none", "data.batch_size=1", "data.num_workers=1", "finish=false"),
     *(f"data.train.synthetic.{setting}" for setting in ("size=96", "num_frames=6", "num_points=32")),
     *("data.val.size=96", "data.val.num_frames=8", "data.val.num_points=32"),
     *("trainer.val_check_interval=250", "callbacks.checkpoints.every_n_steps=250"),
