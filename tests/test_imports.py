@@ -22,9 +22,8 @@ TENSORS = {"torch", "jaxtyping", "einops"}
 OUTSIDE = {"glob", "http", "io", "logging", "os", "pathlib", "pickle", "shutil", "socket", "subprocess"}
 OUTSIDE |= {"tempfile", "urllib"}
 # They may import everything; no room imports them.
-DOORS = {"commands", "configuration", "train", "eval", "__init__", "__main__"}
+DOORS = {"commands", "configuration", "finishing", "train", "eval", "__init__", "__main__"}
 ROOMS = {path.relative_to(PACKAGE).parts[0].removesuffix(".py") for path in FILES}
-SETTINGS = "retracker.stages.config."  # plain numbers that import nothing: every room may read them
 LAZY = {"retracker", "retracker.__main__", "retracker.legacy.moved"}  # they import the others only on demand
 FILE_LINES = 600
 FUNCTION_LINES = 60  # aim at 40
@@ -43,12 +42,12 @@ class Rule:
 TABLE = {
     "types": Rule(set(), {"torch", "jaxtyping"}, OUTSIDE),
     "host": Rule(set(), set()),
-    "moved": Rule(set(), set(), OUTSIDE),
+    "ranges": Rule(set(), set(), OUTSIDE),
     "defaults": Rule(set(), {"torch"}, OUTSIDE),  # every room may shield its public functions with it
     "devices": Rule({"geometry"}, {"torch"}, OUTSIDE),  # every room may ask it
     "geometry": Rule({"types"}, TENSORS, OUTSIDE),
     "media": Rule({"types", "host"}, TENSORS | {"numpy", "av", "cv2", "PIL", "h5py", "tifffile"}),
-    "models": Rule({"types", "geometry"}, TENSORS, OUTSIDE),
+    "models": Rule({"types", "geometry", "ranges"}, TENSORS, OUTSIDE),
     "models/backbones": Rule({"types", "geometry"}, TENSORS | {"timm", "kornia"}, OUTSIDE),
     "models/attention.py": Rule({"types", "geometry"}, TENSORS | {"flash_attn"}, OUTSIDE),
     "losses": Rule({"types", "geometry"}, TENSORS, OUTSIDE),
@@ -56,8 +55,8 @@ TABLE = {
     "data": Rule(
         {"types", "geometry", "media", "host"}, TENSORS | {"numpy", "cv2", "h5py", "fsspec", "skimage"}
     ),
-    # models: it places things as the spotter expects them.
-    "data/arena/thrown.py": Rule({"models"}, {"numpy", "cv2", "jaxtyping"}),
+    # stages: it places things as the spotter expects them.
+    "data/arena/thrown.py": Rule({"stages"}, {"numpy", "cv2", "jaxtyping"}),
     # pickle: to restrict its unpickler.
     "data/safe_pickle.py": Rule({"media"}, {"numpy"}, {"logging"}),
     # pickle: to write index files as LoFTR does.
@@ -71,6 +70,7 @@ TABLE = {
         TENSORS | {"numpy", "cv2", "rich", "yaml"},
         {"pickle"},
     ),
+    "benchmarks/report.py": Rule({"media", "metrics", "stages", "visualize"}, {"rich", "yaml", "numpy"}),
     # It builds the methods that benchmarks are given, from their configurations.
     "benchmarks/methods.py": Rule(
         {
@@ -78,6 +78,7 @@ TABLE = {
             "data",
             "media",
             "models",
+            "stages",
             "tracking",
             "matching",
             "checkpoint",
@@ -86,19 +87,30 @@ TABLE = {
         },
         TENSORS | {"cv2", "hydra", "omegaconf"},
     ),
+    # legacy: the stages that only packaged weights have.
+    "stages": Rule(
+        {"types", "ranges", "geometry", "models", "metrics", "media", "legacy"},
+        TENSORS | {"numpy", "cv2"},
+        OUTSIDE,
+    ),
+    "legacy": Rule({"types", "ranges", "geometry", "models", "stages"}, TENSORS, OUTSIDE),
+    "legacy/lookout/training.py": Rule({"types", "stages", "cpu", "data", "training"}, TENSORS | {"numpy"}),
     "tracking": Rule(
-        {"types", "geometry", "models", "cpu", "media", "results", "checkpoint"}, TENSORS | {"numpy", "cv2"}
+        {"types", "geometry", "models", "stages", "cpu", "media", "results", "checkpoint"},
+        TENSORS | {"numpy", "cv2"},
+        {"pickle"},
     ),
     "tracking/fusion.py": Rule({"types", "media"}, TENSORS | {"scipy"}),
     "tracking/memory.py": Rule(set(), {"torch", "psutil"}),
-    "tracking/config.py": Rule(set(), set(), OUTSIDE),
-    "matching": Rule({"types", "geometry", "models", "cpu", "media", "tracking"}, TENSORS | {"numpy", "cv2"}),
-    # models and tracking: the layers and operators that it replaces.
-    "cpu": Rule({"types", "geometry", "models", "tracking"}, TENSORS | {"numpy", "cv2", "numba", "llvmlite"}),
+    "matching": Rule(
+        {"types", "geometry", "models", "stages", "cpu", "media", "tracking"}, TENSORS | {"numpy", "cv2"}
+    ),
+    # models and stages: the layers and operators that it replaces.
+    "cpu": Rule({"types", "geometry", "models", "stages"}, TENSORS | {"numpy", "cv2", "numba", "llvmlite"}),
     # logging: to say that it compiles. pickle: Numba's form of machine code.
     "cpu/cache.py": Rule(set(), {"numba", "llvmlite"}, set()),
-    "export": Rule({"types", "models", "tracking", "media"}, TENSORS | {"numpy"}),
-    "export/check.py": Rule({"models", "tracking", "media", "data"}, TENSORS | {"numpy"}),
+    "export": Rule({"types", "models", "stages", "tracking", "media"}, TENSORS | {"numpy"}),
+    "export/check.py": Rule({"models", "stages", "tracking", "media", "data"}, TENSORS | {"numpy"}),
     "export/runtime.py": Rule(set(), {"numpy", "onnxruntime"}),
     # It is given trackers as callables, as benchmarks are.
     "labelling": Rule(
@@ -111,10 +123,9 @@ TABLE = {
         {"benchmarks", "media", "tracking", "checkpoint", "configuration"}, {"torch", "hydra", "omegaconf"}
     ),
     "labelling/workspace.py": Rule({"checkpoint", "media"}, set()),
-    # tracking: the stage that it runs between the frames of a clip.
-    "training/turning.py": Rule({"types", "models", "tracking"}, TENSORS),
     "training": Rule(
-        {"types", "models", "losses", "metrics", "media", "visualize", "checkpoint", "host"},
+        {"types", "models", "stages", "losses", "metrics", "media", "visualize", "checkpoint", "host"}
+        | {"legacy"},
         TENSORS | {"numpy", "pytorch_lightning", "rich"},
         {"pickle"},
     ),
@@ -122,13 +133,16 @@ TABLE = {
         {"checkpoint", "configuration"}, {"torch", "omegaconf", "pytorch_lightning"}, {"pickle"}
     ),
     "training/validation.py": Rule(
-        {"types", "metrics", "benchmarks", "tracking", "checkpoint"}, {"torch", "pytorch_lightning"}
+        {"types", "metrics", "benchmarks", "stages", "tracking"}, {"torch", "pytorch_lightning"}
     ),
     "training/token_cache.py": Rule({"data", "models"}, TENSORS | {"numpy"}),
     "training/summary.py": Rule({"media", "visualize"}, {"jinja2", "tensorboard"}),
-    "release": Rule(
-        {"types", "geometry", "models", "metrics", "media", "data", "benchmarks", "tracking", "training"}
-        | {"checkpoint", "cpu"},
+    "training/weight_files.py": Rule({"checkpoint", "stages", "tracking"}, {"torch", "pytorch_lightning"}),
+    "training/prune.py": Rule({"checkpoint", "data", "models", "stages", "tracking"}, TENSORS),
+    # Parts learn from whole tracks, of clips that they draw themselves.
+    "training/parts": Rule(
+        {"types", "geometry", "models", "stages", "metrics", "media", "data", "benchmarks", "tracking"}
+        | {"results", "checkpoint", "cpu"},
         TENSORS | {"numpy", "cv2", "pytorch_lightning", "rich"},
     ),
     "launch": Rule({"host"}, {"torch", "lightning_fabric", "pytorch_lightning"}, {"pickle"}),
@@ -142,11 +156,13 @@ TABLE = {
     ),
     # importlib: what napari imports each time it starts, or opens a film, does not load torch.
     "napari": Rule(
-        {"types", "tracking", "matching", "media", "visualize", "checkpoint"},
+        {"types", "geometry", "stages", "tracking", "matching", "media", "visualize", "checkpoint"},
         {"torch", "jaxtyping", "numpy", "pandas", "dask", "magicgui", "napari", "napari_deeplabcut", "qtpy"}
         | {"psygnal"},
     ),
-    "checkpoint": Rule({"types", "models", "moved", "host"}, {"torch", "safetensors"}, {"logging"}),
+    "checkpoint": Rule(
+        {"types", "models", "stages", "legacy", "host"}, {"torch", "safetensors"}, {"logging"}
+    ),
     "checkpoint/pretrained.py": Rule(
         {"types", "models"}, {"torch", "safetensors", "huggingface_hub"}, {"logging"}
     ),
@@ -186,7 +202,7 @@ def broken_rules(file: str, source: str) -> list[str]:
             fine = True
         elif top == "retracker":
             room = inner if inner in ROOMS else "__init__"
-            fine = room in (own, "defaults", "devices") or room in rule.rooms or name.startswith(SETTINGS)
+            fine = room in (own, "defaults", "devices") or room in rule.rooms
         else:
             fine = top in rule.packages or (top in sys.stdlib_module_names and top not in rule.never)
         broken += [] if fine else [f"{file} may not import {name}"]
@@ -203,7 +219,8 @@ def test_imports_import_only_through_their_doors():
     [
         ("types.py", "from retracker.geometry import coords"),
         ("geometry/coords.py", "from pathlib import Path"),
-        ("models/tracker.py", "import timm"),
+        ("models/network.py", "import timm"),
+        ("models/network.py", "from retracker.stages.config import TrackingConfig"),
         ("data/stream.py", "from retracker import training"),
         ("training/module.py", "import hydra"),
         ("tracking/online.py", "from retracker import load"),

@@ -1,28 +1,43 @@
 """tools/ablations.py: its variants are real settings, and its table shows paired differences."""
 
 import ablations
+import numpy as np
 import pytest
 
 from retracker.checkpoint import load
 from retracker.configuration import compose_config, to_dict
-
-
-def videos(*jaccards):
-    scores = {"average_pts_within_thresh": 0.8, "occlusion_accuracy": 0.9}
-    return {f"video{index}": scores | {"average_jaccard": value} for index, value in enumerate(jaccards)}
+from retracker.media.video import write_video
 
 
 def test_the_table_is_as_computed_by_hand():
-    # The changes are -1, -2 and -3: their standard error is 1 / sqrt(3), and t is 4.30 for two degrees.
-    scores = {ablations.BASELINE: {"A": videos(0.2, 0.5, 0.8)}, "off": {"A": videos(0.19, 0.48, 0.77)}}
-    assert ablations.markdown_table(scores).splitlines()[2:] == [
-        "| all stages on | 50.0 |  | 80.0 | 90.0 |",
-        "| off | 48.0 | -2.0 ± 2.5 | 80.0 | 90.0 |",
+    # The videos change by -1, -2 and -3: their standard error is 1 / sqrt(3), and t is 4.30 for two degrees.
+    # The clicks change by -1.5 and -2.5: their standard error is 0.5, and t is 12.71 for one degree.
+    baseline = np.array([[20.0, 20.0], [50.0, 50.0], [80.0, 80.0]])
+    off = baseline - [[0.5, 1.5], [1.5, 2.5], [2.5, 3.5]]
+    scores = {ablations.BASELINE: {"right": baseline}, "off": {"right": off}}
+    assert ablations.markdown_table("A", scores).splitlines()[2:] == [
+        "| all stages on | 50.0 |  |  |  |",
+        "| off | 48.0 | -2.0 | 6.4 | 2.5 |",
     ]
 
 
 def test_a_single_video_gives_no_interval():
-    assert ablations.paired_change(videos(0.6), videos(0.5)) == "+10.0"
+    assert ablations.half_width(np.array([10.0])) == ""
+
+
+def test_each_click_is_scored_by_itself(sample, tmp_path):
+    """A point that stays is right only after the click that follows its label's one jump."""
+    write_video(tmp_path / "clip.mp4", [sample.video[0]] * 8, 10)
+    tracks = np.array([10.0] * 2 + [40.0] * 6)[:, None, None].repeat(2, -1)
+    np.savez(tmp_path / "clip.npz", tracks=tracks, visible=np.ones((8, 1), bool))
+    words = [
+        "benchmark=tracks_folder",
+        f"data_root='{tmp_path}'",
+        f"outputs='{tmp_path}/out'",
+        "tracker=stay",
+    ]
+    scores = ablations.score_videos([*words, "benchmark.clicks=2", "baselines=[]", "worst=0"])
+    np.testing.assert_allclose(scores["right"], [[100 / 7, 100]])
 
 
 def test_every_override_of_a_stage_changes_how_tiny_tracks():

@@ -7,7 +7,7 @@ import torch
 from safetensors import safe_open
 from safetensors.torch import save_file
 
-from retracker.checkpoint import FORMAT_VERSION, load, read_weights, same_net, save_safetensors
+from retracker.checkpoint import FORMAT_VERSION, build_net, load, read_weights, same_net, save_safetensors
 from retracker.checkpoint.comparing import differences
 from retracker.checkpoint.settings import config_to_train, with_settings
 from retracker.configuration import compose_config, to_dict
@@ -61,9 +61,9 @@ def test_a_later_format_is_refused_by_its_version(tiny, tmp_path):
     save_safetensors(tiny, tiny.config, tmp_path / "net.safetensors")
     with safe_open(tmp_path / "net.safetensors", framework="pt") as file:
         metadata = file.metadata()
-    assert json.loads(metadata["format_version"]) == FORMAT_VERSION == 11
-    save_file({}, tmp_path / "later.safetensors", metadata | {"format_version": "12"})
-    with pytest.raises(ValueError, match="version 12, and this ReTracker reads 1 to 11"):
+    assert json.loads(metadata["format_version"]) == FORMAT_VERSION == 12
+    save_file({}, tmp_path / "later.safetensors", metadata | {"format_version": "13"})
+    with pytest.raises(ValueError, match="version 13, and this ReTracker reads 1 to 12"):
         load(tmp_path / "later.safetensors")
 
 
@@ -146,3 +146,26 @@ def test_weights_of_version_8_have_no_lookout(tmp_path):
     metadata = {"format": "retracker", "format_version": "8", "config": json.dumps(config)}
     save_file(tensors, tmp_path / "older.safetensors", metadata)
     assert load(tmp_path / "older.safetensors").lookout is None
+
+
+def test_weights_of_version_11_are_saved_again_with_the_present_paths_of_their_classes(tiny, tmp_path):
+    assert tiny.config["verifier"]["_target_"] == "retracker.models.verifier.Verifier"
+    save_safetensors(tiny, tiny.config, tmp_path / "net.safetensors")
+    saved = load(tmp_path / "net.safetensors")
+    parts = [saved.config, *(saved.config[name] for name in ("choice", "verifier", "steerer", "lookout"))]
+    assert [part["_target_"].removeprefix("retracker.") for part in parts] == [
+        "stages.tracker.ReTracker",
+        "models.network.Choice",
+        "stages.verifier.net.Verifier",
+        "stages.turning.steerer.Steerer",
+        "legacy.lookout.net.Lookout",
+    ]
+    torch.testing.assert_close(saved.state_dict(), tiny.state_dict(), atol=0, rtol=0)
+
+
+@pytest.mark.parametrize(
+    "target", ["legacy.moved.install", "stages.config.flatten", "stages.config.TrackingConfig"]
+)
+def test_of_stages_a_file_can_name_only_nets(tiny, target):
+    with pytest.raises(ValueError, match="there is no class"):
+        build_net(tiny.config | {"verifier": {"_target_": f"retracker.{target}"}})

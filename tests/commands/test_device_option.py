@@ -3,16 +3,16 @@
 import pytest
 import torch
 from skimage import data
+from small_fitting import fitting_on, part_of
 from stand_in_gpu import GPU, StandInGpu
 
 from retracker import devices, load
 from retracker.__main__ import main
 from retracker.commands.arguments.parser import training_overrides
+from retracker.data.sprites import Sprites
 from retracker.media.video import write_video
 from retracker.stages import pipeline
-from retracker.training.parts import steerer, verifier
-from retracker.training.parts.refiner.clips import Source
-from retracker.training.parts.refiner.training import step_losses
+from retracker.training.parts.fitting import Fitting
 
 
 @pytest.fixture
@@ -70,33 +70,39 @@ def test_track_runs_there_in_groups_of_the_given_size(video, monkeypatch):
 
 @pytest.mark.parametrize(
     "words",
-    [
-        "steerer tiny-v4 out.safetensors --images 1",
-        "spotter tiny-v4 out.safetensors --films . --windows 4 --steps 1",
-        "lookout tiny out.safetensors --films . --places 60 --steps 1",
-        "prune tiny-v4 out.safetensors --images 1 --channels 8 8",
-    ],
+    ["steerer tiny-v4 out.safetensors --images 1", "prune tiny-v4 out.safetensors --images 1 --channels 8 8"],
     ids=lambda words: words.split()[0],
 )
 @pytest.mark.usefixtures("video")
-def test_weights_are_fitted_there(words, monkeypatch):
-    monkeypatch.setattr(steerer, "NUM_ANGLES", 3)
+def test_weights_are_fitted_there(words):
     with StandInGpu() as gpu:
         assert not main(["weights", *words.split(), "--device", str(GPU)])
     assert gpu.stalls
 
 
-def test_a_refiner_learns_there(sample):
-    source = Source(draw=lambda _: sample, num_tracks=2, retention=0.1)
+@pytest.mark.parametrize(
+    "words",
+    [
+        "spotter windows=4 clips=1",
+        "lookout places=60",
+        "verifier clips=1",
+        "refiner clips=1 rows=1 row_frames=2",
+        "distillation",
+    ],
+    ids=lambda words: words.split()[0],
+)
+def test_the_loss_of_a_part_is_computed_there(words, sample, tmp_path, monkeypatch):
+    """Lightning knows no stand-in, so only what it would be given is checked."""
+    devices = []
+    monkeypatch.setattr(
+        Fitting, "learn", lambda _, objective, __: devices.append(next(objective.losses(0)).device)
+    )
+    clips = (
+        Sprites(None, 1, 3, 4, 160, [1.0, 1.0], 0) if words.startswith(("spotter", "lookout")) else [sample]
+    )
+    fitting = fitting_on([clips[0]], tmp_path)
     with StandInGpu():
         net = load("tiny").to(GPU)
-        losses = next(step_losses(net, net.refiner, [source], capacity=1, seed=0))
-        assert next(losses).device == GPU
-
-
-def test_a_verifier_learns_there(sample):
-    with StandInGpu():
-        net = verifier.with_verifier(load("tiny").to(GPU), is_new=True)
-        net.image_size = 32
-        evidence = verifier.record(net, sample)
-        assert verifier.verifier_loss(net, evidence).device == GPU
+        net.config["image_size"] = net.image_size = 32
+        part_of(*words.split())(net, fitting)
+    assert devices == [GPU]

@@ -1,6 +1,6 @@
 """Settings with which a training takes seconds: parts that tests put together."""
 
-QUICK = ("+debug=fast", "pretrained=none", "trainer.accelerator=cpu")
+QUICK = ("+debug=fast", "pretrained=none", "trainer.accelerator=cpu", "finish=false")
 SMALL_NET = ("model.coarse.blocks=1", "model.refiner.dim=16", "model.refiner.iterations=1")
 CLIPS = (
     "data.train.synthetic.size=64",

@@ -14,9 +14,10 @@ EACH_NODE = EACH_GPU | {"SLURM_NTASKS": "2", "SLURM_NTASKS_PER_NODE": "1"}
 WITHOUT_SLURM = {"RETRACKER_NNODES": "2:4", "RETRACKER_HEAD": "n9:29400", "RETRACKER_DATE": "mine"}
 TORCHRUN = {"TORCHELASTIC_RUN_ID": "mine"}
 BASE = "model=base trainer=ddp data.num_workers=8"
-GPUS = f"{BASE} data.train.synthetic.size=512 data.val.size=512"
-TRAINS = f"asked: -m retracker.train +experiment=tracking {GPUS}"
-RESUMES = f"asked: -m retracker.train +experiment=tracking resume=auto {GPUS}"
+RECIPE = "name=tracking trainer=ddp data.num_workers=8"
+GPUS = f"{RECIPE} data=rendered"
+TRAINS = f"asked: -m retracker.train +experiment=base {GPUS}"
+RESUMES = f"asked: -m retracker.train +experiment=base resume=auto {GPUS}"
 ELASTIC = "asked: -m retracker.launch.elastic --nnodes={} --nproc-per-node=8 --rdzv-backend=c10d "
 ELASTIC += "--rdzv-endpoint={} --rdzv-id={} "
 
@@ -46,10 +47,8 @@ def launch(tmp_path):
     ("line", "num_gpus", "folder", "expected"),
     [
         ("tracking", 0, "data", "model=tiny"),
-        ("tracking", 8, "none", GPUS),
-        ("tracking", 8, "data", f"{BASE} data=tracking_mix data.batch_size=1"),
-        ("tracking data_root=/d", 8, "none", f"{BASE} data=tracking_mix data.batch_size=1 data_root=/d"),
-        ("tracking data=kubric", 8, "data", f"{BASE} data=kubric"),
+        ("small", 8, "none", "trainer=ddp data.num_workers=8 data=rendered"),
+        ("parts ckpt=mine.ckpt", 8, "data", "trainer=ddp data.num_workers=8 ckpt=mine.ckpt"),
         ("matching", 8, "data", f"{BASE} data=matching_mix data.batch_size=1"),
         ("joint", 8, "none", f"{BASE} data.train.posed.size=512 data.train.clips.size=512 data.val.size=512"),
         ("joint", 8, "data", f"{BASE} data=joint_mix data.batch_size=1"),
@@ -68,6 +67,21 @@ def test_model_and_data_follow_from_what_is_there(launch, tmp_path, line, num_gp
     experiment, *words = line.split()
     last = launch(experiment, *words, NUM_GPUS=str(num_gpus))[-1]
     assert last == f"asked: -m retracker.train +experiment={experiment} {expected}"
+
+
+@pytest.mark.parametrize(
+    ("words", "folder", "expected"),
+    [
+        ("", "none", f"base {GPUS}"),
+        ("", "data", f"base {RECIPE} data=tracking_mix data.batch_size=1"),
+        ("data_root=/d", "none", f"base {RECIPE} data=tracking_mix data.batch_size=1 data_root=/d"),
+        ("data=kubric", "data", f"base {RECIPE} data=kubric"),
+        ("model=small", "none", f"small {GPUS} model=small"),
+    ],
+)
+def test_tracking_on_gpus_is_the_recipe_of_its_model(launch, tmp_path, words, folder, expected):
+    (tmp_path / folder).mkdir()
+    assert launch("tracking", *words.split())[-1] == f"asked: -m retracker.train +experiment={expected}"
 
 
 @pytest.mark.parametrize(
@@ -100,18 +114,18 @@ def test_agents_never_meet_where_the_checks_do(launch):
 
 def test_under_torchrun_it_goes_on_by_itself_unless_told_otherwise(launch):
     last = launch("tracking", "resume=null", **EACH_NODE)[-1]
-    assert last.endswith(f"-m retracker.train +experiment=tracking resume=auto {GPUS} resume=null")
+    assert last.endswith(f"-m retracker.train +experiment=base resume=auto {GPUS} resume=null")
 
 
 def test_the_site_is_added_and_its_data_are_used_if_they_are_there(launch, tmp_path):
     assert f"paths=lab {GPUS}" in launch("tracking", SITE="lab", ROOT="/nowhere/at/all")[-1]
-    assert f"paths=lab {BASE} data=tracking_mix" in launch("tracking", SITE="lab", ROOT=str(tmp_path))[-1]
+    assert f"paths=lab {RECIPE} data=tracking_mix" in launch("tracking", SITE="lab", ROOT=str(tmp_path))[-1]
     assert "data=tracking_mix" in launch("tracking", SITE="lab", ROOT="s3://bucket/data")[-1]
     assert launch("tracking", "paths=mine", SITE="lab")[-1].count("paths=") == 1
 
 
 def test_failed_checks_stop_the_run_unless_they_are_skipped(launch):
-    checks = "checks: tools/preflight.py +experiment=tracking"
+    checks = "checks: tools/preflight.py +experiment=base"
     assert launch("tracking", code=2, WANTING="2")[-1].startswith(checks)
     assert launch("--skip-checks", "tracking", WANTING="2")[-1].startswith("asked: ")
     assert launch("tracking", WANTING="2", RETRACKER_SKIP_CHECKS="1")[-1].startswith("asked: ")

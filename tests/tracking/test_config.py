@@ -11,6 +11,7 @@ from retracker import TrackingConfig, load
 from retracker.checkpoint import build_net
 from retracker.configuration import compose_config, to_dict
 from retracker.stages.config import SETTINGS, complete_settings
+from retracker.tracking.online import warn_once_of
 
 DEFAULT = TrackingConfig()
 
@@ -48,8 +49,10 @@ def test_a_mistake_is_named(changes, message):
 @pytest.mark.parametrize("name", SETTINGS)
 def test_every_setting_has_a_reader(name):
     package = Path(retracker.__file__).parent
-    files = [*(package / "tracking").glob("*.py"), package / "models/tracker.py"]
-    code = "".join(path.read_text() for path in files if path.name != "config.py")
+    files = [
+        path for room in ("stages", "legacy", "tracking", "models") for path in (package / room).rglob("*.py")
+    ]
+    code = "".join(path.read_text() for path in files if path.name not in ("config.py", "settings.py"))
     assert re.search(rf"\.{name.split('.')[1]}\b", code)
 
 
@@ -84,3 +87,10 @@ def test_training_takes_settings_without_a_plus():
 def test_stored_settings_leave_the_shorthands_their_say():
     config = load("tiny-v1").config | {"tracking": complete_settings(None), "visible_threshold": 0.7}
     assert build_net(config).tracking.visibility.threshold == 0.7
+
+
+def test_switching_off_what_other_stages_need_is_said_once(caplog):
+    warn_once_of.cache_clear()
+    for _ in range(2):
+        retracker.OnlineTracker(load("tiny"), config={"motion.enabled": False, "verifier.enabled": False})
+    assert caplog.messages == ["these stages need one that is switched off, and do nothing: spots"]

@@ -5,16 +5,18 @@ from unittest.mock import Mock
 
 import pytest
 import torch
+from small_fitting import fitting_on, part_of
 
 from retracker import load
 from retracker.__main__ import main
 from retracker.checkpoint import save_safetensors, tracker_tensors
 from retracker.checkpoint.comparing import differences
 from retracker.data.sprites import Sprites
+from retracker.stages.verifier.loss import verifier_loss
 from retracker.training.parts import calibration as calibrate
 from retracker.training.parts import held_out, verifier
 from retracker.training.parts.held_out import Gain, Scores, is_better
-from retracker.training.weight_files import reconfigured
+from retracker.training.weight_files import reconfigured, with_part
 
 OUT = "out.safetensors"
 
@@ -29,7 +31,6 @@ def clips():
 def on_small_clips_in_own_folder(clips, tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     monkeypatch.setattr(held_out, "render_clips", lambda *_: clips)
-    monkeypatch.setattr(verifier, "render", lambda *_: clips[:2])
 
 
 def scores(jaccard=(0, 0, 0, 0), accuracy=(0, 0, 0, 0), brier=(0, 0, 0, 0)):
@@ -105,32 +106,6 @@ def test_calibration_mends_a_threshold_that_hides_every_point_and_writes_the_siz
     assert (net.visible_threshold, net.image_size, net.most_enlarged) == (0.12, 96, 1.5)
 
 
-def test_a_tracker_without_a_verifier_gets_one_and_keeps_its_other_weights(clips):
-    assert main(f"weights verifier tiny-v2 {OUT} --steps 40".split()) == 0
-    net = load(OUT)
-    torch.testing.assert_close(tracker_tensors(net), dict(load("tiny-v2").state_dict()), atol=0, rtol=0)
-    data = verifier.record(net, clips[0])
-    untrained = verifier.with_verifier(net, is_new=True)
-    assert verifier.verifier_loss(net, data) < verifier.verifier_loss(untrained, data) - 0.1
-
-
-@pytest.mark.parametrize(("gain", "is_replaced"), [(0, False), (1, True)])
-def test_a_verifier_is_trained_further_and_replaced_only_by_a_better_one(gain, is_replaced, monkeypatch):
-    monkeypatch.setattr(verifier, "score", Mock(side_effect=[scores(), scores(jaccard=(gain,) * 4)]))
-    assert main(f"weights verifier tiny {OUT} --steps 3".split()) == 0
-    change = (load(OUT).verifier.gru.weight_hh - load("tiny").verifier.gru.weight_hh).abs().max()
-    assert (change > 0) == is_replaced
-    assert change < 4 * verifier.FINE_TUNING_RATE  # three steps of Adam away from its start
-
-
-def test_training_a_verifier_goes_back_to_the_best_step_on_held_out_clips(clips):
-    net = load("tiny")
-    validation = verifier.record(net, clips[0])
-    misleading = replace(validation, visible=~validation.visible)
-    assert verifier.fit(net, misleading, validation, steps=10, lr=0.01) == 0
-    torch.testing.assert_close(net.state_dict(), load("tiny").state_dict(), atol=0, rtol=0)
-
-
 @pytest.mark.parametrize(
     ("new", "old", "verdict"),
     [
@@ -146,3 +121,53 @@ def test_the_better_weights_are_named_and_written(new, old, verdict, capsys):
     assert main(["weights", "choose", new, old, "--write", OUT]) == 0
     assert verdict in capsys.readouterr().out
     assert differences(load(OUT).config, good.config) == []
+
+
+def test_a_tracker_without_a_verifier_gets_one_and_keeps_its_other_weights(clips, monkeypatch):
+    monkeypatch.setattr(
+        "retracker.finishing.fitting_of", lambda _cfg, _data, folder, _: fitting_on(clips[:2], folder)
+    )
+    assert main(f"weights verifier tiny-v2 {OUT} --steps 40 --clips 2".split()) == 0
+    net = load(OUT)
+    torch.testing.assert_close(tracker_tensors(net), dict(load("tiny-v2").state_dict()), atol=0, rtol=0)
+    data = verifier.record(net, clips[0])
+    untrained = with_part(net, "verifier", verifier.NEW_VERIFIER)
+    trained_loss, untrained_loss = (verifier_loss(x.verifier, data, 30.0) for x in (net, untrained))
+    assert trained_loss < untrained_loss - 0.1
+
+
+@pytest.mark.parametrize(
+    ("is_own", "gain", "is_replaced"),
+    [(True, 0, False), (True, 1, True), (False, 0, True), (False, -1, False)],
+)
+def test_an_own_verifier_yields_to_a_better_one_and_a_borrowed_one_to_any_that_is_not_worse(
+    clips, is_own, gain, is_replaced, monkeypatch, tmp_path
+):
+    monkeypatch.setattr(verifier, "score", Mock(side_effect=[scores(), scores(jaccard=(gain,) * 4)]))
+    tiny = load("tiny")
+    start = tiny if is_own else with_part(tiny, "verifier", None)
+    net = part_of("verifier", "clips=1", "training.steps=3")(start, fitting_on(clips[:1], tmp_path))
+    change = (net.verifier.gru.weight_hh - tiny.verifier.gru.weight_hh).abs().max()
+    assert (change > 0) == is_replaced
+    assert change < 4 * 5e-4  # three steps of Adam away from its start
+
+
+def test_frames_without_a_label_do_not_count_for_the_verifier(clips):
+    labelled = clips[0].labelled & (torch.arange(4) != 3)[:, None]
+    whole, sparse = (
+        verifier.record(load("tiny"), clip) for clip in (clips[0], replace(clips[0], labelled=labelled))
+    )
+    assert whole.valid.sum() - sparse.valid.sum() == (clips[0].queries.frame < 3).sum()
+
+
+def test_tracks_of_shorter_clips_add_no_frames_that_count(clips):
+    long = verifier.record(load("tiny"), clips[0])
+    short = long.map(lambda x: x[:1])
+    assert verifier.side_by_side([short, long]).valid.sum() == short.valid.sum() + long.valid.sum()
+
+
+def test_a_net_that_is_never_right_keeps_its_confidence(clips, monkeypatch):
+    monkeypatch.setattr(calibrate, "THRESHOLDS", ())
+    tiny = load("tiny")
+    misplaced = replace(clips[0], tracks=clips[0].tracks + 500)
+    assert calibrate.calibrate(tiny, [misplaced], clips[:1]).net.confidence_scale == tiny.confidence_scale

@@ -17,14 +17,16 @@ from skimage import data
 
 from retracker import OnlineTracker
 from retracker.checkpoint import build_net, load, save_safetensors
+from retracker.commands import part_options
 from retracker.commands.shell import INTERRUPTED
 from retracker.configuration import compose_config, to_dict
+from retracker.data.datasets.videos import UnlabelledVideos
 from retracker.media.video import write_video
-from retracker.release.distil import training as distil_training
 from retracker.tracking.encoding import zoomed_size
 from retracker.train import build_module
 from retracker.training.parts.distillation import data as distil_data
 from retracker.training.parts.distillation import losses as distil_losses
+from retracker.training.parts.fitting import Fitting
 from retracker.types import Queries
 
 PHOTO = torch.from_numpy(data.astronaut()).permute(2, 0, 1)
@@ -74,11 +76,11 @@ def maps(net):
 def clip(monkeypatch):
     """A small film: the only one that is distilled on."""
     write_video("film.mp4", [PHOTO[:, 4 * t : 4 * t + 64, 200:264] for t in range(12)], fps=10)
-    for name, value in {"CROP_SIZE": 32, "NUM_FRAMES": 2, "NUM_POINTS": 16}.items():
-        monkeypatch.setattr(distil_data, name, value)
+    monkeypatch.setattr(distil_data, "CROP_SIZE", 32)
+    monkeypatch.setattr(distil_data, "CUT_SHARE", 0)
     monkeypatch.setattr(distil_losses, "FRAMES_PER_STEP", 1)
-    clip = distil_data.video_clip(Path("film.mp4"), np.random.default_rng(0))
-    monkeypatch.setattr(distil_losses, "draw_clips", lambda *_: repeat(clip))
+    clip = UnlabelledVideos(".", 2, [3], 4, 360, num_points=16).draw(np.random.default_rng(0))
+    monkeypatch.setattr(Fitting, "clips", lambda *_, **__: repeat(("videos", clip)))
     return clip
 
 
@@ -116,7 +118,9 @@ def test_a_distilled_tracker_approaches_its_teacher_and_training_takes_its_shape
 
 @pytest.mark.usefixtures("clip")
 def test_a_stopped_distillation_goes_on_where_it_was(monkeypatch, capsys):
-    monkeypatch.setattr(distil_training, "SAVE_EVERY", {"tracker": 1})
+    options = part_options.PARTS["distil"]
+    often = "part.distillation.training.check_every=1"
+    monkeypatch.setitem(part_options.PARTS, "distil", lambda args: [*options(args), often])
     monkeypatch.setattr(distil_losses, "WORKING_SIZES", [64])
     words = f"tiny {OUT} --steps 3 --visible-threshold 0.3".split()
     assert distil.main(words) == 0
@@ -130,9 +134,11 @@ def test_a_stopped_distillation_goes_on_where_it_was(monkeypatch, capsys):
         )
         assert distil.main(words) == INTERRUPTED
     assert distil.main([*words, "--seed", "1"]) == 2 and "other options" in capsys.readouterr().err
-    assert distil.main(words) == 0 and capsys.readouterr().out.count("loss") == 1
+    steps = Mock(wraps=distil_losses.clip_losses)
+    monkeypatch.setattr(distil_losses, "clip_losses", steps)
+    assert distil.main(words) == 0 and steps.call_count == 1
     torch.testing.assert_close(load(OUT).state_dict(), expected, atol=0, rtol=0)
-    assert load(OUT).visible_threshold == 0.3 and not Path("out.resume").exists()
+    assert load(OUT).visible_threshold == 0.3 and not Path("out.run/unfinished").exists()
 
 
 @pytest.mark.parametrize(

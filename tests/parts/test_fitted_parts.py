@@ -5,6 +5,7 @@ import numpy as np
 import pytest
 import torch
 from skimage import data
+from small_fitting import fitting_on, part_of
 
 from retracker import load
 from retracker.__main__ import main
@@ -12,18 +13,19 @@ from retracker.checkpoint import read_weights
 from retracker.checkpoint.settings import config_to_train
 from retracker.data.arena import departed
 from retracker.data.arena.thrown import Thing, paint
+from retracker.data.sprites import Sprites
 from retracker.media.video import write_video
-from retracker.release.fitting import minimise
 from retracker.training.parts import steerer
 from retracker.training.weight_files import with_part
 
 
-def test_a_fitted_steerer_predicts_the_features_of_a_turned_image():
-    net = steerer.with_fitted_steerer(load("tiny-v4"), 2, None)
-    image = cv2.resize(data.astronaut(), (steerer.SIZE, steerer.SIZE))
+def test_a_fitted_steerer_predicts_the_features_of_a_turned_image(tmp_path):
+    clips = Sprites(None, 2, num_frames=2, num_points=1, size=256, pace=[1.0, 1.0], seed=1)
+    net = part_of("steerer", "images=2")(load("tiny-v4"), fitting_on(clips, tmp_path))
+    image = cv2.resize(data.astronaut(), (256, 256))
     xy = steerer.textured_points(image, np.random.default_rng(0))
     upright, turned = (steerer.features(net, image, xy, turns)[1].clone() for turns in (0, 0.25))
-    quarter = torch.full((len(xy),), steerer.NUM_ANGLES // 4)
+    quarter = torch.full((len(xy),), net.steerer.num_angles // 4)
     predicted = net.steerer.steer(upright[:, None], 1, quarter)[:, 0]
     gain = torch.cosine_similarity(predicted, turned) - torch.cosine_similarity(upright, turned)
     assert gain.mean() > 0.3
@@ -58,7 +60,10 @@ def test_the_command_trains_the_lookout_and_changes_nothing_else(tmp_path):
 
 
 def test_a_lookout_needs_a_spotter(tmp_path, capsys):
-    assert main(["weights", "lookout", "tiny-v4", str(tmp_path / "x.safetensors"), "--films=."]) == 2
+    write_video(tmp_path / "still.mp4", [torch.zeros(3, 32, 32, dtype=torch.uint8)] * 3, 10)
+    assert (
+        main(["weights", "lookout", "tiny-v4", str(tmp_path / "x.safetensors"), f"--films={tmp_path}"]) == 2
+    )
     assert "have no spotter" in capsys.readouterr().err
 
 
@@ -77,14 +82,6 @@ def test_training_keeps_a_verifier_without_cues():
     assert "cues" not in config_to_train(read_weights("tiny")[0], read_weights("tiny-v4")[0])["verifier"]
 
 
-@pytest.mark.parametrize("steps", [1, 8, 9, 30])
-def test_a_part_can_be_trained_for_any_number_of_steps(steps):
-    part = torch.nn.Linear(1, 1)
-    torch.nn.init.zeros_(part.bias)
-    minimise(part, lambda: part.bias.sum(), steps, learning_rate=0.1)
-    assert part.bias < 0
-
-
 def test_places_where_nothing_is_painted_are_compressed_too(monkeypatch):
     monkeypatch.setattr(departed, "EVENTS", {"nothing": 1.0})
     image = data.coffee()[: departed.SIDE, : departed.SIDE]
@@ -99,3 +96,14 @@ def test_a_shadow_darkens_the_centre_of_a_place_and_lets_its_ground_show():
     centre = (departed.SIDE // 2,) * 2
     dim, bright = (departed.with_shadow(x, np.random.default_rng(0))[centre] for x in (ground, 2 * ground))
     assert (dim < 90).all() and bright == pytest.approx(2 * dim, abs=2)
+
+
+def test_the_names_of_folders_are_not_read_as_overrides(tmp_path):
+    folder = tmp_path / "Anna's films, day=2 [été]"
+    folder.mkdir()
+    write_video(folder / "still.mp4", [torch.from_numpy(data.coffee()[:200, :200]).permute(2, 0, 1)] * 3, 10)
+    out = folder / "out.safetensors"
+    assert (
+        main(["weights", "spotter", "tiny", str(out), f"--films={folder}", "--windows=4", "--steps=1"]) == 0
+    )
+    assert list(folder.glob("out.run/tensorboard/spotter/events.*"))
