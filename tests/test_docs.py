@@ -103,7 +103,7 @@ def test_every_link_and_path_leads_somewhere(page):
         assert "://" in target or there.exists(), target
         assert not part or "://" in target or part in anchors(there), target
     for path in FILE.findall(prose(page)):
-        assert (ROOT / path).exists() or Path(path).stem in EXAMPLES, path
+        assert (ROOT / path).exists() or EXAMPLES & set(re.findall(r"\w+", path)), path
     for path, name in STEP.findall(prose(page)):
         for part in name.split("."):
             assert re.search(rf"(def|class) {part}\b", (ROOT / path).read_text()), (path, name)

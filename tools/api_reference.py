@@ -246,12 +246,15 @@ def describe_settings() -> Iterator[str]:
     """A table for each stage of ``TrackingConfig``, with the comments of its settings."""
     yield "## Tracking settings"
     yield (
-        "Pixels are those of the working size. NCC is normalised cross-correlation, from -1 to 1. The\n"
-        "defaults apply to weights that store no value; `model.tracking` shows the values of your weights."
+        "Pixels are those of the working size. NCC is normalised cross-correlation, from -1 to 1.\n\n"
+        "**The defaults are not the values of `tiny`.** They apply to older weights, which store none.\n"
+        "`tiny` has `motion.enabled`, `patches.follow`, `patches.crop_at_border` and `dots.enabled` on,\n"
+        "and `motion.forget_occluders` off; `configs/model/tiny_packaged.yaml` has all its values. New\n"
+        "models get those of `configs/tracking/full.yaml`. `model.tracking` shows those of your weights."
     )
     for stage in fields(TrackingConfig):
         classes = [(read_module(kind.__module__), kind.__name__) for kind in stage.type.__mro__[:-1]]
-        rows = ["| setting | default | meaning |", "|---|---|---|"]
+        rows = ["| setting | default, if not stored | meaning |", "|---|---|---|"]
         for source, name in classes:
             for setting in fields_of(source.definitions[name]):
                 dotted = f"{stage.name}.{source.code(setting.target)}"
