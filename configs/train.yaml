@@ -34,5 +34,6 @@ cache:
   limit_gb: 0 # size of the local disk cache of decoded files, shared by all processes of a machine; 0: off
 cache_tokens: false # keep DINOv2's tokens in that cache, too; it pays when clips repeat (data.distinct)
 total_steps: 2000 # length of the training and of its learning-rate schedule; trainer.max_steps only stops earlier
+train_network: true # false: only fit parts to the weights ckpt, as +experiment=parts does
 finish: true # after the last step, fit each of part=[...] in this order, and write tracker.safetensors
-part_limit: ${total_steps} # no part gets more clips or steps, so that a short run stays short; null: no limit
+part_limit: ${total_steps} # no part gets more clips or steps, so that a short run stays short; 0 or null: no limit

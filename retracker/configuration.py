@@ -7,11 +7,13 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import redirect_stdout, suppress
 from pathlib import Path
 from types import MappingProxyType
+from typing import Any
 
 from hydra import compose, initialize_config_dir
 from hydra.core.global_hydra import GlobalHydra
 from hydra.core.override_parser.types import Quote, QuotedString
-from hydra.errors import ConfigCompositionException, HydraException
+from hydra.errors import ConfigCompositionException, HydraException, InstantiationException
+from hydra.utils import instantiate
 from omegaconf import DictConfig, OmegaConf
 from omegaconf.errors import OmegaConfBaseException
 
@@ -108,6 +110,18 @@ def quoted(text: str | Path | None) -> str:
         return "null"
     is_plain = re.fullmatch(r"[\w./-]*[a-zA-Z][./][\w./-]+", str(text), re.ASCII)
     return str(text) if is_plain else QuotedString(str(text), Quote.single).with_quotes()
+
+
+def build_data(cfg: Any) -> Any:
+    """The data module of a training. Raises FileNotFoundError, which says how to set a missing folder."""
+    try:
+        return instantiate(cfg.data, _convert_="all")
+    except InstantiationException as error:
+        if not isinstance(error.__cause__, FileNotFoundError):
+            raise
+        raise FileNotFoundError(
+            f"{error.__cause__} (data sets are expected in {cfg.data_root}: set data_root=<folder or URL>)"
+        ) from None
 
 
 def dotted(config: object, prefix: str = "") -> Iterator[tuple[str, object]]:

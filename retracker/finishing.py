@@ -3,6 +3,8 @@
 The result of each part is kept until the next has finished, so a stopped run goes on from there.
 """
 
+import hashlib
+import json
 import logging
 import shutil
 import signal
@@ -17,38 +19,56 @@ from torch.utils.data import Subset
 
 from retracker.checkpoint import read_weights, save_safetensors
 from retracker.checkpoint.settings import with_preset_settings
-from retracker.configuration import to_dict
+from retracker.configuration import build_data, to_dict
 from retracker.data.datamodule import StreamModule
 from retracker.stages.tracker import ReTracker
 from retracker.tracking.snapshot import digest
 from retracker.training.callbacks import SIGNALS, Preempted
 from retracker.training.parts.fitting import Fitting, Part
-from retracker.training.weight_files import rebuilt, with_part_of
+from retracker.training.weight_files import rebuilt, reconfigured, with_part_of
 
 log = logging.getLogger(__name__)
 TRACKER = "tracker.safetensors"  # in a run's directory
 PARTS = "parts"  # likewise: the configuration and the checkpoints of the parts
-FINISHED = "finished"  # an empty file in their folder
+FINISHED = "finished"  # in their folder: the hash of the tracker that they gave
+OF_LOADERS = ("batch_size", "num_workers")  # keys of data that parts do not read
 
 
-def finish(cfg: DictConfig, net: ReTracker, data: StreamModule) -> Path:
-    """Make a tracker of a trained network; returns its file. Raises Preempted after a signal."""
-    output = Path(cfg.paths.output_dir)
-    parts = build_parts(cfg)
-    folder = output / PARTS / "_".join([digest(net)[:8], *parts])  # a longer training has other weights
+def finish(cfg: DictConfig, net: ReTracker) -> Path:
+    """Make a tracker of a trained network; returns its file. Raises Preempted after a signal in a part."""
+    tracker = Path(cfg.paths.output_dir) / TRACKER
+    folder = tracker.parent / PARTS / fingerprint(cfg, net)
     if cfg.resume is None:
         shutil.rmtree(folder, ignore_errors=True)
-    if (folder / FINISHED).exists() and (output / TRACKER).exists():
-        return output / TRACKER
+    finished = folder / FINISHED
+    if finished.exists() and tracker.exists() and finished.read_text() == digest_of_bytes(tracker):
+        return tracker
 
+    fitting = fitting_of(cfg, folder / "unfinished", log.info)
     folder.mkdir(parents=True, exist_ok=True)
     OmegaConf.save(cfg, folder / "config.yaml")
     net = with_stages(net, to_dict(cfg.tracking), to_dict(cfg.model))
-    net = fit_parts(net, parts, fitting_of(cfg, data, folder / "unfinished", log.info))
-    save_safetensors(net, net.config, output / TRACKER)
-    (folder / FINISHED).touch()
-    shutil.rmtree(folder / "unfinished", ignore_errors=True)
-    return output / TRACKER
+    # Unless the network states a limit of its own, it sees the run's clips at the size that it learnt from.
+    most_enlarged = net.most_enlarged
+    net = fit_parts(reconfigured(net, {"most_enlarged": most_enlarged or 1}), build_parts(cfg), fitting)
+    save_safetensors(net, net.config | {"most_enlarged": most_enlarged}, tracker)
+    finished.write_text(digest_of_bytes(tracker))
+    shutil.rmtree(fitting.folder, ignore_errors=True)
+    return tracker
+
+
+def fingerprint(cfg: DictConfig, net: ReTracker) -> str:
+    """A name for all that the tracker depends on: with other weights or settings its parts start anew."""
+    whole = to_dict(cfg)
+    settings = {key: whole[key] for key in ("part", "part_limit", "tracking", "seed") if key in whole}
+    settings["data"] = {key: value for key, value in whole["data"].items() if key not in OF_LOADERS}
+    text = json.dumps([digest(net), net.config, whole["model"].get("tracking"), settings], default=str)
+    return hashlib.sha256(text.encode()).hexdigest()[:8]
+
+
+def digest_of_bytes(path: Path) -> str:
+    with path.open("rb") as file:
+        return hashlib.file_digest(file, "sha256").hexdigest()
 
 
 def build_parts(cfg: DictConfig) -> dict[str, Part]:
@@ -68,12 +88,15 @@ def with_stages(net: ReTracker, preset: Mapping, model: Mapping) -> ReTracker:
     return net
 
 
-def fitting_of(cfg: DictConfig, data: StreamModule, folder: Path, report: Callable[[str], None]) -> Fitting:
+def fitting_of(cfg: DictConfig, folder: Path, report: Callable[[str], None]) -> Fitting:
     """What the parts get of a run. They validate on as many clips as the network does."""
 
     def make_logger(name: str) -> Any:
         return instantiate(cfg.logger, version=name, prefix=name, _convert_="all") if cfg.logger else None
 
+    data: StreamModule = build_data(
+        OmegaConf.merge(cfg, {"data": {"distinct": None}})
+    )  # else clips would repeat, also in val
     val = data.val.samples
     limit = cfg.trainer.limit_val_batches
     num_held_out = min(limit, len(val)) if isinstance(limit, int) else round(limit * len(val))
@@ -81,7 +104,7 @@ def fitting_of(cfg: DictConfig, data: StreamModule, folder: Path, report: Callab
         stream=data.stream,
         val=Subset(val, range(max(1, num_held_out))),  # type: ignore[arg-type]
         folder=folder,
-        limit=cfg.part_limit,
+        limit=cfg.part_limit or None,
         seed=cfg.seed,
         make_logger=make_logger,
         report=report,
@@ -94,7 +117,7 @@ def fit_parts(net: ReTracker, parts: Mapping[str, Part], fitting: Fitting) -> Re
     num_done = max((number for number, path in enumerate(results, 1) if path.exists()), default=0)
     if num_done:
         net = rebuilt(net, *read_weights(results[num_done - 1]))
-    with stopped_by_signals(), without_announcements():
+    with without_announcements():
         for number, (name, part) in list(enumerate(parts.items()))[num_done:]:
             log.info("part %d of %d: %s", number + 1, len(parts), name)
             net = part(net, fitting)

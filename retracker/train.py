@@ -24,7 +24,6 @@ from typing import Any
 
 import pytorch_lightning as pl
 import torch
-from hydra.errors import InstantiationException
 from hydra.utils import instantiate
 from omegaconf import DictConfig, OmegaConf
 from pytorch_lightning.plugins.environments import LightningEnvironment
@@ -47,7 +46,7 @@ from retracker.checkpoint.pretrained import external_parts
 from retracker.checkpoint.registers import as_trained, with_variant_of_pretrained
 from retracker.checkpoint.settings import config_to_train, with_preset
 from retracker.commands.shell import memory_advice, out_of_memory, say
-from retracker.configuration import RunFailed, compose_config, dotted, run_command, to_dict
+from retracker.configuration import RunFailed, build_data, compose_config, dotted, run_command, to_dict
 from retracker.data.datamodule import FeatureDataModule, StreamModule
 from retracker.host import FAILURE, MISTAKE, STOPPED, DataFault, Outage, die_with_parent, num_cores
 from retracker.launch import DATE, REQUEUES
@@ -162,18 +161,6 @@ def warn_of_shared_store() -> None:
             "torchrun shares its store with the processes, which may not find each other after a restart: "
             "set TORCH_DISABLE_SHARE_RDZV_TCP_STORE=1"
         )
-
-
-def build_data(cfg: DictConfig) -> pl.LightningDataModule:
-    """Raises FileNotFoundError, which says how to set the folder, if a data set is missing."""
-    try:
-        return instantiate(cfg.data, _convert_="all")
-    except InstantiationException as error:
-        if not isinstance(error.__cause__, FileNotFoundError):
-            raise
-        raise FileNotFoundError(
-            f"{error.__cause__} (data sets are expected in {cfg.data_root}: set data_root=<folder or URL>)"
-        ) from None
 
 
 def build_module(cfg: DictConfig, *, fresh: bool, resume: str | None = None) -> NetModule:
@@ -310,14 +297,14 @@ def reporting(cfg: DictConfig) -> dict[str, int]:
     return changes
 
 
-def explain_error(error: Exception, data: StreamModule, cfg: DictConfig) -> None:
+def explain_error(error: Exception, data: StreamModule | None, cfg: DictConfig) -> None:
     """Raise a one-line error in place of one that ended training, if its cause is known."""
     if isinstance(error, Outage | DataFault):
         # From a data worker the message is a traceback, whose last line starts with the error's name.
         name = f"{type(error).__module__}.{type(error).__name__}: "
         message = str(error).strip().splitlines()[-1].removeprefix(name)
         raise (RunFailed if isinstance(error, Outage) else ValueError)(message) from None
-    if data.deaths:
+    if data is not None and data.deaths:
         raise RunFailed(data.deaths) from None
     if out_of_memory(error):
         raise ValueError(memory_advice(error, dict(dotted(to_dict(cfg))))) from None
@@ -350,7 +337,7 @@ def run(arguments: Sequence[str]) -> None:
     if date is not None:  # all processes and restarts write to the same folder
         os.environ[DATE] = date
     cfg = compose_config("train", arguments)
-    is_parts_alone = cfg.total_steps == 0
+    is_parts_alone = not cfg.get("train_network", default_value=True)
     earlier_run = finishing.unfinished_run if is_parts_alone else run_to_resume
     if cfg.resume == "auto" and date is None and (earlier := earlier_run(cfg)):
         os.environ[DATE] = earlier.name
@@ -371,13 +358,13 @@ def train_and_finish(cfg: DictConfig) -> int:
     is_stopped = any(isinstance(each, Checkpoints) and each.stopped for each in trainer.callbacks)
     if is_stopped or not is_due:
         return code
-    return finish(cfg, trainer, lambda: (net_as_shipped(module), trainer.datamodule))
+    return finish(cfg, trainer, lambda: net_as_shipped(module))
 
 
 def fit_parts_alone(cfg: DictConfig) -> int:
     """Make a tracker of the weights ``ckpt``, whatever their model; returns the exit code."""
     if cfg.ckpt is None:
-        raise ValueError("total_steps=0 trains no network, so ckpt= must name the weights to fit parts to")
+        raise ValueError("train_network=false: ckpt= must name the weights to fit parts to")
     tracker = Path(cfg.paths.output_dir) / finishing.TRACKER
     if cfg.resume is None and tracker.exists():
         raise ValueError(
@@ -387,26 +374,29 @@ def fit_parts_alone(cfg: DictConfig) -> int:
     trainer = build_trainer(cfg, [], logger=False)
     if place(os.environ).launcher != ALONE:  # its other processes must be able to wait for the first
         trainer.strategy.setup_environment()
-    return finish(cfg, trainer, lambda: (load_tracker(str(cfg.ckpt)), build_data(cfg)))
+    return finish(cfg, trainer, lambda: load_tracker(str(cfg.ckpt)))
 
 
-def finish(cfg: DictConfig, trainer: pl.Trainer, start: Callable[[], tuple[ReTracker, StreamModule]]) -> int:
-    """Let the first process finish the tracker that it gets from ``start``; returns the exit code."""
+def finish(cfg: DictConfig, trainer: pl.Trainer, network: Callable[[], ReTracker]) -> int:
+    """Let the first process make a tracker of what ``network`` gives it; returns the exit code."""
 
     def work() -> int:
-        net, data = start()
         try:
-            path = finishing.finish(cfg, net.to(trainer.strategy.root_device), data)
+            with finishing.stopped_by_signals():
+                if any(isinstance(each, Checkpoints) and each.signalled for each in trainer.callbacks):
+                    raise Preempted  # it came after the last step
+                path = finishing.finish(cfg, network().to(trainer.strategy.root_device))
         except Preempted:
-            log.warning("signal received while the parts were fitted: stopping; resume=auto goes on")
+            log.warning("signal received before all parts were fitted: stopping; resume=auto goes on")
             return STOPPED
         except (RuntimeError, MemoryError) as error:
-            explain_error(error, data, cfg)
+            explain_error(error, None, cfg)
             raise
         say(f"the tracker: retracker track VIDEO --ckpt {shlex.quote(str(path))}")
         return 0
 
-    return of_this_rank(on_first_process(work), trainer)
+    with recorded(Path(cfg.paths.output_dir), os.environ, trainer.global_rank):
+        return of_this_rank(on_first_process(work), trainer)
 
 
 def print_outcome(trainer: pl.Trainer, folder: Path) -> None:

@@ -166,7 +166,7 @@ def describe(cfg: DictConfig, here: LaunchInfo, plan: Plan, first: NodeInfo) -> 
 def length_of(cfg: DictConfig, clips: int, num_processes: int) -> str:
     """The steps of a run and, for a tracker, what they would cost on GPUs."""
     steps = f"{cfg.total_steps:,} steps of {clips} clips"
-    if not is_tracker(to_dict(cfg.model)) or not cfg.total_steps:
+    if not is_tracker(to_dict(cfg.model)) or not cfg.train_network:
         return steps
     days = gpu_days(cfg, clips)
     days, each = (float(f"{x:.2g}") for x in (days, days / num_processes))

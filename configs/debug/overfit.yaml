@@ -1,5 +1,6 @@
 # @package _global_
 # Overfit one sample and validate on it: if val/PCK@1 does not approach 1, something is broken.
+finish: false
 name: debug_overfit
 model: # no random choices or noise
   choice: {random_share: 0.0, jitter_px: 0.0}

@@ -36,6 +36,6 @@ module:
 part:
   steerer: {images: 24}
   verifier: {clips: 48}
-trainer: {val_check_interval: 100}
+trainer: {devices: 1, val_check_interval: 100}
 callbacks:
   checkpoints: {every_n_steps: 25}

@@ -3,8 +3,7 @@
 _target_: retracker.training.parts.refiner.training.RefinerFit
 clips: 600 # the latest ones, whose recordings stay in memory; 500 of tiny need 9.5 GB
 shrink: 0.875 # working size over the clip's: the finest level then sees a larger image, as in most videos
-rows: 48 # of a batch; each holds tracks one after the other
-row_frames: 40
+rows: 64 # of a batch; each holds whole tracks one after the other, and is as long as the longest
 undone_steps: ${.training.optimizer.refresh} # until SOAP has its eigenvectors it is Adam, for which the rate is high
 decay: 0.3 # weight decay towards the starting weights (Li et al. 2018)
 source: # how the clips of a dataset are learnt from

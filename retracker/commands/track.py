@@ -244,7 +244,7 @@ def _layout(args: Namespace, window: Window) -> Layout:
 
 def print_missing_stages(model: ReTracker, ckpt: str) -> None:
     """A checkpoint of a training, and older weights, track worse than they could."""
-    if missing := missing_stages(model):
+    if model.tracking.patches.enabled and (missing := missing_stages(model)):  # else it is meant to be alone
         remedy = shlex.join(["retracker", "train", "+experiment=parts", f"ckpt={quoted(ckpt)}"])
         say(f"these weights track without the stages {', '.join(missing)}; to add them: {remedy}")
 

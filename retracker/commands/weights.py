@@ -22,7 +22,7 @@ from retracker.host import STOPPED
 from retracker.metrics.tracks import reliability
 from retracker.stages.tracker import ReTracker
 from retracker.tracking.checks import check_probability
-from retracker.train import build_data, set_up_logs
+from retracker.train import set_up_logs
 from retracker.training.callbacks import Preempted
 from retracker.training.interpolate import interpolate
 from retracker.training.parts import calibration as calibrate
@@ -35,7 +35,7 @@ CHOICE_SEED = 14142135  # of the clips of ``choose``: neither training nor anoth
 NUM_BINS = 10  # of confidence
 SMALLEST_IMAGE_SIZE = 64
 VERIFIER_NEEDS = ("patches.enabled", "patches.follow", "motion.enabled", "verifier.enabled")
-MAY_CHANGE = ("clips", "half", "device")  # options, when a stopped run goes on
+MAY_CHANGE = ("half", "device")  # options, when a stopped run goes on
 
 
 def run(args: Namespace) -> int | None:
@@ -55,16 +55,18 @@ def run_part(args: Namespace) -> int:
     overrides = PARTS[args.action](args)
     check_output(args.out)
     folder = args.out.with_suffix(".run")
+    if (stopped := args.out.with_suffix(".resume")).is_file():
+        say(f"{stopped} is of a run that only release 0.3.0 can finish; this one does not use it")
     cfg = compose_config(
         "train", [*overrides, "ckpt=null", f"paths.output_dir={quoted(folder)}", "resume=auto"]
     )
     start = load_on_device(args.teacher if args.action == "distil" else args.start, args)
     if args.action == "verifier":
         start = reconfigured(start, with_settings(start.config, dict.fromkeys(VERIFIER_NEEDS, True)))
-    fitting = finishing.fitting_of(cfg, build_data(cfg), folder / "unfinished", say)
+    fitting = finishing.fitting_of(cfg, folder / "unfinished", say)
     set_up_logs()
     try:
-        with same_options(args, fitting.folder):
+        with same_options(args, fitting.folder), finishing.stopped_by_signals():
             net = finishing.fit_parts(start, finishing.build_parts(cfg), fitting)
     except Preempted:
         say("stopped by a signal; the same command goes on from here")
@@ -83,20 +85,25 @@ def run_part(args: Namespace) -> int:
 @contextmanager
 def same_options(args: Namespace, folder: Path) -> Iterator[None]:
     """Raise ValueError if ``folder`` has the checkpoints of other options. Without any, it is not left."""
-    options = json.dumps({name: str(x) for name, x in vars(args).items() if name not in MAY_CHANGE})
+    free = (*MAY_CHANGE, "clips") if args.action == "refiner" else MAY_CHANGE  # it records anew in any case
+    options = json.dumps({name: str(x) for name, x in vars(args).items() if name not in free})
     noted = folder / "options.json"
-    if noted.exists() and noted.read_text() != options and any(folder.glob("*/*.ckpt")):
+    if noted.exists() and noted.read_text() != options and has_progress(folder):
         raise ValueError(f"{folder} is of a run with other options: repeat those, or delete it")
     folder.mkdir(parents=True, exist_ok=True)
     noted.write_text(options)
     try:
         yield
     except BaseException:
-        if not any(folder.glob("*/*.ckpt")):
+        if not has_progress(folder):
             shutil.rmtree(folder)
             with suppress(OSError):  # it has curves
                 folder.parent.rmdir()
         raise
+
+
+def has_progress(folder: Path) -> bool:
+    return any(folder.glob("*/*.ckpt")) or any(folder.glob("*.safetensors"))
 
 
 def run_convert(args: Namespace) -> None:

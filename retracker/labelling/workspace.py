@@ -101,4 +101,5 @@ class Workspace:
             f"seed={seed}",
             f"paths.output_dir='{self.training}'",
             "resume=auto",
+            "finish=false",  # the checkpoint keeps the parts of ``ckpt``, and is what is compared
         ]

@@ -4,11 +4,12 @@ import signal
 from collections.abc import Callable
 from contextlib import suppress
 from datetime import timedelta
+from typing import Any
 
 import torch
 from torch import distributed
 
-from retracker.host import FAILURE, signals
+from retracker.host import FAILURE, MISTAKE, signals
 
 PATIENCE = timedelta(days=7)
 
@@ -20,7 +21,7 @@ def on_first_process(work: Callable[[], int]) -> int:
     """
     if not distributed.is_initialized():
         return work()
-    group = distributed.new_group(backend="gloo", timeout=PATIENCE)
+    group: Any = distributed.new_group(backend="gloo", timeout=PATIENCE)
     code = torch.tensor(FAILURE)
     if distributed.get_rank() > 0:
         for number in signals("SIGTERM", "SIGUSR1"):
@@ -28,6 +29,9 @@ def on_first_process(work: Callable[[], int]) -> int:
     try:
         if distributed.get_rank() == 0:
             code.fill_(work())
+    except (ValueError, OSError):
+        code.fill_(MISTAKE)  # so that no launcher starts the run again
+        raise
     finally:
         with suppress(RuntimeError):  # a peer was killed; what the first has done stays
             distributed.broadcast(code, src=0, group=group)

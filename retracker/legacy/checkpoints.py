@@ -37,9 +37,8 @@ def with_current_names(config: Mapping) -> dict:
 
 def with_current_targets(config: Mapping) -> dict:
     parts = {key: with_current_targets(x) if isinstance(x, Mapping) else x for key, x in config.items()}
-    if isinstance(parts.get("_target_"), str):
-        parts["_target_"] = current_target(parts["_target_"])
-    return parts
+    target = config.get("_target_")
+    return parts | {"_target_": current_target(target)} if isinstance(target, str) else parts
 
 
 def states_every_switch(config: Mapping) -> bool:

@@ -122,7 +122,9 @@ class Checkpoints(pl.Callback):
 
     def on_train_end(self, trainer: pl.Trainer, pl_module: pl.LightningModule) -> None:
         self._save_last(trainer, final=not self.stopped)
-        self._restore_handlers()
+
+    def on_fit_end(self, trainer: pl.Trainer, pl_module: pl.LightningModule) -> None:
+        self._restore_handlers()  # also where a resumed run had no step left
 
     def on_exception(self, trainer, pl_module, exception) -> None:
         self._restore_handlers()

@@ -2,6 +2,7 @@
 
 import csv
 import json
+import re
 import shlex
 from collections.abc import Iterator, Mapping, Sequence
 from datetime import datetime, timedelta
@@ -14,6 +15,7 @@ from tensorboard.backend.event_processing.event_accumulator import EventAccumula
 
 from retracker.visualize.curves import Chart, chart_svg
 
+OF_PART = re.compile(r"\w+-(train|val)/loss")  # such as verifier-train/loss; parts count steps of their own
 RECORD, FORMAT = "run.json", 1  # the file that RunRecord writes, and its version
 LOWER_IS_BETTER = ("EPE", "loss", "skipped")
 # Title, curves, and whether the axis starts at zero.
@@ -211,12 +213,14 @@ def read_record(directory: Path) -> dict | None:
 
 
 def read_history(directory: Path) -> dict[str, Curve]:
-    """Every logged scalar by name, from TensorBoard's files or else Lightning's csv.
+    """Every logged scalar of the network by name, from TensorBoard's files or else Lightning's csv.
 
     Where a restart repeats steps, its values replace the earlier ones.
     """
     found: dict[str, Curve] = {}
     for start in read_starts(directory):
+        if any(OF_PART.fullmatch(name) for name in start):
+            continue
         first = min((step for curve in start.values() for step, _ in curve), default=inf)
         found = {name: [point for point in curve if point[0] < first] for name, curve in found.items()}
         for name, curve in start.items():

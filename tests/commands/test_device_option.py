@@ -86,7 +86,7 @@ def test_weights_are_fitted_there(words):
         "spotter windows=4 clips=1",
         "lookout places=60",
         "verifier clips=1",
-        "refiner clips=1 rows=1 row_frames=2",
+        "refiner clips=1 rows=1",
         "distillation",
     ],
     ids=lambda words: words.split()[0],

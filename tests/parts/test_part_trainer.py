@@ -54,3 +54,14 @@ def test_the_weights_of_the_lowest_held_out_loss_are_kept(tmp_path):
 
 def test_the_first_weights_stay_if_every_step_harms_held_out_data(tmp_path):
     assert trained_bias(tmp_path, 10, validate=lambda bias: -bias, check_every=2, patience=2) == 0
+
+
+def test_steps_after_the_last_validation_are_not_lost(tmp_path):
+    checked = trained_bias(tmp_path / "checked", 8, validate=lambda bias: bias, check_every=5, patience=2)
+    assert checked == trained_bias(tmp_path / "plain", 8)
+
+
+def test_a_start_with_no_step_left_hands_the_signals_back(tmp_path):
+    before = signal.getsignal(signal.SIGTERM)
+    assert trained_bias(tmp_path, 2) == trained_bias(tmp_path, 2)
+    assert signal.getsignal(signal.SIGTERM) == before

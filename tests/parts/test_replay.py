@@ -3,7 +3,7 @@
 from collections import Counter
 from copy import deepcopy
 from dataclasses import replace
-from itertools import product
+from itertools import islice, product
 
 import numpy as np
 import pytest
@@ -190,9 +190,7 @@ def test_a_video_of_two_frames_keeps_both(clip, tmp_path):
 
 
 def test_the_part_trains_the_refiner_and_changes_nothing_else(net, clip, tmp_path):
-    part = part_of(
-        "refiner", "clips=1", "rows=2", "row_frames=3", "training.steps=3", "training.optimizer.refresh=2"
-    )
+    part = part_of("refiner", "clips=1", "rows=2", "training.steps=3", "training.optimizer.refresh=2")
     before, after = net.state_dict(), part(net, fitting_on([clip], tmp_path)).state_dict()
     assert {name.split(".")[0] for name in before if not before[name].equal(after[name])} == {"refiner"}
 
@@ -229,3 +227,10 @@ def test_a_short_run_still_warms_up_after_the_steps_that_are_undone(failing_afte
         part(net, fitting_on([clip], tmp_path))
     [state] = torch.load(tmp_path / "refiner/last.ckpt")["optimizer_states"]
     assert state["param_groups"][0]["lr"] == pytest.approx(0.001 * 31 / 51)
+
+
+def test_the_rows_of_a_batch_hold_whole_tracks(tracks):
+    track = max(tracks, key=lambda track: track.num_frames)
+    pieces = [examples.excerpt(track, 0, length) for length in (5, 12)]
+    rows = islice(training.random_rows(pieces, 1, np.random.default_rng(0)), 20)
+    assert {row.num_frames for row in rows} == {5, 10, 12}

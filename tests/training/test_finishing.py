@@ -1,6 +1,7 @@
 """A run ends with a tracker: with any backbone, in several processes, after a stop, and from any weights."""
 
 import os
+import shutil
 import signal
 from unittest.mock import Mock
 
@@ -14,11 +15,13 @@ from retracker.__main__ import main as retracker
 from retracker.checkpoint import read_weights
 from retracker.checkpoint.settings import with_preset_settings
 from retracker.configuration import compose_config, to_dict
+from retracker.finishing import fitting_of
 from retracker.host import STOPPED
 from retracker.media.video import write_video
 from retracker.stages.tracker import FITTED_PARTS, missing_stages
 from retracker.train import clips_per_step, configure_net, main
 from retracker.training.parts import calibration, steerer, verifier
+from retracker.training.summary import read_history
 
 FINISHING = (*SMALL, "finish=true", "total_steps=2", "model.image_size=64", "part.steerer.num_angles=4")
 ALONE = (
@@ -122,6 +125,32 @@ def test_a_signal_in_the_last_step_asks_for_another_start(tmp_path):
 def test_a_finished_run_has_nothing_more_to_fit(whole, monkeypatch):
     monkeypatch.setattr(steerer, "fit_steerer", Mock(side_effect=AssertionError))
     assert command(whole, "resume=auto") == 0
+
+
+def test_other_settings_of_a_part_fit_it_again(whole, tmp_path):
+    shutil.copytree(whole, tmp_path / "run")
+    assert command(tmp_path / "run", "resume=auto", "part=[steerer]", "part.steerer.num_angles=3") == 0
+    assert tracker_of(tmp_path / "run").steerer.num_angles == 3
+    assert command(tmp_path / "run", "resume=auto") == 0
+    assert_same(tracker_of(tmp_path / "run").state_dict(), tracker_of(whole).state_dict())
+
+
+def test_the_curves_of_parts_leave_the_history_of_the_network(whole):
+    assert "val/AJ" in read_history(whole)
+
+
+def test_the_tracker_enlarges_videos_as_its_model_says(whole):
+    assert tracker_of(whole).most_enlarged is None
+
+
+def test_parts_get_new_clips_though_the_network_repeats_its_own(tmp_path):
+    fitting = fitting_of(compose_config("train", [*FINISHING, "data.distinct=1"]), tmp_path, print)
+    assert len({clip.name for clip in (*fitting.labelled_clips(2), *fitting.held_out_clips(1))}) == 3
+
+
+def test_a_trial_of_parts_alone_trains_no_network_and_stays_short():
+    cfg = compose_config("train", ["+experiment=parts", "ckpt=tiny", "+debug=fast"])
+    assert (cfg.train_network, cfg.part_limit) == (False, 3)
 
 
 def finish_on_this_rank(folder):

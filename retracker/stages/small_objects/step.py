@@ -64,7 +64,15 @@ def follow(
 
     spots = replace(state, origin=None).map(moving.take)  # origins are large, and a chase does not read them
     last_place = left_behind.map(moving.take)
-    place = examine(frames, spots, last_place, *map(moving.take, (centres, confidence, is_vacated)), config)
+    place = examine(
+        frames,
+        spots,
+        last_place,
+        moving.take(centres),
+        moving.take(confidence),
+        moving.take(is_vacated),
+        config,
+    )
     spots = chase(net.spotter, frames, spots, place, last_place, moving.take(moving.mask), config)
     is_paused = state.is_moving & is_unchanged(state, left_behind, config)
     state = with_courses(with_network, moving, spots)

@@ -12,10 +12,12 @@ import torch.nn.functional as F
 from jaxtyping import Bool, Float
 from torch import Tensor
 
+from retracker.benchmarks.tracking import queries_txy
 from retracker.metrics.tracks import after_query, is_correct
 from retracker.stages.tracker import ReTracker
+from retracker.tracking.video import track
 from retracker.training.parts.fitting import Fitting
-from retracker.training.parts.held_out import Gain, Scores, is_better, is_known, progress, score, track_clip
+from retracker.training.parts.held_out import Gain, Scores, is_better, is_known, progress, score
 from retracker.training.weight_files import reconfigured
 from retracker.types import VideoSample
 
@@ -73,7 +75,7 @@ def calibrate(
 ) -> Calibration:
     """Fit the confidence on ``clips``; check it, and try thresholds, on ``held_out``.
 
-    Without those, every second clip is held out.
+    Without those, as in release 0.3.0, every second clip is held out.
     """
     if held_out is None:
         clips, held_out = clips[::2], clips[1::2]
@@ -114,7 +116,7 @@ def network_answers(
     outcomes = []
     for clip in progress(clips, "tracking"):
         # Without patches no later stage changes the confidence, and with a threshold cuts hide nothing.
-        result = track_clip(uncalibrated, clip, subpixel=False, visible_threshold=0)
+        result = track(uncalibrated, clip.video, queries_txy(clip), subpixel=False, visible_threshold=0)
         counted = after_query(clip) & is_known(clip)
         logits.append(result.confidence[counted].double().logit(LOGIT_EPSILON))
         outcomes.append(is_correct(clip, result.tracks)[counted])

@@ -8,7 +8,7 @@ more than the noise between clips, and must not lower occlusion accuracy.
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from math import inf, sqrt
-from typing import Any, TypeVar
+from typing import TypeVar
 
 import torch
 from jaxtyping import Bool, Float
@@ -20,9 +20,7 @@ from retracker.benchmarks.tracking import queries_txy
 from retracker.data.datasets.synthetic import Synthetic
 from retracker.data.sprites import Sprites
 from retracker.metrics.tracks import TAPVID_NAMES, after_query, brier, is_correct, tapvid_scores
-from retracker.results import TrackResult
 from retracker.stages.tracker import ReTracker
-from retracker.tracking.encoding import SMALLEST
 from retracker.tracking.video import track
 from retracker.types import Tracks, VideoSample, stack
 
@@ -101,7 +99,7 @@ def score(net: ReTracker, clips: Sequence[VideoSample]) -> Scores:
     confidences = []
     outcomes = []
     for clip in progress(clips, "tracking"):
-        result = track_clip(net, clip)
+        result = track(net, clip.video, queries_txy(clip))
         counted = after_query(clip) & is_known(clip)
         confidences.append(result.confidence[counted])
         outcomes.append(is_correct(clip, result.tracks)[counted])
@@ -116,13 +114,6 @@ def score(net: ReTracker, clips: Sequence[VideoSample]) -> Scores:
         confidence=torch.cat(confidences),
         correct=torch.cat(outcomes),
     )
-
-
-def track_clip(net: ReTracker, clip: VideoSample, **options: Any) -> TrackResult:
-    """``retracker.track``, but a network that has no ``most_enlarged`` sees a clip as it did in training."""
-    side = sqrt(clip.video.shape[-2] * clip.video.shape[-1])
-    image_size = None if net.most_enlarged else min(net.image_size, max(SMALLEST, side))
-    return track(net, clip.video, queries_txy(clip), image_size=image_size, **options)
 
 
 def is_known(clip: VideoSample) -> Bool[Tensor, "T N"]:

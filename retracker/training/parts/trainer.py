@@ -11,6 +11,7 @@ from typing import Any, NamedTuple
 import pytorch_lightning as pl
 import torch
 from pytorch_lightning.callbacks import EarlyStopping
+from pytorch_lightning.plugins.environments import LightningEnvironment
 from torch import Tensor, nn
 from torch.optim import Optimizer
 from torch.optim.lr_scheduler import LambdaLR
@@ -69,13 +70,19 @@ def train_layers(objective: Objective, training: Training, folder: Path, logger:
     if resume is None and trainer.logger is not None:
         trainer.logger.log_metrics(first_scores, step=0)
     fit(trainer, module, resume)
-    if checkpoints.stopped:
+    if checkpoints.signalled:
         raise Preempted
+    layers.requires_grad_(requires_grad=False).to(device)  # Lightning leaves them on the CPU
 
     if training.patience is not None:
-        has_gained = checkpoints.best is not None and checkpoints.best < first_scores["val/loss"]
-        layers.load_state_dict(weights_in(checkpoints.best_path) if has_gained else first_weights)
-    layers.requires_grad_(requires_grad=False).to(device)  # Lightning leaves them on the CPU
+        candidates = [(first_scores["val/loss"], first_weights)]
+        candidates.append(
+            (module.scores()["val/loss"], layers.state_dict())
+        )  # the last step may be unchecked
+        if checkpoints.best is not None:
+            candidates.append((checkpoints.best, weights_in(checkpoints.best_path)))
+        _, best_weights = min(candidates, key=lambda candidate: candidate[0])
+        layers.load_state_dict(best_weights)
 
 
 class Step(NamedTuple):
@@ -150,7 +157,7 @@ def build_trainer(
     return pl.Trainer(
         accelerator=device.type,
         devices=[device.index or 0] if device.type == "cuda" else 1,
-        plugins=[pl.plugins.environments.LightningEnvironment()],
+        plugins=[LightningEnvironment()],
         callbacks=callbacks,
         logger=logger or False,
         max_epochs=-1,

@@ -14,10 +14,12 @@ from operator import itemgetter
 import torch
 from torch import Tensor
 
+from retracker.benchmarks.tracking import queries_txy
 from retracker.devices import net_device
 from retracker.stages.tracker import ReTracker
 from retracker.stages.verifier.loss import LabelledEvidence
 from retracker.stages.verifier.net import Evidence
+from retracker.tracking.video import track
 from retracker.training.parts.fitting import Fitting
 from retracker.training.parts.held_out import (
     describe_change,
@@ -25,7 +27,6 @@ from retracker.training.parts.held_out import (
     is_known,
     progress,
     score,
-    track_clip,
 )
 from retracker.training.parts.trainer import Objective, Training
 from retracker.training.weight_files import reconfigured, with_part, with_part_of
@@ -112,7 +113,7 @@ def record(net: ReTracker, clip: VideoSample) -> LabelledEvidence:
         frames.append(evidence.map(lambda x: x.cpu()[:, present]))
 
     with net.verifier.register_forward_pre_hook(observe):
-        track_clip(net, clip, group_size=len(points))
+        track(net, clip.video, queries_txy(clip), group_size=len(points))
     evidence = frames[0].map(lambda *parts: torch.cat(parts), *frames[1:])
     num_frames, _, height, width = clip.video.shape
     first_recorded = num_frames - len(frames)

@@ -25,7 +25,6 @@ from retracker.training.parts.refiner.examples import (
     Examples,
     Source,
     collect,
-    excerpt,
     joined,
     mirrored,
     stacked,
@@ -50,7 +49,6 @@ class RefinerFit:
     clips: int
     shrink: float
     rows: int
-    row_frames: int
     undone_steps: int
     decay: float
     source: Mapping[str, Any]
@@ -63,19 +61,16 @@ class RefinerFit:
         net = reconfigured(start, {}).requires_grad_(requires_grad=False)
         reference = deepcopy(net.refiner)
         steps = fitting.limited(self.training.steps)
-        if steps <= self.undone_steps:
-            raise ValueError(
-                f"part.refiner: its first {self.undone_steps} steps are undone, and it has {steps}"
-            )
+        undone_steps = min(self.undone_steps, steps - 1)
 
         @torch.no_grad()
         def pull_back(step: int, lr: float) -> None:
-            share = 1.0 if step <= self.undone_steps else self.decay * lr
+            share = 1.0 if step <= undone_steps else self.decay * lr
             for weight, first in zip(net.refiner.parameters(), reference.parameters(), strict=True):
                 weight.lerp_(first, share)
 
         schedule: Any = self.training.schedule
-        warmup_share = min(2 * self.undone_steps / steps, MAX_WARMUP_SHARE)  # it outlasts the undone steps
+        warmup_share = min(2 * undone_steps / steps, MAX_WARMUP_SHARE)  # it outlasts the undone steps
         schedule = partial(schedule, warmup_share=max(warmup_share, schedule.keywords["warmup_share"]))
         losses = partial(self.losses, net, reference, fitting)
         objective = Objective(name="refiner", layers=[net.refiner], losses=losses, after_step=pull_back)
@@ -97,7 +92,7 @@ class RefinerFit:
                 continue
             tracks = [track for clip in buffer for track in clip]
             for _ in range(STEPS_PER_ROUND):
-                rows = [self.random_row(net.refiner, tracks, rng) for _ in range(self.rows)]
+                rows = list(islice(random_rows(tracks, net.refiner.template_radius, rng), self.rows))
                 yield self.loss(net.refiner, stacked(rows).to(net_device(net)))
 
     def tracked(
@@ -120,13 +115,17 @@ class RefinerFit:
             if examples:
                 yield examples
 
-    def random_row(self, refiner: Refiner, tracks: list[Examples], rng: Generator) -> Examples:
-        """Random tracks one after the other, mirrored and transposed at random."""
-        chosen: list[Examples] = []
-        while sum(track.num_frames for track in chosen) < self.row_frames:
-            chosen.append(tracks[rng.integers(len(tracks))])
-        symmetry = Symmetry(*(rng.random(3) < 0.5).tolist())
-        return mirrored(excerpt(joined(chosen), 0, self.row_frames), symmetry, refiner.template_radius)
+
+def random_rows(tracks: list[Examples], template_radius: int, rng: Generator) -> Iterator[Examples]:
+    """Rows of whole tracks, none longer than the longest track, each mirrored and transposed at random."""
+    longest = max(track.num_frames for track in tracks)
+    row: list[Examples] = []
+    while True:
+        track = tracks[rng.integers(len(tracks))]
+        if sum(each.num_frames for each in row) + track.num_frames > longest:
+            yield mirrored(joined(row), Symmetry(*(rng.random(3) < 0.5).tolist()), template_radius)
+            row = []
+        row.append(track)
 
 
 @torch.no_grad()
