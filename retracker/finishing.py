@@ -41,7 +41,7 @@ def finish(cfg: DictConfig, net: ReTracker) -> Path:
     if cfg.resume is None:
         shutil.rmtree(folder, ignore_errors=True)
     finished = folder / FINISHED
-    if finished.exists() and tracker.exists() and finished.read_text() == digest_of_bytes(tracker):
+    if finished.exists() and tracker.exists() and finished.read_text("utf-8") == digest_of_bytes(tracker):
         return tracker
 
     fitting = fitting_of(cfg, folder / "unfinished", log.info)
@@ -52,7 +52,7 @@ def finish(cfg: DictConfig, net: ReTracker) -> Path:
     most_enlarged = net.most_enlarged
     net = fit_parts(reconfigured(net, {"most_enlarged": most_enlarged or 1}), build_parts(cfg), fitting)
     save_safetensors(net, net.config | {"most_enlarged": most_enlarged}, tracker)
-    finished.write_text(digest_of_bytes(tracker))
+    finished.write_text(digest_of_bytes(tracker), "utf-8")
     shutil.rmtree(fitting.folder, ignore_errors=True)
     return tracker
 

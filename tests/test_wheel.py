@@ -70,6 +70,7 @@ def test_it_trains_from_any_directory_and_leaves_its_own_alone(python, target, t
         *CLIPS,
         *SMALL_NET,
         "total_steps=1",
+        "finish=false",  # tracking would keep its kernels beside their sources
         "trainer.limit_val_batches=0",
         "trainer.log_every_n_steps=9",
     )

@@ -7,7 +7,6 @@ trainer:
   profiler:
     _target_: pytorch_lightning.profilers.AdvancedProfiler
     dirpath: ${paths.output_dir}
-    filefinish: false
-name: profile
+    filename: profile
 data:
   num_workers: 0

@@ -64,7 +64,6 @@ def run(args: Namespace) -> int:
             print_scenes(video, chosen_window(args), args.fps)
         return 0
     model = shell.load_model(args.ckpt, args.device)
-    print_missing_stages(check_tracker(model), args.ckpt)
     if args.compile and args.precision == "fp32" and can_accelerate(check_tracker(model)):
         shell.say("--compile: changes nothing for these weights on this CPU, whose loops are always compiled")
     elif args.compile:
@@ -77,6 +76,8 @@ def run(args: Namespace) -> int:
             codes.append(shell.attempt("retracker track", action, f"{source_name(video.where)}: "))
             if stop():
                 return shell.INTERRUPTED
+    if 0 in codes:
+        print_missing_stages(check_tracker(model), args.ckpt)
     return MISTAKE if len(codes) > 1 and any(codes) else codes[0]
 
 
@@ -246,7 +247,7 @@ def print_missing_stages(model: ReTracker, ckpt: str) -> None:
     """A checkpoint of a training, and older weights, track worse than they could."""
     if model.tracking.patches.enabled and (missing := missing_stages(model)):  # else it is meant to be alone
         remedy = shlex.join(["retracker", "train", "+experiment=parts", f"ckpt={quoted(ckpt)}"])
-        say(f"these weights track without the stages {', '.join(missing)}; to add them: {remedy}")
+        say(f"these weights tracked without the stages {', '.join(missing)}; to add them: {remedy}")
 
 
 def print_rate(args: Namespace, source: FrameSource, result: TrackResult) -> None:

@@ -88,10 +88,10 @@ def same_options(args: Namespace, folder: Path) -> Iterator[None]:
     free = (*MAY_CHANGE, "clips") if args.action == "refiner" else MAY_CHANGE  # it records anew in any case
     options = json.dumps({name: str(x) for name, x in vars(args).items() if name not in free})
     noted = folder / "options.json"
-    if noted.exists() and noted.read_text() != options and has_progress(folder):
+    if noted.exists() and noted.read_text("utf-8") != options and has_progress(folder):
         raise ValueError(f"{folder} is of a run with other options: repeat those, or delete it")
     folder.mkdir(parents=True, exist_ok=True)
-    noted.write_text(options)
+    noted.write_text(options, "utf-8")
     try:
         yield
     except BaseException:

@@ -8,7 +8,7 @@ from skimage import data
 
 from retracker import OnlineTracker, load, track
 from retracker.stages import ops
-from retracker.stages.small_objects import step as spots
+from retracker.stages.small_objects import search
 from retracker.stages.small_objects import windows as spot_windows
 
 GROUND = (0.6 * cv2.resize(data.coffee(), (480, 320))).astype(np.uint8)
@@ -100,10 +100,15 @@ def test_a_ball_that_grazes_the_border_is_not_seen_beyond_it(tiny):
     assert track(tiny, video, [[0, *path[0]]]).visible[:, 0].tolist() == 6 * [True] + 3 * [False]
 
 
-def test_a_ball_does_not_depend_on_its_company(tiny):
+# With AVX-512, torch's batched product in the lookout rounds one point otherwise than several.
+@pytest.mark.parametrize(
+    ("config", "tolerance"), [({"spots.max_slip": 0}, 0), (None, 1e-3)], ids=["spotter", "lookout"]
+)
+def test_a_ball_does_not_depend_on_its_company(tiny, config, tolerance):
     video = [with_balls([xy, xy + [0, 40]]) for xy in THROW[:4]]
-    together = track(tiny, video, [[0, *THROW[0] + [0, 40]], [0, 200, 100], [0, *THROW[0]]])
-    assert torch.equal(track(tiny, video, [[0, *THROW[0]]]).tracks, together.tracks[:, 2:])
+    together = track(tiny, video, [[0, *THROW[0] + [0, 40]], [0, 200, 100], [0, *THROW[0]]], config=config)
+    alone = track(tiny, video, [[0, *THROW[0]]], config=config)
+    torch.testing.assert_close(alone.tracks, together.tracks[:, 2:], atol=tolerance, rtol=0)
 
 
 def test_a_snapshot_holds_a_ball_in_flight(tiny):
@@ -152,7 +157,7 @@ def test_a_ball_is_not_lost_while_the_network_is_still_near_it(tiny):
 
 
 def test_a_large_ball_is_followed_in_a_narrow_window(tiny, monkeypatch):
-    monkeypatch.setattr(spots, "WIDE_SIDE", None)
+    monkeypatch.setattr(search, "WIDE_SIDE", None)
     path = np.array([60.5, 150.5]) + TIME[:6] * [60, 4]
     result = track(tiny, [with_balls([xy], radius=12) for xy in path], [[0, *path[0]]])
     assert is_right(result, path).all()

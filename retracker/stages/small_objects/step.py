@@ -76,16 +76,26 @@ def follow(
     spots = chase(net.spotter, frames, spots, place, last_place, moving.take(moving.mask), config)
     is_paused = state.is_moving & is_unchanged(state, left_behind, config)
     state = with_courses(with_network, moving, spots)
-    probability = state.probability * moving.mask
-    sighting = Sighting(
-        xy=(state.xy + state.looks.offset) / scale,
-        leads=state.leads,
-        is_elsewhere=phase_of(state) == Phase.LED_BY_SPOTTER,
+    return sighting_of(state, moving.mask, is_paused, scale, config), state
+
+
+def sighting_of(
+    spots: Spots,
+    was_chased: Bool[Tensor, " N"],
+    is_paused: Bool[Tensor, " N"],
+    scale: Float[Tensor, "2"],
+    config: SpotConfig,
+) -> Sighting:
+    """What the stage says of each point, in pixels of the working size."""
+    probability = spots.probability * was_chased
+    return Sighting(
+        xy=(spots.xy + spots.looks.offset) / scale,
+        leads=spots.leads,
+        is_elsewhere=phase_of(spots) == Phase.LED_BY_SPOTTER,
         probability=probability,
         is_found=probability > config.found_probability,
         is_paused=is_paused,
     )
-    return sighting, state
 
 
 def examine(
