@@ -21,7 +21,7 @@ from retracker.checkpoint import read_weights, save_safetensors
 from retracker.checkpoint.settings import with_preset_settings
 from retracker.configuration import build_data, to_dict
 from retracker.data.datamodule import StreamModule
-from retracker.stages.tracker import ReTracker
+from retracker.stages.tracker import ReTracker, missing_stages
 from retracker.tracking.snapshot import digest
 from retracker.training.callbacks import SIGNALS, Preempted
 from retracker.training.parts.fitting import Fitting, Part
@@ -52,6 +52,8 @@ def finish(cfg: DictConfig, net: ReTracker) -> Path:
     most_enlarged = net.most_enlarged
     net = fit_parts(reconfigured(net, {"most_enlarged": most_enlarged or 1}), build_parts(cfg), fitting)
     save_safetensors(net, net.config | {"most_enlarged": most_enlarged}, tracker)
+    lacking = ", ".join(missing_stages(net))
+    log.info("the tracker has %s", f"no net for {lacking}" if lacking else "the nets of all stages")
     finished.write_text(digest_of_bytes(tracker), "utf-8")
     shutil.rmtree(fitting.folder, ignore_errors=True)
     return tracker
@@ -116,6 +118,7 @@ def fit_parts(net: ReTracker, parts: Mapping[str, Part], fitting: Fitting) -> Re
     results = [fitting.folder / f"{name}.safetensors" for name in parts]
     num_done = max((number for number, path in enumerate(results, 1) if path.exists()), default=0)
     if num_done:
+        log.info("fitted by an earlier start: %s", ", ".join(list(parts)[:num_done]))
         net = rebuilt(net, *read_weights(results[num_done - 1]))
     with without_announcements():
         for number, (name, part) in list(enumerate(parts.items()))[num_done:]:

@@ -22,9 +22,9 @@ class Spots(TensorStruct):
     tracked_xy: Float[Tensor, "*N 2"]  # where the network has that
     velocity: Float[Tensor, "*N 2"]  # against the ground
     probability: Float[Tensor, "*N"]  # with which the spotter last found it; 0 if it did not
-    is_moving: Bool[Tensor, "*N"]  # it did so in the last frame, and the spot was not slow
+    is_moving: Bool[Tensor, "*N"]  # it was seen in the last frame, and was not slow
     leads: Bool[Tensor, "*N"]  # the network had lost it in the last frame
-    missing: Int[Tensor, "*N"]  # frames in a row in which the spotter, too, had
+    missing: Int[Tensor, "*N"]  # frames in a row in which neither network nor spotter had it
     origin: Origins | None = None  # only with a lookout
 
     def only(self, kept: Bool[Tensor, "*N"]) -> "Spots":

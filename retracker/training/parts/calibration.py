@@ -13,6 +13,7 @@ from jaxtyping import Bool, Float
 from torch import Tensor
 
 from retracker.benchmarks.tracking import queries_txy
+from retracker.checkpoint.settings import with_settings
 from retracker.metrics.tracks import after_query, is_correct
 from retracker.stages.tracker import ReTracker
 from retracker.tracking.video import track
@@ -63,8 +64,9 @@ class CalibrationFit:
     def __call__(self, net: ReTracker, fitting: Fitting) -> ReTracker:
         clips = list(fitting.labelled_clips(fitting.limited(self.clips)))
         calibrated = calibrate(net, clips, fitting.held_out_clips(self.held_out_clips)).net
+        verdict = "kept" if calibrated.config == with_settings(net.config) else "changed"
         fitting.report(
-            f"calibration: visible_threshold {calibrated.visible_threshold}, "
+            f"calibration, {verdict}: visible_threshold {calibrated.visible_threshold}, "
             f"confidence_scale {calibrated.confidence_scale}, confidence_shift {calibrated.confidence_shift}"
         )
         return calibrated

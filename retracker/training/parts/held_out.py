@@ -63,7 +63,7 @@ class Gain:
         return self.mean > STANDARD_ERRORS * self.error
 
     def __str__(self) -> str:
-        return f"{self.mean:+.2f} ± {self.error:.2f}"
+        return f"{self.mean:+.2f}" + ("" if self.error == inf else f" ± {self.error:.2f}")
 
 
 def is_better(new: Scores, old: Scores) -> bool:
@@ -77,7 +77,8 @@ def describe_change(new: Scores, old: Scores) -> str:
     """The gains in AJ and in occlusion accuracy, with their standard errors."""
     jaccard = Gain.of(new.jaccard - old.jaccard)
     accuracy = Gain.of(new.occlusion_accuracy - old.occlusion_accuracy)
-    return f"AJ {jaccard}, OA {accuracy} on {len(new.jaccard)} held-out clips"
+    clips = "one held-out clip" if len(new.jaccard) == 1 else f"{len(new.jaccard)} held-out clips"
+    return f"AJ {jaccard}, OA {accuracy} on {clips}"
 
 
 def render_clips(num_each: int, seed: int) -> list[VideoSample]:

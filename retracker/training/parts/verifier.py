@@ -70,6 +70,8 @@ class VerifierFit:
         # A verifier that knows this network has the benefit of the doubt; one of another network has not.
         is_taken = is_better(after, before) if is_own else not is_better(before, after)
         verdict = "the trained one is taken" if is_taken else "the one that it started from stays"
+        if is_taken and not is_own:
+            verdict += f", as that of {self.start} is not clearly better"
         fitting.report(f"verifier: {describe_change(after, before)}; {verdict}")
         return net if is_taken else start
 
