@@ -65,13 +65,13 @@ further:
   machine: x86 CPU
   columns: [right / wrong, "twelve: `tiny`", "twelve: Lucas-Kanade", "eight: `tiny`", "eight: Lucas-Kanade", "eight: `tiny` with keyframes"]
   rows:
-    - [animals, PENDING, PENDING, *tiny_animals, *lk_animals, *keyed_animals]
-    - [limbs, PENDING, PENDING, "", "", ""]
-    - [long, PENDING, PENDING, "", "", ""]
-    - [look-alikes, PENDING, PENDING, *tiny_alike, *lk_alike, *keyed_alike]
-    - [small and fast, PENDING, PENDING, *tiny_fast, *lk_fast, *keyed_fast]
-    - [tissue and materials, PENDING, PENDING, "", "", ""]
-    - [all, PENDING, PENDING, "", "", ""]
+    - [animals, 78.5 / 0.0, 42.4 / 8.7, *tiny_animals, *lk_animals, *keyed_animals]
+    - [limbs, 31.6 / 12.8, 22.1 / 50.0, "", "", ""]
+    - [long, 59.6 / 14.5, 17.6 / 52.5, "", "", ""]
+    - [look-alikes, 71.2 / 17.9, 42.7 / 17.3, *tiny_alike, *lk_alike, *keyed_alike]
+    - [small and fast, 92.5 / 2.5, 50.0 / 42.5, *tiny_fast, *lk_fast, *keyed_fast]
+    - [tissue and materials, 100.0 / 0.0, 100.0 / 0.0, "", "", ""]
+    - [all, 72.2 / 8.0, 45.8 / 28.5, "", "", ""]
 
 eight_clicks:
   method: as eight, with benchmark.clicks=4
@@ -160,49 +160,49 @@ small_cpu:
   machine: one core of an Intel Xeon at 2.0 GHz
   columns: [steps, hours of one core, AJ on DAVIS]
   rows:
-    - [PENDING, PENDING, PENDING]
+    - ["600", "1.7", "67.7"]
 
 ablations_davis:
   method: python tools/ablations.py --ckpt tiny --data-root /data
   machine: Intel Xeon at 2.0 GHz, one thread
   columns: [DAVIS, AJ, change, ± videos, OA, change, ± videos]
   rows:
-    - ["all stages on", PENDING, "", "", PENDING, "", ""]
-    - ["no re-detection", PENDING, PENDING, PENDING, PENDING, PENDING, PENDING]
-    - ["no turning", PENDING, PENDING, PENDING, PENDING, PENDING, PENDING]
-    - ["no spots (nor lookout)", PENDING, PENDING, PENDING, PENDING, PENDING, PENDING]
-    - ["no lookout", PENDING, PENDING, PENDING, PENDING, PENDING, PENDING]
-    - ["no dots", PENDING, PENDING, PENDING, PENDING, PENDING, PENDING]
-    - ["no verifier", PENDING, PENDING, PENDING, PENDING, PENDING, PENDING]
-    - ["no motion layers (nor spots, verifier)", PENDING, PENDING, PENDING, PENDING, PENDING, PENDING]
-    - ["no patches (only network and turning)", PENDING, PENDING, PENDING, PENDING, PENDING, PENDING]
+    - ["all stages on", "72.6", "", "", "90.0", "", ""]
+    - ["no re-detection", "72.6", "+0.0", "0.7", "89.6", "-0.5", "0.9"]
+    - ["no turning", "72.7", "+0.1", "0.8", "90.3", "+0.3", "1.6"]
+    - ["no spots (nor lookout)", "73.0", "+0.4", "0.5", "89.8", "-0.2", "0.9"]
+    - ["no lookout", "72.6", "+0.0", "0.0", "90.0", "+0.0", "0.0"]
+    - ["no dots", "72.6", "+0.0", "0.0", "90.0", "+0.0", "0.0"]
+    - ["no verifier", "71.8", "-0.8", "1.9", "92.8", "+2.8", "3.5"]
+    - ["no motion layers (nor spots, verifier)", "71.6", "-1.0", "2.4", "93.1", "+3.0", "3.4"]
+    - ["no patches (only network and turning)", "67.5", "-5.1", "3.0", "91.8", "+1.7", "2.7"]
 
 ablations_eight:
   method: python tools/ablations.py --ckpt tiny --videos eight/ --clicks 3
   machine: Intel Xeon at 2.0 GHz, one thread
   columns: [the eight videos, right, change, ± clicks, ± videos, wrong, change, ± clicks, ± videos]
   rows:
-    - ["all stages on", PENDING, "", "", "", PENDING, "", "", ""]
-    - ["no re-detection", PENDING, PENDING, PENDING, PENDING, PENDING, PENDING, PENDING, PENDING]
-    - ["no turning", PENDING, PENDING, PENDING, PENDING, PENDING, PENDING, PENDING, PENDING]
-    - ["no spots (nor lookout)", PENDING, PENDING, PENDING, PENDING, PENDING, PENDING, PENDING, PENDING]
-    - ["no lookout", PENDING, PENDING, PENDING, PENDING, PENDING, PENDING, PENDING, PENDING]
-    - ["no dots", PENDING, PENDING, PENDING, PENDING, PENDING, PENDING, PENDING, PENDING]
-    - ["no verifier", PENDING, PENDING, PENDING, PENDING, PENDING, PENDING, PENDING, PENDING]
-    - ["no motion layers (nor spots, verifier)", PENDING, PENDING, PENDING, PENDING, PENDING, PENDING, PENDING, PENDING]
-    - ["no patches (only network and turning)", PENDING, PENDING, PENDING, PENDING, PENDING, PENDING, PENDING, PENDING]
+    - ["all stages on", "76.2", "", "", "", "7.9", "", "", ""]
+    - ["no re-detection", "75.9", "-0.3", "0.7", "0.6", "7.8", "-0.1", "0.5", "0.4"]
+    - ["no turning", "66.4", "-9.8", "8.6", "14.1", "7.8", "-0.1", "2.8", "2.1"]
+    - ["no spots (nor lookout)", "54.3", "-21.9", "15.7", "28.6", "15.0", "+7.1", "13.4", "8.8"]
+    - ["no lookout", "76.2", "+0.1", "1.2", "0.8", "8.5", "+0.6", "2.5", "1.0"]
+    - ["no dots", "75.8", "-0.4", "0.4", "1.0", "8.1", "+0.2", "0.4", "0.5"]
+    - ["no verifier", "76.8", "+0.6", "0.7", "1.1", "10.5", "+2.6", "6.5", "3.0"]
+    - ["no motion layers (nor spots, verifier)", "54.8", "-21.4", "15.4", "29.0", "30.1", "+22.2", "40.7", "17.8"]
+    - ["no patches (only network and turning)", "58.1", "-18.0", "21.1", "27.6", "30.2", "+22.3", "43.6", "18.5"]
 
 ablations_further:
   method: python tools/ablations.py --ckpt tiny --videos twelve/ --clicks 3
   machine: Intel Xeon at 2.0 GHz, one thread
   columns: [the twelve further videos, right, change, ± clicks, ± videos, wrong, change, ± clicks, ± videos]
   rows:
-    - ["all stages on", PENDING, "", "", "", PENDING, "", "", ""]
-    - ["no re-detection", PENDING, PENDING, PENDING, PENDING, PENDING, PENDING, PENDING, PENDING]
-    - ["no turning", PENDING, PENDING, PENDING, PENDING, PENDING, PENDING, PENDING, PENDING]
-    - ["no spots (nor lookout)", PENDING, PENDING, PENDING, PENDING, PENDING, PENDING, PENDING, PENDING]
-    - ["no lookout", PENDING, PENDING, PENDING, PENDING, PENDING, PENDING, PENDING, PENDING]
-    - ["no dots", PENDING, PENDING, PENDING, PENDING, PENDING, PENDING, PENDING, PENDING]
-    - ["no verifier", PENDING, PENDING, PENDING, PENDING, PENDING, PENDING, PENDING, PENDING]
-    - ["no motion layers (nor spots, verifier)", PENDING, PENDING, PENDING, PENDING, PENDING, PENDING, PENDING, PENDING]
-    - ["no patches (only network and turning)", PENDING, PENDING, PENDING, PENDING, PENDING, PENDING, PENDING, PENDING]
+    - ["all stages on", "66.8", "", "", "", "7.6", "", "", ""]
+    - ["no re-detection", "67.0", "+0.2", "2.0", "1.0", "7.4", "-0.2", "1.1", "0.6"]
+    - ["no turning", "63.2", "-3.6", "1.8", "6.0", "6.8", "-0.8", "0.6", "1.1"]
+    - ["no spots (nor lookout)", "63.1", "-3.7", "12.4", "11.2", "8.6", "+1.0", "4.0", "5.3"]
+    - ["no lookout", "67.1", "+0.3", "1.1", "0.5", "7.6", "+0.0", "0.0", "0.0"]
+    - ["no dots", "66.8", "+0.0", "0.0", "0.0", "7.6", "+0.0", "0.0", "0.0"]
+    - ["no verifier", "72.1", "+5.3", "3.5", "6.5", "15.3", "+7.7", "4.3", "6.6"]
+    - ["no motion layers (nor spots, verifier)", "69.9", "+3.1", "12.0", "14.0", "20.3", "+12.7", "14.3", "13.2"]
+    - ["no patches (only network and turning)", "70.1", "+3.3", "11.9", "13.9", "18.4", "+10.8", "10.3", "10.2"]

@@ -26,7 +26,7 @@ from retracker.configuration import compose_config
 PACKAGE, CONFIGS = Path(retracker.__file__).parent, Path(__file__).parents[1] / "configs"
 OURS = ("retracker.", __name__)  # the latter: the planted examples below
 SOURCES = tuple(PACKAGE.rglob("*.py"))
-COMMANDS = (PACKAGE / "train.py", PACKAGE / "eval.py", *(PACKAGE / "commands").glob("*.py"))
+COMMANDS = (*PACKAGE.glob("*.py"), *(PACKAGE / "commands").glob("*.py"))
 PATHS = {path.relative_to(CONFIGS).with_suffix("").as_posix(): path for path in CONFIGS.rglob("*.yaml")}
 FILES = {
     name: cfg for name, path in sorted(PATHS.items()) if isinstance(cfg := OmegaConf.load(path), DictConfig)
@@ -59,6 +59,8 @@ def chosen(name: str) -> tuple[str, DictConfig]:
     group, _, choice = name.rpartition("/")
     if group in ADDED:
         return "", composed("train", f"+{group}={choice}")
+    if group == "part":  # a list of choices
+        return "", composed("train", f"part=[{choice}]")
     if not group:
         return "", composed(name)
     ways = [(base, key) for base in WAYS for key in sorted(mounts(*base).get(group, ()))]
@@ -160,7 +162,9 @@ def read_by_commands() -> set[str]:
     """Every dotted path behind ``cfg`` that a command reads: {"paths", "paths.date", ...}."""
     nodes = [node for command in COMMANDS for node in ast.walk(ast.parse(command.read_text()))]
     said = {ast.unparse(node) for node in nodes if isinstance(node, ast.Attribute)}
-    return {path.removeprefix("cfg.") for path in said if path.startswith("cfg.")}
+    calls = [node for node in nodes if isinstance(node, ast.Call) and ast.unparse(node.func) == "cfg.get"]
+    optional = {ast.literal_eval(call.args[0]) for call in calls}
+    return optional | {path.removeprefix("cfg.") for path in said if path.startswith("cfg.")}
 
 
 def test_every_key_has_an_effect():
@@ -177,7 +181,10 @@ def test_every_key_has_an_effect():
     text = "\n".join(path.read_text() for path in PATHS.values())
     names = [name for name, cfg in FILES.items() if settings("", cfg) - {"defaults"}]
     paths = {path for name in names for path in settings(*chosen(name))} - read_by_commands()
-    assert {path for path in paths if f"${{{path}}}" not in text} == set()
+    paths = {
+        path for path in paths if not path.startswith("tracking.")
+    }  # a preset: test_finishing.py reads it
+    assert {path for path in paths if f"${{{path}}}" not in text and f"select:{path}," not in text} == set()
 
 
 class Keeps:
@@ -200,7 +207,7 @@ def test_a_planted_key_without_an_effect_is_found():
     keys = {"planted_stored", "planted_ignored", "planted_swallowed"}
     assert unused(f"{__name__}.Keeps", keys | {"used"}) == keys
     assert unused(f"{__name__}.Record", {"planted_field", "planted_read"}) == {"planted_field"}
-    assert "total_steps" not in read_by_commands()  # read by other keys, as ${total_steps}
+    assert "clip_points" not in read_by_commands()  # read by other keys, which interpolate it
 
 
 @pytest.mark.parametrize("model", ["tiny", "small", "base"])

@@ -69,9 +69,8 @@ class ReTracker(OlderAttributes, Network):
         # It may be lower than the visible threshold: matches are verified in both directions and by geometry.
         self.match_threshold = match_threshold
         self.match_confidence = match_confidence  # that a match needs, too, unless it is checked both ways
-        self.follow_patches = follow_patches
-        self.motion_layers = motion_layers
-        self.tracking = self.tracking.override(tracking)
+        switches = {"patches.follow": bool(follow_patches), "motion.enabled": bool(motion_layers)}
+        self.tracking = self.tracking.override(switches).override(tracking)
         check_sizes(self)
 
     @property
