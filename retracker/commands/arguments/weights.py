@@ -121,7 +121,7 @@ def _add_refiner(parser: OneLineParser) -> None:
     add("--textures", help=TEXTURES)
     add("--labels", help="a folder of labelled videos, such as train/ of `retracker self-train label`")
     add("--clips", type=int, default=600, help="kept in memory; 500 of tiny need 9.5 GB" + DEFAULT)
-    add("--steps", type=int, default=4000, help="2 s each" + DEFAULT)
+    add("--steps", type=int, default=4000, help="of 64 rows of tracks each" + DEFAULT)
     add("--lr", type=float, default=2.5e-3, help="the peak learning rate" + DEFAULT)
     add("--seed", type=int, default=0, help="another one gives other clips" + DEFAULT)
     _add_half(parser)
