@@ -65,3 +65,17 @@ def test_a_start_with_no_step_left_hands_the_signals_back(tmp_path):
     before = signal.getsignal(signal.SIGTERM)
     assert trained_bias(tmp_path, 2) == trained_bias(tmp_path, 2)
     assert signal.getsignal(signal.SIGTERM) == before
+
+
+def test_a_crash_after_the_best_validation_does_not_lose_it(tmp_path):
+    calls = count()
+
+    def crashing_loss(bias):
+        if next(calls) == 4:
+            raise MemoryError
+        return bias.sum()
+
+    options = {"validate": lambda bias: abs(bias + 0.02), "check_every": 3, "patience": 9}
+    with pytest.raises(MemoryError):
+        trained_bias(tmp_path / "crashed", 9, crashing_loss, **options)
+    assert trained_bias(tmp_path / "crashed", 9, **options) == trained_bias(tmp_path / "whole", 9, **options)

@@ -17,6 +17,7 @@ from torch.optim import Optimizer
 from torch.optim.lr_scheduler import LambdaLR
 
 from retracker.checkpoint import PREFIX, newest_valid, read_torch
+from retracker.checkpoint.files import steps_of
 from retracker.devices import net_device
 from retracker.training.callbacks import Checkpoints, Preempted, ProgressBar
 from retracker.training.module import NetModule, NonFiniteGuard
@@ -67,6 +68,8 @@ def train_layers(objective: Objective, training: Training, folder: Path, logger:
     first_weights = {name: x.clone() for name, x in layers.state_dict().items()}
     first_scores = module.scores()
     resume = newest_valid(folder)
+    if resume and checkpoints.best_path.exists() and steps_of(checkpoints.best_path) == steps_of(resume):
+        resume = checkpoints.best_path  # last.ckpt was saved before this validation, and lacks its result
     if resume is None and trainer.logger is not None:
         trainer.logger.log_metrics(first_scores, step=0)
     fit(trainer, module, resume)
