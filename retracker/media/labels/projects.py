@@ -1,34 +1,73 @@
-"""Labels in the files in which programs keep their work: SLEAP's, Tracker's, and the selections of Fiji."""
+"""Labels in the files in which programs keep their work: SLEAP's, Tracker's, Fiji's and the page's."""
 
 import importlib
 import importlib.util
+import json
 import re
 import struct
 import zipfile
 from collections.abc import Iterator
+from contextlib import suppress
 from math import nan
-from pathlib import Path
+from pathlib import Path, PureWindowsPath
 from types import ModuleType
 from typing import Any
 from xml.etree import ElementTree
 
+import av
 import h5py
+import numpy as np
 
-from retracker.media.files import BROKEN_ARCHIVE, archive_read
+from retracker.media.files import BROKEN_ARCHIVE, archive_read, existing_file
+from retracker.media.folders import is_picture
 from retracker.media.labels import PIXEL_CENTRE
-from retracker.media.labels.records import Label, LabelFile, LabelledVideo, point_name, stem_of
+from retracker.media.labels.deeplabcut import project_tables, read_deeplabcut
+from retracker.media.labels.records import (
+    Label,
+    LabelFile,
+    LabelledVideo,
+    StoredVideo,
+    folder_of,
+    point_name,
+    stem_of,
+)
 from retracker.media.labels.tables import read_label_table
+from retracker.media.resizing import Size
+from retracker.media.sources import VideoFile
+from retracker.media.track_files import distinct
 
 HDF5, ZIP, ROI, XML = b"\x89HDF", b"PK\x03\x04", b"Iout", (b"<?xml", b"\xef\xbb\xbf<?xml")  # how they start
 MAX_MEMBER_BYTES = 2**28  # of the labels in an archive, unpacked
 # What libraries raise when they index, convert or decode the parts of a damaged file.
 DAMAGED = (OSError, ValueError, TypeError, LookupError, AttributeError, RuntimeError, struct.error)
+PAGE = "ReTracker's page"
+PAGE_ABOUT = "project.json"  # in its archive
+TRACKER_TURNS = {"None": 0, "CCW": 90, "180": 180, "CW": 270}  # degrees, anticlockwise
+TRACKER_WARPS = ("ResizeFilter", "PerspectiveFilter", "RadialDistortionFilter", "BarrelPincushionFilter")
+
+
+def read_label_file(path: Path, video: LabelledVideo) -> LabelFile | None:
+    """The labels of any file or project; None for a table that is of none of the programs."""
+    if tables := project_tables(path):
+        return read_deeplabcut(path, tables)
+    return read_project(existing_file(path), video) or read_label_table(path, video)
+
+
+def depends_on_video(path: Path, video: LabelledVideo) -> bool:
+    """Whether reading may ask the video: for Fiji's units, or for Tracker's rotation."""
+    if project_tables(path) or (start := _start_of(existing_file(path))).startswith(HDF5):
+        return False
+    return video.is_tiff or start.startswith((ZIP, *XML))
+
+
+def _start_of(path: Path) -> bytes:
+    with path.open("rb") as file:
+        return file.read(8)
 
 
 def read_project(path: Path, video: LabelledVideo) -> LabelFile | None:
     """The labels of a file that is no table; None for any other file. Its contents decide, not its name."""
-    with path.open("rb") as file:
-        start = file.read(8)
+    start = _start_of(path)
     if start.startswith(HDF5):
         return _hdf5(path, video)
     if start.startswith(ZIP):
@@ -36,7 +75,7 @@ def read_project(path: Path, video: LabelledVideo) -> LabelFile | None:
     if start.startswith(ROI):
         return _selections(path, [path.read_bytes()], video)
     if start.startswith(XML):
-        return _tracker(path, path.read_bytes())
+        return _tracker(path, path.read_bytes(), video)
     return None
 
 
@@ -54,7 +93,7 @@ def _hdf5(path: Path, video: LabelledVideo) -> LabelFile:
     except DAMAGED as error:
         raise ValueError(f"{path}: is a damaged HDF5 file ({error})") from error
     if "videos_json" in names or "node_names" in names:
-        return _sleap(path, video, is_project="videos_json" in names)
+        return _sleap(path, is_project="videos_json" in names)
     if not is_pandas:
         raise ValueError(f"{path}: expected labels of SLEAP or DeepLabCut in this HDF5 file")
     # pandas stores pickles, which may run code. DeepLabCut writes the same table as text beside them.
@@ -68,49 +107,65 @@ def _hdf5(path: Path, video: LabelledVideo) -> LabelFile:
     return labels._replace(remark=f"read from {table.name}")
 
 
-def _sleap(path: Path, video: LabelledVideo, *, is_project: bool) -> LabelFile:
+def _sleap(path: Path, *, is_project: bool) -> LabelFile:
     """A project (.slp), or the analysis file that SLEAP exports."""
     sleap = _optional("sleap_io", "sleap-io", path, "SLEAP")
     try:
         stored = (
             sleap.load_slp(str(path), open_videos=False) if is_project else sleap.load_analysis_h5(str(path))
         )
-        labels = list(_sleap_labels(stored, sleap.PredictedInstance))
-        shapes = {_sleap_name(one): one.backend_metadata.get("shape") for one in stored.videos}
+        return LabelFile("SLEAP", list(_sleap_labels(stored, sleap.PredictedInstance)))
     except DAMAGED as error:
         raise ValueError(f"{path}: is a damaged file of SLEAP ({error})") from error
-    shape = shapes.get(video.stem) or (next(iter(shapes.values())) if len(shapes) == 1 else None)
-    return LabelFile("SLEAP", labels, size=(int(shape[1]), int(shape[2])) if shape else None)
 
 
 def _sleap_labels(stored: Any, predicted: Any) -> Iterator[Label]:
+    videos = {id(video): _sleap_video(video) for video in stored.videos}
     for frame in stored.labeled_frames:
-        video_name = _sleap_name(frame.video)
+        (video, images), t = videos[id(frame.video)], int(frame.frame_idx)
+        image = images[t] if t < len(images) else ""
+        if image:  # one list may hold the images of several folders
+            video = video._replace(name=folder_of(image), path=str(PureWindowsPath(image).parent.as_posix()))
         for instance in frame.instances:
             animal = "" if instance.track is None else instance.track.name
             nodes = instance.skeleton.node_names
             scores = instance.points["score"] if isinstance(instance, predicted) else [nan] * len(nodes)
             for node, (x, y), score in zip(nodes, instance.numpy() + PIXEL_CENTRE, scores, strict=True):
                 name = point_name(animal, node, len(stored.tracks))
-                yield Label(name, int(frame.frame_idx), x, y, score, video_name)
+                yield Label(name, t, x, y, score, video, animal, node, image)
 
 
-def _sleap_name(video: Any) -> str:
-    """That of the original, if a package holds its frames; that of the folder, if they are images."""
+def _sleap_video(video: Any) -> tuple[StoredVideo, list[str]]:
+    """The original, if a package holds its frames; and its files, if it is a list of images."""
+    about = video.backend_metadata
+    size = (int(about["shape"][1]), int(about["shape"][2])) if about.get("shape") else None
+    crop = tuple(map(int, about["crop"])) if about.get("crop") else None
+    dataset = about["dataset"] if about.get("filename") == "." else ""
     while video.source_video is not None:
         video = video.source_video
-    if isinstance(video.filename, str):
-        return stem_of(video.filename)
-    return ["", *re.split(r"[/\\]", video.filename[0])][-2]
+    if not isinstance(video.filename, str):
+        return StoredVideo(dataset=dataset, crop=crop), video.filename  # type: ignore[arg-type]  # of four
+    path = "" if video.backend_metadata.get("filename") == "." else video.filename
+    return StoredVideo(stem_of(path), path, size, crop, dataset), []  # type: ignore[arg-type]
+
+
+def packaged_frame(path: Path, dataset: str, frame: int) -> np.ndarray:
+    """The pixels of a frame in a package of SLEAP. Raises ValueError if it does not hold that frame."""
+    backend = _optional("sleap_io", "sleap-io", path, "SLEAP").io.video_reading.HDF5Video
+    try:
+        return backend(str(path), dataset=dataset, grayscale=False, keep_open=False).get_frame(frame)
+    except DAMAGED as error:
+        raise ValueError(f"{path}: holds no image of frame {frame} in {dataset}") from error
 
 
 def _archive(path: Path, video: LabelledVideo) -> LabelFile:
-    """Fiji's RoiSet.zip, or Tracker's .trz."""
+    """Fiji's RoiSet.zip, Tracker's .trz, or a project of the page."""
     try:
         with archive_read(), zipfile.ZipFile(path) as archive:
             members = [one for one in archive.infolist() if not Path(one.filename).name.startswith("._")]
+            page = [one for one in members if one.filename == PAGE_ABOUT]
             projects = [one for one in members if one.filename.lower().endswith(".trk")]
-            chosen = projects or [one for one in members if one.filename.lower().endswith(".roi")]
+            chosen = page or projects or [one for one in members if one.filename.lower().endswith(".roi")]
             fits = sum(one.file_size for one in chosen) <= MAX_MEMBER_BYTES
             contents = [archive.read(one) for one in chosen if fits]
     except (*BROKEN_ARCHIVE, ValueError) as error:
@@ -119,11 +174,30 @@ def _archive(path: Path, video: LabelledVideo) -> LabelFile:
         raise ValueError(f"{path}: expected at most {MAX_MEMBER_BYTES >> 20} MB of labels")
     if not contents:
         raise ValueError(f"{path}: expected selections of Fiji (.roi) or a project of Tracker (.trk) in it")
+    if page:
+        return _page(path, contents[0])
     if len(projects) > 1:
         raise ValueError(
             f"{path}: holds {len(projects)} tabs of Tracker; unzip it and give one of the .trk files"
         )
-    return _tracker(path, contents[0]) if projects else _selections(path, contents, video)
+    return _tracker(path, contents[0], video) if projects else _selections(path, contents, video)
+
+
+def _page(path: Path, content: bytes) -> LabelFile:
+    """The clicks and corrections of a .retracker. A point without a name is called as in its tables."""
+    try:
+        about = json.loads(content)
+        film, points = about["film"], about["points"]
+        video = StoredVideo.at(film["name"], (int(film["height"]), int(film["width"])))
+        names = distinct([point["name"] for point in points])
+        labels = [
+            Label(name, int(t), float(x), float(y), video=video)
+            for name, point in zip(names, points, strict=True)
+            for t, x, y in point["anchors"]
+        ]
+    except (*DAMAGED, OverflowError) as error:
+        raise ValueError(f"{path}: is no project of ReTracker, or is damaged") from error
+    return LabelFile(PAGE, labels)
 
 
 def _selections(path: Path, contents: list[bytes], video: LabelledVideo) -> LabelFile:
@@ -161,7 +235,7 @@ def _frame_of_selection(roi: Any, plane: int, video: LabelledVideo) -> int | Non
     return (plane - 1) // video.calibration.planes_per_frame if plane > 0 else None
 
 
-def _tracker(path: Path, content: bytes) -> LabelFile:
+def _tracker(path: Path, content: bytes, video: LabelledVideo) -> LabelFile:
     """The point masses of a .trk. Frames count from 0, and pixels from the corner, as ours do."""
     try:
         text = content.decode("utf-8-sig")
@@ -175,12 +249,67 @@ def _tracker(path: Path, content: bytes) -> LabelFile:
         hint = "from TrackMate, export the table of spots as CSV"
         raise ValueError(f"{path}: expected a project of Tracker in this XML file; {hint}")
     try:
-        masses = [one for one in panel.iter("object") if one.get("class", "").endswith(".PointMass")]
-        labels = [label for mass in masses for label in _tracker_marks(mass)]
+        labels = [label for mass in _objects(panel, ".PointMass") for label in _tracker_marks(mass)]
         height, width = (round(float(_property(panel, side) or 0)) for side in ("height", "width"))
     except (ValueError, OverflowError) as error:
         raise ValueError(f"{path}: is a damaged project of Tracker ({error})") from error
-    return LabelFile("Tracker", labels, size=(height, width) if height and width else None)
+    turns = _tracker_turns(path, panel, video)
+    if turns and not (height and width):
+        raise ValueError(f"{path}: has Tracker's Rotate filter, but not the size of the video")
+    for degrees, is_mirrored in reversed(turns):
+        labels, (height, width) = _turned_back(labels, (height, width), degrees)
+        labels = [label._replace(x=width - label.x) for label in labels] if is_mirrored else labels
+    file = panel.findtext(
+        "property[@name='videoclip']/*/property[@name='video']/*/property[@name='path']", ""
+    )
+    stored = StoredVideo.at(
+        "" if is_picture(Path(file)) else file, (height, width) if height and width else None
+    )
+    remark = "turned back from its Rotate filter" if turns else ""
+    return LabelFile("Tracker", [label._replace(video=stored) for label in labels], remark)
+
+
+def _turned_back(labels: list[Label], size: Size, degrees: int) -> tuple[list[Label], Size]:
+    """Labels, and the size of their image, before that was turned anticlockwise."""
+    height, width = size
+    for _ in range(-degrees // 90 % 4):  # further quarter turns, which complete the circle
+        labels = [label._replace(x=label.y, y=width - label.x) for label in labels]
+        height, width = width, height
+    return labels, (height, width)
+
+
+def _objects(element: ElementTree.Element, *kinds: str) -> list[ElementTree.Element]:
+    return [one for one in element.iter("object") if one.get("class", "").endswith(kinds)]
+
+
+def _tracker_turns(path: Path, panel: ElementTree.Element, video: LabelledVideo) -> list[tuple[int, bool]]:
+    """The angle of each Rotate filter, and whether it mirrors first. Marks lie in the filtered image.
+
+    Raises ValueError for a filter that moves pixels in another way.
+    """
+    filters = [one for one in _objects(panel, "Filter") if _property(one, "enabled") != "false"]
+    turns = []
+    for one in filters:
+        kind = one.get("class", "").rpartition(".")[2]
+        if kind in TRACKER_WARPS:
+            hint = "export the filtered video from Tracker, and mark the points in that"
+            raise ValueError(f"{path}: its marks lie in the image of Tracker's {kind[:-6]} filter; {hint}")
+        turn = TRACKER_TURNS.get(_property(one, "rotation"), 0), _property(one, "reverse") == "true"
+        if kind == "RotateFilter" and any(turn):
+            turns.append(turn)
+    # A phone's video is stored on its side. The filter sets it upright, as decoding does here.
+    upright = _rotation_of(video) if turns else 0
+    if upright and turns != [(upright, False)]:
+        raise ValueError(f"{path}: Tracker's Rotate filter is not the rotation that {video.path} stores")
+    return [] if upright else turns
+
+
+def _rotation_of(video: LabelledVideo) -> int:
+    """By how many degrees, anticlockwise, the file says that its frames are to be turned."""
+    if isinstance(video.frames, VideoFile):
+        with suppress(av.FFmpegError, StopIteration), av.open(str(video.frames.path.resolve())) as container:
+            return next(container.decode(video=0)).rotation % 360
+    return 0
 
 
 def _tracker_marks(mass: ElementTree.Element) -> Iterator[Label]:

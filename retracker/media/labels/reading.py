@@ -1,24 +1,37 @@
 """Labels of other programs as queries: which of a file's labels are used."""
 
 from collections.abc import Iterable
+from contextlib import suppress
 from dataclasses import dataclass
-from math import isfinite, isnan
+from functools import lru_cache
+from math import isfinite, isnan, nan
 from os import PathLike
-from pathlib import Path
+from pathlib import Path, PureWindowsPath
+from typing import NamedTuple
 from unicodedata import normalize
 
 import torch
 from jaxtyping import Float
 from torch import Tensor
 
-from retracker.media.files import existing_file
 from retracker.media.labels import MIN_CONFIDENCE
-from retracker.media.labels.projects import read_project
-from retracker.media.labels.records import Label, LabelledVideo
-from retracker.media.labels.tables import read_label_table
+from retracker.media.labels.deeplabcut import project_tables
+from retracker.media.labels.projects import depends_on_video, read_label_file
+from retracker.media.labels.records import (
+    EXTRACTED_FRAME,
+    Label,
+    LabelFile,
+    LabelledVideo,
+    StoredVideo,
+    listed,
+    stem_of,
+)
+from retracker.media.labels.videos import labels_of_video, uncropped
+from retracker.media.resizing import Size
 from retracker.media.sources import WHOLE, Window
 
-MAX_LISTED = 5  # videos, in a message
+EDGE = 0.05  # of the frame's longer side: a label that lies no further outside has slipped over the edge
+BLEMISHES = 0.1  # the share of labels that may be out of place in a file that does belong to its video
 MAX_FRAME = 2**53  # whole numbers are exact in float64 up to here
 
 
@@ -40,13 +53,13 @@ class Labels:
 
 
 def read_labels(path: str | PathLike, video: str | PathLike | None = None) -> Labels:
-    """Read the labels of DeepLabCut, SLEAP, napari, Fiji or Tracker.
+    """Read the labels of DeepLabCut, SLEAP, napari, Fiji, Tracker or ReTracker's page.
 
     All labels that people placed are used. If a file holds only predictions, each point starts where it is
     first predicted with a confidence of at least 0.6.
 
     Args:
-        path: The file of labels. Its contents tell which program wrote it.
+        path: The file of labels, whose contents tell which program wrote it, or a DeepLabCut project.
         video: The video to be tracked. It selects among the videos of a project, numbers DeepLabCut's images
             if it is their folder, and has the size of a pixel if Fiji measured in other units.
 
@@ -64,58 +77,76 @@ def find_labels(
     path: str | PathLike, video: str | PathLike | None = None, window: Window = WHOLE
 ) -> Labels | None:
     """As ``read_labels``, for the frames of a window; None for a table that is of none of these programs."""
-    file = existing_file(Path(path))
-    labelled = LabelledVideo(None if video is None else Path(video))
-    stored = read_project(file, labelled) or read_label_table(file, labelled)
-    if stored is None:
+    file, labelled = Path(path), LabelledVideo(None if video is None else Path(video))
+    usable = _read_usable(file, labelled, window, None)
+    if usable is None:
         return None
-    by_video = _usable_by_video(stored.labels, window)
-    if not by_video:
-        wanted = f"labels, and no predictions with a confidence of {MIN_CONFIDENCE} or more"
-        raise ValueError(f"{path}: this file of {stored.program} holds no {wanted}")
-    video_name = _chosen_video(list(by_video), labelled, path)
-    for label in by_video[video_name]:
-        if not (0 <= label.frame < MAX_FRAME and isfinite(label.x + label.y)):
-            got = f"({label.x:g}, {label.y:g}) in frame {label.frame:g}"
-            raise ValueError(f"{path}: expected labels in the frames of a video, got {got}")
-    labels = [label for label in by_video[video_name] if _is_in(label, window)]
-    if not labels:
-        first = min(label.frame for label in by_video[video_name])
-        raise ValueError(
-            f"{path}: none of its labels is in a frame that is tracked; the first is in frame {first:.0f}"
-        )
+    labels, of_other_video = _chosen(usable, labelled, file)
+    size = labelled.frames.size() if labelled.frames else None
+    are_predictions = not isnan(labels[0].confidence)
+    if are_predictions and any(_distance_outside(label, size) for label in labels):
+        inside = _read_usable(file, labelled, window, size) or usable
+        started = {label.name for label in inside.by_video.get(labels[0].video, [])}
+        labels = inside.by_video.get(labels[0].video, []) + [one for one in labels if one.name not in started]
 
-    num_left_out = len(by_video[video_name]) - len(labels)
-    left_out = f"without {num_left_out} in frames that are not tracked" if num_left_out else ""
-    kind = "labels" if isnan(labels[0].confidence) else "first confident predictions"
-    of_other_video = f"made for the video {video_name}" if video_name not in ("", labelled.stem) else ""
-    remarks = [f"{kind} of {stored.program}", of_other_video, left_out, stored.remark]
+    labels, unnumbered = _numbered(labels, labelled, file)
+    labels, labelled_size, cropped = uncropped(labels, labelled, file)
+    labels, misplaced = _without_blemishes(labels, labelled)
+    labels, skipped = _in_window(labels, window, file)
+
+    kind = "first confident predictions" if are_predictions else "labels"
+    remarks = [of_other_video, cropped, unnumbered, *misplaced, skipped, usable.file.remark]
     names = tuple(label.name for label in labels)
     return Labels(
         queries=torch.tensor([[label.frame, label.x, label.y] for label in labels], dtype=torch.float64),
         names=names if any(names) else None,
-        size=stored.size,
-        description=", ".join(filter(None, remarks)),
+        size=labelled_size,
+        description=", ".join(filter(None, [f"{kind} of {usable.file.program}", *remarks])),
     )
 
 
-def _usable_by_video(labels: Iterable[Label], window: Window) -> dict[str, list[Label]]:
+class _Usable(NamedTuple):
+    """A file, of whose labels only those that may become queries are kept."""
+
+    file: LabelFile
+    by_video: dict[StoredVideo, list[Label]]
+
+
+def _read_usable(path: Path, video: LabelledVideo, window: Window, size: Size | None) -> _Usable | None:
+    """A project is parsed once for all videos of a batch, and again if one of its files changes."""
+    if depends_on_video(path, video):
+        return _usable(read_label_file(path, video), window, size)
+    files = [path, *project_tables(path), *filter(Path.is_file, [path.parent / f"{path.stem}.csv"])]
+    states = [(file.resolve(), file.stat()) for file in files]
+    version = tuple((file, state.st_ino, state.st_size, state.st_mtime_ns) for file, state in states)
+    return _remembered(path, window, size, version)
+
+
+@lru_cache(maxsize=4)
+def _remembered(path: Path, window: Window, size: Size | None, _version: tuple) -> _Usable | None:
+    return _usable(read_label_file(path, LabelledVideo(None)), window, size)
+
+
+def _usable(file: LabelFile | None, window: Window, size: Size | None) -> _Usable | None:
+    return None if file is None else _Usable(file._replace(labels=()), _by_video(file.labels, window, size))
+
+
+def _by_video(labels: Iterable[Label], window: Window, size: Size | None) -> dict[StoredVideo, list[Label]]:
     """For each video the labels of people, or else each name's confident predictions in their first frame.
 
-    Of the predictions only those in the window count.
+    Of the predictions only those in the window, and inside a frame of that size, count.
     """
-    by_people: dict[str, list[Label]] = {}
-    predicted: dict[str, dict[str, list[Label]]] = {}
+    by_people: dict[StoredVideo, list[Label]] = {}
+    predicted: dict[StoredVideo, dict[str, list[Label]]] = {}
     for label in labels:
-        if isnan(label.x) or isnan(label.y) or label.confidence < MIN_CONFIDENCE:
+        if not label.is_placed or label.confidence < MIN_CONFIDENCE:
             continue
-        video = normalize("NFC", label.video)
         if isnan(label.confidence):
-            by_people.setdefault(video, []).append(label)
+            by_people.setdefault(label.video, []).append(label)
             continue
-        if not _is_in(label, window):
+        if not (isnan(label.frame) or _is_in(label, window)) or _distance_outside(label, size):
             continue
-        earliest = predicted.setdefault(video, {}).setdefault(normalize("NFC", label.name), [])
+        earliest = predicted.setdefault(label.video, {}).setdefault(normalize("NFC", label.name), [])
         if earliest and label.frame < earliest[0].frame:
             earliest.clear()
         if not earliest or label.frame == earliest[0].frame:
@@ -124,17 +155,99 @@ def _usable_by_video(labels: Iterable[Label], window: Window) -> dict[str, list[
     return starts | by_people
 
 
+def _chosen(usable: _Usable, video: LabelledVideo, path: Path) -> tuple[list[Label], str]:
+    """The labels of the video, and a remark."""
+    file = usable.file
+    if video.stem in file.unreadable or (file.unreadable and not usable.by_video):
+        raise ValueError(file.unreadable.get(video.stem) or next(iter(file.unreadable.values())))
+    if not usable.by_video:
+        wanted = f"labels, and no predictions with a confidence of {MIN_CONFIDENCE} or more"
+        raise ValueError(f"{path}: this file of {file.program} holds no {wanted}")
+    return labels_of_video(usable.by_video, video, path)
+
+
+def _numbered(labels: list[Label], video: LabelledVideo, path: Path) -> tuple[list[Label], str]:
+    """Give the labels of images their frames in this video; a few images that have none are left out."""
+    frames = {label.image: _frame_of_image(label, video) for label in labels if label.image}
+    labels = [label._replace(frame=frames.get(label.image, label.frame)) for label in labels]
+    lost = {label.image: label.line for label in labels if isnan(label.frame)}
+    names = [PureWindowsPath(image).name for image in lost]
+    if lost and 2 * len(lost) >= len(frames):
+        line = next(iter(lost.values()))
+        where = f"{path}, line {line}" if line and not project_tables(path) else path
+        if video.frame_of_image:
+            raise ValueError(f"{where}: the image {names[0]!r} is not in {video.path}")
+        hint = "track the folder that holds it, or name it after its frame, as in img042.png"
+        raise ValueError(f"{where}: which frame DeepLabCut's image {names[0]!r} shows is not known: {hint}")
+    labels = [label for label in labels if not isnan(label.frame)]
+    for label in labels:
+        if not (0 <= label.frame < MAX_FRAME and isfinite(label.x + label.y)):
+            got = f"({label.x:g}, {label.y:g}) in frame {label.frame:g}"
+            raise ValueError(f"{path}: expected labels in the frames of a video, got {got}")
+    return labels, f"without those of {listed(names)}, whose frames are not known" if lost else ""
+
+
+def _frame_of_image(label: Label, video: LabelledVideo) -> float:
+    """NaN if it is not known."""
+    stem = stem_of(label.image)
+    if stem in video.frame_of_image:
+        return video.frame_of_image[stem]
+    # In a folder of extracted frames, an image's number is not its place.
+    is_extracted = EXTRACTED_FRAME.fullmatch(next(iter(video.frame_of_image), ""))
+    if is_extracted and label.video.name in (video.stem, ""):
+        return nan
+    extracted = EXTRACTED_FRAME.fullmatch(stem)
+    return int(extracted[1]) if extracted and video.path is not None else label.frame
+
+
+def _without_blemishes(labels: list[Label], video: LabelledVideo) -> tuple[list[Label], list[str]]:
+    """Leave out the few labels that lie outside the video; if there are many, it is not their video.
+
+    A point whose labels have all slipped over the edge gets them on the edge.
+    """
+    if video.frames is None:
+        return labels, []
+    size, num_frames = video.frames.size(), video.frames.declared()
+    if num_frames is None or any(label.frame >= num_frames for label in labels):
+        with suppress(ValueError):
+            num_frames = video.frames.declared(exact=True)
+    late = {label for label in labels if num_frames is not None and label.frame >= num_frames}
+    far = late | {label for label in labels if _distance_outside(label, size) > EDGE * max(size)}
+    if 2 * len(far) >= len(labels) or len(far) > max(1, BLEMISHES * len(labels)):
+        return labels, []
+
+    followed = {one.name for one in labels if one not in far and not _distance_outside(one, size)} - {""}
+    kept, moved, left_out = [], [], []
+    for label in labels:
+        what = f"{label.name or 'a label'} in frame {label.frame:.0f}"
+        if label not in far and not _distance_outside(label, size):
+            kept.append(label)
+        elif label in far or label.name in followed:
+            left_out.append(what)
+        else:
+            kept.append(label._replace(x=min(max(label.x, 0), size[1]), y=min(max(label.y, 0), size[0])))
+            moved.append(what)
+    return kept, [
+        f"without {len(left_out)} outside the video ({listed(left_out)})" if left_out else "",
+        f"with {len(moved)} moved onto the edge ({listed(moved)})" if moved else "",
+    ]
+
+
+def _distance_outside(label: Label, size: Size | None) -> float:
+    return 0.0 if size is None else max(0.0, -label.x, -label.y, label.x - size[1], label.y - size[0])
+
+
+def _in_window(labels: list[Label], window: Window, path: Path) -> tuple[list[Label], str]:
+    tracked = [label for label in labels if _is_in(label, window)]
+    if not tracked:
+        first = min(label.frame for label in labels)
+        raise ValueError(
+            f"{path}: none of its labels is in a frame that is tracked; the first is in frame {first:.0f}"
+        )
+    num_left_out = len(labels) - len(tracked)
+    return tracked, f"without {num_left_out} in frames that are not tracked" if num_left_out else ""
+
+
 def _is_in(label: Label, window: Window) -> bool:
     is_before_end = window.end is None or label.frame < window.end
     return window.start <= label.frame and is_before_end and (label.frame - window.start) % window.stride == 0
-
-
-def _chosen_video(names: list[str], video: LabelledVideo, path: str | PathLike) -> str:
-    """The one of that name, or else the only one: videos get renamed and converted."""
-    if video.stem in names:
-        return video.stem
-    if len(names) == 1:
-        return names[0]
-    listed = ", ".join(names[:MAX_LISTED]) + (", ..." if len(names) > MAX_LISTED else "")
-    missing = f"but none of {video.stem}" if video.stem else "expected those of one"
-    raise ValueError(f"{path}: holds labels of {len(names)} videos ({listed}), {missing}")

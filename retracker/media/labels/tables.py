@@ -4,21 +4,28 @@ import re
 from collections.abc import Callable, Iterator
 from math import isnan, nan
 from pathlib import Path
+from unicodedata import normalize
 
+from retracker.media.folders import is_picture, is_video
 from retracker.media.labels import PIXEL_CENTRE
 from retracker.media.labels.records import (
+    EXTRACTED_FRAME,
+    NO_ANIMAL,
     PIXEL_UNITS,
     Calibration,
     Label,
     LabelFile,
     LabelledVideo,
+    StoredVideo,
+    folder_of,
     point_name,
     stem_of,
 )
 from retracker.media.text_tables import Row, Sheet, open_sheet
 
-EXTRACTED_FRAME = re.compile(r"img(\d+)")  # DeepLabCut names an image after its frame
-NO_ANIMAL = "single"  # DeepLabCut's individual for landmarks
+# How DeepLabCut and SLEAP name their predictions after the video.
+DEEPLABCUT_RESULT = re.compile(r"(.+?)(?:DLC|DeepCut)_\w*[sS]huffle\d")
+SLEAP_RESULT = re.compile(r".*?\.\d{3}_(.+)\.analysis\.\w+$")
 TRACKER_TITLE = re.compile(r"(mass[ae]?|masa)[ _][A-Z]", re.IGNORECASE)  # its default names for a track
 TRACKMATE_HEADINGS = 3  # rows below the header: names, short names and units
 
@@ -57,62 +64,60 @@ def _reader_for(header: list[str], above: list[list[str]]) -> Reader | None:
     return next((read for fits, read in kinds if fits), None)
 
 
-def _deeplabcut(sheet: Sheet, video: LabelledVideo) -> LabelFile:
+def _deeplabcut(sheet: Sheet, _video: LabelledVideo) -> LabelFile:
     """Labels (a row for each image) or predictions (a row for each frame), of one animal or several."""
     columns = _deeplabcut_columns(sheet)
     first = sheet.names.index("x")
     by_people = Path(sheet.path).name.startswith("CollectedData")  # may have a likelihood, which is 1
+    analysed = _video_in_name(sheet, DEEPLABCUT_RESULT)
 
     def labels() -> Iterator[Label]:
         for row in sheet.rows():
-            frame, video_name = _deeplabcut_frame(row, first, video)
-            for name, places in columns.items():
+            frame, image = _deeplabcut_frame(row, first)
+            video = StoredVideo(folder_of(image)) if image else analysed
+            for (name, animal, part), places in columns.items():
                 x, y = (row.number(places[axis]) + PIXEL_CENTRE for axis in "xy")
                 confidence = nan if by_people else row.number(places.get("likelihood"))
-                yield Label(name, frame, x, y, confidence, video_name)
+                yield Label(name, frame, x, y, confidence, video, animal, part, image, row.line)
 
     return LabelFile("DeepLabCut", labels())
 
 
-def _deeplabcut_columns(sheet: Sheet) -> dict[str, dict[str, int]]:
-    """For each point, the places of its x, its y and perhaps its likelihood."""
+def _video_in_name(sheet: Sheet, pattern: re.Pattern) -> StoredVideo:
+    named = pattern.match(normalize("NFC", Path(sheet.path).name))
+    return StoredVideo(named[1] if named else "")
+
+
+def _deeplabcut_columns(sheet: Sheet) -> dict[tuple[str, str, str], dict[str, int]]:
+    """For each point (its name, animal and part), the places of its x, its y and perhaps its likelihood."""
     headings = {row[0].lower(): row + [""] * (len(sheet.header) - len(row)) for row in sheet.above if row}
     if "bodyparts" not in headings:
         raise sheet.mistake("expected DeepLabCut's row of bodyparts above that of coords")
     if "z" in sheet.names:
         raise sheet.mistake("expected DeepLabCut's positions in the pixels of one camera, got x, y and z")
-    animals = [animal if animal != NO_ANIMAL else "" for animal in headings.get("individuals", [])]
+    animals = [normalize("NFC", animal) for animal in headings.get("individuals", [""] * len(sheet.names))]
     first = sheet.names.index("x")
-    num_animals = len(set(animals[first:]) - {""})
-    columns: dict[str, dict[str, int]] = {}
+    num_animals = len(set(animals[first:]) - {"", NO_ANIMAL})
+    columns: dict[tuple[str, str, str], dict[str, int]] = {}
     for place in range(first, len(sheet.names)):
         if sheet.names[place] in ("x", "y", "likelihood"):
-            name = point_name(animals[place] if animals else "", headings["bodyparts"][place], num_animals)
-            if columns.setdefault(name, {}).setdefault(sheet.names[place], place) != place:
+            animal, part = animals[place], normalize("NFC", headings["bodyparts"][place])
+            name = part if animal == NO_ANIMAL else point_name(animal, part, num_animals)
+            if columns.setdefault((name, animal, part), {}).setdefault(sheet.names[place], place) != place:
                 raise sheet.mistake(f"expected one column {sheet.names[place]} for {name!r}, got several")
-    for name, places in columns.items():
+    for (name, _, _), places in columns.items():
         if not {"x", "y"} <= places.keys():
             raise sheet.mistake(f"expected DeepLabCut's columns x and y for {name!r}")
     return columns
 
 
-def _deeplabcut_frame(row: Row, num_cells: int, video: LabelledVideo) -> tuple[float, str]:
-    """The frame and the video of a row, which starts with a frame's number or an image's path."""
-    *folders, image = re.split(r"[/\\]", "/".join(row.text(place) for place in range(num_cells)))
-    if not folders and image.isdecimal():
+def _deeplabcut_frame(row: Row, num_cells: int) -> tuple[float, str]:
+    """The frame and the image of a row, which starts with a frame's number or an image's path."""
+    image = "/".join(filter(None, map(row.text, range(num_cells)))).replace("\\", "/")
+    if image.isdecimal():
         return int(image), ""
-    stem = stem_of(image)
-    folder = folders[-1] if folders else ""
-    if stem in video.frame_of_image:
-        return video.frame_of_image[stem], folder
-    extracted = EXTRACTED_FRAME.fullmatch(stem)
-    # In a folder of extracted frames, an image's number is not its place.
-    if folder in (video.stem, "") and EXTRACTED_FRAME.fullmatch(next(iter(video.frame_of_image), "")):
-        raise row.mistake(f"DeepLabCut's image {image!r} is not in {video.path}")
-    if extracted is None:
-        hint = "track the folder that holds it, or name it after its frame, as in img042.png"
-        raise row.mistake(f"which frame DeepLabCut's image {image!r} shows is not known: {hint}")
-    return int(extracted[1]), folder
+    extracted = EXTRACTED_FRAME.fullmatch(stem_of(image))
+    return (int(extracted[1]) if extracted else nan), image
 
 
 def _sleap_instances(sheet: Sheet, _video: LabelledVideo) -> LabelFile:
@@ -130,16 +135,21 @@ def _sleap_points(sheet: Sheet, _video: LabelledVideo) -> LabelFile:
 
 def _sleap(sheet: Sheet, nodes_of: Callable[[Row], list[tuple[str, int, int, int | None]]]) -> LabelFile:
     """``nodes_of`` gives the name of each node in a row, and the places of its x, y and score."""
-    frame, track, video = sheet.place("frame_idx"), sheet.find("track"), sheet.find("video_path")
-    num_animals = len({row.text(track) for row in sheet.rows()})
+    frame, track = sheet.place("frame_idx"), sheet.find("track")
+    path, number = sheet.find("video_path"), sheet.find("video_idx")
+    num_animals = len({row.text(track) for row in sheet.rows()} - {""})
+    analysed = _video_in_name(sheet, SLEAP_RESULT)
 
     def labels() -> Iterator[Label]:
         for row in sheet.rows():
-            video_name = stem_of(row.text(video))
+            video = analysed._replace(dataset=row.text(number))
+            video = StoredVideo.at(row.text(path)) if row.text(path) else video
             for node, x, y, score in nodes_of(row):
                 name = point_name(row.text(track), node, num_animals)
                 position = row.number(x) + PIXEL_CENTRE, row.number(y) + PIXEL_CENTRE
-                yield Label(name, row.frame(frame), *position, row.number(score), video_name)
+                yield Label(
+                    name, row.frame(frame), *position, row.number(score), video, row.text(track), node
+                )
 
     return LabelFile("SLEAP", labels())
 
@@ -169,6 +179,8 @@ def _napari(sheet: Sheet, _video: LabelledVideo) -> LabelFile:
                 row.number(x) + PIXEL_CENTRE,
                 row.number(y) + PIXEL_CENTRE,
                 row.number(sheet.find("confidence")) if is_tracked else nan,
+                animal=row.text(animal),
+                part=row.text(name),
             )
 
     return LabelFile("napari", labels())
@@ -178,13 +190,16 @@ def _fiji_results(sheet: Sheet, video: LabelledVideo) -> LabelFile:
     """Analyze > Measure. Frames count from 1; points from the centre of a pixel, areas from its corner."""
     x, y = map(sheet.place, ("x", "y") if "x" in sheet.names else ("xm", "ym"))
     frame, area, name = sheet.find("frame", "slice"), sheet.find("area"), sheet.find("name")
+    title = sheet.find("label")
 
     def labels() -> Iterator[Label]:
         for row in sheet.rows():
             centre = 0.0 if row.number(area) > 0 or "x" not in sheet.names else PIXEL_CENTRE
             column, line = video.calibration.to_pixels(row.number(x), row.number(y))
             t = 0 if frame is None else row.frame(frame, first=1)
-            yield Label(row.text(name), t, column + centre, line + centre)
+            image = Path(row.text(title).partition(":")[0])  # then come the selection and the slice
+            stored = StoredVideo(stem_of(image.name) if is_picture(image) or is_video(image) else "")
+            yield Label(row.text(name), t, column + centre, line + centre, video=stored)
 
     where = "all in the first frame, for want of a column Slice or Frame, " if frame is None else ""
     return LabelFile("Fiji", labels(), remark=where + _units_remark(video.calibration))
@@ -217,7 +232,9 @@ def _trackmate(sheet: Sheet, video: LabelledVideo) -> LabelFile:
     top = [row for row, _ in zip(sheet.rows(), range(TRACKMATE_HEADINGS), strict=False)]
     headings = {row.line: row.text(x) for row in top if not re.search(r"\d", row.text(x))}
     unit = next((text[1:-1] for text in headings.values() if text.startswith("(")), None)
-    calibration = Calibration() if unit in PIXEL_UNITS else video.calibration._replace(origin=(0.0, 0.0))
+    calibration = Calibration()
+    if unit not in PIXEL_UNITS:  # TrackMate knows no origin, and no inverted axis
+        calibration = Calibration(video.calibration.unit, video.calibration.pixel_size).in_unit(unit or "")
     if unit and unit not in PIXEL_UNITS and not calibration.unit:
         hint = "track the TIFF that stores the size of its pixels, or remove the scale in Fiji"
         raise sheet.mistake(f"TrackMate's positions are in {unit}, not in pixels: {hint}")
@@ -235,11 +252,10 @@ def _trackmate(sheet: Sheet, video: LabelledVideo) -> LabelFile:
 
 
 def _units_remark(calibration: Calibration) -> str:
-    if not calibration.unit:
-        return "positions taken as pixels"
-    return (
-        f"positions taken as {calibration.unit}, {calibration.pixel_size[0]:.4g} to a pixel as the video says"
-    )
+    unit = f"{calibration.unit}, {calibration.pixel_size[0]:.4g} to a pixel" if calibration.unit else "pixels"
+    origin = ", from ({:g}, {:g})".format(*calibration.origin) if any(calibration.origin) else ""
+    axes = origin + (", with y upward" if calibration.is_y_up else "")
+    return f"positions taken as {unit}{axes}" + (" as the video says" if calibration.unit or axes else "")
 
 
 def _tracker(sheet: Sheet, _video: LabelledVideo) -> LabelFile:

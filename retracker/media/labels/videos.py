@@ -1,0 +1,222 @@
+"""Which video, and which image of it, a label belongs to.
+
+Files of labels name videos by paths of other machines, or by their names alone. Where a name leaves a doubt,
+the image that was labelled decides.
+"""
+
+import os
+import re
+from collections.abc import Iterable, Mapping, Sequence
+from contextlib import suppress
+from itertools import islice
+from math import isnan
+from pathlib import Path, PureWindowsPath
+from unicodedata import normalize
+
+import cv2
+import numpy as np
+from jaxtyping import UInt8
+
+from retracker.media.folders import is_result, is_video, videos_in
+from retracker.media.image import read_image, to_bytes, to_rgb, value_range
+from retracker.media.labels.projects import packaged_frame
+from retracker.media.labels.records import Label, LabelledVideo, StoredVideo, listed, stem_of
+from retracker.media.resizing import Size, format_size
+
+Image = UInt8[np.ndarray, "H W 3"]
+
+NUM_ANCESTORS = 3  # folders above a file of labels, in which a stored path may start
+NUM_COMPARED = 3  # frames; programs seek inexactly in some videos, so one of them may well differ
+REACH = 12  # pixels around a label in which two images are compared
+BLUR = 7  # pixels, over which the noise of compression averages out
+MAX_DIFFERENCE = 20  # grey levels after that, between two copies of one image
+
+
+def labels_of_video(
+    by_video: Mapping[StoredVideo, list[Label]], video: LabelledVideo, path: Path
+) -> tuple[list[Label], str]:
+    """The labels of a file that belong to this video, and a remark. Raises ValueError if none do."""
+    stored = namesakes(by_video, video) or list(by_video)
+    is_named = stored[0].name.casefold() == video.stem.casefold() != ""
+    if len({one.path or one for one in stored}) > 1:
+        names = listed(one.path if is_named else one.name or f"video {one.dataset}" for one in stored)
+        missing = f"but none of {video.stem}" if video.stem else "expected those of one"
+        missing = f"and which of them is {video.path} is not known" if is_named else missing
+        raise ValueError(f"{path}: holds labels of {len(stored)} videos ({names}), {missing}")
+    labels = [label for one in stored for label in by_video[one]]
+    name = stored[0].name
+    remark = f"made for the video {name}" if name and not is_named else ""
+    if video.path is None or video.frames is None or not name:
+        return labels, remark
+
+    original = find_video(stored[0], path, video.path.parent)
+    is_original = original is not None and original.resolve() == video.place
+    is_alike = _shows_labelled_frames(video, labels, path, None if is_original else original)
+    if is_alike or (is_named and (original is None or is_original)):
+        return labels, "whose images do not look like these frames" if is_alike is False else remark
+    if is_alike is None and (original is None or is_named) and _may_be_renamed(stored[0], original, video):
+        return labels, remark
+    hint = "" if original or is_alike is False else f"; if it is a copy of that, name it {name}"
+    raise ValueError(f"{path}: holds the labels of {original or name}, not of {video.path}{hint}")
+
+
+def namesakes(stored: Iterable[StoredVideo], video: LabelledVideo) -> list[StoredVideo]:
+    """Those that have the video's name, and of them the ones whose paths end most like its own."""
+    named = [one for one in stored if one.name.casefold() == video.stem.casefold() != ""]
+    if len(named) < 2 or video.path is None or video.place is None:
+        return named
+
+    def likeness(one: StoredVideo) -> tuple[bool, int, bool, bool]:
+        folders = [normalize("NFC", part).casefold() for part in PureWindowsPath(one.path).parent.parts[::-1]]
+        own = [normalize("NFC", part).casefold() for part in place.parent.parts[::-1]]
+        has_ending = PureWindowsPath(one.path).suffix.lower() == place.suffix.lower()
+        is_same = os.path.isabs(one.path) and os.path.realpath(one.path) == str(place)
+        return is_same, len(os.path.commonprefix([folders, own])), one.name == video.stem, has_ending
+
+    place = video.place
+    best = max(map(likeness, named))
+    return [one for one in named if likeness(one) == best]
+
+
+def find_video(stored: StoredVideo, path: Path, *folders: Path) -> Path | None:
+    """A labelled video on this machine: by its path, or by its name near the labels or in the folders."""
+    home = path if path.is_dir() else path.parent
+    above = [home, *home.resolve().parents[:2]]
+    near = [*folders, home, *(folder / "videos" for folder in above)]
+    if stored.path and (found := _locate(stored.path, near)):
+        return found
+    return next(filter(None, (video_named(stored.name, folder) for folder in near)), None)
+
+
+def video_named(stem: str, folder: Path) -> Path | None:
+    """The video file of this name in a folder, whatever its ending."""
+    with suppress(OSError):
+        for name in sorted(name for name in os.listdir(folder) if stem_of(name) == normalize("NFC", stem)):
+            file = folder / name
+            if (is_video(file) or LabelledVideo(file).is_tiff) and file.is_file():
+                return file
+    return None
+
+
+def labelled_image(label: Label, path: Path) -> Image | None:
+    """The image on which a label was placed, if the file holds it or names it and it is there.
+
+    Raises ValueError if it is damaged.
+    """
+    if label.video.dataset and path.is_file() and path.suffix != ".csv":
+        pixels = packaged_frame(path, label.video.dataset, int(label.frame))
+        pixels = pixels if pixels.dtype == np.uint8 else to_bytes(pixels, value_range([pixels]))
+        return _channels_last(to_rgb(pixels).numpy())
+    file = _locate(label.image, [path if path.is_dir() else path.parent]) if label.image else None
+    return None if file is None else _channels_last(read_image(file).numpy())
+
+
+def frame_number(label: Label, video: LabelledVideo) -> int | None:
+    """The frame of the video in which a label lies, if that is known."""
+    frame = video.frame_of_image.get(stem_of(label.image), label.frame)
+    return None if isnan(frame) else int(frame)
+
+
+def video_frame(label: Label, video: LabelledVideo) -> Image | None:
+    """That frame, if the video has it."""
+    frame = frame_number(label, video)
+    if video.frames is not None and frame is not None and frame >= 0:
+        with suppress(ValueError, IndexError, OSError):
+            return _channels_last(video.frames.read([frame])[0].numpy())
+    return None
+
+
+def is_same_image(image: Image, other: Image, labels: Sequence[Label]) -> bool:
+    """Whether two images show the same around the labels, up to compression, brightness and contrast."""
+    if image.shape != other.shape:
+        return False
+    first, second = (cv2.blur(one.mean(-1, dtype=np.float32), (BLUR, BLUR)) for one in (image, other))
+    gain = (first.std() + 1) / (second.std() + 1)
+    difference = np.abs(first - first.mean() - gain * (second - second.mean()))
+    is_near = np.zeros(difference.shape, bool)
+    for label in labels:
+        left, top = (int(np.clip(value - REACH, 0, max(image.shape))) for value in (label.x, label.y))
+        is_near[top : top + 2 * REACH, left : left + 2 * REACH] = True
+    return bool(difference[is_near].max(initial=0) <= MAX_DIFFERENCE)
+
+
+def uncropped(labels: list[Label], video: LabelledVideo, path: Path) -> tuple[list[Label], Size | None, str]:
+    """The labels in the whole frame, its size if the file knows it, and a remark.
+
+    Raises ValueError if the labelled images are neither the video's frames nor a known part of them.
+    """
+    stored, image = labels[0].video, None
+    if video.frames is None:
+        return labels, stored.size, ""
+    if labels[0].image:
+        with suppress(ValueError):
+            image = labelled_image(labels[0], path)
+    labelled_size = stored.size if image is None else image.shape[:2]
+    size = height, width = video.frames.size()
+    left, top, right, bottom = stored.crop or (0, 0, width, height)
+    if labelled_size is None and (left or top):
+        return labels, None, "taken as labels of the whole frame, not of the project's crop"
+    if labelled_size in (None, size):
+        return labels, stored.size, ""
+    if labelled_size == (bottom - top, right - left) and right <= width and bottom <= height:
+        moved = [label._replace(x=label.x + left, y=label.y + top) for label in labels]
+        return moved, size, f"moved from a crop that starts at ({left}, {top})"
+    if image is None:
+        return labels, stored.size, ""
+    sizes = f"{format_size(image.shape[:2])}, but {video.path} has {format_size(size)}"
+    raise ValueError(f"{path}: its labelled images have {sizes}; track their folder, or state their crop")
+
+
+def _shows_labelled_frames(
+    video: LabelledVideo, labels: list[Label], path: Path, original: Path | None
+) -> bool | None:
+    """Whether the video has the images that were labelled, or those of the original; None without any."""
+    by_frame: dict[object, list[Label]] = {}
+    for label in labels:
+        by_frame.setdefault(label.image or label.frame, []).append(label)
+    source, is_alike = LabelledVideo(original), None
+    for placed in islice(by_frame.values(), NUM_COMPARED):
+        image = None
+        with suppress(ValueError):
+            image = labelled_image(placed[0], path)
+        image = video_frame(placed[0], source) if image is None else image
+        if image is None:
+            continue
+        frame = video_frame(placed[0], video)
+        if frame is not None and frame.shape != image.shape and placed[0].video.crop:
+            left, top, right, bottom = placed[0].video.crop
+            frame = frame[top:bottom, left:right]
+        if frame is not None and is_same_image(image, frame, placed):
+            return True
+        is_alike = False
+    return is_alike
+
+
+def _may_be_renamed(stored: StoredVideo, original: Path | None, video: LabelledVideo) -> bool:
+    """Without an image to compare: whether its name and its neighbours allow that it is the labelled one."""
+    shorter, longer = sorted((stored.name.casefold(), video.stem.casefold()), key=len)
+    if re.search(rf"(?<![^\W_]){re.escape(shorter)}(?![^\W_])", longer):  # as in clip and clip_converted
+        return True
+    if original is not None or re.sub(r"\d+", "0", shorter) == re.sub(r"\d+", "0", longer):
+        return False
+    if video.path is None or video.is_images:
+        return True
+    return all(other.stem == video.path.stem or is_result(other) for other in videos_in(video.path.parent))
+
+
+def _locate(stored: str, folders: Sequence[Path]) -> Path | None:
+    """A stored path on this machine: as it is, or else as much of its end as is found near the folders."""
+    if os.path.isabs(stored) and os.path.exists(stored):
+        return Path(stored)
+    written = PureWindowsPath(stored)
+    parts = written.parts[bool(written.anchor) :]
+    above = [ancestor for folder in folders for ancestor in folder.resolve().parents[:NUM_ANCESTORS]]
+    for start in range(len(parts)):
+        for folder in [*folders, *above] if start < len(parts) - 1 else folders:
+            if os.path.exists(found := folder.joinpath(*parts[start:])):
+                return found
+    return None
+
+
+def _channels_last(image: UInt8[np.ndarray, "3 H W"]) -> Image:
+    return np.ascontiguousarray(image.transpose(1, 2, 0))
