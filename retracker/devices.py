@@ -7,11 +7,12 @@ from torch import nn
 from retracker.geometry.coords import sample_image
 
 
-def best_device() -> str:
-    """The name of an NVIDIA GPU if there is one, else of Apple's if it can track, else of the CPU."""
+def best_device(*, to_train: bool = False) -> str:
+    """The name of an NVIDIA GPU if there is one, else of Apple's if it can do the work, else of the CPU."""
     if torch.cuda.is_available():
         return "cuda"
-    return "mps" if torch.backends.mps.is_available() and has_operators("mps") else "cpu"
+    can_track = torch.backends.mps.is_available() and has_operators("mps")
+    return "mps" if can_track and (not to_train or has_gradients("mps")) else "cpu"
 
 
 def net_device(net: nn.Module) -> torch.device:
@@ -30,5 +31,16 @@ def has_operators(device: str) -> bool:
         image.index_copy(0, torch.zeros(1, dtype=torch.long, device=device), image)
         torch.triu_indices(2, 2, device=device)
     except RuntimeError:  # NotImplementedError is one
+        return False
+    return True
+
+
+@torch.enable_grad()
+def has_gradients(device: str) -> bool:
+    """Whether a device has the backward pass of sampling, which came late to Apple's."""
+    try:
+        image = torch.ones(1, 1, 2, 2, device=device, requires_grad=True)
+        sample_image(image, image[0]).sum().backward()
+    except RuntimeError:
         return False
     return True

@@ -41,7 +41,9 @@ class TensorStruct:
         return found
 
     def to(self: S, device: torch.device | str) -> S:
-        return self.map(lambda x: x.to(device, non_blocking=True))
+        # Only CUDA orders an unfinished copy before all that reads it, and keeps its source alive.
+        non_blocking = str(device).startswith("cuda")
+        return self.map(lambda x: x.to(device, non_blocking=non_blocking))
 
     def pin_memory(self: S) -> S:
         return self.map(Tensor.pin_memory)

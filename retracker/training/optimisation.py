@@ -142,10 +142,16 @@ class SOAP(Optimizer):
             rows = gradient.movedim(axis, 0).flatten(1)
             covariance.addmm_(rows, rows.mT, beta=beta2, alpha=1 - beta2)
             if step % group["refresh"] == 0:
-                # Sorted by eigenvalue, so that the second moments still belong to them.
-                bases[axis] = torch.linalg.eigh(covariance.double()).eigenvectors.to(gradient).contiguous()
+                bases[axis] = _eigenvectors(covariance)
         if bases and step == group["refresh"]:  # unrotated moments would hide the weak directions
             state.update(averaged=0, mean=torch.zeros_like(gradient), square=torch.zeros_like(gradient))
+
+
+def _eigenvectors(covariance: Tensor) -> Tensor:
+    """Sorted by eigenvalue, so that the second moments still belong to them."""
+    device = "cpu" if covariance.device.type == "mps" else covariance.device  # Apple's GPU has no float64
+    vectors = torch.linalg.eigh(covariance.to(device).double()).eigenvectors
+    return vectors.to(covariance.dtype).to(covariance.device).contiguous()
 
 
 def _multiply(x: Tensor, matrices: dict[int, Tensor]) -> Tensor:

@@ -40,7 +40,15 @@ def test_auto_is_the_best_device_that_can_track(cuda, mps, operators, expected, 
 
 
 def test_the_cpu_has_the_operators_that_are_asked_of_a_gpu():
-    assert devices.has_operators("cpu")
+    assert devices.has_operators("cpu") and devices.has_gradients("cpu")
+
+
+def test_apples_gpu_tracks_but_does_not_train_without_gradients(monkeypatch):
+    monkeypatch.setattr(torch.cuda, "is_available", lambda: False)
+    monkeypatch.setattr(torch.backends.mps, "is_available", lambda: True)
+    monkeypatch.setattr(devices, "has_operators", lambda _: True)
+    monkeypatch.setattr(devices, "has_gradients", lambda _: False)
+    assert (devices.best_device(), devices.best_device(to_train=True)) == ("mps", "cpu")
 
 
 @pytest.mark.parametrize(

@@ -2,6 +2,7 @@
 
 import pytest
 import torch
+from stand_in_gpu import GPU, StandInGpu
 
 from retracker.training.optimisation import SOAP
 
@@ -45,3 +46,16 @@ def test_it_resumes_exactly(tmp_path):
     second = SOAP(copies, refresh=3, **SETTINGS)
     second.load_state_dict(state)
     assert fit(first, 7) == fit(second, 7) and torch.equal(weights[0], copies[0])
+
+
+def test_on_a_gpu_without_float64_it_takes_the_steps_of_the_cpu():
+    def trained(device):
+        weight = torch.zeros(4, 6, device=device)
+        optimizer = SOAP([weight], refresh=2, **SETTINGS)
+        for gradient in torch.randn(5, 4, 6, generator=torch.Generator().manual_seed(0)):
+            weight.grad = gradient.to(device)
+            optimizer.step()
+        return weight.cpu()
+
+    with StandInGpu():
+        assert torch.equal(trained(GPU), trained("cpu"))
