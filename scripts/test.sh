@@ -11,10 +11,24 @@ install_retracker
 "$PYTHON" -m ruff check .
 "$PYTHON" -m ruff format --check .
 
+# For other systems mypy leaves out the packages, which take most of its time. What it says without them is void, but for
+# the names that the standard library lacks there.
+check_annotations() {
+    local system report
+    "$PYTHON" -m mypy || return
+    for system in darwin; do
+        report=$("$PYTHON" -m mypy --platform "$system" --no-site-packages --cache-dir ".mypy_cache/$system") || (($? == 1)) || return
+        if grep -E 'error: Module( "[^"]+")? has no attribute' <<<"$report"; then
+            echo "$system lacks these names: guard them with sys.platform" >&2
+            return 1
+        fi
+    done
+}
+
 # Two processes of one thread each: two threads in each would wait for one another.
 run=("$PYTHON" -m pytest -n "${RETRACKER_TEST_PROCESSES:-2}" --dist loadfile -rs --durations=15)
 if (($#)); then
-    "$PYTHON" -m mypy
+    check_annotations
     exec "${run[@]}" "$@"
 fi
 
@@ -23,7 +37,7 @@ annotated=(tests/{geometry,losses,metrics,visualize} tests/models/test_{parts,at
     tests/tracking/test_{tracking,subpixel}.py tests/data/test_{augment,contract,supervision}.py
     tests/benchmarks/test_benchmark_contract.py tests/training/test_training_parts.py)
 check_types() {
-    "$PYTHON" -m mypy && "$PYTHON" -m pytest -rs --jaxtyping-packages=retracker,beartype.beartype "${annotated[@]}"
+    check_annotations && "$PYTHON" -m pytest -rs --jaxtyping-packages=retracker,beartype.beartype "${annotated[@]}"
 }
 
 # Both at once, so that no core idles while a test waits for a process. A pipeline, so that Ctrl-C ends both.

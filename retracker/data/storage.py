@@ -206,7 +206,8 @@ def is_outage(error: BaseException | None) -> bool:
     if status is not None:
         return status >= 500 or status in (408, 425, 429)  # Request Timeout, Too Early, Too Many Requests
     # s3fs's translations of these statuses, and network errors.
-    network = (errno.EBUSY, errno.EREMOTEIO, errno.ENETDOWN, errno.ENETUNREACH, errno.EHOSTUNREACH)
+    remote = getattr(errno, "EREMOTEIO", errno.EIO)  # only Linux has it; elsewhere s3fs takes EIO
+    network = (errno.EBUSY, remote, errno.ENETDOWN, errno.ENETUNREACH, errno.EHOSTUNREACH)
     if isinstance(error, ConnectionError | TimeoutError) or getattr(error, "errno", None) in network:
         return True
     if _is_client_error(error):

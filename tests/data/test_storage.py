@@ -25,7 +25,16 @@ from torch.utils.data import DataLoader
 from retracker.data.cache import DiskCache
 from retracker.data.datasets.tracks_folder import TracksFolder
 from retracker.data.safe_pickle import UnsafePickleError
-from retracker.data.storage import CORRUPT, Outage, Storage, map_array, npz_names, read_npz_array, write_array
+from retracker.data.storage import (
+    CORRUPT,
+    Outage,
+    Storage,
+    is_outage,
+    map_array,
+    npz_names,
+    read_npz_array,
+    write_array,
+)
 from retracker.media.image import read_frame, write_image
 
 pytestmark = pytest.mark.filterwarnings("ignore:.*trying again")
@@ -285,3 +294,8 @@ def test_a_zipped_data_set_is_the_same_with_any_cache_and_leaves_nothing_behind(
     monkeypatch.undo()  # workers hand tensors over through a socket, whose path may not be as long
     evicting = TracksFolder(url, DiskCache(str(tmp_path / "small"), limit_gb=1e-4))
     assert all(map(same, DataLoader(evicting, num_workers=2, collate_fn=itemgetter(0)), direct))
+
+
+def test_a_file_that_an_archive_lacks_is_no_outage_on_systems_without_linuxs_error_numbers(monkeypatch):
+    monkeypatch.delattr(errno, "EREMOTEIO", raising=False)
+    assert not is_outage(FileNotFoundError(errno.ENOENT, "no such file"))
