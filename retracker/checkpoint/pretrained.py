@@ -1,6 +1,7 @@
 """Released weights for backbones: from a file, a folder, an installed package, a cache or the hub."""
 
 import errno
+import hashlib
 import importlib.util
 import os
 import pickle
@@ -8,8 +9,9 @@ import re
 import struct
 import sys
 import warnings
-from collections.abc import Iterable, Mapping, Sequence
-from contextlib import suppress
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from contextlib import contextmanager, suppress
+from contextvars import ContextVar
 from pathlib import Path
 from typing import Any
 
@@ -34,7 +36,19 @@ LFS_POINTER = b"version https://git-lfs"
 DOWNLOAD_ERRORS: tuple[Any, ...] = (*HfHubHTTPError.__bases__, OSError, RuntimeError, ValueError, ImportError)
 # What torch's unpickler raises, besides UnpicklingError, for bytes that are no pickle.
 DAMAGED = (RuntimeError, EOFError, OSError, ValueError, LookupError, AttributeError, TypeError, struct.error)
+DIGEST_LENGTH = 16  # hexadecimal digits: against mistakes, not against forgery
 SHOWN = 4  # names shown in a message before it says "and n more"
+_sites_cache: ContextVar[Path | None] = ContextVar("cache", default=None)
+
+
+@contextmanager
+def caching_in(cache_dir: Path) -> Iterator[None]:
+    """Let the models that this block loads use a site's cache for what their files do not hold."""
+    token = _sites_cache.set(cache_dir if _is_chosen(cache_dir) else None)
+    try:
+        yield
+    finally:
+        _sites_cache.reset(token)
 
 
 def load_backbone_weights(net: nn.Module, source: str, cache_dir: Path | None) -> str:
@@ -74,13 +88,32 @@ def external_parts(net: nn.Module) -> tuple[WeightTarget, ...]:
 
 
 def load_external_weights(net: nn.Module, source: str, cache_dir: Path | None) -> None:
-    """Fill the ``external_parts``, unless the net only exists for its shapes."""
+    """Fill the ``external_parts``, unless the net only exists for its shapes.
+
+    Warns if ``auto`` finds other weights than those that the net was trained with.
+    """
     targets = external_parts(net)
     if not targets or source == "none" or next(net.parameters()).is_meta:
         return
-    files = find_weights(targets, source, cache_dir or _default_cache())
+    cache_dir = cache_dir or _default_cache()
+    files = find_weights(targets, source, cache_dir)
     for target in targets:
         _fit(target, files[target.name])
+        if source == "auto" and target.digest and target.digest != (found := digest_of(target.module)):
+            warnings.warn(
+                f"{files[target.name]}: not the weights of {target.name} that this model expects (digest "
+                f"{found} instead of {target.digest}), so its tracks may be wrong; save those that it was "
+                f"trained with as {cache_dir / target.name}{SUFFIXES[0]}",
+                stacklevel=2,
+            )
+
+
+def digest_of(module: nn.Module) -> str:
+    """A hash of a module's tensors, whatever file they came from; a copy in float16 has the same."""
+    sha256 = hashlib.sha256()
+    for _, tensor in sorted(module.state_dict().items()):
+        sha256.update(tensor.half().contiguous().numpy(force=True).data)
+    return sha256.hexdigest()[:DIGEST_LENGTH]
 
 
 def find_weights(targets: Sequence[WeightTarget], source: str, cache_dir: Path) -> dict[str, Path]:
@@ -88,7 +121,7 @@ def find_weights(targets: Sequence[WeightTarget], source: str, cache_dir: Path) 
 
     A part is left out if only a package carries its weights, and that is not installed.
     """
-    files = {} if source == "auto" else _given(targets, source)
+    files = {} if source == "auto" else _given(targets, source, cache_dir)
     for target in targets:
         if file := files.get(target.name) or _installed(target, cache_dir) or _published(target, cache_dir):
             files[target.name] = file
@@ -127,11 +160,11 @@ def read_torch(path: Path, *, mmap: bool = False) -> object:
         raise ValueError(f"{path}: not a whole torch file (cut off or damaged)") from error
 
 
-def _given(targets: Sequence[WeightTarget], source: str) -> dict[str, Path]:
+def _given(targets: Sequence[WeightTarget], source: str, cache_dir: Path) -> dict[str, Path]:
     """The files in what the user has named, by the name of their part."""
     path = Path(source).expanduser()
     if not path.exists():
-        path = _by_name(source)
+        path = _by_name(source, cache_dir)
     file = _in_repository(path) if path.is_dir() else path
     if file is None or (path.is_dir() and all(_in_folder(target, path) for target in targets)):
         return {target.name: _required_in(target, path) for target in targets}
@@ -147,7 +180,7 @@ def _given(targets: Sequence[WeightTarget], source: str) -> dict[str, Path]:
     return {fitting[0].name: file}
 
 
-def _by_name(source: str) -> Path:
+def _by_name(source: str, cache_dir: Path) -> Path:
     """The weights of the hub's repository that ``source`` names, since it is no path that exists."""
     path = Path(source)
     if not HUB_NAME.fullmatch(source) or path.suffix in (*SUFFIXES, ".bin", ".ckpt"):
@@ -156,7 +189,8 @@ def _by_name(source: str) -> Path:
             "the Hugging Face hub, such as facebook/dinov2-small"
         )
     try:
-        return _in_hub_cache([source]) or Path(hf_hub_download(source, HUB_FILES[0]))
+        downloaded = _in_repository(cache_dir / _folder_name(source)) or _in_hub_cache([source])
+        return downloaded or _download(source, cache_dir)
     except DOWNLOAD_ERRORS as error:
         raise FileNotFoundError(
             f"pretrained={source}: no such file or folder, and it could not be downloaded from the hub "
@@ -189,10 +223,15 @@ def _in_folder(target: WeightTarget, folder: Path) -> Path | None:
         for suffix in SUFFIXES:
             if (folder / f"{stem}{suffix}").is_file():
                 return folder / f"{stem}{suffix}"
-        for repository in (stem, name, f"models--{name.replace('/', '--')}"):
+        for repository in (stem, name, _folder_name(name)):
             if file := _in_repository(folder / repository):
                 return file
     return None
+
+
+def _folder_name(hub_id: str) -> str:
+    """That of a repository in a cache that the hub has filled."""
+    return f"models--{hub_id.replace('/', '--')}"
 
 
 def _in_repository(folder: Path) -> Path | None:
@@ -222,7 +261,7 @@ def _published(target: WeightTarget, cache_dir: Path) -> Path | None:
     failures = []
     for hub_id in target.hub_ids:
         try:
-            return Path(hf_hub_download(hub_id, HUB_FILES[0]))  # into the hub's own cache, shared with others
+            return _download(hub_id, cache_dir)
         except DOWNLOAD_ERRORS as error:
             failures.append(f"{hub_id} ({type(error).__name__})")
     if target.url is not None:
@@ -234,6 +273,13 @@ def _published(target: WeightTarget, cache_dir: Path) -> Path | None:
         except OSError as error:
             failures.append(f"{target.url} ({type(error).__name__})")
     raise _missing(target, cache_dir, f"could not download {' or '.join(failures)}")
+
+
+def _download(hub_id: str, cache_dir: Path) -> Path:
+    """Into a cache that user or site has chosen; else into the hub's own, which other programs share."""
+    if _is_chosen(cache_dir):
+        return Path(hf_hub_download(hub_id, HUB_FILES[0], cache_dir=cache_dir))
+    return Path(hf_hub_download(hub_id, HUB_FILES[0]))
 
 
 def _missing(target: WeightTarget, cache_dir: Path, cause: str) -> FileNotFoundError:
@@ -314,6 +360,15 @@ def read_state(path: Path) -> dict[str, Tensor]:
 
 
 def _default_cache() -> Path:
-    if folder := os.environ.get("RETRACKER_CACHE"):  # as in training
+    if folder := _sites_cache.get() or os.environ.get("RETRACKER_CACHE"):  # as in training
         return Path(folder)
+    return _users_cache()
+
+
+def _users_cache() -> Path:
     return Path(os.environ.get("XDG_CACHE_HOME", Path.home() / ".cache")) / "retracker"
+
+
+def _is_chosen(cache_dir: Path) -> bool:
+    """Whether a cache is neither the default of this module nor that of ``configs/paths``."""
+    return cache_dir not in (_users_cache(), Path.home() / ".cache" / "retracker")

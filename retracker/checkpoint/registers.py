@@ -5,15 +5,25 @@ from pathlib import Path
 from typing import cast
 
 import torch
+from torch import nn
 
 from retracker.checkpoint.building import build_net, is_tracker
-from retracker.checkpoint.pretrained import converted, find_weights, read_state
+from retracker.checkpoint.pretrained import converted, digest_of, external_parts, find_weights, read_state
 from retracker.models.backbones.backbone import Backbone
-from retracker.models.backbones.dino_layouts import HUB_IDS, REGISTERS, has_registers, to_timm, with_registers
+from retracker.models.backbones.dino_layouts import (
+    DIGESTS,
+    HUB_IDS,
+    REGISTERS,
+    has_registers,
+    to_timm,
+    with_registers,
+)
 
 
 def with_variant_of_stored(model: Mapping, stored: Mapping) -> dict:
-    """A tracker's configuration with the variant of DINOv2 that a ``stored`` one has."""
+    """A tracker's configuration with the variant of DINOv2, or the digest, that a ``stored`` one has."""
+    if _join_of(model) and "digest" in _join_of(stored):
+        return _with_join(model, {**_join_of(model), "digest": _join_of(stored)["digest"]})
     name = _dinov2_name(stored)
     if name is None:
         return dict(model)
@@ -42,6 +52,16 @@ def with_variant_of_pretrained(model: Mapping, source: str, cache_dir: Path) -> 
     return _with_variant(model, registers=REGISTERS in to_timm(read_state(file)))
 
 
+def with_digest(model: Mapping, net: nn.Module) -> dict:
+    """A net's configuration with the digest of the DINOv2 that checkpoints lack, unless it is as released."""
+    if not _join_of(model):
+        return dict(model)
+    [part] = external_parts(net)
+    digest = digest_of(part.module)
+    join = {key: value for key, value in _join_of(model).items() if key != "digest"}
+    return _with_join(model, join if digest == DIGESTS.get(part.name) else join | {"digest": digest})
+
+
 def fetch_pretrained(model: Mapping, source: str, cache_dir: Path, *, fresh: bool = True) -> dict[str, Path]:
     """The files that a tracker's backbone needs, by part, downloaded and checked but not loaded.
 
@@ -59,6 +79,16 @@ def fetch_pretrained(model: Mapping, source: str, cache_dir: Path, *, fresh: boo
 def _backbone(model: Mapping) -> Backbone:
     with torch.device("meta"):  # only names and shapes are needed
         return cast(Backbone, build_net(model["backbone"]))
+
+
+def _join_of(model: Mapping) -> Mapping:
+    """The configuration of the backbone's ``DinoJoin``; empty if it has none."""
+    part = (model["backbone"].get("dino") if is_tracker(model) else None) or {}
+    return part if str(part.get("_target_")).endswith(".DinoJoin") else {}
+
+
+def _with_join(model: Mapping, join: Mapping) -> dict:
+    return {**model, "backbone": {**model["backbone"], "dino": join}}
 
 
 def _dinov2_key(model: Mapping) -> str | None:

@@ -1,5 +1,6 @@
 """model=dino: it starts as the packaged weights, learns beside DINOv2, and is saved without DINOv2."""
 
+import warnings
 from copy import deepcopy
 
 import pytest
@@ -9,6 +10,8 @@ from safetensors.torch import load_file, save_file
 
 from retracker import track
 from retracker.checkpoint import build_net, load, read_weights, save_safetensors
+from retracker.checkpoint.pretrained import caching_in, digest_of
+from retracker.checkpoint.registers import with_digest
 from retracker.checkpoint.settings import config_to_train
 from retracker.configuration import compose_config, to_dict
 from retracker.data.cache import DiskCache
@@ -22,6 +25,9 @@ from retracker.training.weight_files import reconfigured
 from retracker.types import MatchLevel
 
 VIT = "vit_small_patch14_dinov2"
+OTHER_DINO = f"not the weights of {VIT} that this model expects"
+
+pytestmark = pytest.mark.filterwarnings(f"ignore:.*{OTHER_DINO}")
 
 
 @pytest.fixture(autouse=True)
@@ -138,6 +144,36 @@ def test_pretrained_names_the_transformers_weights(dino, released, tmp_path):
     save_file(other, tmp_path / "mine.safetensors")
     net = build_net(dino.config, pretrained=str(tmp_path / "mine.safetensors"))
     torch.testing.assert_close(dict(net.backbone.dino.body.vit.state_dict()), other)
+
+
+def test_the_packaged_weights_warn_of_another_transformer():
+    with pytest.warns(UserWarning, match=OTHER_DINO):
+        load("dino")
+
+
+@pytest.mark.parametrize(
+    ("change", "warns"), [(torch.clone, False), (torch.Tensor.half, False), (torch.neg, True)]
+)
+def test_a_file_knows_the_transformer_that_it_was_trained_with(dino, released, change, warns, tmp_path):
+    save_safetensors(dino, with_digest(dino.config, dino), tmp_path / "net.safetensors")
+    save_file({key: change(value) for key, value in released.items()}, tmp_path / f"{VIT}.safetensors")
+    with warnings.catch_warnings(record=True, action="always") as caught:
+        load(tmp_path / "net.safetensors")
+    assert any(OTHER_DINO in str(each.message) for each in caught) == warns
+
+
+def test_a_model_is_loaded_with_the_transformer_in_a_sites_cache(released, tmp_path):
+    other = {key: value + 1 for key, value in released.items()}
+    (tmp_path / "site").mkdir()
+    save_file(other, tmp_path / "site" / f"{VIT}.safetensors")
+    with caching_in(tmp_path / "site"):
+        net = load("dino")
+    assert torch.equal(net.backbone.dino.body.vit.cls_token, other["cls_token"])
+
+
+def test_a_resumed_training_keeps_the_digest(dino):
+    resumed = config_to_train(dino.config, with_digest(dino.config, dino))
+    assert resumed["backbone"]["dino"]["digest"] == digest_of(dino.backbone.dino.body.vit)
 
 
 def fine_tuning(pretrained):

@@ -12,7 +12,15 @@ from huggingface_hub import hf_hub_download
 from huggingface_hub.errors import HfHubHTTPError
 from safetensors.torch import save_file
 
-from retracker.checkpoint import build_net, fitted, load, load_backbone_weights, pretrained, save_safetensors
+from retracker.checkpoint import (
+    build_net,
+    fitted,
+    load,
+    load_backbone_weights,
+    pretrained,
+    read_weights,
+    save_safetensors,
+)
 from retracker.checkpoint.registers import with_variant_of_pretrained
 from retracker.checkpoint.settings import config_to_train
 from retracker.configuration import compose_config, to_dict
@@ -50,7 +58,7 @@ def shallow(monkeypatch):
 def hub_cache(tmp_path, monkeypatch):
     """An empty cache of the hub, behind a proxy that refuses with an error of the hub's HTTP library."""
 
-    def download(hub_id, name, local_files_only=False):
+    def download(hub_id, name, local_files_only=False, **_):
         if not local_files_only:
             raise HfHubHTTPError.__bases__[0]("403 Forbidden")
         return hf_hub_download(hub_id, name, local_files_only=True)
@@ -206,6 +214,29 @@ def test_behind_a_proxy_one_sentence_says_what_to_put_where(tmp_path):
     assert "\n" not in str(caught.value)
     write(as_hugging_face(expected), place)
     assert_loads("auto", expected, tmp_path)
+
+
+@pytest.mark.parametrize("source", ["auto", "facebook/dinov2-small"])
+@pytest.mark.parametrize(("cache", "filled"), [("site", "site"), (".cache/retracker", "hub")])
+@pytest.mark.usefixtures("shallow", "hub_cache")
+def test_a_download_goes_into_a_chosen_cache_and_happens_once(source, cache, filled, tmp_path, monkeypatch):
+    def download(hub_id, name, local_files_only=False, cache_dir=tmp_path / "hub"):
+        if not local_files_only:
+            write_to_cache(as_hugging_face(expected), cache_dir, hub_id)  # it fails a second time
+        return hf_hub_download(hub_id, name, cache_dir=cache_dir, local_files_only=True)
+
+    expected = random_dino()
+    monkeypatch.setenv("HOME", str(tmp_path))
+    monkeypatch.setattr(pretrained, "hf_hub_download", download)
+    for _ in range(2):
+        load_backbone_weights(expected, source, tmp_path / cache)
+    assert [folder.parent for folder in tmp_path.rglob("models--*")] == [tmp_path / filled]
+
+
+def test_dino_expects_the_released_weights(from_hub):
+    file = from_hub("facebook/dinov2-small")
+    [part] = pretrained.external_parts(build_net(read_weights("dino")[0], pretrained=str(file)))
+    assert pretrained.digest_of(part.module) == part.digest
 
 
 @pytest.mark.usefixtures("shallow", "hub_cache")

@@ -73,6 +73,7 @@ class WeightTarget:
     url: str | None = None  # a .pth file
     publisher_hub_id: str | None = None  # another such repository, which is tried first
     other_names: tuple[str, ...] = ()  # of files, folders or repositories that may hold them
+    digest: str | None = None  # of the weights that the rest of the net was trained with; None: any will do
 
     @property
     def hub_ids(self) -> tuple[str, ...]:

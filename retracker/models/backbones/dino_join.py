@@ -11,7 +11,7 @@ from torch import Tensor, nn
 from retracker.models.attention import zero_init
 from retracker.models.backbones.backbone import ImageNetNormalise, WeightTarget, resample
 from retracker.models.backbones.dino import DinoBody
-from retracker.models.backbones.dino_layouts import published_names
+from retracker.models.backbones.dino_layouts import DIGESTS, published_names
 from retracker.types import FeatureLevel
 
 VIT = "body.vit."  # the prefix of the transformer's tensors
@@ -21,10 +21,16 @@ class DinoJoin(nn.Module):
     """DINOv2's tokens on the finer cells of a map of ``channels``, with a correction that starts at zero.
 
     The transformer is no part of ``state_dict``: ``build_net`` fills it with its released weights.
+    ``digest`` names other weights, if the correction was trained with such.
     """
 
-    def __init__(self, body: DinoBody, channels: int, hidden_channels: int) -> None:
+    digest: str | None = None  # a module that version 0.3 pickled has none
+
+    def __init__(
+        self, body: DinoBody, channels: int, hidden_channels: int, digest: str | None = None
+    ) -> None:
         super().__init__()
+        self.digest = digest
         self.normalise = ImageNetNormalise()
         self.body = body
         self.from_tokens = nn.Conv2d(body.channels, hidden_channels, 1)
@@ -44,7 +50,9 @@ class DinoJoin(nn.Module):
 
     def weight_target(self) -> WeightTarget:
         """The transformer, in exactly the variant that the connection is trained with."""
-        return replace(self.body.weight_target(), other_names=published_names(self.body.model_name))
+        name = self.body.model_name
+        digest = self.digest or DIGESTS.get(name)
+        return replace(self.body.weight_target(), other_names=published_names(name), digest=digest)
 
     def _load_from_state_dict(self, state: dict[str, Tensor], prefix: str, *others: Any) -> None:
         state.update(self.body.vit.state_dict(prefix=prefix + VIT))  # so that it does not count as missing

@@ -22,6 +22,8 @@ OFFICIAL = MappingProxyType(
         for registers in ("", "_reg4")
     }
 )
+# Of the released weights, as ``checkpoint.pretrained.digest_of`` computes them.
+DIGESTS = MappingProxyType({"vit_small_patch14_dinov2": "542d4cbf6eaac459"})
 # From the names of Hugging Face's `transformers` to those of the DINOv2 repository, applied in this order.
 RENAMED = (
     (r"^embeddings\.position_embeddings$", "pos_embed"),
