@@ -176,8 +176,8 @@ def check_kernel(kernel: str, device: str | None = None, dtype: torch.dtype | No
         raise ValueError(f"attention kernel {kernel!r} is unknown; choose from {', '.join(KERNELS)}")
     if kernel == PACKAGE and flash_attn_func is None:
         raise ValueError(
-            "attention kernel 'flash_attn' needs the package flash-attn (pip install flash-attn, on a "
-            "machine with CUDA); 'flash' is torch's own kernel of the same algorithm"
+            "attention kernel 'flash_attn' needs the package flash-attn (requirements_a100.txt says how to "
+            "build it); 'flash' is torch's own kernel of the same algorithm"
         )
     if device == "cpu" and kernel not in CPU_KERNELS:
         raise ValueError(
