@@ -23,11 +23,15 @@ UNCOMPUTED = {"_parse_to", "device", "_has_compatible_shallow_copy_type"}
 
 
 class StandInGpu(TorchFunctionMode):
-    """Inside it, tensors can be made on ``GPU`` and moved there. ``stalls`` lists the copies and waits."""
+    """Inside it, tensors can be made on ``GPU`` and moved there. ``stalls`` lists the copies and waits.
+
+    ``num_operators`` counts the calls that make a tensor there, views aside.
+    """
 
     def __init__(self):
         super().__init__()
         self.stalls = []
+        self.num_operators = 0
 
     def __torch_function__(self, function, types, args=(), kwargs=None):
         kwargs = kwargs or {}
@@ -49,6 +53,7 @@ class StandInGpu(TorchFunctionMode):
         if is_on_gpu and name in FROM_DATA:
             self.note(name)
         result = function(*args, **kwargs)
+        self.num_operators += is_on_gpu and is_new(result, tensors)
         return marked(result) if is_on_gpu and name != "copy_" else result
 
     def move(self, tensor, *args, copy=False, **kwargs):
@@ -107,6 +112,13 @@ def is_read_by_host(index):
     if isinstance(index, Tensor):
         return is_marked(index) and (index.dtype == torch.bool or not index.ndim)
     return isinstance(index, list)
+
+
+def is_new(result, tensors):
+    """Whether a result has memory of its own."""
+    given = {x.untyped_storage().data_ptr() for x in tensors}
+    made = (x for x in tree_leaves(result) if isinstance(x, Tensor))
+    return any(x.untyped_storage().data_ptr() not in given for x in made)
 
 
 def is_marked(tensor):
