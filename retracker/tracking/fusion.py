@@ -5,6 +5,7 @@
 2. Support: runs that agree on a place add their trust.
 3. Path: the best supported run of each frame, with a price for changing to a run that is elsewhere (Viterbi).
 4. Blend: the runs around the path are averaged, those of nearer keyframes with more weight.
+5. Doubt: where the path has to jump between two keyframes, they contradict each other, and confidence is low.
 
 The numbers were chosen on rendered clips (``retracker.data.arena``).
 """
@@ -34,6 +35,7 @@ HIDDEN_WEIGHT = 0.2  # of a run's support, where it hides its point
 AGE_EXPONENT = 0.1  # support falls with this power of the time since a run's keyframe
 SWITCH_COST = 2.0  # of changing to a run that is elsewhere, in negative log support
 REFUTED = 0.3  # a run is hidden where the keyframes that follow leave it less than this share of its trust
+DOUBTFUL = 0.5  # the confidence of what is not confirmed, at most: about half of that is right all the same
 ROUNDS = 3  # in which points that lose a place to another look for a different path
 TINY = 1e-6  # keeps logarithms and weights finite
 
@@ -188,13 +190,36 @@ def blend(runs: Judged, path: Int[Tensor, "T N"], radius: float) -> tuple[Tracks
     at_keyframe = at_lane(runs.age, path) == 0
 
     visible = (agrees & runs.visible).any(-1)
+    most = torch.where(contradicted(runs, path, visible, radius), DOUBTFUL, 1.0)
     tracks = Tracks(
         tracks=torch.where(at_keyframe[..., None], chosen, chosen + shift),
         visible=visible,
-        confidence=(agrees * runs.confidence).amax(-1),
+        confidence=(agrees * runs.confidence).amax(-1).minimum(most),
         reason=at_lane(runs.reason, path).masked_fill(visible, Reason.VISIBLE),
     )
     return tracks, (agrees * runs.trust).amax(-1)
+
+
+def contradicted(
+    runs: Judged, path: Int[Tensor, "T N"], visible: Bool[Tensor, "T N"], radius: float
+) -> Bool[Tensor, "T N"]:
+    """The frames between two keyframes, if the path changes there, in full view, to a run that is elsewhere.
+
+    Nothing tells in which frame the jump belongs, so all of them are in doubt.
+    """
+    steps = at_lane(runs.tracks, path).diff(dim=0).norm(dim=-1)
+    jumps = visible[:-1] & visible[1:] & (steps > 2 * radius)
+    left, joined = path[:-1], path[1:]
+    for frames in (slice(None, -1), slice(1, None)):  # runs begin and end, so they may meet in only one
+        places, trust = runs.tracks[frames], runs.trust[frames]
+        is_near = (at_lane(places, left) - at_lane(places, joined)).norm(dim=-1) < 2 * radius
+        jumps &= ~(is_near & (at_lane(trust, left) > 0) & (at_lane(trust, joined) > 0))
+
+    at_keyframe = ((runs.age == 0) & (runs.trust > 0)).any(-1)
+    interval = at_keyframe.cumsum(0)
+    num_jumps = torch.zeros(len(path) + 1, path.shape[1]).scatter_add(0, interval[:-1], jumps.float())
+    is_between = ~at_keyframe & (interval > 0) & (interval < interval[-1])
+    return is_between & (num_jumps.gather(0, interval) > 0)
 
 
 def displaced_points(

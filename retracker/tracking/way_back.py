@@ -21,14 +21,13 @@ from torch import Tensor
 from retracker.geometry.coords import inside
 from retracker.media.resizing import Size
 from retracker.media.sources import Frame
-from retracker.tracking.fusion import CLICK_PX, SAME_PLACE
+from retracker.tracking.fusion import CLICK_PX, DOUBTFUL, SAME_PLACE
 from retracker.tracking.online import OnlineTracker
 from retracker.types import Tracks
 
 SPACING = 6  # frames that share a station
 REACH = 6  # earlier stations that a probe visits; about so many probes of a point are tracked at once
 QUORUM = 2 / 3  # where legs meet, about half of the probes follow each of them
-DOUBTFUL = 0.5  # the confidence of what is not confirmed, at most: about half of that is right all the same
 PROBES_AT_ONCE = 2048
 
 AnyTracks = TypeVar("AnyTracks", bound=Tracks)

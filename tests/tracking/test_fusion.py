@@ -87,3 +87,14 @@ def test_a_point_that_gives_way_follows_another_of_its_runs():
     other = runs((0, 0, LINE + ASIDE))
     assert torch.allclose(fused(unsure, other).tracks[-1, 0], drifts[-1])
     assert torch.allclose(fused(unsure, other, min_distance=4.0).tracks[-1, 0], LINE[-1])
+
+
+def test_between_keyframes_on_two_things_the_track_is_not_confident():
+    result = fused(between_two_keyframes(LINE, LINE + ASIDE))
+    assert result.confidence[:, 0].tolist() == [1.0] + [0.5] * (T - 2) + [1.0]
+
+
+def test_runs_that_relieve_each_other_without_a_jump_stay_confident():
+    result = fused(between_two_keyframes(aside(slice(12, None)), aside(slice(12))))
+    assert torch.allclose(result.tracks[:, 0], LINE)
+    assert result.confidence.min() > 0.8

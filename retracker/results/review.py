@@ -1,0 +1,295 @@
+"""Which parts of a result someone should look at: its doubtful stretches, and contradicting keyframes.
+
+A stretch begins where a point is hidden, unsure, or on top of a more confident point. A point that has passed
+to a look-alike is soon fairly confident again, so the stretch lasts until it is steadily sure, or given anew.
+"""
+
+import csv
+from dataclasses import dataclass
+from enum import StrEnum
+from math import sqrt
+from os import PathLike
+from pathlib import Path
+
+import numpy as np
+import torch
+from jaxtyping import Bool, Float, Int
+from torch import Tensor
+
+from retracker.media.files import replacing
+from retracker.media.text_tables import escape_formula
+from retracker.media.track_files import frame_numbers
+from retracker.types import Reason, VideoTracks
+
+UNSURE = 0.6  # confidence: below it, a stretch begins
+SURE, SURE_FRAMES = 0.8, 5  # so confident in so many frames in a row, and a stretch has ended
+UNCONFIRMED = 0.5  # the confidence that the check and contradicting keyframes leave
+APART = 5 / 256  # of the square root of a frame's area; within half of it, two points are on one thing
+CLICK_PX = 2.0  # in small videos, at least the precision of a click
+NEIGHBOURS = 6  # that a point is compared with, so that time stays linear in a crowd
+JUMP = 2.0  # a jump is so many times as long as the step before or after it
+COLUMNS = ("rank", "id", "name", "first", "last", "why", "best_frame", "expected_errors")
+
+
+class Why(StrEnum):
+    """The main cause of a doubtful stretch."""
+
+    CONTRADICTION = "keyframes contradict each other"
+    HIDDEN = "hidden or lost"
+    OVERLAP = "on another point"
+    UNCONFIRMED = "does not track back"
+    UNSURE = "low confidence"
+
+
+@dataclass(frozen=True)
+class DoubtfulStretch:
+    """Frames in which a point may be wrong. They are numbered as in the video, as ``correct`` takes them.
+
+    Attributes:
+        point: The point's column in ``tracks``.
+        first: The first frame.
+        last: The last frame.
+        why: The main cause, a text.
+        best_frame: Where a correction is likely to mend most: half of the expected errors lie on either side.
+        expected_errors: The number of frames in which the point is missing or wrong, by its confidence.
+    """
+
+    point: int
+    first: int
+    last: int
+    why: Why
+    best_frame: int
+    expected_errors: float
+
+
+@dataclass(frozen=True)
+class Contradiction:
+    """Two successive keyframes of a point that lie on different things. As text, it is a sentence for users.
+
+    Attributes:
+        point: The point's column in ``tracks``.
+        label: Its name, or else its id.
+        first: The video's frame of the earlier keyframe.
+        last: That of the later one.
+    """
+
+    point: int
+    label: str
+    first: int
+    last: int
+
+    def __str__(self) -> str:
+        return (
+            f"point {self.label}: the keyframes in frames {self.first} and {self.last} contradict each "
+            "other; if both are right, add one between them"
+        )
+
+
+def doubtful_stretches(result: VideoTracks) -> list[DoubtfulStretch]:
+    """The stretches in which points may be wrong, those with the most expected errors first.
+
+    Frames in which a point was not tracked, or has left the image, are in none. After ``check``, the list
+    also has what does not track back.
+    """
+    is_doubtful, causes = _doubts(result)
+    point, row = is_doubtful.T.nonzero()
+    if not len(row):
+        return []
+    starts = np.flatnonzero((np.diff(row, prepend=-2) != 1) | (np.diff(point, prepend=-1) != 0))
+    ends = np.append(starts[1:], len(row)) - 1
+    counts = [np.add.reduceat(cause[row, point], starts, dtype=int) for cause in causes.values()]
+    whys = list(causes)
+
+    risk = 1 - result.confidence.numpy()[row, point].astype(float)
+    is_missed = causes[Why.HIDDEN][row, point] | causes[Why.OVERLAP][row, point]
+    risk = np.where(is_missed, risk.clip(min=1 - UNCONFIRMED), risk)
+    errors = np.add.reduceat(risk, starts)
+    so_far = risk.cumsum()
+    middles = so_far.searchsorted(so_far[ends] - errors / 2).clip(starts, ends)
+
+    frames = np.asarray(frame_numbers(result))[row]
+    table = [point[starts], frames[starts], frames[ends], np.argmax(counts, axis=0), frames[middles], errors]
+    order = np.argsort(-errors, kind="stable")
+    return [
+        DoubtfulStretch(column, first, last, whys[cause], best, expected)
+        for column, first, last, cause, best, expected in zip(
+            *(values[order].tolist() for values in table), strict=True
+        )
+    ]
+
+
+def doubtful_mask(result: VideoTracks) -> Bool[Tensor, "T N"]:
+    """The positions that lie in ``doubtful_stretches``."""
+    is_doubtful, _ = _doubts(result)
+    return torch.from_numpy(is_doubtful)
+
+
+def contradicting_keyframes(result: VideoTracks) -> list[Contradiction]:
+    """The successive keyframes between which a track has to jump, as when left and right were mixed up."""
+    if not result.visible.numel():
+        return []
+    given = _given(result)
+    is_disputed = _disputed(result, given)
+    points, before = (given[:-1] & is_disputed[1:]).T.nonzero()
+    _, after = (is_disputed[:-1] & given[1:]).T.nonzero()
+    frames, labels = frame_numbers(result), result.labels
+    return [
+        Contradiction(point, labels[point], frames[first], frames[last + 1])
+        for point, first, last in zip(points.tolist(), before.tolist(), after.tolist(), strict=True)
+    ]
+
+
+def write_stretches(path: str | PathLike, result: VideoTracks) -> None:
+    """A .csv with a row for each doubtful stretch, in their order."""
+    num_points = result.tracks.shape[1]
+    ids = range(num_points) if result.ids is None else result.ids.tolist()
+    names = [escape_formula(name) for name in result.names or [""] * num_points]
+    # Excel recognises UTF-8 only by a byte order mark.
+    encoding = "utf-8" if "".join(names).isascii() else "utf-8-sig"
+    with replacing(Path(path)) as partial, partial.open("w", newline="", encoding=encoding) as file:
+        writer = csv.writer(file)
+        writer.writerow(COLUMNS)
+        for rank, stretch in enumerate(doubtful_stretches(result), 1):
+            where = ids[stretch.point], names[stretch.point], stretch.first, stretch.last
+            writer.writerow((rank, *where, stretch.why, stretch.best_frame, f"{stretch.expected_errors:.1f}"))
+
+
+def _doubts(result: VideoTracks) -> tuple[Bool[np.ndarray, "T N"], dict[Why, Bool[np.ndarray, "T N"]]]:
+    """The doubtful positions, and those of each cause; a position has the first cause that applies."""
+    visible, confidence = result.visible.numpy(), result.confidence.numpy()
+    if not visible.size:
+        return visible.copy(), {}
+    given = _given(result)
+    is_exempt = given | (~visible & ((confidence == 0) | _outside(result)))
+    signs = {
+        Why.CONTRADICTION: _disputed(result, given),
+        Why.HIDDEN: ~visible,
+        Why.OVERLAP: _overlapped(result, given),
+        Why.UNCONFIRMED: confidence == UNCONFIRMED,
+        Why.UNSURE: confidence < UNSURE,
+    }
+    causes = {}
+    begins = np.zeros_like(given)
+    for why, sign in signs.items():
+        causes[why] = sign & ~is_exempt & ~begins
+        begins |= causes[why]
+
+    # Doubt lingers in the direction of tracking: backward before a point's first keyframe.
+    is_sure = (confidence >= SURE) & ~begins
+    is_doubtful = _lingering(begins, is_sure, is_exempt)
+    is_early = given.any(0) & ~np.logical_or.accumulate(given)
+    if (is_early & begins).any():
+        backward = _lingering(begins[::-1], is_sure[::-1], is_exempt[::-1])[::-1]
+        is_doubtful = np.where(is_early, backward, is_doubtful)
+    return is_doubtful, causes
+
+
+def _lingering(
+    begins: Bool[np.ndarray, "T N"], is_sure: Bool[np.ndarray, "T N"], is_exempt: Bool[np.ndarray, "T N"]
+) -> Bool[np.ndarray, "T N"]:
+    """From each beginning on, up to a position that is exempt or stays sure."""
+    stays_sure = is_sure.copy()
+    for ahead in range(1, SURE_FRAMES):
+        stays_sure[:-ahead] &= is_sure[ahead:]
+    return _latest(begins) > _latest(stays_sure | is_exempt)
+
+
+def _latest(happens: Bool[np.ndarray, "T N"]) -> Int[np.ndarray, "T N"]:
+    """The last row so far in which it has happened; -1 for none."""
+    rows = np.arange(len(happens), dtype=np.int32)[:, None]
+    return np.maximum.accumulate(np.where(happens, rows, np.int32(-1)))
+
+
+def _given(result: VideoTracks) -> Bool[np.ndarray, "T N"]:
+    """Marks the keyframes. A table of tracks does not list them: there they have a confidence of 1."""
+    if result.keyframes is not None:
+        point, frame = result.keyframes[:, :2].long().numpy().T
+    elif result.queries is not None:
+        point, frame = np.arange(len(result.queries)), result.queries[:, 0].long().numpy()
+    else:
+        return (result.visible & (result.confidence == 1)).numpy()
+    frames = np.asarray(frame_numbers(result))
+    row = frames.searchsorted(frame).clip(max=len(frames) - 1)
+    is_tracked = frames[row] == frame
+    given = np.zeros(result.visible.shape, bool)
+    given[row[is_tracked], point[is_tracked]] = True
+    return given
+
+
+def _outside(result: VideoTracks) -> Bool[np.ndarray, "T N"]:
+    """Where a point has left the image, as far as the result tells."""
+    if result.reason is not None:
+        return (result.reason == Reason.OUTSIDE).numpy()
+    height, width = result.size or (np.inf, np.inf)
+    x, y = np.moveaxis(result.tracks.numpy(), -1, 0)
+    return (x < 0) | (y < 0) | (x > width) | (y > height)
+
+
+def _apart_px(result: VideoTracks) -> float:
+    """Where the video's size is not known, it is taken to reach as far as the visible positions."""
+    size = result.size or result.tracks.numpy()[result.visible.numpy()].max(0, initial=0).tolist()
+    return max(CLICK_PX, APART * sqrt(size[0] * size[1]))
+
+
+def _disputed(result: VideoTracks, given: Bool[np.ndarray, "T N"]) -> Bool[np.ndarray, "T N"]:
+    """The frames between two keyframes, if none of them is confirmed and the visible track jumps there."""
+    is_disputed = np.zeros_like(given)
+    apart = _apart_px(result)
+    for point in np.flatnonzero(given.sum(0) > 1):
+        visible = result.visible[:, point].numpy()
+        steps = _lengths(np.diff(result.tracks[:, point].numpy(), axis=0))
+        around = np.pad(steps, 1, constant_values=np.inf)
+        jumps = visible[:-1] & visible[1:] & (steps > apart + JUMP * np.minimum(around[:-2], around[2:]))
+
+        is_between = ~given[:, point]
+        interval = given[:, point].cumsum()
+        has_jump = np.bincount(interval[:-1], jumps, minlength=interval[-1] + 1) > 0
+        is_confirmed = is_between & (result.confidence[:, point].numpy() > UNCONFIRMED)
+        contradicts = has_jump & (np.bincount(interval, is_confirmed) == 0)
+        contradicts[[0, -1]] = False  # before the first keyframe, and after the last
+        is_disputed[:, point] = is_between & contradicts[interval]
+    return is_disputed
+
+
+def _overlapped(result: VideoTracks, given: Bool[np.ndarray, "T N"]) -> Bool[np.ndarray, "T N"]:
+    """Where a point lies on one that is at least as confident, although the two were given apart."""
+    xy, visible, confidence = result.tracks.numpy(), result.visible.numpy(), result.confidence.numpy()
+    apart = _apart_px(result)
+    born = np.where(given.any(0), given.argmax(0), visible.argmax(0))
+    row, one, other = _close_pairs(xy, visible, apart / 2)
+    both_born = np.maximum(born[one], born[other])
+    were_apart = _lengths(xy[both_born, one] - xy[both_born, other]) > apart
+
+    overlapped = np.zeros_like(visible)
+    for point, rival in ((one, other), (other, one)):
+        loses = were_apart & (confidence[row, point] <= confidence[row, rival])
+        overlapped[row[loses], point[loses]] = True
+    return overlapped
+
+
+def _close_pairs(
+    xy: Float[np.ndarray, "T N 2"], visible: Bool[np.ndarray, "T N"], distance: float
+) -> Int[np.ndarray, "3 P"]:
+    """The row and the two columns of visible points within a distance; a pair may be listed twice.
+
+    Points are sorted by x within horizontal bands. Two sets of bands overlap by half, so one holds each pair.
+    """
+    x, y = np.where(visible, np.moveaxis(xy, -1, 0), np.nan)
+    band_length = 2 * (float(np.nanmax(np.abs(x), initial=0)) + distance)
+    pairs = [np.zeros((3, 0), int)]
+    for shift in (0, distance):
+        place = np.floor((y + shift) / (2 * distance)).astype(float) * band_length + x
+        order = place.argsort(axis=1)
+        place = np.take_along_axis(place, order, axis=1)
+        for offset in range(1, NEIGHBOURS + 1):
+            row, rank = (place[:, offset:] - place[:, :-offset] < distance).nonzero()
+            if not len(row):
+                break
+            one, other = order[row, rank], order[row, rank + offset]
+            is_close = _lengths(xy[row, one] - xy[row, other]) < distance
+            pairs.append(np.stack([row, one, other])[:, is_close])
+    return np.hstack(pairs)
+
+
+def _lengths(offsets: Float[np.ndarray, "P 2"]) -> Float[np.ndarray, " P"]:
+    return np.hypot(offsets[:, 0], offsets[:, 1])
