@@ -4,6 +4,7 @@ import ctypes
 import errno
 import importlib
 import io
+import math
 import os
 import shutil
 import signal
@@ -27,6 +28,10 @@ IN_USE = (5, 32)  # Windows' errors for a file that is open elsewhere: access de
 PAUSES_S = (0.01, 0.05, 0.2, 0.5, 1.0)  # virus scanners and indexers hold a new file for a moment
 LOCKED_BYTE = 2**30  # far behind the content: on Windows nobody else can read a locked byte
 LOCK_POLL_S = 0.01
+# Where Linux states the CPU quota of a container or a job, and its period; in versions 2 and 1 of cgroups.
+CGROUPS = Path("/sys/fs/cgroup")
+OWN_CGROUPS = Path("/proc/self/cgroup")
+QUOTA_FILES = {"": ["cpu.max"], "cpu": ["cpu.cfs_quota_us", "cpu.cfs_period_us"]}
 
 
 def _module_if_any(name: str) -> Any:
@@ -65,6 +70,26 @@ def die_with_parent(number: signal.Signals | None = None) -> None:
 def num_cores() -> int:
     """The number of cores that this process may use."""
     return len(os.sched_getaffinity(0)) if hasattr(os, "sched_getaffinity") else os.cpu_count() or 1
+
+
+def num_granted_cores() -> int:
+    """As ``num_cores``, but no more than the CPU quota of a container or a job keeps busy."""
+    cores: float = num_cores()
+    for line in OWN_CGROUPS.read_text(encoding="utf-8").splitlines() if OWN_CGROUPS.exists() else []:
+        _, controllers, own = line.split(":", 2)
+        for controller in QUOTA_FILES.keys() & controllers.split(","):
+            for group in (Path(own), *Path(own).parents):
+                cores = min(cores, _quota(CGROUPS / controller / group.relative_to("/"), controller))
+    return max(1, round(cores))
+
+
+def _quota(folder: Path, controller: str) -> float:
+    """The cores that a cgroup may use."""
+    with suppress(OSError, ValueError):  # no such group, or "max" for no limit
+        words = b" ".join((folder / name).read_bytes() for name in QUOTA_FILES[controller]).split()
+        quota, period = map(int, words)
+        return quota / period if quota > 0 else math.inf
+    return math.inf
 
 
 def peak_memory() -> int:

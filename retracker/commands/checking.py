@@ -1,7 +1,7 @@
 """``retracker track --check``: track back, and say which points do not return."""
 
 from argparse import Namespace
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from itertools import takewhile
 
 from jaxtyping import Bool
@@ -10,6 +10,7 @@ from torch import Tensor, nn
 from retracker.commands import points, shell
 from retracker.media.sources import Frame, FrameSource, Window
 from retracker.results import TrackResult
+from retracker.tracking.journal import NO_FRAME, Journal
 from retracker.tracking.video import read_span, way_back_of
 from retracker.tracking.way_back import DOUBTFUL, with_doubt
 
@@ -17,18 +18,31 @@ MAX_NAMED = 8  # points
 
 
 def run(
-    args: Namespace, model: nn.Module, source: FrameSource, result: TrackResult, stop: Callable[[], bool]
+    args: Namespace,
+    model: nn.Module,
+    source: FrameSource,
+    result: TrackResult,
+    stop: shell.Stop,
+    journal: Journal,
 ) -> TrackResult:
     """The checked result; as it was, if the check is interrupted."""
     way_back = way_back_of(result, source, args.points_per_chunk)
-    with points.precision(args, model), shell.progress_bar("checking", way_back.steps, "frames") as progress:
+    tracker = points.online_tracker(args, model)
+    tracker.record(journal, "checking")
+    bar = shell.progress_bar(
+        f"checking {source.where}", way_back.steps, "frames", earlier=tracker.num_recorded
+    )
+    with points.precision(args, model), bar as progress:
 
         def read(span: range) -> Iterator[tuple[int, Frame]]:
-            for numbered in takewhile(lambda _: not stop(), read_span(source, span)):
+            recorded = span[: tracker.num_recorded]
+            yield from ((t, NO_FRAME) for t in recorded)
+            for numbered in takewhile(lambda _: not stop(), read_span(source, span[len(recorded) :])):
                 yield numbered
                 progress()
+                journal.save_if_due()
 
-        confirmed = way_back.confirmed(points.online_tracker(args, model), read)
+        confirmed = way_back.confirmed(tracker, read)
     if confirmed is None:
         shell.say("--check was interrupted; the tracks are kept unchecked")
         return result

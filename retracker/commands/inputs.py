@@ -1,15 +1,16 @@
 """The videos that the words of a command line name: files, folders, patterns, frames and cameras."""
 
+import glob
 import os
 from collections import defaultdict
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from pathlib import Path
 from typing import NamedTuple
 
 from retracker.commands.shell import say
 from retracker.media.folders import files_matching, is_picture, is_result, is_video, pictures_in, videos_in
 from retracker.media.image import TiffPages, count_pages, is_tiff
-from retracker.media.series import find_series, pattern_of
+from retracker.media.series import find_series, natural_order, pattern_of
 from retracker.media.sources import FrameSource, ImageFiles, Retimed, Window, open_frames
 
 
@@ -58,14 +59,21 @@ def _expand(word: str) -> list[str]:
         return [word]
     path = Path(word)
     if not path.exists():
-        return [str(file) for file in files_matching(word) if is_picture(file) or is_video(file)] or [word]
-    videos = videos_in(path) if path.is_dir() else []
+        files = _with_broken_links(files_matching(word), map(Path, glob.glob(word)))
+        return [str(file) for file in files if is_picture(file) or is_video(file)] or [word]
+    videos = _with_broken_links(videos_in(path), path.iterdir()) if path.is_dir() else []
     if not videos:
         return [word]
     has_frames = not all(map(is_result, pictures_in(path)))
     if has_frames and not all(map(is_result, videos)):
         raise ValueError(f"{word}: holds videos and pictures; name the videos, or a folder of frames alone")
     return [word] if has_frames else list(map(str, videos))
+
+
+def _with_broken_links(files: list[Path], entries: Iterable[Path]) -> list[Path]:
+    """A video on a drive that is not mounted is still one of the videos, which then fails by name."""
+    broken = [path for path in entries if is_video(path) and not path.exists() and path.name[0] != "."]
+    return sorted([*files, *broken], key=natural_order)
 
 
 def _is_still(name: str) -> bool | None:

@@ -18,6 +18,7 @@ from retracker.media.track_formats import TRACK_FORMATS
 
 MAX_FOLDERS = 3  # above a video, whose names may become part of its results'
 UNKNOWN = "?"  # the owner of a file that no run of ours has written
+HIDDEN = ".retracker"  # beside the results
 
 
 def output_names(videos: Sequence[str], out: Path) -> list[str]:
@@ -25,20 +26,20 @@ def output_names(videos: Sequence[str], out: Path) -> list[str]:
 
     That is the video's own, unless another video has it too, in this run or among the results in ``out``.
     """
-    places = [_place(video) for video in videos]
+    places = [place_of(video) for video in videos]
     choices = [possible_names(video) for video in videos]
     num_claims = Counter(folded(name) for names in choices for name in names)
     chosen: list[str] = []
     taken: set[str] = set()
     for place, names in zip(places, choices, strict=True):
-        owners = {name: _owner(out, name) for name in names}
+        owners = {name: owner_of(out, name) for name in names}
         rivals = {owner for owner in owners.values() if owner not in (None, UNKNOWN, place)}
         ambiguous = {name for rival in rivals if rival for name in possible_names(rival)}
         own = (name for name in names if owners[name] == place)
         unused = (name for name in names if owners[name] is None and name not in ambiguous)
         free = (name for name in unused if num_claims[folded(name)] == 1)
-        numbered = (name for name in _numbered(names[0]) if _owner(out, name) in (None, place))
-        chosen.append(next(name for name in chain(own, free, numbered) if folded(name) not in taken))
+        counted = (name for name in numbered(names[0]) if owner_of(out, name) in (None, place))
+        chosen.append(next(name for name in chain(own, free, counted) if folded(name) not in taken))
         taken.add(folded(chosen[-1]))
     return chosen
 
@@ -61,14 +62,20 @@ def possible_names(video: str) -> list[str]:
     return list(dict.fromkeys(name or "video" for name in names))
 
 
-def note_owner(out: Path, name: str, video: str, formats: Collection[str]) -> None:
-    """Note in a hidden file whose results have this name, unless an .npz says so."""
-    with suppress(OSError):  # the results matter more
-        if "npz" in formats:
-            _note_of(out, name).unlink(missing_ok=True)
-        else:
-            source = _place(video) if is_live(video) else seen_from(out, video)
-            write_text(_note_of(out, name), json.dumps(source))
+def other_names(video: str) -> list[str]:
+    """The names to try if the usual one is in use. The ending comes last: it seldom tells videos apart."""
+    first, *others = possible_names(video)
+    return [first, *others[1:], *others[:1]]
+
+
+def record_of(out: Path, name: str) -> Path:
+    """The file that says whose results have this name, and what they hold."""
+    return out / HIDDEN / f"{name}.json"
+
+
+def stored_name(out: Path, video: str) -> str:
+    """A video as a record names it."""
+    return place_of(video) if is_live(video) else seen_from(out, video)
 
 
 def unused_stem(
@@ -80,7 +87,7 @@ def unused_stem(
     def is_free(name: str) -> bool:
         return all(_inputs_of(out / f"{name}{ending}") in (None, places) for ending in endings)
 
-    names = chain([stem], _numbered(stem))
+    names = chain([stem], numbered(stem))
     return next(name for name in names if folded(name) not in taken and is_free(name))
 
 
@@ -96,38 +103,36 @@ def folded(name: str) -> str:
     return normalize("NFC", name).casefold()
 
 
-def _numbered(name: str) -> Iterator[str]:
+def numbered(name: str) -> Iterator[str]:
     return (f"{name}_{number}" for number in count(2))
 
 
-def _place(video: str) -> str:
+def place_of(video: str) -> str:
     """What is the same for all ways to name a video."""
     return source_name(video) if is_live(video) else os.path.realpath(video)
 
 
-def _owner(out: Path, name: str) -> str | None:
+def owner_of(out: Path, name: str) -> str | None:
     """The place of the video whose results have this name; None if there are none, or they do not say."""
     files = [out / f"{name}_tracks{kind.ending}" for kind in TRACK_FORMATS.values()]
     files = [file for file in files if os.path.isfile(file)]
     if not files:
         return None
-    with suppress(OSError, ValueError):
-        return _stored_place(out, str(json.loads(_note_of(out, name).read_bytes())))
+    with suppress(OSError, ValueError, LookupError, TypeError):
+        return _stored_place(out, str(json.loads(record_of(out, name).read_bytes())["source"]))
+    with suppress(OSError, ValueError):  # the note of releases up to 0.3.0
+        return _stored_place(out, str(json.loads((out / f".{name}_tracks.source").read_bytes())))
     with suppress(OSError, ValueError), open_npz(out / f"{name}_tracks.npz", "video") as stored:
         if "source" in stored:
             return _stored_place(out, str(stored["source"]))
         typed = str(stored["video"])  # relative to a working directory that is not known
-        return _place(typed) if is_live(typed) or os.path.exists(typed) else None
+        return place_of(typed) if is_live(typed) or os.path.exists(typed) else None
     is_foreign = [file.suffix for file in files] == [".mp4"] and not is_result(files[0])
     return UNKNOWN if is_foreign else None  # such as train_tracks.mp4
 
 
 def _stored_place(out: Path, source: str) -> str:
     return source if is_live(source) and not (out / source).exists() else os.path.realpath(out / source)
-
-
-def _note_of(out: Path, name: str) -> Path:
-    return out / f".{name}_tracks.source"
 
 
 def _inputs_of(result: Path) -> list[str] | None:

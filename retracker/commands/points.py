@@ -1,6 +1,5 @@
 """The points of ``retracker track``: which queries are keyframes of one point, and what tracking takes."""
 
-import sys
 from argparse import Namespace
 from contextlib import AbstractContextManager, nullcontext
 from pathlib import Path
@@ -15,10 +14,10 @@ from retracker.media.sources import FrameSource
 from retracker.media.track_formats import TRACK_FORMATS
 from retracker.results import read_tracks
 from retracker.tracking.clips import KeyframeTracker
+from retracker.tracking.journal import Journal, RecordedTracker
 from retracker.tracking.keyframes import Keyframes, group_by_name, keyframes_of
 from retracker.tracking.memory import format_bytes, free_memory
-from retracker.tracking.online import OnlineTracker
-from retracker.tracking.passes import Passes, plan_passes
+from retracker.tracking.passes import Passes, passes_of, plan_passes
 from retracker.tracking.queries import parse_queries
 
 DRAWING_BYTES = 10_000  # of one point with its trail
@@ -58,8 +57,8 @@ def join(
     return Keyframes(**vars(parsed), point=earlier[:, 0].long()), names
 
 
-def online_tracker(args: Namespace, model: nn.Module) -> OnlineTracker:
-    return OnlineTracker(
+def online_tracker(args: Namespace, model: nn.Module) -> RecordedTracker:
+    return RecordedTracker(
         model, **shell.pick(args, "image_size", "group_size", "subpixel", "max_size", "visible_threshold")
     )
 
@@ -70,13 +69,27 @@ def precision(args: Namespace, model: nn.Module) -> AbstractContextManager:
 
 
 def prepare(
-    args: Namespace, model: nn.Module, source: FrameSource, keyframes: Keyframes, names: Names
+    args: Namespace,
+    tracker: RecordedTracker,
+    source: FrameSource,
+    keyframes: Keyframes,
+    names: Names,
+    journal: Journal | None,
 ) -> tuple[KeyframeTracker, Passes]:
     """Plan the work, and say what it is if that is not obvious. Raises ValueError if it cannot fit."""
-    tracker = online_tracker(args, model)
     num_points = keyframes.num_points
-    options = {"backward": args.backward, "apart": args.min_distance is not None}
+    options = {
+        "backward": args.backward,
+        "apart": args.min_distance is not None,
+        "saved": journal is not None,
+    }
     passes = plan_passes(tracker, source, keyframes, args.points_per_chunk, **options)
+    if journal is not None:
+        # The free memory may have changed since the run began, but its passes must not.
+        chunk_size = journal.notes.setdefault("chunk_size", len(passes.chunks[0]))
+        if chunk_size != len(passes.chunks[0]):
+            passes = passes_of(keyframes, chunk_size, source.declared(), backward=args.backward)
+        tracker.record(journal, "tracking")
     is_drawn = "mp4" in shell.parse_formats(args.save, TRACK_FORMATS)
     drawing_bytes = num_points * DRAWING_BYTES
     if is_drawn and passes.summary and drawing_bytes > (free := free_memory()):
@@ -93,5 +106,4 @@ def prepare(
         shell.say(f"{len(keyframes.point)} queries are the keyframes of {what}")
     if passes.summary:
         shell.say(passes.summary + ("; drawing them takes further time" if is_drawn else ""))
-        sys.stdout.flush()  # into a pipe or a log, too, before the long wait
     return clip_tracker, passes

@@ -1,6 +1,7 @@
 """What all commands share: argument checks, model loading, progress bars and one-line errors."""
 
 import importlib.util
+import multiprocessing
 import os
 import re
 import shutil
@@ -10,21 +11,21 @@ import time
 import warnings
 from argparse import Namespace
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from datetime import timedelta
 from pathlib import Path
-from threading import Event
-from typing import Any
+from typing import Any, TextIO
 
 import torch
 from rich.console import Console
+from rich.markup import escape
 from rich.progress import BarColumn, MofNCompleteColumn, Progress
 from torch import nn
 
 from retracker.checkpoint import load
 from retracker.configuration import RunFailed
 from retracker.devices import best_device
-from retracker.host import FAILURE, MISTAKE, Outage
+from retracker.host import FAILURE, MISTAKE, STOPPED, Outage, signals
 from retracker.media.resizing import SHORTEST_PX
 from retracker.tracking.checks import check_tracker
 
@@ -46,6 +47,8 @@ MEMORY_KEYS = (
     ("image size", r"data\.(train\..+|transform\..+)\.size"),
 )
 
+Stop = Callable[[], int]  # 0 until the work is to end early; then the exit code for that
+
 
 def exit_code(program: str, action: Callable[[], int | None]) -> int:
     """Run a command, which may return an exit code; its warnings, errors and Ctrl-C become one line each."""
@@ -62,12 +65,12 @@ def exit_code(program: str, action: Callable[[], int | None]) -> int:
 def attempt(program: str, action: Callable[[], int | None], where: str = "") -> int:
     """Run a command, or one of its items; returns its exit code, which is 2 for a user's mistake.
 
-    ``where`` names the item if memory runs out: other errors do so themselves.
+    ``where`` names the item, for errors that do not do so themselves.
     """
     try:
         return action() or 0
     except (ValueError, OSError, RunFailed, Outage) as error:
-        complain(program, error)
+        complain(program, error if where.removesuffix(": ") in str(error) else f"{where}{error}")
         return MISTAKE if isinstance(error, ValueError | OSError) else FAILURE
     except (RuntimeError, MemoryError) as error:
         if not out_of_memory(error):
@@ -79,14 +82,20 @@ def attempt(program: str, action: Callable[[], int | None], where: str = "") -> 
 
 def complain(program: str, error: Exception | str) -> None:
     """Print an error in one line on stderr."""
-    sys.stderr.write(f"{program}: {' '.join(str(error).split())}\n")
+    _write(sys.stderr, f"{program}: {' '.join(str(error).split())}")
 
 
 def say(line: str) -> None:
     """Write one line for the user; what the terminal's encoding lacks, as in a file's name, is escaped."""
     encoding = sys.stdout.encoding or "utf-8"
     line = line.encode(encoding, "backslashreplace").decode(encoding)
-    sys.stdout.write(f"{line}\n")
+    _write(sys.stdout, line)
+
+
+def _write(stream: TextIO, line: str) -> None:
+    with suppress(OSError):  # a closed pipe or a full log must not cost the work
+        stream.write(f"{line}\n")
+        stream.flush()
 
 
 def pick(source: object, *names: str) -> dict[str, Any]:
@@ -176,18 +185,20 @@ def compile_model(net: nn.Module) -> None:
 
 @contextmanager
 def progress_bar(
-    title: str, total: int | None, unit: str = "items", waiting: str = ""
+    title: str, total: int | None, unit: str = "items", waiting: str = "", earlier: int = 0
 ) -> Iterator[Callable[[], None]]:
     """A bar on stderr with its speed and the time left, or a line now and then if that is no terminal.
 
-    Yields what to call after each step. ``waiting`` is shown until there is a speed.
+    Yields what to call after each step. ``waiting`` is shown until there is a speed. ``earlier`` steps
+    of the total are done already.
     """
     console = Console(stderr=True)
+    has_bar = console.is_terminal and multiprocessing.parent_process() is None  # jobs share their terminal
     columns = "{task.description}", BarColumn(), MofNCompleteColumn(), "{task.fields[speed]}"
     started = reported = time.monotonic()
     done = 0
-    with Progress(*columns, console=console, disable=not console.is_terminal, transient=True) as progress:
-        task = progress.add_task(title, total=total, speed=waiting)
+    with Progress(*columns, console=console, disable=not has_bar, transient=True) as progress:
+        task = progress.add_task(escape(title), total=total, completed=earlier, speed=waiting)
 
         def step() -> None:
             nonlocal started, reported, done
@@ -196,12 +207,13 @@ def progress_bar(
                 started = now
             else:
                 rate = (done - WARM_UP) / max(now - started, 1e-9)
-                left = f", {timedelta(seconds=round(max(0, total - done) / rate))} left" if total else ""
+                seconds = max(0, (total or 0) - earlier - done) / rate
+                left = f", {timedelta(seconds=round(seconds))} left" if total else ""
                 speed = f"{rate:.1f} {unit}/s{left}"
             progress.update(task, advance=1, speed=speed)
-            if not console.is_terminal and now - reported >= LINE_EVERY:
-                count = f"{done} {unit}" + ("" if total is None else f" of {total}")
-                sys.stderr.write(f"{title}: {count}{speed and ', '}{speed}\n")
+            if not has_bar and now - reported >= LINE_EVERY:
+                count = f"{earlier + done} {unit}" + ("" if total is None else f" of {total}")
+                _write(sys.stderr, f"{title}: {count}{speed and ', '}{speed}")
                 reported = now
 
         yield step
@@ -216,19 +228,42 @@ def with_progress(frames: Iterable, title: str, total: int | None) -> Iterator:
 
 
 @contextmanager
-def interruptible() -> Iterator[Callable[[], bool]]:
-    """Yield a function that returns True after the first Ctrl-C; the second raises KeyboardInterrupt."""
-    pressed = Event()
+def interruptible() -> Iterator[Stop]:
+    """Yield what tells of Ctrl-C, a scheduler's SIGTERM or a closed terminal, which then end nothing.
 
-    def on_first(*_: object) -> None:
+    A second Ctrl-C raises KeyboardInterrupt. A signal that is ignored, as under nohup, stays so.
+    """
+    code = 0
+
+    def on_ctrl_c(*_: object) -> None:
+        nonlocal code
         signal.signal(signal.SIGINT, signal.default_int_handler)
-        pressed.set()
+        code = code or INTERRUPTED
 
-    before = signal.signal(signal.SIGINT, on_first)
+    def on_ending(number: int, _: object) -> None:
+        nonlocal code
+        code = STOPPED
+        if number in signals("SIGHUP"):
+            _leave_closed_terminal()
+
+    before = {signal.SIGINT: signal.signal(signal.SIGINT, on_ctrl_c)}
+    for number in signals("SIGTERM", "SIGHUP", "SIGBREAK"):
+        if signal.getsignal(number) != signal.SIG_IGN:
+            before[number] = signal.signal(number, on_ending)
     try:
-        yield pressed.is_set
+        yield lambda: code
     finally:
-        signal.signal(signal.SIGINT, before)
+        for number, handler in before.items():
+            signal.signal(number, handler)
+
+
+def _leave_closed_terminal() -> None:
+    """Writing to it fails, even of nothing, and a progress bar would raise that."""
+    for descriptor in (1, 2):
+        try:
+            os.write(descriptor, b"")
+        except OSError:
+            os.dup2(os.open(os.devnull, os.O_WRONLY), descriptor)
 
 
 def out_of_memory(error: BaseException) -> bool:

@@ -1,33 +1,37 @@
 """``retracker track``: track points through videos, cameras and streams."""
 
+import hashlib
+import json
 import shlex
 from argparse import Namespace
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import ExitStack, suppress
-from dataclasses import replace
-from functools import partial
+from dataclasses import dataclass, replace
+from functools import cached_property, partial
 from itertools import pairwise
 from pathlib import Path
 from statistics import median
 from tempfile import TemporaryDirectory
 from time import monotonic
+from typing import Any, NamedTuple
 
 import torch
-from av.error import FFmpegError
 from jaxtyping import Float
 from torch import Tensor, nn
 
-from retracker.commands import checking, measure, points, shell, tables
+from retracker.commands import checking, jobs, measure, points, shell, tables, writing
 from retracker.commands.arguments import DEFAULT_GRID, DEFAULT_SPACING
 from retracker.commands.inputs import Video, is_live, videos_named
-from retracker.commands.output_names import note_owner, output_names
-from retracker.commands.shell import say
+from retracker.commands.output_names import HIDDEN, folded, output_names, stored_name
+from retracker.commands.points import Names
+from retracker.commands.result_files import Contents, Request, ResultFiles, claim
+from retracker.commands.shell import Stop, say
 from retracker.configuration import quoted
 from retracker.cpu.accelerate import can_accelerate
-from retracker.host import MISTAKE
+from retracker.host import FAILURE, MISTAKE, STOPPED
 from retracker.media.camera import open_camera, source_name
+from retracker.media.files import fingerprint
 from retracker.media.image import read_mask
-from retracker.media.labels import MIN_CONFIDENCE
 from retracker.media.sources import (
     FrameSource,
     FrameStream,
@@ -35,50 +39,121 @@ from retracker.media.sources import (
     Window,
     open_frames,
 )
-from retracker.media.track_formats import TRACK_FORMATS, WITH_VIDEO, check_installed, only_confident
+from retracker.media.track_formats import TRACK_FORMATS, check_installed
 from retracker.media.video import UNKNOWN_FPS, VideoWriter
-from retracker.results import TrackResult
-from retracker.results.saving import save_tracks
+from retracker.results import TrackResult, read_tracks
 from retracker.stages.tracker import ReTracker, missing_stages
 from retracker.stages.visibility.cuts import CutFinder
 from retracker.tracking.checks import check_probability, check_tracker
+from retracker.tracking.journal import Journal
+from retracker.tracking.keyframes import Keyframes
 from retracker.tracking.live import FrameGrabber
 from retracker.tracking.memory import check_room
 from retracker.tracking.queries import Dense, Grid, Layout, Mask
+from retracker.tracking.snapshot import digest, digest_of_tensors
 from retracker.tracking.video import track_passes
-from retracker.types import VideoTracks
 
+PROGRAM = "retracker track"
 MAX_PRINTED = 8  # cuts; --scenes lists all
 COMPILING = "the first run compiles for a while"
-FAILURES = (ValueError, OSError, RuntimeError, MemoryError, FFmpegError)  # that must not cost the tracks
+# Options that change no track, or whose files count by their contents. Every other one makes another run.
+NOT_OF_THE_RUN = {"video", "queries", "mask", "ckpt", "out", "save", "min_confidence", *measure.OPTIONS}
+NOT_OF_THE_RUN |= {"jobs", "part", "device", "compile"}
 
-Stop = Callable[[], bool]  # whether Ctrl-C was pressed
+
+class Outcome(NamedTuple):
+    """What became of a video."""
+
+    state: str
+    contents: Contents | None = None
+    code: int = 0  # to exit with
 
 
 def run(args: Namespace) -> int:
     """Track each video; one that fails does not stop the others. Returns the exit code."""
     check_arguments(args)
-    videos = videos_named(args.video)
-    if args.scenes:
-        for video in videos:
-            print_scenes(video, chosen_window(args), args.fps)
+    window, videos = chosen_window(args), videos_named(args.video)
+    number, num_parts = args.part or (1, 1)
+    part = slice(number - 1, None, num_parts)
+    if not videos[part]:
+        say(f"part {number} of {num_parts} has none of the {len(videos)} videos")
         return 0
-    model = shell.load_model(args.ckpt, args.device)
-    if args.compile and args.precision == "fp32" and can_accelerate(check_tracker(model)):
-        shell.say("--compile: changes nothing for these weights on this CPU, whose loops are always compiled")
-    elif args.compile:
-        shell.compile_model(model)
-    names = output_names([video.where for video in videos], args.out)
-    codes = []
+    if args.scenes:
+        scans = {video: partial(print_scenes, video, window, args.fps) for video in videos[part]}
+        return exit_code([shell.attempt(PROGRAM, scan, title_of(video)) for video, scan in scans.items()])
+
+    names = output_names([video.where for video in videos], args.out)  # of all parts, so that they agree
+    batch = Batch(args, videos[part], names[part], frozenset(map(folded, names)))
     with shell.interruptible() as stop:
-        for video, name in zip(videos, names, strict=True):
-            action = partial(track_video, args, model, video, name, stop)
-            codes.append(shell.attempt("retracker track", action, f"{source_name(video.where)}: "))
-            if stop():
-                return shell.INTERRUPTED
+        outcomes = batch.track_all(stop)
+        codes = [outcome.code for outcome in outcomes.values()]
+        stopped = stop() or next((code for code in codes if code in (shell.INTERRUPTED, STOPPED)), 0)
+    if len(batch.videos) > 1:
+        print_overview(batch.videos, outcomes)
+    if stopped:
+        return STOPPED if stopped == STOPPED else shell.INTERRUPTED
     if 0 in codes:
-        print_missing_stages(check_tracker(model), args.ckpt)
+        print_missing_stages(check_tracker(batch.model), args.ckpt)
+    return exit_code(codes)
+
+
+def exit_code(codes: Sequence[int]) -> int:
     return MISTAKE if len(codes) > 1 and any(codes) else codes[0]
+
+
+def title_of(video: Video) -> str:
+    return f"{source_name(video.where)}: "
+
+
+@dataclass
+class Batch:
+    """The videos of a command, and the names that are planned for their results."""
+
+    args: Namespace
+    videos: list[Video]
+    names: list[str]
+    taken: frozenset[str]  # those names, folded, with the ones of other parts
+
+    @cached_property
+    def model(self) -> nn.Module:
+        args = self.args
+        model = shell.load_model(args.ckpt, args.device)
+        if args.compile and args.precision == "fp32" and can_accelerate(check_tracker(model)):
+            say("--compile: changes nothing for these weights on this CPU, whose loops are always compiled")
+        elif args.compile:
+            shell.compile_model(model)
+        return model
+
+    def track_all(self, stop: Stop) -> dict[int, Outcome]:
+        """The outcomes of the videos that were begun, by their numbers."""
+        device = next(self.model.parameters()).device
+        num_jobs = self.args.jobs or jobs.default_num_jobs(self.videos, chosen_window(self.args), device)
+        num_jobs = min(num_jobs, len(self.videos))
+        if num_jobs > 1:
+            say(f"{len(self.videos)} videos, {num_jobs} at a time")
+        outcomes = {}
+        for index, outcome in jobs.in_jobs(
+            self.track, self.names, num_jobs, stop, on_cpu=device.type == "cpu"
+        ):
+            if isinstance(outcome, ChildProcessError):
+                shell.complain(PROGRAM, f"{title_of(self.videos[index])}{outcome}")
+                outcome = Outcome("failed", code=FAILURE)
+            outcomes[index] = outcome
+        return outcomes
+
+    def track(self, index: int, stop: Stop) -> Outcome:
+        video, outcome = self.videos[index], Outcome("failed")
+
+        def action() -> None:
+            nonlocal outcome
+            outcome = track_video(self.args, self.model, video, self.names[index], stop, self.taken)
+
+        code = shell.attempt(PROGRAM, action, title_of(video))
+        return outcome._replace(code=stop() or code)
+
+    def __getstate__(self) -> dict[str, Any]:
+        """A process that is not forked loads the model itself."""
+        return {name: value for name, value in vars(self).items() if name != "model"}
 
 
 def check_arguments(args: Namespace) -> None:
@@ -114,80 +189,142 @@ def chosen_window(args: Namespace) -> Window:
     return Window(start=args.start, end=end, stride=args.stride)
 
 
-def track_video(args: Namespace, model: nn.Module, given: Video, name: str, stop: Stop) -> None:
-    """Track one video or stream, and write ``<name>_tracks`` in the chosen formats."""
+def track_video(
+    args: Namespace,
+    model: nn.Module,
+    given: Video,
+    name: str,
+    stop: Stop,
+    taken: frozenset[str] = frozenset(),
+) -> Outcome:
+    """Track one video or stream, as far as no earlier run has, and write ``<name>_tracks`` in its formats."""
     window, video = chosen_window(args), given.where
-    formats = shell.parse_formats(args.save, TRACK_FORMATS)
     with ExitStack() as stack:
         source = LiveSource(video, window, stack) if is_live(video) else given.open(window, args.fps)
-        video = source_name(video) if is_live(video) else video
-        result = run_tracker(args, model, source, name, stop)
-        num_frames, num_points = result.visible.shape
-        if stop():
-            say(f"interrupted after {num_frames} frames of {video}; what was done is kept")
-        if not num_frames:
-            return
-        share = result.visible.float().mean().item()
-        say(f"{num_points} points in {num_frames} frames of {video}, visible in {share:.0%}")
-        print_rate(args, source, result)
-        print_cuts(result, window)
-        result, failures = checked_on_request(args, model, source, result, stop)
-        if isinstance(source, LiveSource):
-            say(source.report())
-            source = open_frames(source.recording)
+        keyframes, names = points.join(args, *chosen_queries(args, source), source)
+        measure.check_angles(args, names, keyframes.num_points)
+        formats = shell.parse_formats(args.save, TRACK_FORMATS)
+        request = Request(
+            out=args.out,
+            video=source_name(video) if is_live(video) else video,
+            run=run_hash(args, model, source, keyframes, names) if source.repeatable else "",
+            formats={kind: writing.format_options(kind, args) for kind in formats},
+            inputs=[path for path in (args.queries, args.mask) if path is not None],
+        )
+        files = stack.enter_context(claim(request, name, taken, stop))
+        if files is None:
+            return Outcome("not begun")
+        if not files.missing():
+            say(f"skipped {video}, which is done: {files.path(formats[0])}")
+            return Outcome("done before", files.written[formats[0]].contents)
+        return finish_video(args, model, source, keyframes, names, files, stop)
 
-        note_owner(args.out, name, video, formats)
-        # Videos last: they are slow, and fail most often.
-        for kind in sorted(formats, key=WITH_VIDEO.__contains__):
-            path = args.out / f"{name}_tracks{TRACK_FORMATS[kind].ending}"
-            try:
-                write_format(path, kind, result, video, source, args)
-            except FAILURES as error:
-                failures.append(f"{path}: cannot be written ({reason_of(error)})")
+
+def run_hash(
+    args: Namespace, model: nn.Module, source: FrameSource, keyframes: Keyframes, names: Names
+) -> str:
+    """What tells this run from others: its video, queries, weights and options."""
+    given = {key: value for key, value in vars(args).items() if value is not None and value is not False}
+    options = {key: given[key] for key in given.keys() - NOT_OF_THE_RUN}
+    video = stored_name(args.out, source.where), fingerprint(source.files)
+    weights = digest(model), getattr(model, "config", None), check_tracker(model).tracking.to_dict()
+    facts = [video, digest_of_tensors(vars(keyframes)), names, weights, options]
+    return hashlib.sha256(json.dumps(facts, sort_keys=True, default=str).encode()).hexdigest()[:24]
+
+
+def finish_video(
+    args: Namespace,
+    model: nn.Module,
+    source: FrameSource,
+    keyframes: Keyframes,
+    names: Names,
+    files: ResultFiles,
+    stop: Stop,
+) -> Outcome:
+    """Do what is left of a run, and write its missing files. Raises ValueError if any of that fails."""
+    video, run = files.request.video, files.request.run
+    journal = Journal(args.out / HIDDEN / run) if run else None
+    failures: list[str] = []
+    if files.is_done("npz") and files.is_unchanged("npz"):
+        result, contents = read_tracks(files.path("npz")), files.written["npz"].contents
+    else:
+        result = run_tracker(args, model, source, keyframes, names, stop, journal)
+        print_result(args, source, result, stop)
+        if args.check and journal is not None and not stop():
+            result, failures = checked(args, model, source, result, stop, journal)
+        contents = contents_of(args, result, run, is_finished=not (stop() or failures))
+        # A check that failed may have left its tracker in the middle of a frame.
+        is_saved = journal is not None and not failures and bool(stop() or journal.exists) and journal.save()
+        if stop() and is_saved:
+            say(f"the same command goes on with {video} where it stopped")
+        if not contents.num_frames or (stop() and is_saved and files.worth_keeping(contents)):
+            return Outcome("stopped", contents)
+    if isinstance(source, LiveSource):
+        say(source.report())
+        source = open_frames(source.recording)
+
+    failures += writing.write_result(args, files, result, contents, source, stop)
     if failures:
         raise ValueError("; ".join(failures))
+    if journal is not None and not files.missing():
+        journal.remove()
+    return Outcome("tracked" if contents.is_finished else "stopped", contents)
 
 
-def checked_on_request(
-    args: Namespace, model: nn.Module, source: FrameSource, result: TrackResult, stop: Stop
+def checked(
+    args: Namespace, model: nn.Module, source: FrameSource, result: TrackResult, stop: Stop, journal: Journal
 ) -> tuple[TrackResult, list[str]]:
     """The result to save, and what went wrong."""
-    if not args.check:
-        return result, []
     try:
-        return checking.run(args, model, source, result, stop), []
-    except FAILURES as error:
-        return result, [f"--check failed, so the tracks are unchecked ({reason_of(error)})"]
+        return checking.run(args, model, source, result, stop, journal), []
+    except writing.FAILURES as error:
+        return result, [f"--check failed, so the tracks are unchecked ({writing.reason_of(error)})"]
 
 
-def reason_of(error: Exception) -> str:
-    return getattr(error, "strerror", None) or str(error) or "out of memory"
+def contents_of(args: Namespace, result: TrackResult, run: str, *, is_finished: bool) -> Contents:
+    num_frames, num_points = result.visible.shape
+    num_positions = max(1, num_frames * num_points)
+    is_doubtful = result.visible & (result.confidence < 0.9)
+    return Contents(
+        run=run,
+        is_finished=is_finished,
+        is_checked=args.check and is_finished,
+        start=args.start,
+        stride=args.stride,
+        num_frames=num_frames,
+        num_points=num_points,
+        visible=int(result.visible.sum()) / num_positions,
+        doubtful=int(is_doubtful.sum()) / num_positions,
+    )
 
 
-def write_format(
-    path: Path, kind: str, result: VideoTracks, video: str, source: FrameSource, args: Namespace
-) -> None:
-    """Write one file, with the options that concern its format."""
-    motion = measure.motion_for(kind, args, result, float(source.pixel_aspect))
-    remark = ""
-    if kind == "deeplabcut":
-        threshold = MIN_CONFIDENCE if args.min_confidence is None else args.min_confidence
-        result = only_confident(result, threshold)
-        share = result.tracks.isfinite().float().mean().item()
-        remark = f", with the {share:.0%} of positions that pass --min-confidence {threshold:g}"
-    save_tracks(path, kind, result, video, source, args.max_size, motion, shell.with_progress)
-    say(f"wrote {path}{remark}")
-
-
-def run_tracker(args: Namespace, model: nn.Module, source: FrameSource, name: str, stop: Stop) -> TrackResult:
+def run_tracker(
+    args: Namespace,
+    model: nn.Module,
+    source: FrameSource,
+    keyframes: Keyframes,
+    names: Names,
+    stop: Stop,
+    journal: Journal | None,
+) -> TrackResult:
     """Track the source's window; frames and queries of the result are numbered as in the whole video."""
-    queries, names = chosen_queries(args, source)
-    keyframes, names = points.join(args, queries, names, source)
-    measure.check_angles(args, names, keyframes.num_points)
     with points.precision(args, model):
-        tracker, passes = points.prepare(args, model, source, keyframes, names)
-        with shell.progress_bar(f"tracking {name}", passes.steps, "frames", COMPILING) as progress:
-            result = track_passes(tracker, source, passes, progress, stop)
+        tracker = points.online_tracker(args, model)
+        clip_tracker, passes = points.prepare(args, tracker, source, keyframes, names, journal)
+        if earlier := tracker.num_recorded:
+            say(f"going on with {source.where}, after the {earlier} frames that an earlier run has tracked")
+        with shell.progress_bar(
+            f"tracking {source.where}", passes.steps, "frames", COMPILING, earlier
+        ) as bar:
+
+            def progress() -> None:
+                bar()
+                if journal is not None:
+                    journal.save_if_due()
+
+            result = track_passes(clip_tracker, source, passes, progress, stop, journal)
+        if not stop():
+            tracker.reset()  # its points need not be saved again
     result = replace(result, names=names)
     window = source.window
     if window.start == 0 and window.stride == 1:
@@ -241,6 +378,34 @@ def _layout(args: Namespace, window: Window) -> Layout:
     if args.dense is not None:
         return Dense(args.dense, frame)
     return Grid(DEFAULT_GRID if args.grid is None else args.grid, frame)
+
+
+def print_overview(videos: Sequence[Video], outcomes: Mapping[int, Outcome]) -> None:
+    """A table with a line for each video. Its name comes last, so that no name disturbs the columns."""
+    line = "{:<11}  {:>9}  {:>7}  {:>7}  {:>8}  {}".format
+    say(line("", "frames", "points", "visible", "doubtful", "video"))
+    for index, video in enumerate(videos):
+        state, contents, _ = outcomes.get(index, Outcome("not begun"))
+        cells: list[object] = ["-"] * 4
+        if contents is not None:
+            cells = [
+                contents.num_frames,
+                contents.num_points,
+                f"{contents.visible:.1%}",
+                f"{contents.doubtful:.1%}",
+            ]
+        say(line(state, *cells, source_name(video.where)))
+
+
+def print_result(args: Namespace, source: FrameSource, result: TrackResult, stop: Stop) -> None:
+    num_frames, num_points = result.visible.shape
+    if stop():
+        say(f"interrupted after {num_frames} frames of {source.where}; what was done is kept")
+    if num_frames:
+        share = result.visible.float().mean().item()
+        say(f"{num_points} points in {num_frames} frames of {source.where}, visible in {share:.0%}")
+        print_rate(args, source, result)
+        print_cuts(result, source.window)
 
 
 def print_missing_stages(model: ReTracker, ckpt: str) -> None:

@@ -1,11 +1,13 @@
 """Atomic writes, and reading with errors that name the file."""
 
 import errno
+import glob
+import hashlib
 import os
 import zipfile
 import zlib
-from collections.abc import Iterator
-from contextlib import contextmanager
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Any
 
@@ -15,6 +17,7 @@ from retracker import host
 
 # What zipfile raises for damage, encryption or an unknown compression.
 BROKEN_ARCHIVE = (zipfile.BadZipFile, zlib.error, EOFError, NotImplementedError, RuntimeError)
+HASHED_BYTES = 2**26  # files that are larger together are known by their sizes and times
 
 
 @contextmanager
@@ -32,16 +35,68 @@ def archive_read() -> Iterator[None]:
 
 
 @contextmanager
-def replacing(path: str | Path) -> Iterator[Path]:
-    """Yield a temporary path that atomically replaces ``path`` unless the body raises; makes its folders."""
+def replacing(path: str | Path, *, durable: bool = False) -> Iterator[Path]:
+    """Yield a temporary path that atomically replaces ``path`` unless the body raises; makes its folders.
+
+    A ``durable`` file is on disk before it gets its name, so that a power cut leaves the old or the new one.
+    """
     path = Path(path)
     path.parent.mkdir(parents=True, exist_ok=True)
     partial = path.with_name(f".{path.stem}.{os.getpid()}.partial{path.suffix}")
     try:
         yield partial
+        if durable:
+            flush(partial)
         _replace_or_keep(partial, path)
+        if durable:
+            flush(path.parent)
     finally:
         host.remove(partial)
+
+
+def flush(path: Path) -> None:
+    """Wait until a file or a folder is on disk, where the file system offers that."""
+    try:
+        host.flush(path)
+    except OSError as error:
+        if error.errno in (errno.EIO, errno.ENOSPC, errno.EDQUOT):
+            raise
+
+
+def remove_partial_files(path: Path) -> None:
+    """Remove what killed processes left of ``replacing(path)``. No other process may be writing it."""
+    for partial in path.parent.glob(f".{glob.escape(path.stem)}.[0-9]*.partial{path.suffix}"):
+        host.remove(partial)
+
+
+@contextmanager
+def lock_file(path: Path) -> Iterator[None]:
+    """Be the only one inside with this path, also among machines. Raises BlockingIOError if another is."""
+    path.parent.mkdir(parents=True, exist_ok=True)
+    while True:
+        with path.open("ab") as file, host.locked(file.fileno(), wait=False):
+            try:
+                is_current = os.path.samestat(os.fstat(file.fileno()), path.stat())
+            except FileNotFoundError:
+                is_current = False
+            if not is_current:  # the last holder removed it after it was opened
+                continue
+            try:
+                yield
+                return
+            finally:
+                with suppress(OSError):
+                    path.unlink()
+
+
+def fingerprint(paths: Sequence[Path]) -> str:
+    """A hash that changes with these files: of their contents or, if large, of their sizes and times."""
+    statuses = [path.stat() for path in paths]
+    is_small = sum(status.st_size for status in statuses) <= HASHED_BYTES
+    sha256 = hashlib.sha256()
+    for path, status in zip(paths, statuses, strict=True):
+        sha256.update(path.read_bytes() if is_small else f"{status.st_size} {int(status.st_mtime)};".encode())
+    return sha256.hexdigest()
 
 
 def _replace_or_keep(finished: Path, path: Path) -> None:
@@ -94,7 +149,8 @@ def existing_file(path: str | Path) -> Path:
     """Raise FileNotFoundError for a missing file, and ValueError for a folder or an empty file."""
     path = Path(path)
     if not path.exists():
-        raise FileNotFoundError(f"{path}: no such file")
+        link = f"; it is a link to {os.readlink(path)}" if path.is_symlink() else ""
+        raise FileNotFoundError(f"{path}: no such file{link}")
     if path.is_dir():
         raise ValueError(f"{path}: is a folder, expected a file")
     if path.stat().st_size == 0:

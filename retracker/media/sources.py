@@ -86,6 +86,7 @@ class FrameSource(ABC):
     fps: float | None = None  # at which the source's frames were taken; None: unknown
     pixel_aspect: Fraction = SQUARE
     repeatable = True  # whether all frames can be read more than once
+    files: Sequence[Path] = ()  # that hold the frames
 
     @abstractmethod
     def timed(self) -> Iterator[TimedFrame]:
@@ -94,6 +95,10 @@ class FrameSource(ABC):
     @abstractmethod
     def read(self, indices: Sequence[int]) -> UInt8[Tensor, "T 3 H W"]:
         """The frames at these indices into the window."""
+
+    def timed_from(self, index: int) -> Iterator[TimedFrame | None]:  # noqa: ARG002 -- a video file is decoded
+        """As ``timed``, but the frames before ``index`` may be None, where that saves reading them."""
+        return self.timed()
 
     @property
     def playback_fps(self) -> float:
@@ -133,6 +138,7 @@ class VideoFile(FrameSource):
 
     def __init__(self, path: str | Path, window: Window = WHOLE) -> None:
         self.path, self.where, self.window = Path(path), str(path), window
+        self.files = [self.path]
         self._info = probe(path)
         self.fps, self.pixel_aspect = self._info.capture_fps, self._info.pixel_aspect
 
@@ -172,6 +178,9 @@ class FrameArray(FrameSource):
     def timed(self) -> Iterator[TimedFrame]:
         return map(self._timed_frame, range(self.declared()))
 
+    def timed_from(self, index: int) -> Iterator[TimedFrame | None]:
+        return (None if t < index else self._timed_frame(t) for t in range(self.declared()))
+
     def read(self, indices: Sequence[int]) -> UInt8[Tensor, "T 3 H W"]:
         return torch.stack([self._timed_frame(index)[1] for index in indices])
 
@@ -206,7 +215,7 @@ class ImageFiles(FrameArray):
     def __init__(self, where: str | Path, files: Sequence[Path], window: Window) -> None:
         if not files:
             raise ValueError(f"{where}: holds no picture and no video")
-        self._files = files
+        self.files = files
         self._times: list[float] | None = None
         self._is_stack = len(files) == 1 and (is_tiff(files[0]) or count_pages(files[0]) > 1)
         super().__init__(self._open_stack(files[0]) if self._is_stack else files, window)
@@ -215,7 +224,7 @@ class ImageFiles(FrameArray):
             self.fps = TiffPages(files[0], as_image=True).video.fps
 
     def name(self, index: int) -> str:
-        return super().name(index) if self._is_stack else str(self._files[self.window.number(index)])
+        return super().name(index) if self._is_stack else str(self.files[self.window.number(index)])
 
     def _open_stack(self, path: Path) -> Sequence:
         if not is_tiff(path):
@@ -230,7 +239,7 @@ class ImageFiles(FrameArray):
         return pages
 
     def _stored(self, number: int) -> tuple[float | None, Any]:
-        time, pixels = super()._stored(number) if self._is_stack else (None, _read_still(self._files[number]))
+        time, pixels = super()._stored(number) if self._is_stack else (None, _read_still(self.files[number]))
         if time is None and self.fps is not None:
             time = number / self.fps if self._times is None else self._times[number]
         return time, pixels
@@ -281,6 +290,7 @@ class Retimed(FrameSource):
         self.where = source.where
         self.pixel_aspect = source.pixel_aspect
         self.repeatable = source.repeatable
+        self.files = source.files
 
     @property
     def playback_fps(self) -> float:
@@ -288,6 +298,10 @@ class Retimed(FrameSource):
 
     def timed(self) -> Iterator[TimedFrame]:
         return ((self.window.number(index) / self.fps, frame) for index, frame in enumerate(self._source))
+
+    def timed_from(self, index: int) -> Iterator[TimedFrame | None]:
+        timed = enumerate(self._source.timed_from(index))
+        return (pair and (self.window.number(t) / self.fps, pair[1]) for t, pair in timed)
 
     def read(self, indices: Sequence[int]) -> UInt8[Tensor, "T 3 H W"]:
         return self._source.read(indices)

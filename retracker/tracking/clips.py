@@ -21,6 +21,7 @@ from retracker.stages.visibility.cuts import CutFinder
 from retracker.stages.visibility.step import hide_behind_cuts, not_tracked
 from retracker.tracking.encoding import encode_ahead
 from retracker.tracking.fusion import Candidates, fuse
+from retracker.tracking.journal import NO_FRAME, RecordedTracker
 from retracker.tracking.keyframes import ENDLESS, LANES, Keyframes, Runs, plan_runs
 from retracker.tracking.online import OnlineTracker
 from retracker.types import Queries, Tracks
@@ -49,6 +50,11 @@ class ClipTracker:
         self._blocks: list[Tracks] = []
         self.begin(torch.arange(len(queries.xy)))
 
+    @property
+    def num_recorded(self) -> int:
+        """How many of the next steps need no frame."""
+        return self._tracker.num_recorded if isinstance(self._tracker, RecordedTracker) else 0
+
     def begin(self, chosen: Int[Tensor, " n"]) -> None:
         """Go through the frames anew, to track only some of the queries."""
         self._tracker.reset()
@@ -62,12 +68,21 @@ class ClipTracker:
         chosen: Int[Tensor, " n"],
         progress: Callable[[], None] | None,
         ahead: bool,
+        recorded: range = range(0),
     ) -> None:
-        """Track some of the queries through numbered frames; ``ahead``: frames may be read in advance."""
+        """Track some of the queries through numbered frames; ``ahead``: frames may be read in advance.
+
+        The ``recorded`` frames come before them, and are answered from the tracker's journal.
+        """
         self.begin(chosen)
+        births = set(self._births)
+        for t in recorded:
+            self.step(t, NO_FRAME)
+        if any(t in recorded for t in births):
+            births.add(recorded[-1] + recorded.step)
         encoded: Generator[tuple[int, Frame | EncodedFrame], None, None] = (pair for pair in frames)
         if ahead and self._gains_from_encoding_ahead(len(self._column[chosen].unique())):
-            encoded = encode_ahead(self._tracker.encode, frames, set(self._births), self._tracker.config.flow)
+            encoded = encode_ahead(self._tracker.encode, frames, births, self._tracker.config.flow)
         with closing(encoded):
             for t, frame in encoded:
                 self.step(t, frame)

@@ -14,6 +14,8 @@ from retracker.tracking.online import OnlineTracker
 MANY_POINTS = 2000  # with more, a trial measures what a point costs
 TRIAL_POINTS, TRIAL_FRAMES = 512, 4
 STATE_SHARE = 0.5  # of the free memory goes to the points' states; the rest is for work, and other programs
+# States that are saved are copied meanwhile, and must be written within seconds.
+SAVED_SHARE, SAVED_BYTES = 0.25, 2**30
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -43,10 +45,11 @@ def plan_passes(
     *,
     backward: bool,
     apart: bool,
+    saved: bool = False,
 ) -> Passes:
     """Passes of at most ``points_per_chunk`` points, and no more than fit into the free memory.
 
-    ``apart``: points keep a distance, which costs the memory of keyframes.
+    ``apart``: points keep a distance, which costs the memory of keyframes. ``saved``: in a journal.
     Raises ValueError if the tracks do not fit, or if an iterator would have to be read twice.
     """
     if points_per_chunk is not None and points_per_chunk < 1:
@@ -61,13 +64,13 @@ def plan_passes(
     tracks_bytes = check_room(num_points, num_frames, num_points if apart else int((counts > 1).sum()))
     num_runs = int(counts.clamp(max=FORWARD_LANES).sum())  # that are tracked at once, at most
     if num_runs <= MANY_POINTS:
-        return _passes(keyframes, chunk_size, num_frames, backward=backward)
+        return passes_of(keyframes, chunk_size, num_frames, backward=backward)
 
     cost = measure_cost(tracker, source, keyframes, min(TRIAL_POINTS, chunk_size))
     device = next(tracker.model.parameters()).device
     room = max(0, free_memory(device) - (0 if device.type == "cuda" else tracks_bytes))
     point_bytes = cost.state_bytes * num_runs / num_points
-    fitting = int(STATE_SHARE * room / point_bytes)
+    fitting = int((min(SAVED_SHARE * room, SAVED_BYTES) if saved else STATE_SHARE * room) / point_bytes)
     if not source.repeatable and num_points * point_bytes > room:
         raise ValueError(
             f"{num_points:,} points at once need about {format_bytes(num_points * point_bytes)} of memory, "
@@ -75,7 +78,7 @@ def plan_passes(
         )
     if source.repeatable:
         chunk_size = min(chunk_size, max(TRIAL_POINTS, fitting))
-    passes = _passes(keyframes, chunk_size, num_frames, backward=backward)
+    passes = passes_of(keyframes, chunk_size, num_frames, backward=backward)
     if device.type != "cpu":  # a GPU takes hardly longer for many points than for those of the trial
         return passes
     return _with_estimate(passes, cost, num_runs, tracks_bytes + chunk_size * point_bytes)
@@ -116,7 +119,8 @@ def format_duration(seconds: float) -> str:
     return f"{hours:.1f} hours" if hours < 48 else f"{hours / 24:.1f} days"
 
 
-def _passes(keyframes: Keyframes, chunk_size: int, num_frames: int | None, *, backward: bool) -> Passes:
+def passes_of(keyframes: Keyframes, chunk_size: int, num_frames: int | None, *, backward: bool) -> Passes:
+    """Passes of so many points each."""
     num_points = keyframes.num_points
     starts = range(0, max(1, num_points), max(1, chunk_size))
     chunks = [range(start, min(start + chunk_size, num_points)) for start in starts]

@@ -1,7 +1,9 @@
 """Tracking points through a whole video: in chunks of points, forward and backward."""
 
+import math
 import warnings
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from contextlib import contextmanager
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
@@ -11,9 +13,10 @@ from unicodedata import normalize
 import numpy as np
 import torch
 from torch import Tensor, nn
+from tqdm import tqdm
 
 from retracker.defaults import usual_defaults
-from retracker.media.resizing import Size, format_size
+from retracker.media.resizing import format_size
 from retracker.media.sources import WHOLE, Frame, FrameSource, Window, open_frames
 from retracker.results import TrackResult
 from retracker.results.tracked_frames import source_of
@@ -21,6 +24,7 @@ from retracker.stages.config import Overrides
 from retracker.stages.visibility.cuts import CutFinder
 from retracker.stages.visibility.settings import CutConfig
 from retracker.tracking.clips import ClipTracker, KeyframeTracker, Stretch
+from retracker.tracking.journal import Journal
 from retracker.tracking.keyframes import Keyframes, affected_frames, group_by_name, keyframes_of
 from retracker.tracking.memory import check_room
 from retracker.tracking.online import OnlineTracker
@@ -29,7 +33,7 @@ from retracker.tracking.queries import Layout, parse_queries
 from retracker.tracking.way_back import WayBack, keyframe_mask, with_doubt
 from retracker.types import Queries
 
-__all__ = ["ClipTracker", "check", "correct", "read_span", "track", "track_passes"]
+__all__ = ["Clip", "ClipTracker", "check", "correct", "read_span", "track", "track_passes"]
 
 # To track backward, so many frames are read at a time, or as many as fit in so many bytes.
 READ_BACK = 32
@@ -45,7 +49,7 @@ def track(  # noqa: PLR0913 -- what is tracked (4), how (9), how much of it and 
     queries: Tensor | np.ndarray | Sequence | Layout,
     backward: bool = False,
     image_size: int | None = None,
-    progress: Callable[[], None] | None = None,
+    progress: Callable[[], None] | bool | None = None,
     max_frames: int | None = None,
     subpixel: bool = True,
     points_per_chunk: int | None = None,
@@ -79,8 +83,9 @@ def track(  # noqa: PLR0913 -- what is tracked (4), how (9), how much of it and 
 
     ``image_size``, ``group_size``, ``subpixel``, ``max_size``, ``visible_threshold`` and ``config`` are those
     of ``OnlineTracker``. ``points_per_chunk`` limits the points of one pass through the video, as the free
-    memory does anyway; it changes at most rounding. ``progress`` is called after each frame, ``stop`` before.
-    Once that is True, tracking ends at most two frames later, and what was not tracked has confidence 0.
+    memory does anyway; it changes at most rounding. ``progress=True`` shows a bar, also in a notebook; a
+    function is called after each frame instead. ``stop`` is called before each. Once that is True, tracking
+    ends at most two frames later, and what was not tracked has confidence 0.
 
     Raises ValueError for a network that tracks no points, an unknown setting, an undecodable video, a query
     that is not finite or not in the video, and tracks too large for memory; OSError for an unreadable file.
@@ -98,7 +103,8 @@ def track(  # noqa: PLR0913 -- what is tracked (4), how (9), how much of it and 
     clip_tracker = KeyframeTracker(
         tracker, keyframes, backward=backward, min_distance=min_distance, names=point_names or ()
     )
-    return replace(track_passes(clip_tracker, source, passes, progress, stop), names=point_names)
+    with reporting(progress, passes.steps) as report:
+        return replace(track_passes(clip_tracker, source, passes, report, stop), names=point_names)
 
 
 def correct(
@@ -192,7 +198,19 @@ def read_span(source: FrameSource, span: range) -> Iterator[tuple[int, Frame]]:
         yield from ((t, frames[t - ascending[0]]) for t in batch)
 
 
-def _warn_if_long(passes: Passes, progress: Callable[[], None] | None) -> None:
+@contextmanager
+def reporting(progress: Callable[[], None] | bool | None, total: int | None) -> Iterator[Callable | None]:
+    """What to call after each frame, for the argument ``progress`` of ``track``."""
+    if callable(progress):
+        yield progress
+    elif progress:
+        with tqdm(desc="tracking", total=total, unit=" frames") as bar:  # as text: notebooks need no widgets
+            yield bar.update
+    else:
+        yield None
+
+
+def _warn_if_long(passes: Passes, progress: Callable[[], None] | bool | None) -> None:
     if progress is None and passes.seconds is not None and passes.seconds > LONG_S:
         warnings.warn(f"tracking {passes.summary}", stacklevel=4)  # past ``track`` and its decorator
 
@@ -215,69 +233,120 @@ def track_passes(
     source: FrameSource,
     passes: Passes,
     progress: Callable[[], None] | None,
-    stop: Callable[[], bool] | None,
+    stop: Callable[[], object] | None,
+    journal: Journal | None = None,
 ) -> TrackResult:
-    """The work of ``track``, once it is planned."""
+    """The work of ``track``, once it is planned. ``journal`` is the one in which the tracker records."""
     keyframes = clip_tracker.keyframes
     declared = source.declared()
     if declared is not None and bool((keyframes.frame >= declared).any()):  # before a long video is tracked
         _check_end(keyframes, source.declared(exact=True) or declared)
 
-    clip = _Clip(source, source.size(), stop, clip_tracker.config.cuts)
+    clip = Clip(source, stop, clip_tracker.config.cuts, journal)
+    track_through = partial(clip_tracker.track_through, progress=progress, ahead=source.repeatable)
     for points in passes.chunks:
         forward_runs = clip_tracker.runs_of(points, backward=False)
         backward_runs = clip_tracker.runs_of(points, backward=True)
         back = clip_tracker.backward_frames(backward_runs)
-        clip_tracker.track_through(clip.forward(back), forward_runs, progress, ahead=source.repeatable)
+        source.keep(back.start + 1 if back else 0)
+        recorded = range(len(clip.times))[: clip_tracker.num_recorded]
+        track_through(clip.forward(len(recorded)), forward_runs, recorded=recorded)
         if clip.stopped:
             break
-        _check_end(keyframes, len(clip.times))
-        clip_tracker.track_through(clip.backward(back), backward_runs, progress, ahead=source.repeatable)
+        _check_end(keyframes, clip.num_frames)
+        recorded = back[: clip_tracker.num_recorded]
+        track_through(clip.backward(back[len(recorded) :]), backward_runs, recorded=recorded)
+        if clip.stopped:
+            break
 
     return TrackResult(
-        **vars(clip_tracker.fused_tracks(len(clip.times), clip.size, clip.shots.cuts)),
-        size=clip.size,
-        fps=source.fps,
-        playback_fps=None if source.fps in (None, source.playback_fps) else source.playback_fps,
-        times=None if None in clip.times else torch.tensor(clip.times, dtype=torch.float64),
+        **vars(clip_tracker.fused_tracks(clip.num_frames, clip.size, clip.cuts)),
+        **clip.description(),
         queries=keyframes.first_queries(),
-        cuts=tuple(clip.shots.cuts),
         keyframes=keyframes.table() if len(keyframes.point) > keyframes.num_points else None,
     )
 
 
-class _Clip:
-    """The numbered frames of a video, forward and backward, until ``stop`` returns True."""
+class Clip:
+    """The numbered frames of a video, forward and backward, until ``stop`` returns True.
+
+    It notes their times and the cuts between them, also in a ``journal``.
+    """
 
     def __init__(
-        self, source: FrameSource, size: Size, stop: Callable[[], bool] | None, cuts: CutConfig
+        self,
+        source: FrameSource,
+        stop: Callable[[], object] | None,
+        cuts: CutConfig,
+        journal: Journal | None = None,
     ) -> None:
         self.source = source
-        self.size = size
+        self.size = source.size()
         self.stopped = False
-        self.times: list[float | None] = []  # of the frames that were read
-        self.shots = CutFinder(cuts)
+        self.num_frames = 0  # that were handed out, or skipped as done
+        self.times: list[float] = []  # of the frames that were read, also by an earlier process; NaN: unknown
+        self._has_ended = False
+        self._shots = CutFinder(cuts)
         self._stop = stop
+        if journal is not None:
+            journal.attach("clip", self, growing=["times"])
 
-    def forward(self, back: range) -> Iterator[tuple[int, Frame]]:
-        """All frames; those of ``back`` will be read again."""
-        self.source.keep(back.start + 1 if back else 0)
-        for t, (time, frame) in self._until_stopped(enumerate(self.source.timed())):
+    @property
+    def cuts(self) -> tuple[int, ...]:
+        return tuple(cut for cut in self._shots.cuts if cut < self.num_frames)
+
+    def forward(self, start: int = 0) -> Iterator[tuple[int, Frame]]:
+        """All frames from ``start`` on. Those before it must have been read, perhaps by another process."""
+        self.num_frames = max(self.num_frames, start)
+        if self._has_ended and start == len(self.times):
+            return
+        for t, timed in self._until_stopped(enumerate(self.source.timed_from(start))):
+            if timed is None or t < start:
+                continue
+            time, frame = timed
             if frame.shape[-2:] != self.size:
                 got = format_size((frame.shape[-2], frame.shape[-1]))
                 expected = f"expected {format_size(self.size)} like the first frame"
                 raise ValueError(f"{self.source.name(t)}: {expected}, got {got}")
             if t == len(self.times):  # in the first pass
-                self.times.append(time)
-                self.shots.see(frame)
+                self.times.append(math.nan if time is None else time)
+                self._shots.see(frame)
+            self.num_frames = max(self.num_frames, t + 1)
             yield t, frame
+        self._has_ended = self._has_ended or not self.stopped
 
     def backward(self, back: range) -> Iterator[tuple[int, Frame]]:
         return self._until_stopped(read_span(self.source, back))
 
+    def description(self) -> dict[str, Any]:
+        """The fields of a ``TrackResult`` that describe the frames so far."""
+        source = self.source
+        times = torch.tensor(self.times[: self.num_frames], dtype=torch.float64)
+        return {
+            "size": self.size,
+            "fps": source.fps,
+            "playback_fps": None if source.fps in (None, source.playback_fps) else source.playback_fps,
+            "times": None if times.isnan().any() else times,
+            "cuts": self.cuts,
+        }
+
+    def state_dict(self) -> dict[str, Any]:
+        shots = {
+            name: torch.from_numpy(value) if isinstance(value, np.ndarray) else value
+            for name, value in vars(self._shots).items()
+            if not isinstance(value, CutConfig)
+        }
+        return {"times": self.times, "has_ended": self._has_ended, "shots": shots}
+
+    def load_state_dict(self, state: Mapping[str, Any]) -> None:
+        self.times = state["times"].tolist()
+        self._has_ended = state["has_ended"]
+        for name, value in state["shots"].items():
+            setattr(self._shots, name, value.numpy() if isinstance(value, Tensor) else value)
+
     def _until_stopped(self, frames: Iterable[Numbered]) -> Iterator[Numbered]:
         for frame in frames:
-            self.stopped = self.stopped or (self._stop is not None and self._stop())
+            self.stopped = self.stopped or (self._stop is not None and bool(self._stop()))
             if self.stopped:
                 return
             yield frame

@@ -137,7 +137,7 @@ def test_what_fails_takes_nothing_else_with_it(folder, run, capsys):
     (folder / "films" / "broken.mov").write_text("no film")
     capsys.readouterr()
     assert run("track films --grid 2 --save npz --max-frames 2 --out some") == 2
-    names = sorted(path.name for path in (folder / "some").iterdir())
+    names = sorted(path.name for path in (folder / "some").glob("[!.]*"))
     assert names == ["a_mkv_tracks.npz", "a_mp4_tracks.npz", "b_tracks.npz"]
     errors = capsys.readouterr().err
     assert "broken.mov: cannot be read as a video" in errors and errors.count("\n") == 1

@@ -5,7 +5,7 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from retracker.commands.arguments.measure import add_measuring
-from retracker.commands.arguments.parser import OneLineParser, add_device, frame_rate
+from retracker.commands.arguments.parser import OneLineParser, add_device, frame_rate, positive
 from retracker.media.labels import MIN_CONFIDENCE
 
 # Copies of constants whose modules import torch; tests/commands/test_arguments.py keeps them equal.
@@ -66,7 +66,7 @@ def _add_queries(parser: OneLineParser) -> None:
     add = parser.add_argument
     points = parser.add_mutually_exclusive_group().add_argument
     queries = ".csv of rows t,x,y; .npz of tracks; labels of DeepLabCut, SLEAP, napari, Fiji or Tracker"
-    points("--queries", type=Path, metavar="FILE", help=queries)
+    points("--queries", type=Path, metavar="PATH", help=f"{queries}; a project, for each video's own")
     points("--points", metavar="'T,X,Y;...'", help="queries as frame,x,y")
     points("--grid", type=int, metavar="N", help=f"N x N points (default: {DEFAULT_GRID})")
     points("--dense", type=int, metavar="PX", help="points PX px apart; 1: every pixel")
@@ -75,6 +75,20 @@ def _add_queries(parser: OneLineParser) -> None:
     add("--spacing", type=int, metavar="PX", help=f"between points in a mask (default: {DEFAULT_SPACING})")
     add("--names", metavar="A,B,...", help="names of the queries; those of one name are keyframes of a point")
     add("--min-distance", type=float, metavar="PX", help="no two named points are visible within PX pixels")
+
+
+def _part(text: str) -> tuple[int, int]:
+    number, _, count = text.partition("/")
+    if not (number.isdecimal() and count.isdecimal() and 1 <= int(number) <= int(count)):
+        raise argparse.ArgumentTypeError(f"expected K/N with K from 1 to N, such as 3/16, got {text!r}")
+    return int(number), int(count)
+
+
+def _add_jobs(parser: OneLineParser) -> None:
+    add = parser.add_argument
+    jobs = "videos that are tracked at once (default: as many as the cores and the memory allow)"
+    add("--jobs", type=positive, metavar="N", help=jobs)
+    add("--part", type=_part, metavar="K/N", help="only every N-th video, from the K-th on: for job arrays")
 
 
 def parse_track(argv: Sequence[str] | None) -> argparse.Namespace:
@@ -91,6 +105,7 @@ def parse_track(argv: Sequence[str] | None) -> argparse.Namespace:
     _add_frames(parser)
     add("--max-size", type=int, metavar="N", help="longest frame side for refinement and drawing")
     _add_batches(parser)
+    _add_jobs(parser)
     add("--precision", choices=("fp32", "bf16"), default="fp32", help="the network's precision")
     add("--no-subpixel", dest="subpixel", action="store_false", help=NO_SUBPIXEL)
     visible = "minimum probability for a visible point, in [0, 1] (default: the model's)"

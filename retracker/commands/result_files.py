@@ -1,0 +1,214 @@
+"""The files of one video's result: which run wrote them, and which of them a new result may replace.
+
+A hidden folder beside them has a record for each name, locks while a job is at work, and journals.
+"""
+
+import json
+import time
+from collections.abc import Collection, Iterable, Iterator, Mapping
+from contextlib import ExitStack, contextmanager, suppress
+from dataclasses import asdict, dataclass
+from itertools import count, takewhile
+from pathlib import Path
+
+from retracker import host
+from retracker.commands import output_names
+from retracker.commands.output_names import HIDDEN, folded
+from retracker.commands.shell import Stop, say
+from retracker.media.files import fingerprint, flush, lock_file, remove_partial_files, replacing
+from retracker.media.track_formats import TRACK_FORMATS
+
+RECORD_VERSION = 1
+POLL_S = 0.5
+
+
+@dataclass(frozen=True, kw_only=True)
+class Contents:
+    """What a result holds."""
+
+    run: str  # a hash of all that the tracks depend on; empty for a camera's, which cannot be made again
+    is_finished: bool
+    is_checked: bool
+    start: int  # the number of its first frame
+    stride: int
+    num_frames: int
+    num_points: int
+    visible: float  # shares of all positions
+    doubtful: float
+
+    @property
+    def frames(self) -> range:
+        return range(self.start, self.start + self.num_frames * self.stride, self.stride)
+
+    def covers(self, earlier: "Contents") -> bool:
+        """Whether this is at least as complete."""
+        samples = [*earlier.frames[:2], earlier.frames[-1]]
+        return (
+            bool(earlier.run)
+            and all(frame in self.frames for frame in samples)
+            and self.num_points >= earlier.num_points
+            and self.is_finished >= earlier.is_finished
+            and self.is_checked >= earlier.is_checked
+        )
+
+
+@dataclass(frozen=True, kw_only=True)
+class Written:
+    """One file, as a run left it."""
+
+    contents: Contents
+    options: str
+    fingerprint: str
+
+
+@dataclass(frozen=True, kw_only=True)
+class Request:
+    """What a run is to write."""
+
+    out: Path
+    video: str
+    run: str
+    formats: Mapping[str, str]  # with the options that change the file, but not the tracks
+    inputs: Collection[Path]  # the user's files that it reads
+
+
+class ResultFiles:
+    """The files ``<name>_tracks*`` of a request."""
+
+    def __init__(self, request: Request, name: str) -> None:
+        self.request = request
+        self.name = name
+        self.written: dict[str, Written] = {}  # by format
+        self._record = output_names.record_of(request.out, name)
+        with suppress(OSError, ValueError, LookupError, TypeError):  # then nothing is known, and all is kept
+            record = json.loads(self._record.read_bytes())
+            for kind, entry in record["files"].items() if record["version"] == RECORD_VERSION else ():
+                if self.path(kind).is_file():
+                    self.written[kind] = Written(**entry | {"contents": Contents(**entry["contents"])})
+
+    def path(self, kind: str, name: str | None = None) -> Path:
+        return self.request.out / f"{name or self.name}_tracks{TRACK_FORMATS[kind].ending}"
+
+    def is_done(self, kind: str) -> bool:
+        """Whether this run has finished that file, whatever a person has done to it since."""
+        written, request = self.written.get(kind), self.request
+        if written is None or not written.contents.is_finished or not request.run:
+            return False
+        return (written.contents.run, written.options) == (request.run, request.formats.get(kind, ""))
+
+    def missing(self) -> list[str]:
+        """The formats that remain to be written."""
+        return [kind for kind in self.request.formats if not self.is_done(kind)]
+
+    def is_unchanged(self, kind: str) -> bool:
+        return kind in self.written and self.written[kind].fingerprint == fingerprint([self.path(kind)])
+
+    def obstacle(self) -> str:
+        """Why the run cannot have this name; empty if it can."""
+        owner = output_names.owner_of(self.request.out, self.name)
+        if owner not in (None, output_names.UNKNOWN, output_names.place_of(self.request.video)):
+            return f"{self.name}_tracks is the result of another video"
+        for kind in self.missing():
+            path = self.path(kind)
+            if not path.is_file() or self.is_unchanged(kind):
+                continue
+            if kind in self.written:
+                return f"{path} was edited"
+            if owner in (None, output_names.UNKNOWN) or any(map(path.samefile, self.request.inputs)):
+                return f"{path} is not known to be a result"
+        return ""
+
+    def worth_keeping(self, contents: Contents) -> list[str]:
+        """The formats whose present files hold, or may hold, something that these contents lack."""
+        present = [kind for kind in self.missing() if self.path(kind).is_file()]
+        return [
+            k for k in present if not (self.is_unchanged(k) and contents.covers(self.written[k].contents))
+        ]
+
+    @contextmanager
+    def writing(self, kind: str, contents: Contents) -> Iterator[Path]:
+        """Yield where to write a format, after moving aside what is worth keeping there."""
+        path = self.path(kind)
+        if kind in self.worth_keeping(contents):
+            places = (self.path(kind, f"{self.name}_earlier{number}") for number in count(1))
+            aside = next(place for place in places if not place.exists())
+            host.replace(path, aside)
+            say(f"kept the earlier {path.name} as {aside}")
+        earlier = self.written.pop(kind, None)
+        self._save_record()  # after a kill in between, the new file must not pass for an edited one
+        remove_partial_files(path)
+        try:
+            yield path
+            flush(path)
+            options = self.request.formats[kind]
+            earlier = Written(contents=contents, options=options, fingerprint=fingerprint([path]))
+        finally:
+            if earlier is not None and path.is_file():
+                self.written[kind] = earlier
+                self._save_record()
+
+    def _save_record(self) -> None:
+        source = output_names.stored_name(self.request.out, self.request.video)
+        files = {kind: asdict(written) for kind, written in self.written.items()}
+        record = {"version": RECORD_VERSION, "source": source, "files": files}
+        with suppress(OSError), replacing(self._record, durable=True) as partial:  # the results matter more
+            partial.write_text(json.dumps(record, indent=1), encoding="utf-8")
+
+
+@contextmanager
+def claim(request: Request, planned: str, taken: Collection[str], stop: Stop) -> Iterator[ResultFiles | None]:
+    """Keep other jobs from this run and from its files; yields None if told to stop while one has the run.
+
+    They get the ``planned`` name if they can, and none that is ``taken`` (folded) for another video.
+    """
+    with ExitStack() as locks:
+        if request.run and not _wait_for_run(request, locks, stop):
+            yield None
+            return
+        obstacles = []
+        for name in _names_to_try(request, planned):
+            if name != planned and folded(name) in taken:
+                continue
+            with ExitStack() as lock:
+                if not _try_lock(request.out / HIDDEN / f"{folded(name)}.lock", lock):
+                    obstacles.append(f"another job is writing {name}_tracks")
+                elif obstacle := (files := ResultFiles(request, name)).obstacle():
+                    obstacles.append(obstacle)
+                else:
+                    locks.push(lock.pop_all())
+                    break
+        if obstacles:
+            say(f"{obstacles[0]}, so these results are named {name}_tracks")
+        yield files
+
+
+def _wait_for_run(request: Request, locks: ExitStack, stop: Stop) -> bool:
+    for attempt in count():
+        if _try_lock(request.out / HIDDEN / f"{request.run}.lock", locks):
+            break
+        if not attempt:
+            say(f"another job is tracking {request.video} in the same way; waiting for it")
+        if stop():
+            return False
+        time.sleep(POLL_S)
+    return True
+
+
+def _try_lock(path: Path, locks: ExitStack) -> bool:
+    try:
+        locks.enter_context(lock_file(path))
+    except BlockingIOError:
+        return False
+    return True
+
+
+def _names_to_try(request: Request, planned: str) -> Iterable[str]:
+    """First those under which this run has written before."""
+    others = output_names.other_names(request.video)
+    numbered = takewhile(lambda name: ResultFiles(request, name).written, output_names.numbered(others[0]))
+    for name in dict.fromkeys([planned, *others, *numbered]) if request.run else ():
+        if any(file.contents.run == request.run for file in ResultFiles(request, name).written.values()):
+            yield name
+    yield planned
+    yield from others
+    yield from output_names.numbered(others[0])

@@ -1,0 +1,111 @@
+"""``retracker track``: writing a result in the chosen formats, and somewhere else if that fails."""
+
+import shutil
+from argparse import Namespace
+from collections.abc import Collection, Iterable, Iterator, Sequence
+from contextlib import suppress
+from pathlib import Path
+from tempfile import mkdtemp
+
+from av.error import FFmpegError
+
+from retracker.commands import measure, shell
+from retracker.commands.result_files import Contents, ResultFiles
+from retracker.commands.shell import Stop, say
+from retracker.host import STOPPED
+from retracker.media.labels import MIN_CONFIDENCE
+from retracker.media.sources import FrameSource
+from retracker.media.track_formats import WITH_VIDEO, only_confident
+from retracker.results.saving import save_tracks
+from retracker.results.tracked_frames import Progress, silently
+from retracker.types import VideoTracks
+
+FAILURES = (ValueError, OSError, RuntimeError, MemoryError, FFmpegError)  # that must not cost the tracks
+
+
+def write_result(
+    args: Namespace,
+    files: ResultFiles,
+    result: VideoTracks,
+    contents: Contents,
+    source: FrameSource,
+    stop: Stop,
+) -> list[str]:
+    """Write each missing format that can be written; returns what went wrong."""
+
+    def is_ended() -> bool:
+        """A scheduler kills within seconds. The next run draws instead, unless this is a camera's."""
+        return stop() == STOPPED and bool(contents.run)
+
+    def drawing(frames: Iterable, title: str, total: int) -> Iterator:
+        for frame in shell.with_progress(frames, f"{title} {files.name}", total):
+            if is_ended():
+                raise InterruptedError
+            yield frame
+
+    failures = {}
+    for kind in sorted(files.missing(), key=WITH_VIDEO.__contains__):  # videos are slow, and fail most often
+        try:
+            with suppress(InterruptedError), files.writing(kind, contents) as path:
+                write_format(path, kind, result, files.request.video, source, args, drawing)
+        except FAILURES as error:
+            failures[kind] = f"{files.path(kind)}: cannot be written ({reason_of(error)})"
+
+    rescued = write_elsewhere(args, files, lost_formats(files.request.formats, failures), result, source)
+    return [*failures.values(), *rescued]
+
+
+def lost_formats(formats: Collection[str], failed: Collection[str]) -> list[str]:
+    """The tables that failed; and before them the arrays, which hold everything, unless these are safe."""
+    tables = [kind for kind in formats if kind not in WITH_VIDEO]
+    lost = [kind for kind in tables if kind in failed]
+    needs_arrays = "npz" in lost or ("npz" not in tables and bool(lost if tables else failed))
+    return list(dict.fromkeys(["npz", *lost])) if needs_arrays else lost
+
+
+def write_elsewhere(
+    args: Namespace, files: ResultFiles, formats: Sequence[str], result: VideoTracks, source: FrameSource
+) -> list[str]:
+    """Write into a new folder in the first place that takes the first format; returns a line that says so."""
+    for place in (".", None) if formats else ():  # None: the temporary folder
+        with suppress(*FAILURES):
+            folder = Path(mkdtemp(prefix="retracker_rescued_", dir=place)).absolute()
+            paths = [folder / files.path(kind).name for kind in formats]
+            with suppress(*FAILURES):
+                for kind, path in zip(formats, paths, strict=True):
+                    write_format(path, kind, result, files.request.video, source, args)
+            if paths[0].exists():
+                return [f"the tracks are saved as {paths[0]} instead"]
+            shutil.rmtree(folder)
+    return []
+
+
+def write_format(
+    path: Path,
+    kind: str,
+    result: VideoTracks,
+    video: str,
+    source: FrameSource,
+    args: Namespace,
+    progress: Progress = silently,
+) -> None:
+    """Write one file, with the options that concern its format."""
+    motion = measure.motion_for(kind, args, result, float(source.pixel_aspect))
+    remark = ""
+    if kind == "deeplabcut":
+        threshold = MIN_CONFIDENCE if args.min_confidence is None else args.min_confidence
+        result = only_confident(result, threshold)
+        share = result.tracks.isfinite().float().mean().item()
+        remark = f", with the {share:.0%} of positions that pass --min-confidence {threshold:g}"
+    save_tracks(path, kind, result, video, source, args.max_size, motion, progress)
+    say(f"wrote {path}{remark}")
+
+
+def format_options(kind: str, args: Namespace) -> str:
+    """Those of ``write_format``, as text."""
+    names = {"csv": measure.OPTIONS, "mp4": measure.OPTIONS, "deeplabcut": ["min_confidence"]}.get(kind, ())
+    return repr(shell.pick(args, *names)) if names else ""
+
+
+def reason_of(error: Exception) -> str:
+    return getattr(error, "strerror", None) or str(error) or "out of memory"
