@@ -5,19 +5,24 @@ beside ours, because absolute numbers of two machines do not compare. With --tab
 timed instead, also with the net working on frames as large as they come; with --compile also compiled; and,
 from a copy of its repository (--cotracker FOLDER, random weights), CoTracker3 online.
 
+--jobs N times ``retracker track`` on a folder of videos, with one process and with N, from start to exit.
+
 --train measures a step of training instead, of any configuration: --train --help.
 """
 
 import argparse
 import json
+import os
 import resource
 import statistics
+import subprocess
 import sys
 import time
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from functools import partial
 from pathlib import Path
+from tempfile import TemporaryDirectory
 
 import cv2
 import numpy as np
@@ -36,6 +41,7 @@ from retracker.commands.shell import find_device
 from retracker.configuration import compose_config, to_dict
 from retracker.cpu.accelerate import can_accelerate
 from retracker.devices import net_device
+from retracker.media.video import write_video
 from retracker.tracking.checks import check_tracker
 from retracker.tracking.online import OnlineTracker
 from retracker.tracking.video import track
@@ -67,6 +73,9 @@ def main(argv: list[str] | None = None) -> int:
         show_table(speed_table(net, arguments))
         return 0
     video, xy = scene(arguments.frames, (arguments.size, arguments.size), arguments.points)
+    if arguments.jobs:
+        show({"retracker track": speed_of_jobs(video, xy, arguments)})
+        return 0
     report = {
         "device": str(net_device(net)),
         "threads": arguments.threads,
@@ -97,6 +106,8 @@ def parse(argv: list[str]) -> argparse.Namespace:
     parser.add_argument("--table", action="store_true", help="three usual settings, beside other trackers")
     parser.add_argument("--compile", action="store_true", help="also compiled, in the table: takes minutes")
     parser.add_argument("--cotracker", type=Path, metavar="FOLDER", help="a copy of co-tracker's repository")
+    parser.add_argument("--jobs", type=int, metavar="N", help="a folder of videos in N processes, beside one")
+    parser.add_argument("--videos", type=int, default=4, help="in that folder, each of --frames frames")
     parser.add_argument("--json", type=Path, help="also write the numbers here")
     add_device(parser, default="cpu")
     return parser.parse_args(argv)
@@ -158,6 +169,28 @@ def speed(net: nn.Module, video: Tensor, xy: Tensor, repeats: int) -> dict[str, 
         "Lucas-Kanade fps": lk_fps,
         "ratio": net_fps / lk_fps,
     }
+
+
+def speed_of_jobs(video: Tensor, xy: Tensor, arguments: argparse.Namespace) -> dict[str, float]:
+    """Median frames per second of the command, by its number of jobs; all of them share ``--threads``."""
+    points = ";".join(f"0,{x},{y}" for x, y in xy.tolist())
+    options = ["--points", points, "--ckpt", arguments.ckpt or "tiny", "--device", arguments.device]
+    with TemporaryDirectory() as videos:
+        for number in range(arguments.videos):
+            write_video(Path(videos, f"{number}.mp4"), video, 25)
+
+        def track_folder(num_jobs: int, *more: str) -> None:
+            threads = {"OMP_NUM_THREADS": str(max(1, arguments.threads // num_jobs))}
+            with TemporaryDirectory() as out:
+                words = ["track", videos, *options, "--jobs", str(num_jobs), "--save", "npz", "--out", out]
+                command = [sys.executable, "-m", "retracker", *words, *more]
+                subprocess.run(command, env=os.environ | threads, stdout=subprocess.DEVNULL, check=True)
+
+        track_folder(1, "--max-frames", str(WARM_UP))  # kernels are compiled
+        runs = {"one": partial(track_folder, 1), "many": partial(track_folder, arguments.jobs)}
+        rates = frame_rates(runs, arguments.videos * len(video), arguments.repeats)
+    one, many = map(statistics.median, rates.values())
+    return {"fps, one job": one, f"fps, {arguments.jobs} jobs": many, "ratio": many / one}
 
 
 def speed_table(net: nn.Module, arguments: argparse.Namespace) -> dict[str, dict[str, float]]:

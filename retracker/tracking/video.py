@@ -83,26 +83,24 @@ def track(  # noqa: PLR0913 -- what is tracked (4), how (9), how much of it and 
 
     ``image_size``, ``group_size``, ``subpixel``, ``max_size``, ``visible_threshold`` and ``config`` are those
     of ``OnlineTracker``. ``points_per_chunk`` limits the points of one pass through the video, as the free
-    memory does anyway; it changes at most rounding. ``progress=True`` shows a bar, also in a notebook; a
-    function is called after each frame instead. ``stop`` is called before each. Once that is True, tracking
-    ends at most two frames later, and what was not tracked has confidence 0.
+    memory does anyway; it changes at most rounding. ``progress`` is True for a bar, or called after each
+    frame. Once ``stop()`` is True, tracking ends within two frames, and what is left has confidence 0.
 
     Raises ValueError for a network that tracks no points, an unknown setting, an undecodable video, a query
     that is not finite or not in the video, and tracks too large for memory; OSError for an unreadable file.
     """
-    tracker = OnlineTracker(
-        model, image_size, group_size, subpixel, max_size, visible_threshold, config=config
-    )
+    settings = image_size, group_size, subpixel, max_size, visible_threshold
+    tracker = OnlineTracker(model, *settings, config=config)
     source = open_frames(video, WHOLE if max_frames is None else Window(end=max_frames), fps)
     if isinstance(queries, Layout):
         check_room(queries.count(source.size()), source.declared())
     keyframes, point_names = group_by_name(parse_queries(queries, source.size()), names)
     apart = min_distance is not None
     passes = plan_passes(tracker, source, keyframes, points_per_chunk, backward=backward, apart=apart)
-    _warn_if_long(passes, progress)
     clip_tracker = KeyframeTracker(
         tracker, keyframes, backward=backward, min_distance=min_distance, names=point_names or ()
     )
+    _warn_if_long(passes, progress)
     with reporting(progress, passes.steps) as report:
         return replace(track_passes(clip_tracker, source, passes, report, stop), names=point_names)
 

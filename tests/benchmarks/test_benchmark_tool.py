@@ -1,10 +1,14 @@
 """tools/benchmark.py measures what it says, on a very small job."""
 
 import json
+from pathlib import Path
+from types import SimpleNamespace
 
 import benchmark
 import pytest
 from test_peers import HUBCONF
+
+from retracker.commands.arguments import PARSE
 
 
 @pytest.mark.parametrize("net", ["--model tiny", "--ckpt tiny"])
@@ -34,3 +38,16 @@ def test_the_table_has_the_usual_settings_and_every_tracker(small_ckpt, tmp_path
     assert all(float(cell) > 0 for row in rows for cell in row.split("|")[2:-1])
     assert benchmark.main(["--ckpt", "nowhere.ckpt"]) == 2
     assert capsys.readouterr().err.count("\n") == 1
+
+
+def test_jobs_are_timed_on_the_same_videos_and_threads_as_one_process(capsys, monkeypatch):
+    calls = []
+
+    def run(command, env, **_):
+        arguments = PARSE["track"](command[4:])
+        calls.append((arguments.jobs, env["OMP_NUM_THREADS"], len(list(Path(*arguments.video).iterdir()))))
+
+    monkeypatch.setattr(benchmark, "subprocess", SimpleNamespace(run=run, DEVNULL=None))
+    assert benchmark.main("--ckpt tiny --jobs 2 --videos 3 --size 64 --frames 2 --repeats 1".split()) == 0
+    assert calls[1:] == [(1, "2", 3), (2, "1", 3)]
+    assert "fps, 2 jobs" in capsys.readouterr().out
