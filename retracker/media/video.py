@@ -28,7 +28,7 @@ from torch import Tensor
 from retracker.media.files import existing_file, replacing
 from retracker.media.image import sample_frames, to_bytes, value_range
 from retracker.media.seeking import SeekTable, known_video
-from retracker.media.timing import is_same_rate, stored_slowdown
+from retracker.media.timing import ANDROID_TAG, stored_slowdown, usual_rate
 
 SQUARE = Fraction(1)  # the width of a pixel by its height
 UNKNOWN_FPS = Fraction(25)  # for the rare container that does not say
@@ -41,6 +41,7 @@ SEEK_BEHIND = 30  # frames: up to here, decoding from the start is faster than s
 ONE_FRAME_A_PACKET = tuple("apng av1 ffv1 h264 hevc libdav1d mjpeg mpeg1video mpeg2video prores vp9".split())
 STILL_IMAGE = Disposition.attached_pic | Disposition.timed_thumbnails
 LOOK_AHEAD = 20  # packets that are read to tell video streams from cover images
+RATE_PACKETS = 120  # that are read to find the usual step between frames
 LONGEST_GAP = 10.0  # s: in formats that allow discontinuities, FFmpeg takes a longer gap for one
 BT_709 = 1  # the code of that standard's matrix, primaries and transfer curve: what browsers assume
 DRAWN = "Tracks drawn by ReTracker"  # the comment by which a result is told from a recording
@@ -131,8 +132,8 @@ def probe(path: str | Path) -> VideoInfo:
         height, width, aspect = first.height, first.width, stream.sample_aspect_ratio or SQUARE
         if _orientation(first)[0]:
             height, width, aspect = width, height, 1 / aspect
-        fps, count = float(_rate(stream)), stream.frames or None
-        slowdown = _slowdown(Path(path), stream)
+        count = stream.frames or None
+        fps, slowdown = _playback(Path(path), stream)
     return VideoInfo(
         height=height, width=width, fps=fps, num_frames=count, pixel_aspect=aspect, slowdown=slowdown
     )
@@ -479,12 +480,17 @@ def _rate(stream: av.VideoStream) -> Fraction:
     return rate or stream.guessed_rate or UNKNOWN_FPS
 
 
-def _slowdown(path: Path, stream: av.VideoStream) -> float:
-    average = float(_rate(stream))
-    nominal = float(stream.base_rate or average)  # dropped frames lower the average
-    playback_fps = nominal if is_same_rate(nominal, average) else average
+def _playback(path: Path, stream: av.VideoStream) -> tuple[float, float]:
+    """The rate at which a video plays, and how many times slower than real time that is."""
+    average = fps = float(_rate(stream))
     tags = stream.container.metadata | stream.metadata
-    return stored_slowdown(path, tags, playback_fps, has_sound=bool(stream.container.streams.audio))
+    if ANDROID_TAG in tags:  # its rate counts the frames that were dropped, unlike the average
+        with _open(path) as (container, same), suppress(av.error.FFmpegError):
+            packets = _packets(islice(container.demux(same), RATE_PACKETS))
+            times = [float(ticks * (same.time_base or 0)) for ticks in _presentation_times(same, packets)]
+            fps = usual_rate(times, float(stream.base_rate or average))
+    slowdown = stored_slowdown(path, tags, fps, has_sound=bool(stream.container.streams.audio))
+    return average if slowdown == 1 else fps, slowdown
 
 
 def _orientation(frame: av.VideoFrame) -> tuple[bool, int, int]:

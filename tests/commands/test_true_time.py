@@ -1,5 +1,7 @@
 """Times and speeds are those of the scene, at whatever rate a video plays."""
 
+import struct
+from fractions import Fraction
 from pathlib import Path
 
 import av
@@ -13,7 +15,7 @@ from retracker.media.video import probe, write_video
 FRAMES = np.random.default_rng(0).integers(0, 255, (4, 64, 64, 3), np.uint8)
 
 
-def phone_video(path, capture_fps, playback_fps=30, sound=False):
+def phone_video(path, capture_fps, playback_fps=30, sound=False, ticks=range(4)):
     with av.open(str(path), "w", options={"movflags": "use_metadata_tags"}) as file:
         file.metadata["com.android.capture.fps"] = capture_fps
         stream = file.add_stream("libx264", rate=playback_fps, width=64, height=64)
@@ -22,8 +24,10 @@ def phone_video(path, capture_fps, playback_fps=30, sound=False):
             silence = av.AudioFrame.from_ndarray(np.zeros((1, 1024), np.float32), "fltp", "mono")
             silence.rate = 8000
             file.mux([*audio.encode(silence), *audio.encode()])
-        for frame in FRAMES:
-            file.mux(stream.encode(av.VideoFrame.from_ndarray(frame, format="rgb24")))
+        for n, tick in enumerate(ticks):
+            frame = av.VideoFrame.from_ndarray(FRAMES[n % 4], format="rgb24")
+            frame.pts, frame.time_base = tick, Fraction(1, playback_fps)
+            file.mux(stream.encode(frame))
         file.mux(stream.encode())
     return path
 
@@ -48,6 +52,28 @@ def test_a_phones_capture_rate_gives_the_times(tmp_path, tag, playback_fps, soun
     source = open_frames(phone_video(tmp_path / "clip.mp4", tag, playback_fps, sound))
     assert (source.fps, source.playback_fps) == (fps, playback_fps)
     assert times(source) == pytest.approx(np.arange(4) / fps)
+
+
+@pytest.mark.parametrize("playback_fps", [30, 240])
+@pytest.mark.parametrize("ticks", [[0, 10, 11, 12, 13], [0, 1, 2, 4, 5, 6], [0, 2, 3, 5, 6, 8]])
+def test_held_and_dropped_frames_leave_gaps_in_slow_motion(tmp_path, ticks, playback_fps):
+    source = open_frames(phone_video(tmp_path / "clip.mp4", "240", playback_fps, ticks=ticks))
+    assert times(source) == pytest.approx(np.array(ticks) / 240)
+    assert playback_fps == 240 or (source.fps, source.playback_fps) == (240, 30)
+
+
+@pytest.mark.parametrize(
+    ("record", "fps", "is_warned"),
+    [(0x0B00, 30, True), (0x0890, 30, True), (0x0890, 240, False), (0x0A01, 30, False)],
+)
+def test_samsungs_slow_motion_without_a_rate_is_noticed(tmp_path, recwarn, record, fps, is_warned):
+    write_video(tmp_path / "clip.mp4", open_frames(FRAMES), fps)
+    index = b"SEFH" + struct.pack("<II", 106, 2) + struct.pack("<HHIIHHII", 0, 0x0AA1, 0, 0, 0, record, 0, 0)
+    trailer = index + struct.pack("<I", len(index)) + b"SEFT"
+    with (tmp_path / "clip.mp4").open("ab") as file:
+        file.write((8 + len(trailer)).to_bytes(4) + b"sefd" + trailer)
+    probe(tmp_path / "clip.mp4")
+    assert any("is slow motion" in str(warning.message) for warning in recwarn) == is_warned
 
 
 @pytest.mark.parametrize("holder", ["C0001.MP4", "C0001M01.XML"])
