@@ -20,6 +20,8 @@ from retracker.tracking.video import track
 from retracker.types import Tracks
 
 POINTS_AT_ONCE = 4096  # limits memory in the dense mode: each point takes about 60 KB
+# Floats that stay below it do not run from 0 to 255. It leaves room for resampling and normalisation.
+DARKEST_WHITE = 4.0
 
 
 class CoTrackerPredictor(nn.Module):
@@ -36,7 +38,7 @@ class CoTrackerPredictor(nn.Module):
       ``backward_tracking`` is set. CoTracker extrapolates instead.
     * The dense mode (neither queries nor a grid) tracks the centre of every pixel, in row-major order.
       CoTracker takes every (W // 80)-th pixel in turn, and omits the last pixels of each row.
-    * The video may also be uint8.
+    * The video may also be uint8, or floats from 0 to 1, which are read as ``retracker.track`` reads them.
     * Queries that are not finite, lie outside the frame or have a fractional frame number raise ValueError.
     """
 
@@ -65,7 +67,7 @@ class CoTrackerPredictor(nn.Module):
         """Track points through a batch of videos.
 
         Args:
-            video: RGB values from 0 to 255, (B, T, 3, H, W).
+            video: RGB values from 0 to 255, or from 0 to 1, (B, T, 3, H, W).
             queries: The points to track as (t, x, y), (B, N, 3). They take precedence over a grid.
             segm_mask: Keeps only the grid points where it exceeds 0.5, (1, 1, H, W). It applies only to a
                 grid, and requires a batch of one video.
@@ -84,9 +86,10 @@ class CoTrackerPredictor(nn.Module):
             queries_per_video = _queries(video, queries, grid_size, grid_query_frame, segm_mask)
         else:
             queries_per_video = len(video) * [Dense(frame=grid_query_frame)]
+        clips = video if _has_small_floats(video) else _as_uint8(video)
         results = [
             track(self.model, clip, points, backward=backward_tracking, points_per_chunk=POINTS_AT_ONCE)
-            for clip, points in zip(_as_uint8(video), queries_per_video, strict=True)
+            for clip, points in zip(clips, queries_per_video, strict=True)
         ]
         return _batch(results, video.device)
 
@@ -118,6 +121,7 @@ class CoTrackerOnlinePredictor(nn.Module):
         self._streams: list[ClipTracker] = []
         self._start = 0  # the first frame of the next chunk
         self._num_frames = 0  # tracked so far
+        self._from_0_to_1 = True  # as far as the chunks have shown
 
     @usual_defaults()
     def forward(
@@ -132,7 +136,8 @@ class CoTrackerOnlinePredictor(nn.Module):
         """Start a batch of videos, or track through their next chunk.
 
         Args:
-            video_chunk: RGB values from 0 to 255, (B, T, 3, H, W). The first step only reads its shape.
+            video_chunk: RGB values from 0 to 255, or from 0 to 1, (B, T, 3, H, W). The first step only reads
+                its shape.
             is_first_step: Start new videos. The queries or the grid are read only in this step.
             queries: The points to track as (t, x, y), (B, N, 3). Each is tracked from its frame t on.
             grid_size: Number of grid points per side, if there are no queries.
@@ -155,6 +160,7 @@ class CoTrackerOnlinePredictor(nn.Module):
             self._streams = [ClipTracker(OnlineTracker(self.model), points) for points in parsed]
             self._start = 0
             self._num_frames = 0
+            self._from_0_to_1 = True
             return None, None
 
         if len(self._streams) != len(video_chunk):
@@ -163,13 +169,23 @@ class CoTrackerOnlinePredictor(nn.Module):
         if self._start > self._num_frames:
             expected = f"expected a chunk that begins by frame {self._num_frames}"
             raise ValueError(f"{expected}, got one from frame {self._start}")
-        new_frames = _as_uint8(video_chunk)[:, self._num_frames - self._start :]
+        new_frames = self._scaled(video_chunk)[:, self._num_frames - self._start :]
         for t, frames in enumerate(new_frames.unbind(1), self._num_frames):
             for stream, frame in zip(self._streams, frames, strict=True):
                 stream.step(t, frame)
         self._num_frames += new_frames.shape[1]
         self._start += self.step
         return _batch([stream.tracks(self._num_frames) for stream in self._streams], video_chunk.device)
+
+    def _scaled(self, chunk: Num[Tensor, "B T 3 H W"]) -> UInt8[Tensor, "B T 3 H W"]:
+        """All chunks are scaled alike: a dark one of a video from 0 to 255 stays dark."""
+        self._from_0_to_1 = self._from_0_to_1 and _has_small_floats(chunk)
+        if not self._from_0_to_1:
+            return _as_uint8(chunk)
+        if chunk.min() < -0.5:  # normalised, by levels that one chunk does not tell
+            got = f"{chunk.min():.3g} to {chunk.max():.3g}"
+            raise ValueError(f"expected RGB values from 0 to 255, or from 0 to 1, got {got}")
+        return _as_uint8(255 * chunk.float())
 
 
 def grid_with_margin(height: int, width: int, count: int) -> Float[Tensor, "N 2"]:
@@ -216,6 +232,10 @@ def _queries(
         column, row = points.long().unbind(-1)  # the margin keeps all points inside
         points = points[mask[row, column]]
     return F.pad(points, (1, 0), value=frame).expand(batch, -1, -1)
+
+
+def _has_small_floats(video: Num[Tensor, "B T 3 H W"]) -> bool:
+    return video.is_floating_point() and video.numel() > 0 and bool(video.max() < DARKEST_WHITE)
 
 
 def _as_uint8(video: Num[Tensor, "B T 3 H W"]) -> UInt8[Tensor, "B T 3 H W"]:

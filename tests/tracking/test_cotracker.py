@@ -119,3 +119,18 @@ def test_a_chunk_without_a_first_step_or_behind_a_gap_is_refused(model, batch):
     online(video[:, :1])
     with pytest.raises(ValueError, match="a chunk that begins by frame 1, got one from frame 2"):
         online(video[:, 2:])
+
+
+@pytest.mark.parametrize(("gain", "offset"), [(1, 0), (0.4, 0.55), (4, -2)])
+def test_small_floats_are_read_as_track_reads_them(model, sample, queries, gain, offset):
+    video = sample.video / 255 * gain + offset
+    tracks, _ = CoTrackerPredictor(model)(video[None], queries=queries[None])
+    assert torch.equal(tracks[0], track(model, video, queries).tracks)
+
+
+def test_chunks_from_0_to_1_give_the_tracks_of_those_from_0_to_255(model, sample, queries):
+    video = sample.video.clone()
+    video[2:] //= 100  # so dark that a chunk alone would not tell its range
+    online = CoTrackerOnlinePredictor(model, window_len=4)
+    whole, shares = (demo(online, frames, queries[None])[-1][0] for frames in (video, video / 255))
+    assert torch.equal(whole, shares)
