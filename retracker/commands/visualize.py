@@ -8,6 +8,7 @@ import torch
 
 from retracker.commands import shell
 from retracker.commands.arguments import SHEET_FRAMES, TRAIL
+from retracker.commands.arguments.parser import USE_A_POINT
 from retracker.commands.output_names import possible_names
 from retracker.media.image import check_image_name
 from retracker.media.sources import FrameSource, Window
@@ -111,7 +112,8 @@ def chosen_turns(text: str | None, out: Path) -> tuple[float, float]:
     turns = shell.parse_numbers((VIDEO_TURN if video else PICTURE_TURN) if text is None else text)
     if len(turns) != 1 + video or not low <= turns[0] <= turns[-1] <= high or len(set(turns)) < len(turns):
         wanted = "two angles, A < B," if video else "an angle"
-        raise ValueError(f"--turn: expected {wanted} from {low:g} to {high:g}, got {text!r}")
+        hint = f"; {USE_A_POINT}" if len(turns) > 1 + video else ""
+        raise ValueError(f"--turn: expected {wanted} from {low:g} to {high:g}, got {text!r}{hint}")
     return turns[0], turns[-1]
 
 

@@ -1,6 +1,7 @@
-"""What all parsers share: errors in one line, suggestions for typos, and commands with several actions."""
+"""What all parsers share: errors in one line, suggestions for typos, decimal commas, and several actions."""
 
 import argparse
+import re
 import sys
 from collections.abc import Iterable, Mapping, Sequence
 from difflib import get_close_matches
@@ -9,12 +10,32 @@ from typing import Any, NoReturn
 
 from retracker.host import MISTAKE
 
+USE_A_POINT = "a comma separates numbers here, so write decimals with a point, as in 12.5"
+THOUSANDS = re.compile(r"[-+]?[1-9]\d{0,2},\d{3}")  # 1,250 is read in two ways
+ROUND_THOUSANDS = re.compile(r"[1-9]\d{0,2},\d00")  # of frame rates: 1,000 is doubtful, but 23,976 is not
+
 
 class OneLineParser(argparse.ArgumentParser):
-    """Reports errors in one line, without the usage text; its description is printed as written."""
+    """Reports errors in one line, without the usage text; its description is printed as written.
+
+    Every option of ``type=float`` takes a decimal comma. Those whose metavar lists coordinates, such as X,Y,
+    cannot, and say so.
+    """
 
     def __init__(self, **options: Any) -> None:
         super().__init__(**{"formatter_class": argparse.RawDescriptionHelpFormatter} | options)
+        self.register("type", float, decimal)
+        self._negative_number_matcher = re.compile(r"-[.,]?\d")  # -12,5 is a value, not an option
+
+    def _get_value(self, action: argparse.Action, arg_string: str) -> Any:
+        names = re.search(r"(T,)?X,Y|FX,FY,CX,CY", str(action.metavar))
+        for index, part in enumerate(arg_string.split(";")):
+            if names and has_too_many_numbers(part, names[0]):
+                where = action.option_strings[0] + (f", point {index}" if ";" in names.string else "")
+                count = ("two", "three", "four")[names[0].count(",") - 1]
+                expected = f"expected {count} numbers {names[0].lower()}"
+                self.error(f"{where}: {expected}, got {part!r}; {USE_A_POINT}")
+        return super()._get_value(action, arg_string)
 
     def error(self, message: str) -> NoReturn:
         _, _, unknown = message.partition("unrecognized arguments: ")
@@ -75,11 +96,26 @@ def positive(text: str) -> int:
     return int(text)
 
 
+def decimal(text: str, doubtful: re.Pattern[str] = THOUSANDS) -> float:
+    """A number with a decimal point or comma. It is refused if the comma may separate thousands."""
+    text = text.strip()
+    with_point, without = text.replace(",", "."), text.replace(",", "")
+    if doubtful.fullmatch(text) or ("," in text and with_point.count(".") > 1):
+        advice = f"write {with_point} or {without}" if doubtful.fullmatch(text) else "write one decimal point"
+        raise argparse.ArgumentTypeError(f"the comma in {text} can be read in two ways: {advice}")
+    return float(with_point)
+
+
+def has_too_many_numbers(text: str, names: str) -> bool:
+    """Whether a list of numbers is longer than that of their ``names``, as it is with decimal commas."""
+    return bool(re.fullmatch(r"[-+\d\s.,]+", text)) and text.count(",") > names.count(",")
+
+
 def frame_rate(text: str) -> float:
     """The type of an option that takes frames per second, as a number or as a fraction."""
-    frames, slash, seconds = text.replace(",", ".").partition("/")
+    frames, slash, seconds = text.partition("/")
     try:
-        fps = float(frames) / (float(seconds) if slash else 1)
+        fps = decimal(frames, ROUND_THOUSANDS) / (decimal(seconds, ROUND_THOUSANDS) if slash else 1)
     except (ValueError, ZeroDivisionError):
         fps = 0.0
     if not 0 < fps < inf:
