@@ -2,6 +2,7 @@
 
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
+from os import PathLike
 
 import cv2
 import numpy as np
@@ -11,12 +12,16 @@ from torch import Tensor, nn
 
 from retracker.defaults import usual_defaults
 from retracker.geometry.coords import rescale, sample_image
-from retracker.matching.pair import KEPT_IMAGES, ImageEncoder, ImageSource, View
+from retracker.matching.pair import KEPT_IMAGES, ImageEncoder, ImageSource, View, read_source
+from retracker.matching.ransac import Geometry
 from retracker.matching.rectify import RectifiedPair
-from retracker.media.resizing import Size
+from retracker.media.image import write_image
+from retracker.media.resizing import Size, format_size
 from retracker.tracking.checks import check_probability
 from retracker.tracking.queries import check_inside, grid_points, tile_centres
 from retracker.types import TensorStruct
+from retracker.visualize.inline import Inline, to_file_or_inline
+from retracker.visualize.matches import draw_matches, draw_verified, draw_warp, readable, readable_height
 
 DEFAULT_GRID = 32  # points per side
 DEFAULT_WARP_GRID = 64  # tiles per side
@@ -56,6 +61,38 @@ class Matches(TensorStruct):
     def __getitem__(self, chosen: Bool[Tensor, " M"] | Int[Tensor, " K"]) -> "Matches":
         return self.map(lambda x: x[chosen])
 
+    def __repr__(self) -> str:
+        confidence = f", median confidence {self.confidence.median():.2f}" if len(self) else ""
+        return f"<Matches: {len(self)} pairs of points{confidence}>"
+
+    @usual_defaults()
+    def draw(
+        self,
+        image_a: ImageSource,
+        image_b: ImageSource,
+        path: str | PathLike | None = None,
+        geometry: Geometry | None = None,
+    ) -> Inline | None:
+        """Draw both images side by side, with a line for each match, coloured by its confidence.
+
+        Args:
+            image_a: The first image that was matched.
+            image_b: The second.
+            path: An image file. Without it, a picture is returned that shows in a notebook.
+            geometry: What ``verify`` returned for these matches. Inliers are then green, and the others red.
+        """
+        if geometry is not None and len(geometry.inliers) != len(self):
+            raise ValueError(f"geometry: belongs to {len(geometry.inliers)} matches, not to {len(self)}")
+        a, b = read_source(image_a), read_source(image_b)
+        height = readable_height(a, b)
+        a, points_a = readable(a, self.points_a, height)
+        b, points_b = readable(b, self.points_b, height)
+        if geometry is None:
+            picture = draw_matches(a, b, points_a, points_b, self.confidence)
+        else:
+            picture = draw_verified(a, b, points_a, points_b, geometry.inliers, geometry=geometry.description)
+        return to_file_or_inline(path, ".png", lambda out: write_image(out, picture))
+
 
 @dataclass(frozen=True, kw_only=True)
 class Warp(TensorStruct):
@@ -72,6 +109,11 @@ class Warp(TensorStruct):
     certainty: Float[Tensor, "rows columns"]
     size_a: Size
     size_b: Size
+
+    def __repr__(self) -> str:
+        rows, columns = self.certainty.shape
+        tiles = f"{columns} x {rows} tiles of an image of {format_size(self.size_a)}"
+        return f"<Warp: {tiles}, {(self.certainty > 0).float().mean():.0%} matched>"
 
     @property
     def start(self) -> Float[Tensor, "rows columns 2"]:
@@ -98,6 +140,19 @@ class Warp(TensorStruct):
         sampled = sample_image(maps.permute(2, 0, 1)[None], xy)[0].reshape(height, width, 4)
         flow = sampled[..., 1:3] / sampled[..., :1]
         return replace(self, positions=centres + flow, certainty=sampled[..., 3])
+
+    @usual_defaults()
+    def draw(
+        self, image_a: ImageSource, image_b: ImageSource, path: str | PathLike | None = None
+    ) -> Inline | None:
+        """Draw image a, image b warped onto it, and the certainty, with the arguments of ``Matches.draw``."""
+        a, b = read_source(image_a), read_source(image_b)
+        height = readable_height(a, b)
+        a, _ = readable(a, self.start[0], height)
+        dense = self.resized(a.shape[-2], a.shape[-1])
+        b, xy = readable(b, dense.positions.reshape(-1, 2), height)
+        picture = draw_warp(a, b, xy.reshape(dense.positions.shape), dense.certainty)
+        return to_file_or_inline(path, ".png", lambda out: write_image(out, picture))
 
 
 @usual_defaults()

@@ -105,10 +105,10 @@ class ImageEncoder:
         if isinstance(source, (str, Path)):
             path = existing_file(source)
             key = (str(path.resolve()), path.stat().st_mtime_ns)
-            view = self._views.get(key) or View(image=read_image(path), key=key)
+            view = self._views.get(key) or View(image=read_source(path), key=key)
         else:
             self._num_arrays += 1
-            view = View(image=FrameArray([source]).read([0])[0], key=("", self._num_arrays))
+            view = View(image=read_source(source), key=("", self._num_arrays))
         self._views[view.key] = view
         self._views.move_to_end(view.key)
         self._encoded.setdefault(view.key, {})
@@ -229,6 +229,11 @@ class EncodedPair:
         end = rescale(end.float(), target.net_size, target.size)
         matched &= inside(end, target.size)
         return PairMatches(xy=end, matched=matched, confidence=confidence.float())
+
+
+def read_source(source: ImageSource) -> UInt8[Tensor, "3 H W"]:
+    """The pixels of a file or an array."""
+    return read_image(source) if isinstance(source, (str, Path)) else FrameArray([source]).read([0])[0]
 
 
 def warp_image(image: UInt8[Tensor, "3 H W"], homography: Homography, size: Size) -> UInt8[Tensor, "3 h w"]:

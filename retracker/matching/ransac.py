@@ -69,6 +69,15 @@ class Geometry(TensorStruct):
         """The number of matches that agree with the geometry."""
         return int(self.inliers.sum())
 
+    @property
+    def description(self) -> str:
+        """What was estimated, and how."""
+        noun = "homography" if self.kind == "homography" else f"{self.kind} matrix"
+        return f"{noun}, {self.solver}, {self.threshold_px:g} px"
+
+    def __repr__(self) -> str:
+        return f"<Geometry: {self.num_inliers} inliers of {len(self.inliers)} matches ({self.description})>"
+
 
 @usual_defaults()
 def verify(

@@ -1,14 +1,15 @@
 """Measuring tracks: positions, velocities, accelerations and angles, in physical units and chosen axes."""
 
 import re
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from math import atan2, cos, degrees, hypot, isfinite, radians, sin
 from numbers import Integral
-from typing import NamedTuple
+from typing import Any, NamedTuple
 from unicodedata import normalize
 
 import torch
+import torch.nn.functional as F
 from jaxtyping import Float, Int
 from torch import Tensor
 
@@ -64,17 +65,19 @@ class Axes:
     """A coordinate system in the image.
 
     Attributes:
-        origin: Its origin (x, y), in pixels of the video.
+        origin: Its origin (x, y), in pixels of the video; or the name or id of a tracked point, which the
+            origin then follows. Nothing has a position in the frames in which that point is hidden.
         tilt: The direction of the x axis, in degrees counter-clockwise from pointing right.
         flip_y: Whether the y axis is reversed. Without tilt, it points up, or down if it is reversed.
     """
 
-    origin: tuple[float, float]
+    origin: tuple[float, float] | PointName
     tilt: float = 0.0
     flip_y: bool = False
 
     def __post_init__(self) -> None:
-        if len(self.origin) != 2 or not all(map(isfinite, self.origin)):
+        origin = self.origin
+        if not isinstance(origin, str | int) and (len(origin) != 2 or not all(map(isfinite, origin))):
             raise ValueError(f"origin: expected two finite numbers x and y, got {self.origin}")
         if not isfinite(self.tilt):
             raise ValueError(f"tilt: expected a finite number of degrees, got {self.tilt}")
@@ -107,6 +110,9 @@ class Angle(NamedTuple):
     degrees: Float[Tensor, " T"]
     degrees_per_s: Float[Tensor, " T"]
 
+    def __repr__(self) -> str:
+        return f"<Angle {self.name} in {len(self.degrees)} frames>"
+
 
 @dataclass(frozen=True, kw_only=True)
 class Motion:
@@ -121,6 +127,13 @@ class Motion:
     velocity: Float[Tensor, "T N 2"]  # NaN if the times are not known
     acceleration: Float[Tensor, "T N 2"]
     angles: tuple[Angle, ...]
+    references: tuple[int, ...] = ()  # the indices of fixed points, and of the one that the origin follows
+
+    @property
+    def moving(self) -> list[int]:
+        """The indices of the points that are not references; all, if there are no others."""
+        indices = list(range(self.xy.shape[1]))
+        return [n for n in indices if n not in self.references] or indices
 
     @property
     def unit(self) -> str:
@@ -166,7 +179,7 @@ class Motion:
         return columns
 
 
-def measure(
+def measure(  # noqa: PLR0913 -- the tracks, and a keyword for each choice
     result: VideoTracks,
     scale: Scale | None = None,
     *,
@@ -175,16 +188,22 @@ def measure(
     angles: Iterable[Sequence[PointName]] = (),
     wrong: Iterable[Stretch] = (),
     fps: float | int | None = None,
+    fixed: Mapping[Any, Sequence[float | int]] | None = None,
 ) -> Motion:
     """Convert tracks to physical units; ``retracker.measure`` describes the arguments."""
     scale = scale or Scale(unit_per_px=1.0, unit="px")
-    result = _without_stretches(_timed(result, fps), wrong)
+    result = _without_stretches(with_fixed_points(_timed(result, fps), fixed or {}), wrong)
+    references = [point_index(result, name) for name in fixed or {}]
     if axes is None:
         if result.size is None:
             raise ValueError("the size of the frames is not known, nor their lower edge: choose an origin")
         axes = Axes(origin=(0.0, result.size[0]))
-    xy = _in_axes(result.tracks.double(), scale, axes)
-    xy = xy.where(result.visible[..., None] & xy.isfinite().all(-1, keepdim=True), torch.nan)
+    in_image = _in_axes(result.tracks.double(), scale, axes)
+    is_known = result.visible & in_image.isfinite().all(-1)
+    xy = in_image = in_image.where(is_known[..., None], torch.nan)
+    if isinstance(axes.origin, str | int):
+        references.append(point_index(result, axes.origin))
+        xy = in_image - in_image[:, references[-1], None]
 
     # Without times, the frame numbers still give the path; rates of change stay unknown.
     clock = frame_numbers(result).double() if result.times is None else result.times
@@ -195,7 +214,8 @@ def measure(
 
     measured_angles = []
     for points in dict.fromkeys(angle_points(result, names) for names in angles):
-        angle = joint_angle(xy[:, points]) if len(points) == 3 else direction(xy[:, points])
+        corners = in_image[:, points]  # an angle is known while the origin is hidden
+        angle = joint_angle(corners) if len(points) == 3 else direction(corners)
         rate = derivative(angle[:, None, None], clock, window)[:, 0, 0]
         name = "-".join(result.labels[n] for n in points)
         measured_angles.append(Angle(name, points, angle, rate * per_second))
@@ -209,6 +229,41 @@ def measure(
         velocity=velocity * per_second,
         acceleration=acceleration * per_second,
         angles=tuple(measured_angles),
+        references=tuple(references),
+    )
+
+
+def with_fixed_points(result: VideoTracks, fixed: Mapping[Any, Sequence[float | int]]) -> VideoTracks:
+    """The tracks with points that stay at a position (x, y): in place of their namesakes, or else added."""
+    if not fixed:
+        return result
+    result = replace(result, reason=None, queries=None, keyframes=None)
+    for name in [name for name in fixed if isinstance(name, str) and not _points_called(result, name)]:
+        result = _with_new_point(result, name)
+    for name, position in fixed.items():
+        if len(position) != 2 or not all(map(isfinite, position)):
+            raise ValueError(f"fixed point {name}: expected two finite numbers x and y, got {position}")
+        chosen = torch.arange(result.tracks.shape[1]) == point_index(result, name)
+        result = replace(
+            result,
+            tracks=result.tracks.where(~chosen[:, None], result.tracks.new_tensor(list(position))),
+            visible=result.visible | chosen,
+            confidence=result.confidence.masked_fill(chosen, 1.0),
+        )
+    return result
+
+
+def _with_new_point(result: VideoTracks, name: str) -> VideoTracks:
+    """The tracks with a last point that is hidden throughout."""
+    num_points = result.tracks.shape[1]
+    ids = list(range(num_points)) if result.ids is None else result.ids.tolist()
+    return replace(
+        result,
+        tracks=F.pad(result.tracks, (0, 0, 0, 1)),
+        visible=F.pad(result.visible, (0, 1)),
+        confidence=F.pad(result.confidence, (0, 1)),
+        ids=torch.tensor([*ids, max(ids, default=-1) + 1]),
+        names=(*(result.names or [""] * num_points), name),
     )
 
 
@@ -228,17 +283,21 @@ def check_quantity(quantity: str) -> None:
 
 def point_index(result: VideoTracks, point: PointName) -> int:
     """The index of the point with this name, or else with this id. Raises ValueError unless there is one."""
+    matches = _points_called(result, point)
+    if len(matches) > 1:
+        raise ValueError(f"{len(matches)} points are called {point!r}: use the id of one")
+    if not matches:
+        listed = ", ".join(result.labels[:MAX_LISTED]) + (", ..." if len(result.labels) > MAX_LISTED else "")
+        raise ValueError(f"there is no point {point!r}: the points are {listed}")
+    return matches[0]
+
+
+def _points_called(result: VideoTracks, point: PointName) -> list[int]:
     ids = range(result.tracks.shape[1]) if result.ids is None else result.ids.tolist()
     wanted = normalize("NFC", str(point))
     names = (result.names or ()) if isinstance(point, str) and point else ()
     matches = [n for n, name in enumerate(names) if normalize("NFC", name) == wanted]
-    matches = matches or [n for n, key in enumerate(ids) if str(key) == wanted]
-    if len(matches) > 1:
-        raise ValueError(f"{len(matches)} points are called {point!r}: use the id of one")
-    if not matches:
-        listed = ", ".join(result.labels[:MAX_LISTED]) + (", ..." if len(ids) > MAX_LISTED else "")
-        raise ValueError(f"there is no point {point!r}: the points are {listed}")
-    return matches[0]
+    return matches or [n for n, key in enumerate(ids) if str(key) == wanted]
 
 
 def angle_points(result: VideoTracks, names: Sequence[PointName]) -> tuple[int, ...]:
@@ -293,8 +352,10 @@ def _without_stretches(result: VideoTracks, wrong: Iterable[Stretch]) -> VideoTr
 
 
 def _in_axes(tracks: Float[Tensor, "T N 2"], scale: Scale, axes: Axes) -> Float[Tensor, "T N 2"]:
-    right = (tracks[..., 0] - axes.origin[0]) * scale.unit_per_px * scale.pixel_aspect
-    up = (axes.origin[1] - tracks[..., 1]) * scale.unit_per_px
+    """Positions along the axes; from the image's corner, if the origin follows a point."""
+    origin = (0.0, 0.0) if isinstance(axes.origin, str | int) else axes.origin
+    right = (tracks[..., 0] - origin[0]) * scale.unit_per_px * scale.pixel_aspect
+    up = (origin[1] - tracks[..., 1]) * scale.unit_per_px
     tilt = radians(axes.tilt)
     x = right * cos(tilt) + up * sin(tilt)
     y = up * cos(tilt) - right * sin(tilt)

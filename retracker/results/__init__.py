@@ -6,10 +6,12 @@ from pathlib import Path
 from typing import Any
 
 from retracker.defaults import usual_defaults
+from retracker.media.resizing import format_size
 from retracker.media.track_files import read_track_file
 from retracker.results.rendering import draw_result
 from retracker.results.saving import save_result
 from retracker.types import VideoTracks
+from retracker.visualize.inline import Inline
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -39,6 +41,14 @@ class TrackResult(VideoTracks):
             ``tracks``, (K, 4). ``queries`` then holds each point's first. None means one for each point.
     """
 
+    def __repr__(self) -> str:
+        num_frames, num_points = self.tracks.shape[-3], self.tracks.shape[-2]
+        size = "" if self.size is None else f" of {format_size(self.size)}"
+        rate = "" if self.fps is None else f" at {self.fps:.5g} fps"
+        visible = f", {self.visible.float().mean():.0%} visible" if self.visible.numel() else ""
+        points = f"{num_points} point{'s' * (num_points != 1)}"
+        return f"<TrackResult: {points} in {num_frames} frames{size}{rate}{visible}>"
+
     @usual_defaults()
     def save(self, *paths: str | PathLike, video: object = None, min_confidence: float | int = 0) -> None:
         """Write the tracks to one or more files, in the formats of ``retracker track --save``.
@@ -51,15 +61,16 @@ class TrackResult(VideoTracks):
         save_result(self, paths, video, min_confidence)
 
     @usual_defaults()
-    def draw(self, video: object, path: str | PathLike, **style: Any) -> None:
+    def draw(self, video: object, path: str | PathLike | None = None, **style: Any) -> Inline | None:
         """Draw the tracks onto their video.
 
         Args:
             video: The video that was tracked.
             path: A video (.mp4, .gif), or an image (.png, .jpg) that shows several frames side by side.
+                Without it, a video is returned that plays in a notebook.
             style: Fields of ``retracker.visualize.tracks.TrackStyle``, such as ``colour="time"``.
         """
-        draw_result(self, video, path, **style)
+        return draw_result(self, video, path, **style)
 
 
 @usual_defaults()

@@ -1,49 +1,67 @@
-"""Plots of measured quantities over time."""
+"""Plots of measured quantities, over time or against one another, and the curves fitted to them."""
 
 from collections.abc import Sequence
 from pathlib import Path
 
-from retracker.media.units import (
-    OF_ANGLES,
-    QUANTITIES,
-    Motion,
-    PointName,
-    check_quantity,
-    frame_numbers,
-    point_index,
-)
-from retracker.visualize.curves import TimePanel, write_time_plot
+import torch
 
-MAX_PLOTTED = 12  # points
+from retracker.media.fitting import TIME, Fit, curves_of, plotted_indices
+from retracker.media.units import OF_ANGLES, QUANTITIES, Motion, PointName
+from retracker.visualize.curves import FittedLine, TimePanel, write_time_plot
+
+FIT_STEPS = 100  # of a drawn curve
 
 
-def plot_motion(path: Path, motion: Motion, quantities: Sequence[str], points: Sequence[PointName]) -> None:
+def plot_motion(
+    path: Path,
+    motion: Motion,
+    quantities: Sequence[str],
+    points: Sequence[PointName],
+    against: str | None = None,
+    fits: Sequence[Fit] = (),
+) -> None:
     """Write a panel for each quantity; ``Measurement.plot`` describes the arguments."""
-    quantities = [quantities] if isinstance(quantities, str) else quantities
-    points = [points] if isinstance(points, str) else points
+    against = against or (fits[0].against if fits else TIME)
     known = [*motion.curves, *(OF_ANGLES if motion.angles else ())]
-    chosen = quantities or [name for name in ("x", "y", "speed", "angle") if name in known]
-    indices = [point_index(motion.tracks, point) for point in points] or range(motion.xy.shape[1])
-    panels = [_panel(motion, quantity, indices) for quantity in chosen]
-    if motion.times is None:
-        write_time_plot(path, "frame", frame_numbers(motion.tracks).tolist(), panels)
+    usual = [name for name in ("x", "y", "speed", "angle") if name in known] if against == TIME else ["y"]
+    quantities = [quantities] if isinstance(quantities, str) else quantities
+    quantities = quantities or list(dict.fromkeys(fit.quantity for fit in fits)) or usual
+    for fit in fits:
+        if fit.quantity not in quantities or fit.against != against:
+            raise ValueError(f"fits: the plot does not show {fit.quantity} against {fit.against}")
+
+    panels = []
+    for quantity in quantities:
+        own_fits = [fit for fit in fits if fit.quantity == quantity]
+        fitted = list(dict.fromkeys(fit.index for fit in own_fits))
+        indices = fitted if fitted and not points else plotted_indices(motion, quantity, points)
+        panels.append(_panel(motion, quantity, against, indices, own_fits))
+    _, across = curves_of(motion, quantities[0], against, 0)
+    if against == TIME:
+        axis = "frame" if motion.times is None else "time (s)"
     else:
-        write_time_plot(path, "time (s)", motion.times.tolist(), panels)
+        axis = _title(against, across.unit)
+    write_time_plot(path, axis, across.values.tolist(), panels)
 
 
-def _panel(motion: Motion, quantity: str, indices: Sequence[int]) -> TimePanel:
-    check_quantity(quantity)
-    if motion.times is None and (QUANTITIES.get(quantity) or quantity == "angular_velocity"):
-        raise ValueError(f"{quantity}: needs the times of the frames; state their rate (fps)")
-    if quantity in OF_ANGLES and not motion.angles:
-        raise ValueError(f"{quantity}: no angle was measured")
-    if quantity == "angle":
-        return TimePanel("angle (°)", [(angle.name, angle.degrees.tolist()) for angle in motion.angles])
-    if quantity == "angular_velocity":
-        lines = [(angle.name, angle.degrees_per_s.tolist()) for angle in motion.angles]
-        return TimePanel("angular velocity (°/s)", lines, with_means=True)
-    if len(indices) > MAX_PLOTTED:
-        raise ValueError(f"a plot shows up to {MAX_PLOTTED} points: choose some of the {len(indices)}")
-    values, labels = motion.curves[quantity], motion.tracks.labels
-    lines = [(labels[n], values[:, n].tolist()) for n in indices]
-    return TimePanel(f"{quantity} ({motion.unit_of(quantity)})", lines, with_means=QUANTITIES[quantity] > 0)
+def _panel(
+    motion: Motion, quantity: str, against: str, indices: Sequence[int], fits: Sequence[Fit]
+) -> TimePanel:
+    curves, across = zip(*(curves_of(motion, quantity, against, n) for n in indices), strict=True)
+    return TimePanel(
+        title=_title(quantity, curves[0].unit),
+        lines=[(curve.name, curve.values.tolist()) for curve in curves],
+        with_means=quantity == "angular_velocity" or QUANTITIES.get(quantity, 0) > 0,
+        across=[curve.values.tolist() for curve in across],
+        fits=[_fitted_line(fit) for fit in fits],
+        to_scale={quantity, against} == {"x", "y"},
+    )
+
+
+def _fitted_line(fit: Fit) -> FittedLine:
+    across = torch.linspace(*fit.span, FIT_STEPS, dtype=torch.float64)
+    return FittedLine("\n".join(fit.lines), across.tolist(), fit(across).tolist())
+
+
+def _title(quantity: str, unit: str) -> str:
+    return f"{quantity.replace('_', ' ')} ({unit})"

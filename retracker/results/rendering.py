@@ -1,7 +1,8 @@
 """Rendering tracks on their video to a file: an MP4, a GIF, a sheet of frames, or a space-time plot."""
 
+import warnings
 from collections.abc import Iterable, Iterator, Sequence
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from itertools import islice
 from math import cos, pi
 from os import PathLike
@@ -13,20 +14,23 @@ from jaxtyping import Int, UInt8
 from torch import Tensor
 
 from retracker.media.image import check_image_name, write_animation, write_image
-from retracker.media.resizing import with_square_pixels
+from retracker.media.resizing import finest_size, resize, with_square_pixels
 from retracker.media.sources import FrameSource
 from retracker.media.timing import is_watchable
 from retracker.media.track_files import evenly_spaced
+from retracker.media.units import Motion
 from retracker.media.video import DRAWN, write_video
 from retracker.results.tracked_frames import Progress, as_played, silently, source_of, uneven_times
 from retracker.types import VideoTracks
 from retracker.visualize.angles import AnglePainter
+from retracker.visualize.inline import Inline, to_file_or_inline
 from retracker.visualize.panels import MatchLines, SideBySide, picture_sheet, spread_evenly
 from retracker.visualize.spacetime import SpaceTime
 from retracker.visualize.tracks import TrackPainter, TrackStyle, readable_zoom
 
 SHEET_FRAMES = 6  # frames shown side by side in an image
 MAX_GIF_FRAMES = 300  # all frames of a GIF are held in memory
+INLINE_PX, INLINE_FRAMES = 720, 1000  # longer side and length of a video that a notebook stores
 
 # A space-time plot is an image, or a video in which the view swings back and forth.
 PICTURE_PX = 1600  # longer side of the image
@@ -34,20 +38,45 @@ VIDEO_PX = 960  # longer side of the video
 VIDEO_FPS = 20.0
 VIDEO_FRAMES = 80
 
-Overlay = TrackPainter | AnglePainter | SideBySide | MatchLines  # each has draw(frame, t)
+
+@dataclass(frozen=True)
+class Reduced:
+    """Draws what ``overlay`` draws, no larger than a notebook shows it."""
+
+    overlay: TrackPainter | AnglePainter
+
+    def draw(self, image: UInt8[Tensor, "3 H W"], t: int) -> UInt8[Tensor, "3 h w"]:
+        drawn = self.overlay.draw(image, t)
+        return resize(drawn, finest_size((drawn.shape[1], drawn.shape[2]), INLINE_PX))
 
 
-def draw_result(result: VideoTracks, video: Any, path: str | PathLike, **style: Any) -> None:
-    """Draw all tracks onto ``video`` and write them to ``path``; ``style`` sets fields of ``TrackStyle``."""
-    out = Path(path)
-    result = evenly_spaced(result)
+Overlay = TrackPainter | AnglePainter | SideBySide | MatchLines | Reduced  # each has draw(frame, t)
+
+
+def draw_result(
+    result: VideoTracks, video: Any, path: str | PathLike | None, motion: Motion | None = None, **style: Any
+) -> Inline | None:
+    """Draw all tracks, and the angles of their ``motion``, onto ``video``, as ``TrackResult.draw`` does."""
+    if motion is None:  # whose angles have a value for each row as it is
+        result = evenly_spaced(result)
     source = source_of(result, video)
-    if not is_video(out):
-        check_image_name(out)
+    if path is not None and not is_video(Path(path)):
+        check_image_name(Path(path))
     height, _ = source.size()
     style.setdefault("zoom", readable_zoom(height))
     painter = painter_of(result, TrackStyle(**style), result)
-    write_overlay(out, painter, result, source, range(len(result.tracks)), SHEET_FRAMES)
+    drawn = painter if motion is None else AnglePainter(painter, motion)
+    overlay = Reduced(drawn) if path is None else drawn
+    span = range(len(result.tracks))
+    if path is None and len(span) > INLINE_FRAMES:
+        shown = f"the first {INLINE_FRAMES} of {len(span)} frames are shown"
+        warnings.warn(f"{shown}; give a path to draw all into a file", stacklevel=1)
+        span = span[:INLINE_FRAMES]
+
+    def write(out: Path) -> None:
+        write_overlay(out, overlay, result, source, span, SHEET_FRAMES)
+
+    return to_file_or_inline(path, ".mp4", write)
 
 
 def is_video(out: Path) -> bool:
@@ -66,7 +95,9 @@ def painter_of(
     anchors = first.tracks[start_frame, torch.arange(len(start_frame))]
     if births is None:
         births = result.first_frame
-    return TrackPainter(result.tracks, result.visible, births, style, result.confidence, anchors, result.ids)
+    painter = TrackPainter(result.tracks, result.visible, births, style, result.confidence, anchors)
+    painter.name_points(result.labels)
+    return painter
 
 
 def write_overlay(

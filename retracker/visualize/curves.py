@@ -8,7 +8,7 @@ from itertools import pairwise
 from math import ceil, isfinite
 from pathlib import Path
 from statistics import fmean
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 from matplotlib import style
 from matplotlib.axes import Axes
@@ -16,6 +16,7 @@ from matplotlib.figure import Figure
 from matplotlib.ticker import NullLocator, PercentFormatter
 
 from retracker.media.files import replacing
+from retracker.visualize.fonts import families_for
 
 SIZE = (5.6, 4.2)  # inches, of a panel
 CHOSEN, GREY = "#c2410c", "#64748b"
@@ -29,6 +30,7 @@ LONG = 40  # points from which on such a line has no dots
 NOISY = 3  # total variation over range, from which on it is smoothed
 SMOOTH = 0.9  # decay of the moving average
 TIME_PANEL_SIZE = (8.0, 2.6)  # inches
+FIT_WIDTH, FIT_HEIGHT = 3.0, 1.0  # inches of a plot that the numbers of a fit take
 MAX_DOTS = 120  # frames of a plot over time, up to which each gets a dot
 PLOT_SUFFIXES = (".png", ".pdf", ".svg")
 
@@ -53,22 +55,36 @@ class Chart:
     marks: Sequence[int] = ()  # steps at which something happened: dotted lines
 
 
+class FittedLine(NamedTuple):
+    """A smooth curve to draw over measured values."""
+
+    label: str
+    across: Sequence[float]
+    values: Sequence[float]
+
+
 class TimePanel(NamedTuple):
-    """One quantity over time."""
+    """One quantity over time, or against another."""
 
     title: str  # with its unit
     lines: Sequence[tuple[str, Sequence[float]]]  # a name, and a value for each time; NaN leaves a gap
     with_means: bool = False  # whether the legend gives the mean of each line
+    across: Sequence[Sequence[float]] = ()  # each line's own horizontal positions, instead of the times
+    fits: Sequence[FittedLine] = ()
+    to_scale: bool = False  # whether a unit is as long on both axes
 
 
 def write_time_plot(path: Path, axis: str, times: Sequence[float], panels: Sequence[TimePanel]) -> None:
     """Draw panels one below the other, over a common axis with this title."""
     if path.suffix.lower() not in PLOT_SUFFIXES:
         raise ValueError(f"{path}: expected a name that ends in {', '.join(PLOT_SUFFIXES)}")
-    with style.context(["default", {"text.parse_math": False}]):  # a name may contain $
+    families = families_for(name for panel in panels for name, _ in panel.lines)
+    with style.context(["default", {"text.parse_math": False, "font.family": families}]):  # a name may have $
         width, height = TIME_PANEL_SIZE
-        figure = Figure(figsize=(width, 1 + height * len(panels)), dpi=150, layout="constrained")
-        rows = figure.subplots(len(panels), sharex=True, squeeze=False)[:, 0]
+        width += FIT_WIDTH if any(panel.fits for panel in panels) else 0
+        heights = [max(height, FIT_HEIGHT * len(panel.fits)) for panel in panels]
+        figure = Figure(figsize=(width, 1 + sum(heights)), dpi=150, layout="constrained")
+        rows = figure.subplots(len(panels), sharex=True, squeeze=False, height_ratios=heights)[:, 0]
         for axes, panel in zip(rows, panels, strict=True):
             _draw_over_time(axes, times, panel)
         rows[-1].set_xlabel(axis)
@@ -80,10 +96,17 @@ def _draw_over_time(axes: Axes, times: Sequence[float], panel: TimePanel) -> Non
     colours, marker, names = (CHOSEN, *OTHERS), "o" if len(times) <= MAX_DOTS else "", []
     for index, (name, values) in enumerate(panel.lines):
         dashes = "-" if index < len(colours) else "--"
-        axes.plot(times, values, dashes, color=colours[index % len(colours)], marker=marker, markersize=3)
+        across = panel.across[index] if panel.across else times
+        axes.plot(across, values, dashes, color=colours[index % len(colours)], marker=marker, markersize=3)
         known = [value for value in values if isfinite(value)]
         names.append(f"{name}: mean {fmean(known):.4g}" if panel.with_means and known else name)
-    axes.legend(list(axes.lines), names, fontsize=9, framealpha=0.85, edgecolor="none")
+    for fit in panel.fits:
+        axes.plot(fit.across, fit.values, color="black", linewidth=1.2, marker="|", markevery=[0, -1], ms=14)
+        names.append(fit.label)
+    beside: dict[str, Any] = {"loc": "upper left", "bbox_to_anchor": (1, 1)} if panel.fits else {}
+    axes.legend(list(axes.lines), names, fontsize=9, framealpha=0.85, edgecolor="none", **beside)
+    if panel.to_scale:
+        axes.set_aspect("equal", adjustable="datalim")
     if panel.with_means:  # with zero in view, a constant rate does not look like noise
         axes.axhline(0, color=GREY, linewidth=0.8)
     axes.set_ylabel(panel.title)

@@ -3,8 +3,9 @@
 Text is drawn in place, as in OpenCV: a copy of the frame for each label would be slow.
 """
 
+import importlib
 from collections.abc import Iterator, Sequence
-from functools import cache
+from functools import lru_cache
 
 import cv2
 import numpy as np
@@ -17,6 +18,8 @@ Picture = UInt8[np.ndarray, "_h _w 3"]  # RGB
 Colour = tuple[int, int, int]
 Colours = Colour | Shaped[np.ndarray, "... 3"]  # one or many; RGB 0..255
 Position = Sequence[float | int] | Float[np.ndarray, "2"]  # (x, y), raster px
+Font = ImageFont.FreeTypeFont | ImageFont.ImageFont
+BUILT_IN = "°…"  # what is used of Pillow's own font, beyond ASCII
 INK, PAPER, WHITE = (16, 16, 20), (245, 245, 245), (255, 255, 255)
 PANEL = (24, 24, 28)  # below text, and between pictures in a grid
 GAP_PX = 8  # between pictures
@@ -114,7 +117,7 @@ def text(image: Picture, xy: Position, words: str, size: float | int, *, anchor:
     (x, y), stroke = xy, max(1, round(size / 12))
     top = max(0, int(y - 2 * size))
     band = image[top : int(y + 2 * size) + 2]  # PIL works on a copy: a narrow one is fast
-    picture, font = Image.fromarray(band), _font(max(1, round(size)))
+    picture, font = Image.fromarray(band), font_of(words, size) or _font(None, size)
     draw = ImageDraw.Draw(picture)
     draw.text((x, y - top), words, PAPER, font, anchor, stroke_width=stroke, stroke_fill=INK)
     band[:] = picture
@@ -122,12 +125,21 @@ def text(image: Picture, xy: Position, words: str, size: float | int, *, anchor:
 
 def text_width(words: str, size: float | int) -> float:
     """How wide a line of text is, px."""
-    return _font(max(1, round(size))).getlength(words)
+    return (font_of(words, size) or _font(None, size)).getlength(words)
 
 
-@cache
-def _font(size: int) -> ImageFont.FreeTypeFont | ImageFont.ImageFont:
-    return ImageFont.load_default(size)
+def font_of(words: str, size: float | int) -> Font | None:
+    """A font that has the letters of a text; None if none is installed."""
+    if all(letter.isascii() or letter in BUILT_IN for letter in words):
+        return _font(None, size)
+    entry = importlib.import_module("retracker.visualize.fonts").font_for(words)  # matplotlib is slow to load
+    return entry and _font(entry.fname, size)
+
+
+@lru_cache(maxsize=64)
+def _font(file: str | None, size: float | int) -> Font:
+    size = max(1, round(size))
+    return ImageFont.load_default(size) if file is None else ImageFont.truetype(file, size)
 
 
 def caption(words: str, width: int, size: float | int) -> Picture:

@@ -1,7 +1,7 @@
 """Tracks drawn on their video: coloured marks, fading trails, hidden points hollow or left out."""
 
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from math import ceil, inf
 
 import numpy as np
@@ -9,22 +9,16 @@ from jaxtyping import Bool, Float, Int, UInt8
 from torch import Tensor
 
 from retracker.visualize.colouring import COLOURS, CameraMotion, DrawnTracks
-from retracker.visualize.drawing import (
-    DISTINCT,
-    Layer,
-    Picture,
-    backdrop,
-    mark_size,
-    text,
-    text_width,
-    to_image,
-)
+from retracker.visualize.drawing import DISTINCT, PAPER, Layer, Picture, backdrop, mark_size, to_image
+from retracker.visualize.names import add_names
 
 HEAD, TAIL = 0.42, 0.16  # half the width of a trail at its newest and at its oldest end, in radii of a mark
 STRONGEST = 0.9  # opacity of a trail's newest end
 FAINTEST = 0.3  # opacity of the oldest end of a trail that goes back to birth; others fade away
 ERROR_COLOUR = (255, 56, 56)
 SMALLEST_TEXT = 11  # px
+NAME_TINT = 0.7  # share of its point's colour in a name; the rest is white, to be legible
+MAX_NAMES = 100  # more would cover the picture
 SHORTEST_PX = 0.05  # what moves less leaves no trail
 HIDDEN = ("ring", "dot", "skip")  # a hidden point is hollow, as a visible one, or has neither mark nor trail
 READABLE_PX = 256  # a video is enlarged until it is at least this high
@@ -41,7 +35,7 @@ class TrackStyle:
     hidden: str = "ring"
     colour: str = "point"
     compensate: bool = False  # remove camera motion from the trails
-    legend: bool = True  # colour legend and point ids
+    legend: bool = True  # colour legend, and the points' names and ids
 
     def __post_init__(self) -> None:
         for name, fine, expected in (
@@ -60,7 +54,8 @@ class TrackPainter:
     """Draws one set of tracks, frame by frame, so that a long video need not be in memory.
 
     A point is not drawn before its ``first_frame``, or where it is NaN. ``anchors`` (raster px; default:
-    the first positions) determine the colours. If points are few, they are labelled with their ``ids``.
+    the first positions) determine the colours. The attribute ``ids`` holds what is written beside the
+    points: names always, and numbers if the points are few.
     """
 
     def __init__(
@@ -95,6 +90,12 @@ class TrackPainter:
             camera=CameraMotion(places, seen, unit=zoom) if self.style.compensate else None,
         )
 
+    def name_points(self, labels: Sequence[str]) -> None:
+        """Write these beside the points. Named points get distinct colours, since neighbours' names move."""
+        self.ids = labels
+        if not all(label.isdecimal() for label in labels):
+            self.scene = replace(self.scene, colours=np.resize(np.array(DISTINCT, float), (len(labels), 3)))
+
     def draw(self, image: UInt8[Tensor, "3 H W"], t: int) -> UInt8[Tensor, "3 h w"]:
         """The video's frame ``t``, enlarged by the style's zoom, with every point that is born by then."""
         return to_image(self.paint(image, t))
@@ -115,8 +116,8 @@ class TrackPainter:
             errors = np.stack([xy, truth.tracks[t]], axis=1)[born & truth.visible[t]]
             layer.lines(errors, max(0.8, mark / 5), 0.95, ERROR_COLOUR)
         canvas = layer.onto(canvas)
-        if style.legend and 1 < len(self.ids) <= len(DISTINCT):
-            self._add_ids(canvas, xy, born & (visible | (style.hidden != "skip")))
+        if style.legend:
+            self._add_ids(canvas, xy, born & (visible | (style.hidden != "skip")), colours[-1])
         self.add_legend(canvas)
         return canvas
 
@@ -127,14 +128,25 @@ class TrackPainter:
         if self.style.legend:
             self.scene.add_legend(canvas, self.style.trail)
 
-    def _add_ids(self, canvas: Picture, xy: Float[np.ndarray, "N 2"], shown: Bool[np.ndarray, " N"]) -> None:
+    def _add_ids(
+        self,
+        canvas: Picture,
+        xy: Float[np.ndarray, "N 2"],
+        shown: Bool[np.ndarray, " N"],
+        colours: Float[np.ndarray, "N 3"],
+    ) -> None:
         height, width = canvas.shape[:2]
+        are_few = 1 < len(self.ids) <= len(DISTINCT)
+        labelled = [n for n, name in enumerate(self.ids) if are_few or not str(name).isdecimal()]
+        if not 0 < len(labelled) <= MAX_NAMES:
+            return
+        shown = shown & ((xy >= 0) & (xy <= (width, height))).all(-1)
+        chosen = [n for n in labelled if shown[n]]
+        tint = NAME_TINT if self.style.colour == "point" else 0.0  # the other codes change with time
+        colours = tint * colours + (1 - tint) * np.array(PAPER)
         away = 1.2 * self.style.size * mark_size(height, width)
-        size = max(SMALLEST_TEXT, 3 * away)
-        for name, (x, y), is_shown in zip(map(str, self.ids), xy, shown, strict=True):
-            if is_shown and 0 <= x <= width and 0 <= y <= height:
-                place = min(x + away, width - text_width(name, size)), max(y - away, size)
-                text(canvas, place, name, size, anchor="lb")
+        size = round(min(max(SMALLEST_TEXT, 3 * away), height))
+        add_names(canvas, [str(self.ids[n]) for n in chosen], xy[chosen], colours[chosen], size, 1.25 * away)
 
     def _add_trails(
         self, layer: Layer, frames: Int[np.ndarray, " K"], colours: Float[np.ndarray, "K N 3"], radius: float

@@ -83,6 +83,28 @@ def test_an_angle_is_drawn_where_its_points_are_visible(leg):
     assert (arm > 120).tolist() == [True] * 5 + [False]
 
 
+@pytest.mark.usefixtures("leg")
+def test_the_command_takes_fixed_points_and_an_origin_that_moves(run):
+    assert run("measure leg.npz --fixed post=40,4 --origin 2 --angle knee,0,post") == 0
+    *_, hip, _, _, post = rows_of("leg_measured.csv")
+    assert (post["name"], post["x_px"], post["y_px"], post["vy_px_per_s"]) == ("post", "0", "30", "16")
+    assert hip["angle_knee_hip_post_deg"] == "90"
+
+
+@pytest.mark.usefixtures("leg")
+def test_the_command_prints_and_plots_a_fit(run, capsys):
+    assert run("measure leg.npz --fit line --fit-frames 2-5 --plot-points 2") == 0
+    said = capsys.readouterr().out
+    assert "ankle; left, frames 2 to 5: y = a (t - 0.25 s) + b" in said
+    assert "velocity = -16.0000 ± 0.0000 px/s" in said and Path("leg_measured.png").exists()
+
+
+@pytest.mark.usefixtures("leg")
+def test_an_axis_that_may_be_meant_in_degrees_is_explained(run, capsys):
+    assert run("measure leg.npz --origin 0,0 --x-axis 12,5") == 0
+    assert "taken as a position x,y; for degrees, write 12.5" in capsys.readouterr().out
+
+
 def test_track_takes_the_same_options(run):
     points = "--points 0,16,48;0,16,16;0,48,16 --names a,b,c --end 3"
     assert run(f"track clip.mp4 {points} --origin 16,16 --flip-y --angle a,b,c --save csv,mp4") == 0
@@ -97,6 +119,13 @@ def test_track_takes_the_same_options(run):
         ("measure leg.csv", "does not store the size of the frames; expected --origin"),
         ("measure leg.npz --origin 5", "--origin: expected x,y"),
         ("measure leg.npz --x-axis 5,5", "--x-axis: expected degrees, or a position x,y with --origin"),
+        ("measure leg.npz --x-axis 12,5 --origin knee", "write decimals with a point"),
+        ("measure leg.npz --fixed 3,4", "--fixed: expected a name and x,y"),
+        ("measure leg.npz --fixed a=3,5,4", "write decimals with a point"),
+        ("measure leg.npz --fixed a=nan,4", "fixed point a: expected two finite numbers"),
+        ("measure leg.npz --fit-frames 1-3", "--fit-frames: is for --fit"),
+        ("measure leg.npz --fit parabola --fit-frames 1-3", "a parabola needs 4 frames"),
+        ("track clip.mp4 --points 0,5,5 --origin wall --save csv", "there is no point 'wall'"),
         ("measure leg.npz --wrong knee", "--wrong: expected a point and its frames"),
         ("measure leg.npz --plot jerk", "expected some of x, y, path"),
         ("measure leg.npz --plot angle", "no angle was measured"),

@@ -8,6 +8,7 @@ import numpy as np
 import pytest
 import torch
 
+import retracker
 from retracker.__main__ import main
 from retracker.media.video import write_video
 
@@ -40,10 +41,24 @@ def write_throw(path, fps, seed=0):
     write_video(path, torch.from_numpy(np.stack(frames)).permute(0, 3, 1, 2), fps=30)
 
 
-def test_a_thrown_ball_falls_with_g_to_two_percent(tmp_path):
+@pytest.fixture(scope="module")
+def table(tmp_path_factory):
+    tmp_path = tmp_path_factory.mktemp("throw")
     write_throw(tmp_path / "throw.mp4", fps=30)
     options = "--points 0,60,270 --scale 90,333;390,333=2m --origin 60,270 --smoothing 7 --save csv"
     assert main(["track", str(tmp_path / "throw.mp4"), *options.split(), "--out", str(tmp_path)]) == 0
-    rows = list(csv.DictReader(Path(tmp_path, "throw_tracks.csv").read_text().splitlines()))
+    return Path(tmp_path, "throw_tracks.csv")
+
+
+def test_a_parabola_through_the_throw_gives_g_and_the_launch_to_one_percent(table):
+    scale = retracker.Scale(unit_per_px=1 / PX_PER_M, unit="m")
+    motion = retracker.measure(retracker.read_tracks(table), scale, axes=retracker.Axes(origin=START))
+    height, forward, trajectory = motion.fit("y"), motion.fit("x", "line"), motion.fit("y", against="x")
+    measured = [height.rate, height.coefficients[1], forward.rate, trajectory.coefficients[0]]
+    assert [number.value for number in measured] == pytest.approx([-G, VY, VX, -G / 2 / VX**2], rel=0.01)
+
+
+def test_a_thrown_ball_falls_with_g_to_two_percent(table):
+    rows = list(csv.DictReader(table.read_text(encoding="utf-8").splitlines()))
     assert [float(row["ay_m_per_s2"]) for row in rows] == pytest.approx([-G] * 26, rel=0.02)  # in each frame
     assert np.mean([float(row["vx_m_per_s"]) for row in rows]) == pytest.approx(VX, rel=0.02)

@@ -1,17 +1,26 @@
 """The parser of ``retracker measure``, and the options that ``retracker track`` shares with it."""
 
 import argparse
+import re
 from collections.abc import Sequence
 from pathlib import Path
 
-from retracker.commands.arguments.parser import OneLineParser, frame_rate
+from retracker.commands.arguments.parser import (
+    USE_A_POINT,
+    OneLineParser,
+    decimal,
+    frame_rate,
+    has_too_many_numbers,
+)
 
 
 def add_measuring(parser: OneLineParser) -> None:
     about = "Each of these adds positions, velocities and accelerations to the .csv."
     add = parser.add_argument_group("measuring", about).add_argument
-    add("--scale", metavar="PX=LENGTH", help="a known length: 120px=30cm, or x,y;x,y=30cm (default: pixels)")
-    add("--origin", metavar="X,Y", help="the origin, in px of the video (default: the lower-left corner)")
+    scale = "a known length: 120px=30cm, or x,y;x,y=30cm (default: pixels)"
+    add("--scale", type=known_length, metavar="PX=LENGTH", help=scale)
+    origin = "a position in px, or a tracked point that the origin follows (default: the lower-left corner)"
+    add("--origin", metavar="X,Y|POINT", help=origin)
     x_axis = "degrees counter-clockwise from pointing right, or a position x,y on it (default: 0)"
     add("--x-axis", metavar="DEG|X,Y", help=x_axis)
     add(
@@ -31,6 +40,8 @@ def parse_measure(argv: Sequence[str] | None) -> argparse.Namespace:
     add = parser.add_argument
     add("tracks", type=Path, help="an .npz or .csv file of retracker track, or of the demo")
     add_measuring(parser)
+    fixed = "a point that stays at this position in px, such as pivot=120,80; may be repeated"
+    add("--fixed", action="append", default=[], metavar="NAME=X,Y", help=fixed)
     rate = "frames per second when filming, such as 240 or 1/30 (default: the times of the tracks)"
     add("--fps", type=frame_rate, metavar="RATE", help=rate)
     wrong = "leave out these frames of a point, such as ball:10-20; may be repeated"
@@ -39,6 +50,17 @@ def parse_measure(argv: Sequence[str] | None) -> argparse.Namespace:
     add("--pixel-aspect", type=float, default=1.0, metavar="RATIO", help=aspect)
     plot = "also plot some of x, y, path, speed, vx, vy, ax, ay, acceleration, angle, angular_velocity"
     add("--plot", metavar="A,B,...", help=plot)
-    add("--plot-points", metavar="A,B,...", help="names or ids of the points to plot (default: all)")
+    add("--plot-points", metavar="A,B,...", help="names or ids of the points (default: all that move)")
+    add("--against", default="t", metavar="QUANTITY", help="the horizontal axis, such as x (default: time)")
+    add("--fit", choices=("line", "parabola"), help="fit this to each curve of --plot (default: to y)")
+    add("--fit-frames", metavar="FIRST-LAST", help="the frames to fit, such as 10-20 (default: all)")
     add("--out", type=Path, default=Path("."), help="folder for the files (default: this one)")
     return parser.parse_args(argv)
+
+
+def known_length(text: str) -> str:
+    """The type of ``--scale``: its text, with decimal points in the numbers that have a unit."""
+    if any(has_too_many_numbers(end, "x,y") for end in text.partition("=")[0].split(";")):
+        raise argparse.ArgumentTypeError(f"expected two positions x,y;x,y, got {text!r}; {USE_A_POINT}")
+    before_unit = r"(?:^|(?<==))\s*[\d.]*,[\d.,]*\d(?=\s*[^\W\d])"
+    return re.sub(before_unit, lambda number: str(decimal(number[0])), text)

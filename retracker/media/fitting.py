@@ -1,0 +1,248 @@
+"""Lines and parabolas fitted to measured quantities by least squares, with units and standard errors."""
+
+from collections import Counter
+from collections.abc import Sequence
+from dataclasses import dataclass
+from math import floor, log10
+from typing import NamedTuple
+from unicodedata import normalize
+
+import torch
+from jaxtyping import Float
+from torch import Tensor
+
+from retracker.media.units import (
+    OF_ANGLES,
+    QUANTITIES,
+    Motion,
+    PointName,
+    check_quantity,
+    frame_numbers,
+    point_index,
+)
+
+DEGREES = {"line": 1, "parabola": 2}
+TIME = "t"
+RATES = ("", "velocity", "acceleration")  # what a position's first and second derivative are called
+MAX_PLOTTED = 12  # points
+MAX_DIGITS = 6  # of a value; its error may be as small as rounding
+
+
+class Curve(NamedTuple):
+    """One quantity of one point or angle."""
+
+    name: str  # of that point or angle
+    values: Float[Tensor, " T"]
+    powers: dict[str, int]  # of the units that make up its own: m/s is {"m": 1, "s": -1}
+
+    @property
+    def unit(self) -> str:
+        return _unit(self.powers)
+
+
+class Coefficient(NamedTuple):
+    """A fitted number.
+
+    Attributes:
+        name: Its letter in the formula, or what it means.
+        value: The number, in ``unit``.
+        error: Its standard error, from the scatter of the values around the curve.
+        unit: Such as m/s²; empty for a pure number.
+    """
+
+    name: str
+    value: float
+    error: float
+    unit: str
+
+    def __repr__(self) -> str:
+        """The error has two significant digits, and the value ends at the same place."""
+        smallest = max(self.error, abs(self.value) * 10 ** (2 - MAX_DIGITS), 1e-12)
+        places = max(0, 1 - floor(log10(smallest)))
+        return f"{self.name} = {self.value:z.{places}f} ± {self.error:.{places}f} {self.unit}".rstrip()
+
+
+@dataclass(frozen=True, kw_only=True)
+class Fit:
+    """A line or a parabola through a stretch of one curve, as ``Measurement.fit`` returns it.
+
+    Attributes:
+        name: The name of the point or angle.
+        index: Its index among the measured points or angles.
+        quantity: What was fitted, such as y.
+        against: What it is a function of: t for time, or a quantity such as x.
+        frames: The first and the last frame that were used.
+        count: The number of frames that were used.
+        start: What is subtracted from ``against`` in the formula: the time of the first of these frames, or
+            0 for another quantity.
+        span: The least and the greatest value of ``against`` in these frames.
+        formula: Such as "y = a t² + b t + c".
+        coefficients: Each a ``Coefficient``, from the highest power to the constant.
+        rate: The velocity of a line or the acceleration of a parabola, if a position or an angle was fitted
+            against time; else None.
+        rms: The root mean square of the residuals, in the unit of the quantity.
+    """
+
+    name: str
+    index: int
+    quantity: str
+    against: str
+    frames: tuple[int, int]
+    count: int
+    start: float
+    span: tuple[float, float]
+    formula: str
+    coefficients: tuple[Coefficient, ...]
+    rate: Coefficient | None
+    rms: float
+
+    def __call__(self, at: Tensor | float | int) -> Tensor:
+        """The fitted quantity at these values of ``against``."""
+        shifted = torch.as_tensor(at, dtype=torch.float64) - self.start
+        terms = [term.value * shifted**power for power, term in enumerate(reversed(self.coefficients))]
+        return torch.stack(terms).sum(0)
+
+    @property
+    def lines(self) -> list[str]:
+        """What was fitted, and then each number, as people read them."""
+        heading = f"{self.name}, frames {self.frames[0]} to {self.frames[1]}: {self.formula}"
+        return [heading, *(repr(number) for number in (*self.coefficients, self.rate) if number)]
+
+    def __repr__(self) -> str:
+        return "; ".join(self.lines)
+
+
+def fit_curve(
+    motion: Motion, quantity: str, model: str, index: int, frames: tuple[int, int] | None, against: str
+) -> Fit:
+    """Fit a quantity of the point or angle with this index; ``Measurement.fit`` describes the rest."""
+    if model not in DEGREES:
+        raise ValueError(f"fit: expected {' or '.join(DEGREES)}, got {model!r}")
+    degree = DEGREES[model]
+    curve, across = curves_of(motion, quantity, against, index)
+    numbers = frame_numbers(motion.tracks)
+    used = curve.values.isfinite() & across.values.isfinite()
+    if frames is not None:
+        used &= (frames[0] <= numbers) & (numbers <= frames[1])
+    x, y = across.values[used], curve.values[used]
+    if len(x) < degree + 2:  # with one less, the curve would pass through all, and the errors be unknown
+        stretch = "" if frames is None else f" from {frames[0]} to {frames[1]}"
+        known = f"{quantity} of {curve.name} is known in {len(x)}{stretch}"
+        raise ValueError(f"fit: a {model} needs {degree + 2} frames, but {known}")
+    if len(x.unique()) <= degree:
+        raise ValueError(f"fit: {against} of {curve.name} does not vary enough for a {model}")
+
+    start = x[0].item() if against == TIME else 0.0
+    values, errors, rms = _least_squares(x - start, y, degree)
+    units = [_unit(_divided(curve.powers, across.powers, power)) for power in range(degree, -1, -1)]
+    coefficients = tuple(map(Coefficient, "abc", values, errors, units))
+    rate = None
+    if against == TIME and motion.times is not None and quantity in ("x", "y", "path", "angle"):
+        name = f"angular {RATES[degree]}" if quantity == "angle" else RATES[degree]
+        rate = Coefficient(name, degree * values[0], degree * errors[0], units[0])  # a t² gives 2 a
+    variable = f"({against} {'-' if start > 0 else '+'} {abs(start):.5g} {across.unit})" if start else against
+    terms = f"a {variable}² + b {variable} + c" if degree == 2 else f"a {variable} + b"
+    return Fit(
+        name=curve.name,
+        index=index,
+        quantity=quantity,
+        against=against,
+        frames=(int(numbers[used][0]), int(numbers[used][-1])),
+        count=len(x),
+        start=start,
+        span=(x.min().item(), x.max().item()),
+        formula=f"{quantity} = {terms}",
+        coefficients=coefficients,
+        rate=rate,
+        rms=rms,
+    )
+
+
+def curves_of(motion: Motion, quantity: str, against: str, index: int) -> tuple[Curve, Curve]:
+    """What a plot or a fit has on its vertical axis, and what on its horizontal one."""
+    curve = _curve(motion, quantity, index)
+    if against == TIME and motion.times is not None:
+        return curve, Curve(curve.name, motion.times, {"s": 1})
+    if against == TIME:
+        return curve, Curve(curve.name, frame_numbers(motion.tracks).double(), {"frame": 1})
+    alike = OF_ANGLES if quantity in OF_ANGLES else QUANTITIES
+    if against not in alike:
+        raise ValueError(f"against: expected one of t, {', '.join(alike)} for {quantity}, got {against!r}")
+    return curve, _curve(motion, against, index)
+
+
+def plotted_indices(motion: Motion, quantity: str, points: Sequence[PointName]) -> Sequence[int]:
+    """The indices of the points, or of the angles, that a panel shows."""
+    check_known(motion, quantity)
+    if quantity in OF_ANGLES:
+        return range(len(motion.angles))
+    points = [points] if isinstance(points, str) else points
+    indices = [point_index(motion.tracks, point) for point in points] or motion.moving
+    if not 0 < len(indices) <= MAX_PLOTTED:
+        raise ValueError(f"a plot shows up to {MAX_PLOTTED} points: choose some of the {len(indices)}")
+    return indices
+
+
+def subject_index(motion: Motion, quantity: str, subject: PointName | None) -> int:
+    """The index of the point, or of the angle, whose quantity is meant; None stands for the only one."""
+    check_known(motion, quantity)
+    if quantity not in OF_ANGLES:
+        if subject is None and len(motion.moving) != 1:
+            raise ValueError(f"fit: choose one of the {len(motion.moving)} points")
+        return motion.moving[0] if subject is None else point_index(motion.tracks, subject)
+    names = [normalize("NFC", angle.name) for angle in motion.angles]
+    wanted = normalize("NFC", subject) if isinstance(subject, str) else subject
+    matches = [n for n, name in enumerate(names) if wanted in (None, name, n)]
+    if len(matches) != 1:
+        raise ValueError(f"fit: choose one of the angles {', '.join(names)}")
+    return matches[0]
+
+
+def check_known(motion: Motion, quantity: str) -> None:
+    """Raise ValueError unless the motion has this quantity."""
+    check_quantity(quantity)
+    if motion.times is None and (QUANTITIES.get(quantity) or quantity == "angular_velocity"):
+        raise ValueError(f"{quantity}: needs the times of the frames; state their rate (fps)")
+    if quantity in OF_ANGLES and not motion.angles:
+        raise ValueError(f"{quantity}: no angle was measured")
+
+
+def _curve(motion: Motion, quantity: str, index: int) -> Curve:
+    check_known(motion, quantity)
+    if quantity in QUANTITIES:
+        powers = {motion.unit: 1, "s": -QUANTITIES[quantity]}
+        return Curve(motion.tracks.labels[index], motion.curves[quantity][:, index], powers)
+    angle = motion.angles[index]
+    if quantity == "angle":
+        return Curve(angle.name, angle.degrees, {"°": 1})
+    return Curve(angle.name, angle.degrees_per_s, {"°": 1, "s": -1})
+
+
+def _least_squares(
+    x: Float[Tensor, " M"], y: Float[Tensor, " M"], degree: int
+) -> tuple[list[float], list[float], float]:
+    """A polynomial's coefficients from the highest power on, their standard errors, and the rms residual."""
+    design = torch.vander(x, degree + 1)  # M K
+    lengths = design.norm(dim=0)  # columns of equal length keep the problem well conditioned
+    weights = torch.linalg.pinv(design / lengths) / lengths[:, None]  # K M
+    values = weights @ y
+    residual = (y - design @ values).norm().item()
+    scatter = residual / (len(x) - degree - 1) ** 0.5
+    return values.tolist(), (scatter * weights.norm(dim=1)).tolist(), residual / len(x) ** 0.5
+
+
+def _divided(powers: dict[str, int], divisor: dict[str, int], times: int) -> dict[str, int]:
+    quotient = Counter(powers)
+    quotient.subtract({unit: times * power for unit, power in divisor.items()})
+    return quotient
+
+
+def _unit(powers: dict[str, int]) -> str:
+    """A unit as people write it, such as m/s² or 1/m."""
+
+    def product(sign: int) -> str:
+        factors = [unit + "¹²³⁴"[sign * power - 1] for unit, power in powers.items() if sign * power > 0]
+        return "·".join(factors).replace("¹", "")
+
+    above, below = product(1), product(-1)
+    return f"{above or 1}/{below}" if below else above
