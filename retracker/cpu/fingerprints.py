@@ -46,7 +46,7 @@ TESTED = MappingProxyType(
         "blur": "a48081da3e39",
         "image_pyramid": "b9be40a13a8b",
         "read_patches": "4d79135247c1",
-        "align_patches": "ff5e77410b93",
+        "align_patches": "8f71e9607503",
         "determinant": "dcdf89331de2",
         "lucas_kanade": "173363aa6792",
         "sample_masks": "b7a9daae2b19",

@@ -93,8 +93,7 @@ def align_patches(  # noqa: PLR0913 -- the patches (2), the image, the start (2)
     Pixels with a zero in the solver's last row, that of the gain, do not count in the correlation.
     """
     weights = F.normalize(window.weights * (solver[:, 6] != 0), p=1)
-    seen = read_patches(image, xy, affine, window)
-    before = cross_correlation(seen, values, weights)
+    at_start = seen = read_patches(image, xy, affine, window)
     for _ in range(rounds):
         # The patch would have to move by this change to look as the image does, so the image moves back.
         change = (solver * seen[:, None]).sum(-1)
@@ -104,7 +103,8 @@ def align_patches(  # noqa: PLR0913 -- the patches (2), the image, the start (2)
         affine = (affine[..., None] * inverse(torch.eye(2, device=xy.device) + turn)[:, None]).sum(-2)
         xy = xy - (affine * shift[:, None]).sum(-1)
         seen = read_patches(image, xy, affine, window)
-    return xy, affine, before, cross_correlation(seen, values, weights)
+    before, after = cross_correlation(torch.stack([at_start, seen]), values, weights)
+    return xy, affine, before, after
 
 
 @operator
@@ -308,8 +308,8 @@ def mirrored_indices(length: int, border: int, device: torch.device) -> Int[Tens
 
 
 def cross_correlation(
-    seen: Float[Tensor, "N P"], centred: Float[Tensor, "N P"], weights: Float[Tensor, "N P"]
-) -> Float[Tensor, " N"]:
+    seen: Float[Tensor, "*B N P"], centred: Float[Tensor, "N P"], weights: Float[Tensor, "N P"]
+) -> Float[Tensor, "*B N"]:
     """Weighted and normalised, from -1 to 1; ``centred`` has a weighted mean of zero."""
     seen = seen - (weights * seen).sum(-1, keepdim=True)
     energies = (weights * seen**2).sum(-1) * (weights * centred**2).sum(-1)
