@@ -98,6 +98,7 @@ TRACKER_OPERATORS: Kernels = {
     tracker.colour_planes: pixels.colour_planes,
 }
 
+FEW_POINTS = 104  # one group, which a thread tracks while another encodes the next frame
 MOST_WORKERS = 4  # groups tracked at once: each holds the GIL for part of its time
 KEPT_EMBEDDINGS = 16  # packed weights of ``volume_embedding``: more than a refiner has levels
 LARGE_LAYER = 500_000  # weights of a linear layer: a vision transformer has such
@@ -108,7 +109,16 @@ Result = TypeVar("Result")
 def can_accelerate(net: ReTracker) -> bool:
     """Whether the network asks for it and is on a processor with AVX2, and nobody asks for bf16."""
     on_cpu = next(net.parameters()).device.type == "cpu"
-    return net.fast_cpu and on_cpu and not torch.is_autocast_enabled("cpu") and has_avx2() and can_compile()
+    return on_cpu and not torch.is_autocast_enabled("cpu") and _has_backend(net)
+
+
+def outruns_gpu(net: ReTracker, num_points: int) -> bool:
+    """Whether this CPU should track so many points sooner than it could start a GPU's operators for them.
+
+    It is an estimate from their number; docs/devices.md has the arithmetic.
+    """
+    is_small = num_points <= FEW_POINTS and not _any_large_layer(net)
+    return is_small and torch.get_num_threads() > 1 and _has_backend(net)
 
 
 def is_accelerated(net: ReTracker) -> bool:
@@ -135,8 +145,7 @@ def accelerate(net: ReTracker, sparse: bool = True) -> ReTracker:
     fast.rows_are_independent = len(fast.kernels) == len(table) and not any(
         map(_multiplies_in_torch, fast.modules())
     )
-    linear_layers = (layer for layer in net.modules() if isinstance(layer, nn.Linear))
-    fast.has_large_layers = any(layer.weight.numel() > LARGE_LAYER for layer in linear_layers)
+    fast.has_large_layers = _any_large_layer(net)
     return fast
 
 
@@ -191,6 +200,14 @@ def map_groups(net: ReTracker, work: Callable[[Group], Result], groups: Sequence
     with divided_threads(1, workers, 1) as submit:
         futures = [submit(run, group) for group in groups]
         return [future.result() for future in futures]
+
+
+def _has_backend(net: ReTracker) -> bool:
+    return net.fast_cpu and has_avx2() and can_compile()
+
+
+def _any_large_layer(net: ReTracker) -> bool:
+    return any(isinstance(layer, nn.Linear) and layer.weight.numel() > LARGE_LAYER for layer in net.modules())
 
 
 @cache
