@@ -52,7 +52,7 @@ def run(arguments: argparse.Namespace) -> int:
 
 
 def check(arguments: argparse.Namespace) -> int:
-    """List all items of a data set, and read some or all; returns 1 if a file is missing or broken."""
+    """List all items of a data set, and read some or all; returns 1 if training could not use it."""
     check_positive("--max", arguments.max)
     check_positive("--frames", arguments.frames)
     out = arguments.out or Path(f"check_{arguments.dataset}.png")
@@ -86,12 +86,12 @@ def check(arguments: argparse.Namespace) -> int:
     print_columns(rows)
     if arguments.json is not None:
         write_text(arguments.json, json.dumps(report, indent=2) + "\n")
-    return 1 if inspection.faults else 0
+    return 1 if inspection.faults or 0 < inspection.num_unlearnable == inspection.num_checked else 0
 
 
 def captioned(dataset: Any, part: DatasetPart) -> VideoSample:
     """The clip of a part, named with its first frame."""
-    clip, start = excerpt(dataset, part), part.frames.start if part.frames else 0
+    clip, start = excerpt(dataset, part), part.frames[0] if part.frames else 0
     return replace(clip, name=f"{clip.name}, from frame {start}") if start else clip
 
 
@@ -125,7 +125,11 @@ def report_rows(report: Mapping[str, Any]) -> Iterator[tuple[str, str]]:
     """The report of a check as (heading, text) rows."""
     kind, labels = report["kind"], report["labels"]
     bad = len({fault["index"] for fault in report["faults"]})
-    verdict = f"{count(bad, kind)} of those looked at cannot be read" if bad else "nothing wrong was found"
+    verdict = "nothing wrong was found"
+    if bad:
+        verdict = f"{count(bad, kind)} of those looked at cannot be read"
+    elif unlearnable := report["items_unlearnable"]:
+        verdict = f"{count(unlearnable, kind)} of those looked at had no point with labels in two frames"
     yield report["dataset"], verdict + (f" in {report['root']}" if report["root"] else "")
     scenes = "" if report["scenes"] is None else f" in {count(report['scenes'], 'scene')}"
     frames = "" if report["frames"] is None else f", {count(report['frames'], 'frame')}"

@@ -11,8 +11,10 @@ from jaxtyping import Float
 from torch import Tensor
 
 from retracker.commands.shell import parse_numbers, say
+from retracker.demo.project import SUFFIX as PROJECT_SUFFIX
+from retracker.demo.project import Project
 from retracker.geometry.coords import inside
-from retracker.media.files import open_npz
+from retracker.media.files import existing_file, open_npz
 from retracker.media.labels.reading import find_labels
 from retracker.media.resizing import format_size
 from retracker.media.sources import FrameSource
@@ -98,10 +100,12 @@ def read_names(path: str | Path) -> tuple[str, ...] | None:
 def read_for_video(
     path: str | Path, source: FrameSource
 ) -> tuple[Float[Tensor, "N 3"], tuple[str, ...] | None]:
-    """The queries of a file, and their names. Says how the labels of another program were read.
+    """The queries that a file or a project has for this video, and their names. Says how labels were read.
 
     Raises ValueError if they belong to another video.
     """
+    if Path(path).suffix.lower() == PROJECT_SUFFIX:
+        Project(existing_file(path), str(path))  # refuses one of a newer release
     labels = None if is_npz(path) else find_labels(path, source.where, source.window)
     if labels is None:
         check_size(read_video_size(path), source, path)

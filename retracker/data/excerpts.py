@@ -8,7 +8,7 @@ import torch
 from torch.utils.data import Dataset
 
 from retracker.data.augment import ResizeFrames, has_supervision, place_queries, select_points
-from retracker.data.recordings import NoUsablePoints, Pairs, Recordings
+from retracker.data.recordings import NoUsablePoints, Pairs, Recordings, frames_across
 from retracker.data.supervision import query_points, supervised_clip
 from retracker.types import VideoSample
 
@@ -42,7 +42,9 @@ class FixedClips(Dataset[VideoSample], ABC):
 
 class Excerpts(FixedClips):
     """The first ``num_frames`` of every ``stride``-th frame of recordings, resized to (height, width)
-    ``size``, with ``num_points`` points that are queried where they are first visible."""
+    ``size``, with ``num_points`` points that are queried where they are first visible.
+
+    Where labels are sparse, a clip starts at the first label and includes the next."""
 
     def __init__(
         self,
@@ -60,7 +62,10 @@ class Excerpts(FixedClips):
 
     def clip(self, item: int) -> VideoSample:
         length = self.recordings.num_frames(item)
-        clip = self.recordings.read(item, [frame for frame in self.frames if frame < length])
+        frames: Sequence[int] = self.frames
+        if (spans := self.recordings.label_spans(item)) is not None:
+            frames = frames_across(spans[0].tolist(), len(self.frames), self.frames.step)
+        clip = self.recordings.read(item, [frame for frame in frames if frame < length])
         usable = has_supervision(clip).any(0).nonzero()[:, 0]
         if len(usable) == 0:
             raise NoUsablePoints(f"{clip.name}: no point is visible before a frame with labels")

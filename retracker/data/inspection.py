@@ -2,7 +2,7 @@
 
 import time
 from collections import Counter, defaultdict
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from typing import Any
 
@@ -11,7 +11,8 @@ import torch
 from torch import Tensor
 from torch.utils.data import Dataset
 
-from retracker.data.recordings import NoUsablePoints, Pairs, Recordings
+from retracker.data.augment import has_supervision
+from retracker.data.recordings import NoUsablePoints, Pairs, Recordings, frames_across
 from retracker.data.storage import CORRUPT
 from retracker.data.supervision import query_points, supervised_clip
 from retracker.types import VideoSample
@@ -26,7 +27,7 @@ class DatasetPart:
     """One item of a data set, or some frames of one of its recordings."""
 
     index: int
-    frames: range | None = None
+    frames: Sequence[int] | None = None
 
 
 class Inspection:
@@ -39,6 +40,8 @@ class Inspection:
         self.first_parts: dict[int, DatasetPart] = {}  # of each item that could be read
         self.faults: list[dict] = []
         self.unusable: list[dict] = []  # valid files without a visible point
+        self.num_checked = 0  # items that were read without a fault
+        self.num_unlearnable = 0  # of those: no point is visible before a frame with a label of it
 
     def count(self, index: int) -> None:
         """Count the scene and the frames of a recording or pair, from file names alone."""
@@ -50,19 +53,28 @@ class Inspection:
 
     def read(self, index: int, num_frames: int, rng: np.random.Generator, *, whole: bool) -> None:
         """Read the ``parts_of`` an item, up to its first fault."""
+        can_learn = not isinstance(self.dataset, Recordings)  # training draws the points of others itself
         try:
+            is_sparse = not can_learn and self.dataset.label_spans(index) is not None
             for part in parts_of(self.dataset, index, num_frames, rng, whole=whole):
                 start = time.perf_counter()
                 try:
                     clip = excerpt(self.dataset, part)
                 except NoUsablePoints as error:
-                    self.unusable.append(_fault(index, error))
+                    self.unusable += [] if is_sparse and whole else [_fault(index, error)]
                     continue
                 self.seconds += time.perf_counter() - start
                 self.labels.add(clip)
                 self.first_parts.setdefault(index, part)
+                # Windows that are not laid as in training cannot tell.
+                can_learn |= is_sparse or num_frames == 1 or bool(has_supervision(clip).any())
+        except NoUsablePoints as error:
+            self.unusable.append(_fault(index, error))
         except CORRUPT as error:
             self.faults.append(_fault(index, error))
+            return
+        self.num_checked += 1
+        self.num_unlearnable += not can_learn
 
     def report(self) -> dict[str, Any]:
         """The findings as JSON."""
@@ -74,6 +86,7 @@ class Inspection:
             "scenes": len(self.scenes) or None,
             "frames": self.num_frames if isinstance(self.dataset, Recordings) else None,
             "items_read": len(self.first_parts),
+            "items_unlearnable": self.num_unlearnable,
             "unusable": self.unusable,
             "faults": self.faults,
             "labels": self.labels.summary() if self.first_parts else None,
@@ -85,11 +98,18 @@ class Inspection:
 def parts_of(
     dataset: Dataset, index: int, num_frames: int, rng: np.random.Generator, *, whole: bool = False
 ) -> Iterator[DatasetPart]:
-    """What to read of an item: of a recording, a random window of ``num_frames``, or all windows."""
+    """What to read of an item: of a recording, a random window of ``num_frames``, or all windows.
+
+    Between sparse labels, the random window is laid as in training.
+    """
     if not isinstance(dataset, Recordings):
         yield DatasetPart(index=index)
         return
     total = _num_frames(dataset, index)
+    if not whole and (spans := dataset.label_spans(index)) is not None:
+        frames = frames_across(spans[rng.integers(len(spans))].tolist(), num_frames, stride=1)
+        yield DatasetPart(index=index, frames=[frame for frame in frames if frame < total])
+        return
     starts = range(0, total, num_frames) if whole else [int(rng.integers(max(1, total - num_frames + 1)))]
     for start in starts:
         yield DatasetPart(index=index, frames=range(start, min(start + num_frames, total)))

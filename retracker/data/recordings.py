@@ -44,6 +44,14 @@ class Recordings(Dataset[VideoSample], ABC):
     def read(self, index: int, frames: Sequence[int]) -> VideoSample:
         """The given frames of a recording, in that order, with every point that is visible in one of them."""
 
+    def label_spans(self, index: int) -> Int[np.ndarray, "S 2"] | None:  # noqa: ARG002
+        """If labels are sparse: each frame in which a point is visible, with the next that has a label of it.
+
+        Clips of such a recording are laid across these spans. None if any run of frames will do. Raises
+        NoUsablePoints if there is no span.
+        """
+        return None
+
     def scene(self, index: int) -> str:
         """Recordings of one scene share its probability of being drawn."""
         return str(index)
@@ -52,6 +60,16 @@ class Recordings(Dataset[VideoSample], ABC):
         if not 0 <= index < len(self):
             raise IndexError(f"recording {index} of a data set of {len(self)}")
         return self.read(index, range(self.num_frames(index)))
+
+
+def frames_across(span: Sequence[int], num_frames: int, stride: int) -> list[int]:
+    """Evenly spaced frames that start at a span's first and include its last; they may pass the video's end.
+
+    They are about ``stride`` apart, or as much further as the span needs.
+    """
+    first, last = span
+    num_steps = max(1, min(round((last - first) / stride), num_frames - 1))
+    return [int(first + round(step * (last - first) / num_steps)) for step in range(num_frames)]
 
 
 def labelled_clip(

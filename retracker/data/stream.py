@@ -12,9 +12,10 @@ from typing import Any, Protocol, TypeVar, runtime_checkable
 
 import numpy as np
 import torch
+from jaxtyping import Int
 from torch.utils.data import Dataset, Sampler
 
-from retracker.data.recordings import NoUsablePoints, Pairs, Recordings
+from retracker.data.recordings import NoUsablePoints, Pairs, Recordings, frames_across
 from retracker.data.storage import CORRUPT
 from retracker.data.supervision import negative_clip, query_points, supervised_clip
 from retracker.host import DataFault
@@ -219,17 +220,26 @@ class RecordingSource(Source):
         index = self.scenes.draw(rng)
         with reading_sample(index):
             length = self.recordings.num_frames(index)
-            return self.recordings.read(index, sample_frames(length, self.window, rng))
+            frames = sample_frames(length, self.window, rng, self.recordings.label_spans(index))
+            return self.recordings.read(index, frames)
 
 
-def sample_frames(length: int, window: Window, rng: np.random.Generator) -> list[int]:
-    """The frames of one clip; a recording that is too short is played back and forth: 0 1 2 1 0 1."""
+def sample_frames(
+    length: int, window: Window, rng: np.random.Generator, spans: Int[np.ndarray, "S 2"] | None = None
+) -> list[int]:
+    """The frames of one clip; a recording that is too short is played back and forth: 0 1 2 1 0 1.
+
+    With the ``spans`` between sparse labels, it starts at a label and includes the next.
+    """
     if length < 1:
         raise ValueError(f"a recording of {length} frames")
     fitting = [stride for stride in window.strides if (window.num_frames - 1) * stride < length] or [1]
     stride = fitting[rng.integers(len(fitting))]
-    latest = max(0, length - 1 - (window.num_frames - 1) * stride)
-    frames = rng.integers(latest + 1) + stride * np.arange(window.num_frames)
+    if spans is None:
+        latest = max(0, length - 1 - (window.num_frames - 1) * stride)
+        frames = rng.integers(latest + 1) + stride * np.arange(window.num_frames)
+    else:
+        frames = np.array(frames_across(spans[rng.integers(len(spans))].tolist(), window.num_frames, stride))
     phase = frames % max(1, 2 * (length - 1))
     return np.minimum(phase, 2 * (length - 1) - phase).tolist()
 

@@ -97,7 +97,7 @@ def read_labelled_frames(sources: Sequence[Path], video: Path | None = None) -> 
     remarks: list[str] = []
     for source in map(Path, sources):
         read, said = _read_source(source, given, is_alone=len(sources) == 1)
-        by_image = {(sha256(one.image).digest(), _stored_frame(one)): one for one in read}
+        by_image = {(sha256(one.image.tobytes()).digest(), _stored_frame(one)): one for one in read}
         if replaced := [frames[key].name for key in by_image if key in frames]:
             said.append(f"{source}: replaces the earlier labels of {listed(replaced)}.")
         frames |= by_image

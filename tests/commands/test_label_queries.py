@@ -47,3 +47,14 @@ def test_a_point_passes_through_all_its_labelled_frames(run):
     result = read_tracks("out/clip_tracks.npz")
     assert result.names == ("nose", "tail")
     assert result.tracks[[2, 5], 0].tolist() == [[30.5, 20.5], [33.5, 22.5]]
+
+
+def test_a_project_gives_each_video_its_own_labels_and_none_to_the_others(run, folder, capsys):
+    for name, x in (("clip", 30), ("film", 10)):
+        (folder / "project/labeled-data" / name).mkdir(parents=True)
+        row = f"labeled-data,{name},img2.png,{x},20,,\n"
+        (folder / f"project/labeled-data/{name}/CollectedData_me.csv").write_text(HEADINGS + row, "utf-8")
+    assert run("track clip.mp4 frames film.mp4 --queries project --save npz") == 2
+    assert "but none of frames" in capsys.readouterr().err
+    starts = [read_tracks(f"out/{name}_tracks.npz").queries.tolist() for name in ("clip", "film")]
+    assert starts == [[[2, 30.5, 20.5]], [[2, 10.5, 20.5]]]

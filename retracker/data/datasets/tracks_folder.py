@@ -11,17 +11,24 @@ from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from pathlib import PurePosixPath
 
+import numpy as np
+from jaxtyping import Int
+
 from retracker.data.cache import DiskCache
-from retracker.data.datasets.frames import VIDEOS, Clip, FrameFolders, Stored, may_be_folder
+from retracker.data.datasets.frames import VIDEOS, Clip, FrameFolders, Stored, may_be_folder, to_bool
+from retracker.data.recordings import NoUsablePoints
 from retracker.data.storage import Storage, npz_names
 from retracker.media.video import count_frames
 from retracker.types import VideoSample
 
 LABELS = ".npz"
+DENSE = 0.5  # the labelled share of all positions, from which nearly any run of frames has some
 
 
 class TracksFolder(FrameFolders):
     """Every labelled clip under ``root``, at any depth. Raises ValueError if there is none."""
+
+    may_be_sparse = True  # people label few frames; programs label all
 
     def __init__(self, root: str, cache: DiskCache | None = None) -> None:
         storage = Storage(root, cache)
@@ -31,6 +38,7 @@ class TracksFolder(FrameFolders):
                 f"{root}: has no <clip>.npz with a video ({' '.join(VIDEOS)}) or folder of frames of its name"
             )
         super().__init__("tracks_folder", storage, clips)
+        self._spans: dict[int, np.ndarray | None] = {}
 
     def scene(self, index: int) -> str:
         """The folder that the clip lies in."""
@@ -44,6 +52,27 @@ class TracksFolder(FrameFolders):
         names = ["visible", *(name for name in ("labelled", "located") if name in keys)]
         tracks, *masks = self.storage.arrays(path, ["tracks", *names])
         return Stored(tracks=tracks, masks=dict(zip(names, masks, strict=True)))
+
+    def label_spans(self, index: int) -> Int[np.ndarray, "S 2"] | None:
+        if index not in self._spans:
+            self._spans[index] = _sparse_spans(self.unread(index)[1]) if self.may_be_sparse else None
+        spans = self._spans[index]
+        if spans is not None and not len(spans):
+            where = self.storage.where(self.clips[index].labels)
+            raise NoUsablePoints(f"{where}: no point is visible in one frame and labelled in a later one")
+        return spans
+
+
+def _sparse_spans(stored: Stored) -> Int[np.ndarray, "S 2"] | None:
+    masks = {name: to_bool(mask) for name, mask in stored.masks.items()}
+    located = masks.get("located", True) & np.isfinite(stored.tracks).all(-1)
+    labelled = masks.get("labelled", True) & (located | ~masks["visible"])  # as in labelled_clip
+    if not labelled.size or labelled.mean() >= DENSE:
+        return None
+    visible = masks["visible"] & labelled
+    point, frame = np.nonzero(labelled.T)  # sorted by point, then by frame
+    is_span = (point[:-1] == point[1:]) & visible[frame[:-1], point[:-1]]
+    return np.unique(np.stack([frame[:-1], frame[1:]], -1)[is_span], axis=0)
 
 
 def _find(storage: Storage, folder: str) -> Iterator[Clip]:
@@ -65,6 +94,8 @@ class Movi(TracksFolder):
     Tracks are derived from depth and cameras, and are labelled also where a point is hidden.
     """
 
+    may_be_sparse = False
+
     def __init__(self, root: str, name: str, split: str, cache: DiskCache | None = None) -> None:
         super().__init__(f"{root}/{split}", cache)
         self.name = f"{name}/{split}"
@@ -79,6 +110,8 @@ class PseudoLabels(TracksFolder):
     Unless ``hidden``, nothing is labelled where a point is not visible: of the points that teachers call
     hidden in rendered clips, a fifth was visible.
     """
+
+    may_be_sparse = False
 
     def __init__(self, root: str, *, hidden: bool, cache: DiskCache | None = None) -> None:
         super().__init__(root, cache)

@@ -13,9 +13,14 @@ from retracker.media.text_tables import open_text
 CONFIG, LABELED_DATA, TABLES = "config.yaml", "labeled-data", "CollectedData*"
 
 
+def is_project(path: Path) -> bool:
+    """Whether this stands for a whole project, as a folder or a configuration does."""
+    return path.is_dir() or _is_configuration(path)
+
+
 def project_tables(path: Path) -> list[Path]:
     """The files of labels of a project, which a folder, a configuration or one of these files names."""
-    if path.suffix.lower() in (".yaml", ".yml") and path.is_file():
+    if _is_configuration(path):
         folders = [path.parent / LABELED_DATA]
     elif path.is_dir():
         folders = (
@@ -66,13 +71,17 @@ def _table_labels(table: Path) -> list[Label]:
     return list(stored.labels)
 
 
+def _is_configuration(path: Path) -> bool:
+    return path.suffix.lower() in (".yaml", ".yml") and path.is_file()
+
+
 def _configuration_of(table: Path) -> Path:
     return table.resolve().parent.parent.parent / CONFIG
 
 
 def _read_configuration(path: Path, table: Path) -> tuple[str, dict[str, StoredVideo], str]:
     """The scorer, the videos by their names, and a remark. The labels can do without all of it."""
-    file = path if path.suffix.lower() in (".yaml", ".yml") else _configuration_of(table)
+    file = path if _is_configuration(path) else _configuration_of(table)
     if not file.is_file():
         return "", {}, ""
     try:
@@ -83,8 +92,7 @@ def _read_configuration(path: Path, table: Path) -> tuple[str, dict[str, StoredV
         return "", {}, f"without {file.name}, which is damaged"
     by_name: dict[str, StoredVideo] = {}
     for video in videos:
-        # Namesakes share one folder of labels, so only its images can tell whose they are.
-        by_name[video.name] = StoredVideo(video.name) if video.name in by_name else video
+        by_name[video.name] = StoredVideo(video.name, is_ambiguous=True) if video.name in by_name else video
     return str(config.get("scorer", "")), by_name, ""
 
 

@@ -21,13 +21,14 @@ import numpy as np
 from retracker.media.files import BROKEN_ARCHIVE, archive_read, existing_file
 from retracker.media.folders import is_picture
 from retracker.media.labels import PIXEL_CENTRE
-from retracker.media.labels.deeplabcut import project_tables, read_deeplabcut
+from retracker.media.labels.deeplabcut import is_project, project_tables, read_deeplabcut
 from retracker.media.labels.records import (
     Label,
     LabelFile,
     LabelledVideo,
     StoredVideo,
     folder_of,
+    listed,
     point_name,
     stem_of,
 )
@@ -50,12 +51,14 @@ def read_label_file(path: Path, video: LabelledVideo) -> LabelFile | None:
     """The labels of any file or project; None for a table that is of none of the programs."""
     if tables := project_tables(path):
         return read_deeplabcut(path, tables)
+    if is_project(path):
+        raise ValueError(f"{path}: expected a project of DeepLabCut, with labeled-data/*/CollectedData_*.csv")
     return read_project(existing_file(path), video) or read_label_table(path, video)
 
 
 def depends_on_video(path: Path, video: LabelledVideo) -> bool:
     """Whether reading may ask the video: for Fiji's units, or for Tracker's rotation."""
-    if project_tables(path) or (start := _start_of(existing_file(path))).startswith(HDF5):
+    if is_project(path) or (start := _start_of(existing_file(path))).startswith(HDF5):
         return False
     return video.is_tiff or start.startswith((ZIP, *XML))
 
@@ -93,7 +96,7 @@ def _hdf5(path: Path, video: LabelledVideo) -> LabelFile:
     except DAMAGED as error:
         raise ValueError(f"{path}: is a damaged HDF5 file ({error})") from error
     if "videos_json" in names or "node_names" in names:
-        return _sleap(path, is_project="videos_json" in names)
+        return _sleap(path, is_analysis="videos_json" not in names)
     if not is_pandas:
         raise ValueError(f"{path}: expected labels of SLEAP or DeepLabCut in this HDF5 file")
     # pandas stores pickles, which may run code. DeepLabCut writes the same table as text beside them.
@@ -107,12 +110,12 @@ def _hdf5(path: Path, video: LabelledVideo) -> LabelFile:
     return labels._replace(remark=f"read from {table.name}")
 
 
-def _sleap(path: Path, *, is_project: bool) -> LabelFile:
+def _sleap(path: Path, *, is_analysis: bool) -> LabelFile:
     """A project (.slp), or the analysis file that SLEAP exports."""
     sleap = _optional("sleap_io", "sleap-io", path, "SLEAP")
     try:
         stored = (
-            sleap.load_slp(str(path), open_videos=False) if is_project else sleap.load_analysis_h5(str(path))
+            sleap.load_analysis_h5(str(path)) if is_analysis else sleap.load_slp(str(path), open_videos=False)
         )
         return LabelFile("SLEAP", list(_sleap_labels(stored, sleap.PredictedInstance)))
     except DAMAGED as error:
@@ -189,6 +192,7 @@ def _page(path: Path, content: bytes) -> LabelFile:
         about = json.loads(content)
         film, points = about["film"], about["points"]
         video = StoredVideo.at(film["name"], (int(film["height"]), int(film["width"])))
+        video = video._replace(num_bytes=int(film["bytes"]))
         names = distinct([point["name"] for point in points])
         labels = [
             Label(name, int(t), float(x), float(y), video=video)
@@ -265,8 +269,15 @@ def _tracker(path: Path, content: bytes, video: LabelledVideo) -> LabelFile:
     stored = StoredVideo.at(
         "" if is_picture(Path(file)) else file, (height, width) if height and width else None
     )
-    remark = "turned back from its Rotate filter" if turns else ""
-    return LabelFile("Tracker", [label._replace(video=stored) for label in labels], remark)
+    tracks = panel.findall("property[@name='tracks']/*/object")
+    kinds = (".PointMass", ".CoordAxes", ".TapeMeasure")  # the latter two are in nearly every project
+    others = [_property(one, "name") for one in tracks if not one.get("class", "").endswith(kinds)]
+    remarks = [
+        "turned back from its Rotate filter" if turns else "",
+        f"without the tracks that are no point masses ({listed(others)})" if others else "",
+    ]
+    labels = [label._replace(video=stored) for label in labels]
+    return LabelFile("Tracker", labels, ", ".join(filter(None, remarks)))
 
 
 def _turned_back(labels: list[Label], size: Size, degrees: int) -> tuple[list[Label], Size]:

@@ -1,5 +1,6 @@
 """Labels of other programs as queries: which of a file's labels are used."""
 
+from collections import defaultdict
 from collections.abc import Iterable
 from contextlib import suppress
 from dataclasses import dataclass
@@ -92,10 +93,12 @@ def find_labels(
     labels, unnumbered = _numbered(labels, labelled, file)
     labels, labelled_size, cropped = uncropped(labels, labelled, file)
     labels, misplaced = _without_blemishes(labels, labelled)
+    _check_finite(labels, file)
+    unused = _unused_points(usable, labels)
     labels, skipped = _in_window(labels, window, file)
 
     kind = "first confident predictions" if are_predictions else "labels"
-    remarks = [of_other_video, cropped, unnumbered, *misplaced, skipped, usable.file.remark]
+    remarks = [of_other_video, cropped, unnumbered, *misplaced, skipped, unused, usable.file.remark]
     names = tuple(label.name for label in labels)
     return Labels(
         queries=torch.tensor([[label.frame, label.x, label.y] for label in labels], dtype=torch.float64),
@@ -110,6 +113,7 @@ class _Usable(NamedTuple):
 
     file: LabelFile
     by_video: dict[StoredVideo, list[Label]]
+    points: dict[StoredVideo, dict[str, None]]  # the names of all, also of those without such a label
 
 
 def _read_usable(path: Path, video: LabelledVideo, window: Window, size: Size | None) -> _Usable | None:
@@ -128,7 +132,15 @@ def _remembered(path: Path, window: Window, size: Size | None, _version: tuple) 
 
 
 def _usable(file: LabelFile | None, window: Window, size: Size | None) -> _Usable | None:
-    return None if file is None else _Usable(file._replace(labels=()), _by_video(file.labels, window, size))
+    if file is None:
+        return None
+    points: dict[StoredVideo, dict[str, None]] = defaultdict(dict)
+
+    def noted(label: Label) -> Label:
+        points[label.video][label.name] = None
+        return label
+
+    return _Usable(file._replace(labels=()), _by_video(map(noted, file.labels), window, size), points)
 
 
 def _by_video(labels: Iterable[Label], window: Window, size: Size | None) -> dict[StoredVideo, list[Label]]:
@@ -170,7 +182,7 @@ def _numbered(labels: list[Label], video: LabelledVideo, path: Path) -> tuple[li
     """Give the labels of images their frames in this video; a few images that have none are left out."""
     frames = {label.image: _frame_of_image(label, video) for label in labels if label.image}
     labels = [label._replace(frame=frames.get(label.image, label.frame)) for label in labels]
-    lost = {label.image: label.line for label in labels if isnan(label.frame)}
+    lost = {label.image: label.line for label in labels if label.image and isnan(label.frame)}
     names = [PureWindowsPath(image).name for image in lost]
     if lost and 2 * len(lost) >= len(frames):
         line = next(iter(lost.values()))
@@ -179,11 +191,7 @@ def _numbered(labels: list[Label], video: LabelledVideo, path: Path) -> tuple[li
             raise ValueError(f"{where}: the image {names[0]!r} is not in {video.path}")
         hint = "track the folder that holds it, or name it after its frame, as in img042.png"
         raise ValueError(f"{where}: which frame DeepLabCut's image {names[0]!r} shows is not known: {hint}")
-    labels = [label for label in labels if not isnan(label.frame)]
-    for label in labels:
-        if not (0 <= label.frame < MAX_FRAME and isfinite(label.x + label.y)):
-            got = f"({label.x:g}, {label.y:g}) in frame {label.frame:g}"
-            raise ValueError(f"{path}: expected labels in the frames of a video, got {got}")
+    labels = [label for label in labels if label.image not in lost]
     return labels, f"without those of {listed(names)}, whose frames are not known" if lost else ""
 
 
@@ -211,7 +219,8 @@ def _without_blemishes(labels: list[Label], video: LabelledVideo) -> tuple[list[
     if num_frames is None or any(label.frame >= num_frames for label in labels):
         with suppress(ValueError):
             num_frames = video.frames.declared(exact=True)
-    late = {label for label in labels if num_frames is not None and label.frame >= num_frames}
+    end = MAX_FRAME if num_frames is None else num_frames
+    late = {label for label in labels if not 0 <= label.frame < end}
     far = late | {label for label in labels if _distance_outside(label, size) > EDGE * max(size)}
     if 2 * len(far) >= len(labels) or len(far) > max(1, BLEMISHES * len(labels)):
         return labels, []
@@ -235,6 +244,20 @@ def _without_blemishes(labels: list[Label], video: LabelledVideo) -> tuple[list[
 
 def _distance_outside(label: Label, size: Size | None) -> float:
     return 0.0 if size is None else max(0.0, -label.x, -label.y, label.x - size[1], label.y - size[0])
+
+
+def _check_finite(labels: list[Label], path: Path) -> None:
+    for label in labels:
+        if not (0 <= label.frame < MAX_FRAME and isfinite(label.x + label.y)):
+            got = f"({label.x:g}, {label.y:g}) in frame {label.frame:g}"
+            raise ValueError(f"{path}: expected labels in the frames of a video, got {got}")
+
+
+def _unused_points(usable: _Usable, labels: list[Label]) -> str:
+    """A remark on the points of the video that none of these labels starts."""
+    used = {"", *(label.name for label in labels)}
+    unused = [name for name in usable.points[labels[0].video] if name not in used]
+    return f"with none for {listed(unused)}" if unused else ""
 
 
 def _in_window(labels: list[Label], window: Window, path: Path) -> tuple[list[Label], str]:

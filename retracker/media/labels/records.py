@@ -32,6 +32,8 @@ class StoredVideo(NamedTuple):
     size: tuple[int, int] | None = None  # height and width of what was labelled
     crop: tuple[int, int, int, int] | None = None  # left, top, right, bottom; labels may be of this part
     dataset: str = ""  # in which a package of SLEAP holds its labelled frames
+    num_bytes: int | None = None  # of its file
+    is_ambiguous: bool = False  # the project has several videos of this name, and mixes their labels
 
     @classmethod
     def at(cls, path: str, size: tuple[int, int] | None = None) -> "StoredVideo":

@@ -248,7 +248,11 @@ def _trackmate(sheet: Sheet, video: LabelledVideo) -> LabelFile:
             name = f"track{row.number(track):.0f}" if has_tracks else ""
             yield Label(name, row.frame(frame), column + PIXEL_CENTRE, line + PIXEL_CENTRE, confidence=1.0)
 
-    return LabelFile("Fiji's TrackMate", labels(), remark=_units_remark(calibration))
+    num_alone = sum(
+        has_tracks and row.line not in headings and isnan(row.number(track)) for row in sheet.rows()
+    )
+    alone = f"without {num_alone} spots that are in no track, " if num_alone else ""
+    return LabelFile("Fiji's TrackMate", labels(), remark=alone + _units_remark(calibration))
 
 
 def _units_remark(calibration: Calibration) -> str:

@@ -4,12 +4,13 @@ Files of labels name videos by paths of other machines, or by their names alone.
 the image that was labelled decides.
 """
 
+import glob
 import os
 import re
 from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
 from itertools import islice
-from math import isnan
+from math import isfinite
 from pathlib import Path, PureWindowsPath
 from unicodedata import normalize
 
@@ -20,7 +21,7 @@ from jaxtyping import UInt8
 from retracker.media.folders import is_result, is_video, videos_in
 from retracker.media.image import read_image, to_bytes, to_rgb, value_range
 from retracker.media.labels.projects import packaged_frame
-from retracker.media.labels.records import Label, LabelledVideo, StoredVideo, listed, stem_of
+from retracker.media.labels.records import Label, LabelledVideo, StoredVideo, folder_of, listed, stem_of
 from retracker.media.resizing import Size, format_size
 
 Image = UInt8[np.ndarray, "H W 3"]
@@ -48,16 +49,23 @@ def labels_of_video(
     remark = f"made for the video {name}" if name and not is_named else ""
     if video.path is None or video.frames is None or not name:
         return labels, remark
+    if stored[0].is_ambiguous:
+        return _of_own_images(labels, video, path)
 
     original = find_video(stored[0], path, video.path.parent)
-    is_original = original is not None and original.resolve() == video.place
-    is_alike = _shows_labelled_frames(video, labels, path, None if is_original else original)
-    if is_alike or (is_named and (original is None or is_original)):
-        return labels, "whose images do not look like these frames" if is_alike is False else remark
-    if is_alike is None and (original is None or is_named) and _may_be_renamed(stored[0], original, video):
+    if original is not None and original.resolve() == video.place:
+        original = None
+    is_alike = _is_labelled_video(video, labels, path, original)
+    if is_alike is False and is_named and original is None:
+        if _has_namesake(video):
+            return _of_own_images(labels, video, path)
+        return labels, "made on images that may differ from these frames"
+    if is_alike or (is_alike is None and _may_be_copy(stored[0], original, video)):
         return labels, remark
-    hint = "" if original or is_alike is False else f"; if it is a copy of that, name it {name}"
-    raise ValueError(f"{path}: holds the labels of {original or name}, not of {video.path}{hint}")
+    hint = "" if original or is_named or is_alike is False else f"; if it is a copy of that, name it {name}"
+    raise ValueError(
+        f"{path}: holds the labels of {original or stored[0].path or name}, not of {video.path}{hint}"
+    )
 
 
 def namesakes(stored: Iterable[StoredVideo], video: LabelledVideo) -> list[StoredVideo]:
@@ -114,7 +122,7 @@ def labelled_image(label: Label, path: Path) -> Image | None:
 def frame_number(label: Label, video: LabelledVideo) -> int | None:
     """The frame of the video in which a label lies, if that is known."""
     frame = video.frame_of_image.get(stem_of(label.image), label.frame)
-    return None if isnan(frame) else int(frame)
+    return int(frame) if isfinite(frame) else None
 
 
 def video_frame(label: Label, video: LabelledVideo) -> Image | None:
@@ -167,38 +175,77 @@ def uncropped(labels: list[Label], video: LabelledVideo, path: Path) -> tuple[li
     raise ValueError(f"{path}: its labelled images have {sizes}; track their folder, or state their crop")
 
 
-def _shows_labelled_frames(
+def _is_labelled_video(
     video: LabelledVideo, labels: list[Label], path: Path, original: Path | None
 ) -> bool | None:
     """Whether the video has the images that were labelled, or those of the original; None without any."""
-    by_frame: dict[object, list[Label]] = {}
-    for label in labels:
-        by_frame.setdefault(label.image or label.frame, []).append(label)
-    source, is_alike = LabelledVideo(original), None
-    for placed in islice(by_frame.values(), NUM_COMPARED):
-        image = None
-        with suppress(ValueError):
-            image = labelled_image(placed[0], path)
-        image = video_frame(placed[0], source) if image is None else image
-        if image is None:
-            continue
-        frame = video_frame(placed[0], video)
-        if frame is not None and frame.shape != image.shape and placed[0].video.crop:
-            left, top, right, bottom = placed[0].video.crop
-            frame = frame[top:bottom, left:right]
-        if frame is not None and is_same_image(image, frame, placed):
+    if labels[0].video.num_bytes is not None and video.place is not None:
+        if labels[0].video.num_bytes == video.place.stat().st_size:
             return True
-        is_alike = False
+        if original is None:
+            return False
+    source, is_alike = LabelledVideo(original), None
+    for placed in islice(_by_image(labels), NUM_COMPARED):
+        is_shown = _shows(video, placed, path, source)
+        if is_shown:
+            return True
+        is_alike = is_alike if is_shown is None else False
     return is_alike
 
 
-def _may_be_renamed(stored: StoredVideo, original: Path | None, video: LabelledVideo) -> bool:
-    """Without an image to compare: whether its name and its neighbours allow that it is the labelled one."""
+def _by_image(labels: list[Label]) -> list[list[Label]]:
+    by_image: dict[object, list[Label]] = {}
+    for label in labels:
+        by_image.setdefault(label.image or label.frame, []).append(label)
+    return list(by_image.values())
+
+
+def _shows(video: LabelledVideo, placed: list[Label], path: Path, original: LabelledVideo) -> bool | None:
+    """Whether the video has the image of these labels in their frame; None if that image is not at hand."""
+    first, image = placed[0], None
+    with suppress(ValueError):
+        image = labelled_image(first, path)
+    image = video_frame(first, original) if image is None else image
+    if image is None:
+        return None
+    frame = video_frame(first, video)
+    if frame is not None and frame.shape != image.shape and first.video.crop:
+        left, top, right, bottom = first.video.crop
+        frame = frame[top:bottom, left:right]
+    return frame is not None and is_same_image(image, frame, placed)
+
+
+def _of_own_images(labels: list[Label], video: LabelledVideo, path: Path) -> tuple[list[Label], str]:
+    """Where videos share a name: the labels whose images are frames of this one."""
+    shown = [placed for placed in _by_image(labels) if _shows(video, placed, path, LabelledVideo(None))]
+    own = [label for placed in shown for label in placed]
+    if not own:
+        reason = "several videos have its name, and no labelled image shows that it is this one"
+        raise ValueError(f"{path}: its labels are not used for {video.path}: {reason}")
+    num_left_out = len(labels) - len(own)
+    return own, f"without {num_left_out} on images of another video of this name" if num_left_out else ""
+
+
+def _has_namesake(video: LabelledVideo) -> bool:
+    """Whether a folder beside the video's own holds one of the same name."""
+    place = video.place
+    return place is not None and len(list(place.parent.parent.glob(f"*/{glob.escape(place.name)}"))) > 1
+
+
+def _are_of_one_series(name: str, other: str) -> bool:
+    """As day1 and day2 are."""
+    return name != other and re.sub(r"\d+", "0", name) == re.sub(r"\d+", "0", other)
+
+
+def _may_be_copy(stored: StoredVideo, original: Path | None, video: LabelledVideo) -> bool:
+    """Without an image to compare: whether its path and its neighbours allow that it is the labelled one."""
     shorter, longer = sorted((stored.name.casefold(), video.stem.casefold()), key=len)
+    if shorter == longer:
+        return video.place is None or not _are_of_one_series(folder_of(stored.path), video.place.parent.name)
+    if original is not None or _are_of_one_series(shorter, longer):
+        return False
     if re.search(rf"(?<![^\W_]){re.escape(shorter)}(?![^\W_])", longer):  # as in clip and clip_converted
         return True
-    if original is not None or re.sub(r"\d+", "0", shorter) == re.sub(r"\d+", "0", longer):
-        return False
     if video.path is None or video.is_images:
         return True
     return all(other.stem == video.path.stem or is_result(other) for other in videos_in(video.path.parent))
