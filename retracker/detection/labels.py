@@ -26,7 +26,7 @@ from retracker.media.labels.projects import PAGE, read_label_file
 from retracker.media.labels.records import NO_ANIMAL, Label, LabelFile, LabelledVideo, StoredVideo, listed
 from retracker.media.labels.videos import (
     find_video,
-    frame_number,
+    frame_in,
     is_same_image,
     labelled_image,
     labels_of_video,
@@ -302,7 +302,7 @@ def _read_frame(
     elif video.path is not None:
         video, problem = LabelledVideo(None), "images that are not their video's frames are used without it"
     assert image is not None
-    number = None if video.path is None else frame_number(first, video)
+    number = None if video.path is None else int(frame_in(first, video))
     return _Frame(image, labels, video.path, number, name, program), name, problem
 
 
@@ -344,7 +344,9 @@ def _sorted_into_animals(frames: list[_Frame], remarks: list[str]) -> LabelledFr
 
 def _animals_and_parts(labels: list[Label]) -> dict[str, tuple[str, str]]:
     """The animal and the part of each name, as a file tells them or else as the names do."""
-    told = {_name(label): (label.animal, label.part) for label in labels if label.animal}
+    told = {
+        _name(one): (normalize("NFC", one.animal), normalize("NFC", one.part)) for one in labels if one.animal
+    }
     # With one animal, a name is that of the part, whatever each source calls the animal.
     if all(name == part for name, (_, part) in told.items()):
         told = {}

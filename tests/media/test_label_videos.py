@@ -134,6 +134,19 @@ def test_a_namesake_without_labels_does_not_get_those_of_the_other(tmp_path):
         read_labels(project, other)
 
 
+def test_sleaps_images_and_crops_lead_to_the_frames_of_their_video(tmp_path):
+    sleap = pytest.importorskip("sleap_io", reason="pip install sleap-io")
+    video = deeplabcut(tmp_path, "a")
+    images = sleap.Video(sorted(map(str, tmp_path.glob("labeled-data/a/*.png"))))
+    for stored, t, nose in (
+        (images, 1, centre(3)),
+        (sleap.Video(str(video)).crop((8, 4, 48, 28)), 3, [26, 8]),
+    ):
+        instance = sleap.Instance.from_numpy(np.array([nose]) - 0.5, sleap.Skeleton(["nose"]))
+        sleap.save_slp(sleap.Labels([sleap.LabeledFrame(stored, t, [instance])]), f"{t}.slp", verbose=False)
+        assert rows(f"{t}.slp", video) == noses([3])
+
+
 def test_deeplabcuts_namesakes_share_a_folder_whose_images_tell_them_apart(tmp_path, write):
     first = deeplabcut(tmp_path, "video", [1])
     second = deeplabcut(tmp_path / "other", "video", [3], row=36)
@@ -173,6 +186,7 @@ def test_a_project_of_the_page_belongs_to_its_file_under_any_name(tmp_path):
         ("img4.png,900,9,,", "without 1 outside the video (nose in frame 4)"),
         ("img6.png,9,9,,", "without 1 outside the video (nose in frame 6)"),
         ("img4 copy.png,9,9,,", "without those of img4 copy.png"),
+        ("img4.png,9,,,", "without 1 lacking x or y (nose in frame 4)"),
         ("img4.png,,,,", "with none for tail"),
     ],
 )
@@ -216,7 +230,7 @@ def test_trackmates_unit_is_converted_and_knows_no_origin(write):
     tifffile.imwrite("cells.tif", stack, imagej=True, resolution=(2000, 2000), metadata=about)
     labels = read_labels(write(TRACKMATE.format(unit="micron")), "cells.tif")
     assert labels.queries.tolist() == [[2, 40.5, 30.5], [3, 20.5, 15.5]]
-    assert "without 1 spots that are in no track" in labels.description
+    assert "without the spots that are in no track (1)" in labels.description
 
 
 def tracker_project(image, kind, **settings):

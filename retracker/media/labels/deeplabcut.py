@@ -48,14 +48,15 @@ def read_deeplabcut(path: Path, tables: list[Path]) -> LabelFile:
         # DeepLabCut itself learns only from the table of the project's scorer.
         table = next((file for file in files if file.stem == f"CollectedData_{scorer}"), files[0])
         unused += [file.name for file in files if file != table]
+        home, own = folder.resolve().parent, StoredVideo(normalize("NFC", folder.resolve().name))
         try:
             stored = _table_labels(table)
         except (ValueError, OSError) as error:
-            unreadable[normalize("NFC", folder.resolve().name)] = str(error)
+            unreadable[own.name] = str(error)
             continue
         for label in stored:
-            video = label.video if label.video.name else StoredVideo(normalize("NFC", folder.resolve().name))
-            image = label.image and f"{folder.resolve().parent}/{video.name}/{label.image.rpartition('/')[2]}"
+            video = label.video if label.video.name else own
+            image = label.image and f"{home}/{video.name}/{label.image.rpartition('/')[2]}"
             labels.append(label._replace(video=videos.get(video.name, video), image=image))
     other_scorers = f"without the tables of other scorers ({listed(unused)})" if unused else ""
     return LabelFile("DeepLabCut", labels, ", ".join(filter(None, [remark, other_scorers])), unreadable)

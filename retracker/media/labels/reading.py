@@ -5,7 +5,7 @@ from collections.abc import Iterable
 from contextlib import suppress
 from dataclasses import dataclass
 from functools import lru_cache
-from math import isfinite, isnan, nan
+from math import isfinite, isnan
 from os import PathLike
 from pathlib import Path, PureWindowsPath
 from typing import NamedTuple
@@ -19,15 +19,13 @@ from retracker.media.labels import MIN_CONFIDENCE
 from retracker.media.labels.deeplabcut import project_tables
 from retracker.media.labels.projects import depends_on_video, read_label_file
 from retracker.media.labels.records import (
-    EXTRACTED_FRAME,
     Label,
     LabelFile,
     LabelledVideo,
     StoredVideo,
     listed,
-    stem_of,
 )
-from retracker.media.labels.videos import labels_of_video, uncropped
+from retracker.media.labels.videos import frame_in, labels_of_video, uncropped
 from retracker.media.resizing import Size
 from retracker.media.sources import WHOLE, Window
 
@@ -94,11 +92,11 @@ def find_labels(
     labels, labelled_size, cropped = uncropped(labels, labelled, file)
     labels, misplaced = _without_blemishes(labels, labelled)
     _check_finite(labels, file)
-    unused = _unused_points(usable, labels)
+    unused = _unused(usable, labels)
     labels, skipped = _in_window(labels, window, file)
 
     kind = "first confident predictions" if are_predictions else "labels"
-    remarks = [of_other_video, cropped, unnumbered, *misplaced, skipped, unused, usable.file.remark]
+    remarks = [of_other_video, cropped, unnumbered, *misplaced, skipped, *unused, usable.file.remark]
     names = tuple(label.name for label in labels)
     return Labels(
         queries=torch.tensor([[label.frame, label.x, label.y] for label in labels], dtype=torch.float64),
@@ -114,6 +112,7 @@ class _Usable(NamedTuple):
     file: LabelFile
     by_video: dict[StoredVideo, list[Label]]
     points: dict[StoredVideo, dict[str, None]]  # the names of all, also of those without such a label
+    incomplete: list[Label]  # that have only one of x and y
 
 
 def _read_usable(path: Path, video: LabelledVideo, window: Window, size: Size | None) -> _Usable | None:
@@ -135,12 +134,16 @@ def _usable(file: LabelFile | None, window: Window, size: Size | None) -> _Usabl
     if file is None:
         return None
     points: dict[StoredVideo, dict[str, None]] = defaultdict(dict)
+    incomplete: list[Label] = []
 
     def noted(label: Label) -> Label:
         points[label.video][label.name] = None
+        if isnan(label.x) != isnan(label.y):
+            incomplete.append(label)
         return label
 
-    return _Usable(file._replace(labels=()), _by_video(map(noted, file.labels), window, size), points)
+    by_video = _by_video(map(noted, file.labels), window, size)
+    return _Usable(file._replace(labels=()), by_video, points, incomplete)
 
 
 def _by_video(labels: Iterable[Label], window: Window, size: Size | None) -> dict[StoredVideo, list[Label]]:
@@ -180,7 +183,7 @@ def _chosen(usable: _Usable, video: LabelledVideo, path: Path) -> tuple[list[Lab
 
 def _numbered(labels: list[Label], video: LabelledVideo, path: Path) -> tuple[list[Label], str]:
     """Give the labels of images their frames in this video; a few images that have none are left out."""
-    frames = {label.image: _frame_of_image(label, video) for label in labels if label.image}
+    frames = {label.image: frame_in(label, video) for label in labels if label.image}
     labels = [label._replace(frame=frames.get(label.image, label.frame)) for label in labels]
     lost = {label.image: label.line for label in labels if label.image and isnan(label.frame)}
     names = [PureWindowsPath(image).name for image in lost]
@@ -193,19 +196,6 @@ def _numbered(labels: list[Label], video: LabelledVideo, path: Path) -> tuple[li
         raise ValueError(f"{where}: which frame DeepLabCut's image {names[0]!r} shows is not known: {hint}")
     labels = [label for label in labels if label.image not in lost]
     return labels, f"without those of {listed(names)}, whose frames are not known" if lost else ""
-
-
-def _frame_of_image(label: Label, video: LabelledVideo) -> float:
-    """NaN if it is not known."""
-    stem = stem_of(label.image)
-    if stem in video.frame_of_image:
-        return video.frame_of_image[stem]
-    # In a folder of extracted frames, an image's number is not its place.
-    is_extracted = EXTRACTED_FRAME.fullmatch(next(iter(video.frame_of_image), ""))
-    if is_extracted and label.video.name in (video.stem, ""):
-        return nan
-    extracted = EXTRACTED_FRAME.fullmatch(stem)
-    return int(extracted[1]) if extracted and video.path is not None else label.frame
 
 
 def _without_blemishes(labels: list[Label], video: LabelledVideo) -> tuple[list[Label], list[str]]:
@@ -228,14 +218,13 @@ def _without_blemishes(labels: list[Label], video: LabelledVideo) -> tuple[list[
     followed = {one.name for one in labels if one not in far and not _distance_outside(one, size)} - {""}
     kept, moved, left_out = [], [], []
     for label in labels:
-        what = f"{label.name or 'a label'} in frame {label.frame:.0f}"
         if label not in far and not _distance_outside(label, size):
             kept.append(label)
         elif label in far or label.name in followed:
-            left_out.append(what)
+            left_out.append(_called(label))
         else:
             kept.append(label._replace(x=min(max(label.x, 0), size[1]), y=min(max(label.y, 0), size[0])))
-            moved.append(what)
+            moved.append(_called(label))
     return kept, [
         f"without {len(left_out)} outside the video ({listed(left_out)})" if left_out else "",
         f"with {len(moved)} moved onto the edge ({listed(moved)})" if moved else "",
@@ -253,11 +242,19 @@ def _check_finite(labels: list[Label], path: Path) -> None:
             raise ValueError(f"{path}: expected labels in the frames of a video, got {got}")
 
 
-def _unused_points(usable: _Usable, labels: list[Label]) -> str:
-    """A remark on the points of the video that none of these labels starts."""
-    used = {"", *(label.name for label in labels)}
-    unused = [name for name in usable.points[labels[0].video] if name not in used]
-    return f"with none for {listed(unused)}" if unused else ""
+def _unused(usable: _Usable, labels: list[Label]) -> list[str]:
+    """Remarks on the video's incomplete labels, and on its points that none of these labels starts."""
+    video, used = labels[0].video, {"", *(label.name for label in labels)}
+    incomplete = [_called(label) for label in usable.incomplete if label.video == video]
+    unused = [name for name in usable.points[video] if name not in used]
+    return [
+        f"without {len(incomplete)} lacking x or y ({listed(incomplete)})" if incomplete else "",
+        f"with none for {listed(unused)}" if unused else "",
+    ]
+
+
+def _called(label: Label) -> str:
+    return f"{label.name or 'a label'} in frame {label.frame:.0f}"
 
 
 def _in_window(labels: list[Label], window: Window, path: Path) -> tuple[list[Label], str]:

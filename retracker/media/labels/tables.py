@@ -251,7 +251,7 @@ def _trackmate(sheet: Sheet, video: LabelledVideo) -> LabelFile:
     num_alone = sum(
         has_tracks and row.line not in headings and isnan(row.number(track)) for row in sheet.rows()
     )
-    alone = f"without {num_alone} spots that are in no track, " if num_alone else ""
+    alone = f"without the spots that are in no track ({num_alone}), " if num_alone else ""
     return LabelFile("Fiji's TrackMate", labels(), remark=alone + _units_remark(calibration))
 
 

@@ -10,7 +10,7 @@ import re
 from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
 from itertools import islice
-from math import isfinite
+from math import inf, nan
 from pathlib import Path, PureWindowsPath
 from unicodedata import normalize
 
@@ -21,7 +21,15 @@ from jaxtyping import UInt8
 from retracker.media.folders import is_result, is_video, videos_in
 from retracker.media.image import read_image, to_bytes, to_rgb, value_range
 from retracker.media.labels.projects import packaged_frame
-from retracker.media.labels.records import Label, LabelledVideo, StoredVideo, folder_of, listed, stem_of
+from retracker.media.labels.records import (
+    EXTRACTED_FRAME,
+    Label,
+    LabelledVideo,
+    StoredVideo,
+    folder_of,
+    listed,
+    stem_of,
+)
 from retracker.media.resizing import Size, format_size
 
 Image = UInt8[np.ndarray, "H W 3"]
@@ -119,18 +127,25 @@ def labelled_image(label: Label, path: Path) -> Image | None:
     return None if file is None else _channels_last(read_image(file).numpy())
 
 
-def frame_number(label: Label, video: LabelledVideo) -> int | None:
-    """The frame of the video in which a label lies, if that is known."""
-    frame = video.frame_of_image.get(stem_of(label.image), label.frame)
-    return int(frame) if isfinite(frame) else None
+def frame_in(label: Label, video: LabelledVideo) -> float:
+    """The frame of the video in which a label lies; NaN if that is not known."""
+    stem = stem_of(label.image)
+    if stem in video.frame_of_image:
+        return video.frame_of_image[stem]
+    # In a folder of extracted frames, an image's number is not its place.
+    is_extracted = EXTRACTED_FRAME.fullmatch(next(iter(video.frame_of_image), ""))
+    if label.image and is_extracted and label.video.name in (video.stem, ""):
+        return nan
+    extracted = EXTRACTED_FRAME.fullmatch(stem)
+    return int(extracted[1]) if extracted and video.path is not None else label.frame
 
 
 def video_frame(label: Label, video: LabelledVideo) -> Image | None:
     """That frame, if the video has it."""
-    frame = frame_number(label, video)
-    if video.frames is not None and frame is not None and frame >= 0:
+    frame = frame_in(label, video)
+    if video.frames is not None and 0 <= frame < inf:
         with suppress(ValueError, IndexError, OSError):
-            return _channels_last(video.frames.read([frame])[0].numpy())
+            return _channels_last(video.frames.read([int(frame)])[0].numpy())
     return None
 
 
