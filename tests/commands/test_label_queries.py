@@ -5,6 +5,8 @@ import csv
 import pytest
 
 from retracker import read_tracks
+from retracker.demo.project import write_project
+from retracker.demo.session import Session, open_clip
 
 HEADINGS = "scorer,,,me,me,me,me\nbodyparts,,,nose,nose,tail,tail\ncoords,,,x,y,x,y\n"
 
@@ -58,3 +60,12 @@ def test_a_project_gives_each_video_its_own_labels_and_none_to_the_others(run, f
     assert "but none of frames" in capsys.readouterr().err
     starts = [read_tracks(f"out/{name}_tracks.npz").queries.tolist() for name in ("clip", "film")]
     assert starts == [[[2, 30.5, 20.5]], [[2, 10.5, 20.5]]]
+
+
+def test_the_clicks_of_a_project_of_the_page_are_keyframes(run, folder):
+    session = Session(open_clip(folder / "clip.mp4", "clip.mp4"), folder)
+    session.add(2, [(30, 20)])
+    session.correct(1, 5, (33, 22))
+    project, _ = write_project(session, {}, limit=0)
+    assert run("track clip.mp4 --save npz --queries", project) == 0
+    assert read_tracks("out/clip_tracks.npz").tracks[[2, 5]].tolist() == [[[30, 20]], [[33, 22]]]
