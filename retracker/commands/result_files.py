@@ -34,7 +34,7 @@ class Contents:
     num_frames: int
     num_points: int
     visible: float  # shares of all positions
-    doubtful: float
+    doubtful: float | None  # None: there was no memory to tell
 
     @property
     def frames(self) -> range:

@@ -42,19 +42,21 @@ from retracker.media.sources import (
 from retracker.media.track_formats import TRACK_FORMATS, check_installed
 from retracker.media.video import UNKNOWN_FPS, VideoWriter
 from retracker.results import TrackResult, read_tracks
+from retracker.results.review import contradicting_keyframes, doubtful_mask
 from retracker.stages.tracker import ReTracker, missing_stages
 from retracker.stages.visibility.cuts import CutFinder
 from retracker.tracking.checks import check_probability, check_tracker
 from retracker.tracking.journal import Journal
 from retracker.tracking.keyframes import Keyframes
 from retracker.tracking.live import FrameGrabber
-from retracker.tracking.memory import check_room
+from retracker.tracking.memory import check_room, free_memory
 from retracker.tracking.queries import Dense, Grid, Layout, Mask
 from retracker.tracking.snapshot import digest, digest_of_tensors
 from retracker.tracking.video import track_passes
 
 PROGRAM = "retracker track"
-MAX_PRINTED = 8  # cuts; --scenes lists all
+MAX_PRINTED = 8  # cuts, and contradictions
+DOUBT_BYTES = 80  # of a position, while the doubtful ones are looked for
 COMPILING = "the first run compiles for a while"
 # Options that change no track, or whose files count by their contents. Every other one makes another run.
 NOT_OF_THE_RUN = {"video", "queries", "mask", "ckpt", "out", "save", "min_confidence", *measure.OPTIONS}
@@ -252,18 +254,21 @@ def finish_video(
         print_result(args, source, result, stop)
         if args.check and journal is not None and not stop():
             result, failures = checked(args, model, source, result, stop, journal)
-        contents = contents_of(args, result, run, is_finished=not (stop() or failures))
+        is_stopped = bool(stop())
         # A check that failed may have left its tracker in the middle of a frame.
-        is_saved = journal is not None and not failures and bool(stop() or journal.exists) and journal.save()
-        if stop() and is_saved:
-            say(f"the same command goes on with {video} where it stopped")
-        if not contents.num_frames or (stop() and is_saved and files.worth_keeping(contents)):
-            return Outcome("stopped", contents)
-    if isinstance(source, LiveSource):
-        say(source.report())
-        source = open_frames(source.recording)
+        is_saved = journal is not None and not failures and (is_stopped or journal.exists) and journal.save()
+        contents = contents_of(args, result, run, is_finished=not (is_stopped or failures))
+        if is_stopped and is_saved:
+            kept = [files.path(kind).name for kind in files.worth_keeping(contents)]
+            remark = f"; until it is done, the earlier {kept[0]} stays" if kept else ""
+            say(f"the same command goes on with {video} where it stopped{remark}")
+            if kept:
+                return Outcome("stopped", contents)
+        if not contents.num_frames:
+            return Outcome("stopped")
 
-    failures += writing.write_result(args, files, result, contents, source, stop)
+    frames = open_frames(source.recording) if isinstance(source, LiveSource) else source
+    failures += writing.write_result(args, files, result, contents, frames, stop)
     if failures:
         raise ValueError("; ".join(failures))
     if journal is not None and not files.missing():
@@ -284,7 +289,7 @@ def checked(
 def contents_of(args: Namespace, result: TrackResult, run: str, *, is_finished: bool) -> Contents:
     num_frames, num_points = result.visible.shape
     num_positions = max(1, num_frames * num_points)
-    is_doubtful = result.visible & (result.confidence < 0.9)
+    has_room = num_positions * DOUBT_BYTES < free_memory()  # the tracks are not written yet
     return Contents(
         run=run,
         is_finished=is_finished,
@@ -293,8 +298,8 @@ def contents_of(args: Namespace, result: TrackResult, run: str, *, is_finished: 
         stride=args.stride,
         num_frames=num_frames,
         num_points=num_points,
-        visible=int(result.visible.sum()) / num_positions,
-        doubtful=int(is_doubtful.sum()) / num_positions,
+        visible=int(result.visible.count_nonzero()) / num_positions,
+        doubtful=int(doubtful_mask(result).count_nonzero()) / num_positions if has_room else None,
     )
 
 
@@ -388,12 +393,10 @@ def print_overview(videos: Sequence[Video], outcomes: Mapping[int, Outcome]) -> 
         state, contents, _ = outcomes.get(index, Outcome("not begun"))
         cells: list[object] = ["-"] * 4
         if contents is not None:
-            cells = [
-                contents.num_frames,
-                contents.num_points,
-                f"{contents.visible:.1%}",
-                f"{contents.doubtful:.1%}",
+            shares = [
+                "-" if share is None else f"{share:.1%}" for share in (contents.visible, contents.doubtful)
             ]
+            cells = [contents.num_frames, contents.num_points, *shares]
         say(line(state, *cells, source_name(video.where)))
 
 
@@ -406,6 +409,13 @@ def print_result(args: Namespace, source: FrameSource, result: TrackResult, stop
         say(f"{num_points} points in {num_frames} frames of {source.where}, visible in {share:.0%}")
         print_rate(args, source, result)
         print_cuts(result, source.window)
+    if isinstance(source, LiveSource):
+        say(source.report())
+    contradictions = [] if stop() or result.keyframes is None else contradicting_keyframes(result)
+    for contradiction in contradictions[:MAX_PRINTED]:
+        say(str(contradiction))
+    if len(contradictions) > MAX_PRINTED:
+        say(f"so do {len(contradictions) - MAX_PRINTED} more pairs of keyframes")
 
 
 def print_missing_stages(model: ReTracker, ckpt: str) -> None:

@@ -256,6 +256,8 @@ def track_passes(
         track_through(clip.backward(back[len(recorded) :]), backward_runs, recorded=recorded)
         if clip.stopped:
             break
+    if journal is not None and (clip.stopped or journal.exists):
+        journal.save()  # a scheduler may not wait until long tracks are fused
 
     return TrackResult(
         **vars(clip_tracker.fused_tracks(clip.num_frames, clip.size, clip.cuts)),

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 import torch
 
-from retracker import host, read_tracks
+from retracker import TrackResult, host, read_tracks
 from retracker.commands import jobs, track
 from retracker.commands.inputs import Video
 from retracker.media.sources import WHOLE
@@ -126,3 +126,30 @@ def test_the_cpu_quota_of_a_container_counts(tmp_path, monkeypatch, line, files,
     monkeypatch.setattr(host, "OWN_CGROUPS", tmp_path / "own")
     monkeypatch.setattr(host, "num_cores", lambda: 64)
     assert host.num_granted_cores() == expected
+
+
+@pytest.mark.usefixtures("videos")
+def test_the_table_has_the_share_of_doubtful_stretches_and_contradictions_are_named(run, capsys, monkeypatch):
+    jumping = TrackResult(
+        tracks=torch.tensor([[5.0, 5.0]] * 3 + [[50.0, 50.0]] * 2)[:, None],
+        visible=torch.ones(5, 1, dtype=torch.bool),
+        confidence=torch.tensor([1, 0.5, 0.5, 0.5, 1])[:, None],
+        size=(64, 64),
+        keyframes=torch.tensor([[0.0, 0, 5, 5], [0, 4, 50, 50]]),
+    )
+    monkeypatch.setattr(track, "track_passes", lambda *_: jumping)
+    assert run("track videos --points 0,5,5;4,50,50 --names paw,paw --save npz") == 0
+    output = capsys.readouterr().out
+    assert table(output)["a"] == ["tracked", "5", "1", "100.0%", "60.0%"]
+    assert "point paw: the keyframes in frames 0 and 4 contradict" in output
+
+
+@pytest.mark.usefixtures("videos")
+def test_each_video_gets_its_own_labels_from_a_projects_folder(run):
+    for x, name in enumerate("abc", 10):
+        Path(f"labeled-data/{name}").mkdir(parents=True)
+        head = "scorer,,,lab,lab\nbodyparts,,,snout,snout\ncoords,,,x,y\n"
+        row = f"labeled-data,{name},img000.png,{x},20\n"
+        Path(f"labeled-data/{name}/CollectedData_lab.csv").write_text(head + row, encoding="utf-8")
+    assert run("track videos --queries . --end 1 --save npz") == 0
+    assert [read_tracks(f"out/{name}_tracks.npz").tracks[0, 0, 0] for name in "abc"] == [10.5, 11.5, 12.5]

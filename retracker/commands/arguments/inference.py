@@ -65,8 +65,9 @@ def _add_batches(parser: OneLineParser) -> None:
 def _add_queries(parser: OneLineParser) -> None:
     add = parser.add_argument
     points = parser.add_mutually_exclusive_group().add_argument
-    queries = ".csv of rows t,x,y; .npz of tracks; labels of DeepLabCut, SLEAP, napari, Fiji or Tracker"
-    points("--queries", type=Path, metavar="PATH", help=f"{queries}; a project, for each video's own")
+    queries = ".csv of rows t,x,y; .npz of tracks; a .retracker; "
+    queries += "labels or a project of DeepLabCut, SLEAP, napari, Fiji or Tracker"
+    points("--queries", type=Path, metavar="PATH", help=queries)
     points("--points", metavar="'T,X,Y;...'", help="queries as frame,x,y")
     points("--grid", type=int, metavar="N", help=f"N x N points (default: {DEFAULT_GRID})")
     points("--dense", type=int, metavar="PX", help="points PX px apart; 1: every pixel")
