@@ -108,4 +108,6 @@ def format_options(kind: str, args: Namespace) -> str:
 
 
 def reason_of(error: Exception) -> str:
+    if isinstance(error, FileExistsError):  # of making a folder that is a link to nowhere
+        return "its folder is gone"
     return getattr(error, "strerror", None) or str(error) or "out of memory"
