@@ -1,7 +1,7 @@
 """Which parts of a result someone should look at: its doubtful stretches, and contradicting keyframes.
 
-A stretch begins where a point is hidden, unsure, or on top of a more confident point. A point that has passed
-to a look-alike is soon fairly confident again, so the stretch lasts until it is steadily sure, or given anew.
+A stretch begins where a point is hidden, jumps, lies on a more confident point, or its confidence is low or
+falls. On a look-alike it is soon fairly confident again, so the stretch lasts until it is steadily sure.
 """
 
 import csv
@@ -22,12 +22,12 @@ from retracker.media.track_files import frame_numbers
 from retracker.types import Reason, VideoTracks
 
 UNSURE = 0.6  # confidence: below it, a stretch begins
+FALL, FALL_FRAMES = 0.2, 10  # so it does where confidence falls by so much within so many frames
 SURE, SURE_FRAMES = 0.8, 5  # so confident in so many frames in a row, and a stretch has ended
 UNCONFIRMED = 0.5  # the confidence that the check and contradicting keyframes leave
 APART = 5 / 256  # of the square root of a frame's area; within half of it, two points are on one thing
 CLICK_PX = 2.0  # in small videos, at least the precision of a click
 NEIGHBOURS = 6  # that a point is compared with, so that time stays linear in a crowd
-JUMP = 2.0  # a jump is so many times as long as the step before or after it
 COLUMNS = ("rank", "id", "name", "first", "last", "why", "best_frame", "expected_errors")
 
 
@@ -38,6 +38,7 @@ class Why(StrEnum):
     HIDDEN = "hidden or lost"
     OVERLAP = "on another point"
     UNCONFIRMED = "does not track back"
+    JUMP = "jumps"
     UNSURE = "low confidence"
 
 
@@ -128,8 +129,8 @@ def contradicting_keyframes(result: VideoTracks) -> list[Contradiction]:
     """The successive keyframes between which a track has to jump, as when left and right were mixed up."""
     if not result.visible.numel():
         return []
-    given = _given(result)
-    is_disputed = _disputed(result, given)
+    given = given_positions(result).numpy()
+    is_disputed = _disputed(result, given, _jumps(result))
     points, before = (given[:-1] & is_disputed[1:]).T.nonzero()
     _, after = (is_disputed[:-1] & given[1:]).T.nonzero()
     frames, labels = frame_numbers(result), result.labels
@@ -137,6 +138,22 @@ def contradicting_keyframes(result: VideoTracks) -> list[Contradiction]:
         Contradiction(point, labels[point], frames[first], frames[last + 1])
         for point, first, last in zip(points.tolist(), before.tolist(), after.tolist(), strict=True)
     ]
+
+
+def given_positions(result: VideoTracks) -> Bool[Tensor, "T N"]:
+    """Marks the keyframes. A table of tracks does not list them: there they have a confidence of 1."""
+    if result.keyframes is not None:
+        point, frame = result.keyframes[:, :2].long().T
+    elif result.queries is not None:
+        point, frame = torch.arange(len(result.queries)), result.queries[:, 0].long()
+    else:
+        return result.visible & (result.confidence == 1)
+    frames = torch.arange(len(result.tracks)) if result.frames is None else result.frames
+    row = torch.searchsorted(frames, frame.contiguous()).clamp(max=len(frames) - 1)
+    is_tracked = frames[row] == frame
+    given = torch.zeros_like(result.visible)
+    given[row[is_tracked], point[is_tracked]] = True
+    return given
 
 
 def write_stretches(path: str | PathLike, result: VideoTracks) -> None:
@@ -159,14 +176,16 @@ def _doubts(result: VideoTracks) -> tuple[Bool[np.ndarray, "T N"], dict[Why, Boo
     visible, confidence = result.visible.numpy(), result.confidence.numpy()
     if not visible.size:
         return visible.copy(), {}
-    given = _given(result)
+    given = given_positions(result).numpy()
     is_exempt = given | (~visible & ((confidence == 0) | _outside(result)))
+    jumps = _jumps(result)
     signs = {
-        Why.CONTRADICTION: _disputed(result, given),
+        Why.CONTRADICTION: _disputed(result, given, jumps),
         Why.HIDDEN: ~visible,
         Why.OVERLAP: _overlapped(result, given),
         Why.UNCONFIRMED: confidence == UNCONFIRMED,
-        Why.UNSURE: confidence < UNSURE,
+        Why.JUMP: jumps & ~np.roll(given, 1, axis=0),  # at a keyframe, no speed may be known yet
+        Why.UNSURE: (confidence < UNSURE) | _falls(np.where(given, 0, confidence)),
     }
     causes = {}
     begins = np.zeros_like(given)
@@ -200,22 +219,6 @@ def _latest(happens: Bool[np.ndarray, "T N"]) -> Int[np.ndarray, "T N"]:
     return np.maximum.accumulate(np.where(happens, rows, np.int32(-1)))
 
 
-def _given(result: VideoTracks) -> Bool[np.ndarray, "T N"]:
-    """Marks the keyframes. A table of tracks does not list them: there they have a confidence of 1."""
-    if result.keyframes is not None:
-        point, frame = result.keyframes[:, :2].long().numpy().T
-    elif result.queries is not None:
-        point, frame = np.arange(len(result.queries)), result.queries[:, 0].long().numpy()
-    else:
-        return (result.visible & (result.confidence == 1)).numpy()
-    frames = np.asarray(frame_numbers(result))
-    row = frames.searchsorted(frame).clip(max=len(frames) - 1)
-    is_tracked = frames[row] == frame
-    given = np.zeros(result.visible.shape, bool)
-    given[row[is_tracked], point[is_tracked]] = True
-    return given
-
-
 def _outside(result: VideoTracks) -> Bool[np.ndarray, "T N"]:
     """Where a point has left the image, as far as the result tells."""
     if result.reason is not None:
@@ -227,23 +230,37 @@ def _outside(result: VideoTracks) -> Bool[np.ndarray, "T N"]:
 
 def _apart_px(result: VideoTracks) -> float:
     """Where the video's size is not known, it is taken to reach as far as the visible positions."""
-    size = result.size or result.tracks.numpy()[result.visible.numpy()].max(0, initial=0).tolist()
+    size = result.size or (result.tracks * result.visible[..., None]).nan_to_num().amax((0, 1)).clamp(min=0)
     return max(CLICK_PX, APART * sqrt(size[0] * size[1]))
 
 
-def _disputed(result: VideoTracks, given: Bool[np.ndarray, "T N"]) -> Bool[np.ndarray, "T N"]:
+def _jumps(result: VideoTracks) -> Bool[np.ndarray, "T N"]:
+    """Where a point is far from where its last step would take it; fast things may swerve more."""
+    xy = result.tracks.numpy()
+    step = np.diff(xy, axis=0, prepend=xy[:1])
+    previous = np.concatenate([step[:1], step[:-1]])
+    return _lengths(step - previous) > _apart_px(result) + _lengths(previous)
+
+
+def _falls(confidence: Float[np.ndarray, "T N"]) -> Bool[np.ndarray, "T N"]:
+    """Where confidence is well below its recent peak: what is usual differs from point to point."""
+    peak = confidence.copy()
+    for ago in range(1, FALL_FRAMES + 1):
+        np.maximum(peak[ago:], confidence[:-ago], out=peak[ago:])
+    return confidence < peak - FALL
+
+
+def _disputed(
+    result: VideoTracks, given: Bool[np.ndarray, "T N"], jumps: Bool[np.ndarray, "T N"]
+) -> Bool[np.ndarray, "T N"]:
     """The frames between two keyframes, if none of them is confirmed and the visible track jumps there."""
     is_disputed = np.zeros_like(given)
-    apart = _apart_px(result)
     for point in np.flatnonzero(given.sum(0) > 1):
         visible = result.visible[:, point].numpy()
-        steps = _lengths(np.diff(result.tracks[:, point].numpy(), axis=0))
-        around = np.pad(steps, 1, constant_values=np.inf)
-        jumps = visible[:-1] & visible[1:] & (steps > apart + JUMP * np.minimum(around[:-2], around[2:]))
-
+        in_view = jumps[1:, point] & visible[:-1] & visible[1:]
         is_between = ~given[:, point]
         interval = given[:, point].cumsum()
-        has_jump = np.bincount(interval[:-1], jumps, minlength=interval[-1] + 1) > 0
+        has_jump = np.bincount(interval[:-1], in_view, minlength=interval[-1] + 1) > 0
         is_confirmed = is_between & (result.confidence[:, point].numpy() > UNCONFIRMED)
         contradicts = has_jump & (np.bincount(interval, is_confirmed) == 0)
         contradicts[[0, -1]] = False  # before the first keyframe, and after the last
@@ -291,5 +308,5 @@ def _close_pairs(
     return np.hstack(pairs)
 
 
-def _lengths(offsets: Float[np.ndarray, "P 2"]) -> Float[np.ndarray, " P"]:
-    return np.hypot(offsets[:, 0], offsets[:, 1])
+def _lengths(offsets: Float[np.ndarray, "*shape 2"]) -> Float[np.ndarray, "*shape"]:
+    return np.hypot(offsets[..., 0], offsets[..., 1])

@@ -77,10 +77,22 @@ def test_the_mask_is_the_union_of_the_stretches(result):
 
 
 def test_doubt_lingers_until_the_point_is_steadily_sure(result):
-    result.confidence[5:30, 0] = 0.7
+    result.confidence[1:30, 0] = 0.7
     result.confidence[10, 0] = 0.55
     result.confidence[15:18, 0] = 0.9
     assert spans(result) == [(0, 10, 29, Why.UNSURE)]
+
+
+def test_a_fall_of_confidence_begins_a_stretch_although_the_level_alone_would_not(result):
+    result.confidence[1:, 0] = 0.7
+    result.confidence[20:, 1] = 0.7
+    assert spans(result) == [(1, 20, T - 1, Why.UNSURE)]
+
+
+def test_a_jump_is_listed_but_steady_speed_is_not(result):
+    result.tracks[:, 0, 0] *= 3
+    result.tracks[20:, 1, 1] += 30
+    assert spans(result) == [(1, 20, 20, Why.JUMP)]
 
 
 def test_a_keyframe_ends_a_stretch(result):
