@@ -11,3 +11,4 @@ clicks: 1 # frames in which each point is clicked; each click is tracked and sco
 # Give each point again every so many frames, as a keyframe; null: only once.
 keyframe_every: null
 min_distance: null # pixels that ReTracker keeps between any two points; needs keyframe_every
+review: false # count the corrections that make 95 % right: by the list of doubtful stretches, and at even distances

@@ -8,13 +8,18 @@ import hashlib
 import math
 from collections import Counter
 from collections.abc import Sequence
+from dataclasses import dataclass
 from pathlib import Path
 
 import numpy as np
 import torch
+from jaxtyping import Bool
+from torch import Tensor
 
 from retracker.benchmarks.corrections import from_several_clicks, regular_keyframes
-from retracker.benchmarks.protocol import find_files
+from retracker.benchmarks.protocol import Column, Scores, Tracked, Tracker, find_files
+from retracker.benchmarks.reviewer import GOAL, Reviewer
+from retracker.benchmarks.tracking import checked_answer
 from retracker.benchmarks.watched import (
     RIGHT,
     RULES,
@@ -23,13 +28,28 @@ from retracker.benchmarks.watched import (
     Frames,
     LabelledVideo,
     WatchedBenchmark,
+    track_keyframes,
 )
 from retracker.data.datasets.tracks_folder import TracksFolder
 from retracker.data.storage import Storage, npz_names
 from retracker.media.sources import Window, open_frames
-from retracker.types import Queries
+from retracker.metrics.labelled import outcomes
+from retracker.types import Queries, VideoSample
 
 DEFAULT_TOLERANCE = 8 / 256  # of the square root of a frame's area, as for ``confidence``
+WRONG_LISTED = Column("wrong listed", "wrong_listed")
+RIGHT_LISTED = Column("right listed", "right_listed", better="lower")
+BY_LIST = Column("by the list", "corrections_by_list", percent=False, better="lower")
+EVENLY = Column("evenly", "corrections_evenly", percent=False, better="lower")
+
+
+@dataclass(frozen=True, kw_only=True)
+class Reviewed(Tracked):
+    """Tracks that were left alone, their doubtful positions, and the corrections that made them right."""
+
+    listed: Bool[Tensor, "T N"]
+    by_list: int
+    evenly: int
 
 
 class TracksFolderBenchmark(WatchedBenchmark):
@@ -37,7 +57,7 @@ class TracksFolderBenchmark(WatchedBenchmark):
 
     lists_items = True
 
-    def __init__(
+    def __init__(  # noqa: PLR0913 -- the keys of its yaml
         self,
         name: str,
         root: str,
@@ -46,6 +66,8 @@ class TracksFolderBenchmark(WatchedBenchmark):
         keyframe_every: int | None = None,
         min_distance: float | int | None = None,
         clicks: int = 1,
+        *,
+        review: bool = False,
     ) -> None:
         if "://" in root:
             raise ValueError(f"{name}: expected a folder on this computer, got {root}")
@@ -75,6 +97,19 @@ class TracksFolderBenchmark(WatchedBenchmark):
         self.clicks = clicks
         if clicks > 1:
             self._click_several_times()
+        self.review = review
+        if review:
+            self._follow_the_list()
+
+    def _follow_the_list(self) -> None:
+        if self.keyframe_every is not None or self.clicks > 1:
+            raise ValueError("benchmark.review: cannot be combined with keyframe_every or clicks")
+        self.columns = self.headline = (RIGHT, WRONG_LISTED, RIGHT_LISTED, BY_LIST, EVENLY)
+        self.title += f", and corrections until {GOAL:.0%} are right"
+        self.protocol["corrections"] = (
+            f"keyframes that are added until {GOAL:.0%} are right: one by one in the first doubtful stretch, "
+            "or at even distances"
+        )
 
     def _click_several_times(self) -> None:
         """A score depends much on the frame of the click, and the mean over several less."""
@@ -132,6 +167,32 @@ class TracksFolderBenchmark(WatchedBenchmark):
             if self.keyframe_every is None
             else regular_keyframes(visible, self.keyframe_every),
         )
+
+    def run_method(self, method: Tracker, item: VideoSample) -> Tracked:
+        if not self.review:
+            return super().run_method(method, item)
+        assert isinstance(item, LabelledVideo)
+        reviewer = Reviewer(item, lambda part: checked_answer(track_keyframes(method, part, None), part))
+        return Reviewed(
+            **vars(reviewer.left_alone()),
+            listed=reviewer.listed_at_first(),
+            by_list=reviewer.corrections_by_list(),
+            evenly=reviewer.corrections_at_even_distances(),
+        )
+
+    def score(self, item: VideoSample, answer: Tracked) -> Scores:
+        scores = super().score(item, answer)
+        if not isinstance(answer, Reviewed):
+            return scores
+        assert isinstance(item, LabelledVideo)
+        result = outcomes(answer, item.tracks, item.tolerance)
+        return {
+            **scores,
+            WRONG_LISTED.metric: float(answer.listed[item.counted & result.wrong].double().mean()),
+            RIGHT_LISTED.metric: float(answer.listed[item.counted & result.right].double().mean()),
+            BY_LIST.metric: float(answer.by_list),
+            EVENLY.metric: float(answer.evenly),
+        }
 
     def _tolerance_of(self, labels: str, size: tuple[int, int]) -> float:
         storage = self.clips.storage

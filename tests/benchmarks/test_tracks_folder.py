@@ -15,7 +15,7 @@ from retracker.benchmarks.corrections import from_several_clicks, regular_keyfra
 from retracker.benchmarks.failures import longest_failures
 from retracker.benchmarks.watched import worst_stretch
 from retracker.media.image import write_image
-from retracker.types import FrameTracks
+from retracker.types import FrameTracks, Tracks
 
 PHOTO = torch.from_numpy(data.gravel()).expand(3, -1, -1)
 
@@ -210,3 +210,27 @@ def test_the_truth_of_rendered_clips_is_right_everywhere():
     item = benchmark.read(0)
     scores = benchmark.score(item, tracked(item.tracks, item.visible))
     assert (scores["right"], scores["wrong"]) == (1, 0)
+
+
+def lost_in_frame_7(video, queries):
+    """Follows the point of ``write_clip``, but knows that it loses it for good in frame 7 if given before."""
+    time = torch.arange(len(video))[:, None]
+    tracks = queries[:, 1:] + (time - queries[:, 0])[..., None] * torch.tensor([3.0, 0.0])
+    visible = (time < 7) | (queries[:, 0] >= 7)
+    return Tracks(tracks=tracks, visible=visible, confidence=torch.where(visible, 0.95, 0.1))
+
+
+def test_the_reviewer_corrects_where_the_list_says(tmp_path):
+    benchmark = open_benchmark("tracks_folder", write_clip(tmp_path, "a"), "benchmark.review=true")
+    scores = score(benchmark, method=lost_in_frame_7)
+    # The list leads to frame 8 and then 7. Even keyframes must be in every frame to hit frame 7: 1 to 10.
+    assert (scores["right"], scores["right_listed"]) == pytest.approx((0.6, 0))
+    assert (scores["corrections_by_list"], scores["corrections_evenly"]) == (2, 10)
+
+
+def test_after_the_list_the_reviewer_halves_the_longest_gap(tmp_path):
+    benchmark = open_benchmark(
+        "tracks_folder", write_clip(tmp_path, "a", num_frames=3), "benchmark.review=true"
+    )
+    scores = score(benchmark, method=Resting())  # it is confident, and 6 pixels off in the last frame
+    assert scores["corrections_by_list"] == 1
