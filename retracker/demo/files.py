@@ -15,15 +15,22 @@ from jaxtyping import Bool, Float
 from torch import Tensor
 
 from retracker.demo.measuring import Measuring
-from retracker.demo.points import UserError, naming
+from retracker.demo.points import TRACK_FIELDS, UserError, naming
 from retracker.demo.session import Session, SessionClip, Work
 from retracker.media.labels import MIN_CONFIDENCE
 from retracker.media.resizing import with_square_pixels
 from retracker.media.track_files import write_rrd, write_tracks_csv
-from retracker.media.track_formats import TRACK_FORMATS, is_installed, only_confident, write_tracks
+from retracker.media.track_formats import (
+    TRACK_FORMATS,
+    TrackFormat,
+    is_installed,
+    only_confident,
+    write_tracks,
+)
 from retracker.media.video import VideoWriter
 from retracker.results import TrackResult
 from retracker.results.measuring import Measurement, measure
+from retracker.results.review import write_stretches
 from retracker.visualize.angles import AnglePainter
 from retracker.visualize.tracks import TrackPainter, TrackStyle
 
@@ -46,6 +53,8 @@ SIGNATURES = {
 }
 # Downloads, the most common first.
 FORMATS = {kind: TRACK_FORMATS[kind] for kind in ("csv", "mp4", *TRACK_FORMATS) if is_installed(kind)}
+FORMATS["review"] = TrackFormat("_review.csv", "list of doubtful stretches")
+MAX_DECODED = 5000  # frames: a longer video is not decoded for its times, if its packets have them
 
 
 def display_name(given: str) -> str:
@@ -83,9 +92,7 @@ def write_download(
         raise UserError(f"expected one of {', '.join(FORMATS)}, got {kind!r}", HTTPStatus.NOT_FOUND)
     if not session.points:
         raise UserError("there are no points yet", HTTPStatus.CONFLICT)
-    if len(session.times) < session.work.span.stop:
-        with suppress(ValueError, OSError):  # then the times of the packets are used
-            deque(session.decode(session.work.span), maxlen=0)
+    _decode_times(session)
     path = session.folder / f"{token_hex(8)}{FORMATS[kind].ending}"
     with naming(session.clip.path, session.clip.name):
         with session.lock:
@@ -96,6 +103,8 @@ def write_download(
             write_tracks_csv(path, with_gaps, measure_work(result, clip, work).columns if measured else None)
         elif kind == "deeplabcut":
             write_tracks(path, only_confident(result, min_confidence), kind, clip.name)
+        elif kind == "review":
+            write_stretches(path, tracked_result(session))
         elif kind == "rrd":
             colours = np.array([point.colour for point in work.points.values()], np.uint8)
             write_rrd(path, result, (frame for _, frame in session.decode(work.span)), colours)
@@ -186,6 +195,24 @@ def result_of(session: Session, keys: Iterable[int]) -> tuple[TrackResult, Bool[
         names=tuple(point.name for point in points) if any(point.name for point in points) else None,
     )
     return result, torch.from_numpy(known)
+
+
+def tracked_result(session: Session) -> TrackResult:
+    """All points, in those of the chosen frames in which any is known: a file may hold every third."""
+    with session.lock:
+        (result, known), span = result_of(session, session.points), session.work.span
+    rows = known.any(1).nonzero()[:, 0]
+    if len(rows) == len(known):
+        return result
+    parts = {name: getattr(result, name)[rows] for name in TRACK_FIELDS}
+    return replace(result, **parts, frames=span.start + rows, times=None)
+
+
+def _decode_times(session: Session) -> None:
+    end = session.work.span.stop
+    if len(session.times) < end and (end <= MAX_DECODED or session.clip.times is None):
+        with suppress(ValueError, OSError):  # then the times of the packets are used
+            deque(session.decode(session.work.span), maxlen=0)
 
 
 def _capture_times(session: Session) -> Float[Tensor, " T"] | None:

@@ -1,8 +1,9 @@
 """A point with its query, corrections and track; and the demo's error type."""
 
+from base64 import b64encode
 from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from http import HTTPStatus
 from itertools import pairwise
 from pathlib import Path
@@ -11,6 +12,8 @@ from typing import Any, NamedTuple
 import cv2
 import numpy as np
 from jaxtyping import Shaped
+
+from retracker.results.review import SURE_FRAMES, UNSURE
 
 LIGHTNESS, CHROMA = 74.0, 60.0  # of CIELAB, in which all hues are equally light, unlike HSL
 MAX_NAME = 60  # characters
@@ -69,6 +72,8 @@ class Point:
     track: Shaped[np.ndarray, " T"]  # of TRACK; tracking writes into it
     name: str = ""  # empty: it is shown by its key
     wrong: tuple[tuple[int, int], ...] = ()  # first and last frames of stretches that the user has rejected
+    origin: object = None  # tells apart tracks from files, which may have the same anchors
+    before: "Point | None" = field(default=None, repr=False)  # as it was before its latest corrections
 
     @staticmethod
     def create(key: int, hue: float, anchor: Anchor, num_frames: int) -> "Point":
@@ -101,7 +106,53 @@ class Point:
             else:
                 wrong.append((first, last))
         track[anchor.t] = (anchor.x, anchor.y), True, 1.0, True, False
-        return replace(self, anchors=tuple(sorted([*others, anchor])), track=track, wrong=tuple(wrong))
+        before = self.before if self._awaits_mending() else replace(self, before=None)
+        return replace(
+            self,
+            anchors=tuple(sorted([*others, anchor])),
+            track=track,
+            wrong=tuple(wrong),
+            before=before if tuple(wrong) == self.wrong else None,
+        )
+
+    def _awaits_mending(self) -> bool:
+        return self.before is not None and bool((self.is_open & ~self.before.is_open).any())
+
+    @property
+    def is_open(self) -> Shaped[np.ndarray, " T"]:
+        """The frames in which it has yet to be tracked."""
+        return ~self.track["known"] | self.track["stale"]
+
+    def near_corrections(self, segment: Segment, reach: int) -> Segment:
+        """The segment within so many frames of the latest corrections, on each side that has an old track."""
+        if self.before is None:
+            return segment
+        old_anchors, was_open = set(self.before.anchors), self.before.is_open
+        fresh = [anchor.t for anchor in segment.anchors if anchor not in old_anchors]
+        if not fresh:
+            return segment
+        start, stop = segment.frames.start, segment.frames.stop
+        if start < fresh[0] - reach and not was_open[start : fresh[0]].any():
+            start = fresh[0] - reach
+        if stop > fresh[-1] + reach + 1 and not was_open[fresh[-1] : stop].any():
+            stop = fresh[-1] + reach + 1
+        frames = range(start, stop)
+        return Segment(self.key, tuple(anchor for anchor in segment.anchors if anchor.t in frames), frames)
+
+    def rejoin(self, whole: range, tracked: range, radius: float) -> None:
+        """Keep the old track in the rest of ``whole``, on each side where the new one has come back to it."""
+        if self.before is None:
+            return
+        first, stop = tracked.start, tracked.stop
+        sides = (
+            (slice(first, first + SURE_FRAMES), slice(whole.start, first)),
+            (slice(stop - SURE_FRAMES, stop), slice(stop, whole.stop)),
+        )
+        for edge, rest in sides:
+            new, old = self.track[edge], self.before.track[edge]
+            is_near = np.linalg.norm(new["tracks"] - old["tracks"], axis=-1) < radius
+            if (is_near & new["visible"] & old["visible"] & (old["confidence"] >= UNSURE)).all():
+                self.track[rest] = self.before.track[rest]
 
     def with_wrong(self, stretches: Iterable[Any]) -> "Point":
         """A copy in which just these stretches are wrong; those that touch become one. Raises UserError."""
@@ -121,7 +172,7 @@ class Point:
 
     def with_track_of(self, other: "Point | None") -> "Point":
         """The point with the track of ``other``, if that has the same anchors."""
-        if other is None or other.anchors != self.anchors:
+        if other is None or other.anchors != self.anchors or other.origin is not self.origin:
             return self
         is_same = (other.name, other.wrong) == (self.name, self.wrong)
         return other if is_same else replace(self, track=other.track)
@@ -132,7 +183,7 @@ class Point:
         A segment reaches from anchor to anchor, also if those lie outside the span, or else to an end of the
         span: to its start only with ``backward``.
         """
-        is_open = ~self.track["known"] | self.track["stale"]
+        is_open = self.is_open
         bounds = [anchor.t for anchor in self.anchors]
         bounds = [min(bounds[0], span.start if backward else bounds[0]), *bounds, max(bounds[-1], span[-1])]
         stretches: list[range] = []
@@ -155,6 +206,14 @@ def track_json(track: Shaped[np.ndarray, " L"]) -> dict[str, Any]:
         "visible": track["visible"].tolist(),
         "confidence": track["confidence"].astype(float).round(3).tolist(),
     }
+
+
+def packed_track(track: Shaped[np.ndarray, " T"]) -> dict[str, Any]:
+    """The bytes of a track from its first known frame to its last: as numbers, an hour of it is too slow."""
+    known = np.flatnonzero(track["known"])
+    first, last = (int(known[0]), int(known[-1])) if len(known) else (0, -1)
+    entries = track[first : last + 1].astype(TRACK.newbyteorder("<"), copy=False)
+    return {"first": first, "packed": b64encode(entries.tobytes()).decode()}
 
 
 def checked_name(text: object) -> str:

@@ -112,6 +112,12 @@ class Project:
         except UNREADABLE as error:
             raise UserError(f"{self._name}: is no project of ReTracker, or is damaged") from error
 
+    def is_of(self, video: Path) -> bool:
+        """Whether this is the file that the project was saved with."""
+        with self._reading():
+            size = int(self._video["bytes"])
+        return video.is_file() and video.stat().st_size == size and digest_of(video) == self._digest
+
     def extract_video(self, folder: Path, open_videos: Iterable[Path]) -> Path:
         """The video in ``folder``, out of the project or else copied from one of ``open_videos``.
 
@@ -123,10 +129,9 @@ class Project:
                 with archive.open(inside) as source, (folder / VIDEO).open("wb") as target:
                     copyfileobj(source, target)
                 return folder / VIDEO
-            size = int(self._video["bytes"])
-            megabytes = max(0.1, size / 2**20)
+            megabytes = max(0.1, int(self._video["bytes"]) / 2**20)
         for path in open_videos:
-            if path.exists() and path.stat().st_size == size and digest_of(path) == self._digest:
+            if self.is_of(path):
                 return Path(copyfile(path, folder / VIDEO))
         which = f"{self.video_name} ({megabytes:.1f} MB)"
         message = f"{self._name}: was saved without its video. Open {which}, too"

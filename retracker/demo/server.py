@@ -39,11 +39,13 @@ from retracker.demo.files import (
     write_download,
     write_plot,
 )
-from retracker.demo.points import Point, UserError, checked_name, naming, track_json
+from retracker.demo.points import UserError, checked_name, naming, packed_track, track_json
 from retracker.demo.project import SUFFIX, Project, write_project
+from retracker.demo.review import holds_tracks, open_tracks, review_json
 from retracker.demo.session import Session, SessionClip, Sessions, open_clip
 from retracker.demo.worker import Worker
 from retracker.media.labels import MIN_CONFIDENCE
+from retracker.results import read_tracks
 from retracker.results.measuring import Measurement
 from retracker.visualize.tracks import TrackStyle
 
@@ -86,14 +88,15 @@ class Demo:
     clip: SessionClip | None  # opened from the start
     write_example: Callable[[Path], str]  # writes a video to try the page with; returns its name
     read_points: Callable[[Path], tuple[Float[Tensor, "N 3"], Sequence[str] | None]]  # (t, x, y), and names
+    saved: Path | None = None  # opened from the start, too: tracks of that clip, or a project without a clip
 
     def __post_init__(self) -> None:
         folder = TemporaryDirectory(prefix="retracker-demo-", ignore_cleanup_errors=True)
         self._sessions, self._worker = Sessions(Path(folder.name)), Worker(self.net, self.image_size)
         self._first = None
-        if self.clip is not None:
+        if self.clip is not None or self.saved is not None:
             with self._sessions.new_folder() as own:
-                self._first = self._sessions.add(self.clip, own)
+                self._first = self._open_first(own)
 
         @asynccontextmanager
         async def lifespan(_: Starlette) -> AsyncIterator[None]:
@@ -102,13 +105,14 @@ class Demo:
             folder.cleanup()
 
         endpoints: dict[tuple[str, str], Callable] = {  # of one session
-            ("GET", ""): lambda request: self._state(request.path_params["session"]),
+            ("GET", ""): lambda request: self._state(request, request.path_params["session"]),
             ("DELETE", ""): self.close_session,
             ("GET", "/frames/{t:number}"): self.frame,
             ("POST", "/points/table"): self.load_points,
             ("POST", "/track"): self.track,
             ("POST", "/cancel"): self.cancel,
             ("GET", "/progress"): self.progress,
+            ("GET", "/review"): lambda request: JSONResponse(review_json(self._session(request))),
             ("GET", "/motion"): self.motion,
             ("GET", "/plot"): self.plot,
             ("GET", "/download/{kind}"): self.download,
@@ -138,6 +142,10 @@ class Demo:
         )
         uvicorn.Server(config).run(sockets=[listening])
 
+    def note_compiling(self) -> None:
+        """Let the page say that the tracker is being compiled."""
+        self._worker.compiling.set()
+
     def hello(self, _: Request) -> Response:
         formats = {kind: known.title for kind, known in FORMATS.items()}
         limits = {"max_upload_mb": self.max_upload_mb, "full": self._sessions.full}
@@ -146,26 +154,40 @@ class Demo:
             {"session": first, "formats": formats, "min_confidence": MIN_CONFIDENCE, **limits}
         )
 
-    def example(self, _: Request) -> Response:
+    def example(self, request: Request) -> Response:
         with self._sessions.new_folder() as folder:
             path = folder / "upload.mp4"
-            return self._state(self._sessions.add(open_clip(path, self.write_example(path)), folder))
+            return self._state(request, self._sessions.add(open_clip(path, self.write_example(path)), folder))
 
     async def upload(self, request: Request) -> Response:
         """Open a session for a video, or for a project with all that is in it."""
         with self._sessions.new_folder() as folder:
             path, name = await receive(request, folder / "upload", self.max_upload_mb)
-            return self._state(await run_in_threadpool(self._open, with_suffix(path, name), name))
+            return self._state(request, await run_in_threadpool(self._open, with_suffix(path, name), name))
 
     def _open(self, path: Path, name: str) -> str:
         if path.suffix != SUFFIX:
             return self._sessions.add(open_clip(path, name), path.parent)
-        project = Project(path, name)
-        video = project.extract_video(path.parent, self._sessions.videos)
-        clip = open_clip(with_suffix(video, project.video_name), project.video_name)
-        work, _ = project.work_on(clip)
+        key = self._open_project(Project(path, name), path.parent)
         path.unlink()
-        key = self._sessions.add(clip, path.parent)
+        return key
+
+    def _open_first(self, folder: Path) -> str:
+        if self.clip is None:
+            assert self.saved is not None
+            project = Project(self.saved, self.saved.name)
+            beside = self.saved.parent / Path(project.video_name).name
+            return self._open_project(project, folder, beside if project.is_of(beside) else None)
+        key = self._sessions.add(self.clip, folder)
+        if self.saved is not None:
+            open_tracks(self._sessions[key], read_tracks(self.saved), self.saved.name)
+        return key
+
+    def _open_project(self, project: Project, folder: Path, video: Path | None = None) -> str:
+        video = video or with_suffix(project.extract_video(folder, self._sessions.videos), project.video_name)
+        clip = open_clip(video, project.video_name)
+        work, _ = project.work_on(clip)
+        key = self._sessions.add(clip, folder)
         self._sessions[key].restore(work, project.settings)
         return key
 
@@ -185,22 +207,30 @@ class Demo:
     async def edit(self, edit: Edit, request: Request) -> Response:
         has_body = request.method != "DELETE" and not request.url.path.endswith(("/undo", "/redo"))
         session, body = self._session(request), await json_body(request) if has_body else {}
-        return apply(session, lambda: edit(session, body | request.path_params))
+        return apply(request, session, lambda: edit(session, body | request.path_params))
 
     async def load_points(self, request: Request) -> Response:
-        """Add the points of a table (t, x, y and perhaps name), or of saved tracks."""
-        session = self._session(request)
+        """Add the points of a table (t, x, y and perhaps name), or of saved tracks.
+
+        Of those, only the queries are taken, unless the request asks for ``tracks``.
+        """
+        session, wants_tracks = self._session(request), request.query_params.get("tracks") == "1"
+        max_mb = max(MAX_TABLE_MB, self.max_upload_mb) if wants_tracks else MAX_TABLE_MB
         with TemporaryDirectory(dir=session.folder) as folder:
-            path, name = await receive(request, Path(folder, "table.csv"), MAX_TABLE_MB)
+            path, name = await receive(request, Path(folder, "table.csv"), max_mb)
             path = path.rename(path.with_suffix(".npz")) if name.lower().endswith(".npz") else path
             with naming(path, name):
+                if wants_tracks and holds_tracks(path):
+                    add = partial(open_tracks, session, await run_in_threadpool(read_tracks, path), name)
+                    return await run_in_threadpool(apply, request, session, add)
                 rows, names = await run_in_threadpool(self.read_points, path)
         queries = [session.clip.anchor(int(t) if t % 1 == 0 else -1, x, y) for t, x, y in rows.tolist()]
-        return apply(session, lambda: session.add_queries(queries, list(map(checked_name, names or ()))))
+        checked = list(map(checked_name, names or ()))
+        return apply(request, session, lambda: session.add_queries(queries, checked))
 
     async def track(self, request: Request) -> Response:
         session, body = self._session(request), await json_body(request)
-        self._worker.start(session, backward=body.get("backward") is True)
+        self._worker.start(session, backward=body.get("backward") is True, check=body.get("check") is True)
         return JSONResponse(progress_of(session))
 
     def cancel(self, request: Request) -> Response:
@@ -259,11 +289,12 @@ class Demo:
     def _session(self, request: Request) -> Session:
         return self._sessions[request.path_params["session"]]
 
-    def _state(self, key: str) -> Response:
-        """All that a page needs to show a session."""
-        session = self._sessions[key]
+    def _state(self, request: Request, key: str) -> Response:
+        """All that a page needs to show a session; of the points, those changed ``since`` a revision."""
+        session, since = self._sessions[key], query_numbers(request, "since", 0)[0]
         with session.lock:
-            clip, state = session.clip, _changes(session, {}) | {"session": key, "settings": session.settings}
+            clip = session.clip
+            state = _changes(request, session, since) | {"session": key, "settings": session.settings}
         video = {"name": clip.name, "height": clip.size[0], "width": clip.size[1], "times": clip.times}
         video |= {"num_frames": clip.num_frames, "fps": clip.fps, "pixel_aspect": float(clip.pixel_aspect)}
         video |= {"slowdown": clip.slowdown}
@@ -324,12 +355,12 @@ EDITS: dict[tuple[str, str], Edit] = {
 }
 
 
-def apply(session: Session, edit: Callable[[], None]) -> Response:
+def apply(request: Request, session: Session, edit: Callable[[], None]) -> Response:
     """Make an edit, and respond with what changed ``since`` the previous revision."""
     with session.lock:
-        before, since = session.points, session.revision
+        since = session.revision
         edit()
-        return JSONResponse({"since": since, **_changes(session, before)})
+        return JSONResponse({"since": since, **_changes(request, session, since)})
 
 
 # Requests. Each function raises UserError for an invalid one.
@@ -387,14 +418,18 @@ def query_numbers(request: Request, name: str, *default: Any) -> list[int]:
 # Responses.
 
 
-def _changes(session: Session, before: dict[int, Point]) -> Json:
-    """The state of the work, with the tracks of only those points that changed."""
+def _changes(request: Request, session: Session, since: int) -> Json:
+    """The state of the work, with the tracks of only those points that changed after a revision."""
     changed, work = [], session.work
-    for point in (point for key, point in work.points.items() if before.get(key) is not point):
-        frames = np.flatnonzero(point.track["known"])
+    for point in session.changed_since(since):
         about = {"id": point.key, "name": point.name, "colour": point.colour, "anchors": point.anchors}
-        about |= {"wrong": point.wrong, "stale": np.flatnonzero(point.track["stale"]).tolist()}
-        changed.append({**about, "t": frames.tolist(), **track_json(point.track[frames])})
+        about |= {"wrong": point.wrong}
+        if "retracker-packed" in request.headers:
+            changed.append(about | packed_track(point.track))
+        else:
+            frames = np.flatnonzero(point.track["known"])
+            about |= {"stale": np.flatnonzero(point.track["stale"]).tolist(), "t": frames.tolist()}
+            changed.append(about | track_json(point.track[frames]))
     return {
         "order": list(work.points),
         "changed": changed,

@@ -11,18 +11,18 @@ from http import HTTPStatus
 from itertools import count, islice, zip_longest
 from pathlib import Path
 from secrets import token_urlsafe
-from threading import Lock, RLock
+from threading import Event, Lock, RLock
 from time import monotonic
 from typing import Any, NamedTuple
 from unicodedata import normalize
 
 import cv2
 import numpy as np
-from jaxtyping import UInt8
+from jaxtyping import Shaped, UInt8
 from torch import Tensor
 
 from retracker.demo.measuring import Measuring
-from retracker.demo.points import MAX_NAME, Anchor, Point, Segment, UserError, naming
+from retracker.demo.points import MAX_NAME, Anchor, Point, Segment, UserError, naming, track_json
 from retracker.media.resizing import finest_size, format_size
 from retracker.media.units import Scale
 from retracker.media.video import iterate_timed, probe, read_frames, scan_packets
@@ -30,7 +30,7 @@ from retracker.tracking.queries import grid_points
 
 MAX_SESSIONS = 8
 MAX_UNDO = 100
-MAX_POSITIONS = 5_000_000  # points times frames, of 15 bytes each
+MAX_POSITIONS = 12_000_000  # points times frames, of 15 bytes each
 MAX_PIXELS = 8192 * 4608
 MAX_GRID = 40  # points a side
 GOLDEN_ANGLE = 137.508  # degrees: hues that follow one another at this angle stay far apart
@@ -41,6 +41,7 @@ BATCH_BYTES = 64 * 2**20  # of raw frames that are decoded at once
 POLL_TIMEOUT_S = 5.0  # a page polls more often; in a hidden tab once a second
 MAX_SENT_FRAMES = 200  # in one response
 RATE_FRAMES = 20  # over which the frame rate is measured
+COMPILING_FRAMES = 3  # after so many frames, all kernels have been compiled
 
 
 class Ruler(NamedTuple):
@@ -117,14 +118,20 @@ def open_clip(path: Path, name: str) -> SessionClip:
 
 
 class Job:
-    """One run of the tracker over ``total`` frames: the worker appends to it, and requests read it."""
+    """One run of the tracker in ``total`` steps: the worker appends to it, and requests read it.
 
-    def __init__(self, total: int) -> None:
+    A step is a frame in one pass, and there may be several passes. ``compiling`` is set while the tracker is.
+    """
+
+    def __init__(self, total: int, compiling: Event | None = None) -> None:
         self.future: Future[None] = Future()  # completed by the worker
         self.stopped = False
         self.cuts: frozenset[int] = frozenset()  # the first frames after hard cuts
         self._total, self._polled = total, monotonic()
         self._frames: list[tuple[float, dict[str, Any]]] = []  # when each was done (s), and its tracks
+        self._numbers: set[int] = set()  # of the frames that were tracked
+        self._pass = "tracking", 0, total  # what it does, its first step, and its length
+        self._compiling = compiling or Event()
 
     @property
     def active(self) -> bool:
@@ -144,8 +151,15 @@ class Job:
         """Set how many frames are still to come."""
         self._total = len(self._frames) + num_frames
 
+    def begin_pass(self, activity: str, num_frames: int) -> None:
+        self._pass = activity, len(self._frames), num_frames
+
     def advance(self, found: dict[str, Any]) -> None:
+        """Record the ``entries`` of ``TRACK`` that the points of some ``ids`` have in frame ``t``."""
         self._frames.append((monotonic(), found))
+        self._numbers.add(found["t"])
+        if len(self._frames) >= COMPILING_FRAMES:
+            self._compiling.clear()
 
     def poll(self, since: int) -> dict[str, Any]:
         """Status, speed, and the tracks from the ``since``-th finished frame on."""
@@ -158,7 +172,11 @@ class Job:
         else:
             unexpected = f"tracking failed ({type(error).__name__})"
             condition, message = "failed", str(error) if isinstance(error, UserError) else unexpected
-        found = [tracks for _, tracks in self._frames[since : since + MAX_SENT_FRAMES]]
+        found = [
+            {"t": one["t"], "ids": one["ids"], **track_json(one["entries"])}
+            for _, one in self._frames[since : since + MAX_SENT_FRAMES]
+        ]
+        activity, first_step, length = self._pass
         done, times = len(self._frames), [time for time, _ in self._frames[-RATE_FRAMES:]]
         rate = (len(times) - 1) / max(times[-1] - times[0], 1e-6) if len(times) > 1 else None
         return {
@@ -169,6 +187,9 @@ class Job:
             "cuts": sorted(self.cuts),
             "done": done,
             "total": self._total,
+            "activity": "compiling" if self._compiling.is_set() else activity,
+            "pass": [min(done - first_step, length), length],
+            "frames_tracked": len(self._numbers),
             "per_second": rate,
             "seconds_left": rate and (self._total - done) / rate,
         }
@@ -197,7 +218,8 @@ class Session:
         self.job.future.set_result(None)
         self.frames, self.lock = FrameCache(), RLock()
         self.work = Work(points={}, span=range(clip.num_frames))
-        self.revision = 0  # counts edits and starts of tracking, so that other tabs notice them
+        self.revision = 0  # counts edits, and starts and ends of tracking, so that other tabs notice them
+        self._changed_in: dict[int, int] = {}  # the revision of each point's last change
         self.settings: dict[str, Any] = {}  # of the page, as a project stores them
         self.times: dict[int, float] = {}  # s, of the frames that were decoded
         self.history: dict[str, list[Work]] = {"undo": [], "redo": []}
@@ -211,12 +233,23 @@ class Session:
     def edited(self) -> bool:
         return any(self.history.values())
 
+    def changed_since(self, revision: int) -> list[Point]:
+        return [
+            point for key, point in self.points.items() if self._changed_in.get(key, self.revision) > revision
+        ]
+
+    def touch(self, keys: Iterable[int]) -> None:
+        """Begin a revision in which these points have changed."""
+        self.revision += 1
+        self._changed_in |= dict.fromkeys(keys, self.revision)
+
     def restore(self, work: Work, settings: dict[str, Any]) -> None:
         """Load a project's state. Raises UserError if there are points already."""
         with self.lock:
             if self.points or self.edited:
                 raise UserError("there are points already: open the project by itself", HTTPStatus.CONFLICT)
-            self.work, self.settings, self.revision = work, settings, self.revision + 1
+            self.settings = settings
+            self._change_to(work)
             self._next_key = max(work.points, default=0) + 1
 
     def add(self, t: int, positions: Iterable[Sequence[float]], hues: Sequence[float] = ()) -> None:
@@ -237,19 +270,39 @@ class Session:
         """Add points, by default of distant hues; a repeated name corrects the point of that name."""
         names = _numbered_within_frames(names, queries)
         num_frames, points, key = self.clip.num_frames, dict(self.points), self._next_key
-        if len(points) + len(queries) > (most := MAX_POSITIONS // num_frames):
-            raise UserError(f"in a video of {num_frames} frames there can be {most} points")
         keys = {normalize("NFC", point.name): point.key for point in points.values()}
+        named = [normalize("NFC", name) for name in names[: len(queries)] if name]
+        self.check_room(len(queries) - len(named) + len(set(named) - set(keys)))
         for anchor, name, hue in zip_longest(queries, names[: len(queries)], hues):
             spelling = normalize("NFC", name or "")
             if name and spelling in keys:
                 points[keys[spelling]] = points[keys[spelling]].corrected(anchor)
             else:
-                hue = (190 + GOLDEN_ANGLE * key) % 360 if hue is None else hue
+                hue = _hue_of(key) if hue is None else hue
                 points[key] = replace(Point.create(key, hue, anchor, num_frames), name=name or "")
                 keys[spelling], key = key, key + 1
         self.edit(points=points)
         self._next_key = key
+
+    def add_tracks(
+        self, tracks: Sequence[tuple[str, tuple[Anchor, ...], Shaped[np.ndarray, " T"]]], **changes: Any
+    ) -> None:
+        """Add points with their names, anchors and tracks, in place of those with the same names."""
+        points, keys = dict(self.points), count(self._next_key)
+        named = {normalize("NFC", point.name): point.key for point in points.values() if point.name}
+        for name, anchors, track in tracks:
+            for t, x, y in anchors:
+                if not track["known"][t]:  # tracking was stopped before it
+                    track[t] = (x, y), True, 1.0, True, False
+            key = named.get(normalize("NFC", name)) or next(keys)
+            points[key] = Point(key, _hue_of(key), anchors, track, name, origin=object())
+        self.edit(points=points, **changes)
+        self._next_key = next(keys)
+
+    def check_room(self, num_new: int) -> None:
+        """Raises UserError if so many more points are too many."""
+        if len(self.points) + num_new > (most := MAX_POSITIONS // self.clip.num_frames):
+            raise UserError(f"in a video of {self.clip.num_frames} frames there can be {most} points")
 
     def correct(self, key: int, t: int, xy: Sequence[float]) -> None:
         """Set a point's position in frame ``t``; it will be tracked again between its nearest anchors."""
@@ -281,7 +334,7 @@ class Session:
         """Change fields of the work, as one step that can be undone."""
         self._check_idle()
         self.history = {"undo": [*self.history["undo"], self.work][-MAX_UNDO:], "redo": []}
-        self.work, self.revision = self.work.changed(**changes), self.revision + 1
+        self._change_to(self.work.changed(**changes))
 
     def revert(self, direction: str) -> None:
         """Take one step of "undo" or "redo"; points that it does not touch keep their tracks."""
@@ -291,7 +344,7 @@ class Session:
         work = self.history[direction].pop()
         self.history["redo" if direction == "undo" else "undo"].append(self.work)
         points = {key: point.with_track_of(self.points.get(key)) for key, point in work.points.items()}
-        self.work, self.revision = replace(work, points=points), self.revision + 1
+        self._change_to(replace(work, points=points))
 
     def open_segments(self, *, backward: bool) -> list[Segment]:
         """All that is left to be tracked; with ``backward``, also before each point's first anchor."""
@@ -303,7 +356,7 @@ class Session:
 
         def cut(work: Work) -> Work:
             points = {
-                key: replace(point, anchors=anchors, track=point.track[:num_frames]).with_wrong(
+                key: replace(point, anchors=anchors, track=point.track[:num_frames], before=None).with_wrong(
                     (first, min(last, num_frames - 1)) for first, last in point.wrong if first < num_frames
                 )
                 for key, point in work.points.items()
@@ -313,9 +366,9 @@ class Session:
             return work.changed(points=points, span=span or range(num_frames))
 
         with self.lock:
-            self.clip, self.revision = replace(self.clip, num_frames=num_frames), self.revision + 1
+            self.clip = replace(self.clip, num_frames=num_frames)
             self.history = {direction: list(map(cut, steps)) for direction, steps in self.history.items()}
-            self.work = cut(self.work)
+            self._change_to(cut(self.work))
 
     def decode(self, span: range) -> Iterator[tuple[int, UInt8[Tensor, "3 H W"]]]:
         """Yield the numbered frames of a span, and record their times. Shortens a clip that ends before."""
@@ -326,6 +379,10 @@ class Session:
         if len(self.times) < span.stop:
             self.shorten(len(self.times))
 
+    def _change_to(self, work: Work) -> None:
+        self.touch([key for key, point in work.points.items() if self.points.get(key) is not point])
+        self.work = work
+
     def _point(self, key: int) -> Point:
         if key not in self.points:
             raise UserError(f"there is no point {key}", HTTPStatus.NOT_FOUND)
@@ -334,6 +391,10 @@ class Session:
     def _check_idle(self) -> None:
         if self.job.active:
             raise UserError("points cannot be changed while tracking: cancel first", HTTPStatus.CONFLICT)
+
+
+def _hue_of(key: int) -> float:
+    return (190 + GOLDEN_ANGLE * key) % 360
 
 
 def _numbered_within_frames(names: Sequence[str], queries: Sequence[Anchor]) -> list[str]:

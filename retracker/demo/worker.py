@@ -2,25 +2,34 @@
 
 import traceback
 from bisect import bisect
-from collections.abc import Iterator
+from collections.abc import Generator, Iterator
 from concurrent.futures import ThreadPoolExecutor, wait
+from contextlib import suppress
 from http import HTTPStatus
+from itertools import takewhile
+from math import sqrt
 from operator import attrgetter
+from threading import Event
 
 import numpy as np
 import torch
 from jaxtyping import Shaped, UInt8
 from torch import Tensor, nn
 
-from retracker.demo.points import TRACK, TRACK_FIELDS, Segment, UserError, naming, track_json
+from retracker.demo.points import TRACK, TRACK_FIELDS, Segment, UserError, naming
 from retracker.demo.session import Job, Session, SessionClip
 from retracker.media.video import read_frames
 from retracker.tracking.clips import Stretch
+from retracker.tracking.fusion import CLICK_PX, SAME_PLACE
 from retracker.tracking.keyframes import Keyframes
 from retracker.tracking.online import OnlineTracker
+from retracker.tracking.way_back import WayBack, with_doubt
 from retracker.types import Tracks
 
-BACKWARD_BATCH = 32  # frames, at most
+BATCH = 32  # frames, at most
+SEEK_FROM = 64  # frames: a short pass that begins later is not decoded from the start of the video
+# A correction is tracked so many frames each way, and so many times as far until it meets the old track.
+REACH, REACH_GROWTH = 32, 4
 
 
 class Worker:
@@ -30,19 +39,24 @@ class Worker:
         self._net, self._image_size = net, image_size
         self._executor = ThreadPoolExecutor(max_workers=1, thread_name_prefix="tracking")
         self._jobs: list[Job] = []
+        self.compiling = Event()  # for whoever learns that the tracker is being compiled
 
-    def start(self, session: Session, *, backward: bool) -> None:
-        """Track a session's open segments; raises UserError if there are none, or a job is running."""
+    def start(self, session: Session, *, backward: bool, check: bool = False) -> None:
+        """Track a session's open segments, and with ``check`` track them back.
+
+        Raises UserError if there are none, or a job is running.
+        """
         with session.lock:
             if session.job.active:
                 raise UserError("these points are being tracked already", HTTPStatus.CONFLICT)
             segments = session.open_segments(backward=backward)
             if not segments:
                 raise UserError("there is nothing to track: all points are known", HTTPStatus.CONFLICT)
-            job = session.job = Job(len(frames_spanned(segments)))
-            session.revision += 1
+            job = session.job = Job(len(frames_spanned(segments)), self.compiling)
+            session.touch(segment.key for segment in segments)
             self._jobs = [other for other in self._jobs if other.active] + [job]
-        self._executor.submit(self._take_turn, job, self._steps(session, segments, backward=backward))
+        steps = self._steps(session, segments, backward=backward, check=check)
+        self._executor.submit(self._take_turn, job, steps)
 
     def close(self) -> None:
         """Stop at the next frame, and wait for that."""
@@ -73,20 +87,47 @@ class Worker:
             point=torch.tensor([n for n, segment in enumerate(segments) for _ in segment.anchors]),
         )
         tracker = OnlineTracker(self._net, self._image_size)
+        backward = backward or any(one.frames.start < one.anchors[0].t for one in segments)
         return Stretch(tracker, keyframes, frames_spanned(segments), backward=backward)
 
-    def _steps(self, session: Session, segments: list[Segment], *, backward: bool) -> Iterator[int]:
+    def _steps(
+        self, session: Session, segments: list[Segment], *, backward: bool, check: bool
+    ) -> Iterator[int]:
         """The work of a session's job; yields the number of each frame that is done."""
-        job = session.job
+        job, keys = session.job, [segment.key for segment in segments]
         if not job.future.set_running_or_notify_cancel():
             return
-        while segments and not job.stopped:
+        try:
             with naming(session.clip.path, session.clip.name):
-                stretch = self._stretch(segments, backward=backward)
-                job.expect(sum(map(len, stretch.passes)))
-                yield from track_segments(session, segments, stretch)
-            was_shortened = session.clip.num_frames < stretch.frames.stop
-            segments = session.open_segments(backward=backward) if was_shortened else []
+                tracked = yield from self._track(session, segments, backward=backward)
+                if check and tracked and not job.stopped:
+                    check_segments(session, tracked, OnlineTracker(self._net, self._image_size))
+        finally:
+            with session.lock:
+                session.touch(keys)  # pages have seen only previews of these tracks
+
+    def _track(
+        self, session: Session, segments: list[Segment], *, backward: bool
+    ) -> Generator[int, None, list[Segment]]:
+        """Track segments, those of corrections only as far as they change; returns what was tracked."""
+        radius = max(CLICK_PX, SAME_PLACE * sqrt(session.clip.size[0] * session.clip.size[1])) / 2
+        tracked: list[Segment] = []
+        reach = REACH
+        while segments and not session.job.stopped:
+            near = [session.points[one.key].near_corrections(one, reach) for one in segments]
+            stretch = self._stretch(near, backward=backward)
+            session.job.expect(sum(map(len, stretch.passes)))
+            yield from track_segments(session, near, stretch)
+            if session.clip.num_frames >= stretch.frames.stop and not session.job.stopped:
+                tracked += near
+                if near == segments:
+                    break
+                with session.lock:
+                    for whole, part in zip(segments, near, strict=True):
+                        session.points[whole.key].rejoin(whole.frames, part.frames, radius)
+                reach *= REACH_GROWTH
+            segments = session.open_segments(backward=backward)
+        return tracked
 
 
 def frames_spanned(segments: list[Segment]) -> range:
@@ -106,7 +147,7 @@ def track_segments(session: Session, segments: list[Segment], stretch: Stretch) 
                 session.points[segments[n].key].track[t] = entry
         written[t - stretch.frames.start, chosen] = True
         session.frames.put(t, frame)
-        session.job.advance({"t": t, "ids": [segments[n].key for n in chosen], **track_json(entries)})
+        session.job.advance({"t": t, "ids": [segments[n].key for n in chosen], "entries": entries})
         steps_left -= 1
         yield t
         if session.job.stopped:
@@ -119,21 +160,62 @@ def track_segments(session: Session, segments: list[Segment], stretch: Stretch) 
             if len(rows) and not (steps_left and len(segment.anchors) > 1):  # else it stays stale
                 session.points[segment.key].track[stretch.frames.start + rows] = final[rows, n]
         session.job.cuts |= set(stretch.cuts)
-        if stretch.cuts or any(len(segment.anchors) > 1 for segment in segments):
-            session.revision += 1  # pages have seen other tracks than these
+
+
+def check_segments(session: Session, segments: list[Segment], tracker: OnlineTracker) -> None:
+    """Lower the confidence where segments do not track back to their anchors, unless the job is stopped."""
+    job, frames = session.job, frames_spanned(segments)
+    columns = {key: n for n, key in enumerate(dict.fromkeys(segment.key for segment in segments))}
+    entries = np.zeros((len(frames), len(columns)), TRACK)
+    given = torch.zeros(entries.shape, dtype=torch.bool)
+    for key, anchors, own in segments:
+        rows = slice(own.start - frames.start, own.stop - frames.start)
+        entries[rows, columns[key]] = session.points[key].track[own.start : own.stop]
+        given[[anchor.t - frames.start for anchor in anchors], columns[key]] = True
+    tracks = Tracks(**{name: torch.from_numpy(entries[name].copy()) for name in TRACK_FIELDS})
+
+    def read(span: range) -> Iterator[tuple[int, Tensor]]:
+        job.begin_pass("checking", len(span))
+        numbered = decode_batches(session.clip, frames if span.step > 0 else frames[::-1])
+        for t, frame in takewhile(lambda _: not job.stopped, numbered):
+            yield t - frames.start, frame
+            job.advance({"t": t, "ids": [], "entries": entries[0, :0]})
+
+    way_back = WayBack(tracks, given, session.clip.size)
+    job.expect(way_back.steps)
+    if (confirmed := way_back.confirmed(tracker, read)) is None:
+        return
+    confidence = with_doubt(tracks, confirmed).confidence.numpy()
+    with session.lock:
+        for key, n in columns.items():
+            known = np.flatnonzero(entries["known"][:, n])
+            session.points[key].track["confidence"][frames.start + known] = confidence[known, n]
 
 
 def frames_of(session: Session, passes: list[range]) -> Iterator[tuple[range, int, UInt8[Tensor, "3 H W"]]]:
     """The numbered frames of each pass; only those of the first, if the video turns out to be shorter."""
     forward, *others = passes
-    yield from ((forward, t, frame) for t, frame in session.decode(forward))
+    session.job.begin_pass("tracking", len(forward))
+    yield from ((forward, t, frame) for t, frame in decode_forward(session, forward))
     for span in others if session.clip.num_frames >= forward.stop else ():
-        yield from ((span, t, frame) for t, frame in decode_backward(session.clip, span))
+        session.job.begin_pass("tracking back", len(span))
+        yield from ((span, t, frame) for t, frame in decode_batches(session.clip, span))
 
 
-def decode_backward(clip: SessionClip, span: range) -> Iterator[tuple[int, UInt8[Tensor, "3 H W"]]]:
-    """Numbered frames from the last to the first, in batches: a whole video would not fit into memory."""
-    size = clip.batch_size(BACKWARD_BATCH)
+def decode_forward(session: Session, span: range) -> Iterator[tuple[int, UInt8[Tensor, "3 H W"]]]:
+    """Numbered frames; it seeks to those that lie far into the video."""
+    if span.start > max(SEEK_FROM, len(span)):
+        with suppress(ValueError):  # the video ends early, which decoding from its start deals with
+            for numbered in decode_batches(session.clip, span):
+                yield numbered
+                span = span[1:]
+            return
+    yield from session.decode(span)
+
+
+def decode_batches(clip: SessionClip, span: range) -> Iterator[tuple[int, UInt8[Tensor, "3 H W"]]]:
+    """Numbered frames in the order of a span, in batches: a whole video would not fit into memory."""
+    size = clip.batch_size(BATCH)
     for batch in (span[start : start + size] for start in range(0, len(span), size)):
         yield from zip(batch, read_frames(clip.path, batch), strict=True)
 

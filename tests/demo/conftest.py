@@ -39,7 +39,7 @@ def make_app(net):
         return read_queries(path), read_names(path)
 
     same = {"image_size": None, "max_upload_mb": 1, "write_example": None, "read_points": read_points}
-    return lambda hosts, clip=None: Demo(net=net, hosts=hosts, clip=clip, **same).app
+    return lambda hosts, clip=None, saved=None: Demo(net=net, hosts=hosts, clip=clip, saved=saved, **same).app
 
 
 @pytest.fixture

@@ -9,7 +9,7 @@ import pytest
 import torch
 
 from retracker.media.video import probe, write_video
-from retracker.results import read_tracks
+from retracker.results import TrackResult, read_tracks
 
 WIDTH, HEIGHT = 128, 96
 MARGIN = 12  # px of the canvas around a frame that fits
@@ -99,7 +99,7 @@ def on_server(page):
 
 def track(page):
     page.click("#track")
-    wait(page, "#track:visible:disabled:has-text('All tracked')")
+    wait(page, "#track:visible:disabled:has-text('tracked')")
 
 
 def go(page, t):
@@ -227,7 +227,7 @@ def test_keys_name_and_move_points_and_reach_the_video_whatever_was_used_before(
     press(page, "Space")
     wait(page, '#stage[data-frame="5"]')
     page.click("#show-keys")
-    assert "next uncertain frame" in page.inner_text("#keys")
+    assert "next doubtful stretch" in page.inner_text("#keys")
 
 
 def test_a_known_length_gives_a_speed_in_the_chosen_frames(page):
@@ -304,3 +304,19 @@ def test_slow_playback_waits_longer_for_each_frame(page):
     assert page.input_value("#frame") == "0"
     page.clock.run_for(20)
     assert page.input_value("#frame") == "1"
+
+
+def test_finished_tracks_are_reviewed_by_the_list(page, tmp_path):
+    confidence = torch.tensor([[1, 0.9, 0.9, 0.2, 0.2, 0.2]]).T
+    finished = TrackResult(
+        tracks=torch.full((6, 1, 2), 40.0), visible=confidence > 0.5, confidence=confidence
+    )
+    finished.save(tmp_path / "finished.npz")
+    page.set_input_files("#file", tmp_path / "finished.npz")
+    wait(page, "#track:has-text('1 point lost')", "#stretches li:has-text('3 – 5')")
+    press(page, "u")
+    wait(page, '#stage[data-frame="4"]', "#task:has-text('press Y')")
+    press(page, "y")
+    wait(page, "#pace:has-text('6 frames tracked')", "#review[aria-busy=false]")
+    assert on_server(page)[0]["anchors"] == [[0, 40, 40], [4, 40, 40]]
+    assert "3 – 5" not in page.inner_text("#stretches")

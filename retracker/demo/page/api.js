@@ -2,6 +2,7 @@
 // A refusal becomes an Error with the server's message.
 
 const FAILED = "The server failed; its terminal says more";
+const PACKED = { "retracker-packed": "1" }; // asks for tracks as bytes, not as lists of numbers
 let session = null;
 
 export function use(key) {
@@ -44,12 +45,12 @@ export async function saveProject(settings, film) {
 }
 
 // Send a file as it is.
-export async function send(method, path, file) {
-  return answer(await fetchOrFail(`${path}?name=${encodeURIComponent(file.name)}`, { method, body: file }));
+export async function send(method, path, file, query = "") {
+  return answer(await fetchOrFail(`${path}?name=${encodeURIComponent(file.name)}${query}`, { method, body: file }));
 }
 
-export function sendOwn(method, path, file) {
-  return send(method, `api/sessions/${session}${path}`, file);
+export function sendOwn(method, path, file, query) {
+  return send(method, `api/sessions/${session}${path}`, file, query);
 }
 
 // Let the browser save an answer under its name.
@@ -69,6 +70,7 @@ export function upload(file, onShare) {
   return new Promise((resolve, reject) => {
     const request = new XMLHttpRequest();
     request.open("POST", `api/sessions?name=${encodeURIComponent(file.name)}`);
+    for (const [name, value] of Object.entries(PACKED)) request.setRequestHeader(name, value);
     request.responseType = "json";
     request.upload.onprogress = (event) => onShare(event.loaded / Math.max(1, event.total));
     request.onerror = () => reject(new Error("The upload broke off: is the server still running?"));
@@ -80,7 +82,7 @@ export function upload(file, onShare) {
 
 async function fetchOrFail(path, options) {
   try {
-    return await fetch(path, options);
+    return await fetch(path, { ...options, headers: { ...options.headers, ...PACKED } });
   } catch {
     throw new Error("The server does not answer: is it still running?");
   }

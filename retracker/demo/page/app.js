@@ -5,7 +5,8 @@ import { describe, listen } from "./keys.js";
 import { Measuring } from "./measuring.js";
 import { Nudge } from "./nudge.js";
 import { Player } from "./player.js";
-import { nextUncertain, Points } from "./points.js";
+import { Points } from "./points.js";
+import { Review } from "./review.js";
 import { Span } from "./span.js";
 import { Stage } from "./stage.js";
 import { Strip } from "./strip.js";
@@ -28,6 +29,8 @@ let work = { revision: 0, undo: false, redo: false, span: [0, 0], ruler: null };
 let selected = null;
 let project = null; // a file that waits for its video
 let recorded = 0; // frames received; measured curves are stale when it changes
+let starting = false; // the request to track is on its way
+let pending = 0; // requests whose answers bring the page up to date; tracks of an hour take seconds
 let shown = 0; // the frame on the canvas: its picture comes after it is asked for
 
 const stage = new Stage($("stage"), {
@@ -61,21 +64,32 @@ const table = new Table($("rows"), {
   rename: (id, name) => change(() => own("PUT", `/points/${id}/name`, { name })).then(() => render()),
   remove: (id) => change(() => own("DELETE", `/points/${id}`)),
 });
-const nudge = new Nudge({ moved: () => render(), correct: (id, xy, t) => correct(id, xy, t) });
+const nudge = new Nudge({ moved: () => render(), correct: (id, xy, t) => correct(id, xy, t), ended: () => mend() });
 const span = new Span({
   moving: (first, last) => strip.show({ span: [first, last] }),
   set: (first, last) => setSpan(first, last),
 });
 const measuring = new Measuring({ change, go, toast, render: () => render(), timeOf: (t) => player.timeOf(t) });
+const review = new Review({
+  visit: ({ point: id, best_frame: t }) => {
+    const point = points.get(id);
+    go(t);
+    select(id, { reveal: true });
+    stage.reveal({ x: point.x[t], y: point.y[t] });
+  },
+  renewed: () => render(),
+  failed: (error) => toast(error.message, { bad: true }),
+});
 const tracking = new Tracking({
   found: (answers) => {
     for (const found of answers) points.record(found);
     recorded += answers.length;
-    if ($("follow").checked && !player.playing) player.seek(answers.at(-1).t);
+    if ($("follow").checked && !player.playing && !review.current) player.seek(answers.at(-1).t);
     render();
   },
   ended: (progress) => {
     if (progress.condition === "failed") toast(progress.error, { bad: true });
+    review.want(progress.revision);
     if (progress.num_frames !== clip.num_frames) reopen();
     else if (progress.revision > work.revision) catchUp().catch((error) => toast(error.message, { bad: true }));
     if (progress.cuts.length && progress.condition !== "failed") {
@@ -131,6 +145,7 @@ function show(state) {
   player.open(state.num_frames, state.fps, state.times);
   measuring.cancel();
   measuring.motion.clear();
+  review.clear();
   tracking.stop();
   [clip, points, work, selected, shown] = [state, new Points(state.num_frames), state, null, 0];
   history.replaceState(null, "", `#${state.session}`);
@@ -192,13 +207,14 @@ async function openFile(file) {
   });
 }
 
-// Points of a table become points of the open video.
+// The points of a table, or finished tracks, become points of the open video.
 async function loadPoints(file) {
   if (!clip) {
     toast(`Open the video first, then ${file.name}`, { bad: true });
     return;
   }
-  const changed = await change(() => sendOwn("POST", "/points/table", file));
+  toast(`Reading ${file.name}`);
+  const changed = await change(() => sendOwn("POST", "/points/table", file, "&tracks=1"));
   if (changed) toast(`${changed.length} ${changed.length === 1 ? "point" : "points"} of ${file.name}`);
 }
 
@@ -240,7 +256,7 @@ async function change(ask) {
     return null;
   }
   try {
-    const reply = await ask();
+    const reply = await counted(ask());
     if (reply.since !== work.revision) { // another tab was quicker
       await catchUp();
       return null;
@@ -256,11 +272,16 @@ async function change(ask) {
   }
 }
 
+function counted(request) {
+  pending += 1;
+  return request.finally(() => { pending -= 1; });
+}
+
 async function catchUp() {
-  const state = await own("GET");
+  const state = await counted(own("GET", `?since=${work.revision}`));
   if (state.session !== clip.session || state.revision < work.revision) return;
   if (state.num_frames !== clip.num_frames) {
-    show(state);
+    await reopen();
     return;
   }
   take(state);
@@ -271,14 +292,16 @@ async function catchUp() {
 async function pollRevision() {
   if (!clip || tracking.active || document.hidden) return;
   const { revision } = await own("GET", `/progress?since=${NO_FRAMES}`);
-  if (revision > work.revision && !tracking.active) await catchUp();
+  if (revision > work.revision && !tracking.active && !pending) await catchUp();
 }
 
 function take(reply) {
   const changed = points.take(reply);
+  reply.changed = []; // unpacked, and large
   work = reply;
   player.span = reply.span;
   if (!points.get(selected)) selected = null;
+  if (!points.get(review.current?.point)) review.current = null;
   if (!points.get(nudge.held?.id)) nudge.held = null;
   table.list(points.list);
   if (selected !== null) table.reveal(selected);
@@ -287,8 +310,23 @@ function take(reply) {
 
 async function correct(id, { x, y }, t) {
   const again = points.get(id).count > 1;
+  review.waits = review.current !== null && !nudge.held;
   const changed = await change(() => own("PUT", `/points/${id}`, { t, xy: [x, y] }));
-  if (changed && again) toast(`${points.get(id).title} is corrected in frame ${t}: Track mends the frames before and after it`);
+  review.waits = false;
+  if (changed && review.current) mend();
+  else if (changed && again) toast(`${points.get(id).title} is corrected in frame ${t}: Track mends the frames before and after it`);
+}
+
+// During a review, a correction is tracked and checked at once.
+function mend() {
+  if (review.current && !nudge.held) startTracking();
+}
+
+// Make a keyframe of the selected point where it is.
+function approve() {
+  const point = points.get(selected);
+  if (!point?.known(shown)) return false;
+  return correct(selected, { x: point.x[shown], y: point.y[shown] }, shown);
 }
 
 function setSpan(first, last) {
@@ -320,16 +358,16 @@ function step(event, key) {
   return go(player.wanted + (key === "ArrowLeft" ? -length : length));
 }
 
-// Go to where the selected point, or any, gets uncertain, vanishes or comes back.
-function seekUncertain(direction) {
-  const some = selected === null ? points.list : [points.get(selected)];
-  const found = nextUncertain(some, player.wanted, direction, work.span);
-  if (found) go(found.t);
-  toast(found ? found.words : `No uncertain frame ${direction > 0 ? "after" : "before"} this one`);
+async function seekDoubtful(direction) {
+  if (starting || tracking.active) toast("The list is renewed when tracking ends");
+  else if (await review.step(direction)) $("toast").textContent = "";
+  else if (!review.count) toast("There is no doubtful stretch");
+  else toast(direction > 0 ? "You have looked at all listed stretches: U begins again" : "This is the top of the list");
 }
 
 function select(id, { reveal = false } = {}) {
   selected = id;
+  if (id === null) review.current = null;
   if (nudge.held && nudge.held.id !== id) nudge.end();
   if (reveal && id !== null) table.reveal(id);
   render();
@@ -337,15 +375,16 @@ function select(id, { reveal = false } = {}) {
 
 async function startTracking() {
   if (nudge.held) await nudge.end();
-  if (tracking.active || $("track").disabled) return;
+  if (starting || tracking.active || $("track").disabled) return;
   player.pause();
+  starting = true;
   try {
-    const progress = await own("POST", "/track", { backward: $("backward").checked });
-    work.revision = progress.revision;
-    tracking.watch(progress);
+    tracking.watch(await own("POST", "/track", { backward: $("backward").checked, check: $("check").checked || review.current !== null }));
+    if (!tracking.active) await catchUp(); // it was done before the answer came
   } catch (error) {
     toast(error.message, { bad: error.status !== 409 });
   }
+  starting = false;
   render();
 }
 
@@ -373,20 +412,22 @@ function render(picture) {
   stage.show(picture, {
     ...look, ...measuring.overlay, trail: Number($("trail").value), hidden: $("hidden").checked, locked: tracking.active, held: nudge.held,
   });
+  if (clip && !tracking.active && !starting && !review.waits) review.want(work.revision);
+  review.show(points, tracking.active);
   $("task").replaceChildren(...task());
-  strip.show({ ...look, numFrames: clip?.num_frames ?? 1, span: work.span, wrong: measuring.wrongStretches });
+  strip.show({ ...look, numFrames: clip?.num_frames ?? 1, span: work.span, wrong: measuring.wrongStretches, doubtful: review.bands(selected) });
   span.show(work.span, !clip || tracking.active);
   const { column } = measuring;
   table.show(list, shown, selected, tracking.active, column?.value);
   $("value-title").textContent = column?.title ?? "confidence";
   $("count").textContent = list.length || "";
   $("no-points").hidden = list.length > 0;
-  const open = points.numOpen(work.span, $("backward").checked);
-  $("track").textContent = open ? `Track ${open === 1 ? "1 point" : `${open} points`}` : list.length ? "All tracked" : "Track";
-  $("track").disabled = !open || tracking.active;
+  const tally = tracking.active || !list.length ? null : points.tally(work.span, $("backward").checked);
+  $("track").textContent = tally ? trackWords(tally) : "Track";
+  $("track").disabled = !tally?.open;
   $("track").hidden = tracking.active;
   $("cancel").hidden = !tracking.active;
-  for (const id of ["grid", "backward"]) $(id).disabled = !clip || tracking.active;
+  for (const id of ["grid", "backward", "check"]) $(id).disabled = !clip || tracking.active;
   $("undo").disabled = !work.undo || tracking.active;
   $("redo").disabled = !work.redo || tracking.active;
   $("clear").disabled = !list.length || tracking.active;
@@ -397,10 +438,18 @@ function render(picture) {
   $("download").textContent = saving ? "Writing …" : "Download";
 }
 
+function trackWords({ open, lost, gaps }) {
+  const some = (count) => (count === 1 ? "1 point" : `${count} points`);
+  if (open) return `Track ${some(open)}`;
+  if (lost) return `Tracked, ${some(lost)} lost at the end`;
+  return gaps ? `Tracked, ${some(gaps)} with gaps` : "All tracked";
+}
+
 // The hint over the frame: what to do next.
 function task() {
   if (measuring.task) return [measuring.task];
   if (nudge.held) return [`Arrows move ${nudge.held.title} by 1 px, with Shift 10, with Alt 0.1. Enter ends`];
+  if (review.current && !tracking.active) return [review.task(points)].filter(Boolean);
   if (clip && !points.map.size && !measuring.ruler.ends) return ["Click what you want to track"];
   return [];
 }
@@ -421,7 +470,7 @@ const KEYS = [
     [["s"], "play more slowly; with Shift faster", (event) => slowDown(event.shiftKey ? -1 : 1)],
     [["ArrowLeft", "ArrowRight"], "a frame back or on; with Shift ten", step],
     [["Home", "End"], "first or last frame", (_, key) => go(key === "Home" ? 0 : clip.num_frames)],
-    [["u"], "next uncertain frame of the selected point, or of all; with Shift the one before", (event) => seekUncertain(event.shiftKey ? -1 : 1)],
+    [["u"], "next doubtful stretch; with Shift the one before", (event) => seekDoubtful(event.shiftKey ? -1 : 1)],
     [["i", "o"], "first or last frame to track: this one", (_, key) => setSpan(...(key === "i" ? [shown, Math.max(shown, work.span[1])] : [Math.min(shown, work.span[0]), shown]))],
     [["+", "-", "0"], "zoom in, out, fit", (_, key) => (key === "0" ? stage.fit() : stage.zoomBy(key === "+" ? 1.5 : 1 / 1.5))],
   ]],
@@ -429,6 +478,7 @@ const KEYS = [
     [["n"], "name it", () => selected !== null && table.edit(selected)],
     [["ArrowUp", "ArrowDown"], "move it by 1 px, then with all arrows; Shift: 10 px, Alt: 0.1 px", move],
     [["Enter"], "begin or end moving it", () => measuring.confirm() || (nudge.held ? nudge.end() : hold())],
+    [["y"], "it is right in this frame: make that a keyframe", approve],
     [["w"], "mark it as wrong: press in the first and in the last wrong frame", () => $("wrong").click()],
     [["Delete", "Backspace"], "remove it", () => selected !== null && change(() => own("DELETE", `/points/${selected}`))],
     [["Escape"], "deselect it", () => (measuring.cancel() ? render() : nudge.held ? nudge.end() : select(null))],
@@ -472,7 +522,7 @@ const clicks = {
   download: save,
   save: saveAll,
   later: leaveProject,
-  doubt: () => seekUncertain(1),
+  doubt: () => seekDoubtful(1),
   "span-label": () => setSpan(0, clip.num_frames - 1),
   "show-keys": () => $("keys").showModal(),
   "zoom-in": () => stage.zoomBy(1.5),

@@ -7,6 +7,7 @@ const ARROW = 64; // px, the length of an axis' arrow
 const ARC_RADIUS = 34; // px
 const MANY = 120; // points, from where on marks are small and trails plain
 const NAMED = 60; // points, up to which all names are shown
+const LINE = 14; // px, the height of a name
 const FONT = "600 12px system-ui, 'DejaVu Sans', sans-serif";
 
 export function drawPoints(context, look, { place, inside, hover, dragged, room }) {
@@ -21,11 +22,15 @@ export function drawPoints(context, look, { place, inside, hover, dragged, room 
     if (point.isWrong(t)) cross(context, at(point, t), radius);
     else if (!point.visible(t) && (hidden || point.id === selected)) ring(context, at(point, t), radius, point);
   }
-  for (const point of shown) if (point.visible(t)) dot(context, at(point, t), radius, point);
-  for (const point of shown) if (point.id === selected) mark(context, at(point, t), radius, point, { t, room });
-  if (points.length <= NAMED) for (const point of shown) if (point.name && point.id !== selected) tag(context, at(point, t), radius, point, room);
+  const selectedLast = [...shown].sort((one, other) => (one.id === selected) - (other.id === selected));
+  for (const point of selectedLast) if (point.visible(t)) dot(context, at(point, t), radius, point);
+  const taken = shown.filter((point) => point.id === selected).map((point) => mark(context, at(point, t), radius, point, { t, room }));
+  if (points.length <= NAMED) {
+    taken.push(...shown.map((point) => at(point, t)).map(({ x, y }) => ({ left: x - radius, top: y - radius, width: 2 * radius, height: 2 * radius })));
+    for (const point of shown) if (point.name && point.id !== selected) tag(context, at(point, t), radius, point, { room, taken });
+  }
   const near = shown.find((point) => point.id === hover && point.id !== selected);
-  if (near) label(context, at(near, t), radius, near, { room });
+  if (near) label(context, at(near, t), radius, near, { room, avoid: taken[0] });
   const held = points.find((point) => point.id === dragged?.id);
   if (held) drag(context, at(held, t), place(dragged.x, dragged.y), radius, held);
 }
@@ -166,23 +171,33 @@ function mark(context, at, radius, point, { t, room }) {
     context.stroke();
   }
   const note = point.isWrong(t) ? " · marked as wrong" : point.anchored(t) ? (point.born === t ? " · start" : " · corrected") : "";
-  label(context, at, radius + 5, point, { room, note });
+  return label(context, at, radius + 5, point, { room, note });
 }
 
-// A name beside its point, without a box: there may be many.
-function tag(context, at, radius, point, room) {
+// A name beside its point, in the first place that is not `taken`. Where none is free, it shows on hovering.
+function tag(context, at, radius, point, { room, taken }) {
   context.font = FONT;
   const width = context.measureText(point.name).width;
-  const left = at.x + radius + 6 + width > room ? at.x - radius - 6 - width : at.x + radius + 6;
-  text(context, point.name, left, at.y);
+  const sides = [at.x + radius + 6, at.x - radius - 6 - width].filter((left) => left >= 0 && left + width <= room);
+  const boxes = [0, -LINE, LINE].flatMap((down) => sides.map((left) => ({ left, top: at.y + down - LINE / 2, width, height: LINE })));
+  const box = boxes.find((one) => !taken.some((other) => overlap(one, other)));
+  if (!box) return;
+  taken.push(box);
+  text(context, point.name, box.left, box.top + LINE / 2, point.colour());
 }
 
-function label(context, at, radius, point, { room, note = "" }) {
+function overlap(one, other) {
+  return one.left < other.left + other.width && other.left < one.left + one.width && one.top < other.top + other.height && other.top < one.top + one.height;
+}
+
+// Returns the box that it covers.
+function label(context, at, radius, point, { room, note = "", avoid = null }) {
   const words = `${point.title}${note}`;
   context.font = FONT;
   const width = context.measureText(words).width + 10;
   const left = at.x + radius + 6 + width > room ? at.x - radius - 6 - width : at.x + radius + 6;
-  const top = Math.max(2, at.y - radius - 14);
+  const above = Math.max(2, at.y - radius - 14);
+  const top = avoid && overlap({ left, top: above, width, height: 19 }, avoid) ? avoid.top + avoid.height + 1 : above;
   context.beginPath();
   context.roundRect(left, top, width, 19, 5);
   context.fillStyle = "rgb(14 16 20 / .85)";
@@ -190,6 +205,7 @@ function label(context, at, radius, point, { room, note = "" }) {
   context.fillStyle = point.colour();
   context.textBaseline = "middle";
   context.fillText(words, left + 5, top + 10);
+  return { left, top, width, height: 19 };
 }
 
 function drag(context, from, to, radius, point) {

@@ -3,7 +3,7 @@
 const PAUSE_MS = 600;
 
 export class Nudge {
-  // Callbacks in `on`: moved() at each step, correct(id, xy, t) after a pause
+  // Callbacks in `on`: moved() at each step, correct(id, xy, t) after a pause, ended()
   constructor(on) {
     this.on = on;
     this.held = null; // { id, t, x, y, moved }
@@ -39,5 +39,6 @@ export class Nudge {
     this.held = null;
     this.on.moved();
     await kept;
+    this.on.ended();
   }
 }

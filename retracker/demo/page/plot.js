@@ -7,6 +7,8 @@ const MARGIN = { left: 62, right: 24, top: 36, bottom: 26 }; // px
 const TICK_GAP = { x: 90, y: 42 }; // px, roughly
 const DOT_GAP = 6; // px between frames, from where on each gets a dot
 const [GRID, AXIS, LABEL] = ["#222731", "#59616f", "#9da6b5"];
+const PIECES = 1000; // of a long curve: about one for each px
+const outlines = new WeakMap(); // by the values of a curve
 
 export class Plot {
   constructor(canvas, seek) {
@@ -60,7 +62,7 @@ export class Plot {
     context.textBaseline = "middle";
     const { lines, first, span, t, timeOf, withZero } = this.look;
     const box = { left: MARGIN.left, right: width - MARGIN.right, top: MARGIN.top, bottom: height - MARGIN.bottom };
-    const whole = summary(lines.flatMap(({ values }) => values));
+    const whole = summary(lines.flatMap(({ values }) => outline(values).map((i) => values[i])));
     const [least, most] = rangeOf(whole, withZero);
     const [start, end] = this.times;
     const x = (frame) => box.left + ((timeOf(frame) - start) / (end - start)) * (box.right - box.left);
@@ -141,13 +143,33 @@ function drawLine(context, { colour, values, faint }, x, y, { dotted, now }) {
   context.lineWidth = 1.7;
   context.lineJoin = "round";
   context.beginPath();
-  values.forEach((value, i) => value !== null && context[(values[i - 1] ?? null) === null ? "moveTo" : "lineTo"](x(i), y(value)));
+  const drawn = outline(values);
+  const isGap = (n) => (values[drawn[n]] ?? null) === null;
+  drawn.forEach((i, n) => !isGap(n) && context[isGap(n - 1) ? "moveTo" : "lineTo"](x(i), y(values[i])));
   context.stroke();
-  values.forEach((value, i) => {
-    const alone = (values[i - 1] ?? values[i + 1] ?? null) === null; // no line would show it
-    if (value === null || !(dotted || alone || i === now)) return;
+  const dots = drawn.filter((_, n) => dotted || (isGap(n - 1) && isGap(n + 1))); // no line would show those alone
+  for (const i of new Set([...dots, now])) {
+    if ((values[i] ?? null) === null) continue;
     context.beginPath();
-    context.arc(x(i), y(value), i === now ? 4.5 : 2.2, 0, 2 * Math.PI);
+    context.arc(x(i), y(values[i]), i === now ? 4.5 : 2.2, 0, 2 * Math.PI);
     context.fill();
-  });
+  }
+}
+
+// The indices of the values to draw: of a long curve, the least and the greatest in each of its pieces.
+function outline(values) {
+  if (outlines.has(values)) return outlines.get(values);
+  const length = Math.ceil(values.length / PIECES);
+  const indices = [];
+  for (let start = 0; start < values.length; start += length) {
+    let [least, most] = [start, start];
+    for (let i = start; i < Math.min(values.length, start + length); i += 1) {
+      if (values[i] === null) continue;
+      if (values[least] === null || values[i] < values[least]) least = i;
+      if (values[most] === null || values[i] > values[most]) most = i;
+    }
+    indices.push(...new Set([Math.min(least, most), Math.max(least, most)]));
+  }
+  outlines.set(values, indices);
+  return indices;
 }

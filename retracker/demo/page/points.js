@@ -3,6 +3,7 @@
 const KNOWN = 1;
 const VISIBLE = 2;
 const STALE = 4; // known, but to be tracked again from a later correction
+const ENTRY_BYTES = 15; // of a frame in a packed track: x, y, visible, confidence, known, stale
 export const LOW = 0.5; // confidence: below, a visible point is uncertain
 export const WRONG_BAND = "rgb(255 138 128 / .3)"; // over frames that are marked as wrong
 
@@ -12,6 +13,7 @@ export class Point {
     this.name = data.name;
     this.rgb = data.colour.join(" ");
     this.anchors = data.anchors.map(([t, x, y]) => ({ t, x, y }));
+    this.anchorFrames = new Set(data.anchors.map(([t]) => t));
     this.wrong = data.wrong; // [first, last] of each stretch that is marked as wrong
     this.x = new Float32Array(numFrames);
     this.y = new Float32Array(numFrames);
@@ -19,11 +21,21 @@ export class Point {
     this.flags = new Uint8Array(numFrames);
     this.sum = 0;
     this.count = 0;
-    data.t.forEach((t, i) => this.put(t, data.xy[i], data.visible[i], data.confidence[i]));
-    for (const t of data.stale) this.flags[t] |= STALE;
+    this.unpack(data.first, atob(data.packed));
   }
 
-  put(t, [x, y], visible, confidence) {
+  unpack(first, text) {
+    const bytes = new Uint8Array(text.length);
+    for (let i = 0; i < text.length; i += 1) bytes[i] = text.charCodeAt(i);
+    const view = new DataView(bytes.buffer);
+    for (let at = 0, t = first; at < bytes.length; at += ENTRY_BYTES, t += 1) {
+      if (!bytes[at + 13]) continue;
+      this.put(t, view.getFloat32(at, true), view.getFloat32(at + 4, true), bytes[at + 8], view.getFloat32(at + 9, true));
+      if (bytes[at + 14]) this.flags[t] |= STALE;
+    }
+  }
+
+  put(t, x, y, visible, confidence) {
     if (this.flags[t] & KNOWN) {
       this.sum -= this.confidence[t];
       this.count -= 1;
@@ -34,6 +46,7 @@ export class Point {
     this.flags[t] = KNOWN | (visible ? VISIBLE : 0);
     this.sum += confidence;
     this.count += 1;
+    this.remembered = null;
   }
 
   known(t) {
@@ -62,22 +75,17 @@ export class Point {
   }
 
   anchored(t) {
-    return this.anchors.some((anchor) => anchor.t === t);
+    return this.anchorFrames.has(t);
   }
 
-  open([first, last], backward) {
+  // In some frames: whether it is yet to be tracked (open), is ever hidden (gaps), and ends hidden (lost).
+  status([first, last], backward) {
     const start = backward ? first : Math.max(first, this.born);
-    for (let t = start; t <= last; t += 1) if ((this.flags[t] & (KNOWN | STALE)) !== KNOWN) return true;
-    return false;
-  }
-
-  // What is new and uncertain about frame t, in words; empty if nothing is.
-  doubt(t) {
-    if (!this.known(t) || this.anchored(t) || this.isWrong(t)) return "";
-    const before = t > 0 && this.known(t - 1) && !this.isWrong(t - 1);
-    if (before && this.visible(t) !== this.visible(t - 1)) return this.visible(t) ? "is seen again" : "is hidden";
-    const unsure = (frame) => this.visible(frame) && this.confidence[frame] < LOW;
-    return unsure(t) && !(before && unsure(t - 1)) ? `is uncertain (${this.confidence[t].toFixed(2)})` : "";
+    if (this.remembered?.start === start && this.remembered.last === last) return this.remembered;
+    const flags = this.flags.subarray(start, last + 1);
+    const open = flags.some((flag) => (flag & (KNOWN | STALE)) !== KNOWN);
+    this.remembered = { start, last, open, gaps: flags.includes(KNOWN), lost: flags.at(-1) === KNOWN };
+    return this.remembered;
   }
 
   colour(alpha = 1) {
@@ -99,7 +107,7 @@ export class Points {
 
   record(found) {
     found.ids.forEach((id, i) => {
-      this.map.get(id)?.put(found.t, found.xy[i], found.visible[i], found.confidence[i]);
+      this.map.get(id)?.put(found.t, ...found.xy[i], found.visible[i], found.confidence[i]);
     });
   }
 
@@ -111,17 +119,9 @@ export class Points {
     return this.map.get(id);
   }
 
-  numOpen(span, backward) {
-    return this.list.filter((point) => point.open(span, backward)).length;
+  // How many points are open, have gaps, and are lost.
+  tally(span, backward) {
+    const all = this.list.map((point) => point.status(span, backward));
+    return Object.fromEntries(["open", "gaps", "lost"].map((kind) => [kind, all.filter((one) => one[kind]).length]));
   }
-}
-
-// The next frame from t on, forwards (1) or back (-1) within the span, in which a point gets uncertain; null if none does.
-export function nextUncertain(points, t, direction, [first, last]) {
-  for (let frame = t + direction; frame >= first && frame <= last; frame += direction) {
-    const uncertain = points.filter((point) => point.doubt(frame));
-    const rest = uncertain.length > 1 ? `, and ${uncertain.length - 1} more` : "";
-    if (uncertain.length) return { t: frame, words: `${uncertain[0].title} ${uncertain[0].doubt(frame)}${rest}` };
-  }
-  return null;
 }

@@ -62,6 +62,12 @@ export class Stage {
     this.on.zoomed(this.zoom);
   }
 
+  // Pan to a position of the video, if it is out of view.
+  reveal(xy) {
+    const { x, y } = this.toCanvas(xy);
+    if (x < 0 || y < 0 || x > this.room.width || y > this.room.height) this.panBy(xy.x - this.centre.x, xy.y - this.centre.y);
+  }
+
   panBy(x, y) {
     this.centre.x = this.kept(this.centre.x + x, this.size.width);
     this.centre.y = this.kept(this.centre.y + y, this.size.height);
@@ -224,7 +230,7 @@ export class Stage {
       inside: (xy) => this.inside(xy),
       hover: this.hover,
       dragged: this.dragged ? { id: this.press.point.id, ...this.dragged } : this.look.held,
-      room: this.room.width,
+      room: Math.min(this.room.width, corner.x + w + MARGIN),
     });
     context.restore();
     canvas.dataset.frame = this.look.t;

@@ -3,11 +3,12 @@
 import { WRONG_BAND } from "./points.js";
 
 const INSET = 8; // px: half of the slider's thumb, so that both agree on where a frame is
+const DOUBT = "#f0a35e";
 
 export class Strip {
   constructor(canvas, seek) {
     this.canvas = canvas;
-    this.look = { points: [], selected: null, t: 0, numFrames: 1, span: [0, 0], wrong: [] };
+    this.look = { points: [], selected: null, t: 0, numFrames: 1, span: [0, 0], wrong: [], doubtful: [] };
     const go = (event) => event.buttons & 1 && seek(this.frameAt(event.offsetX));
     canvas.addEventListener("pointerdown", (event) => {
       canvas.setPointerCapture(event.pointerId);
@@ -34,9 +35,10 @@ export class Strip {
     Object.assign(this.canvas, { width: Math.round(width * ratio), height: Math.round(height * ratio) });
     const context = this.canvas.getContext("2d");
     context.scale(ratio, ratio);
-    const { numFrames, points, selected, t, span, wrong } = this.look;
+    const { numFrames, points, selected, t, span, wrong, doubtful } = this.look;
     const step = (width - 2 * INSET) / Math.max(1, numFrames - 1);
-    const place = { x: (frame) => INSET + frame * step, y: (sure) => height - 3 - sure * (height - 14), step, floor: height - 3 };
+    const stride = Math.max(1, Math.floor(numFrames / Math.max(1, width))); // of a long video, a frame for each px is drawn
+    const place = { x: (frame) => INSET + frame * step, y: (sure) => height - 3 - sure * (height - 14), stride, floor: height - 3 };
     context.fillStyle = "#10131a";
     context.beginPath();
     context.roundRect(0, 0, width, height, 6);
@@ -46,6 +48,8 @@ export class Strip {
     const point = points.find((one) => one.id === selected);
     if (point) drawOne(context, point, numFrames, place);
     else drawAll(context, points, numFrames, place);
+    context.fillStyle = DOUBT;
+    for (const [first, last] of doubtful) context.fillRect(place.x(first - 0.5), 0, Math.max(2, (last - first + 1) * step), 3);
     context.fillStyle = WRONG_BAND;
     for (const [first, last] of wrong) context.fillRect(place.x(first - 0.5), 0, Math.max(2, (last - first + 1) * step), height);
     context.fillStyle = "rgb(14 16 20 / .72)"; // frames that are not to be tracked
@@ -57,7 +61,7 @@ export class Strip {
 }
 
 function drawOne(context, point, numFrames, place) {
-  for (let frame = 0; frame < numFrames; frame += 1) {
+  for (let frame = 0; frame < numFrames; frame += place.stride) {
     if (!point.known(frame)) continue;
     context.fillStyle = point.visible(frame) ? point.colour(0.55) : "rgb(157 166 181 / .22)";
     column(context, frame, point.confidence[frame], place);
@@ -68,32 +72,30 @@ function drawOne(context, point, numFrames, place) {
 
 // The mean confidence of all points that are known in a frame.
 function drawAll(context, points, numFrames, place) {
-  const sums = new Float32Array(numFrames);
-  const counts = new Uint16Array(numFrames);
-  for (const point of points) {
-    for (let frame = 0; frame < numFrames; frame += 1) {
-      if (!point.known(frame)) continue;
-      sums[frame] += point.confidence[frame];
-      counts[frame] += 1;
-    }
-  }
+  const mean = (frame) => {
+    const known = points.filter((point) => point.known(frame));
+    return known.length ? known.reduce((sum, point) => sum + point.confidence[frame], 0) / known.length : null;
+  };
+  const means = new Map();
   context.fillStyle = "rgb(92 200 242 / .28)";
-  const mean = (frame) => (counts[frame] ? sums[frame] / counts[frame] : null);
-  for (let frame = 0; frame < numFrames; frame += 1) if (counts[frame]) column(context, frame, mean(frame), place);
-  curve(context, numFrames, place, mean, "rgb(92 200 242 / .9)");
+  for (let frame = 0; frame < numFrames; frame += place.stride) {
+    means.set(frame, mean(frame));
+    if (means.get(frame) !== null) column(context, frame, means.get(frame), place);
+  }
+  curve(context, numFrames, place, (frame) => means.get(frame), "rgb(92 200 242 / .9)");
 }
 
 // From half a frame before to half a frame after; edges on whole px, or seams would show.
 function column(context, frame, sure, place) {
   const left = Math.round(Math.max(INSET, place.x(frame - 0.5)));
-  const right = Math.max(left + 1, Math.round(Math.min(context.canvas.clientWidth - INSET, place.x(frame + 0.5))));
+  const right = Math.max(left + 1, Math.round(Math.min(context.canvas.clientWidth - INSET, place.x(frame + place.stride - 0.5))));
   context.fillRect(left, place.y(sure), right - left, place.floor - place.y(sure));
 }
 
 function curve(context, numFrames, place, value, colour) {
   context.beginPath();
   let before = null;
-  for (let frame = 0; frame < numFrames; frame += 1) {
+  for (let frame = 0; frame < numFrames; frame += place.stride) {
     const now = value(frame);
     if (now !== null) context[before === null ? "moveTo" : "lineTo"](place.x(frame), place.y(now));
     before = now;

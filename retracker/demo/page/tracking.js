@@ -57,15 +57,16 @@ export class Tracking {
   }
 }
 
-function words({ condition, done, total, per_second: rate, seconds_left: left }) {
+// A frame may be tracked in several passes; it is counted once.
+function words({ condition, activity, pass, frames_tracked: count, per_second: rate, seconds_left: left }) {
+  const frames = `${count} ${count === 1 ? "frame" : "frames"}`;
   if (condition === "waiting") return "Starting";
   if (condition === "failed") return "Tracking stopped";
-  if (condition === "cancelled") return `Cancelled: ${done} of ${total} frames are kept`;
-  if (condition === "running") {
-    const speed = rate ? ` · ${rate.toFixed(1)}/s · ${time(left)} left` : "";
-    return `${done} of ${total} frames${speed}`;
-  }
-  return total ? `${total} ${total === 1 ? "frame" : "frames"} tracked` : "";
+  if (condition === "cancelled") return `Cancelled after ${frames}, which are kept`;
+  if (condition !== "running") return count ? `${frames} tracked` : "";
+  if (activity === "compiling") return "Compiling the tracker for this processor: only the first run does";
+  const speed = rate ? ` · ${rate.toFixed(1)}/s · ${time(left)} left` : "";
+  return `${activity[0].toUpperCase()}${activity.slice(1)}: ${pass[0]} of ${pass[1]} frames${speed}`;
 }
 
 function time(seconds) {

@@ -1,0 +1,98 @@
+"""Reviewing on the page: finished tracks become points, and points get their list of doubtful stretches."""
+
+import re
+from dataclasses import replace
+from math import isclose
+from pathlib import Path
+from typing import Any
+
+import numpy as np
+import torch
+
+from retracker.demo.files import tracked_result
+from retracker.demo.points import MAX_NAME, TRACK, TRACK_FIELDS, Anchor, UserError, checked_name
+from retracker.demo.session import Session, SessionClip
+from retracker.media.files import open_npz
+from retracker.media.resizing import format_size
+from retracker.media.track_files import distinct, frame_numbers
+from retracker.results.review import doubtful_stretches, given_positions
+from retracker.tracking.keyframes import keyframes_of
+from retracker.types import Reason, VideoTracks
+
+MAX_LISTED = 200  # stretches that the page is sent
+HEAD_BYTES = 1024  # of a table: its header is in them
+
+
+def holds_tracks(path: Path) -> bool:
+    """Whether an .npz or a table is a result, rather than a list of queries."""
+    if path.suffix.lower() == ".npz":
+        with open_npz(path, "tracks or queries") as stored:
+            return "tracks" in stored
+    with path.open("rb") as file:
+        head = file.read(HEAD_BYTES).replace(b"\0", b"").lower()  # UTF-16 has zeros between the letters
+    return {b"frame", b"id", b"visible"} <= set(re.findall(rb"\w+", head))
+
+
+def open_tracks(session: Session, result: VideoTracks, name: str) -> None:
+    """Add the points of a result with their tracks. Raises UserError if it belongs to another video."""
+    clip, frames = session.clip, np.asarray(frame_numbers(result))
+    if result.size not in (None, clip.size):
+        sizes = f"{format_size(result.size or clip.size)}, but {clip.name} has {format_size(clip.size)}"
+        raise UserError(f"{name}: belongs to a video of {sizes}")
+    if not result.visible.numel():
+        raise UserError(f"{name}: holds no tracks")
+    if frames.min() < 0 or frames.max() >= clip.num_frames:
+        covered = f"{frames.min()} to {frames.max()}, but {clip.name} has 0 to {clip.num_frames - 1}"
+        raise UserError(f"{name}: has tracks of the frames {covered}")
+    session.check_room(result.tracks.shape[1])
+
+    tracks = np.zeros((result.tracks.shape[1], clip.num_frames), TRACK)
+    for field in TRACK_FIELDS:
+        tracks[field][:, frames] = getattr(result, field).numpy().swapaxes(0, 1)
+    tracks["confidence"] = np.nan_to_num(tracks["confidence"]).clip(0, 1)
+    is_tracked = result.confidence > 0 if result.reason is None else result.reason != Reason.NOT_TRACKED
+    tracks["known"][:, frames] = (is_tracked | result.visible).numpy().T
+
+    changes: dict[str, Any] = {}
+    if not session.points:
+        changes["span"] = range(int(frames.min()), int(frames.max()) + 1)
+        fps = result.fps and result.fps * int(np.diff(frames[:2]).max(initial=1))
+        if fps and not isclose(fps, clip.fps * clip.slowdown, rel_tol=1e-3):
+            changes["measuring"] = session.work.measuring.updated({"fps": fps}, ())
+    session.add_tracks(list(zip(_names(result), _anchors(result, clip), tracks, strict=True)), **changes)
+
+
+def review_json(session: Session) -> dict[str, Any]:
+    """The first of the doubtful stretches in the chosen frames, and how many there are."""
+    with session.lock:
+        keys, revision = list(session.points), session.revision
+        result = tracked_result(session) if keys else None
+    stretches = [] if result is None else doubtful_stretches(result)
+    listed = [vars(stretch) | {"point": keys[stretch.point]} for stretch in stretches[:MAX_LISTED]]
+    return {"revision": revision, "count": len(stretches), "stretches": listed}
+
+
+def _names(result: VideoTracks) -> list[str]:
+    """Names that the page can take: short, and each once."""
+    names = [checked_name(name[:MAX_NAME]) for name in result.names or [""] * result.tracks.shape[1]]
+    if len(set(named := list(filter(None, names)))) == len(named):
+        return names
+    numbered = iter(distinct([name[: MAX_NAME - 8] for name in named]))
+    return [name and next(numbered) for name in names]
+
+
+def _anchors(result: VideoTracks, clip: SessionClip) -> list[tuple[Anchor, ...]]:
+    """The keyframes of each point; at least the frame in which it is most confident."""
+    keyframes = keyframes_of(result)
+    if result.queries is None and result.keyframes is None:
+        given = given_positions(result)
+        given[result.confidence.argmax(0), keyframes.point] = True
+        row, point = given.nonzero().T
+        frame = torch.tensor(frame_numbers(result))[row]
+        keyframes = replace(keyframes, xy=result.tracks[row, point], frame=frame, point=point)
+    ordered = keyframes.in_order()
+    inside = ordered.xy.clamp(min=0).minimum(ordered.xy.new_tensor(clip.size[::-1]))
+    anchors: list[list[Anchor]] = [[] for _ in range(result.tracks.shape[1])]
+    for n, t, xy in zip(ordered.point.tolist(), ordered.frame.tolist(), inside.tolist(), strict=True):
+        anchors[n].append(clip.anchor(t, *xy))
+    return list(map(tuple, anchors))

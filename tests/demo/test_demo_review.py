@@ -1,0 +1,152 @@
+"""Finished tracks on the page: they open as they are, have a list of stretches, and are mended locally."""
+
+from dataclasses import replace
+
+import numpy as np
+import pytest
+import torch
+
+from retracker.commands.demo import files_to_open
+from retracker.demo import worker
+from retracker.demo.points import TRACK, Anchor, Point
+from retracker.demo.session import open_clip
+from retracker.results import TrackResult, read_tracks
+from retracker.results.review import UNCONFIRMED
+
+T = 6  # frames of the clip
+
+
+@pytest.fixture
+def finished():
+    """Two points; the first has keyframes in the frames 0 and 5, the second is lost in the frames 2 to 4."""
+    x = 20.25 + torch.arange(T)
+    tracks = torch.stack([torch.stack([x, torch.full((T,), y)], -1) for y in (30.0, 70.0)], dim=1)
+    confidence = torch.tensor([[1, 0.9, 0.9, 0.9, 0.9, 1], [1, 0.9, 0.2, 0.2, 0.2, 0.9]]).T.contiguous()
+    keyframes = torch.tensor([[0, 0, 20.25, 30], [0, 5, 25.25, 30], [1, 0, 20.25, 70]], dtype=torch.float64)
+    return TrackResult(
+        tracks=tracks,
+        visible=confidence > 0.5,
+        confidence=confidence,
+        size=(96, 128),
+        queries=keyframes[[0, 2], 1:],
+        keyframes=keyframes,
+        names=("ear", "tail"),
+    )
+
+
+@pytest.fixture
+def give(page, tmp_path):
+    def send(result, ending=".npz"):
+        result.save(path := tmp_path / f"given{ending}")
+        query = {"name": path.name, "tracks": 1}
+        return page.client.post(f"{page.url}/points/table", params=query, content=path.read_bytes())
+
+    return send
+
+
+@pytest.mark.parametrize("ending", [".npz", ".csv"])
+def test_finished_tracks_open_as_they_are(page, give, finished, ending):
+    give(finished, ending).raise_for_status()
+    page.ask("POST", "/track", 409)
+    opened = page.tracks()
+    for field in ("tracks", "visible", "confidence", "keyframes"):
+        assert torch.equal(getattr(opened, field), getattr(finished, field)), field
+    assert opened.names == finished.names
+
+
+def test_opening_other_tracks_of_the_same_points_can_be_undone(page, give, finished):
+    give(finished)
+    assert give(replace(finished, tracks=finished.tracks + 1)).json()["order"] == [1, 2]
+    page.ask("POST", "/undo")
+    assert torch.equal(page.tracks().tracks, finished.tracks)
+
+
+@pytest.mark.parametrize(
+    ("changes", "words"),
+    [({"size": (48, 64)}, "belongs to a video of"), ({"frames": 1 + torch.arange(T)}, "frames 1 to 6")],
+)
+def test_tracks_of_another_video_are_refused(page, give, finished, changes, words):
+    assert words in give(replace(finished, **changes)).json()["error"]
+    assert page.ask("GET")["order"] == []
+
+
+def test_the_list_has_the_ids_of_the_page_and_can_be_downloaded(page, give, finished):
+    give(finished)
+    [stretch] = page.ask("GET", "/review")["stretches"]
+    assert [stretch[key] for key in ("point", "first", "last", "best_frame")] == [2, 2, 4, 3]
+    assert "1,2,tail,2,4,hidden or lost,3" in page.download("review").read_text(encoding="utf-8")
+
+
+def test_a_page_is_sent_only_the_points_that_have_changed(page, give, finished):
+    revision = give(finished).json()["revision"]
+    page.correct(2, 3, [23, 70])
+    assert [point["id"] for point in page.ask("GET", f"?since={revision}")["changed"]] == [2]
+
+
+def test_a_frame_is_counted_once_however_often_it_is_tracked(page):
+    page.add(0, [20, 30])
+    page.correct(1, 5, [25, 30])
+    progress = page.track()
+    assert (progress["done"], progress["frames_tracked"]) == (2 * T, T)
+
+
+def test_a_checked_correction_doubts_what_does_not_track_back(page, give, finished, monkeypatch):
+    monkeypatch.setattr(worker.WayBack, "confirmed", lambda way_back, *_: way_back._given)
+    give(finished)
+    page.correct(2, 3, [23, 70])
+    page.ask("POST", "/track", check=True)
+    assert page.wait()["condition"] == "done"
+    checked = page.tracks()
+    assert (checked.confidence[[1, 2, 4, 5], 1] <= UNCONFIRMED).all()
+    assert torch.equal(checked.confidence[:, 0], finished.confidence[:, 0])
+
+
+def test_a_correction_is_tracked_ever_farther_until_nothing_is_left(page, give, finished, monkeypatch):
+    monkeypatch.setattr(worker, "REACH", 1)
+    give(finished)
+    page.correct(2, 3, [100, 20])
+    assert page.track()["done"] > 2 * 4
+    page.ask("POST", "/track", 409)
+
+
+@pytest.mark.parametrize(("astray", "left"), [(0, []), (50, [range(500, 1000)])])
+def test_the_old_track_is_kept_where_a_mended_one_comes_back_to_it(astray, left):
+    track = np.zeros(1000, TRACK)
+    track[:] = (10, 10), True, 0.9, True, False
+    point = Point(1, 0, (Anchor(0, 10, 10),), track).corrected(Anchor(500, 12, 10))
+    [whole] = point.open_segments(range(1000), backward=False)
+    near = point.near_corrections(whole, 20)
+    assert near.frames == range(480, 521)
+
+    point.track[480:521] = (10.5, 10), True, 0.9, True, False
+    point.track["tracks"][510:521] += astray
+    point.rejoin(whole.frames, near.frames, radius=2)
+    assert [segment.frames for segment in point.open_segments(range(1000), backward=False)] == left
+
+
+def test_the_command_finds_the_video_of_tracks(finished, clip, tmp_path):
+    finished.save(tmp_path / "tracks.npz", video=clip)
+    video, saved = files_to_open(tmp_path / "tracks.npz")
+    assert video.samefile(clip)
+    assert read_tracks(saved).names == finished.names
+
+
+def test_the_command_says_when_tracks_name_no_video(finished, tmp_path):
+    finished.save(tmp_path / "tracks.npz")
+    with pytest.raises(ValueError, match="does not name its video"):
+        files_to_open(tmp_path / "tracks.npz")
+
+
+@pytest.mark.parametrize("kind", ["tracks", "project", "project without video"])
+def test_the_server_starts_with_saved_work(make_app, page, give, finished, clip, tmp_path, kind):
+    give(finished)
+    saved, opened = tmp_path / "given.npz", open_clip(clip, clip.name)
+    if kind != "tracks":
+        saved, opened = tmp_path / "saved.retracker", None
+        reply = page.client.post(f"{page.url}/project", json={"settings": {}, "film": kind == "project"})
+        saved.write_bytes(reply.content)
+    if kind == "project without video":
+        (tmp_path / clip.name).write_bytes(clip.read_bytes())
+    with type(page.client)(make_app(None, opened, saved)) as client:
+        state = client.get(f"/api/sessions/{client.get('/api/hello').json()['session']}").json()
+    assert [(point["name"], len(point["t"])) for point in state["changed"]] == [("ear", T), ("tail", T)]
