@@ -97,16 +97,24 @@ class SOAP(Optimizer):
     2024). Those are computed every ``refresh`` steps; until the first time, and for vectors, this is AdamW.
 
     Neighbouring entries of a correlation volume are nearly equal, so the layers that read them are badly
-    conditioned, and Adam alone learns their differences slowly.
+    conditioned, and Adam alone learns their differences slowly. With ``inputs_only`` a layer's outputs are
+    not rotated, which halves the cost of a step.
     """
 
     def __init__(
-        self, params: Iterable, lr: float, betas: Sequence[float], weight_decay: float, refresh: int
+        self,
+        params: Iterable,
+        lr: float,
+        betas: Sequence[float],
+        weight_decay: float,
+        refresh: int,
+        inputs_only: bool = False,
     ) -> None:
         if refresh < 1:
             raise ValueError(f"optim: refresh is a number of steps, 1 or more, got {refresh}")
         defaults = {"lr": lr, "betas": tuple(betas), "weight_decay": weight_decay, "refresh": refresh}
         super().__init__(params, defaults)
+        self.first_axis = int(inputs_only)
 
     def step(self, closure: Callable[[], Any] | None = None) -> Any:
         loss = None if closure is None else closure()
@@ -120,8 +128,10 @@ class SOAP(Optimizer):
     def _update(self, weight: Tensor, gradient: Tensor, group: dict[str, Any]) -> None:
         state, (beta1, beta2) = self.state[weight], group["betas"]
         gradient = gradient.flatten(2) if gradient.ndim > 3 else gradient  # a kernel's pixels are one axis
+        gradient = gradient.contiguous()
         if not state:
-            sides = {i: n for i, n in enumerate(gradient.shape) if gradient.ndim > 1 and n <= LONGEST_AXIS}
+            axes = range(self.first_axis, gradient.ndim) if gradient.ndim > 1 else ()
+            sides = {axis: gradient.shape[axis] for axis in axes if gradient.shape[axis] <= LONGEST_AXIS}
             state.update(
                 step=0, averaged=0, mean=torch.zeros_like(gradient), square=torch.zeros_like(gradient)
             )
@@ -156,6 +166,9 @@ def _eigenvectors(covariance: Tensor) -> Tensor:
 
 def _multiply(x: Tensor, matrices: dict[int, Tensor]) -> Tensor:
     """Multiply axes of a tensor, each by its matrix."""
-    for axis, matrix in matrices.items():
-        x = (x.movedim(axis, -1).contiguous() @ matrix).movedim(-1, axis)
-    return x
+    shape = x.shape
+    for axis, side in enumerate(shape if matrices else ()):
+        # Each product takes the first axis and puts it last, so nothing is copied to transpose it.
+        columns = x.reshape(side, -1).mT
+        x = columns @ matrices[axis] if axis in matrices else columns
+    return x.reshape(shape)
