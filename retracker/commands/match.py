@@ -2,7 +2,7 @@
 
 import re
 from argparse import Namespace
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterator, Sequence
 from contextlib import suppress
 from functools import partial
 from itertools import pairwise, product
@@ -19,8 +19,8 @@ from retracker.commands.output_names import folded, note_inputs, unused_stem
 from retracker.commands.shell import say
 from retracker.commands.tables import POSITION, parse_points, read_queries
 from retracker.host import MISTAKE
-from retracker.matching.matcher import DEFAULT_GRID, DEFAULT_WARP_GRID, Matches, PairMatcher, Warp
-from retracker.matching.pair import FLAT_LEVELS, View
+from retracker.matching.matcher import DEFAULT_GRID, DEFAULT_WARP_GRID, Matches, PairMatcher
+from retracker.matching.pair import FLAT_LEVELS
 from retracker.matching.panorama import stitch
 from retracker.matching.ransac import THRESHOLD_PX, Geometry, NoGeometryError, check_options, verify
 from retracker.media.files import write_npz
@@ -28,7 +28,6 @@ from retracker.media.image import write_image
 from retracker.media.text_tables import open_text
 from retracker.tracking.checks import check_probability
 from retracker.visualize.drawing import to_array, to_image
-from retracker.visualize.matches import draw_matches, draw_verified, draw_warp, readable, readable_height
 
 # Blanks belong to a name in quotes or behind a backslash, as in a shell; an apostrophe is no quote.
 NAME = re.compile(r"""(?:"[^"]*"|(?<![^\s/\\])'[^']*'(?=\s|$)|\\ |\S)+""")
@@ -125,15 +124,17 @@ def match_pair(
             say(f"{path} is of one colour: there is nothing in it to match")
 
     geometry, arrays = (None, {}) if options is None else verified(found, options)
-    outputs = [("matches", vars(found) | arrays, partial(picture_of_matches, a, b, found, geometry))]
+    outputs: list[tuple[str, dict, Callable]] = [
+        ("matches", vars(found) | arrays, partial(found.draw, geometry=geometry))
+    ]
     if args.warp:
         warp = matcher.warp(path_a, path_b, args.warp_grid or DEFAULT_WARP_GRID)
         arrays = shell.pick(warp, "start", "positions", "flow", "certainty")
-        outputs.append(("warp", arrays, partial(picture_of_warp, a, b, warp)))
+        outputs.append(("warp", arrays, warp.draw))
     for (kind, arrays, draw), ending in product(outputs, formats):
         path = args.out / f"{stem}_{kind}.{ending}"
         if ending == "png":
-            write_image(path, draw())
+            draw(a.image, b.image, path)
             note_inputs(path, paths)
         else:
             write_npz(path, **arrays, images=[str(path_a), str(path_b)], size_a=a.size, size_b=b.size)
@@ -154,30 +155,8 @@ def verified(found: Matches, options: tuple) -> tuple[Geometry | None, dict]:
     except NoGeometryError as reason:
         say(f"no {options[0]} geometry: {reason}")
         return None, {"inliers": np.zeros(len(found), bool)}
-    say(f"{geometry.num_inliers} inliers ({_describe(geometry)})")
+    say(f"{geometry.num_inliers} inliers ({geometry.description})")
     return geometry, vars(geometry)
-
-
-def _describe(geometry: Geometry) -> str:
-    noun = "homography" if geometry.kind == "homography" else f"{geometry.kind} matrix"
-    return f"{noun}, {geometry.solver}, {geometry.threshold_px:g} px"
-
-
-def picture_of_matches(a: View, b: View, found: Matches, geometry: Geometry | None) -> Tensor:
-    height = readable_height(a.image, b.image)
-    image_a, points_a = readable(a.image, found.points_a, height)
-    image_b, points_b = readable(b.image, found.points_b, height)
-    if geometry is None:
-        return draw_matches(image_a, image_b, points_a, points_b, found.confidence)
-    return draw_verified(image_a, image_b, points_a, points_b, geometry.inliers, geometry=_describe(geometry))
-
-
-def picture_of_warp(a: View, b: View, warp: Warp) -> Tensor:
-    height = readable_height(a.image, b.image)
-    image_a, _ = readable(a.image, warp.start[0], height)
-    dense = warp.resized(image_a.shape[-2], image_a.shape[-1])
-    image_b, xy = readable(b.image, dense.positions.reshape(-1, 2), height)
-    return draw_warp(image_a, image_b, xy.reshape(dense.positions.shape), dense.certainty)
 
 
 def write_panorama(matcher: PairMatcher, paths: Sequence[Path], folder: Path) -> None:

@@ -27,7 +27,7 @@ from retracker.results import read_tracks
 from retracker.results.measuring import Measurement, measure
 from retracker.types import VideoTracks
 
-OPTIONS = ("scale", "origin", "x_axis", "flip_y", "smoothing", "angle")
+OPTIONS = ("scale", "origin", "x_axis", "flip_y", "smoothing", "angle", "fixed")
 FRAMES = r"\s*(\d{1,15})\s*(?:[-–]\s*(\d{1,15})\s*)?"  # 10-20, or 10 for one
 
 
@@ -42,11 +42,10 @@ def run(args: Namespace) -> None:
         (not 0 < args.pixel_aspect < inf, "--pixel-aspect: expected a positive ratio"),
     )
     wrong = [parse_stretch(text) for text in args.wrong]
-    fixed = parse_fixed(args.fixed)
     result = read_tracks(args.tracks)
     if result.size is None and args.origin is None:
         raise ValueError(f"{args.tracks}: does not store the size of the frames; expected --origin X,Y")
-    measurement = _measure(args, result, args.pixel_aspect, wrong=wrong, fps=args.fps, fixed=fixed)
+    measurement = _measure(args, result, args.pixel_aspect, wrong=wrong, fps=args.fps)
     _explain_x_axis(args)
     if measurement.times is None:
         say(f"{args.tracks} holds no times, so the table has no velocities; --fps adds them")
@@ -95,7 +94,7 @@ def check_options(args: Namespace, formats: Sequence[str]) -> None:
     if args.smoothing is not None:
         checked_smoothing(args.smoothing)
     for option in given_options(args):
-        if "csv" not in formats and not (option == "--angle" and "mp4" in formats):
+        if "csv" not in formats and not (option in ("--angle", "--fixed") and "mp4" in formats):
             raise ValueError(f"{option}: adds columns to a table; expected csv in --save")
 
 
@@ -105,6 +104,7 @@ def check_angles(args: Namespace, names: tuple[str, ...] | None, num_points: int
     untracked = VideoTracks(
         tracks=torch.zeros(0, num_points, 2), visible=nothing.bool(), confidence=nothing, names=names
     )
+    untracked = with_fixed_points(untracked, parse_fixed(args.fixed))
     _check_origin(args, untracked)
     for text in args.angle:
         angle_points(untracked, tables.parse_names(text))
@@ -112,18 +112,19 @@ def check_angles(args: Namespace, names: tuple[str, ...] | None, num_points: int
 
 def motion_for(kind: str, args: Namespace, result: VideoTracks, pixel_aspect: float) -> Measurement | None:
     """What the options add to a format of ``retracker track``: columns to a table, angles to a video."""
-    if (kind == "csv" and given_options(args)) or (kind == "mp4" and args.angle):
+    if (kind == "csv" and given_options(args)) or (kind == "mp4" and (args.angle or args.fixed)):
         return _measure(args, result, pixel_aspect)
     return None
 
 
 def _measure(args: Namespace, result: VideoTracks, pixel_aspect: float, **more: Any) -> Measurement:
     """Measure by the options that both commands have, and by ``more`` arguments of ``measure``."""
-    _check_origin(args, result)
+    fixed = parse_fixed(args.fixed)
+    _check_origin(args, with_fixed_points(result, fixed))
     axes = _axes(args, result.size[0] if result.size else 0, pixel_aspect)
     angles = [tables.parse_names(text) for text in args.angle]
     scale = _scale(args, pixel_aspect)
-    return measure(result, scale, axes=axes, smoothing=args.smoothing, angles=angles, **more)
+    return measure(result, scale, axes=axes, smoothing=args.smoothing, angles=angles, fixed=fixed, **more)
 
 
 def parse_stretch(text: str) -> Stretch:
@@ -179,7 +180,7 @@ def _check_origin(args: Namespace, result: VideoTracks) -> None:
     origin = _origin(args, height=0)
     if isinstance(origin, str):
         try:
-            point_index(with_fixed_points(result, parse_fixed(getattr(args, "fixed", ()))), origin)
+            point_index(result, origin)
         except ValueError as error:
             raise ValueError(f"--origin: expected x,y in pixels, or a point, but {error}") from error
 

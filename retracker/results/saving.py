@@ -59,8 +59,10 @@ def save_tracks(  # noqa: PLR0913 -- what is written (5), and options that only 
     """Write one of ``TRACK_FORMATS``.
 
     Formats that contain frames decode ``source`` again and limit its longer side to ``max_size`` pixels.
-    The ``motion`` of these tracks adds its columns to a .csv, and its angles to an .mp4.
+    The ``motion`` of these tracks adds its columns to a .csv, its angles to an .mp4, and its fixed points.
     """
+    if motion is not None:
+        result = motion.tracks
     if kind in WITH_VIDEO:
         assert source is not None
         _save_with_frames(path, kind, result, source, max_size, motion, progress)
@@ -96,6 +98,7 @@ def _save_with_frames(
     tracks = result.tracks * result.tracks.new_tensor([width / result.size[1], height / result.size[0]])
     zoom = readable_zoom(height) if kind == "mp4" and max_size is None else 1
     painter = TrackPainter(tracks, result.visible, result.first_frame, TrackStyle(zoom=zoom))
+    painter.name_points(result.labels)
 
     if kind == "rrd":
         colours = np.array(rainbow(painter.scene.anchors, height, width), np.uint8).reshape(-1, 3)

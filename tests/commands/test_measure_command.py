@@ -105,6 +105,19 @@ def test_an_axis_that_may_be_meant_in_degrees_is_explained(run, capsys):
     assert "taken as a position x,y; for degrees, write 12.5" in capsys.readouterr().out
 
 
+def test_track_measures_an_angle_at_a_fixed_point(run):
+    points = "--points 0,48,16 --names bob --end 3 --fixed pivot=16,48"
+    assert run(f"track clip.mp4 {points} --angle pivot,bob --save npz,csv,mp4") == 0
+    assert rows_of("out/clip_tracks.csv")[1]["angle_pivot_bob_deg"] == "45"
+    assert retracker.read_tracks("out/clip_tracks.npz").names == ("bob",)
+
+
+def test_track_draws_the_names(run):
+    for name in ("nose", "tail"):
+        assert run(f"track clip.mp4 --points 0,16,16 --names {name} --end 2 --save mp4 --out {name}") == 0
+    assert not torch.equal(*(read_video(f"{name}/clip_tracks.mp4")[0] for name in ("nose", "tail")))
+
+
 def test_track_takes_the_same_options(run):
     points = "--points 0,16,48;0,16,16;0,48,16 --names a,b,c --end 3"
     assert run(f"track clip.mp4 {points} --origin 16,16 --flip-y --angle a,b,c --save csv,mp4") == 0

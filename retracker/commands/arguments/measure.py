@@ -32,6 +32,8 @@ def add_measuring(parser: OneLineParser) -> None:
     add("--smoothing", type=int, metavar="FRAMES", help=smoothing)
     angle = "the angle at point B, or with A,B the direction from A to B; may be repeated"
     add("--angle", action="append", default=[], metavar="A,B,C", help=angle)
+    fixed = "a point that stays at this position in px, such as pivot=120,80; may be repeated"
+    add("--fixed", action="append", default=[], metavar="NAME=X,Y", help=fixed)
 
 
 def parse_measure(argv: Sequence[str] | None) -> argparse.Namespace:
@@ -40,8 +42,6 @@ def parse_measure(argv: Sequence[str] | None) -> argparse.Namespace:
     add = parser.add_argument
     add("tracks", type=Path, help="an .npz or .csv file of retracker track, or of the demo")
     add_measuring(parser)
-    fixed = "a point that stays at this position in px, such as pivot=120,80; may be repeated"
-    add("--fixed", action="append", default=[], metavar="NAME=X,Y", help=fixed)
     rate = "frames per second when filming, such as 240 or 1/30 (default: the times of the tracks)"
     add("--fps", type=frame_rate, metavar="RATE", help=rate)
     wrong = "leave out these frames of a point, such as ball:10-20; may be repeated"
