@@ -9,12 +9,16 @@ from retracker.legacy import moved
 
 if TYPE_CHECKING:
     from retracker.checkpoint import load
+    from retracker.detection.detector import Detector, read_detector
+    from retracker.detection.proposals import propose
+    from retracker.learning import learn
     from retracker.matching.matcher import PairMatcher, match, warp
     from retracker.matching.ransac import verify
     from retracker.media.labels.reading import Labels, read_labels
     from retracker.media.units import Axes, Scale
     from retracker.results import TrackResult, read_tracks
     from retracker.results.measuring import measure
+    from retracker.results.review import doubtful_stretches
     from retracker.stages.config import TrackingConfig
     from retracker.tracking.cotracker import CoTrackerOnlinePredictor, CoTrackerPredictor
     from retracker.tracking.online import OnlineTracker
@@ -23,6 +27,11 @@ if TYPE_CHECKING:
     from retracker.types import Reason
 
 __all__ = [
+    "doubtful_stretches",
+    "propose",
+    "learn",
+    "read_detector",
+    "Detector",
     "Axes",
     "CoTrackerOnlinePredictor",
     "CoTrackerPredictor",
@@ -59,6 +68,7 @@ _HOMES = MappingProxyType(
         "CoTrackerOnlinePredictor": "retracker.tracking.cotracker",
         "CoTrackerPredictor": "retracker.tracking.cotracker",
         "Dense": "retracker.tracking.queries",
+        "Detector": "retracker.detection.detector",
         "Grid": "retracker.tracking.queries",
         "Labels": "retracker.media.labels.reading",
         "Mask": "retracker.tracking.queries",
@@ -70,9 +80,13 @@ _HOMES = MappingProxyType(
         "TrackingConfig": "retracker.stages.config",
         "check": "retracker.tracking.video",
         "correct": "retracker.tracking.video",
+        "doubtful_stretches": "retracker.results.review",
+        "learn": "retracker.learning",
         "load": "retracker.checkpoint",
         "match": "retracker.matching.matcher",
         "measure": "retracker.results.measuring",
+        "propose": "retracker.detection.proposals",
+        "read_detector": "retracker.detection.detector",
         "read_labels": "retracker.media.labels.reading",
         "read_tracks": "retracker.results",
         "track": "retracker.tracking.video",

@@ -17,6 +17,8 @@ COMMANDS = {
     "train": "train a network, e.g. train +experiment=tracking",
     "eval": "evaluate a checkpoint, e.g. eval benchmark=synthetic_val ckpt=tiny",
     "track": "track points through a video",
+    "learn": "learn named points from a few labelled frames, to find them in any video",
+    "propose": "the frames of new videos that are most worth labelling for a detector",
     "visualize": "draw tracks onto their video, also side by side",
     "measure": "velocities, accelerations and angles of saved tracks, as a table and a plot",
     "match": "find the points of one image in another",

@@ -13,7 +13,6 @@ if __name__ == "__main__":  # checks the arguments before the imports below, whi
     sys.exit(run_command_line(["train", *sys.argv[1:]]))
 
 import ctypes
-import inspect
 import logging
 import os
 import shlex
@@ -27,12 +26,10 @@ import torch
 from hydra.utils import instantiate
 from omegaconf import DictConfig, OmegaConf
 from pytorch_lightning.plugins.environments import LightningEnvironment
-from pytorch_lightning.strategies import DDPStrategy
 from pytorch_lightning.utilities import rank_zero_only
 from torch import nn
-from torch.nn.parallel import DistributedDataParallel
 
-from retracker import finishing
+from retracker import finishing, learning
 from retracker.checkpoint import (
     build_net,
     fill,
@@ -45,14 +42,17 @@ from retracker.checkpoint.building import is_tracker
 from retracker.checkpoint.pretrained import external_parts
 from retracker.checkpoint.registers import as_trained, with_variant_of_pretrained
 from retracker.checkpoint.settings import config_to_train, with_preset
+from retracker.commands.learn import print_report
 from retracker.commands.shell import memory_advice, out_of_memory, say
 from retracker.configuration import RunFailed, build_data, compose_config, dotted, run_command, to_dict
 from retracker.data.datamodule import FeatureDataModule, StreamModule
 from retracker.host import FAILURE, MISTAKE, STOPPED, DataFault, Outage, die_with_parent, num_cores
 from retracker.launch import DATE, REQUEUES
 from retracker.launch.first import on_first_process
-from retracker.launch.place import ALONE, choose_precision, place, run_id, trainer_settings
+from retracker.launch.place import ALONE, place, run_id
 from retracker.launch.processes import recorded
+from retracker.launch.trainer import build_trainer
+from retracker.launch.trainer import reporting as reporting
 from retracker.losses.booster import BoosterLoss
 from retracker.models.attention import choose_kernel
 from retracker.models.descriptor import FeatureBooster, init_identity
@@ -266,37 +266,6 @@ def build_callbacks(cfg: DictConfig, net: nn.Module) -> list[pl.Callback]:
     return [*chosen.values(), FirstValidation(), RunRecord(cfg.paths.output_dir, to_dict(cfg))]
 
 
-def build_trainer(cfg: DictConfig, callbacks: list[pl.Callback], logger: object) -> pl.Trainer:
-    """Lightning's trainer; torchrun and SLURM decide the number of devices and nodes."""
-    precision = choose_precision(cfg.trainer.precision, cfg.trainer.accelerator)
-    own: dict[str, object] = {"callbacks": callbacks, "logger": logger, "precision": precision}
-    own |= reporting(cfg)
-    trainer = instantiate(cfg.trainer, _convert_="all", **own, **trainer_settings(os.environ))
-    if isinstance(trainer.strategy, DDPStrategy):
-        # Buffers never differ: batch statistics are frozen. Newer versions of torch rename the option.
-        known = inspect.signature(DistributedDataParallel).parameters
-        buffers = "forward_sync_buffers" if "forward_sync_buffers" in known else "broadcast_buffers"
-        trainer.strategy._ddp_kwargs |= {buffers: False, "gradient_as_bucket_view": True}
-    if any(isinstance(callback, Checkpoints) for callback in trainer.callbacks):
-        # Lightning broadcasts in each batch whether it got SIGTERM: Checkpoints handles that.
-        trainer.fit_loop.epoch_loop._broadcast_sigterm_tensor = lambda: None
-    return trainer
-
-
-def reporting(cfg: DictConfig) -> dict[str, int]:
-    """What gives even a short run its curves, and a run from weights a validation at step 0."""
-    steps = cfg.trainer.max_steps
-    changes = {}
-    if 0 < steps < cfg.trainer.log_every_n_steps:
-        changes["log_every_n_steps"] = 1
-    batches = steps * cfg.trainer.accumulate_grad_batches
-    if isinstance(cfg.trainer.val_check_interval, int) and 0 < batches < cfg.trainer.val_check_interval:
-        changes["val_check_interval"] = batches
-    if cfg.ckpt is not None and not cfg.trainer.num_sanity_val_steps:
-        changes["num_sanity_val_steps"] = -1  # all batches
-    return changes
-
-
 def explain_error(error: Exception, data: StreamModule | None, cfg: DictConfig) -> None:
     """Raise a one-line error in place of one that ended training, if its cause is known."""
     if isinstance(error, Outage | DataFault):
@@ -337,6 +306,10 @@ def run(arguments: Sequence[str]) -> None:
     if date is not None:  # all processes and restarts write to the same folder
         os.environ[DATE] = date
     cfg = compose_config("train", arguments)
+    if "labels" in cfg:
+        if code := train_detector(cfg, arguments):
+            sys.exit(code)
+        return
     is_parts_alone = not cfg.get("train_network", default_value=True)
     earlier_run = finishing.unfinished_run if is_parts_alone else run_to_resume
     if cfg.resume == "auto" and date is None and (earlier := earlier_run(cfg)):
@@ -345,6 +318,19 @@ def run(arguments: Sequence[str]) -> None:
     os.environ.setdefault(DATE, cfg.paths.date)  # for the processes that Lightning starts
     if code := fit_parts_alone(cfg) if is_parts_alone else train_and_finish(cfg):
         sys.exit(code)
+
+
+def train_detector(cfg: DictConfig, arguments: Sequence[str]) -> int:
+    """Learn a detector of ``labels``; returns the exit code."""
+    if place(os.environ).launcher != ALONE:
+        raise ValueError("+experiment=detector: runs in one process, without torchrun or srun")
+    set_up_process(cfg)
+    try:
+        detector, folder = learning.learn_detector(arguments, learning.Listener(say=say))
+    except Preempted:
+        return STOPPED
+    print_report(detector, folder, folder / learning.DETECTOR)
+    return 0
 
 
 def train_and_finish(cfg: DictConfig) -> int:

@@ -57,6 +57,8 @@ def chosen(name: str) -> tuple[str, DictConfig]:
     Composing takes time, and is left to yamls that name others: then the part is all of the configuration.
     """
     group, _, choice = name.rpartition("/")
+    if name in ("experiment/detector", "data/labelled_frames"):
+        return "", composed("train", "+experiment=detector", "labels=project")
     if group in ADDED:
         return "", composed("train", f"+{group}={choice}")
     if group == "part":  # a list of choices
@@ -100,7 +102,9 @@ def test_it_can_be_chosen_and_constructors_know_their_keys(name):
         if inspect.Parameter.VAR_KEYWORD not in {parameter.kind for parameter in parameters.values()}:
             unknown = {str(key) for key in node if not str(key).startswith("_")} - set(parameters)
             assert unknown == set(), f"{node['_target_']} has no such parameters"
-    sized = name.startswith("data/") and not name.startswith("data/b")  # for boosters, or the base of others
+    sized = name.startswith("data/") and not name.startswith(
+        ("data/b", "data/labelled")
+    )  # not for trackers, or a base
     if sized:
         cfg.model.image_size = 123
     found = OmegaConf.to_container(cfg, resolve=True)  # every interpolation leads somewhere

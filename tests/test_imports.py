@@ -22,7 +22,7 @@ TENSORS = {"torch", "jaxtyping", "einops"}
 OUTSIDE = {"glob", "http", "io", "logging", "os", "pathlib", "pickle", "shutil", "socket", "subprocess"}
 OUTSIDE |= {"tempfile", "urllib"}
 # They may import everything; no room imports them.
-DOORS = {"commands", "configuration", "finishing", "train", "eval", "__init__", "__main__"}
+DOORS = {"commands", "configuration", "finishing", "learning", "train", "eval", "__init__", "__main__"}
 ROOMS = {path.relative_to(PACKAGE).parts[0].removesuffix(".py") for path in FILES}
 LAZY = {"retracker", "retracker.__main__", "retracker.legacy.moved"}  # they import the others only on demand
 FILE_LINES = 600
@@ -47,6 +47,7 @@ TABLE = {
     "devices": Rule({"geometry"}, {"torch"}, OUTSIDE),  # every room may ask it
     "geometry": Rule({"types"}, TENSORS, OUTSIDE),
     "media": Rule({"types", "host"}, TENSORS | {"numpy", "av", "cv2", "PIL", "h5py", "tifffile"}),
+    "media/labels/deeplabcut.py": Rule(set(), {"yaml"}),
     "models": Rule({"types", "geometry", "ranges"}, TENSORS, OUTSIDE),
     "models/backbones": Rule({"types", "geometry"}, TENSORS | {"timm", "kornia"}, OUTSIDE),
     "models/attention.py": Rule({"types", "geometry"}, TENSORS | {"flash_attn"}, OUTSIDE),
@@ -97,13 +98,31 @@ TABLE = {
     "legacy/lookout/training.py": Rule({"types", "stages", "cpu", "data", "training"}, TENSORS | {"numpy"}),
     "tracking": Rule(
         {"types", "geometry", "models", "stages", "cpu", "media", "results", "checkpoint"},
-        TENSORS | {"numpy", "cv2"},
+        TENSORS | {"numpy", "cv2", "tqdm"},
         {"pickle"},
     ),
     "tracking/fusion.py": Rule({"types", "media"}, TENSORS | {"scipy"}),
     "tracking/memory.py": Rule(set(), {"torch", "psutil"}),
+    "detection": Rule(
+        {
+            "types",
+            "geometry",
+            "models",
+            "cpu",
+            "media",
+            "data",
+            "tracking",
+            "results",
+            "visualize",
+            "checkpoint",
+        },
+        TENSORS | {"numpy", "cv2", "scipy", "safetensors", "yaml"},
+    ),
+    # demo: to unpack the video of one of the page's projects.
+    "detection/labels.py": Rule({"media", "data", "demo"}, {"numpy", "jaxtyping"}),
     "matching": Rule(
-        {"types", "geometry", "models", "stages", "cpu", "media", "tracking"}, TENSORS | {"numpy", "cv2"}
+        {"types", "geometry", "models", "stages", "cpu", "media", "tracking", "visualize"},
+        TENSORS | {"numpy", "cv2"},
     ),
     # models and stages: the layers and operators that it replaces.
     "cpu": Rule({"types", "geometry", "models", "stages"}, TENSORS | {"numpy", "cv2", "numba", "llvmlite"}),
@@ -146,8 +165,10 @@ TABLE = {
         TENSORS | {"numpy", "cv2", "pytorch_lightning", "rich"},
     ),
     "launch": Rule({"host"}, {"torch", "lightning_fabric", "pytorch_lightning"}, {"pickle"}),
+    "launch/trainer.py": Rule({"training"}, {"torch", "pytorch_lightning", "hydra", "omegaconf"}),
     "visualize": Rule({"types", "geometry", "media"}, TENSORS | {"numpy", "cv2", "PIL"}),
     "results": Rule({"types", "media", "visualize"}, TENSORS | {"numpy"}),
+    "visualize/fonts.py": Rule(set(), {"matplotlib"}),
     "visualize/curves.py": Rule({"media"}, {"matplotlib"}),
     # pickle: for the name of the error that torch.load raises.
     "demo": Rule(

@@ -37,6 +37,14 @@ SECTIONS = {
         "Reason",
         "read_tracks",
     ],
+    "Reviewing": ["doubtful_stretches", "retracker.results.review.DoubtfulStretch"],
+    "Learning named points": [
+        "learn",
+        "Detector",
+        "retracker.detection.report.Report",
+        "read_detector",
+        "propose",
+    ],
     "Labels of other programs": ["read_labels", "Labels"],
     "Measuring": [
         "measure",
@@ -44,6 +52,8 @@ SECTIONS = {
         "Axes",
         "retracker.results.measuring.Measurement",
         "retracker.media.units.Angle",
+        "retracker.media.fitting.Fit",
+        "retracker.media.fitting.Coefficient",
     ],
     "Tracking frame by frame": [
         "OnlineTracker",
@@ -65,6 +75,7 @@ SECTIONS = {
         "CoTrackerPredictor",
         "CoTrackerOnlinePredictor",
         "retracker.export.runtime.ExportedTracker",
+        "retracker.visualize.inline.Inline",
     ],
     "Configuration": ["TrackingConfig"],
 }

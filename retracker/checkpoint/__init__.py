@@ -159,6 +159,8 @@ def _read_safetensors(path: Path) -> tuple[dict, dict[str, Tensor]]:
             tensors = {key: file.get_tensor(key) for key in file.keys()}
     except (SafetensorError, OSError) as error:
         raise ValueError(f"{path}: not a whole safetensors file ({error})") from error
+    if metadata.get("format") == "retracker-detector":
+        raise ValueError(f"{path}: is a detector, which goes with --queries; read_detector reads it")
     if metadata.get("format") != "retracker":
         raise ValueError(f"{path}: not a ReTracker checkpoint: its metadata hold no configuration")
     _check_version(path, metadata)

@@ -219,6 +219,21 @@ def progress_bar(
         yield step
 
 
+@contextmanager
+def share_bar(title: str) -> Iterator[Callable[[float], None]]:
+    """As ``progress_bar``, for work that reports the share of it that is done."""
+    with progress_bar(title, 100, "%") as step:
+        shown = 0
+
+        def report(share: float) -> None:
+            nonlocal shown
+            while shown < int(100 * share):
+                step()
+                shown += 1
+
+        yield report
+
+
 def with_progress(frames: Iterable, title: str, total: int | None) -> Iterator:
     """Iterate over frames with a progress bar."""
     with progress_bar(title, total, "frames") as progress:

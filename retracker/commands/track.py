@@ -19,7 +19,7 @@ import torch
 from jaxtyping import Float
 from torch import Tensor, nn
 
-from retracker.commands import checking, jobs, measure, points, shell, tables, writing
+from retracker.commands import checking, detecting, jobs, measure, points, shell, tables, writing
 from retracker.commands.arguments import DEFAULT_GRID, DEFAULT_SPACING
 from retracker.commands.inputs import Video, is_live, videos_named
 from retracker.commands.output_names import HIDDEN, folded, output_names, stored_name
@@ -28,6 +28,7 @@ from retracker.commands.result_files import Contents, Request, ResultFiles, clai
 from retracker.commands.shell import Stop, say
 from retracker.configuration import quoted
 from retracker.cpu.accelerate import can_accelerate
+from retracker.detection.detector import Detector, read_detector
 from retracker.host import FAILURE, MISTAKE, STOPPED
 from retracker.media.camera import open_camera, source_name
 from retracker.media.files import fingerprint
@@ -60,7 +61,7 @@ DOUBT_BYTES = 80  # of a position, while the doubtful ones are looked for
 COMPILING = "the first run compiles for a while"
 # Options that change no track, or whose files count by their contents. Every other one makes another run.
 NOT_OF_THE_RUN = {"video", "queries", "mask", "ckpt", "out", "save", "min_confidence", *measure.OPTIONS}
-NOT_OF_THE_RUN |= {"jobs", "part", "device", "compile"}
+NOT_OF_THE_RUN |= {"keyframes", "jobs", "part", "device", "compile"}
 
 
 class Outcome(NamedTuple):
@@ -164,6 +165,7 @@ def check_arguments(args: Namespace) -> None:
     for kind in formats:
         check_installed(kind)
     measure.check_options(args, formats)
+    detecting.check_options(args)
     shell.check_numbers(args, "max_frames", "max_size", "points_per_chunk", "group_size", "stride")
     check_probability("--visible-threshold", args.visible_threshold)
     check_probability("--min-confidence", args.min_confidence)
@@ -203,15 +205,15 @@ def track_video(
     window, video = chosen_window(args), given.where
     with ExitStack() as stack:
         source = LiveSource(video, window, stack) if is_live(video) else given.open(window, args.fps)
-        keyframes, names = points.join(args, *chosen_queries(args, source), source)
-        measure.check_angles(args, names, keyframes.num_points)
+        queries, names = chosen_points(args, source)
+        measure.check_angles(args, names, queries.num_points)
         formats = shell.parse_formats(args.save, TRACK_FORMATS)
         request = Request(
             out=args.out,
             video=source_name(video) if is_live(video) else video,
-            run=run_hash(args, model, source, keyframes, names) if source.repeatable else "",
+            run=run_hash(args, model, source, queries, names) if source.repeatable else "",
             formats={kind: writing.format_options(kind, args) for kind in formats},
-            inputs=[path for path in (args.queries, args.mask) if path is not None],
+            inputs=[path for path in (args.queries, args.keyframes, args.mask) if path is not None],
         )
         files = stack.enter_context(claim(request, name, taken, stop))
         if files is None:
@@ -219,18 +221,23 @@ def track_video(
         if not files.missing():
             say(f"skipped {video}, which is done: {files.path(formats[0])}")
             return Outcome("done before", files.written[formats[0]].contents)
-        return finish_video(args, model, source, keyframes, names, files, stop)
+        return finish_video(args, model, source, queries, names, files, stop)
 
 
 def run_hash(
-    args: Namespace, model: nn.Module, source: FrameSource, keyframes: Keyframes, names: Names
+    args: Namespace, model: nn.Module, source: FrameSource, queries: Keyframes | Detector, names: Names
 ) -> str:
     """What tells this run from others: its video, queries, weights and options."""
     given = {key: value for key, value in vars(args).items() if value is not None and value is not False}
     options = {key: given[key] for key in given.keys() - NOT_OF_THE_RUN}
     video = stored_name(args.out, source.where), fingerprint(source.files)
     weights = digest(model), getattr(model, "config", None), check_tracker(model).tracking.to_dict()
-    facts = [video, digest_of_tensors(vars(keyframes)), names, weights, options]
+    points_asked = (
+        detecting.facts_of(args.queries, queries)
+        if isinstance(queries, Detector)
+        else digest_of_tensors(vars(queries))
+    )
+    facts = [video, points_asked, names, weights, options]
     return hashlib.sha256(json.dumps(facts, sort_keys=True, default=str).encode()).hexdigest()[:24]
 
 
@@ -238,7 +245,7 @@ def finish_video(
     args: Namespace,
     model: nn.Module,
     source: FrameSource,
-    keyframes: Keyframes,
+    queries: Keyframes | Detector,
     names: Names,
     files: ResultFiles,
     stop: Stop,
@@ -250,9 +257,9 @@ def finish_video(
     if files.is_done("npz") and files.is_unchanged("npz"):
         result, contents = read_tracks(files.path("npz")), files.written["npz"].contents
     else:
-        result = run_tracker(args, model, source, keyframes, names, stop, journal)
+        result = run_tracker(args, model, source, queries, names, stop, journal)
         print_result(args, source, result, stop)
-        if args.check and journal is not None and not stop():
+        if args.check and journal is not None and not stop() and not isinstance(queries, Detector):
             result, failures = checked(args, model, source, result, stop, journal)
         is_stopped = bool(stop())
         # A check that failed may have left its tracker in the middle of a frame.
@@ -307,15 +314,17 @@ def run_tracker(
     args: Namespace,
     model: nn.Module,
     source: FrameSource,
-    keyframes: Keyframes,
+    queries: Keyframes | Detector,
     names: Names,
     stop: Stop,
     journal: Journal | None,
 ) -> TrackResult:
     """Track the source's window; frames and queries of the result are numbered as in the whole video."""
+    if isinstance(queries, Detector):
+        return in_whole_video(detecting.run(args, model, source, queries, stop, journal), source.window)
     with points.precision(args, model):
         tracker = points.online_tracker(args, model)
-        clip_tracker, passes = points.prepare(args, tracker, source, keyframes, names, journal)
+        clip_tracker, passes = points.prepare(args, tracker, source, queries, names, journal)
         if earlier := tracker.num_recorded:
             say(f"going on with {source.where}, after the {earlier} frames that an earlier run has tracked")
         with shell.progress_bar(
@@ -330,28 +339,43 @@ def run_tracker(
             result = track_passes(clip_tracker, source, passes, progress, stop, journal)
         if not stop():
             tracker.reset()  # its points need not be saved again
-    result = replace(result, names=names)
     window = source.window
+    renumbered = replace(queries, frame=window.start + queries.frame * window.stride)
+    given = None if result.keyframes is None else renumbered.table()
+    return in_whole_video(
+        replace(result, names=names, queries=renumbered.first_queries(), keyframes=given), window
+    )
+
+
+def in_whole_video(result: TrackResult, window: Window) -> TrackResult:
+    """The result of a window with the numbers and the rate of its frames."""
     if window.start == 0 and window.stride == 1:
         return result
-    renumbered = replace(keyframes, frame=window.start + keyframes.frame * window.stride)
     return replace(
         result,
         frames=window.start + torch.arange(len(result.tracks)) * window.stride,
-        queries=renumbered.first_queries(),
-        keyframes=None if result.keyframes is None else renumbered.table(),
         fps=result.fps and result.fps / window.stride,
         playback_fps=result.playback_fps and result.playback_fps / window.stride,
     )
 
 
+def chosen_points(args: Namespace, source: FrameSource) -> tuple[Keyframes | Detector, Names]:
+    """What is to be tracked, and the names of its points."""
+    if not detecting.has_detector(args):
+        return points.join(args, *chosen_queries(args, source), source)
+    detector = read_detector(args.queries)
+    if args.keyframes is not None:
+        queries, names = tables.read_for_video(args.keyframes, source)
+        if names is None:
+            raise ValueError("--keyframes: expected a name for each, which says what point it is")
+        detector = detector.with_keyframes(in_window(queries, source.window), names)
+    return detector, detector.names
+
+
 def chosen_queries(
     args: Namespace, source: FrameSource
 ) -> tuple[Float[Tensor, "N 3"], tuple[str, ...] | None]:
-    """The queries (t, x, y), t counted in the source's window, and the names that their file gives them.
-
-    Raises ValueError if the window skips one.
-    """
+    """The queries (t, x, y), t counted in the source's window, and the names that their file gives them."""
     window, names = source.window, None
     if args.queries is not None:
         queries, names = tables.read_for_video(args.queries, source)
@@ -363,8 +387,13 @@ def chosen_queries(
         layout = _layout(args, window)
         check_room(layout.count(source.size()), source.declared())
         queries = layout.queries(source.size())
+    return in_window(queries, window), names
+
+
+def in_window(queries: Float[Tensor, "N 3"], window: Window) -> Float[Tensor, "N 3"]:
+    """Queries with t counted in a window. Raises ValueError if it skips one."""
     if window.start == 0 and window.stride == 1:  # ``track`` checks the queries
-        return queries, names
+        return queries
     t = queries[:, 0]
     index = (t - window.start) / window.stride
     skipped = (index < 0) | (index % 1 != 0) | (t >= (window.end or torch.inf))
@@ -372,7 +401,7 @@ def chosen_queries(
         n, end = int(skipped.int().argmax()), f" before {window.end}" if window.end else ""
         tracked = f"every {window.stride} from {window.start} on{end}"
         raise ValueError(f"query {n} is in frame {t[n]:g}, which is not tracked: {tracked}")
-    return torch.cat([index[:, None], queries[:, 1:]], dim=-1), names
+    return torch.cat([index[:, None], queries[:, 1:]], dim=-1)
 
 
 def _layout(args: Namespace, window: Window) -> Layout:

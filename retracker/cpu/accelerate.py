@@ -149,6 +149,12 @@ def accelerate(net: ReTracker, sparse: bool = True) -> ReTracker:
     return fast
 
 
+def with_layer_kernels(net: nn.Module) -> nn.Module:
+    """Any net in eval mode with kernels for its layers; the net itself where they cannot run."""
+    is_fit = next(net.parameters()).device.type == "cpu" and has_avx2() and can_compile()
+    return _with_kernels(net, sparse_level=False) if is_fit else net
+
+
 def has_large_layers(net: ReTracker) -> bool:
     """Whether an accelerated network encodes a frame fastest with all threads for its kernels."""
     return vars(net).get("has_large_layers", False)

@@ -2,6 +2,7 @@
 
 import math
 import warnings
+from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import replace
@@ -42,11 +43,27 @@ LONG_S = 600  # a caller that is not told of progress is warned of longer work
 Numbered = TypeVar("Numbered")
 
 
+class Finder(ABC):
+    """A kind of queries that finds its points in each frame by itself, as a learnt ``Detector`` does."""
+
+    @abstractmethod
+    def find(
+        self,
+        model: nn.Module,
+        source: FrameSource,
+        progress: Callable[[], None] | None = None,
+        stop: Callable[[], object] | None = None,
+        visible_threshold: float | None = None,
+        journal: Journal | None = None,
+    ) -> TrackResult:
+        """What ``track`` returns for these queries. A run goes on from its ``journal``."""
+
+
 @usual_defaults()
 def track(  # noqa: PLR0913 -- what is tracked (4), how (9), how much of it and who is told (3)
     model: nn.Module,
     video: Tensor | np.ndarray | str | Path | Iterable | FrameSource,
-    queries: Tensor | np.ndarray | Sequence | Layout,
+    queries: Tensor | np.ndarray | Sequence | Layout | Finder,
     backward: bool = False,
     image_size: int | None = None,
     progress: Callable[[], None] | bool | None = None,
@@ -66,9 +83,9 @@ def track(  # noqa: PLR0913 -- what is tracked (4), how (9), how much of it and 
     """Track points through a video.
 
     ``queries`` has one row (t, x, y) for each point: its frame, and its position there in raster pixels. It
-    may also be a ``Grid``, a ``Mask`` or a ``Dense`` layout. ``video`` is a file, a folder or a pattern of
-    images, an array, or a list or an iterator of frames: arrays (3, H, W) or (H, W, 3), Pillow's images, or
-    paths. ``fps`` is the rate at which they were taken, if the video does not store it or stores another.
+    may also be a ``Grid``, a ``Mask``, a ``Dense`` layout, or a ``Detector``, which finds its own points.
+    ``video`` is a file, a folder or a pattern of images, an array, or a list or an iterator of frames: arrays
+    (3, H, W) or (H, W, 3), Pillow's images, or paths. ``fps`` is their rate, in place of the stored one.
 
     Before its query's frame a point rests at its query, hidden, with confidence 0. With ``backward`` it is
     also tracked from its query back to the start; an iterator's frames up to the last query are then kept in
@@ -92,14 +109,14 @@ def track(  # noqa: PLR0913 -- what is tracked (4), how (9), how much of it and 
     settings = image_size, group_size, subpixel, max_size, visible_threshold
     tracker = OnlineTracker(model, *settings, config=config)
     source = open_frames(video, WHOLE if max_frames is None else Window(end=max_frames), fps)
-    if isinstance(queries, Layout):
-        check_room(queries.count(source.size()), source.declared())
-    keyframes, point_names = group_by_name(parse_queries(queries, source.size()), names)
+    if isinstance(queries, Finder):
+        with reporting(progress, source.declared()) as report:
+            return queries.find(model, source, report, stop, visible_threshold)
+    keyframes, point_names = group_by_name(_parsed(queries, source), names)
     apart = min_distance is not None
     passes = plan_passes(tracker, source, keyframes, points_per_chunk, backward=backward, apart=apart)
-    clip_tracker = KeyframeTracker(
-        tracker, keyframes, backward=backward, min_distance=min_distance, names=point_names or ()
-    )
+    options: dict[str, Any] = {"backward": backward, "min_distance": min_distance, "names": point_names or ()}
+    clip_tracker = KeyframeTracker(tracker, keyframes, **options)
     _warn_if_long(passes, progress)
     with reporting(progress, passes.steps) as report:
         return replace(track_passes(clip_tracker, source, passes, report, stop), names=point_names)
@@ -206,6 +223,12 @@ def reporting(progress: Callable[[], None] | bool | None, total: int | None) -> 
             yield bar.update
     else:
         yield None
+
+
+def _parsed(queries: Tensor | np.ndarray | Sequence | Layout, source: FrameSource) -> Queries:
+    if isinstance(queries, Layout):
+        check_room(queries.count(source.size()), source.declared())
+    return parse_queries(queries, source.size())
 
 
 def _warn_if_long(passes: Passes, progress: Callable[[], None] | bool | None) -> None:

@@ -63,7 +63,8 @@ class Checkpoints(pl.Callback):
     def on_fit_start(self, trainer: pl.Trainer, pl_module: pl.LightningModule) -> None:
         if trainer.is_global_zero and (left := clear_unfinished(self.directory)):
             log.info("removed unfinished files of a killed run: %s", ", ".join(map(str, left)))
-        self._handlers = {number: signal.signal(number, self._on_signal) for number in SIGNALS}
+        if threading.current_thread() is threading.main_thread():  # no other gets signals
+            self._handlers = {number: signal.signal(number, self._on_signal) for number in SIGNALS}
         # Lightning's own handlers start a collective at once, and may wait for the other ranks forever.
         trainer._signal_connector.register_signal_handlers = lambda: None
 

@@ -11,6 +11,7 @@ from retracker.commands.arguments.inference import (
     parse_track,
     parse_visualize,
 )
+from retracker.commands.arguments.learn import parse_learn, parse_propose
 from retracker.commands.arguments.measure import parse_measure
 from retracker.commands.arguments.parser import OneLineParser as OneLineParser
 from retracker.commands.arguments.parser import did_you_mean as did_you_mean
@@ -19,6 +20,8 @@ from retracker.commands.arguments.weights import parse_weights
 
 PARSE = {
     "track": parse_track,
+    "learn": parse_learn,
+    "propose": parse_propose,
     "visualize": parse_visualize,
     "measure": parse_measure,
     "match": parse_match,

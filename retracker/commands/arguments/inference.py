@@ -65,15 +65,16 @@ def _add_batches(parser: OneLineParser) -> None:
 def _add_queries(parser: OneLineParser) -> None:
     add = parser.add_argument
     points = parser.add_mutually_exclusive_group().add_argument
-    queries = ".csv of rows t,x,y; .npz of tracks; a .retracker; "
-    queries += "labels or a project of DeepLabCut, SLEAP, napari, Fiji or Tracker"
-    points("--queries", type=Path, metavar="PATH", help=queries)
+    queries = "a learnt detector; .csv of rows t,x,y; .npz of tracks; a .retracker; labels or a project"
+    programs = "DeepLabCut, SLEAP, napari, Fiji or Tracker"
+    points("--queries", type=Path, metavar="PATH", help=f"{queries} of {programs}")
     points("--points", metavar="'T,X,Y;...'", help="queries as frame,x,y")
     points("--grid", type=int, metavar="N", help=f"N x N points (default: {DEFAULT_GRID})")
     points("--dense", type=int, metavar="PX", help="points PX px apart; 1: every pixel")
     mask = "points where a picture of the frame's size is neither black nor transparent"
     points("--mask", type=Path, metavar="IMAGE", help=mask)
     add("--spacing", type=int, metavar="PX", help=f"between points in a mask (default: {DEFAULT_SPACING})")
+    add("--keyframes", type=Path, metavar="PATH", help="named queries or labels that win over a detector")
     add("--names", metavar="A,B,...", help="names of the queries; those of one name are keyframes of a point")
     add("--min-distance", type=float, metavar="PX", help="no two named points are visible within PX pixels")
 

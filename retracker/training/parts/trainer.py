@@ -72,7 +72,7 @@ def train_layers(objective: Objective, training: Training, folder: Path, logger:
         resume = checkpoints.best_path  # last.ckpt was saved before this validation, and lacks its result
     if resume is None and trainer.logger is not None:
         trainer.logger.log_metrics(first_scores, step=0)
-    fit(trainer, module, resume)
+    fit_interruptibly(trainer, module, Steps(objective.name), resume)
     if checkpoints.signalled:
         raise Preempted
     layers.requires_grad_(requires_grad=False).to(device)  # Lightning leaves them on the CPU
@@ -177,11 +177,13 @@ def build_trainer(
     )
 
 
-def fit(trainer: pl.Trainer, module: PartModule, resume: Path | None) -> None:
+def fit_interruptibly(
+    trainer: pl.Trainer, module: NetModule, data: pl.LightningDataModule, resume: Path | str | None
+) -> None:
     """``trainer.fit``, with Ctrl-C left to the caller: Lightning would end the process."""
     on_interrupt = signal.getsignal(signal.SIGINT)
     try:
-        trainer.fit(module, datamodule=Steps(module.objective.name), ckpt_path=resume, weights_only=True)
+        trainer.fit(module, datamodule=data, ckpt_path=resume, weights_only=True)
     except SystemExit as error:
         if not isinstance(error.__context__, KeyboardInterrupt):
             raise

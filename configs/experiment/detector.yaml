@@ -1,0 +1,25 @@
+# @package _global_
+# A detector of named points, from a few labelled frames: labels=<project>. `retracker learn` is its short form.
+# A run's folder is named after its labels and settings, and the same command continues it.
+defaults:
+  - override /model: detector
+  - override /module: detector
+  - override /loss@module.loss: detector
+  - override /optim@module.optimisation: soap
+  - override /data: labelled_frames
+  - override /callbacks: detector
+  - _self_
+
+name: detector
+labels: ??? # a project of DeepLabCut, SLEAP or the page, a table of named queries or a tracks_folder; or a list
+video: null # of labels that do not say where theirs is
+resume: auto
+finish: false
+total_steps: 360 # at most ten minutes of one core; more gain little on a dozen frames
+first_round: 0.4 # share of the steps in which data.held_out is left out, for the report
+module:
+  optimisation:
+    backbone_lr_scale: 0.15
+    optimizer: {lr: 3.5e-3, betas: [0.9, 0.99], inputs_only: true}
+    schedule: {final: 0.02}
+trainer: {devices: 1, val_check_interval: 60}

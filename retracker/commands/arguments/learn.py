@@ -1,0 +1,57 @@
+"""The parsers of ``retracker learn`` and ``retracker propose``."""
+
+import argparse
+from collections.abc import Sequence
+from pathlib import Path
+
+from retracker.commands.arguments.parser import OneLineParser
+
+LEARN = """Learn to find the named points of a few labelled frames in any video like theirs.
+
+  retracker learn my_project --out mouse.safetensors
+  retracker track videos/ --queries mouse.safetensors
+
+It takes minutes, and says how far it is from labelled frames that it held out. Curves and a picture of
+those frames go to the folder mouse_learning. The same command goes on after an interruption.
+It is short for: retracker train +experiment=detector labels=my_project"""
+PROPOSE = """Choose the frames of new videos that are most worth labelling for a detector.
+
+Writes them as pictures into OUT/labeled-data/<video>, with the detector's guesses in
+CollectedData_ReTracker.csv, as DeepLabCut keeps labels. Correct the guesses, and then:
+
+  retracker learn my_project OUT --from mouse.safetensors --out mouse2.safetensors"""
+DEVICE = "auto (default: a GPU if there is one), cpu, cuda, cuda:1 or mps"
+
+
+def parse_learn(argv: Sequence[str] | None) -> argparse.Namespace:
+    parser = OneLineParser(prog="retracker learn", description=LEARN)
+    add = parser.add_argument
+    kinds = "a project of DeepLabCut, SLEAP or the page, a table of named queries, or a tracks_folder"
+    add("labels", type=Path, nargs="+", help=kinds)
+    add("--out", type=Path, required=True, metavar="FILE", help="the detector, a .safetensors file")
+    add("--video", type=Path, help="of labels that do not say where theirs is")
+    add(
+        "--from", dest="earlier", type=Path, metavar="FILE", help="a detector of the same parts to go on from"
+    )
+    add("--steps", type=int, metavar="N", help="of the training; more pay with many labels")
+    add("--device", default="auto", help=DEVICE)
+    arguments = parser.parse_args(argv)
+    if arguments.out.suffix != ".safetensors":
+        parser.error(f"--out: expected a name that ends in .safetensors, got {arguments.out}")
+    if arguments.steps is not None and arguments.steps < 2:
+        parser.error(f"--steps: expected 2 or more, got {arguments.steps}")
+    return arguments
+
+
+def parse_propose(argv: Sequence[str] | None) -> argparse.Namespace:
+    parser = OneLineParser(prog="retracker propose", description=PROPOSE)
+    add = parser.add_argument
+    add("video", nargs="+", help="videos, or folders of them")
+    add("--detector", type=Path, required=True, metavar="FILE", help="as retracker learn writes it")
+    add("--out", type=Path, required=True, help="folder for the frames and their labels")
+    add("--count", type=int, default=5, metavar="N", help="frames of all videos together (default: 5)")
+    add("--device", default="auto", help=DEVICE)
+    arguments = parser.parse_args(argv)
+    if arguments.count < 1:
+        parser.error(f"--count: expected 1 or more, got {arguments.count}")
+    return arguments

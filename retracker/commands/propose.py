@@ -1,0 +1,51 @@
+"""``retracker propose``: the frames of new videos that are most worth labelling."""
+
+import shlex
+from argparse import Namespace
+from pathlib import Path
+
+from retracker.commands import shell
+from retracker.commands.inputs import is_live, videos_named
+from retracker.commands.shell import say
+from retracker.detection.detector import read_detector
+from retracker.detection.proposals import propose_among
+from retracker.detection.proposed_frames import write_configuration, write_frames
+from retracker.media.labels.deeplabcut import LABELED_DATA
+from retracker.media.labels.records import LabelledVideo
+from retracker.media.sources import WHOLE
+
+
+def run(args: Namespace) -> None:
+    videos = videos_named(args.video)
+    stems = [LabelledVideo(Path(video.where)).stem for video in videos]
+    shell.check_folder("--out", args.out)
+    shell.refuse(
+        (any(is_live(video.where) for video in videos), "expected recorded videos, not a camera"),
+        (
+            args.out.is_dir() and any(args.out.iterdir()),
+            f"--out: {args.out} is not empty; choose a new folder",
+        ),
+        (
+            len(set(stems)) < len(stems),
+            "two videos have the same name; propose frames of each folder by itself",
+        ),
+    )
+    detector, model = read_detector(args.detector), shell.load_model("tiny", args.device)
+    sources = [video.open(WHOLE, None) for video in videos]
+
+    results = []
+    for source in sources:
+        with shell.progress_bar(f"looking at {source.where}", source.declared(), "frames") as progress:
+            results.append(detector.find(model, source, progress))
+    proposed = propose_among(results, args.count)
+    if not any(proposed):
+        raise ValueError("the detector finds no animal in these videos; label frames of your own choice")
+
+    for stem, source, result, frames in zip(stems, sources, results, proposed, strict=True):
+        if frames:
+            write_frames(args.out / LABELED_DATA / stem, source, result, frames, detector)
+            say(f"{source.where}: frames {', '.join(map(str, frames))}")
+    write_configuration(args.out, [video.where for video in videos], detector)
+    again = shlex.join([str(args.out), "--from", str(args.detector)])
+    say(f"correct the guesses in {args.out / LABELED_DATA}, and then:")
+    say(f"retracker learn YOUR_PROJECT {again} --out NEW.safetensors")

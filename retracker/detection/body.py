@@ -1,0 +1,189 @@
+"""The mean shape of the labelled animals, and its pose in a frame.
+
+Positions are complex numbers, x + iy: a product then turns and scales them. NaN is a point without a label.
+"""
+
+import re
+from collections.abc import Sequence
+from dataclasses import dataclass, replace
+from math import sqrt
+from typing import NamedTuple, TypeVar
+
+import numpy as np
+from jaxtyping import Complex, Float
+
+Points = Complex[np.ndarray, "*B P"]
+Position = TypeVar("Position", complex, np.ndarray)
+Size = tuple[int, int]  # height and width
+
+ALIGNMENTS = 4  # rounds of Procrustes analysis
+UPRIGHT = 0.9  # mean resultant length of the bodies' angles, above which they all face one way
+MAX_RESIZE = 1.5  # how much larger or smaller than in any labelled video a body may get
+STIFFNESS = 0.02  # of the prior on a fit's turn, relative to a whole body's say in it
+ASYMMETRY = 0.1  # body lengths between the parts and their partners in a mirror, on average
+OTHER_SIDE = {"left": "right", "right": "left", "l": "r", "r": "l"}
+SIDE_STEP = 16  # px; the sides of a crop are multiples of this
+
+
+class Pose(NamedTuple):
+    """Where a crop lies in a frame: what is at ``z`` from its middle is at ``centre + turn * z`` there."""
+
+    centre: complex
+    turn: complex  # its modulus: pixels of the frame for one of the crop
+
+    def to_frame(self, points: Position) -> Position:
+        return self.centre + self.turn * points
+
+    def to_crop(self, points: Position) -> Position:
+        return (points - self.centre) / self.turn
+
+
+@dataclass(frozen=True, kw_only=True)
+class CropLimits:
+    """How large a body is shown to the net; see ``configs/model/detector.yaml``."""
+
+    max_pixels: int
+    min_length: int
+    margin: float
+
+
+@dataclass(frozen=True, kw_only=True)
+class Body:
+    """What the labels say about one animal, in pixels of its crop and from the middle of that."""
+
+    shape: Complex[np.ndarray, " P"]  # the mean position of each part
+    rigidity: Float[np.ndarray, " P"]  # the weight of each part in a pose: a thorax has more than a foot
+    size: Size  # of the crop
+    length: float  # of the body
+    turn: complex  # the usual one
+    scales: tuple[float, float]  # the lowest and highest modulus of a turn
+    partners: tuple[int, ...] = ()  # of each part in a mirror, if the body is seen to be symmetric
+
+    def fit(self, points: Points, weights: Float[np.ndarray, " P"], prior: complex) -> Pose:
+        """The pose in which the mean shape lies nearest to the points; ``prior`` is the turn of too few."""
+        pose = fit_shape(self.shape, points, weights * self.rigidity, prior, self.length)
+        scale = abs(pose.turn)
+        turn = pose.turn * np.clip(scale, *self.scales) / scale
+        anchor = np.average(self.shape, weights=weights * self.rigidity * np.isfinite(points))
+        return Pose(complex(pose.centre + (pose.turn - turn) * anchor), complex(turn))
+
+    def pose_of(self, labels: Points) -> Pose:
+        return self.fit(labels, np.ones(len(labels)), self.turn)
+
+
+def fit_shape(shape: Points, points: Points, weights: np.ndarray, prior: complex, length: float) -> Pose:
+    """The weighted least-squares similarity from a shape to the points that are known."""
+    is_known = np.isfinite(points) & np.isfinite(shape)
+    shape, points = shape[is_known], points[is_known]
+    weights = weights[is_known] / weights[is_known].sum()
+    middle, centre = weights @ shape, weights @ points
+    stiffness = STIFFNESS * (length / 4) ** 2
+    covariance = weights @ ((shape - middle).conj() * (points - centre))
+    turn = (covariance + stiffness * prior) / (weights @ abs(shape - middle) ** 2 + stiffness)
+    return Pose(complex(centre - turn * middle), complex(turn))
+
+
+def learn_body(animals: Complex[np.ndarray, "K P"], frame_side: float, limits: CropLimits) -> Body:
+    """The body of K labelled animals, each part of which has a label. ``frame_side`` sizes a single point."""
+    shape, rigidity, length = mean_shape(animals, frame_side)
+    turns = np.array([fit_shape(shape, one, rigidity, 1, length).turn for one in animals])
+    heading = np.mean(turns / abs(turns))
+    # Pretrained features prefer things upright. What turns anyway is laid along the crop, to fill it.
+    if abs(heading) > UPRIGHT:
+        rotation = heading / abs(heading)
+    else:
+        rotation = np.exp(-0.5j * np.angle(np.sum((shape - shape.mean()) ** 2)))
+    low, high = np.quantile(abs(turns), [0.25, 0.75])
+    body = Body(
+        shape=shape * rotation,
+        rigidity=rigidity,
+        size=(0, 0),
+        length=length,
+        turn=complex(np.median(abs(turns)) * np.exp(1j * np.angle(heading / rotation))),
+        scales=(float(low / MAX_RESIZE), float(high * MAX_RESIZE)),
+    )
+    return with_crop(body, animals, limits)
+
+
+def mean_shape(animals: Complex[np.ndarray, "K P"], frame_side: float) -> tuple[Points, np.ndarray, float]:
+    """Generalised Procrustes analysis: the shape at its usual size, each part's weight, and the length."""
+    spans = np.nanmax(abs(animals[:, :, None] - animals[:, None]), axis=(1, 2))
+    counts = np.isfinite(animals).sum(1)
+    length = float(np.median(spans[counts >= np.median(counts)])) or frame_side / 4
+    shape = animals[counts.argmax()]
+    rigidity = np.ones(animals.shape[1])
+    for _ in range(ALIGNMENTS):
+        overlapping = animals[(np.isfinite(animals) & np.isfinite(shape)).any(1)]
+        aligned = np.array([fit_shape(shape, one, rigidity, 1, length).to_crop(one) for one in overlapping])
+        shape = known_mean(aligned)
+        variance = np.nan_to_num(known_mean(abs(aligned - shape) ** 2), nan=length**2)
+        rigidity = 1 / (variance + np.median(variance) + (length / 50) ** 2)
+        shape = shape - np.nanmean(shape)
+        shape = shape * length / (np.nanmax(abs(shape[:, None] - shape)) or length)
+    return np.nan_to_num(shape), rigidity / rigidity.mean(), length
+
+
+def known_mean(values: np.ndarray) -> np.ndarray:
+    """The mean of each column without its NaN; NaN where there is nothing else."""
+    counts = np.isfinite(values).sum(0)
+    return np.where(counts > 0, np.nansum(values, axis=0) / counts.clip(1), np.nan)
+
+
+def with_crop(body: Body, animals: Complex[np.ndarray, "K P"], limits: CropLimits) -> Body:
+    """The body in a crop that holds all labels with a margin; not resized if it is within the limits."""
+    aligned = np.concatenate([body.pose_of(one).to_crop(one)[np.isfinite(one)] for one in animals])
+    low, high = np.quantile([aligned.real, aligned.imag], [0.005, 0.995], axis=1)
+    sides = np.maximum(high - low + 2 * limits.margin * body.length, 0.75 * body.length)
+    if len(body.shape) == 1:  # its surroundings are all there is to see
+        sides = np.full(2, body.length)
+    zoom = min(max(1.0, limits.min_length / body.length), sqrt(limits.max_pixels / sides.prod()))
+    width, height = (SIDE_STEP * max(2, round(side * zoom / SIDE_STEP)) for side in sides)
+    return replace(
+        body,
+        shape=(body.shape - complex(*(low + high) / 2)) * zoom,
+        size=(height, width),
+        length=body.length * zoom,
+        turn=body.turn / zoom,
+        scales=(body.scales[0] / zoom, body.scales[1] / zoom),
+    )
+
+
+def with_partners(body: Body, parts: Sequence[str]) -> Body:
+    """The body with its pairs of parts, if their names say left and right and a mirror keeps its shape.
+
+    That holds for an animal from above and a person from the front, but not for either from the side.
+    """
+    names = [part.lower() for part in parts]
+    partners = list(range(len(names)))
+    for n, name in enumerate(names):
+        others = (
+            name[: x.start()] + OTHER_SIDE[x[0]] + name[x.end() :]
+            for x in re.finditer("|".join(OTHER_SIDE), name)
+        )
+        partners[n] = next((names.index(other) for other in others if other in names), n)
+    image = -body.shape[partners].conj()
+    misfit = (
+        abs(fit_shape(image, body.shape, body.rigidity, 0, 0).to_frame(image) - body.shape)
+        if len(names) > 2
+        else np.inf
+    )
+    has_pairs = partners != sorted(partners) and all(partners[other] == n for n, other in enumerate(partners))
+    apart = abs(body.shape[partners] - body.shape)
+    is_symmetric = np.mean(misfit) < min(
+        ASYMMETRY * body.length, apart.sum() / max(1, np.count_nonzero(apart)) / 2
+    )
+    return replace(body, partners=tuple(partners) if has_pairs and is_symmetric else ())
+
+
+def with_sizes_of(body: Body, animals: Complex[np.ndarray, "K P"]) -> Body:
+    """The body, free to take the sizes of these animals, too."""
+    scales = [abs(fit_shape(body.shape, one, body.rigidity, body.turn, body.length).turn) for one in animals]
+    return replace(body, scales=(min(body.scales[0], *scales), max(body.scales[1], *scales)))
+
+
+def as_complex(xy: Float[np.ndarray, "*B 2"]) -> Complex[np.ndarray, "*B"]:
+    return xy[..., 0] + 1j * xy[..., 1]
+
+
+def as_xy(points: Complex[np.ndarray, "*B"]) -> Float[np.ndarray, "*B 2"]:
+    return np.stack([points.real, points.imag], axis=-1)

@@ -1,0 +1,109 @@
+"""A detector's file: the net's tensors, and JSON with all else. Nothing in it can run code."""
+
+import json
+from collections.abc import Mapping
+from dataclasses import asdict
+from pathlib import Path
+from typing import Any
+
+import numpy as np
+from safetensors import SafetensorError, safe_open
+from safetensors.torch import save as serialise
+
+from retracker.checkpoint import build_net, fill
+from retracker.checkpoint.files import committing
+from retracker.detection.body import Body, as_complex, as_xy
+from retracker.detection.report import Report
+from retracker.detection.skeleton import Skeleton
+from retracker.media.files import existing_file
+from retracker.models.detector import DetectorNet
+
+FORMAT, VERSION = "retracker-detector", 1
+MAX_CROP_SIDE = 4096  # px
+
+Fields = Mapping[str, Any]  # those of a ``Detector``
+
+
+def write_fields(path: Path, fields: Fields) -> None:
+    body, report = fields["body"], fields["report"]
+    about = {name: fields[name] for name in ("names", "parts", "learnt_frames", "net_config")}
+    about["body"] = asdict(body) | {"shape": as_xy(body.shape), "turn": as_xy(np.array(body.turn))}
+    about["skeleton"] = asdict(fields["skeleton"])
+    about["report"] = report and asdict(report)
+    text = json.dumps(about, default=lambda array: array.tolist())
+    tensors = {name: x.detach().cpu().contiguous() for name, x in fields["net"].state_dict().items()}
+    with committing(path) as unfinished:
+        unfinished.write_bytes(
+            serialise(tensors, {"format": FORMAT, "format_version": str(VERSION), "detector": text})
+        )
+
+
+def read_fields(path: Path) -> Fields:
+    """Raises ValueError if the file is damaged, is no detector, or is of a later version."""
+    try:
+        with safe_open(existing_file(path), framework="pt", device="cpu") as file:
+            metadata = file.metadata() or {}
+            tensors = {key: file.get_tensor(key) for key in file.keys()}
+    except SafetensorError as error:
+        raise ValueError(f"{path}: not a whole safetensors file ({error})") from error
+    if metadata.get("format") != FORMAT:
+        hint = "; a tracker's weights go with --ckpt" if metadata.get("format") == "retracker" else ""
+        raise ValueError(f"{path}: expected a detector, as retracker learn writes it{hint}")
+    if (version := metadata.get("format_version")) != str(VERSION):
+        raise ValueError(
+            f"{path}: its format has version {version}, and this ReTracker reads {VERSION}: update it"
+        )
+    try:
+        fields = _fields(json.loads(metadata["detector"]))
+    except (ValueError, TypeError, LookupError, AttributeError) as error:
+        raise ValueError(f"{path}: the detector's description is damaged ({error})") from error
+    fill(fields["net"], tensors, str(path))
+    return fields
+
+
+def _fields(about: dict[str, Any]) -> Fields:
+    names, parts, frames = (tuple(map(str, about[key])) for key in ("names", "parts", "learnt_frames"))
+    count, stored = len(parts), about["body"]
+    height, width = map(int, stored["size"])
+    low, high = _numbers(stored["scales"], 2).tolist()
+    body = Body(
+        shape=as_complex(_numbers(stored["shape"], count, 2)),
+        rigidity=_numbers(stored["rigidity"], count),
+        size=(height, width),
+        length=float(_numbers(stored["length"])),
+        turn=complex(*_numbers(stored["turn"], 2)),
+        scales=(low, high),
+    )
+    stored = about["skeleton"]
+    skeleton = Skeleton(
+        links=_numbers(stored["links"], count - 1, 2).astype(int),
+        offsets=_numbers(stored["offsets"], count - 1, 2),
+        precisions=_numbers(stored["precisions"], count - 1, 2, 2),
+    )
+    net = build_net(about["net_config"])
+    is_sound = (
+        isinstance(net, DetectorNet)
+        and net.head.out_channels == count + 1
+        and names
+        and len(names) % count == 0
+        and max(body.size) <= MAX_CROP_SIDE
+        and min(*body.size, body.length, abs(body.turn), low, high, *body.rigidity) > 0
+        and np.isin(skeleton.links, range(count)).all()
+    )
+    if not is_sound:
+        raise ValueError("its net, names and body do not fit together")
+    net.eval().requires_grad_(requires_grad=False)
+    report = about["report"] and Report(**{name: tuple(values) for name, values in about["report"].items()})
+    return {"names": names, "parts": parts, "learnt_frames": frames, "report": report} | {
+        "net": net,
+        "net_config": about["net_config"],
+        "body": body,
+        "skeleton": skeleton,
+    }
+
+
+def _numbers(values: Any, *shape: int) -> np.ndarray:
+    array = np.array(values, dtype=float).reshape(shape)
+    if not np.isfinite(array).all():
+        raise ValueError("a number is not finite")
+    return array

@@ -1,0 +1,84 @@
+"""Keyframes beside a detector: they say which animal is which, and where a part is."""
+
+from collections.abc import Sequence
+from dataclasses import replace
+from itertools import pairwise
+from typing import NamedTuple
+
+import numpy as np
+from jaxtyping import Bool, Complex, Float, Int
+from scipy.optimize import linear_sum_assignment
+
+from retracker.detection.decoding import Candidates
+from retracker.detection.spreading import REACH, Given, Spread
+
+STAYS = 1e-3  # px; of two equal assignments, that which renames no animal wins
+
+
+class Offers(NamedTuple):
+    """The positions that keyframes suggest."""
+
+    points: Complex[np.ndarray, "T A P"]
+    weight: Float[np.ndarray, "T A P"]  # 1 at a keyframe; 0: there is no offer
+
+    @property
+    def wins(self) -> Bool[np.ndarray, "T A P"]:
+        return self.weight > 0.5
+
+
+def identified(candidates: Candidates, given: Given) -> Candidates:
+    """The animals in the order of the keyframes. It changes where they were nearest to each other."""
+    num_frames, num_animals = candidates.centre.shape
+    if num_animals == 1 or not given:
+        return candidates
+    frames = sorted(given)
+    orders = [np.arange(num_animals)]
+    for t in frames:
+        orders.append(order_at(candidates, t, given, orders[-1]))
+
+    order = np.tile(orders[1], (num_frames, 1))
+    for (start, end), (before, after) in zip(pairwise(frames), pairwise(orders[1:]), strict=True):
+        if len(changed := before[before != after]):
+            centres = candidates.centre[start + 1 : end + 1, changed]
+            nearest = abs(centres[:, :, None] - centres[:, None]).sum((1, 2)).argmin()
+            order[start + 1 + nearest :] = after
+    return candidates[np.arange(num_frames)[:, None], order]
+
+
+def order_at(
+    candidates: Candidates, t: int, given: Given, before: Int[np.ndarray, " A"]
+) -> Int[np.ndarray, " A"]:
+    """For each named animal, the followed one that is nearest to its keyframes in a frame."""
+    found = candidates.points[t, ..., 0]
+    labels = given[t].reshape(found.shape)
+    distances = np.nansum(abs(labels[:, None] - found), axis=-1)
+    distances[np.arange(len(before)), before] -= STAYS
+    return linear_sum_assignment(distances)[1]
+
+
+def offers(given: Given, spreads: Sequence[Spread], shape: tuple[int, ...]) -> Offers:
+    """Keyframes and their tracks nearby, for (T, A, P) positions: the nearer, the likelier."""
+    points, weight = np.zeros(shape, np.complex64), np.zeros(shape, np.float32)
+    for t, labels in given.items():
+        own = labels.reshape(shape[1:])
+        is_given = np.isfinite(own)
+        for tracks in (each for each in spreads if t in each.frames):
+            nearness = 1 - abs(np.array(tracks.frames) - t) / (REACH + 1)
+            trust = (tracks.confidence * nearness[:, None]).reshape(-1, *shape[1:]) * is_given
+            rows = np.s_[tracks.frames.start : tracks.frames.stop]
+            points[rows] = np.where(trust > weight[rows], tracks.points.reshape(trust.shape), points[rows])
+            weight[rows] = np.maximum(trust, weight[rows])
+        points[t][is_given], weight[t][is_given] = own[is_given], 1
+    return Offers(points, weight)
+
+
+def with_offers(candidates: Candidates, offered: Offers) -> Candidates:
+    """The offers in place of the least likely candidates. Those that win leave no room for others."""
+    is_offered = offered.weight > 0
+    weight = np.where(offered.wins, 1, offered.weight)
+    points, carried = candidates.points.copy(), candidates.carried.copy()
+    probability = candidates.probability * (1 - weight[..., None])
+    points[is_offered, -1] = offered.points[is_offered]
+    probability[is_offered, -1] = weight[is_offered]
+    carried[1:][is_offered[:-1], -1] = np.where(is_offered, offered.points, np.nan)[1:][is_offered[:-1]]
+    return replace(candidates, points=points, probability=probability, carried=carried)

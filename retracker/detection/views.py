@@ -1,0 +1,221 @@
+"""Training views of labelled frames: crops as the follower will cut them, empty ones, and wide views."""
+
+from collections.abc import Sequence
+from dataclasses import dataclass, replace
+from typing import Any
+
+import cv2
+import numpy as np
+import torch
+from jaxtyping import Bool, Complex
+
+from retracker.data.augment import Transform
+from retracker.data.stream import Source
+from retracker.detection.bending import random_bend
+from retracker.detection.body import Body, Points, Pose, as_xy
+from retracker.detection.crops import Image, cut, wide_scale
+from retracker.types import Queries, VideoSample
+
+
+@dataclass(frozen=True, kw_only=True)
+class Example:
+    """A frame, or a part of one, and the animals in it."""
+
+    image: Image
+    points: Complex[np.ndarray, "A P"]  # in the frame
+    name: str
+    sources: tuple[str, ...] = ()  # the names of the labelled frames that its points come from
+    place: Pose = Pose(0j, 1 + 0j)  # of the image's upper-left corner, and its pixels, in the frame
+    is_by_hand: bool = True  # else model-labelled, with some points wrong
+
+
+@dataclass(frozen=True, kw_only=True)
+class ViewSettings:
+    """See ``configs/data/labelled_frames.yaml``."""
+
+    by_hand: float
+    wide: float
+    empty: float
+    covered: float
+    shift: float
+    rotation: float
+    zoom: float
+    shear: float
+    arc: float
+    ripple: float
+
+
+class Views(Source):
+    """Draws clips of one frame. Their points are the P parts, then the centres of the A animals.
+
+    A crop has labels of parts, a wide view labels of centres. A visible point is ``located`` if a person
+    placed it.
+    """
+
+    num_frames = 1
+
+    def __init__(
+        self, examples: Sequence[Example], body: Body, settings: ViewSettings, appearance: Sequence[Transform]
+    ) -> None:
+        self.body, self.settings, self.appearance = body, settings, appearance
+        self.by_hand = [each for each in examples if each.is_by_hand and len(animals_of(each))]
+        self.by_model = [each for each in examples if not each.is_by_hand]
+        # An animal without labels would teach that it is background.
+        counts = [len(animals_of(each)) for each in self.by_hand]
+        self.whole = [each for each, count in zip(self.by_hand, counts, strict=True) if count == max(counts)]
+
+    def draw(self, rng: np.random.Generator) -> VideoSample:
+        sample = self.any_view(rng)
+        for change in self.appearance:
+            sample = change(sample, rng)
+        return sample
+
+    def any_view(self, rng: np.random.Generator) -> VideoSample:
+        kind = rng.random()
+        if kind < self.settings.wide:
+            return self.wide_view(one_of(self.whole, rng), rng)
+        if kind < self.settings.wide + self.settings.empty:
+            return self.empty_view(one_of(self.whole, rng), rng)
+        is_by_hand = not self.by_model or rng.random() < self.settings.by_hand
+        return self.crop(one_of(self.by_hand if is_by_hand else self.by_model, rng), rng)
+
+    def plain_crops(self, example: Example) -> list[VideoSample]:
+        """Each animal of a frame as it is, for validation."""
+        samples = []
+        for points in animals_of(example):
+            pose = self.body.pose_of(points)
+            seen = pose.to_crop(points) + middle(self.body)
+            image = cut(example.image, pose, self.body.size)
+            samples.append(
+                self.sample(example, image, seen, is_inside(seen, self.body.size), np.isfinite(points))
+            )
+        return samples
+
+    def crop(self, example: Example, rng: np.random.Generator) -> VideoSample:
+        """One animal at a pose that is a little off, bent, and at times partly covered."""
+        settings, body = self.settings, self.body
+        if body.partners and rng.random() < 0.5:
+            example = mirrored(example, list(body.partners))
+        points = one_of(animals_of(example), rng)
+        pose = body.pose_of(points)
+        turn = np.exp(complex(*rng.normal(0, [settings.zoom, settings.rotation])))
+        pose = Pose(pose.to_frame(normal(rng, settings.shift * body.length)), pose.turn * turn)
+        bend = random_bend(body, settings.arc, settings.shear, settings.ripple, rng)
+        in_image = Pose(example.place.to_crop(pose.centre), pose.turn / example.place.turn)
+        image = cut(example.image, in_image, body.size, bend.sources())
+        seen = bend.shown(pose.to_crop(points)) + middle(body)
+
+        is_visible = is_inside(seen, body.size)
+        if rng.random() < settings.covered:
+            image, is_covered = with_cover(image, seen, rng)
+            is_visible &= ~is_covered
+        return self.sample(example, image, seen, is_visible, np.isfinite(points))
+
+    def empty_view(self, example: Example, rng: np.random.Generator) -> VideoSample:
+        """A crop that no animal is aligned with: it lies elsewhere, or is turned the wrong way."""
+        body = self.body
+        poses = [body.pose_of(points) for points in animals_of(example)]
+        height, width = example.image.shape[:2]
+        centre = complex(rng.uniform(0, width), rng.uniform(0, height))
+        pose = Pose(centre, body.turn * np.exp(1j * rng.uniform(-np.pi, np.pi) * (rng.random() < 0.5)))
+        is_near = any(abs(each.to_crop(centre)) < 0.6 * body.length for each in poses)
+        if is_near or rng.random() < 0.5:
+            own = one_of(poses, rng)
+            turn = own.turn * np.exp(1j * np.pi * rng.uniform(0.55, 1.45))
+            pose = Pose(own.to_frame(normal(rng, self.settings.shift * body.length)), turn)
+        nowhere = np.full(len(body.shape), np.nan + 0j)
+        image = cut(example.image, pose, body.size)
+        if len(body.shape) == 1 and is_near:  # a single point has no wrong way
+            return self.crop(example, rng)
+        return self.sample(example, image, nowhere, np.isfinite(nowhere), np.isnan(nowhere))
+
+    def wide_view(self, example: Example, rng: np.random.Generator) -> VideoSample:
+        """A view of several body lengths, most often with an animal in it."""
+        body, (height, width) = self.body, example.image.shape[:2]
+        centres = np.array([body.pose_of(points).centre for points in animals_of(example)])
+        angle = rng.uniform(-np.pi, np.pi) if rng.random() < 0.5 else rng.normal(0, 0.1)
+        turn = wide_scale(body, (height, width)) * np.exp(rng.normal(0, 0.15) + 1j * angle)
+        if rng.random() < 0.8:
+            offset = complex(*rng.uniform(-0.45, 0.45, 2) * body.size[::-1])
+            pose = Pose(one_of(centres, rng) + turn * offset, turn)
+        else:
+            pose = Pose(complex(rng.uniform(0, width), rng.uniform(0, height)), turn)
+        seen = np.full(len(example.points), np.nan + 0j)
+        seen[: len(centres)] = pose.to_crop(centres) + middle(body)
+        image = cut(example.image, pose, body.size)
+        return self.sample(
+            example, image, seen, is_inside(seen, body.size), np.ones(len(seen), bool), wide=True
+        )
+
+    def sample(
+        self,
+        example: Example,
+        image: Image,
+        points: Points,
+        visible: np.ndarray,
+        labelled: np.ndarray,
+        *,
+        wide: bool = False,
+    ) -> VideoSample:
+        num_animals, num_parts = example.points.shape
+        padding = (num_parts, 0) if wide else (0, num_animals)
+        xy = torch.from_numpy(as_xy(np.pad(np.nan_to_num(points), padding))).float()
+        is_visible, is_labelled = (torch.from_numpy(np.pad(x, padding))[None] for x in (visible, labelled))
+        return VideoSample(
+            video=torch.from_numpy(image).permute(2, 0, 1)[None],
+            queries=Queries(xy=xy, frame=torch.zeros(len(xy), dtype=torch.long)),
+            tracks=xy[None],
+            visible=is_visible,
+            labelled=is_labelled,
+            located=is_visible & example.is_by_hand,
+            name=example.name,
+        )
+
+
+def with_cover(
+    image: Image, points: Points, rng: np.random.Generator
+) -> tuple[Image, Bool[np.ndarray, " P"]]:
+    """The image under an ellipse of one colour, or of its own corner enlarged; and the points below."""
+    height, width = image.shape[:2]
+    mask = np.zeros((height, width), np.uint8)
+    centre = tuple(rng.uniform(0, (width, height)).tolist())
+    axes = tuple((np.exp(rng.uniform(np.log(0.15), np.log(1.5))) * rng.uniform(0.6, 1.4, 2) * width).tolist())
+    cv2.ellipse(mask, (centre, axes, rng.uniform(0, 180)), (1,), -1)
+    if rng.random() < 0.5:
+        cover = np.full_like(image, np.clip(rng.integers(256) + rng.normal(0, 20, 3), 0, 255))
+    else:
+        corner = np.rot90(image, rng.integers(4))[: height // 4, : width // 4]
+        cover = cv2.resize(np.ascontiguousarray(corner), (width, height))
+    column, row = np.clip(np.nan_to_num(as_xy(points)), 0, (width - 1, height - 1)).astype(int).T
+    return np.where(mask[..., None] > 0, cover, image), mask[row, column] > 0
+
+
+def mirrored(example: Example, partners: Sequence[int]) -> Example:
+    """The example in a mirror, where each part becomes its partner."""
+    right_edge = example.place.to_frame(example.image.shape[1])
+    place = Pose(-np.conj(right_edge), example.place.turn)
+    return replace(
+        example, image=example.image[:, ::-1], points=-example.points[:, partners].conj(), place=place
+    )
+
+
+def animals_of(example: Example) -> Complex[np.ndarray, "K P"]:
+    """Those with enough labels to give a pose."""
+    counts = np.isfinite(example.points).sum(1)
+    return example.points[counts >= min(2, example.points.shape[1])]
+
+
+def is_inside(points: Points, size: tuple[int, int]) -> Bool[np.ndarray, " P"]:
+    return (points.real > 0) & (points.real < size[1]) & (points.imag > 0) & (points.imag < size[0])
+
+
+def middle(body: Body) -> complex:
+    return complex(body.size[1], body.size[0]) / 2
+
+
+def normal(rng: np.random.Generator, deviation: float) -> complex:
+    return complex(*rng.normal(0, deviation, 2))
+
+
+def one_of(items: Sequence | np.ndarray, rng: np.random.Generator) -> Any:
+    return items[rng.integers(len(items))]

@@ -1,0 +1,44 @@
+"""Lightning's trainer for a configuration, wherever the process was started."""
+
+import inspect
+import os
+
+import pytorch_lightning as pl
+from hydra.utils import instantiate
+from omegaconf import DictConfig
+from pytorch_lightning.strategies import DDPStrategy
+from torch.nn.parallel import DistributedDataParallel
+
+from retracker.launch.place import choose_precision, trainer_settings
+from retracker.training.callbacks import Checkpoints
+
+
+def build_trainer(cfg: DictConfig, callbacks: list[pl.Callback], logger: object) -> pl.Trainer:
+    """Lightning's trainer; torchrun and SLURM decide the number of devices and nodes."""
+    precision = choose_precision(cfg.trainer.precision, cfg.trainer.accelerator)
+    own: dict[str, object] = {"callbacks": callbacks, "logger": logger, "precision": precision}
+    own |= reporting(cfg)
+    trainer = instantiate(cfg.trainer, _convert_="all", **own, **trainer_settings(os.environ))
+    if isinstance(trainer.strategy, DDPStrategy):
+        # Buffers never differ: batch statistics are frozen. Newer versions of torch rename the option.
+        known = inspect.signature(DistributedDataParallel).parameters
+        buffers = "forward_sync_buffers" if "forward_sync_buffers" in known else "broadcast_buffers"
+        trainer.strategy._ddp_kwargs |= {buffers: False, "gradient_as_bucket_view": True}
+    if any(isinstance(callback, Checkpoints) for callback in trainer.callbacks):
+        # Lightning broadcasts in each batch whether it got SIGTERM: Checkpoints handles that.
+        trainer.fit_loop.epoch_loop._broadcast_sigterm_tensor = lambda: None
+    return trainer
+
+
+def reporting(cfg: DictConfig) -> dict[str, int]:
+    """What gives even a short run its curves, and a run from weights a validation at step 0."""
+    steps = cfg.trainer.max_steps
+    changes = {}
+    if 0 < steps < cfg.trainer.log_every_n_steps:
+        changes["log_every_n_steps"] = 1
+    batches = steps * cfg.trainer.accumulate_grad_batches
+    if isinstance(cfg.trainer.val_check_interval, int) and 0 < batches < cfg.trainer.val_check_interval:
+        changes["val_check_interval"] = batches
+    if cfg.ckpt is not None and not cfg.trainer.num_sanity_val_steps:
+        changes["num_sanity_val_steps"] = -1  # all batches
+    return changes

@@ -1,0 +1,374 @@
+"""Learn a detector: ``retracker.learn``, ``retracker learn`` and ``train +experiment=detector``.
+
+There are two rounds on one schedule. The first leaves some labelled frames out, and ends with a report on
+them. The second learns from all.
+"""
+
+import hashlib
+import json
+import logging
+import warnings
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import ExitStack, contextmanager
+from dataclasses import asdict, dataclass, replace
+from os import PathLike
+from pathlib import Path
+from tempfile import TemporaryDirectory
+from typing import Any
+
+import numpy as np
+import pytorch_lightning as pl
+import torch
+from hydra.utils import instantiate
+from omegaconf import DictConfig, OmegaConf
+from tqdm import tqdm
+
+from retracker.checkpoint import build_net, fill, load, load_backbone_weights, read_weights
+from retracker.checkpoint.files import steps_of
+from retracker.configuration import compose_config, dotted, quoted, to_dict
+from retracker.data.datamodule import StreamModule, collate_clips
+from retracker.data.stream import TrainingStream
+from retracker.defaults import usual_defaults
+from retracker.detection.body import Body, learn_body, with_partners, with_sizes_of
+from retracker.detection.detector import Detector, read_detector
+from retracker.detection.examples import (
+    example_of,
+    held_out_frames,
+    model_labelled,
+    usable_labels,
+    without_contradictions,
+)
+from retracker.detection.labels import LabelledFrame, LabelledFrames, read_labelled_frames
+from retracker.detection.report import Report, matched, picture_of, report_of
+from retracker.detection.skeleton import learn_skeleton
+from retracker.detection.views import Example, Views, animals_of
+from retracker.launch.trainer import build_trainer
+from retracker.media.files import write_text
+from retracker.media.image import write_image
+from retracker.media.sources import open_frames
+from retracker.tracking.encoding import keep_freed_memory
+from retracker.training.callbacks import Checkpoints, Preempted
+from retracker.training.parts.trainer import fit_interruptibly
+from retracker.training.resume import checkpoint_to_resume
+
+DETECTOR, REPORT, PICTURE, DIGEST = "detector.safetensors", "held_out.json", "held_out.png", "labels.txt"
+SPREADING_SHARE = 0.1  # of the progress, which the tracker's labelling takes
+# Keys of the configuration that change no detector, or whose files count by their contents.
+NOT_OF_THE_RUN = (
+    "labels",
+    "video",
+    "ckpt",
+    "name",
+    "resume",
+    "paths",
+    "callbacks",
+    "logger",
+    "trainer",
+    "module.guard",
+    "cache",
+)
+
+Labelled = str | PathLike | Sequence[str | PathLike]
+
+
+@dataclass(frozen=True, kw_only=True)
+class Listener:
+    """Who is told of a run, and may stop it."""
+
+    say: Callable[[str], None]  # remarks on the labels, before the training
+    progress: Callable[[float], object] = lambda _: None  # from 0 to 1
+    stop: Callable[[], object] = lambda: False
+
+
+@usual_defaults()
+def learn(
+    labels: Labelled,
+    video: str | PathLike | None = None,
+    *,
+    earlier: Detector | str | PathLike | None = None,
+    folder: str | PathLike | None = None,
+    progress: Callable[[float], object] | bool = False,
+    stop: Callable[[], object] | None = None,
+    overrides: Sequence[str] = (),
+) -> Detector:
+    """Learn to find the named points of a few labelled frames in any video like theirs. It takes minutes.
+
+    Labels that are few, or that contradict the others, are named in warnings before the training.
+
+    Args:
+        labels: A project of DeepLabCut, SLEAP or the page, a table of named queries, a ``tracks_folder``,
+            or a list of these.
+        video: The video of labels that do not say where theirs is.
+        earlier: A detector of the same parts to go on from, or its file.
+        folder: Where to keep curves, checkpoints and a picture of the report. A call that was interrupted
+            goes on from there.
+        progress: True for a bar, or called with the share of the work that is done.
+        stop: Once it returns True, the run ends with InterruptedError.
+        overrides: Changes to ``+experiment=detector``, such as ``total_steps=2000``.
+
+    Raises:
+        FileNotFoundError: If a file does not exist, or the backbone's weights cannot be downloaded.
+        ValueError: If the labels are damaged or too few, or are not of the parts of ``earlier``.
+    """
+    with ExitStack() as stack:
+        scratch = Path(stack.enter_context(TemporaryDirectory()))
+        if isinstance(earlier, Detector):
+            earlier.save(scratch / DETECTOR)
+            earlier = scratch / DETECTOR
+        if progress is True:
+            bar = stack.enter_context(
+                tqdm(desc="learning", total=100, bar_format="{l_bar}{bar}| {elapsed}<{remaining}")
+            )
+            progress = lambda share: bar.update(round(100 * share) - bar.n)  # noqa: E731
+        listener = Listener(
+            say=lambda remark: warnings.warn(remark, stacklevel=2),
+            progress=progress or (lambda _: None),
+            stop=stop or (lambda: False),
+        )
+        arguments = arguments_for(labels, video, earlier, Path(folder or scratch / "run"))
+        stack.enter_context(without_lightnings_notes())
+        try:
+            return learn_detector([*arguments, "~callbacks.progress", *overrides], listener)[0]
+        except Preempted:
+            raise InterruptedError("learning was stopped") from None
+
+
+def arguments_for(
+    labels: Labelled, video: str | PathLike | None, earlier: str | PathLike | None, folder: Path
+) -> list[str]:
+    """The overrides of a run that is kept below ``folder``."""
+
+    def text(path: str | PathLike | None) -> str:
+        return quoted(path and Path(path).absolute())
+
+    sources = [labels] if isinstance(labels, str | PathLike) else labels
+    given = f"labels=[{','.join(map(text, sources))}]", f"video={text(video)}", f"ckpt={text(earlier)}"
+    return ["+experiment=detector", *given, f"paths.outputs={text(folder)}", "name=."]
+
+
+def learn_detector(arguments: Sequence[str], listener: Listener) -> tuple[Detector, Path]:
+    """The detector of a configuration, and the folder of its run, which is continued. Raises Preempted."""
+    cfg = compose_config("train", arguments)
+    sources = [cfg.labels] if isinstance(cfg.labels, str | int) else cfg.labels
+    labels = usable_labels(
+        read_labelled_frames([Path(str(each)) for each in sources], cfg.video and Path(cfg.video))
+    )
+    earlier = None if cfg.ckpt is None else read_detector(cfg.ckpt)
+    labels = labels if earlier is None else in_order_of(earlier, labels)
+    labels = without_contradictions(labels, body_of(labels, earlier, cfg))
+    body = with_partners(body_of(labels, earlier, cfg), labels.parts)
+    for remark in labels.remarks:
+        listener.say(remark)
+
+    digest = digest_of(cfg, labels)
+    cfg = compose_config("train", [*arguments, f"paths.date=labels-{digest}"])
+    folder = claimed(Path(cfg.paths.output_dir), digest)
+    if not (folder / DETECTOR).exists():
+        cfg.model = (
+            {**to_dict(cfg.model), "num_parts": len(labels.parts)} if earlier is None else earlier.net_config
+        )
+        OmegaConf.save(cfg, folder / "config.yaml")
+        with torch.random.fork_rng(devices=[]), torch.enable_grad(), without_denormals():
+            torch.manual_seed(cfg.seed)
+            Run(cfg, labels, body, earlier, listener).finish().save(folder / DETECTOR)
+        for checkpoint in (folder / "checkpoints").glob("*.ckpt"):
+            checkpoint.unlink()
+    return read_detector(folder / DETECTOR), folder
+
+
+class Run:
+    """The examples and the net of one run."""
+
+    def __init__(
+        self,
+        cfg: DictConfig,
+        labels: LabelledFrames,
+        body: Body,
+        earlier: Detector | None,
+        listener: Listener,
+    ) -> None:
+        self.cfg, self.labels, self.body, self.earlier, self.listener = cfg, labels, body, earlier, listener
+        self.folder = Path(cfg.paths.output_dir)
+        self.resume = checkpoint_to_resume(cfg)
+        self.net = build_net(to_dict(cfg.model), cfg.pretrained, Path(cfg.paths.cache_dir))
+        if earlier is not None:
+            fill(self.net, earlier.net.state_dict(), cfg.ckpt)
+        elif self.resume is None:
+            load_backbone_weights(self.net, cfg.pretrained, Path(cfg.paths.cache_dir))
+
+        keep_freed_memory()
+        self.tracker = load(cfg.data.tracker)
+        self.examples = [example_of(frame) for frame in labels.frames]
+        self.examples += model_labelled(
+            self.tracker, labels, body, cfg.data.tracked_frames, self.spread_so_far
+        )
+
+    def spread_so_far(self, share: float) -> None:
+        self.listener.progress(SPREADING_SHARE * share)
+        if self.listener.stop():
+            raise Preempted
+
+    def finish(self) -> Detector:
+        cfg = self.cfg
+        held_out = held_out_frames(
+            self.labels, cfg.data.held_out, self.earlier.learnt_frames if self.earlier else ()
+        )
+        if held_out and not (self.folder / REPORT).exists():
+            names = {frame.name for frame in held_out}
+            others = [each for each in self.examples if names.isdisjoint(each.sources)]
+            self.assess(
+                self.trained(others, held_out, max(1, round(cfg.first_round * cfg.total_steps))), held_out
+            )
+        detector = self.trained(self.examples, [], cfg.total_steps)
+        if not held_out:
+            return detector
+        stored = json.loads((self.folder / REPORT).read_text(encoding="utf-8"))
+        return replace(detector, report=Report(**stored))
+
+    def trained(self, examples: list[Example], held_out: list[LabelledFrame], steps: int) -> Detector:
+        """The detector after the run has reached a step, with its averaged weights."""
+        cfg, last = self.cfg, self.folder / "checkpoints" / "last.ckpt"
+        if self.resume is None or steps_of(Path(self.resume)) < steps:
+            self.fit(examples, held_out, steps)
+            self.resume = str(last)
+        config, tensors = read_weights(self.resume)
+        net = build_net(config, cfg.pretrained, Path(cfg.paths.cache_dir)).eval()
+        fill(net, tensors, self.resume)
+        animals = np.concatenate([animals_of(each) for each in examples])
+        aligned = np.array([self.body.pose_of(points).to_crop(points) for points in animals])
+        return Detector(
+            names=self.labels.names,
+            parts=self.labels.parts,
+            report=None,
+            net=net,
+            net_config=config,
+            body=self.body,
+            skeleton=learn_skeleton(aligned / self.body.length),
+            learnt_frames=tuple(frame.name for frame in self.labels.frames),
+        )
+
+    def fit(self, examples: list[Example], held_out: list[LabelledFrame], steps: int) -> None:
+        cfg = self.cfg.copy()
+        cfg.trainer.max_steps = steps
+        cfg.trainer.limit_val_batches = cfg.trainer.limit_val_batches if held_out else 0
+        appearance = instantiate(cfg.data.appearance, _convert_="all")
+        views = Views(examples, self.body, instantiate(cfg.data.views), appearance)
+        stream = TrainingStream(
+            {"views": views}, weights={}, transform=None, seed=cfg.seed, block=1, distinct=None
+        )
+        val = [crop for frame in held_out for crop in views.plain_crops(example_of(frame))]
+        data = StreamModule(stream, val, collate_clips, cfg.data.batch_size, cfg.data.num_workers)
+
+        net = self.net.to(memory_format=torch.channels_last).train()
+        module = instantiate(cfg.module, _convert_="all")(net=net, net_config=to_dict(cfg.model))
+        callbacks = [instantiate(callback, _convert_="all") for callback in cfg.callbacks.values()]
+        (checkpoints,) = (each for each in callbacks if isinstance(each, Checkpoints))
+        callbacks.append(Telling(self.listener, checkpoints, cfg.total_steps))
+        trainer = build_trainer(cfg, callbacks, instantiate(cfg.logger, _convert_="all"))
+        fit_interruptibly(trainer, module, data, self.resume)
+        if checkpoints.signalled:
+            raise Preempted
+
+    def assess(self, detector: Detector, frames: list[LabelledFrame]) -> None:
+        """Let the detector find its points in each frame alone, and write the report."""
+        trials = []
+        for frame in frames:
+            result = detector.find(self.tracker, open_frames(frame.image[None]))
+            shape = frame.points.shape[:2]
+            points = torch.view_as_complex(result.tracks[0]).numpy()
+            trials.append(matched(frame, points.reshape(shape), result.visible.numpy().reshape(shape)))
+        write_image(self.folder / PICTURE, picture_of(trials, self.body))
+        write_text(self.folder / REPORT, json.dumps(asdict(report_of(trials, detector.parts))))
+
+
+class Telling(pl.Callback):
+    """Tells a listener of each step, and ends the run as a signal does if it asks for that."""
+
+    def __init__(self, listener: Listener, checkpoints: Checkpoints, total_steps: int) -> None:
+        self.listener, self.checkpoints, self.total_steps = listener, checkpoints, total_steps
+
+    def on_train_batch_end(self, trainer: pl.Trainer, *_: object) -> None:
+        self.listener.progress(
+            SPREADING_SHARE + (1 - SPREADING_SHARE) * trainer.global_step / self.total_steps
+        )
+        self.checkpoints.signalled |= bool(self.listener.stop())
+
+
+def body_of(labels: LabelledFrames, earlier: Detector | None, cfg: DictConfig) -> Body:
+    """That of an earlier detector stays, since its net has learnt these crops."""
+    animals = np.concatenate([animals_of(example_of(frame)) for frame in labels.frames])
+    if earlier is not None:
+        return with_sizes_of(earlier.body, animals)
+    return learn_body(animals, min(labels.frames[0].image.shape[:2]), instantiate(cfg.data.crop))
+
+
+def in_order_of(earlier: Detector, labels: LabelledFrames) -> LabelledFrames:
+    """The labels with their parts in the detector's order. Raises ValueError if it has other parts."""
+    if differing := sorted(set(earlier.parts) ^ set(labels.parts)):
+        raise ValueError(
+            f"the labels and the earlier detector differ in the parts {', '.join(differing)}: learn anew"
+        )
+    order = [labels.parts.index(part) for part in earlier.parts]
+    names = np.reshape(labels.names, (-1, len(order)))[:, order].ravel().tolist()
+    frames = tuple(replace(frame, points=frame.points[:, order]) for frame in labels.frames)
+    missing = set(earlier.learnt_frames) - {frame.name for frame in frames}
+    forgotten = [
+        f"{len(missing)} frames of the earlier detector are not among the labels, and may be forgotten."
+    ]
+    return LabelledFrames(
+        parts=earlier.parts,
+        names=tuple(names),
+        frames=frames,
+        remarks=(*labels.remarks, *forgotten * bool(missing)),
+    )
+
+
+def digest_of(cfg: DictConfig, labels: LabelledFrames) -> str:
+    """What tells a run from others: its labels, its settings, and the detector that it starts from."""
+    settings: dict[str, Any] = {
+        key: x for key, x in dotted(to_dict(cfg)) if not isinstance(x, dict) and not is_incidental(key)
+    }
+    digest = hashlib.sha256(json.dumps([settings, labels.names], sort_keys=True).encode())
+    digest.update(b"" if cfg.ckpt is None else Path(cfg.ckpt).read_bytes())
+    for frame in labels.frames:
+        digest.update(frame.image.tobytes() + frame.points.tobytes() + bytes([frame.video is None]))
+    return digest.hexdigest()[:8]
+
+
+def is_incidental(key: str) -> bool:
+    return any(key == each or key.startswith(f"{each}.") for each in NOT_OF_THE_RUN)
+
+
+def claimed(folder: Path, digest: str) -> Path:
+    """The folder of a run. Raises ValueError if it is that of other labels or settings."""
+    folder.mkdir(parents=True, exist_ok=True)
+    if (folder / DIGEST).exists() and (folder / DIGEST).read_text(encoding="utf-8") != digest:
+        raise ValueError(
+            f"{folder}: holds a run of other labels or settings; choose another paths.output_dir"
+        )
+    write_text(folder / DIGEST, digest)
+    return folder
+
+
+@contextmanager
+def without_denormals() -> Iterator[None]:
+    """Far from a peak, gradients get so small that a processor takes many times as long for them."""
+    torch.set_flush_denormal(True)
+    try:
+        yield
+    finally:
+        torch.set_flush_denormal(False)
+
+
+@contextmanager
+def without_lightnings_notes() -> Iterator[None]:
+    """They are for those who configure a trainer."""
+    log = logging.getLogger("pytorch_lightning")
+    level = log.level
+    log.setLevel(logging.WARNING)
+    try:
+        with warnings.catch_warnings():
+            warnings.filterwarnings("ignore", module="pytorch_lightning|lightning_fabric")
+            yield
+    finally:
+        log.setLevel(level)

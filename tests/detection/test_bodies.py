@@ -1,0 +1,162 @@
+"""The mean shape, crops, training views, and what is said about labels."""
+
+from dataclasses import replace
+
+import numpy as np
+import pytest
+from beetles import PARTS, SHAPE, parts_at, render, walk
+
+from retracker.detection.body import CropLimits, Pose, as_complex, as_xy, learn_body, with_partners
+from retracker.detection.crops import cut, wide_views
+from retracker.detection.examples import held_out_frames, usable_labels, without_contradictions
+from retracker.detection.labels import LabelledFrame, LabelledFrames
+from retracker.detection.spreading import stretches
+from retracker.detection.views import Example, Views, ViewSettings
+
+LIMITS = CropLimits(max_pixels=45000, min_length=64, margin=0.3)
+ANIMALS = walk(6).reshape(-1, 4)
+BODY = learn_body(ANIMALS, 128, LIMITS)
+SETTINGS = ViewSettings(
+    by_hand=1,
+    wide=0,
+    empty=0,
+    covered=0,
+    shift=0.03,
+    rotation=0.2,
+    zoom=0.1,
+    shear=0.04,
+    arc=0.08,
+    ripple=0.02,
+)
+
+
+def labels_of(points):
+    frames = [
+        LabelledFrame(image=render([]), points=as_xy(own), video=None, frame=None, name=f"img{n}")
+        for n, own in enumerate(points)
+    ]
+    names = tuple(f"{animal}_{part}" for animal in "ab"[: points.shape[1]] for part in PARTS)
+    return LabelledFrames(parts=PARTS, names=names, frames=tuple(frames), remarks=())
+
+
+def centre_of(weights):
+    rows, columns = np.indices(weights.shape) + 0.5
+    return np.average(columns + 1j * rows, weights=weights)
+
+
+@pytest.mark.parametrize("missing", [[], [2], [1, 3]])
+def test_a_pose_puts_the_mean_shape_onto_the_labels(missing):
+    truth = parts_at(70 + 50j, 0.3)
+    labels = truth.copy()
+    labels[missing] = np.nan
+    assert (
+        abs(BODY.pose_of(labels).to_frame(BODY.shape) - truth).max() < 1.5
+    )  # the prior on the turn pulls a little
+
+
+@pytest.mark.parametrize(("factor", "length"), [(1, 64), (3, 96)])
+def test_a_body_keeps_its_resolution_unless_it_is_small(factor, length):
+    assert learn_body(factor * ANIMALS, 128, LIMITS).length == pytest.approx(length)
+
+
+def test_a_large_body_is_reduced_to_the_limit():
+    assert np.prod(learn_body(40 * ANIMALS, 128, LIMITS).size) == pytest.approx(
+        45000, rel=0.1
+    )  # sides are rounded
+
+
+def test_a_single_point_gets_an_upright_crop_around_it():
+    body = learn_body(ANIMALS[:, :1], 400, LIMITS)
+    assert body.pose_of(np.array([30 + 20j])) == pytest.approx((30 + 20j, 1))
+
+
+@pytest.mark.parametrize(
+    ("parts", "shape", "partners"),
+    [
+        (PARTS, SHAPE, (0, 1, 3, 2)),
+        (("head", "tail", "legL3", "legR3"), SHAPE, (0, 1, 3, 2)),
+        (("head", "tail", "a", "b"), SHAPE, ()),
+        (PARTS, np.array([16, -16, 6 + 14j, -3 + 14j]), ()),  # from the side
+    ],
+)
+def test_parts_are_mirrored_if_names_and_shape_are_symmetric(parts, shape, partners):
+    body = learn_body(shape + np.arange(3)[:, None], 128, LIMITS)
+    assert with_partners(body, parts).partners == partners
+
+
+@pytest.mark.parametrize("turn", [1, 0.5j, 2.2 - 2j])
+def test_a_crop_shows_a_spot_where_its_pose_says(turn):
+    rows, columns = np.indices((200, 300)) + 0.5
+    spot, pose = 151.3 + 90.8j, Pose(145 + 95j, turn)
+    image = (
+        (255 * np.exp(-(abs(columns + 1j * rows - spot) ** 2) / 32)).astype(np.uint8)[..., None].repeat(3, -1)
+    )
+    assert centre_of(cut(image, pose, (96, 80))[..., 0]) - (40 + 48j) == pytest.approx(
+        pose.to_crop(spot), abs=0.05
+    )
+
+
+@pytest.mark.parametrize("frame", [(50, 60), (480, 640), (300, 2000)])
+def test_wide_views_cover_the_frame(frame):
+    corners = (np.linspace(0, frame[1], 40) + 1j * np.linspace(0, frame[0], 40)[:, None]).ravel()
+    seen = abs(as_xy(np.array([view.to_crop(corners) for view in wide_views(BODY, frame)])))
+    assert (seen <= np.array(BODY.size[::-1]) / 2 + 1e-6).all(-1).any(0).all()
+
+
+@pytest.mark.parametrize("seed", range(8))
+def test_labels_follow_a_view_that_is_bent_and_mirrored(seed):
+    animal = parts_at([80 + 60j], [1.0])
+    example = Example(image=render(animal), points=animal, name="")
+    view = Views([example], with_partners(BODY, PARTS), SETTINGS, []).draw(np.random.default_rng(seed))
+    red, green, _ = view.video[0].numpy().astype(float)
+    head, tail, left, _ = as_complex(view.tracks[0, :4].numpy())
+    assert (
+        abs(centre_of((red - green).clip(0)) - head) < 1
+    )  # a bent disc's centre is not quite that of its pixels
+    assert ((left - tail) / (head - tail)).imag < 0
+
+
+def test_swapped_labels_are_named_and_left_out():
+    points = walk(6)
+    points[2, 1] = points[2, 1, [0, 1, 3, 2]]
+    checked = without_contradictions(labels_of(points), BODY)
+    assert checked.remarks == ("img2: b_left_foot, b_right_foot seem to be swapped, and are left out there.",)
+    assert np.isnan([frame.points for frame in checked.frames]).sum() == 4
+
+
+def test_a_stray_label_is_named():
+    points = walk(6)
+    points[4, 0, 2] += 20
+    (remark,) = without_contradictions(labels_of(points), BODY).remarks
+    assert remark.startswith("img4: check") and "a_left_foot" in remark
+
+
+def test_consistent_labels_get_no_remark():
+    noise = as_complex(np.random.default_rng(0).normal(0, 1, (6, 2, 4, 2)))
+    assert without_contradictions(usable_labels(labels_of(walk(6) + noise)), BODY).remarks == ()
+
+
+def test_two_frames_are_too_few():
+    with pytest.raises(ValueError, match=r"too few labels: expected 3 frames .* got 2"):
+        usable_labels(labels_of(walk(2)))
+
+
+def test_a_rare_part_is_named():
+    points = walk(6)
+    points[1:, :, 1] = np.nan
+    assert usable_labels(labels_of(points)).remarks == ("Fewer than 5 labels are seldom enough: tail.",)
+
+
+def test_frames_that_an_earlier_detector_has_seen_are_not_held_out():
+    labels = labels_of(walk(10))
+    assert [frame.name for frame in held_out_frames(labels, 0.2, [])] == ["img2", "img7"]
+    assert [frame.name for frame in held_out_frames(labels, 0.2, [f"img{n}" for n in range(9)])] == ["img9"]
+    assert held_out_frames(replace(labels, frames=labels.frames[:1]), 0.2, ["img0"]) == []
+
+
+@pytest.mark.parametrize(
+    ("budget", "expected"),
+    [(0, [(0, 6), (8, 13), (98, 101)]), (20, [(0, 13), (98, 101)]), (200, [(0, 101)])],
+)
+def test_the_shortest_gaps_between_labels_are_tracked_within_the_budget(budget, expected):
+    assert [(x.start, x.stop) for x in stretches([10, 0, 3, 100], 101, 2, budget)] == expected

@@ -1,0 +1,282 @@
+"""A detector of two rendered beetles: learnt, saved, and used from Python and the commands."""
+
+import json
+from dataclasses import replace
+from itertools import count
+
+import numpy as np
+import pytest
+import torch
+from beetles import PARTS, QUICK, parts_at, render, walk, write_project, write_video
+from safetensors import safe_open
+from safetensors.torch import load_file, save_file
+
+import retracker
+from retracker import learning
+from retracker.__main__ import main
+from retracker.checkpoint import resolve
+from retracker.detection.body import as_complex, as_xy
+from retracker.detection.examples import model_labelled
+from retracker.detection.labels import LabelledFrame, LabelledFrames, read_labelled_frames
+from retracker.media.sources import open_frames
+from retracker.tracking.journal import Journal
+
+NAMES = tuple(f"{animal}_{part}" for animal in ("ann", "bob") for part in PARTS)
+WALK = walk(30)
+NEAR_PX = 3  # a part's radius
+
+
+@pytest.fixture(scope="module")
+def model():
+    return retracker.load("tiny")
+
+
+@pytest.fixture(scope="module")
+def project(tmp_path_factory):
+    return write_project(tmp_path_factory.mktemp("beetles, 'day' 1"), walk(6))
+
+
+@pytest.fixture(scope="module")
+def run_folder(tmp_path_factory):
+    return tmp_path_factory.mktemp("run")
+
+
+@pytest.fixture(scope="module")
+def detector(project, run_folder):
+    return retracker.learn(project, folder=run_folder, overrides=[*QUICK, "total_steps=200"])
+
+
+@pytest.fixture(scope="module")
+def file(detector, tmp_path_factory):
+    path = tmp_path_factory.mktemp("saved") / "beetles.safetensors"
+    detector.save(path)
+    return path
+
+
+@pytest.fixture(scope="module")
+def frames():
+    return [render(animals) for animals in WALK]
+
+
+@pytest.fixture(scope="module")
+def result(model, detector, frames):
+    return retracker.track(model, frames, detector)
+
+
+@pytest.fixture
+def quick_commands(monkeypatch):
+    arguments_for = learning.arguments_for
+    monkeypatch.setattr(learning, "arguments_for", lambda *given: [*arguments_for(*given), *QUICK])
+
+
+def is_right(result, truth):
+    errors = abs(as_complex(result.tracks.numpy()) - truth.reshape(len(truth), -1))
+    return result.visible.numpy() & (errors < NEAR_PX)
+
+
+def after(calls):
+    counter = count()
+    return lambda: next(counter) >= calls
+
+
+def test_it_finds_both_animals_and_keeps_them_apart(result):
+    assert result.names == NAMES
+    assert is_right(result, WALK).mean() > 0.95
+
+
+def test_an_absent_animal_is_hidden_and_found_again_elsewhere(model, detector):
+    staying, back = parts_at(40 + 40j, 0.5), parts_at(120 + 35j, 4.0)
+    scenes = [[staying, parts_at(110 + 95j, 2.0)]] * 2 + [[staying]] * 2 + [[]] * 2 + [[staying, back]] * 2
+    result = retracker.track(model, [render(animals) for animals in scenes], detector)
+    assert result.visible.sum(1).tolist() == [8, 8, 4, 4, 0, 0, 8, 8]
+    assert is_right(result, np.array([[staying, back]] * 8))[-2:].all()
+
+
+def test_keyframes_say_which_animal_is_which(model, detector, frames):
+    given = detector.with_keyframes([[12, *as_xy(WALK[12, 1, 0])]], ["ann_head"])
+    assert is_right(retracker.track(model, frames, given), WALK[:, ::-1]).mean() > 0.95
+
+
+def test_a_keyframe_wins_over_the_detector(model, detector, frames):
+    place = as_xy(WALK[4, 0, 3]).astype(np.float32)
+    result = retracker.track(model, frames[:8], detector.with_keyframes([[4, *place]], ["ann_left_foot"]))
+    assert (result.tracks[4, 2].tolist(), result.confidence[4, 2]) == (place.tolist(), 1)
+    assert abs(as_complex(result.tracks[5, 2].numpy()) - WALK[5, 0, 3]) < NEAR_PX
+
+
+@pytest.mark.parametrize(
+    ("row", "name", "message"),
+    [
+        ([0, 5, 5], "wing", "has no wing"),
+        ([99, 5, 5], "ann_head", "after the end"),
+        ([0, 500, 5], "ann_head", "outside"),
+    ],
+)
+def test_a_keyframe_that_cannot_be_is_refused(model, detector, frames, row, name, message):
+    with pytest.raises(ValueError, match=message):
+        retracker.track(model, frames, detector.with_keyframes([row], [name]))
+
+
+def test_an_iterator_gives_the_same_tracks(model, detector, frames, result):
+    assert torch.equal(retracker.track(model, iter(frames), detector).tracks, result.tracks)
+
+
+def test_a_stopped_pass_goes_on_to_the_same_tracks(model, detector, frames, result, tmp_path):
+    for stop in (after(0), after(7), after(9), None):
+        journal = Journal(tmp_path)
+        continued = detector.find(model, open_frames(frames), stop=stop, journal=journal)
+        journal.save()
+    assert torch.equal(continued.tracks, result.tracks)
+    assert torch.equal(continued.confidence, result.confidence)
+
+
+def test_the_report_is_on_a_frame_that_was_held_out(detector, run_folder):
+    report = detector.report
+    assert (report.frames, report.parts, report.labelled) == (
+        ("labeled-data/walk/img3.png",),
+        PARTS,
+        (2, 2, 2, 2),
+    )
+    assert str(report).splitlines()[1].endswith("  head")
+    assert list(run_folder.glob("*/held_out.png")) and list(run_folder.glob("*/tensorboard/*/events*"))
+
+
+def test_a_saved_detector_finds_the_same(model, file, frames, result):
+    assert torch.equal(retracker.track(model, frames, retracker.read_detector(file)).tracks, result.tracks)
+
+
+@pytest.mark.parametrize(
+    ("version", "change", "message"),
+    [
+        ("2", {}, "version 2"),
+        ("1", {"net_config": {"_target_": "os.system", "command": "true"}}, "only parts of"),
+        ("1", {"parts": ["head"]}, "damaged"),
+        ("1", {"names": ["head"]}, "do not fit together"),
+    ],
+)
+def test_a_changed_file_is_refused(file, tmp_path, version, change, message):
+    with safe_open(file, "pt") as stored:
+        metadata = stored.metadata()
+    metadata |= {"format_version": version, "detector": json.dumps(json.loads(metadata["detector"]) | change)}
+    save_file(load_file(file), tmp_path / "changed.safetensors", metadata)
+    with pytest.raises(ValueError, match=message):
+        retracker.read_detector(tmp_path / "changed.safetensors")
+
+
+def test_detectors_and_weights_are_told_apart(file):
+    with pytest.raises(ValueError, match="go with --ckpt"):
+        retracker.read_detector(resolve("tiny"))
+    with pytest.raises(ValueError, match="goes with --queries"):
+        retracker.load(file)
+
+
+def test_stopped_learning_goes_on_to_the_same_detector(project, tmp_path):
+    overrides = [*QUICK, "total_steps=10"]
+    for calls in (1, 3):  # in the first round, and in the second
+        with pytest.raises(InterruptedError):
+            retracker.learn(project, folder=tmp_path, overrides=overrides, stop=after(calls))
+    shares = []
+    continued = retracker.learn(project, folder=tmp_path, overrides=overrides, progress=shares.append)
+    assert len(shares) < 4 and shares[-1] == 1
+    torch.testing.assert_close(
+        continued.net.state_dict(),
+        retracker.learn(project, overrides=overrides).net.state_dict(),
+        rtol=0,
+        atol=0,
+    )
+
+
+def test_learning_goes_on_from_an_earlier_detector(model, project, detector, frames):
+    further = retracker.learn(
+        project,
+        earlier=detector,
+        overrides=[*QUICK, "total_steps=2", "module.optimisation.optimizer.lr=1e-5"],
+    )
+    assert is_right(retracker.track(model, frames[:3], further), WALK[:3]).mean() > 0.8
+
+
+def test_an_earlier_detector_of_other_parts_is_refused(project, detector):
+    with pytest.raises(ValueError, match="differ in the parts nose, right_foot"):
+        retracker.learn(project, earlier=replace(detector, parts=(*PARTS[:3], "nose")), overrides=QUICK)
+
+
+def test_the_tracker_labels_the_frames_near_a_labelled_one(model, detector, frames, tmp_path):
+    video = write_video(tmp_path / "walk.mp4", frames)
+    frame = LabelledFrame(image=frames[10], points=as_xy(WALK[10]), video=video, frame=10, name="ten")
+    labels = LabelledFrames(parts=PARTS, names=NAMES, frames=(frame,), remarks=())
+    examples = model_labelled(model, labels, detector.body, 4, lambda _: None)
+    assert {(each.sources, each.is_by_hand) for each in examples} == {(("ten",), False)}
+    assert np.nanmedian(abs(np.array([each.points[0] for each in examples]) - WALK[8:13].reshape(-1, 4))) < 1
+
+
+def test_the_command_tracks_without_a_click(file, frames, tmp_path, capsys):
+    video = write_video(tmp_path / "walk.mp4", frames)
+    x, y = as_xy(WALK[6, 1, 0])
+    (tmp_path / "keys.csv").write_text(f"t,x,y,name\n6,{x},{y},ann_head\n", encoding="utf-8")
+    words = [
+        "track",
+        str(video),
+        "--queries",
+        str(file),
+        "--out",
+        str(tmp_path / "out"),
+        "--start",
+        "4",
+        "--stride",
+        "2",
+    ]
+    words += ["--keyframes", str(tmp_path / "keys.csv"), "--save", "npz,csv,deeplabcut,mp4"]
+    assert main(words) == 0
+    saved = retracker.read_tracks(tmp_path / "out" / "walk_tracks.npz")
+    assert (saved.names, saved.frames.tolist()) == (NAMES, list(range(4, 30, 2)))
+    assert is_right(saved, WALK[4::2, ::-1]).mean() > 0.9
+    assert main(words) == 0 and "which is done" in capsys.readouterr().out
+
+
+def test_proposed_frames_are_labels_of_their_video(file, frames, tmp_path):
+    video = write_video(tmp_path / "day 2.mp4", frames)
+    words = ["propose", str(video), "--detector", str(file), "--out", str(tmp_path / "more"), "--count", "3"]
+    assert main(words) == 0
+    labels = read_labelled_frames([tmp_path / "more"])
+    assert labels.names == NAMES and [frame.video.name for frame in labels.frames] == ["day 2.mp4"] * 3
+    assert (
+        np.nanmedian([abs(as_complex(frame.points) - WALK[frame.frame]) for frame in labels.frames])
+        < NEAR_PX / 2
+    )
+    assert main(words) == 2  # corrected labels are not replaced
+
+
+@pytest.mark.usefixtures("quick_commands")
+def test_the_command_learns_and_reports(project, tmp_path, capsys):
+    assert (
+        main(
+            [
+                "learn",
+                str(project),
+                "--out",
+                str(tmp_path / "a b.safetensors"),
+                "--steps",
+                "3",
+                "--device",
+                "cpu",
+            ]
+        )
+        == 0
+    )
+    assert "errors on 1 of the 6 labelled frames" in capsys.readouterr().out
+    assert retracker.read_detector(tmp_path / "a b.safetensors").names == NAMES
+
+
+def test_the_command_does_not_replace_weights(project, tmp_path, capsys):
+    weights = tmp_path / "mine.safetensors"
+    weights.write_bytes(resolve("tiny").read_bytes())
+    assert main(["learn", str(project), "--out", str(weights)]) == 2
+    assert "is no detector" in capsys.readouterr().err
+
+
+def test_the_experiment_writes_a_detector(tmp_path):
+    project = write_project(tmp_path / "project", walk(4))
+    words = ["train", "+experiment=detector", f"labels={project}", f"paths.output_dir={tmp_path}/run", *QUICK]
+    assert main([*words, "total_steps=3"]) == 0
+    assert retracker.read_detector(tmp_path / "run" / "detector.safetensors").parts == PARTS
+    assert main([*words, "total_steps=4"]) == 2  # the folder is that of another run
