@@ -139,7 +139,7 @@ def arguments_for(
     """The overrides of a run that is kept below ``folder``."""
 
     def text(path: str | PathLike | None) -> str:
-        return quoted(path and Path(path).absolute())
+        return quoted(None if path is None else Path(path).absolute())
 
     sources = [labels] if isinstance(labels, str | PathLike) else labels
     given = f"labels=[{','.join(map(text, sources))}]", f"video={text(video)}", f"ckpt={text(earlier)}"

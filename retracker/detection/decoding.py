@@ -11,13 +11,13 @@ from jaxtyping import Complex, Float
 from retracker.detection.skeleton import Skeleton
 
 ROUNDS = 3
-SOFTENING = 0.7  # exponent of the net's probabilities, which are too sure in a new video
+SOFTENING = 0.5  # exponent of the net's probabilities, which are too sure in a new video
 # What a pair of states is worth, where a perfect fit has 1: at least, and if one of them is "none".
 LINK_FLOOR, LINK_NONE = 0.01, 0.2
 STEP_FLOOR, STEP_NONE = 0.02, 0.3
 TIME_WEIGHT = 0.5  # exponent: the net errs alike in neighbouring frames, so they are no independent evidence
 FLOW_WEIGHT = 2.0  # of a step that the optical flow confirms
-EXCLUSION = 0.8  # the share of its probability that a candidate loses if another part is there
+EXCLUSION = 0.95  # the share of its probability that a candidate loses if another part is there
 # In body lengths.
 SAME_PLACE = 0.02
 FLOW_ERROR = 0.025

@@ -34,7 +34,7 @@ from retracker.tracking.queries import parse_queries
 from retracker.tracking.video import Clip, Finder
 from retracker.types import Reason
 
-VISIBLE = 0.45  # confidence from which a point is called visible
+VISIBLE = 0.3  # confidence from which a point is called visible
 LEAST, MOST = 0.001, 0.999  # confidence; 0 means that a frame was not tracked, and 1 a keyframe
 JOURNAL_NAME = "detector"
 

@@ -116,23 +116,24 @@ def model_labelled(
 ) -> list[Example]:
     """Animals in the frames near labelled ones that have their video. ``budget`` frames are tracked."""
     by_video: dict[Path, dict[int, LabelledFrame]] = defaultdict(dict)
-    in_videos = [frame for frame in labels.frames if frame.video is not None and frame.frame is not None]
-    for frame in in_videos:
-        by_video[frame.video][frame.frame] = frame
-    reach = min(REACH, budget // max(1, 2 * len(in_videos)))
+    for frame in labels.frames:
+        if frame.video is not None and frame.frame is not None:
+            by_video[frame.video][frame.frame] = frame
+    num_labelled = sum(map(len, by_video.values()))
+    reach = min(REACH, budget // max(1, 2 * num_labelled))
 
     examples: list[Example] = []
     done = 0
     for video, frames in by_video.items() if reach else ():
         given = {t: as_complex(frame.points).ravel() for t, frame in frames.items()}
-        share = budget * len(frames) // len(in_videos)
+        share = budget * len(frames) // num_labelled
         for stretch in stretches(list(frames), max(frames) + reach + 1, reach, share):
             clip = open_frames(video, Window(start=stretch.start, end=stretch.stop))
             tracks = spread(model, clip, stretch, given)
             images = map(image_of, clip)
             examples += near_labels(tracks, images, frames, body, reach)
             done += sum(t in stretch for t in frames)
-            progress(done / len(in_videos))
+            progress(done / num_labelled)
     return examples
 
 

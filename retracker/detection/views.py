@@ -184,7 +184,7 @@ def with_cover(
     if rng.random() < 0.5:
         cover = np.full_like(image, np.clip(rng.integers(256) + rng.normal(0, 20, 3), 0, 255))
     else:
-        corner = np.rot90(image, rng.integers(4))[: height // 4, : width // 4]
+        corner = np.rot90(image, int(rng.integers(4)))[: height // 4, : width // 4]
         cover = cv2.resize(np.ascontiguousarray(corner), (width, height))
     column, row = np.clip(np.nan_to_num(as_xy(points)), 0, (width - 1, height - 1)).astype(int).T
     return np.where(mask[..., None] > 0, cover, image), mask[row, column] > 0
@@ -218,4 +218,4 @@ def normal(rng: np.random.Generator, deviation: float) -> complex:
 
 
 def one_of(items: Sequence | np.ndarray, rng: np.random.Generator) -> Any:
-    return items[rng.integers(len(items))]
+    return items[int(rng.integers(len(items)))]
