@@ -55,10 +55,14 @@ def run_notebook(path):
     return variables, values
 
 
-def test_the_example_goes_from_a_video_to_g(tmp_path, monkeypatch):
+def test_the_example_goes_from_a_video_to_a_detector_and_g(tmp_path, monkeypatch, from_hub):
+    from_hub("timm/resnet18.a1_in1k")
     monkeypatch.chdir(tmp_path)
     variables, values = run_notebook(ROOT / "examples/throw.ipynb")
     assert variables["fit"].rate.value == pytest.approx(-9.81, rel=0.01)
+    found, mirrored = variables["found"], (variables["result"].tracks[:, 0] - torch.tensor([320, 0])).abs()
+    assert found.visible.all()
+    assert (found.tracks[:, 0] - mirrored).norm(dim=-1).max() < 6  # half the ball's radius
     assert all(values[cell]._repr_png_() for cell in ("fit", "trajectory", "matches"))
     assert probe(played(values["draw"], tmp_path / "drawn.mp4")).num_frames == 24
 
