@@ -47,6 +47,7 @@ from retracker.media.files import write_text
 from retracker.media.image import write_image
 from retracker.media.sources import open_frames
 from retracker.tracking.encoding import keep_freed_memory
+from retracker.tracking.snapshot import digest_of_tensors
 from retracker.training.callbacks import Checkpoints, Preempted
 from retracker.training.parts.trainer import fit_interruptibly
 from retracker.training.resume import checkpoint_to_resume
@@ -160,7 +161,7 @@ def learn_detector(arguments: Sequence[str], listener: Listener) -> tuple[Detect
     for remark in labels.remarks:
         listener.say(remark)
 
-    digest = digest_of(cfg, labels)
+    digest = digest_of(cfg, labels, earlier)
     cfg = compose_config("train", [*arguments, f"paths.date=labels-{digest}"])
     folder = claimed(Path(cfg.paths.output_dir), digest)
     if not (folder / DETECTOR).exists():
@@ -169,7 +170,7 @@ def learn_detector(arguments: Sequence[str], listener: Listener) -> tuple[Detect
         )
         OmegaConf.save(cfg, folder / "config.yaml")
         with torch.random.fork_rng(devices=[]), torch.enable_grad(), without_denormals():
-            torch.manual_seed(cfg.seed)
+            torch.default_generator.manual_seed(cfg.seed)
             Run(cfg, labels, body, earlier, listener).finish().save(folder / DETECTOR)
         for checkpoint in (folder / "checkpoints").glob("*.ckpt"):
             checkpoint.unlink()
@@ -323,13 +324,13 @@ def in_order_of(earlier: Detector, labels: LabelledFrames) -> LabelledFrames:
     )
 
 
-def digest_of(cfg: DictConfig, labels: LabelledFrames) -> str:
+def digest_of(cfg: DictConfig, labels: LabelledFrames, earlier: Detector | None) -> str:
     """What tells a run from others: its labels, its settings, and the detector that it starts from."""
     settings: dict[str, Any] = {
         key: x for key, x in dotted(to_dict(cfg)) if not isinstance(x, dict) and not is_incidental(key)
     }
     digest = hashlib.sha256(json.dumps([settings, labels.names], sort_keys=True).encode())
-    digest.update(b"" if cfg.ckpt is None else Path(cfg.ckpt).read_bytes())
+    digest.update(b"" if earlier is None else digest_of_tensors(earlier.net.state_dict()).encode())
     for frame in labels.frames:
         digest.update(frame.image.tobytes() + frame.points.tobytes() + bytes([frame.video is None]))
     return digest.hexdigest()[:8]

@@ -18,7 +18,7 @@ Size = tuple[int, int]  # height and width
 
 ALIGNMENTS = 4  # rounds of Procrustes analysis
 UPRIGHT = 0.9  # mean resultant length of the bodies' angles, above which they all face one way
-MAX_RESIZE = 1.5  # how much larger or smaller than in any labelled video a body may get
+MAX_RESIZE = 1.5  # how much larger or smaller than in most labels a body may get
 STIFFNESS = 0.02  # of the prior on a fit's turn, relative to a whole body's say in it
 ASYMMETRY = 0.1  # body lengths between the parts and their partners in a mirror, on average
 OTHER_SIDE = {"left": "right", "right": "left", "l": "r", "r": "l"}
@@ -40,7 +40,7 @@ class Pose(NamedTuple):
 
 @dataclass(frozen=True, kw_only=True)
 class CropLimits:
-    """How large a body is shown to the net; see ``configs/model/detector.yaml``."""
+    """How large a body is shown to the net; see ``configs/data/labelled_frames.yaml``."""
 
     max_pixels: int
     min_length: int
@@ -93,14 +93,15 @@ def learn_body(animals: Complex[np.ndarray, "K P"], frame_side: float, limits: C
         rotation = heading / abs(heading)
     else:
         rotation = np.exp(-0.5j * np.angle(np.sum((shape - shape.mean()) ** 2)))
-    low, high = np.quantile(abs(turns), [0.25, 0.75])
+    least, low, usual, high, most = np.quantile(abs(turns), [0, 0.25, 0.5, 0.75, 1])
+    scales = np.clip([min(low / MAX_RESIZE, least), max(high * MAX_RESIZE, most)], usual / 4, usual * 4)
     body = Body(
         shape=shape * rotation,
         rigidity=rigidity,
         size=(0, 0),
         length=length,
-        turn=complex(np.median(abs(turns)) * np.exp(1j * np.angle(heading / rotation))),
-        scales=(float(low / MAX_RESIZE), float(high * MAX_RESIZE)),
+        turn=complex(usual * np.exp(1j * np.angle(heading / rotation))),
+        scales=(float(scales[0]), float(scales[1])),
     )
     return with_crop(body, animals, limits)
 

@@ -104,9 +104,13 @@ class Detector(Finder):
         visible_threshold: float | None = None,
         journal: Journal | None = None,
     ) -> TrackResult:
-        self.given(source)  # a mistake in them is named before the video is read
+        given = self.given(source)  # a mistake in them is named before the video is read
+        if (declared := source.declared()) is not None and max(given, default=0) >= declared:
+            check_end(given, source.declared(exact=True) or declared)
         clip = Clip(source, stop, check_tracker(model).tracking.cuts, journal)
         candidates = self.candidates(clip, net_device(model), progress, journal)
+        if not clip.stopped:
+            check_end(given, clip.num_frames)
         return replace(self.tracks_of(candidates, model, source, visible_threshold), **clip.description())
 
     def candidates(
@@ -170,14 +174,8 @@ class Detector(Finder):
         )
 
     def given(self, source: FrameSource) -> Given:
-        """The keyframes by frame. Raises ValueError for one that is not in the video."""
+        """The keyframes by frame. Raises ValueError for one outside the frame."""
         queries = parse_queries(self.keyframes[:, 1:], source.size())
-        if (count := source.declared()) is not None and (queries.frame >= count).any():
-            count = source.declared(exact=True) or count
-            if (last := int(queries.frame.max())) >= count:
-                raise ValueError(
-                    f"a keyframe is in frame {last}, after the end: the video has {count} frames"
-                )
         given: dict[int, np.ndarray] = {}
         for point, t, z in zip(
             self.keyframes[:, 0].long().tolist(),
@@ -198,6 +196,11 @@ def read_detector(path: str | PathLike) -> Detector:
         ValueError: If the file is damaged, holds no detector, or is of a later version.
     """
     return Detector(**read_fields(Path(path)))
+
+
+def check_end(given: Given, num_frames: int) -> None:
+    if (last := max(given, default=-1)) >= num_frames:
+        raise ValueError(f"a keyframe is in frame {last}, after the end: the video has {num_frames} frames")
 
 
 class Growing:

@@ -9,6 +9,7 @@ from pathlib import Path
 
 import numpy as np
 from jaxtyping import Bool, Complex
+from scipy.sparse.csgraph import connected_components
 from torch import nn
 
 from retracker.detection.body import Body, as_complex, fit_shape, known_mean
@@ -35,21 +36,30 @@ def example_of(frame: LabelledFrame) -> Example:
 
 def usable_labels(labels: LabelledFrames) -> LabelledFrames:
     """The labels without the parts that have none, with remarks. Raises ValueError if they are too few."""
-    is_known = np.array([np.isfinite(frame.points[..., 0]) for frame in labels.frames])  # F A P
+    has_label = np.array([np.isfinite(frame.points[..., 0]) for frame in labels.frames])  # F A P
+    needed = min(2, has_label.any((0, 1)).sum())  # for a pose
+    is_known = has_label & (has_label.sum(-1, keepdims=True) >= needed)
+    if (with_pose := is_known.any((1, 2)).sum()) < MIN_FRAMES:
+        kind = "labelled frames" if needed < 2 else "frames with two or more labels on an animal"
+        raise ValueError(f"too few labels: expected {MIN_FRAMES} {kind}, better 10; got {with_pose}")
     counts = is_known.sum((0, 1))
     is_used = counts > 0
-    remarks = list(labels.remarks)
     parts = np.array(labels.parts)
+    check_connected(is_known[..., is_used].reshape(-1, is_used.sum()), parts[is_used])
+
+    remarks = list(labels.remarks)
+    if alone := (has_label & ~is_known).sum():
+        remarks.append(
+            f"{alone} labels are the only one of their animal in their frame; they guide only the tracker."
+        )
     if not is_used.all():
-        remarks.append(f"Left out, since they have no label: {listed(parts[~is_used].tolist())}.")
+        remarks.append(
+            f"Left out, since they have no label beside another: {listed(parts[~is_used].tolist())}."
+        )
     if (is_rare := is_used & (counts < FEW)).any():
         remarks.append(f"Fewer than {FEW} labels are seldom enough: {listed(parts[is_rare].tolist())}.")
 
     frames = tuple(replace(frame, points=frame.points[:, is_used]) for frame in labels.frames)
-    with_pose = sum(len(animals_of(example_of(frame))) > 0 for frame in frames)
-    if with_pose < MIN_FRAMES:
-        kind = "labelled frames" if is_used.sum() == 1 else "frames with two or more labels on an animal"
-        raise ValueError(f"too few labels: expected {MIN_FRAMES} {kind}, better 10; got {with_pose}")
     names = np.reshape(labels.names, (-1, len(parts)))[:, is_used]
     return LabelledFrames(
         parts=tuple(parts[is_used].tolist()),
@@ -57,6 +67,16 @@ def usable_labels(labels: LabelledFrames) -> LabelledFrames:
         frames=frames,
         remarks=tuple(remarks),
     )
+
+
+def check_connected(is_known: Bool[np.ndarray, "K P"], parts: np.ndarray) -> None:
+    """Raise ValueError if the labels do not tell how some parts lie to the others."""
+    count, groups = connected_components(is_known.T @ is_known, directed=False)
+    if count > 1:
+        some, others = (listed(parts[chosen].tolist()) for chosen in (groups == 0, groups != 0))
+        raise ValueError(
+            f"no frame has labels of {some} together with {others}: label all points in some frames"
+        )
 
 
 def without_contradictions(labels: LabelledFrames, body: Body) -> LabelledFrames:

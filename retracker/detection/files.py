@@ -7,6 +7,7 @@ from pathlib import Path
 from typing import Any
 
 import numpy as np
+import torch
 from safetensors import SafetensorError, safe_open
 from safetensors.torch import save as serialise
 
@@ -80,7 +81,8 @@ def _fields(about: dict[str, Any]) -> Fields:
         offsets=_numbers(stored["offsets"], count - 1, 2),
         precisions=_numbers(stored["precisions"], count - 1, 2, 2),
     )
-    net = build_net(about["net_config"])
+    with torch.random.fork_rng(devices=[]):
+        net = build_net(about["net_config"])
     is_sound = (
         isinstance(net, DetectorNet)
         and net.head.out_channels == count + 1

@@ -1,5 +1,6 @@
 """Follow animals from frame to frame: keep a crop on each, and search for those that are lost."""
 
+import sys
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import Any, NamedTuple
 
@@ -10,7 +11,7 @@ from jaxtyping import Complex, UInt8
 from scipy.optimize import linear_sum_assignment
 
 from retracker.detection.body import Pose, as_complex, as_xy
-from retracker.detection.crops import Image
+from retracker.detection.crops import Image, wide_views
 from retracker.detection.decoding import Candidates
 from retracker.detection.looking import NUM_CANDIDATES, Observer, Sighting
 
@@ -23,7 +24,9 @@ ALIGNED = 0.15  # a crop that is less off is not cut again
 SAME_ANIMAL = 0.15  # median distance of two sightings' parts
 SAME_PLACE = 0.3
 MAX_LOOKS = 3  # at one animal in one frame
-NUM_ANGLES = 6  # in which a centre is tried
+NUM_ANGLES = 6  # in which a centre is tried,
+SIZES = 2.0 ** np.arange(-2, 3)  # and relative sizes, as far as the labels have such
+VIEWS_PER_FRAME = 6  # of a search, on average: a small animal in a large frame has hundreds
 PATIENCE = 15  # frames for which a place without an animal is not tried again
 UNSEEN_PX = 1e6  # animals that were never seen wait so far apart on the right, and are numbered from the left
 WORTH_CARRYING = 0.03  # probability of a candidate; it is below SEEN, so a sighting has some
@@ -50,6 +53,7 @@ class Follower:
         self.earlier_poses = list(self.poses)  # a frame before that
         self.glimpses: list[Glimpse | None] = [None] * num_animals  # of the frame before
         self.tried: list[tuple[complex, int]] = []  # places without an animal, and for how many more frames
+        self.credit, self.next_view = sys.maxsize, 0  # wide views that may be searched, and the first of them
 
     def follow(self, images: Iterable[Image]) -> Iterator[Candidates]:
         """The candidates of each frame, as a clip of one.
@@ -77,6 +81,7 @@ class Follower:
         sightings = self.without_doubles(sightings)
 
         self.tried = [(place, frames - 1) for place, frames in self.tried if frames > 1]
+        self.credit += VIEWS_PER_FRAME
         if any(score(each) < SURE for each in sightings):
             sightings = self.with_found(sightings, self.search(image, sightings))
         return self.noted([each if score(each) >= SEEN else None for each in sightings])
@@ -127,10 +132,14 @@ class Follower:
         wanted = len(sightings) - len(sure)
         taken = [self.pose_of(each).centre for each in sure] + [place for place, _ in self.tried]
         radius = SAME_PLACE * self.body.length * abs(self.body.turn)
-        turns = self.body.turn * np.exp(2j * np.pi * np.arange(NUM_ANGLES) / NUM_ANGLES)
+        low, high = np.array(self.body.scales) / abs(self.body.turn)
+        sizes = SIZES[(low <= SIZES) & (high >= SIZES)]
+        turns = (
+            self.body.turn * np.outer(sizes, np.exp(2j * np.pi * np.arange(NUM_ANGLES) / NUM_ANGLES)).ravel()
+        )
         found: list[Sighting] = []
         attempts = wanted + 1
-        for centre in self.observer.centres(image, len(sightings) + 2).tolist():
+        for centre in self.observer.centres(image, self.views_to_search(image), len(sightings) + 2).tolist():
             if any(abs(centre - place) < radius for place in taken):
                 continue
             taken.append(centre)
@@ -145,14 +154,26 @@ class Follower:
                 break
         return found
 
+    def views_to_search(self, image: Image) -> list[Pose]:
+        """All wide views after a long time without a search, else the next few in turn."""
+        views = wide_views(self.body, image.shape[:2])
+        count = min(len(views), self.credit)
+        first, self.next_view, self.credit = self.next_view, (self.next_view + count) % len(views), 0
+        return [views[(first + n) % len(views)] for n in range(count)]
+
     def with_found(self, sightings: Sightings, found: list[Sighting]) -> Sightings:
         """Give what was found to the nearest unsure animals, where it is better than what they have."""
         sightings = list(sightings)
         unsure = [n for n, each in enumerate(sightings) if score(each) < SURE]
         found = sorted(found, key=score, reverse=True)[: len(unsure)]
         places = [pose.centre if (pose := self.poses[n]) else UNSEEN_PX * (n + 1) for n in unsure]
-        distances = abs(np.subtract.outer(places, [each.pose.centre for each in found])) ** 2
-        for row, column in zip(*linear_sum_assignment(distances), strict=True):
+        distances = abs(np.subtract.outer(places, [each.pose.centre for each in found]))
+        # An animal that is still seen leaves its place only if no other is missing.
+        is_seen = np.array([score(sightings[n]) >= SEEN for n in unsure])[:, None]
+        distances[is_seen & (distances > self.body.length * abs(self.body.turn))] += UNSEEN_PX * (
+            len(sightings) + 1
+        )
+        for row, column in zip(*linear_sum_assignment(distances**2), strict=True):
             n, better = unsure[row], found[column]
             others = sightings[:n] + sightings[n + 1 :]
             if better.score > score(sightings[n]) + BETTER and not self.is_among(better, others):
@@ -184,14 +205,14 @@ class Follower:
         def tensors(values: Sequence | None) -> list[torch.Tensor] | None:
             return None if values is None else [torch.from_numpy(np.array(value)) for value in values]
 
-        return {
-            name: [tensors(each) for each in getattr(self, name)]
-            for name in ("poses", "earlier_poses", "glimpses", "tried")
-        }
+        names = "poses", "earlier_poses", "glimpses", "tried"
+        lists = {name: [tensors(each) for each in getattr(self, name)] for name in names}
+        return lists | {"search": [self.credit, self.next_view]}
 
     def load_state_dict(self, state: Mapping[str, Any]) -> None:
         for name in ("poses", "earlier_poses"):
             setattr(self, name, [each and Pose(*map(complex, each)) for each in state[name]])
+        self.credit, self.next_view = state["search"]
         self.tried = [(complex(place), int(frames)) for place, frames in state["tried"]]
         self.glimpses = [
             each and Glimpse(Pose(*each[0].tolist()), each[1].numpy(), each[2].numpy())

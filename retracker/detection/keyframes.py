@@ -12,7 +12,8 @@ from scipy.optimize import linear_sum_assignment
 from retracker.detection.decoding import Candidates
 from retracker.detection.spreading import REACH, Given, Spread
 
-STAYS = 1e-3  # px; of two equal assignments, that which renames no animal wins
+FAR = 0.5  # body lengths from a keyframe; an animal that is farther, or not seen, is not told from others
+STAYS = 1e-3  # of two equal assignments, that which renames no animal wins
 
 
 class Offers(NamedTuple):
@@ -51,7 +52,9 @@ def order_at(
     """For each named animal, the followed one that is nearest to its keyframes in a frame."""
     found = candidates.points[t, ..., 0]
     labels = given[t].reshape(found.shape)
-    distances = np.nansum(abs(labels[:, None] - found), axis=-1)
+    is_seen = candidates.probability[t].any((1, 2))[:, None]
+    lengths = abs(labels[:, None] - found) / abs(candidates.axis[t])[:, None]
+    distances = np.nansum(np.maximum(lengths.clip(max=FAR), FAR * ~is_seen), axis=-1)
     distances[np.arange(len(before)), before] -= STAYS
     return linear_sum_assignment(distances)[1]
 

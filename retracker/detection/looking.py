@@ -14,7 +14,7 @@ from torch import Tensor, nn
 from retracker.cpu.accelerate import MOST_WORKERS, with_layer_kernels
 from retracker.cpu.threads import divided_threads, spare_threads
 from retracker.detection.body import Body, Pose, as_complex
-from retracker.detection.crops import Image, cut, wide_views
+from retracker.detection.crops import Image, cut
 from retracker.devices import net_device
 from retracker.models.detector import Heatmaps, with_fused_norms
 
@@ -73,9 +73,8 @@ class Observer:
             for n, pose in enumerate(poses)
         ]
 
-    def centres(self, image: Image, count: int) -> Complex[np.ndarray, " K"]:
-        """Where animals may be in a whole frame, the likeliest first: up to ``count`` of each wide view."""
-        views = wide_views(self.body, image.shape[:2])
+    def centres(self, image: Image, views: Sequence[Pose], count: int) -> Complex[np.ndarray, " K"]:
+        """Where animals may be in wide views, the likeliest first: up to ``count`` of each."""
         maps = self._heatmaps([cut(image, pose, self.body.size) for pose in views])
         probability = maps.centres[:, None].sigmoid()
         cells, mass = peaks(probability, count)

@@ -10,6 +10,7 @@ from retracker.media.track_files import frame_numbers
 from retracker.types import VideoTracks
 
 MAX_CONSIDERED = 2000  # frames, at even distances
+MOMENT = 0.3  # of an even distance between the proposals: frames that are nearer teach much the same
 ABSENT = 0.01  # confidence below which no point is even guessed
 
 
@@ -37,13 +38,16 @@ def propose_among(results: Sequence[VideoTracks], count: int) -> list[list[int]]
         return chosen
     points = np.array([as_complex(results[video].tracks[row].numpy()) for video, row in places])
     doubt = np.array([1 - results[video].confidence[row].numpy() for video, row in places])
-    videos = np.array([video for video, _ in places])
-    likeness = posture_likeness(points) * np.where(videos[:, None] == videos, 1, 0.5)
+    videos, rows = np.array(places).T
+    is_same_video = videos[:, None] == videos
+    moment = MOMENT * sum(len(result.tracks) for result in results) / count
+    is_near = is_same_video * np.exp(-(((rows[:, None] - rows) / moment) ** 2))
+    likeness = np.maximum(posture_likeness(points) * np.where(is_same_video, 1, 0.5), is_near)
 
     left = (doubt**2).mean(1)
     is_free = np.ones(len(places), bool)
     for _ in range(min(count, len(places))):
-        best = int(np.where(is_free, (doubt**2).mean(1) * (likeness @ left), -1).argmax())
+        best = int(np.where(is_free, left * (likeness @ left), -1).argmax())
         left *= 1 - likeness[best]
         is_free[best] = False
         video, row = places[best]
@@ -53,6 +57,8 @@ def propose_among(results: Sequence[VideoTracks], count: int) -> list[list[int]]
 
 def posture_likeness(points: np.ndarray) -> Float[np.ndarray, "F F"]:
     """From 0 to 1, by the Procrustes distance of two frames' points; a tenth of all pairs is above 0.37."""
+    if points.shape[1] < 3:  # they have one shape
+        return np.eye(len(points))
     centred = points - points.mean(1, keepdims=True)
     unit = centred / (np.linalg.norm(centred, axis=1, keepdims=True) + 1e-9)
     squared = (1 - abs(unit @ unit.conj().T) ** 2).clip(0)

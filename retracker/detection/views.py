@@ -118,15 +118,15 @@ class Views(Source):
         height, width = example.image.shape[:2]
         centre = complex(rng.uniform(0, width), rng.uniform(0, height))
         pose = Pose(centre, body.turn * np.exp(1j * rng.uniform(-np.pi, np.pi) * (rng.random() < 0.5)))
-        is_near = any(abs(each.to_crop(centre)) < 0.6 * body.length for each in poses)
+        is_near = any(abs(each.to_crop(centre)) < 0.75 * body.length for each in poses)
         if is_near or rng.random() < 0.5:
+            if len(body.shape) == 1:  # a single point has no wrong way
+                return self.crop(example, rng)
             own = one_of(poses, rng)
             turn = own.turn * np.exp(1j * np.pi * rng.uniform(0.55, 1.45))
             pose = Pose(own.to_frame(normal(rng, self.settings.shift * body.length)), turn)
         nowhere = np.full(len(body.shape), np.nan + 0j)
         image = cut(example.image, pose, body.size)
-        if len(body.shape) == 1 and is_near:  # a single point has no wrong way
-            return self.crop(example, rng)
         return self.sample(example, image, nowhere, np.isfinite(nowhere), np.isnan(nowhere))
 
     def wide_view(self, example: Example, rng: np.random.Generator) -> VideoSample:

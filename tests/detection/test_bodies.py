@@ -160,3 +160,29 @@ def test_frames_that_an_earlier_detector_has_seen_are_not_held_out():
 )
 def test_the_shortest_gaps_between_labels_are_tracked_within_the_budget(budget, expected):
     assert [(x.start, x.stop) for x in stretches([10, 0, 3, 100], 101, 2, budget)] == expected
+
+
+def test_parts_that_are_never_labelled_together_are_refused():
+    points = walk(6)
+    points[:3, :, :2] = points[3:, :, 2:] = np.nan
+    with pytest.raises(
+        ValueError, match="no frame has labels of head, tail together with left_foot, right_foot"
+    ):
+        usable_labels(labels_of(points))
+
+
+def test_a_few_frames_of_another_size_are_scaled_like_the_others():
+    animals = np.concatenate([ANIMALS, 3 * ANIMALS[:2]])
+    body = learn_body(animals, 128, LIMITS)
+    assert abs(body.pose_of(animals[-1]).turn / body.turn) == pytest.approx(
+        3, rel=0.05
+    )  # the prior pulls a little
+
+
+def test_a_single_point_is_not_taught_as_absent_where_it_is():
+    animal = parts_at([80 + 60j], [1.0])
+    example = Example(image=render(animal), points=animal[:, :1], name="")
+    views = Views([example], learn_body(ANIMALS[:, :1], 128, LIMITS), SETTINGS, [])
+    for view in (views.empty_view(example, np.random.default_rng(seed)) for seed in range(20)):
+        red, green, _ = view.video[0].int()
+        assert view.visible[0, 0] or (red - green).max() < 100

@@ -99,3 +99,16 @@ def test_proposals_are_doubtful_and_differ_in_posture():
     )
     assert [t // 10 for t in propose(result, 2)] == [1, 2]
     assert max(propose(result, 100)) == 29  # not where the animal is absent
+
+
+def test_proposals_for_a_single_point_are_spread_over_its_doubtful_stretches():
+    confidence = torch.where(torch.arange(1000) % 200 < 20, 0.4, 0.98)[:, None]
+    result = TrackResult(tracks=torch.zeros(1000, 1, 2), visible=confidence > 0.5, confidence=confidence)
+    assert [t // 200 for t in propose(result, 5)] == [0, 1, 2, 3, 4]
+
+
+def test_a_keyframe_on_a_lost_animal_renames_no_other():
+    found = candidates(3, [0, 2000])
+    found.probability[:, 1] = 0
+    named = identified(found, {1: np.array([*[np.nan] * 3, 400, np.nan, np.nan]) + 0j})
+    assert named.centre[0].tolist() == [0, 2000]

@@ -17,7 +17,9 @@ from retracker.__main__ import main
 from retracker.checkpoint import resolve
 from retracker.detection.body import as_complex, as_xy
 from retracker.detection.examples import model_labelled
+from retracker.detection.following import VIEWS_PER_FRAME, Follower
 from retracker.detection.labels import LabelledFrame, LabelledFrames, read_labelled_frames
+from retracker.detection.looking import Observer
 from retracker.media.sources import open_frames
 from retracker.tracking.journal import Journal
 
@@ -117,6 +119,33 @@ def test_a_keyframe_that_cannot_be_is_refused(model, detector, frames, row, name
         retracker.track(model, frames, detector.with_keyframes([row], [name]))
 
 
+def test_a_keyframe_after_the_end_of_an_iterator_is_refused(model, detector, frames):
+    with pytest.raises(ValueError, match="after the end"):
+        retracker.track(model, iter(frames[:2]), detector.with_keyframes([[2, 5, 5]], ["ann_head"]))
+
+
+def test_a_newcomer_does_not_get_the_name_of_an_unsure_animal(detector):
+    follower = Follower(Observer(detector.net, detector.body, torch.device("cpu")), 2)
+    animals = parts_at([30 + 30j, 120 + 90j], [0, 0])
+    poses = [detector.body.pose_of(points) for points in animals]
+    first, newcomer = follower.observer.look(render(animals), poses)
+    follower.poses[0] = poses[0]
+    unsure = replace(first, probability=np.full_like(first.probability, 0.4))
+    assert [each.pose for each in follower.with_found([unsure, None], [newcomer])] == poses
+
+
+def test_a_long_search_takes_a_few_views_of_each_frame_and_comes_round(detector):
+    follower = Follower(Observer(detector.net, detector.body, torch.device("cpu")), 1)
+    empty = np.full((300, 400, 3), 200, np.uint8)
+    views = follower.views_to_search(empty)
+    later = []
+    for _ in views:
+        follower.credit += VIEWS_PER_FRAME
+        later.append(follower.views_to_search(empty))
+    assert len(views) > VIEWS_PER_FRAME == max(map(len, later))
+    assert {view for some in later for view in some} == set(views)
+
+
 def test_an_iterator_gives_the_same_tracks(model, detector, frames, result):
     assert torch.equal(retracker.track(model, iter(frames), detector).tracks, result.tracks)
 
@@ -195,6 +224,14 @@ def test_learning_goes_on_from_an_earlier_detector(model, project, detector, fra
     assert is_right(retracker.track(model, frames[:3], further), WALK[:3]).mean() > 0.8
 
 
+def test_the_same_call_finds_its_run_and_leaves_the_random_state(project, detector, tmp_path):
+    before = torch.get_rng_state()
+    for _ in range(3):
+        retracker.learn(project, earlier=detector, folder=tmp_path, overrides=[*QUICK, "total_steps=2"])
+    assert len(list(tmp_path.iterdir())) == 1
+    assert torch.equal(torch.get_rng_state(), before)
+
+
 def test_an_earlier_detector_of_other_parts_is_refused(project, detector):
     with pytest.raises(ValueError, match="differ in the parts nose, right_foot"):
         retracker.learn(project, earlier=replace(detector, parts=(*PARTS[:3], "nose")), overrides=QUICK)
@@ -225,7 +262,7 @@ def test_the_command_tracks_without_a_click(file, frames, tmp_path, capsys):
         "--stride",
         "2",
     ]
-    words += ["--keyframes", str(tmp_path / "keys.csv"), "--save", "npz,csv,deeplabcut,mp4"]
+    words += ["--keyframes", str(tmp_path / "keys.csv"), "--save", "npz,csv,deeplabcut,mp4,review"]
     assert main(words) == 0
     saved = retracker.read_tracks(tmp_path / "out" / "walk_tracks.npz")
     assert (saved.names, saved.frames.tolist()) == (NAMES, list(range(4, 30, 2)))
