@@ -71,6 +71,8 @@ TABLE = {
         TENSORS | {"numpy", "cv2", "rich", "yaml"},
         {"pickle"},
     ),
+    # results: it follows their list of doubtful stretches.
+    "benchmarks/reviewer.py": Rule({"types", "metrics", "results"}, TENSORS),
     "benchmarks/report.py": Rule({"media", "metrics", "stages", "visualize"}, {"rich", "yaml", "numpy"}),
     # It builds the methods that benchmarks are given, from their configurations.
     "benchmarks/methods.py": Rule(

@@ -44,6 +44,7 @@ TRACK_FORMATS = MappingProxyType(
         "blender": TrackFormat("_blender.py", "Blender", compositing.blender),
         "mp4": TrackFormat(".mp4", "film with the tracks (MP4)"),
         "rrd": TrackFormat(".rrd", "rerun"),
+        "review": TrackFormat("_review.csv", "list of doubtful stretches"),
     }
 )
 WITH_VIDEO = ("mp4", "rrd")  # formats that also hold the frames

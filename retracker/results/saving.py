@@ -22,6 +22,7 @@ from retracker.media.track_formats import (
 from retracker.media.units import Motion
 from retracker.media.video import DRAWN, UNKNOWN_FPS, write_video
 from retracker.results.tracked_frames import Progress, as_played, silently, source_of, uneven_times
+from retracker.results.review import write_stretches
 from retracker.types import VideoTracks
 from retracker.visualize.angles import AnglePainter
 from retracker.visualize.drawing import rainbow
@@ -68,6 +69,8 @@ def save_tracks(  # noqa: PLR0913 -- what is written (5), and options that only 
         _save_with_frames(path, kind, result, source, max_size, motion, progress)
     elif kind == "csv" and motion is not None:
         write_tracks_csv(path, result, motion.columns)
+    elif kind == "review":
+        write_stretches(path, result)
     else:
         write_tracks(path, result, kind, video)
 

@@ -9,7 +9,9 @@ from retracker.commands.arguments.parser import OneLineParser, add_device, frame
 from retracker.media.labels import MIN_CONFIDENCE
 
 # Copies of constants whose modules import torch; tests/commands/test_arguments.py keeps them equal.
-TRACK_FORMATS = tuple("npz csv deeplabcut slp aftereffects jsx nuke 3dequalizer blender mp4 rrd".split())
+TRACK_FORMATS = tuple(
+    "npz csv deeplabcut slp aftereffects jsx nuke 3dequalizer blender mp4 rrd review".split()
+)
 MATCH_FORMATS = ("npz", "png")
 COLOURS = ("point", "time", "confidence", "motion", "travel")
 HIDDEN = ("ring", "dot", "skip")
@@ -217,7 +219,12 @@ def parse_demo(argv: Sequence[str] | None) -> argparse.Namespace:
     about = "Click points in a video and watch them tracked."
     parser = OneLineParser(prog="retracker demo", description=about)
     add = parser.add_argument
-    add("video", type=Path, nargs="?", help="the video to open (default: choose on the page)")
+    add(
+        "video",
+        type=Path,
+        nargs="?",
+        help="a video, its tracks (.npz) or a project (default: choose on the page)",
+    )
     _add_model(parser)
     add("--host", default="127.0.0.1", help="the address to listen on (default: 127.0.0.1)")
     add("--port", type=int, default=7860, help="0: any free port (default: 7860)")
