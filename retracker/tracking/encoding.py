@@ -42,20 +42,20 @@ def encode_frame(
     With the ``previous`` frame's ``flow_image``, the optical flow is computed, too.
     """
     device = next(net.parameters()).device
-    frame = frame.to(device)
     grey_sizes = pyramid_sizes(net_size, finest) if config.patches.enabled else []
     larger, fine_zoom = zoomed_size(net_size, finest if grey_sizes else net_size, net.backbone.fine_zoom)
     sizes = {net_size, larger, *grey_sizes}
     if is_accelerated(net):
-        images = resize_bytes(frame, sizes)
+        images = resize_bytes(frame.cpu(), sizes)
     else:
-        frame = frame.clone()  # the colours are kept for the next frame, for which the caller may reuse this
-        images = {size: resize(frame, size) for size in sizes}
+        # A copy: the colours are kept for the next frame, for which the caller may reuse this one.
+        on_device = frame.to(device, copy=True)
+        images = {size: resize(on_device, size) for size in sizes}
 
     def greys_and_flow() -> tuple[list[Tensor], Tensor | None, GridFlow | None]:
         with torch.inference_mode(), tracking_kernels():
             greys = [grey(images[size]) for size in grey_sizes]
-            flow_image = as_bytes(greys[0]) if config.needs_flow else None
+            flow_image = flow_image_of(frame, greys[0]) if config.needs_flow else None
             return greys, flow_image, flow_between(previous, flow_image, config.flow)
 
     for_finest_level = () if larger == net_size else (images[larger][None], fine_zoom)
@@ -94,10 +94,15 @@ def flow_between(
         return grid_flow(previous, current, config)
 
 
-def as_bytes(values: Float[Tensor, "h w"]) -> UInt8[Tensor, "h w"]:
-    """On a CPU NumPy rounds: torch would start threads of its own in the thread that computes the flow."""
+def flow_image_of(frame: Frame, values: Float[Tensor, "h w"]) -> UInt8[Tensor, "h w"]:
+    """A frame's grey ``values`` as bytes on the host, which computes the flow for every device.
+
+    A GPU would need 5,000 operators for the flow. Its grey values are computed again, so that nothing waits.
+    """
     if not values.is_cpu:
-        return values.round().byte()
+        size = values.shape[0], values.shape[1]
+        values = grey(resize_bytes(frame.cpu(), {size})[size])
+    # NumPy rounds: torch would start threads of its own in the thread that computes the flow.
     return torch.from_numpy(np.rint(values.numpy()).astype(np.uint8))
 
 

@@ -1,6 +1,7 @@
 """Groups of points: which point has which slot of the pipeline's tensors."""
 
 from collections.abc import Sequence
+from dataclasses import replace
 from math import ceil
 
 import torch
@@ -11,6 +12,7 @@ from retracker.cpu.accelerate import MOST_WORKERS, rows_are_independent
 from retracker.cpu.threads import spare_threads
 from retracker.stages import pipeline
 from retracker.stages.frame import Births, EncodedFrame
+from retracker.stages.motion.flow import GridFlow
 from retracker.stages.state import GroupState
 from retracker.stages.tracker import ReTracker
 from retracker.tracking.memory import free_memory
@@ -81,7 +83,9 @@ class PointGroup:
         """Advance by one frame; returns the points of the slots that are taken, slot by slot, on the CPU."""
         taken = [slot for slot, key in enumerate(self.ids) if key is not None]
         num_slots = (taken[-1] // SLOT_STEP + 1) * SLOT_STEP if rows_are_independent(net) else len(self.ids)
-        births = self._births(num_slots, frame.features.levels[0].map.device)
+        queries, flow = to_device(self._queries, frame.flow, frame.features.levels[0].map.device)
+        births = births_of(queries, num_slots)
+        frame = replace(frame, flow=flow)
         tracks, self.state = pipeline.step(net, frame, self.state.resized(num_slots), births, net.tracking)
         self._queries = self._queries[:0]
 
@@ -89,13 +93,26 @@ class PointGroup:
         tracks = to_host(tracks).map(lambda x: x[slots])
         return FrameTracks(**vars(tracks), ids=torch.tensor([self.ids[slot] for slot in taken]))
 
-    def _births(self, num_slots: int, device: torch.device) -> Births:
-        """A GPU gets them in one copy, and in none if there are none."""
-        queries = self._queries.to(device) if len(self._queries) else torch.zeros(0, 3, device=device)
-        slots = queries[:, 0].long()
-        xy = queries.new_zeros(num_slots, 2).index_copy(0, slots, queries[:, 1:])
-        born = torch.zeros(num_slots, dtype=torch.bool, device=device).index_fill(0, slots, value=True)
-        return Births(xy=xy, born=born, slots=slots)
+
+def births_of(queries: Float[Tensor, "n 3"], num_slots: int) -> Births:
+    """Those of rows (slot, x, y)."""
+    slots = queries[:, 0].long()
+    xy = queries.new_zeros(num_slots, 2).index_copy(0, slots, queries[:, 1:])
+    born = queries.new_zeros(num_slots, dtype=torch.bool).index_fill(0, slots, value=True)
+    return Births(xy=xy, born=born, slots=slots)
+
+
+def to_device(
+    queries: Float[Tensor, "n 3"], flow: GridFlow | None, device: torch.device
+) -> tuple[Float[Tensor, "n 3"], GridFlow | None]:
+    """New queries and the flow on the device; a GPU gets them in one copy."""
+    if device.type == "cpu":
+        return queries, flow
+    parts = [queries] if flow is None else [queries, *flow.tensors()]
+    numbers = torch.cat([x.flatten() for x in parts]).to(device)
+    copies = iter(numbers.split([x.numel() for x in parts]))
+    queries = next(copies).view(queries.shape)
+    return queries, None if flow is None else flow.map(lambda x: next(copies).view(x.shape))
 
 
 def to_host(tracks: Tracks) -> Tracks:

@@ -255,11 +255,9 @@ class OnlineTracker:
         self._config = config
         self._size = kept["size"] and tuple(kept["size"])
         self._working_size = kept.get("small") and tuple(kept["small"])  # some of version 3 lack it
-        device = next(self.model.parameters()).device
-        self._previous, self._previous_colours = (
-            None if image is None else plain(image).to(device)
-            for image in (kept.get("previous"), kept.get("previous_colours"))
-        )
+        self._previous = plain(kept.get("previous"))  # on the host, which computes the flow
+        colours = plain(kept.get("previous_colours"))
+        self._previous_colours = None if colours is None else colours.to(next(self.model.parameters()).device)
         self._next_id = kept["next_id"]
         self._born = plain(dict(kept["born"]))
         self._groups = groups

@@ -15,11 +15,12 @@ from retracker.tracking import groups
 from retracker.tracking.queries import grid_points
 
 MOST_STALLS = 5  # copies and waits in a frame
+MOST_OPERATORS = 3200  # in a frame: the host starts each, so they limit the frame rate
 SIZE = 128
 THROW = np.array([[20.5 + 17 * t, 100.5 - 22 * t + 2 * t**2] for t in range(6)])
 POINTS = torch.cat([torch.tensor(THROW[:1]).float(), 16 + grid_points(96, 96, 4)])
 QUERIES = torch.column_stack([torch.arange(len(POINTS)) % 2, POINTS])
-TOLERANCE = 0.02  # pixels: a colour that is rounded to another byte moves the spotter's answer
+TOLERANCE = 0.05  # pixels: the spotter's colours and the flow's image may be rounded to other bytes
 
 
 def frame(t):
@@ -63,6 +64,23 @@ def test_the_host_copies_or_waits_at_most_five_times_in_a_frame(on_gpu, num_copi
             tracker.add_queries(POINTS.repeat(num_copies, 1))
             tracker.step(image)
     assert len(gpu.stalls) <= MOST_STALLS, gpu.stalls
+
+
+def test_a_frame_starts_about_three_thousand_operators(on_gpu):
+    tracker = OnlineTracker(on_gpu, group_size=8)
+    tracker.add_queries(POINTS[1:9])
+    with StandInGpu() as gpu:
+        for image in VIDEO[:3]:
+            gpu.num_operators = 0
+            tracker.step(image)
+    assert 0 < gpu.num_operators <= MOST_OPERATORS
+
+
+def test_frames_may_be_on_the_gpu_already(on_gpu):
+    with StandInGpu():
+        frames = [torch.from_numpy(image).to(GPU) for image in VIDEO[:2]]
+        actual, expected = (track(on_gpu, video, QUERIES[:2], group_size=8) for video in (frames, VIDEO[:2]))
+    assert torch.equal(actual.tracks, expected.tracks)
 
 
 @pytest.mark.parametrize(
