@@ -24,6 +24,7 @@ from torch import nn
 
 from retracker.checkpoint import load
 from retracker.configuration import RunFailed
+from retracker.cpu.accelerate import outruns_gpu
 from retracker.devices import best_device
 from retracker.host import FAILURE, MISTAKE, STOPPED, Outage, signals
 from retracker.media.resizing import SHORTEST_PX
@@ -162,6 +163,18 @@ def load_model(ckpt: str, device: str) -> nn.Module:
     """Load a tracker onto the device; raises ValueError if it is none or if there is no such device."""
     target = find_device(device)
     return check_tracker(load(ckpt), ckpt).to(target)
+
+
+def move_to_faster_device(model: nn.Module, args: Namespace, num_points: int) -> None:
+    """With ``--device auto``, leave a GPU unused for points that the CPU should track sooner."""
+    suits_gpu = args.compile or args.precision != "fp32" or args.image_size is not None
+    if args.device != "auto" or suits_gpu or (gpu := best_device()) == "cpu":
+        return
+    if outruns_gpu(check_tracker(model), num_points):
+        say(f"tracking on the CPU, which should be faster for so few points; --device {gpu} takes the GPU")
+        model.to("cpu")
+    else:
+        model.to(gpu)
 
 
 def find_device(device: str) -> torch.device:

@@ -1,5 +1,7 @@
 """``--device``: what "auto" finds, and that the commands work on a GPU, which a stand-in plays."""
 
+from argparse import Namespace
+
 import pytest
 import torch
 from skimage import data
@@ -8,7 +10,9 @@ from stand_in_gpu import GPU, StandInGpu
 
 from retracker import devices, load
 from retracker.__main__ import main
+from retracker.commands import shell
 from retracker.commands.arguments.parser import training_overrides
+from retracker.cpu import accelerate
 from retracker.data.sprites import Sprites
 from retracker.media.video import write_video
 from retracker.stages import pipeline
@@ -61,6 +65,27 @@ def test_apples_gpu_tracks_but_does_not_train_without_gradients(monkeypatch):
 )
 def test_a_training_is_told_its_device(device, expected):
     assert training_overrides(device) == expected
+
+
+@pytest.mark.parametrize(
+    ("num_points", "threads", "options", "expected"),
+    [
+        (100, 2, {}, "cpu"),
+        (400, 2, {}, GPU.type),
+        (100, 1, {}, GPU.type),
+        (100, 2, {"device": str(GPU)}, GPU.type),
+        (100, 2, {"precision": "bf16"}, GPU.type),
+    ],
+)
+def test_auto_leaves_few_points_to_the_cpu(num_points, threads, options, expected, net, monkeypatch):
+    monkeypatch.setattr(shell, "best_device", lambda: str(GPU))
+    monkeypatch.setattr(accelerate, "has_avx2", lambda: True)
+    torch.set_num_threads(threads)
+    net.fast_cpu = True
+    usual = {"device": "auto", "compile": False, "precision": "fp32", "image_size": None}
+    with StandInGpu():
+        shell.move_to_faster_device(net.to(GPU), Namespace(**usual | options), num_points)
+        assert devices.net_device(net).type == expected
 
 
 def test_track_runs_there_in_groups_of_the_given_size(video, monkeypatch):
