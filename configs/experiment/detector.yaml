@@ -19,7 +19,7 @@ total_steps: 360 # at most ten minutes of one core; more gain little on a dozen 
 first_round: 0.4 # share of the steps in which data.held_out is left out, for the report
 module:
   optimisation:
-    backbone_lr_scale: 0.15
+    backbone_lr_scale: 0.4
     optimizer: {lr: 3.5e-3, betas: [0.9, 0.99], inputs_only: true}
     schedule: {final: 0.02}
 trainer: {devices: 1, val_check_interval: 60}

@@ -21,8 +21,8 @@ from retracker.media.track_formats import (
 )
 from retracker.media.units import Motion
 from retracker.media.video import DRAWN, UNKNOWN_FPS, write_video
-from retracker.results.tracked_frames import Progress, as_played, silently, source_of, uneven_times
 from retracker.results.review import write_stretches
+from retracker.results.tracked_frames import Progress, as_played, silently, source_of, uneven_times
 from retracker.types import VideoTracks
 from retracker.visualize.angles import AnglePainter
 from retracker.visualize.drawing import rainbow
