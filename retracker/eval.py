@@ -36,6 +36,7 @@ from retracker.benchmarks.methods import choices, methods_of, versions
 from retracker.benchmarks.peer_nets import UNTRAINED
 from retracker.benchmarks.protocol import Benchmark, find_files
 from retracker.benchmarks.runner import Evaluation, slug
+from retracker.checkpoint.pretrained import caching_in
 from retracker.commands.shell import INTERRUPTED, progress_bar, say
 from retracker.configuration import EVERY, MISTAKES, compose_config, one_line, run_command, to_dict
 from retracker.data.storage import Storage
@@ -117,10 +118,11 @@ def command(overrides: Sequence[str]) -> None:
                 "(visible_threshold=P and match_threshold=P take the place of its thresholds; "
                 "tracking.STAGE.SETTING=VALUE overrides all others)"
             )
-    if EVERY in overrides:
-        evaluate_all(given, cfg)
-    else:
-        evaluate(cfg)
+    with caching_in(Path(cfg.paths.cache_dir)):
+        if EVERY in overrides:
+            evaluate_all(given, cfg)
+        else:
+            evaluate(cfg)
 
 
 def check_settings(cfg: DictConfig) -> None:

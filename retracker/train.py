@@ -39,8 +39,8 @@ from retracker.checkpoint import (
     read_weights,
 )
 from retracker.checkpoint.building import is_tracker
-from retracker.checkpoint.pretrained import external_parts
-from retracker.checkpoint.registers import as_trained, with_variant_of_pretrained
+from retracker.checkpoint.pretrained import caching_in, external_parts
+from retracker.checkpoint.registers import as_trained, with_digest, with_variant_of_pretrained
 from retracker.checkpoint.settings import config_to_train, with_preset
 from retracker.commands.learn import print_report
 from retracker.commands.shell import memory_advice, out_of_memory, say
@@ -167,7 +167,9 @@ def build_module(cfg: DictConfig, *, fresh: bool, resume: str | None = None) -> 
     """The net and how it is trained. ``fresh`` loads initial weights; Lightning loads those of ``resume``."""
     net_config = configure_net(cfg, fresh=fresh, resume=resume)
     net = build_net(net_config, cfg.pretrained, Path(cfg.paths.cache_dir))
-    if cfg.pretrained == "none" and external_parts(net):
+    if cfg.pretrained != "none":
+        net_config = with_digest(net_config, net)
+    elif external_parts(net):
         log.warning(
             "pretrained=none: DINOv2 is random, and this model's checkpoints do not hold it; they will be "
             "loaded with the released DINOv2, so use this run only as a trial"
@@ -316,7 +318,9 @@ def run(arguments: Sequence[str]) -> None:
         os.environ[DATE] = earlier.name
         cfg = compose_config("train", arguments)
     os.environ.setdefault(DATE, cfg.paths.date)  # for the processes that Lightning starts
-    if code := fit_parts_alone(cfg) if is_parts_alone else train_and_finish(cfg):
+    with caching_in(Path(cfg.paths.cache_dir)):
+        code = fit_parts_alone(cfg) if is_parts_alone else train_and_finish(cfg)
+    if code:
         sys.exit(code)
 
 

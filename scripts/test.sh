@@ -16,7 +16,7 @@ install_retracker
 check_annotations() {
     local system report
     "$PYTHON" -m mypy || return
-    for system in darwin; do
+    for system in darwin win32; do
         report=$("$PYTHON" -m mypy --platform "$system" --no-site-packages --cache-dir ".mypy_cache/$system") || (($? == 1)) || return
         if grep -E 'error: Module( "[^"]+")? has no attribute' <<<"$report"; then
             echo "$system lacks these names: guard them with sys.platform" >&2

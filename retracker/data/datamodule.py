@@ -2,6 +2,7 @@
 
 import multiprocessing
 import signal
+import sys
 import warnings
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import replace
@@ -246,7 +247,7 @@ def init_worker(_: int) -> None:
     """
     torch.set_num_threads(1)
     cv2.setNumThreads(0)  # 0: in the caller's own thread
-    if hasattr(signal, "alarm"):  # not on Windows
+    if sys.platform != "win32":
         signal.signal(signal.SIGUSR1, signal.SIG_IGN)
         signal.signal(signal.SIGTERM, lambda *_: signal.alarm(GRACE_S))
     die_with_parent()

@@ -12,6 +12,7 @@ import pickle
 import pickletools
 import re
 import struct
+import sys
 import tokenize
 import zipfile
 from collections.abc import Iterator, Sequence
@@ -98,7 +99,7 @@ def release_pages(array: np.ndarray) -> None:
     base: Any = array
     while base is not None and not isinstance(base, mmap.mmap):
         base = base.obj if isinstance(base, memoryview) else getattr(base, "base", None)
-    if base is not None and hasattr(base, "madvise"):  # Windows has none
+    if sys.platform != "win32" and base is not None:
         base.madvise(mmap.MADV_DONTNEED)
 
 

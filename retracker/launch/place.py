@@ -2,6 +2,7 @@
 
 import os
 import re
+import sys
 import time
 from collections.abc import Mapping
 from dataclasses import dataclass
@@ -120,7 +121,7 @@ def run_id(environ: Mapping[str, str]) -> str | None:
 def _agent_start() -> str:
     """When torchrun started: it is the parent of all processes of the run, restarted ones included."""
     ticks = start_ticks(os.getppid())
-    if ticks is None:
+    if ticks is None or sys.platform == "win32":
         raise ValueError(f"torchrun: the run needs a name: --rdzv-id=NAME, or {DATE}=NAME")
     lines = Path("/proc/stat").read_text().splitlines()
     boot = next(int(line.split()[1]) for line in lines if line.startswith("btime"))

@@ -4,11 +4,13 @@ import inspect
 import os
 
 import pytorch_lightning as pl
+import torch
 from hydra.utils import instantiate
 from omegaconf import DictConfig
 from pytorch_lightning.strategies import DDPStrategy
 from torch.nn.parallel import DistributedDataParallel
 
+from retracker.devices import best_device
 from retracker.launch.place import choose_precision, trainer_settings
 from retracker.training.callbacks import Checkpoints
 
@@ -18,6 +20,8 @@ def build_trainer(cfg: DictConfig, callbacks: list[pl.Callback], logger: object)
     precision = choose_precision(cfg.trainer.precision, cfg.trainer.accelerator)
     own: dict[str, object] = {"callbacks": callbacks, "logger": logger, "precision": precision}
     own |= reporting(cfg)
+    if cfg.trainer.accelerator == "auto" and torch.backends.mps.is_available():
+        own["accelerator"] = best_device(to_train=True)
     trainer = instantiate(cfg.trainer, _convert_="all", **own, **trainer_settings(os.environ))
     if isinstance(trainer.strategy, DDPStrategy):
         # Buffers never differ: batch statistics are frozen. Newer versions of torch rename the option.

@@ -188,6 +188,11 @@ def test_the_pipeline_is_validated_with_the_transformer_that_training_was_given(
     torch.testing.assert_close(dict(net.backbone.dino.body.vit.state_dict()), other)
 
 
+def test_training_records_the_transformer_that_it_was_given():
+    module = fine_tuning("auto")
+    assert module.net_config["backbone"]["dino"]["digest"] == digest_of(module.net.backbone.dino.body.vit)
+
+
 @pytest.mark.parametrize(("pretrained", "warns"), [("none", True), ("auto", False)])
 def test_training_warns_of_a_random_transformer(pretrained, warns, caplog):
     fine_tuning(pretrained)
