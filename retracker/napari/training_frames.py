@@ -15,12 +15,12 @@ from napari.utils.notifications import show_info
 from retracker.media.files import write_text
 from retracker.media.image import write_image
 from retracker.media.labels import MIN_CONFIDENCE
+from retracker.media.pandas_hdf import DEEPLABCUT_KEY
 from retracker.media.sources import FrameArray
 from retracker.napari.confidence import BOX_OPTIONS, THRESHOLD, is_tracked
 from retracker.napari.point_tables import POSITION, is_accepted, is_result, name_column, table_of_result
 from retracker.napari.tracking import LayerFrames
 
-KEY = "df_with_missing"  # under which DeepLabCut stores its tables
 TRACKED = "tracked_frames.json"  # the pictures whose labels nobody placed, each with a checksum of these
 SAME_SUM_PX = 1e-6
 NO_PROJECT = (
@@ -172,7 +172,7 @@ class Dataset:
             [written] = [Path(path) for path in write("", data, attributes) if path.endswith(".h5")]
             saved = pd.read_hdf(written)
             merged = pd.concat([saved, earlier[~earlier.index.isin(saved.index)]]).sort_index()
-            merged.to_hdf(written, key=KEY, mode="w")
+            merged.to_hdf(written, key=DEEPLABCUT_KEY, mode="w")
             merged.to_csv(written.with_suffix(".csv"))
             aside.unlink()
         finally:
