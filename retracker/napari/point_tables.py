@@ -5,6 +5,7 @@ A result keeps all that is known of it in its features, so that it can be saved,
 
 from collections.abc import Iterable, Sequence
 from itertools import count
+from math import inf
 from typing import Any, NamedTuple
 from unicodedata import normalize
 
@@ -26,6 +27,7 @@ KEY = ["track", "frame"]
 NAMES = ("label", "name")  # features that hold the names of points
 PLACE = ("scale", "translate", "rotate", "shear", "affine")  # how a layer lies in the world
 MOVED_PX = 1e-3
+PREDICTIONS = "machinelabels"  # how DeepLabCut's files of them, and so their layers, begin
 
 
 class Task(NamedTuple):
@@ -53,18 +55,10 @@ def table_of_labels(points: Points, film: Image, now: Sequence[float]) -> pd.Dat
 
     Points of the same name in other frames are their further keyframes.
     """
-    table = points.features.reset_index(drop=True)
-    table[POSITION] = _in_film(points, film, now)
-    table["frame"] = table["frame"].round().astype(int)
-    text = np.broadcast_to(np.asarray(points.text.values, dtype=str), len(table))
-    if name_column(table) is None and (text != "").any():
-        table["name"] = text
+    table = _table_of_points(points, film, now)
     column = name_column(table)
-    names = _texts(table[column]) if column else pd.Series("", table.index)
+    names = _names(table)
     animals = _animals(table)
-    likelihood = table["likelihood"].to_numpy(float) if "likelihood" in table else np.ones(len(table))
-    table["keyframe"] = ~is_tracked(likelihood, points.data[:, -2:])  # not what a merge has brought in
-    table["confidence"] = np.where(table["keyframe"], 1.0, likelihood)
 
     # A name that occurs twice in a frame was copied by napari, or names a kind of thing: it joins nothing.
     point = animals + "\n" + names.map(lambda name: normalize("NFC", name))
@@ -80,6 +74,34 @@ def table_of_labels(points: Points, film: Image, now: Sequence[float]) -> pd.Dat
     return as_tracked(table).assign(
         visible=inside, confidence=table["confidence"] * inside, keyframe=table["keyframe"] & inside
     )
+
+
+def labels_by_people(
+    points: Points, film: Image, now: Sequence[float], whole_from: float = inf
+) -> pd.DataFrame:
+    """The named points that a person placed or moved, in all frames: their position, ``animal`` and ``part``.
+
+    In these frames, tracked points count as well from the confidence ``whole_from`` on.
+    Raises ValueError if the layer holds DeepLabCut's predictions, or a name twice in one frame.
+    """
+    if points.name.startswith(PREDICTIONS):
+        raise ValueError(
+            f"{points.name}: holds predictions; correct and save them, and choose CollectedData."
+        )
+    table = table_of_result(points, film) if is_result(points) else _table_of_points(points, film, now)
+    table = table.assign(animal=_animals(table), part=_names(table))
+    table = table[(table["part"] != "") & _inside(table, film)]
+    is_in_labelled_frame = table["frame"].isin(table.loc[table["keyframe"], "frame"])
+    is_confident = is_accepted(table, whole_from) if is_result(points) else table["confidence"] >= whole_from
+    labels = table.loc[
+        table["keyframe"] | (is_in_labelled_frame & is_confident), [*POSITION, "animal", "part"]
+    ]
+    repeated = labels[labels.duplicated(["frame", "animal", "part"])]
+    if len(repeated):
+        part, frame = repeated.iloc[0][["part", "frame"]]
+        hint = "give each point its own name, such as mouse1_nose and mouse2_nose"
+        raise ValueError(f"{points.name}: {part!r} occurs twice in frame {frame}; {hint}.")
+    return labels
 
 
 def table_of_result(points: Points, film: Image) -> pd.DataFrame:
@@ -196,6 +218,20 @@ def merged(table: pd.DataFrame, found: pd.DataFrame) -> pd.DataFrame:
     return rows.sort_values(["frame", "track"], ignore_index=True)
 
 
+def _table_of_points(points: Points, film: Image, now: Sequence[float]) -> pd.DataFrame:
+    """The rows of a layer that is no result, with the names that its text shows."""
+    table = points.features.reset_index(drop=True)
+    table[POSITION] = _in_film(points, film, now)
+    table["frame"] = table["frame"].round().astype(int)
+    text = np.broadcast_to(np.asarray(points.text.values, dtype=str), len(table))
+    if name_column(table) is None and (text != "").any():
+        table["name"] = text
+    likelihood = table["likelihood"].to_numpy(float) if "likelihood" in table else np.ones(len(table))
+    table["keyframe"] = ~is_tracked(likelihood, points.data[:, -2:])  # not what a merge has brought in
+    table["confidence"] = np.where(table["keyframe"], 1.0, likelihood)
+    return table
+
+
 def _in_film(points: Points, film: Image, now: Sequence[float]) -> Float[np.ndarray, "R 3"]:
     """Where points lie in the film. Those without time lie in the frame that is shown ``now``."""
 
@@ -217,6 +253,11 @@ def _inside(table: pd.DataFrame, film: Image) -> Bool[np.ndarray, " R"]:
 
 def _texts(column: pd.Series) -> pd.Series:
     return column.astype(object).where(column.notna(), "").astype(str)
+
+
+def _names(table: pd.DataFrame) -> pd.Series:
+    column = name_column(table)
+    return _texts(table[column]) if column else pd.Series("", table.index)
 
 
 def _animals(table: pd.DataFrame) -> pd.Series:

@@ -3,33 +3,17 @@
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from itertools import count
-from threading import Event
-from typing import Any
 
 import pandas as pd
 import torch
-from magicgui.widgets import (
-    CheckBox,
-    ComboBox,
-    Container,
-    FloatSpinBox,
-    Label,
-    ProgressBar,
-    PushButton,
-    SpinBox,
-    create_widget,
-)
+from magicgui.widgets import CheckBox, ComboBox, PushButton, SpinBox
 from napari.components import ViewerModel
 from napari.layers import Image, Points
-from napari.qt.threading import create_worker
 from napari.utils.notifications import show_warning
-from qtpy.QtCore import QObject, Signal
 
-from retracker.checkpoint import load
-from retracker.devices import best_device
 from retracker.napari import point_tables
-from retracker.napari.confidence import BOX_OPTIONS, CHECK, CHECK_OPTIONS, THRESHOLD
-from retracker.napari.layers import place_of, show_paths, show_points
+from retracker.napari.confidence import CHECK, CHECK_OPTIONS
+from retracker.napari.panel import Panel, in_a_row
 from retracker.napari.point_tables import (
     POSITION,
     Task,
@@ -57,13 +41,7 @@ class TrackRequest:
     check: bool
 
 
-class _Progress(QObject):
-    """Carries progress from the thread that tracks to that of the window."""
-
-    made = Signal(int, int)
-
-
-class TrackPoints(Container):
+class TrackPoints(Panel):
     """Tracks the points of the current frame, and adds them as a layer of points and one of tracks.
 
     If the points are such a result and some were moved or added by hand, these are keyframes, and only the
@@ -71,28 +49,15 @@ class TrackPoints(Container):
     """
 
     def __init__(self, napari_viewer: ViewerModel) -> None:
-        self._viewer, self._stop, self._progress = napari_viewer, Event(), _Progress()
-        self._models: dict[str, torch.nn.Module] = {}
-        self._worker: Any = None
-        self.film = create_widget(annotation=Image, label="film")
-        self.points = create_widget(annotation=Points, label="points")
+        super().__init__(napari_viewer, "Add points to a frame, then track them.")
         self.weights = ComboBox(choices=WEIGHTS, label="weights", tooltip=ABOUT_WEIGHTS)
         self.direction = ComboBox(choices=[FORWARD, BACKWARD, BOTH], label="direction")
         self.frames = SpinBox(value=100, min=1, max=10**6, label="frames", tooltip="At most, each way")
-        self.min_confidence = THRESHOLD.show_in(FloatSpinBox(**BOX_OPTIONS))
         self.check = CHECK.show_in(CheckBox(**CHECK_OPTIONS))
         self.start = PushButton(text="Track")
-        self.halt = PushButton(text="Stop", enabled=False)
-        self.bar = ProgressBar(label=" ")
-        self.status = Label(label=" ", value="Add points to a frame, then track them.")
-        buttons = Container(widgets=[self.start, self.halt], layout="horizontal", labels=False, label=" ")
         settings = [self.film, self.points, self.weights, self.direction, self.frames, self.min_confidence]
-        super().__init__(widgets=[*settings, self.check, buttons, self.bar, self.status])
+        self.extend([*settings, self.check, in_a_row(self.start, self.halt), self.bar, self.status])
         self.start.changed.connect(lambda _: self.track())
-        self.halt.changed.connect(lambda _: self._stop.set())
-        self.points.changed.connect(self._redraw)
-        self.min_confidence.changed.connect(self._redraw)
-        self._progress.made.connect(self._show_progress)
 
     def track(self) -> None:
         """Track in the background: around the corrections, or else from the current frame on."""
@@ -101,26 +66,13 @@ class TrackPoints(Container):
         except ValueError as error:
             show_warning(str(error))
             return
-        self._stop.clear()
-        self._set_running(running=True)
-        connect = {
-            "returned": lambda table: self._show(job, table),
-            "finished": lambda: self._set_running(running=False),
-        }
-        self._worker = create_worker(self._run, job, _connect=connect, _start_thread=False)
-        self._worker.start()
+        self._launch("Tracking ...", lambda: self._run(job), returned=lambda table: self._show(job, table))
 
     def _job(self) -> TrackRequest:
         """Raises ValueError if there is nothing to track."""
-        film, points = self.film.value, self.points.value
-        if film is None or points is None:
-            raise ValueError(
-                "ReTracker needs a film (an image layer) and a points layer: add the one that is missing."
-            )
-        if film.ndim != 3:
-            raise ValueError(
-                f"{film.name}: expected frames of (y, x), got {film.ndim} axes; split it into single stacks."
-            )
+        film, points = self._chosen_film(), self.points.value
+        if points is None:
+            raise ValueError("ReTracker needs points to track: add a points layer.")
         now = self._viewer.dims.point
         start = round(film.world_to_data(now)[0])
         if is_result(points):
@@ -153,26 +105,22 @@ class TrackPoints(Container):
 
     def _run(self, job: TrackRequest) -> pd.DataFrame:
         """The rows that were tracked. Not in the window's thread: it may take minutes."""
-        if job.weights not in self._models:
-            self._models[job.weights] = load(job.weights).to(best_device())
+        model = self._model(job.weights)
         total = sum(_num_steps(task, check=job.check) for task in job.tasks)
         done = count(1)
 
         def progress(*_: int) -> None:
-            self._progress.made.emit(min(next(done), total), total)
+            step = min(next(done), total)
+            self._messages.progress.emit(step, total, f"{step} of {total} frames")
 
         film = LayerFrames(frames_of(job.film))
         tables = [job.table[:0]]
         for task in job.tasks:
-            tables += _track(self._models[job.weights], film, task, progress, self._halted, check=job.check)
+            tables += _track(model, film, task, progress, self._halted, check=job.check)
             if self._halted():  # its corrections are still to be tracked
                 break
             tables.append(point_tables.as_tracked(task.queries))
         return pd.concat(tables, ignore_index=True)
-
-    def _halted(self) -> bool:
-        """Whether somebody pressed Stop, or napari is closing."""
-        return self._stop.is_set() or (self._worker is not None and self._worker.abort_requested)
 
     def _show(self, job: TrackRequest, found: pd.DataFrame) -> None:
         """Add a layer of points and one of tracks, or bring those of an earlier result up to date."""
@@ -197,47 +145,9 @@ class TrackPoints(Container):
         with self.points.changed.blocked():
             self.points.value = result
 
-    def _redraw(self) -> None:
-        """Apply the threshold to the chosen result, which may just have been opened from a file."""
-        film, points = self.film.value, self.points.value
-        if (
-            film is not None
-            and film.ndim == 3
-            and points is not None
-            and is_result(points)
-            and len(points.data)
-        ):
-            self._draw(points, table_of_result(points, film), film)
-
-    def _draw(self, result: Points, table: pd.DataFrame, film: Image) -> None:
-        threshold = self.min_confidence.value
-        for key, value in place_of(film).items():
-            setattr(result, key, value)
-        show_points(result, table, film, threshold)
-        with self.points.changed.blocked():  # napari offers the layers anew whenever one is added
-            show_paths(self._viewer.layers, result, table, film)
-        result.events.data.connect(self._on_edit)
-        share = result.features["accepted"].mean()
-        self.status.value = f"{table['frame'].nunique()} frames; {share:.0%} of the points are accepted."
-
-    def _on_edit(self, event: Any) -> None:
-        """Show a point as a label as soon as it is moved, and name one that is added."""
-        result, film = event.source, self.film.value
-        if (
-            event.action in ("added", "changed")
-            and film is not None
-            and is_result(result)
-            and len(result.data)
-        ):
-            show_points(result, table_of_result(result, film), film, self.min_confidence.value)
-
     def _set_running(self, *, running: bool) -> None:
-        self.start.enabled, self.halt.enabled = not running, running
-        self.status.value = "Tracking ..." if running else self.status.value
-
-    def _show_progress(self, done: int, total: int) -> None:
-        self.bar.max, self.bar.value = total, done
-        self.status.value = f"{done} of {total} frames"
+        super()._set_running(running=running)
+        self.start.enabled = not running
 
 
 def _track(

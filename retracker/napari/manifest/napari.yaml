@@ -5,6 +5,9 @@ contributions:
     - id: retracker.make_widget
       python_name: retracker.napari.widget:TrackPoints
       title: Track points
+    - id: retracker.learn_points
+      python_name: retracker.napari.learn_widget:LearnPoints
+      title: Learn points
     - id: retracker.get_film_reader
       python_name: retracker.napari.films:get_film_reader
       title: Open a film
@@ -17,6 +20,8 @@ contributions:
   widgets:
     - command: retracker.make_widget
       display_name: Track points
+    - command: retracker.learn_points
+      display_name: Learn points
     - command: retracker.save_training_frames
       display_name: Save labelled frames for DeepLabCut
     - command: retracker.confidence_threshold
