@@ -30,6 +30,7 @@ from retracker.napari.point_tables import POSITION, frames_of, labels_by_people
 from retracker.training.callbacks import Preempted
 
 SUFFIX = ".safetensors"
+NOTES_PX = 420  # wide enough for the table of errors
 POINT_SIZE = 0.03  # of the side of the crop around an animal
 WHOLE_FRAMES = {
     "text": "whole corrected frames",
@@ -72,7 +73,8 @@ class LearnPoints(Panel):
         self.save_button = self._button("Save...", lambda: self._ask("w", self.save))
         self.picture_button = self._button("Held-out frames", self._show_picture)
         self.next_button = self._button("Next proposed frame", self.go_to_proposed)
-        self.notes = TextEdit(label=" ")
+        self.notes = TextEdit()
+        self.notes.min_width = NOTES_PX
         self.notes.native.setReadOnly(True)
         self.notes.native.setFontFamily(QFontDatabase.systemFont(QFontDatabase.SystemFont.FixedFont).family())
         self.status.native.setTextFormat(Qt.TextFormat.PlainText)
@@ -84,7 +86,8 @@ class LearnPoints(Panel):
             [self.film, self.points, self.whole_frames, self.go_on, self.keyframes, self.min_confidence]
         )
         self.extend([in_a_row(self.learn_button, self.detect_button, self.halt), self.bar, self.status])
-        self.extend([in_a_row(self.next_button), files, self.notes])
+        self.extend([in_a_row(self.next_button), files])
+        self.native.layout().addWidget(self.notes.native)  # also across the column of captions
         self.film.changed.connect(self._leave_film)
         self._messages.remark.connect(self._note)
         self._set_running(running=False)
