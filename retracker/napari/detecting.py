@@ -62,7 +62,7 @@ def write_projects(folder: Path, film: Image, labels: pd.DataFrame, stop: Callab
         write_labels(pictures, {f"img{t}.png": xy[t] for t in frames if t in xy}, list(points))
         if not is_stills:
             video = file.absolute() if has_file else pictures
-            config = {"video_sets": {str(video): {}}}
+            config: dict = {"video_sets": {str(video): {}}}
             write_text(project / CONFIG, json.dumps(config, ensure_ascii=False))  # JSON is YAML
         projects.append(project)
     return projects

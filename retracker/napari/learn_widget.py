@@ -167,9 +167,8 @@ class LearnPoints(Panel):
         listener = learning.Listener(say=self._messages.remark.emit, progress=progress, stop=self._halted)
         with learning.without_lightnings_notes():
             detector, folder = learning.learn_detector([*arguments, *self.overrides], listener)
-        return Learnt(
-            detector=detector, projects=projects, picture=detector.report and folder / learning.PICTURE
-        )
+        picture = None if detector.report is None else folder / learning.PICTURE
+        return Learnt(detector=detector, projects=projects, picture=picture)
 
     def _detect(
         self, film: Image, detector: Detector, keyframes: pd.DataFrame
