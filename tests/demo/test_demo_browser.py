@@ -8,6 +8,7 @@ import numpy as np
 import pytest
 import torch
 
+import retracker
 from retracker.media.video import probe, write_video
 from retracker.results import TrackResult, read_tracks
 
@@ -24,6 +25,12 @@ def chromium():
         pytest.skip(f"needs a browser: none of {', '.join(BROWSERS)} is installed")
     with playwright.sync_playwright() as driver, driver.chromium.launch(executable_path=path) as browser:
         yield browser
+
+
+@pytest.fixture(scope="module", autouse=True)
+def compiled(chromium, net, clip):  # noqa: ARG001 -- without a browser, nothing is needed
+    """A first run compiles the tracker, which on a busy machine takes longer than the browser waits."""
+    retracker.track(net, clip, [[0, 40, 40], [4, 40, 40]], names=["a", "a"], backward=True)
 
 
 @pytest.fixture
