@@ -15,7 +15,7 @@ from jaxtyping import Bool, Float
 from torch import Tensor
 
 from retracker.demo.measuring import Measuring
-from retracker.demo.points import TRACK_FIELDS, UserError, naming
+from retracker.demo.points import TRACK_FIELDS, Kind, UserError, naming
 from retracker.demo.session import Session, SessionClip, Work
 from retracker.media.labels import MIN_CONFIDENCE
 from retracker.media.resizing import with_square_pixels
@@ -62,6 +62,11 @@ def display_name(given: str) -> str:
     last = re.split(r"[/\\]", given)[-1]
     shown = "".join(letter for letter in last if letter.isprintable()).strip(". ")
     return shown[-80:] or "video"
+
+
+def file_stem(name: str) -> str:
+    """The stem of a display name, as any file system takes it."""
+    return re.sub(r"[^\w.-]+", "_", Path(name).stem).strip("._") or "video"
 
 
 def with_suffix(path: Path, name: str) -> Path:
@@ -180,6 +185,9 @@ def result_of(session: Session, keys: Iterable[int]) -> tuple[TrackResult, Bool[
     known = tracks["known"][span]
     fps = session.work.measuring.fps or clip.fps * clip.slowdown
     keyframes = [(n, *anchor) for n, point in enumerate(points) for anchor in point.anchors]
+    # A detector's points have no query: a guess of it must not pass for a label.
+    has_queries = all(point.kind is not Kind.DETECTED for point in points)
+    queries = [point.anchors[0] for point in points] if has_queries else []
     result = TrackResult(
         tracks=torch.from_numpy(np.take_along_axis(tracks["tracks"], last[..., None], axis=0)),
         visible=torch.from_numpy(tracks["visible"][span] & known),
@@ -189,8 +197,8 @@ def result_of(session: Session, keys: Iterable[int]) -> tuple[TrackResult, Bool[
         playback_fps=None if fps == clip.fps else clip.fps,
         times=_capture_times(session),
         frames=None if len(span) == clip.num_frames else torch.tensor(span),
-        queries=torch.tensor([point.anchors[0] for point in points], dtype=torch.float64),
-        keyframes=torch.tensor(keyframes, dtype=torch.float64) if len(keyframes) > len(points) else None,
+        queries=torch.tensor(queries, dtype=torch.float64) if queries else None,
+        keyframes=torch.tensor(keyframes, dtype=torch.float64) if len(keyframes) > len(queries) else None,
         ids=torch.tensor([point.key for point in points]),
         names=tuple(point.name for point in points) if any(point.name for point in points) else None,
     )

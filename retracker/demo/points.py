@@ -4,6 +4,7 @@ from base64 import b64encode
 from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
+from enum import StrEnum
 from http import HTTPStatus
 from itertools import pairwise
 from pathlib import Path
@@ -46,6 +47,14 @@ def naming(path: Path, name: str) -> Iterator[None]:
         raise UserError(text if readable else f"{name}: cannot be used ({type(error).__name__})") from error
 
 
+class Kind(StrEnum):
+    """Where the track of a point comes from."""
+
+    TRACKED = "tracked"
+    DETECTED = "detected"  # it needs no anchor
+    FIXED = "fixed"  # it stays at its only anchor
+
+
 class Anchor(NamedTuple):
     """A position that the user set: frame, and px of the video."""
 
@@ -74,6 +83,7 @@ class Point:
     wrong: tuple[tuple[int, int], ...] = ()  # first and last frames of stretches that the user has rejected
     origin: object = None  # tells apart tracks from files, which may have the same anchors
     before: "Point | None" = field(default=None, repr=False)  # as it was before its latest corrections
+    kind: Kind = Kind.TRACKED
 
     @staticmethod
     def create(key: int, hue: float, anchor: Anchor, num_frames: int) -> "Point":
@@ -92,7 +102,12 @@ class Point:
 
         The track after the anchor is dropped. That before it is stale, or dropped if it was tracked backward.
         So is a wrong stretch that holds the anchor, which loses its mark between those two anchors.
+        A fixed point moves, and a detected one keeps its other frames.
         """
+        if self.kind is Kind.FIXED:
+            return self.restarted(Kind.FIXED, [anchor])
+        if self.kind is Kind.DETECTED:
+            return self._with_keyframe(anchor)
         others, track = [old for old in self.anchors if old.t != anchor.t], self.track.copy()
         start = max((old.t + 1 for old in others if old.t < anchor.t), default=0)
         end = min((old.t for old in others if old.t > anchor.t), default=len(track))
@@ -114,6 +129,30 @@ class Point:
             wrong=tuple(wrong),
             before=before if tuple(wrong) == self.wrong else None,
         )
+
+    def _with_keyframe(self, anchor: Anchor) -> "Point":
+        """The frame is stale until the detector has been told of it, and is no longer marked as wrong."""
+        track = self.track.copy()
+        track[anchor.t] = (anchor.x, anchor.y), True, 1.0, True, True
+        others = [old for old in self.anchors if old.t != anchor.t]
+        earlier = [(first, min(last, anchor.t - 1)) for first, last in self.wrong if first < anchor.t]
+        later = [(max(first, anchor.t + 1), last) for first, last in self.wrong if last > anchor.t]
+        return replace(self, anchors=tuple(sorted([*others, anchor])), track=track, wrong=(*earlier, *later))
+
+    def restarted(self, kind: Kind, anchors: Iterable[Anchor]) -> "Point":
+        """A point of this kind that is known only at these anchors; a fixed one is known throughout."""
+        anchors = tuple(anchors)
+        track = np.zeros(len(self.track), TRACK)
+        for t, x, y in anchors:
+            track[slice(None) if kind is Kind.FIXED else t] = (x, y), True, 1.0, True, False
+        return Point(self.key, self.hue, anchors, track, self.name, origin=object(), kind=kind)
+
+    @property
+    def labels(self) -> list[Anchor]:
+        """The anchors that a detector may learn from, and must pass through."""
+        if self.kind is Kind.FIXED or not self.name:
+            return []
+        return [one for one in self.anchors if not any(first <= one.t <= last for first, last in self.wrong)]
 
     def _awaits_mending(self) -> bool:
         return self.before is not None and bool((self.is_open & ~self.before.is_open).any())
@@ -183,6 +222,8 @@ class Point:
         A segment reaches from anchor to anchor, also if those lie outside the span, or else to an end of the
         span: to its start only with ``backward``.
         """
+        if self.kind is not Kind.TRACKED:
+            return
         is_open = self.is_open
         bounds = [anchor.t for anchor in self.anchors]
         bounds = [min(bounds[0], span.start if backward else bounds[0]), *bounds, max(bounds[-1], span[-1])]

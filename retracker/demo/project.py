@@ -15,12 +15,12 @@ from typing import Any
 import numpy as np
 
 from retracker.demo.measuring import Measuring
-from retracker.demo.points import MAX_NAME, TRACK, TRACK_FIELDS, Point, UserError, checked_name
+from retracker.demo.points import MAX_NAME, TRACK, TRACK_FIELDS, Kind, Point, UserError, checked_name
 from retracker.demo.session import Session, SessionClip, Work
 from retracker.media.files import BROKEN_ARCHIVE, archive_read
 
 SUFFIX = ".retracker"
-VERSION = 2  # adds how to measure, and wrong stretches
+VERSION = 3
 ABOUT, TRACKS, VIDEO = "project.json", "tracks.npz", "film"  # in the archive; the video has its suffix, too
 ARRAYS = (*TRACK_FIELDS, "known", "stale")
 MAX_ABOUT_BYTES = 64 * 2**20
@@ -44,17 +44,22 @@ def write_project(session: Session, settings: Mapping[str, Any], limit: int) -> 
         "size": clip.size,
     }
     video = {"name": clip.name, "bytes": clip.path.stat().st_size, "sha256": digest_of(clip.path)}
-    # A release that knows only version 1 would measure otherwise, but can open all other projects.
-    is_plain = work.measuring == Measuring() and not any(point.wrong for point in points)
     about = {
         "format": "retracker project",
-        "version": 1 if is_plain else VERSION,
+        "version": least_version(work),
         "film": video | {"width": clip.size[1], "height": clip.size[0], "num_frames": clip.num_frames},
         "frames": [work.span[0], work.span[-1]],
         "ruler": work.ruler and work.ruler._asdict(),
         "measuring": work.measuring.to_json(),
         "points": [
-            {"id": p.key, "name": p.name, "hue": p.hue, "anchors": p.anchors, "wrong": p.wrong}
+            {
+                "id": p.key,
+                "name": p.name,
+                "hue": p.hue,
+                "anchors": p.anchors,
+                "wrong": p.wrong,
+                "kind": p.kind,
+            }
             for p in points
         ],
         "settings": settings,
@@ -68,6 +73,14 @@ def write_project(session: Session, settings: Mapping[str, Any], limit: int) -> 
         if with_video:
             archive.write(clip.path, VIDEO + clip.path.suffix)
     return path, with_video
+
+
+def least_version(work: Work) -> int:
+    """The oldest version that holds all of the work, so that older releases open what they can."""
+    points, axes = work.points.values(), work.measuring.axes
+    if any(point.kind is not Kind.TRACKED for point in points) or (axes and isinstance(axes.origin, int)):
+        return 3
+    return 2 if work.measuring != Measuring() or any(point.wrong for point in points) else 1
 
 
 def max_bytes(num_frames: int, num_points: int) -> int:
@@ -181,11 +194,10 @@ class Project:
             key, hue = int(entry["id"]), float(entry["hue"])
             anchors = tuple(sorted(clip.anchor(index(t), float(x), float(y)) for t, x, y in entry["anchors"]))
             frames = {anchor.t for anchor in anchors}
-            if (
-                not (0 < key <= MAX_KEY and 0 <= hue <= 360 and 0 < len(anchors) == len(frames))
-                or key in points
-            ):
+            kind = Kind(entry.get("kind", Kind.TRACKED))
+            has_anchors = len(anchors) == len(frames) and (anchors or kind is Kind.DETECTED)
+            if not (0 < key <= MAX_KEY and 0 <= hue <= 360 and has_anchors) or key in points:
                 raise ValueError(f"point {key} cannot be used")
-            points[key] = Point(key, hue, anchors, track, checked_name(entry["name"]))
+            points[key] = Point(key, hue, anchors, track, checked_name(entry["name"]), kind=kind)
             points[key] = points[key].with_wrong(entry.get("wrong", ()))
         return points

@@ -2,6 +2,7 @@
 
 import re
 from dataclasses import replace
+from http import HTTPStatus
 from math import isclose
 from pathlib import Path
 from typing import Any
@@ -9,8 +10,8 @@ from typing import Any
 import numpy as np
 import torch
 
-from retracker.demo.files import tracked_result
-from retracker.demo.points import MAX_NAME, TRACK, TRACK_FIELDS, Anchor, UserError, checked_name
+from retracker.demo.files import result_of, tracked_result
+from retracker.demo.points import MAX_NAME, TRACK, TRACK_FIELDS, Anchor, Kind, UserError, checked_name
 from retracker.demo.session import Session, SessionClip
 from retracker.media.files import open_npz
 from retracker.media.resizing import format_size
@@ -59,7 +60,9 @@ def open_tracks(session: Session, result: VideoTracks, name: str) -> None:
         fps = result.fps and result.fps * int(np.diff(frames[:2]).max(initial=1))
         if fps and not isclose(fps, clip.fps * clip.slowdown, rel_tol=1e-3):
             changes["measuring"] = session.work.measuring.updated({"fps": fps}, ())
-    session.add_tracks(list(zip(_names(result), _anchors(result, clip), tracks, strict=True)), **changes)
+    kind = Kind.DETECTED if name.lower().endswith(".npz") and _is_detected(result) else Kind.TRACKED
+    anchors = _anchors(result, clip, kind)
+    session.add_tracks(list(zip(_names(result), anchors, tracks, strict=True)), kind, **changes)
 
 
 def review_json(session: Session) -> dict[str, Any]:
@@ -72,6 +75,21 @@ def review_json(session: Session) -> dict[str, Any]:
     return {"revision": revision, "count": len(stretches), "stretches": listed}
 
 
+def detected_result(session: Session) -> VideoTracks:
+    """The detected points in the chosen frames. Raises UserError if there are none."""
+    with session.lock:
+        if not (keys := [point.key for point in session.detected_points()]):
+            raise UserError("apply the detector to this video first", HTTPStatus.CONFLICT)
+        return result_of(session, keys)[0]
+
+
+def _is_detected(result: VideoTracks) -> bool:
+    """Whether an .npz is a detector's: it has names but no queries, and is not dense labels."""
+    if result.queries is not None or not (result.names and all(result.names)):
+        return False
+    return result.keyframes is not None or bool((result.confidence[result.visible] < 1).any())
+
+
 def _names(result: VideoTracks) -> list[str]:
     """Names that the page can take: short, and each once."""
     names = [checked_name(name[:MAX_NAME]) for name in result.names or [""] * result.tracks.shape[1]]
@@ -81,12 +99,13 @@ def _names(result: VideoTracks) -> list[str]:
     return [name and next(numbered) for name in names]
 
 
-def _anchors(result: VideoTracks, clip: SessionClip) -> list[tuple[Anchor, ...]]:
-    """The keyframes of each point; at least the frame in which it is most confident."""
+def _anchors(result: VideoTracks, clip: SessionClip, kind: Kind) -> list[tuple[Anchor, ...]]:
+    """The keyframes of each point; for a tracked one, at least the frame in which it is most confident."""
     keyframes = keyframes_of(result)
     if result.queries is None and result.keyframes is None:
         given = given_positions(result)
-        given[result.confidence.argmax(0), keyframes.point] = True
+        if kind is Kind.TRACKED:
+            given[result.confidence.argmax(0), keyframes.point] = True
         row, point = given.nonzero().T
         frame = torch.tensor(frame_numbers(result))[row]
         keyframes = replace(keyframes, xy=result.tracks[row, point], frame=frame, point=point)

@@ -8,8 +8,8 @@ from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass
 from functools import partial
 from http import HTTPStatus
-from math import isfinite
 from pathlib import Path
+from secrets import token_hex
 from socket import socket
 from tempfile import TemporaryDirectory
 from typing import Any
@@ -31,22 +31,25 @@ from starlette.staticfiles import StaticFiles
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 from torch import Tensor, nn
 
+from retracker.demo.curves import curves_json
+from retracker.demo.detector import Detectors
 from retracker.demo.files import (
     FORMATS,
     display_name,
+    file_stem,
     measure_points,
     with_suffix,
     write_download,
     write_plot,
 )
+from retracker.demo.learner import Learner
 from retracker.demo.points import UserError, checked_name, naming, packed_track, track_json
 from retracker.demo.project import SUFFIX, Project, write_project
-from retracker.demo.review import holds_tracks, open_tracks, review_json
+from retracker.demo.review import detected_result, holds_tracks, open_tracks, review_json
 from retracker.demo.session import Session, SessionClip, Sessions, open_clip
 from retracker.demo.worker import Worker
 from retracker.media.labels import MIN_CONFIDENCE
 from retracker.results import read_tracks
-from retracker.results.measuring import Measurement
 from retracker.visualize.tracks import TrackStyle
 
 PAGE = Path(__file__).parent / "page"
@@ -89,21 +92,40 @@ class Demo:
     write_example: Callable[[Path], str]  # writes a video to try the page with; returns its name
     read_points: Callable[[Path], tuple[Float[Tensor, "N 3"], Sequence[str] | None]]  # (t, x, y), and names
     saved: Path | None = None  # opened from the start, too: tracks of that clip, or a project without a clip
+    detectors: Detectors | None = None
+    detector_file: Path | None = None  # opened from the start, and applied to the first video
 
     def __post_init__(self) -> None:
         folder = TemporaryDirectory(prefix="retracker-demo-", ignore_cleanup_errors=True)
         self._sessions, self._worker = Sessions(Path(folder.name)), Worker(self.net, self.image_size)
+        self._folder = Path(folder.name)
+        self._learner = Learner(self.detectors, self._folder / "learning")
+        if self.detector_file is not None:
+            self._learner.open(self.detector_file, self.detector_file.name)
         self._first = None
         if self.clip is not None or self.saved is not None:
             with self._sessions.new_folder() as own:
                 self._first = self._open_first(own)
+            if self.detector_file is not None:
+                self._sessions[self._first].add_detector(self._learner.detector)
 
         @asynccontextmanager
         async def lifespan(_: Starlette) -> AsyncIterator[None]:
+            if self._first is not None and self.detector_file is not None:
+                self._worker.start(self._sessions[self._first], backward=False)
             yield
+            self._learner.close()
             self._worker.close()
             folder.cleanup()
 
+        # Windows' registry may call these plain text, and browsers then refuse them.
+        for suffix, kind in ((".js", "text/javascript"), (".css", "text/css"), (".html", "text/html")):
+            mimetypes.add_type(kind, suffix)
+        errors: dict = dict.fromkeys((UserError, HTTPException, Exception), error_response)
+        self.app = Starlette(routes=self._routes(), exception_handlers=errors, lifespan=lifespan)
+        self.app.add_middleware(OriginCheck, hosts=self.hosts)
+
+    def _routes(self) -> list[Route | Mount]:
         endpoints: dict[tuple[str, str], Callable] = {  # of one session
             ("GET", ""): lambda request: self._state(request, request.path_params["session"]),
             ("DELETE", ""): self.close_session,
@@ -113,27 +135,32 @@ class Demo:
             ("POST", "/cancel"): self.cancel,
             ("GET", "/progress"): self.progress,
             ("GET", "/review"): lambda request: JSONResponse(review_json(self._session(request))),
+            ("POST", "/learn"): self.learn,
+            ("POST", "/detector"): partial(
+                self.edit, lambda one, _: one.add_detector(self._learner.detector)
+            ),
+            ("GET", "/proposals"): self.proposals,
             ("GET", "/motion"): self.motion,
             ("GET", "/plot"): self.plot,
             ("GET", "/download/{kind}"): self.download,
             ("POST", "/project"): self.save_project,
             ("PUT", "/project"): self.load_project,
         } | {route: partial(self.edit, edit) for route, edit in EDITS.items()}
-        # Windows' registry may call these plain text, and browsers then refuse them.
-        for suffix, kind in ((".js", "text/javascript"), (".css", "text/css"), (".html", "text/html")):
-            mimetypes.add_type(kind, suffix)
-        routes = [
+        routes: list[Route | Mount] = [
             Route("/", lambda _: FileResponse(PAGE / "index.html")),
             Mount("/page", StaticFiles(directory=PAGE)),
             Route("/api/hello", self.hello),
             Route("/api/example", self.example, methods=["POST"]),
             Route("/api/sessions", self.upload, methods=["POST"]),
+            Route("/api/detector", lambda _: JSONResponse(self._learner.to_json())),
+            Route("/api/detector", self.upload_detector, methods=["PUT"]),
+            Route("/api/detector/stop", self.stop_learning, methods=["POST"]),
+            Route("/api/detector/file", self.download_detector),
+            Route("/api/detector/picture", self.report_picture),
         ]
         for (method, path), endpoint in endpoints.items():
             routes.append(Route("/api/sessions/{session}" + path, endpoint, methods=[method]))
-        errors: dict = dict.fromkeys((UserError, HTTPException, Exception), error_response)
-        self.app = Starlette(routes=routes, exception_handlers=errors, lifespan=lifespan)
-        self.app.add_middleware(OriginCheck, hosts=self.hosts)
+        return routes
 
     def serve(self, listening: socket) -> None:
         """Serve on a listening socket until Ctrl-C."""
@@ -239,6 +266,37 @@ class Demo:
 
     def progress(self, request: Request) -> Response:
         return JSONResponse(progress_of(self._session(request), query_numbers(request, "since", 0)[0]))
+
+    async def learn(self, request: Request) -> Response:
+        session, body = self._session(request), await json_body(request)
+        await run_in_threadpool(self._learner.start, session, again=body.get("again") is True)
+        return JSONResponse(self._learner.to_json())
+
+    def stop_learning(self, _: Request) -> Response:
+        self._learner.stop()
+        return JSONResponse(self._learner.to_json())
+
+    async def upload_detector(self, request: Request) -> Response:
+        with TemporaryDirectory(dir=self._folder) as folder:
+            upload = await receive(request, Path(folder, "upload"), max(MAX_TABLE_MB, self.max_upload_mb))
+            await run_in_threadpool(self._learner.open, *upload)
+        return JSONResponse(self._learner.to_json())
+
+    def download_detector(self, _: Request) -> Response:
+        path = self._folder / token_hex(8)
+        self._learner.detector.save(path)
+        name = f"{file_stem(self._learner.name)}.safetensors"
+        return FileResponse(path, filename=name, background=BackgroundTask(path.unlink))
+
+    def report_picture(self, _: Request) -> Response:
+        if self._learner.picture is None:
+            raise UserError("only a detector that was learnt here has a picture", HTTPStatus.NOT_FOUND)
+        return FileResponse(self._learner.picture)
+
+    def proposals(self, request: Request) -> Response:
+        """The frames that are most worth labelling."""
+        result = detected_result(self._session(request))
+        return JSONResponse({"frames": self._learner.functions.propose(result)})
 
     def motion(self, request: Request) -> Response:
         """The curves of some points and of all angles, from the first chosen frame on; null where hidden."""
@@ -347,6 +405,7 @@ EDITS: dict[tuple[str, str], Edit] = {
     ("DELETE", "/points/{point:number}"): lambda session, body: session.remove(body["point"]),
     ("PUT", "/points/{point:number}/name"): rename_point,
     ("PUT", "/points/{point:number}/wrong"): mark_wrong,
+    ("POST", "/confirm"): lambda session, body: session.confirm(integer(body, "t")),
     ("PUT", "/span"): lambda session, body: session.set_span(integer(body, "first"), integer(body, "last")),
     ("PUT", "/ruler"): set_ruler,
     ("PUT", "/measuring"): set_measuring,
@@ -423,7 +482,7 @@ def _changes(request: Request, session: Session, since: int) -> Json:
     changed, work = [], session.work
     for point in session.changed_since(since):
         about = {"id": point.key, "name": point.name, "colour": point.colour, "anchors": point.anchors}
-        about |= {"wrong": point.wrong}
+        about |= {"wrong": point.wrong, "kind": point.kind}
         if "retracker-packed" in request.headers:
             changed.append(about | packed_track(point.track))
         else:
@@ -441,41 +500,16 @@ def _changes(request: Request, session: Session, since: int) -> Json:
     }
 
 
-def curves_json(measurement: Measurement, keys: Sequence[int], quantity: str | None) -> Json:
-    """One quantity of these points, or all without one; and the angles."""
-    assert measurement.tracks.ids is not None
-    ids = measurement.tracks.ids.tolist()
-    curves = {name: values for name, values in measurement.curves.items() if quantity in (None, name)}
-    points = {
-        key: {name: plotted(values[:, n]) for name, values in curves.items()}
-        for n, key in enumerate(ids)
-        if key in keys
-    }
-    angles = [
-        {
-            "points": [ids[n] for n in angle.points],
-            "angle": plotted(angle.degrees),
-            "angular_velocity": plotted(angle.degrees_per_s),
-        }
-        for angle in measurement.angles
-    ]
-    return {"points": points, "angles": angles, "smoothing": measurement.smoothing}
-
-
-def plotted(curve: Float[Tensor, " T"]) -> list[float | None]:
-    """Rounded for a plot; JSON has no NaN."""
-    return [float(f"{value:.5g}") if isfinite(value) else None for value in curve.tolist()]
-
-
 def progress_of(session: Session, since: int = 0) -> Json:
     return session.job.poll(since) | {"revision": session.revision, "num_frames": session.clip.num_frames}
 
 
 def send_and_delete(path: Path, session: Session, ending: str, headers: dict | None = None) -> Response:
     """A temporary file as a download that is named after the video."""
-    stem = re.sub(r"[^\w.-]+", "_", Path(session.clip.name).stem).strip("._") or "video"
     delete = BackgroundTask(path.unlink, missing_ok=True)
-    return FileResponse(path, filename=stem + ending, headers=headers, background=delete)
+    return FileResponse(
+        path, filename=file_stem(session.clip.name) + ending, headers=headers, background=delete
+    )
 
 
 async def error_response(_: Request, error: Exception) -> Response:

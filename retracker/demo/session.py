@@ -21,8 +21,9 @@ import numpy as np
 from jaxtyping import Shaped, UInt8
 from torch import Tensor
 
+from retracker.demo.detector import Detection, Detector, point_names
 from retracker.demo.measuring import Measuring
-from retracker.demo.points import MAX_NAME, Anchor, Point, Segment, UserError, naming, track_json
+from retracker.demo.points import MAX_NAME, TRACK, Anchor, Kind, Point, Segment, UserError, naming, track_json
 from retracker.media.resizing import finest_size, format_size
 from retracker.media.units import Scale
 from retracker.media.video import iterate_timed, probe, read_frames, scan_packets
@@ -223,6 +224,7 @@ class Session:
         self.settings: dict[str, Any] = {}  # of the page, as a project stores them
         self.times: dict[int, float] = {}  # s, of the frames that were decoded
         self.history: dict[str, list[Work]] = {"undo": [], "redo": []}
+        self.detection: Detection | None = None  # of the detector that was applied last
         self._next_key = 1
 
     @property
@@ -285,19 +287,41 @@ class Session:
         self._next_key = key
 
     def add_tracks(
-        self, tracks: Sequence[tuple[str, tuple[Anchor, ...], Shaped[np.ndarray, " T"]]], **changes: Any
-    ) -> None:
-        """Add points with their names, anchors and tracks, in place of those with the same names."""
+        self,
+        tracks: Sequence[tuple[str, tuple[Anchor, ...], Shaped[np.ndarray, " T"]]],
+        kind: Kind = Kind.TRACKED,
+        **changes: Any,
+    ) -> list[int]:
+        """Add points with names, anchors and tracks, in place of their namesakes. Returns their keys."""
         points, keys = dict(self.points), count(self._next_key)
+        added = []
         named = {normalize("NFC", point.name): point.key for point in points.values() if point.name}
         for name, anchors, track in tracks:
             for t, x, y in anchors:
                 if not track["known"][t]:  # tracking was stopped before it
                     track[t] = (x, y), True, 1.0, True, False
             key = named.get(normalize("NFC", name)) or next(keys)
-            points[key] = Point(key, _hue_of(key), anchors, track, name, origin=object())
+            points[key] = Point(key, _hue_of(key), anchors, track, name, origin=object(), kind=kind)
+            added.append(key)
         self.edit(points=points, **changes)
         self._next_key = next(keys)
+        return added
+
+    def add_detector(self, detector: Detector) -> None:
+        """Add its points, which are yet to be detected. The labels of their namesakes become keyframes."""
+        names = point_names(detector)
+        labels = {normalize("NFC", point.name): point.labels for point in self.points.values()}
+        self.check_room(sum(normalize("NFC", name) not in labels for name in names))
+        tracks = [
+            (name, tuple(labels.get(normalize("NFC", name), ())), np.zeros(self.clip.num_frames, TRACK))
+            for name in names
+        ]
+        self.detection = Detection(detector, self.add_tracks(tracks, Kind.DETECTED), self.clip.path)
+
+    def replace_tracks(self, tracks: dict[int, Shaped[np.ndarray, " T"]]) -> None:
+        """Change tracks within the last edit: undoing that brings the former ones back."""
+        points = {key: replace(self.points[key], track=one, origin=object()) for key, one in tracks.items()}
+        self._change_to(replace(self.work, points=self.points | points))
 
     def check_room(self, num_new: int) -> None:
         """Raises UserError if so many more points are too many."""
@@ -307,6 +331,21 @@ class Session:
     def correct(self, key: int, t: int, xy: Sequence[float]) -> None:
         """Set a point's position in frame ``t``; it will be tracked again between its nearest anchors."""
         self.edit(points=self.points | {key: self._point(key).corrected(self.clip.anchor(t, *xy))})
+
+    def confirm(self, t: int) -> None:
+        """Make a keyframe of each named point that is visible in frame ``t``."""
+        self.clip.check_frame(t)
+        confirmed = {}
+        for point in self.points.values():
+            entry, is_wrong = point.track[t], any(first <= t <= last for first, last in point.wrong)
+            is_seen = entry["known"] and entry["visible"] and not is_wrong
+            is_new = all(anchor.t != t for anchor in point.anchors)
+            if is_seen and point.name and point.kind is not Kind.FIXED and is_new:
+                xy = entry["tracks"].clip(0, self.clip.size[::-1]).tolist()
+                confirmed[point.key] = point.corrected(self.clip.anchor(t, *xy))
+        if not confirmed:
+            raise UserError(f"frame {t} has no visible named point to confirm", HTTPStatus.CONFLICT)
+        self.edit(points=self.points | confirmed)
 
     def rename(self, key: int, name: str) -> None:
         """Give a point a name that no other has; an empty one removes it."""
@@ -351,6 +390,9 @@ class Session:
         points, span = self.points.values(), self.work.span
         return [segment for point in points for segment in point.open_segments(span, backward=backward)]
 
+    def detected_points(self) -> list[Point]:
+        return [point for point in self.points.values() if point.kind is Kind.DETECTED]
+
     def shorten(self, num_frames: int) -> None:
         """Truncate to the frames that can be decoded: some videos have packets without a frame."""
 
@@ -361,6 +403,7 @@ class Session:
                 )
                 for key, point in work.points.items()
                 if (anchors := tuple(anchor for anchor in point.anchors if anchor.t < num_frames))
+                or point.kind is Kind.DETECTED
             }
             span = range(work.span.start, min(work.span.stop, num_frames))
             return work.changed(points=points, span=span or range(num_frames))

@@ -16,6 +16,7 @@ import torch
 from jaxtyping import Shaped, UInt8
 from torch import Tensor, nn
 
+from retracker.demo.detector import Detection
 from retracker.demo.points import TRACK, TRACK_FIELDS, Segment, UserError, naming
 from retracker.demo.session import Job, Session, SessionClip
 from retracker.media.video import read_frames
@@ -42,7 +43,7 @@ class Worker:
         self.compiling = Event()  # for whoever learns that the tracker is being compiled
 
     def start(self, session: Session, *, backward: bool, check: bool = False) -> None:
-        """Track a session's open segments, and with ``check`` track them back.
+        """Track a session's open segments, and with ``check`` track them back; detect what is to be detected.
 
         Raises UserError if there are none, or a job is running.
         """
@@ -50,12 +51,14 @@ class Worker:
             if session.job.active:
                 raise UserError("these points are being tracked already", HTTPStatus.CONFLICT)
             segments = session.open_segments(backward=backward)
-            if not segments:
+            span = session.work.span
+            detects = any(point.is_open[span.start : span.stop].any() for point in session.detected_points())
+            if not (segments or detects):
                 raise UserError("there is nothing to track: all points are known", HTTPStatus.CONFLICT)
-            job = session.job = Job(len(frames_spanned(segments)), self.compiling)
+            job = session.job = Job(len(frames_spanned(segments)) if segments else 0, self.compiling)
             session.touch(segment.key for segment in segments)
             self._jobs = [other for other in self._jobs if other.active] + [job]
-        steps = self._steps(session, segments, backward=backward, check=check)
+        steps = self._steps(session, segments, backward=backward, check=check, detects=detects)
         self._executor.submit(self._take_turn, job, steps)
 
     def close(self) -> None:
@@ -91,7 +94,7 @@ class Worker:
         return Stretch(tracker, keyframes, frames_spanned(segments), backward=backward)
 
     def _steps(
-        self, session: Session, segments: list[Segment], *, backward: bool, check: bool
+        self, session: Session, segments: list[Segment], *, backward: bool, check: bool, detects: bool
     ) -> Iterator[int]:
         """The work of a session's job; yields the number of each frame that is done."""
         job, keys = session.job, [segment.key for segment in segments]
@@ -99,6 +102,9 @@ class Worker:
             return
         try:
             with naming(session.clip.path, session.clip.name):
+                if detects:
+                    detect(session, self._net)
+                    segments = session.open_segments(backward=backward)  # the video may have ended early
                 tracked = yield from self._track(session, segments, backward=backward)
                 if check and tracked and not job.stopped:
                     check_segments(session, tracked, OnlineTracker(self._net, self._image_size))
@@ -128,6 +134,47 @@ class Worker:
                 reach *= REACH_GROWTH
             segments = session.open_segments(backward=backward)
         return tracked
+
+
+def detect(session: Session, net: nn.Module) -> None:
+    """Give the detected points their tracks through their keyframes.
+
+    Without their detector, as in a project that was opened again, a keyframe changes only its own frame.
+    """
+    job, detection, span = session.job, session.detection, session.work.span
+    if detection is not None and not any(point.key in detection.keys for point in session.detected_points()):
+        detection = None
+    if detection is not None and not detection.covers(span):
+        search(session, detection, net)
+    job.begin_pass("choosing the best positions", 0)
+    points = {point.key: point for point in session.detected_points()}
+    tracks = {key: point.track.copy() for key, point in points.items()}
+    for track in tracks.values():
+        track["stale"] = False
+    if detection is not None and detection.frames:
+        entries = entries_of(detection.tracks({key: point.labels for key, point in points.items()}, net))
+        for key, column in zip(detection.keys, entries.T, strict=True):
+            if key in tracks:
+                tracks[key][detection.frames.start : detection.frames.stop] = column
+    with session.lock:
+        session.replace_tracks(tracks)
+    if not job.stopped and not all(track["known"][span.start : span.stop].all() for track in tracks.values()):
+        raise UserError("some frames have not been detected: open the points' detector, and apply it")
+
+
+def search(session: Session, detection: Detection, net: nn.Module) -> None:
+    """Let the detector look at the chosen frames. Other videos wait for that."""
+    job, span = session.job, session.work.span
+    numbers = iter(span)
+    job.expect(len(span))
+    job.begin_pass("detecting", len(span))
+
+    def advance() -> None:
+        job.advance({"t": next(numbers), "ids": [], "entries": np.zeros(0, TRACK)})
+
+    job.cuts |= set(detection.search(span, net, advance, lambda: job.stopped))
+    if not job.stopped and detection.frames and not detection.covers(span):
+        session.shorten(detection.frames.stop)
 
 
 def frames_spanned(segments: list[Segment]) -> range:

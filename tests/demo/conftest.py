@@ -2,13 +2,18 @@
 
 import time
 from contextlib import ExitStack
+from functools import partial
 
 import pytest
 import torch
 from small_net import small_net
 
+from retracker.commands.demo import learn
 from retracker.commands.tables import read_names, read_queries
 from retracker.data.datasets.synthetic import Synthetic
+from retracker.demo.detector import Detectors
+from retracker.detection.detector import read_detector
+from retracker.detection.proposals import propose
 from retracker.media.video import read_video, write_video
 from retracker.results import read_tracks
 
@@ -39,7 +44,10 @@ def make_app(net):
         return read_queries(path), read_names(path)
 
     same = {"image_size": None, "max_upload_mb": 1, "write_example": None, "read_points": read_points}
-    return lambda hosts, clip=None, saved=None: Demo(net=net, hosts=hosts, clip=clip, saved=saved, **same).app
+    same["detectors"] = Detectors(learn=partial(learn, "cpu"), read=read_detector, propose=propose)
+    return lambda hosts, clip=None, saved=None, **more: (
+        Demo(net=net, hosts=hosts, clip=clip, saved=saved, **same, **more).app
+    )
 
 
 @pytest.fixture

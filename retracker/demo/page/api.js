@@ -35,6 +35,10 @@ export async function downloadPlot(quantity, ids) {
   await saveAs(await fetchOrFail(`api/sessions/${session}/plot?quantity=${quantity}&points=${ids}`, {}), "png");
 }
 
+export async function downloadDetector() {
+  await saveAs(await fetchOrFail("api/detector/file", {}), "safetensors");
+}
+
 // Returns whether the video is in it.
 export async function saveProject(settings, film) {
   const headers = { "content-type": "application/json" };

@@ -1,6 +1,7 @@
 // The page: the open video, the actions of buttons and keys, and rendering.
 
 import { call, download, own, saveProject, send, sendOwn, upload, use } from "./api.js";
+import { Detector } from "./detector.js";
 import { describe, listen } from "./keys.js";
 import { Measuring } from "./measuring.js";
 import { Nudge } from "./nudge.js";
@@ -81,10 +82,10 @@ const review = new Review({
   failed: (error) => toast(error.message, { bad: true }),
 });
 const tracking = new Tracking({
-  found: (answers) => {
+  found: (answers, activity) => {
     for (const found of answers) points.record(found);
     recorded += answers.length;
-    if ($("follow").checked && !player.playing && !review.current) player.seek(answers.at(-1).t);
+    if ($("follow").checked && !player.playing && !review.current && activity !== "detecting") player.seek(answers.at(-1).t);
     render();
   },
   ended: (progress) => {
@@ -98,6 +99,7 @@ const tracking = new Tracking({
     render();
   },
 });
+const detector = new Detector({ apply: applyDetector, confirm: confirmFrame, go, toast, render: () => render() });
 
 const welcome = new Welcome({
   file: (file) => openFile(file),
@@ -146,6 +148,7 @@ function show(state) {
   measuring.cancel();
   measuring.motion.clear();
   review.clear();
+  detector.proposed = [];
   tracking.stop();
   [clip, points, work, selected, shown] = [state, new Points(state.num_frames), state, null, 0];
   history.replaceState(null, "", `#${state.session}`);
@@ -185,6 +188,10 @@ function memory() {
 }
 
 async function openFile(file) {
+  if (/\.safetensors$/i.test(file.name)) {
+    openDetector(file);
+    return;
+  }
   if (/\.(csv|tsv|txt|npz|slp|trk|trz|roi|zip)$/i.test(file.name)) {
     loadPoints(file);
     return;
@@ -216,6 +223,21 @@ async function loadPoints(file) {
   toast(`Reading ${file.name}`);
   const changed = await change(() => sendOwn("POST", "/points/table", file, "&tracks=1"));
   if (changed) toast(`${changed.length} ${changed.length === 1 ? "point" : "points"} of ${file.name}`);
+}
+
+async function openDetector(file) {
+  toast(`Reading ${file.name}`);
+  try {
+    await detector.open(file);
+    toast(clip ? `Opened ${file.name}` : `Opened ${file.name}: now open a video, and press Apply`);
+    if (clip) await applyDetector();
+  } catch (error) {
+    toast(error.message, { bad: true });
+  }
+}
+
+async function applyDetector() {
+  if (await change(() => own("POST", "/detector", {}))) await startTracking();
 }
 
 // What a project remembers of the page.
@@ -314,7 +336,7 @@ async function correct(id, { x, y }, t) {
   const changed = await change(() => own("PUT", `/points/${id}`, { t, xy: [x, y] }));
   review.waits = false;
   if (changed && review.current) mend();
-  else if (changed && again) toast(`${points.get(id).title} is corrected in frame ${t}: Track mends the frames before and after it`);
+  else if (changed && again && points.get(id).kind !== "fixed") toast(`${points.get(id).title} is corrected in frame ${t}: Track mends the frames before and after it`);
 }
 
 // During a review, a correction is tracked and checked at once.
@@ -327,6 +349,15 @@ function approve() {
   const point = points.get(selected);
   if (!point?.known(shown)) return false;
   return correct(selected, { x: point.x[shown], y: point.y[shown] }, shown);
+}
+
+// Make keyframes of all named points that are visible.
+async function confirmFrame() {
+  if (nudge.held) await nudge.end();
+  const t = shown;
+  if (!(await change(() => own("POST", "/confirm", { t })))) return;
+  toast(`Frame ${t} is labelled`);
+  mend();
 }
 
 function setSpan(first, last) {
@@ -379,8 +410,13 @@ async function startTracking() {
   player.pause();
   starting = true;
   try {
-    tracking.watch(await own("POST", "/track", { backward: $("backward").checked, check: $("check").checked || review.current !== null }));
-    if (!tracking.active) await catchUp(); // it was done before the answer came
+    const progress = await own("POST", "/track", { backward: $("backward").checked, check: $("check").checked || review.current !== null });
+    tracking.watch(progress);
+    if (!tracking.active) { // it was done before the answer came
+      tracking.show(progress);
+      if (progress.error) toast(progress.error, { bad: true });
+      await catchUp();
+    }
   } catch (error) {
     toast(error.message, { bad: error.status !== 409 });
   }
@@ -414,6 +450,7 @@ function render(picture) {
   });
   if (clip && !tracking.active && !starting && !review.waits) review.want(work.revision);
   review.show(points, tracking.active);
+  detector.show(list, shown, tracking.active);
   $("task").replaceChildren(...task());
   strip.show({ ...look, numFrames: clip?.num_frames ?? 1, span: work.span, wrong: measuring.wrongStretches, doubtful: review.bands(selected) });
   span.show(work.span, !clip || tracking.active);
@@ -478,7 +515,7 @@ const KEYS = [
     [["n"], "name it", () => selected !== null && table.edit(selected)],
     [["ArrowUp", "ArrowDown"], "move it by 1 px, then with all arrows; Shift: 10 px, Alt: 0.1 px", move],
     [["Enter"], "begin or end moving it", () => measuring.confirm() || (nudge.held ? nudge.end() : hold())],
-    [["y"], "it is right in this frame: make that a keyframe", approve],
+    [["y"], "it is right in this frame: make that a keyframe; with Shift all named points", (event) => (event.shiftKey ? confirmFrame() : approve())],
     [["w"], "mark it as wrong: press in the first and in the last wrong frame", () => $("wrong").click()],
     [["Delete", "Backspace"], "remove it", () => selected !== null && change(() => own("DELETE", `/points/${selected}`))],
     [["Escape"], "deselect it", () => (measuring.cancel() ? render() : nudge.held ? nudge.end() : select(null))],
@@ -498,7 +535,7 @@ const KEYS = [
     [["p"], "larger or smaller plot", () => $("plot-large").click()],
   ]],
 ];
-listen(KEYS, () => clip && !$("keys").open && !document.body.classList.contains("empty"));
+listen(KEYS, () => clip && !document.querySelector("dialog[open]") && !document.body.classList.contains("empty"));
 describe(KEYS, $("keys-list"));
 
 // Buttons, sliders and menus give up the focus after use with the pointer, so that keys go to the video.
@@ -547,6 +584,7 @@ async function start() {
   try {
     welcome.hello = await call("GET", "api/hello");
     welcome.invite();
+    await detector.poll();
     $("min-confidence").value = welcome.hello.min_confidence;
     $("kind").replaceChildren(...Object.entries(welcome.hello.formats).map(([kind, title]) => new Option(title, kind)));
     for (const key of [location.hash.slice(1), memory().session, welcome.hello.session].filter(Boolean)) {
@@ -567,4 +605,5 @@ function gone(error) {
 
 addEventListener("popstate", () => location.hash && visit(location.hash.slice(1)).catch(gone));
 setInterval(() => pollRevision().catch(() => {}), POLL_MS);
+setInterval(() => document.hidden || detector.poll().catch(() => {}), POLL_MS);
 start();

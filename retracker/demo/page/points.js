@@ -11,6 +11,7 @@ export class Point {
   constructor(data, numFrames) {
     this.id = data.id;
     this.name = data.name;
+    this.kind = data.kind; // tracked, detected or fixed
     this.rgb = data.colour.join(" ");
     this.anchors = data.anchors.map(([t, x, y]) => ({ t, x, y }));
     this.anchorFrames = new Set(data.anchors.map(([t]) => t));
@@ -66,8 +67,9 @@ export class Point {
     return this.name || `#${this.id}`;
   }
 
+  // The frame of its query; only a tracked point has one.
   get born() {
-    return this.anchors[0].t;
+    return this.kind === "tracked" ? this.anchors[0].t : -1;
   }
 
   get mean() {

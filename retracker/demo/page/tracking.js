@@ -5,7 +5,7 @@ import { own } from "./api.js";
 const PAUSE_MS = 120;
 
 export class Tracking {
-  // Callbacks in `on`: found(answers) as they come, ended(progress) once
+  // Callbacks in `on`: found(answers, activity) as they come, ended(progress) once
   constructor(on) {
     this.on = on;
     this.watched = 0; // which job is watched: an older one's answers are no longer wanted
@@ -30,7 +30,7 @@ export class Tracking {
     this.show(progress);
     try {
       while (running(progress)) {
-        if (progress.found.length) this.on.found(progress.found);
+        if (progress.found.length) this.on.found(progress.found, progress.activity);
         else await new Promise((resolve) => setTimeout(resolve, PAUSE_MS));
         if (mine !== this.watched) return;
         progress = await own("GET", `/progress?since=${progress.next}`);
@@ -65,8 +65,10 @@ function words({ condition, activity, pass, frames_tracked: count, per_second: r
   if (condition === "cancelled") return `Cancelled after ${frames}, which are kept`;
   if (condition !== "running") return count ? `${frames} tracked` : "";
   if (activity === "compiling") return "Compiling the tracker for this processor: only the first run does";
+  const doing = `${activity[0].toUpperCase()}${activity.slice(1)}`;
+  if (!pass[1]) return doing;
   const speed = rate ? ` · ${rate.toFixed(1)}/s · ${time(left)} left` : "";
-  return `${activity[0].toUpperCase()}${activity.slice(1)}: ${pass[0]} of ${pass[1]} frames${speed}`;
+  return `${doing}: ${pass[0]} of ${pass[1]} frames${speed}`;
 }
 
 function time(seconds) {

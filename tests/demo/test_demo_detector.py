@@ -1,0 +1,182 @@
+"""Detectors on the page: learnt from its points, applied, corrected, and learnt again."""
+
+import json
+import sys
+import time
+import zipfile
+from pathlib import Path
+
+import numpy as np
+import pytest
+import torch
+
+import retracker
+from retracker import learning
+from retracker.demo.session import open_clip
+from retracker.detection.labels import read_labelled_frames
+
+sys.path.append(str(Path(__file__).parents[1] / "detection"))
+from beetles import PARTS, QUICK, render, walk, write_video
+
+WALK = walk(12)[:, :1]
+LABELLED = (0, 3, 6, 9)
+
+
+@pytest.fixture(scope="module")
+def video(tmp_path_factory):
+    return write_video(tmp_path_factory.mktemp("beetle") / "walk.mp4", [render(frame) for frame in WALK])
+
+
+def table_of(frames):
+    rows = [
+        f"{t},{z.real},{z.imag},{part}\n" for t in frames for part, z in zip(PARTS, WALK[t, 0], strict=True)
+    ]
+    return "t,x,y,name\n" + "".join(rows)
+
+
+@pytest.fixture(scope="module")
+def detector_file(video):
+    """It has hardly learnt: the page must only give what Python gives."""
+    video.with_suffix(".csv").write_text(table_of(LABELLED), encoding="utf-8")
+    detector = retracker.learn(video.with_suffix(".csv"), video, overrides=[*QUICK, "total_steps=2"])
+    detector.save(video.with_name("beetle.safetensors"))
+    return video.with_name("beetle.safetensors")
+
+
+@pytest.fixture(autouse=True)
+def quick_learning(monkeypatch):
+    arguments_for = learning.arguments_for
+    monkeypatch.setattr(
+        learning, "arguments_for", lambda *given: [*arguments_for(*given), *QUICK, "total_steps=2"]
+    )
+
+
+@pytest.fixture
+def detected(open_page, video, detector_file):
+    page = open_page(video)
+    page.client.put(
+        "/api/detector?name=beetle.safetensors", content=detector_file.read_bytes()
+    ).raise_for_status()
+    page.ask("POST", "/detector")
+    assert page.track()["condition"] == "done"
+    return page
+
+
+def labelled(page, frames):
+    page.client.post(f"{page.url}/points/table?name=a.csv", content=table_of(frames)).raise_for_status()
+    return page
+
+
+def outcome(client):
+    while (state := client.get("/api/detector").json())["condition"] in ("learning", "stopping"):
+        time.sleep(0.05)
+    return state
+
+
+def saved_project(page):
+    reply = page.client.post(f"{page.url}/project", json={"settings": {}, "film": True})
+    (page.folder / "walk.retracker").write_bytes(reply.content)
+    return page.folder / "walk.retracker"
+
+
+def test_named_points_are_learnt_and_learnt_again_with_another_video(open_page, client, video, tmp_path):
+    labelled(open_page(video), LABELLED).ask("POST", "/learn")
+    state = outcome(client)
+    assert state["condition"] == "done", state
+    assert "Fewer than 5 labels" in state["remarks"][0]
+    assert [row[0] for row in state["detector"]["report"]["rows"]] == list(PARTS)
+    assert client.get("/api/detector/picture").content.startswith(b"\x89PNG")
+
+    (tmp_path / "day 2.mp4").write_bytes(video.read_bytes())
+    labelled(open_page(tmp_path / "day 2.mp4"), [11]).ask("POST", "/learn", again=True)
+    assert outcome(client)["condition"] == "done"
+    (tmp_path / "saved.safetensors").write_bytes(client.get("/api/detector/file").content)
+    frames = retracker.read_detector(tmp_path / "saved.safetensors").learnt_frames
+    assert frames == (*(f"walk.mp4, frame {t}" for t in LABELLED), "day_2.mp4, frame 11")
+
+
+def test_learning_can_be_stopped(open_page, client, video):
+    page = labelled(open_page(video), LABELLED)
+    page.ask("POST", "/learn")
+    client.post("/api/detector/stop")
+    state = outcome(client)
+    assert (state["condition"], state["detector"]) == ("stopped", None)
+
+
+def test_what_is_missing_is_said(open_page, client, video):
+    page = open_page(video)
+    assert "no labels" in page.ask("POST", "/learn", 400)["error"]
+    assert "no detector yet" in page.ask("POST", "/detector", 409)["error"]
+    refusal = client.put("/api/detector?name=a.safetensors", content=b"text").json()["error"]
+    assert refusal.startswith("a.safetensors: not a whole safetensors file")
+    labelled(page, [0]).ask("POST", "/learn")
+    assert outcome(client)["error"].startswith("too few labels")
+
+
+def test_tracks_and_proposals_are_those_of_python(detected, net, video, detector_file):
+    expected = retracker.track(net, video, retracker.read_detector(detector_file))
+    result = detected.tracks()
+    assert (result.names, result.queries, result.keyframes) == (PARTS, None, None)
+    torch.testing.assert_close(result.tracks, expected.tracks)
+    assert detected.ask("GET", "/proposals")["frames"] == retracker.propose(expected)
+    assert detected.ask("GET", "/review")["count"] > 0
+
+
+def test_a_correction_wins_without_a_second_search_and_can_be_undone(detected, net, video, detector_file):
+    before = detected.tracks()
+    assert detected.correct(2, 5, [50, 60])["t"] == list(range(12))
+    assert detected.track()["frames_tracked"] == 0
+    detector = retracker.read_detector(detector_file).with_keyframes([[5, 50, 60]], ["tail"])
+    torch.testing.assert_close(detected.tracks().tracks, retracker.track(net, video, detector).tracks)
+    assert detected.tracks().tracks[5, 1].tolist() == [50, 60]
+    detected.ask("POST", "/undo")
+    assert torch.equal(detected.tracks().tracks, before.tracks)
+
+
+def test_keyframes_count_in_the_video_when_only_some_frames_are_chosen(detected):
+    detected.ask("PUT", "/span", first=4, last=9)
+    detected.correct(1, 6, [70, 30])
+    detected.ask("POST", "/detector")
+    assert detected.track()["frames_tracked"] == 6
+    assert detected.tracks().tracks[2, 0].tolist() == [70, 30]
+
+
+def test_only_corrections_are_labels_in_a_project_which_needs_no_detector(detected, open_page):
+    detected.correct(2, 5, [50, 60])
+    before, project = detected.tracks(), saved_project(detected)
+    with zipfile.ZipFile(project) as archive:
+        assert json.loads(archive.read("project.json"))["version"] == 3
+    [frame] = read_labelled_frames([project]).frames
+    assert (frame.frame, frame.points.tolist()) == (5, [[[50, 60]]])
+    again = open_page(project)
+    assert again.track()["condition"] == "done"
+    assert torch.equal(again.tracks().tracks, before.tracks)
+
+
+def test_saved_tracks_of_a_detector_get_no_keyframes(detected, open_page, video):
+    page, content = open_page(video), detected.download("npz").read_bytes()
+    reply = page.client.post(f"{page.url}/points/table?name=a.npz&tracks=1", content=content).json()
+    assert [(point["kind"], point["anchors"]) for point in reply["changed"]] == [("detected", [])] * 4
+
+
+def test_confirming_a_frame_labels_the_visible_named_points(page, tmp_path):
+    confidence = torch.tensor([[1.0, 1.0, 1.0]] + [[0.9, 0.1, 0.9]] * 5)
+    tracks = torch.full((6, 3, 2), 40.0)
+    retracker.TrackResult(
+        tracks=tracks, visible=confidence > 0.5, confidence=confidence, names=("a", "b", "")
+    ).save(tmp_path / "a.npz")
+    page.client.post(
+        f"{page.url}/points/table?name=a.npz&tracks=1", content=(tmp_path / "a.npz").read_bytes()
+    )
+    [point] = page.ask("POST", "/confirm", t=3)["changed"]
+    assert point["name"] == "a"
+    np.testing.assert_equal(point["anchors"], [[0, 40, 40], [3, 40, 40]])
+
+
+def test_a_detector_from_the_command_line_is_applied_at_once(make_app, video, detector_file):
+    app = make_app(None, open_clip(video, video.name), detector_file=detector_file)
+    with pytest.importorskip("starlette.testclient").TestClient(app) as client:
+        url = f"/api/sessions/{client.get('/api/hello').json()['session']}"
+        while client.get(f"{url}/progress").json()["condition"] in ("waiting", "running"):
+            time.sleep(0.02)
+        assert [len(point["t"]) for point in client.get(url).json()["changed"]] == [12] * 4
