@@ -1,22 +1,53 @@
-"""Measured curves, as the page is sent them."""
+"""Measured and fitted curves, as the page is sent them."""
 
 from collections.abc import Sequence
 from math import isfinite
-from typing import Any
+from typing import Any, NamedTuple
 
+import torch
 from jaxtyping import Float
 from torch import Tensor
 
+from retracker.media.fitting import TIME, Fit
 from retracker.results.measuring import Measurement
+
+FIT_STEPS = 100  # of a drawn curve
 
 Json = dict[str, Any]
 
 
-def curves_json(measurement: Measurement, keys: Sequence[int], quantity: str | None) -> Json:
-    """One quantity of these points, or all without one; and the angles."""
+class FitChoice(NamedTuple):
+    """What the page asks to be fitted."""
+
+    model: str
+    subject: int  # the key of a point, or the index of an angle
+    frames: tuple[int, int]
+
+    def of(self, measurement: Measurement, quantity: str, against: str) -> Fit:
+        return measurement.fit(quantity, self.model, self.subject, frames=self.frames, against=against)
+
+
+def fit_json(measurement: Measurement, quantity: str, against: str, choice: FitChoice) -> Json:
+    """The text and the curve of a fit, or why there is none: the measured curves are shown all the same."""
+    try:
+        fit = choice.of(measurement, quantity, against)
+    except ValueError as error:
+        return {"error": str(error)}
+    across = torch.linspace(*fit.span, FIT_STEPS, dtype=torch.float64)
+    return {"lines": fit.lines, "across": across.tolist(), "values": plotted(fit(across))}
+
+
+def curves_json(
+    measurement: Measurement, keys: Sequence[int], quantity: str | None, against: str = TIME
+) -> Json:
+    """One quantity of these points and what it is plotted against, or all without one; and the angles."""
     assert measurement.tracks.ids is not None
     ids = measurement.tracks.ids.tolist()
-    curves = {name: values for name, values in measurement.curves.items() if quantity in (None, name)}
+    curves = {
+        name: values
+        for name, values in measurement.curves.items()
+        if quantity in (None, name) or name == against
+    }
     points = {
         key: {name: plotted(values[:, n]) for name, values in curves.items()}
         for n, key in enumerate(ids)

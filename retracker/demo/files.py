@@ -14,9 +14,11 @@ import torch
 from jaxtyping import Bool, Float
 from torch import Tensor
 
+from retracker.demo.curves import FitChoice
 from retracker.demo.measuring import Measuring
 from retracker.demo.points import TRACK_FIELDS, Kind, UserError, naming
 from retracker.demo.session import Session, SessionClip, Work
+from retracker.media.fitting import TIME
 from retracker.media.labels import MIN_CONFIDENCE
 from retracker.media.resizing import with_square_pixels
 from retracker.media.track_files import write_rrd, write_tracks_csv
@@ -120,14 +122,17 @@ def write_download(
     return path
 
 
-def write_plot(session: Session, quantity: str, keys: Sequence[int]) -> Path:
+def write_plot(
+    session: Session, quantity: str, keys: Sequence[int], against: str = TIME, fit: FitChoice | None = None
+) -> Path:
     """A quantity of some points as a PNG in the session's folder, for the caller to delete."""
     measurement = measure_points(session, keys)
     if measurement is None:
         raise UserError("there are no points yet", HTTPStatus.CONFLICT)
     path = session.folder / f"{token_hex(8)}.png"
     with naming(path, "plot"):
-        measurement.plot(path, [quantity], keys)
+        fits = [fit.of(measurement, quantity, against)] if fit else []
+        measurement.plot(path, [quantity], keys, against=against, fits=fits)
     return path
 
 
@@ -152,10 +157,10 @@ def write_mp4(
 
 
 def measure_points(session: Session, keys: Sequence[int]) -> Measurement | None:
-    """The motion of these points and of those of all angles, in the chosen frames; None if there are none."""
+    """The motion of these points, the origin's and the angles', in the chosen frames; None without any."""
     with session.lock:
         clip, work = session.clip, session.work
-        wanted = set(keys).union(*work.measuring.angles)
+        wanted = set(keys).union(work.measuring.followed, *work.measuring.angles)
         if not (present := [key for key in work.points if key in wanted]):
             return None
         result, _ = result_of(session, present)

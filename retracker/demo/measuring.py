@@ -31,7 +31,7 @@ class Measuring:
         given = self.to_json() | dict(changes)
         try:
             return Measuring(
-                axes=None if given["axes"] is None else _axes(given["axes"]),
+                axes=None if given["axes"] is None else _axes(given["axes"], keys),
                 smoothing=None if given["smoothing"] is None else checked_smoothing(given["smoothing"]),
                 angles=_angles(given["angles"], keys),
                 fps=None if given["fps"] is None else check_fps(_number(given["fps"], "fps")),
@@ -44,13 +44,24 @@ class Measuring:
             ) from error
 
     def among(self, keys: Collection[int]) -> "Measuring":
-        """A copy without the angles that have lost a point."""
-        return replace(self, angles=tuple(angle for angle in self.angles if set(angle).issubset(keys)))
+        """A copy without the angles and the axes that have lost a point."""
+        angles = tuple(angle for angle in self.angles if set(angle).issubset(keys))
+        return replace(self, angles=angles, axes=self.axes if self.followed.issubset(keys) else None)
+
+    @property
+    def followed(self) -> set[int]:
+        """The key of the point that the origin follows, if it does."""
+        return {self.axes.origin} if self.axes and isinstance(self.axes.origin, int) else set()
 
 
-def _axes(axes: Mapping[str, Any]) -> Axes:
-    x, y = (_number(value, "origin") for value in axes["origin"])
-    return Axes(origin=(x, y), tilt=_number(axes["tilt"], "tilt"), flip_y=axes["flip_y"] is True)
+def _axes(axes: Mapping[str, Any], keys: Collection[int]) -> Axes:
+    origin = axes["origin"]
+    if type(origin) is not int:
+        x, y = (_number(value, "origin") for value in origin)
+        origin = x, y
+    elif origin not in keys:
+        raise ValueError(f"origin: there is no point {origin}")
+    return Axes(origin=origin, tilt=_number(axes["tilt"], "tilt"), flip_y=axes["flip_y"] is True)
 
 
 def _angles(angles: Any, keys: Collection[int]) -> tuple[tuple[int, ...], ...]:

@@ -77,8 +77,8 @@ def write_project(session: Session, settings: Mapping[str, Any], limit: int) -> 
 
 def least_version(work: Work) -> int:
     """The oldest version that holds all of the work, so that older releases open what they can."""
-    points, axes = work.points.values(), work.measuring.axes
-    if any(point.kind is not Kind.TRACKED for point in points) or (axes and isinstance(axes.origin, int)):
+    points = work.points.values()
+    if any(point.kind is not Kind.TRACKED for point in points) or work.measuring.followed:
         return 3
     return 2 if work.measuring != Measuring() or any(point.wrong for point in points) else 1
 

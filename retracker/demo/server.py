@@ -31,7 +31,7 @@ from starlette.staticfiles import StaticFiles
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 from torch import Tensor, nn
 
-from retracker.demo.curves import curves_json
+from retracker.demo.curves import FitChoice, curves_json, fit_json
 from retracker.demo.detector import Detectors
 from retracker.demo.files import (
     FORMATS,
@@ -48,6 +48,7 @@ from retracker.demo.project import SUFFIX, Project, write_project
 from retracker.demo.review import detected_result, holds_tracks, open_tracks, review_json
 from retracker.demo.session import Session, SessionClip, Sessions, open_clip
 from retracker.demo.worker import Worker
+from retracker.media.fitting import TIME
 from retracker.media.labels import MIN_CONFIDENCE
 from retracker.results import read_tracks
 from retracker.visualize.tracks import TrackStyle
@@ -306,12 +307,19 @@ class Demo:
         reply = {"unit": session.clip.scale(work.ruler).unit, "first": work.span.start}
         if measurement is None:
             return JSONResponse(reply | {"points": {}, "angles": []})
-        return JSONResponse(reply | curves_json(measurement, keys, request.query_params.get("quantity")))
+        quantity, against = request.query_params.get("quantity"), request.query_params.get("against", TIME)
+        if quantity and (choice := fit_choice(request)):
+            reply["fit"] = fit_json(measurement, quantity, against, choice)
+        return JSONResponse(reply | curves_json(measurement, keys, quantity, against))
 
     def plot(self, request: Request) -> Response:
         """A quantity of some points as a picture for a report."""
         session, quantity = self._session(request), request.query_params.get("quantity", "")
-        path = write_plot(session, quantity, query_numbers(request, "points")[:MAX_CURVES])
+        keys, against = (
+            query_numbers(request, "points")[:MAX_CURVES],
+            request.query_params.get("against", TIME),
+        )
+        path = write_plot(session, quantity, keys, against, fit_choice(request))
         return send_and_delete(path, session, f"_{quantity}.png")
 
     def download(self, request: Request) -> Response:
@@ -355,7 +363,7 @@ class Demo:
             state = _changes(request, session, since) | {"session": key, "settings": session.settings}
         video = {"name": clip.name, "height": clip.size[0], "width": clip.size[1], "times": clip.times}
         video |= {"num_frames": clip.num_frames, "fps": clip.fps, "pixel_aspect": float(clip.pixel_aspect)}
-        video |= {"slowdown": clip.slowdown}
+        video |= {"slowdown": clip.slowdown, "lacks_rate": clip.lacks_rate}
         return JSONResponse(state | video | {"job": progress_of(session)})
 
 
@@ -371,6 +379,12 @@ def add_points(session: Session, body: Json) -> None:
 
 def correct_point(session: Session, body: Json) -> None:
     session.correct(body["point"], integer(body, "t"), *_positions([body.get("xy")]))
+
+
+def fix_point(session: Session, body: Json) -> None:
+    """Without a point in the path, add one."""
+    key = integer(body, "point") if "point" in body else None
+    session.fix(integer(body, "t"), _positions([body.get("xy")])[0], key)
 
 
 def rename_point(session: Session, body: Json) -> None:
@@ -405,6 +419,9 @@ EDITS: dict[tuple[str, str], Edit] = {
     ("DELETE", "/points/{point:number}"): lambda session, body: session.remove(body["point"]),
     ("PUT", "/points/{point:number}/name"): rename_point,
     ("PUT", "/points/{point:number}/wrong"): mark_wrong,
+    ("POST", "/points/fixed"): fix_point,
+    ("PUT", "/points/{point:number}/fixed"): fix_point,
+    ("DELETE", "/points/{point:number}/fixed"): lambda session, body: session.release(body["point"]),
     ("POST", "/confirm"): lambda session, body: session.confirm(integer(body, "t")),
     ("PUT", "/span"): lambda session, body: session.set_span(integer(body, "first"), integer(body, "last")),
     ("PUT", "/ruler"): set_ruler,
@@ -472,6 +489,15 @@ def query_numbers(request: Request, name: str, *default: Any) -> list[int]:
     """The comma-separated numbers of a query parameter; anything else in it is ignored."""
     words = request.query_params.get(name, "").split(",")
     return [int(word) for word in words if re.fullmatch(Number.regex, word)] or list(default)
+
+
+def fit_choice(request: Request) -> FitChoice | None:
+    if not (model := request.query_params.get("fit")):
+        return None
+    subject, frames = query_numbers(request, "subject"), query_numbers(request, "frames")
+    if (len(subject), len(frames)) != (1, 2):
+        raise UserError("fit: expected a subject, and a first and a last frame")
+    return FitChoice(model, subject[0], (frames[0], frames[1]))
 
 
 # Responses.

@@ -25,6 +25,7 @@ from retracker.demo.detector import Detection, Detector, point_names
 from retracker.demo.measuring import Measuring
 from retracker.demo.points import MAX_NAME, TRACK, Anchor, Kind, Point, Segment, UserError, naming, track_json
 from retracker.media.resizing import finest_size, format_size
+from retracker.media.timing import lacks_capture_rate
 from retracker.media.units import Scale
 from retracker.media.video import iterate_timed, probe, read_frames, scan_packets
 from retracker.tracking.queries import grid_points
@@ -66,6 +67,7 @@ class SessionClip:
     times: tuple[float, ...] | None  # s, as the packets declare them
     pixel_aspect: Fraction  # a pixel's width by its height
     slowdown: float = 1.0  # seconds of playback for a real second, as the file notes
+    lacks_rate: bool = False  # it is slow motion, and does not note how slow
 
     def batch_size(self, most: int) -> int:
         """How many frames to decode at once."""
@@ -115,6 +117,7 @@ def open_clip(path: Path, name: str) -> SessionClip:
         times=tuple(times) if times and len(times) == num_frames else None,
         pixel_aspect=info.pixel_aspect,
         slowdown=info.slowdown,
+        lacks_rate=info.slowdown == 1 and lacks_capture_rate(path, info.fps),
     )
 
 
@@ -331,6 +334,23 @@ class Session:
     def correct(self, key: int, t: int, xy: Sequence[float]) -> None:
         """Set a point's position in frame ``t``; it will be tracked again between its nearest anchors."""
         self.edit(points=self.points | {key: self._point(key).corrected(self.clip.anchor(t, *xy))})
+
+    def fix(self, t: int, xy: Sequence[float], key: int | None) -> None:
+        """Hold a point still at a position, or add a fixed one."""
+        anchor, new_key = self.clip.anchor(t, *xy), self._next_key
+        self.check_room(key is None)
+        num_frames = self.clip.num_frames
+        point = (
+            Point.create(new_key, _hue_of(new_key), anchor, num_frames) if key is None else self._point(key)
+        )
+        self.edit(points=self.points | {point.key: point.restarted(Kind.FIXED, [anchor])})
+        self._next_key += key is None
+
+    def release(self, key: int) -> None:
+        """Let a fixed point be tracked from where it was placed."""
+        if (point := self._point(key)).kind is not Kind.FIXED:
+            raise UserError(f"point {key} is not fixed", HTTPStatus.CONFLICT)
+        self.edit(points=self.points | {key: point.restarted(Kind.TRACKED, point.anchors)})
 
     def confirm(self, t: int) -> None:
         """Make a keyframe of each named point that is visible in frame ``t``."""

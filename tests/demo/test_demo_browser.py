@@ -303,6 +303,28 @@ def test_an_angle_takes_the_points_that_are_clicked_and_makes_those_that_are_mis
     page.wait_for_selector("#measures:empty", state="attached")
 
 
+def test_a_parabola_is_fitted_beside_a_fixed_point_and_from_a_moving_origin(page, tmp_path):
+    rows = "".join(f"{t},{20 + 8 * t},{10 + 2 * t * t},ball\n{t},{90 + 2 * t},80,wall\n" for t in range(6))
+    (tmp_path / "ball.csv").write_text("t,x,y,name\n" + rows, encoding="utf-8")
+    page.set_input_files("#file", tmp_path / "ball.csv")
+    wait_for_points(page, 2)
+    press(page, "x")
+    click(page, 90, 80, 2)
+    page.check("#axes-follow")
+    page.click("#axes-set")
+    wait(page, "#axes:has-text('Edit axes')")
+    press(page, "f")
+    click(page, 60, 20, 3)
+    wait(page, "#measures:has-text('#3 is fixed')", "#track:has-text('All tracked')")
+    press(page, "Escape")
+    page.select_option("#fit", "parabola")
+    wait(page, "#fit-text:has-text('acceleration = -256.0')")  # 4 px a frame squared
+    page.select_option("#against", "x")
+    page.fill("#fit-first", "1")
+    press(page, "Enter")
+    wait(page, "#fit-text:has-text('frames 1 to 5')", "#fit-text:has-text('a = -0.05555')")  # -2 / 6²
+
+
 def test_slow_playback_waits_longer_for_each_frame(page):
     page.clock.install(time=0)
     page.clock.pause_at(3600)

@@ -9,6 +9,7 @@ import pytest
 from PIL import Image
 
 import retracker
+from retracker.media.timing import SAMSUNG_SLOW
 from retracker.media.video import probe, read_video
 
 AXES = {"origin": [20, 90], "tilt": 30, "flip_y": True}
@@ -64,6 +65,55 @@ def test_an_angle_goes_and_comes_back_with_its_point(leg):
     assert leg.ask("POST", "/undo")["measuring"]["angles"] == [[1, 2, 3], [2, 3]]
 
 
+def test_a_fixed_point_is_never_tracked_and_moves_as_a_whole(page):
+    [point] = page.ask("POST", "/points/fixed", t=2, xy=[30, 40])["changed"]
+    assert (point["kind"], point["xy"]) == ("fixed", [[30, 40]] * 6)
+    page.ask("POST", "/track", 409)
+    assert page.correct(1, 4, [31, 41])["xy"] == [[31, 41]] * 6
+    assert page.ask("DELETE", "/points/1/fixed")["changed"][0]["t"] == [4]
+
+
+def test_a_point_that_was_held_still_gets_its_track_back_by_undo(leg):
+    before = leg.tracks().tracks
+    leg.ask("PUT", "/points/3/fixed", t=0, xy=[40, 50])
+    assert leg.tracks().tracks[:, 2].tolist() == [[40, 50]] * 6
+    leg.ask("POST", "/undo")
+    assert leg.tracks().tracks.equal(before)
+
+
+def test_the_origin_follows_a_point_and_goes_with_it(leg):
+    leg.ask("PUT", "/measuring", axes={"origin": 3, "tilt": 0, "flip_y": False})
+    assert leg.ask("GET", "/motion?points=1&quantity=x")["points"] == {
+        "1": {"x": [-20 - 2 * t * t for t in range(6)]}
+    }
+    assert leg.ask("DELETE", "/points/3")["measuring"]["axes"] is None
+
+
+def test_a_fit_and_a_trajectory_are_those_of_python(leg):
+    fit = retracker.measure(leg.tracks()).fit("x", "parabola", 3, frames=(1, 4), against="y")
+    query = "points=3&quantity=x&against=y&fit=parabola&subject=3&frames=1,"
+    shown = leg.ask("GET", f"/motion?{query}4")
+    assert shown["fit"]["lines"] == fit.lines and set(shown["points"]["3"]) == {"x", "y"}
+    assert (shown["fit"]["across"][0], shown["fit"]["values"][0]) == pytest.approx((42, 72))  # in frame 4
+    assert leg.client.get(f"{leg.url}/plot?{query}4").content.startswith(b"\x89PNG")
+    assert "needs 4 frames" in leg.ask("GET", f"/motion?{query}2")["fit"]["error"]
+
+
+def test_slow_motion_without_its_rate_is_noticed(open_page, clip, tmp_path):
+    trailer = (
+        b"SEFH"
+        + bytes(8)
+        + (bytes(2) + min(SAMSUNG_SLOW).to_bytes(2, "little") + bytes(8))
+        + bytes(4)
+        + b"SEFT"
+    )
+    (tmp_path / "slow.mp4").write_bytes(clip.read_bytes() + trailer)
+    assert [open_page(video).ask("GET")["lacks_rate"] for video in (clip, tmp_path / "slow.mp4")] == [
+        False,
+        True,
+    ]
+
+
 def test_the_video_shows_angles_and_plays_at_its_own_rate(leg):
     plain = read_video(leg.download("mp4"))[0].float()
     leg.ask("PUT", "/measuring", angles=[[1, 2, 3]], fps=240)
@@ -96,6 +146,7 @@ def test_slow_motion_is_timed_by_the_rate_that_its_file_notes(open_page, tmp_pat
         ("/measuring", {"fps": "fast"}, "fps: expected a number"),
         ("/measuring", {"smoothing": 2.5}, "frames from 3 to 301"),
         ("/measuring", {"axes": {"origin": [1, 2]}}, "expected axes with origin, tilt"),
+        ("/measuring", {"axes": AXES | {"origin": 9}}, "origin: there is no point 9"),
         ("/measuring", {"angles": [[1, 9]]}, "two or three different points"),
         ("/points/1/wrong", {"stretches": [[2, 6]]}, "frame of 0 to 5"),
         ("/points/1/wrong", {}, "expected pairs of frames"),

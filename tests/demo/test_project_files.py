@@ -13,7 +13,7 @@ from hypothesis.extra.numpy import arrays
 
 from retracker.demo.files import measure_points
 from retracker.demo.measuring import Measuring
-from retracker.demo.points import MAX_NAME, TRACK, Anchor, Point, UserError, checked_name
+from retracker.demo.points import MAX_NAME, TRACK, Anchor, Kind, Point, UserError, checked_name
 from retracker.demo.project import ABOUT, TRACKS, Project, write_project
 from retracker.demo.session import Ruler, Session, Work, open_clip
 from retracker.media.units import UNITS, Axes
@@ -40,7 +40,7 @@ def points(draw, key):
         track[name] = draw(arrays(bool, NUM_FRAMES))
     anchors = tuple(Anchor(t, draw(xs), draw(ys)) for t in sorted(draw(st.sets(frames, min_size=1))))
     name = checked_name(draw(st.text(max_size=MAX_NAME)))
-    point = Point(key, draw(st.floats(0, 360)), anchors, track, name)
+    point = Point(key, draw(st.floats(0, 360)), anchors, track, name, kind=draw(st.sampled_from(Kind)))
     return point.with_wrong(draw(st.lists(stretches, max_size=2)))
 
 
@@ -48,8 +48,9 @@ def points(draw, key):
 def works(draw):
     keys = draw(st.lists(st.integers(1, 9999), unique=True, max_size=3))
     angle = st.permutations(keys).map(tuple)
+    origins = st.one_of(st.tuples(xs, ys), *map(st.just, keys))
     measuring = Measuring(
-        axes=draw(st.none() | st.builds(Axes, origin=st.tuples(xs, ys), tilt=xs, flip_y=st.booleans())),
+        axes=draw(st.none() | st.builds(Axes, origin=origins, tilt=xs, flip_y=st.booleans())),
         smoothing=draw(st.sampled_from([None, 3, 301])),
         angles=tuple(draw(st.lists(angle, unique=True, max_size=2))) if len(keys) > 1 else (),
         fps=draw(st.none() | st.floats(1e-4, 1e6)),
@@ -163,6 +164,21 @@ def test_a_project_of_version_1_opens_and_stays_one(new_session, saved):
     assert session.work.measuring == Measuring() and session.points[1].track["known"].sum() == 4
     again, _ = write_project(session, {}, limit=0)
     assert (about_of(again.read_bytes())["version"], about_of(saved)["version"]) == (1, 2)
+
+
+def test_a_project_of_version_2_opens_and_stays_one_until_a_point_is_fixed(new_session, saved):
+    about = about_of(saved)
+    for point in about["points"]:
+        del point["kind"]
+    session = opened(new_session(), with_member(saved, ABOUT, json.dumps(about)))
+    assert (
+        about_of(write_project(session, {}, limit=0)[0].read_bytes())["points"] == about_of(saved)["points"]
+    )
+    session.fix(0, (5, 5), None)
+    assert (about["version"], about_of(write_project(session, {}, limit=0)[0].read_bytes())["version"]) == (
+        2,
+        3,
+    )
 
 
 def test_no_missing_or_awkward_value_gets_past_the_reader(new_session, saved):

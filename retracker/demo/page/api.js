@@ -31,8 +31,8 @@ export async function download(kind, { trail, hidden, measured, minConfidence })
   await saveAs(await fetchOrFail(`api/sessions/${session}/download/${kind}?${query}`, {}), kind);
 }
 
-export async function downloadPlot(quantity, ids) {
-  await saveAs(await fetchOrFail(`api/sessions/${session}/plot?quantity=${quantity}&points=${ids}`, {}), "png");
+export async function downloadPlot(query) {
+  await saveAs(await fetchOrFail(`api/sessions/${session}/plot?${query}`, {}), "png");
 }
 
 export async function downloadDetector() {

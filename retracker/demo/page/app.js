@@ -162,12 +162,14 @@ function show(state) {
   span.open(state.num_frames);
   nudge.held = null;
   stage.open(state.width, state.height, state.pixel_aspect);
+  $("fit-first").value = $("fit-last").value = "";
   for (const [id, property] of Object.entries(SETTINGS)) if (id in state.settings) $(id)[property] = state.settings[id];
   $("quantity").value ||= "confidence";
   $("trail-length").textContent = $("trail").value;
   take(state);
   player.seek(0);
   tracking.watch(state.job);
+  if (state.lacks_rate && !state.measuring.fps) toast("This is slow motion: enter the camera's rate under Filmed at");
 }
 
 async function reopen() {
@@ -241,7 +243,7 @@ async function applyDetector() {
 }
 
 // What a project remembers of the page.
-const SETTINGS = { trail: "value", hidden: "checked", backward: "checked", quantity: "value", "plot-large": "checked" };
+const SETTINGS = { trail: "value", hidden: "checked", backward: "checked", quantity: "value", against: "value", fit: "value", "fit-first": "value", "fit-last": "value", "plot-large": "checked" };
 
 async function saveAll() {
   if (!clip) return;
@@ -532,6 +534,7 @@ const KEYS = [
     [["m"], "set the scale", () => $("measure").click()],
     [["x"], "set the axes", () => $("axes").click()],
     [["a"], "add an angle", () => $("angle").click()],
+    [["f"], "add a fixed point", () => $("fix").click()],
     [["p"], "larger or smaller plot", () => $("plot-large").click()],
   ]],
 ];
@@ -568,7 +571,7 @@ const clicks = {
 };
 for (const [id, act] of Object.entries(clicks)) $(id).addEventListener("click", act);
 for (const id of ["hidden", "backward", "quantity", "plot-large", "kind"]) $(id).addEventListener("change", () => render());
-for (const id of ["quantity", "speed"]) $(id).addEventListener("change", () => wasClicked && $(id).blur());
+for (const id of ["quantity", "against", "fit", "speed"]) $(id).addEventListener("change", () => wasClicked && $(id).blur());
 $("speed").addEventListener("change", () => slowDown(0));
 $("trail").addEventListener("input", () => {
   $("trail-length").textContent = $("trail").value;

@@ -8,6 +8,7 @@ export class Axes {
     this.on = on;
     this.placing = false;
     this.origin = null;
+    this.point = null; // that the origin lies on, and may follow
     $("axes-set").addEventListener("click", () => this.finish());
     $("axes-remove").addEventListener("click", () => this.close(null));
     $("axes-cancel").addEventListener("click", () => this.close());
@@ -28,13 +29,17 @@ export class Axes {
 
   // The axes as they stand while they are being chosen.
   get draft() {
-    return this.origin && { origin: this.origin, tilt: $("axes-tilt").valueAsNumber || 0, flip_y: $("axes-flip").checked };
+    const origin = this.point && $("axes-follow").checked ? this.point.id : this.origin;
+    return this.origin && { origin, tilt: $("axes-tilt").valueAsNumber || 0, flip_y: $("axes-flip").checked };
   }
 
   // With axes that are known, the form is there at once, so that they can be turned or removed.
-  begin(known) {
+  // `point`: the one that their origin follows, which is now at `place`.
+  begin(known, point, place) {
     this.placing = true;
-    this.origin = known?.origin ?? null;
+    this.origin = place ?? null;
+    this.point = point;
+    $("axes-follow").checked = Boolean(point);
     this.hasMoved = false;
     $("axes-tilt").value = known?.tilt ?? 0;
     $("axes-flip").checked = known?.flip_y ?? false;
@@ -43,18 +48,21 @@ export class Axes {
   }
 
   // `aspect`: a pixel's width by its height
-  click({ x, y }, aspect) {
+  click({ x, y }, aspect, point) {
     if (this.hasMoved) {
       const turn = Math.atan2(this.origin[1] - y, (x - this.origin[0]) * aspect);
       $("axes-tilt").value = ((180 * turn) / Math.PI).toFixed(1);
     } else {
       [this.origin, this.hasMoved] = [[x, y], true];
+      this.point = point?.kind === "fixed" ? null : point;
     }
     this.showForm();
   }
 
   showForm() {
     $("axes-form").hidden = !this.origin;
+    $("axes-follow-row").hidden = !this.point;
+    $("axes-followed").textContent = this.point?.title;
     this.on.changed();
   }
 

@@ -1,4 +1,4 @@
-// Measuring: the tools for the scale, the axes, angles and wrong stretches, their settings, and the plot.
+// Measuring: the tools for the scale, the axes, angles, fixed points and wrong stretches, their settings, and the plot.
 
 import { downloadPlot, own } from "./api.js";
 import { Axes } from "./axes.js";
@@ -20,6 +20,7 @@ export class Measuring {
     this.view = null; // what show() was given last
     this.entries = []; // of the list of angles and wrong stretches
     this.picked = null; // the ids of an angle that is being added
+    this.fixing = false; // the next click makes a fixed point
     this.marking = null; // { id, t } of a wrong stretch that has no end yet
     const failed = (error) => on.toast(error.message, { bad: true });
     this.motion = new Motion({ measured: on.render, failed });
@@ -28,16 +29,18 @@ export class Measuring {
     this.axes = new Axes({ changed: on.render, set: (axes) => this.edit("/measuring", { axes }, "y") });
     const clicks = {
       measure: () => this.begin(() => this.ruler.begin(this.view.work.ruler)),
-      axes: () => this.begin(() => this.axes.begin(this.chosen.axes)),
+      axes: () => this.begin(() => this.axes.begin(this.chosen.axes, this.view.points.get(this.chosen.axes?.origin), this.placed(this.chosen.axes)?.origin)),
+      fix: () => this.begin(() => { this.fixing = true; }),
       angle: () => this.begin(() => { this.picked = []; }),
       wrong: () => this.markWrong(),
-      "plot-save": () => downloadPlot(this.quantity, this.motion.ids).catch(failed),
+      "plot-save": () => downloadPlot(this.motion.query).catch(failed),
     };
     for (const [id, act] of Object.entries(clicks)) $(id).addEventListener("click", act);
     $("measures").addEventListener("click", ({ target }) => {
       const entry = this.entries[[...$("measures").children].indexOf(target.parentElement)];
       if (target.matches("button")) entry[target.nextElementSibling ? "open" : "remove"]();
     });
+    for (const id of ["against", "fit", "fit-first", "fit-last"]) $(id).addEventListener("change", () => on.render());
     $("fps").addEventListener("change", () => this.stateRate($("fps").value));
     $("smoothing").addEventListener("change", () => this.edit("/measuring", { smoothing: $("smoothing").value ? Number($("smoothing").value) : null }, "speed"));
   }
@@ -50,6 +53,43 @@ export class Measuring {
     return $("quantity").value || "confidence";
   }
 
+  // What the plot has on its horizontal axis.
+  get against() {
+    return isOfAngles(this.quantity) || $("plot-box").hidden ? "t" : $("against").value || "t";
+  }
+
+  // The points with curves: fixed ones and the origin only if they are selected, or alone.
+  get moving() {
+    const { points, selected } = this.view;
+    const moving = points.list.filter(({ id, kind }) => id === selected || (kind !== "fixed" && id !== this.chosen.axes?.origin));
+    return moving.length ? moving : points.list;
+  }
+
+  // The id of the point, or the index of the angle, that is fitted: the selected or the only one.
+  get subject() {
+    const { selected } = this.view;
+    if (!isOfAngles(this.quantity)) return selected ?? (this.moving.length === 1 ? this.moving[0].id : null);
+    return this.chosen.angles.length ? Math.max(0, this.chosen.angles.findIndex((ids) => ids.includes(selected))) : null;
+  }
+
+  // What the server is asked for.
+  get plotted() {
+    const { quantity, against, subject } = this;
+    if (!$("fit").value || subject === null || $("plot-box").hidden) return { quantity, against };
+    const frames = ["fit-first", "fit-last"].map((id, end) => ($(id).value ? Math.min(1e9, Math.max(0, Math.round($(id).value))) : this.view.work.span[end]));
+    return { quantity, against, fit: $("fit").value, subject, frames };
+  }
+
+  // Axes with their origin as a position in the frame that is shown.
+  placed(axes) {
+    if (!axes || Array.isArray(axes.origin)) return axes;
+    const { points, t } = this.view;
+    const point = points.get(axes.origin);
+    if (!point) return null;
+    const frame = point.known(t) ? t : (point.anchors[0]?.t ?? t);
+    return { ...axes, origin: [point.x[frame], point.y[frame]] };
+  }
+
   // When a frame was taken, s.
   timeOf(t) {
     return this.chosen.fps ? t / this.chosen.fps : this.on.timeOf(t) / this.view.clip.slowdown;
@@ -59,6 +99,7 @@ export class Measuring {
 
   get task() {
     if (this.picked) return PICK[this.picked.length];
+    if (this.fixing) return "Click a place that stays still, or a point to hold it there";
     if (this.marking) return `Go to the other end of the wrong stretch of ${this.view.points.get(this.marking.id)?.title}, and press W`;
     return this.ruler.task || this.axes.task;
   }
@@ -71,7 +112,8 @@ export class Measuring {
 
   // Put down the tool that is in use; returns whether there was one.
   cancel() {
-    const inUse = Boolean(this.ruler.ends || this.axes.placing || this.picked || this.marking);
+    const inUse = Boolean(this.ruler.ends || this.axes.placing || this.picked || this.marking || this.fixing);
+    this.fixing = false;
     this.picked = this.marking = null;
     if (this.ruler.ends) this.ruler.close();
     if (this.axes.placing) this.axes.close();
@@ -89,9 +131,16 @@ export class Measuring {
   // A click in frame t, perhaps on a point. An angle gets a new point where there is none.
   async place(xy, point, t) {
     if (this.ruler.placing) return this.ruler.click(xy);
-    if (this.axes.placing) return this.axes.click(xy, this.view.clip.pixel_aspect);
+    if (this.axes.placing) return this.axes.click(xy, this.view.clip.pixel_aspect, point);
+    if (this.fixing) return this.fix(point ? { x: point.x[t], y: point.y[t] } : xy, point, t);
     const id = point?.id ?? (await this.on.change(() => own("POST", "/points", { t, points: [[xy.x, xy.y]] })))?.[0];
     return id === undefined || this.pick(id);
+  }
+
+  async fix({ x, y }, point, t) {
+    this.fixing = false;
+    await this.on.change(() => own(point ? "PUT" : "POST", point ? `/points/${point.id}/fixed` : "/points/fixed", { t, xy: [x, y] }));
+    this.on.render();
   }
 
   // Returns whether an angle is being added, and so takes the point.
@@ -148,12 +197,13 @@ export class Measuring {
     if (this.picked) this.picked = this.picked.filter((id) => points.get(id));
     if (!points.get(this.marking?.id)) this.marking = null;
     if (!$("plot-box").hidden || this.chosen.angles.length) {
-      this.motion.want(points.list, selected, this.quantity, `${work.revision} ${recorded}`, locked);
+      this.motion.want(this.moving, selected, this.plotted, `${work.revision} ${recorded}`, locked);
     }
     this.showControls();
     this.showList();
     const lines = this.lines();
     $("strip-label").textContent = this.legend(lines);
+    this.showFit();
     if (!$("plot-box").hidden) this.showPlot(lines);
   }
 
@@ -167,16 +217,35 @@ export class Measuring {
     $("measure").textContent = work.ruler ? "Change scale" : "Set scale";
     $("axes").textContent = this.chosen.axes ? "Edit axes" : "Set axes";
     $("wrong").textContent = this.marking ? "Wrong up to here" : "Mark wrong";
-    for (const id of ["measure", "axes", "angle", "fps", "smoothing"]) $(id).disabled = locked;
+    for (const id of ["measure", "axes", "angle", "fix", "fps", "smoothing"]) $(id).disabled = locked;
     $("wrong").disabled = locked || !points.map.size;
     $("views").classList.toggle("beside", $("plot-large").checked);
+    $("rate-missing").hidden = !clip.lacks_rate || this.chosen.fps !== null;
     $("fps").placeholder = rounded(filed);
     $("smoothing").placeholder = $("plot-box").hidden ? "auto" : (this.motion.curves.smoothing ?? "auto");
     if (document.activeElement !== $("fps")) $("fps").value = this.chosen.fps ? Number(this.chosen.fps.toPrecision(7)) : "";
     if (document.activeElement !== $("smoothing")) $("smoothing").value = this.chosen.smoothing ?? "";
   }
 
-  // The angles and the wrong stretches, below the points.
+  // The server's fit, unless it is that of another plot.
+  get fit() {
+    const { fit, plotted } = this.motion.curves;
+    return JSON.stringify(plotted) === JSON.stringify(this.plotted) ? fit : undefined;
+  }
+
+  showFit() {
+    const { fit } = this;
+    $("fit-row").hidden = $("plot-box").hidden;
+    $("against").disabled = isOfAngles(this.quantity);
+    $("fit-frames").hidden = !$("fit").value;
+    [$("fit-first").placeholder, $("fit-last").placeholder] = this.view.work.span;
+    const hint = this.subject === null ? "Select the point to fit" : "";
+    const words = $("fit").value && !$("plot-box").hidden ? (fit?.lines?.join("; ") ?? fit?.error ?? hint) : "";
+    if ($("fit-text").textContent !== words) $("fit-text").textContent = words; // it may be selected, to be copied
+    $("fit-text").hidden = $("plot-box").hidden || !$("fit").value;
+  }
+
+  // The angles, the fixed points and the wrong stretches, below the points.
   showList() {
     const { points, t, locked } = this.view;
     const entries = [
@@ -185,6 +254,12 @@ export class Measuring {
         value: written(this.motion.at(ids, "angle", t), "°"),
         open: () => { $("quantity").value = "angle"; this.on.render(); },
         remove: () => this.edit("/measuring", { angles: this.chosen.angles.filter((other) => `${other}` !== `${ids}`) }),
+      })),
+      ...points.list.filter(({ kind }) => kind === "fixed").map((point) => ({
+        words: `${point.title} is fixed`,
+        value: "",
+        open: () => this.on.go(point.anchors[0].t),
+        remove: () => this.on.change(() => own("DELETE", `/points/${point.id}/fixed`)),
       })),
       ...points.list.flatMap((point) => point.wrong.map(([first, last]) => ({
         words: `${point.title} is wrong in`,
@@ -217,10 +292,11 @@ export class Measuring {
       const ids = [owner].flat();
       const vertex = points.get(ids.at(-2) ?? owner);
       const values = this.motion.curve(owner, this.quantity);
-      return { owner, name: this.nameOf(ids), colour: (alpha) => vertex.colour(alpha), values, concerned: ids.includes(selected) };
+      const across = this.against === "t" ? null : this.motion.curve(owner, this.against);
+      return { owner, across, name: this.nameOf(ids), colour: (alpha) => vertex.colour(alpha), values, concerned: ids.includes(selected) };
     });
     const some = lines.some((line) => line.concerned);
-    return lines.filter(({ values }) => values.length).map((line) => ({ ...line, faint: some && !line.concerned }));
+    return lines.filter(({ values, across }) => values.length && (!across || across.length)).map((line) => ({ ...line, faint: some && !line.concerned }));
   }
 
   showPlot(lines) {
@@ -228,7 +304,9 @@ export class Measuring {
     const { quantity, motion } = this;
     this.plot.show({
       title: `${quantity.replace("_", " ")} (${motion.unitOf(quantity)})`,
+      across: this.against === "t" ? null : `${this.against} (${motion.unitOf(this.against)})`,
       lines,
+      fit: this.fit?.values && this.fit,
       first: motion.curves.first,
       withZero: isRate(quantity),
       wrong: this.wrongStretches,
@@ -237,7 +315,7 @@ export class Measuring {
       timeOf: (frame) => this.timeOf(frame),
       hint: isOfAngles(quantity) && !this.chosen.angles.length ? "Press Add angle, and click three points" : "Track a point to see its curve",
     });
-    $("plot-save").disabled = !lines.length;
+    $("plot-save").disabled = !lines.length || Boolean(this.fit?.error);
   }
 
   // Those of the point in focus, and the one that is being marked.
@@ -251,7 +329,7 @@ export class Measuring {
     const { points, focus, t } = this.view;
     const { quantity, motion } = this;
     if (quantity === "confidence" && focus) return `of ${focus.title}, mean ${focus.mean.toFixed(2)}`;
-    const line = isOfAngles(quantity) ? lines.find(({ faint }) => !faint) : lines.find(({ owner }) => owner === focus?.id);
+    const line = isOfAngles(quantity) ? lines.find(({ faint }) => !faint) : lines.find(({ owner }) => owner === this.subject);
     if (!line) return points.map.size && !focus && !isOfAngles(quantity) ? "of all points; select one for its numbers" : "";
     const all = summary(line.values);
     if (!all) return `of ${line.name}: not tracked yet`;
@@ -276,11 +354,12 @@ export class Measuring {
     const ends = this.ruler.ends ?? (ruler && [ruler.start, ruler.end]);
     const angles = this.chosen.angles.map((ids) => ({ points: ids.map((id) => points.get(id)), degrees: this.motion.at(ids, "angle", t) }));
     return {
-      placing: this.ruler.placing || this.axes.placing || this.picked !== null,
+      placing: this.ruler.placing || this.axes.placing || this.picked !== null || this.fixing,
+      takesPoints: this.axes.placing || this.picked !== null || this.fixing,
       picked: this.picked?.map((id) => points.get(id)),
       ends: ends?.map(([x, y]) => ({ x, y })),
       length: ruler ? `${ruler.length} ${ruler.unit}` : "",
-      axes: this.axes.draft ?? (plotted ? this.chosen.axes : null),
+      axes: this.placed(this.axes.draft ?? (plotted ? this.chosen.axes : null)),
       tilt: this.chosen.axes?.tilt ?? 0,
       angles: angles.filter(({ degrees }) => degrees !== null),
     };

@@ -18,22 +18,24 @@ export class Motion {
 
   clear() {
     this.curves = { unit: "px", first: 0, points: {}, angles: [] };
-    this.ids = [];
+    this.query = ""; // of the last request
     this.stamp = "";
     this.asked = 0;
     this.request = null;
   }
 
-  // Ask for a quantity of these points, and for the angles, unless `state` says that they are those known.
-  async want(points, selected, quantity, state, tracking) {
-    this.ids = points.length > MOST && selected !== null ? [selected] : points.slice(0, MOST).map((point) => point.id);
-    const stamp = `${this.ids} ${quantity} ${state}`;
+  // Ask for what is `plotted` of these points, and for the angles, unless `state` says that they are those known.
+  async want(points, selected, plotted, state, tracking) {
+    const ids = points.length > MOST && selected !== null ? [selected] : points.slice(0, MOST).map((point) => point.id);
+    this.query = new URLSearchParams({ points: ids, ...plotted }).toString();
+    const stamp = `${this.query} ${state}`;
     if (this.request || stamp === this.stamp || (tracking && performance.now() - this.asked < PAUSE_MS)) return;
-    const request = own("GET", `/motion?points=${this.ids}&quantity=${quantity}`).catch((error) => this.on.failed(error));
+    const request = own("GET", `/motion?${this.query}`).catch((error) => this.on.failed(error));
     [this.request, this.stamp, this.asked] = [request, stamp, performance.now()];
     const curves = await request;
     if (this.request !== request) return; // another video was opened meanwhile
     this.curves = curves ?? this.curves;
+    this.curves.plotted = plotted;
     this.request = null;
     this.on.measured();
   }

@@ -1,4 +1,4 @@
-// Measured curves over the time of the chosen frames. A click goes to the frame at that time.
+// Measured curves over time or against another quantity, and a fitted one. A click goes to the nearest frame.
 
 import { summary } from "./motion.js";
 import { WRONG_BAND } from "./points.js";
@@ -14,7 +14,7 @@ export class Plot {
   constructor(canvas, seek) {
     this.canvas = canvas;
     this.look = null;
-    const go = (event) => event.buttons & 1 && this.look && seek(this.frameAt(event.offsetX));
+    const go = (event) => event.buttons & 1 && this.look && seek(this.look.across ? this.frameNear(event.offsetX, event.offsetY) : this.frameAt(event.offsetX));
     canvas.addEventListener("pointerdown", (event) => {
       canvas.setPointerCapture(event.pointerId);
       go(event);
@@ -24,19 +24,23 @@ export class Plot {
   }
 
   // `look`: { title, lines: [{ name, colour(alpha), values, faint }], first: the frame of their first values,
-  //   withZero, wrong: [[first, last]], span, t, timeOf(frame), hint: what to say if there is no curve }
+  //   withZero, wrong: [[first, last]], span, t, timeOf(frame), hint: what to say if there is no curve,
+  //   across: the title of the horizontal axis unless that is time; lines then have values `across`, too,
+  //   fit: { across, values } }
   show(look) {
     this.look = look;
     this.draw();
   }
 
-  get times() {
+  // The ends of the horizontal axis.
+  get ends() {
+    if (this.look.across) return rangeOf(extremes(this.look.lines, "across"), false);
     const [start, end] = this.look.span.map(this.look.timeOf);
     return [start, end > start ? end : start + 1];
   }
 
   xOf(time) {
-    const [start, end] = this.times;
+    const [start, end] = this.ends;
     return MARGIN.left + ((time - start) / (end - start)) * (this.canvas.clientWidth - MARGIN.left - MARGIN.right);
   }
 
@@ -51,6 +55,18 @@ export class Plot {
     return x - at(before) < at(after) - x ? before : after;
   }
 
+  frameNear(x, y) {
+    const { lines, first, t } = this.look;
+    let nearest = { distance: Infinity, frame: t };
+    for (const { across, values } of lines.filter(({ faint }) => !faint)) {
+      values.forEach((value, i) => {
+        const distance = value === null ? Infinity : Math.hypot(this.scales.x(across[i]) - x, this.scales.y(value) - y);
+        if (distance < nearest.distance) nearest = { distance, frame: first + i };
+      });
+    }
+    return nearest.frame;
+  }
+
   draw() {
     const ratio = window.devicePixelRatio || 1;
     const { clientWidth: width, clientHeight: height } = this.canvas;
@@ -62,13 +78,15 @@ export class Plot {
     context.textBaseline = "middle";
     const { lines, first, span, t, timeOf, withZero } = this.look;
     const box = { left: MARGIN.left, right: width - MARGIN.right, top: MARGIN.top, bottom: height - MARGIN.bottom };
-    const whole = summary(lines.flatMap(({ values }) => outline(values).map((i) => values[i])));
+    const whole = extremes(lines, "values");
     const [least, most] = rangeOf(whole, withZero);
-    const [start, end] = this.times;
-    const x = (frame) => box.left + ((timeOf(frame) - start) / (end - start)) * (box.right - box.left);
+    const [start, end] = this.ends;
+    const xOf = (value) => box.left + ((value - start) / (end - start)) * (box.right - box.left);
+    const x = (frame) => xOf(timeOf(frame));
     const y = (value) => box.bottom - ((value - least) / (most - least)) * (box.bottom - box.top);
+    this.scales = { x: xOf, y };
 
-    this.drawTimeAxis(context, box);
+    this.drawHorizontalAxis(context, box);
     for (const { value, words } of whole ? ticks(least, most, (box.bottom - box.top) / TICK_GAP.y) : []) {
       context.fillStyle = value === 0 ? AXIS : GRID;
       context.fillRect(box.left, Math.round(y(value)), box.right - box.left, 1);
@@ -81,22 +99,28 @@ export class Plot {
     context.rect(box.left - 5, box.top - 5, box.right - box.left + 10, box.bottom - box.top + 10);
     context.clip();
     context.fillStyle = WRONG_BAND;
-    for (const [from, to] of this.look.wrong) context.fillRect(x(from) - 2, box.top, x(to) - x(from) + 4, box.bottom - box.top);
+    for (const [from, to] of this.look.across ? [] : this.look.wrong) context.fillRect(x(from) - 2, box.top, x(to) - x(from) + 4, box.bottom - box.top);
     const dotted = (box.right - box.left) / (span[1] - span[0]) >= DOT_GAP;
     for (const line of [...lines].sort((one, other) => other.faint - one.faint)) {
-      drawLine(context, line, (i) => x(first + i), y, { dotted, now: t - first });
+      drawLine(context, line, (i) => (line.across ? xOf(line.across[i]) : x(first + i)), y, { dotted, now: t - first });
     }
+    if (this.look.fit) {
+      const { across, values } = this.look.fit;
+      context.setLineDash([7, 4]);
+      drawLine(context, { colour: () => "#fff", values }, (i) => xOf(across[i]), y, { dotted: false, now: -1 });
+    }
+    if (this.look.across) return;
     context.fillStyle = "rgb(255 255 255 / .8)";
     context.fillRect(x(t) - 0.5, box.top, 1, box.bottom - box.top);
   }
 
-  drawTimeAxis(context, box) {
-    for (const { value, words } of ticks(...this.times, (box.right - box.left) / TICK_GAP.x)) {
+  drawHorizontalAxis(context, box) {
+    for (const { value, words } of ticks(...this.ends, (box.right - box.left) / TICK_GAP.x)) {
       context.fillStyle = GRID;
       context.fillRect(Math.round(this.xOf(value)), box.top, 1, box.bottom - box.top + 4);
-      write(context, `${words} s`, this.xOf(value), box.bottom + 14, "center");
+      write(context, this.look.across ? words : `${words} s`, this.xOf(value), box.bottom + 14, "center");
     }
-    write(context, "time", 4, box.bottom + 14, "left");
+    write(context, this.look.across ?? "time", 4, box.bottom + 14, "left");
   }
 
   // The quantity, then the names of as many lines as fit before the buttons.
@@ -110,6 +134,10 @@ export class Plot {
       left += width + 14;
     }
   }
+}
+
+function extremes(lines, key) {
+  return summary(lines.flatMap(({ [key]: values }) => outline(values).map((i) => values[i])));
 }
 
 // With zero in view, a constant rate does not look like noise.

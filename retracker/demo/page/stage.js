@@ -130,7 +130,7 @@ export class Stage {
     const at = { x: event.offsetX, y: event.offsetY };
     const press = this.press;
     if (!press) {
-      const point = this.look.placing && !this.look.picked ? null : this.pointAt(at);
+      const point = this.look.placing && !this.look.takesPoints ? null : this.pointAt(at);
       const here = this.toVideo(at);
       this.pointer = here;
       this.hover = point?.id ?? null;
