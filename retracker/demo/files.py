@@ -193,6 +193,8 @@ def result_of(session: Session, keys: Iterable[int]) -> tuple[TrackResult, Bool[
     # A detector's points have no query: a guess of it must not pass for a label.
     has_queries = all(point.kind is not Kind.DETECTED for point in points)
     queries = [point.anchors[0] for point in points] if has_queries else []
+    # A list must cover all points. Without one, a keyframe is told by its confidence of 1.
+    lists_keyframes = len(keyframes) > len(queries) and all(point.anchors for point in points)
     result = TrackResult(
         tracks=torch.from_numpy(np.take_along_axis(tracks["tracks"], last[..., None], axis=0)),
         visible=torch.from_numpy(tracks["visible"][span] & known),
@@ -203,7 +205,7 @@ def result_of(session: Session, keys: Iterable[int]) -> tuple[TrackResult, Bool[
         times=_capture_times(session),
         frames=None if len(span) == clip.num_frames else torch.tensor(span),
         queries=torch.tensor(queries, dtype=torch.float64) if queries else None,
-        keyframes=torch.tensor(keyframes, dtype=torch.float64) if len(keyframes) > len(queries) else None,
+        keyframes=torch.tensor(keyframes, dtype=torch.float64) if lists_keyframes else None,
         ids=torch.tensor([point.key for point in points]),
         names=tuple(point.name for point in points) if any(point.name for point in points) else None,
     )

@@ -99,7 +99,7 @@ const tracking = new Tracking({
     render();
   },
 });
-const detector = new Detector({ apply: applyDetector, confirm: confirmFrame, go, toast, render: () => render() });
+const detector = new Detector({ change, track: startTracking, confirm: confirmFrame, go, toast, render: () => render() });
 
 const welcome = new Welcome({
   file: (file) => openFile(file),
@@ -191,7 +191,7 @@ function memory() {
 
 async function openFile(file) {
   if (/\.safetensors$/i.test(file.name)) {
-    openDetector(file);
+    detector.open(file, clip !== null).catch((error) => toast(error.message, { bad: true }));
     return;
   }
   if (/\.(csv|tsv|txt|npz|slp|trk|trz|roi|zip)$/i.test(file.name)) {
@@ -225,21 +225,6 @@ async function loadPoints(file) {
   toast(`Reading ${file.name}`);
   const changed = await change(() => sendOwn("POST", "/points/table", file, "&tracks=1"));
   if (changed) toast(`${changed.length} ${changed.length === 1 ? "point" : "points"} of ${file.name}`);
-}
-
-async function openDetector(file) {
-  toast(`Reading ${file.name}`);
-  try {
-    await detector.open(file);
-    toast(clip ? `Opened ${file.name}` : `Opened ${file.name}: now open a video, and press Apply`);
-    if (clip) await applyDetector();
-  } catch (error) {
-    toast(error.message, { bad: true });
-  }
-}
-
-async function applyDetector() {
-  if (await change(() => own("POST", "/detector", {}))) await startTracking();
 }
 
 // What a project remembers of the page.

@@ -7,7 +7,7 @@ const counted = (count, noun) => `${count} ${noun}${count === 1 ? "" : "s"}`;
 const pixels = (value) => (value === null ? "–" : value.toFixed(1));
 
 export class Detector {
-  // Callbacks in `on`: apply(), confirm() the frame, go(t), render(), toast(text, options)
+  // Callbacks in `on`: change(ask) makes an edit, track(), confirm() the frame, go(t), render(), toast(text, options)
   constructor(on) {
     this.on = on;
     this.state = { condition: "idle", share: 0, remarks: [], error: null, detector: null }; // as the server has it
@@ -19,7 +19,7 @@ export class Detector {
       "learn-again": () => this.ask(own("POST", "/learn", { again: true })),
       "learn-stop": () => this.ask(call("POST", "api/detector/stop")),
       "detector-open": () => $("file").click(),
-      "detector-apply": on.apply,
+      "detector-apply": () => this.apply(),
       "detector-save": downloadDetector,
       "detector-report": () => this.showReport(),
       confirm: on.confirm,
@@ -39,8 +39,15 @@ export class Detector {
     return this.ask(call("GET", "api/detector"), { isPoll: true });
   }
 
-  open(file) {
-    return this.ask(send("PUT", "api/detector", file));
+  async open(file, hasVideo) {
+    this.on.toast(`Reading ${file.name}`);
+    await this.ask(send("PUT", "api/detector", file));
+    this.on.toast(hasVideo ? `Opened ${file.name}` : `Opened ${file.name}: now open a video, and press Apply`);
+    if (hasVideo) await this.apply();
+  }
+
+  async apply() {
+    if (await this.on.change(() => own("POST", "/detector", {}))) await this.on.track();
   }
 
   async ask(request, { isPoll = false } = {}) {

@@ -34,8 +34,7 @@ export class Motion {
     [this.request, this.stamp, this.asked] = [request, stamp, performance.now()];
     const curves = await request;
     if (this.request !== request) return; // another video was opened meanwhile
-    this.curves = curves ?? this.curves;
-    this.curves.plotted = plotted;
+    if (curves) this.curves = { ...curves, plotted };
     this.request = null;
     this.on.measured();
   }
