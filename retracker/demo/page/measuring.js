@@ -33,7 +33,7 @@ export class Measuring {
       fix: () => this.begin(() => { this.fixing = true; }),
       angle: () => this.begin(() => { this.picked = []; }),
       wrong: () => this.markWrong(),
-      "plot-save": () => downloadPlot(this.motion.query).catch(failed),
+      "plot-save": () => this.savePlot().catch(failed),
     };
     for (const [id, act] of Object.entries(clicks)) $(id).addEventListener("click", act);
     $("measures").addEventListener("click", ({ target }) => {
@@ -179,6 +179,11 @@ export class Measuring {
     return this.on.render();
   }
 
+  savePlot() {
+    const points = this.moving.map(({ id }) => id).filter((id) => this.motion.ids.includes(id));
+    return downloadPlot(new URLSearchParams({ points, ...this.plotted }));
+  }
+
   // Make an edit; if nothing is plotted yet, plot a quantity that shows its effect.
   async edit(path, body, quantity = "confidence") {
     const done = await this.on.change(() => own("PUT", path, body));
@@ -197,7 +202,7 @@ export class Measuring {
     if (this.picked) this.picked = this.picked.filter((id) => points.get(id));
     if (!points.get(this.marking?.id)) this.marking = null;
     if (!$("plot-box").hidden || this.chosen.angles.length) {
-      this.motion.want(this.moving, selected, this.plotted, `${work.revision} ${recorded}`, locked);
+      this.motion.want([...new Set([...this.moving, ...points.list])], selected, this.plotted, `${work.revision} ${recorded}`, locked);
     }
     this.showControls();
     this.showList();
@@ -240,7 +245,7 @@ export class Measuring {
     $("fit-frames").hidden = !$("fit").value;
     [$("fit-first").placeholder, $("fit-last").placeholder] = this.view.work.span;
     const hint = this.subject === null ? "Select the point to fit" : "";
-    const words = $("fit").value && !$("plot-box").hidden ? (fit?.lines?.join("; ") ?? fit?.error ?? hint) : "";
+    const words = fit?.lines?.map((line, n) => (n ? line.replaceAll(" ", "\u00a0") : line)).join("; ") ?? fit?.error ?? hint;
     if ($("fit-text").textContent !== words) $("fit-text").textContent = words; // it may be selected, to be copied
     $("fit-text").hidden = $("plot-box").hidden || !$("fit").value;
   }
@@ -287,7 +292,7 @@ export class Measuring {
   // The curves of the chosen quantity. Those that have nothing to do with the selected point are faint.
   lines() {
     const { points, selected } = this.view;
-    const owners = isOfAngles(this.quantity) ? this.chosen.angles : points.list.map((point) => point.id);
+    const owners = isOfAngles(this.quantity) ? this.chosen.angles : this.moving.map((point) => point.id);
     const lines = owners.map((owner) => {
       const ids = [owner].flat();
       const vertex = points.get(ids.at(-2) ?? owner);

@@ -18,7 +18,7 @@ export class Motion {
 
   clear() {
     this.curves = { unit: "px", first: 0, points: {}, angles: [] };
-    this.query = ""; // of the last request
+    this.ids = [];
     this.stamp = "";
     this.asked = 0;
     this.request = null;
@@ -26,11 +26,11 @@ export class Motion {
 
   // Ask for what is `plotted` of these points, and for the angles, unless `state` says that they are those known.
   async want(points, selected, plotted, state, tracking) {
-    const ids = points.length > MOST && selected !== null ? [selected] : points.slice(0, MOST).map((point) => point.id);
-    this.query = new URLSearchParams({ points: ids, ...plotted }).toString();
-    const stamp = `${this.query} ${state}`;
+    this.ids = points.length > MOST && selected !== null ? [selected] : points.slice(0, MOST).map((point) => point.id);
+    const query = new URLSearchParams({ points: this.ids, ...plotted });
+    const stamp = `${query} ${state}`;
     if (this.request || stamp === this.stamp || (tracking && performance.now() - this.asked < PAUSE_MS)) return;
-    const request = own("GET", `/motion?${this.query}`).catch((error) => this.on.failed(error));
+    const request = own("GET", `/motion?${query}`).catch((error) => this.on.failed(error));
     [this.request, this.stamp, this.asked] = [request, stamp, performance.now()];
     const curves = await request;
     if (this.request !== request) return; // another video was opened meanwhile
