@@ -137,9 +137,7 @@ class Demo:
             ("GET", "/progress"): self.progress,
             ("GET", "/review"): lambda request: JSONResponse(review_json(self._session(request))),
             ("POST", "/learn"): self.learn,
-            ("POST", "/detector"): partial(
-                self.edit, lambda one, _: one.add_detector(self._learner.detector)
-            ),
+            ("POST", "/detector"): self.apply_detector,
             ("GET", "/proposals"): self.proposals,
             ("GET", "/motion"): self.motion,
             ("GET", "/plot"): self.plot,
@@ -272,6 +270,9 @@ class Demo:
         session, body = self._session(request), await json_body(request)
         await run_in_threadpool(self._learner.start, session, again=body.get("again") is True)
         return JSONResponse(self._learner.to_json())
+
+    async def apply_detector(self, request: Request) -> Response:
+        return await self.edit(lambda session, _: session.add_detector(self._learner.detector), request)
 
     def stop_learning(self, _: Request) -> Response:
         self._learner.stop()
