@@ -206,3 +206,13 @@ ablations_further:
     - ["no verifier", "72.1", "+5.3", "3.5", "6.5", "15.3", "+7.7", "4.3", "6.6"]
     - ["no motion layers (nor spots, verifier)", "69.9", "+3.1", "12.0", "14.0", "20.3", "+12.7", "14.3", "13.2"]
     - ["no patches (only network and turning)", "70.1", "+3.3", "11.9", "13.9", "18.4", "+10.8", "10.3", "10.2"]
+
+proposals:
+  method: >-
+    retracker.propose on the test videos of detector, whose labels stand in for corrections; retracker.learn with
+    earlier=, total_steps=150, data.tracked_frames=170 and backbone_lr_scale=0.15; scored without the ten chosen frames; one run
+  machine: Intel Xeon, 2.0 GHz
+  columns: [right / wrong, before, five frames at even distances, five proposed frames]
+  rows:
+    - [horses, 86.2 / 2.3, 88.8 / 4.6, 92.3 / 1.0]
+    - [two flies, 92.3 / 2.4, 94.4 / 2.1, 96.0 / 0.8]

@@ -183,6 +183,11 @@ TABLE = {
         {"torch", "jaxtyping", "numpy", "pandas", "dask", "magicgui", "napari", "napari_deeplabcut", "qtpy"}
         | {"psygnal"},
     ),
+    # The widget that learns starts the same run as the command does.
+    "napari/learn_widget.py": Rule(
+        {"detection", "learning", "training"}, {"pandas", "magicgui", "napari", "qtpy"}
+    ),
+    "napari/detecting.py": Rule({"types", "media", "detection"}, {"numpy", "pandas", "napari"}),
     "checkpoint": Rule(
         {"types", "models", "stages", "legacy", "host"}, {"torch", "safetensors"}, {"logging"}
     ),
