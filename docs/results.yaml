@@ -207,6 +207,19 @@ ablations_further:
     - ["no motion layers (nor spots, verifier)", "69.9", "+3.1", "12.0", "14.0", "20.3", "+12.7", "14.3", "13.2"]
     - ["no patches (only network and turning)", "70.1", "+3.3", "11.9", "13.9", "18.4", "+10.8", "10.3", "10.2"]
 
+detector:
+  method: >-
+    retracker.learn with its defaults on each task's project, then retracker.track with the detector on its test videos; one run;
+    a task is the mean of its videos. Minutes are processor time, with the other core busy
+  machine: one shared core of an Intel Xeon, 2.0 GHz
+  columns: [task, labelled frames, right, wrong, sure and wrong, minutes to learn]
+  rows:
+    - ["a mouse in an open field, in another video", 10, 98.5, 0.0, 0.0, ""]
+    - ["a mouse's paws in two views, in 70 other stills", 20, 89.9, 1.8, 0.2, 6.2]
+    - ["horses' legs, on three other horses", 12, 86.7, 1.6, 0.4, 7.2]
+    - ["two flies with legs, in the next 1,024 frames", 5, 93.1, 2.4, 1.1, 5.1]
+    - [mean, "", 92.1, 1.5, 0.4, ""]
+
 proposals:
   method: >-
     retracker.propose on the test videos of detector, whose labels stand in for corrections; retracker.learn with

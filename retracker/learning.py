@@ -77,6 +77,7 @@ class Listener:
     """Who is told of a run, and may stop it."""
 
     say: Callable[[str], None]  # remarks on the labels, before the training
+    inform: Callable[[str], None] = lambda _: None  # what is being done
     progress: Callable[[float], object] = lambda _: None  # from 0 to 1
     stop: Callable[[], object] = lambda: False
 
@@ -158,6 +159,10 @@ def learn_detector(arguments: Sequence[str], listener: Listener) -> tuple[Detect
     labels = labels if earlier is None else in_order_of(earlier, labels)
     labels = without_contradictions(labels, body_of(labels, earlier, cfg))
     body = with_partners(body_of(labels, earlier, cfg), labels.parts)
+    with_video = sum(frame.video is not None for frame in labels.frames)
+    listener.inform(
+        f"{len(labels.names)} points in {len(labels.frames)} labelled frames, {with_video} of them with their video"
+    )
     for remark in labels.remarks:
         listener.say(remark)
 
@@ -191,6 +196,8 @@ class Run:
         self.cfg, self.labels, self.body, self.earlier, self.listener = cfg, labels, body, earlier, listener
         self.folder = Path(cfg.paths.output_dir)
         self.resume = checkpoint_to_resume(cfg)
+        if self.resume is not None:
+            listener.inform(f"going on from step {steps_of(Path(self.resume))} of {cfg.total_steps}")
         self.net = build_net(to_dict(cfg.model), cfg.pretrained, Path(cfg.paths.cache_dir))
         if earlier is not None:
             fill(self.net, earlier.net.state_dict(), cfg.ckpt)

@@ -330,7 +330,7 @@ def train_detector(cfg: DictConfig, arguments: Sequence[str]) -> int:
         raise ValueError("+experiment=detector: runs in one process, without torchrun or srun")
     set_up_process(cfg)
     try:
-        detector, folder = learning.learn_detector(arguments, learning.Listener(say=say))
+        detector, folder = learning.learn_detector(arguments, learning.Listener(say=say, inform=say))
     except Preempted:
         return STOPPED
     print_report(detector, folder, folder / learning.DETECTOR)

@@ -52,7 +52,7 @@ def run(args: Namespace) -> None:
             read_points=lambda path: (read_queries(path), read_names(path)),
             saved=saved,
             detectors=Detectors(learn=partial(learn, args.device), read=read_detector, propose=propose),
-            detector_file=getattr(args, "detector", None),
+            detector_file=args.detector,
         )
         when_compiling(demo.note_compiling)
         name = f"[{host}]" if ":" in host else host

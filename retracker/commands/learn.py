@@ -30,7 +30,7 @@ def run(args: Namespace) -> int:
     ):
         try:
             detector, run_folder = learning.learn_detector(
-                arguments, learning.Listener(say=say, progress=progress, stop=stop)
+                arguments, learning.Listener(say=say, inform=say, progress=progress, stop=stop)
             )
         except Preempted:
             say("stopped; the same command goes on from here")

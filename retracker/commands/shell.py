@@ -11,7 +11,7 @@ import time
 import warnings
 from argparse import Namespace
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
-from contextlib import contextmanager, suppress
+from contextlib import ExitStack, contextmanager, suppress
 from datetime import timedelta
 from pathlib import Path
 from typing import Any, TextIO
@@ -235,11 +235,15 @@ def progress_bar(
 @contextmanager
 def share_bar(title: str) -> Iterator[Callable[[float], None]]:
     """As ``progress_bar``, for work that reports the share of it that is done."""
-    with progress_bar(title, 100, "%") as step:
+    with ExitStack() as stack:
+        step: Callable[[], None] | None = None
         shown = 0
 
         def report(share: float) -> None:
-            nonlocal shown
+            nonlocal step, shown
+            if step is None:  # what was done or skipped before says nothing of the speed
+                shown = int(100 * share)
+                step = stack.enter_context(progress_bar(title, 100, "%", earlier=shown))
             while shown < int(100 * share):
                 step()
                 shown += 1

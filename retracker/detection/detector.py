@@ -156,7 +156,7 @@ class Detector(Finder):
         points, confidence = decode(candidates, self.skeleton)
         shape = num_frames, len(self.names)
         points = np.where(offered.wins, offered.points, points).reshape(shape)
-        confidence = np.where(offered.wins, offered.weight, confidence.clip(LEAST, MOST)).reshape(shape)
+        confidence = np.where(offered.wins, offered.confidence, confidence.clip(LEAST, MOST)).reshape(shape)
 
         tracks, sureness = torch.from_numpy(as_xy(points)), torch.from_numpy(confidence)
         is_inside = inside(tracks, source.size())

@@ -21,6 +21,7 @@ class Offers(NamedTuple):
 
     points: Complex[np.ndarray, "T A P"]
     weight: Float[np.ndarray, "T A P"]  # 1 at a keyframe; 0: there is no offer
+    confidence: Float[np.ndarray, "T A P"]  # the tracker's
 
     @property
     def wins(self) -> Bool[np.ndarray, "T A P"]:
@@ -62,6 +63,7 @@ def order_at(
 def offers(given: Given, spreads: Sequence[Spread], shape: tuple[int, ...]) -> Offers:
     """Keyframes and their tracks nearby, for (T, A, P) positions: the nearer, the likelier."""
     points, weight = np.zeros(shape, np.complex64), np.zeros(shape, np.float32)
+    confidence = np.zeros_like(weight)
     for t, labels in given.items():
         own = labels.reshape(shape[1:])
         is_given = np.isfinite(own)
@@ -69,10 +71,12 @@ def offers(given: Given, spreads: Sequence[Spread], shape: tuple[int, ...]) -> O
             nearness = 1 - abs(np.array(tracks.frames) - t) / (REACH + 1)
             trust = (tracks.confidence * nearness[:, None]).reshape(-1, *shape[1:]) * is_given
             rows = np.s_[tracks.frames.start : tracks.frames.stop]
-            points[rows] = np.where(trust > weight[rows], tracks.points.reshape(trust.shape), points[rows])
-            weight[rows] = np.maximum(trust, weight[rows])
-        points[t][is_given], weight[t][is_given] = own[is_given], 1
-    return Offers(points, weight)
+            is_better = trust > weight[rows]
+            for best, new in ((points, tracks.points), (confidence, tracks.confidence), (weight, trust)):
+                best[rows][is_better] = new.reshape(trust.shape)[is_better]
+        points[t][is_given] = own[is_given]
+        weight[t][is_given] = confidence[t][is_given] = 1
+    return Offers(points, weight, confidence)
 
 
 def with_offers(candidates: Candidates, offered: Offers) -> Candidates:

@@ -106,6 +106,13 @@ def test_a_keyframe_wins_over_the_detector(model, detector, frames):
     assert abs(as_complex(result.tracks[5, 2].numpy()) - WALK[5, 0, 3]) < NEAR_PX
 
 
+def test_a_right_keyframe_casts_no_doubt_on_the_frames_around_it(model, detector, frames):
+    given = detector.with_keyframes([[6, *as_xy(WALK[6, 0, 0])]], ["ann_head"])
+    assert (
+        retracker.track(model, frames[:12], given).confidence[3:10, 0].min() > 0.7
+    )  # 3 frames off, its weight is 2/3
+
+
 @pytest.mark.parametrize(
     ("row", "name", "message"),
     [

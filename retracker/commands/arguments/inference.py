@@ -225,6 +225,7 @@ def parse_demo(argv: Sequence[str] | None) -> argparse.Namespace:
         nargs="?",
         help="a video, its tracks (.npz) or a project (default: choose on the page)",
     )
+    add("--detector", type=Path, metavar="FILE", help="a detector of retracker learn, to apply to the video")
     _add_model(parser)
     add("--host", default="127.0.0.1", help="the address to listen on (default: 127.0.0.1)")
     add("--port", type=int, default=7860, help="0: any free port (default: 7860)")

@@ -197,6 +197,7 @@ def _page(path: Path, content: bytes) -> LabelFile:
         labels = [
             Label(name, int(t), float(x), float(y), video=video)
             for name, point in zip(names, points, strict=True)
+            if point.get("kind") != "fixed"  # a pivot or a reference, which is not to be tracked or learnt
             for t, x, y in point["anchors"]
         ]
     except (*DAMAGED, OverflowError) as error:
