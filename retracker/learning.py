@@ -160,9 +160,8 @@ def learn_detector(arguments: Sequence[str], listener: Listener) -> tuple[Detect
     labels = without_contradictions(labels, body_of(labels, earlier, cfg))
     body = with_partners(body_of(labels, earlier, cfg), labels.parts)
     with_video = sum(frame.video is not None for frame in labels.frames)
-    listener.inform(
-        f"{len(labels.names)} points in {len(labels.frames)} labelled frames, {with_video} of them with their video"
-    )
+    frames = f"{len(labels.frames)} labelled frames, {with_video} of them with their video"
+    listener.inform(f"{len(labels.names)} points in {frames}")
     for remark in labels.remarks:
         listener.say(remark)
 

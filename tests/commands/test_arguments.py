@@ -86,7 +86,7 @@ def test_help_of_train_and_eval_names_all_groups_their_choices_and_keys(capsys):
     train = capsys.readouterr().out
     main(["eval", "benchmark=synthetic_val", "--help"])
     evaluation = capsys.readouterr().out
-    for words in ("model=base|booster|dino|small|tiny", "loss@module.loss=booster|", "total_steps: 2000"):
+    for words in ("model=base|booster|detector|dino|small", "loss@module.loss=booster|", "total_steps: 2000"):
         assert words in train
     for words in ("|synthetic_val|", "matcher=aliked_lightglue|", "check_independence:"):
         assert words in evaluation
