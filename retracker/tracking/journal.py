@@ -13,7 +13,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from importlib.metadata import version
 from pathlib import Path
 from time import monotonic
-from typing import Any, Protocol
+from typing import Any, Protocol, runtime_checkable
 
 import numpy as np
 import torch
@@ -33,6 +33,7 @@ NO_FRAME = torch.zeros(3, 0, 0, dtype=torch.uint8)  # stands for one that a jour
 Rows = Mapping[str, Tensor]  # all of the same length
 
 
+@runtime_checkable
 class Resumable(Protocol):
     """Its state is tensors and what JSON holds, in dicts and lists."""
 
