@@ -308,7 +308,7 @@ def run(arguments: Sequence[str]) -> None:
     if date is not None:  # all processes and restarts write to the same folder
         os.environ[DATE] = date
     cfg = compose_config("train", arguments)
-    if "labels" in cfg:
+    if "first_round" in cfg:  # +experiment=detector
         if code := train_detector(cfg, arguments):
             sys.exit(code)
         return
