@@ -72,8 +72,9 @@ def read_patches(
     image: Float[Tensor, "H W"], xy: Float[Tensor, "N 2"], affine: Float[Tensor, "N 2 2"], window: PatchWindow
 ) -> Float[Tensor, "N P"]:
     """Bilinearly read an image at ``xy + affine @ step``, for each step of the window; the border repeats."""
-    places = xy[:, None] + (affine[..., None] * window.steps).sum(-2).mT  # N P 2
-    return read(image, places)
+    along_x, along_y = affine[:, None].unbind(-1)  # N 1 2
+    x, y = window.steps[..., None]  # P 1
+    return read(image, xy[:, None].addcmul(along_x, x).addcmul(along_y, y))
 
 
 @operator
@@ -94,13 +95,16 @@ def align_patches(  # noqa: PLR0913 -- the patches (2), the image, the start (2)
     """
     weights = F.normalize(window.weights * (solver[:, 6] != 0), p=1)
     at_start = seen = read_patches(image, xy, affine, window)
+    identity = vector(xy.device, 1, 0, 0, 1).view(2, 2)
+    bounds = 2 * [limits.shift] + 4 * [limits.turn]
+    most = vector(xy.device, *bounds)
+    least = vector(xy.device, *(-bound for bound in bounds))
     for _ in range(rounds):
         # The patch would have to move by this change to look as the image does, so the image moves back.
         change = (solver * seen[:, None]).sum(-1)
         change = change[:, :6] / change[:, 6:].clamp(min=limits.min_gain)
-        shift = change[:, :2].clamp(-limits.shift, limits.shift)
-        turn = change[:, 2:].clamp(-limits.turn, limits.turn).unflatten(1, (2, 2))
-        affine = (affine[..., None] * inverse(torch.eye(2, device=xy.device) + turn)[:, None]).sum(-2)
+        shift, turn = change.clamp(least, most).split([2, 4], dim=1)
+        affine = (affine[..., None] * inverse(identity + turn.unflatten(1, (2, 2)))[:, None]).sum(-2)
         xy = xy - (affine * shift[:, None]).sum(-1)
         seen = read_patches(image, xy, affine, window)
     before, after = cross_correlation(torch.stack([at_start, seen]), values, weights)
@@ -183,29 +187,31 @@ def fit_affine_flow(
     """
     nearness = (1 + (cells - points[:, None]).square().sum(-1)) ** -2
     basis = F.pad(cells, (1, 0), value=1.0)
+    products = basis[..., None] * torch.cat([basis, flow], dim=1)[:, None]
+    near_support = support * nearness
 
     def residuals(affine: Float[Tensor, "N 2 3"]) -> Float[Tensor, "N K"]:
         return ((affine[:, None] * basis[:, None]).sum(-1) - flow).square().sum(-1)
 
     affine = start
     for scale in scales:
-        robustness = (1 + residuals(affine) / scale**2) ** -2  # Geman-McClure
-        affine = weighted_affine_fit(cells, flow, support * nearness * robustness, ridge)
+        weights = near_support * (1 + residuals(affine) / scale**2) ** -2  # Geman-McClure
+        affine = affine_fit((weights[..., None, None] * products).sum(1), ridge)
     return affine, residuals(affine)
 
 
-def weighted_affine_fit(
-    cells: Float[Tensor, "K 2"], flow: Float[Tensor, "K 2"], weights: Float[Tensor, "N K"], ridge: float
-) -> Float[Tensor, "N 2 3"]:
-    """Least squares, with a ridge on the linear part; zero without any weight."""
-    weights = weights / weights.sum(-1, keepdim=True).clamp(min=1e-20)
-    mean_cell = (weights[..., None] * cells).sum(1)
-    mean_flow = (weights[..., None] * flow).sum(1)
-    centred = cells - mean_cell[:, None]  # N K 2
-    weighted = (weights[..., None] * centred)[:, :, None]  # N K 1 2
-    spread = (centred[..., None] * weighted).sum(1) + ridge * torch.eye(2, device=cells.device)
-    covariance = (flow[..., None] * weighted).sum(1)
-    linear = (covariance[..., None] * inverse(spread)[:, None]).sum(-2)
+def affine_fit(sums: Float[Tensor, "N 3 5"], ridge: float) -> Float[Tensor, "N 2 3"]:
+    """Least squares, from the weighted sums of (1, x, y) times (1, x, y, flow); zero without any weight.
+
+    The ``ridge`` holds the linear part back.
+    """
+    moments = sums / sums[:, :1, :1].clamp(min=1e-20)
+    mean = moments[:, 0, 1:]
+    mean_cell, mean_flow = mean.split(2, dim=1)
+    covariances = moments[:, 1:, 1:].addcmul(mean_cell[..., None], mean[:, None], value=-1)
+    spread, covariance = covariances.mT.split(2, dim=1)
+    damped = spread + vector(sums.device, ridge, 0, 0, ridge).view(2, 2)
+    linear = (covariance[..., None] * inverse(damped)[:, None]).sum(-2)
     offset = mean_flow - (linear * mean_cell[:, None]).sum(-1)
     return torch.cat([offset[..., None], linear], dim=-1)
 
@@ -312,12 +318,19 @@ def cross_correlation(
 ) -> Float[Tensor, "*B N"]:
     """Weighted and normalised, from -1 to 1; ``centred`` has a weighted mean of zero."""
     seen = seen - (weights * seen).sum(-1, keepdim=True)
-    energies = (weights * seen**2).sum(-1) * (weights * centred**2).sum(-1)
-    return (weights * seen * centred).sum(-1) / (energies + 1e-6).sqrt()
+    weighted = weights * seen
+    energies = (weighted * seen).sum(-1) * (weights * centred**2).sum(-1)
+    return (weighted * centred).sum(-1) / (energies + 1e-6).sqrt()
 
 
 def read(image: Float[Tensor, "H W"], xy: Float[Tensor, "*B 2"]) -> Float[Tensor, "*B"]:
-    return sample_image(image[None, None], xy.reshape(1, -1, 2)).reshape(xy.shape[:-1])
+    """As ``sample_image`` with fewer operators: NaN reads the border, and must not be differentiated."""
+    height, width = image.shape
+    grid = torch.addcmul(vector(xy.device, -1), xy, vector(xy.device, 2 / width, 2 / height))
+    values = F.grid_sample(
+        image[None, None], grid.reshape(1, 1, -1, 2), padding_mode="border", align_corners=False
+    )
+    return values.view(xy.shape[:-1])
 
 
 def read_windows(
@@ -346,10 +359,10 @@ def inside_image(
 
 @operator
 def determinant(matrix: Float[Tensor, "n 2 2"]) -> Float[Tensor, " n"]:
-    return matrix[:, 0, 0] * matrix[:, 1, 1] - matrix[:, 0, 1] * matrix[:, 1, 0]
+    return (matrix[:, 0, 0] * matrix[:, 1, 1]).addcmul(matrix[:, 0, 1], matrix[:, 1, 0], value=-1)
 
 
 def inverse(matrix: Float[Tensor, "n 2 2"]) -> Float[Tensor, "n 2 2"]:
     """Not finite where there is none; unlike ``torch.linalg.inv`` it does not wait for a GPU to say so."""
-    a, b, c, d = matrix.flatten(1).unbind(1)
-    return torch.stack([d, -b, -c, a], dim=1).unflatten(1, (2, 2)) / determinant(matrix)[:, None, None]
+    adjugate = matrix.flip(1, 2).mT * vector(matrix.device, 1, -1, -1, 1).view(2, 2)
+    return adjugate / determinant(matrix)[:, None, None]

@@ -15,7 +15,7 @@ from retracker.tracking import groups
 from retracker.tracking.queries import grid_points
 
 MOST_STALLS = 5  # copies and waits in a frame
-MOST_OPERATORS = 3200  # in a frame: the host starts each, so they limit the frame rate
+MOST_OPERATORS = 2800  # in a frame: the host starts each, so they limit the frame rate
 SIZE = 128
 THROW = np.array([[20.5 + 17 * t, 100.5 - 22 * t + 2 * t**2] for t in range(6)])
 POINTS = torch.cat([torch.tensor(THROW[:1]).float(), 16 + grid_points(96, 96, 4)])
@@ -66,7 +66,7 @@ def test_the_host_copies_or_waits_at_most_five_times_in_a_frame(on_gpu, num_copi
     assert len(gpu.stalls) <= MOST_STALLS, gpu.stalls
 
 
-def test_a_frame_starts_about_three_thousand_operators(on_gpu):
+def test_a_frame_starts_fewer_than_three_thousand_operators(on_gpu):
     tracker = OnlineTracker(on_gpu, group_size=8)
     tracker.add_queries(POINTS[1:9])
     with StandInGpu() as gpu:
