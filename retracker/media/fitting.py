@@ -140,7 +140,9 @@ def fit_curve(
     if against == TIME and motion.times is not None and quantity in ("x", "y", "path", "angle"):
         name = f"angular {RATES[degree]}" if quantity == "angle" else RATES[degree]
         rate = Coefficient(name, degree * values[0], degree * errors[0], units[0])  # a t² gives 2 a
-    variable = f"({against} {'-' if start > 0 else '+'} {abs(start):.5g} {across.unit})" if start else against
+    digits = 5 + len(str(int(abs(start))))  # as exact late in a long video as early
+    offset = f"{abs(start):.{digits}g}"
+    variable = f"({against} {'-' if start > 0 else '+'} {offset} {across.unit})" if start else against
     terms = f"a {variable}² + b {variable} + c" if degree == 2 else f"a {variable} + b"
     return Fit(
         name=curve.name,
@@ -245,4 +247,5 @@ def _unit(powers: dict[str, int]) -> str:
         return "·".join(factors).replace("¹", "")
 
     above, below = product(1), product(-1)
+    below = f"({below})" if "·" in below else below
     return f"{above or 1}/{below}" if below else above

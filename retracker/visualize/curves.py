@@ -71,7 +71,7 @@ class TimePanel(NamedTuple):
     with_means: bool = False  # whether the legend gives the mean of each line
     across: Sequence[Sequence[float]] = ()  # each line's own horizontal positions, instead of the times
     fits: Sequence[FittedLine] = ()
-    to_scale: bool = False  # whether a unit is as long on both axes
+    to_scale: bool = False  # whether a unit is as long on both axes, if this is the only panel
 
 
 def write_time_plot(path: Path, axis: str, times: Sequence[float], panels: Sequence[TimePanel]) -> None:
@@ -87,6 +87,8 @@ def write_time_plot(path: Path, axis: str, times: Sequence[float], panels: Seque
         rows = figure.subplots(len(panels), sharex=True, squeeze=False, height_ratios=heights)[:, 0]
         for axes, panel in zip(rows, panels, strict=True):
             _draw_over_time(axes, times, panel)
+        if len(panels) == 1 and panels[0].to_scale:  # with a shared axis, matplotlib would crop the curve
+            rows[0].set_aspect("equal", adjustable="datalim")
         rows[-1].set_xlabel(axis)
         with replacing(path) as partial:
             figure.savefig(partial)
@@ -105,8 +107,6 @@ def _draw_over_time(axes: Axes, times: Sequence[float], panel: TimePanel) -> Non
         names.append(fit.label)
     beside: dict[str, Any] = {"loc": "upper left", "bbox_to_anchor": (1, 1)} if panel.fits else {}
     axes.legend(list(axes.lines), names, fontsize=9, framealpha=0.85, edgecolor="none", **beside)
-    if panel.to_scale:
-        axes.set_aspect("equal", adjustable="datalim")
     if panel.with_means:  # with zero in view, a constant rate does not look like noise
         axes.axhline(0, color=GREY, linewidth=0.8)
     axes.set_ylabel(panel.title)

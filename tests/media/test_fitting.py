@@ -5,6 +5,7 @@ from dataclasses import replace
 import numpy as np
 import pytest
 import torch
+from matplotlib.figure import Figure
 
 import retracker
 from retracker import Axes, Scale
@@ -69,12 +70,35 @@ def test_while_the_origin_is_hidden_positions_are_unknown_but_angles_are_not():
         ({"frames": (10, 15)}, "y = a (t - 1 s)² + b (t - 1 s) + c", [-4.9, -1.8, 4.1], ["m/s²", "m/s", "m"]),
         ({"quantity": "vy", "model": "line"}, "vy = a t + b", [-9.8, 8], ["m/s²", "m/s"]),
         ({"against": "x"}, "y = a x² + b x + c", [-4.9 / 9, 8 / 3, 1], ["1/m", "", "m"]),
+        (
+            {"quantity": "vy", "against": "x"},
+            "vy = a x² + b x + c",
+            [0, -9.8 / 3, 8],
+            ["1/(m·s)", "1/s", "m/s"],
+        ),
     ],
 )
 def test_a_throw_has_the_coefficients_of_the_textbook(arguments, formula, values, units):
     fit = retracker.measure(result_of(ball=THROW), METRES).fit(**arguments)
     assert (fit.formula, [term.unit for term in fit.coefficients]) == (formula, units)
     assert [term.value for term in fit.coefficients] == pytest.approx(values, abs=1e-4)
+
+
+def test_the_formula_holds_late_in_a_long_video():
+    late = replace(result_of(ball=THROW), times=TIME.double() + 1234.5678)
+    assert retracker.measure(late).fit(model="line").formula == "y = a (t - 1234.5678 s) + b"
+
+
+@pytest.mark.parametrize("quantities", [["y"], ["y", "vy"]])
+def test_a_steep_trajectory_is_plotted_whole(quantities, monkeypatch):
+    figures, save = [], Figure.savefig
+    monkeypatch.setattr(
+        Figure, "savefig", lambda *given, **how: figures.append(given[0]) or save(*given, **how)
+    )
+    motion = retracker.measure(result_of(ball=THROW * torch.tensor([0.1, 1])))
+    motion.plot(quantities=quantities, against="x")
+    low, high = figures[0].axes[0].get_ylim()
+    assert low < motion.xy[..., 1].min() and motion.xy[..., 1].max() < high
 
 
 def test_standard_errors_are_those_of_numpy():
