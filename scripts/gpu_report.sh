@@ -5,10 +5,15 @@ set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
 source scripts/install.sh
+# Installing takes minutes and gigabytes, and the PyTorch that it brings knows only NVIDIA's GPUs and Apple's.
+if [[ ! -x "$PYTHON" && "$(uname -sm)" != "Darwin arm64" ]] && ! nvidia-smi -L >/dev/null 2>&1; then
+    echo "gpu_report: nvidia-smi finds no GPU here, and this is no Mac with Apple silicon; nothing was installed" >&2
+    exit 2
+fi
 install_retracker >&2
 device=$("$PYTHON" -c 'from retracker.devices import best_device; print(best_device())')
 if [[ "$device" == cpu ]]; then
-    echo "gpu_report: PyTorch finds no GPU here that can track" >&2
+    echo "gpu_report: the PyTorch in $VENV finds no GPU that can track; $PYTHON -m torch.utils.collect_env shows its build and the driver" >&2
     exit 2
 fi
 
@@ -21,7 +26,7 @@ section() {
 }
 
 echo "# ReTracker $(git describe --always --dirty 2>/dev/null) on $device"
-section "Machine" -m torch.utils.collect_env
+section "Machine" -W ignore::RuntimeWarning -m torch.utils.collect_env
 section "Tracking and training" -m pytest -q -rs tests/tracking/test_real_gpu.py
 if [[ "$device" == cuda ]]; then section "Tests for CUDA" -m pytest -q -rs -m gpu; fi
 section "Speed on $device" tools/benchmark.py --ckpt tiny --table "$@" --device "$device"

@@ -4,7 +4,7 @@ import os
 import subprocess
 
 import pytest
-from launch_tools import ROOT, write_script
+from launch_tools import ROOT, bash, write_script
 
 
 @pytest.fixture
@@ -35,3 +35,12 @@ def test_a_failing_test_shows_in_the_exit_code_and_the_report_goes_on(report):
 def test_without_a_gpu_there_is_no_report(report):
     done = report("cpu")
     assert (done.returncode, done.stdout) == (2, "") and "no GPU" in done.stderr
+
+
+def test_without_a_gpu_nothing_is_installed(tmp_path):
+    write_script(tmp_path / "uname", "echo Linux x86_64")
+    write_script(tmp_path / "nvidia-smi", "exit 9")
+    write_script(tmp_path / "python3.11", 'test "$1" = -c')  # cannot make an environment
+    told = os.environ | {"RETRACKER_VENV": str(tmp_path / "new"), "PATH": f"{tmp_path}:{os.environ['PATH']}"}
+    done = bash("scripts/gpu_report.sh", env=told)
+    assert (done.returncode, done.stdout) == (2, "") and "nothing was installed" in done.stderr
