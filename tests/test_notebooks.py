@@ -59,7 +59,7 @@ def test_the_example_goes_from_a_video_to_a_detector_and_g(tmp_path, monkeypatch
     from_hub("timm/resnet18.a1_in1k")
     monkeypatch.chdir(tmp_path)
     variables, values = run_notebook(ROOT / "examples/throw.ipynb")
-    assert variables["fit"].rate.value == pytest.approx(-9.81, rel=0.01)
+    assert values["g"].value == pytest.approx(-9.81, rel=0.01)
     found, mirrored = variables["found"], (variables["result"].tracks[:, 0] - torch.tensor([320, 0])).abs()
     assert found.visible.all()
     assert (found.tracks[:, 0] - mirrored).norm(dim=-1).max() < 6  # half the ball's radius
@@ -84,6 +84,12 @@ def test_results_print_one_line(result, matches):
 def test_empty_results_print_too(result, matches):
     assert "in 0 frames" in repr(result.map(lambda x: x[:0]))
     assert repr(matches[matches.confidence < 0]) == "<Matches: 0 pairs of points>"
+
+
+def test_a_single_match_prints_too(matches):
+    first = {name: values[0] for name, values in vars(matches).items()}
+    vars(matches).update(first)  # matches[0], which the tests' checks of shapes would refuse
+    assert repr(matches) == "<Matches: 1 pair of points, median confidence 1.00>"
 
 
 def test_the_video_in_the_page_is_that_of_the_file(result, tmp_path):

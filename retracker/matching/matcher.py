@@ -62,8 +62,9 @@ class Matches(TensorStruct):
         return self.map(lambda x: x[chosen])
 
     def __repr__(self) -> str:
-        confidence = f", median confidence {self.confidence.median():.2f}" if len(self) else ""
-        return f"<Matches: {len(self)} pairs of points{confidence}>"
+        count = self.index.numel()  # matches[0] has no length
+        confidence = f", median confidence {self.confidence.median():.2f}" if count else ""
+        return f"<Matches: {count} pair{'s' * (count != 1)} of points{confidence}>"
 
     @usual_defaults()
     def draw(
