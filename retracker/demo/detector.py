@@ -8,7 +8,7 @@ from typing import Any, Protocol
 import numpy as np
 from torch import nn
 
-from retracker.demo.points import MAX_NAME, Anchor, checked_name
+from retracker.demo.points import Anchor
 from retracker.media.sources import FrameSource, Window, open_frames
 from retracker.results import TrackResult
 from retracker.tracking.checks import check_tracker
@@ -40,11 +40,6 @@ class Detectors:
     learn: Callable[..., tuple[Detector, Path]]
     read: Callable[[Path], Detector]
     propose: Callable[[VideoTracks], list[int]]
-
-
-def point_names(detector: Detector) -> list[str]:
-    """The names of its points, as the page can take them."""
-    return [checked_name(name[:MAX_NAME]) for name in detector.names]
 
 
 class Detection:

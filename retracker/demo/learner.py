@@ -12,9 +12,9 @@ from pathlib import Path
 from threading import RLock
 from typing import Any
 
-from retracker.demo.detector import Detector, Detectors, point_names
+from retracker.demo.detector import Detector, Detectors
 from retracker.demo.files import file_stem
-from retracker.demo.points import UserError, naming
+from retracker.demo.points import UserError, naming, point_names
 from retracker.demo.session import Session
 
 SUFFIX = ".safetensors"
@@ -101,9 +101,8 @@ class Learner:
     def _learn(self, learn: Any, tables: list[Path], earlier: Detector | None, name: str) -> None:
         earlier_file = None
         if earlier is not None:
-            earlier_file = self._folder / f"earlier{self._number}{SUFFIX}"
-            if not earlier_file.exists():  # a stopped run goes on only from the same bytes
-                earlier.save(earlier_file)
+            earlier_file = self._folder / f"earlier{SUFFIX}"
+            earlier.save(earlier_file)
         try:
             detector, picture = learn(
                 tables,
@@ -155,13 +154,13 @@ def write_labels(session: Session, folder: Path) -> Path:
     for make in (os.link, os.symlink, shutil.copyfile):
         if not video.exists():
             with suppress(OSError):
-                make(session.clip.path, video)
+                make(session.clip.path.absolute(), video)
     return table
 
 
 def detector_json(detector: Detector) -> dict[str, Any]:
     """Its points, and its report with a row for each part; JSON has no NaN."""
-    about = {"points": point_names(detector), "num_frames": len(detector.learnt_frames), "report": None}
+    about = {"points": point_names(detector.names), "num_frames": len(detector.learnt_frames), "report": None}
     if (report := detector.report) is None:
         return about
     errors = [[None if isnan(x) else x for x in column] for column in (report.median_px, report.worst_px)]

@@ -1,12 +1,13 @@
 """A point with its query, corrections and track; and the demo's error type."""
 
 from base64 import b64encode
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
 from enum import StrEnum
 from http import HTTPStatus
 from itertools import pairwise
+from math import dist
 from pathlib import Path
 from typing import Any, NamedTuple
 
@@ -14,10 +15,12 @@ import cv2
 import numpy as np
 from jaxtyping import Shaped
 
+from retracker.media.track_files import distinct
 from retracker.results.review import SURE_FRAMES, UNSURE
 
 LIGHTNESS, CHROMA = 74.0, 60.0  # of CIELAB, in which all hues are equally light, unlike HSL
 MAX_NAME = 60  # characters
+MOVED_PX = 0.01  # an anchor that is nearer to the old track confirms it
 # A point in one frame: the fields of ``Tracks``; whether it was tracked or placed by the user there; and
 # whether that position is stale: it has yet to be fused with the track from a later anchor.
 TRACK_FIELDS = ("tracks", "visible", "confidence")
@@ -179,9 +182,16 @@ class Point:
         return Segment(self.key, tuple(anchor for anchor in segment.anchors if anchor.t in frames), frames)
 
     def rejoin(self, whole: range, tracked: range, radius: float) -> None:
-        """Keep the old track in the rest of ``whole``, on each side where the new one has come back to it."""
+        """Keep the old track in the rest of ``whole``, on each side where the new one has come back to it.
+
+        That is within ``radius`` (px), and within half of what a correction has moved the point.
+        """
         if self.before is None:
             return
+        was_seen = self.before.track["known"] & self.before.track["visible"]
+        old_xy = self.before.track["tracks"]
+        moves = [dist(old_xy[t], (x, y)) for t, x, y in self.anchors if t in tracked and was_seen[t]]
+        radius = min([radius, *(move / 2 for move in moves if move > MOVED_PX)])
         first, stop = tracked.start, tracked.stop
         sides = (
             (slice(first, first + SURE_FRAMES), slice(whole.start, first)),
@@ -265,3 +275,12 @@ def checked_name(text: object) -> str:
     if len(name) > MAX_NAME:
         raise UserError(f"a name has at most {MAX_NAME} letters, not {len(name)}")
     return name
+
+
+def point_names(given: Sequence[str]) -> list[str]:
+    """The names of a file or a detector as the page can take them: short, and each once."""
+    names = [checked_name(name[:MAX_NAME]) for name in given]
+    if len(set(named := list(filter(None, names)))) == len(named):
+        return names
+    numbered = iter(distinct([name[: MAX_NAME - 8] for name in named]))
+    return [name and next(numbered) for name in names]

@@ -4,6 +4,7 @@ import json
 import zipfile
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import contextmanager
+from dataclasses import replace
 from hashlib import file_digest
 from http import HTTPStatus
 from operator import index
@@ -154,6 +155,9 @@ class Project:
         """The saved work, and a warning if the video's hash differs. Raises UserError if its shape does."""
         with self._reading():
             width, height, num_frames = (int(self._video[name]) for name in ("width", "height", "num_frames"))
+        same = self._digest == digest_of(clip.path)
+        if same and 0 < num_frames < clip.num_frames:  # tracking has found it shorter than it declares
+            clip = replace(clip, num_frames=num_frames)
         if (height, width, num_frames) != (*clip.size, clip.num_frames):
             expected = f"{self.video_name} with {width} x {height} px and {num_frames} frames"
             got = f"{clip.size[1]} x {clip.size[0]} px and {clip.num_frames}"
@@ -166,7 +170,6 @@ class Project:
                 raise ValueError("its chosen frames are not in the video")
             ruler = clip.ruler(**self._about["ruler"]) if self._about["ruler"] else None
             measuring = Measuring().updated(self._about.get("measuring", {}), points)
-        same = self._digest == digest_of(clip.path)
         remark = f"{clip.name} is another file than {self.video_name}, of the same size and length"
         work = Work(points=points, span=range(first, last + 1), ruler=ruler, measuring=measuring)
         return work, "" if same else remark

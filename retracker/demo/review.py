@@ -11,11 +11,11 @@ import numpy as np
 import torch
 
 from retracker.demo.files import result_of, tracked_result
-from retracker.demo.points import MAX_NAME, TRACK, TRACK_FIELDS, Anchor, Kind, UserError, checked_name
+from retracker.demo.points import TRACK, TRACK_FIELDS, Anchor, Kind, UserError, point_names
 from retracker.demo.session import Session, SessionClip
 from retracker.media.files import open_npz
 from retracker.media.resizing import format_size
-from retracker.media.track_files import distinct, frame_numbers
+from retracker.media.track_files import frame_numbers
 from retracker.results.review import doubtful_stretches, given_positions
 from retracker.tracking.keyframes import keyframes_of
 from retracker.types import Reason, VideoTracks
@@ -45,7 +45,8 @@ def open_tracks(session: Session, result: VideoTracks, name: str) -> None:
     if frames.min() < 0 or frames.max() >= clip.num_frames:
         covered = f"{frames.min()} to {frames.max()}, but {clip.name} has 0 to {clip.num_frames - 1}"
         raise UserError(f"{name}: has tracks of the frames {covered}")
-    session.check_room(result.tracks.shape[1])
+    names = point_names(result.names or [""] * result.tracks.shape[1])
+    session.check_room(names)
 
     tracks = np.zeros((result.tracks.shape[1], clip.num_frames), TRACK)
     for field in TRACK_FIELDS:
@@ -61,8 +62,12 @@ def open_tracks(session: Session, result: VideoTracks, name: str) -> None:
         if fps and not isclose(fps, clip.fps * clip.slowdown, rel_tol=1e-3):
             changes["measuring"] = session.work.measuring.updated({"fps": fps}, ())
     kind = Kind.DETECTED if name.lower().endswith(".npz") and _is_detected(result) else Kind.TRACKED
-    anchors = _anchors(result, clip, kind)
-    session.add_tracks(list(zip(_names(result), anchors, tracks, strict=True)), kind, **changes)
+    points = list(zip(names, _anchors(result, clip, kind), tracks, strict=True))
+    if kind is Kind.DETECTED:
+        changes["detection"] = None  # a correction would bring back the tracks of that detector
+    else:
+        points = [(own, anchors, track) for own, anchors, track in points if anchors]
+    session.add_tracks(points, kind, **changes)
 
 
 def review_json(session: Session) -> dict[str, Any]:
@@ -90,22 +95,15 @@ def _is_detected(result: VideoTracks) -> bool:
     return result.keyframes is not None or bool((result.confidence[result.visible] < 1).any())
 
 
-def _names(result: VideoTracks) -> list[str]:
-    """Names that the page can take: short, and each once."""
-    names = [checked_name(name[:MAX_NAME]) for name in result.names or [""] * result.tracks.shape[1]]
-    if len(set(named := list(filter(None, names)))) == len(named):
-        return names
-    numbered = iter(distinct([name[: MAX_NAME - 8] for name in named]))
-    return [name and next(numbered) for name in names]
-
-
 def _anchors(result: VideoTracks, clip: SessionClip, kind: Kind) -> list[tuple[Anchor, ...]]:
-    """The keyframes of each point; for a tracked one, at least the frame in which it is most confident."""
+    """The keyframes of each point; for a tracked one, at least its most confident position, if it has any."""
     keyframes = keyframes_of(result)
     if result.queries is None and result.keyframes is None:
         given = given_positions(result)
+        is_fixed = given.all(0) & (result.tracks == result.tracks[0]).all(-1).all(0)
+        given[1:, is_fixed] = False
         if kind is Kind.TRACKED:
-            given[result.confidence.argmax(0), keyframes.point] = True
+            given[result.confidence.argmax(0), keyframes.point] = result.confidence.amax(0) > 0
         row, point = given.nonzero().T
         frame = torch.tensor(frame_numbers(result))[row]
         keyframes = replace(keyframes, xy=result.tracks[row, point], frame=frame, point=point)

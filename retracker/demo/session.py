@@ -3,7 +3,6 @@
 import shutil
 from collections import Counter, OrderedDict
 from collections.abc import Iterable, Iterator, Sequence
-from concurrent.futures import Future
 from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from fractions import Fraction
@@ -11,8 +10,7 @@ from http import HTTPStatus
 from itertools import count, islice, zip_longest
 from pathlib import Path
 from secrets import token_urlsafe
-from threading import Event, Lock, RLock
-from time import monotonic
+from threading import Lock, RLock
 from typing import Any, NamedTuple
 from unicodedata import normalize
 
@@ -21,9 +19,20 @@ import numpy as np
 from jaxtyping import Shaped, UInt8
 from torch import Tensor
 
-from retracker.demo.detector import Detection, Detector, point_names
+from retracker.demo.detector import Detection, Detector
+from retracker.demo.job import Job
 from retracker.demo.measuring import Measuring
-from retracker.demo.points import MAX_NAME, TRACK, Anchor, Kind, Point, Segment, UserError, naming, track_json
+from retracker.demo.points import (
+    MAX_NAME,
+    TRACK,
+    Anchor,
+    Kind,
+    Point,
+    Segment,
+    UserError,
+    naming,
+    point_names,
+)
 from retracker.media.resizing import finest_size, format_size
 from retracker.media.timing import lacks_capture_rate
 from retracker.media.units import Scale
@@ -40,10 +49,6 @@ GRID_HUES = 300.0  # degrees: a grid's hues go with the position, and stop befor
 JPEG_PX = 1280  # longer side of the frames that the page shows; positions stay in px of the video
 CACHE_BYTES = 48 * 2**20  # of JPEG
 BATCH_BYTES = 64 * 2**20  # of raw frames that are decoded at once
-POLL_TIMEOUT_S = 5.0  # a page polls more often; in a hidden tab once a second
-MAX_SENT_FRAMES = 200  # in one response
-RATE_FRAMES = 20  # over which the frame rate is measured
-COMPILING_FRAMES = 3  # after so many frames, all kernels have been compiled
 
 
 class Ruler(NamedTuple):
@@ -121,84 +126,6 @@ def open_clip(path: Path, name: str) -> SessionClip:
     )
 
 
-class Job:
-    """One run of the tracker in ``total`` steps: the worker appends to it, and requests read it.
-
-    A step is a frame in one pass, and there may be several passes. ``compiling`` is set while the tracker is.
-    """
-
-    def __init__(self, total: int, compiling: Event | None = None) -> None:
-        self.future: Future[None] = Future()  # completed by the worker
-        self.stopped = False
-        self.cuts: frozenset[int] = frozenset()  # the first frames after hard cuts
-        self._total, self._polled = total, monotonic()
-        self._frames: list[tuple[float, dict[str, Any]]] = []  # when each was done (s), and its tracks
-        self._numbers: set[int] = set()  # of the frames that were tracked
-        self._pass = "tracking", 0, total  # what it does, its first step, and its length
-        self._compiling = compiling or Event()
-
-    @property
-    def active(self) -> bool:
-        return not self.future.done()
-
-    @property
-    def watched(self) -> bool:
-        """Whether a page has polled it recently."""
-        return monotonic() - self._polled < POLL_TIMEOUT_S
-
-    def cancel(self) -> None:
-        """End before the next frame; what was tracked stays."""
-        self.stopped = True
-        self.future.cancel()
-
-    def expect(self, num_frames: int) -> None:
-        """Set how many frames are still to come."""
-        self._total = len(self._frames) + num_frames
-
-    def begin_pass(self, activity: str, num_frames: int) -> None:
-        self._pass = activity, len(self._frames), num_frames
-
-    def advance(self, found: dict[str, Any]) -> None:
-        """Record the ``entries`` of ``TRACK`` that the points of some ``ids`` have in frame ``t``."""
-        self._frames.append((monotonic(), found))
-        self._numbers.add(found["t"])
-        if len(self._frames) >= COMPILING_FRAMES:
-            self._compiling.clear()
-
-    def poll(self, since: int) -> dict[str, Any]:
-        """Status, speed, and the tracks from the ``since``-th finished frame on."""
-        self._polled, message = monotonic(), None
-        # The status before the frames: once it says done, all of them are there.
-        if self.active:
-            condition = "running" if self.future.running() else "waiting"
-        elif self.future.cancelled() or (error := self.future.exception()) is None:
-            condition = "cancelled" if self.stopped else "done"
-        else:
-            unexpected = f"tracking failed ({type(error).__name__})"
-            condition, message = "failed", str(error) if isinstance(error, UserError) else unexpected
-        found = [
-            {"t": one["t"], "ids": one["ids"], **track_json(one["entries"])}
-            for _, one in self._frames[since : since + MAX_SENT_FRAMES]
-        ]
-        activity, first_step, length = self._pass
-        done, times = len(self._frames), [time for time, _ in self._frames[-RATE_FRAMES:]]
-        rate = (len(times) - 1) / max(times[-1] - times[0], 1e-6) if len(times) > 1 else None
-        return {
-            "condition": condition,
-            "error": message,
-            "found": found,
-            "next": since + len(found),
-            "cuts": sorted(self.cuts),
-            "done": done,
-            "total": self._total,
-            "activity": "compiling" if self._compiling.is_set() else activity,
-            "pass": [min(done - first_step, length), length],
-            "frames_tracked": len(self._numbers),
-            "per_second": rate,
-            "seconds_left": rate and (self._total - done) / rate,
-        }
-
-
 @dataclass(frozen=True, kw_only=True)
 class Work:
     """The state that undo and redo restore."""
@@ -207,6 +134,7 @@ class Work:
     span: range  # the frames to track and to save
     ruler: Ruler | None = None
     measuring: Measuring = Measuring()
+    detection: Detection | None = None  # of the detector that was applied last
 
     def changed(self, **changes: Any) -> "Work":
         """A copy with other fields; an angle goes with any of its points."""
@@ -227,7 +155,6 @@ class Session:
         self.settings: dict[str, Any] = {}  # of the page, as a project stores them
         self.times: dict[int, float] = {}  # s, of the frames that were decoded
         self.history: dict[str, list[Work]] = {"undo": [], "redo": []}
-        self.detection: Detection | None = None  # of the detector that was applied last
         self._next_key = 1
 
     @property
@@ -254,6 +181,8 @@ class Session:
             if self.points or self.edited:
                 raise UserError("there are points already: open the project by itself", HTTPStatus.CONFLICT)
             self.settings = settings
+            if work.points:  # tracking may have found the video shorter than it declares
+                self.clip = replace(self.clip, num_frames=len(next(iter(work.points.values())).track))
             self._change_to(work)
             self._next_key = max(work.points, default=0) + 1
 
@@ -273,18 +202,17 @@ class Session:
         self, queries: list[Anchor], names: Sequence[str] = (), hues: Sequence[float] = ()
     ) -> None:
         """Add points, by default of distant hues; a repeated name corrects the point of that name."""
-        names = _numbered_within_frames(names, queries)
+        names = _numbered_within_frames([*names, *[""] * len(queries)][: len(queries)], queries)
         num_frames, points, key = self.clip.num_frames, dict(self.points), self._next_key
-        keys = {normalize("NFC", point.name): point.key for point in points.values()}
-        named = [normalize("NFC", name) for name in names[: len(queries)] if name]
-        self.check_room(len(queries) - len(named) + len(set(named) - set(keys)))
-        for anchor, name, hue in zip_longest(queries, names[: len(queries)], hues):
-            spelling = normalize("NFC", name or "")
+        keys = self._keys_by_name()
+        self.check_room(names)
+        for anchor, name, hue in zip_longest(queries, names, hues):
+            spelling = normalize("NFC", name)
             if name and spelling in keys:
                 points[keys[spelling]] = points[keys[spelling]].corrected(anchor)
             else:
                 hue = _hue_of(key) if hue is None else hue
-                points[key] = replace(Point.create(key, hue, anchor, num_frames), name=name or "")
+                points[key] = replace(Point.create(key, hue, anchor, num_frames), name=name)
                 keys[spelling], key = key, key + 1
         self.edit(points=points)
         self._next_key = key
@@ -298,7 +226,7 @@ class Session:
         """Add points with names, anchors and tracks, in place of their namesakes. Returns their keys."""
         points, keys = dict(self.points), count(self._next_key)
         added = []
-        named = {normalize("NFC", point.name): point.key for point in points.values() if point.name}
+        named = self._keys_by_name()
         for name, anchors, track in tracks:
             for t, x, y in anchors:
                 if not track["known"][t]:  # tracking was stopped before it
@@ -312,22 +240,25 @@ class Session:
 
     def add_detector(self, detector: Detector) -> None:
         """Add its points, which are yet to be detected. The labels of their namesakes become keyframes."""
-        names = point_names(detector)
+        names = point_names(detector.names)
         labels = {normalize("NFC", point.name): point.labels for point in self.points.values()}
-        self.check_room(sum(normalize("NFC", name) not in labels for name in names))
+        self.check_room(names)
         tracks = [
             (name, tuple(labels.get(normalize("NFC", name), ())), np.zeros(self.clip.num_frames, TRACK))
             for name in names
         ]
-        self.detection = Detection(detector, self.add_tracks(tracks, Kind.DETECTED), self.clip.path)
+        keys = self.add_tracks(tracks, Kind.DETECTED)
+        self.work = replace(self.work, detection=Detection(detector, keys, self.clip.path))
 
     def replace_tracks(self, tracks: dict[int, Shaped[np.ndarray, " T"]]) -> None:
         """Change tracks within the last edit: undoing that brings the former ones back."""
         points = {key: replace(self.points[key], track=one, origin=object()) for key, one in tracks.items()}
         self._change_to(replace(self.work, points=self.points | points))
 
-    def check_room(self, num_new: int) -> None:
-        """Raises UserError if so many more points are too many."""
+    def check_room(self, names: Sequence[str]) -> None:
+        """Raises UserError if points of these names are too many; a namesake needs no room of its own."""
+        spellings = {normalize("NFC", name) for name in names if name}
+        num_new = names.count("") + len(spellings - self._keys_by_name().keys())
         if len(self.points) + num_new > (most := MAX_POSITIONS // self.clip.num_frames):
             raise UserError(f"in a video of {self.clip.num_frames} frames there can be {most} points")
 
@@ -338,7 +269,7 @@ class Session:
     def fix(self, t: int, xy: Sequence[float], key: int | None) -> None:
         """Hold a point still at a position, or add a fixed one."""
         anchor, new_key = self.clip.anchor(t, *xy), self._next_key
-        self.check_room(key is None)
+        self.check_room([""] if key is None else [])
         num_frames = self.clip.num_frames
         point = (
             Point.create(new_key, _hue_of(new_key), anchor, num_frames) if key is None else self._point(key)
@@ -369,8 +300,7 @@ class Session:
 
     def rename(self, key: int, name: str) -> None:
         """Give a point a name that no other has; an empty one removes it."""
-        taken = {normalize("NFC", point.name) for point in self.points.values() if point.key != key}
-        if name and normalize("NFC", name) in taken:
+        if self._keys_by_name().get(normalize("NFC", name), key) != key:
             raise UserError(f"there is already a point {name}", HTTPStatus.CONFLICT)
         self.edit(points=self.points | {key: replace(self._point(key), name=name)})
 
@@ -445,6 +375,9 @@ class Session:
     def _change_to(self, work: Work) -> None:
         self.touch([key for key, point in work.points.items() if self.points.get(key) is not point])
         self.work = work
+
+    def _keys_by_name(self) -> dict[str, int]:
+        return {normalize("NFC", point.name): key for key, point in self.points.items() if point.name}
 
     def _point(self, key: int) -> Point:
         if key not in self.points:

@@ -17,8 +17,9 @@ from jaxtyping import Shaped, UInt8
 from torch import Tensor, nn
 
 from retracker.demo.detector import Detection
+from retracker.demo.job import Job
 from retracker.demo.points import TRACK, TRACK_FIELDS, Segment, UserError, naming
-from retracker.demo.session import Job, Session, SessionClip
+from retracker.demo.session import Session, SessionClip
 from retracker.media.video import read_frames
 from retracker.tracking.clips import Stretch
 from retracker.tracking.fusion import CLICK_PX, SAME_PLACE
@@ -58,7 +59,7 @@ class Worker:
             job = session.job = Job(len(frames_spanned(segments)) if segments else 0, self.compiling)
             session.touch(segment.key for segment in segments)
             self._jobs = [other for other in self._jobs if other.active] + [job]
-        steps = self._steps(session, segments, backward=backward, check=check, detects=detects)
+        steps = self._steps(session, job, segments, backward=backward, check=check, detects=detects)
         self._executor.submit(self._take_turn, job, steps)
 
     def close(self) -> None:
@@ -94,23 +95,28 @@ class Worker:
         return Stretch(tracker, keyframes, frames_spanned(segments), backward=backward)
 
     def _steps(
-        self, session: Session, segments: list[Segment], *, backward: bool, check: bool, detects: bool
+        self,
+        session: Session,
+        job: Job,
+        segments: list[Segment],
+        *,
+        backward: bool,
+        check: bool,
+        detects: bool,
     ) -> Iterator[int]:
         """The work of a session's job; yields the number of each frame that is done."""
-        job, keys = session.job, [segment.key for segment in segments]
-        if not job.future.set_running_or_notify_cancel():
+        if not job.future.set_running_or_notify_cancel():  # the session may have its next job by now
             return
         try:
             with naming(session.clip.path, session.clip.name):
-                if detects:
-                    detect(session, self._net)
-                    segments = session.open_segments(backward=backward)  # the video may have ended early
                 tracked = yield from self._track(session, segments, backward=backward)
                 if check and tracked and not job.stopped:
                     check_segments(session, tracked, OnlineTracker(self._net, self._image_size))
+                if detects and not job.stopped:  # last, since it fails without the detector
+                    detect(session, self._net)
         finally:
             with session.lock:
-                session.touch(keys)  # pages have seen only previews of these tracks
+                session.touch(segment.key for segment in segments)  # pages have seen only previews
 
     def _track(
         self, session: Session, segments: list[Segment], *, backward: bool
@@ -141,9 +147,7 @@ def detect(session: Session, net: nn.Module) -> None:
 
     Without their detector, as in a project that was opened again, a keyframe changes only its own frame.
     """
-    job, detection, span = session.job, session.detection, session.work.span
-    if detection is not None and not any(point.key in detection.keys for point in session.detected_points()):
-        detection = None
+    job, detection, span = session.job, session.work.detection, session.work.span
     if detection is not None and not detection.covers(span):
         search(session, detection, net)
     job.begin_pass("choosing the best positions", 0)

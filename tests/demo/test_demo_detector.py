@@ -1,10 +1,13 @@
 """Detectors on the page: learnt from its points, applied, corrected, and learnt again."""
 
 import json
+import os
 import sys
 import time
 import zipfile
+from dataclasses import replace
 from pathlib import Path
+from unittest.mock import Mock
 
 import numpy as np
 import pytest
@@ -12,7 +15,9 @@ import torch
 
 import retracker
 from retracker import learning
-from retracker.demo.session import open_clip
+from retracker.demo.learner import write_labels
+from retracker.demo.points import Anchor
+from retracker.demo.session import Session, open_clip
 from retracker.detection.labels import read_labelled_frames
 
 sys.path.append(str(Path(__file__).parents[1] / "detection"))
@@ -95,6 +100,14 @@ def test_named_points_are_learnt_and_learnt_again_with_another_video(open_page, 
     assert frames == (*(f"walk.mp4, frame {t}" for t in LABELLED), "day_2.mp4, frame 11")
 
 
+def test_labels_get_a_video_with_a_relative_path_on_another_disk(video, tmp_path, monkeypatch):
+    monkeypatch.chdir(video.parent)
+    monkeypatch.setattr(os, "link", Mock(side_effect=OSError("Invalid cross-device link")))
+    session = Session(open_clip(Path(video.name), video.name), tmp_path)
+    session.add_queries([Anchor(0, 5, 5)], ["head"])
+    assert write_labels(session, tmp_path).with_suffix(".mp4").read_bytes() == video.read_bytes()
+
+
 def test_learning_can_be_stopped(open_page, client, video):
     page = labelled(open_page(video), LABELLED)
     page.ask("POST", "/learn")
@@ -157,6 +170,23 @@ def test_saved_tracks_of_a_detector_get_no_keyframes(detected, open_page, video)
     page, content = open_page(video), detected.download("npz").read_bytes()
     reply = page.client.post(f"{page.url}/points/table?name=a.npz&tracks=1", content=content).json()
     assert [(point["kind"], point["anchors"]) for point in reply["changed"]] == [("detected", [])] * 4
+
+
+def test_a_correction_of_opened_tracks_does_not_bring_back_the_earlier_detector(detected, tmp_path):
+    before = detected.tracks()
+    other = replace(before, tracks=before.tracks + 1)
+    other.save(path := tmp_path / "other.npz")
+    detected.client.post(f"{detected.url}/points/table?name=a.npz&tracks=1", content=path.read_bytes())
+    detected.correct(2, 5, [50, 60])
+    detected.track()
+    assert torch.equal(detected.tracks().tracks[:, 0], other.tracks[:, 0])
+
+
+def test_undoing_a_detector_brings_back_the_earlier_one(detected):
+    detected.ask("POST", "/detector")
+    detected.ask("POST", "/undo")
+    detected.correct(2, 5, [50, 60])
+    assert detected.track()["frames_tracked"] == 0
 
 
 def test_confirming_a_frame_labels_the_visible_named_points(page, tmp_path):

@@ -7,7 +7,7 @@ import pytest
 import torch
 
 from retracker.commands.demo import files_to_open
-from retracker.demo import worker
+from retracker.demo import session, worker
 from retracker.demo.points import TRACK, Anchor, Point
 from retracker.demo.session import open_clip
 from retracker.results import TrackResult, read_tracks
@@ -70,6 +70,38 @@ def test_tracks_of_another_video_are_refused(page, give, finished, changes, word
     assert page.ask("GET")["order"] == []
 
 
+def test_tracks_need_no_room_beside_their_namesakes(give, finished, monkeypatch):
+    monkeypatch.setattr(session, "MAX_POSITIONS", 2 * T)
+    give(finished)
+    assert give(finished).status_code == 200
+    assert "there can be 2 points" in give(replace(finished, names=("ear", "paw"))).json()["error"]
+
+
+def test_a_table_invents_no_position_for_a_point_that_has_none(page):
+    page.add(0, [20, 30])
+    page.add(5, [40, 30])
+    page.ask("PUT", "/span", first=0, last=3)
+    table = page.download("csv").read_bytes()
+    reply = page.client.post(f"{page.url}/points/table?name=a.csv&tracks=1", content=table).json()
+    assert [point["anchors"] for point in reply["changed"]] == [[[0, 20, 30]]]
+
+
+def test_a_fixed_point_of_a_table_has_one_keyframe(page):
+    page.ask("POST", "/points/fixed", t=2, xy=[20, 30])
+    table = page.download("csv").read_bytes()
+    reply = page.client.post(f"{page.url}/points/table?name=a.csv&tracks=1", content=table).json()
+    assert [point["anchors"] for point in reply["changed"]] == [[[0, 20, 30]]]
+
+
+def test_points_are_tracked_beside_detected_ones_whose_detector_is_missing(page, give, finished):
+    first_frames = {name: getattr(finished, name)[:4] for name in ("tracks", "visible", "confidence")}
+    give(replace(finished, **first_frames, queries=None, keyframes=None))
+    page.ask("PUT", "/span", first=0, last=5)
+    page.add(0, [20, 30])
+    assert "have not been detected" in page.track()["error"]
+    assert page.ask("GET")["changed"][2]["t"] == list(range(T))
+
+
 def test_the_list_has_the_ids_of_the_page_and_can_be_downloaded(page, give, finished):
     give(finished)
     [stretch] = page.ask("GET", "/review")["stretches"]
@@ -121,6 +153,16 @@ def test_the_old_track_is_kept_where_a_mended_one_comes_back_to_it(astray, left)
     point.track[480:521] = (10.5, 10), True, 0.9, True, False
     point.track["tracks"][510:521] += astray
     point.rejoin(whole.frames, near.frames, radius=2)
+    assert [segment.frames for segment in point.open_segments(range(1000), backward=False)] == left
+
+
+@pytest.mark.parametrize(("moved", "left"), [(0, []), (8, [range(1000)])])
+def test_a_small_correction_is_not_given_up_for_the_old_track(moved, left):
+    track = np.zeros(1000, TRACK)
+    track[:] = (10, 10), True, 0.9, True, False
+    point = Point(1, 0, (Anchor(0, 10, 10),), track).corrected(Anchor(500, 10 + moved, 10))
+    point.track[480:521] = (18, 10), True, 0.9, True, False
+    point.rejoin(range(1000), range(480, 521), radius=14)  # that of full HD
     assert [segment.frames for segment in point.open_segments(range(1000), backward=False)] == left
 
 

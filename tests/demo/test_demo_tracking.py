@@ -8,8 +8,9 @@ import pytest
 import torch
 
 from retracker.demo.files import FORMATS, write_download
+from retracker.demo.job import Job
 from retracker.demo.points import UserError
-from retracker.demo.session import FrameCache, Job, Session, open_clip
+from retracker.demo.session import FrameCache, Session, open_clip
 from retracker.demo.worker import Worker
 from retracker.media.video import iterate_timed, probe, read_video, write_video
 from retracker.results import read_tracks
@@ -250,6 +251,22 @@ def test_videos_take_turns_and_one_without_a_page_waits(net, clip, tmp_path, mon
     worker.close()
     assert turns == [1, 2] * 3 + [0] * 3
     assert [session.job.future.cancelled() for session in sessions] == [False, False, False, True]
+
+
+def test_a_job_that_was_cancelled_while_it_waited_leaves_the_next_one_alone(net, clip, tmp_path):
+    session = Session(open_clip(clip, "street.mp4"), tmp_path)
+    ready, worker = Event(), Worker(net, image_size=None)
+    worker._executor.submit(ready.wait)  # as while a detector searches another video
+    session.add(3, CLICKS)
+    worker.start(session, backward=False)
+    session.job.cancel()
+    session.remove(1)
+    worker.start(session, backward=False)
+    ready.set()
+    error = session.job.future.exception()
+    worker.close()
+    assert error is None
+    assert session.open_segments(backward=False) == []
 
 
 def test_a_video_with_fewer_frames_than_packets_is_as_long_as_its_frames(net, clip, tmp_path):

@@ -151,6 +151,15 @@ def test_what_is_written_is_read_back(new_session, work):
     assert comparable(again.work) == comparable(work) and again.settings == {"trail": "7", "hidden": False}
 
 
+def test_a_project_opens_if_tracking_found_its_video_shorter_than_declared(new_session):
+    session = new_session()
+    session.add(0, [[10.0, 20.0]])
+    session.shorten(4)
+    again = opened(new_session(), write_project(session, {}, limit=0)[0].read_bytes())
+    assert again.clip.num_frames == 4
+    assert comparable(again.work) == comparable(session.work)
+
+
 def test_a_project_of_version_1_opens_and_stays_one(new_session, saved):
     about = about_of(saved) | {"version": 1}
     del about["measuring"]
