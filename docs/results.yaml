@@ -41,7 +41,7 @@ models:
   columns: [model, network, weights, "AJ, ten DAVIS videos", "AJ, the other 20", frames/s]
   rows:
     - ["`tiny`", "a CNN derived from XFeat, 2.7 M parameters", included; the default, *tiny_aj, *tiny_others, 10.0]
-    - ["`dino`", that of `tiny-v4` plus frozen DINOv2-S, "included, but for DINOv2 itself", *dino_aj, *dino_others, 2.2]
+    - ["`dino`", an earlier `tiny` plus frozen DINOv2-S, "included, except DINOv2 itself", *dino_aj, *dino_others, 2.2]
     - ["`small`", DINOv2-S and ResNet-18, "none: [train them](docs/training.md)", "", "", ""]
     - ["`base`", DINOv2-L and ResNet-50, none, "", "", ""]
 
@@ -63,11 +63,11 @@ further:
     python -m retracker.eval benchmark=tracks_folder on the twelve further videos of the model card, one click;
     a kind is the mean of its videos, and all the mean of the kinds. The last three columns are those of eight
   machine: x86 CPU
-  columns: [right / wrong, "twelve: `tiny`", "twelve: Lucas-Kanade", "eight: `tiny`", "eight: Lucas-Kanade", "eight: `tiny` with keyframes"]
+  columns: [right / wrong, "12 videos: `tiny`", "12 videos: Lucas-Kanade", "8 videos: `tiny`", "8 videos: Lucas-Kanade", "8 videos: `tiny` with keyframes"]
   rows:
     - [animals, 78.5 / 0.0, 42.4 / 8.7, *tiny_animals, *lk_animals, *keyed_animals]
     - [limbs, 31.6 / 12.8, 22.1 / 50.0, "", "", ""]
-    - [long, 59.6 / 14.5, 17.6 / 52.5, "", "", ""]
+    - [long videos, 59.6 / 14.5, 17.6 / 52.5, "", "", ""]
     - [look-alikes, 71.2 / 17.9, 42.7 / 17.3, *tiny_alike, *lk_alike, *keyed_alike]
     - [small and fast, 92.5 / 2.5, 50.0 / 42.5, *tiny_fast, *lk_fast, *keyed_fast]
     - [tissue and materials, 100.0 / 0.0, 100.0 / 0.0, "", "", ""]

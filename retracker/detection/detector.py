@@ -61,7 +61,8 @@ class Detector(Finder):
 
     def __repr__(self) -> str:
         animals = f"{self.num_animals} animal{'s' * (self.num_animals > 1)}"
-        return f"Detector({len(self.parts)} parts of {animals}, learnt from {len(self.learnt_frames)} frames)"
+        parts = f"{len(self.parts)} part{'s' * (len(self.parts) > 1)}"
+        return f"Detector({parts} of {animals}, learnt from {len(self.learnt_frames)} frames)"
 
     @property
     def num_points(self) -> int:
