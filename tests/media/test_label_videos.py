@@ -3,12 +3,15 @@
 import shutil
 
 import av
+import h5py
 import numpy as np
 import pytest
 import tifffile
 from label_projects import HEIGHT, WIDTH, centre, deeplabcut, film, page_project, sleap_project
 from label_samples import DEEPLABCUT, TRACKMATE
 
+from retracker.demo.project import write_project
+from retracker.demo.session import Session, open_clip
 from retracker.media.labels import reading
 from retracker.media.labels.reading import read_labels
 from retracker.media.video import read_video, write_video
@@ -54,6 +57,27 @@ def test_a_project_that_changes_is_read_again(tmp_path, write):
     assert len(rows(tmp_path, video)) == 2
     write(DEEPLABCUT + "labeled-data/a/img001.png,1,2,,\n", "labeled-data/a/CollectedData_me.csv")
     assert rows(tmp_path, video) == [[1, 1.5, 2.5]]
+
+
+def test_a_corrected_configuration_is_read_again(tmp_path, write):
+    video = deeplabcut(tmp_path, "a", crop=(8, 48, 4, 28))
+    right = (tmp_path / "config.yaml").read_text(encoding="utf-8")
+    write(right.replace("8, 48", "10, 50"), "config.yaml")
+    assert rows(tmp_path, video) != noses([1, 3])
+    write(right, "config.yaml")
+    assert rows(tmp_path, video) == noses([1, 3])
+
+
+def test_a_videos_name_may_look_like_a_pattern_of_images(tmp_path):
+    deeplabcut(tmp_path, "water")
+    assert rows(tmp_path, deeplabcut(tmp_path, "5%dmso", [2], row=36)) == noses([2], 36)
+
+
+def test_a_projects_h5_is_read_as_its_csv_is(tmp_path):
+    video = deeplabcut(tmp_path, "a", crop=(8, 48, 4, 28))
+    with h5py.File("labeled-data/a/CollectedData_me.h5", "w") as file:
+        file.attrs["PYTABLES_FORMAT_VERSION"] = "2.1"
+    assert rows("labeled-data/a/CollectedData_me.h5", video) == noses([1, 3])
 
 
 def test_a_damaged_table_fails_only_its_own_video(tmp_path, write):
@@ -177,6 +201,17 @@ def test_a_project_of_the_page_belongs_to_its_file_under_any_name(tmp_path):
     assert labels.names == ("nose", "nose", "point1", "point1")
     with pytest.raises(ValueError, match=r"holds the labels of a\.mp4"):
         read_labels(project, other)
+
+
+def test_fixed_points_of_the_page_are_left_out_and_named(tmp_path):
+    video = film(tmp_path / "a.mp4")
+    session = Session(open_clip(video, video.name), tmp_path)
+    session.fix(0, [30, 5], None)
+    session.rename(1, "pivot")
+    session.add(1, [[5, 6]])
+    labels = read_labels(write_project(session, {}, 0)[0], video)
+    assert (labels.queries.tolist(), labels.names) == ([[1, 5, 6]], ("point1",))
+    assert "without the fixed points (pivot)" in labels.description
 
 
 @pytest.mark.parametrize(

@@ -27,7 +27,7 @@ def project_tables(path: Path) -> list[Path]:
             [path / LABELED_DATA, path] if path.resolve().name == LABELED_DATA else [path / LABELED_DATA]
         )
     else:
-        is_in_project = path.match(f"{TABLES}.csv") and path.is_file() and _configuration_of(path).is_file()
+        is_in_project = path.match(f"{TABLES}.csv") and path.is_file() and configuration_of(path).is_file()
         return [path] if is_in_project else []
     files = [file for folder in folders for file in folder.glob(f"*/{TABLES}")] or list(path.glob(TABLES))
     # The .csv stands for the .h5 of its name.
@@ -76,13 +76,14 @@ def _is_configuration(path: Path) -> bool:
     return path.suffix.lower() in (".yaml", ".yml") and path.is_file()
 
 
-def _configuration_of(table: Path) -> Path:
+def configuration_of(table: Path) -> Path:
+    """Where that of a table's project is, if it has one."""
     return table.resolve().parent.parent.parent / CONFIG
 
 
 def _read_configuration(path: Path, table: Path) -> tuple[str, dict[str, StoredVideo], str]:
     """The scorer, the videos by their names, and a remark. The labels can do without all of it."""
-    file = path if _is_configuration(path) else _configuration_of(table)
+    file = path if _is_configuration(path) else configuration_of(table)
     if not file.is_file():
         return "", {}, ""
     try:

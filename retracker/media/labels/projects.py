@@ -101,13 +101,13 @@ def _hdf5(path: Path, video: LabelledVideo) -> LabelFile:
         raise ValueError(f"{path}: expected labels of SLEAP or DeepLabCut in this HDF5 file")
     # pandas stores pickles, which may run code. DeepLabCut writes the same table as text beside them.
     table = path.with_suffix(".csv")
-    labels = read_label_table(table, video) if table != path and table.is_file() else None
+    labels = read_label_file(table, video) if table != path and table.is_file() else None
     if labels is None:
         hint = "deeplabcut.analyze_videos writes it with save_as_csv=True"
         raise ValueError(
             f"{path}: expected DeepLabCut's .csv of the same name instead, or beside it ({hint})"
         )
-    return labels._replace(remark=f"read from {table.name}")
+    return labels._replace(remark=", ".join(filter(None, [f"read from {table.name}", labels.remark])))
 
 
 def _sleap(path: Path, *, is_analysis: bool) -> LabelFile:
@@ -194,15 +194,17 @@ def _page(path: Path, content: bytes) -> LabelFile:
         video = StoredVideo.at(film["name"], (int(film["height"]), int(film["width"])))
         video = video._replace(num_bytes=int(film["bytes"]))
         names = distinct([point["name"] for point in points])
+        # A pivot or a reference is not to be tracked or learnt.
+        fixed = [name for name, point in zip(names, points, strict=True) if point.get("kind") == "fixed"]
         labels = [
             Label(name, int(t), float(x), float(y), video=video)
             for name, point in zip(names, points, strict=True)
-            if point.get("kind") != "fixed"  # a pivot or a reference, which is not to be tracked or learnt
+            if name not in fixed
             for t, x, y in point["anchors"]
         ]
     except (*DAMAGED, OverflowError) as error:
         raise ValueError(f"{path}: is no project of ReTracker, or is damaged") from error
-    return LabelFile(PAGE, labels)
+    return LabelFile(PAGE, labels, f"without the fixed points ({listed(fixed)})" if fixed else "")
 
 
 def _selections(path: Path, contents: list[bytes], video: LabelledVideo) -> LabelFile:

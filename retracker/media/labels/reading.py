@@ -16,7 +16,7 @@ from jaxtyping import Float
 from torch import Tensor
 
 from retracker.media.labels import MIN_CONFIDENCE
-from retracker.media.labels.deeplabcut import project_tables
+from retracker.media.labels.deeplabcut import configuration_of, project_tables
 from retracker.media.labels.projects import depends_on_video, read_label_file
 from retracker.media.labels.records import (
     Label,
@@ -119,7 +119,8 @@ def _read_usable(path: Path, video: LabelledVideo, window: Window, size: Size | 
     """A project is parsed once for all videos of a batch, and again if one of its files changes."""
     if depends_on_video(path, video):
         return _usable(read_label_file(path, video), window, size)
-    files = [path, *project_tables(path), *filter(Path.is_file, [path.parent / f"{path.stem}.csv"])]
+    tables = project_tables(path) or [path.parent / f"{path.stem}.csv"]
+    files = [path, *filter(Path.is_file, [*tables, configuration_of(tables[0])])]
     states = [(file.resolve(), file.stat()) for file in files]
     version = tuple((file, state.st_ino, state.st_size, state.st_mtime_ns) for file, state in states)
     return _remembered(path, window, size, version)

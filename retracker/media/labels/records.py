@@ -98,7 +98,9 @@ class LabelledVideo:
     @cached_property
     def is_images(self) -> bool:
         """Whether it is a folder of images, or a pattern that names some."""
-        return self.path is not None and (self.path.is_dir() or bool(re.search(r"\*|%\d*d", self.path.name)))
+        if self.path is None or self.path.is_file():
+            return False
+        return self.path.is_dir() or bool(re.search(r"\*|%\d*d", self.path.name))
 
     @cached_property
     def place(self) -> Path | None:
