@@ -10,7 +10,7 @@ import shutil
 import warnings
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from importlib.metadata import version
+from importlib.metadata import PackageNotFoundError, version
 from pathlib import Path
 from time import monotonic
 from typing import Any, Protocol, runtime_checkable
@@ -254,4 +254,8 @@ def _joined(pieces: Sequence[Rows]) -> dict[str, Any]:
 
 def _versions() -> dict[str, Any]:
     """Another release may make other calls of a tracker."""
-    return {"version": JOURNAL_VERSION, "release": version("retracker")}
+    try:
+        release = version("retracker")
+    except PackageNotFoundError:  # a clone that is not installed
+        release = ""
+    return {"version": JOURNAL_VERSION, "release": release}

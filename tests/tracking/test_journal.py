@@ -1,6 +1,7 @@
 """A journal gives back what was saved, writes each row once, and is never trusted if it is damaged."""
 
 import errno
+from importlib.metadata import PackageNotFoundError
 from unittest.mock import Mock
 
 import pytest
@@ -113,3 +114,8 @@ def test_a_journal_of_another_version_starts_anew(tmp_path, monkeypatch):
 def test_progress_is_a_switch_for_a_bar(model, sample, capsys, progress):
     retracker.track(model, sample.video[:2], [[0, 9, 9]], progress=progress)
     assert ("2/2" in capsys.readouterr().err) == progress
+
+
+def test_a_clone_that_is_not_installed_saves_and_goes_on(tmp_path, monkeypatch):
+    monkeypatch.setattr(journals, "version", Mock(side_effect=PackageNotFoundError))
+    assert Journal(tmp_path).save() and Journal(tmp_path).exists
