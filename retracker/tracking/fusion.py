@@ -12,6 +12,7 @@ The numbers were chosen on rendered clips (``retracker.data.arena``).
 
 import math
 from dataclasses import dataclass, replace
+from operator import itemgetter
 from typing import TypeVar
 
 import torch
@@ -37,6 +38,8 @@ SWITCH_COST = 2.0  # of changing to a run that is elsewhere, in negative log sup
 REFUTED = 0.3  # a run is hidden where the keyframes that follow leave it less than this share of its trust
 DOUBTFUL = 0.5  # the confidence of what is not confirmed, at most: about half of that is right all the same
 ROUNDS = 3  # in which points that lose a place to another look for a different path
+# Many positions are fused in groups of points, to save memory; in few, since each loops over all frames.
+GROUP_POSITIONS, MAX_GROUPS = 2**19, 4
 TINY = 1e-6  # keeps logarithms and weights finite
 
 AnyTracks = TypeVar("AnyTracks", bound=Tracks)
@@ -67,11 +70,15 @@ def fuse(
     """The tracks (T N). Of the ``exclusive`` points, no two are visible within ``min_distance`` pixels,
     unless both are at their keyframes."""
     radius = max(CLICK_PX, SAME_PLACE * math.sqrt(size[0] * size[1]))
+    if min_distance is None:
+        num_frames, num_points, _ = candidates.born.shape
+        step = max(GROUP_POSITIONS // num_frames, math.ceil(num_points / MAX_GROUPS))
+        places = [(slice(None), slice(start, start + step)) for start in range(0, num_points, step)]
+        first, *others = (fuse_independently(candidates.map(itemgetter(place)), radius) for place in places)
+        return first.map(lambda *parts: torch.cat(parts, dim=1), *others)
+
     runs = judge(candidates, radius)
     tracks, trust = blend(runs, best_path(runs, radius), radius)
-    if min_distance is None:
-        return tracks
-
     at_keyframe = candidates.born.any(-1)
     for rounds_left in reversed(range(ROUNDS)):
         displaced = displaced_points(tracks, trust, at_keyframe, exclusive, min_distance)
@@ -81,6 +88,11 @@ def fuse(
         runs = hide(runs, displaced[..., None] & taken)
         tracks, trust = blend(runs, best_path(runs, radius), radius)
     return hide(tracks, displaced)
+
+
+def fuse_independently(candidates: Candidates, radius: float) -> Tracks:
+    runs = judge(candidates, radius)
+    return blend(runs, best_path(runs, radius), radius)[0]
 
 
 def judge(candidates: Candidates, radius: float) -> Judged:

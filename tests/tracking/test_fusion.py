@@ -2,6 +2,7 @@
 
 import torch
 
+from retracker.tracking import fusion
 from retracker.tracking.fusion import Candidates, fuse
 from retracker.tracking.keyframes import FORWARD_LANES, LANES
 from retracker.types import Reason
@@ -48,6 +49,13 @@ def test_a_single_run_is_left_as_it_is():
     assert torch.equal(result.tracks, candidates.tracks[:, :, 0])
     assert torch.allclose(result.confidence, candidates.confidence[:, :, 0])
     assert result.visible.all()
+
+
+def test_groups_of_points_give_the_same_tracks(monkeypatch):
+    points = [between_two_keyframes(aside(slice(t, None)), LINE + t / 9) for t in range(3, 10)]
+    together = fused(*points)
+    monkeypatch.setattr(fusion, "GROUP_POSITIONS", 1)
+    torch.testing.assert_close(vars(fused(*points)), vars(together), rtol=0, atol=0)
 
 
 def test_each_end_is_followed_until_it_jumps_to_a_look_alike():
