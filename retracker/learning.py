@@ -53,6 +53,7 @@ from retracker.training.parts.trainer import fit_interruptibly
 from retracker.training.resume import checkpoint_to_resume
 
 DETECTOR, REPORT, PICTURE, DIGEST = "detector.safetensors", "held_out.json", "held_out.png", "labels.txt"
+DOLLAR = "\0"  # stands for a $ in a path while the configuration is composed; no path has it
 SPREADING_SHARE = 0.1  # of the progress, which the tracker's labelling takes
 # Keys of the configuration that change no detector, or whose files count by their contents.
 NOT_OF_THE_RUN = (
@@ -141,7 +142,7 @@ def arguments_for(
     """The overrides of a run that is kept below ``folder``."""
 
     def text(path: str | PathLike | None) -> str:
-        return quoted(None if path is None else Path(path).absolute())
+        return quoted(None if path is None else str(Path(path).absolute()).replace("$", DOLLAR))
 
     sources = [labels] if isinstance(labels, str | PathLike) else labels
     given = f"labels=[{','.join(map(text, sources))}]", f"video={text(video)}", f"ckpt={text(earlier)}"
@@ -150,7 +151,7 @@ def arguments_for(
 
 def learn_detector(arguments: Sequence[str], listener: Listener) -> tuple[Detector, Path]:
     """The detector of a configuration, and the folder of its run, which is continued. Raises Preempted."""
-    cfg = compose_config("train", arguments)
+    cfg = composed(arguments)
     sources = [cfg.labels] if isinstance(cfg.labels, str | int) else cfg.labels
     labels = usable_labels(
         read_labelled_frames([Path(str(each)) for each in sources], cfg.video and Path(cfg.video))
@@ -166,7 +167,7 @@ def learn_detector(arguments: Sequence[str], listener: Listener) -> tuple[Detect
         listener.say(remark)
 
     digest = digest_of(cfg, labels, earlier)
-    cfg = compose_config("train", [*arguments, f"paths.date=labels-{digest}"])
+    cfg = composed([*arguments, f"paths.date=labels-{digest}"])
     folder = claimed(Path(cfg.paths.output_dir), digest)
     if not (folder / DETECTOR).exists():
         cfg.model = (
@@ -179,6 +180,22 @@ def learn_detector(arguments: Sequence[str], listener: Listener) -> tuple[Detect
         for checkpoint in (folder / "checkpoints").glob("*.ckpt"):
             checkpoint.unlink()
     return read_detector(folder / DETECTOR), folder
+
+
+def composed(arguments: Sequence[str]) -> DictConfig:
+    """The configuration, with a ``Path`` for each path that has a $.
+
+    Hydra interpolates ${ in any text. An escape does not help: it is used up by the first of several rounds.
+    """
+
+    def restored(value: Any) -> Any:
+        if isinstance(value, dict):
+            return {key: restored(each) for key, each in value.items()}
+        if isinstance(value, list):
+            return list(map(restored, value))
+        return Path(value.replace(DOLLAR, "$")) if isinstance(value, str) and DOLLAR in value else value
+
+    return DictConfig(restored(to_dict(compose_config("train", arguments))))
 
 
 class Run:

@@ -13,7 +13,7 @@ from retracker.results import TrackResult
 from retracker.tracking.journal import Journal
 
 # Options of the tracker, which a detector has no use for.
-UNUSED = ("check", "backward", "min_distance", "image_size", "max_size", "points_per_chunk", "group_size")
+UNUSED = ("check", "backward", "min_distance", "image_size", "points_per_chunk", "group_size")
 
 
 def has_detector(args: Namespace) -> bool:
@@ -21,7 +21,7 @@ def has_detector(args: Namespace) -> bool:
 
 
 def check_options(args: Namespace) -> None:
-    """Raise ValueError for options that do not go with a detector, or need one; name the useless ones."""
+    """Raise ValueError for options that do not go with a detector, or need one."""
     shell.refuse(
         (
             args.keyframes and not has_detector(args),
@@ -31,8 +31,15 @@ def check_options(args: Namespace) -> None:
     )
     if has_detector(args):
         read_detector(args.queries)  # once, and not for each video
-        if unused := [f"--{name.replace('_', '-')}" for name in UNUSED if getattr(args, name)]:
-            shell.say(f"{', '.join(unused)}: without effect on a detector, which looks at each frame anew")
+
+
+def without_unused(args: Namespace) -> Namespace:
+    """Name and drop the options that a detector ignores: they make no other run, and no checked result."""
+    unused = [name for name in UNUSED if has_detector(args) and getattr(args, name)]
+    if unused:
+        options = ", ".join(f"--{name.replace('_', '-')}" for name in unused)
+        shell.say(f"{options}: without effect on a detector, which looks at each frame anew")
+    return Namespace(**vars(args) | dict.fromkeys(unused))
 
 
 def facts_of(path: Path, detector: Detector) -> list:

@@ -75,6 +75,7 @@ class Outcome(NamedTuple):
 def run(args: Namespace) -> int:
     """Track each video; one that fails does not stop the others. Returns the exit code."""
     check_arguments(args)
+    args = detecting.without_unused(args)
     window, videos = chosen_window(args), videos_named(args.video)
     number, num_parts = args.part or (1, 1)
     part = slice(number - 1, None, num_parts)
@@ -261,7 +262,7 @@ def finish_video(
     else:
         result = run_tracker(args, model, source, queries, names, stop, journal)
         print_result(args, source, result, stop)
-        if args.check and journal is not None and not stop() and not isinstance(queries, Detector):
+        if args.check and journal is not None and not stop():
             result, failures = checked(args, model, source, result, stop, journal)
         is_stopped = bool(stop())
         # A check that failed may have left its tracker in the middle of a frame.
@@ -302,7 +303,7 @@ def contents_of(args: Namespace, result: TrackResult, run: str, *, is_finished: 
     return Contents(
         run=run,
         is_finished=is_finished,
-        is_checked=args.check and is_finished,
+        is_checked=bool(args.check) and is_finished,
         start=args.start,
         stride=args.stride,
         num_frames=num_frames,
@@ -370,6 +371,9 @@ def chosen_points(args: Namespace, source: FrameSource) -> tuple[Keyframes | Det
         queries, names = tables.read_for_video(args.keyframes, source)
         if names is None:
             raise ValueError("--keyframes: expected a name for each, which says what point it is")
+        if (earlier := points.earlier_keyframes(args.keyframes)) is not None:
+            queries = earlier[:, 1:]
+            names = tuple(names[int(point)] for point in earlier[:, 0])
         detector = detector.with_keyframes(in_window(queries, source.window), names)
     return detector, detector.names
 

@@ -277,6 +277,25 @@ def test_the_command_tracks_without_a_click(file, frames, tmp_path, capsys):
     assert main(words) == 0 and "which is done" in capsys.readouterr().out
 
 
+def test_options_that_a_detector_ignores_make_no_other_run(file, frames, tmp_path, capsys):
+    video = write_video(tmp_path / "walk.mp4", frames[:2])
+    words = ["track", str(video), "--queries", str(file), "--out", str(tmp_path), "--save", "npz"]
+    assert main([*words, "--check", "--group-size", "4"]) == 0
+    assert "--check, --group-size: without effect on a detector" in capsys.readouterr().out
+    assert main(words) == 0 and "which is done" in capsys.readouterr().out
+
+
+def test_all_keyframes_of_an_earlier_result_win_over_the_detector(file, frames, tmp_path):
+    video = write_video(tmp_path / "walk.mp4", frames[:3])
+    words = ["track", str(video), "--save", "npz", "--out"]
+    clicks = ["--points", "0,20,30;2,24,31", "--names", "bob_head,bob_head"]
+    assert main([*words, str(tmp_path / "clicked"), *clicks]) == 0
+    given = ["--queries", str(file), "--keyframes", str(tmp_path / "clicked" / "walk_tracks.npz")]
+    assert main([*words, str(tmp_path), *given]) == 0
+    tracks = retracker.read_tracks(tmp_path / "walk_tracks.npz").tracks
+    assert tracks[::2, NAMES.index("bob_head")].tolist() == [[20, 30], [24, 31]]
+
+
 def test_proposed_frames_are_labels_of_their_video(file, frames, tmp_path):
     video = write_video(tmp_path / "day 2.mp4", frames)
     words = ["propose", str(video), "--detector", str(file), "--out", str(tmp_path / "more"), "--count", "3"]
@@ -309,6 +328,16 @@ def test_the_command_learns_and_reports(project, tmp_path, capsys):
     )
     assert "errors on 1 of the 6 labelled frames" in capsys.readouterr().out
     assert retracker.read_detector(tmp_path / "a b.safetensors").names == NAMES
+
+
+def test_paths_are_not_interpolated(detector, tmp_path):
+    folder = tmp_path / "${seed} ${"
+    project = write_project(folder / "project", walk(4))
+    detector.save(folder / "earlier.safetensors")
+    given = {"earlier": folder / "earlier.safetensors", "overrides": [*QUICK, "total_steps=2"]}
+    with pytest.warns(UserWarning, match="may be forgotten"):
+        assert retracker.learn(project, folder=folder, **given).names == NAMES
+    assert list(tmp_path.iterdir()) == [folder] and list(folder.glob("*/tensorboard/*/events*"))
 
 
 def test_the_command_does_not_replace_weights(project, tmp_path, capsys):

@@ -17,7 +17,7 @@ It is short for: retracker train +experiment=detector labels=my_project"""
 PROPOSE = """Choose the frames of new videos that are most worth labelling for a detector.
 
 Writes them as pictures into OUT/labeled-data/<video>, with the detector's guesses in
-CollectedData_ReTracker.csv, as DeepLabCut keeps labels. Correct the guesses, and then:
+CollectedData_retracker.csv, as DeepLabCut keeps labels. Correct the guesses, and then:
 
   retracker learn my_project OUT --from mouse.safetensors --out mouse2.safetensors"""
 DEVICE = "auto (default: a GPU if there is one), cpu, cuda, cuda:1 or mps"
