@@ -106,7 +106,7 @@ def read_for_video(
     """
     if Path(path).suffix.lower() == PROJECT_SUFFIX:
         Project(existing_file(path), str(path))  # refuses one of a newer release
-    labels = None if is_npz(path) else find_labels(path, source.where, source.window)
+    labels = None if is_npz(path) else find_labels(path, source.where, source.window, source.files)
     if labels is None:
         check_size(read_video_size(path), source, path)
         return read_queries(path), read_names(path)

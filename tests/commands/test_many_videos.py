@@ -153,3 +153,12 @@ def test_each_video_gets_its_own_labels_from_a_projects_folder(run):
         Path(f"labeled-data/{name}/CollectedData_lab.csv").write_text(head + row, encoding="utf-8")
     assert run("track videos --queries . --end 1 --save npz") == 0
     assert [read_tracks(f"out/{name}_tracks.npz").tracks[0, 0, 0] for name in "abc"] == [10.5, 11.5, 12.5]
+
+
+def test_labels_stay_on_their_images_if_only_some_of_a_folder_are_tracked(run):
+    table = "scorer,lab,lab\nbodyparts,snout,snout\ncoords,x,y\nframes/3.png,10,20\n"
+    Path("labels.csv").write_text(table, encoding="utf-8")
+    assert (
+        run("track frames/2.png frames/3.png frames/4.png frames/5.png --queries labels.csv --save npz") == 0
+    )
+    assert read_tracks(next(Path("out").glob("*.npz"))).queries.tolist() == [[1, 10.5, 20.5]]

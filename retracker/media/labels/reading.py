@@ -1,7 +1,7 @@
 """Labels of other programs as queries: which of a file's labels are used."""
 
 from collections import defaultdict
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from functools import lru_cache
@@ -73,10 +73,13 @@ def read_labels(path: str | PathLike, video: str | PathLike | None = None) -> La
 
 
 def find_labels(
-    path: str | PathLike, video: str | PathLike | None = None, window: Window = WHOLE
+    path: str | PathLike,
+    video: str | PathLike | None = None,
+    window: Window = WHOLE,
+    files: Sequence[Path] = (),
 ) -> Labels | None:
     """As ``read_labels``, for the frames of a window; None for a table that is of none of these programs."""
-    file, labelled = Path(path), LabelledVideo(None if video is None else Path(video))
+    file, labelled = Path(path), LabelledVideo(None if video is None else Path(video), tuple(files))
     usable = _read_usable(file, labelled, window, None)
     if usable is None:
         return None

@@ -14,7 +14,7 @@ from unicodedata import normalize
 
 from tifffile import TiffFile
 
-from retracker.media.sources import FrameSource, open_frames
+from retracker.media.sources import WHOLE, FrameSource, ImageFiles, open_frames
 
 PIXEL_UNITS = ("", "pixel", "pixels")
 MICRONS = {"pm": 1e-6, "Å": 1e-4, "nm": 1e-3, "µm": 1.0, "mm": 1e3, "cm": 1e4, "m": 1e6, "inch": 25400.0}
@@ -94,6 +94,7 @@ class LabelledVideo:
     """The video for which labels are read; its path is None if it is not known."""
 
     path: Path | None
+    files: tuple[Path, ...] = ()  # its frames, if they are known: a pattern may match other images, too
 
     @cached_property
     def is_images(self) -> bool:
@@ -124,7 +125,11 @@ class LabelledVideo:
         """All its frames, if it is on this machine and can be opened."""
         if self.path is not None and (self.is_images or self.path.is_file()):
             with suppress(ValueError, OSError):
-                return open_frames(self.path)
+                return (
+                    ImageFiles(self.path, self.files, WHOLE)
+                    if len(self.files) > 1
+                    else open_frames(self.path)
+                )
         return None
 
     @cached_property
