@@ -157,7 +157,7 @@ def learn_detector(arguments: Sequence[str], listener: Listener) -> tuple[Detect
         read_labelled_frames([Path(str(each)) for each in sources], cfg.video and Path(cfg.video))
     )
     earlier = None if cfg.ckpt is None else read_detector(cfg.ckpt)
-    labels = labels if earlier is None else in_order_of(earlier, labels)
+    labels = labels if earlier is None else in_order_of(earlier, with_animals_of(earlier, labels))
     labels = without_contradictions(labels, body_of(labels, earlier, cfg))
     body = with_partners(body_of(labels, earlier, cfg), labels.parts)
     with_video = sum(frame.video is not None for frame in labels.frames)
@@ -324,6 +324,19 @@ def body_of(labels: LabelledFrames, earlier: Detector | None, cfg: DictConfig) -
     if earlier is not None:
         return with_sizes_of(earlier.body, animals)
     return learn_body(animals, min(labels.frames[0].image.shape[:2]), instantiate(cfg.data.crop))
+
+
+def with_animals_of(earlier: Detector, labels: LabelledFrames) -> LabelledFrames:
+    """Tables and the page do not say which animal a name belongs to, but the earlier detector does."""
+    if earlier.num_animals == 1 or labels.names != labels.parts or set(labels.names) - set(earlier.names):
+        return labels
+    rows = [earlier.names.index(name) for name in labels.names]
+    frames = []
+    for frame in labels.frames:
+        points = np.full((earlier.num_points, 2), np.nan, np.float32)
+        points[rows] = frame.points[0]
+        frames.append(replace(frame, points=points.reshape(earlier.num_animals, -1, 2)))
+    return replace(labels, parts=earlier.parts, names=earlier.names, frames=tuple(frames))
 
 
 def in_order_of(earlier: Detector, labels: LabelledFrames) -> LabelledFrames:

@@ -210,3 +210,14 @@ def test_a_detector_from_the_command_line_is_applied_at_once(make_app, video, de
         while client.get(f"{url}/progress").json()["condition"] in ("waiting", "running"):
             time.sleep(0.02)
         assert [len(point["t"]) for point in client.get(url).json()["changed"]] == [12] * 4
+
+
+def test_labels_of_the_page_go_to_the_animals_of_the_earlier_detector(video, detector_file, tmp_path):
+    names = tuple(f"{animal}_{part}" for animal in ("male", "female") for part in PARTS)
+    earlier = replace(retracker.read_detector(detector_file), names=names)
+    session = Session(open_clip(video, video.name), tmp_path)
+    session.add_queries([Anchor(0, 5, 6), Anchor(0, 7, 8)], ["female_tail", "male_head"])
+    labels = learning.with_animals_of(earlier, read_labelled_frames([write_labels(session, tmp_path)]))
+    [frame] = learning.in_order_of(earlier, labels).frames
+    assert frame.points[[1, 0], [1, 0]].tolist() == [[5, 6], [7, 8]]
+    assert np.isfinite(frame.points).sum() == 4
