@@ -155,6 +155,7 @@ class Session:
         self.settings: dict[str, Any] = {}  # of the page, as a project stores them
         self.times: dict[int, float] = {}  # s, of the frames that were decoded
         self.history: dict[str, list[Work]] = {"undo": [], "redo": []}
+        self.was_tracked = False
         self._next_key = 1
 
     @property
@@ -163,7 +164,8 @@ class Session:
 
     @property
     def edited(self) -> bool:
-        return any(self.history.values())
+        """Whether closing it would lose work."""
+        return self.was_tracked or any(self.history.values())
 
     def changed_since(self, revision: int) -> list[Point]:
         return [

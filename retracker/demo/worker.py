@@ -7,7 +7,6 @@ from concurrent.futures import ThreadPoolExecutor, wait
 from contextlib import suppress
 from http import HTTPStatus
 from itertools import takewhile
-from math import sqrt
 from operator import attrgetter
 from threading import Event
 
@@ -20,9 +19,9 @@ from retracker.demo.detector import Detection
 from retracker.demo.job import Job
 from retracker.demo.points import TRACK, TRACK_FIELDS, Segment, UserError, naming
 from retracker.demo.session import Session, SessionClip
+from retracker.media.agreement import same_place_px
 from retracker.media.video import read_frames
 from retracker.tracking.clips import Stretch
-from retracker.tracking.fusion import CLICK_PX, SAME_PLACE
 from retracker.tracking.keyframes import Keyframes
 from retracker.tracking.online import OnlineTracker
 from retracker.tracking.way_back import WayBack, with_doubt
@@ -57,6 +56,7 @@ class Worker:
             if not (segments or detects):
                 raise UserError("there is nothing to track: all points are known", HTTPStatus.CONFLICT)
             job = session.job = Job(len(frames_spanned(segments)) if segments else 0, self.compiling)
+            session.was_tracked = True
             session.touch(segment.key for segment in segments)
             self._jobs = [other for other in self._jobs if other.active] + [job]
         steps = self._steps(session, job, segments, backward=backward, check=check, detects=detects)
@@ -122,7 +122,7 @@ class Worker:
         self, session: Session, segments: list[Segment], *, backward: bool
     ) -> Generator[int, None, list[Segment]]:
         """Track segments, those of corrections only as far as they change; returns what was tracked."""
-        radius = max(CLICK_PX, SAME_PLACE * sqrt(session.clip.size[0] * session.clip.size[1])) / 2
+        radius = same_place_px(session.clip.size) / 2
         tracked: list[Segment] = []
         reach = REACH
         while segments and not session.job.stopped:

@@ -16,11 +16,11 @@ from torch import Tensor, nn
 
 from retracker.geometry.coords import inside
 from retracker.matching.matcher import Matches, match
+from retracker.media.agreement import CLICK_PX
 from retracker.media.labels import PIXEL_CENTRE
 from retracker.media.sources import FrameArray
 from retracker.stages.visibility.cuts import differ, shared_structure, thumbnail
 from retracker.tracking.clips import Stretch
-from retracker.tracking.fusion import CLICK_PX
 from retracker.tracking.keyframes import Keyframes
 from retracker.tracking.online import OnlineTracker
 from retracker.tracking.way_back import WayBack, keyframe_mask, with_doubt

@@ -7,7 +7,6 @@ falls. On a look-alike it is soon fairly confident again, so the stretch lasts u
 import csv
 from dataclasses import dataclass
 from enum import StrEnum
-from math import sqrt
 from os import PathLike
 from pathlib import Path
 
@@ -16,6 +15,7 @@ import torch
 from jaxtyping import Bool, Float, Int
 from torch import Tensor
 
+from retracker.media.agreement import DOUBTFUL, same_place_px
 from retracker.media.files import replacing
 from retracker.media.text_tables import escape_formula
 from retracker.media.track_files import frame_numbers
@@ -24,9 +24,6 @@ from retracker.types import Reason, VideoTracks
 UNSURE = 0.6  # confidence: below it, a stretch begins
 FALL, FALL_FRAMES = 0.2, 10  # so it does where confidence falls by so much within so many frames
 SURE, SURE_FRAMES = 0.8, 5  # so confident in so many frames in a row, and a stretch has ended
-UNCONFIRMED = 0.5  # the confidence that the check and contradicting keyframes leave
-APART = 5 / 256  # of the square root of a frame's area; within half of it, two points are on one thing
-CLICK_PX = 2.0  # in small videos, at least the precision of a click
 NEIGHBOURS = 6  # that a point is compared with, so that time stays linear in a crowd
 COLUMNS = ("rank", "id", "name", "first", "last", "why", "best_frame", "expected_errors")
 
@@ -103,7 +100,7 @@ def doubtful_stretches(result: VideoTracks) -> list[DoubtfulStretch]:
 
     risk = 1 - result.confidence.numpy()[row, point].astype(float)
     is_missed = causes[Why.HIDDEN][row, point] | causes[Why.OVERLAP][row, point]
-    risk = np.where(is_missed, risk.clip(min=1 - UNCONFIRMED), risk)
+    risk = np.where(is_missed, risk.clip(min=1 - DOUBTFUL), risk)
     errors = np.add.reduceat(risk, starts)
     so_far = risk.cumsum()
     middles = so_far.searchsorted(so_far[ends] - errors / 2).clip(starts, ends)
@@ -183,7 +180,7 @@ def _doubts(result: VideoTracks) -> tuple[Bool[np.ndarray, "T N"], dict[Why, Boo
         Why.CONTRADICTION: _disputed(result, given, jumps),
         Why.HIDDEN: ~visible,
         Why.OVERLAP: _overlapped(result, given),
-        Why.UNCONFIRMED: confidence == UNCONFIRMED,
+        Why.UNCONFIRMED: confidence == DOUBTFUL,
         Why.JUMP: jumps & ~np.roll(given, 1, axis=0),  # at a keyframe, no speed may be known yet
         Why.UNSURE: (confidence < UNSURE) | _falls(np.where(given, 0, confidence)),
     }
@@ -230,8 +227,11 @@ def _outside(result: VideoTracks) -> Bool[np.ndarray, "T N"]:
 
 def _apart_px(result: VideoTracks) -> float:
     """Where the video's size is not known, it is taken to reach as far as the visible positions."""
-    size = result.size or (result.tracks * result.visible[..., None]).nan_to_num().amax((0, 1)).clamp(min=0)
-    return max(CLICK_PX, APART * sqrt(size[0] * size[1]))
+    if result.size:
+        return same_place_px(result.size)
+    visible_xy = (result.tracks * result.visible[..., None]).nan_to_num()
+    width, height = visible_xy.amax((0, 1)).clamp(min=0).tolist()
+    return same_place_px((height, width))
 
 
 def _jumps(result: VideoTracks) -> Bool[np.ndarray, "T N"]:
@@ -261,7 +261,7 @@ def _disputed(
         is_between = ~given[:, point]
         interval = given[:, point].cumsum()
         has_jump = np.bincount(interval[:-1], in_view, minlength=interval[-1] + 1) > 0
-        is_confirmed = is_between & (result.confidence[:, point].numpy() > UNCONFIRMED)
+        is_confirmed = is_between & (result.confidence[:, point].numpy() > DOUBTFUL)
         contradicts = has_jump & (np.bincount(interval, is_confirmed) == 0)
         contradicts[[0, -1]] = False  # before the first keyframe, and after the last
         is_disputed[:, point] = is_between & contradicts[interval]

@@ -20,15 +20,14 @@ from jaxtyping import Bool, Float, Int
 from scipy.spatial import KDTree
 from torch import Tensor
 
+from retracker.media.agreement import DOUBTFUL, same_place_px
 from retracker.media.resizing import Size
 from retracker.tracking.keyframes import FORWARD_LANES
 from retracker.types import Reason, Tracks
 
-SAME_PLACE = 5 / 256  # of the square root of a frame's area: runs that are so close mostly agree
-CLICK_PX = 2.0  # in small videos, at least the precision of a click
 # The probability that a run leaves its point in one frame: always, at confidence 0, and in a jump.
 LEAVES, LEAVES_UNSURE, LEAVES_JUMPING = 0.001, 0.02, 0.4
-JUMP = 1.2  # times ``SAME_PLACE``: a change of velocity that is as likely a jump as not
+JUMP = 1.2  # times ``same_place_px``: a change of velocity that is as likely a jump as not
 RETURNS = 0.3  # the probability to come back, as a share of that to leave
 STRAY_CLICK = 0.02  # the likelihood that a keyframe misleads about a run
 HIDDEN_AT_KEYFRAME = 0.2  # the likelihood that a run which still has its point hides it there
@@ -36,7 +35,6 @@ HIDDEN_WEIGHT = 0.2  # of a run's support, where it hides its point
 AGE_EXPONENT = 0.1  # support falls with this power of the time since a run's keyframe
 SWITCH_COST = 2.0  # of changing to a run that is elsewhere, in negative log support
 REFUTED = 0.3  # a run is hidden where the keyframes that follow leave it less than this share of its trust
-DOUBTFUL = 0.5  # the confidence of what is not confirmed, at most: about half of that is right all the same
 ROUNDS = 3  # in which points that lose a place to another look for a different path
 # Many positions are fused in groups of points, to save memory; in few, since each loops over all frames.
 GROUP_POSITIONS, MAX_GROUPS = 2**19, 4
@@ -69,7 +67,7 @@ def fuse(
 ) -> Tracks:
     """The tracks (T N). Of the ``exclusive`` points, no two are visible within ``min_distance`` pixels,
     unless both are at their keyframes."""
-    radius = max(CLICK_PX, SAME_PLACE * math.sqrt(size[0] * size[1]))
+    radius = same_place_px(size)
     if min_distance is None:
         num_frames, num_points, _ = candidates.born.shape
         step = max(GROUP_POSITIONS // num_frames, math.ceil(num_points / MAX_GROUPS))

@@ -10,7 +10,6 @@ video's length and not with its square. Hidden frames have no stations, so probe
 
 from collections.abc import Callable, Iterable
 from dataclasses import replace
-from math import sqrt
 from typing import TypeVar
 
 import torch
@@ -19,9 +18,9 @@ from jaxtyping import Bool, Float, Int
 from torch import Tensor
 
 from retracker.geometry.coords import inside
+from retracker.media.agreement import DOUBTFUL, same_place_px
 from retracker.media.resizing import Size
 from retracker.media.sources import Frame
-from retracker.tracking.fusion import CLICK_PX, DOUBTFUL, SAME_PLACE
 from retracker.tracking.online import OnlineTracker
 from retracker.types import Tracks
 
@@ -54,7 +53,7 @@ class WayBack:
         self._xy = tracks.tracks.float()
         self._given = given
         self._seen = tracks.visible & inside(self._xy.flatten(0, 1), size).view_as(given)
-        self._radius = max(CLICK_PX, SAME_PLACE * sqrt(size[0] * size[1]))
+        self._radius = same_place_px(size)
         forward = range(len(given))
         self._passes: list[tuple[slice, range, Tensor]] = []
         per_pass = max(1, min(at_once or PROBES_AT_ONCE, PROBES_AT_ONCE) // (REACH + 1))

@@ -10,8 +10,8 @@ from retracker.commands.demo import files_to_open
 from retracker.demo import session, worker
 from retracker.demo.points import TRACK, Anchor, Point
 from retracker.demo.session import open_clip
+from retracker.media.agreement import DOUBTFUL
 from retracker.results import TrackResult, read_tracks
-from retracker.results.review import UNCONFIRMED
 
 T = 6  # frames of the clip
 
@@ -129,7 +129,7 @@ def test_a_checked_correction_doubts_what_does_not_track_back(page, give, finish
     page.ask("POST", "/track", check=True)
     assert page.wait()["condition"] == "done"
     checked = page.tracks()
-    assert (checked.confidence[[1, 2, 4, 5], 1] <= UNCONFIRMED).all()
+    assert (checked.confidence[[1, 2, 4, 5], 1] <= DOUBTFUL).all()
     assert torch.equal(checked.confidence[:, 0], finished.confidence[:, 0])
 
 

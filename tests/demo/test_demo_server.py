@@ -240,6 +240,13 @@ def test_a_project_brings_back_all_that_was_done(page, save, tmp_path):
     assert tracks.names == ("left <knee>", "") and tracks.tracks.shape == (6, 2, 2)
 
 
+def test_a_project_that_was_only_tracked_stays_when_its_page_goes(page, save):
+    url = f"/api/sessions/{upload(page.client, save(video=True), 'street.retracker').json()['session']}"
+    assert page.client.post(f"{url}/track", json={}).is_success
+    page.client.delete(url)
+    assert page.client.get(url).status_code == 200
+
+
 def test_without_its_video_a_project_names_it_and_takes_no_other(page, save, connect, open_page, clip):
     project, elsewhere = save(video=False), connect(hosts=None)
     refused(upload(elsewhere, project), 424, "without its video. Open street.mp4 (")
