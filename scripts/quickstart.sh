@@ -16,7 +16,7 @@ cat <<PLAN
 On two CPU cores this takes about:
   1  install into ${RETRACKER_VENV:-.venv}: some minutes, once
   2  track a real video with the weights that ship: under a minute
-  3  train a tracker of your own for $STEPS steps, scored before and after: a quarter of an hour
+  3  train a tracker of your own for $STEPS steps, scored before and after: 15 to 30 minutes
 Ctrl-C ends it at any point; what is done stays.
 PLAN
 
