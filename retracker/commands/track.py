@@ -208,7 +208,7 @@ def track_video(
         source = LiveSource(video, window, stack) if is_live(video) else given.open(window, args.fps)
         queries, names = chosen_points(args, source)
         measure.check_angles(args, names, queries.num_points)
-        if not isinstance(queries, Detector):
+        if not isinstance(queries, Detector) and not is_live(video):  # the CPU gains by reading ahead
             shell.move_to_faster_device(model, args, queries.num_points)
         formats = shell.parse_formats(args.save, TRACK_FORMATS)
         request = Request(
