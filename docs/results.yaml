@@ -214,11 +214,11 @@ detector:
   machine: one shared core of an Intel Xeon, 2.0 GHz
   columns: [task, labelled frames, right, wrong, sure and wrong, minutes to learn]
   rows:
-    - ["a mouse in an open field, in another video", 10, 98.5, 0.0, 0.0, ""]
-    - ["a mouse's paws in two views, in 70 other stills", 20, 89.9, 1.8, 0.2, 6.2]
-    - ["horses' legs, on three other horses", 12, 86.7, 1.6, 0.4, 7.2]
-    - ["two flies with legs, in the next 1,024 frames", 5, 93.1, 2.4, 1.1, 5.1]
-    - [mean, "", 92.1, 1.5, 0.4, ""]
+    - ["a mouse in an open field, in another video", 10, 98.5, 0.0, 0.0, 3.4]
+    - ["a mouse's paws in two views, in 70 other stills", 20, 89.9, 1.8, 0.2, 5.6]
+    - ["horses' legs, on three other horses", 12, 86.7, 1.6, 0.4, 6.1]
+    - ["two flies with legs, in the next 1,024 frames", 5, 93.1, 2.4, 1.1, 4.6]
+    - [mean, "", 92.0, 1.4, 0.4, 4.9]
 
 proposals:
   method: >-
