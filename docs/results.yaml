@@ -161,6 +161,7 @@ small_cpu:
   columns: [steps, hours of one core, AJ on DAVIS]
   rows:
     - ["600", "1.7", "67.7"]
+    - ["600, then a second run of 300 from its checkpoint", "", "67.6"]
 
 ablations_davis:
   method: python tools/ablations.py --ckpt tiny --data-root /data
