@@ -47,9 +47,7 @@ def sample(level: FeatureLevel, xy: Float[Tensor, "B N 2"]) -> Float[Tensor, "B 
     cell = (known.float() - level.offset) / level.stride  # index of a cell; a cell's centre is a whole number
     size = vector(xy.device, width, height)
     grid = (2 * cell + 1) / size - 1
-    values = F.grid_sample(
-        level.map, grid[:, :, None].to(level.map.dtype), padding_mode="border", align_corners=False
-    )
+    values = _bilinear(level.map, grid[:, :, None].to(level.map.dtype))
     found = values[..., 0].transpose(1, 2)  # B C N 1 -> B N C
     return found.masked_fill(nowhere.any(-1, keepdim=True), torch.nan)
 
@@ -57,6 +55,18 @@ def sample(level: FeatureLevel, xy: Float[Tensor, "B N 2"]) -> Float[Tensor, "B 
 def sample_image(image: Float[Tensor, "B C H W"], xy: Float[Tensor, "B N 2"]) -> Float[Tensor, "B N C"]:
     """Bilinearly read an image (or any map of its size) at raster pixels ``xy``; the border is repeated."""
     return sample(FeatureLevel(map=image, stride=1.0, offset=0.5), xy)
+
+
+def read_image(image: Float[Tensor, "H W"], xy: Float[Tensor, "*B 2"]) -> Float[Tensor, "*B"]:
+    """As ``sample_image`` with fewer operators: NaN reads the border, and must not be differentiated."""
+    height, width = image.shape
+    grid = torch.addcmul(vector(xy.device, -1), xy, vector(xy.device, 2 / width, 2 / height))
+    return _bilinear(image[None, None], grid.reshape(1, 1, -1, 2)).view(xy.shape[:-1])
+
+
+def _bilinear(maps: Float[Tensor, "B C H W"], grid: Float[Tensor, "B h w 2"]) -> Float[Tensor, "B C h w"]:
+    """The outer edges of the maps lie at -1 and 1."""
+    return F.grid_sample(maps, grid, padding_mode="border", align_corners=False)
 
 
 @constant

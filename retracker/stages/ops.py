@@ -12,7 +12,7 @@ import torch.nn.functional as F
 from jaxtyping import Bool, Float, Int, UInt8
 from torch import Tensor
 
-from retracker.geometry.coords import constant, sample_image, vector
+from retracker.geometry.coords import constant, read_image, sample_image, vector
 from retracker.models.dispatch import operator
 
 SCHARR = (-3.0, 0.0, 3.0, -10.0, 0.0, 10.0, -3.0, 0.0, 3.0)  # row by row; 32 times the gradient along x
@@ -74,7 +74,7 @@ def read_patches(
     """Bilinearly read an image at ``xy + affine @ step``, for each step of the window; the border repeats."""
     along_x, along_y = affine[:, None].unbind(-1)  # N 1 2
     x, y = window.steps[..., None]  # P 1
-    return read(image, xy[:, None].addcmul(along_x, x).addcmul(along_y, y))
+    return read_image(image, xy[:, None].addcmul(along_x, x).addcmul(along_y, y))
 
 
 @operator
@@ -323,22 +323,12 @@ def cross_correlation(
     return (weighted * centred).sum(-1) / (energies + 1e-6).sqrt()
 
 
-def read(image: Float[Tensor, "H W"], xy: Float[Tensor, "*B 2"]) -> Float[Tensor, "*B"]:
-    """As ``sample_image`` with fewer operators: NaN reads the border, and must not be differentiated."""
-    height, width = image.shape
-    grid = torch.addcmul(vector(xy.device, -1), xy, vector(xy.device, 2 / width, 2 / height))
-    values = F.grid_sample(
-        image[None, None], grid.reshape(1, 1, -1, 2), padding_mode="border", align_corners=False
-    )
-    return values.view(xy.shape[:-1])
-
-
 def read_windows(
     image: Float[Tensor, "H W"], corner: Float[Tensor, "K 2"], side: int
 ) -> Float[Tensor, "K S S"]:
     """Squares whose first pixels have the fractional (column, row) ``corner``."""
     centres = torch.arange(side, device=corner.device) + 0.5
-    return read(
+    return read_image(
         image, corner[:, None, None] + torch.stack(torch.meshgrid(centres, centres, indexing="xy"), -1)
     )
 

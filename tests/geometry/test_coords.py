@@ -90,6 +90,13 @@ def test_cells_of_padding_are_not_in_the_grid(side, cells):
     assert (high.rows, high.columns) == (wide.columns, wide.rows) == (cells, 6)
 
 
+def test_an_image_is_read_as_it_is_sampled_also_beyond_its_border():
+    random = torch.Generator().manual_seed(0)
+    image, xy = torch.rand(5, 7, generator=random), 12 * torch.rand(40, 2, generator=random) - 2
+    expected = coords.sample_image(image[None, None], xy[None]).flatten()
+    torch.testing.assert_close(coords.read_image(image, xy), expected)
+
+
 def test_grid_sample_is_called_in_one_place():
     callers = [path for path in PACKAGE.rglob("*.py") if "grid_sample" in path.read_text()]
     assert callers == [PACKAGE / "geometry" / "coords.py"]
