@@ -24,6 +24,7 @@ from retracker.geometry.coords import rescale
 from retracker.types import stack
 
 CONFIGS = Path(__file__).parents[1] / "configs"
+THREADS = torch.get_num_threads()
 
 # The same examples in every run, however busy the machine. `--hypothesis-profile thorough` looks further.
 settings.register_profile(
@@ -89,10 +90,10 @@ def uncached_compose():
 
 @pytest.fixture(autouse=True)
 def threads():
-    """A number of threads that a command sets ends with its test: later sums would round otherwise."""
-    before = torch.get_num_threads()
+    """Each test has the usual number, whatever ran before it: sums would round otherwise, and forks hang."""
+    torch.set_num_threads(THREADS)
     yield
-    torch.set_num_threads(before)
+    torch.set_num_threads(THREADS)
 
 
 @pytest.fixture(scope="session")

@@ -438,6 +438,7 @@ def reduce_locally(num_processes: int, timeout: int, *, on_gpu: bool) -> None:
 
 
 def reduce_in_folder(rank: int, world_size: int, folder: str, timeout: int, on_gpu: bool) -> None:
+    torch.set_num_threads(1)  # after a fork, OpenMP would wait forever for the threads that the parent had
     store = distributed.FileStore(os.path.join(folder, "store"), world_size)
     all_reduce(store, rank, world_size, rank, timedelta(seconds=timeout), on_gpu=on_gpu)
 

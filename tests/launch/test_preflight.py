@@ -128,7 +128,14 @@ def test_a_missing_process_is_reported(free_port):
         preflight.rendezvous(here, environ | {"MASTER_PORT": str(free_port)}, 1, on_gpu=False)
 
 
+def test_processes_meet_after_their_parent_has_used_several_threads():
+    torch.set_num_threads(2)
+    torch.ones(2**20).sum()
+    assert preflight.reduce_locally(2, 30, on_gpu=False) is None  # else it raises GroupFault
+
+
 def meet_as_task(rank, environ, store):
+    torch.set_num_threads(1)  # it is forked
     here, trainer = LaunchInfo("SLURM", rank, 2, 1), SimpleNamespace(world_size=2)
     gathered = preflight.rendezvous(here, environ | {"SLURM_LOCALID": str(rank)}, 60, on_gpu=False)
     assert [each.host for each in gathered] == [node_info().host] * 2
