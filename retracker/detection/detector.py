@@ -1,7 +1,6 @@
 """A detector, and the pass that finds its points in a video."""
 
 from collections.abc import Callable, Mapping, Sequence
-from contextlib import closing
 from dataclasses import dataclass, field, replace
 from os import PathLike
 from pathlib import Path
@@ -131,14 +130,12 @@ class Detector(Finder):
             journal.attach(JOURNAL_NAME, follower)
             for rows in journal.appended(JOURNAL_NAME):
                 frames.append(Candidates(**{name: values.numpy() for name, values in rows.items()}))
-        images = (image_of(frame) for _, frame in clip.forward(frames.length))
-        with closing(follower.follow(images)) as following:  # it has divided torch's threads
-            for found in following:
-                frames.append(found)
-                if journal is not None:
-                    journal.append(JOURNAL_NAME, {name: torch.tensor(x) for name, x in vars(found).items()})
-                if progress is not None:
-                    progress()
+        for found in follower.follow(image_of(frame) for _, frame in clip.forward(frames.length)):
+            frames.append(found)
+            if journal is not None:
+                journal.append(JOURNAL_NAME, {name: torch.tensor(x) for name, x in vars(found).items()})
+            if progress is not None:
+                progress()
         return frames.so_far()
 
     def tracks_of(

@@ -1,7 +1,7 @@
 """Follow animals from frame to frame: keep a crop on each, and search for those that are lost."""
 
 import sys
-from collections.abc import Callable, Generator, Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import Any, NamedTuple
 
 import cv2
@@ -55,7 +55,7 @@ class Follower:
         self.tried: list[tuple[complex, int]] = []  # places without an animal, and for how many more frames
         self.credit, self.next_view = sys.maxsize, 0  # wide views that may be searched, and the first of them
 
-    def follow(self, images: Iterable[Image]) -> Generator[Candidates, None, None]:
+    def follow(self, images: Iterable[Image]) -> Iterator[Candidates]:
         """The candidates of each frame, as a clip of one.
 
         The first look is at the poses of two frames before, so that two frames are in the net at once.

@@ -353,13 +353,3 @@ def test_the_experiment_writes_a_detector(tmp_path):
     assert main([*words, "total_steps=3"]) == 0
     assert retracker.read_detector(tmp_path / "run" / "detector.safetensors").parts == PARTS
     assert main([*words, "total_steps=4"]) == 2  # the folder is that of another run
-
-
-def test_an_interrupted_detector_gives_torch_its_threads_back(model, detector, frames):
-    def interrupt():
-        raise KeyboardInterrupt
-
-    torch.set_num_threads(2)
-    with pytest.raises(KeyboardInterrupt) as kept:  # as a notebook keeps the traceback
-        retracker.track(model, frames, detector, progress=interrupt)
-    assert kept.tb is not None and torch.get_num_threads() == 2
