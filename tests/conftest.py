@@ -24,7 +24,6 @@ from retracker.geometry.coords import rescale
 from retracker.types import stack
 
 CONFIGS = Path(__file__).parents[1] / "configs"
-THREADS = torch.get_num_threads()
 
 # The same examples in every run, however busy the machine. `--hypothesis-profile thorough` looks further.
 settings.register_profile(
@@ -89,11 +88,11 @@ def uncached_compose():
 
 
 @pytest.fixture(autouse=True)
-def threads():
-    """Each test has the usual number, whatever ran before it: sums would round otherwise, and forks hang."""
-    torch.set_num_threads(THREADS)
+def restore_threads():
+    """A number of threads that a test sets ends with it: later sums would round otherwise, and forks hang."""
+    before = torch.get_num_threads()
     yield
-    torch.set_num_threads(THREADS)
+    torch.set_num_threads(before)
 
 
 @pytest.fixture(scope="session")
