@@ -156,12 +156,15 @@ memory_modes:
     - ["`recompute.encode=4 recompute.follow=4`", 128 MiB, 1.34 s, 185 MiB, 4.70 s]
 
 small_cpu:
-  method: python -m retracker.train +experiment=small_cpu textures=videos/; its tracker is scored as in davis, on the original frames
+  method: >-
+    python -m retracker.train +experiment=small_cpu textures=videos/; its tracker is scored as in davis, on the original frames,
+    and for the last column with tracking.verifier.enabled=false
   machine: one core of an Intel Xeon at 2.0 GHz
-  columns: [steps, hours of one core, AJ on DAVIS]
+  columns: [steps, hours of one core, AJ on DAVIS, without the verifier]
   rows:
-    - ["600", "1.7", "67.7"]
-    - ["600, then a second run of 300 from its checkpoint", "", "67.6"]
+    - ["600", "1.7", "67.7", "68.0"]
+    - ["600, with `seed=2`", "1.5", "63.9", "66.7"]
+    - ["600, then a second run of 300 from its checkpoint", "", "67.6", ""]
 
 ablations_davis:
   method: python tools/ablations.py --ckpt tiny --data-root /data
