@@ -46,7 +46,7 @@ from retracker.commands.learn import print_report
 from retracker.commands.shell import memory_advice, out_of_memory, say
 from retracker.configuration import RunFailed, build_data, compose_config, dotted, run_command, to_dict
 from retracker.data.datamodule import FeatureDataModule, StreamModule
-from retracker.host import FAILURE, MISTAKE, STOPPED, DataFault, Outage, die_with_parent, num_cores
+from retracker.host import FAILURE, MISTAKE, STOPPED, DataFault, Outage, die_with_parent, num_granted_cores
 from retracker.launch import DATE, REQUEUES
 from retracker.launch.first import on_first_process
 from retracker.launch.place import ALONE, place, run_id
@@ -129,7 +129,7 @@ def set_up_process(cfg: DictConfig) -> None:
         warn_of_shared_store()
     pl.seed_everything(cfg.seed, workers=True, verbose=False)
     if "OMP_NUM_THREADS" not in os.environ:
-        own = num_cores() // int(os.environ.get("LOCAL_WORLD_SIZE", 1))
+        own = num_granted_cores() // int(os.environ.get("LOCAL_WORLD_SIZE", 1))
         torch.set_num_threads(max(1, own - cfg.data.num_workers))  # more would compete with the data workers
     torch.set_float32_matmul_precision("high")
     try:  # let glibc keep freed memory: 12 % less time per step on a CPU
