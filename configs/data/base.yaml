@@ -8,7 +8,7 @@ train: {}
 weights: {} # sampling weight of each data set of ``train``; default 1
 window: # how clips are cut from recordings
   _target_: retracker.data.stream.Window
-  num_frames: 24
+  num_frames: 24 # at most: shorter recordings give shorter clips
   strides: [1, 2, 3, 4] # frame strides; one that fits into the recording is drawn per clip
   scene_balance: 0.0 # 0: all scenes equally often; 1: all recordings equally often
 pairing: # how two posed views become a clip of two frames
@@ -17,7 +17,7 @@ pairing: # how two posed views become a clip of two frames
   negative_share: 0.05 # share of pairs from two different scenes, where nothing matches
   dense: false
   scene_balance: 0.0
-block: 32 # with mixed clip lengths, n consecutive clips have the same one; a multiple of batch_size x processes
+block: 32 # with mixed clip lengths, n consecutive clips have the same one; best a multiple of batch_size x processes
 distinct: null # train and validate on the first n samples only
 batch_size: 2 # clips per process
 num_workers: 1

@@ -14,6 +14,7 @@ import pytorch_lightning as pl
 import torch
 import torch.nn.functional as F
 from pytorch_lightning.utilities import CombinedLoader
+from torch import Tensor
 from torch.utils.data import DataLoader, Dataset, Subset, get_worker_info
 
 from retracker.data.augment import Augment, Transform, map_points
@@ -151,25 +152,6 @@ class DataModule(StreamModule):
         clips = val if distinct is None else Subset(stream, range(distinct))
         super().__init__(stream, clips, collate_clips, batch_size, num_workers)
 
-    def train_dataloader(self) -> DataLoader:
-        """Raises ValueError if a batch would mix clips of two lengths."""
-        lengths, block, distinct = self.stream.lengths, self.stream.block, self.stream.distinct
-        if len(lengths) > 1:
-            size, read = self.batch_size * self.trainer.world_size, self._samples_read()
-            mixed = f"data: clips of {' and '.join(map(str, lengths))} frames are mixed, "
-            batch = f"the {size} clips of one batch over all processes"
-            if distinct is not None and distinct > block and distinct % block:
-                rule = f"data.distinct must be at most data.block, {block}, or a multiple of it"
-                raise ValueError(f"{mixed}so that {rule}, got {distinct}")
-            if block % size:
-                raise ValueError(f"{mixed}so that data.block must be a multiple of {batch}, got {block}")
-            if read % size:
-                advice = "go on with as many as before (global_batch lets the number change)"
-                raise ValueError(
-                    f"{mixed}and what was read of them, {read}, is no multiple of {batch}: {advice}"
-                )
-        return super().train_dataloader()
-
 
 class FeatureDataModule(StreamModule):
     """Mix the views of ``train`` by ``weights`` (1 where not given); ``val`` gives ``val_pairs`` pairs. At
@@ -218,19 +200,37 @@ class Padded(Dataset[Any]):
 
 
 def collate_clips(samples: Sequence[VideoSample]) -> VideoSample:
-    """Stack clips of one size; missing points and missing dense flow are padded as unlabelled."""
-    shapes = [tuple(sample.video.shape) for sample in samples]
-    if len(set(shapes)) > 1:
-        found = ", ".join(f"{sample.name} {shape}" for sample, shape in zip(samples, shapes, strict=True))
-        raise ValueError(f"clips of one batch must agree in frames, height and width, got {found}")
+    """Stack clips of one size; missing frames, points and dense flow are padded as unlabelled."""
+    sizes = [tuple(sample.video.shape[-2:]) for sample in samples]
+    if len(set(sizes)) > 1:
+        found = ", ".join(f"{sample.name} {size}" for sample, size in zip(samples, sizes, strict=True))
+        raise ValueError(f"clips of one batch must agree in height and width, got {found}")
+    num_frames = max(len(sample.video) for sample in samples)
     num_points = max(sample.tracks.shape[-2] for sample in samples)
-    clips = [pad_points(sample, num_points) for sample in samples]
+    clips = [pad_frames(pad_points(sample, num_points), num_frames) for sample in samples]
     if any(clip.flow is not None for clip in clips):
-        num_frames, _, height, width = shapes[0]
-        nowhere = torch.zeros(num_frames, height, width, dtype=torch.bool)
+        nowhere = torch.zeros(num_frames, *sizes[0], dtype=torch.bool)
         unknown = DenseFlow(displacement=torch.zeros(*nowhere.shape, 2), valid=nowhere, absent=nowhere)
         clips = [replace(clip, flow=clip.flow or unknown) for clip in clips]
     return stack(clips)
+
+
+def pad_frames(sample: VideoSample, num_frames: int) -> VideoSample:
+    """Pad a clip to ``num_frames`` with its last frame, unlabelled. Earlier frames do not see the padding."""
+    if len(sample.video) == num_frames:
+        return sample
+    times = torch.arange(num_frames)
+    is_real = times < len(sample.video)
+    frames = times.clamp(max=len(sample.video) - 1)
+
+    def pad(values: Tensor) -> Tensor:
+        padded = values[frames]
+        if padded.dtype == torch.bool:  # every mask says what is known
+            padded[~is_real] = False
+        return padded
+
+    padded = replace(sample, queries=None).map(pad)  # type: ignore[arg-type]  # queries have no axis of time
+    return replace(padded, queries=sample.queries)
 
 
 def pad_points(sample: VideoSample, num_points: int) -> VideoSample:

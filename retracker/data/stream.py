@@ -4,10 +4,11 @@ import multiprocessing
 import warnings
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass, replace
 from functools import partial
 from itertools import count
+from statistics import median_high
 from typing import Any, Protocol, TypeVar, runtime_checkable
 
 import numpy as np
@@ -26,6 +27,7 @@ NOISE, LENGTHS = 1, 3  # seeds of random streams independent of augmentation; Wa
 MAX_DRAWS = 100  # of one source in a row without usable points
 TOLERATED_SHARE = 0.01  # of corrupt samples
 MESSAGE_BYTES = 240  # kept of the first corrupt sample's error
+NUM_PROBES = 5  # recordings that tell how long those of a data set are
 GOLDEN = (5**0.5 - 1) / 2
 
 
@@ -39,7 +41,7 @@ class FiniteDataset(Protocol):
 
 
 class Source(ABC):
-    """An endless supply of samples of ``num_frames`` frames; None if unknown, or if they are no clips."""
+    """An endless supply of samples, most of ``num_frames`` frames; None if unknown or not clips."""
 
     num_frames: int | None
 
@@ -67,8 +69,9 @@ class TrainingStream(Dataset[Any]):
     """An endless weighted mix of sources.
 
     Sample n is a pure function of the seed and n, whatever the GPUs, workers or restarts; so is the
-    replacement of a corrupt sample. All clips in a ``block`` of positions have one length, so that they can
-    be stacked. The stream repeats after ``distinct`` samples, unless that is None.
+    replacement of a corrupt sample. All clips in a ``block`` of positions come from sources of one length,
+    so that batches need no padding, and no process waits for one with a longer clip. The stream repeats after
+    ``distinct`` samples, unless that is None.
     """
 
     def __init__(
@@ -100,6 +103,13 @@ class TrainingStream(Dataset[Any]):
         self.weights = share * np.array([[n == length for n in frames] for length in self.lengths])
         self.cumulative = self.weights.sum(1).cumsum() / share.sum()  # over lengths
         self.offset = np.random.default_rng((seed, 0, 0, LENGTHS)).random()
+
+    def describe(self) -> str:
+        """Each source that is drawn from, with its share of the samples and their usual length."""
+        shares = self.weights.sum(0) / self.weights.sum()
+        lengths = [f", {source.num_frames} frames" if source.num_frames else "" for source in self.sources]
+        rows = zip(self.names, shares, lengths, strict=True)
+        return ", ".join(f"{name} ({share:.0%}{length})" for name, share, length in rows if share)
 
     def __getitem__(self, position: int) -> TensorStruct:
         return self.with_source(position)[1]
@@ -165,7 +175,7 @@ class StreamSampler(Sampler[int]):
 class Window:
     """How clips are sampled from recordings."""
 
-    num_frames: int
+    num_frames: int  # at most: a shorter recording gives a shorter clip
     strides: Sequence[int]  # in frames; one is drawn among those that fit into the recording
     scene_balance: float | int  # scenes are drawn by size ** balance: 0 evenly, 1 by their recordings
 
@@ -213,21 +223,34 @@ class RecordingSource(Source):
     """Windows of recordings: draws a scene, one of its recordings, a stride and a start."""
 
     def __init__(self, recordings: Recordings, window: Window) -> None:
-        self.recordings, self.window, self.num_frames = recordings, window, window.num_frames
+        self.recordings = recordings
+        self.window = window
         self.scenes = Scenes(map(recordings.scene, range(len(recordings))), window.scene_balance)
+        self.num_frames = min(window.num_frames, usual_length(recordings) or window.num_frames)
 
     def draw(self, rng: np.random.Generator) -> VideoSample:
         index = self.scenes.draw(rng)
         with reading_sample(index):
             length = self.recordings.num_frames(index)
             frames = sample_frames(length, self.window, rng, self.recordings.label_spans(index))
+            if len(frames) == 1 < self.window.num_frames:
+                raise NoUsablePoints(f"recording {index} has a single frame")
             return self.recordings.read(index, frames)
+
+
+def usual_length(recordings: Recordings) -> int:
+    """The median number of frames of a few recordings; 0 if none of them can be read."""
+    lengths = []
+    for index in np.unique(np.linspace(0, len(recordings) - 1, NUM_PROBES).astype(int)).tolist():
+        with suppress(*CORRUPT):  # it is reported when it is drawn
+            lengths.append(recordings.num_frames(index))
+    return median_high(lengths or [0])
 
 
 def sample_frames(
     length: int, window: Window, rng: np.random.Generator, spans: Int[np.ndarray, "S 2"] | None = None
 ) -> list[int]:
-    """The frames of one clip; a recording that is too short is played back and forth: 0 1 2 1 0 1.
+    """The frames of one clip; it ends where the recording does.
 
     With the ``spans`` between sparse labels, it starts at a label and includes the next.
     """
@@ -240,8 +263,7 @@ def sample_frames(
         frames = rng.integers(latest + 1) + stride * np.arange(window.num_frames)
     else:
         frames = np.array(frames_across(spans[rng.integers(len(spans))].tolist(), window.num_frames, stride))
-    phase = frames % max(1, 2 * (length - 1))
-    return np.minimum(phase, 2 * (length - 1) - phase).tolist()
+    return frames[frames < length].tolist()
 
 
 class PairSource(Source):

@@ -24,7 +24,7 @@ from walls import Walls
 
 from retracker.configuration import compose_config
 from retracker.data.augment import Augment, Flip, ResizeFrames, Reverse
-from retracker.data.datamodule import DataModule, collate_clips, init_worker, pad_points
+from retracker.data.datamodule import DataModule, collate_clips, init_worker, pad_frames, pad_points
 from retracker.data.datasets.synthetic import Synthetic
 from retracker.data.excerpts import Excerpts, PairExcerpts
 from retracker.data.recordings import NoUsablePoints
@@ -120,18 +120,11 @@ def test_no_sample_is_read_twice_or_left_out_while_processes_and_batches_change(
     assert positions(1, 2, 2, 3, step=5)[0] == list(range(60, 72))  # a checkpoint that does not tell
 
 
-def test_batches_never_have_clips_of_two_lengths():
+def test_a_run_on_clips_of_two_lengths_goes_on_with_any_number_of_processes():
     train = CLIPS | PAIRS
-    read, state = positions(1, 2, 1, 1, train=train)
-    assert read == [0, 1]
-    with pytest.raises(ValueError, match="read of them, 2, is no multiple of the 4 clips .*global_batch"):
-        positions(1, 2, 2, 1, state, 1, train)
-    with pytest.raises(ValueError, match="data.block must be a multiple of the 6 clips"):
-        data_module(train, world_size=2, batch_size=3).train_dataloader()
-    with pytest.raises(ValueError, match="data.distinct must be at most data.block, 4, .* got 6"):
-        data_module(train, distinct=6).train_dataloader()
-    for distinct in (3, 8):
-        data_module(train, distinct=distinct).train_dataloader()
+    first, state = positions(1, 2, 1, 1, train=train)
+    second, _ = positions(1, 3, 2, 1, state, 1, train)
+    assert first + second == list(range(8))
 
 
 def test_what_is_learned_by_heart_is_what_is_validated_on(tree):
@@ -167,8 +160,25 @@ def test_clips_of_one_batch_are_padded_with_points_and_flow_that_count_for_nothi
     assert torch.equal(batch.flow.valid[1], many.flow.valid) and not batch.flow.valid[0].any()
     assert torch.equal(batch.flow.absent[1], many.flow.absent) and not batch.flow.absent[0].any()
     assert collate_clips([few, few]).flow is None and same(pad_points(many, 5), many)
-    with pytest.raises(ValueError, match="must agree in frames"):
-        collate_clips([few, replace(few, video=few.video[:1])])
+    with pytest.raises(ValueError, match="must agree in height and width"):
+        collate_clips([few, replace(few, video=few.video[..., :16])])
+
+
+def test_a_short_clip_of_a_batch_is_padded_with_frames_that_count_for_nothing():
+    short, long = (Synthetic(1, "easy", num_frames, 3, 32, 0, dense_flow=True)[0] for num_frames in (2, 4))
+    batch = collate_clips([short, long])
+    assert torch.equal(batch.video[0, :2], short.video) and torch.equal(batch.labelled[0, :2], short.labelled)
+    assert not batch.labelled[0, 2:].any() and not batch.flow.valid[0, 2:].any()
+    assert torch.equal(batch.queries.xy[0], short.queries.xy)
+
+
+def test_padding_with_frames_changes_no_loss(cfg, net):
+    clip = Synthetic(1, "easy", 3, 5, 64, 0)[0]
+    loss = instantiate(cfg.module.loss, _convert_="all")
+    batches = [collate_clips([pad_frames(clip, num_frames)]) for num_frames in (3, 5)]
+    with torch.no_grad():
+        plain, padded = (loss(net(batch.video, batch.queries), batch, 0)[1] for batch in batches)
+    torch.testing.assert_close(padded, plain)
 
 
 def work(threads):

@@ -174,7 +174,7 @@ class OneRecording(Recordings):
 def frames_of(length, num_frames, strides, count=600, visible=True):
     window, rng = replace(WINDOW, num_frames=num_frames, strides=strides), np.random.default_rng(0)
     source = as_source(OneRecording(length, visible), window, PAIRING)
-    assert source.num_frames == num_frames and as_source(source, window, PAIRING) is source
+    assert as_source(source, window, PAIRING) is source
     return Counter(tuple(source.draw(rng).video[:, 0, 0, 0].tolist()) for _ in range(count))
 
 
@@ -183,12 +183,32 @@ def test_a_window_is_a_run_of_frames_at_any_stride_that_fits():
     expected = {(t, t + 1, t + 2): 1 / 8 for t in range(4)} | {(t, t + 2, t + 4): 1 / 4 for t in range(2)}
     assert drawn.keys() == expected.keys()
     assert all(abs(drawn[frames] / 600 - share) < 0.07 for frames, share in expected.items())
-    for length, back_and_forth in ((1, (0,) * 5), (2, (0, 1, 0, 1, 0)), (3, (0, 1, 2, 1, 0))):
-        assert frames_of(length, 5, [1, 2], 9).keys() == {back_and_forth}
     with pytest.raises(CorruptSample, match=r"^\[0\]: a recording of 0 frames"):
         frames_of(0, 4, [1])
     with pytest.raises(NoUsablePoints, match="^video/0: no point"):
         frames_of(9, 4, [1], visible=False)
+
+
+@pytest.mark.parametrize("length", [2, 3, 5])
+def test_a_short_recording_gives_each_of_its_frames_once(length):
+    assert frames_of(length, 5, [1, 2], 9).keys() == {tuple(range(length))}
+
+
+def test_a_recording_of_one_frame_gives_no_clip():
+    with pytest.raises(NoUsablePoints, match="recording 0 has a single frame"):
+        frames_of(1, 5, [1])
+
+
+@pytest.mark.parametrize(("length", "num_frames"), [(24, 24), (120, 64)])
+def test_a_source_states_the_length_of_its_clips(length, num_frames):
+    assert as_source(OneRecording(length), replace(WINDOW, num_frames=64), PAIRING).num_frames == num_frames
+
+
+def test_a_mixture_says_how_long_the_clips_of_each_source_are():
+    window = replace(WINDOW, num_frames=64)
+    sources = {name: as_source(OneRecording(n), window, PAIRING) for name, n in (("short", 24), ("long", 99))}
+    stream = TrainingStream(sources, {"long": 3}, None, seed=0, block=1, distinct=None)
+    assert stream.describe() == "short (25%, 24 frames), long (75%, 64 frames)"
 
 
 @pytest.mark.parametrize(("balance", "share"), [(0, 1 / 2), (1, 3 / 4), (0.25, 3**0.25 / (3**0.25 + 1))])
