@@ -8,6 +8,7 @@ defaults:
   - optim@module.optimisation: adamw
   - data: synthetic
   - part: [steerer, verifier, calibration]
+  - selection: default
   - trainer: default
   - callbacks: default
   - logger: tensorboard
@@ -28,6 +29,7 @@ recompute: # activation checkpointing: less memory, more time, the same gradient
 global_batch: null # clips per step over all processes, reached by accumulating gradients; null: no accumulation
 target_batch: null # the same, but where the processes do not divide it, the nearest number that they do
 data_root: ${paths.data_root} # folder of the data sets, or any URL supported by fsspec
+labelled_videos: auto # a folder of yours, to watch and to choose stages on; auto: data_root/tracks_folder_val, if any; null: none
 cache:
   _target_: retracker.data.cache.DiskCache
   folder: ${paths.cache_dir}/data

@@ -1,4 +1,4 @@
-"""The end of a run: the network gets the stages of its preset, its parts are fitted, and one file is written.
+"""The end of a run: the network gets its stages, its parts are fitted and judged, and one file is written.
 
 The result of each part is kept until the next has finished, so a stopped run goes on from there.
 """
@@ -10,6 +10,7 @@ import shutil
 import signal
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
+from dataclasses import asdict
 from pathlib import Path
 from typing import Any
 
@@ -21,10 +22,13 @@ from retracker.checkpoint import read_weights, save_safetensors
 from retracker.checkpoint.settings import with_preset_settings
 from retracker.configuration import build_data, to_dict
 from retracker.data.datamodule import StreamModule
+from retracker.media.files import write_text
 from retracker.stages.tracker import ReTracker, missing_stages
 from retracker.tracking.snapshot import digest
 from retracker.training.callbacks import SIGNALS, Preempted
 from retracker.training.parts.fitting import Fitting, Part
+from retracker.training.parts.selection import Selected, Selection
+from retracker.training.summary import VERDICTS, read_record, write_summary
 from retracker.training.weight_files import rebuilt, reconfigured, with_part_of
 
 log = logging.getLogger(__name__)
@@ -44,25 +48,48 @@ def finish(cfg: DictConfig, net: ReTracker) -> Path:
     if finished.exists() and tracker.exists() and finished.read_text("utf-8") == digest_of_bytes(tracker):
         return tracker
 
+    selection = build_selection(cfg)
     fitting = fitting_of(cfg, folder / "unfinished", log.info)
     folder.mkdir(parents=True, exist_ok=True)
     OmegaConf.save(cfg, folder / "config.yaml")
-    net = with_stages(net, to_dict(cfg.tracking), to_dict(cfg.model))
+    start = with_stages(net, to_dict(cfg.tracking), to_dict(cfg.model))
     # Unless the network states a limit of its own, it sees the run's clips at the size that it learnt from.
-    most_enlarged = net.most_enlarged
-    net = fit_parts(reconfigured(net, {"most_enlarged": most_enlarged or 1}), build_parts(cfg), fitting)
-    save_safetensors(net, net.config | {"most_enlarged": most_enlarged}, tracker)
+    net = reconfigured(start, {"most_enlarged": start.most_enlarged or 1})
+    net = fit_parts(net, build_parts(cfg), fitting)
+    net = reconfigured(net, {"most_enlarged": start.most_enlarged})
+    (tracker.parent / VERDICTS).unlink(missing_ok=True)
+    if selection is not None:
+        selected = selection(net, start, fitting)
+        write_verdicts(selected, tracker.parent / VERDICTS)
+        net = selected.net
+    save_safetensors(net, net.config, tracker)
     lacking = ", ".join(missing_stages(net))
     log.info("the tracker has %s", f"no net for {lacking}" if lacking else "the nets of all stages")
     finished.write_text(digest_of_bytes(tracker), "utf-8")
     shutil.rmtree(fitting.folder, ignore_errors=True)
+    update_summary(tracker.parent)
     return tracker
+
+
+def update_summary(directory: Path) -> None:
+    if read_record(directory) is None:  # a run of the parts alone has no summary
+        return
+    try:
+        write_summary(directory)
+    except (OSError, ValueError) as error:
+        log.warning("the summary lacks the tracker's stages: %s", error)
+
+
+def write_verdicts(selected: Selected, path: Path) -> None:
+    verdicts = [asdict(verdict) for verdict in selected.verdicts]
+    write_text(path, json.dumps({"judged_on": selected.judged_on, "stages": verdicts}, indent=1) + "\n")
 
 
 def fingerprint(cfg: DictConfig, net: ReTracker) -> str:
     """A name for all that the tracker depends on: with other weights or settings its parts start anew."""
     whole = to_dict(cfg)
-    settings = {key: whole[key] for key in ("part", "part_limit", "tracking", "seed") if key in whole}
+    keys = ("part", "part_limit", "selection", "tracking", "seed")
+    settings = {key: whole[key] for key in keys if key in whole}
     settings["data"] = {key: value for key, value in whole["data"].items() if key not in OF_LOADERS}
     text = json.dumps([digest(net), net.config, whole["model"].get("tracking"), settings], default=str)
     return hashlib.sha256(text.encode()).hexdigest()[:8]
@@ -78,6 +105,11 @@ def build_parts(cfg: DictConfig) -> dict[str, Part]:
     sections = cfg.get("part") or {}
     chosen = {name: section for name, section in sections.items() if "_target_" in section}
     return {name: instantiate(section, _convert_="all") for name, section in chosen.items()}
+
+
+def build_selection(cfg: DictConfig) -> Selection | None:
+    """None after ``~selection``, and for the saved configurations of 0.4.0."""
+    return instantiate(cfg.get("selection"), _convert_="all")
 
 
 def with_stages(net: ReTracker, preset: Mapping, model: Mapping) -> ReTracker:

@@ -62,6 +62,7 @@ from retracker.training.callbacks import Checkpoints, FirstValidation, Preempted
 from retracker.training.fine_tuning import UNTRAINED_STEM, UNTRAINED_VERIFIER, start_from, train_only
 from retracker.training.image_logging import MatchPictures, Pictures
 from retracker.training.module import NetModule, keep_global_batch
+from retracker.training.real_videos import RealVideoValidation
 from retracker.training.resume import checkpoint_to_resume, run_to_resume
 from retracker.training.run_record import RunRecord
 from retracker.training.token_cache import cache_tokens
@@ -70,7 +71,8 @@ from retracker.training.weight_files import load_tracker
 
 log = logging.getLogger(__name__)
 FOR_BOOSTERS = (FeatureBooster, BoosterModule, BoosterLoss, FeatureDataModule)  # all others: for trackers
-TRACKER_CALLBACKS = (Pictures, MatchPictures, PoseValidation, HeldOutLabels, PipelineValidation)
+VALIDATIONS = (PoseValidation, HeldOutLabels, PipelineValidation, RealVideoValidation)
+TRACKER_CALLBACKS = (Pictures, MatchPictures, *VALIDATIONS)
 IGNORED_WARNINGS = (
     r".*module\(s\) in eval mode.*",  # frozen parts
     r".*LeafSpec.*",
@@ -89,6 +91,7 @@ def train(cfg: DictConfig) -> pl.Trainer:
     check_kinds({"model": type(module.net), "data": type(data)})
     if will_finish(cfg, module.net):
         finishing.build_parts(cfg)  # a mistake in them is named before the training, not after it
+        finishing.build_selection(cfg)
     callbacks = build_callbacks(cfg, module.net)
     trainer = build_trainer(cfg, callbacks, instantiate(cfg.logger, _convert_="all"))
     keep_global_batch(trainer, clips_per_step(cfg, trainer.world_size), cfg.data.batch_size)
@@ -96,6 +99,7 @@ def train(cfg: DictConfig) -> pl.Trainer:
     if trainer.is_global_zero:
         output_dir.mkdir(parents=True, exist_ok=True)
         OmegaConf.save(cfg, output_dir / "config.yaml")
+        log.info("data: %s", data.stream.describe())
     try:
         with recorded(output_dir, os.environ, trainer.global_rank):
             trainer.fit(module, data, ckpt_path=resume, weights_only=True)

@@ -56,6 +56,8 @@ TABLE = {
     "data": Rule(
         {"types", "geometry", "media", "host"}, TENSORS | {"numpy", "cv2", "h5py", "fsspec", "skimage"}
     ),
+    "data/availability.py": Rule(set(), {"hydra", "omegaconf"}),
+    "data/download": Rule({"host"}, {"yaml", "aiohttp", "fsspec", "huggingface_hub"}),
     # stages: it places things as the spotter expects them.
     "data/arena/thrown.py": Rule({"stages"}, {"numpy", "cv2", "jaxtyping"}),
     # pickle: to restrict its unpickler.
@@ -156,6 +158,9 @@ TABLE = {
     "training/validation.py": Rule(
         {"types", "metrics", "benchmarks", "stages", "tracking"}, {"torch", "pytorch_lightning"}
     ),
+    "training/real_videos.py": Rule(
+        {"types", "metrics", "benchmarks", "data", "tracking"}, {"pytorch_lightning"}, {"pickle"}
+    ),
     "training/token_cache.py": Rule({"data", "models"}, TENSORS | {"numpy"}),
     "training/summary.py": Rule({"media", "visualize"}, {"jinja2", "tensorboard"}),
     "training/weight_files.py": Rule({"checkpoint", "stages", "tracking"}, {"torch", "pytorch_lightning"}),
@@ -163,7 +168,7 @@ TABLE = {
     # Parts learn from whole tracks, of clips that they draw themselves.
     "training/parts": Rule(
         {"types", "geometry", "models", "stages", "metrics", "media", "data", "benchmarks", "tracking"}
-        | {"results", "checkpoint", "cpu"},
+        | {"results", "checkpoint", "cpu", "labelling"},
         TENSORS | {"numpy", "cv2", "pytorch_lightning", "rich"},
     ),
     "launch": Rule({"host"}, {"torch", "lightning_fabric", "pytorch_lightning"}, {"pickle"}),

@@ -1,3 +1,7 @@
+defaults:
+  - /benchmark@real_videos.davis: tapvid_davis
+  - _self_
+
 checkpoints:
   _target_: retracker.training.callbacks.Checkpoints
   directory: ${paths.output_dir}/checkpoints
@@ -15,11 +19,20 @@ throughput:
   _target_: retracker.training.throughput.Throughput
 progress:
   _target_: retracker.training.callbacks.ProgressBar
-  metrics: [train/PCK@1, train/PCK@3, train/PCK@5, val/AJ] # beside the loss
+  metrics: [train/PCK@1, train/PCK@3, train/PCK@5, val/AJ, val/davis_AJ, val/labelled_AJ] # beside the loss
   every_n_steps: 25
 pictures:
   _target_: retracker.training.image_logging.Pictures
   num_clips: 2
   num_points: 2
+real_videos: # scores TAP-Vid DAVIS, if it is below data_root, and labelled_videos; neither chooses a checkpoint
+  _target_: retracker.training.real_videos.RealVideoValidation
+  davis: {_partial_: true}
+  labelled:
+    _target_: retracker.training.real_videos.LabelledVideos
+    folder: ${labelled_videos}
+    data_root: ${data_root}
+  num_clips: 30 # of each of the two, at most
+  num_frames: 32
 same_code:
   _target_: retracker.launch.group.SameCode

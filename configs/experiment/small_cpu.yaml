@@ -36,6 +36,8 @@ module:
 part:
   steerer: {images: 24}
   verifier: {clips: 48}
+selection: {num_clips: 12}
 trainer: {devices: 1, val_check_interval: 100}
 callbacks:
   checkpoints: {every_n_steps: 25}
+  real_videos: {num_clips: 10}

@@ -358,10 +358,10 @@ def choose_queries(
     births[0] = 0  # as in benchmarks
     shares = np.diff(np.linspace(0, count, len(births) + 1).round().astype(int))
     frames = zip(births.tolist(), shares.tolist(), strict=True)
-    return torch.cat([as_queries(t, _choose_points(video, t, share, rng)) for t, share in frames])
+    return torch.cat([as_queries(t, choose_points(video, t, share, rng)) for t, share in frames])
 
 
-def _choose_points(
+def choose_points(
     video: UInt8[Tensor, "T 3 H W"], t: int, count: int, rng: np.random.Generator
 ) -> Float[Tensor, "N 2"]:
     """Up to ``count`` points of a frame: corners, moving ones and spread ones, all where there is texture."""

@@ -1,6 +1,6 @@
 """Metrics of tracks: TAP-Vid's on tensors, PCK, those of long videos, and calibration of confidences."""
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from operator import itemgetter
 
 import numpy as np
@@ -10,7 +10,7 @@ from torch import Tensor
 
 from retracker.geometry.coords import rescale, scale_256
 from retracker.metrics.tapvid import THRESHOLDS, compute_tapvid_metrics
-from retracker.types import Tracks, VideoSample
+from retracker.types import Tracks, VideoSample, stack
 
 PCK_PIXELS = (1, 3, 5)
 METRIC_SIZE = 256  # px: TAP-Vid measures in a 256 x 256 raster, whatever size the tracker saw
@@ -49,13 +49,33 @@ def tapvid_scores(prediction: Tracks, truth: VideoSample) -> dict[str, Tensor]:
 
     TAP-Vid has complete labels: points with an unknown position or visibility after their query are left out.
     """
-    known = truth.labelled & (truth.located | ~truth.visible) | ~after_query(truth)
+    known = is_known(truth) | ~after_query(truth)
     complete, clips = (known.all(1) & truth.labelled.any(1)).cpu(), []
     answers = Tracks(tracks=prediction.tracks, visible=prediction.visible, confidence=prediction.confidence)
     for clip, points in enumerate(complete):
         of_clip = itemgetter(clip)
         clips.append(tapvid_metrics(truth.map(of_clip), answers.map(of_clip), "first", points))
     return {name: torch.tensor([scores[key] for scores in clips]) for name, key in TAPVID_NAMES.items()}
+
+
+def scores_where_known(prediction: Tracks, truth: VideoSample) -> dict[str, float]:
+    """delta_avg, AJ, OA, PCK and end-point error of one clip (T N), wherever it has labels after a query.
+
+    With complete labels the first three are TAP-Vid's. Unlike ``tapvid_scores``, it counts points with gaps.
+    """
+    known = is_known(truth)
+    # Where both say "hidden", nothing is added to Jaccard or to delta.
+    answer = replace(prediction, visible=prediction.visible & known)
+    metrics = tapvid_metrics(replace(truth, visible=truth.visible & known), answer, "first")
+    scores = {name: metrics[key] for name, key in TAPVID_NAMES.items()}
+    counted = known & after_query(truth)
+    scores["OA"] = share((counted & (prediction.visible == truth.visible)).numpy(), counted.numpy())
+    return scores | {name: float(x) for name, x in pck_scores(stack([prediction]), stack([truth])).items()}
+
+
+def is_known(clip: VideoSample) -> Bool[Tensor, "*B T N"]:
+    """Where the labels say whether an answer is right."""
+    return clip.labelled & (clip.located | ~clip.visible)
 
 
 def pck_scores(prediction: Tracks, truth: VideoSample) -> dict[str, Tensor]:

@@ -17,11 +17,14 @@ from retracker.visualize.curves import Chart, chart_svg
 
 OF_PART = re.compile(r"\w+-(train|val)/loss")  # such as verifier-train/loss; parts count steps of their own
 RECORD, FORMAT = "run.json", 1  # the file that RunRecord writes, and its version
+VERDICTS = "stages.json"  # written when the tracker is made: which stages it keeps, and why
 LOWER_IS_BETTER = ("EPE", "loss", "skipped")
 # Title, curves, and whether the axis starts at zero.
 CHARTS = (
     ("Loss", ("train/loss", "val/loss"), False),
     ("Validation", ("val/AJ", "val/delta_avg", "val/OA"), True),
+    ("TAP-Vid DAVIS, first frames", ("val/davis_AJ", "val/davis_PCK@1", "val/davis_PCK@3"), True),
+    ("Your labelled videos", ("val/labelled_AJ", "val/labelled_PCK@1", "val/labelled_PCK@3"), True),
     ("Points found, validation", ("val/PCK@1", "val/PCK@3", "val/PCK@5"), True),
     ("Points found, training", ("train/PCK@1", "train/PCK@3", "train/PCK@5"), True),
     ("Relative pose, validation", ("val/pose_AUC@5", "val/pose_AUC@10", "val/pose_AUC@20"), True),
@@ -88,6 +91,7 @@ def template_variables(directory: Path) -> dict[str, object]:
         },
         "charts": list(draw_charts(curves, [start["first_step"] for start in record["starts"][1:]])),
         "scores": [(name, f"{last:.4g}", f"{best:.4g}", f"{step:,}") for name, last, best, step in scores],
+        "stages": stage_table(directory),
         "checkpoints": [
             (
                 path.relative_to(directory).as_posix(),
@@ -140,6 +144,27 @@ def score_rows(curves: Curves) -> Iterator[tuple[str, float, float, int]]:
             choose = min if short.split("_")[-1] in LOWER_IS_BETTER else max
             best_step, best = choose(curve, key=lambda point: point[1])
             yield short, curve[-1][1], best, best_step
+
+
+def stage_table(directory: Path) -> dict[str, object] | None:
+    """What the tracker's stages were judged on, and a row for each; None until they are judged."""
+    if not (directory / VERDICTS).exists():
+        return None
+    stored = json.loads((directory / VERDICTS).read_text("utf-8"))
+    columns = ("stage", "AJ with", "AJ without", "gain in AJ", "gain in OA", "outcome", "why")
+    rows = [
+        (
+            row["stage"],
+            f"{row['jaccard_with']:.1f}",
+            f"{row['jaccard_without']:.1f}",
+            row["jaccard_gain"],
+            row["accuracy_gain"],
+            "kept" if row["is_kept"] else "left out",
+            row["reason"],
+        )
+        for row in stored["stages"]
+    ]
+    return {"judged_on": stored["judged_on"], "columns": columns, "rows": rows}
 
 
 def draw_charts(curves: Curves, restarts: Sequence[int]) -> Iterator[str]:

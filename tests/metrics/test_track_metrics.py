@@ -86,3 +86,25 @@ def test_calibration_by_hand_and_the_same_diagram_of_the_same_numbers(tmp_path):
         reliability(confidence[:0], truth[:0], 10)
     files = [write_reliability(tmp_path / name, "made", bins, {"easy": bins}) for name in ("a.png", "b.png")]
     assert files[0].read_bytes() == files[1].read_bytes()
+
+
+def test_a_clip_with_gaps_is_scored_where_it_has_labels():
+    """The frames of one point: its query, a hit, a gap, wrongly called hidden, rightly called hidden."""
+    xy = torch.full((5, 1, 2), 100.0)
+    visible = torch.tensor([[1], [1], [0], [1], [0]]).bool()
+    truth = VideoSample(
+        video=torch.zeros(5, 3, 256, 256, dtype=torch.uint8),
+        queries=Queries(xy=xy[0], frame=torch.zeros(1, dtype=torch.long)),
+        tracks=xy,
+        visible=visible,
+        labelled=torch.tensor([[1], [1], [0], [1], [1]]).bool(),
+        located=visible,
+        name="gaps",
+    )
+    called_visible = torch.tensor([[1], [1], [1], [0], [0]]).bool()
+    scores = metrics.scores_where_known(
+        Tracks(tracks=xy, visible=called_visible, confidence=xy[..., 0]), truth
+    )
+    assert [scores[name] for name in ("AJ", "delta_avg", "OA", "PCK@1")] == pytest.approx(
+        [1 / 2, 1, 2 / 3, 1]
+    )

@@ -88,7 +88,13 @@ def test_the_tracker_has_the_averaged_network(whole):
 def test_the_tracker_has_the_settings_of_tiny_without_its_legacy_stages(whole):
     net = tracker_of(whole)
     own = {"visibility.threshold": net.visible_threshold, "dots.enabled": False}
+    own["verifier.enabled"] = False  # one clip cannot show that it gains
     assert (net.tracking, net.lookout) == (load("tiny").tracking.override(own), None)
+
+
+@pytest.mark.parametrize("name", ["summary.md", "summary.html"])
+def test_the_summary_says_why_a_stage_was_left_out(name, whole):
+    assert "it is new and shows no clear gain" in (whole / name).read_text("utf-8")
 
 
 def test_the_spotter_is_that_of_tiny(whole):

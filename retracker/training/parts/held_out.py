@@ -19,10 +19,11 @@ from torch import Tensor
 from retracker.benchmarks.tracking import queries_txy
 from retracker.data.datasets.synthetic import Synthetic
 from retracker.data.sprites import Sprites
-from retracker.metrics.tracks import TAPVID_NAMES, after_query, brier, is_correct, tapvid_scores
+from retracker.metrics.tracks import TAPVID_NAMES, after_query, brier, is_correct, scores_where_known
+from retracker.metrics.tracks import is_known as is_known
 from retracker.stages.tracker import ReTracker
 from retracker.tracking.video import track
-from retracker.types import Tracks, VideoSample, stack
+from retracker.types import Tracks, VideoSample
 
 KINDS = ("easy", "medium", "hard", "sprites")  # three difficulties of rooms, and layered sprites
 NUM_FRAMES = 32
@@ -105,8 +106,8 @@ def score(net: ReTracker, clips: Sequence[VideoSample]) -> Scores:
         confidences.append(result.confidence[counted])
         outcomes.append(is_correct(clip, result.tracks)[counted])
         tracks = Tracks(tracks=result.tracks, visible=result.visible, confidence=result.confidence)
-        rows.append(tapvid_scores(tracks.map(lambda x: x[None]), stack([clip])))
-    percent = {name: 100 * torch.cat([row[name] for row in rows]) for name in TAPVID_NAMES}
+        rows.append(scores_where_known(tracks, clip))
+    percent = {name: 100 * torch.tensor([row[name] for row in rows]) for name in TAPVID_NAMES}
     return Scores(
         jaccard=percent["AJ"],
         delta=percent["delta_avg"],
@@ -115,11 +116,6 @@ def score(net: ReTracker, clips: Sequence[VideoSample]) -> Scores:
         confidence=torch.cat(confidences),
         correct=torch.cat(outcomes),
     )
-
-
-def is_known(clip: VideoSample) -> Bool[Tensor, "T N"]:
-    """Where the labels say whether an answer is right."""
-    return clip.labelled & (clip.located | ~clip.visible)
 
 
 def progress(items: Iterable[Item], title: str, total: int | None = None) -> Iterable[Item]:

@@ -1,0 +1,101 @@
+"""The labelled real videos that a run finds: TAP-Vid DAVIS, which it only watches, and the user's own."""
+
+import logging
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass
+
+import pytorch_lightning as pl
+
+from retracker.benchmarks.tapvid import TapVidBenchmark
+from retracker.benchmarks.tracking import evenly, queries_txy
+from retracker.data.datasets.tracks_folder import TracksFolder
+from retracker.data.excerpts import Excerpts
+from retracker.data.storage import Storage
+from retracker.metrics.tracks import METRIC_SIZE, scores_where_known
+from retracker.tracking.video import track
+from retracker.training.module import NetModule
+from retracker.training.validation import Scores, log_means, net_as_shipped, score_on_all_ranks
+from retracker.types import Tracks, VideoSample
+
+log = logging.getLogger(__name__)
+USUAL_FOLDER = "tracks_folder_val"  # below data_root
+NUM_POINTS = 128  # of a clip, at most
+
+
+@dataclass(frozen=True)
+class LabelledVideos:
+    """The user's videos, in the layout of ``tracks_folder``; ``folder`` is as ``labelled_videos`` is."""
+
+    folder: str | None
+    data_root: str
+
+    def clips(self, num_clips: int, num_frames: int, size: int) -> list[VideoSample]:
+        """Square clips of up to so many videos. Raises ValueError or OSError if one cannot be read."""
+        root = self.usual_folder() if self.folder == "auto" else self.folder
+        if root is None:
+            return []
+        excerpts = Excerpts(TracksFolder(str(root)), num_clips, num_frames, 1, NUM_POINTS, (size, size))
+        clips = (excerpts[index] for index in range(len(excerpts)))
+        return list({clip.name: clip for clip in clips}.values())  # a video may stand in for an unusable one
+
+    def usual_folder(self) -> str | None:
+        try:
+            storage = Storage(self.data_root, None)
+        except FileNotFoundError:  # a run on rendered clips needs none
+            return None
+        return storage.where(USUAL_FOLDER) if storage.names(USUAL_FOLDER) else None
+
+
+class RealVideoValidation(pl.Callback):
+    """After each validation, log ``val/davis_<name>`` and ``val/labelled_<name>``: AJ, delta_avg, OA and PCK.
+
+    They score ``retracker.track`` with the averaged weights. The clips are read at once, so that a faulty
+    file is named before the training.
+    """
+
+    def __init__(
+        self,
+        davis: Callable[..., TapVidBenchmark] | None,
+        labelled: LabelledVideos,
+        num_clips: int,
+        num_frames: int,
+    ) -> None:
+        if num_clips < 1 or num_frames < 2:
+            raise ValueError(
+                f"real_videos: expected 1 clip or more of 2 frames or more, got {num_clips} of {num_frames}"
+            )
+        found = {
+            "davis": davis_clips(davis, num_clips, num_frames) if davis else [],
+            "labelled": labelled.clips(num_clips, num_frames, METRIC_SIZE),
+        }
+        self.clips: Mapping[str, Sequence[VideoSample]] = {name: x for name, x in found.items() if x}
+
+    def on_fit_start(self, trainer: pl.Trainer, pl_module: NetModule) -> None:  # noqa: ARG002  Lightning's
+        if not trainer.is_global_zero:
+            return
+        for name, clips in self.clips.items():
+            log.info("real videos: val/%s_AJ is the score of %d", name, len(clips))
+        if not self.clips:
+            log.info("no real video is watched: `retracker data download tapvid_davis` fetches some")
+
+    def on_validation_epoch_end(self, trainer: pl.Trainer, pl_module: NetModule) -> None:
+        if not self.clips:
+            return
+        net = net_as_shipped(pl_module)
+        for name, clips in self.clips.items():
+
+            def score(index: int, clips: Sequence[VideoSample] = clips) -> Scores:
+                result = track(net, clips[index].video, queries_txy(clips[index]))
+                tracks = Tracks(tracks=result.tracks, visible=result.visible, confidence=result.confidence)
+                return scores_where_known(tracks, clips[index])
+
+            log_means(pl_module, f"val/{name}_", score_on_all_ranks(trainer, len(clips), score))
+
+
+def davis_clips(davis: Callable[..., TapVidBenchmark], num_clips: int, num_frames: int) -> list[VideoSample]:
+    """The first frames of up to so many videos; none if the file is not there."""
+    try:
+        benchmark = davis(max_frames=num_frames)
+    except FileNotFoundError:
+        return []
+    return [benchmark.read(index) for index in evenly(len(benchmark), num_clips).tolist()]

@@ -1,0 +1,45 @@
+"""A run watches the real videos that it finds, and they decide nothing."""
+
+import pytest
+from layouts import tapvid, tracks_folder
+from layouts.truth import rendered
+from training_runs import assert_same, run, scalars, weights
+
+from retracker.training.real_videos import LabelledVideos
+
+SHORT = ("total_steps=2", "model.image_size=64", "callbacks.real_videos.num_frames=2")
+
+
+@pytest.fixture(scope="module")
+def data_root(tmp_path_factory):
+    root = tmp_path_factory.mktemp("data")
+    tapvid.write_davis(root, [rendered(11)])
+    tracks_folder.write(root / "tracks_folder_val", [rendered(11), rendered(12)])
+    return root
+
+
+@pytest.fixture(scope="module")
+def watched(data_root, tmp_path_factory):
+    folder = tmp_path_factory.mktemp("watched")
+    return folder, run(folder, *SHORT, f"data_root={data_root}")
+
+
+def test_a_validation_logs_the_scores_of_davis_and_of_the_labelled_videos(watched):
+    folder, _ = watched
+    names = {f"val/{videos}_{score}" for videos in ("davis", "labelled") for score in ("AJ", "PCK@3")}
+    assert names <= scalars(folder).keys()
+
+
+def test_watching_changes_no_weight(watched, tmp_path):
+    _, trainer = watched
+    assert_same(weights(run(tmp_path, *SHORT, f"data_root={tmp_path}")), weights(trainer))
+
+
+@pytest.mark.parametrize(("folder", "num_clips"), [("auto", 2), (None, 0)])
+def test_labelled_videos_are_found_below_the_data_root_unless_they_are_declined(folder, num_clips, data_root):
+    assert len(LabelledVideos(folder, str(data_root)).clips(30, 4, 64)) == num_clips
+
+
+def test_a_named_folder_without_labelled_videos_is_refused(tmp_path):
+    with pytest.raises(ValueError, match="has no <clip>.npz"):
+        LabelledVideos(str(tmp_path), "data").clips(30, 4, 64)
