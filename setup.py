@@ -92,6 +92,7 @@ setup(
             "weights/*.safetensors",
             "weights/*.md",
             "benchmarks/*.yaml",
+            "data/download/*.yaml",
             "demo/page/*",
             "training/summary.*",
             "napari/manifest/*.yaml",

@@ -18,6 +18,7 @@ from omegaconf import DictConfig, OmegaConf
 from omegaconf.errors import OmegaConfBaseException
 
 from retracker.commands.arguments import OneLineParser, did_you_mean
+from retracker.data.availability import describe_faults, readers_of, sources_of, unusable_sources
 from retracker.host import FAILURE, MISTAKE, Outage
 
 MISTAKES = (ValueError, OSError, HydraException, OmegaConfBaseException)
@@ -113,15 +114,16 @@ def quoted(text: str | Path | None) -> str:
 
 
 def build_data(cfg: Any) -> Any:
-    """The data module of a training. Raises FileNotFoundError, which says how to set a missing folder."""
+    """The data module of a training. Raises FileNotFoundError, which names all datasets that are missing."""
     try:
         return instantiate(cfg.data, _convert_="all")
     except InstantiationException as error:
-        if not isinstance(error.__cause__, FileNotFoundError):
+        if not isinstance(error.__cause__, OSError | ValueError):
             raise
-        raise FileNotFoundError(
-            f"{error.__cause__} (data sets are expected in {cfg.data_root}: set data_root=<folder or URL>)"
-        ) from None
+        faults = unusable_sources(cfg)
+        if not readers_of([sources_of(cfg)[key] for key in faults]):
+            raise  # a mistake in the settings, not in the files
+        raise FileNotFoundError(describe_faults(cfg, faults)) from None
 
 
 def dotted(config: object, prefix: str = "") -> Iterator[tuple[str, object]]:

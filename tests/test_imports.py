@@ -172,6 +172,12 @@ TABLE = {
         TENSORS | {"numpy", "cv2", "pytorch_lightning", "rich"},
     ),
     "launch": Rule({"host"}, {"torch", "lightning_fabric", "pytorch_lightning"}, {"pickle"}),
+    # It builds the net of a configuration, to count its memory.
+    "launch/memory.py": Rule(
+        {"checkpoint", "configuration", "data", "tracking", "training"},
+        {"torch", "hydra", "omegaconf"},
+        {"pickle"},
+    ),
     "launch/trainer.py": Rule({"training"}, {"torch", "pytorch_lightning", "hydra", "omegaconf"}),
     "visualize": Rule({"types", "geometry", "media"}, TENSORS | {"numpy", "cv2", "PIL"}),
     "results": Rule({"types", "media", "visualize"}, TENSORS | {"numpy"}),

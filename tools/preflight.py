@@ -1,8 +1,9 @@
 """Check this machine before a run: python tools/preflight.py [--json] [--processes N] [override ...].
 
 Takes the overrides of a training (default: +experiment=tracking) and checks GPUs, driver, disk, shared memory
-and an all-reduce between all processes, fetches the backbone's weights, and estimates the GPU-days. Under
-torchrun or srun every process takes part, and they compare revision, packages and clocks.
+and an all-reduce between all processes, fetches the backbone's weights, reads a clip of every dataset, and
+estimates the GPU-days. Under torchrun or srun every process takes part, and they compare revision, packages
+and clocks.
 Exit code 2 if something must be fixed first, with a line for each problem.
 run_a100.sh calls it unless RETRACKER_SKIP_CHECKS=1.
 """
@@ -24,6 +25,7 @@ import torch
 from gpu_days import gpu_days
 from lightning_fabric.plugins.environments import SLURMEnvironment
 from omegaconf import DictConfig, ListConfig
+from preflight_data import check_sources
 from torch import distributed, multiprocessing
 
 from retracker.checkpoint import build_net
@@ -98,6 +100,7 @@ def run(words: Sequence[str]) -> None:
             findings += found
         except GroupFault as error:
             findings.append(Finding("all-reduce", FAILURE, str(error)))
+    findings.append(check_data(cfg))  # last: processes that read at different speeds would not meet in time
     settings = describe(cfg, here, plan, nodes[0] if nodes else node_info())
     if arguments.processes is not None:
         settings["launcher"] = "torchrun, which is next"
@@ -314,6 +317,13 @@ def check_weights(cfg: DictConfig) -> Finding:
         may_resume = cfg.resume == "auto" and DATE not in os.environ  # an earlier run, which has them
         return Finding("weights", WARNING if may_resume else FAILURE, str(error))
     return Finding("weights", OK, ", ".join(map(str, files.values())) or "nothing to download")
+
+
+def check_data(cfg: DictConfig) -> Finding:
+    try:
+        return Finding("data", OK, check_sources(cfg))
+    except ValueError as error:
+        return Finding("data", FAILURE, str(error))
 
 
 def size(num_bytes: int) -> str:

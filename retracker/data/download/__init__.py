@@ -1,0 +1,1 @@
+"""Public datasets: where they are published, and how they get from there into ``data_root``."""

@@ -1,0 +1,31 @@
+"""The entries of catalogue.yaml."""
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
+from pathlib import Path
+
+import yaml
+
+
+@dataclass(frozen=True, kw_only=True)
+class Entry:
+    """One public dataset. It has either ``files`` and ``holds``, or ``by_hand``."""
+
+    name: str
+    title: str
+    address: str  # what ``files`` lie below, else the page to start from
+    size: str
+    licence: str
+    folder: str  # below data_root
+    files: Sequence[str] = ()  # its archives, or their parts; on the Hugging Face hub also patterns
+    holds: str = ""  # a pattern of what belongs in ``folder``, whichever folders an archive has around it
+    unused: Sequence[str] = ()  # names of folders that no reader opens, and that are not unpacked
+    dataset: str | None = None  # the file of configs/dataset that reads it
+    settings: Mapping[str, str] = field(default_factory=dict)  # of that file
+    by_hand: str = ""  # how to get a dataset that has no plain link
+
+
+def read_catalogue() -> dict[str, Entry]:
+    """All entries by their names."""
+    entries = yaml.safe_load(Path(__file__).with_suffix(".yaml").read_text(encoding="utf-8"))
+    return {name: Entry(name=name, **values) for name, values in entries.items()}
