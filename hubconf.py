@@ -6,7 +6,25 @@ import torch
 
 import retracker
 
-dependencies = ["av", "cv2", "einops", "jaxtyping", "kornia", "numba", "safetensors", "timm", "torch"]
+dependencies = [
+    "av",
+    "cv2",
+    "einops",
+    "huggingface_hub",
+    "jaxtyping",
+    "kornia",
+    "llvmlite",
+    "numba",
+    "numpy",
+    "PIL",
+    "psutil",
+    "safetensors",
+    "scipy",
+    "tifffile",
+    "timm",
+    "torch",
+    "tqdm",
+]
 
 
 def tracker(checkpoint: str = "tiny") -> torch.nn.Module:
