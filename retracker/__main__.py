@@ -56,6 +56,7 @@ def main(argv: Sequence[str] | None = None) -> int:
         arguments = with_wildcards_expanded(PARSE[command](rest))
         shell = importlib.import_module("retracker.commands.shell")
         module = importlib.import_module(f"retracker.commands.{command.replace('-', '_')}")
+        importlib.import_module("retracker.cpu.threads").keep_to_quota()
         program = f"retracker {command} {getattr(arguments, 'action', '')}".rstrip()
         return shell.exit_code(program, lambda: module.run(arguments))
 

@@ -26,6 +26,7 @@ from tqdm import tqdm
 from retracker.checkpoint import build_net, fill, load, load_backbone_weights, read_weights
 from retracker.checkpoint.files import steps_of
 from retracker.configuration import compose_config, dotted, quoted, to_dict
+from retracker.cpu.threads import keep_to_quota
 from retracker.data.datamodule import StreamModule, collate_clips
 from retracker.data.stream import TrainingStream
 from retracker.defaults import usual_defaults
@@ -114,6 +115,7 @@ def learn(
         ValueError: If the labels are damaged or too few, or are not of the parts of ``earlier``.
     """
     with ExitStack() as stack:
+        stack.callback(torch.set_num_threads, torch.get_num_threads())  # a quota may lower the number
         scratch = Path(stack.enter_context(TemporaryDirectory()))
         if isinstance(earlier, Detector):
             earlier.save(scratch / DETECTOR)
@@ -151,6 +153,7 @@ def arguments_for(
 
 def learn_detector(arguments: Sequence[str], listener: Listener) -> tuple[Detector, Path]:
     """The detector of a configuration, and the folder of its run, which is continued. Raises Preempted."""
+    keep_to_quota()
     cfg = composed(arguments)
     sources = [cfg.labels] if isinstance(cfg.labels, str | int) else cfg.labels
     labels = usable_labels(

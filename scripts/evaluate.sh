@@ -1,8 +1,9 @@
 #!/usr/bin/env bash
 # Every benchmark that is found under DATA_ROOT, and one table of all of them at the end:
 #   bash scripts/evaluate.sh CKPT DATA_ROOT [key=value ...]
-# CKPT is a path or a packaged name (tiny). One process runs on each GPU, or else on each CPU core; RETRACKER_PROCESSES
-# says how many instead. Started again with the same words after it was stopped, it goes on where it was.
+# CKPT is a path or a packaged name (tiny). One process runs on each GPU, or else on each CPU core that the quota grants;
+# RETRACKER_PROCESSES says how many instead. Started again with the same words after it was stopped, it goes on where it was.
+# It uses .venv, or else the active Python, and needs a network only to install ReTracker where that lacks a package.
 set -euo pipefail
 if [[ $# -lt 2 || "$1" == -* ]]; then
     echo "usage: bash scripts/evaluate.sh CKPT DATA_ROOT [key=value ...]" >&2
@@ -14,12 +15,14 @@ shift 2
 here=$PWD # paths are the caller's
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 source scripts/install.sh
-install_retracker
+export PYTHONPATH="$PWD${PYTHONPATH:+:$PYTHONPATH}" # this checkout, whichever the interpreter has installed
+[[ -x "$PYTHON" || -n "${RETRACKER_VENV:-}" ]] || PYTHON=$(command -v python || echo "$PYTHON")
+install_unless_importable retracker.eval
 PYTHON=$(realpath --no-symlinks "$PYTHON")
 cd "$here"
 
-GPUS=$("$PYTHON" -c 'import torch; print(torch.cuda.device_count())')
-PROCESSES="${RETRACKER_PROCESSES:-$((GPUS > 0 ? GPUS : $(nproc)))}"
+count='import torch, retracker.host; print(torch.cuda.device_count() or retracker.host.num_granted_cores())'
+PROCESSES="${RETRACKER_PROCESSES:-$("$PYTHON" -c "$count")}"
 if [[ ! "$PROCESSES" =~ ^[1-9][0-9]*$ ]]; then
     echo "RETRACKER_PROCESSES: expected a number of processes, got '$PROCESSES'" >&2
     exit 2

@@ -10,7 +10,7 @@ if [[ ! -x "$PYTHON" && "$(uname -sm)" != "Darwin arm64" ]] && ! nvidia-smi -L >
     echo "gpu_report: nvidia-smi finds no GPU here, and this is no Mac with Apple silicon; nothing was installed" >&2
     exit 2
 fi
-install_retracker >&2
+install_unless_importable pytest,retracker.train >&2
 device=$("$PYTHON" -c 'from retracker.devices import best_device; print(best_device())')
 if [[ "$device" == cpu ]]; then
     echo "gpu_report: the PyTorch in $VENV finds no GPU that can track; $PYTHON -m torch.utils.collect_env shows its build and the driver" >&2

@@ -130,6 +130,7 @@ TABLE = {
     ),
     # models and stages: the layers and operators that it replaces.
     "cpu": Rule({"types", "geometry", "models", "stages"}, TENSORS | {"numpy", "cv2", "numba", "llvmlite"}),
+    "cpu/threads.py": Rule({"host"}, {"torch", "cv2"}),
     # logging: to say that it compiles. pickle: Numba's form of machine code.
     "cpu/cache.py": Rule(set(), {"numba", "llvmlite"}, set()),
     "export": Rule({"types", "models", "stages", "tracking", "media"}, TENSORS | {"numpy"}),

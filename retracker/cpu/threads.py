@@ -7,12 +7,24 @@ from functools import partial
 from threading import Barrier, Thread, local
 from typing import Any, TypeVar
 
+import cv2
 import torch
+
+from retracker.host import num_granted_cores
 
 SMALLEST_PART = 15_000_000  # products that are worth waking a thread for
 Result = TypeVar("Result")
 # ``divided`` says whether it has only a share of torch's threads; ``helpers`` are a pool and its size.
 _this_thread = local()
+
+
+def keep_to_quota() -> None:
+    """Take no more threads than a CPU quota keeps busy: libraries count the cores of the whole host."""
+    cores = num_granted_cores()
+    if torch.get_num_threads() > cores:
+        torch.set_num_threads(cores)
+    if cv2.getNumThreads() > cores:
+        cv2.setNumThreads(cores)
 
 
 def spare_threads() -> int:

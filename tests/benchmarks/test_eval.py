@@ -174,8 +174,6 @@ def test_the_script_hands_over_any_path(tmp_path):
     stub = tmp_path / "bin/python"
     stub.write_text('#!/bin/sh\n[ "$1" = -c ] && echo 0 || printf "%s\\n" "$@"\n')
     stub.chmod(0o755)
-    installed = [ROOT / name for name in ("setup.py", "requirements_a100.txt", "constraints.txt")]
-    (tmp_path / ".retracker-installed").write_bytes(b"".join(path.read_bytes() for path in installed))
     names = "it's my net,a=1 {2}.ckpt", "2024"
     told = {**os.environ, "RETRACKER_VENV": str(tmp_path), "RETRACKER_PROCESSES": "1"}
     script = ["bash", str(ROOT / "scripts/evaluate.sh")]

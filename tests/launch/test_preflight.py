@@ -100,6 +100,7 @@ def test_the_plan_counts_processes_and_checkpoints(overrides, place, processes, 
 
 def test_the_report_is_the_same_for_people_and_programs(tmp_path, monkeypatch, capsys):
     monkeypatch.setenv("RETRACKER_OUTPUTS", str(tmp_path))
+    monkeypatch.setattr(preflight, "free_space", lambda _: 2**40)  # other programs write meanwhile
     assert preflight.main(["--processes", "2", *ON_CPU]) == 0
     lines = capsys.readouterr().out
     assert "all-reduce: 2 processes of this machine" in lines
