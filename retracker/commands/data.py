@@ -1,9 +1,10 @@
-"""``retracker data``: list datasets, check their files, draw their labels, and prepare them."""
+"""``retracker data``: list and download datasets, check their files, draw their labels, and prepare them."""
 
 import argparse
 import json
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
+from functools import partial
 from itertools import takewhile
 from math import ceil
 from pathlib import Path
@@ -18,10 +19,15 @@ from rich.console import Console
 from rich.table import Table
 
 from retracker.commands import prepare
-from retracker.commands.shell import check_folder, check_positive, progress_bar, say
+from retracker.commands.arguments import did_you_mean, parse_data
+from retracker.commands.shell import INTERRUPTED, attempt, check_folder, check_positive, progress_bar, say
 from retracker.configuration import config_dir
+from retracker.data.download.catalogue import Entry, read_catalogue
+from retracker.data.download.installing import install
+from retracker.data.download.transfer import AGAIN
 from retracker.data.inspection import MASKS, DatasetPart, Inspection, excerpt, stratified_indices
 from retracker.data.recordings import Pairs, Recordings
+from retracker.host import FAILURE
 from retracker.media.files import write_text
 from retracker.media.image import check_image_name, write_image
 from retracker.media.video import write_video
@@ -39,7 +45,9 @@ TRAINING_KEYS = ("data_root", "cache.limit_gb", "cache.folder", "seed")  # which
 
 
 def run(arguments: argparse.Namespace) -> int:
-    """List, check, sample or prepare a dataset; returns the exit code."""
+    """List, download, check, sample or prepare a dataset; returns the exit code."""
+    if arguments.action == "download":
+        return download(arguments)
     if arguments.action == "check":
         return check(arguments)
     if arguments.action == "sample":
@@ -49,6 +57,52 @@ def run(arguments: argparse.Namespace) -> int:
     else:
         print_columns(list(known_data_sets().items()))
     return 0
+
+
+def download(arguments: argparse.Namespace) -> int:
+    """Fetch and check each named dataset, whatever becomes of the others; returns the worst exit code."""
+    catalogue = read_catalogue()
+    if not arguments.names:
+        print_columns([(name, summary_of(entry)) for name, entry in catalogue.items()])
+        return 0
+    for name in arguments.names:
+        if name not in catalogue:
+            raise ValueError(f"{name}: expected one of {', '.join(catalogue)}{did_you_mean(name, catalogue)}")
+    data_root = arguments.data_root or OmegaConf.load(config_dir() / "paths" / "default.yaml").data_root
+    if "://" in data_root:
+        raise ValueError(f"data_root: expected a folder to download into, got {data_root}")
+
+    codes = []
+    for name in arguments.names:
+        folder = Path(data_root).expanduser() / catalogue[name].folder
+        work = partial(download_entry, catalogue[name], folder, arguments)
+        try:
+            codes.append(attempt("retracker data download", work))
+        except KeyboardInterrupt:
+            say(f"stopped; {AGAIN}")
+            return INTERRUPTED
+    return max(codes)
+
+
+def summary_of(entry: Entry) -> str:
+    summary = f"{entry.title}. Size: {entry.size}. Licence: {entry.licence}."
+    return summary if entry.files else f"{summary} Get it by hand."
+
+
+def download_entry(entry: Entry, folder: Path, arguments: argparse.Namespace) -> int:
+    """Returns the exit code of the dataset's check, or 1 if the user has to get it."""
+    say(f"{entry.name}: {summary_of(entry)}")
+    if entry.by_hand:
+        say(f"  address: {entry.address}\n  folder: {folder}\n  {entry.by_hand}")
+    if not entry.files:
+        return FAILURE
+    install(entry, folder, arguments.mirror, arguments.limit, say)
+    say(f"{entry.name}: is in {folder}")
+    if entry.dataset is None:  # only a benchmark reads it
+        return 0
+    overrides = [f"{key}={value}" for key, value in entry.settings.items()]
+    words = [entry.dataset, str(folder.absolute()), *overrides, f"--out=check_{entry.name}.png"]
+    return check(parse_data(["check", *words]))
 
 
 def check(arguments: argparse.Namespace) -> int:

@@ -9,6 +9,7 @@ from retracker.commands.arguments.parser import OneLineParser, choose_action, po
 
 ACTIONS = {
     "list": "show the known datasets",
+    "download": "fetch public datasets, unpack them where training and evaluation look, and check them",
     "check": "report missing and broken files and label statistics; draw a contact sheet",
     "sample": "write one clip with its labels drawn",
     "prepare": "write the files that a public dataset lacks: movi, megadepth or yfcc1500",
@@ -45,10 +46,12 @@ No list of this name was published, so scores on it are no substitute for those 
 
 def parse_data(argv: Sequence[str] | None) -> argparse.Namespace:
     """The arguments of one action. Options may stand anywhere; a word such as split=val is an override."""
-    action, words = choose_action("retracker data", "Look at datasets, or prepare them.", ACTIONS, argv)
+    action, words = choose_action("retracker data", "Get datasets, check or prepare them.", ACTIONS, argv)
     if action == "prepare":
         return _parse_prepare(words)
     parser = OneLineParser(prog=f"retracker data {action}", description=f"{ACTIONS[action]}.".capitalize())
+    if action == "download":
+        return _parse_download(parser, words)
     if action != "list":
         _add_data_options(parser, action)
     arguments = parser.parse_intermixed_args(words)
@@ -80,6 +83,24 @@ def _add_data_options(parser: OneLineParser, action: str) -> None:
     add("--out", type=Path, metavar="PNG", help="contact sheet (default: check_<dataset>.png)")
     add("--json", type=Path, help="also write all numbers into this file")
     add("--seed", type=int, default=0, help="chooses what is read (default: 0)")
+
+
+def _parse_download(parser: OneLineParser, argv: Sequence[str]) -> argparse.Namespace:
+    add = parser.add_argument
+    names = "datasets (none: list them), and data_root=FOLDER (default: RETRACKER_DATA, else data)"
+    add("words", nargs="*", metavar="NAME", help=names)
+    add("--mirror", metavar="BASE", help="an http(s) address or a folder with the archives in BASE/NAME/")
+    add("--limit", type=positive, metavar="N", help="only the first N archives of each (default: all)")
+    parser.set_defaults(action="download", data_root=None, names=[])
+    arguments = parser.parse_intermixed_args(argv)
+    for word in arguments.words:
+        if word.startswith("data_root="):
+            arguments.data_root = word.removeprefix("data_root=")
+        else:
+            arguments.names.append(word)
+    if "://" in (arguments.mirror or "") and not arguments.mirror.startswith(("http://", "https://")):
+        parser.error(f"--mirror: expected an http(s) address or a folder, got {arguments.mirror}")
+    return arguments
 
 
 def _parse_prepare(argv: Sequence[str]) -> argparse.Namespace:

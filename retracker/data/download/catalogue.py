@@ -9,7 +9,7 @@ import yaml
 
 @dataclass(frozen=True, kw_only=True)
 class Entry:
-    """One public dataset. It has either ``files`` and ``holds``, or ``by_hand``."""
+    """One public dataset. Only one with ``files`` and ``holds`` can be downloaded."""
 
     name: str
     title: str
@@ -22,7 +22,7 @@ class Entry:
     unused: Sequence[str] = ()  # names of folders that no reader opens, and that are not unpacked
     dataset: str | None = None  # the file of configs/dataset that reads it
     settings: Mapping[str, str] = field(default_factory=dict)  # of that file
-    by_hand: str = ""  # how to get a dataset that has no plain link
+    by_hand: str = ""  # how to get what has no plain link
 
 
 def read_catalogue() -> dict[str, Entry]:

@@ -109,6 +109,20 @@ hpatches: # The author's copy on the hub, by its users' scripts. The size is tha
   folder: hpatches-sequences-release
   holds: "*/H_1_2"
 
+megadepth_d2net: # cvg/glue-factory: gluefactory/datasets/megadepth.py
+  title: MegaDepth with D2-Net's scene files, as glue-factory hosts it
+  address: https://cvg-data.inf.ethz.ch/megadepth
+  files: [Undistorted_SfM.tar.gz, depth_undistorted.tar.gz, scene_info.tar.gz]
+  size: unknown
+  licence: CC BY 4.0; the photographs have their own
+  folder: megadepth
+  holds: "*/[0-9][0-9][0-9][0-9]*"
+  dataset: megadepth_d2net
+  settings: {index.scenes: "null"}
+  by_hand: >-
+    Copy train_scenes_disk.txt and valid_scenes_disk.txt from datasets/megadepth_utils of github.com/SJTU-ViSYS/FeatureBooster into
+    its folder.
+
 tapvid_kinetics: # as tapvid_davis
   title: TAP-Vid Kinetics, 1,000 real videos
   address: https://github.com/google-deepmind/tapnet/tree/main/tapnet/tapvid
@@ -117,17 +131,21 @@ tapvid_kinetics: # as tapvid_davis
   folder: tapvid/tapvid_kinetics
   by_hand: Only the labels are published. Get the validation videos of Kinetics-700-2020, and join both with generate_tapvid.py.
 
-panning_movi_e: &movi
-  title: Kubric's panning MOVi-E
+panning_movi_e: # LocoTrack's README.md. Google has published only the scripts that render it.
+  title: Panning MOVi-E, as LocoTrack rendered it
+  address: https://huggingface.co/datasets/hamacojr/LocoTrack-panning-MOVi-E
+  size: 273 GB
+  licence: unknown
+  folder: panning_movi_e
+  by_hand: >-
+    It is a TensorFlow dataset without tracks. Fetch it with `hf download hamacojr/LocoTrack-panning-MOVi-E --repo-type dataset
+    --local-dir COPY`, and convert it with `retracker data prepare movi panning_movi_e/256x256 FOLDER --source COPY`.
+
+movi_e: &movi
+  title: Kubric's MOVi-E
   address: gs://kubric-public/tfds
   size: unknown
   licence: Apache-2.0
-  folder: panning_movi_e
-  by_hand: Convert it with `retracker data prepare movi panning_movi_e/256x256 FOLDER`, which needs TensorFlow.
-
-movi_e:
-  <<: *movi
-  title: Kubric's MOVi-E
   folder: movi_e
   by_hand: Convert it with `retracker data prepare movi movi_e/256x256 FOLDER`, which needs TensorFlow.
 
@@ -143,7 +161,7 @@ k_epic: &egopoints # gorkaydemir/track_on: dataset/README.md
   size: unknown
   licence: CC BY-NC 4.0
   folder: k_epic
-  by_hand: The page links to one archive on Dropbox, which has the folders k_epic and ego_points.
+  by_hand: The page links to one archive on Dropbox, which has the folders k_epic and ego_points. Unpack it into data_root.
 
 egopoints:
   <<: *egopoints
@@ -176,7 +194,9 @@ megadepth: # zju3dv/LoFTR: docs/TRAINING.md
   size: 213 GB, and D2-Net's images
   licence: CC BY 4.0; the photographs have their own
   folder: megadepth
-  by_hand: The page links to the depth maps, and to D2-Net's images, the index and MegaDepth-1500 on Google Drive.
+  by_hand: >-
+    The page links to the depth maps, and to D2-Net's images, the index and MegaDepth-1500 on Google Drive. The contents of
+    megadepth_indices go into index/. The same scenes with another index can be downloaded as megadepth_d2net.
 
 scannet: # as megadepth
   title: ScanNet with LoFTR's index
@@ -186,7 +206,7 @@ scannet: # as megadepth
   folder: scannet
   by_hand: >-
     Apply there, and export the scans with its SensReader for Python. docs/TRAINING.md of github.com/zju3dv/LoFTR links to the
-    index and to ScanNet-1500.
+    index and to ScanNet-1500. The contents of scannet_indices go into index/.
 
 scannetpp:
   title: ScanNet++
@@ -194,7 +214,7 @@ scannetpp:
   size: unknown
   licence: research only
   folder: scannet_plus
-  by_hand: Apply there. The index of pairs is yours to make.
+  by_hand: Apply there for the iPhone's data, and undistort them with its toolbox. MatchAnything's README links to the index.
 
 yfcc:
   title: YFCC100M's test scenes

@@ -1,0 +1,325 @@
+"""``retracker data download``, against a server on loopback that stands for a mirror and for the hub."""
+
+import io
+import json
+import re
+import shutil
+import socket
+import tarfile
+import threading
+import zipfile
+from dataclasses import replace
+from functools import partial
+from http.server import SimpleHTTPRequestHandler, ThreadingHTTPServer
+from pathlib import Path
+
+import pytest
+from huggingface_hub import constants
+from layouts import kubric, pointodyssey, tapvid
+from layouts.truth import rendered
+from omegaconf import OmegaConf
+
+from retracker.__main__ import main
+from retracker.benchmarks.protocol import locate
+from retracker.commands.data import open_data_set
+from retracker.configuration import config_dir
+from retracker.data.download.catalogue import read_catalogue
+from retracker.data.download.transfer import RemoteFile, group_parts
+from retracker.host import locked
+
+CATALOGUE = read_catalogue()
+HPATCHES = {"hpatches-sequences-release/v_wall/H_1_2": bytes(range(256)) * 8}  # no check reads it
+HOMOGRAPHY = Path("data/hpatches-sequences-release/v_wall/H_1_2")
+ARRIVING = Path("data/hpatches-sequences-release/.download/hpatches/archives")
+
+
+class Handler(SimpleHTTPRequestHandler):
+    """Serves a folder, with ranges if the server has them, and lists it as the hub does."""
+
+    def do_GET(self):
+        self.server.requests.append((self.path, self.headers))
+        asked = re.fullmatch(r"bytes=(\d+)-", self.headers.get("Range", ""))
+        if listed := re.match(r"/api(/datasets/.+)/tree/main", self.path):
+            root = Path(self.directory + listed[1], "resolve/main")
+            files = [
+                {"type": "file", "oid": "0", "path": str(path.relative_to(root)), "size": path.stat().st_size}
+                for path in root.rglob("*.*")
+            ]
+            self.answer(200, json.dumps(files).encode(), {})
+        elif asked and self.server.has_ranges:
+            whole, start = Path(self.translate_path(self.path)).read_bytes(), int(asked[1])
+            self.answer(206, whole[start:], {"Content-Range": f"bytes {start}-{len(whole) - 1}/{len(whole)}"})
+        else:
+            super().do_GET()
+
+    def answer(self, status, body, headers):
+        self.send_response(status)
+        for name, value in (headers | {"Content-Length": len(body)}).items():
+            self.send_header(name, str(value))
+        self.end_headers()
+        self.wfile.write(body)
+
+    def log_message(self, *_):
+        pass
+
+
+@pytest.fixture(autouse=True)
+def server(tmp_path, monkeypatch):
+    """Serves ./mirror, also as the hub; no other host can be reached. Datasets go to ./data."""
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.delenv("RETRACKER_DATA", raising=False)
+    monkeypatch.setenv("no_proxy", "*")
+    monkeypatch.setenv("HF_TOKEN", "made-up")
+    resolve = socket.getaddrinfo
+
+    def only_loopback(host, *more, **named):
+        assert host == "127.0.0.1"
+        return resolve(host, *more, **named)
+
+    monkeypatch.setattr(socket, "getaddrinfo", only_loopback)
+    monkeypatch.setattr("retracker.commands.data.contact_sheet", lambda clips, _: clips[0].video[0])  # slow
+    with ThreadingHTTPServer(("127.0.0.1", 0), partial(Handler, directory=tmp_path / "mirror")) as server:
+        server.requests, server.has_ranges = [], True
+        server.address = f"http://127.0.0.1:{server.server_port}"
+        template = constants.HUGGINGFACE_CO_URL_TEMPLATE.replace(constants.ENDPOINT, server.address)
+        monkeypatch.setattr(constants, "HUGGINGFACE_CO_URL_TEMPLATE", template)
+        monkeypatch.setattr(constants, "ENDPOINT", server.address)
+        monkeypatch.setattr(constants, "HF_HUB_OFFLINE", False)
+        threading.Thread(target=server.serve_forever, args=(0.01,), daemon=True).start()
+        yield server
+        server.shutdown()
+
+
+@pytest.fixture
+def download(server):
+    return lambda *words: main(["data", "download", *words, "--mirror", server.address])
+
+
+@pytest.fixture(scope="module")
+def truths():
+    return [rendered(0), rendered(1)]
+
+
+def files_of(write, truths, around=""):
+    """What a layout's writer writes, by path."""
+    write(Path("written"), truths)
+    paths = [path for path in Path("written").rglob("*") if path.is_file()]
+    files = {around + path.relative_to("written").as_posix(): path.read_bytes() for path in paths}
+    shutil.rmtree("written")
+    return files
+
+
+def publish(path, files, num_parts=1):
+    """Put an archive on the server, whole or in parts; returns its bytes."""
+    content = io.BytesIO()
+    if path.endswith(".zip"):
+        with zipfile.ZipFile(content, "w") as archive:
+            for name, data in files.items():
+                archive.writestr(name, data)
+    else:
+        with tarfile.open(fileobj=content, mode="w:gz", compresslevel=0) as archive:
+            for name, data in files.items():
+                member = tarfile.TarInfo(name)
+                if isinstance(data, Path):
+                    member.type, member.linkname, data = tarfile.SYMTYPE, str(data), b""
+                member.size = len(data)
+                archive.addfile(member, io.BytesIO(data))
+    whole = content.getvalue()
+    size = len(whole) // num_parts + 1
+    Path("mirror", path).parent.mkdir(parents=True, exist_ok=True)
+    for index in range(num_parts):
+        ending = f".parta{'abc'[index]}" if num_parts > 1 else ""
+        Path("mirror", path + ending).write_bytes(whole[index * size : (index + 1) * size])
+    return whole
+
+
+def fetched(server):
+    return [path for path, _ in server.requests if re.search(r"\.(zip|tar)", path)]
+
+
+@pytest.mark.parametrize(
+    ("name", "write"),
+    [
+        ("tapvid_davis", tapvid.write_davis),
+        ("robotap", tapvid.write_robotap),
+        ("tapvid_rgb_stacking", tapvid.write_rgb_stacking),
+    ],
+)
+def test_tapvid_is_checked_and_lies_where_its_benchmark_and_training_look(
+    download, truths, capsys, name, write
+):
+    publish(f"{name}/{name}.zip", files_of(write, truths))
+    assert download(name) == 0
+    assert "nothing wrong was found" in capsys.readouterr().out
+    assert locate("data", OmegaConf.load(config_dir() / f"benchmark/{name}.yaml").needs, name)
+    assert len(open_data_set("tapvid", None, [f"subset={CATALOGUE[name].settings['subset']}"])) == 2
+
+
+@pytest.mark.parametrize(
+    ("archive", "around", "num_parts"),
+    [("all.tar.gz", "", 1), ("all.zip", "train/", 2), ("all.tar.gz", "./home/me/data/kubric_lbm/", 3)],
+)
+def test_kubric_is_found_however_it_is_packed(download, truths, archive, around, num_parts):
+    files = files_of(kubric.write_cotracker, truths, around) | {f"{around}0000/depths/000.png": b"unused"}
+    publish(f"kubric/{archive}", files, num_parts)
+    assert download("kubric") == 0
+    assert len(open_data_set("kubric", None, [])) == 2
+    assert not list(Path("data").rglob("depths")) + list(Path("data").rglob("all.*"))
+
+
+def test_an_archive_without_a_folder_gets_one_of_its_name(download, truths):
+    files = files_of(pointodyssey.write, truths)
+    for split in ("train", "val"):
+        publish(f"pointodyssey/{split}.tar.gz", {name.removeprefix("train/"): x for name, x in files.items()})
+    assert download("pointodyssey") == 0
+    assert len(open_data_set("pointodyssey", None, ["split=val"])) == 2
+
+
+def test_megadepth_is_put_together_from_three_archives(download, monkeypatch):
+    monkeypatch.setattr("retracker.commands.data.check", lambda _: 0)
+    paths = [
+        "Undistorted_SfM/0001/images/12345.jpg",
+        "depth_undistorted/0001/12345.h5",
+        "scene_info/0001.npz",
+    ]
+    for path in paths:
+        publish(f"megadepth_d2net/{path.partition('/')[0]}.tar.gz", {path: b""})
+    assert download("megadepth_d2net") == 0
+    assert [path for path in paths if not Path("data/megadepth", path).exists()] == []
+
+
+def test_the_hub_is_asked_for_its_list_and_only_for_the_matching_files(server, truths):
+    repository = "datasets/ZhengGuangze/LBM/resolve/main"
+    publish(f"{repository}/train/kubric.tar.gz", files_of(kubric.write_cotracker, truths), num_parts=2)
+    publish(f"{repository}/other.zip", {})
+    assert main(["data", "download", "kubric"]) == 0
+    assert fetched(server) == [f"/{repository}/train/kubric.tar.gz.parta{part}" for part in "ab"]
+    assert server.requests[-1][1]["Authorization"] == "Bearer made-up"
+
+
+def test_a_plain_link_is_fetched_without_the_token_of_the_hub(server, monkeypatch):
+    entry = replace(CATALOGUE["hpatches"], address=f"{server.address}/public", files=["a b.zip"])
+    monkeypatch.setattr("retracker.commands.data.read_catalogue", lambda: {"hpatches": entry})
+    publish("public/a b.zip", HPATCHES)
+    assert main(["data", "download", "hpatches"]) == 0 and HOMOGRAPHY.exists()
+    assert not any("Authorization" in headers for _, headers in server.requests)
+
+
+def test_a_folder_can_be_the_mirror_and_keeps_its_archives():
+    publish("hpatches/all.zip", HPATCHES)
+    assert main(["data", "download", "hpatches", "--mirror", "mirror", "data_root=my data, 2"]) == 0
+    assert Path("my data, 2", *HOMOGRAPHY.parts[1:]).exists() and Path("mirror/hpatches/all.zip").exists()
+
+
+@pytest.mark.parametrize("has_ranges", [True, False])
+def test_an_interrupted_transfer_goes_on(download, server, has_ranges):
+    server.has_ranges = has_ranges
+    ARRIVING.mkdir(parents=True)
+    (ARRIVING / "all.zip").write_bytes(publish("hpatches/all.zip", HPATCHES)[:1000])
+    assert download("hpatches") == 0
+    assert server.requests[-1][1]["Range"] == "bytes=1000-"
+    assert [HOMOGRAPHY.read_bytes()] == list(HPATCHES.values())
+
+
+def test_archives_that_are_in_place_are_not_fetched_again(download, server):
+    for name in "ab":
+        publish(f"hpatches/{name}.zip", {f"v_{name}/H_1_2": b""})
+    assert download("hpatches", "--limit", "1") == 0 and fetched(server) == ["/hpatches/a.zip"]
+    assert download("hpatches") == 0 and fetched(server) == ["/hpatches/a.zip", "/hpatches/b.zip"]
+    assert len(list(Path("data").glob("*/v_*"))) == 2
+
+
+def test_nothing_is_fetched_for_a_disk_that_is_too_small(download, server, monkeypatch, capsys):
+    size = len(publish("hpatches/all.zip", HPATCHES))
+    monkeypatch.setattr("retracker.data.download.unpacking.free_space", lambda _: 2 * size - 1)
+    assert download("hpatches") == 2 and not fetched(server)
+    assert "are free, but hpatches needs" in capsys.readouterr().err
+
+
+@pytest.mark.parametrize("archive", ["all.zip", "all.tar.gz"])
+@pytest.mark.parametrize("path", ["../../../../../../outside", "{}/outside", r"..\outside"])
+def test_a_path_that_leads_out_of_the_folder_is_refused(download, tmp_path, capsys, archive, path):
+    publish(f"hpatches/{archive}", HPATCHES | {path.format(tmp_path): b""})
+    assert download("hpatches") == 2 and "outside of its folder" in capsys.readouterr().err
+    assert not list(tmp_path.rglob("*outside")) and not HOMOGRAPHY.exists()
+
+
+def test_links_are_left_out(download, tmp_path):
+    publish("hpatches/all.tar.gz", {"link": tmp_path, "link/outside": b""} | HPATCHES)
+    with pytest.warns(UserWarning, match="left out 1 links"):
+        assert download("hpatches") == 0
+    assert not (tmp_path / "outside").exists()
+
+
+@pytest.mark.parametrize("archive", ["all.zip", "all.tar.gz"])
+@pytest.mark.parametrize(
+    "damage",
+    [lambda x: x[:1000], lambda x: x.replace(b"0123", b"3210"), lambda _: b"<html>Sign in</html>"],
+    ids=["cut off", "changed", "a page"],
+)
+def test_a_damaged_archive_is_named_and_nothing_of_it_is_used(download, capsys, archive, damage):
+    whole = publish(f"hpatches/{archive}", HPATCHES)
+    Path("mirror/hpatches", archive).write_bytes(damage(whole))
+    assert download("hpatches") == 2 and f"{ARRIVING / archive}: damaged" in capsys.readouterr().err
+    assert not HOMOGRAPHY.exists()
+
+
+def test_an_archive_of_something_else_is_kept_and_named(download, capsys):
+    publish("hpatches/all.zip", {"notes.txt": b""})
+    assert download("hpatches") == 2 and "expected */H_1_2 in it, found notes.txt" in capsys.readouterr().err
+    assert (ARRIVING / "all.zip").exists()
+
+
+def test_a_dataset_that_fails_its_check_fails_the_download(download, truths):
+    publish("kubric/all.zip", files_of(kubric.write_cotracker, truths) | {"0001/0001.npy": b"cut off"})
+    assert download("kubric") == 1
+
+
+def test_a_dataset_that_the_server_lacks_does_not_stop_the_others(download, capsys):
+    publish("hpatches/all.zip", HPATCHES)
+    assert download("robotap", "hpatches") == 1 and HOMOGRAPHY.exists()
+    assert "/robotap: could not be fetched (not found)" in capsys.readouterr().err
+
+
+def test_two_processes_do_not_download_the_same_dataset(download, capsys):
+    publish("hpatches/all.zip", HPATCHES)
+    ARRIVING.mkdir(parents=True)
+    with (ARRIVING.parent / "done.txt").open("a") as file, locked(file.fileno(), wait=False):
+        assert download("hpatches") == 2
+    assert "by another process" in capsys.readouterr().err
+
+
+def test_for_a_dataset_without_a_link_it_says_where_to_apply(download, server, capsys):
+    assert download("scannet") == 1 and not server.requests
+    assert CATALOGUE["scannet"].address in capsys.readouterr().out
+
+
+@pytest.mark.parametrize(
+    ("words", "message"),
+    [(["kubrik"], "did you mean kubric"), (["kubric", "data_root=memory://a"], "a folder")],
+)
+def test_mistakes_are_named(download, capsys, words, message):
+    assert download(*words) == 2 and message in capsys.readouterr().err
+
+
+@pytest.mark.parametrize(
+    "groups",
+    [
+        {"train": ["train.tar.gz.partaa", "train.tar.gz.partab"], "val": ["val.tar.gz"]},
+        {"ce64_kub": ["ce64_kub_aa", "ce64_kub_ab"]},
+        {"kubric": ["kubric_part_aa", "kubric_part_ab"]},
+        {"a": ["a.zip.9", "a.zip.10"]},
+        {"set_01": ["set_01.tar"], "set_02": ["set_02.tar.xz"]},
+    ],
+)
+def test_the_parts_of_an_archive_are_joined_in_order(groups):
+    names = [name for parts in groups.values() for name in parts] + ["README.md", "LICENSE", "a.zip.md5"]
+    found = group_parts([RemoteFile(name, name, 1) for name in reversed(names)])
+    assert {stem: [part.name for part in parts] for stem, parts in found.items()} == groups
+
+
+@pytest.mark.parametrize("entry", CATALOGUE.values(), ids=CATALOGUE)
+def test_the_manual_has_the_address_size_and_licence_of_each_entry(entry):
+    manual = (config_dir().parent / "docs/data.md").read_text(encoding="utf-8").splitlines()
+    row = next(line for line in manual if line.startswith(f"| `{entry.name}` |"))
+    assert [fact for fact in (entry.address, entry.size, entry.licence) if fact not in row] == []
