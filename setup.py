@@ -6,7 +6,7 @@ from setuptools import find_packages, setup
 
 setup(
     name="retracker",
-    version="0.3.0",
+    version="0.4.0",
     description="Follow any chosen points through a video, online, and match points between images.",
     long_description=Path(__file__).with_name("README.md").read_text(encoding="utf-8"),
     long_description_content_type="text/markdown",
