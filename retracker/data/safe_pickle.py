@@ -53,8 +53,8 @@ def load(path: str | Path, names: Sequence[str] | None = None) -> Any:
     """The arrays, scalars and plain containers in a pickle, a .npy or a .npz, whatever the suffix says.
 
     An npz gives a dict of the arrays ``names``, or of all; a 0-d object array gives its content. An
-    OrderedDict becomes a dict, a string of Python 2 text if it is ASCII, else bytes. Raises UnsafePickleError
-    for anything else, ValueError for a broken file, and FileNotFoundError.
+    OrderedDict becomes a dict, mediapy's video an array, a string of Python 2 text if it is ASCII, else
+    bytes. Raises UnsafePickleError for anything else, ValueError for a broken file, and FileNotFoundError.
     """
     path = existing_file(path)
     with path.open("rb") as file:
@@ -293,6 +293,7 @@ NAMES = {
     ("numpy", "ndarray"): _Callable(_Array),  # only compared with, for _Array
     ("numpy", "dtype"): _Callable(_Dtype),
 }
+NAMES["mediapy", "_VideoArray"] = NAMES["numpy", "ndarray"]  # RoboTAP's videos; the subclass stores no more
 for core in ("numpy.core", "numpy._core"):
     NAMES[f"{core}.multiarray", "_reconstruct"] = _Callable(_Array)
     NAMES[f"{core}.multiarray", "scalar"] = _Callable(

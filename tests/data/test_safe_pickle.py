@@ -9,6 +9,7 @@ from collections import OrderedDict, defaultdict
 
 import numpy as np
 import pytest
+from layouts.tapvid import pickled_with_mediapy
 from pair_layouts.megadepth import as_objects
 
 from retracker.data.safe_pickle import UnsafePickleError, load, load_mapped, loads, release_pages
@@ -69,6 +70,14 @@ def test_data_come_back_as_they_were(tmp_path, content, protocol):
     old = pickle.dumps(content, protocol).replace(b"numpy._core", b"numpy.core")
     if protocol < 4:  # there a name ends with the line; later its length would change
         same(loads(old, "of an older numpy"), content)
+
+
+@pytest.mark.parametrize("protocol", range(pickle.HIGHEST_PROTOCOL + 1))
+def test_mediapys_videos_come_back_as_plain_arrays(tmp_path, protocol):
+    videos = {"bear": CONTENTS["tapvid"]["bear"]}
+    (tmp_path / "a.pkl").write_bytes(pickled_with_mediapy(videos, protocol))
+    same(load(tmp_path / "a.pkl"), videos)
+    same(load_mapped(tmp_path / "a.pkl"), videos)
 
 
 def test_what_is_shared_stays_shared_and_arrays_can_be_written_to():

@@ -7,8 +7,9 @@
 
 A video is a dict of video (T,H,W,3) uint8 or T JPEG files, points (N,T,2) and occluded (N,T). Points are
 raster in [0, 1]: (1, 1) is the lower right corner, so that they are multiplied by (W, H) and nothing else.
-Occluded points have no position. The pickles hold gigabytes: they are memory-mapped, and only the requested
-frames are read.
+The script that writes Kinetics' files subtracts half a pixel, which the official evaluation leaves so, as we
+do. Occluded points have no position. The pickles hold gigabytes: they are memory-mapped, and only the
+requested frames are read.
 """
 
 import re

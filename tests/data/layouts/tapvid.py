@@ -1,5 +1,8 @@
 import pickle
+import sys
 from io import BytesIO
+from types import SimpleNamespace
+from unittest.mock import patch
 
 import numpy as np
 from PIL import Image
@@ -28,6 +31,14 @@ def write_pickle(path, content):
     path.write_bytes(pickle.dumps(content))
 
 
+def pickled_with_mediapy(videos, protocol=4):
+    """Frames are of mediapy's subclass of arrays, as in RoboTAP. Its readers need not have mediapy."""
+    kind = type("_VideoArray", (np.ndarray,), {"__module__": "mediapy"})
+    videos = {name: video | {"video": video["video"].view(kind)} for name, video in videos.items()}
+    with patch.dict(sys.modules, mediapy=SimpleNamespace(_VideoArray=kind)):
+        return pickle.dumps(videos, protocol)
+
+
 def write_davis(root, truths):
     videos = {f"davis-{index}": as_video(truth) for index, truth in enumerate(truths)}
     write_pickle(root / "tapvid_davis" / "tapvid_davis.pkl", videos)
@@ -38,8 +49,10 @@ def write_rgb_stacking(root, truths):
 
 
 def write_robotap(root, truths):
+    (root / "robotap").mkdir(parents=True, exist_ok=True)
     for index, truth in enumerate(truths):
-        write_pickle(root / "robotap" / f"robotap_split{index}.pkl", {f"robot_{index}": as_video(truth)})
+        content = pickled_with_mediapy({f"robot_{index}": as_video(truth)})
+        (root / "robotap" / f"robotap_split{index}.pkl").write_bytes(content)
 
 
 def write_kinetics(root, truths):
