@@ -1,7 +1,7 @@
 # MegaDepth v1 (depth) with D2-Net's undistorted images and LoFTR's index. CC BY 4.0; the photos have own licences.
 _target_: retracker.data.datasets.megadepth.MegaDepth
 root: ${data_root}/megadepth
-images: train # folder with Undistorted_SfM and phoenix; "": the root itself
+images: train # folder with Undistorted_SfM and phoenix or depth_undistorted; "": the root itself
 index:
   _target_: retracker.data.datasets.megadepth.IndexFiles
   folder: index/scene_info_0.1_0.7 # DKM and RoMa: prep_scene_info, with scenes=null

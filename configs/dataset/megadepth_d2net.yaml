@@ -1,11 +1,11 @@
-# MegaDepth v1 with the scene files of D2-Net, DISK and FeatureBooster. CC BY 4.0; the photos have own licences.
+# MegaDepth v1 with D2-Net's scene files, as glue-factory hosts them. CC BY 4.0; the photos have own licences.
 _target_: retracker.data.datasets.megadepth.MegaDepthD2Net
 root: ${data_root}/megadepth
-images: "" # folder with Undistorted_SfM and phoenix
+images: "" # folder with Undistorted_SfM and phoenix or depth_undistorted
 index:
   _target_: retracker.data.datasets.megadepth.IndexFiles
   folder: scene_info
-  scenes: train_scenes_disk.txt # DISK's training scenes; null: every file of the folder
+  scenes: train_scenes_disk.txt # from FeatureBooster's repository; null: every file of the folder
 # As in megadepth.yaml: test scenes, the Image Matching Challenge's scenes, and 13 of poor geometry.
   without: ["0015", "0022",
     "0008", "0019", "0021", "0024", "0025", "0032", "0063", "1589",

@@ -3,11 +3,11 @@ _target_: retracker.data.excerpts.PairExcerpts
 pairs:
   _target_: retracker.data.datasets.megadepth.MegaDepthD2Net
   root: ${data_root}/megadepth
-  images: "" # folder with Undistorted_SfM and phoenix
+  images: "" # folder with Undistorted_SfM and phoenix or depth_undistorted
   index:
     _target_: retracker.data.datasets.megadepth.IndexFiles
     folder: scene_info
-    scenes: valid_scenes_disk.txt
+    scenes: valid_scenes_disk.txt # from FeatureBooster's repository
     # Test scenes, and the Image Matching Challenge's scenes.
     without: ["0015", "0022", "0008", "0019", "0021", "0024", "0025", "0032", "0063", "1589"]
     min_overlap: 0.1

@@ -1,4 +1,4 @@
-# ScanNet++, undistorted, with an index in ReTracker's layout (you make it). ScanNet++ terms of use: research only.
+# ScanNet++, the iPhone's frames undistorted, with MatchAnything's index. ScanNet++ terms of use: research only.
 _target_: retracker.data.datasets.megadepth.ScanNetPP
 root: ${data_root} # paths in the index start with a folder of it (dataset_name)
 images: ""

@@ -6,7 +6,7 @@ import struct
 import numpy as np
 import pytest
 import torch
-from pair_layouts import megadepth, rgb, still, write_h5, write_jpg
+from pair_layouts import megadepth, megadepth_d2net, rgb, still, write_h5, write_jpg
 from scipy.spatial.transform import Rotation
 
 from retracker.__main__ import main
@@ -76,6 +76,13 @@ def test_our_reader_takes_what_it_writes(tree):
     pairs = megadepth.LAYOUT.open(tree.parent, index={"min_overlap": 0.15})
     assert len(pairs) == 8 and pairs.name(0) == "megadepth/0001/0-5" and pairs.scene(7) == "0002"
     assert all(torch.equal(pairs[index].intrinsics1, still(13).intrinsics[5]) for index in (0, 4))
+
+
+def test_depth_may_lie_where_glue_factory_has_it(tree):
+    megadepth_d2net.move_depths(tree)
+    assert run(tree) == 0
+    pairs = megadepth.LAYOUT.open(tree.parent)
+    assert len(pairs) == 12 and pairs[0].depth0.any()
 
 
 def test_small_depth_files_are_no_depth(tree):

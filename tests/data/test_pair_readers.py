@@ -90,6 +90,38 @@ def test_a_wrong_selection_or_index_is_named_and_garbage_is_collected_again(tmp_
     assert gc.isenabled()
 
 
+def test_loftrs_index_finds_depth_where_glue_factory_has_it(tmp_path):
+    opened = written(megadepth, tmp_path)
+    whole = opened()[0]
+    megadepth_d2net.move_depths(tmp_path / "train")
+    assert same(opened()[0], whole)
+
+
+@pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])
+def test_a_list_of_scenes_may_be_saved_on_windows(tmp_path, encoding):
+    opened = written(megadepth, tmp_path)
+    (tmp_path / megadepth.LIST).write_text("0001_0.1_0.3\r\n0042_0.1_0.3\r\n", encoding)
+    assert len(opened()) == 2
+
+
+def test_d2_net_leaves_out_listed_scenes_that_have_no_file_unless_all_do(tmp_path):
+    opened = written(megadepth_d2net, tmp_path)
+    (tmp_path / "scenes.txt").write_text("0004\n0042")
+    with pytest.warns(UserWarning, match="no index of scene 0004; 1 of 2 listed scenes are left out"):
+        assert opened({"scenes": "scenes.txt"}).scenes == ["0042"]
+    with pytest.raises(FileNotFoundError, match="no index of scene 0004"):
+        opened({"scenes": "scenes.txt", "without": ["0042"]})
+
+
+@pytest.mark.parametrize(
+    ("module", "folder"), [(megadepth_d2net, "scene_info"), (scannet, "index/scene_data/train")]
+)
+def test_what_macos_leaves_beside_an_index_is_no_index(tmp_path, module, folder):
+    opened = written(module, tmp_path)
+    (tmp_path / folder / "._0001.npz").write_bytes(b"resources")
+    assert len(opened()) == 2
+
+
 def test_d2_net_validates_on_clips_of_the_scenes_that_disk_lists(tmp_path):
     written(megadepth_d2net, tmp_path)
     (tmp_path / "valid_scenes_disk.txt").write_text(f"{megadepth.SCENES[1]}\n")
@@ -118,6 +150,20 @@ def test_scannets_lost_cameras_are_unusable_and_intrinsics_gain_half_a_pixel(tmp
     (tmp_path / scannet.POSE).write_text("\n".join(["-inf -inf -inf -inf"] * 4))
     with pytest.raises(NoUsablePoints, match="scene0000_00/0-5"):
         pairs[0]
+
+
+@pytest.mark.parametrize(("side", "shape"), [(3, (9,)), (3, (1, 9)), (3, (3, 3)), (4, (4, 4)), (4, (16,))])
+def test_scannets_intrinsics_may_be_a_row_or_a_matrix(tmp_path, side, shape):
+    opened, camera = written(scannet, tmp_path), np.eye(side)
+    camera[:2, :3] = [[578, 0, 319.5], [0, 579, 239.5]]
+    np.savez(tmp_path / "index/intrinsics.npz", scene0000_00=camera.reshape(shape))
+    assert opened()[0].intrinsics0.tolist() == [[578, 0, 320], [0, 579, 240], [0, 0, 1]]
+
+
+def test_an_index_of_scannet_without_scores_is_taken_whole(tmp_path):
+    opened = written(scannet, tmp_path)
+    np.savez(tmp_path / scannet.INDEX, name=np.uint16([[0, 0, 0, 5], [0, 0, 5, 0]]))
+    assert len(opened()) == 3
 
 
 def test_pairs_of_a_scan_are_evenly_spaced(tmp_path):

@@ -6,6 +6,7 @@ MegaDepth with the pair index of LoFTR (also ELoFTR, XFeat, ReTracker) or of DKM
     <root>/index/scene_info_0.1_0.7/0001_0.1_0.3.npz
     <root>/train/Undistorted_SfM/0001/images/<name>.jpg        undistorted by D2-Net's script
     <root>/train/phoenix/S6/zl548/MegaDepth_v1/0001/dense0/depths/<name>.h5
+    <root>/train/depth_undistorted/0001/<name>.h5              in place of phoenix, in glue-factory's download
 
 An index file is a pickle of one kind or another (see safe_pickle.py), of n views:
 
@@ -20,6 +21,7 @@ paths lie below ``dataset_name`` where a file has one. Views without a path (Non
 import gc
 import io
 import re
+import warnings
 from bisect import bisect_right
 from collections.abc import Mapping, Sequence
 from dataclasses import asdict, dataclass
@@ -35,9 +37,11 @@ from retracker.data.recordings import Pairs, PosedView, read_depth, read_size, r
 from retracker.data.safe_pickle import parsing
 from retracker.data.storage import Storage
 from retracker.geometry.camera import scale_intrinsics
+from retracker.media.text_tables import open_text
 
 OVERLAP_BIN = re.compile(r"_\d\.\d+_\d\.\d+$")  # LoFTR splits a scene: 0015_0.1_0.3, 0015_0.3_0.5
 D2_NET_PARTS = ("image_paths", "depth_paths", "intrinsics", "poses", "overlap_matrix", "scale_ratio_matrix")
+GLUE_FACTORY_DEPTHS = "depth_undistorted"
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -83,6 +87,7 @@ class IndexedPairs(Pairs):
 
     label = ""  # names the data set in its samples
     cached_as = "pair infos"  # tells its index from others in the cache
+    lists_absent_scenes = False  # its lists of scenes may name some that have no index file
 
     def __init__(
         self, root: str, images: str, index: IndexFiles, size: int, cache: DiskCache | None = None
@@ -91,7 +96,9 @@ class IndexedPairs(Pairs):
         if not isinstance(images, str):
             raise ValueError(f"images: expected a folder below the root, or '' for the root, got {images}")
         self.storage, self.folder = Storage(root, cache), images
-        files = _index_files(self.storage, index)
+        folders = self.storage.names(images)
+        self.has_moved_depths = GLUE_FACTORY_DEPTHS in folders and "phoenix" not in folders
+        files = _index_files(self.storage, index, skip_absent=self.lists_absent_scenes)
         scenes = self._read_scenes(files, index)
         self.scenes = [_scene_of(PurePosixPath(file).stem) for file in files]
         self.starts = np.cumsum([0, *(len(scene.pairs) for scene in scenes)]).tolist()  # of each file's pairs
@@ -144,9 +151,12 @@ class IndexedPairs(Pairs):
 
     def paths(self, view: int | np.integer) -> tuple[str, str]:
         """The paths of a view's image and depth, relative to the root."""
-        stored = (self.images[view], self.depths[view])
-        image, depth = (str(PurePosixPath(self.folder, path.decode())) for path in stored)
-        return image, depth
+        image = PurePosixPath(self.folder, self.images[view].decode())
+        depth = PurePosixPath(self.folder, self.depths[view].decode())
+        if self.has_moved_depths:  # whatever the index says, as glue-factory does
+            scene = image.parent.parent.name
+            depth = PurePosixPath(self.folder, GLUE_FACTORY_DEPTHS, scene, f"{image.stem}.h5")
+        return str(image), str(depth)
 
     def posed(self, view: int | np.integer, image_path: str, depth_path: str) -> PosedView:
         """A view from these files, with its camera from the index."""
@@ -184,17 +194,19 @@ class MegaDepth(IndexedPairs):
 
 
 class MegaDepthD2Net(IndexedPairs):
-    """MegaDepth with the scene files of D2-Net, DISK, FeatureBooster and glue-factory.
+    """MegaDepth with the scene files of D2-Net, which FeatureBooster and glue-factory use, too.
 
         <root>/scene_info/0001.npz                               overlap of any two views
         <root>/Undistorted_SfM/0001/images/<name>.jpg
         <root>/phoenix/S6/zl548/MegaDepth_v1/0001/dense0/depths/<name>.h5
+        <root>/depth_undistorted/0001/<name>.h5                  in place of phoenix
 
     Overlap is the share of a view's 3-D points that the other sees, too. A pair is used if one view is no
     more than ``max_scale_ratio`` times closer than the other.
     """
 
     label = "megadepth_d2net"
+    lists_absent_scenes = True  # D2-Net's script writes no file for a scene without a model or depth
 
     def __init__(
         self,
@@ -215,29 +227,29 @@ class MegaDepthD2Net(IndexedPairs):
 
 
 class ScanNetPP(IndexedPairs):
-    """ScanNet++, in metres, with ReTracker's pair index: LoFTR's, but with ``dataset_name`` and depth in png.
+    """ScanNet++, in metres, with MatchAnything's pair index: LoFTR's, but with ``dataset_name``.
 
         <root>/scannet_plus/matching_indices_0.1_0.7_0.0/train_list.txt
         <root>/scannet_plus/matching_indices_0.1_0.7_0.0/scene_info/<scene>.npz
         <root>/<dataset_name>/<image path>  <root>/<dataset_name>/<depth path>     16-bit png in millimetres
 
-    No public script makes these files: images must have been undistorted (the DSLR's are fisheye).
+    The index names the iPhone's frames, undistorted, and depth rendered for them by ScanNet++'s toolbox.
     """
 
     label = "scannetpp"
 
 
-def _index_files(storage: Storage, index: IndexFiles) -> list[str]:
+def _index_files(storage: Storage, index: IndexFiles, *, skip_absent: bool) -> list[str]:
     """The index files that the list of scenes names (with or without a suffix), or all in the folder."""
     files = {
         PurePosixPath(name).stem: f"{index.folder}/{name}"
         for name in storage.names(index.folder)
-        if name.endswith((".npz", ".npy"))
+        if name.endswith((".npz", ".npy")) and name[0] != "."
     }
     stems = list(files)
     if index.scenes:
         try:
-            lines = storage.load(index.scenes, Path.read_text).splitlines()
+            lines = storage.load(index.scenes, open_text).readlines()
         except FileNotFoundError as error:
             advice = f"index.scenes=null takes all of {index.folder}"
             raise FileNotFoundError(
@@ -247,11 +259,14 @@ def _index_files(storage: Storage, index: IndexFiles) -> list[str]:
         if not stems:
             raise ValueError(f"{storage.where(index.scenes)}: names no scene")
     stems = [stem for stem in stems if _scene_of(stem) not in index.without]
-    if missing := [stem for stem in stems if stem not in files]:
-        raise FileNotFoundError(f"{storage.where(index.folder)}: has no index of scene {missing[0]}")
+    if absent := [stem for stem in stems if stem not in files]:
+        message = f"{storage.where(index.folder)}: has no index of scene {absent[0]}"
+        if not skip_absent or len(absent) == len(stems):
+            raise FileNotFoundError(message)
+        warnings.warn(f"{message}; {len(absent)} of {len(stems)} listed scenes are left out", stacklevel=2)
     if not stems:
         raise ValueError(f"{storage.where(index.folder)}: has no index of pairs (<scene>.npz or .npy)")
-    return [files[stem] for stem in stems]
+    return [files[stem] for stem in stems if stem in files]
 
 
 def _scene_of(stem: str) -> str:

@@ -1,7 +1,7 @@
 """ScanNet with the pair index of LoFTR, from frames exported by ScanNet's own Python reader.
 
     <root>/index/scene_data/train/scene0000_00.npz      name (M,4) uint16: scene, scan, two frames; score (M,)
-    <root>/index/intrinsics.npz                         scene0000_00 (3,3): of the depth camera
+    <root>/index/intrinsics.npz                         scene0000_00 (9,): of the depth camera, by rows
     <root>/train/scene0000_00/color/<frame>.jpg  depth/<frame>.png (millimetres)  pose/<frame>.txt
 
 Pose files hold 4 x 4 numbers, camera -> world; -inf where tracking was lost.
@@ -52,9 +52,8 @@ class ScanNet(Pairs):
         super().__init__(size)
         self.storage, self.folder, self.index = Storage(root, cache), images, index
         where = self.storage.where(index.folder)
-        paths = [
-            f"{index.folder}/{name}" for name in self.storage.names(index.folder) if name.endswith(".npz")
-        ]
+        names = self.storage.names(index.folder)
+        paths = [f"{index.folder}/{name}" for name in names if name.endswith(".npz") and name[0] != "."]
         if not paths:
             raise ValueError(f"{where}: has no <scan>.npz with the pairs of a scan")
         decode, label = partial(read_pair_index, index=index), f"pairs {index.min_score} {index.max_pairs}"
@@ -91,18 +90,26 @@ class ScanNet(Pairs):
 
 
 def read_pair_index(path: Path, index: ScanIndex) -> UInt16[np.ndarray, "M 4"]:
-    """The selected pairs of one index file."""
+    """The selected pairs of one index file; as in LoFTR, a file without scores is taken whole."""
     content = safe_pickle.load(path)
     with parsing(path, "expected the arrays name (M, 4) and score (M,)"):
-        names = content["name"][content["score"] > index.min_score]
+        names = content["name"]
+        if "score" in content:
+            names = names[content["score"] > index.min_score]
         return subsample_pairs(names.astype(np.uint16).reshape(-1, 4), index.max_pairs)
 
 
 def read_intrinsics(path: Path) -> dict[str, Float64[np.ndarray, "3 3"]]:
-    """The intrinsics of every scan, counted from the centre of the corner pixel."""
-    content = safe_pickle.load(path)
-    with parsing(path, "expected one matrix (3, 3) for each scan"):
-        return {scan: np.asarray(matrix, np.float64)[:3, :3] for scan, matrix in content.items()}
+    """The intrinsics of every scan, counted from the centre of the corner pixel.
+
+    LoFTR stores 9 numbers for a training scan and 3 x 3 for a test scan; ScanNet itself has 4 x 4.
+    """
+    content, cameras = safe_pickle.load(path), {}
+    with parsing(path, "expected the 9 or 16 numbers of a matrix for each scan"):
+        for scan, numbers in content.items():
+            side = 4 if np.size(numbers) == 16 else 3
+            cameras[scan] = np.asarray(numbers, np.float64).reshape(side, side)[:3, :3]
+    return cameras
 
 
 def read_matrix(path: Path) -> Float64[np.ndarray, "4 4"]:

@@ -2,6 +2,7 @@
 
     <root>/Undistorted_SfM/<scene>/{images, sparse or sparse-txt}
     <root>/phoenix/S6/zl548/MegaDepth_v1/<scene>/dense0/depths/<name>.h5
+    <root>/depth_undistorted/<scene>/<name>.h5                 in place of phoenix
     -> <out>/scene_info_0.1_0.7/<scene>_0.1_0.3.npz ..._0.3_0.5.npz ..._0.5_0.7.npz
     -> <out>/trainvaltest_list/train_list.txt
 
@@ -21,6 +22,7 @@ from retracker.media.files import replacing, write_text
 
 BINS = ((0.1, 0.3), (0.3, 0.5), (0.5, 0.7))  # of overlap
 DEPTHS = "phoenix/S6/zl548/MegaDepth_v1/{scene}/dense0/depths/{stem}.h5"
+GLUE_FACTORY_DEPTHS = "depth_undistorted/{scene}/{stem}.h5"
 INDEX_FOLDER = "scene_info_0.1_0.7"
 
 
@@ -64,7 +66,8 @@ def index_scene(root: Path, scene: str, smallest_depth: int) -> Iterator[tuple[s
     if model is None:
         raise FileNotFoundError(f"{root / folder}: has no model in sparse or sparse-txt")
     views = read_colmap(model)
-    depths = [DEPTHS.format(scene=scene, stem=Path(view.name).stem) for view in views]
+    pattern = DEPTHS if (root / "phoenix").exists() else GLUE_FACTORY_DEPTHS
+    depths = [pattern.format(scene=scene, stem=Path(view.name).stem) for view in views]
     depth_files = [root / depth for depth in depths]
     usable = np.array([file.exists() and file.stat().st_size >= smallest_depth for file in depth_files])
     if not usable.any():

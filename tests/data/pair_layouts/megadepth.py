@@ -1,4 +1,4 @@
-"""The indices of LoFTR, DKM and ReTracker's ScanNet++: float64 cameras, unused views None."""
+"""The indices of LoFTR, DKM and MatchAnything's ScanNet++: float64 cameras, unused views None."""
 
 import numpy as np
 from layouts.tapvid import write_pickle
@@ -45,7 +45,7 @@ def write_scannetpp(root, truths):
 
 def scene_info(root, truth, scene):
     """Views 1 and 2 are the frames of the pair; view 0 has no files."""
-    images, depths, cameras, poses = [None], [None], [np.zeros((3, 3))], [np.zeros((4, 4))]
+    images, depths, cameras, poses = [None], [None], [None], [None]
     for t in FRAMES:
         images.append(f"Undistorted_SfM/{scene}/images/{t}.jpg")
         depths.append(f"{DEPTHS}/{scene}/dense0/depths/{t}.h5")

@@ -1,9 +1,12 @@
 """D2-Net's scene files: true npz with object arrays, an asymmetric overlap matrix, points beside it."""
 
+import shutil
+from dataclasses import replace
+
 import numpy as np
 
 from pair_layouts import PairLayout
-from pair_layouts.megadepth import SCENES, as_objects, scene_info
+from pair_layouts.megadepth import DEPTHS, SCENES, as_objects, scene_info
 
 SCALE = 3.0  # between the two views that overlap but are not used
 
@@ -23,7 +26,21 @@ def write(root, truths):
         np.savez(root / "scene_info" / f"{scene}.npz", **info)
 
 
+def move_depths(root):
+    """Into the folder in which glue-factory's download has them."""
+    (root / "depth_undistorted").mkdir()
+    for scene in (root / DEPTHS).iterdir():
+        (scene / "dense0/depths").rename(root / "depth_undistorted" / scene.name)
+    shutil.rmtree(root / "phoenix")
+
+
+def write_glue_factory(root, truths):
+    write(root, truths)
+    move_depths(root)
+
+
 IMAGE = "Undistorted_SfM/0001/images/0.jpg"
 LAYOUT = PairLayout(
     "megadepth_d2net", write, SCENES, IMAGE, "scene_info/0001.npz", {"index": {"scenes": None}}
 )
+GLUE_FACTORY = replace(LAYOUT, write=write_glue_factory, a_file="depth_undistorted/0001/0.h5")

@@ -22,7 +22,8 @@ def write(root, truths):
         names = [[scene, number, *FRAMES], [scene, number, *FRAMES[::-1]]]
         score = np.float16([0.6, 0.4])  # only the first is above 0.4
         np.savez(index / f"{scan}.npz", name=np.uint16(names), score=score)
-        cameras[scan] = truth.intrinsics[FRAMES[0]].numpy() - [[0, 0, 0.5], [0, 0, 0.5], [0, 0, 0]]
+        camera = truth.intrinsics[FRAMES[0]].numpy() - [[0, 0, 0.5], [0, 0, 0.5], [0, 0, 0]]
+        cameras[scan] = camera.reshape(9)
     np.savez(root / "index" / "intrinsics.npz", **cameras)
 
 
