@@ -5,6 +5,7 @@ recordings:
   root: ${data_root}/pointodyssey
   split: val
   cache: ${cache}
+  inflated_gb: 120 # as in pointodyssey.yaml, with which it shares the folder
 num_clips: 8
 num_frames: 24
 stride: 2 # frames of the recording per frame of the clip

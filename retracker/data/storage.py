@@ -3,6 +3,7 @@
 import errno
 import os
 import random
+import shutil
 import struct
 import time
 import warnings
@@ -34,6 +35,7 @@ CACHE_VERSION = 1  # increase it when the output of a decoder changes: caches ou
 PAUSES = (1, 2, 4, 8, 16, 32, 60, 60, 60, 60)  # s between retries: 5 minutes in all
 INITIAL_RETRIES = 2  # if the storage has never answered: the address may be wrong
 LOCAL_HEADER = struct.Struct("<26xHH")  # of a zip member: the lengths of its name and extra field
+SPARE_GB = 5  # of a disk, which inflated arrays leave to checkpoints and logs
 # What decoders raise for damaged files. A bug that raises these soon exceeds the tolerated share of samples.
 CORRUPT = (OSError, ValueError, KeyError, EOFError, zlib.error, zipfile.BadZipFile)
 
@@ -159,6 +161,24 @@ class Storage:
         """Arrays of an .npz file by name. Raises ValueError, listing those it has, if one is missing."""
         return [self.array(path, partial(read_npz_array, name=name), name) for name in names]
 
+    def inflated_arrays(self, path: str, names: Sequence[str], cache: DiskCache) -> list[np.ndarray]:
+        """As ``arrays``, for large ones: if they are compressed, one process inflates them into ``cache``,
+        and all map that copy. Where it cannot be written, each call inflates them, with a warning."""
+        if not cache.limit or (self.local and not self.load(path, is_compressed_npz)):
+            return self.arrays(path, names)
+
+        def write(entry: Path, name: str) -> None:
+            self.load(path, partial(inflate_npz_array, name=name, target=entry))
+
+        key = f"inflated\n{self.identity(path)}\n"
+        try:
+            return [cache.get(f"{key}{name}.npy", partial(write, name=name), map_array) for name in names]
+        except OSError as error:
+            arrays = self.arrays(path, names)  # raises again if the fault is the dataset's
+            reason = os.strerror(error.errno) if error.errno else f"less than {SPARE_GB} GB would be free"
+            warnings.warn(f"{cache.folder}: {reason}; labels are inflated anew for each clip", stacklevel=2)
+            return arrays
+
     def _fetch(self, path: str, local: Path) -> None:
         where = self.where(path)
         try:
@@ -275,14 +295,29 @@ def npz_names(path: Path) -> tuple[str, ...]:
         return tuple(name.removesuffix(".npy") for name in archive.namelist())
 
 
+def is_compressed_npz(path: Path) -> bool:
+    """Whether an .npz file has arrays that cannot be memory-mapped where they lie."""
+    with _opened_npz(path) as archive:
+        return any(member.compress_type != zipfile.ZIP_STORED for member in archive.infolist())
+
+
+def inflate_npz_array(path: Path, name: str, target: Path) -> None:
+    """Copy one array of an .npz file to a file for ``map_array``, without holding it in memory.
+    Raises ValueError as ``read_npz_array`` does, and OSError if that would nearly fill the disk."""
+    with _opened_npz(path) as archive:
+        member = _member(archive, name)
+        if shutil.disk_usage(target.parent).free < member.file_size + SPARE_GB * 1e9:
+            raise OSError(f"{target.parent}: is nearly full")
+        with archive.open(member) as content, target.open("wb") as file:
+            shutil.copyfileobj(content, file)
+        map_array(target)  # here a broken header is reported with the name of the archive
+
+
 def read_npz_array(path: Path, name: str) -> np.ndarray:
     """One array of an .npz file; an uncompressed one is memory-mapped, without verifying its checksum.
     Raises ValueError, naming the file, if it is broken, has no such array, or one of pickled objects."""
     with _opened_npz(path) as archive:
-        names = [member.removesuffix(".npy") for member in archive.namelist()]
-        if name not in names:
-            raise ValueError(f"has no array {name!r}, only {', '.join(sorted(names)) or 'none'}")
-        member = archive.getinfo(f"{name}.npy")
+        member = _member(archive, name)
         with archive.open(member) as content:
             if member.compress_type != zipfile.ZIP_STORED:
                 return npy.read_array(content, allow_pickle=False)
@@ -299,6 +334,13 @@ def read_npz_array(path: Path, name: str) -> np.ndarray:
             file.seek(member.header_offset)
             start += sum(LOCAL_HEADER.unpack(file.read(LOCAL_HEADER.size))) + file.tell()
             return np.asarray(np.memmap(file, dtype, "r", start, shape, "F" if fortran else "C"))
+
+
+def _member(archive: zipfile.ZipFile, name: str) -> zipfile.ZipInfo:
+    names = [member.removesuffix(".npy") for member in archive.namelist()]
+    if name not in names:
+        raise ValueError(f"has no array {name!r}, only {', '.join(sorted(names)) or 'none'}")
+    return archive.getinfo(f"{name}.npy")
 
 
 @contextmanager

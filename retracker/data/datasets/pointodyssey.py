@@ -20,9 +20,18 @@ NO_DEPTH = 2
 
 
 class PointOdyssey(FrameFolders):
-    """The recordings of one split. Raises ValueError if there is none."""
+    """The recordings of one split. Raises ValueError if there is none.
 
-    def __init__(self, root: str, split: str, cache: DiskCache | None = None) -> None:
+    The labels of a recording are hundreds of MB, and compressed. Up to ``inflated_gb`` of them are kept
+    inflated in the folder of ``cache``, apart from its own limit, so that frames do not evict them.
+    """
+
+    def __init__(
+        self, root: str, split: str, cache: DiskCache | None = None, inflated_gb: float | int = 120
+    ) -> None:
+        if not 0 <= inflated_gb < float("inf"):
+            raise ValueError(f"inflated_gb: expected a size of at least 0, got {inflated_gb}")
+        self.inflated = DiskCache(str(cache.folder / "inflated"), inflated_gb) if cache else DiskCache("", 0)
         storage = Storage(root, cache)
         clips = find_clips(storage, split, beside("rgbs", *LABELS), "<seq>/rgbs beside <seq>/anno.npz")
         super().__init__("pointodyssey", storage, clips)
@@ -31,7 +40,7 @@ class PointOdyssey(FrameFolders):
         keys = self.storage.load(path, npz_names)
         names = {"visible": "visibilities" if "visibilities" in keys else "visibs"}
         names |= {"valid": "valids"} if "valids" in keys else {}
-        tracks, *masks = self.storage.arrays(path, ("trajs_2d", *names.values()))
+        tracks, *masks = self.storage.inflated_arrays(path, ("trajs_2d", *names.values()), self.inflated)
         return Stored(tracks=tracks, masks=dict(zip(names, masks, strict=True)))
 
     def meaning(self, masks: dict[str, np.ndarray]) -> Meaning:
