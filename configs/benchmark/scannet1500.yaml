@@ -4,6 +4,7 @@ name: scannet1500
 root: ${data_root}
 needs: # any of these: the pairs
   - scannet_test_1500/test.npz
+  - scannet/test.npz # as RoMa lays them out
 scans: # folders below that of the pairs; the first that has scans is used
   - "." # as LoFTR lays them out
   - scans_test # as RoMa does

@@ -1,4 +1,4 @@
-# K-EPIC, EgoPoints' training set (github.com/AhmadDarKhalil/EgoPoints), made from EPIC-Kitchens; CC BY-NC 4.0.
+# K-EPIC, EgoPoints' training set (ahmaddarkhalil.github.io/EgoPoints), made from EPIC-Kitchens; CC BY-NC 4.0.
 _target_: retracker.data.datasets.kubric.KEpic
 root: ${data_root}/k_epic
 split: train

@@ -75,7 +75,8 @@ def write_yfcc(root):
     """OANet's images with SuperGlue's list: a pair for each of TURNS, in two scenes."""
     truth, lines = still(10), []
     for number, turns in enumerate(TURNS):
-        paths, cameras, poses = [f"{SCENES[2 * (number // 8)]}/{number}_{t}.jpg" for t in FRAMES], [], []
+        paths = [f"{SCENES[2 * (number // 8)]}/test/images/{number}_{t}.jpg" for t in FRAMES]
+        cameras, poses = [], []
         for path, t, turn in zip(paths, FRAMES, turns, strict=True):
             write_jpg(root / "raw_data/yfcc100m" / path, np.rot90(rgb(truth, t), -turn).copy())
             raster = turn_intrinsics(truth.intrinsics[t], tuple(truth.video.shape[-2:]), -turn)

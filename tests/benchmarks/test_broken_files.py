@@ -101,7 +101,7 @@ BROKEN = {
         (LIST, f"a b 0 0 {CAMERA} {CAMERA} {'1 0 0 0 0 ' * 3}1".encode(), "line 1: .* no direction"),
         (LIST, b"\n\n", "lists no pair"),
         (LIST, b"\xff\xfe\x00\x00\xd8", "expected lines of text with 38 fields"),
-        ("0_0.jpg", None, "has no buckingham_palace/0_0.jpg in any of yfcc100m, raw_data"),
+        ("0_0.jpg", None, "has no buckingham_palace/test/images/0_0.jpg in any of yfcc100m, raw_data"),
         ("0_5.jpg", None, "0_5.jpg: no such file"),
         ("0_5.jpg", as_jpeg(np.zeros((480, 640, 3), np.uint8)), r"\(48, 32\) is no centre of 640 x 480 px"),
     ],

@@ -17,7 +17,8 @@ def make(root_of, tmp_path):
     line = (root_of("yfcc") / LIST).read_text().splitlines()[6].split(" ", 1)[1]
 
     def run(pairs, end=""):
-        (tmp_path / "public.txt").write_text("".join(f"{s}/{6 + n}_0.jpg {line}\n" for s, n in pairs) + end)
+        lines = [f"{scene}/test/images/{6 + number}_0.jpg {line}\n" for scene, number in pairs]
+        (tmp_path / "public.txt").write_text("".join(lines) + end)
         paths = [str(tmp_path / "public.txt"), "--out", str(tmp_path / "yfcc1500")]
         return main(["data", "prepare", "yfcc1500", *paths])
 
@@ -30,7 +31,7 @@ def test_the_first_375_of_each_scene_are_read_as_the_lines_they_were_made_from(m
     assert [file.name for file in files] == [f"{scene}.npz" for scene in SCENES]
     index = np.load(files[2], allow_pickle=True)  # as numpy reads LoFTR's
     assert index["dataset_name"] == "yfcc" and index["pair_infos"][374:] == [((748, 749), -1.0)]
-    assert index["image_paths"][::2] == [f"reichstag/{6 + number}_0.jpg" for number in range(375)]
+    assert index["image_paths"][::2] == [f"reichstag/test/images/{6 + number}_0.jpg" for number in range(375)]
     assert index["poses"][748] == np.eye(4).tolist() and index["exif_rot"][748:] == [1, 2]
     shutil.copytree(root_of("yfcc"), tmp_path, dirs_exist_ok=True)
     ours, public = open_benchmark("yfcc1500", tmp_path), open_benchmark("yfcc", tmp_path)

@@ -40,7 +40,7 @@ def tiny(num_frames=3):
 def edited(layout, root, num_frames=3, **changed):
     """A data set of one tiny recording, some of whose arrays are replaced; None removes one."""
     layout.write(root, [tiny(num_frames)])
-    (path,) = root.rglob("*.np[yz]")
+    path = min(root.rglob("*.np[yz]"))
     arrays = {name: array for name, array in (safe_pickle.load(path) | changed).items() if array is not None}
     np.savez(path, **arrays) if path.suffix == ".npz" else np.save(path, arrays)
     return layout.open(root)
@@ -209,6 +209,17 @@ def test_kubrics_layouts_are_told_apart_and_a_divided_set_needs_a_split(tmp_path
         Kubric(str(tmp_path), split=None)
     names = [sample.name for sample in Kubric(str(tmp_path), split="valid")]
     assert names == [f"kubric/valid/{name}" for name in ("0000", "0001/0000", "chunk_00/0000")]
+
+
+def test_kubric_with_a_training_split_alone_needs_no_choice(tmp_path):
+    kubric.write_cotracker(tmp_path / "train", [tiny()])
+    assert [sample.name for sample in Kubric(str(tmp_path), split=None)] == ["kubric/train/0000"]
+
+
+def test_k_epics_archive_may_be_unpacked_into_its_root(tmp_path):
+    kubric.write_k_epic(tmp_path / "k_epic", [tiny()])
+    egopoints.write(tmp_path / "ego_points", [tiny()])
+    assert [clip.folder for clip in KEpic(str(tmp_path), split="train").clips] == ["k_epic/train/P00_01"]
 
 
 @pytest.mark.parametrize("name", ["a.07", "2026.01.05/a", "day 1/ä b"])

@@ -27,13 +27,14 @@ SPLITS = ("train", "valid", "validation", "val", "test")
 class Kubric(FrameFolders):
     """Every recording below ``root``, or below its folder ``split`` where the recordings are divided.
 
-    Raises ValueError if there is none, or if ``root`` is divided and ``split`` does not say which to take.
+    Raises ValueError if there is none, or if ``root`` has a split other than ``train`` and ``split`` does
+    not say which to take.
     """
 
     def __init__(self, root: str, split: str | None, cache: DiskCache | None = None) -> None:
         storage = Storage(root, cache)
         divided = sorted(set(storage.names()) & set(SPLITS))
-        if divided and not split:
+        if not split and divided not in ([], ["train"]):
             raise ValueError(f"{root}: is divided into {', '.join(divided)}; choose one as split")
 
         def as_clip(folder: str, names: tuple[str, ...]) -> Clip | None:
@@ -70,12 +71,14 @@ class KEpic(FrameFolders):
         <root>/<split>/<seq>/rgbs/*.jpg
         <root>/<split>/<seq>/annot.npz             trajs_2d (T,N,2), visibs and valids (T,N)
 
+    Its archive holds the folders k_epic and ego_points, and may have been unpacked into ``root``.
     Coordinates are taken as raster pixels, like those of all sets that Kubric renders; this is not verified.
     """
 
     def __init__(self, root: str, split: str, cache: DiskCache | None = None) -> None:
         storage = Storage(root, cache)
-        clips = find_clips(storage, split, beside("rgbs", "annot.npz"), "<seq>/rgbs beside <seq>/annot.npz")
+        top = split if storage.exists(split) or not storage.exists("k_epic") else f"k_epic/{split}"
+        clips = find_clips(storage, top, beside("rgbs", "annot.npz"), "<seq>/rgbs beside <seq>/annot.npz")
         super().__init__("k_epic", storage, clips)
 
     def stored(self, path: str) -> Stored:

@@ -21,6 +21,8 @@ def write_cotracker(root, truths):
             "camera": {"focal_length": 35.0},
         }
         np.save(root / name / f"{name}.npy", labels, allow_pickle=True)
+        np.save(root / name / f"{name}_trajs_2d.npy", labels["coords"])  # CoTracker3's set has them twice
+        np.save(root / name / f"{name}_visibility.npy", labels["visibility"])
 
 
 def write_alltracker(root, truths):
