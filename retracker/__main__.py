@@ -24,7 +24,7 @@ COMMANDS = {
     "match": "find the points of one image in another",
     "boost": "boost the descriptors of images",
     "demo": "a local page: click points in a video, watch them tracked",
-    "data": "check a dataset, look at one clip of it, or prepare it",
+    "data": "download a dataset, check it, look at one clip of it, or prepare it",
     "compare": "compare two evaluations: is the difference more than noise?",
     "self-train": "label your own videos with several trackers, and fine-tune on them",
     "export": "export the network for ONNX and torch.export",
