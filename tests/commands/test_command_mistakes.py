@@ -125,7 +125,7 @@ VISUALIZE = {
     "film.mp4 good.npz --out film.mp4": "--out: film.mp4 is read, and would be overwritten",
 }
 DATA = {
-    "": "expected one of list, check, sample, prepare",
+    "": "expected one of list, download, check, sample, prepare",
     "frob": "got 'frob'",
     "check": "required: dataset",
     "check nowhere": "nowhere: no such data set; known are",
