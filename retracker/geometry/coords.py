@@ -124,7 +124,7 @@ def cell_centres(grid: CellGrid, device: torch.device) -> Float[Tensor, "K 2"]:
 def cell_index(grid: CellGrid, xy: Float[Tensor, "*B 2"]) -> tuple[Tensor, Bool[Tensor, "*B"]]:
     """The cell nearest to each point (``Int[*B]``, row by row), and whether the point is in the grid."""
     cell = ((xy - grid.offset) / grid.stride).round().long()
-    limit = cell.new_tensor([grid.columns, grid.rows])
+    limit = vector(xy.device, grid.columns, grid.rows).long()
     inside = ((cell >= 0) & (cell < limit)).all(-1)
     column, row = torch.minimum(cell.clamp(min=0), limit - 1).unbind(-1)
     return row * grid.columns + column, inside

@@ -10,7 +10,7 @@ import torch.nn.functional as F
 from jaxtyping import Bool, Float, Int
 from torch import Tensor, nn
 
-from retracker.geometry.coords import cell_index, scale_256
+from retracker.geometry.coords import cell_index, scale_256, vector
 from retracker.types import CellGrid, DenseFlow, Prediction, VideoSample
 
 Term = Callable[[Prediction, VideoSample], Tensor]
@@ -114,7 +114,7 @@ def refined_huber(  # noqa: PLR0913 -- a yaml's keys, one for one
     matcher to correct. Points more than ``margin`` frame sizes outside the frame are ignored. From
     about ``outlier`` px on the loss grows only logarithmically, so that lost points do not drown the others.
     """
-    size = truth.tracks.new_tensor(truth.video.shape[:-3:-1])  # width, height
+    size = vector(truth.tracks.device, *truth.video.shape[:-3:-1])  # width, height
     near = ((truth.tracks >= -margin * size) & (truth.tracks <= (1 + margin) * size)).all(-1)
     counted = supervised(prediction) & truth.located & near
     importance = torch.where(truth.visible, 1.0, occluded_weight)
@@ -183,8 +183,8 @@ def where_exact(
     Teachers label what they see, so a student would learn that every point is visible and found. CoTracker3
     (Karaev et al., 2024) learns no visibility from pseudo-labels either.
     """
-    exact = torch.tensor([name.partition("/")[0] not in taught for name in truth.name])
-    labelled = truth.labelled & exact.to(truth.labelled.device)[:, None, None]
+    exact = [name.partition("/")[0] not in taught for name in truth.name]
+    labelled = torch.stack([known & is_exact for known, is_exact in zip(truth.labelled, exact, strict=True)])
     return term(prediction, replace(truth, labelled=labelled))
 
 
@@ -236,7 +236,7 @@ def largest(
 ) -> Bool[Tensor, "B A"]:
     """The share of some values that are largest in each clip: at least one, at most ``limit``."""
     num = (among.sum(-1) * share).round().long().clamp(min=1)
-    num = torch.minimum(num, torch.as_tensor(limit, device=num.device))
+    num = num.clamp(max=limit)
     order = values.detach().masked_fill(~among, float("-inf")).argsort(dim=-1, descending=True, stable=True)
     return among & (order.argsort(dim=-1) < num[:, None])
 
@@ -249,7 +249,7 @@ def follow_flow(
     They move with the pixel they lie in: displacements on both sides of an edge must not be interpolated.
     """
     height, width = flow.valid.shape[-2:]
-    limit = xy.new_tensor([width, height])
+    limit = vector(xy.device, width, height)
     inside = ((xy >= 0) & (xy < limit)).all(-1)
     column, row = torch.minimum(xy.floor().clamp(min=0), limit - 1).long().unbind(-1)
     pixel = (torch.arange(len(xy), device=xy.device)[:, None], t, row, column)

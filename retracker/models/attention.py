@@ -1,6 +1,7 @@
 """Attention (soft-max or linear), with rotary or sinusoidal positions."""
 
-from contextlib import AbstractContextManager, nullcontext
+from collections.abc import Iterator
+from contextlib import AbstractContextManager, contextmanager, nullcontext
 from types import MappingProxyType
 from typing import TypeVar
 
@@ -228,6 +229,20 @@ def full_precision(x: Tensor) -> AbstractContextManager:
     """A block without autocast on the device of ``x``; it costs nothing where autocast is off."""
     kind = x.device.type
     return torch.autocast(kind, enabled=False) if torch.is_autocast_enabled(kind) else nullcontext()
+
+
+@contextmanager
+def without_cast_cache() -> Iterator[None]:
+    """A block in which autocast casts a weight anew for each use, if gradients are computed.
+
+    All uses of a cached copy sum their gradients in its half precision, and a clip has hundreds of them.
+    """
+    was_enabled = torch.is_autocast_cache_enabled()
+    torch.set_autocast_cache_enabled(was_enabled and not torch.is_grad_enabled())
+    try:
+        yield
+    finally:
+        torch.set_autocast_cache_enabled(was_enabled)
 
 
 def mlp(channels: int, hidden: int, out: int) -> nn.Sequential:

@@ -7,6 +7,7 @@ and a memory of its own past. Points never see each other, and no frame sees the
 
 from collections.abc import Callable
 from dataclasses import replace
+from functools import partial
 from types import MethodType
 from typing import Any, TypeVar
 
@@ -17,6 +18,7 @@ from torch.utils.checkpoint import checkpoint
 
 from retracker.geometry.coords import cell_centres, sample
 from retracker.models import ops
+from retracker.models.attention import without_cast_cache
 from retracker.models.backbones.backbone import Backbone
 from retracker.models.coarse import CoarseMatcher
 from retracker.models.memory import Memory, push_context
@@ -113,13 +115,16 @@ class Network(nn.Module):
         images: UInt8[Tensor, "B 3 H W"],
         larger: UInt8[Tensor, "B 3 h w"] | None = None,
         zoom: float = 1.0,
+        tokens: Tensor | None = None,
     ) -> FeaturePyramid:
         """Everything that is computed of a frame before any point is looked at.
 
         A backbone with a ``fine_zoom`` computes its finest level from the frames ``zoom`` times ``larger``.
+        ``tokens``: the backbone's ``frozen_tokens`` of these frames, if they are known.
         """
         more = () if larger is None else (ops.to_unit_range(larger), zoom)
-        pyramid = self.descriptor(self.backbone(ops.to_unit_range(images), *more))
+        known = {} if tokens is None else {"tokens": tokens}
+        pyramid = self.descriptor(self.backbone(ops.to_unit_range(images), *more, **known))
         return replace(pyramid, matching=self.coarse.encode(pyramid))
 
     def step(
@@ -159,6 +164,7 @@ class Network(nn.Module):
             memory=self.memory.empty(templates, token, self.refiner.dim, len(templates)),
         )
 
+    @without_cast_cache()
     def forward(
         self,
         video: UInt8[Tensor, "B T 3 H W"],
@@ -175,12 +181,9 @@ class Network(nn.Module):
         change the state, as a stage of tracking does; it is told which points were born.
         """
         num_frames = video.shape[1]
-        features: list[FeaturePyramid] = []
-        for images in video.transpose(0, 1).split(self.encoded_at_once or num_frames):
-            encoded = run_part(self.encode, images.flatten(0, 1), recompute=self.encoded_at_once > 0)
-            features += chunk(encoded, len(images))
         born = queries.frame == torch.arange(num_frames, device=video.device)[:, None, None]  # T B N
-        births = born.flatten(1).any(1).tolist()  # of all frames at once: the host waits for the GPU here
+        births = born.flatten(1).any(1).tolist()  # the only wait for the GPU, before this clip gives it work
+        features = self.encode_clip(video)
         matching = [frame.matching for frame in features if frame.matching is not None]
         anchor = None if anchors is None else (sample(matching[0], anchors), anchors)
 
@@ -218,6 +221,17 @@ class Network(nn.Module):
             confidence=torch.stack([frame.confidence for frame in frames], dim=1),
             frames=tuple(frames),
         )
+
+    def encode_clip(self, video: UInt8[Tensor, "B T 3 H W"]) -> list[FeaturePyramid]:
+        """The features of each frame. A frozen transformer is not recomputed: only its tokens are kept."""
+        recompute = self.encoded_at_once > 0
+        features: list[FeaturePyramid] = []
+        for segment in video.transpose(0, 1).split(self.encoded_at_once or video.shape[1]):
+            images = segment.flatten(0, 1)
+            tokens = self.backbone.frozen_tokens(ops.to_unit_range(images)) if recompute else None
+            encode = self.encode if tokens is None else partial(self.encode, tokens=tokens)
+            features += chunk(run_part(encode, images, recompute=recompute), len(segment))
+        return features
 
     def __init__(  # noqa: PLR0913 -- its parts and their numbers
         self,

@@ -28,6 +28,13 @@ class Backbone(nn.Module):
     offsets: tuple[float, ...]
     fine_zoom = 1.0  # above 1, ``forward`` also takes an image up to so much larger, for the finest level
 
+    def frozen_tokens(self, images: Float[Tensor, "B 3 H W"]) -> Float[Tensor, "B C h w"] | None:  # noqa: ARG002
+        """What a frozen transformer makes of RGB in [0, 1], which ``forward`` then takes as ``tokens``.
+
+        None for a backbone that has none.
+        """
+        return None
+
     def weight_targets(self) -> "tuple[WeightTarget, ...]":
         """The parts that can start from released weights: none, unless a subclass names them."""
         return ()

@@ -43,9 +43,12 @@ class Dino(Backbone):
         self.body = body
         self.channels, self.strides, self.offsets = (body.channels,), (body.stride,), (body.offset,)
 
-    def forward(self, images: Float[Tensor, "B 3 H W"]) -> FeaturePyramid:
+    def forward(self, images: Float[Tensor, "B 3 H W"], tokens: Tensor | None = None) -> FeaturePyramid:
         """Encode RGB in [0, 1] of any size."""
-        return self.pyramid([self.body(self.normalise(images))], images)
+        return self.pyramid([self.body(self.normalise(images), tokens)], images)
+
+    def frozen_tokens(self, images: Float[Tensor, "B 3 H W"]) -> Float[Tensor, "B C h w"]:
+        return self.body.token_grid(self.normalise(images))
 
     def weight_targets(self) -> tuple[WeightTarget, ...]:
         return (self.body.weight_target(),)
@@ -74,10 +77,13 @@ class DinoCnn(Backbone):
         self.top_down = TopDown(cnn.channels, self.channels, self.strides, self.offsets, standardise)
         self.train(self.training)
 
-    def forward(self, images: Float[Tensor, "B 3 H W"]) -> FeaturePyramid:
+    def forward(self, images: Float[Tensor, "B 3 H W"], tokens: Tensor | None = None) -> FeaturePyramid:
         """Encode RGB in [0, 1] of any size."""
         image = pad_to_multiple(self.normalise(images), GRID_STRIDE)
-        return self.pyramid(self.top_down(self.dino(image), self.cnn(image)), images)
+        return self.pyramid(self.top_down(self.dino(image, tokens), self.cnn(image)), images)
+
+    def frozen_tokens(self, images: Float[Tensor, "B 3 H W"]) -> Float[Tensor, "B C h w"]:
+        return self.dino.token_grid(pad_to_multiple(self.normalise(images), GRID_STRIDE))
 
     def weight_targets(self) -> tuple[WeightTarget, ...]:
         return (self.dino.weight_target(), self.cnn.weight_target())
@@ -113,8 +119,15 @@ class DinoBody(nn.Module):
         self.residual = zero_residual(self.channels, residual_channels) if residual_channels else None
         self.train(self.training)
 
-    def forward(self, image: Float[Tensor, "B 3 H W"]) -> Float[Tensor, "B C h w"]:
-        """Tokens of a normalised image, which is padded to whole tokens."""
+    def forward(
+        self, image: Float[Tensor, "B 3 H W"], grid: Float[Tensor, "B C h w"] | None = None
+    ) -> Float[Tensor, "B C h w"]:
+        """The corrected tokens of a normalised image; ``grid`` is its ``token_grid``, if that is known."""
+        grid = self.token_grid(image) if grid is None else grid
+        return grid if self.residual is None else grid + self.residual(grid)
+
+    def token_grid(self, image: Float[Tensor, "B 3 H W"]) -> Float[Tensor, "B C h w"]:
+        """The transformer's tokens of a normalised image, which is padded to whole tokens."""
         image = pad_to_multiple(image, GRID_STRIDE if self.grid_scale % 1 == 0 else round(self.stride))
         rows, columns = (round(side / self.stride) for side in image.shape[-2:])
         patch = self.vit.patch_embed.patch_size[0]
@@ -122,8 +135,7 @@ class DinoBody(nn.Module):
         with torch.no_grad():
             resized = F.interpolate(image, size, mode="bilinear", align_corners=False, antialias=True)
             tokens = self.tokens(resized)
-        grid = rearrange(tokens, "b (h w) c -> b c h w", h=rows)
-        return grid if self.residual is None else grid + self.residual(grid)
+        return rearrange(tokens, "b (h w) c -> b c h w", h=rows)
 
     def tokens(self, image: Float[Tensor, "B 3 H W"]) -> Float[Tensor, "B tokens C"]:
         """The patches' tokens, row by row, of a normalised image whose sides are multiples of the patch's."""

@@ -38,15 +38,21 @@ class DinoJoin(nn.Module):
         self.to_map = zero_init(nn.Conv2d(hidden_channels, body.channels, 1))
         self.register_state_dict_post_hook(_leave_out_transformer)
 
-    def forward(self, images: Float[Tensor, "B 3 H W"], level: FeatureLevel) -> FeatureLevel:
+    def forward(
+        self, images: Float[Tensor, "B 3 H W"], level: FeatureLevel, tokens: Tensor | None = None
+    ) -> FeatureLevel:
         """Cells of unit length where those of ``level`` are, which is of ``images`` (RGB in [0, 1])."""
-        tokens = self.body(self.normalise(images))
+        tokens = self.body(self.normalise(images), tokens)
         ratio = level.stride / self.body.stride
         shift = (level.offset - self.body.offset) / self.body.stride
         on_cells = partial(resample, size=level.map.shape[-2:], ratio=ratio, shift=shift)
         detail = self.from_map(level.map * level.map.shape[1] ** 0.5)
         correction = self.to_map(F.gelu(on_cells(self.from_tokens(tokens)) + detail))
         return replace(level, map=F.normalize((on_cells(tokens) + correction).float(), dim=1))
+
+    def frozen_tokens(self, images: Float[Tensor, "B 3 H W"]) -> Float[Tensor, "B C h w"]:
+        """What ``forward`` takes as ``tokens``."""
+        return self.body.token_grid(self.normalise(images))
 
     def weight_target(self) -> WeightTarget:
         """The transformer, in exactly the variant that the connection is trained with."""

@@ -88,6 +88,7 @@ class XFeat(Backbone):
         images: Float[Tensor, "B 3 H W"],
         larger: Float[Tensor, "B 3 h w"] | None = None,
         zoom: float = 1.0,
+        tokens: Tensor | None = None,
     ) -> FeaturePyramid:
         """Encode RGB in [0, 1] of any size; ``separate_fine`` takes the same, ``zoom`` times ``larger``."""
         images = images.float()
@@ -101,8 +102,11 @@ class XFeat(Backbone):
         pyramid = self.pyramid(maps, images)
         *coarser, fine = pyramid.levels
         fine = replace(fine, stride=fine.stride / zoom, offset=fine.offset / zoom)
-        semantic = None if self.dino is None else self.dino(images, coarser[0])
+        semantic = None if self.dino is None else self.dino(images, coarser[0], tokens)
         return replace(pyramid, levels=(*coarser, fine), semantic=semantic)
+
+    def frozen_tokens(self, images: Float[Tensor, "B 3 H W"]) -> Float[Tensor, "B C h w"] | None:
+        return None if self.dino is None else self.dino.frozen_tokens(images.float())
 
     def maps(self, image: Float[Tensor, "B 3 H W"]) -> tuple[Tensor, ...]:
         """The maps of a standardised and padded image, coarse to fine, except a ``separate_fine`` one."""

@@ -1,0 +1,81 @@
+"""What a training clip asks of a GPU: one pass of DINOv2, one wait, and gradients summed in float32."""
+
+from dataclasses import replace
+
+import pytest
+import torch
+from hydra.utils import instantiate
+from small_training import SMALL_NET
+from torch.overrides import TorchFunctionMode
+
+from retracker.checkpoint import build_net
+from retracker.configuration import compose_config, to_dict
+from retracker.data.datasets.synthetic import Synthetic
+from retracker.losses.tracking import anchor_grid, occlusion_bce, where_exact
+from retracker.models.backbones.dino import DinoBody
+from retracker.types import stack
+
+
+def clip(num_frames):
+    return stack([Synthetic(1, "easy", num_frames, num_points=4, size=32, seed=0, dense_flow=True)[0]])
+
+
+def built(*overrides):
+    return build_net(to_dict(compose_config("train", [*overrides, *SMALL_NET]).model))
+
+
+@pytest.mark.parametrize("choice", ["model=small", "model=dino", "backbone@model.backbone=dinov2_small"])
+def test_with_checkpointing_dinov2_sees_each_frame_once_and_gives_the_same_features(choice):
+    net, batch, seen = built(choice), clip(4), []
+    [body] = [module for module in net.modules() if isinstance(module, DinoBody)]
+    body.vit.blocks = body.vit.blocks[:1]
+    with torch.no_grad():
+        expected = net.encode(batch.video[0, :2]).levels[0].map
+    body.vit.patch_embed.register_forward_hook(lambda _, images, __: seen.append(len(images[0])))
+    net.recompute(encode=2, follow=2)
+    net(batch.video, batch.queries).frames[-1].cells.sum().backward()
+    assert seen == [2, 2]
+    assert torch.equal(net.encode_clip(batch.video)[0].levels[0].map, expected[:1])
+
+
+class Waits(TorchFunctionMode):
+    """Notes the calls that read numbers off a device, or copy numbers of Python onto it."""
+
+    READS = ("item", "tolist", "__bool__", "__int__", "__float__", "__index__", "nonzero", "cpu", "numpy")
+
+    def __init__(self):
+        super().__init__()
+        self.names = []
+
+    def __torch_function__(self, function, types, args=(), kwargs=None):
+        name = getattr(function, "__name__", "")
+        if name in (*self.READS, "new_tensor", "tensor", "as_tensor"):
+            self.names.append(name)
+        return function(*args, **(kwargs or {}))
+
+
+def test_a_clip_and_its_losses_wait_for_the_gpu_once():
+    net, batch = built("model.refiner.dense=true"), clip(3)
+    loss = instantiate(compose_config("train", []).module.loss, _convert_="all")
+
+    def learn():
+        prediction = net(batch.video, batch.queries, anchor_grid(batch, 4))
+        loss(prediction, batch, 0)
+        where_exact(prediction, batch, occlusion_bce, taught=["labels"])
+
+    learn()  # constants are copied once for a run
+    with Waits() as waits:
+        learn()
+    assert waits.names == ["tolist"]
+
+
+def test_gradients_do_not_pass_through_the_cache_of_autocast():
+    net, batch = built(), clip(6)
+    batch = replace(batch, queries=replace(batch.queries, frame=torch.zeros_like(batch.queries.frame)))
+    weight = net.refiner.levels[-1].attended.weight
+    torch.nn.init.normal_(net.refiner.levels[-1].head.weight)
+    with torch.autocast("cpu", torch.bfloat16, cache_enabled=True):
+        tracks = net(batch.video, batch.queries).tracks
+        assert torch.is_autocast_cache_enabled()
+    [gradient] = torch.autograd.grad(tracks.sum(), weight)
+    assert not torch.equal(gradient, gradient.bfloat16().float())  # as a sum in bf16 would be
