@@ -50,7 +50,7 @@ mkdir -p "$(dirname "$broken")"
 touch "$broken"
 export RETRACKER_REQUEUES=$broken
 
-# Only this shell gets the warning (B:). It hands it on to the processes of training, which finish their step, save and end with
+# Only this shell gets the warning (B:). It hands it on to the processes of training, which stop within two batches, save and end with
 # code 75. bash runs a trap only between commands, so srun is waited for in the background.
 warned="" ended="" step=""
 trap 'warned=1; kill -s USR1 "$step" 2>/dev/null || true' USR1

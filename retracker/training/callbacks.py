@@ -12,17 +12,20 @@ from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 from typing import Any, NamedTuple
 
+import numpy as np
 import pytorch_lightning as pl
 import torch
 from pytorch_lightning.loggers import TensorBoardLogger
 from pytorch_lightning.loggers.logger import rank_zero_experiment
 from rich import progress
 from rich.console import Console
+from torch import distributed
 from torch.utils._pytree import tree_leaves
 
 from retracker.checkpoint import clear_unfinished, write_atomically
 from retracker.host import HUNG, MEGABYTE, free_space, signals
 from retracker.legacy.checkpoints import monitored_the_same
+from retracker.training.module import of_all_ranks
 
 log = logging.getLogger(__name__)
 STDERR = 2  # its file descriptor: sys.stderr may be replaced
@@ -30,12 +33,13 @@ SIGNALS = signals("SIGTERM", "SIGUSR1")  # sent by clusters before they take the
 
 
 class Preempted(Exception):
-    """A signal ended the run during a validation."""
+    """A signal ended the run during a validation, or between the batches of a step."""
 
 
 class Checkpoints(pl.Callback):
     """Save the last ``keep`` states and the best by a validation metric; on SIGTERM or SIGUSR1 save and stop.
 
+    A signal is answered within two batches: a longer step is abandoned, and repeated when the run resumes.
     If a state cannot be saved, the earlier files stay and training goes on. It raises OSError after
     ``max_failures`` in a row, or if the last state of the run cannot be saved.
     """
@@ -59,6 +63,7 @@ class Checkpoints(pl.Callback):
         self._saved: tuple[int, float | None] | None = None  # step and best value in last.ckpt
         self._handlers: dict[int, Any] = {}  # the signal handlers from before this run
         self._warned_of_monitor = False
+        self._poll: StopPoll  # made when training starts
 
     def on_fit_start(self, trainer: pl.Trainer, pl_module: pl.LightningModule) -> None:
         if trainer.is_global_zero and (left := clear_unfinished(self.directory)):
@@ -69,7 +74,7 @@ class Checkpoints(pl.Callback):
         trainer._signal_connector.register_signal_handlers = lambda: None
 
     def _on_signal(self, number: int, frame: object) -> None:
-        self.signalled = True  # the current step is finished first
+        self.signalled = True
 
     def on_train_start(self, trainer: pl.Trainer, pl_module: pl.LightningModule) -> None:
         first = trainer.strategy.broadcast(trainer.global_step)
@@ -78,12 +83,18 @@ class Checkpoints(pl.Callback):
                 f"processes resumed from different checkpoints: rank {trainer.global_rank} from step "
                 f"{trainer.global_step}, rank 0 from step {first}; start again"
             )
+        self._poll = StopPoll(trainer.accumulate_grad_batches, trainer.world_size)
 
     def on_before_optimizer_step(self, trainer, pl_module, optimizer) -> None:
         pl_module.wants_to_stop = self.signalled
 
     def on_train_batch_end(self, trainer, pl_module, outputs, batch, batch_idx) -> None:
-        if (batch_idx + 1) % trainer.accumulate_grad_batches:
+        if num_done := (batch_idx + 1) % trainer.accumulate_grad_batches:
+            self.stopped = self._poll.after_batch(num_done, wants_to_stop=self.signalled)
+            if self.stopped:
+                log.warning("signal received after step %d: saving and stopping", trainer.global_step)
+                self._save_last(trainer)  # weights and optimiser are still those of the last whole step
+                raise Preempted
             return
         self.stopped = pl_module.all_stop
         if self.stopped:
@@ -170,6 +181,39 @@ class Checkpoints(pl.Callback):
         if trainer.is_global_zero:
             then = "The run stops" if self.stopped else "Training goes on"
             log.warning("%s. %s (failure %d of %d)", message, then, self.num_failures, self.max_failures)
+        return False
+
+
+class StopPoll:
+    """Lets all ranks agree to stop between the batches of a step.
+
+    The answer to a poll is read a batch later, and gloo carries it, so that nobody waits for a GPU or for a
+    rank that is a little behind. Ranks on larger GPUs have fewer batches: theirs set the turns of a step.
+    """
+
+    def __init__(self, num_batches: int, world_size: int) -> None:
+        self.num_batches = num_batches
+        self.num_turns = min(of_all_ranks(num_batches, world_size))
+        is_shared = world_size > 1 and self.num_turns > 2
+        self._group = distributed.new_group(backend="gloo") if is_shared else None
+        self._votes = np.zeros(1)
+        self._request: Any = None
+
+    def after_batch(self, num_done: int, *, wants_to_stop: bool) -> bool:
+        """Whether a rank wanted to stop a turn ago. To be called on all ranks, but not at a step's end."""
+        turn = num_done * self.num_turns // self.num_batches
+        if turn == (num_done - 1) * self.num_turns // self.num_batches:
+            return False
+        if self._request is not None:
+            self._request.wait()
+            self._request = None
+        if self._votes[0]:
+            return True
+        if turn + 1 < self.num_turns:  # else the step's own exchange is next
+            self._votes[0] = wants_to_stop
+            if self._group is not None:
+                in_place = torch.from_numpy(self._votes)
+                self._request = distributed.all_reduce(in_place, group=self._group, async_op=True)
         return False
 
 

@@ -79,7 +79,7 @@ class NetModule(pl.LightningModule, ABC):
         batches, self._batches = self._batches, []
         values = torch.stack([*(terms["loss"] for _, terms in batches), norm])
         # The only thing that ranks exchange in a step beside gradients, and the only wait for the GPU.
-        flags = torch.stack([~values.isfinite().all(), values.new_tensor(self.wants_to_stop).bool()]).float()
+        flags = torch.stack([~values.isfinite().all(), norm.new_full((), self.wants_to_stop).bool()]).float()
         if self.trainer.world_size > 1:
             distributed.all_reduce(flags)
         self._skip, self.all_stop = (flag > 0 for flag in flags.tolist())
@@ -361,9 +361,13 @@ def keep_global_batch(trainer: pl.Trainer, clips: int | None, batch_size: int) -
 def adapt_schedule(checkpoint: dict, now: StepSize, rate_factor: Callable[[int], float]) -> None:
     """Convert a checkpoint to another step size: its count of batches, and its learning rates."""
     before = StepSize(**checkpoint["step_size"]) if "step_size" in checkpoint else now
-    progress = checkpoint["loops"]["fit_loop"]["epoch_loop.batch_progress"]
-    # A validation may save between the batches of a step, whose gradients are lost: repeat that step.
+    loop = checkpoint["loops"]["fit_loop"]
+    progress = loop["epoch_loop.batch_progress"]
+    # A validation or a signal may save between the batches of a step, whose gradients are lost: repeat it.
     rest = progress["current"]["ready"] % before.accumulate
+    if rest and progress["current"]["completed"] < progress["current"]["ready"]:
+        # Lightning will take this for the end of the previous step, and count that step for the logs again.
+        loop["epoch_loop.state_dict"]["_batches_that_stepped"] -= 1
     for counts in (progress["current"], progress["total"]):
         done, closing = counts["ready"] - rest, counts["ready"] - counts["completed"]
         if before.accumulate != now.accumulate:

@@ -29,10 +29,16 @@ from retracker.host import FAILURE, STOPPED
 from retracker.train import training_exit_code
 from retracker.training.callbacks import Checkpoints
 from retracker.training.module import StepSize, adapt_schedule
-from retracker.training.summary import read_record
+from retracker.training.summary import read_history, read_record
 
 FULL_PRECISION = ("_softmax", "_log_softmax", "logsumexp", "smooth_l1_loss")
 FULL_PRECISION += ("binary_cross_entropy_with_logits",)
+LONG_STEPS = (
+    "global_batch=4",
+    "total_steps=3",
+    "trainer.val_check_interval=2",
+    "trainer.log_every_n_steps=1",
+)
 
 
 class Operations(TorchDispatchMode):
@@ -53,7 +59,7 @@ class Waits(TorchFunctionMode):
     """Counts the calls for which the host would wait for a GPU."""
 
     NAMES = {"item", "tolist", "__bool__", "__int__", "__float__", "__index__", "nonzero", "cpu", "numpy"}
-    NAMES |= {"equal"}
+    NAMES |= {"equal", "new_tensor"}
 
     def __init__(self, counters):
         super().__init__()
@@ -62,6 +68,8 @@ class Waits(TorchFunctionMode):
     def __torch_function__(self, function, types, args=(), kwargs=None):
         name = getattr(function, "__name__", "")
         mask = len(args) > 1 and isinstance(args[1], torch.Tensor) and args[1].dtype == torch.bool
+        from_host = name in ("tensor", "as_tensor") and "device" in (kwargs or {})  # a copy waits, too
+        self.num += from_host
         # AdamW counts steps on the CPU, one count for each parameter.
         if (name in self.NAMES or (name == "__getitem__" and mask)) and id(args[0]) not in self.counters:
             self.num += 1
@@ -122,6 +130,29 @@ def test_a_signal_ends_a_run_after_its_step_and_one_resumed_within_a_step_repeat
     resumed = run(again, NO_VALIDATION, NO_SAVING, *two, "resume=auto", callback=after)
     assert signalled.names == whole.names[2:4] and after.names == whole.names[4:]
     assert_same(weights(resumed), unbroken)
+
+
+@pytest.mark.parametrize("num_steps", [0, 1, 2], ids=["first", "second", "after a validation"])
+def test_a_signal_abandons_a_long_step_and_the_resumed_run_is_the_unbroken_one(
+    num_steps, long_steps, tmp_path
+):
+    clips, unbroken, losses = long_steps
+    signalled, after = Trace(send(signal.SIGUSR1), at=4 * num_steps), Trace()
+    stopped = run(tmp_path, *LONG_STEPS, callback=signalled)
+    assert stopped.global_step == num_steps and len(signalled.names) == 4 * num_steps + 2
+    assert training_exit_code(stopped) == STOPPED
+    resumed = run(tmp_path, *LONG_STEPS, NO_SAVING, "resume=auto", callback=after)
+    assert after.names == clips[4 * num_steps :]
+    assert_same(weights(resumed), unbroken)
+    assert read_history(tmp_path)["train/loss"] == losses
+
+
+@pytest.fixture(scope="module")
+def long_steps(tmp_path_factory):
+    """The clips, weights and losses of a run without a signal."""
+    folder, trace = tmp_path_factory.mktemp("long_steps"), Trace()
+    trainer = run(folder, *LONG_STEPS, NO_SAVING, callback=trace)
+    return trace.names, weights(trainer), read_history(folder)["train/loss"]
 
 
 def test_a_run_continues_with_other_batches_as_if_nothing_had_happened(tmp_path):

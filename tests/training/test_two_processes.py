@@ -1,6 +1,7 @@
 """Two processes learn what one does from the same clips, and skip steps and fail together."""
 
 import os
+import signal
 from dataclasses import replace
 from math import isnan
 
@@ -8,7 +9,20 @@ import pytest
 import torch
 from small_training import BESIDE_PAIRS, CHECKED, CLIPS, PAIRS
 from torch import distributed
-from training_runs import NO_SAVING, Spoil, assert_same, hooks, run, saved, scalars, spawn, weights
+from training_runs import (
+    NO_SAVING,
+    NO_VALIDATION,
+    Spoil,
+    Trace,
+    assert_same,
+    hooks,
+    run,
+    saved,
+    scalars,
+    send,
+    spawn,
+    weights,
+)
 
 from retracker.data.stream import TrainingStream
 from retracker.training.summary import read_record
@@ -119,6 +133,20 @@ def test_what_is_not_finite_on_one_rank_is_skipped_by_both(tmp_path):
     assert state["names"][0].startswith("synthetic/") and isnan(state["terms"]["loss"])
     assert read_record(tmp_path)["refused_steps"] == [1, 2]
     assert "2 steps skipped" in (tmp_path / "summary.md").read_text()
+
+
+def signal_the_second_rank(folder):
+    """The first rank has the larger GPU: four batches a step, where the second has eight."""
+    rank = int(os.environ["LOCAL_RANK"])
+    trace = Trace(send(signal.SIGUSR1), at=8 if rank else None)
+    words = ("trainer.devices=2", "trainer.strategy=ddp", "global_batch=16", f"data.batch_size={2 - rank}")
+    trainer = run(folder, *words, NO_VALIDATION, callback=trace)
+    assert trainer.global_step == 1 and len(trace.names) == (12 if rank else 6)
+
+
+def test_one_signalled_rank_stops_both_within_a_long_step(tmp_path):
+    spawn(signal_the_second_rank, 2, tmp_path)
+    assert torch.load(saved(tmp_path), weights_only=True)["global_step"] == 1
 
 
 def train_long(folder, world_size, *overrides):
