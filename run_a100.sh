@@ -3,6 +3,7 @@
 #
 #     bash run_a100.sh tracking [hydra overrides]
 #     bash run_a100.sh tracking data.batch_size=4 resume=auto
+#     bash run_a100.sh --pilot tracking [hydra overrides]   # 20 minutes of it (pilot_minutes=): memory, speed, days; keeps nothing
 #
 # With GPUs, `tracking` is the recipe +experiment=base, or with model=small that of small; `matching` and `joint` get model=base. All
 # train with DDP on their mixture (data=tracking_mix, matching_mix or joint_mix), from data_root=, RETRACKER_DATA or the site's data root
@@ -24,16 +25,18 @@
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")"
 
-if [[ "${1:-}" == --skip-checks ]]; then
-    export RETRACKER_SKIP_CHECKS=1
+pilot=()
+while [[ "${1:-}" == --skip-checks || "${1:-}" == --pilot ]]; do
+    if [[ "$1" == --pilot ]]; then pilot=(pilot_minutes=20); else export RETRACKER_SKIP_CHECKS=1; fi
     shift
-fi
+done
 if [[ $# -eq 0 || "$1" == -* ]]; then
-    echo "usage: bash run_a100.sh EXPERIMENT [hydra overrides]; experiments: $(cd configs/experiment && echo *.yaml | sed 's/\.yaml//g')" >&2
+    echo "usage: bash run_a100.sh [--pilot] [--skip-checks] EXPERIMENT [hydra overrides]; experiments: $(cd configs/experiment && echo *.yaml | sed 's/\.yaml//g')" >&2
     exit 2
 fi
 experiment=$1
 shift
+set -- ${pilot[@]+"${pilot[@]}"} "$@"
 if [[ -z "${PYTHON:-}" ]]; then
     PYTHON=python
     [[ ! -x .venv/bin/python ]] || PYTHON=.venv/bin/python
@@ -97,7 +100,8 @@ else
     if [[ " $*" == *" data="* ]]; then
         :
     elif [[ " $*" == *" data_root="* || -n "${RETRACKER_DATA:-}" || -d "$data_root" || "$data_root" == *://* ]]; then
-        words+=("data=$mixture" data.batch_size=1)
+        words+=("data=$mixture")
+        [[ "$experiment" == @(tracking|small|base) ]] || words+=(data.batch_size=1) # the recipes choose it for the GPU
     else
         words+=("${rendered[@]}")
     fi

@@ -26,6 +26,12 @@ attention: auto # attention kernel: auto (torch decides), math, flash, efficient
 recompute: # activation checkpointing: less memory, more time, the same gradients
   encode: 0 # number of frames per segment; 0: off
   follow: 0
+by_memory: # on GPUs, chosen for their memory; for the keys that refer to them, as in +experiment=base and small
+  batch_size: 1
+  encode: 0
+  follow: 0
+gpu_memory_gb: null # GiB that they are chosen for; null: those of this machine's smallest GPU
+pilot_minutes: null # train only so long, keep nothing, and report memory, speed and the days of the whole run
 global_batch: null # clips per step over all processes, reached by accumulating gradients; null: no accumulation
 target_batch: null # the same, but where the processes do not divide it, the nearest number that they do
 data_root: ${paths.data_root} # folder of the data sets, or any URL supported by fsspec

@@ -16,8 +16,11 @@ import ctypes
 import logging
 import os
 import shlex
+import shutil
 import warnings
 from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
+from math import inf
 from pathlib import Path
 from typing import Any
 
@@ -44,12 +47,21 @@ from retracker.checkpoint.registers import as_trained, with_digest, with_variant
 from retracker.checkpoint.settings import config_to_train, with_preset
 from retracker.commands.learn import print_report
 from retracker.commands.shell import memory_advice, out_of_memory, say
-from retracker.configuration import RunFailed, build_data, compose_config, dotted, run_command, to_dict
+from retracker.configuration import (
+    RunFailed,
+    build_data,
+    compose_config,
+    dotted,
+    quoted,
+    run_command,
+    to_dict,
+)
 from retracker.data.datamodule import FeatureDataModule, StreamModule
 from retracker.host import FAILURE, MISTAKE, STOPPED, DataFault, Outage, die_with_parent, num_granted_cores
 from retracker.launch import DATE, REQUEUES
 from retracker.launch.first import on_first_process
-from retracker.launch.place import ALONE, place, run_id
+from retracker.launch.memory import Mixture, choose_launch, describe_launch, gpu_memory_gib, launch_of
+from retracker.launch.place import ALONE, num_devices, place, run_id
 from retracker.launch.processes import recorded
 from retracker.launch.trainer import build_trainer
 from retracker.launch.trainer import reporting as reporting
@@ -59,9 +71,11 @@ from retracker.models.descriptor import FeatureBooster, init_identity
 from retracker.stages.tracker import ReTracker
 from retracker.training.booster import BoosterModule
 from retracker.training.callbacks import Checkpoints, FirstValidation, Preempted
+from retracker.training.cost import Launch
 from retracker.training.fine_tuning import UNTRAINED_STEM, UNTRAINED_VERIFIER, start_from, train_only
 from retracker.training.image_logging import MatchPictures, Pictures
 from retracker.training.module import NetModule, keep_global_batch
+from retracker.training.pilot import Pilot
 from retracker.training.real_videos import RealVideoValidation
 from retracker.training.resume import checkpoint_to_resume, run_to_resume
 from retracker.training.run_record import RunRecord
@@ -100,6 +114,7 @@ def train(cfg: DictConfig) -> pl.Trainer:
         output_dir.mkdir(parents=True, exist_ok=True)
         OmegaConf.save(cfg, output_dir / "config.yaml")
         log.info("data: %s", data.stream.describe())
+        log.info("each launch: %s", describe_launch(launch_of(cfg)))
     try:
         with recorded(output_dir, os.environ, trainer.global_rank):
             trainer.fit(module, data, ckpt_path=resume, weights_only=True)
@@ -312,20 +327,100 @@ def run(arguments: Sequence[str]) -> None:
     if date is not None:  # all processes and restarts write to the same folder
         os.environ[DATE] = date
     cfg = compose_config("train", arguments)
-    if "first_round" in cfg:  # +experiment=detector
-        if code := train_detector(cfg, arguments):
-            sys.exit(code)
-        return
+    if cfg.pilot_minutes is not None:
+        code = run_pilot(cfg, arguments)
+    elif "first_round" in cfg:  # +experiment=detector
+        code = train_detector(cfg, arguments)
+    else:
+        code = start_or_resume(cfg, arguments)
+    if code:
+        sys.exit(code)
+
+
+def start_or_resume(cfg: DictConfig, arguments: Sequence[str]) -> int:
+    """Train, or only fit parts, in the folder of this run or of the one it resumes; returns the exit code."""
     is_parts_alone = not cfg.get("train_network", default_value=True)
     earlier_run = finishing.unfinished_run if is_parts_alone else run_to_resume
-    if cfg.resume == "auto" and date is None and (earlier := earlier_run(cfg)):
+    if cfg.resume == "auto" and DATE not in os.environ and (earlier := earlier_run(cfg)):
         os.environ[DATE] = earlier.name
         cfg = compose_config("train", arguments)
     os.environ.setdefault(DATE, cfg.paths.date)  # for the processes that Lightning starts
     with caching_in(Path(cfg.paths.cache_dir)):
-        code = fit_parts_alone(cfg) if is_parts_alone else train_and_finish(cfg)
-    if code:
-        sys.exit(code)
+        return fit_parts_alone(cfg) if is_parts_alone else train_and_finish(fitted_to_gpus(cfg, arguments))
+
+
+def fitted_to_gpus(cfg: DictConfig, arguments: Sequence[str], num_processes: int | None = None) -> DictConfig:
+    """``cfg``, which is composed of ``arguments``, with ``by_memory`` chosen for the GPUs of the run.
+
+    The clips of a step stay the same. Without a GPU, or where no key follows ``by_memory``, nothing changes.
+    """
+    memory_gib = gpu_memory_gib(cfg)
+    if memory_gib is None or not is_tracker(to_dict(cfg.model)):
+        return cfg
+    # A key that the user or another file has set does not follow these values.
+    probe = compose_config("train", [*arguments, *(f"by_memory.{key}=-1" for key in Launch._fields)])
+    fixed = {key: value for key, value in launch_of(probe)._asdict().items() if value != -1}
+    if len(fixed) == len(Launch._fields) or not all(isinstance(value, int) for value in fixed.values()):
+        return cfg
+    num_processes = num_processes or world_size(cfg)
+    clips = clips_per_step(cfg, num_processes)
+    if not isinstance(clips, int) or clips < num_processes or clips % num_processes:
+        clips = num_processes
+        fixed["batch_size"] = cfg.data.batch_size  # nothing would make up for another one
+    launch = choose_launch(Mixture(cfg), memory_gib, clips // num_processes, fixed)
+    chosen = [f"by_memory.{key}={value}" for key, value in launch._asdict().items()]
+    return compose_config("train", [*arguments, *chosen])
+
+
+def world_size(cfg: DictConfig) -> int:
+    """The processes of the run, before there is a trainer to ask."""
+    here = place(os.environ)
+    if here.launcher != ALONE:
+        return here.world_size
+    return cfg.trainer.num_nodes * num_devices(cfg.trainer.devices, cfg.trainer.accelerator)
+
+
+def run_pilot(cfg: DictConfig, arguments: Sequence[str]) -> int:
+    """Train for ``pilot_minutes`` in a folder that is then removed, and report; returns the exit code."""
+    check_pilot(cfg)
+    os.environ.setdefault(DATE, cfg.paths.date)  # for the processes that Lightning starts
+    run_folder = Path(cfg.paths.output_dir)
+    folder = run_folder / "pilot"
+    arguments = [
+        *arguments,
+        f"paths.output_dir={quoted(folder)}",
+        "resume=null",
+        "trainer.log_every_n_steps=1",
+        f"+callbacks.pilot={{_target_: {Pilot.__module__}.Pilot, minutes: {cfg.pilot_minutes}}}",
+    ]
+    cfg = fitted_to_gpus(compose_config("train", arguments), arguments)
+    states = folder / "states"  # not where a run looks for checkpoints, even if the pilot is killed
+    if "checkpoints" in cfg.callbacks:
+        cfg.callbacks.checkpoints.directory = str(states)
+    try:
+        with caching_in(Path(cfg.paths.cache_dir)):
+            trainer = train(cfg)
+    finally:
+        shutil.rmtree(states, ignore_errors=True)  # the other files tell of a failure
+    trainer.strategy.barrier()
+    pilot = next(each for each in trainer.callbacks if isinstance(each, Pilot))
+    if trainer.is_global_zero:
+        shutil.rmtree(folder, ignore_errors=True)
+        with suppress(OSError):  # it holds a run
+            run_folder.rmdir()
+        for line in pilot.report(trainer, cfg.total_steps):
+            say(line)
+    return training_exit_code(trainer)
+
+
+def check_pilot(cfg: DictConfig) -> None:
+    """Raise ValueError unless a pilot can measure this run."""
+    if not isinstance(cfg.pilot_minutes, int | float) or not 0 < cfg.pilot_minutes < inf:
+        raise ValueError(f"pilot_minutes: expected a number above 0, or null, got {cfg.pilot_minutes!r}")
+    if "throughput" not in cfg.callbacks or not cfg.train_network:
+        raise ValueError(
+            "a pilot measures a network's training by callbacks.throughput, which this run lacks"
+        )
 
 
 def train_detector(cfg: DictConfig, arguments: Sequence[str]) -> int:

@@ -22,9 +22,9 @@ from functools import partial
 from pathlib import Path
 
 import torch
-from gpu_days import gpu_days
+from gpu_days import estimate
 from lightning_fabric.plugins.environments import SLURMEnvironment
-from omegaconf import DictConfig, ListConfig
+from omegaconf import DictConfig
 from preflight_data import check_sources
 from torch import distributed, multiprocessing
 
@@ -36,8 +36,18 @@ from retracker.configuration import compose_config, run_command, to_dict
 from retracker.host import MEGABYTE, MISTAKE, free_space, nearest
 from retracker.launch import DATE
 from retracker.launch.group import NodeInfo, differences, node_info
-from retracker.launch.place import ALONE, ELASTIC, LaunchInfo, choose_precision, place, run_id, uses_gpu
-from retracker.train import clips_per_step
+from retracker.launch.memory import describe_launch, launch_of
+from retracker.launch.place import (
+    ALONE,
+    ELASTIC,
+    LaunchInfo,
+    choose_precision,
+    num_devices,
+    place,
+    run_id,
+    uses_gpu,
+)
+from retracker.train import clips_per_step, fitted_to_gpus
 
 OK, WARNING, FAILURE = "ok", "warning", "FAILURE"
 GIGABYTE = 2**30
@@ -91,7 +101,7 @@ def run(words: Sequence[str]) -> None:
     here, date = place(os.environ), run_id(os.environ)
     if date is not None:
         os.environ[DATE] = date
-    cfg = compose_config("train", overrides or ["+experiment=tracking"])
+    cfg = compose_config("train", overrides := overrides or ["+experiment=tracking"])
     plan = plan_of(cfg, here, arguments.processes)
     findings, nodes = list(check_machine(plan)), []
     if all(finding.level != FAILURE for finding in findings):
@@ -101,7 +111,7 @@ def run(words: Sequence[str]) -> None:
         except GroupFault as error:
             findings.append(Finding("all-reduce", FAILURE, str(error)))
     findings.append(check_data(cfg))  # last: processes that read at different speeds would not meet in time
-    settings = describe(cfg, here, plan, nodes[0] if nodes else node_info())
+    settings = describe(cfg, overrides, here, plan, nodes[0] if nodes else node_info())
     if arguments.processes is not None:
         settings["launcher"] = "torchrun, which is next"
     first = here.rank == 0
@@ -119,15 +129,8 @@ def plan_of(cfg: DictConfig, here: LaunchInfo, num_processes: int | None) -> Pla
     """What the configuration needs. Raises ValueError for a model that cannot be built."""
     on_gpu = uses_gpu(cfg.trainer.accelerator)
     if num_processes is None:
-        devices = cfg.trainer.devices
-        if here.launcher != ALONE:
-            num_processes = here.local_size
-        elif isinstance(devices, ListConfig):
-            num_processes = len(devices)
-        elif str(devices).isdigit() and int(devices) > 0:
-            num_processes = int(devices)
-        else:
-            num_processes = torch.cuda.device_count() if on_gpu else 1
+        alone = num_devices(cfg.trainer.devices, cfg.trainer.accelerator)
+        num_processes = alone if here.launcher == ALONE else here.local_size
     with torch.device("meta"):
         net = build_net(to_dict(cfg.model))
     return Plan(
@@ -143,9 +146,12 @@ def plan_of(cfg: DictConfig, here: LaunchInfo, num_processes: int | None) -> Pla
     )
 
 
-def describe(cfg: DictConfig, here: LaunchInfo, plan: Plan, first: NodeInfo) -> dict[str, object]:
+def describe(
+    cfg: DictConfig, overrides: Sequence[str], here: LaunchInfo, plan: Plan, first: NodeInfo
+) -> dict[str, object]:
     """What is about to run, and where."""
     num_processes = plan.num_processes if here.launcher == ALONE else here.world_size
+    cfg = fitted_to_gpus(cfg, overrides, num_processes)
     at_once = cfg.data.batch_size * num_processes
     clips = clips_per_step(cfg, num_processes) or at_once * cfg.trainer.accumulate_grad_batches
     searching = cfg.resume == "auto" and DATE not in os.environ
@@ -156,6 +162,7 @@ def describe(cfg: DictConfig, here: LaunchInfo, plan: Plan, first: NodeInfo) -> 
         "processes": num_processes,
         "precision": plan.precision,
         "batch": f"{cfg.data.batch_size} x {num_processes} processes x {clips // at_once}",
+        "launch": describe_launch(launch_of(cfg)),
         "length": length_of(cfg, clips, num_processes),
         "parameters": plan.num_parameters,
         "data_root": cfg.data_root,
@@ -171,9 +178,14 @@ def length_of(cfg: DictConfig, clips: int, num_processes: int) -> str:
     steps = f"{cfg.total_steps:,} steps of {clips} clips"
     if not is_tracker(to_dict(cfg.model)) or not cfg.train_network:
         return steps
-    days = gpu_days(cfg, clips)
-    days, each = (float(f"{x:.2g}") for x in (days, days / num_processes))
-    return f"{steps}: an estimated {days:g} GPU-days of an A100, or {each:g} days on {num_processes}"
+    cost = estimate(cfg, clips)
+
+    def days_on(num_gpus: int) -> str:
+        return " to ".join(f"{float(f'{x / num_gpus:.2g}'):g}" for x in (cost.least_days, cost.most_days))
+
+    days = f"{days_on(1)} GPU-days of an A100, or {days_on(num_processes)} days on {num_processes}"
+    loader = "; data.num_workers may be too few to keep it busy" if cost.waits_for_data else ""
+    return f"{steps}: an estimated {days}, with {cost.memory_gib:.1f} GiB of a GPU{loader}"
 
 
 def show(settings: Mapping[str, object], findings: Sequence[Finding], *, first: bool) -> None:

@@ -13,8 +13,11 @@ target_batch: 32 # CoTracker3: one clip on each of 32 GPUs
 clip_points: 384 # CoTracker3
 data:
   window: {num_frames: 64} # CoTracker3
-  batch_size: 1
-recompute: {encode: 8, follow: 8} # ours: the square root of the clip's length needs least memory
+  batch_size: ${by_memory.batch_size}
+recompute:
+  encode: ${by_memory.encode}
+  follow: ${by_memory.follow}
+by_memory: {encode: 8, follow: 8} # without a GPU: the square root of the clip's length
 module:
   optimisation: # CoTracker3: AdamW, with a warm-up and a linear decay
     lr_batch: ${target_batch}

@@ -23,7 +23,7 @@ data:
     arena: {num_frames: 14, size: 224, pace: [0.8, 2.5], kinds: [animals, swarm, animals, walkers, swarm]}
   weights: {films: 5.0, sprites: 3.5, arena: 6.5, clips: 0.5, wide: 1.5, posed: 2.0, moving: 0.0, still: 0.0, long: 0.0, long_arena: 0.0}
   window: {num_frames: 8, strides: [2, 4, 8]}
-  block: 8 # for 1, 2, 4 or 8 processes; longer blocks would mix so few clips coarsely
+  block: 8 # longer blocks would mix so few clips coarsely
   transform:
     transforms:
       crop: {size: [280, 280], zoom: [1.0, 1.3]}

@@ -13,7 +13,10 @@ target_batch: 16 # LBM: 4 clips on each of 4 GPUs
 clip_points: 256 # LBM
 data:
   window: {num_frames: 24} # LBM
-  batch_size: 1 # ours: any number of GPUs up to 16 can share a step
+  batch_size: ${by_memory.batch_size}
+recompute:
+  encode: ${by_memory.encode}
+  follow: ${by_memory.follow}
 module:
   optimisation: # CoTracker3: AdamW, with a warm-up and a linear decay
     lr_batch: ${target_batch}

@@ -321,7 +321,8 @@ def memory_advice(error: BaseException, settings: Mapping[str, object]) -> str:
     what = str(error).strip().splitlines()[0] if str(error).strip() else type(error).__name__
     found = {name: matching(pattern, 2) for name, pattern in MEMORY_KEYS}
     steps = [f"{name}: {keys}" for name, keys in found.items() if keys]
-    if batch := found["clips at a time"]:
+    is_accumulated = settings.get("target_batch") or settings.get("global_batch")  # a step keeps its clips
+    if (batch := found["clips at a time"]) and not is_accumulated:
         steps[0] = f"{batch}, and raise {ACCUMULATE} (now {settings.get(ACCUMULATE, 1)}) as much: "
         steps[0] += "the global batch stays"
     if recompute := matching(r"recompute\..+", 0):

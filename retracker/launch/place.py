@@ -4,7 +4,7 @@ import os
 import re
 import sys
 import time
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -82,6 +82,17 @@ def trainer_settings(environ: Mapping[str, str]) -> dict[str, object]:
     # The batch script requeues the job; Lightning's handlers would also save a second checkpoint.
     own = TorchElasticEnvironment() if here.launcher == ELASTIC else SLURMEnvironment(auto_requeue=False)
     return {"devices": here.local_size, "num_nodes": here.num_nodes, "plugins": [own]}
+
+
+def num_devices(devices: object, accelerator: str) -> int:
+    """The processes that Lightning starts on a machine for these settings of ``trainer``."""
+    if isinstance(devices, str) and "," in devices:
+        devices = devices.strip(",").split(",")
+    if isinstance(devices, Sequence) and not isinstance(devices, str):
+        return len(devices)
+    if str(devices).isdigit() and int(str(devices)) > 0:
+        return int(str(devices))
+    return torch.cuda.device_count() if uses_gpu(accelerator) else 1
 
 
 def uses_gpu(accelerator: str) -> bool:

@@ -1,7 +1,8 @@
 """The estimate of a training's GPU-days follows its length and its clips."""
 
 import pytest
-from gpu_days import Clips, clips_of, gpu_days
+from gpu_days import Clips, clips_of, estimate, gpu_days
+from small_training import SMALL_NET
 
 from retracker.configuration import compose_config
 
@@ -19,7 +20,25 @@ def test_the_clips_are_those_that_the_network_would_get(words, name, expected):
     assert clips_of(compose_config("train", words.split()), name) == expected
 
 
+def estimate_of(*overrides):
+    return estimate(compose_config("train", [*SMALL_NET, *overrides]), 2)
+
+
+def test_checkpointing_costs_days_and_saves_memory():
+    plain, recomputed = (
+        estimate_of("data.num_workers=8"),
+        estimate_of("data.num_workers=8", "recompute.follow=2"),
+    )
+    assert plain.least_days < plain.most_days and not plain.waits_for_data
+    assert recomputed.least_days > 1.3 * plain.least_days and recomputed.memory_gib < plain.memory_gib
+
+
+def test_one_worker_cannot_feed_a_gpu_that_takes_many_clips_at_once():
+    assert estimate_of("data.num_workers=1", "data.batch_size=32").waits_for_data
+
+
 def test_twice_the_steps_of_three_times_the_frames_take_six_times_as_long():
-    short = compose_config("train", [])
-    long = compose_config("train", ["total_steps=4000", "data.train.synthetic.num_frames=30"])
-    assert gpu_days(long, 2) == pytest.approx(6 * gpu_days(short, 2)) and gpu_days(short, 2) > 0
+    common = (*SMALL_NET, "recompute.encode=10")  # or else the encoder is launched once for any length
+    short = compose_config("train", common)
+    long = compose_config("train", [*common, "total_steps=4000", "data.train.synthetic.num_frames=30"])
+    assert gpu_days(long, 2) == pytest.approx(6 * gpu_days(short, 2))

@@ -73,8 +73,8 @@ def test_model_and_data_follow_from_what_is_there(launch, tmp_path, line, num_gp
     ("words", "folder", "expected"),
     [
         ("", "none", f"base {GPUS}"),
-        ("", "data", f"base {RECIPE} data=tracking_mix data.batch_size=1"),
-        ("data_root=/d", "none", f"base {RECIPE} data=tracking_mix data.batch_size=1 data_root=/d"),
+        ("", "data", f"base {RECIPE} data=tracking_mix"),
+        ("data_root=/d", "none", f"base {RECIPE} data=tracking_mix data_root=/d"),
         ("data=kubric", "data", f"base {RECIPE} data=kubric"),
         ("model=small", "none", f"small {GPUS} model=small"),
     ],
@@ -103,6 +103,13 @@ def test_tracking_on_gpus_is_the_recipe_of_its_model(launch, tmp_path, words, fo
 )
 def test_the_same_line_finds_out_where_it_is(launch, environ, expected):
     assert launch("tracking", **environ)[-1].startswith(expected)
+
+
+@pytest.mark.parametrize("environ", [{}, SLURM, EACH_GPU, EACH_NODE])
+def test_a_pilot_is_the_same_job_for_twenty_minutes_unless_told_otherwise(launch, environ):
+    job = launch("tracking", **environ)[-1]
+    pilot = launch("--pilot", "--skip-checks", "tracking", "pilot_minutes=1", **environ)[-1]
+    assert pilot == f"{job} pilot_minutes=20 pilot_minutes=1"
 
 
 def test_agents_never_meet_where_the_checks_do(launch):

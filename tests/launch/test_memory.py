@@ -1,0 +1,101 @@
+"""Batches and activation checkpointing follow from a GPU's memory, by counts that match a real pass."""
+
+from functools import cache
+from types import SimpleNamespace
+
+import pytest
+import torch
+from small_training import SMALL_NET
+
+from retracker.checkpoint import build_net
+from retracker.configuration import compose_config, to_dict
+from retracker.launch.memory import USABLE_SHARE, Mixture, gpu_memory_gib, launch_of
+from retracker.launch.place import num_devices
+from retracker.train import clips_per_step, fitted_to_gpus
+from retracker.training.cost import Launch, WorkCounter, frame_cost, propagate, supervised_outputs
+from retracker.types import Queries
+
+RECIPE = ("+experiment=base", "model=tiny", *SMALL_NET, "model.image_size=512", "data=rendered")
+
+
+@cache
+def mixture():
+    return Mixture(compose_config("train", RECIPE))
+
+
+@pytest.fixture
+def fitted(monkeypatch):
+    monkeypatch.setattr("retracker.train.Mixture", lambda _: mixture())  # counted once for all tests
+
+    def fit(*overrides, num_processes=1):
+        words = [*RECIPE, *overrides]
+        return fitted_to_gpus(compose_config("train", words), words, num_processes)
+
+    return fit
+
+
+def test_a_larger_gpu_takes_more_clips_at_once_and_both_fit(fitted):
+    launches = {gib: launch_of(fitted(f"gpu_memory_gb={gib}")) for gib in (40, 80)}
+    assert 1 < launches[40].batch_size < launches[80].batch_size
+    assert all(mixture().peak_gib(launch) <= USABLE_SHARE * gib for gib, launch in launches.items())
+
+
+def test_activations_are_recomputed_only_where_memory_is_short(fitted):
+    short, ample = (fitted(f"gpu_memory_gb={gib}", num_processes=32).recompute for gib in (1, 80))
+    assert short.follow > 0 and ample.follow == 0
+
+
+@pytest.mark.parametrize(("num_processes", "clips"), [(1, 32), (3, 33), (6, 30), (8, 32), (64, 64)])
+def test_a_step_keeps_its_clips(fitted, num_processes, clips):
+    assert clips_per_step(fitted("gpu_memory_gb=80", num_processes=num_processes), num_processes) == clips
+
+
+@pytest.mark.parametrize(
+    ("override", "field", "expected"),
+    [
+        ("data.batch_size=1", "batch_size", 1),
+        ("recompute.follow=3", "follow", 3),
+        ("recompute.encode=0", "encode", 0),
+        ("trainer.accumulate_grad_batches=2", "batch_size", 1),
+        ("+debug=fast", "batch_size", 1),
+    ],
+)
+def test_an_explicit_setting_wins(fitted, override, field, expected):
+    assert getattr(launch_of(fitted("gpu_memory_gb=80", override)), field) == expected
+
+
+def test_without_a_gpu_the_recipe_stays(fitted):
+    assert launch_of(fitted("trainer.accelerator=cpu")) == Launch(1, 8, 8)
+
+
+def test_the_smallest_gpu_decides(monkeypatch):
+    gpus = [SimpleNamespace(total_memory=gib * 2**30) for gib in (80, 40)]
+    monkeypatch.setattr(torch.cuda, "is_available", lambda: True)
+    monkeypatch.setattr(torch.cuda, "device_count", lambda: len(gpus))
+    monkeypatch.setattr(torch.cuda, "get_device_properties", gpus.__getitem__)
+    assert gpu_memory_gib(compose_config("train", [])) == 40
+
+
+def test_a_memory_that_is_no_number_is_named():
+    with pytest.raises(ValueError, match="gpu_memory_gb: expected a number above 0.*'40GB'"):
+        gpu_memory_gib(compose_config("train", ["gpu_memory_gb=40GB"]))
+
+
+@pytest.mark.parametrize(("devices", "expected"), [("auto", 1), (3, 3), ("2", 2), ([0, 2], 2), ("0,1,3", 3)])
+def test_processes_are_counted_as_lightning_starts_them(devices, expected):
+    assert num_devices(devices, "cpu") == expected
+
+
+@pytest.mark.parametrize("launch", [Launch(1, 0, 0), Launch(2, 2, 2)])
+def test_the_count_of_one_frame_predicts_a_whole_batch(launch):
+    """Within a fifth for operators; memory may be overestimated, by less than half."""
+    net = build_net(to_dict(compose_config("train", SMALL_NET).model))
+    cost = frame_cost(net, (64, 64), 64, mixed=False)
+    net.recompute(launch.encode, launch.follow)
+    frames = torch.arange(64).remainder(4).expand(launch.batch_size, -1)
+    queries = Queries(xy=torch.full((launch.batch_size, 64, 2), 32.0), frame=frames)
+    with WorkCounter() as counter:
+        prediction = net(torch.zeros(launch.batch_size, 8, 3, 64, 64, dtype=torch.uint8), queries)
+        propagate([x for frame in prediction.frames for x in supervised_outputs(frame)])
+    assert sum(work.operators for work in cost.passes(8, launch)) == pytest.approx(counter.operators, rel=0.2)
+    assert counter.peak_bytes <= cost.peak_bytes(8, launch) - cost.weight_bytes < 1.5 * counter.peak_bytes
