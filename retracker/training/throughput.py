@@ -2,6 +2,7 @@
 """Speed, memory and where the time of a step goes, over all ranks."""
 
 import mmap
+import multiprocessing
 import time
 from collections import Counter, defaultdict
 from collections.abc import Callable
@@ -119,13 +120,8 @@ def resident_mb(process: str) -> float:
 
 
 def children() -> list[str]:
-    """The pids of the children of this process, such as its data workers; none without /proc."""
-    try:
-        return [
-            pid for task in (PROC / "self/task").iterdir() for pid in (task / "children").read_text().split()
-        ]
-    except OSError:
-        return []
+    """The pids of this process's data workers. The other ranks, which Lightning may start, are none."""
+    return [str(process.pid) for process in multiprocessing.active_children()]
 
 
 class Mark(NamedTuple):

@@ -1,11 +1,14 @@
 """A pilot reports what a run would cost, and leaves nothing that the run would find."""
 
 import re
+import subprocess
+import sys
 
 import pytest
 from training_runs import NO_VALIDATION, run, saved
 
 from retracker.train import main
+from retracker.training.throughput import children
 
 PILOT = ("pilot_minutes=0.0001", "total_steps=86400", "global_batch=2")
 
@@ -38,3 +41,9 @@ def test_it_validates_and_leaves_a_run_in_its_folder_alone(tmp_path, capsys):
 def test_what_cannot_be_measured_is_refused(override, message, tmp_path, capsys):
     assert run(tmp_path, *PILOT, override, command=main) == 2
     assert message in capsys.readouterr().err
+
+
+def test_another_rank_does_not_count_as_a_data_worker():
+    with subprocess.Popen([sys.executable, "-c", "input()"], stdin=subprocess.PIPE) as rank:
+        assert str(rank.pid) not in children()
+        rank.communicate(b"\n")
