@@ -195,7 +195,7 @@ class StopPoll:
         self.num_batches = num_batches
         self.num_turns = min(of_all_ranks(num_batches, world_size))
         is_shared = world_size > 1 and self.num_turns > 2
-        self._group = distributed.new_group(backend="gloo") if is_shared else None
+        self._group: Any = distributed.new_group(backend="gloo") if is_shared else None
         self._votes = np.zeros(1)
         self._request: Any = None
 
