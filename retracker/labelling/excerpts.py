@@ -42,6 +42,10 @@ class ModelLabels:
     checks: Checks
     agreement: Agreement
 
+    def __post_init__(self) -> None:
+        if self.root is not None:
+            Storage(self.root, None)  # a missing folder is named before a training, not after it
+
     def clips(
         self, num_clips: int, num_frames: int, device: str, report: Callable[[str], None]
     ) -> list[VideoSample]:

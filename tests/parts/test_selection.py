@@ -4,6 +4,7 @@ from dataclasses import replace
 
 import pytest
 import torch
+from hydra.errors import InstantiationException
 from layouts import tracks_folder
 from layouts.truth import rendered
 from small_fitting import fitting_on
@@ -68,6 +69,19 @@ def test_the_stage_that_harms_is_switched_off(stage, fitting, monkeypatch):
     tiny = load("tiny")
     selected = selection_of()(tiny, tiny, fitting)
     assert selected.net.tracking == tiny.tracking.override({f"{stage}.enabled": False})
+
+
+def test_no_stage_is_called_kept_without_one_that_it_needs(fitting, monkeypatch):
+    monkeypatch.setattr(selection, "score", lambda net, _: scores([-3 * net.tracking.motion.enabled] * 4))
+    tiny = load("tiny")
+    verdicts = selection_of()(tiny, tiny, fitting).verdicts
+    assert [verdict.stage for verdict in verdicts if verdict.is_kept] == ["turning", "patches"]
+
+
+@pytest.mark.parametrize("key", ["+textures", "labelled_videos"])
+def test_a_missing_folder_is_named_when_the_selection_is_built(key, tmp_path):
+    with pytest.raises(InstantiationException, match="misspelt: no such folder"):
+        selection_of(f"{key}={tmp_path / 'misspelt'}")
 
 
 def test_a_calibration_that_harms_is_taken_back(fitting, monkeypatch):

@@ -4,11 +4,12 @@ A stage that loses is switched off in the tracker's settings. Its weights stay, 
 """
 
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from retracker.checkpoint.settings import with_settings
 from retracker.devices import net_device
 from retracker.labelling.excerpts import ModelLabels
+from retracker.stages.config import NEEDS
 from retracker.stages.tracker import ReTracker, missing_stages
 from retracker.training.parts.fitting import Fitting
 from retracker.training.parts.held_out import SMALLEST_GAIN, Gain, Scores, is_better, score
@@ -61,6 +62,8 @@ class Selection:
         if self.num_clips < 1 or self.num_frames < 2:
             found = f"{self.num_clips} of {self.num_frames}"
             raise ValueError(f"selection: expected 1 clip or more of 2 frames or more, got {found}")
+        # A faulty file is named before a training, not after it.
+        self.labelled.clips(self.num_clips, self.num_frames, self.size)
 
     def __call__(self, net: ReTracker, start: ReTracker, fitting: Fitting) -> Selected:
         """``net`` without the stages that harm it; ``start`` is what it was before its parts were fitted."""
@@ -82,6 +85,7 @@ class Selection:
             if not verdict.is_kept:
                 net = rival
                 scores = rival_scores
+        verdicts = [as_shipped(verdict, net) for verdict in verdicts]
         return Selected(net=net, judged_on=judged_on, verdicts=verdicts)
 
     def clips(self, fitting: Fitting, device: str) -> tuple[list[VideoSample], str]:
@@ -107,6 +111,13 @@ def config_without(stage: str, net: ReTracker, start: ReTracker) -> dict | None:
         return with_settings(net.config) | before if is_changed else None
     is_used = net.tracking.is_on(stage) and stage not in missing_stages(net)
     return with_settings(net.config, {f"{stage}.enabled": False}) if is_used else None
+
+
+def as_shipped(verdict: Verdict, net: ReTracker) -> Verdict:
+    """The verdict in the final tracker: a stage that has won goes with one that it needs."""
+    if verdict.is_kept and verdict.stage in NEEDS and not net.tracking.is_on(verdict.stage):
+        return replace(verdict, is_kept=False, reason="a stage that it needs is left out")
+    return verdict
 
 
 def judge(stage: str, present: Scores, absent: Scores, *, must_gain: bool) -> Verdict:
