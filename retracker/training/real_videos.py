@@ -3,23 +3,26 @@
 import logging
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
+from tempfile import TemporaryDirectory
 
 import pytorch_lightning as pl
 
 from retracker.benchmarks.tapvid import TapVidBenchmark
 from retracker.benchmarks.tracking import evenly, queries_txy
+from retracker.data.cache import DiskCache
 from retracker.data.datasets.tracks_folder import TracksFolder
 from retracker.data.excerpts import Excerpts
 from retracker.data.storage import Storage
 from retracker.metrics.tracks import METRIC_SIZE, scores_where_known
 from retracker.tracking.video import track
-from retracker.training.module import NetModule
+from retracker.training.module import NetModule, of_all_ranks
 from retracker.training.validation import Scores, log_means, net_as_shipped, score_on_all_ranks
 from retracker.types import Tracks, VideoSample
 
 log = logging.getLogger(__name__)
 USUAL_FOLDER = "tracks_folder_val"  # below data_root
 NUM_POINTS = 128  # of a clip, at most
+DAVIS_GB = 10  # more than its one file has
 
 
 @dataclass(frozen=True)
@@ -71,8 +74,14 @@ class RealVideoValidation(pl.Callback):
         self.clips: Mapping[str, Sequence[VideoSample]] = {name: x for name, x in found.items() if x}
 
     def on_fit_start(self, trainer: pl.Trainer, pl_module: NetModule) -> None:  # noqa: ARG002  Lightning's
+        # Nodes may have disks of their own, and a process that scored alone would wait for ever.
+        counts = of_all_ranks({name: len(clips) for name, clips in self.clips.items()}, trainer.world_size)
+        uneven = {name for own in counts for name in own if any(x.get(name) != own[name] for x in counts)}
+        self.clips = {name: clips for name, clips in self.clips.items() if name not in uneven}
         if not trainer.is_global_zero:
             return
+        for name in sorted(uneven):
+            log.warning("real videos: val/%s_AJ is not logged, as some nodes lack its videos", name)
         for name, clips in self.clips.items():
             log.info("real videos: val/%s_AJ is the score of %d", name, len(clips))
         if not self.clips:
@@ -98,4 +107,6 @@ def davis_clips(davis: Callable[..., TapVidBenchmark], num_clips: int, num_frame
         benchmark = davis(max_frames=num_frames)
     except FileNotFoundError:
         return []
-    return [benchmark.read(index) for index in evenly(len(benchmark), num_clips).tolist()]
+    with TemporaryDirectory() as folder:  # else a remote file would be fetched anew for each video
+        benchmark.clips.storage.cache = DiskCache(folder, DAVIS_GB)
+        return [benchmark.read(index) for index in evenly(len(benchmark), num_clips).tolist()]

@@ -1,10 +1,17 @@
 """A run watches the real videos that it finds, and they decide nothing."""
 
+from types import SimpleNamespace
+
+import fsspec
 import pytest
+from hydra.utils import instantiate
 from layouts import tapvid, tracks_folder
 from layouts.truth import rendered
 from training_runs import assert_same, run, scalars, weights
 
+from retracker.configuration import compose_config
+from retracker.data.storage import Storage
+from retracker.training import real_videos
 from retracker.training.real_videos import LabelledVideos
 
 SHORT = ("total_steps=2", "model.image_size=64", "callbacks.real_videos.num_frames=2")
@@ -43,3 +50,26 @@ def test_labelled_videos_are_found_below_the_data_root_unless_they_are_declined(
 def test_a_named_folder_without_labelled_videos_is_refused(tmp_path):
     with pytest.raises(ValueError, match="has no <clip>.npz"):
         LabelledVideos(str(tmp_path), "data").clips(30, 4, 64)
+
+
+def callback_of(data_root):
+    cfg = compose_config("train", [*SHORT, f"data_root={data_root}"])
+    return instantiate(cfg.callbacks.real_videos, _convert_="all")
+
+
+def test_videos_that_another_node_lacks_are_not_scored(data_root, monkeypatch):
+    monkeypatch.setattr(real_videos, "of_all_ranks", lambda own, _: [own, {"labelled": own["labelled"]}])
+    callback = callback_of(data_root)
+    callback.on_fit_start(SimpleNamespace(world_size=2, is_global_zero=True), None)
+    assert list(callback.clips) == ["labelled"]
+
+
+def test_a_remote_davis_is_not_fetched_for_each_video(tmp_path, monkeypatch):
+    tapvid.write_davis(tmp_path, [rendered(11)] * 3)
+    root = f"memory://{tmp_path.name}"
+    fsspec.filesystem("memory").pipe(f"{root}/tapvid_davis.pkl", next(tmp_path.rglob("*.pkl")).read_bytes())
+    fetched = []
+    fetch = Storage._fetch
+    monkeypatch.setattr(Storage, "_fetch", lambda *arguments: fetched.append(fetch(*arguments)))
+    assert len(callback_of(root).clips["davis"]) == 3
+    assert len(fetched) == 2  # to list the videos, and to read them
