@@ -264,6 +264,13 @@ def test_a_damaged_archive_is_named_and_nothing_of_it_is_used(download, capsys, 
     assert not HOMOGRAPHY.exists()
 
 
+def test_a_zip_of_an_unknown_compression_is_named(download, capsys):
+    whole = bytearray(publish("hpatches/all.zip", HPATCHES))
+    whole[whole.rindex(b"PK\x01\x02") + 10] = 9  # the method in the archive's directory: Deflate64
+    Path("mirror/hpatches/all.zip").write_bytes(whole)
+    assert download("hpatches") == 2 and "all.zip: cannot be unpacked" in capsys.readouterr().err
+
+
 def test_an_archive_of_something_else_is_kept_and_named(download, capsys):
     publish("hpatches/all.zip", {"notes.txt": b""})
     assert download("hpatches") == 2 and "expected */H_1_2 in it, found notes.txt" in capsys.readouterr().err

@@ -37,6 +37,8 @@ def unpack(parts: Sequence[Path], folder: Path, unused: Collection[str]) -> None
                     raise ValueError(f"{parts[0]}: refused: its file {name} would lie outside of its folder")
                 if {MACOS_METADATA, *unused}.isdisjoint(path.parts):
                     _write(content, folder.joinpath(*path.parts), size)
+    except NotImplementedError as error:  # such as Deflate64, with which Windows packs large files
+        raise ValueError(f"{parts[0]}: cannot be unpacked ({error}); unpack it by hand") from error
     except DAMAGED as error:
         files = ", ".join(map(str, parts))
         raise ValueError(
