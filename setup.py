@@ -24,6 +24,7 @@ setup(
     install_requires=[
         "av>=17",
         "einops>=0.8",
+        "aiohttp>=3.9",
         "fsspec>=2024.2",
         "h5py>=3.11",
         "huggingface-hub>=0.25",

@@ -167,6 +167,15 @@ def test_kubric_is_found_however_it_is_packed(download, truths, archive, around,
     assert not list(Path("data").rglob("depths")) + list(Path("data").rglob("all.*"))
 
 
+def test_a_recording_is_not_replaced_by_another_of_its_name(download, truths, capsys):
+    first, second = (files_of(kubric.write_cotracker, [truth]) for truth in truths)
+    publish("kubric/a.zip", first)
+    publish("kubric/b.zip", second)
+    assert download("kubric") != 0
+    assert "would replace" in capsys.readouterr().err
+    assert all(Path("data/kubric/lbm", name).read_bytes() == content for name, content in first.items())
+
+
 def test_an_archive_without_a_folder_gets_one_of_its_name(download, truths):
     files = files_of(pointodyssey.write, truths)
     for split in ("train", "val"):

@@ -15,7 +15,14 @@ from typing import IO
 
 from retracker.data.download.catalogue import Entry
 from retracker.data.download.transfer import RemoteFile, fetch, list_archives, num_fetched
-from retracker.data.download.unpacking import check_space, find_contents, move_into, size_text, unpack
+from retracker.data.download.unpacking import (
+    check_nothing_is_replaced,
+    check_space,
+    find_contents,
+    move_into,
+    size_text,
+    unpack,
+)
 from retracker.host import locked
 
 
@@ -72,5 +79,6 @@ def _put_in_place(entry: Entry, parts: Sequence[Path], unpacked: Path, folder: P
     if contents is None:
         found = ", ".join(sorted(path.name for path in unpacked.glob("*"))[:3]) or "nothing"
         raise ValueError(f"{parts[0]}: expected {entry.holds} in it, found {found}; unpack it into {folder}")
+    check_nothing_is_replaced(contents, folder, parts[0])
     move_into(contents, folder)
     shutil.rmtree(unpacked.parent)

@@ -1,5 +1,6 @@
 """Unpacks archives that came from elsewhere: only plain files, and only into the given folder."""
 
+import filecmp
 import io
 import lzma
 import os
@@ -43,7 +44,7 @@ def unpack(parts: Sequence[Path], folder: Path, unused: Collection[str]) -> None
         files = ", ".join(map(str, parts))
         raise ValueError(
             f"{files}: damaged, or no zip or tar archive ({str(error).splitlines()[0].rstrip(':')}); "
-            "remove it to download it again"
+            "move it away, and it is downloaded again"
         ) from error
 
 
@@ -66,6 +67,17 @@ def find_contents(folder: Path, pattern: str) -> Path | None:
     depth = len(Path(pattern).parts)
     places = {path.parents[depth - 1] for path in folder.rglob(pattern)}
     return Path(os.path.commonpath(places)) if places else None
+
+
+def check_nothing_is_replaced(source: Path, target: Path, archive: Path) -> None:
+    """Raises ValueError if ``target`` has a file of the same path as one of ``source``, but other bytes."""
+    for path in source.rglob("*"):
+        other = target / path.relative_to(source)
+        if path.is_file() and other.exists() and not filecmp.cmp(path, other, shallow=False):
+            raise ValueError(
+                f"{archive}: would replace {other}, which is another file; "
+                "move that away, or unpack the archive by hand"
+            )
 
 
 def move_into(source: Path, target: Path) -> None:
