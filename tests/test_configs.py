@@ -26,7 +26,7 @@ from retracker.configuration import compose_config
 PACKAGE, CONFIGS = Path(retracker.__file__).parent, Path(__file__).parents[1] / "configs"
 OURS = ("retracker.", __name__)  # the latter: the planted examples below
 SOURCES = tuple(PACKAGE.rglob("*.py"))
-COMMANDS = (*PACKAGE.glob("*.py"), *(PACKAGE / "commands").glob("*.py"))
+COMMANDS = (*PACKAGE.glob("*.py"), *(PACKAGE / "commands").glob("*.py"), PACKAGE / "launch/memory.py")
 PATHS = {path.relative_to(CONFIGS).with_suffix("").as_posix(): path for path in CONFIGS.rglob("*.yaml")}
 FILES = {
     name: cfg for name, path in sorted(PATHS.items()) if isinstance(cfg := OmegaConf.load(path), DictConfig)

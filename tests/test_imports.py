@@ -160,7 +160,7 @@ TABLE = {
         {"types", "metrics", "benchmarks", "stages", "tracking"}, {"torch", "pytorch_lightning"}
     ),
     "training/real_videos.py": Rule(
-        {"types", "metrics", "benchmarks", "data", "tracking"}, {"pytorch_lightning"}, {"pickle"}
+        {"types", "metrics", "benchmarks", "data", "stages", "tracking"}, {"pytorch_lightning"}, {"pickle"}
     ),
     "training/token_cache.py": Rule({"data", "models"}, TENSORS | {"numpy"}),
     "training/summary.py": Rule({"media", "visualize"}, {"jinja2", "tensorboard"}),

@@ -6,12 +6,12 @@ from typing import Any
 
 from hydra.errors import InstantiationException
 from hydra.utils import instantiate
-from omegaconf import DictConfig
+from omegaconf import DictConfig, OmegaConf
 
 from retracker.data.availability import VAL, describe_faults, readers_of, sources_of, unusable_sources
 from retracker.host import DataFault, Outage
 
-REAL_VIDEOS = "callbacks.real_videos"
+READERS_OF_REAL_VIDEOS = ("callbacks.real_videos", "selection")
 MAX_VAL_CLIPS = 32  # that are read from files; one that cannot be read would stop the run
 
 
@@ -22,10 +22,11 @@ def check_sources(cfg: DictConfig) -> str:
     problems = []
     if faults := unusable_sources(cfg, partial(read_clip, cfg)):
         problems.append(describe_faults(cfg, faults))
-    try:
-        instantiate(cfg.callbacks.get("real_videos"), _convert_="all")  # it reads its clips at once
-    except InstantiationException as error:
-        problems.append(f"{REAL_VIDEOS}: {error.__cause__}. To train without them, add `'~{REAL_VIDEOS}'`")
+    for key in READERS_OF_REAL_VIDEOS:
+        try:
+            instantiate(OmegaConf.select(cfg, key), _convert_="all")  # it opens its files at once
+        except InstantiationException as error:
+            problems.append(f"{key}: {error.__cause__}. To train without them, add `'~{key}'`")
     if problems:
         raise ValueError(". ".join(problems))
     return f"read a clip of {', '.join(sources_of(cfg))}"

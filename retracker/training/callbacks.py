@@ -294,6 +294,10 @@ class Watchdog(pl.Callback):
     def on_exception(self, trainer, pl_module, exception) -> None:
         self._stop()
 
+    def note_slow_step(self, trainer: pl.Trainer, doing: str) -> None:
+        """For a callback whose work has many slow steps: each gets the whole ``slow_timeout_s``."""
+        self._note(trainer, doing, slow=True)
+
     def _note(self, trainer: pl.Trainer, doing: str, *, slow: bool = False) -> None:
         self._activity = Activity(doing, trainer.global_step, self.slow_timeout_s if slow else self.timeout_s)
 

@@ -3,6 +3,7 @@
 import logging
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
+from functools import partial
 from tempfile import TemporaryDirectory
 
 import pytorch_lightning as pl
@@ -14,7 +15,9 @@ from retracker.data.datasets.tracks_folder import TracksFolder
 from retracker.data.excerpts import Excerpts
 from retracker.data.storage import Storage
 from retracker.metrics.tracks import METRIC_SIZE, scores_where_known
+from retracker.stages.tracker import ReTracker
 from retracker.tracking.video import track
+from retracker.training.callbacks import Checkpoints, Watchdog
 from retracker.training.module import NetModule, of_all_ranks
 from retracker.training.validation import Scores, log_means, net_as_shipped, score_on_all_ranks
 from retracker.types import Tracks, VideoSample
@@ -92,13 +95,21 @@ class RealVideoValidation(pl.Callback):
             return
         net = net_as_shipped(pl_module)
         for name, clips in self.clips.items():
+            scores = score_on_all_ranks(trainer, len(clips), partial(score_clip, trainer, net, clips))
+            if all(scores.values()):  # a mean of some of the videos would be a step in the curve
+                log_means(pl_module, f"val/{name}_", scores)
 
-            def score(index: int, clips: Sequence[VideoSample] = clips) -> Scores:
-                result = track(net, clips[index].video, queries_txy(clips[index]))
-                tracks = Tracks(tracks=result.tracks, visible=result.visible, confidence=result.confidence)
-                return scores_where_known(tracks, clips[index])
 
-            log_means(pl_module, f"val/{name}_", score_on_all_ranks(trainer, len(clips), score))
+def score_clip(trainer: pl.Trainer, net: ReTracker, clips: Sequence[VideoSample], index: int) -> Scores:
+    """The scores of a clip; none after a signal, which must not wait for all the videos."""
+    for callback in trainer.callbacks:
+        if isinstance(callback, Checkpoints) and callback.signalled:
+            return {}
+        if isinstance(callback, Watchdog):
+            callback.note_slow_step(trainer, f"tracking {clips[index].name}")
+    result = track(net, clips[index].video, queries_txy(clips[index]))
+    tracks = Tracks(tracks=result.tracks, visible=result.visible, confidence=result.confidence)
+    return scores_where_known(tracks, clips[index])
 
 
 def davis_clips(davis: Callable[..., TapVidBenchmark], num_clips: int, num_frames: int) -> list[VideoSample]:

@@ -88,3 +88,7 @@ def test_missing_data_end_the_checks_with_code_2(tmp_path, capsys):
     words = [*OWN, "trainer.accelerator=cpu", f"data_root={tmp_path}", f"paths.output_dir={tmp_path}"]
     done = called(preflight.main, words, capsys)
     assert done.code == 2 and ": data: data.train.tracks_folder: " in done.err
+
+
+def test_a_missing_folder_of_textures_is_named(own, tmp_path):
+    assert "nowhere: no such folder" in fault_of(check_sources, [*own, f"+textures={tmp_path / 'nowhere'}"])

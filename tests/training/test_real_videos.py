@@ -12,6 +12,7 @@ from training_runs import assert_same, run, scalars, weights
 from retracker.configuration import compose_config
 from retracker.data.storage import Storage
 from retracker.training import real_videos
+from retracker.training.callbacks import Checkpoints
 from retracker.training.real_videos import LabelledVideos
 
 SHORT = ("total_steps=2", "model.image_size=64", "callbacks.real_videos.num_frames=2")
@@ -73,3 +74,9 @@ def test_a_remote_davis_is_not_fetched_for_each_video(tmp_path, monkeypatch):
     monkeypatch.setattr(Storage, "_fetch", lambda *arguments: fetched.append(fetch(*arguments)))
     assert len(callback_of(root).clips["davis"]) == 3
     assert len(fetched) == 2  # to list the videos, and to read them
+
+
+def test_after_a_signal_no_further_video_is_tracked(tmp_path):
+    checkpoints = Checkpoints(str(tmp_path), "val/AJ", "max", 1, 1, 1)
+    checkpoints.signalled = True
+    assert real_videos.score_clip(SimpleNamespace(callbacks=[checkpoints]), None, [], 0) == {}
