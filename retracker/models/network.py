@@ -8,6 +8,7 @@ and a memory of its own past. Points never see each other, and no frame sees the
 from collections.abc import Callable
 from dataclasses import replace
 from functools import partial
+from inspect import signature
 from types import MethodType
 from typing import Any, TypeVar
 
@@ -19,7 +20,7 @@ from torch.utils.checkpoint import checkpoint
 from retracker.geometry.coords import cell_centres, sample
 from retracker.models import ops
 from retracker.models.attention import without_cast_cache
-from retracker.models.backbones.backbone import Backbone
+from retracker.models.backbones.backbone import Backbone, if_known
 from retracker.models.coarse import CoarseMatcher
 from retracker.models.memory import Memory, push_context
 from retracker.models.ops import probability
@@ -123,8 +124,7 @@ class Network(nn.Module):
         ``tokens``: the backbone's ``frozen_tokens`` of these frames, if they are known.
         """
         more = () if larger is None else (ops.to_unit_range(larger), zoom)
-        known = {} if tokens is None else {"tokens": tokens}
-        pyramid = self.descriptor(self.backbone(ops.to_unit_range(images), *more, **known))
+        pyramid = self.descriptor(self.backbone(ops.to_unit_range(images), *more, **if_known(tokens)))
         return replace(pyramid, matching=self.coarse.encode(pyramid))
 
     def step(
@@ -225,10 +225,11 @@ class Network(nn.Module):
     def encode_clip(self, video: UInt8[Tensor, "B T 3 H W"]) -> list[FeaturePyramid]:
         """The features of each frame. A frozen transformer is not recomputed: only its tokens are kept."""
         recompute = self.encoded_at_once > 0
+        keep_tokens = recompute and takes_tokens(self)
         features: list[FeaturePyramid] = []
         for segment in video.transpose(0, 1).split(self.encoded_at_once or video.shape[1]):
             images = segment.flatten(0, 1)
-            tokens = self.backbone.frozen_tokens(ops.to_unit_range(images)) if recompute else None
+            tokens = self.backbone.frozen_tokens(ops.to_unit_range(images)) if keep_tokens else None
             encode = self.encode if tokens is None else partial(self.encode, tokens=tokens)
             features += chunk(run_part(encode, images, recompute=recompute), len(segment))
         return features
@@ -382,6 +383,12 @@ class Choice(nn.Module):
         plausible = cells.gather(-1, best[..., None])[..., 0] > cells[..., -1] - config.dustbin_margin
         far = (xy - last.xy).norm(dim=-1) > self.far_cells * grid.stride
         return torch.where((lost & plausible & far)[..., None], xy, last.xy)
+
+
+def takes_tokens(net: Network) -> bool:
+    """Whether ``encode`` can hand tokens down to the frozen transformer; not past a subclass without them."""
+    calls = [part.forward for part in net.backbone.modules() if hasattr(part, "frozen_tokens")]
+    return all("tokens" in signature(call).parameters for call in (net.encode, *calls))
 
 
 def run_part(part: Callable[..., T], *inputs: object, recompute: bool) -> T:

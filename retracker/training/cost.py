@@ -18,7 +18,7 @@ from torch.utils._pytree import tree_leaves
 from torch.utils.flop_counter import flop_registry
 
 from retracker.models import ops
-from retracker.models.network import Network
+from retracker.models.network import Network, takes_tokens
 from retracker.types import FeaturePyramid, FramePrediction, Noise
 
 NUM_ENCODED = 8  # frames that are counted together, so that reading the weights weighs as little as in a clip
@@ -126,7 +126,7 @@ def count_encoding(
     images = torch.zeros(NUM_ENCODED, 3, *size, dtype=torch.uint8)
     with WorkCounter() as counter:
         with autocast:
-            tokens = net.backbone.frozen_tokens(ops.to_unit_range(images))
+            tokens = net.backbone.frozen_tokens(ops.to_unit_range(images)) if takes_tokens(net) else None
             frozen = counter.take()
             features = net.encode(images) if tokens is None else net.encode(images, tokens=tokens)
         forward = counter.take()

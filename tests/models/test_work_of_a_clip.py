@@ -13,6 +13,8 @@ from retracker.configuration import compose_config, to_dict
 from retracker.data.datasets.synthetic import Synthetic
 from retracker.losses.tracking import anchor_grid, occlusion_bce, where_exact
 from retracker.models.backbones.dino import DinoBody
+from retracker.models.network import takes_tokens
+from retracker.training.cost import count_encoding
 from retracker.types import stack
 
 
@@ -36,6 +38,38 @@ def test_with_checkpointing_dinov2_sees_each_frame_once_and_gives_the_same_featu
     net(batch.video, batch.queries).frames[-1].cells.sum().backward()
     assert seen == [2, 2]
     assert torch.equal(net.encode_clip(batch.video)[0].levels[0].map, expected[:1])
+
+
+@pytest.mark.parametrize(
+    ("choice", "part", "method"),
+    [
+        ("model=small", "", "encode"),
+        ("model=small", "backbone", "forward"),
+        ("model=small", "backbone.dino", "forward"),
+        ("model=dino", "backbone.dino", "forward"),
+    ],
+)
+def test_a_subclass_that_takes_no_tokens_is_checkpointed_and_counted(choice, part, method):
+    net, batch = built(choice), clip(2)
+    [body] = [module for module in net.modules() if isinstance(module, DinoBody)]
+    body.vit.blocks = body.vit.blocks[:1]
+    module = net.get_submodule(part)
+    inherited = getattr(type(module), method)
+    overrides = {
+        "model=small": lambda self, images: inherited(self, images),
+        "model=dino": lambda self, images, level: inherited(self, images, level),
+    }
+    expected = net.encode_clip(batch.video)[0].matching.map
+    module.__class__ = type("Own", (type(module),), {method: overrides[choice]})
+    net.recompute(encode=2, follow=0)
+    assert torch.equal(net.encode_clip(batch.video)[0].matching.map, expected)
+    assert count_encoding(net, (32, 32), torch.autocast("cpu", enabled=False))[0].flops == 0
+
+
+def test_a_compiled_net_keeps_its_tokens_too():
+    net = built("model=small")
+    net.compile()
+    assert takes_tokens(net)
 
 
 class Waits(TorchFunctionMode):

@@ -102,6 +102,11 @@ class ImageNetNormalise(nn.Module):
         return (images - self.mean) / self.std
 
 
+def if_known(tokens: Tensor | None) -> dict[str, Tensor]:
+    """``tokens`` as a keyword argument, or nothing: the ``forward`` of a subclass need not take it."""
+    return {} if tokens is None else {"tokens": tokens}
+
+
 def freeze(module: M) -> M:
     """Take every parameter of a module out of training."""
     return module.requires_grad_(requires_grad=False)

@@ -17,6 +17,7 @@ from retracker.models.backbones.backbone import (
     ImageNetNormalise,
     WeightTarget,
     freeze,
+    if_known,
     pad_to_multiple,
     zero_residual,
 )
@@ -45,10 +46,10 @@ class Dino(Backbone):
 
     def forward(self, images: Float[Tensor, "B 3 H W"], tokens: Tensor | None = None) -> FeaturePyramid:
         """Encode RGB in [0, 1] of any size."""
-        return self.pyramid([self.body(self.normalise(images), tokens)], images)
+        return self.pyramid([self.body(self.normalise(images), **if_known(tokens))], images)
 
     def frozen_tokens(self, images: Float[Tensor, "B 3 H W"]) -> Float[Tensor, "B C h w"]:
-        return self.body.token_grid(self.normalise(images))
+        return self.body.frozen_tokens(self.normalise(images))
 
     def weight_targets(self) -> tuple[WeightTarget, ...]:
         return (self.body.weight_target(),)
@@ -80,10 +81,10 @@ class DinoCnn(Backbone):
     def forward(self, images: Float[Tensor, "B 3 H W"], tokens: Tensor | None = None) -> FeaturePyramid:
         """Encode RGB in [0, 1] of any size."""
         image = pad_to_multiple(self.normalise(images), GRID_STRIDE)
-        return self.pyramid(self.top_down(self.dino(image, tokens), self.cnn(image)), images)
+        return self.pyramid(self.top_down(self.dino(image, **if_known(tokens)), self.cnn(image)), images)
 
     def frozen_tokens(self, images: Float[Tensor, "B 3 H W"]) -> Float[Tensor, "B C h w"]:
-        return self.dino.token_grid(pad_to_multiple(self.normalise(images), GRID_STRIDE))
+        return self.dino.frozen_tokens(pad_to_multiple(self.normalise(images), GRID_STRIDE))
 
     def weight_targets(self) -> tuple[WeightTarget, ...]:
         return (self.dino.weight_target(), self.cnn.weight_target())
@@ -120,13 +121,13 @@ class DinoBody(nn.Module):
         self.train(self.training)
 
     def forward(
-        self, image: Float[Tensor, "B 3 H W"], grid: Float[Tensor, "B C h w"] | None = None
+        self, image: Float[Tensor, "B 3 H W"], tokens: Float[Tensor, "B C h w"] | None = None
     ) -> Float[Tensor, "B C h w"]:
-        """The corrected tokens of a normalised image; ``grid`` is its ``token_grid``, if that is known."""
-        grid = self.token_grid(image) if grid is None else grid
+        """The corrected tokens of a normalised image; ``tokens`` are its ``frozen_tokens``, if known."""
+        grid = self.frozen_tokens(image) if tokens is None else tokens
         return grid if self.residual is None else grid + self.residual(grid)
 
-    def token_grid(self, image: Float[Tensor, "B 3 H W"]) -> Float[Tensor, "B C h w"]:
+    def frozen_tokens(self, image: Float[Tensor, "B 3 H W"]) -> Float[Tensor, "B C h w"]:
         """The transformer's tokens of a normalised image, which is padded to whole tokens."""
         image = pad_to_multiple(image, GRID_STRIDE if self.grid_scale % 1 == 0 else round(self.stride))
         rows, columns = (round(side / self.stride) for side in image.shape[-2:])

@@ -9,7 +9,7 @@ from jaxtyping import Float
 from torch import Tensor, nn
 
 from retracker.models.attention import zero_init
-from retracker.models.backbones.backbone import ImageNetNormalise, WeightTarget, resample
+from retracker.models.backbones.backbone import ImageNetNormalise, WeightTarget, if_known, resample
 from retracker.models.backbones.dino import DinoBody
 from retracker.models.backbones.dino_layouts import DIGESTS, published_names
 from retracker.types import FeatureLevel
@@ -42,7 +42,7 @@ class DinoJoin(nn.Module):
         self, images: Float[Tensor, "B 3 H W"], level: FeatureLevel, tokens: Tensor | None = None
     ) -> FeatureLevel:
         """Cells of unit length where those of ``level`` are, which is of ``images`` (RGB in [0, 1])."""
-        tokens = self.body(self.normalise(images), tokens)
+        tokens = self.body(self.normalise(images), **if_known(tokens))
         ratio = level.stride / self.body.stride
         shift = (level.offset - self.body.offset) / self.body.stride
         on_cells = partial(resample, size=level.map.shape[-2:], ratio=ratio, shift=shift)
@@ -52,7 +52,7 @@ class DinoJoin(nn.Module):
 
     def frozen_tokens(self, images: Float[Tensor, "B 3 H W"]) -> Float[Tensor, "B C h w"]:
         """What ``forward`` takes as ``tokens``."""
-        return self.body.token_grid(self.normalise(images))
+        return self.body.frozen_tokens(self.normalise(images))
 
     def weight_target(self) -> WeightTarget:
         """The transformer, in exactly the variant that the connection is trained with."""

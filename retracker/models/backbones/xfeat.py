@@ -14,7 +14,7 @@ from torch import Tensor, nn
 
 from retracker.models import ops
 from retracker.models.attention import zero_init
-from retracker.models.backbones.backbone import Backbone, WeightTarget, freeze, zero_residual
+from retracker.models.backbones.backbone import Backbone, WeightTarget, freeze, if_known, zero_residual
 from retracker.types import FeaturePyramid, LocalFeatures
 
 STRIDE = 32  # px: XFeat takes images whose sides are multiples of it
@@ -102,7 +102,7 @@ class XFeat(Backbone):
         pyramid = self.pyramid(maps, images)
         *coarser, fine = pyramid.levels
         fine = replace(fine, stride=fine.stride / zoom, offset=fine.offset / zoom)
-        semantic = None if self.dino is None else self.dino(images, coarser[0], tokens)
+        semantic = None if self.dino is None else self.dino(images, coarser[0], **if_known(tokens))
         return replace(pyramid, levels=(*coarser, fine), semantic=semantic)
 
     def frozen_tokens(self, images: Float[Tensor, "B 3 H W"]) -> Float[Tensor, "B C h w"] | None:
