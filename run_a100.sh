@@ -87,16 +87,24 @@ case "$experiment" in
     small | base) large=() mixture=tracking_mix rendered=(data=rendered) ;;
     *) large=(model=base) mixture=tracking_mix rendered=(data.{train.synthetic,val}.size=512) ;;
 esac
+num_workers() { # of each process: its share of the cores that the quota grants, less one for itself; 1 to 8
+    local cores sharing=${LOCAL_WORLD_SIZE:-${RETRACKER_PROCESSES:-$num_gpus}}
+    cores=$("$PYTHON" -c 'import retracker.host; print(retracker.host.num_granted_cores())')
+    [[ "$launcher" != alone || ! " $* " =~ .*\ trainer\.devices=([1-9][0-9]*)\  ]] || sharing=${BASH_REMATCH[1]}
+    [[ "$launcher" != SLURM ]] || sharing=1 # each task has its own cores
+    local spare=$((cores / sharing - 1))
+    echo $((spare < 1 ? 1 : spare > 8 ? 8 : spare))
+}
 if [[ "$num_gpus" -eq 0 ]]; then
     [[ "$experiment" == @(booster|fine_tune|arena|dino|small_cpu) ]] || words+=(model=tiny)
 elif [[ "$experiment" == @(booster|self_training|parts|small_cpu|tiny_release|tiny_sprites|tiny_refiner|tiny_verifier|fine_tune|arena|dino|teacher) ]]; then
-    words+=(trainer=ddp data.num_workers=8)
+    words+=(trainer=ddp "data.num_workers=$(num_workers "$@")")
 else
     if [[ "$experiment" == tracking ]]; then
         words[0]=+experiment=base
         [[ " $* " != *" model=small "* ]] || words[0]=+experiment=small
     fi
-    words+=(${large[@]+"${large[@]}"} trainer=ddp data.num_workers=8)
+    words+=(${large[@]+"${large[@]}"} trainer=ddp "data.num_workers=$(num_workers "$@")")
     if [[ " $*" == *" data="* ]]; then
         :
     elif [[ " $*" == *" data_root="* || -n "${RETRACKER_DATA:-}" || -d "$data_root" || "$data_root" == *://* ]]; then

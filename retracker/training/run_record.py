@@ -19,7 +19,7 @@ from pathlib import Path
 import pytorch_lightning as pl
 import torch
 
-from retracker.host import num_cores, revision
+from retracker.host import num_granted_cores, revision
 from retracker.media.files import write_text
 from retracker.training.module import of_all_ranks, step_size
 from retracker.training.summary import FORMAT, RECORD, read_record, write_summary
@@ -178,7 +178,7 @@ def hardware() -> dict[str, object]:
         "host": socket.gethostname(),
         "system": platform.platform(),
         "cpu": first_match("/proc/cpuinfo", r"model name\s*:\s*(.+)") or platform.processor(),
-        "cores": num_cores(),
+        "cores": num_granted_cores(),
         "memory_gb": round(min(memory) / GIGABYTE, 1) if memory else None,
         "gpus": [{"name": gpu.name, "memory_gb": round(gpu.total_memory / GIGABYTE, 1)} for gpu in gpus],
         "driver": first_match("/proc/driver/nvidia/version", r"Kernel Module\s+(?:for \S+\s+)?(\S+)"),

@@ -17,6 +17,7 @@ def write_script(path, text):
 def fake_python(folder, training, checks=":"):
     """An interpreter that answers what scripts ask, and runs shell code as a training and as the checks."""
     cases = f"""
+        *num_granted_cores*) echo "${{NUM_CORES:-96}}" ;;
         -c*) echo "${{NUM_GPUS:-0}}" ;;
         *sites*) printf '%s\\n' "${{SITE:-default}}" "${{ROOT:-data}}" ;;
         *tools/preflight.py*) {checks} ;;

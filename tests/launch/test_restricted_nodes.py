@@ -15,6 +15,7 @@ from retracker.__main__ import main
 from retracker.checkpoint.registers import fetch_pretrained
 from retracker.configuration import compose_config, to_dict
 from retracker.train import build_module, set_up_process
+from retracker.training.run_record import hardware
 
 
 @pytest.fixture
@@ -44,6 +45,11 @@ def test_training_shares_the_quota_with_its_data_workers(threads):
     set_up_process(compose_config("train", ["data.num_workers=1"]))
     torch.set_float32_matmul_precision(precision)
     assert threads == [48, 2]
+
+
+@pytest.mark.usefixtures("threads")
+def test_the_record_of_a_run_has_the_cores_of_the_quota():
+    assert hardware()["cores"] == 3
 
 
 def test_learning_keeps_to_the_quota_and_gives_the_threads_back(threads, tmp_path):

@@ -112,6 +112,21 @@ def test_a_pilot_is_the_same_job_for_twenty_minutes_unless_told_otherwise(launch
     assert pilot == f"{job} pilot_minutes=20 pilot_minutes=1"
 
 
+@pytest.mark.parametrize(
+    ("words", "environ", "expected"),
+    [
+        ("tracking", {"NUM_CORES": "32"}, 3),
+        ("fine_tune", {"NUM_CORES": "4"}, 1),
+        ("tracking trainer.devices=2", {"NUM_CORES": "12"}, 5),
+        ("tracking", TORCHRUN | {"NUM_CORES": "12", "LOCAL_WORLD_SIZE": "4"}, 2),
+        ("tracking", EACH_NODE | {"NUM_CORES": "32"}, 3),
+        ("tracking", EACH_GPU | {"NUM_CORES": "6"}, 5),
+    ],
+)
+def test_data_workers_keep_to_the_cores_of_their_process(launch, words, environ, expected):
+    assert f"data.num_workers={expected}" in launch(*words.split(), **environ)[-1].split()
+
+
 def test_agents_never_meet_where_the_checks_do(launch):
     ports = preflight.RENDEZVOUS_PORTS
     for job in ("3499", "3500"):
