@@ -37,6 +37,9 @@ class Mixture:
 
     def __init__(self, cfg: DictConfig) -> None:
         self.clips = [clips for name in cfg.data.train if (clips := clips_of(cfg, name)).weight]
+        drawn = [cfg.data.train[name] for name in cfg.data.train if cfg.data.weights.get(name, 1.0)]
+        is_stated = "crop" in transforms_of(cfg) or all(dataset.get("size") for dataset in drawn)
+        self.has_one_size = is_stated and len({clips.size for clips in self.clips}) == 1
         with torch.device("meta"):
             net = check_tracker(build_net(to_dict(cfg.model)))
         net.to_empty(device="cpu")  # its memory is never touched
@@ -66,8 +69,7 @@ def clips_of(cfg: DictConfig, name: str) -> Clips:
     dataset = cfg.data.train[name]
     kind = get_object(dataset._target_)
     is_pairs = isinstance(kind, type) and issubclass(kind, Pairs)
-    transforms = cfg.data.transform.get("transforms")
-    transforms = transforms if OmegaConf.is_dict(transforms) else {}
+    transforms = transforms_of(cfg)
     size = dataset.get("size") or cfg.model.image_size
     size = transforms["crop"].size if "crop" in transforms else size
     points = transforms.get("points") or dataset
@@ -77,6 +79,12 @@ def clips_of(cfg: DictConfig, name: str) -> Clips:
         size=(size, size) if isinstance(size, int) else tuple(size),
         num_points=points.get("num_points", cfg.data.pairing.num_points),
     )
+
+
+def transforms_of(cfg: DictConfig) -> Mapping:
+    """The transforms of the training clips by their names; none if they have no names."""
+    transforms = cfg.data.transform.get("transforms")
+    return transforms if OmegaConf.is_dict(transforms) else {}
 
 
 def launch_of(cfg: DictConfig) -> Launch:
@@ -104,7 +112,7 @@ def gpu_memory_gib(cfg: DictConfig) -> float | None:
 def choose_launch(mixture: Mixture, memory_gib: float, num_clips: int, fixed: Mapping[str, int]) -> Launch:
     """The fastest way for a GPU to take its ``num_clips`` of a step, with the user's ``fixed`` fields."""
     batch_sizes = [size for size in range(1, num_clips + 1) if num_clips % size == 0]
-    if len({clips.size for clips in mixture.clips}) > 1:  # they cannot be stacked
+    if not mixture.has_one_size:  # its clips cannot be stacked
         batch_sizes = [1]
     launches = [Launch(*values)._replace(**fixed) for values in product(batch_sizes, SEGMENTS, SEGMENTS)]
     fitting = [launch for launch in launches if mixture.peak_gib(launch) <= USABLE_SHARE * memory_gib]

@@ -64,6 +64,14 @@ def test_an_explicit_setting_wins(fitted, override, field, expected):
     assert getattr(launch_of(fitted("gpu_memory_gb=80", override)), field) == expected
 
 
+@pytest.mark.parametrize(("transform", "is_stacked"), [("full", True), ("light", False)])
+def test_recordings_are_stacked_only_where_a_crop_gives_them_one_size(transform, is_stacked, monkeypatch):
+    cost = mixture().costs[0]
+    monkeypatch.setattr("retracker.launch.memory.frame_cost", lambda *_, **__: cost)
+    words = [*RECIPE[:-1], "data=tracks_folder", f"transform@data.transform={transform}", "gpu_memory_gb=80"]
+    assert (fitted_to_gpus(compose_config("train", words), words, 1).data.batch_size > 1) == is_stacked
+
+
 def test_without_a_gpu_the_recipe_stays(fitted):
     assert launch_of(fitted("trainer.accelerator=cpu")) == Launch(1, 8, 8)
 
