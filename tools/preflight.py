@@ -185,7 +185,8 @@ def length_of(cfg: DictConfig, clips: int, num_processes: int) -> str:
 
     days = f"{days_on(1)} GPU-days of an A100, or {days_on(num_processes)} days on {num_processes}"
     loader = "; data.num_workers may be too few to keep it busy" if cost.waits_for_data else ""
-    return f"{steps}: an estimated {days}, with {cost.memory_gib:.1f} GiB of a GPU{loader}"
+    shorter = f"less where recordings are shorter than {cfg.data.window.num_frames} frames"
+    return f"{steps}: an estimated {days} ({shorter}), with {cost.memory_gib:.1f} GiB of a GPU{loader}"
 
 
 def show(settings: Mapping[str, object], findings: Sequence[Finding], *, first: bool) -> None:

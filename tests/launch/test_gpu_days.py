@@ -1,7 +1,8 @@
 """The estimate of a training's GPU-days follows its length and its clips."""
 
 import pytest
-from gpu_days import Clips, clips_of, estimate, gpu_days
+from gpu_days import Clips, Estimate, clips_of, estimate, gpu_days
+from preflight import length_of
 from small_training import SMALL_NET
 
 from retracker.configuration import compose_config
@@ -35,6 +36,12 @@ def test_checkpointing_costs_days_and_saves_memory():
 
 def test_one_worker_cannot_feed_a_gpu_that_takes_many_clips_at_once():
     assert estimate_of("data.num_workers=1", "data.batch_size=32").waits_for_data
+
+
+def test_the_checks_say_that_short_recordings_cost_less(monkeypatch):
+    monkeypatch.setattr("preflight.estimate", lambda *_: Estimate(66, 140, 18, waits_for_data=False))
+    said = length_of(compose_config("train", ["+experiment=base"]), 32, 8)
+    assert "66 to 140 GPU-days" in said and "less where recordings are shorter than 64 frames" in said
 
 
 def test_twice_the_steps_of_three_times_the_frames_take_six_times_as_long():
