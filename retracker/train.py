@@ -385,7 +385,7 @@ def run_pilot(cfg: DictConfig, arguments: Sequence[str]) -> int:
     check_pilot(cfg)
     os.environ.setdefault(DATE, cfg.paths.date)  # for the processes that Lightning starts
     run_folder = Path(cfg.paths.output_dir)
-    folder = run_folder / "pilot"
+    folder = run_folder / "retracker_pilot"  # a name that no folder of the user has
     arguments = [
         *arguments,
         f"paths.output_dir={quoted(folder)}",

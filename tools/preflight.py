@@ -54,7 +54,7 @@ GIGABYTE = 2**30
 MAX_CLOCK_DIFFERENCE = 5.0  # s: the newest checkpoint is chosen by its time
 FREE_SHARE = 0.9  # of a GPU's memory: with less free, another process is using it
 BYTES_PER_PARAMETER = 16  # fp32 weights, their average, and Adam's two moments
-SHARED_PER_PROCESS = 256 * MEGABYTE  # of /dev/shm, for the batches of data workers
+SHARED_PER_WORKER = 256 * MEGABYTE  # of /dev/shm: a worker keeps two batches ready, of 100 MB in the recipes
 SHARED_MINIMUM = 96 * MEGABYTE  # Docker's default is 64
 BF16_CAPABILITY = (8, 0)  # Ampere: A100 and later
 # One port per job step, apart from Lightning's (15000 to 24999) and those of torchrun's agents
@@ -306,7 +306,7 @@ def check_shared_memory(plan: Plan, folder: Path) -> Finding:
     """Is there room for the batches of data workers?"""
     if not plan.num_workers or not folder.is_dir():
         return Finding("shared memory", OK, "not needed: no data workers")
-    free, wanted = free_space(folder), plan.num_processes * SHARED_PER_PROCESS
+    free, wanted = free_space(folder), plan.num_processes * plan.num_workers * SHARED_PER_WORKER
     text = f"{size(free)} free in {folder} for {plan.num_processes} x {plan.num_workers} data workers"
     if free < SHARED_MINIMUM:
         advice = "give the container more (docker --ipc=host or --shm-size=8g), or use data.num_workers=0"

@@ -62,6 +62,10 @@ def test_the_disk_must_hold_all_checkpoints_beside_those_that_are_there(tmp_path
     assert preflight.check_disk(planned, 4 * 10**9).level == FAILURE  # one more must fit in any case
 
 
+def test_each_data_worker_needs_shared_memory(tmp_path):
+    assert preflight.check_shared_memory(plan(tmp_path, num_workers=10**6), tmp_path).level == WARNING
+
+
 def test_folders_shared_memory_and_gpus(tmp_path):
     assert preflight.check_writable(tmp_path / "not" / "yet" / "there").level == OK
     assert not (tmp_path / "not").exists()  # the check leaves nothing behind
