@@ -1,6 +1,6 @@
 defaults:
-  - /benchmark@real_videos.davis: tapvid_davis
   - _self_
+  - /benchmark@real_videos.davis: tapvid_davis
 
 checkpoints:
   _target_: retracker.training.callbacks.Checkpoints
