@@ -28,12 +28,12 @@ from retracker.tracking.snapshot import digest
 from retracker.training.callbacks import SIGNALS, Preempted
 from retracker.training.parts.fitting import Fitting, Part
 from retracker.training.parts.selection import Selected, Selection
+from retracker.training.summary import TRACKER as TRACKER
 from retracker.training.summary import VERDICTS, read_record, write_summary
 from retracker.training.weight_files import rebuilt, reconfigured, with_part_of
 
 log = logging.getLogger(__name__)
-TRACKER = "tracker.safetensors"  # in a run's directory
-PARTS = "parts"  # likewise: the configuration and the checkpoints of the parts
+PARTS = "parts"  # in a run's directory: the configuration and the checkpoints of the parts
 FINISHED = "finished"  # in their folder: the hash of the tracker that they gave
 OF_LOADERS = ("batch_size", "num_workers")  # keys of data that parts do not read
 
@@ -63,8 +63,8 @@ def finish(cfg: DictConfig, net: ReTracker) -> Path:
         write_verdicts(selected, tracker.parent / VERDICTS)
         net = selected.net
     save_safetensors(net, net.config, tracker)
-    lacking = ", ".join(missing_stages(net))
-    log.info("the tracker has %s", f"no net for {lacking}" if lacking else "the nets of all stages")
+    if lacking := missing_stages(net):
+        log.info("the tracker has no net for %s", ", ".join(lacking))
     finished.write_text(digest_of_bytes(tracker), "utf-8")
     shutil.rmtree(fitting.folder, ignore_errors=True)
     update_summary(tracker.parent)

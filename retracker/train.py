@@ -490,7 +490,7 @@ def finish(cfg: DictConfig, trainer: pl.Trainer, network: Callable[[], ReTracker
 
 def print_outcome(trainer: pl.Trainer, folder: Path) -> None:
     stopped = "" if trainer.global_step >= trainer.max_steps else " (stopped early; resume=auto goes on)"
-    scores = {"loss": "train/loss", "val AJ": "val/AJ"}
+    scores = {"loss": "train/loss", "val AJ": "val/AJ", "DAVIS AJ": "val/davis_AJ"}
     latest = trainer.callback_metrics
     measured = "".join(f", {name} {latest[key]:.3f}" for name, key in scores.items() if key in latest)
     say(f"trained {trainer.global_step} steps{stopped}{measured}")

@@ -86,7 +86,7 @@ class RealVideoValidation(pl.Callback):
         for name in sorted(uneven):
             log.warning("real videos: val/%s_AJ is not logged, as some nodes lack its videos", name)
         for name, clips in self.clips.items():
-            log.info("real videos: val/%s_AJ is the score of %d", name, len(clips))
+            log.info("real videos: %d are watched, as val/%s_AJ", len(clips), name)
         if not self.clips:
             log.info("no real video is watched: `retracker data download tapvid_davis` fetches some")
 

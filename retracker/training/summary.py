@@ -17,6 +17,7 @@ from retracker.visualize.curves import Chart, chart_svg
 
 OF_PART = re.compile(r"\w+-(train|val)/loss")  # such as verifier-train/loss; parts count steps of their own
 RECORD, FORMAT = "run.json", 1  # the file that RunRecord writes, and its version
+TRACKER = "tracker.safetensors"  # in a run's directory: its result
 VERDICTS = "stages.json"  # written when the tracker is made: which stages it keeps, and why
 LOWER_IS_BETTER = ("EPE", "loss", "skipped")
 # Title, curves, and whether the axis starts at zero.
@@ -151,7 +152,7 @@ def stage_table(directory: Path) -> dict[str, object] | None:
     if not (directory / VERDICTS).exists():
         return None
     stored = json.loads((directory / VERDICTS).read_text("utf-8"))
-    columns = ("stage", "AJ with", "AJ without", "gain in AJ", "gain in OA", "outcome", "why")
+    columns = ("stage", "AJ with, %", "AJ without, %", "gain in AJ", "gain in OA", "outcome", "why")
     rows = [
         (
             row["stage"],
@@ -212,6 +213,8 @@ def next_commands(record: Mapping, directory: Path, checkpoints: Sequence[Path])
         commands.append(("Go on", f"python -m retracker.train {again}"))
     is_tracker = "booster" not in str(record["config"]["model"].get("_target_"))
     best = [path for path in checkpoints if path.name == "best.ckpt"] or checkpoints[-1:]
+    if (directory / TRACKER).exists():
+        best = [directory / TRACKER]
     for path in best if is_tracker else ():
         ckpt = shlex.quote(f"ckpt={hydra_quoted(path)}")
         commands.append(("Evaluate", f"python -m retracker.eval benchmark=synthetic_val {ckpt}"))

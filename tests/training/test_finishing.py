@@ -97,6 +97,10 @@ def test_the_summary_says_why_a_stage_was_left_out(name, whole):
     assert "it is new and shows no clear gain" in (whole / name).read_text("utf-8")
 
 
+def test_the_summary_tells_how_to_use_the_tracker_and_not_a_checkpoint(whole):
+    assert f"--ckpt {whole / 'tracker.safetensors'}" in (whole / "summary.md").read_text("utf-8")
+
+
 def test_the_spotter_is_that_of_tiny(whole):
     assert_same(tracker_of(whole).spotter.state_dict(), load("tiny").spotter.state_dict())
 

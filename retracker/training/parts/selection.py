@@ -67,6 +67,7 @@ class Selection:
 
     def __call__(self, net: ReTracker, start: ReTracker, fitting: Fitting) -> Selected:
         """``net`` without the stages that harm it; ``start`` is what it was before its parts were fitted."""
+        fitting.report("choosing the clips to judge the stages on; videos without labels are labelled first")
         clips, judged_on = self.clips(fitting, str(net_device(net)))
         fitting.report(f"each stage competes with its absence on {judged_on}")
         verdicts = []
