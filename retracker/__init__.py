@@ -14,7 +14,9 @@ if TYPE_CHECKING:
     from retracker.learning import learn
     from retracker.matching.matcher import PairMatcher, match, warp
     from retracker.matching.ransac import verify
-    from retracker.media.labels.reading import Labels, read_labels
+    from retracker.media.labels.queries import Labels
+    from retracker.media.labels.reading import read_labels
+    from retracker.media.labels.records import Label, Provenance, StoredVideo
     from retracker.media.units import Axes, Scale
     from retracker.results import TrackResult, read_tracks
     from retracker.results.measuring import measure
@@ -37,12 +39,15 @@ __all__ = [
     "CoTrackerPredictor",
     "Dense",
     "Grid",
+    "Label",
     "Labels",
     "Mask",
     "OnlineTracker",
     "PairMatcher",
+    "Provenance",
     "Reason",
     "Scale",
+    "StoredVideo",
     "TrackResult",
     "TrackingConfig",
     "check",
@@ -70,12 +75,15 @@ _HOMES = MappingProxyType(
         "Dense": "retracker.tracking.queries",
         "Detector": "retracker.detection.detector",
         "Grid": "retracker.tracking.queries",
-        "Labels": "retracker.media.labels.reading",
+        "Label": "retracker.media.labels.records",
+        "Labels": "retracker.media.labels.queries",
         "Mask": "retracker.tracking.queries",
         "OnlineTracker": "retracker.tracking.online",
         "PairMatcher": "retracker.matching.matcher",
+        "Provenance": "retracker.media.labels.records",
         "Reason": "retracker.types",
         "Scale": "retracker.media.units",
+        "StoredVideo": "retracker.media.labels.records",
         "TrackResult": "retracker.results",
         "TrackingConfig": "retracker.stages.config",
         "check": "retracker.tracking.video",

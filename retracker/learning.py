@@ -34,8 +34,10 @@ from retracker.detection.body import Body, learn_body, with_partners, with_sizes
 from retracker.detection.detector import Detector, read_detector
 from retracker.detection.examples import (
     example_of,
+    hand_labelled,
     held_out_frames,
     model_labelled,
+    posed_animals,
     usable_labels,
     without_contradictions,
 )
@@ -43,9 +45,11 @@ from retracker.detection.labels import LabelledFrame, LabelledFrames, read_label
 from retracker.detection.report import Report, matched, picture_of, report_of
 from retracker.detection.skeleton import learn_skeleton
 from retracker.detection.views import Example, Views, animals_of
+from retracker.devices import best_device
 from retracker.launch.trainer import build_trainer
 from retracker.media.files import write_text
 from retracker.media.image import write_image
+from retracker.media.labels.records import Label, StoredVideo
 from retracker.media.sources import open_frames
 from retracker.tracking.encoding import keep_freed_memory
 from retracker.tracking.snapshot import digest_of_tensors
@@ -71,7 +75,7 @@ NOT_OF_THE_RUN = (
     "cache",
 )
 
-Labelled = str | PathLike | Sequence[str | PathLike]
+Labelled = str | PathLike | Sequence[str | PathLike | Label]
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -84,10 +88,19 @@ class Listener:
     stop: Callable[[], object] = lambda: False
 
 
+@dataclass(frozen=True, kw_only=True)
+class InMemory:
+    """What a run gets beside the files that its configuration names."""
+
+    labels: Sequence[Label] = ()
+    video: StoredVideo | None = None
+    earlier: Detector | None = None
+
+
 @usual_defaults()
 def learn(
     labels: Labelled,
-    video: str | PathLike | None = None,
+    video: Any = None,
     *,
     earlier: Detector | str | PathLike | None = None,
     folder: str | PathLike | None = None,
@@ -101,8 +114,8 @@ def learn(
 
     Args:
         labels: A project of DeepLabCut, SLEAP or the page, a table of named queries, a ``tracks_folder``,
-            or a list of these.
-        video: The video of labels that do not say where theirs is.
+            or a list of these, or of ``Label``.
+        video: The video of labels that do not say where theirs is: a file, or frames as ``track`` takes them.
         earlier: A detector of the same parts to go on from, or its file.
         folder: Where to keep curves, checkpoints and a picture of the report. A call that was interrupted
             goes on from there.
@@ -117,9 +130,6 @@ def learn(
     with ExitStack() as stack:
         stack.callback(torch.set_num_threads, torch.get_num_threads())  # a quota may lower the number
         scratch = Path(stack.enter_context(TemporaryDirectory()))
-        if isinstance(earlier, Detector):
-            earlier.save(scratch / DETECTOR)
-            earlier = scratch / DETECTOR
         if progress is True:
             bar = stack.enter_context(
                 tqdm(desc="learning", total=100, bar_format="{l_bar}{bar}| {elapsed}<{remaining}")
@@ -130,16 +140,45 @@ def learn(
             progress=progress or (lambda _: None),
             stop=stop or (lambda: False),
         )
-        arguments = arguments_for(labels, video, earlier, Path(folder or scratch / "run"))
-        stack.enter_context(without_lightnings_notes())
-        try:
-            return learn_detector([*arguments, "~callbacks.progress", *overrides], listener)[0]
-        except Preempted:
-            raise InterruptedError("learning was stopped") from None
+        return learn_in(Path(folder or scratch / "run"), labels, video, earlier, listener, overrides)[0]
+
+
+def learn_in(
+    folder: Path,
+    labels: Labelled,
+    video: Any,
+    earlier: Detector | str | PathLike | None,
+    listener: Listener,
+    overrides: Sequence[str],
+) -> tuple[Detector, Path]:
+    """What every application starts: the detector, and the folder of its run. Raises InterruptedError."""
+    sources = [labels] if isinstance(labels, str | PathLike) else labels
+    given = InMemory(
+        labels=[one for one in sources if isinstance(one, Label)],
+        video=None if video is None or isinstance(video, str | PathLike) else StoredVideo.of(video),
+        earlier=earlier if isinstance(earlier, Detector) else None,
+    )
+    files = [one for one in sources if not isinstance(one, Label)]
+    earlier_file = None if isinstance(earlier, Detector) else earlier
+    arguments = arguments_for(files, None if given.video else video, earlier_file, folder)
+    try:
+        with without_lightnings_notes():
+            return learn_detector([*arguments, "~callbacks.progress", *overrides], listener, given)
+    except Preempted:
+        raise InterruptedError("learning was stopped") from None
+
+
+def device_overrides(device: torch.device | str) -> list[str]:
+    chosen = torch.device(best_device(to_train=True) if device == "auto" else device)
+    devices = f"[{chosen.index or 0}]" if chosen.type == "cuda" else "1"
+    return [f"trainer.accelerator={chosen.type}", f"trainer.devices={devices}"]
 
 
 def arguments_for(
-    labels: Labelled, video: str | PathLike | None, earlier: str | PathLike | None, folder: Path
+    labels: str | PathLike | Sequence[str | PathLike],
+    video: str | PathLike | None,
+    earlier: str | PathLike | None,
+    folder: Path,
 ) -> list[str]:
     """The overrides of a run that is kept below ``folder``."""
 
@@ -151,15 +190,20 @@ def arguments_for(
     return ["+experiment=detector", *given, f"paths.outputs={text(folder)}", "name=."]
 
 
-def learn_detector(arguments: Sequence[str], listener: Listener) -> tuple[Detector, Path]:
+def learn_detector(
+    arguments: Sequence[str], listener: Listener, given: InMemory | None = None
+) -> tuple[Detector, Path]:
     """The detector of a configuration, and the folder of its run, which is continued. Raises Preempted."""
     keep_to_quota()
     cfg = composed(arguments)
-    sources = [cfg.labels] if isinstance(cfg.labels, str | int) else cfg.labels
-    labels = usable_labels(
-        read_labelled_frames([Path(str(each)) for each in sources], cfg.video and Path(cfg.video))
-    )
-    earlier = None if cfg.ckpt is None else read_detector(cfg.ckpt)
+    given = given or InMemory()
+    earlier = given.earlier if cfg.ckpt is None else read_detector(cfg.ckpt)
+    files = [cfg.labels] if isinstance(cfg.labels, str | int) else cfg.labels
+    sources: list[str | Path | Sequence[Label]] = [Path(str(each)) for each in files]
+    sources += [given.labels] if given.labels else []
+    video = Path(cfg.video) if cfg.video else given.video
+    may_guess = earlier is None or earlier.num_animals > 1
+    labels = usable_labels(read_labelled_frames(sources, video, may_guess=may_guess))
     labels = labels if earlier is None else in_order_of(earlier, with_animals_of(earlier, labels))
     labels = without_contradictions(labels, body_of(labels, earlier, cfg))
     body = with_partners(body_of(labels, earlier, cfg), labels.parts)
@@ -219,13 +263,14 @@ class Run:
             listener.inform(f"going on from step {steps_of(Path(self.resume))} of {cfg.total_steps}")
         self.net = build_net(to_dict(cfg.model), cfg.pretrained, Path(cfg.paths.cache_dir))
         if earlier is not None:
-            fill(self.net, earlier.net.state_dict(), cfg.ckpt)
+            fill(self.net, earlier.net.state_dict(), "the earlier detector")
         elif self.resume is None:
             load_backbone_weights(self.net, cfg.pretrained, Path(cfg.paths.cache_dir))
 
         keep_freed_memory()
         self.tracker = load(cfg.data.tracker)
-        self.examples = [example_of(frame) for frame in labels.frames]
+        self.held_out = held_out_frames(labels, cfg.data.held_out, earlier.learnt_frames if earlier else ())
+        self.examples = hand_labelled(labels, body, self.held_out)
         self.examples += model_labelled(
             self.tracker, labels, body, cfg.data.tracked_frames, self.spread_so_far
         )
@@ -236,10 +281,7 @@ class Run:
             raise Preempted
 
     def finish(self) -> Detector:
-        cfg = self.cfg
-        held_out = held_out_frames(
-            self.labels, cfg.data.held_out, self.earlier.learnt_frames if self.earlier else ()
-        )
+        cfg, held_out = self.cfg, self.held_out
         if held_out and not (self.folder / REPORT).exists():
             names = {frame.name for frame in held_out}
             others = [each for each in self.examples if names.isdisjoint(each.sources)]
@@ -323,21 +365,22 @@ class Telling(pl.Callback):
 
 def body_of(labels: LabelledFrames, earlier: Detector | None, cfg: DictConfig) -> Body:
     """That of an earlier detector stays, since its net has learnt these crops."""
-    animals = np.concatenate([animals_of(example_of(frame)) for frame in labels.frames])
+    animals = np.concatenate([posed_animals(frame) for frame in labels.frames])
     if earlier is not None:
         return with_sizes_of(earlier.body, animals)
     return learn_body(animals, min(labels.frames[0].image.shape[:2]), instantiate(cfg.data.crop))
 
 
 def with_animals_of(earlier: Detector, labels: LabelledFrames) -> LabelledFrames:
-    """Tables and the page do not say which animal a name belongs to, but the earlier detector does."""
-    if earlier.num_animals == 1 or labels.names != labels.parts or set(labels.names) - set(earlier.names):
+    """Labels of a few of its points do not say which animals and parts there are, but the detector does."""
+    has_animals = len(labels.names) > len(labels.parts) and set(labels.parts) == set(earlier.parts)
+    if earlier.num_animals == 1 or has_animals or set(labels.names) - set(earlier.names):
         return labels
     rows = [earlier.names.index(name) for name in labels.names]
     frames = []
     for frame in labels.frames:
         points = np.full((earlier.num_points, 2), np.nan, np.float32)
-        points[rows] = frame.points[0]
+        points[rows] = frame.points.reshape(-1, 2)
         frames.append(replace(frame, points=points.reshape(earlier.num_animals, -1, 2)))
     return replace(labels, parts=earlier.parts, names=earlier.names, frames=tuple(frames))
 
@@ -352,15 +395,12 @@ def in_order_of(earlier: Detector, labels: LabelledFrames) -> LabelledFrames:
     names = np.reshape(labels.names, (-1, len(order)))[:, order].ravel().tolist()
     frames = tuple(replace(frame, points=frame.points[:, order]) for frame in labels.frames)
     missing = set(earlier.learnt_frames) - {frame.name for frame in frames}
-    forgotten = [
-        f"{len(missing)} frames of the earlier detector are not among the labels, and may be forgotten."
-    ]
-    return LabelledFrames(
-        parts=earlier.parts,
-        names=tuple(names),
-        frames=frames,
-        remarks=(*labels.remarks, *forgotten * bool(missing)),
-    )
+    remarks = labels.remarks
+    if missing:
+        remarks += (
+            f"{len(missing)} frames of the earlier detector are not among the labels, and may be forgotten.",
+        )
+    return LabelledFrames(parts=earlier.parts, names=tuple(names), frames=frames, remarks=remarks)
 
 
 def digest_of(cfg: DictConfig, labels: LabelledFrames, earlier: Detector | None) -> str:

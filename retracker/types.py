@@ -338,6 +338,7 @@ class VideoTracks(Tracks):
     cuts: tuple[int, ...] = ()  # rows of the first frames behind hard cuts
     names: tuple[str, ...] | None = None  # what people call the points; "" for one without a name
     keyframes: Float[Tensor, "K 4"] | None = None  # float64 (column, t, x, y); None: only the queries
+    individuals: tuple[str, ...] | None = None  # the animal of each point; None: there are not several
 
     @property
     def labels(self) -> list[str]:

@@ -47,7 +47,7 @@ TABLE = {
     "devices": Rule({"geometry"}, {"torch"}, OUTSIDE),  # every room may ask it
     "geometry": Rule({"types"}, TENSORS, OUTSIDE),
     "media": Rule({"types", "host"}, TENSORS | {"numpy", "av", "cv2", "PIL", "h5py", "tifffile"}),
-    "media/labels/deeplabcut.py": Rule(set(), {"yaml"}),
+    "media/labels/formats/deeplabcut.py": Rule(set(), {"yaml", "numpy", "jaxtyping"}),
     "models": Rule({"types", "geometry", "ranges"}, TENSORS, OUTSIDE),
     "models/backbones": Rule({"types", "geometry"}, TENSORS | {"timm", "kornia"}, OUTSIDE),
     "models/attention.py": Rule({"types", "geometry"}, TENSORS | {"flash_attn"}, OUTSIDE),
@@ -122,8 +122,6 @@ TABLE = {
         },
         TENSORS | {"numpy", "cv2", "scipy", "safetensors", "yaml"},
     ),
-    # demo: to unpack the video of one of the page's projects.
-    "detection/labels.py": Rule({"media", "data", "demo"}, {"numpy", "jaxtyping"}),
     "matching": Rule(
         {"types", "geometry", "models", "stages", "cpu", "media", "tracking", "visualize"},
         TENSORS | {"numpy", "cv2"},
@@ -186,7 +184,7 @@ TABLE = {
     "visualize/curves.py": Rule({"media"}, {"matplotlib"}),
     # pickle: for the name of the error that torch.load raises.
     "demo": Rule(
-        {"types", "tracking", "media", "results", "visualize"},
+        {"types", "tracking", "media", "results", "visualize", "detection"},
         {"torch", "jaxtyping", "numpy", "cv2", "starlette", "uvicorn"},
     ),
     # importlib: what napari imports each time it starts, or opens a film, does not load torch.
@@ -197,7 +195,7 @@ TABLE = {
     ),
     # The widget that learns starts the same run as the command does.
     "napari/learn_widget.py": Rule(
-        {"detection", "learning", "training"}, {"pandas", "magicgui", "napari", "qtpy"}
+        {"detection", "learning", "media"}, {"pandas", "magicgui", "napari", "qtpy"}
     ),
     "napari/detecting.py": Rule({"types", "media", "detection"}, {"numpy", "pandas", "napari"}),
     "checkpoint": Rule(

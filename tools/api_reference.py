@@ -45,7 +45,7 @@ SECTIONS = {
         "read_detector",
         "propose",
     ],
-    "Labels of other programs": ["read_labels", "Labels"],
+    "Labels of other programs": ["read_labels", "Labels", "Label", "Provenance", "StoredVideo"],
     "Measuring": [
         "measure",
         "Scale",

@@ -7,20 +7,14 @@ import logging
 import socket
 import webbrowser
 from argparse import Namespace
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 from contextlib import suppress
-from functools import partial
 from importlib.metadata import PackageNotFoundError, files
 from itertools import islice
 from pathlib import Path
-from typing import Any
 
 from retracker.commands.shell import check_numbers, load_model, say
-from retracker.commands.tables import read_names, read_queries
 from retracker.data.datasets.synthetic import Synthetic
-from retracker.demo.detector import Detectors
-from retracker.detection.detector import Detector, read_detector
-from retracker.detection.proposals import propose
 from retracker.media.files import existing_file, open_npz
 from retracker.media.video import iterate_video, probe, write_video
 
@@ -49,9 +43,8 @@ def run(args: Namespace) -> None:
             hosts=frozenset({"localhost", "127.0.0.1", "::1", host}) if local else None,
             clip=clip,
             write_example=write_example,
-            read_points=lambda path: (read_queries(path), read_names(path)),
             saved=saved,
-            detectors=Detectors(learn=partial(learn, args.device), read=read_detector, propose=propose),
+            device=args.device,
             detector_file=args.detector,
         )
         when_compiling(demo.note_compiling)
@@ -80,22 +73,6 @@ def files_to_open(path: Path | None) -> tuple[Path | None, Path | None]:
                 return video, path
     which = f"its video, {names[-1]}, is not there" if any(names) else "does not name its video"
     raise ValueError(f"{path}: {which}; start with the video, and open the tracks on the page")
-
-
-def learn(
-    device: str, tables: Sequence[Path], earlier: Path | None, folder: Path, **listener: Any
-) -> tuple[Detector, Path]:
-    """What ``Detectors.learn`` asks for."""
-    learning = importlib.import_module("retracker.learning")  # Lightning is slow to load
-    command = importlib.import_module("retracker.commands.learn")
-    arguments = ["~callbacks.progress", *command.device_overrides(device)]
-    arguments = learning.arguments_for(tables, None, earlier, folder) + arguments
-    try:
-        with learning.without_lightnings_notes():
-            detector, run_folder = learning.learn_detector(arguments, learning.Listener(**listener))
-    except learning.Preempted:
-        raise InterruptedError("learning was stopped") from None
-    return detector, run_folder / learning.PICTURE
 
 
 def when_compiling(call: Callable[[], None]) -> None:

@@ -9,9 +9,7 @@ from retracker.commands import shell
 from retracker.commands.shell import say
 from retracker.configuration import MISTAKES, one_line
 from retracker.detection.detector import Detector, read_detector
-from retracker.devices import best_device
 from retracker.host import STOPPED
-from retracker.training.callbacks import Preempted
 
 
 def run(args: Namespace) -> int:
@@ -19,20 +17,17 @@ def run(args: Namespace) -> int:
     shell.check_folder("--out", args.out.parent)
     check_replaceable(args.out)
     folder = args.out.with_name(f"{args.out.stem}_learning")
-    arguments = learning.arguments_for(args.labels, args.video, args.earlier, folder)
-    arguments += ["~callbacks.progress", *device_overrides(args.device)]
-    arguments += [] if args.steps is None else [f"total_steps={args.steps}"]
+    device = args.device if args.device == "auto" else shell.find_device(args.device)
+    overrides = learning.device_overrides(device)
+    overrides += [] if args.steps is None else [f"total_steps={args.steps}"]
 
-    with (
-        shell.interruptible() as stop,
-        shell.share_bar("learning") as progress,
-        learning.without_lightnings_notes(),
-    ):
+    with shell.interruptible() as stop, shell.share_bar("learning") as progress:
+        listener = learning.Listener(say=say, inform=say, progress=progress, stop=stop)
         try:
-            detector, run_folder = learning.learn_detector(
-                arguments, learning.Listener(say=say, inform=say, progress=progress, stop=stop)
+            detector, run_folder = learning.learn_in(
+                folder, args.labels, args.video, args.earlier, listener, overrides
             )
-        except Preempted:
+        except InterruptedError:
             say("stopped; the same command goes on from here")
             return stop() or STOPPED
         except (ValueError, OSError):
@@ -51,12 +46,6 @@ def check_replaceable(path: Path) -> None:
             read_detector(path)
     except ValueError:
         raise ValueError(f"--out: {path} exists and is no detector; choose another name") from None
-
-
-def device_overrides(name: str) -> list[str]:
-    device = shell.find_device(best_device(to_train=True) if name == "auto" else name)
-    devices = f"[{device.index or 0}]" if device.type == "cuda" else "1"
-    return [f"trainer.accelerator={device.type}", f"trainer.devices={devices}"]
 
 
 def print_report(detector: Detector, folder: Path, file: Path) -> None:

@@ -3,6 +3,7 @@
 from argparse import Namespace
 from contextlib import AbstractContextManager, nullcontext
 from pathlib import Path
+from typing import NamedTuple
 
 import torch
 from jaxtyping import Float
@@ -15,26 +16,30 @@ from retracker.media.track_formats import TRACK_FORMATS
 from retracker.results import read_tracks
 from retracker.tracking.clips import KeyframeTracker
 from retracker.tracking.journal import Journal, RecordedTracker
-from retracker.tracking.keyframes import Keyframes, group_by_name, keyframes_of
+from retracker.tracking.keyframes import Keyframes, group_by_name, individuals_of, keyframes_of
 from retracker.tracking.memory import format_bytes, free_memory
 from retracker.tracking.passes import Passes, passes_of, plan_passes
 from retracker.tracking.queries import parse_queries
 
 DRAWING_BYTES = 10_000  # of one point with its trail
 
-Names = tuple[str, ...] | None
+
+class Names(NamedTuple):
+    """What the points, or the rows of a file, are called."""
+
+    points: tuple[str, ...] | None = None
+    individuals: tuple[str, ...] | None = None
 
 
 def earlier_keyframes(path: Path | None) -> Float[Tensor, "K 4"] | None:
     """Rows (point, t, x, y), point by point, if the file of queries is the result of an earlier run."""
-    if path is None or not tables.is_npz(path):
+    if path is None or not tables.holds_tracks(path):
         return None
     with open_npz(path, "queries") as stored:
-        if "tracks" not in stored:
-            return None
-        if "keyframes" not in stored:
-            queries = tables.read_queries(path)
-            return torch.column_stack([torch.arange(len(queries)), queries])
+        has_keyframes = "keyframes" in stored
+    if not has_keyframes:
+        queries = tables.read_queries(path)
+        return torch.column_stack([torch.arange(len(queries)), queries])
     return keyframes_of(read_tracks(path)).in_order().table()
 
 
@@ -48,12 +53,14 @@ def join(
     earlier = earlier_keyframes(args.queries)
     count = len(queries) if earlier is None else int(earlier[-1, 0]) + 1
     if args.names is not None:
-        names = tables.parse_names(args.names)
-        if len(names) != count:
-            raise ValueError(f"--names: expected one for each of the {count} points, got {len(names)}")
+        given = tables.parse_names(args.names)
+        if len(given) != count:
+            raise ValueError(f"--names: expected one for each of the {count} points, got {len(given)}")
+        names = Names(given)
     parsed = parse_queries(queries, source.size())
     if earlier is None:
-        return group_by_name(parsed, names)
+        keyframes, of_points = group_by_name(parsed, names.points)
+        return keyframes, Names(of_points, individuals_of(keyframes, names.individuals))
     return Keyframes(**vars(parsed), point=earlier[:, 0].long()), names
 
 
@@ -98,7 +105,7 @@ def prepare(
             f"but {format_bytes(free)} are free; use fewer points, or --save npz"
         )
     clip_tracker = KeyframeTracker(
-        tracker, keyframes, backward=args.backward, min_distance=args.min_distance, names=names or ()
+        tracker, keyframes, backward=args.backward, min_distance=args.min_distance, names=names.points or ()
     )
 
     if len(keyframes.point) > num_points:

@@ -9,9 +9,9 @@ from retracker.commands.inputs import is_live, videos_named
 from retracker.commands.shell import say
 from retracker.detection.detector import read_detector
 from retracker.detection.proposals import propose_among
-from retracker.detection.proposed_frames import write_configuration, write_frames
-from retracker.media.labels.deeplabcut import LABELED_DATA
-from retracker.media.labels.records import LabelledVideo
+from retracker.detection.proposed_frames import write_frames
+from retracker.media.labels.formats.deeplabcut import LABELED_DATA, write_configuration
+from retracker.media.labels.records import LabelledVideo, StoredVideo
 from retracker.media.sources import WHOLE
 
 
@@ -45,7 +45,8 @@ def run(args: Namespace) -> None:
         if frames:
             write_frames(args.out / LABELED_DATA / stem, source, result, frames, detector)
             say(f"{source.where}: frames {', '.join(map(str, frames))}")
-    write_configuration(args.out, [video.where for video in videos], detector)
+    stored = [StoredVideo.at(str(Path(source.where).absolute()), source.size()) for source in sources]
+    write_configuration(args.out, stored, detector.individuals, detector.parts)
     again = shlex.join([str(args.out), "--from", str(args.detector)])
     say(f"correct the guesses in {args.out / LABELED_DATA}, and then:")
     say(f"retracker learn YOUR_PROJECT {again} --out NEW.safetensors")

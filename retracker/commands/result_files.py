@@ -100,6 +100,13 @@ class ResultFiles:
         """The formats that remain to be written."""
         return [kind for kind in self.request.formats if not self.is_done(kind)]
 
+    def name_stale(self) -> None:
+        """Say which files of this name another run wrote, in formats that this one does not."""
+        run = self.request.run
+        for kind, written in self.written.items():
+            if kind not in self.request.formats and (not run or written.contents.run != run):
+                say(f"{self.path(kind)} still has the tracks of an earlier run; --save {kind} replaces it")
+
     def is_unchanged(self, kind: str) -> bool:
         return kind in self.written and self.written[kind].fingerprint == fingerprint([self.path(kind)])
 

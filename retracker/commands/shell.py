@@ -39,6 +39,7 @@ OUT_OF_MEMORY = (
     "CUBLAS_STATUS_ALLOC_FAILED",
     "CUDNN_STATUS_ALLOC_FAILED",
 )
+CONTROL = re.compile(r"[\x00-\x08\x0b-\x1f\x7f-\x9f]")  # characters, but for tab and newline
 ACCUMULATE = "trainer.accumulate_grad_batches"
 # What costs memory in training, most expensive first, and the configuration's keys for it.
 MEMORY_KEYS = (
@@ -94,6 +95,7 @@ def say(line: str) -> None:
 
 
 def _write(stream: TextIO, line: str) -> None:
+    line = CONTROL.sub(lambda found: repr(found[0])[1:-1], line)  # in a name, they would steer the terminal
     with suppress(OSError):  # a closed pipe or a full log must not cost the work
         stream.write(f"{line}\n")
         stream.flush()

@@ -2,7 +2,6 @@
 
 import csv
 import re
-from contextlib import suppress
 from pathlib import Path
 
 import numpy as np
@@ -11,19 +10,17 @@ from jaxtyping import Float
 from torch import Tensor
 
 from retracker.commands.shell import parse_numbers, say
-from retracker.demo.project import SUFFIX as PROJECT_SUFFIX
-from retracker.demo.project import Project
 from retracker.geometry.coords import inside
-from retracker.media.files import existing_file, open_npz
-from retracker.media.labels.reading import find_labels
+from retracker.media.files import open_npz
+from retracker.media.labels import reading
+from retracker.media.labels.queries import COLUMNS, Labels, read_plain_queries
 from retracker.media.resizing import format_size
 from retracker.media.sources import FrameSource
-from retracker.media.text_tables import expected, read_number_table
-from retracker.media.track_files import NAME
+from retracker.media.text_tables import expected
+from retracker.media.track_files import is_npz
 from retracker.media.units import Scale
 from retracker.results.tracked_frames import check_size
 
-COLUMNS = ("t", "x", "y")
 POSITION = ("x", "y")
 
 
@@ -48,69 +45,30 @@ def read_queries(path: str | Path, columns: tuple[str, ...] = COLUMNS) -> Float[
 
     Raises ValueError naming the line or query that is wrong.
     """
-    if is_npz(path):
-        return _npz_queries(path, columns)
-    if (labels := find_labels(path)) is not None:
-        if columns == POSITION and len(frames := labels.queries[:, 0].unique()) > 1:
-            raise ValueError(f"{path}: expected the labels of one image, got those of {len(frames)}")
-        return labels.queries[:, -len(columns) :]
-    return _table_queries(path, columns)
-
-
-def _npz_queries(path: str | Path, columns: tuple[str, ...]) -> Float[Tensor, "N columns"]:
-    with open_npz(path, f"array of queries ({','.join(columns)})") as stored:
-        rows = np.asarray(stored["queries"], dtype=np.float64)
-    if rows.ndim != 2 or rows.shape[1] != len(columns) or not len(rows):
-        shape = f"(N, {len(columns)}) = ({', '.join(columns)})"
-        raise ValueError(f"{path}: expected queries of shape {shape}, got {rows.shape}")
-    if not (finite := np.isfinite(rows).all(-1)).all():
-        raise ValueError(f"{path}: query {finite.argmin()} is not finite")
-    return torch.from_numpy(rows)
-
-
-def _table_queries(path: str | Path, columns: tuple[str, ...]) -> Float[Tensor, "N columns"]:
-    names = ",".join(columns)
-    table = read_number_table(path, columns, bare=True)
-    if {"frame", "id", "visible"} <= set(table.names):
-        raise ValueError(f"{path}: holds tracks; the queries of that run are in its .npz")
-    rows = np.stack([table.columns[name] for name in columns], axis=-1)
-    if not len(rows):
-        raise ValueError(f"{path}: holds no queries, expected lines of {names}")
-    if not (finite := np.isfinite(rows).all(-1)).all():
-        line, got = table.lines[finite.argmin()], ",".join(f"{value:g}" for value in rows[finite.argmin()])
-        raise ValueError(f"{path}, line {line}: expected finite numbers {names}, got {got}")
-    if columns == COLUMNS and (fractional := rows[:, 0] % 1 != 0).any():
-        line, t = table.lines[fractional.argmax()], rows[fractional.argmax(), 0]
-        hint = "if these are seconds from Tracker, give its .trk file"
-        raise ValueError(f"{path}, line {line}: expected a whole frame number as t, got {t:g}; {hint}")
-    return torch.from_numpy(rows)
+    if is_npz(path) or (labels := reading.find_labels(path)) is None:
+        return read_plain_queries(path, columns).queries
+    if columns == POSITION and len(frames := labels.queries[:, 0].unique()) > 1:
+        raise ValueError(f"{path}: expected the labels of one image, got those of {len(frames)}")
+    return labels.queries[:, -len(columns) :]
 
 
 def read_names(path: str | Path) -> tuple[str, ...] | None:
     """The names of the points that ``read_queries`` reads from the same file; None if it has none."""
-    if not is_npz(path):
-        if (labels := find_labels(path)) is not None:
-            return labels.names
-        names = read_number_table(path, COLUMNS, bare=True, texts=[NAME]).texts.get(NAME, [])
-        return tuple(names) if any(names) else None
-    with open_npz(path, "names") as stored:
-        return tuple(map(str, stored["names"])) if "names" in stored else None
+    return reading.read_queries(path).names
 
 
-def read_for_video(
-    path: str | Path, source: FrameSource
-) -> tuple[Float[Tensor, "N 3"], tuple[str, ...] | None]:
-    """The queries that a file or a project has for this video, and their names. Says how labels were read.
+def read_for_video(path: str | Path, source: FrameSource, *, keyframes: bool = False) -> Labels:
+    """The queries that a file or a project has for this video. Says how labels were read.
 
+    Of an earlier result they are the queries, or with ``keyframes`` all that a person gave.
     Raises ValueError if they belong to another video.
     """
-    if Path(path).suffix.lower() == PROJECT_SUFFIX:
-        Project(existing_file(path), str(path))  # refuses one of a newer release
-    labels = None if is_npz(path) else find_labels(path, source.where, source.window, source.files)
-    if labels is None:
-        check_size(read_video_size(path), source, path)
-        return read_queries(path), read_names(path)
+    where = source.where, source.window, source.files
+    labels = reading.find_labels(path, *where) if keyframes and holds_tracks(path) else None
+    labels = labels or reading.read_queries(path, *where)
     check_size(labels.size, source, path)
+    if not labels.records:
+        return labels
     say(f"{path}: {len(labels.queries)} {labels.description}")
     outside = ~inside(labels.queries[:, 1:], source.size())
     if outside.any():
@@ -119,20 +77,15 @@ def read_for_video(
         name = (labels.names and labels.names[row]) or "a label"
         frame = f"frame {t:.0f}, which has {format_size(source.size())}"
         raise ValueError(f"{path}: {name} at ({x:g}, {y:g}) lies outside {frame}")
-    return labels.queries, labels.names
+    return labels
 
 
-def read_video_size(path: str | Path) -> tuple[int, int] | None:
-    """The (height, width) of the video that a file of queries belongs to, if it says so."""
-    if is_npz(path):
-        with suppress(ValueError), open_npz(path, "size") as stored:
-            height, width = stored["size"].tolist()
-            return int(height), int(width)
-    return None
-
-
-def is_npz(path: str | Path) -> bool:
-    return Path(path).suffix.lower() == ".npz"
+def holds_tracks(path: str | Path) -> bool:
+    """Whether this is the .npz of a result."""
+    if not is_npz(path):
+        return False
+    with open_npz(path, "queries") as stored:
+        return "tracks" in stored
 
 
 def parse_names(text: str) -> tuple[str, ...]:

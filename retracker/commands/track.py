@@ -177,7 +177,8 @@ def check_arguments(args: Namespace) -> None:
         (args.check and is_camera, "--check: is for recordings, which can be read again"),
         (args.spacing is not None and args.mask is None, "--spacing: is for --mask"),
         (
-            args.min_confidence is not None and "deeplabcut" not in formats,
+            args.min_confidence is not None
+            and not any(TRACK_FORMATS[kind].only_confident for kind in formats),
             "--min-confidence: is for --save deeplabcut",
         ),
         (not (args.min_distance is None or args.min_distance > 0), "--min-distance: expected more than 0 px"),
@@ -207,7 +208,7 @@ def track_video(
     with ExitStack() as stack:
         source = LiveSource(video, window, stack) if is_live(video) else given.open(window, args.fps)
         queries, names = chosen_points(args, source)
-        measure.check_angles(args, names, queries.num_points)
+        measure.check_angles(args, names.points, queries.num_points)
         if not isinstance(queries, Detector) and not is_live(video):  # the CPU gains by reading ahead
             shell.move_to_faster_device(model, args, queries.num_points)
         formats = shell.parse_formats(args.save, TRACK_FORMATS)
@@ -240,7 +241,7 @@ def run_hash(
         if isinstance(queries, Detector)
         else digest_of_tensors(vars(queries))
     )
-    facts = [video, points_asked, names, weights, options]
+    facts = [video, points_asked, names.points, weights, options]
     return hashlib.sha256(json.dumps(facts, sort_keys=True, default=str).encode()).hexdigest()[:24]
 
 
@@ -259,6 +260,7 @@ def finish_video(
     failures: list[str] = []
     if files.is_done("npz") and files.is_unchanged("npz"):
         result, contents = read_tracks(files.path("npz")), files.written["npz"].contents
+        result = replace(result, individuals=names.individuals)  # 0.4.0 did not store them
     else:
         result = run_tracker(args, model, source, queries, names, stop, journal)
         print_result(args, source, result, stop)
@@ -279,6 +281,7 @@ def finish_video(
 
     frames = open_frames(source.recording) if isinstance(source, LiveSource) else source
     failures += writing.write_result(args, files, result, contents, frames, stop)
+    files.name_stale()
     if failures:
         raise ValueError("; ".join(failures))
     if journal is not None and not files.missing():
@@ -324,7 +327,10 @@ def run_tracker(
 ) -> TrackResult:
     """Track the source's window; frames and queries of the result are numbered as in the whole video."""
     if isinstance(queries, Detector):
-        return in_whole_video(detecting.run(args, model, source, queries, stop, journal), source.window)
+        result = detecting.run(args, model, source, queries, stop, journal)
+        if result.keyframes is not None:
+            result.keyframes[:, 1] = source.window.start + result.keyframes[:, 1] * source.window.stride
+        return in_whole_video(result, source.window)
     with points.precision(args, model):
         tracker = points.online_tracker(args, model)
         clip_tracker, passes = points.prepare(args, tracker, source, queries, names, journal)
@@ -345,9 +351,8 @@ def run_tracker(
     window = source.window
     renumbered = replace(queries, frame=window.start + queries.frame * window.stride)
     given = None if result.keyframes is None else renumbered.table()
-    return in_whole_video(
-        replace(result, names=names, queries=renumbered.first_queries(), keyframes=given), window
-    )
+    result = replace(result, names=names.points, individuals=names.individuals)
+    return in_whole_video(replace(result, queries=renumbered.first_queries(), keyframes=given), window)
 
 
 def in_whole_video(result: TrackResult, window: Window) -> TrackResult:
@@ -368,23 +373,19 @@ def chosen_points(args: Namespace, source: FrameSource) -> tuple[Keyframes | Det
         return points.join(args, *chosen_queries(args, source), source)
     detector = read_detector(args.queries)
     if args.keyframes is not None:
-        queries, names = tables.read_for_video(args.keyframes, source)
-        if names is None:
+        labels = tables.read_for_video(args.keyframes, source, keyframes=True)
+        if labels.names is None:
             raise ValueError("--keyframes: expected a name for each, which says what point it is")
-        if (earlier := points.earlier_keyframes(args.keyframes)) is not None:
-            queries = earlier[:, 1:]
-            names = tuple(names[int(point)] for point in earlier[:, 0])
-        detector = detector.with_keyframes(in_window(queries, source.window), names)
-    return detector, detector.names
+        detector = detector.with_keyframes(in_window(labels.queries, source.window), labels.names)
+    return detector, Names(detector.names, detector.individual_of_points)
 
 
-def chosen_queries(
-    args: Namespace, source: FrameSource
-) -> tuple[Float[Tensor, "N 3"], tuple[str, ...] | None]:
+def chosen_queries(args: Namespace, source: FrameSource) -> tuple[Float[Tensor, "N 3"], Names]:
     """The queries (t, x, y), t counted in the source's window, and the names that their file gives them."""
-    window, names = source.window, None
+    window, names = source.window, Names()
     if args.queries is not None:
-        queries, names = tables.read_for_video(args.queries, source)
+        labels = tables.read_for_video(args.queries, source)
+        queries, names = labels.queries, Names(labels.names, labels.individuals)
         if (earlier := points.earlier_keyframes(args.queries)) is not None:
             queries = earlier[:, 1:]
     elif args.points is not None:

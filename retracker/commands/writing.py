@@ -15,7 +15,7 @@ from retracker.commands.shell import Stop, say
 from retracker.host import STOPPED
 from retracker.media.labels import MIN_CONFIDENCE
 from retracker.media.sources import FrameSource
-from retracker.media.track_formats import WITH_VIDEO, only_confident
+from retracker.media.track_formats import TRACK_FORMATS, WITH_VIDEO, only_confident
 from retracker.results.saving import save_tracks
 from retracker.results.tracked_frames import Progress, silently
 from retracker.types import VideoTracks
@@ -92,7 +92,7 @@ def write_format(
     """Write one file, with the options that concern its format."""
     motion = measure.motion_for(kind, args, result, float(source.pixel_aspect))
     remark = ""
-    if kind == "deeplabcut":
+    if TRACK_FORMATS[kind].only_confident:
         threshold = MIN_CONFIDENCE if args.min_confidence is None else args.min_confidence
         result = only_confident(result, threshold)
         share = result.tracks.isfinite().float().mean().item()
@@ -103,8 +103,9 @@ def write_format(
 
 def format_options(kind: str, args: Namespace) -> str:
     """Those of ``write_format``, as text."""
-    names = {"csv": measure.OPTIONS, "mp4": measure.OPTIONS, "deeplabcut": ["min_confidence"]}.get(kind, ())
-    return repr(shell.pick(args, *names)) if names else ""
+    if TRACK_FORMATS[kind].only_confident:
+        return repr(shell.pick(args, "min_confidence"))
+    return repr(shell.pick(args, *measure.OPTIONS)) if kind in ("csv", "mp4") else ""
 
 
 def reason_of(error: Exception) -> str:

@@ -1,45 +1,18 @@
-"""Detectors as the page sees them. The command hands them in: their package reads the page's projects."""
+"""A detector at work in the browser app."""
 
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass
 from pathlib import Path
-from typing import Any, Protocol
+from typing import Any
 
 import numpy as np
 from torch import nn
 
 from retracker.demo.points import Anchor
+from retracker.detection.detector import Detector
 from retracker.media.sources import FrameSource, Window, open_frames
 from retracker.results import TrackResult
 from retracker.tracking.checks import check_tracker
 from retracker.tracking.video import Clip
-from retracker.types import VideoTracks
-
-
-class Detector(Protocol):
-    """What the page uses of ``retracker.Detector``."""
-
-    @property
-    def names(self) -> tuple[str, ...]: ...
-    @property
-    def learnt_frames(self) -> tuple[str, ...]: ...
-    @property
-    def report(self) -> Any: ...
-    def save(self, path: Path) -> None: ...
-    def with_keyframes(self, queries: np.ndarray, names: Sequence[str]) -> "Detector": ...
-    def candidates(self, clip: Clip, device: Any, progress: Callable[[], None]) -> Any: ...
-    def tracks_of(self, candidates: Any, model: nn.Module, source: FrameSource) -> TrackResult: ...
-
-
-@dataclass(frozen=True, kw_only=True)
-class Detectors:
-    """The functions that make and use detectors."""
-
-    # From tables of labels, an earlier detector's file or None, a folder, and the keywords ``say``,
-    # ``progress`` and ``stop``: the detector, and the picture of its report. Raises InterruptedError.
-    learn: Callable[..., tuple[Detector, Path]]
-    read: Callable[[Path], Detector]
-    propose: Callable[[VideoTracks], list[int]]
 
 
 class Detection:

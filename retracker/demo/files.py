@@ -24,7 +24,6 @@ from retracker.media.resizing import with_square_pixels
 from retracker.media.track_files import write_rrd, write_tracks_csv
 from retracker.media.track_formats import (
     TRACK_FORMATS,
-    TrackFormat,
     is_installed,
     only_confident,
     write_tracks,
@@ -55,7 +54,6 @@ SIGNATURES = {
 }
 # Downloads, the most common first.
 FORMATS = {kind: TRACK_FORMATS[kind] for kind in ("csv", "mp4", *TRACK_FORMATS) if is_installed(kind)}
-FORMATS["review"] = TrackFormat("_review.csv", "list of doubtful stretches")
 MAX_DECODED = 5000  # frames: a longer video is not decoded for its times, if its packets have them
 
 
@@ -108,7 +106,7 @@ def write_download(
         if kind == "csv":
             measured = measured or work.ruler is not None or work.measuring != Measuring()
             write_tracks_csv(path, with_gaps, measure_work(result, clip, work).columns if measured else None)
-        elif kind == "deeplabcut":
+        elif FORMATS[kind].only_confident:
             write_tracks(path, only_confident(result, min_confidence), kind, clip.name)
         elif kind == "review":
             write_stretches(path, tracked_result(session))
@@ -193,8 +191,12 @@ def result_of(session: Session, keys: Iterable[int]) -> tuple[TrackResult, Bool[
     # A detector's points have no query: a guess of it must not pass for a label.
     has_queries = all(point.kind is not Kind.DETECTED for point in points)
     queries = [point.anchors[0] for point in points] if has_queries else []
-    # A list must cover all points. Without one, a keyframe is told by its confidence of 1.
-    lists_keyframes = len(keyframes) > len(queries) and all(point.anchors for point in points)
+    # A list must cover all points, but for a detector's. Without one, a keyframe has a confidence of 1.
+    is_covered = all(point.anchors for point in points) or all(
+        p.kind is Kind.DETECTED and p.name for p in points
+    )
+    lists_keyframes = len(keyframes) > len(queries) and is_covered
+    individuals = tuple(point.individual or "" for point in points)
     result = TrackResult(
         tracks=torch.from_numpy(np.take_along_axis(tracks["tracks"], last[..., None], axis=0)),
         visible=torch.from_numpy(tracks["visible"][span] & known),
@@ -208,6 +210,7 @@ def result_of(session: Session, keys: Iterable[int]) -> tuple[TrackResult, Bool[
         keyframes=torch.tensor(keyframes, dtype=torch.float64) if lists_keyframes else None,
         ids=torch.tensor([point.key for point in points]),
         names=tuple(point.name for point in points) if any(point.name for point in points) else None,
+        individuals=individuals if any(individuals) else None,
     )
     return result, torch.from_numpy(known)
 

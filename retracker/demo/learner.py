@@ -1,6 +1,6 @@
 """The server's detector: it is opened from a file, or learnt from a session's points in a thread."""
 
-import csv
+import importlib
 import os
 import shutil
 import traceback
@@ -12,19 +12,23 @@ from pathlib import Path
 from threading import RLock
 from typing import Any
 
-from retracker.demo.detector import Detector, Detectors
 from retracker.demo.files import file_stem
 from retracker.demo.points import UserError, naming, point_names
 from retracker.demo.session import Session
+from retracker.detection.detector import Detector, read_detector
+from retracker.media.labels.individuals import part_of
+from retracker.media.labels.records import Label, StoredVideo
 
 SUFFIX = ".safetensors"
+
+ByVideo = dict[StoredVideo, list[Label]]
 
 
 class Learner:
     """Holds the one detector that all videos share, and learns one at a time."""
 
-    def __init__(self, functions: Detectors | None, folder: Path) -> None:
-        self._functions, self._folder = functions, folder
+    def __init__(self, device: str, folder: Path) -> None:
+        self._device, self._folder = device, folder
         self._lock = RLock()
         self._executor = ThreadPoolExecutor(max_workers=1, thread_name_prefix="learning")
         self._run: Future[None] | None = None
@@ -32,16 +36,10 @@ class Learner:
         self._share = 0.0  # of the run that is done
         self._remarks: list[str] = []
         self._detector: Detector | None = None
-        self._tables: list[Path] = []  # of the labels that it has learnt here, one for each video
+        self._labels: ByVideo = {}  # that it has learnt here
         self._number = 0  # counts detectors, so that pages notice another
         self.name = ""  # of its file
         self.picture: Path | None = None  # of its report
-
-    @property
-    def functions(self) -> Detectors:
-        if self._functions is None:
-            raise UserError("this server was started without detectors", HTTPStatus.NOT_FOUND)
-        return self._functions
 
     @property
     def detector(self) -> Detector:
@@ -52,22 +50,22 @@ class Learner:
     def open(self, path: Path, name: str) -> None:
         """Take the detector of a file. Raises UserError if it holds none, or one is being learnt."""
         with naming(path, name):
-            detector = self.functions.read(path)
+            detector = read_detector(path)
         with self._lock:
             self._check_idle()
             self._run, self._remarks = None, []
-            self._take(detector, name, [], None)
+            self._take(detector, name, {}, None)
 
     def start(self, session: Session, *, again: bool) -> None:
         """Learn a session's named points; ``again`` goes on from the detector, with its earlier labels."""
         with self._lock:
             self._check_idle()
-            learn, earlier = self.functions.learn, self.detector if again else None
-            table = write_labels(session, self._folder / session.folder.name)
-            tables = list(dict.fromkeys([*self._tables, table])) if again else [table]
+            earlier = self.detector if again else None
+            own = labels_of(session, self._folder / session.folder.name)
+            labels = (self._labels if again else {}) | {own[0].video: own}
             self._stopped, self._share, self._remarks = False, 0.0, []
-            name = self.name if again else table.stem + SUFFIX
-            self._run = self._executor.submit(self._learn, learn, tables, earlier, name)
+            name = self.name if again else own[0].video.name + SUFFIX
+            self._run = self._executor.submit(self._learn, labels, earlier, name)
 
     def stop(self) -> None:
         """End the run after its next step. The same labels go on from there."""
@@ -98,29 +96,29 @@ class Learner:
                 "detector": about and about | own,
             }
 
-    def _learn(self, learn: Any, tables: list[Path], earlier: Detector | None, name: str) -> None:
-        earlier_file = None
-        if earlier is not None:
-            earlier_file = self._folder / f"earlier{SUFFIX}"
-            earlier.save(earlier_file)
+    def _learn(self, labels: ByVideo, earlier: Detector | None, name: str) -> None:
+        learning = importlib.import_module("retracker.learning")  # Lightning is slow to load
+        listener = learning.Listener(
+            say=lambda remark: self._remarks.append(self._without_folders(remark)),
+            progress=lambda share: setattr(self, "_share", share),
+            stop=lambda: self._stopped,
+        )
+        together = [label for own in labels.values() for label in own]
         try:
-            detector, picture = learn(
-                tables,
-                earlier_file,
-                self._folder / "runs",
-                say=lambda remark: self._remarks.append(self._without_folders(remark)),
-                progress=lambda share: setattr(self, "_share", share),
-                stop=lambda: self._stopped,
+            overrides = learning.device_overrides(self._device)
+            detector, folder = learning.learn_in(
+                self._folder / "runs", together, None, earlier, listener, overrides
             )
         except BaseException as error:
             if not isinstance(error, ValueError | InterruptedError):
                 traceback.print_exception(error)
             raise
+        picture = folder / learning.PICTURE
         with self._lock:
-            self._take(detector, name, tables, picture if picture.exists() else None)
+            self._take(detector, name, labels, picture if picture.exists() else None)
 
-    def _take(self, detector: Detector, name: str, tables: list[Path], picture: Path | None) -> None:
-        self._detector, self._tables = detector, tables
+    def _take(self, detector: Detector, name: str, labels: ByVideo, picture: Path | None) -> None:
+        self._detector, self._labels = detector, labels
         self.name = name
         self.picture = picture
         self._number += 1
@@ -140,22 +138,30 @@ class Learner:
         return text
 
 
-def write_labels(session: Session, folder: Path) -> Path:
-    """A table of what the user has placed, beside its video, which outlives the session there."""
+def labels_of(session: Session, folder: Path) -> list[Label]:
+    """What the user has placed. Its video gets a link in the folder, where it outlives the session."""
+    video = folder / f"{file_stem(session.clip.name)}.mp4"  # the decoder goes by the content
+    stored = StoredVideo.at(str(video.absolute()))
     with session.lock:
-        rows = [(*anchor, point.name) for point in session.points.values() for anchor in point.labels]
-    if not rows:
+        labels = [
+            Label(
+                part_of(point.name, point.individual),
+                *anchor,
+                point.individual,
+                video=stored,
+                name=point.name,
+            )
+            for point in session.points.values()
+            for anchor in point.labels
+        ]
+    if not labels:
         raise UserError("there are no labels: name the points, and place them in about ten frames")
     folder.mkdir(parents=True, exist_ok=True)
-    table = folder / f"{file_stem(session.clip.name)}.csv"
-    with table.open("w", newline="", encoding="utf-8") as file:
-        csv.writer(file).writerows([("t", "x", "y", "name"), *rows])
-    video = table.with_suffix(".mp4")  # the decoder goes by the content
     for make in (os.link, os.symlink, shutil.copyfile):
         if not video.exists():
             with suppress(OSError):
                 make(session.clip.path.absolute(), video)
-    return table
+    return labels
 
 
 def detector_json(detector: Detector) -> dict[str, Any]:

@@ -87,6 +87,7 @@ class Point:
     origin: object = None  # tells apart tracks from files, which may have the same anchors
     before: "Point | None" = field(default=None, repr=False)  # as it was before its latest corrections
     kind: Kind = Kind.TRACKED
+    individual: str | None = None  # if its file or its detector tells animals apart
 
     @staticmethod
     def create(key: int, hue: float, anchor: Anchor, num_frames: int) -> "Point":
@@ -148,7 +149,16 @@ class Point:
         track = np.zeros(len(self.track), TRACK)
         for t, x, y in anchors:
             track[slice(None) if kind is Kind.FIXED else t] = (x, y), True, 1.0, True, False
-        return Point(self.key, self.hue, anchors, track, self.name, origin=object(), kind=kind)
+        return Point(
+            self.key,
+            self.hue,
+            anchors,
+            track,
+            self.name,
+            origin=object(),
+            kind=kind,
+            individual=self.individual,
+        )
 
     @property
     def labels(self) -> list[Anchor]:
@@ -223,7 +233,7 @@ class Point:
         """The point with the track of ``other``, if that has the same anchors."""
         if other is None or other.anchors != self.anchors or other.origin is not self.origin:
             return self
-        is_same = (other.name, other.wrong) == (self.name, self.wrong)
+        is_same = (other.name, other.individual, other.wrong) == (self.name, self.individual, self.wrong)
         return other if is_same else replace(self, track=other.track)
 
     def open_segments(self, span: range, *, backward: bool) -> Iterator[Segment]:

@@ -19,10 +19,10 @@ from retracker.demo.measuring import Measuring
 from retracker.demo.points import MAX_NAME, TRACK, TRACK_FIELDS, Kind, Point, UserError, checked_name
 from retracker.demo.session import Session, SessionClip, Work
 from retracker.media.files import BROKEN_ARCHIVE, archive_read
+from retracker.media.labels.formats.project import ABOUT, VERSION, VIDEO
 
 SUFFIX = ".retracker"
-VERSION = 3
-ABOUT, TRACKS, VIDEO = "project.json", "tracks.npz", "film"  # in the archive; the video has its suffix, too
+TRACKS = "tracks.npz"  # in the archive
 ARRAYS = (*TRACK_FIELDS, "known", "stale")
 MAX_ABOUT_BYTES = 64 * 2**20
 MAX_KEY = 2**31  # of a point: far more than are ever added, and exact in the page and in tables
@@ -61,6 +61,7 @@ def write_project(session: Session, settings: Mapping[str, Any], limit: int) -> 
                 "wrong": p.wrong,
                 "kind": p.kind,
             }
+            | ({} if p.individual is None else {"individual": p.individual})
             for p in points
         ],
         "settings": settings,
@@ -201,6 +202,8 @@ class Project:
             has_anchors = len(anchors) == len(frames) and (anchors or kind is Kind.DETECTED)
             if not (0 < key <= MAX_KEY and 0 <= hue <= 360 and has_anchors) or key in points:
                 raise ValueError(f"point {key} cannot be used")
-            points[key] = Point(key, hue, anchors, track, checked_name(entry["name"]), kind=kind)
+            name, individual = checked_name(entry["name"]), entry.get("individual")
+            individual = None if individual is None else str(individual)
+            points[key] = Point(key, hue, anchors, track, name, kind=kind, individual=individual)
             points[key] = points[key].with_wrong(entry.get("wrong", ()))
         return points

@@ -62,12 +62,12 @@ def open_tracks(session: Session, result: VideoTracks, name: str) -> None:
         if fps and not isclose(fps, clip.fps * clip.slowdown, rel_tol=1e-3):
             changes["measuring"] = session.work.measuring.updated({"fps": fps}, ())
     kind = Kind.DETECTED if name.lower().endswith(".npz") and _is_detected(result) else Kind.TRACKED
-    points = list(zip(names, _anchors(result, clip, kind), tracks, strict=True))
+    anchors = _anchors(result, clip, kind)
+    columns = [n for n, own in enumerate(anchors) if own or kind is Kind.DETECTED]
     if kind is Kind.DETECTED:
         changes["detection"] = None  # a correction would bring back the tracks of that detector
-    else:
-        points = [(own, anchors, track) for own, anchors, track in points if anchors]
-    session.add_tracks(points, kind, **changes)
+    individuals = result.individuals and [result.individuals[n] for n in columns]
+    session.add_tracks([(names[n], anchors[n], tracks[n]) for n in columns], kind, individuals, **changes)
 
 
 def review_json(session: Session) -> dict[str, Any]:

@@ -3,7 +3,7 @@
 import json
 import mimetypes
 import re
-from collections.abc import AsyncIterator, Callable, Sequence
+from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass
 from functools import partial
@@ -17,7 +17,6 @@ from urllib.parse import urlsplit
 
 import numpy as np
 import uvicorn
-from jaxtyping import Float
 from starlette.applications import Starlette
 from starlette.background import BackgroundTask
 from starlette.concurrency import run_in_threadpool
@@ -29,10 +28,9 @@ from starlette.responses import FileResponse, JSONResponse, Response
 from starlette.routing import Mount, Route
 from starlette.staticfiles import StaticFiles
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
-from torch import Tensor, nn
+from torch import nn
 
 from retracker.demo.curves import FitChoice, curves_json, fit_json
-from retracker.demo.detector import Detectors
 from retracker.demo.files import (
     FORMATS,
     display_name,
@@ -48,14 +46,18 @@ from retracker.demo.project import SUFFIX, Project, write_project
 from retracker.demo.review import detected_result, holds_tracks, open_tracks, review_json
 from retracker.demo.session import Session, SessionClip, Sessions, open_clip
 from retracker.demo.worker import Worker
+from retracker.detection.proposals import propose
 from retracker.media.fitting import TIME
 from retracker.media.labels import MIN_CONFIDENCE
+from retracker.media.labels.formats import ENDINGS
+from retracker.media.labels.reading import read_queries
 from retracker.results import read_tracks
 from retracker.visualize.tracks import TrackStyle
 
 PAGE = Path(__file__).parent / "page"
 MAX_JSON_MB, MAX_TABLE_MB = 1, 64
 TOO_LARGE = HTTPStatus.REQUEST_ENTITY_TOO_LARGE
+TEXTS = (".tsv", ".txt")  # these are read as a .csv is
 MAX_CURVES = 12  # at once
 # The page needs nothing from anywhere else, and no other site may frame it or write to it.
 HEADERS = {
@@ -91,16 +93,15 @@ class Demo:
     hosts: frozenset[str] | None  # names it may be reached under; None: any
     clip: SessionClip | None  # opened from the start
     write_example: Callable[[Path], str]  # writes a video to try the page with; returns its name
-    read_points: Callable[[Path], tuple[Float[Tensor, "N 3"], Sequence[str] | None]]  # (t, x, y), and names
     saved: Path | None = None  # opened from the start, too: tracks of that clip, or a project without a clip
-    detectors: Detectors | None = None
+    device: str = "auto"  # on which detectors are learnt
     detector_file: Path | None = None  # opened from the start, and applied to the first video
 
     def __post_init__(self) -> None:
         folder = TemporaryDirectory(prefix="retracker-demo-", ignore_cleanup_errors=True)
         self._sessions, self._worker = Sessions(Path(folder.name)), Worker(self.net, self.image_size)
         self._folder = Path(folder.name)
-        self._learner = Learner(self.detectors, self._folder / "learning")
+        self._learner = Learner(self.device, self._folder / "learning")
         if self.detector_file is not None:
             self._learner.open(self.detector_file, self.detector_file.name)
         self._first = None
@@ -176,9 +177,13 @@ class Demo:
         formats = {kind: known.title for kind, known in FORMATS.items()}
         limits = {"max_upload_mb": self.max_upload_mb, "full": self._sessions.full}
         first = self._first if self._first in self._sessions else None
-        return JSONResponse(
-            {"session": first, "formats": formats, "min_confidence": MIN_CONFIDENCE, **limits}
-        )
+        about = {
+            "session": first,
+            "formats": formats,
+            "label_endings": ENDINGS,
+            "min_confidence": MIN_CONFIDENCE,
+        }
+        return JSONResponse(about | limits)
 
     def example(self, request: Request) -> Response:
         with self._sessions.new_folder() as folder:
@@ -244,15 +249,22 @@ class Demo:
         max_mb = max(MAX_TABLE_MB, self.max_upload_mb) if wants_tracks else MAX_TABLE_MB
         with TemporaryDirectory(dir=session.folder) as folder:
             path, name = await receive(request, Path(folder, "table.csv"), max_mb)
-            path = path.rename(path.with_suffix(".npz")) if name.lower().endswith(".npz") else path
+            ending = Path(name).suffix.lower()
+            path = (
+                path.rename(path.with_suffix(ending)) if ending in ENDINGS and ending not in TEXTS else path
+            )
             with naming(path, name):
                 if wants_tracks and holds_tracks(path):
                     add = partial(open_tracks, session, await run_in_threadpool(read_tracks, path), name)
                     return await run_in_threadpool(apply, request, session, add)
-                rows, names = await run_in_threadpool(self.read_points, path)
-        queries = [session.clip.anchor(int(t) if t % 1 == 0 else -1, x, y) for t, x, y in rows.tolist()]
-        checked = list(map(checked_name, names or ()))
-        return apply(request, session, lambda: session.add_queries(queries, checked))
+                labels = await run_in_threadpool(read_queries, path)
+        queries = [
+            session.clip.anchor(int(t) if t % 1 == 0 else -1, x, y) for t, x, y in labels.queries.tolist()
+        ]
+        names = list(map(checked_name, labels.names or ()))
+        return apply(
+            request, session, lambda: session.add_queries(queries, names, individuals=labels.individuals)
+        )
 
     async def track(self, request: Request) -> Response:
         session, body = self._session(request), await json_body(request)
@@ -298,7 +310,7 @@ class Demo:
     def proposals(self, request: Request) -> Response:
         """The frames that are most worth labelling."""
         result = detected_result(self._session(request))
-        return JSONResponse({"frames": self._learner.functions.propose(result)})
+        return JSONResponse({"frames": propose(result)})
 
     def motion(self, request: Request) -> Response:
         """The curves of some points and of all angles, from the first chosen frame on; null where hidden."""

@@ -19,7 +19,7 @@ import numpy as np
 from jaxtyping import Shaped, UInt8
 from torch import Tensor
 
-from retracker.demo.detector import Detection, Detector
+from retracker.demo.detector import Detection
 from retracker.demo.job import Job
 from retracker.demo.measuring import Measuring
 from retracker.demo.points import (
@@ -33,6 +33,8 @@ from retracker.demo.points import (
     naming,
     point_names,
 )
+from retracker.detection.detector import Detector
+from retracker.media.labels.individuals import part_of
 from retracker.media.resizing import finest_size, format_size
 from retracker.media.timing import lacks_capture_rate
 from retracker.media.units import Scale
@@ -201,20 +203,26 @@ class Session:
         self.add(t, positions, [GRID_HUES * (0.75 * y / height + 0.25 * x / width) for x, y in positions])
 
     def add_queries(
-        self, queries: list[Anchor], names: Sequence[str] = (), hues: Sequence[float] = ()
+        self,
+        queries: list[Anchor],
+        names: Sequence[str] = (),
+        hues: Sequence[float] = (),
+        individuals: Sequence[str] | None = None,
     ) -> None:
         """Add points, by default of distant hues; a repeated name corrects the point of that name."""
         names = _numbered_within_frames([*names, *[""] * len(queries)][: len(queries)], queries)
         num_frames, points, key = self.clip.num_frames, dict(self.points), self._next_key
         keys = self._keys_by_name()
         self.check_room(names)
-        for anchor, name, hue in zip_longest(queries, names, hues):
+        for anchor, name, hue, individual in zip_longest(queries, names, hues, individuals or ()):
             spelling = normalize("NFC", name)
             if name and spelling in keys:
                 points[keys[spelling]] = points[keys[spelling]].corrected(anchor)
             else:
                 hue = _hue_of(key) if hue is None else hue
-                points[key] = replace(Point.create(key, hue, anchor, num_frames), name=name)
+                points[key] = replace(
+                    Point.create(key, hue, anchor, num_frames), name=name, individual=individual
+                )
                 keys[spelling], key = key, key + 1
         self.edit(points=points)
         self._next_key = key
@@ -223,18 +231,21 @@ class Session:
         self,
         tracks: Sequence[tuple[str, tuple[Anchor, ...], Shaped[np.ndarray, " T"]]],
         kind: Kind = Kind.TRACKED,
+        individuals: Sequence[str] | None = None,
         **changes: Any,
     ) -> list[int]:
         """Add points with names, anchors and tracks, in place of their namesakes. Returns their keys."""
         points, keys = dict(self.points), count(self._next_key)
         added = []
         named = self._keys_by_name()
-        for name, anchors, track in tracks:
+        for (name, anchors, track), individual in zip_longest(tracks, individuals or ()):
             for t, x, y in anchors:
                 if not track["known"][t]:  # tracking was stopped before it
                     track[t] = (x, y), True, 1.0, True, False
             key = named.get(normalize("NFC", name)) or next(keys)
-            points[key] = Point(key, _hue_of(key), anchors, track, name, origin=object(), kind=kind)
+            points[key] = Point(
+                key, _hue_of(key), anchors, track, name, origin=object(), kind=kind, individual=individual
+            )
             added.append(key)
         self.edit(points=points, **changes)
         self._next_key = next(keys)
@@ -249,7 +260,7 @@ class Session:
             (name, tuple(labels.get(normalize("NFC", name), ())), np.zeros(self.clip.num_frames, TRACK))
             for name in names
         ]
-        keys = self.add_tracks(tracks, Kind.DETECTED)
+        keys = self.add_tracks(tracks, Kind.DETECTED, [individual for individual, _ in detector.points])
         self.work = replace(self.work, detection=Detection(detector, keys, self.clip.path))
 
     def replace_tracks(self, tracks: dict[int, Shaped[np.ndarray, " T"]]) -> None:
@@ -304,7 +315,11 @@ class Session:
         """Give a point a name that no other has; an empty one removes it."""
         if self._keys_by_name().get(normalize("NFC", name), key) != key:
             raise UserError(f"there is already a point {name}", HTTPStatus.CONFLICT)
-        self.edit(points=self.points | {key: replace(self._point(key), name=name)})
+        point = self._point(key)
+        # A name such as mouse2_nose moves the point to that animal, and any other takes it from its own.
+        known = {other.individual for other in self.points.values()}
+        individual = max((one for one in known if one and part_of(name, one) != name), key=len, default=None)
+        self.edit(points=self.points | {key: replace(point, name=name, individual=individual)})
 
     def mark_wrong(self, key: int, stretches: Iterable[Any]) -> None:
         """Set the stretches of a point, each a first and a last frame, that count as not tracked."""

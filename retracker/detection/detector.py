@@ -2,6 +2,7 @@
 
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
+from itertools import product
 from os import PathLike
 from pathlib import Path
 from typing import Any
@@ -9,10 +10,11 @@ from unicodedata import normalize
 
 import numpy as np
 import torch
+from jaxtyping import Bool, Complex
 from torch import Tensor, nn
 
 from retracker.defaults import usual_defaults
-from retracker.detection.body import Body, as_complex, as_xy
+from retracker.detection.body import Body, Size, as_complex, as_xy
 from retracker.detection.crops import image_of
 from retracker.detection.decoding import Candidates, decode
 from retracker.detection.files import read_fields, write_fields
@@ -21,11 +23,11 @@ from retracker.detection.keyframes import identified, offers, with_offers
 from retracker.detection.looking import Observer
 from retracker.detection.report import Report
 from retracker.detection.skeleton import Skeleton
-from retracker.detection.spreading import REACH, Given, spread, stretches
+from retracker.detection.spreading import REACH, Excerpt, Given, spread, stretches
 from retracker.devices import net_device
 from retracker.geometry.coords import inside
 from retracker.media.labels.records import listed
-from retracker.media.sources import FrameSource, open_frames
+from retracker.media.sources import FrameArray, FrameSource
 from retracker.results import TrackResult
 from retracker.tracking.checks import check_tracker
 from retracker.tracking.encoding import keep_freed_memory
@@ -36,6 +38,7 @@ from retracker.types import Reason
 
 VISIBLE = 0.3  # confidence from which a point is called visible
 LEAST, MOST = 0.001, 0.999  # confidence; 0 means that a frame was not tracked, and 1 a keyframe
+EDGE = 0.5  # body lengths from the border of the frame, within which an animal that vanishes has left it
 JOURNAL_NAME = "detector"
 
 
@@ -72,6 +75,21 @@ class Detector(Finder):
     def num_animals(self) -> int:
         return len(self.names) // len(self.parts)
 
+    @property
+    def individuals(self) -> tuple[str, ...]:
+        """The name of each animal. That of the only one is empty, unless its points' names start with it."""
+        return tuple(name.removesuffix(self.parts[0])[:-1] for name in self.names[:: len(self.parts)])
+
+    @property
+    def points(self) -> tuple[tuple[str, str], ...]:
+        """The individual and the part of each of ``names``."""
+        return tuple(product(self.individuals, self.parts))
+
+    @property
+    def individual_of_points(self) -> tuple[str, ...] | None:
+        """The ``individuals`` of its results."""
+        return tuple(individual for individual, _ in self.points) if any(self.individuals) else None
+
     def save(self, path: str | PathLike) -> None:
         """Write it to one .safetensors file, which ``read_detector`` and ``--queries`` take."""
         write_fields(Path(path), vars(self))
@@ -92,9 +110,11 @@ class Detector(Finder):
         if table.shape != (len(keys), 3):
             got = tuple(table.shape)
             raise ValueError(f"keyframes: expected a row (t, x, y) for each of {len(keys)} names, got {got}")
-        return replace(
-            self, keyframes=torch.column_stack([torch.tensor([columns[key] for key in keys]), table])
-        )
+        rows = torch.column_stack([torch.tensor([columns[key] for key in keys]), table])
+        last = {
+            (point, t): row for row, (point, t) in enumerate(rows[:, :2].tolist())
+        }  # of a point in a frame
+        return replace(self, keyframes=rows[list(last.values())])
 
     def find(
         self,
@@ -149,7 +169,7 @@ class Detector(Finder):
         num_frames = len(candidates.points)
         given = {t: labels for t, labels in self.given(source).items() if t < num_frames}
         near = stretches(list(given), num_frames, REACH, 0) if given and source.repeatable else []
-        spreads = [spread(model, open_frames(source.read(frames)), frames, given) for frames in near]
+        spreads = [spread(model, FrameArray(Excerpt(source, frames)), frames, given) for frames in near]
         offered = offers(given, spreads, candidates.points.shape[:-1])
         if given:
             candidates = with_offers(identified(candidates, given), offered)
@@ -162,9 +182,10 @@ class Detector(Finder):
         tracks, sureness = torch.from_numpy(as_xy(points)), torch.from_numpy(confidence)
         is_inside = inside(tracks, source.size())
         visible = is_inside & (sureness >= (VISIBLE if visible_threshold is None else visible_threshold))
-        reason = torch.where(
-            visible, Reason.VISIBLE, torch.where(is_inside | (sureness == LEAST), Reason.LOST, Reason.OUTSIDE)
-        )
+        has_left = away(points.reshape(offered.wins.shape), visible.numpy(), self.body, source.size())
+        is_lost = (is_inside | (sureness == LEAST)) & ~torch.from_numpy(has_left)
+        reason = torch.where(visible, Reason.VISIBLE, torch.where(is_lost, Reason.LOST, Reason.OUTSIDE))
+        keyframes = self.keyframes[self.keyframes[:, 1] < num_frames].double()
         return TrackResult(
             tracks=tracks,
             visible=visible,
@@ -172,6 +193,8 @@ class Detector(Finder):
             reason=reason.to(torch.uint8),
             names=self.names,
             size=source.size(),
+            keyframes=keyframes if len(keyframes) else None,
+            individuals=self.individual_of_points,
         )
 
     def given(self, source: FrameSource) -> Given:
@@ -197,6 +220,23 @@ def read_detector(path: str | PathLike) -> Detector:
         ValueError: If the file is damaged, holds no detector, or is of a later version.
     """
     return Detector(**read_fields(Path(path)))
+
+
+def away(
+    points: Complex[np.ndarray, "T A P"], visible: Bool[np.ndarray, "T N"], body: Body, size: Size
+) -> Bool[np.ndarray, "T N"]:
+    """The points of animals that are not seen, and were at the edge before that and are there afterwards."""
+    is_seen = visible.reshape(points.shape)
+    margin = EDGE * body.length * abs(body.turn)
+    clearance = np.minimum(as_xy(points), np.array(size[::-1]) - as_xy(points)).min(-1)
+    is_at_edge = np.where(is_seen, clearance, np.inf).min(-1) < margin
+    is_present = is_seen.sum(-1) > 0
+    has_left = ~is_present & is_present.any(0)
+    rows = np.arange(len(points))[:, None]
+    for step in (1, -1):  # the sighting before, and the one after
+        nearest = np.maximum.accumulate(np.where(is_present[::step], rows, -1))
+        has_left &= ((nearest < 0) | np.take_along_axis(is_at_edge[::step], nearest, 0))[::step]
+    return has_left.repeat(points.shape[-1], axis=1)
 
 
 def check_end(given: Given, num_frames: int) -> None:

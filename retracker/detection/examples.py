@@ -15,11 +15,11 @@ from torch import nn
 from retracker.detection.body import Body, as_complex, fit_shape, known_mean
 from retracker.detection.crops import Image, image_of, surroundings
 from retracker.detection.labels import LabelledFrame, LabelledFrames
-from retracker.detection.spreading import REACH, Spread, spread, stretches
-from retracker.detection.views import Example, animals_of
+from retracker.detection.spreading import REACH, Excerpt, Spread, spread, stretches
+from retracker.detection.views import Example, animals_of, with_pose
 from retracker.media.labels import MIN_CONFIDENCE
 from retracker.media.labels.records import listed
-from retracker.media.sources import Window, open_frames
+from retracker.media.sources import FrameArray, FrameSource, Window, open_frames
 
 MIN_FRAMES = 3
 FEW = 5  # labels of a part, below which it is seldom learnt well
@@ -27,11 +27,33 @@ FEW = 5  # labels of a part, below which it is seldom learnt well
 FAR_DEVIATIONS, FAR_LENGTHS = 6.0, 0.25  # in their standard deviations, and in body lengths
 SWAPPED_DEVIATIONS = 3.0  # or so far, and within that of another part, which lies in its place
 MIN_DEVIATION = 0.02  # body lengths
-ROOM = 1.4  # of what is kept of a model-labelled frame, relative to its crop
+ROOM = 1.4  # of what is kept around an animal, relative to its crop
+WHOLE_BYTES = 2**29  # of the frames that are kept whole, for wide and for empty views
 
 
 def example_of(frame: LabelledFrame) -> Example:
     return Example(image=frame.image, points=as_complex(frame.points), name=frame.name, sources=(frame.name,))
+
+
+def posed_animals(frame: LabelledFrame) -> Complex[np.ndarray, "K P"]:
+    return with_pose(as_complex(frame.points))
+
+
+def hand_labelled(labels: LabelledFrames, body: Body, held_out: Sequence[LabelledFrame]) -> list[Example]:
+    """The labelled frames. Of those that do not fit into memory, only the animals' surroundings are kept."""
+    names = {frame.name for frame in held_out}
+    # Whole frames must show all animals, and serve the first round. The bit-reversed order spreads them out.
+    order = sorted(
+        enumerate(labels.frames),
+        key=lambda pair: (pair[1].name in names, -len(posed_animals(pair[1])), f"{pair[0]:032b}"[::-1]),
+    )
+    examples: dict[int, list[Example]] = {}
+    room = WHOLE_BYTES
+    for n, frame in order:
+        whole = example_of(frame)
+        examples[n] = [whole] if room > 0 else [around(own, whole, body) for own in animals_of(whole)]
+        room -= whole.image.nbytes
+    return [example for n in sorted(examples) for example in examples[n]]
 
 
 def usable_labels(labels: LabelledFrames) -> LabelledFrames:
@@ -39,9 +61,9 @@ def usable_labels(labels: LabelledFrames) -> LabelledFrames:
     has_label = np.array([np.isfinite(frame.points[..., 0]) for frame in labels.frames])  # F A P
     needed = min(2, has_label.any((0, 1)).sum())  # for a pose
     is_known = has_label & (has_label.sum(-1, keepdims=True) >= needed)
-    if (with_pose := is_known.any((1, 2)).sum()) < MIN_FRAMES:
+    if (num_posed := is_known.any((1, 2)).sum()) < MIN_FRAMES:
         kind = "labelled frames" if needed < 2 else "frames with two or more labels on an animal"
-        raise ValueError(f"too few labels: expected {MIN_FRAMES} {kind}, better 10; got {with_pose}")
+        raise ValueError(f"too few labels: expected {MIN_FRAMES} {kind}, better 10; got {num_posed}")
     counts = is_known.sum((0, 1))
     is_used = counts > 0
     parts = np.array(labels.parts)
@@ -135,7 +157,7 @@ def model_labelled(
     model: nn.Module, labels: LabelledFrames, body: Body, budget: int, progress: Callable[[float], None]
 ) -> list[Example]:
     """Animals in the frames near labelled ones that have their video. ``budget`` frames are tracked."""
-    by_video: dict[Path, dict[int, LabelledFrame]] = defaultdict(dict)
+    by_video: dict[Path | FrameSource, dict[int, LabelledFrame]] = defaultdict(dict)
     for frame in labels.frames:
         if frame.video is not None and frame.frame is not None:
             by_video[frame.video][frame.frame] = frame
@@ -148,13 +170,20 @@ def model_labelled(
         given = {t: as_complex(frame.points).ravel() for t, frame in frames.items()}
         share = budget * len(frames) // num_labelled
         for stretch in stretches(list(frames), max(frames) + reach + 1, reach, share):
-            clip = open_frames(video, Window(start=stretch.start, end=stretch.stop))
+            clip = frames_of(video, stretch)
             tracks = spread(model, clip, stretch, given)
             images = map(image_of, clip)
             examples += near_labels(tracks, images, frames, body, reach)
             done += sum(t in stretch for t in frames)
             progress(done / num_labelled)
     return examples
+
+
+def frames_of(video: Path | FrameSource, frames: range) -> FrameSource:
+    """Those of these frames that a video has."""
+    if isinstance(video, Path):
+        return open_frames(video, Window(start=frames.start, end=frames.stop))
+    return FrameArray(Excerpt(video, range(frames.start, min(frames.stop, video.declared() or frames.stop))))
 
 
 def near_labels(
@@ -170,19 +199,21 @@ def near_labels(
         sources = tuple(labelled[number].name for number in neighbours)
         animals = points.reshape(-1, len(body.shape))
         for own in animals[np.isfinite(animals).mean(1) >= 0.5]:
-            part, place = surroundings(image, body.pose_of(own), ROOM * hypot(*body.size) / 2)
-            alone = np.full_like(animals, np.nan)
-            alone[0] = own
             name = f"frame {t}, near {sources[0]}"
-            yield Example(
-                image=part.copy(), place=place, points=alone, name=name, sources=sources, is_by_hand=False
-            )
+            whole = Example(image=image, points=animals, name=name, sources=sources, is_by_hand=False)
+            yield around(own, whole, body)
+
+
+def around(animal: Complex[np.ndarray, " P"], whole: Example, body: Body) -> Example:
+    """What crops need of a frame for one of its animals."""
+    part, place = surroundings(whole.image, body.pose_of(animal), ROOM * hypot(*body.size) / 2)
+    alone = np.full_like(whole.points, np.nan)
+    alone[0] = animal
+    return replace(whole, image=part.copy(), place=place, points=alone, is_whole=False)
 
 
 def held_out_frames(labels: LabelledFrames, share: float, seen: Sequence[str]) -> list[LabelledFrame]:
     """Evenly spaced frames that are not among those ``seen`` by an earlier detector."""
-    fresh = [
-        frame for frame in labels.frames if frame.name not in seen and len(animals_of(example_of(frame)))
-    ]
+    fresh = [frame for frame in labels.frames if frame.name not in seen and len(posed_animals(frame))]
     count = min(len(fresh), max(1, round(share * len(fresh))))
     return [fresh[int((n + 0.5) * len(fresh) / count)] for n in range(count)]

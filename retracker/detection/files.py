@@ -34,9 +34,16 @@ def write_fields(path: Path, fields: Fields) -> None:
     text = json.dumps(about, default=lambda array: array.tolist())
     tensors = {name: x.detach().cpu().contiguous() for name, x in fields["net"].state_dict().items()}
     with committing(path) as unfinished:
-        unfinished.write_bytes(
-            serialise(tensors, {"format": FORMAT, "format_version": str(VERSION), "detector": text})
-        )
+        metadata = {"format": FORMAT, "format_version": str(VERSION), "detector": text}
+        unfinished.write_bytes(_with_sorted_header(serialise(tensors, metadata)))
+
+
+def _with_sorted_header(content: bytes) -> bytes:
+    """safetensors orders its metadata by chance, but the same detector must have the same bytes."""
+    end = 8 + int.from_bytes(content[:8], "little")
+    header = json.dumps(json.loads(content[8:end]), sort_keys=True).encode()
+    header += b" " * (-len(header) % 8)
+    return len(header).to_bytes(8, "little") + header + content[end:]
 
 
 def read_fields(path: Path) -> Fields:
@@ -56,7 +63,7 @@ def read_fields(path: Path) -> Fields:
         )
     try:
         fields = _fields(json.loads(metadata["detector"]))
-    except (ValueError, TypeError, LookupError, AttributeError) as error:
+    except (ValueError, TypeError, LookupError, AttributeError, RecursionError) as error:
         raise ValueError(f"{path}: the detector's description is damaged ({error})") from error
     fill(fields["net"], tensors, str(path))
     return fields

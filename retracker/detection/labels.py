@@ -1,29 +1,33 @@
-"""The frames that people labelled, with their images, from the files in which they keep them."""
+"""The frames that people labelled, with their images, from files or from labels in memory."""
 
-import atexit
-import re
-import shutil
 from collections import Counter
-from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass, replace
+from functools import partial
 from hashlib import sha256
-from http import HTTPStatus
 from math import isfinite, isnan
 from pathlib import Path, PureWindowsPath
-from tempfile import mkdtemp
 from typing import NamedTuple
-from unicodedata import normalize
 
 import numpy as np
-from jaxtyping import Float, UInt8
+from jaxtyping import Float
 
 from retracker.data.datasets.tracks_folder import TracksFolder
-from retracker.demo.points import UserError
-from retracker.demo.project import Project
-from retracker.media.files import open_npz
-from retracker.media.labels.deeplabcut import LABELED_DATA, project_tables
-from retracker.media.labels.projects import PAGE, read_label_file
-from retracker.media.labels.records import NO_ANIMAL, Label, LabelFile, LabelledVideo, StoredVideo, listed
+from retracker.detection.animals import check_counts, sorted_into_animals
+from retracker.detection.crops import Image
+from retracker.media.labels.formats import read_label_file
+from retracker.media.labels.formats.arrays import MAX_DENSE_FRAMES, read_arrays
+from retracker.media.labels.individuals import NO_ANIMAL, named
+from retracker.media.labels.queries import read_query_table
+from retracker.media.labels.records import (
+    Label,
+    LabelFile,
+    LabelledVideo,
+    Provenance,
+    StoredVideo,
+    counted,
+    listed,
+)
 from retracker.media.labels.videos import (
     find_video,
     frame_in,
@@ -34,24 +38,32 @@ from retracker.media.labels.videos import (
     video_frame,
     video_named,
 )
-from retracker.media.sources import open_frames
-from retracker.media.text_tables import read_number_table
-from retracker.media.track_files import NAME, distinct, read_track_file
+from retracker.media.sources import FrameSource, open_frames
+from retracker.media.track_files import distinct
 
-MAX_DENSE_FRAMES = 200  # taken from all densely labelled clips together; their neighbours add little
-MIN_DENSE_FRAMES = 5  # of each such clip
-NUMBERED_ANIMAL = re.compile(r"(\D*\d+)[ _.-](.+)")  # as in mouse1_nose
+MIN_DENSE_FRAMES = 5  # of each densely labelled clip
+KEPT_BYTES = 2**28  # of the images that stay in memory; the others are read again when they are needed
+NOT_LEARNT = {
+    Provenance.PREDICTED: "predictions are left out",
+    Provenance.REJECTED: "labels that are marked as wrong are left out",
+}
+NO_VIDEO = LabelledVideo(None)
 
 
 @dataclass(frozen=True, kw_only=True)
 class LabelledFrame:
     """One image, and the points that were placed on it."""
 
-    image: UInt8[np.ndarray, "H W 3"]  # RGB, as the frames of its video are decoded for tracking
+    pixels: Image | Callable[[], Image]  # the image, or what reads it
     points: Float[np.ndarray, "A P 2"]  # animals x parts; NaN where not labelled
-    video: Path | None  # if that is on this machine, and this really is its frame
+    video: Path | FrameSource | None  # if that is at hand, and this really is its frame
     frame: int | None  # its number in that video
-    name: str  # for messages
+    name: str  # which no other frame has
+
+    @property
+    def image(self) -> Image:
+        """RGB, as the frames of its video are decoded for tracking."""
+        return self.pixels() if callable(self.pixels) else self.pixels
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -67,22 +79,27 @@ class LabelledFrames:
 class _Frame(NamedTuple):
     """A labelled frame whose labels are not yet sorted into animals and parts."""
 
-    image: UInt8[np.ndarray, "H W 3"]
-    labels: list[Label]  # also those that are missing, which keep the order of parts and animals
-    video: Path | None
-    frame: int | None
-    name: str
+    labels: list[Label]  # also those that are hidden, which keep the order of parts and animals
+    bare: LabelledFrame  # without points
+    size: tuple[int, int]
+    content: tuple  # the same in every source that has this frame
     program: str
 
 
-def read_labelled_frames(sources: Sequence[Path], video: Path | None = None) -> LabelledFrames:
+def read_labelled_frames(
+    sources: Sequence[str | Path | Sequence[Label]],
+    video: StoredVideo | Path | None = None,
+    *,
+    may_guess: bool = True,
+) -> LabelledFrames:
     """Read the frames that people labelled. Predictions are never used.
 
     Args:
-        sources: Projects of DeepLabCut, SLEAP or the page, files that ``read_labels`` takes, tables of named
-            queries, or a ``tracks_folder``. Their points are merged by name, and a later source's frame
-            replaces the same frame of an earlier one.
+        sources: Projects, files that ``read_labels`` takes, tables of named queries, a ``tracks_folder``, or
+            lists of labels. Their points are merged by name, and a later source's frame replaces the same
+            frame of an earlier one.
         video: The video of labels that do not say where theirs is.
+        may_guess: Whether numbered names may be taken for animals, where a source cannot state those.
 
     Raises:
         FileNotFoundError: If a source or the video does not exist.
@@ -90,55 +107,84 @@ def read_labelled_frames(sources: Sequence[Path], video: Path | None = None) -> 
     """
     if not sources:
         raise ValueError("expected a project or a file of labels, got none")
+    given = _given(video)
+    frames: list[_Frame] = []
+    remarks: list[str] = []
+    for source in (Path(one) if isinstance(one, str) else one for one in sources):
+        room = KEPT_BYTES - sum(3 * frame.size[0] * frame.size[1] for frame in frames)
+        read, said = _read_source(source, given, room, is_alone=len(sources) == 1)
+        contents = {frame.content for frame in read}
+        if replaced := [frame.bare.name for frame in frames if frame.content in contents]:
+            said.append(f"replaces the earlier labels of {listed(replaced)}")
+        # A frame keeps its place, which decides whether it is held out.
+        places = {frame.content: place for place, frame in enumerate(frames)}
+        others = [frame for frame in frames if frame.content not in contents]
+        frames = sorted(others + read, key=lambda frame: places.get(frame.content, len(places)))
+        remarks += [f"{_title(source)}{remark}." for remark in said]
+    return _with_points(_with_distinct_names(frames), remarks, may_guess=may_guess)
+
+
+def _given(video: StoredVideo | Path | None) -> LabelledVideo:
+    if isinstance(video, StoredVideo):
+        return LabelledVideo(None, in_memory=video.frames)
     given = LabelledVideo(None if video is None else Path(video))
     if given.path is not None and given.frames is None:
         open_frames(given.path)  # raises, with the reason
-    frames: dict[tuple, _Frame] = {}
-    remarks: list[str] = []
-    for source in map(Path, sources):
-        read, said = _read_source(source, given, is_alone=len(sources) == 1)
-        by_image = {(sha256(one.image.tobytes()).digest(), _stored_frame(one)): one for one in read}
-        if replaced := [frames[key].name for key in by_image if key in frames]:
-            said.append(f"{source}: replaces the earlier labels of {listed(replaced)}.")
-        frames |= by_image
-        remarks += said
-    return _sorted_into_animals(list(frames.values()), remarks)
+    return given
 
 
-def _stored_frame(frame: _Frame) -> float | None:
-    """Its number, also without the video: frames in which nothing moved have the same pixels."""
-    stored = frame.labels[0].frame
-    return frame.frame if isnan(stored) else stored
+def _title(source: Path | Sequence[Label]) -> str:
+    return f"{source}: " if isinstance(source, Path) else ""
 
 
-def _read_source(source: Path, given: LabelledVideo, *, is_alone: bool) -> tuple[list[_Frame], list[str]]:
-    """The labelled frames of one source, and remarks."""
-    beside = video_named(source.stem, source.parent) or _folder_beside(source)
-    default = given if given.path and (is_alone or beside is None) else LabelledVideo(beside)
-    file = _read_file(source, default)
-    remarks = [f"{source}: {file.remark}."] if file.remark else []
-    remarks += [f"Left out: {reason}." for reason in file.unreadable.values()]
+def _read_source(
+    source: Path | Sequence[Label], given: LabelledVideo, room: int, *, is_alone: bool
+) -> tuple[list[_Frame], list[str]]:
+    """The labelled frames of one source, and remarks. ``room`` bytes of their images stay in memory."""
+    if isinstance(source, Path):
+        beside = video_named(source.stem, source.parent) or _folder_beside(source)
+        default = (
+            given if given.frames is not None and (is_alone or beside is None) else LabelledVideo(beside)
+        )
+        path, file = source, _read_file(source, default)
+    else:
+        default, path, file = given, Path(), named(LabelFile("Python", map(_checked, source)))
     by_video, left_out = _by_people(file)
+    check_counts([labels for of_video in by_video.values() for labels in of_video])
+
     frames: list[_Frame] = []
-    for stored, video in _videos_of(by_video, file, source, given, default, is_alone=is_alone).items():
-        # Last frames first: a video that cannot be sought is then decoded only once.
-        read = [_read_frame(one, video, source, file.program) for one in by_video[stored][::-1]][::-1]
-        frames += [frame for frame, _, _ in read if frame is not None]
-        for _, name, problem in read:
-            left_out += [(problem, name)] if problem else []
+    for stored, video in _videos_of(by_video, file, path, given, default, is_alone=is_alone).items():
+        of_video, problems = [], []
+        for labels in by_video[stored][::-1]:  # a video that cannot be sought is then decoded only once
+            image, shown_in, problem = _image_of(labels, video, path)
+            problems += [(problem, _frame_name(labels[0], video))] if problem else []
+            if image is not None:
+                room -= image.nbytes
+                frame = _frame(labels, image, shown_in, _frame_name(labels[0], video), file.program)
+                pixels = image if room >= 0 else partial(_image_again, labels, video, path)
+                of_video.append(frame._replace(bare=replace(frame.bare, pixels=pixels)))
+        frames += of_video[::-1]
+        left_out += problems[::-1]
+
     by_problem: dict[str, list[str]] = {}
     for problem, name in left_out:
         by_problem.setdefault(problem, []).append(name)
-    remarks += [f"{source}: {problem} ({_counted(names)})." for problem, names in by_problem.items()]
+    remarks = [file.remark] if file.remark else []
+    remarks += [f"not used: {reason}" for reason in file.unreadable.values()]
+    remarks += [f"{problem} ({counted(names)})" for problem, names in by_problem.items()]
     if not frames:
-        reasons = " ".join(remark.removeprefix(f"{source}: ") for remark in remarks)
-        raise ValueError(f"{source}: has no labelled frame to learn from{': ' * bool(reasons)}{reasons[:-1]}")
+        refusal = f"{_title(source) or 'the list of labels '}has no labelled frame to learn from"
+        raise ValueError(f"{refusal}: {'; '.join(remarks)}" if remarks else refusal)
     return frames, remarks
 
 
-def _counted(names: list[str]) -> str:
-    count = len(set(names))
-    return listed(names) if count == 1 else f"{count}: {listed(names)}"
+def _checked(label: Label) -> Label:
+    """A label of a caller, who may have given its provenance as text."""
+    if not isinstance(label.video, StoredVideo):
+        raise ValueError(f"a label's video: expected StoredVideo.of(video), got {type(label.video).__name__}")
+    if not (label.image or (label.frame >= 0 and label.frame % 1 == 0)):
+        raise ValueError(f"{label.part}: expected a whole frame number from 0 on, got {label.frame:g}")
+    return label._replace(provenance=Provenance(label.provenance))
 
 
 def _folder_beside(source: Path) -> Path | None:
@@ -147,27 +193,9 @@ def _folder_beside(source: Path) -> Path | None:
 
 
 def _read_file(source: Path, video: LabelledVideo) -> LabelFile:
-    if source.is_dir() and not project_tables(source):
-        if (source / LABELED_DATA).is_dir():
-            raise ValueError(f"{source}: this project of DeepLabCut has no CollectedData table yet")
-        return _read_tracks_folder(source)
-    if source.suffix.lower() == ".npz":
-        return _read_arrays(source, StoredVideo(), MAX_DENSE_FRAMES)
-    return read_label_file(source, video) or _read_queries(source)
-
-
-def _read_queries(path: Path) -> LabelFile:
-    table = read_number_table(path, ("t", "x", "y"), bare=True, texts=[NAME])
-    if {"frame", "id", "visible"} <= set(table.names):
-        raise ValueError(f"{path}: holds tracks, not labels; the keyframes of that run are in its .npz")
-    names = table.texts.get(NAME, [""] * len(table.lines))
-    rows = zip(table.lines, names, *(table.columns[name].tolist() for name in "txy"), strict=True)
-    labels = []
-    for line, name, t, x, y in rows:
-        if not (t >= 0 and t % 1 == 0):
-            raise ValueError(f"{path}, line {line}: expected a whole frame number as t, got {t:g}")
-        labels.append(Label(name, t, x, y))
-    return LabelFile("a table", labels)
+    if (file := read_label_file(source, video)) is not None:
+        return file
+    return _read_tracks_folder(source) if source.is_dir() else read_query_table(source)
 
 
 def _read_tracks_folder(root: Path) -> LabelFile:
@@ -176,37 +204,9 @@ def _read_tracks_folder(root: Path) -> LabelFile:
     files = []
     for clip in clips:
         video = StoredVideo(clip.folder, str((root / clip.images).resolve()))
-        files.append(_read_arrays(root / clip.labels, video, max_frames))
+        files.append(named(read_arrays(root / clip.labels, video, max_frames)))
     remarks = dict.fromkeys(file.remark for file in files if file.remark)
     return LabelFile("tracks_folder", [label for file in files for label in file.labels], "; ".join(remarks))
-
-
-def _read_arrays(path: Path, video: StoredVideo, max_frames: int) -> LabelFile:
-    """An .npz of labels; of a result of tracking, only what a person gave."""
-    stored = read_track_file(path)
-    names = distinct(stored.names or [""] * stored.tracks.shape[1])
-    video = video._replace(size=stored.size)
-    with open_npz(path, "tracks") as archive:
-        is_result = "confidence" in archive
-    if is_result:
-        queries = [] if stored.queries is None else stored.queries.tolist()
-        rows = [[n, *query] for n, query in enumerate(queries)]
-        rows = rows if stored.keyframes is None else stored.keyframes.tolist()
-        labels = [Label(names[int(n)], t, x, y, video=video) for n, t, x, y in rows]
-        return LabelFile("ReTracker", labels, "of a result, only the queries and keyframes are labels")
-
-    frames, remark = np.flatnonzero(stored.visible.any(1).numpy()), ""
-    if len(frames) > max(max_frames, len(stored.visible) / 2):
-        frames = frames[np.linspace(0, len(frames) - 1, max_frames).round().astype(int)]
-        remark = f"of a densely labelled clip, {max_frames} frames at even distances are used"
-    points = stored.tracks[frames].where(stored.visible[frames, :, None], np.nan).tolist()
-    numbers = (frames if stored.frames is None else stored.frames[frames]).tolist()
-    labels = [
-        Label(name, t, x, y, video=video)
-        for t, row in zip(numbers, points, strict=True)
-        for name, (x, y) in zip(names, row, strict=True)
-    ]
-    return LabelFile("tracks_folder", labels, remark)
 
 
 def _by_people(file: LabelFile) -> tuple[dict[StoredVideo, list[list[Label]]], list[tuple[str, str]]]:
@@ -214,16 +214,19 @@ def _by_people(file: LabelFile) -> tuple[dict[StoredVideo, list[list[Label]]], l
     frames: dict[StoredVideo, dict[object, list[Label]]] = {}
     left_out: dict[tuple[str, str], None] = {}
     for label in file.labels:
-        if not isnan(label.confidence):
-            problem, what = "predictions are left out", label.name
-        elif not label.name:
-            problem, what = "points without a name are left out", _frame_name(label, None)
-        elif label.animal == NO_ANIMAL:
+        if label.provenance in NOT_LEARNT:
+            problem, what = NOT_LEARNT[label.provenance], label.name
+        elif not label.part:
+            problem, what = "points without a name are left out", _frame_name(label, NO_VIDEO)
+        elif label.individual == NO_ANIMAL:
             problem, what = "parts that belong to no animal (uniquebodyparts) are left out", label.name
         else:
             frames.setdefault(label.video, {}).setdefault(label.image or label.frame, []).append(label)
-            continue
-        if label.is_placed:
+            if label.provenance is Provenance.HIDDEN or isfinite(label.x + label.y):
+                continue
+            problem = "labels that lack x or y are left out"
+            what = f"{label.name} in {_frame_name(label, NO_VIDEO)}"
+        if label.has_position or label.provenance is Provenance.PLACED:
             left_out[problem, what] = None
     return {video: list(of_video.values()) for video, of_video in frames.items()}, list(left_out)
 
@@ -240,181 +243,128 @@ def _videos_of(
     """Where each labelled video is. ``default`` is that of labels that name none."""
     videos = {}
     for stored in by_video:
-        video = LabelledVideo(_packed_video(source) if file.program == PAGE else None)
-        if video.path is None and not stored.name:
-            video = default if len(by_video) == 1 else video
-        elif video.path is None:
+        if stored.frames is not None:
+            video = LabelledVideo(None, in_memory=stored.frames)
+        elif file.unpack_video is not None:
+            video = LabelledVideo(file.unpack_video())
+        elif not stored.name:
+            video = default if len(by_video) == 1 else NO_VIDEO
+        else:
             is_given = stored in namesakes(by_video, given)
             found = find_video(stored, source)
             video = given if is_given and (is_alone or found is None) else LabelledVideo(found)
             # Of namesakes from several folders, at most one is the file that was found.
             rivals = {one.path for one in namesakes(by_video, video)}
-            video = video if rivals <= {stored.path} else LabelledVideo(None)
+            video = video if rivals <= {stored.path} else NO_VIDEO
         videos[stored] = video
-    if len(videos) == 1 and default.path is not None:
+    if len(videos) == 1 and (default.path or default.in_memory):
         [(stored, video)] = videos.items()
-        if video.path is None and (is_alone or default is not given):  # it may have been renamed
-            placed = [label for labels in by_video[stored] for label in labels if label.is_placed]
-            labels_of_video({stored: placed}, default, source)
+        is_missing = video.path is None and video.in_memory is None
+        if is_missing and (is_alone or default is not given):  # it may have been renamed
+            labels_of_video(
+                {stored: [one for labels in by_video[stored] for one in _placed(labels)]}, default, source
+            )
             videos[stored] = default
     return videos
 
 
-def _packed_video(source: Path) -> Path | None:
-    """The video in a project of the page, unpacked for as long as this process lives."""
-    project, folder = Project(source, str(source)), Path(mkdtemp(prefix="retracker-"))
-    atexit.register(shutil.rmtree, folder, ignore_errors=True)
-    try:
-        video = project.extract_video(folder, ())
-    except UserError as error:
-        if error.status != HTTPStatus.FAILED_DEPENDENCY:
-            raise
-        return None
-    name = PureWindowsPath(project.video_name).name
-    return video.rename(folder / name) if name.strip(".") else video
+def _placed(labels: list[Label]) -> list[Label]:
+    return [one for one in labels if one.provenance is Provenance.PLACED and isfinite(one.x + one.y)]
 
 
-def _read_frame(
-    labels: list[Label], video: LabelledVideo, source: Path, program: str
-) -> tuple[_Frame | None, str, str]:
-    """The frame of some labels unless it cannot be used, its name, and what is to be said of it."""
-    first, name = labels[0], _frame_name(labels[0], video.path)
-    placed = [label for label in labels if isfinite(label.x + label.y)]
+def _image_of(
+    labels: list[Label], video: LabelledVideo, source: Path
+) -> tuple[Image | None, LabelledVideo, str]:
+    """The image of some labels unless it cannot be used, the video that shows it, and what is to be said."""
+    first, placed = labels[0], _placed(labels)
     if not placed:
-        return None, name, "frames without a label are left out"
+        return None, NO_VIDEO, "frames without a label are left out"
+    is_unreadable = video.path is not None and video.frames is None
     decoded = video_frame(first, video)
     if decoded is not None and first.video.size not in (None, decoded.shape[:2]):
         left, top, right, bottom = first.video.crop or (0, 0, 0, 0)
-        decoded, video = decoded[top:bottom, left:right].copy(), LabelledVideo(None)
+        decoded, video = decoded[top:bottom, left:right].copy(), NO_VIDEO
         decoded = decoded if decoded.shape[:2] == first.video.size else None
     try:
         image = labelled_image(first, source)
     except (ValueError, OSError):
         image = None
+
+    if is_unreadable:
+        fate = "frames are left out" if image is None else "images are used alone"
+        return image, NO_VIDEO, f"{video.path} cannot be decoded, so its {fate}"
     if image is None and decoded is None:
-        return None, name, "frames are left out whose image or video is missing, damaged or of another size"
-
-    problem = ""
+        return (
+            None,
+            NO_VIDEO,
+            "frames are left out whose image or video is missing, damaged or of another size",
+        )
     if image is None and first.image and any((first.video.crop or ())[:2]):
-        return None, name, "frames are left out whose image is missing and may have been cropped"
+        return None, NO_VIDEO, "frames are left out whose image is missing and may have been cropped"
     if image is None or (decoded is not None and is_same_image(image, decoded, placed)):
-        image = decoded
-    elif video.path is not None:
-        video, problem = LabelledVideo(None), "images that are not their video's frames are used without it"
-    assert image is not None
-    number = None if video.path is None else int(frame_in(first, video))
-    return _Frame(image, labels, video.path, number, name, program), name, problem
+        return decoded, NO_VIDEO if first.video.is_stills else video, ""
+    return (
+        image,
+        NO_VIDEO,
+        "" if video.frames is None else "images that are not their video's frames are used without it",
+    )
 
 
-def _frame_name(label: Label, video: Path | None) -> str:
+def _image_again(labels: list[Label], video: LabelledVideo, source: Path) -> Image:
+    image, _, _ = _image_of(labels, video, source)
+    if image is None:
+        raise ValueError(f"{_frame_name(labels[0], video)}: can no longer be read")
+    return image
+
+
+def _frame(labels: list[Label], image: Image, video: LabelledVideo, name: str, program: str) -> _Frame:
+    first = labels[0]
+    number = None if video.frames is None else int(frame_in(first, video))
+    where = video.path or video.in_memory
+    bare = LabelledFrame(pixels=image, points=np.zeros((0, 0, 2)), video=where, frame=number, name=name)
+    # With its number, also without the video: frames in which nothing moved have the same pixels.
+    content = sha256(image.tobytes()).digest(), number if isnan(first.frame) else first.frame
+    return _Frame(labels, bare, (image.shape[0], image.shape[1]), content, program)
+
+
+def _frame_name(label: Label, video: LabelledVideo) -> str:
     if label.image:
         return "/".join(PureWindowsPath(label.image).parts[-3:])
-    where = label.video.name if video is None else video.name
+    where = label.video.name if video.path is None else video.path.name
     return f"{where}, frame {label.frame:.0f}".removeprefix(", ")
 
 
-def _sorted_into_animals(frames: list[_Frame], remarks: list[str]) -> LabelledFrames:
-    """Put the labels of each frame into an array of animals and parts."""
-    meanings = _animals_and_parts([label for frame in frames for label in frame.labels])
-    bodies = [_bodies(frame, meanings) for frame in frames]
-    parts = [part for _, part in meanings.values()]
-    labelled = {part for frame in bodies for body in frame.values() for part in body}
-    if unused := [part for part in parts if part not in labelled]:
-        remarks = [*remarks, f"Parts that are labelled in no frame are left out ({_counted(unused)})."]
-    parts = [part for part in dict.fromkeys(parts) if part in labelled]
+def _with_distinct_names(frames: list[_Frame]) -> list[_Frame]:
+    """Frames of namesakes are told apart by the folders of their videos, or else by numbers."""
+    uses = Counter(frame.bare.name for frame in frames)
+    names = []
+    for frame in frames:
+        name, video = frame.bare.name, frame.bare.video
+        names.append(
+            f"{video.absolute().parent.name}/{name}" if uses[name] > 1 and isinstance(video, Path) else name
+        )
+    if len(set(names)) < len(names):
+        names = distinct(names)
+    return [
+        frame._replace(bare=replace(frame.bare, name=name)) for frame, name in zip(frames, names, strict=True)
+    ]
 
-    animals, names, remark = _animals(frames, bodies, meanings, parts)
+
+def _with_points(frames: list[_Frame], remarks: list[str], *, may_guess: bool) -> LabelledFrames:
+    """Give each frame its labels as an array of animals and parts."""
+    has_tracks = all(frame.program == "SLEAP" for frame in frames)
+    animals = sorted_into_animals(
+        [frame.labels for frame in frames], may_guess=may_guess, has_tracks=has_tracks
+    )
     result, outside = [], []
-    for frame, frame_bodies in zip(frames, bodies, strict=True):
-        points = np.full((len(animals), len(parts), 2), np.nan, np.float32)
-        for row, body in _rows(frame_bodies, animals):
-            points[row] = [body.get(part, (np.nan, np.nan)) for part in parts]
-        is_outside = ((points < 0) | (points > frame.image.shape[1::-1])).any(-1)
+    for frame, points in zip(frames, animals.points, strict=True):
+        is_outside = ((points < 0) | (points > frame.size[::-1])).any(-1)
         points[is_outside] = np.nan
-        outside += [f"{names[n]} in {frame.name}" for n in np.flatnonzero(is_outside)]
+        outside += [f"{animals.names[n]} in {frame.bare.name}" for n in np.flatnonzero(is_outside)]
         if np.isfinite(points).any():
-            where = {"video": frame.video, "frame": frame.frame, "name": frame.name}
-            result.append(LabelledFrame(image=frame.image, points=points, **where))  # type: ignore[arg-type]
+            result.append(replace(frame.bare, points=points))
     if not result:
         raise ValueError(f"all labels lie outside their images ({listed(outside)})")
-    beyond = f"Labels outside their images are left out ({_counted(outside)})." if outside else ""
-    remarks = [*remarks, *filter(None, [remark, beyond])]
-    return LabelledFrames(parts=tuple(parts), names=names, frames=tuple(result), remarks=tuple(remarks))
-
-
-def _animals_and_parts(labels: list[Label]) -> dict[str, tuple[str, str]]:
-    """The animal and the part of each name, as a file tells them or else as the names do."""
-    told = {
-        _name(one): (normalize("NFC", one.animal), normalize("NFC", one.part)) for one in labels if one.animal
-    }
-    # With one animal, a name is that of the part, whatever each source calls the animal.
-    if all(name == part for name, (_, part) in told.items()):
-        told = {}
-    names = list(dict.fromkeys(map(_name, labels)))
-    prefixes = {animal for animal, _ in told.values()}
-    for name in names:
-        animal = max((one for one in prefixes if name.startswith(f"{one}_")), key=len, default="")
-        told.setdefault(name, (animal, name.removeprefix(f"{animal}_") if animal else name))
-    if prefixes:
-        return {name: told[name] for name in names}
-
-    numbered = {name: (found[1], found[2]) for name in names if (found := NUMBERED_ANIMAL.fullmatch(name))}
-    bodies: dict[str, set[str]] = {}
-    for animal, part in numbered.values():
-        bodies.setdefault(animal, set()).add(part)
-    # Beside a wrist, finger1_tip and finger2_tip are parts of one hand.
-    if len(numbered) < len(names) or len(bodies) < 2 or len({one.rstrip("0123456789") for one in bodies}) > 1:
-        return told
-    shared, all_parts = set.intersection(*bodies.values()), set.union(*bodies.values())
-    return numbered if 2 * len(shared) >= len(all_parts) else told
-
-
-def _name(label: Label) -> str:
-    return normalize("NFC", label.name)
-
-
-Bodies = dict[tuple[str, int], dict[str, tuple[float, float]]]
-
-
-def _bodies(frame: _Frame, meanings: dict[str, tuple[str, str]]) -> Bodies:
-    """The labelled parts of each animal. A name's second label in a frame is that of a second animal."""
-    bodies: Bodies = {}
-    seen = Counter[str]()
-    for label in frame.labels:
-        animal, part = meanings[_name(label)]
-        if isfinite(label.x + label.y):
-            bodies.setdefault((animal, seen[_name(label)]), {})[part] = label.x, label.y
-        seen[_name(label)] += 1
-    return bodies
-
-
-def _animals(
-    frames: list[_Frame], bodies: list[Bodies], meanings: dict[str, tuple[str, str]], parts: list[str]
-) -> tuple[list[str], tuple[str, ...], str]:
-    """The animals, the names of all their points, and a remark."""
-    labelled = {animal for frame in bodies for animal, _ in frame} - {""}
-    animals = [animal for animal in dict.fromkeys(one for one, _ in meanings.values()) if animal in labelled]
-    count, remark = max(map(len, bodies)), ""
-    if len(animals) > count and all(frame.program == "SLEAP" for frame in frames):
-        remark = (
-            f"Of the {len(animals)} tracks, no frame has more than {count}, so that many animals are learnt."
-        )
-        animals = []
-    if not animals and count == 1:
-        return [""], tuple(parts), remark
-    if len(animals) < count:
-        numbered = (f"animal{n}" for n in range(1, count + len(animals) + 1))
-        added = [animal for animal in numbered if animal not in animals][: count - len(animals)]
-        remark = f"{remark} Animals that the labels do not name are called {listed(added)}.".lstrip()
-        animals += added
-    name_of = {meaning: name for name, meaning in meanings.items()}
-    names = tuple(name_of.get((animal, part), f"{animal}_{part}") for animal in animals for part in parts)
-    return animals, names, remark
-
-
-def _rows(bodies: Bodies, animals: list[str]) -> Iterator[tuple[int, dict[str, tuple[float, float]]]]:
-    """Each body with the place of its animal; those of no known animal take the free places."""
-    rows = {key: animals.index(key[0]) for key in bodies if key[0] in animals and not key[1]}
-    free = (row for row in range(len(animals)) if row not in rows.values())
-    for key, body in bodies.items():
-        yield (rows[key] if key in rows else next(free)), body
+    beyond = [f"Labels outside their images are left out ({counted(outside)})."] if outside else []
+    all_remarks = *remarks, *animals.remarks, *beyond
+    return LabelledFrames(parts=animals.parts, names=animals.names, frames=tuple(result), remarks=all_remarks)

@@ -27,6 +27,7 @@ class Example:
     sources: tuple[str, ...] = ()  # the names of the labelled frames that its points come from
     place: Pose = Pose(0j, 1 + 0j)  # of the image's upper-left corner, and its pixels, in the frame
     is_by_hand: bool = True  # else model-labelled, with some points wrong
+    is_whole: bool = True  # else it shows only the surroundings of one animal
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -61,8 +62,9 @@ class Views(Source):
         self.by_hand = [each for each in examples if each.is_by_hand and len(animals_of(each))]
         self.by_model = [each for each in examples if not each.is_by_hand]
         # An animal without labels would teach that it is background.
-        counts = [len(animals_of(each)) for each in self.by_hand]
-        self.whole = [each for each, count in zip(self.by_hand, counts, strict=True) if count == max(counts)]
+        frames = [each for each in self.by_hand if each.is_whole]
+        counts = [len(animals_of(each)) for each in frames]
+        self.whole = [each for each, count in zip(frames, counts, strict=True) if count == max(counts)]
 
     def draw(self, rng: np.random.Generator) -> VideoSample:
         sample = self.any_view(rng)
@@ -200,9 +202,12 @@ def mirrored(example: Example, partners: Sequence[int]) -> Example:
 
 
 def animals_of(example: Example) -> Complex[np.ndarray, "K P"]:
+    return with_pose(example.points)
+
+
+def with_pose(animals: Complex[np.ndarray, "A P"]) -> Complex[np.ndarray, "K P"]:
     """Those with enough labels to give a pose."""
-    counts = np.isfinite(example.points).sum(1)
-    return example.points[counts >= min(2, example.points.shape[1])]
+    return animals[np.isfinite(animals).sum(1) >= min(2, animals.shape[1])]
 
 
 def is_inside(points: Points, size: tuple[int, int]) -> Bool[np.ndarray, " P"]:

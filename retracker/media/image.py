@@ -30,7 +30,7 @@ PNG_END = b"IEND\xaeB`\x82"
 LARGEST = 2**29  # px: 32,768 x 16,384; a network needs some 20 bytes of memory for each
 DEEP_GREY = frozenset("I I;16 I;16B I;16L F".split())  # PIL's modes of deep grey, which it would clip at 255
 DEEP_COLOUR = re.compile(r";16|65535")  # in what PIL is to decode: it would keep the upper 8 bits alone
-ORIENTATION = 274  # the tag, in EXIF and TIFF
+WIDTH, HEIGHT, ORIENTATION = 256, 257, 274  # the tags, in EXIF and TIFF
 TURNS = {3: 2, 4: 2, 5: 1, 6: 3, 7: 3, 8: 1}  # counter-clockwise quarter turns, by orientation
 MIRRORED = (2, 4, 5, 7)  # orientations that are mirrored before they are turned
 RAW_ENDINGS = frozenset("3fr arw cr2 cr3 dng erf nef nrw orf pef raf rw2 srw x3f".split())
@@ -154,6 +154,28 @@ def _split(pixels: np.ndarray) -> tuple[np.ndarray, np.ndarray | None]:
         return pixels, None
     alpha = pixels[..., -1]
     return pixels[..., :-1], alpha if alpha.any() else None
+
+
+def stored_orientation(path: Path) -> tuple[int, tuple[int, int]] | None:
+    """An image's EXIF orientation, with its height and width as it is stored; None if it is upright."""
+    with _opened(path, str(path)) as image:
+        if image.format == "PNG" and "exif" not in image.info:  # PIL would decode it to look further
+            return None
+        tags = image.getexif()
+        width, height = (tags[WIDTH], tags[HEIGHT]) if image.format == "TIFF" else image.size
+        orientation = tags.get(ORIENTATION, 1)
+    return (orientation, (height, width)) if orientation in (*TURNS, *MIRRORED) else None
+
+
+def upright_position(x: float, y: float, orientation: int, size: tuple[int, int]) -> tuple[float, float]:
+    """Where a position in the stored pixels of an image lies in what ``read_image`` returns."""
+    height, width = size
+    if orientation in MIRRORED:
+        x = width - x
+    for _ in range(TURNS.get(orientation, 0)):
+        x, y = y, width - x
+        height, width = width, height
+    return x, y
 
 
 def _upright(pixels: np.ndarray, orientation: int) -> np.ndarray:

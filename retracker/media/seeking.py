@@ -22,11 +22,12 @@ class SeekTable:
         times = tuple(time for time, _ in frames if time is not None)
         keys = tuple(t for t, (_, is_key) in enumerate(frames) if is_key)
         is_ordered = len(times) == len(frames) and all(one < other for one, other in pairwise(times))
-        return cls(times, keys) if is_ordered and keys[:1] == (0,) else cls()
+        return cls(times, keys) if is_ordered and keys else cls()
 
-    def key_before(self, number: int) -> int:
-        """The last key frame up to this frame."""
-        return self.keys[bisect_right(self.keys, number) - 1]
+    def key_before(self, number: int) -> int | None:
+        """The last key frame up to this frame. A video that was trimmed may begin without one."""
+        count = bisect_right(self.keys, number)
+        return self.keys[count - 1] if count else None
 
 
 @dataclass

@@ -68,7 +68,7 @@ def escape_formula(words: str) -> str:
     return f"'{words}" if FORMULA.match(words) else words
 
 
-def _unescape_formula(cell: str) -> str:
+def unescape_formula(cell: str) -> str:
     return cell[1:] if cell.startswith("'") and FORMULA.match(cell) else cell
 
 
@@ -222,7 +222,7 @@ def _read_rows(text: Iterable[str], layout: _Layout, texts: Sequence[str]) -> Nu
             numbers[name].fromlist(checked(layout.numbers(name, fitted), f" in column {layout.names[place]}"))
         for name, cells in words.items():  # interned: a column repeats the same few words
             place = layout.names.index(name)
-            cells += [intern(_unescape_formula(row[place].strip())) for row in fitted]
+            cells += [intern(unescape_formula(row[place].strip())) for row in fitted]
     columns = {name: np.asarray(values) for name, values in numbers.items()}
     return NumberTable(columns=columns, texts=words, lines=np.fromiter(lines, np.int64), names=layout.names)
 

@@ -21,6 +21,7 @@ from retracker.types import Reason, VideoTracks
 
 COLUMNS = ("frame", "id", "x", "y", "visible", "confidence", "time")
 NAME = "name"  # the last column, if points have names
+INDIVIDUAL = "individual"  # the one before it, if they are of several animals
 MAX_EXACT_INT = 2**53  # in float64
 MAX_ENTRIES = 20_000_000  # frames times points of tracks that are nearly all missing
 TRAIL = 12  # frames
@@ -31,7 +32,7 @@ def write_tracks_npz(path: Path, result: VideoTracks, video: str) -> None:
     """The fields of a result that are known, and the video's name."""
     names = ("tracks", "visible", "confidence", "fps", "times", "frames", "ids", "names", "size", "queries")
     reason = _unless_stale(result.reason, result.visible)
-    arrays = {name: getattr(result, name) for name in (*names, "playback_fps", "keyframes")}
+    arrays = {name: getattr(result, name) for name in (*names, "playback_fps", "keyframes", "individuals")}
     source = seen_from(Path(path).parent, video) if os.path.exists(video) or "*" in video else None
     write_npz(path, video=video, source=source, reason=reason, **arrays)
 
@@ -47,12 +48,13 @@ def write_tracks_csv(
     measured = measured or {}
     columns = [x.numpy() for x in (result.tracks, result.visible, result.confidence, *measured.values())]
     ids = range(result.tracks.shape[1]) if result.ids is None else result.ids.tolist()
-    names = [()] * len(ids) if result.names is None else [(escape_formula(name),) for name in result.names]
+    texts = {key: own for key, own in ((INDIVIDUAL, result.individuals), (NAME, result.names)) if own}
+    names = [[escape_formula(own[n]) for own in texts.values()] for n in range(len(ids))]
     # Excel recognises UTF-8 only by a byte order mark.
-    encoding = "utf-8" if "".join([*measured, *(result.names or ())]).isascii() else "utf-8-sig"
+    encoding = "utf-8" if "".join(chain(measured, *names)).isascii() else "utf-8-sig"
     with replacing(path) as partial, partial.open("w", newline="", encoding=encoding) as file:
         writer = csv.writer(file)
-        writer.writerow((*COLUMNS, *measured, *([] if result.names is None else [NAME])))
+        writer.writerow((*COLUMNS, *measured, *texts))
         for t, frame in enumerate(frame_numbers(result)):
             time = "" if result.times is None else repr(result.times[t].item())
             rows = zip(ids, names, *(column[t] for column in columns), strict=True)
@@ -83,6 +85,10 @@ def distinct(names: Sequence[str]) -> list[str]:
         ending = next(ending for ending in untried if composed + ending not in taken)
         taken[composed + ending] = first + ending
     return list(taken.values())
+
+
+def is_npz(path: str | Path) -> bool:
+    return Path(path).suffix.lower() == ".npz"
 
 
 def read_track_file(path: str | Path) -> VideoTracks:
@@ -133,8 +139,7 @@ def _read_npz(archive: Mapping[str, np.ndarray]) -> VideoTracks:
         tracks = tracks.where(stored("located").bool()[..., None], torch.nan)
     known: dict[str, Any] = {name: stored(name).double() for name in ("times", "queries") if name in archive}
     known |= {name: stored(name).long() for name in ("frames", "ids") if name in archive}
-    if "names" in archive:
-        known["names"] = tuple(map(str, archive["names"]))
+    known |= {name: tuple(map(str, archive[name])) for name in ("names", "individuals") if name in archive}
     for name, values in known.items():
         expected = tracks.shape[0 if name in ("times", "frames") else 1]
         if len(values) != expected:
@@ -153,7 +158,9 @@ def _read_keyframes(archive: Mapping[str, np.ndarray], num_points: int) -> Float
         return None
     rows = torch.from_numpy(archive["keyframes"]).double()
     is_table = rows.ndim == 2 and rows.shape[1] == 4 and bool(rows.isfinite().all())
-    if not is_table or rows[:, 0].unique().tolist() != list(range(num_points)):
+    points, columns = set(rows[:, 0].tolist() if is_table else ()), set(range(num_points))
+    # A detector's result has no queries, and its points need no keyframe.
+    if not is_table or not (points == columns if "queries" in archive else points <= columns):
         raise ValueError(f"keyframes: expected rows (n, t, x, y) for each of the {num_points} points")
     if len(rows[:, :2].long().unique(dim=0)) < len(rows):
         raise ValueError("keyframes: expected at most one for each point and frame")
@@ -188,7 +195,7 @@ def _unless_stale(
 
 
 def _read_csv(path: Path) -> VideoTracks:
-    table = read_number_table(path, COLUMNS[:5], COLUMNS[5:], texts=[NAME])
+    table = read_number_table(path, COLUMNS[:5], COLUMNS[5:], texts=[NAME, INDIVIDUAL])
     if not len(table.lines):
         raise ValueError(f"{path}: holds no tracks below its header")
     unknown = np.full(len(table.lines), np.nan)
@@ -220,15 +227,16 @@ def _read_csv(path: Path) -> VideoTracks:
             times=None if np.isnan(times).any() else torch.from_numpy(times),
             frames=_unless_consecutive(frames),
             ids=_unless_consecutive(points),
-            names=_names(path, table, n),
+            names=_texts(path, table, NAME, n),
+            individuals=_texts(path, table, INDIVIDUAL, n),
         )
     )
 
 
-def _names(path: Path, table: NumberTable, n: Int64[np.ndarray, " L"]) -> tuple[str, ...] | None:
-    """The name of each point, if any has one. Raises ValueError if its rows disagree."""
+def _texts(path: Path, table: NumberTable, column: str, n: Int64[np.ndarray, " L"]) -> tuple[str, ...] | None:
+    """The name or the individual of each point, if any has one. Raises ValueError if its rows disagree."""
     named: dict[int, tuple[str, int]] = {}
-    for point, name, line in zip(n.tolist(), table.texts.get(NAME, []), table.lines, strict=False):
+    for point, name, line in zip(n.tolist(), table.texts.get(column, []), table.lines, strict=False):
         if not name:
             continue
         other, there = named.setdefault(point, (name, line))

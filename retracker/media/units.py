@@ -264,6 +264,7 @@ def _with_new_point(result: VideoTracks, name: str) -> VideoTracks:
         confidence=F.pad(result.confidence, (0, 1)),
         ids=torch.tensor([*ids, max(ids, default=-1) + 1]),
         names=(*(result.names or [""] * num_points), name),
+        individuals=result.individuals and (*result.individuals, ""),
     )
 
 

@@ -290,9 +290,9 @@ def _frames_from_key(path: str | Path, wanted: set[int]) -> dict[int, UInt8[Tens
         table = known.table or _table_of_packets(stream, _packets(container.demux(stream)))
         known.learn(table)
         times = table.times
-        if max(wanted) >= len(times):
-            return {}
         first = table.key_before(min(wanted))
+        if max(wanted) >= len(times) or first is None:
+            return {}
         container.seek(times[first], stream=stream)
         decoded = container.decode(stream)  # earlier ones belong to the pictures before
         later = (frame for frame in decoded if frame.pts is None or frame.pts >= times[first])
@@ -310,7 +310,7 @@ def _frames_from_key(path: str | Path, wanted: set[int]) -> dict[int, UInt8[Tens
 
 def _table_of_packets(stream: av.VideoStream, packets: Sequence[_Packet]) -> SeekTable:
     times = _presentation_times(stream, packets)
-    if not times or packets[0].pts != times[0]:
+    if not times or packets[0].pts != times[0] or not packets[0].is_key:
         return SeekTable()
     keys = {packet.pts for packet in packets if packet.is_key}
     return SeekTable.of([(time, time in keys) for time in times])

@@ -15,7 +15,8 @@ from napari_deeplabcut.tracking.core.data import (
 )
 from napari_deeplabcut.tracking.core.models import TrackingModel, register_backbone
 
-from retracker.napari.confidence import CHECK, THRESHOLD, to_likelihood
+from retracker.media.labels.formats.napari import to_likelihood
+from retracker.napari.confidence import CHECK, THRESHOLD
 
 THRESHOLD_MENU = "Plugins > ReTracker > Confidence threshold"
 

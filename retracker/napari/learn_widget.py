@@ -1,7 +1,5 @@
 """The napari widget that learns a detector from a layer's labels, and finds its points in any film."""
 
-import os
-import re
 import shutil
 import weakref
 from collections.abc import Callable, Sequence
@@ -23,11 +21,10 @@ from qtpy.QtWidgets import QLabel, QScrollArea
 from retracker import learning
 from retracker.detection.detector import Detector, read_detector
 from retracker.detection.proposals import propose
-from retracker.devices import best_device
-from retracker.napari.detecting import source_of, table_of_detections, with_labels, write_projects
+from retracker.media.labels.records import Label
+from retracker.napari.detecting import records_of, source_of, table_of_detections, with_labels
 from retracker.napari.panel import Panel, in_a_row
-from retracker.napari.point_tables import POSITION, frames_of, labels_by_people
-from retracker.training.callbacks import Preempted
+from retracker.napari.point_tables import POSITION, frames_of, has_individuals, labels_by_people
 
 SUFFIX = ".safetensors"
 NOTES_PX = 420  # wide enough for the table of errors
@@ -41,15 +38,13 @@ GO_ON = {
     "tooltip": "Start from the present detector, and add the labels that it has learnt from in this window.",
 }
 
-Projects = dict[object, list[Path]]  # by the id of their layer, oldest first
-
 
 @dataclass(frozen=True, kw_only=True)
 class Learnt:
     """A detector, and what this window has of its run."""
 
     detector: Detector
-    projects: Projects
+    labels: dict[object, list[Label]]  # by the id of their layer, oldest first
     picture: Path | None  # of the held-out frames
 
 
@@ -102,12 +97,13 @@ class LearnPoints(Panel):
         if labels.empty:
             hint = "their names are taken from a feature called label or name"
             raise ValueError(f"{points.name}: has no named points that you placed in {film.name}; {hint}.")
+        records = records_of(film, labels, has_individuals=has_individuals(points.features))
         earlier = self._learnt if self.go_on.value else None
         self.notes.native.setPlainText("")
         self._note(f"Learning from {len(labels)} labels in {labels['frame'].nunique()} frames.")
         self._launch(
             "Reading the labelled frames ...",
-            lambda: self._learn(film, points.unique_id, labels, earlier),
+            lambda: self._learn(points.unique_id, records, earlier),
             returned=self._adopt,
             errored=self._fail,
         )
@@ -129,7 +125,7 @@ class LearnPoints(Panel):
         """Raises ValueError or OSError if the file is no detector."""
         detector = read_detector(path)
         self.notes.native.setPlainText(path.name)
-        self._adopt(Learnt(detector=detector, projects={}, picture=None))
+        self._adopt(Learnt(detector=detector, labels={}, picture=None))
 
     def save(self, path: Path) -> None:
         """Raises ValueError rather than replace a file that the user has not named."""
@@ -147,28 +143,21 @@ class LearnPoints(Panel):
         frame = next((t for t in self._proposed if t > shown), self._proposed[0])
         dims.set_point(dims.ndim - 3, film.data_to_world((frame, 0, 0))[0])
 
-    def _learn(self, film: Image, layer_id: object, labels: pd.DataFrame, earlier: Learnt | None) -> Learnt:
+    def _learn(self, layer_id: object, own: list[Label], earlier: Learnt | None) -> Learnt:
         """Not in the window's thread."""
-        projects = (
-            {key: paths for key, paths in earlier.projects.items() if key != layer_id} if earlier else {}
-        )
-        projects[layer_id] = write_projects(self._scratch, film, labels, self._halted)
-        file = None
-        if earlier is not None:
-            file = self._scratch / learning.DETECTOR
-            earlier.detector.save(file)
+        labels = {key: kept for key, kept in earlier.labels.items() if key != layer_id} if earlier else {}
+        labels[layer_id] = own
 
         def progress(share: float) -> None:
             self._messages.progress.emit(round(100 * share), 100, "Learning ...")
 
-        sources = [path for paths in projects.values() for path in paths]
-        arguments = learning.arguments_for(sources, None, file, self._scratch / "runs")
-        arguments += ["~callbacks.progress", f"trainer.accelerator={best_device(to_train=True)}"]
         listener = learning.Listener(say=self._messages.remark.emit, progress=progress, stop=self._halted)
-        with learning.without_lightnings_notes():
-            detector, folder = learning.learn_detector([*arguments, *self.overrides], listener)
+        together = [label for of_layer in labels.values() for label in of_layer]
+        overrides = [*learning.device_overrides("auto"), *self.overrides]
+        start = earlier.detector if earlier else None
+        detector, folder = learning.learn_in(self._scratch, together, None, start, listener, overrides)
         picture = None if detector.report is None else folder / learning.PICTURE
-        return Learnt(detector=detector, projects=projects, picture=picture)
+        return Learnt(detector=detector, labels=labels, picture=picture)
 
     def _detect(
         self, film: Image, detector: Detector, keyframes: pd.DataFrame
@@ -219,24 +208,19 @@ class LearnPoints(Panel):
         window.show()
 
     def _fail(self, error: Exception) -> None:
-        if isinstance(error, Preempted | InterruptedError):
+        if isinstance(error, InterruptedError):
             self.status.value = "Stopped."
             return
         self.status.value = "It has failed."
         self._note(str(error))
         if not isinstance(error, ValueError | OSError):
             raise error
-        show_error(self._without_scratch(str(error)))
+        show_error(str(error))
 
     def _note(self, text: str) -> None:
         """Add a paragraph of plain text: names may look like HTML."""
         before = self.notes.native.toPlainText()
-        self.notes.native.setPlainText(f"{before}\n\n{self._without_scratch(text)}".lstrip("\n"))
-
-    def _without_scratch(self, text: str) -> str:
-        """Remarks name the temporary projects, which users have never seen."""
-        project = re.escape(f"{self._scratch}{os.sep}") + r"\w+: "
-        return re.sub(f"{project}|labeled-data/", "", text)
+        self.notes.native.setPlainText(f"{before}\n\n{text}".lstrip("\n"))
 
     def _detector(self) -> Detector:
         if self._learnt is None:

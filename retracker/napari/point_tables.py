@@ -15,8 +15,8 @@ from jaxtyping import Bool, Float
 from napari.layers import Image, Points
 
 from retracker.media.labels import PIXEL_CENTRE
+from retracker.media.labels.formats.napari import MOVED_PX, is_tracked
 from retracker.media.track_files import distinct
-from retracker.napari.confidence import is_tracked
 from retracker.napari.tracking import to_yx
 from retracker.tracking.keyframes import affected_frames
 from retracker.types import Tracks
@@ -26,7 +26,6 @@ FOUND = ["found_frame", "found_y", "found_x"]  # where the row was when its poin
 KEY = ["track", "frame"]
 NAMES = ("label", "name")  # features that hold the names of points
 PLACE = ("scale", "translate", "rotate", "shear", "affine")  # how a layer lies in the world
-MOVED_PX = 1e-3
 PREDICTIONS = "machinelabels"  # how DeepLabCut's files of them, and so their layers, begin
 
 
@@ -44,6 +43,11 @@ def frames_of(film: Image) -> Any:
 
 def is_result(points: Points) -> bool:
     return points.ndim == 3 and {"track", "visible", "confidence", *FOUND[1:]} <= set(points.features)
+
+
+def has_individuals(features: pd.DataFrame) -> bool:
+    """Whether a layer states the animal of each point, as those of napari-deeplabcut do."""
+    return {"id", "likelihood"} <= set(features)
 
 
 def name_column(table: pd.DataFrame) -> str | None:
@@ -262,7 +266,7 @@ def _names(table: pd.DataFrame) -> pd.Series:
 
 def _animals(table: pd.DataFrame) -> pd.Series:
     """The individual of each row, in a layer of napari-deeplabcut."""
-    return _texts(table["id"]) if {"id", "likelihood"} <= set(table) else pd.Series("", table.index)
+    return _texts(table["id"]) if has_individuals(table) else pd.Series("", table.index)
 
 
 def _keys(table: pd.DataFrame) -> pd.MultiIndex:

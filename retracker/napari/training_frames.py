@@ -15,9 +15,10 @@ from napari.utils.notifications import show_info
 from retracker.media.files import write_text
 from retracker.media.image import write_image
 from retracker.media.labels import MIN_CONFIDENCE
+from retracker.media.labels.formats.napari import is_tracked
 from retracker.media.pandas_hdf import DEEPLABCUT_KEY
 from retracker.media.sources import FrameArray
-from retracker.napari.confidence import BOX_OPTIONS, THRESHOLD, is_tracked
+from retracker.napari.confidence import BOX_OPTIONS, THRESHOLD
 from retracker.napari.point_tables import POSITION, is_accepted, is_result, name_column, table_of_result
 from retracker.napari.tracking import LayerFrames
 

@@ -39,6 +39,8 @@ class TrackResult(VideoTracks):
         names: Name of each point; an empty string for a point without one.
         keyframes: All positions that were given, as rows (n, t, x, y), where n is the point's column in
             ``tracks``, (K, 4). ``queries`` then holds each point's first. None means one for each point.
+            A detector's result has no ``queries``, and keyframes only where they were given.
+        individuals: The animal of each point, if there are several. A point's name then starts with it.
     """
 
     def __repr__(self) -> str:

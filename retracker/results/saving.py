@@ -43,7 +43,7 @@ def save_result(
         if kind in WITH_VIDEO and video is None:
             raise ValueError(f"{path}: shows the video, too: expected it as video=")
         check_installed(kind)
-        saved = only_confident(result, min_confidence) if kind == "deeplabcut" else result
+        saved = only_confident(result, min_confidence) if TRACK_FORMATS[kind].only_confident else result
         save_tracks(path, kind, saved, video_name, source)
 
 

@@ -93,6 +93,16 @@ def group_by_name(queries: Queries, names: Sequence[str] | None) -> tuple[Keyfra
     return Keyframes(**vars(queries), point=torch.tensor(points, dtype=torch.long)), tuple(point_names)
 
 
+def individuals_of(keyframes: Keyframes, of_queries: Sequence[str] | None) -> tuple[str, ...] | None:
+    """The individual of each point, from that of each of its queries."""
+    if of_queries is None:
+        return None
+    if isinstance(of_queries, str) or len(of_queries) != len(keyframes.point):
+        raise ValueError(f"individuals: expected one for each of the {len(keyframes.point)} queries")
+    of_point = dict(zip(keyframes.point.tolist(), map(str, of_queries), strict=True))
+    return tuple(of_point[point] for point in range(keyframes.num_points))
+
+
 def keyframes_of(result: VideoTracks) -> Keyframes:
     """Where the points of a result were given, in frames of its video.
 

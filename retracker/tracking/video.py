@@ -20,13 +20,20 @@ from retracker.defaults import usual_defaults
 from retracker.media.resizing import format_size
 from retracker.media.sources import WHOLE, Frame, FrameSource, Window, open_frames
 from retracker.results import TrackResult
+from retracker.results.review import given_positions
 from retracker.results.tracked_frames import source_of
 from retracker.stages.config import Overrides
 from retracker.stages.visibility.cuts import CutFinder
 from retracker.stages.visibility.settings import CutConfig
 from retracker.tracking.clips import ClipTracker, KeyframeTracker, Stretch
 from retracker.tracking.journal import Journal
-from retracker.tracking.keyframes import Keyframes, affected_frames, group_by_name, keyframes_of
+from retracker.tracking.keyframes import (
+    Keyframes,
+    affected_frames,
+    group_by_name,
+    individuals_of,
+    keyframes_of,
+)
 from retracker.tracking.memory import check_room
 from retracker.tracking.online import OnlineTracker
 from retracker.tracking.passes import Passes, plan_passes
@@ -39,6 +46,7 @@ __all__ = ["Clip", "ClipTracker", "check", "correct", "read_span", "track", "tra
 # To track backward, so many frames are read at a time, or as many as fit in so many bytes.
 READ_BACK = 32
 READ_BACK_BYTES = 2**27
+FOLLOWING = 4  # frames on either side that follow a correction of a detector's result, as they do a keyframe
 LONG_S = 600  # a caller that is not told of progress is warned of longer work
 Numbered = TypeVar("Numbered")
 
@@ -60,7 +68,7 @@ class Finder(ABC):
 
 
 @usual_defaults()
-def track(  # noqa: PLR0913 -- what is tracked (4), how (9), how much of it and who is told (3)
+def track(  # noqa: PLR0913 -- what is tracked (5), how (9), how much of it and who is told (3)
     model: nn.Module,
     video: Tensor | np.ndarray | str | Path | Iterable | FrameSource,
     queries: Tensor | np.ndarray | Sequence | Layout | Finder,
@@ -79,6 +87,7 @@ def track(  # noqa: PLR0913 -- what is tracked (4), how (9), how much of it and 
     names: Sequence[str] | None = None,
     min_distance: float | int | None = None,
     group_size: int | None = None,
+    individuals: Sequence[str] | None = None,
 ) -> TrackResult:
     """Track points through a video.
 
@@ -96,7 +105,8 @@ def track(  # noqa: PLR0913 -- what is tracked (4), how (9), how much of it and 
     passes through all of them, and the frames between two are tracked from both ends, as with ``backward``.
     The result lists the points in the order of their first rows. A name that is empty, or occurs twice in one
     frame, joins no queries. With ``min_distance``, no two named points are visible within so many pixels of
-    each other, unless both were given there; tracks then depend on the other named points.
+    each other, unless both were given there; tracks then depend on the other named points. ``individuals``
+    has the animal of each query, as ``Labels`` does; files for DeepLabCut and SLEAP then keep them apart.
 
     ``image_size``, ``group_size``, ``subpixel``, ``max_size``, ``visible_threshold`` and ``config`` are those
     of ``OnlineTracker``. ``points_per_chunk`` limits the points of one pass through the video, as the free
@@ -113,13 +123,28 @@ def track(  # noqa: PLR0913 -- what is tracked (4), how (9), how much of it and 
         with reporting(progress, source.declared()) as report:
             return queries.find(model, source, report, stop, visible_threshold)
     keyframes, point_names = group_by_name(_parsed(queries, source), names)
-    apart = min_distance is not None
-    passes = plan_passes(tracker, source, keyframes, points_per_chunk, backward=backward, apart=apart)
+    animals = individuals_of(keyframes, individuals)
     options: dict[str, Any] = {"backward": backward, "min_distance": min_distance, "names": point_names or ()}
+    result = _track_keyframes(tracker, source, keyframes, options, points_per_chunk, progress, stop)
+    return replace(result, names=point_names, individuals=animals)
+
+
+def _track_keyframes(
+    tracker: OnlineTracker,
+    source: FrameSource,
+    keyframes: Keyframes,
+    options: dict[str, Any],
+    points_per_chunk: int | None,
+    progress: Callable[[], None] | bool | None,
+    stop: Callable[[], bool] | None,
+) -> TrackResult:
+    """``options`` are those of ``KeyframeTracker``."""
+    backward, apart = options["backward"], options["min_distance"] is not None
+    passes = plan_passes(tracker, source, keyframes, points_per_chunk, backward=backward, apart=apart)
     clip_tracker = KeyframeTracker(tracker, keyframes, **options)
     _warn_if_long(passes, progress)
     with reporting(progress, passes.steps) as report:
-        return replace(track_passes(clip_tracker, source, passes, report, stop), names=point_names)
+        return track_passes(clip_tracker, source, passes, report, stop)
 
 
 def correct(
@@ -135,6 +160,7 @@ def correct(
     ``point`` is its name, or its column in ``result.tracks``. ``keyframe`` is (t, x, y), where t is a frame
     number of ``video``; it replaces an earlier keyframe in that frame. Only the frames from the point's
     previous keyframe to its next one, or to the end, are tracked. All else is copied into the new result.
+    In a detector's result, only the four frames on either side follow, where the tracker is confident.
     ``options`` are those of ``OnlineTracker``.
 
     Raises ValueError for an unknown point, a keyframe outside the tracked frames, or another video.
@@ -148,26 +174,59 @@ def correct(
         tracked = f"every {numbers.step} from {numbers.start} to {numbers[-1]}"
         raise ValueError(f"frame {number} is not one of the result's: {tracked}")
 
-    before = keyframes_of(result)
+    was_detected = is_detected(result)
+    before = given_keyframes(result) if was_detected else keyframes_of(result)
     kept = before.map(lambda x: x[(before.point != column) | (before.frame != number)])
     added = Keyframes(**vars(new), point=torch.tensor([column]))
     keyframes = kept.map(lambda *parts: torch.cat(parts), added).in_order()
 
     own = keyframes.map(lambda x: x[keyframes.point == column])
     rows = (own.frame - numbers.start) // numbers.step
-    tracked_backward = bool(result.confidence[0, column] > 0)
-    frames = affected_frames(rows.tolist(), numbers.index(number), len(numbers), backward=tracked_backward)
+    row = numbers.index(number)
+    tracked_backward = was_detected or bool(result.confidence[0, column] > 0)
+    frames = affected_frames(rows.tolist(), row, len(numbers), backward=tracked_backward)
+    if was_detected:
+        frames = range(max(frames.start, row - FOLLOWING), min(frames.stop, row + FOLLOWING + 1))
     alone = Keyframes(xy=own.xy, frame=rows, point=torch.zeros_like(rows))
     stretch = Stretch(OnlineTracker(model, **options), alone, frames)
     for span in stretch.passes:
         for t, frame in read_span(source, span):
             stretch.step(t, frame)
 
+    mended = _with_stretch(result, column, stretch, row if was_detected else None)
+    queries = None if was_detected else keyframes.first_queries()
+    return replace(mended, queries=queries, keyframes=keyframes.table())
+
+
+def _with_stretch(result: TrackResult, column: int, stretch: Stretch, around: int | None) -> TrackResult:
+    """A copy with a point's new track; ``around`` a row, only where that is near and confident enough."""
+    tracks, rows = stretch.tracks(), torch.tensor(stretch.frames)
+    wins = torch.ones(len(rows), dtype=torch.bool)
+    if around is not None:
+        nearness = 1 - (rows - around).abs() / (2 * FOLLOWING + 1)
+        wins = (tracks.confidence * tracks.visible)[:, 0] * nearness > 0.5
     mended = result.map(Tensor.clone)
-    for name, values in vars(stretch.tracks()).items():
+    for name, values in vars(tracks).items():
         if getattr(mended, name) is not None:
-            getattr(mended, name)[frames.start : frames.stop, column] = values[:, 0]
-    return replace(mended, queries=keyframes.first_queries(), keyframes=keyframes.table())
+            getattr(mended, name)[rows[wins], column] = values[wins, 0]
+    return mended
+
+
+def is_detected(result: TrackResult) -> bool:
+    """Whether its tracks do not start from queries, so that tracking cannot make them again."""
+    if result.queries is not None:
+        return False
+    is_tracked = (result.confidence > 0).any(0)
+    return result.keyframes is not None or bool((is_tracked & ~given_positions(result).any(0)).any())
+
+
+def given_keyframes(result: TrackResult) -> Keyframes:
+    """Those of a detector's result, which may have none."""
+    if result.keyframes is not None:
+        return keyframes_of(result)
+    row, point = given_positions(result).nonzero().T
+    frame = row if result.frames is None else result.frames[row]
+    return Keyframes(xy=result.tracks[row, point], frame=frame, point=point)
 
 
 @usual_defaults()
@@ -197,6 +256,8 @@ def check(
 def way_back_of(result: TrackResult, source: FrameSource, at_once: int | None = None) -> WayBack:
     """The check of a result whose frames are those of ``source``."""
     keyframes = keyframes_of(result)
+    if len(keyframes.point.unique()) < result.tracks.shape[1]:  # a detector's points need none
+        keyframes = keyframes_of(replace(result, keyframes=None))
     rows = (keyframes.frame - source.window.start) // source.window.stride
     given = keyframe_mask(rows, keyframes.point, result)
     return WayBack(result, given, source.size(), at_once=at_once)
@@ -233,7 +294,7 @@ def _parsed(queries: Tensor | np.ndarray | Sequence | Layout, source: FrameSourc
 
 def _warn_if_long(passes: Passes, progress: Callable[[], None] | bool | None) -> None:
     if progress is None and passes.seconds is not None and passes.seconds > LONG_S:
-        warnings.warn(f"tracking {passes.summary}", stacklevel=4)  # past ``track`` and its decorator
+        warnings.warn(f"tracking {passes.summary}", stacklevel=5)  # past ``track`` and its decorator
 
 
 def _column_of(result: TrackResult, point: int | str) -> int:

@@ -4,7 +4,8 @@ import csv
 
 import pytest
 
-from retracker import read_tracks
+from retracker import read_labels, read_tracks
+from retracker.commands.shell import say
 from retracker.demo.project import write_project
 from retracker.demo.session import Session, open_clip
 
@@ -69,3 +70,23 @@ def test_the_clicks_of_a_project_of_the_page_are_keyframes(run, folder):
     project, _ = write_project(session, {}, limit=0)
     assert run("track clip.mp4 --save npz --queries", project) == 0
     assert read_tracks("out/clip_tracks.npz").tracks[[2, 5]].tolist() == [[[30, 20]], [[33, 22]]]
+
+
+def test_several_animals_go_out_as_several(run, folder):
+    (folder / "mice.csv").write_text("t,x,y,individual,name\n0,30,20,ann,nose\n0,40,41,bob,nose\n")
+    assert run("track clip.mp4 --queries mice.csv --save npz") == 0
+    assert run("track clip.mp4 --queries mice.csv --save deeplabcut,h5") == 0
+    for ending in ("csv", "h5"):
+        labels = read_labels((folder / f"out/clip_tracks_deeplabcut.{ending}").rename(f"{ending}.{ending}"))
+        assert (labels.names, labels.individuals) == (("ann_nose", "bob_nose"), ("ann", "bob"))
+
+
+def test_a_table_of_an_earlier_run_beside_new_tracks_is_named(run, capsys):
+    assert run("track clip.mp4 --points 0,30,20 --save npz,csv") == 0
+    assert run("track clip.mp4 --points 0,40,20 --save npz") == 0
+    assert "clip_tracks.csv still has the tracks of an earlier run" in capsys.readouterr().out
+
+
+def test_a_name_cannot_steer_the_terminal(capsys):
+    say("a\x1b[2J\rb.mp4")
+    assert capsys.readouterr().out == "a\\x1b[2J\\rb.mp4\n"

@@ -2,18 +2,12 @@
 
 import time
 from contextlib import ExitStack
-from functools import partial
 
 import pytest
 import torch
 from small_net import small_net
 
-from retracker.commands.demo import learn
-from retracker.commands.tables import read_names, read_queries
 from retracker.data.datasets.synthetic import Synthetic
-from retracker.demo.detector import Detectors
-from retracker.detection.detector import read_detector
-from retracker.detection.proposals import propose
 from retracker.media.video import read_video, write_video
 from retracker.results import read_tracks
 
@@ -40,11 +34,7 @@ def make_app(net):
     pytest.importorskip("uvicorn")
     from retracker.demo.server import Demo  # noqa: PLC0415 -- needs the optional packages
 
-    def read_points(path):
-        return read_queries(path), read_names(path)
-
-    same = {"image_size": None, "max_upload_mb": 1, "write_example": None, "read_points": read_points}
-    same["detectors"] = Detectors(learn=partial(learn, "cpu"), read=read_detector, propose=propose)
+    same = {"image_size": None, "max_upload_mb": 1, "write_example": None, "device": "cpu"}
     return lambda hosts, clip=None, saved=None, **more: (
         Demo(net=net, hosts=hosts, clip=clip, saved=saved, **same, **more).app
     )

@@ -15,7 +15,7 @@ import torch
 
 import retracker
 from retracker import learning
-from retracker.demo.learner import write_labels
+from retracker.demo.learner import labels_of
 from retracker.demo.points import Anchor
 from retracker.demo.session import Session, open_clip
 from retracker.detection.labels import read_labelled_frames
@@ -105,7 +105,15 @@ def test_labels_get_a_video_with_a_relative_path_on_another_disk(video, tmp_path
     monkeypatch.setattr(os, "link", Mock(side_effect=OSError("Invalid cross-device link")))
     session = Session(open_clip(Path(video.name), video.name), tmp_path)
     session.add_queries([Anchor(0, 5, 5)], ["head"])
-    assert write_labels(session, tmp_path).with_suffix(".mp4").read_bytes() == video.read_bytes()
+    assert Path(labels_of(session, tmp_path)[0].video.path).read_bytes() == video.read_bytes()
+
+
+def test_the_individuals_of_a_file_stay_with_its_points(page):
+    table = "t,x,y,individual,name\n0,30,20,ann,nose\n0,40,41,bob,nose\n"
+    page.client.post(f"{page.url}/points/table?name=a.csv", content=table).raise_for_status()
+    assert page.tracks().individuals == ("ann", "bob")
+    page.ask("PUT", "/points/2/name", name="ann_tail")
+    assert page.tracks().individuals == ("ann", "ann")
 
 
 def test_learning_can_be_stopped(open_page, client, video):
@@ -217,7 +225,7 @@ def test_labels_of_the_page_go_to_the_animals_of_the_earlier_detector(video, det
     earlier = replace(retracker.read_detector(detector_file), names=names)
     session = Session(open_clip(video, video.name), tmp_path)
     session.add_queries([Anchor(0, 5, 6), Anchor(0, 7, 8)], ["female_tail", "male_head"])
-    labels = learning.with_animals_of(earlier, read_labelled_frames([write_labels(session, tmp_path)]))
+    labels = learning.with_animals_of(earlier, read_labelled_frames([labels_of(session, tmp_path)]))
     [frame] = learning.in_order_of(earlier, labels).frames
     assert frame.points[[1, 0], [1, 0]].tolist() == [[5, 6], [7, 8]]
     assert np.isfinite(frame.points).sum() == 4

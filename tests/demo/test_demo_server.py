@@ -109,7 +109,7 @@ BAD_REQUESTS = [  # method and path, body, status, words
     ("GET frames/6", b"", 404, "no frame 6"),
     ("GET frames/" + "9" * 5000, b"", 404, "Not Found"),  # more digits than int() reads
     ("DELETE points/7", b"", 404, "no point 7"),
-    ("GET download/exe", b"", 404, "csv, mp4, npz, deeplabcut, aftereffects"),
+    ("GET download/exe", b"", 404, "csv, mp4, npz, deeplabcut, h5, "),
 ]
 
 

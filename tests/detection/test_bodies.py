@@ -32,7 +32,7 @@ SETTINGS = ViewSettings(
 
 def labels_of(points):
     frames = [
-        LabelledFrame(image=render([]), points=as_xy(own), video=None, frame=None, name=f"img{n}")
+        LabelledFrame(pixels=render([]), points=as_xy(own), video=None, frame=None, name=f"img{n}")
         for n, own in enumerate(points)
     ]
     names = tuple(f"{animal}_{part}" for animal in "ab"[: points.shape[1]] for part in PARTS)

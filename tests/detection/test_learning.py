@@ -3,6 +3,7 @@
 import json
 from dataclasses import replace
 from itertools import count
+from unittest.mock import Mock
 
 import numpy as np
 import pytest
@@ -15,6 +16,8 @@ import retracker
 from retracker import learning
 from retracker.__main__ import main
 from retracker.checkpoint import resolve
+from retracker.detection import examples as examples_module
+from retracker.detection import spreading
 from retracker.detection.body import as_complex, as_xy
 from retracker.detection.examples import model_labelled
 from retracker.detection.following import VIEWS_PER_FRAME, Follower
@@ -104,6 +107,69 @@ def test_a_keyframe_wins_over_the_detector(model, detector, frames):
     result = retracker.track(model, frames[:8], detector.with_keyframes([[4, *place]], ["ann_left_foot"]))
     assert (result.tracks[4, 2].tolist(), result.confidence[4, 2]) == (place.tolist(), 1)
     assert abs(as_complex(result.tracks[5, 2].numpy()) - WALK[5, 0, 3]) < NEAR_PX
+
+
+def test_a_result_has_its_individuals_and_its_keyframes_also_in_a_file(model, detector, frames, tmp_path):
+    retracker.track(model, frames[:3], detector.with_keyframes([[1, 50, 60]], ["bob_head"])).save(
+        tmp_path / "a.npz"
+    )
+    saved = retracker.read_tracks(tmp_path / "a.npz")
+    assert (saved.individuals, saved.keyframes.tolist()) == (("ann",) * 4 + ("bob",) * 4, [[4, 1, 50, 60]])
+
+
+def test_a_correction_of_its_result_costs_no_track_and_makes_up_no_keyframe(model, frames, result):
+    place = as_xy(WALK[15, 0, 3]).astype(np.float32).tolist()
+    mended = retracker.correct(model, frames, result, "ann_left_foot", [15, *place])
+    changed = (mended.tracks != result.tracks).any(-1).nonzero()
+    assert set(changed[:, 1].tolist()) == {2} and {15} < set(changed[:, 0].tolist()) <= set(range(11, 20))
+    assert (mended.queries, mended.keyframes.tolist()) == (None, [[2, 15, *place]])
+
+
+def test_the_frames_around_keyframes_are_read_a_few_at_a_time(model, detector, frames, monkeypatch):
+    given = detector.with_keyframes([[t, *as_xy(WALK[t, 0, 0])] for t in (1, 9)], ["ann_head"] * 2)
+    whole, source = retracker.track(model, frames[:12], given), open_frames(frames[:12])
+    monkeypatch.setattr(spreading, "BLOCK_BYTES", 3 * frames[0].nbytes)
+    monkeypatch.setattr(source, "read", Mock(wraps=source.read))
+    assert torch.equal(retracker.track(model, source, given).tracks, whole.tracks)
+    assert max(len(call.args[0]) for call in source.read.call_args_list) == 3
+
+
+@pytest.mark.parametrize(("x", "reason"), [(150, "OUTSIDE"), (80, "LOST")])
+def test_an_animal_that_vanishes_at_the_edge_is_outside(model, detector, x, reason):
+    scenes = [[parts_at(x + 60j, np.pi / 2)]] * 2 + [[]] * 3
+    result = retracker.track(model, [render(animals) for animals in scenes], detector)
+    assert set(result.reason[2:, result.visible[1]].flatten().tolist()) == {retracker.Reason[reason]}
+
+
+def test_the_same_detector_has_the_same_bytes(file, tmp_path):
+    again = retracker.read_detector(file)
+    for _ in range(4):
+        again.save(tmp_path / "again.safetensors")
+        assert (tmp_path / "again.safetensors").read_bytes() == file.read_bytes()
+
+
+def test_frames_that_do_not_fit_into_memory_leave_the_surroundings_of_their_animals(
+    project, detector, monkeypatch
+):
+    labels = read_labelled_frames([project])
+    monkeypatch.setattr(examples_module, "WHOLE_BYTES", 2 * labels.frames[0].image.nbytes)
+    examples = examples_module.hand_labelled(labels, detector.body, labels.frames[:1])
+    assert [each.name[-8:] for each in examples if each.is_whole] == ["img2.png", "img4.png"]
+    assert len(examples) == 2 + 4 * 2
+
+
+def test_labels_in_memory_of_namesakes_are_learnt(frames, tmp_path):
+    labels = []
+    for day in range(4):
+        video = retracker.StoredVideo.of(
+            write_video(tmp_path / f"day{day}" / "cam.mp4", frames[day : day + 1])
+        )
+        labels += [
+            retracker.Label(part, 0, z.real, z.imag, video=video)
+            for part, z in zip(PARTS, WALK[day, 0], strict=True)
+        ]
+    detector = retracker.learn(labels, overrides=[*QUICK, "total_steps=2"])
+    assert detector.learnt_frames == tuple(f"day{day}/cam.mp4, frame 0" for day in range(4))
 
 
 def test_a_right_keyframe_casts_no_doubt_on_the_frames_around_it(model, detector, frames):
@@ -240,13 +306,15 @@ def test_the_same_call_finds_its_run_and_leaves_the_random_state(project, detect
 
 
 def test_an_earlier_detector_of_other_parts_is_refused(project, detector):
+    names = tuple(name.replace("right_foot", "nose") for name in NAMES)
+    earlier = replace(detector, names=names, parts=(*PARTS[:3], "nose"))
     with pytest.raises(ValueError, match="differ in the parts nose, right_foot"):
-        retracker.learn(project, earlier=replace(detector, parts=(*PARTS[:3], "nose")), overrides=QUICK)
+        retracker.learn(project, earlier=earlier, overrides=QUICK)
 
 
 def test_the_tracker_labels_the_frames_near_a_labelled_one(model, detector, frames, tmp_path):
     video = write_video(tmp_path / "walk.mp4", frames)
-    frame = LabelledFrame(image=frames[10], points=as_xy(WALK[10]), video=video, frame=10, name="ten")
+    frame = LabelledFrame(pixels=frames[10], points=as_xy(WALK[10]), video=video, frame=10, name="ten")
     labels = LabelledFrames(parts=PARTS, names=NAMES, frames=(frame,), remarks=())
     examples = model_labelled(model, labels, detector.body, 4, lambda _: None)
     assert {(each.sources, each.is_by_hand) for each in examples} == {(("ten",), False)}
@@ -273,6 +341,7 @@ def test_the_command_tracks_without_a_click(file, frames, tmp_path, capsys):
     assert main(words) == 0
     saved = retracker.read_tracks(tmp_path / "out" / "walk_tracks.npz")
     assert (saved.names, saved.frames.tolist()) == (NAMES, list(range(4, 30, 2)))
+    assert saved.keyframes[:, :2].tolist() == [[0, 6]]
     assert is_right(saved, WALK[4::2, ::-1]).mean() > 0.9
     assert main(words) == 0 and "which is done" in capsys.readouterr().out
 

@@ -335,6 +335,15 @@ ENCODINGS = {  # file, film, times, whether a key frame before the window is use
 }
 
 
+def test_a_trimmed_file_is_decoded_from_its_start_only_once(tmp_path, monkeypatch):
+    trimmed = remux(encode(tmp_path / "whole.mp4", (*H264, numbered(90))), tmp_path / "trimmed.mp4", start=1)
+    whole = read_video(trimmed)[0]
+    assert torch.equal(read_frames(trimmed, [60]), whole[[60]])
+    assert torch.equal(read_frames(trimmed, [3, 50]), whole[[3, 50]])  # it begins without a key frame
+    monkeypatch.setattr(video_module, "_decode", lambda _: pytest.fail("decoded from the start"))
+    assert torch.equal(read_frames(trimmed, [45, 33]), whole[[45, 33]])
+
+
 @pytest.mark.parametrize(("name", "film", "times", "seeks"), ENCODINGS.values(), ids=ENCODINGS)
 def test_frames_late_in_a_video_are_those_of_the_whole(tmp_path, monkeypatch, name, film, times, seeks):
     path = encode(tmp_path / name, (*film, numbered(90)), times=times)

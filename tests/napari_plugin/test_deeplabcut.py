@@ -13,8 +13,8 @@ from napari.layers import Image, Points
 from napari_deeplabcut.tracking.core.data import TrackingWorkerData
 from napari_deeplabcut.tracking.core.models import AVAILABLE_TRACKERS
 
+from retracker.media.labels.formats.napari import is_tracked, to_likelihood
 from retracker.napari import _join_deeplabcut
-from retracker.napari.confidence import is_tracked, to_likelihood
 from retracker.napari.training_frames import save_training_frames
 
 CONFIG = """

@@ -16,8 +16,8 @@ from napari.layers import Image, Points
 from qtpy.QtWidgets import QApplication
 
 from retracker.detection.labels import read_labelled_frames
-from retracker.napari.confidence import to_likelihood
-from retracker.napari.detecting import write_projects
+from retracker.media.labels.formats.napari import to_likelihood
+from retracker.napari.detecting import records_of
 from retracker.napari.films import open_films
 from retracker.napari.learn_widget import LearnPoints
 from retracker.napari.point_tables import labels_by_people
@@ -89,11 +89,11 @@ def test_labels_reach_the_learner_with_their_frames_and_neighbours(kind, tmp_pat
         film = Image(open_films(path)[0][0])
         film._source = film.source.model_copy(update={"path": path})
     labels = labels_by_people(labelled([1, 3, 28]), film, NOW)
-    read = read_labelled_frames(write_projects(tmp_path, film, labels, lambda: False))
+    read = read_labelled_frames([records_of(film, labels, has_individuals=True)])
     assert (read.names, read.remarks) == (NAMES, ())
     assert np.allclose([frame.points @ [1, 1j] for frame in read.frames], WALK[[1, 3, 28]], atol=1e-4)
     assert np.array_equal(read.frames[2].image, np.asarray(film.data[28]))
-    places = {"array": [1, 3, 8], "file": [1, 3, 28], "stills": [None] * 3}
+    places = {"array": [1, 3, 28], "file": [1, 3, 28], "stills": [None] * 3}
     assert [frame.frame for frame in read.frames] == places[kind]
 
 
@@ -145,7 +145,7 @@ def test_going_on_adds_the_earlier_labels(learnt):
     panel.learn()
     wait(panel)
     earlier = learnt._learnt.detector.learnt_frames
-    assert panel._learnt.detector.learnt_frames == (*earlier, "labeled-data/later/img1.png")
+    assert panel._learnt.detector.learnt_frames == (*earlier, "later, frame 1")
 
 
 def test_a_correction_wins_over_the_detector_and_is_the_only_label(detecting):

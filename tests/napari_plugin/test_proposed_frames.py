@@ -9,7 +9,8 @@ import napari_deeplabcut
 from PIL import Image
 
 from retracker.detection.labels import read_labelled_frames
-from retracker.detection.proposed_frames import write_labels
+from retracker.media.labels.formats.deeplabcut import write
+from retracker.media.labels.records import Label
 
 
 @pytest.mark.parametrize("animals", [[""], ["Zo\u00eb", "Al"]])
@@ -22,7 +23,12 @@ def test_guesses_open_in_napari_deeplabcut_and_a_saved_correction_is_read(animal
     guesses = dict(zip(["img03.png", "img11.png"], xy, strict=True))
     for picture in guesses:
         Image.new("RGB", (64, 48)).save(folder / picture)
-    write_labels(folder, guesses, points)
+    labels = [
+        Label(part, 0, x + 0.5, y + 0.5, animal, image=str(folder / picture))
+        for picture, positions in guesses.items()
+        for (animal, part), (x, y) in zip(points, positions, strict=True)
+    ]
+    write(folder / "CollectedData_retracker.h5", labels)
 
     _, (data, options, _) = napari_deeplabcut.get_folder_parser(str(folder))(str(folder))
     properties = options["properties"]

@@ -194,7 +194,7 @@ async function openFile(file) {
     detector.open(file, clip !== null).catch((error) => toast(error.message, { bad: true }));
     return;
   }
-  if (/\.(csv|tsv|txt|npz|slp|trk|trz|roi|zip)$/i.test(file.name)) {
+  if (welcome.hello.label_endings.some((ending) => file.name.toLowerCase().endsWith(ending))) {
     loadPoints(file);
     return;
   }
@@ -573,6 +573,7 @@ async function start() {
     welcome.hello = await call("GET", "api/hello");
     welcome.invite();
     await detector.poll();
+    $("file").accept += `,${welcome.hello.label_endings}`;
     $("min-confidence").value = welcome.hello.min_confidence;
     $("kind").replaceChildren(...Object.entries(welcome.hello.formats).map(([kind, title]) => new Option(title, kind)));
     for (const key of [location.hash.slice(1), memory().session, welcome.hello.session].filter(Boolean)) {

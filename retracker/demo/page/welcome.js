@@ -5,7 +5,7 @@ const $ = (id) => document.getElementById(id);
 export class Welcome {
   // Callbacks in `on`: file(file), example()
   constructor(on) {
-    this.hello = { max_upload_mb: 0 };
+    this.hello = { max_upload_mb: 0, label_endings: [] };
     for (const id of ["open", "choose"]) $(id).addEventListener("click", () => $("file").click());
     $("example").addEventListener("click", () => on.example());
     $("file").addEventListener("change", () => {

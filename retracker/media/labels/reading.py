@@ -3,52 +3,29 @@
 from collections import defaultdict
 from collections.abc import Iterable, Sequence
 from contextlib import suppress
-from dataclasses import dataclass
 from functools import lru_cache
 from math import isfinite, isnan
 from os import PathLike
 from pathlib import Path, PureWindowsPath
 from typing import NamedTuple
-from unicodedata import normalize
 
 import torch
-from jaxtyping import Float
-from torch import Tensor
 
 from retracker.media.labels import MIN_CONFIDENCE
-from retracker.media.labels.deeplabcut import configuration_of, project_tables
-from retracker.media.labels.projects import depends_on_video, read_label_file
-from retracker.media.labels.records import (
-    Label,
-    LabelFile,
-    LabelledVideo,
-    StoredVideo,
-    listed,
-)
+from retracker.media.labels.containers import HDF5, XML, ZIP, starts_with
+from retracker.media.labels.formats import read_label_file
+from retracker.media.labels.formats.deeplabcut import configuration_of, project_tables
+from retracker.media.labels.individuals import are_several
+from retracker.media.labels.queries import Labels, read_plain_queries
+from retracker.media.labels.records import Label, LabelFile, LabelledVideo, Provenance, StoredVideo, listed
 from retracker.media.labels.videos import frame_in, labels_of_video, uncropped
 from retracker.media.resizing import Size
 from retracker.media.sources import WHOLE, Window
+from retracker.media.track_files import is_npz
 
 EDGE = 0.05  # of the frame's longer side: a label that lies no further outside has slipped over the edge
 BLEMISHES = 0.1  # the share of labels that may be out of place in a file that does belong to its video
 MAX_FRAME = 2**53  # whole numbers are exact in float64 up to here
-
-
-@dataclass(frozen=True, kw_only=True)
-class Labels:
-    """Points that were labelled in another program, as ``track`` takes them.
-
-    Attributes:
-        queries: A row (t, x, y) for each label, in ReTracker's coordinates, (N, 3).
-        names: The name of each label's point, or None if no point has one. Labels of one name are keyframes.
-        size: Height and width of the video that was labelled, if the file stores them.
-        description: Which program wrote the file, and how it was read.
-    """
-
-    queries: Float[Tensor, "N 3"]
-    names: tuple[str, ...] | None
-    size: tuple[int, int] | None
-    description: str
 
 
 def read_labels(path: str | PathLike, video: str | PathLike | None = None) -> Labels:
@@ -72,6 +49,14 @@ def read_labels(path: str | PathLike, video: str | PathLike | None = None) -> La
     return labels
 
 
+def read_queries(
+    path: str | Path, video: str | None = None, window: Window = WHOLE, files: Sequence[Path] = ()
+) -> Labels:
+    """The queries of any file: as ``find_labels`` gives them, or all those of a table or .npz of our own."""
+    labels = None if is_npz(path) else find_labels(path, video, window, files)
+    return labels or read_plain_queries(path)
+
+
 def find_labels(
     path: str | PathLike,
     video: str | PathLike | None = None,
@@ -81,11 +66,13 @@ def find_labels(
     """As ``read_labels``, for the frames of a window; None for a table that is of none of these programs."""
     file, labelled = Path(path), LabelledVideo(None if video is None else Path(video), tuple(files))
     usable = _read_usable(file, labelled, window, None)
+    if usable is None and file.is_dir():
+        raise ValueError(f"{path}: expected a project of DeepLabCut, with labeled-data/*/CollectedData_*.csv")
     if usable is None:
         return None
     labels, of_other_video = _chosen(usable, labelled, file)
     size = labelled.frames.size() if labelled.frames else None
-    are_predictions = not isnan(labels[0].confidence)
+    are_predictions = labels[0].provenance is Provenance.PREDICTED
     if are_predictions and any(_distance_outside(label, size) for label in labels):
         inside = _read_usable(file, labelled, window, size) or usable
         started = {label.name for label in inside.by_video.get(labels[0].video, [])}
@@ -101,11 +88,15 @@ def find_labels(
     kind = "first confident predictions" if are_predictions else "labels"
     remarks = [of_other_video, cropped, unnumbered, *misplaced, skipped, *unused, usable.file.remark]
     names = tuple(label.name for label in labels)
+    individuals = tuple(label.individual or "" for label in labels)
+    own = StoredVideo() if labelled.place is None else StoredVideo.at(str(labelled.place))
     return Labels(
         queries=torch.tensor([[label.frame, label.x, label.y] for label in labels], dtype=torch.float64),
         names=names if any(names) else None,
         size=labelled_size,
         description=", ".join(filter(None, [f"{kind} of {usable.file.program}", *remarks])),
+        individuals=individuals if are_several(usable.file.individuals or ()) else None,
+        records=tuple(label._replace(video=own, image="") for label in labels),
     )
 
 
@@ -116,11 +107,14 @@ class _Usable(NamedTuple):
     by_video: dict[StoredVideo, list[Label]]
     points: dict[StoredVideo, dict[str, None]]  # the names of all, also of those without such a label
     incomplete: list[Label]  # that have only one of x and y
+    rejected: list[Label]
 
 
 def _read_usable(path: Path, video: LabelledVideo, window: Window, size: Size | None) -> _Usable | None:
     """A project is parsed once for all videos of a batch, and again if one of its files changes."""
-    if depends_on_video(path, video):
+    # Fiji asks the video for its units, and Tracker for its rotation.
+    is_project = path.is_dir() or starts_with(path, HDF5)
+    if not path.exists() or (not is_project and (video.is_tiff or starts_with(path, (ZIP, *XML)))):
         return _usable(read_label_file(path, video), window, size)
     tables = project_tables(path) or [path.parent / f"{path.stem}.csv"]
     files = [path, *filter(Path.is_file, [*tables, configuration_of(tables[0])])]
@@ -139,15 +133,18 @@ def _usable(file: LabelFile | None, window: Window, size: Size | None) -> _Usabl
         return None
     points: dict[StoredVideo, dict[str, None]] = defaultdict(dict)
     incomplete: list[Label] = []
+    rejected: list[Label] = []
 
     def noted(label: Label) -> Label:
         points[label.video][label.name] = None
         if isnan(label.x) != isnan(label.y):
             incomplete.append(label)
+        if label.provenance is Provenance.REJECTED:
+            rejected.append(label)
         return label
 
     by_video = _by_video(map(noted, file.labels), window, size)
-    return _Usable(file._replace(labels=()), by_video, points, incomplete)
+    return _Usable(file._replace(labels=()), by_video, points, incomplete, rejected)
 
 
 def _by_video(labels: Iterable[Label], window: Window, size: Size | None) -> dict[StoredVideo, list[Label]]:
@@ -158,14 +155,15 @@ def _by_video(labels: Iterable[Label], window: Window, size: Size | None) -> dic
     by_people: dict[StoredVideo, list[Label]] = {}
     predicted: dict[StoredVideo, dict[str, list[Label]]] = {}
     for label in labels:
-        if not label.is_placed or label.confidence < MIN_CONFIDENCE:
+        if not label.has_position:
             continue
-        if isnan(label.confidence):
+        if label.provenance is Provenance.PLACED:
             by_people.setdefault(label.video, []).append(label)
+        if label.provenance is not Provenance.PREDICTED or label.confidence < MIN_CONFIDENCE:
             continue
         if not (isnan(label.frame) or _is_in(label, window)) or _distance_outside(label, size):
             continue
-        earliest = predicted.setdefault(label.video, {}).setdefault(normalize("NFC", label.name), [])
+        earliest = predicted.setdefault(label.video, {}).setdefault(label.name, [])
         if earliest and label.frame < earliest[0].frame:
             earliest.clear()
         if not earliest or label.frame == earliest[0].frame:
@@ -177,7 +175,8 @@ def _by_video(labels: Iterable[Label], window: Window, size: Size | None) -> dic
 def _chosen(usable: _Usable, video: LabelledVideo, path: Path) -> tuple[list[Label], str]:
     """The labels of the video, and a remark."""
     file = usable.file
-    if video.stem in file.unreadable or (file.unreadable and not usable.by_video):
+    has_labels = any(stored.name == video.stem for stored in usable.by_video)
+    if (video.stem in file.unreadable and not has_labels) or (file.unreadable and not usable.by_video):
         raise ValueError(file.unreadable.get(video.stem) or next(iter(file.unreadable.values())))
     if not usable.by_video:
         wanted = f"labels, and no predictions with a confidence of {MIN_CONFIDENCE} or more"
@@ -189,15 +188,13 @@ def _numbered(labels: list[Label], video: LabelledVideo, path: Path) -> tuple[li
     """Give the labels of images their frames in this video; a few images that have none are left out."""
     frames = {label.image: frame_in(label, video) for label in labels if label.image}
     labels = [label._replace(frame=frames.get(label.image, label.frame)) for label in labels]
-    lost = {label.image: label.line for label in labels if label.image and isnan(label.frame)}
+    lost = {label.image: None for label in labels if label.image and isnan(label.frame)}
     names = [PureWindowsPath(image).name for image in lost]
     if lost and 2 * len(lost) >= len(frames):
-        line = next(iter(lost.values()))
-        where = f"{path}, line {line}" if line and not project_tables(path) else path
         if video.frame_of_image:
-            raise ValueError(f"{where}: the image {names[0]!r} is not in {video.path}")
+            raise ValueError(f"{path}: the image {names[0]!r} is not in {video.path}")
         hint = "track the folder that holds it, or name it after its frame, as in img042.png"
-        raise ValueError(f"{where}: which frame DeepLabCut's image {names[0]!r} shows is not known: {hint}")
+        raise ValueError(f"{path}: which frame DeepLabCut's image {names[0]!r} shows is not known: {hint}")
     labels = [label for label in labels if label.image not in lost]
     return labels, f"without those of {listed(names)}, whose frames are not known" if lost else ""
 
@@ -247,12 +244,14 @@ def _check_finite(labels: list[Label], path: Path) -> None:
 
 
 def _unused(usable: _Usable, labels: list[Label]) -> list[str]:
-    """Remarks on the video's incomplete labels, and on its points that none of these labels starts."""
+    """Remarks on the video's incomplete and rejected labels, and on its points that none of these starts."""
     video, used = labels[0].video, {"", *(label.name for label in labels)}
     incomplete = [_called(label) for label in usable.incomplete if label.video == video]
+    rejected = [_called(label) for label in usable.rejected if label.video == video]
     unused = [name for name in usable.points[video] if name not in used]
     return [
         f"without {len(incomplete)} lacking x or y ({listed(incomplete)})" if incomplete else "",
+        f"without {len(rejected)} marked as wrong ({listed(rejected)})" if rejected else "",
         f"with none for {listed(unused)}" if unused else "",
     ]
 

@@ -1,31 +1,42 @@
-"""What the readers of label files return, and what they may ask about the video."""
+"""The record of labels, which all readers return and all writers take, and the video that they are of."""
 
+import os
 import re
 import struct
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
+from enum import StrEnum
 from functools import cached_property
 from math import isnan, nan
 from pathlib import Path, PureWindowsPath
 from types import MappingProxyType
-from typing import NamedTuple
+from typing import Any, NamedTuple
 from unicodedata import normalize
 
 from tifffile import TiffFile
 
 from retracker.media.sources import WHOLE, FrameSource, ImageFiles, open_frames
+from retracker.media.text_tables import Sheet
 
 PIXEL_UNITS = ("", "pixel", "pixels")
 MICRONS = {"pm": 1e-6, "Å": 1e-4, "nm": 1e-3, "µm": 1.0, "mm": 1e3, "cm": 1e4, "m": 1e6, "inch": 25400.0}
 MICRONS |= dict.fromkeys(("um", "μm", "micron", "microns", "micrometer"), 1.0)
-NO_ANIMAL = "single"  # DeepLabCut's individual for landmarks
 EXTRACTED_FRAME = re.compile(r"img(\d+)")  # DeepLabCut names an image after its frame
 MAX_LISTED = 5  # things, in a message
 
 
+class Provenance(StrEnum):
+    """Where a label comes from. Only what a person placed is ever learnt from."""
+
+    PLACED = "placed"  # by a person
+    PREDICTED = "predicted"  # by a program
+    REJECTED = "rejected"  # a person marked it as wrong
+    HIDDEN = "hidden"  # the point is said not to be seen in this frame
+
+
 class StoredVideo(NamedTuple):
-    """What a file of labels says of a video. Any of it may be unknown."""
+    """Which video labels belong to. Two videos of one name differ in their paths or in their frames."""
 
     name: str = ""  # of its file, without the ending, or of its folder of images
     path: str = ""  # on the machine where it was labelled
@@ -34,28 +45,56 @@ class StoredVideo(NamedTuple):
     dataset: str = ""  # in which a package of SLEAP holds its labelled frames
     num_bytes: int | None = None  # of its file
     is_ambiguous: bool = False  # the project has several videos of this name, and mixes their labels
+    frames: FrameSource | None = None  # of a video that is in memory
+    is_stills: bool = False  # these frames do not follow each other
+
+    @classmethod
+    def of(cls, video: Any, name: str = "video") -> "StoredVideo":
+        """A video as ``track`` takes it, but for an iterator. ``name`` is for one that is no file."""
+        frames = open_frames(video)
+        if isinstance(video, str | os.PathLike) and Path(video).exists():
+            return cls.at(str(Path(video).absolute()))
+        if not frames.repeatable:
+            raise ValueError("video: an iterator's frames can be read only once; give a file or a list")
+        return cls(name, frames=frames)
 
     @classmethod
     def at(cls, path: str, size: tuple[int, int] | None = None) -> "StoredVideo":
+        """The video at a path of any machine."""
         return cls(stem_of(path), path, size)
 
 
 class Label(NamedTuple):
-    """One point in one frame, in ReTracker's coordinates."""
+    """One point in one frame of one video.
 
-    name: str  # of its point; empty if it has none
-    frame: float  # NaN if only its image is known
-    x: float  # NaN if the point is missing in this frame
+    Attributes:
+        part: What the point is, such as ``nose``; empty if that is not known.
+        frame: Its number in the video, from 0 on; NaN if only the image is known.
+        x: In ReTracker's coordinates; NaN for a point that has no position in this frame.
+        y: Likewise.
+        individual: The animal that it belongs to. It is empty for an animal without a name, and None if the
+            source cannot tell animals apart; only then does ``learn`` guess them from the parts' names.
+        provenance: Where it comes from.
+        confidence: That of a prediction; NaN if there is none.
+        video: Which video it lies in.
+        image: The path of the image file that was labelled, if there is one.
+        name: What results call the point. If it is left empty, it is the part, and among several animals the
+            individual and the part, as in ``mouse1_nose``.
+    """
+
+    part: str
+    frame: float
+    x: float
     y: float
-    confidence: float = nan  # of a program's prediction; NaN if a person placed it
+    individual: str | None = None
+    provenance: Provenance = Provenance.PLACED
+    confidence: float = nan
     video: StoredVideo = StoredVideo()
-    animal: str = ""  # if the file tells animals apart
-    part: str = ""  # of that animal
-    image: str = ""  # the path of the file that was labelled, as it is stored
-    line: int = 0  # of a table that names images
+    image: str = ""
+    name: str = ""
 
     @property
-    def is_placed(self) -> bool:
+    def has_position(self) -> bool:
         return not (isnan(self.x) or isnan(self.y))
 
 
@@ -64,8 +103,36 @@ class LabelFile(NamedTuple):
 
     program: str
     labels: Iterable[Label]
-    remark: str = ""  # an assumption that users should know of
+    remark: str = ""  # what users should know was assumed or left out
+    individuals: tuple[str, ...] | None = None  # all that it declares; None: those of its labels
     unreadable: Mapping[str, str] = MappingProxyType({})  # why a project's labels of a video are missing
+    unpack_video: Callable[[], Path] | None = None  # if the file holds its video
+
+
+TableReader = Callable[[Sheet, "LabelledVideo"], LabelFile]
+
+
+class Export(NamedTuple):
+    """A choice of ``--save``, which ``LabelFormat.write`` writes."""
+
+    kind: str
+    ending: str  # of the file's name
+    title: str  # in the browser app's menu
+    package: tuple[str, str] | None = None  # that it needs: the module, and its name on PyPI
+    only_confident: bool = False  # whether ``--min-confidence`` applies
+
+
+@dataclass(frozen=True, kw_only=True)
+class LabelFormat:
+    """How the labels of one program are read and written. Each file in ``formats`` has one as ``FORMAT``."""
+
+    endings: tuple[str, ...]  # of its files, which the browser app offers to open
+    # The labels of a file or a folder; None for one of another program. Raises ValueError if it is damaged.
+    read: Callable[[Path, "LabelledVideo"], LabelFile | None] | None = None
+    # From the cells of a text table's line and of the lines above: its reader, if this is the header.
+    table_reader: Callable[[list[str], list[list[str]]], TableReader | None] | None = None
+    write: Callable[[Path, Iterable[Label]], None] | None = None
+    exports: tuple[Export, ...] = ()
 
 
 class Calibration(NamedTuple):
@@ -91,10 +158,11 @@ class Calibration(NamedTuple):
 
 @dataclass(frozen=True)
 class LabelledVideo:
-    """The video for which labels are read; its path is None if it is not known."""
+    """The video for which labels are read; its path is None if it is not known, or in memory."""
 
     path: Path | None
     files: tuple[Path, ...] = ()  # its frames, if they are known: a pattern may match other images, too
+    in_memory: FrameSource | None = None
 
     @cached_property
     def is_images(self) -> bool:
@@ -130,7 +198,7 @@ class LabelledVideo:
                     if len(self.files) > 1
                     else open_frames(self.path)
                 )
-        return None
+        return self.in_memory
 
     @cached_property
     def frame_of_image(self) -> dict[str, int]:
@@ -156,9 +224,10 @@ def stem_of(path: str) -> str:
     return normalize("NFC", PureWindowsPath(path).stem)
 
 
-def point_name(animal: str, part: str, num_animals: int) -> str:
-    """The name of a body part; among several animals, it starts with the animal's."""
-    return normalize("NFC", f"{animal}_{part}" if animal and num_animals > 1 else part)
+def existing_spelling(path: Path) -> Path | None:
+    """The path, if it exists with its accents as they are or in either of their forms; a Mac splits them."""
+    spellings = (str(path), normalize("NFC", str(path)), normalize("NFD", str(path)))
+    return next((Path(one) for one in spellings if os.path.exists(one)), None)
 
 
 def folder_of(path: str) -> str:
@@ -170,6 +239,12 @@ def listed(items: Iterable[str]) -> str:
     """The first few of some things, each once, for a message."""
     each = list(dict.fromkeys(items))
     return ", ".join(each[:MAX_LISTED]) + (", ..." if len(each) > MAX_LISTED else "")
+
+
+def counted(items: Sequence[str]) -> str:
+    """The same after their number, if they are several."""
+    count = len(set(items))
+    return listed(items) if count == 1 else f"{count}: {listed(items)}"
 
 
 def _calibration(tiff: TiffFile) -> Calibration:

@@ -20,12 +20,13 @@ from jaxtyping import UInt8
 
 from retracker.media.folders import is_result, is_video, videos_in
 from retracker.media.image import read_image, to_bytes, to_rgb, value_range
-from retracker.media.labels.projects import packaged_frame
+from retracker.media.labels.formats.sleap import packaged_frame
 from retracker.media.labels.records import (
     EXTRACTED_FRAME,
     Label,
     LabelledVideo,
     StoredVideo,
+    existing_spelling,
     folder_of,
     listed,
     stem_of,
@@ -275,7 +276,7 @@ def _locate(stored: str, folders: Sequence[Path]) -> Path | None:
     above = [ancestor for folder in folders for ancestor in folder.resolve().parents[:NUM_ANCESTORS]]
     for start in range(len(parts)):
         for folder in [*folders, *above] if start < len(parts) - 1 else folders:
-            if os.path.exists(found := folder.joinpath(*parts[start:])):
+            if found := existing_spelling(folder.joinpath(*parts[start:])):
                 return found
     return None
 

@@ -8,6 +8,9 @@ contributions:
     - id: retracker.learn_points
       python_name: retracker.napari.learn_widget:LearnPoints
       title: Learn points
+    - id: retracker.open_labels
+      python_name: retracker.napari.opening:open_labels
+      title: Open labels
     - id: retracker.get_film_reader
       python_name: retracker.napari.films:get_film_reader
       title: Open a film
@@ -22,6 +25,8 @@ contributions:
       display_name: Track points
     - command: retracker.learn_points
       display_name: Learn points
+    - command: retracker.open_labels
+      display_name: Open labels
     - command: retracker.save_training_frames
       display_name: Save labelled frames for DeepLabCut
     - command: retracker.confidence_threshold

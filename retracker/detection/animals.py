@@ -1,0 +1,155 @@
+"""Sorting the labels of frames into animals and parts."""
+
+from collections import Counter
+from collections.abc import Iterator
+from math import isfinite
+from typing import NamedTuple
+
+import numpy as np
+from jaxtyping import Float
+
+from retracker.media.labels.individuals import guess_individuals, part_of, point_name
+from retracker.media.labels.records import Label, Provenance, counted, listed
+
+MAX_PARTS, MAX_ANIMALS = 500, 500  # of one detector
+
+Meanings = dict[str, tuple[str, str]]  # the animal and the part of each name
+Body = dict[str, tuple[float, float]]  # the position of each labelled part
+Bodies = dict[tuple[str, int], Body]  # by animal, and by how many of its name came before
+
+
+class Animals(NamedTuple):
+    """The labels of F frames, with an axis of animals and one of parts."""
+
+    parts: tuple[str, ...]
+    names: tuple[str, ...]  # animal by animal
+    points: Float[np.ndarray, "F A P 2"]  # NaN where not labelled
+    remarks: list[str]
+
+
+def sorted_into_animals(frames: list[list[Label]], *, may_guess: bool, has_tracks: bool) -> Animals:
+    """With ``has_tracks``, the individuals are SLEAP's tracks, of which one animal may have several."""
+    frames, remarks = _with_one_spelling(frames)
+    meanings, is_guessed = _meanings([label for labels in frames for label in labels], may_guess=may_guess)
+    bodies = [_bodies(labels, meanings) for labels in frames]
+    all_parts = list(dict.fromkeys(part for _, part in meanings.values()))
+    labelled = {part for frame in bodies for body in frame.values() for part in body}
+    parts = [part for part in all_parts if part in labelled]
+    if unused := [part for part in all_parts if part not in labelled]:
+        remarks.append(f"Parts that are labelled in no frame are left out ({counted(unused)}).")
+
+    animals, said = _animals(bodies, meanings, has_tracks=has_tracks)
+    _check(len(animals), len(parts))
+    if is_guessed:
+        remarks.append(
+            f"By their names, the points are taken for {len(animals)} animals ({listed(animals)}). If they "
+            f"are parts of one animal, put the number last, as in {parts[0]}_{animals[0]}."
+        )
+    name_of = {meaning: name for name, meaning in meanings.items() if name != meaning[1]}
+    names = tuple(
+        name_of.get((animal, part), point_name(animal, part)) for animal in animals for part in parts
+    )
+    points = np.full((len(frames), len(animals), len(parts), 2), np.nan, np.float32)
+    for of_frame, frame_bodies in zip(points, bodies, strict=True):
+        for row, body in _rows(frame_bodies, animals):
+            of_frame[row] = [body.get(part, (np.nan, np.nan)) for part in parts]
+    return Animals(tuple(parts), names, points, remarks + said)
+
+
+def check_counts(frames: list[list[Label]]) -> None:
+    """Raise ValueError, before any image is read, for more animals or parts than a detector takes."""
+    labels = [label for labels in frames for label in labels if label.has_position]
+    meanings, is_guessed = _meanings(labels, may_guess=True)
+    at_once = [max(Counter(label.part for label in own).values()) for own in frames]
+    guessed = {animal for animal, _ in meanings.values()} if is_guessed else set()
+    _check(max([len(guessed), *at_once]), len({part for _, part in meanings.values()}))
+
+
+def _check(num_animals: int, num_parts: int) -> None:
+    for count, most, what in ((num_animals, MAX_ANIMALS, "animals"), (num_parts, MAX_PARTS, "parts")):
+        if count > most:
+            raise ValueError(f"the labels have {count:,} {what}, but a detector learns at most {most}")
+
+
+def _with_one_spelling(frames: list[list[Label]]) -> tuple[list[list[Label]], list[str]]:
+    """NOSE is nose, unless a frame has both."""
+    first: dict[str, Label] = {}
+    distinct = set()
+    for labels in frames:
+        uses = Counter(name.casefold() for name in {label.name for label in labels})
+        distinct |= {name for name, count in uses.items() if count > 1}
+        for label in labels:
+            first.setdefault(label.name.casefold(), label)
+    changed = {}
+
+    def respelt(label: Label) -> Label:
+        usual = first[label.name.casefold()]
+        if usual.name == label.name or label.name.casefold() in distinct:
+            return label
+        changed[label.name] = f"{label.name} as {usual.name}"
+        return label._replace(name=usual.name, individual=usual.individual, part=usual.part)
+
+    frames = [list(map(respelt, labels)) for labels in frames]
+    remark = f"Names that differ only in their capitals count as one: {listed(changed.values())}."
+    return frames, [remark] if changed else []
+
+
+def _meanings(labels: list[Label], *, may_guess: bool) -> tuple[Meanings, bool]:
+    """As the labels state them; and whether they were guessed, since no label can state them."""
+    names = dict.fromkeys(label.name for label in labels)
+    if (
+        may_guess
+        and all(label.individual is None for label in labels)
+        and (guess := guess_individuals(names))
+    ):
+        return guess, True
+    stated = {label.name: (label.individual, label.part) for label in labels if label.individual}
+    # With one animal, a name is that of the part, whatever each source calls the animal.
+    if all(name == part for name, (_, part) in stated.items()):
+        stated = {}
+    individuals = {individual for individual, _ in stated.values()}
+    for name in names.keys() - stated.keys():  # a table may correct the animals of a project
+        prefixes = (name[:end] for end in range(len(name), 0, -1))
+        individual = next((one for one in prefixes if one in individuals and part_of(name, one) != name), "")
+        stated[name] = individual, part_of(name, individual)
+    return {name: stated[name] for name in names}, False
+
+
+def _bodies(labels: list[Label], meanings: Meanings) -> Bodies:
+    """The labelled parts of each animal. A name's second label in a frame is that of a second animal."""
+    bodies: Bodies = {}
+    seen = Counter[str]()
+    for label in labels:
+        animal, part = meanings[label.name]
+        if label.provenance is Provenance.PLACED and isfinite(label.x + label.y):
+            bodies.setdefault((animal, seen[label.name]), {})[part] = label.x, label.y
+        seen[label.name] += 1
+    return bodies
+
+
+def _animals(bodies: list[Bodies], meanings: Meanings, *, has_tracks: bool) -> tuple[list[str], list[str]]:
+    """The names of the animals, and remarks. The only animal may have no name."""
+    labelled = {animal for frame in bodies for animal, _ in frame} - {""}
+    animals = [animal for animal in dict.fromkeys(one for one, _ in meanings.values()) if animal in labelled]
+    count, remarks = max(map(len, bodies)), []
+    if len(animals) > count and has_tracks:
+        remarks.append(
+            f"Of the {len(animals)} tracks, no frame has more than {count}, so that many animals are learnt."
+        )
+        animals = []
+    if not animals and count == 1:
+        return [""], remarks
+    if len(animals) < count:
+        numbered = (f"animal{n}" for n in range(1, count + len(animals) + 1))
+        added = [animal for animal in numbered if animal not in animals][: count - len(animals)]
+        remarks.append(f"Animals that the labels do not name are called {listed(added)}.")
+        animals += added
+    return animals, remarks
+
+
+def _rows(bodies: Bodies, animals: list[str]) -> Iterator[tuple[int, Body]]:
+    """Each body with the place of its animal; those of no known animal take the free places."""
+    rows = {key: animals.index(key[0]) for key in bodies if key[0] in animals and not key[1]}
+    free = (row for row in range(len(animals)) if row not in rows.values())
+    for key, body in bodies.items():
+        yield (rows[key] if key in rows else next(free)), body

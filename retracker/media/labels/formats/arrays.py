@@ -1,0 +1,90 @@
+"""ReTracker's .npz: dense or sparse labels, or a result, whose queries and keyframes are labels."""
+
+from collections.abc import Iterator
+from math import nan
+from pathlib import Path
+
+import numpy as np
+
+from retracker.media.files import open_npz
+from retracker.media.labels.individuals import part_of
+from retracker.media.labels.records import (
+    Label,
+    LabelFile,
+    LabelFormat,
+    LabelledVideo,
+    Provenance,
+    StoredVideo,
+)
+from retracker.media.track_files import distinct_names, frame_numbers, is_npz, read_track_file
+from retracker.types import VideoTracks
+
+MAX_DENSE_FRAMES = 200  # taken from all densely labelled clips together; their neighbours add little
+
+
+def read(path: Path, _video: LabelledVideo) -> LabelFile | None:
+    return read_arrays(path, StoredVideo(), MAX_DENSE_FRAMES) if is_npz(path) and path.is_file() else None
+
+
+def read_arrays(path: Path, video: StoredVideo, max_frames: int) -> LabelFile:
+    """Of labels in most frames, only ``max_frames`` frames are read."""
+    stored = read_track_file(path)
+    points = _points(stored, video._replace(size=stored.size))
+    with open_npz(path, "tracks") as archive:
+        is_result = "confidence" in archive
+    if is_result:
+        remark = "of a result, only the queries and keyframes are labels"
+        return LabelFile("ReTracker", _keyframes(stored, points), remark, stored.individuals)
+
+    rows, remark = np.flatnonzero(stored.visible.any(1).numpy()), ""
+    if len(rows) > max(max_frames, len(stored.visible) / 2):
+        rows = rows[np.linspace(0, len(rows) - 1, max_frames).round().astype(int)]
+        remark = f"of a densely labelled clip, {max_frames} frames at even distances are used"
+    frames = frame_numbers(stored)
+    labels = [
+        point._replace(frame=frames[row], x=x, y=y)
+        if is_visible
+        else point._replace(frame=frames[row], provenance=Provenance.HIDDEN)
+        for row in rows.tolist()
+        for point, (x, y), is_visible in zip(
+            points, stored.tracks[row].tolist(), stored.visible[row].tolist(), strict=True
+        )
+    ]
+    return LabelFile("tracks_folder", labels, remark)
+
+
+def predictions_of(result: VideoTracks, video: StoredVideo) -> Iterator[Label]:
+    """A label for each point and frame of a result, with parts that differ within each individual."""
+    points = _points(result, video)
+    parts = [point.part for point in points]
+    if len({(point.individual, point.part) for point in points}) < len(points):
+        parts = [point.name for point in points]
+    for row, frame in enumerate(frame_numbers(result)):
+        columns = (values[row].tolist() for values in (result.tracks, result.visible, result.confidence))
+        for point, part, (x, y), is_visible, confidence in zip(points, parts, *columns, strict=True):
+            provenance = Provenance.PREDICTED if is_visible else Provenance.HIDDEN
+            yield Label(part, frame, x, y, point.individual, provenance, confidence, video, name=point.name)
+
+
+def _points(result: VideoTracks, video: StoredVideo) -> list[Label]:
+    """What the labels of each column have in common."""
+    names = distinct_names(result)
+    individuals = result.individuals or [None] * len(names)
+    return [
+        Label(part_of(name, individual), nan, nan, nan, individual, video=video, name=name)
+        for name, individual in zip(names, individuals, strict=True)
+    ]
+
+
+def _keyframes(result: VideoTracks, points: list[Label]) -> Iterator[Label]:
+    """One whose own frame counts as not tracked was marked as wrong."""
+    queries = [] if result.queries is None else result.queries.tolist()
+    given = [[n, *query] for n, query in enumerate(queries)]
+    row_of = {frame: row for row, frame in enumerate(frame_numbers(result))}
+    for n, t, x, y in given if result.keyframes is None else result.keyframes.tolist():
+        is_wrong = t in row_of and result.confidence[row_of[t], int(n)] == 0
+        provenance = Provenance.REJECTED if is_wrong else Provenance.PLACED
+        yield points[int(n)]._replace(frame=t, x=x, y=y, provenance=provenance)
+
+
+FORMAT = LabelFormat(endings=(".npz",), read=read)

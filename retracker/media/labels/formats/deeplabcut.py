@@ -1,0 +1,468 @@
+"""DeepLabCut and Lightning Pose: tables of labels or of predictions, and the projects that hold them.
+
+A project of DeepLabCut has ``config.yaml``, and a table in ``labeled-data/<video>`` for each video. One of
+Lightning Pose has a single table, ``CollectedData.csv``, beside ``labeled-data``.
+"""
+
+import csv
+import io
+import os
+import re
+from array import array
+from collections.abc import Iterable, Iterator, Sequence
+from contextlib import suppress
+from datetime import date
+from functools import cache
+from itertools import product
+from math import isnan, nan
+from pathlib import Path, PureWindowsPath
+from typing import Any, NamedTuple
+from unicodedata import normalize
+
+import numpy as np
+import yaml
+from jaxtyping import Float
+
+from retracker.media.files import replacing, write_text
+from retracker.media.image import stored_orientation, upright_position
+from retracker.media.labels import PIXEL_CENTRE
+from retracker.media.labels.containers import DAMAGED, hdf5_names
+from retracker.media.labels.individuals import NO_ANIMAL
+from retracker.media.labels.records import (
+    EXTRACTED_FRAME,
+    Export,
+    Label,
+    LabelFile,
+    LabelFormat,
+    LabelledVideo,
+    Provenance,
+    StoredVideo,
+    TableReader,
+    existing_spelling,
+    folder_of,
+    listed,
+    stem_of,
+)
+from retracker.media.pandas_hdf import DEEPLABCUT_KEY, read_hdf, write_hdf
+from retracker.media.text_tables import Row, Sheet, escape_formula, open_sheet, open_text, unescape_formula
+
+PROGRAM = "DeepLabCut"
+CONFIG, LABELED_DATA, TABLE = "config.yaml", "labeled-data", "CollectedData"
+SCORER = "retracker"  # the annotator, in the files that we write
+LEVELS = ("scorer", "individuals", "bodyparts", "coords")  # of a table's columns
+RESULT = re.compile(r"(.+?)(?:DLC|DeepCut)_\w*[sS]huffle\d")  # how predictions are named after the video
+SEEN = 2  # in Lightning Pose's column visible; 1 is occluded
+MAX_ROWS = 10**8  # of predictions: more than a month of video
+MAX_CONFIG_BYTES = 2**22  # some 20,000 videos
+
+
+class Configuration(NamedTuple):
+    """What ``config.yaml`` says of the labels. They can do without all of it."""
+
+    scorer: str = ""
+    videos: tuple[StoredVideo, ...] = ()
+    parts: frozenset[str] = frozenset()
+    remark: str = ""
+
+
+def read(path: Path, _video: LabelledVideo) -> LabelFile | None:
+    """A project, a part of one, or an .h5."""
+    if tables := project_tables(path):
+        return _project(path, tables)
+    is_new_project = (path / CONFIG).is_file() and not any(path.rglob("*.npz"))  # else a tracks_folder
+    if _is_configuration(path) or is_new_project or (path / LABELED_DATA).is_dir():
+        where = f"{LABELED_DATA}/*/{TABLE}_*.csv"
+        raise ValueError(f"{path}: as a project of DeepLabCut, it has no labels yet ({where})")
+    if not hdf5_names(path) & {"PYTABLES_FORMAT_VERSION", DEEPLABCUT_KEY}:
+        return None
+    text = path.with_suffix(".csv")
+    table = text if text != path and text.is_file() else path
+    file = _project(table, [table]) if project_tables(table) else _read_table(table)
+    return file if table == path else file._replace(remark=_joined(f"read from {text.name}", file.remark))
+
+
+def table_reader(header: list[str], _above: list[list[str]]) -> TableReader | None:
+    return _table if header[0].lower() == "coords" and "x" in map(str.lower, header) else None
+
+
+def project_tables(path: Path) -> list[Path]:
+    """The files of labels of a project, which a folder, a configuration or one of these files names."""
+    if path.is_file() and not _is_configuration(path):
+        return [path] if path.match(f"{TABLE}*.csv") and configuration_of(path).is_file() else []
+    root = path.parent if _is_configuration(path) else path
+    if (root / f"{TABLE}.csv").is_file() and not (root / CONFIG).is_file():
+        return [root / f"{TABLE}.csv"]
+    folder = root if _absolute(root).name == LABELED_DATA else root / LABELED_DATA
+    files = list(folder.glob(f"*/{TABLE}*")) or list(root.glob(f"{TABLE}*"))
+    # The .csv stands for the .h5 of its name.
+    tables = {file.with_suffix(".csv") for file in files if file.suffix in (".csv", ".h5")}
+    return sorted(table if table.is_file() else table.with_suffix(".h5") for table in tables)
+
+
+def configuration_of(table: Path) -> Path:
+    """Where that of a table's project is, if it has one. Its folder may be a link to anywhere."""
+    seen = _absolute(table).parent.parent.parent / CONFIG
+    return seen if seen.is_file() else table.resolve().parent.parent.parent / CONFIG
+
+
+def _absolute(path: Path) -> Path:
+    return Path(os.path.abspath(path))  # it follows no link
+
+
+def _is_configuration(path: Path) -> bool:
+    return path.suffix.lower() in (".yaml", ".yml") and path.is_file()
+
+
+def _joined(*remarks: str) -> str:
+    return ", ".join(dict.fromkeys(filter(None, remarks)))
+
+
+def _folder_name(table: Path) -> str:
+    return normalize("NFC", _absolute(table).parent.name)
+
+
+# Projects.
+
+
+def _project(path: Path, tables: list[Path]) -> LabelFile:
+    """The labels that DeepLabCut would learn from. A table that cannot be read does not cost the others."""
+    config = _read_configuration(path if _is_configuration(path) else configuration_of(tables[0]))
+    tables, unreadable, other_scorers = _counting_tables(tables, config)
+    videos: dict[str, StoredVideo] = {}
+    for video in config.videos:
+        videos[video.name] = StoredVideo(video.name, is_ambiguous=True) if video.name in videos else video
+
+    rows: list[list[Label]] = []
+    copied: list[list[Label]] = []  # rows of the images of another folder
+    remarks = [config.remark, other_scorers]
+    for table in tables:
+        own = _folder_name(table)
+        try:
+            file = _read_table(table)
+            images = _by_image(file.labels)
+        except (ValueError, OSError) as error:
+            unreadable[own] = str(error)
+            continue
+        remarks.append(file.remark)
+        for labels in images:
+            name = labels[0].video.name or own
+            video = videos.get(name, StoredVideo(name))
+            (rows if name == own else copied).append([label._replace(video=video) for label in labels])
+
+    labels, twice = _each_image_once([*rows, *copied])
+    known = [label for label in labels if label.part in config.parts] or labels
+    unknown = {label.part: None for label in labels if label.has_position and label.part not in config.parts}
+    if unknown and len(known) < len(labels):
+        remarks.append(f"without the parts that {CONFIG} does not list ({listed(unknown)})")
+    return LabelFile(PROGRAM, known, _joined(*remarks, twice), unreadable=unreadable)
+
+
+def _counting_tables(tables: list[Path], config: Configuration) -> tuple[list[Path], dict[str, str], str]:
+    """One table for each folder that counts; why other folders do not; and a remark on other scorers.
+
+    DeepLabCut reads the scorer's table of each video in its configuration, and all folders if it finds none.
+    """
+    names = {video.name.casefold() for video in config.videos}
+    of_videos = [table for table in tables if _folder_name(table).casefold() in names] or tables
+    of_scorer = [table for table in of_videos if table.stem == f"{TABLE}_{config.scorer}"] or of_videos
+    chosen = {_folder_name(table): table for table in reversed(of_scorer)}
+    left_out = {}
+    for table in tables:
+        if _folder_name(table) not in chosen:
+            is_listed = table in of_videos
+            cause = f"is not by the scorer {config.scorer} of" if is_listed else "is of no video in"
+            left_out[_folder_name(table)] = f"{table}: {cause} {CONFIG}; to use it, give its own folder"
+    unused = [table.name for table in tables if chosen.get(_folder_name(table), table) != table]
+    remark = f"without the tables of other scorers ({listed(unused)})" if unused else ""
+    return sorted(chosen.values()), left_out, remark
+
+
+def _read_configuration(file: Path) -> Configuration:
+    if not file.is_file():
+        return Configuration()
+    if file.stat().st_size > MAX_CONFIG_BYTES:
+        return Configuration(remark=f"without {file.name}, which has more than {MAX_CONFIG_BYTES >> 20} MB")
+    try:
+        with open_text(file, code_page="cp1252") as text:
+            config = yaml.load(text, yaml.BaseLoader)  # all values stay text
+        videos = tuple(_stored_video(*entry) for entry in (config.get("video_sets") or {}).items())
+        is_multi = config.get("multianimalproject", "").lower() == "true"
+        keys = ("multianimalbodyparts", "uniquebodyparts") if is_multi else ("bodyparts",)
+        lists = [config[key] for key in keys if isinstance(config.get(key), list)]
+        # Of a list that stands for a text, aliases may make billions of entries: it is never spelt out.
+        parts = frozenset(normalize("NFC", part).strip() for names in lists for part in names)
+        return Configuration(config.get("scorer", "").strip(), videos, parts)
+    except (yaml.YAMLError, ValueError, AttributeError, TypeError, RecursionError):
+        return Configuration(remark=f"without {file.name}, which is damaged")
+
+
+def _stored_video(path: str, settings: Any) -> StoredVideo:
+    """An entry of ``video_sets``. Its crop applies only if frames were extracted with cropping."""
+    video = StoredVideo.at(path)
+    try:
+        left, right, top, bottom = map(int, settings["crop"].split(","))
+    except (ValueError, LookupError, TypeError, AttributeError):
+        return video
+    return video._replace(crop=(left, top, right, bottom))
+
+
+# Tables.
+
+
+def _read_table(table: Path) -> LabelFile:
+    if hdf5_names(table):
+        return _table(_sheet_of_hdf(table), LabelledVideo(None))
+    if (found := open_sheet(table, table_reader)) is None:
+        raise ValueError(f"{table}: expected DeepLabCut's rows scorer, bodyparts and coords")
+    return _table(found[0], LabelledVideo(None))
+
+
+def _sheet_of_hdf(path: Path) -> Sheet:
+    """The text that DeepLabCut would write beside it."""
+    try:
+        values, rows, columns = read_hdf(path)
+        text = io.StringIO(newline="")
+        csv.writer(text).writerows(
+            _lines(columns, zip(rows, values, strict=True), len(rows[0]) if rows else 1)
+        )
+    except DAMAGED as error:
+        hint = "deeplabcut.analyze_videos writes it with save_as_csv=True"
+        raise ValueError(
+            f"{path}: expected DeepLabCut's .csv of the same name instead, or beside it ({hint})"
+        ) from error
+    return Sheet(path, io.StringIO(text.getvalue(), newline="").readlines(), ",", len(columns[0]))
+
+
+def _table(sheet: Sheet, _video: LabelledVideo) -> LabelFile:
+    """Labels (a row for each image) or predictions (a row for each frame), of one animal or several."""
+    columns = _columns(sheet)
+    individuals = tuple(dict.fromkeys(individual for individual, _ in columns))
+    rows = (_row(row, columns) for row in sheet.rows())
+    first = next(sheet.rows(), None)
+    if first is None or not _image_in(first):
+        return LabelFile(PROGRAM, (label for row in rows for label in row), individuals=individuals)
+
+    labels, twice = _each_image_once(rows)
+    orientation_of = cache(_orientation)
+    turned = [label.image for label in labels if orientation_of(label.image)]
+    for n, label in enumerate(labels):
+        if orientation := orientation_of(label.image):
+            x, y = upright_position(label.x, label.y, *orientation)
+            labels[n] = label._replace(x=x, y=y)
+    upright = f"turned with the EXIF orientation of their images ({listed(Path(one).name for one in turned)})"
+    return LabelFile(PROGRAM, labels, _joined(twice, upright if turned else ""), individuals)
+
+
+def _columns(sheet: Sheet) -> dict[tuple[str, str], dict[str, int]]:
+    """For each individual and part, the places of its x, its y and perhaps its likelihood or visibility."""
+    headings = {row[0].lower(): row + [""] * (len(sheet.header) - len(row)) for row in sheet.above if row}
+    if "bodyparts" not in headings:
+        raise sheet.mistake("expected DeepLabCut's row of bodyparts above that of coords")
+    if "z" in sheet.names:
+        raise sheet.mistake("expected DeepLabCut's positions in the pixels of one camera, got x, y and z")
+    individuals = headings.get("individuals", [""] * len(sheet.names))
+    columns: dict[tuple[str, str], dict[str, int]] = {}
+    for place in range(sheet.names.index("x"), len(sheet.names)):
+        if (axis := sheet.names[place]) in ("x", "y", "likelihood", "visible"):
+            individual, part = (
+                normalize("NFC", unescape_formula(row[place])) for row in (individuals, headings["bodyparts"])
+            )
+            if columns.setdefault((individual, part), {}).setdefault(axis, place) != place:
+                raise sheet.mistake(f"expected one column {axis} for {part!r}, got several")
+    for (_, part), places in columns.items():
+        if not {"x", "y"} <= places.keys():
+            raise sheet.mistake(f"expected DeepLabCut's columns x and y for {part!r}")
+    return columns
+
+
+def _image_in(row: Row) -> str:
+    """The path with which a row starts; empty if it starts with a frame's number."""
+    cells = map(row.text, range(row.sheet.names.index("x")))
+    image = "/".join(filter(None, map(unescape_formula, cells))).replace("\\", "/")
+    return "" if image.isdecimal() else image
+
+
+def _row(row: Row, columns: dict[tuple[str, str], dict[str, int]]) -> list[Label]:
+    table = Path(row.sheet.path)
+    if image := _image_in(row):
+        image, video = _located(image, table)
+        extracted = EXTRACTED_FRAME.fullmatch(stem_of(image))
+        frame = int(extracted[1]) if extracted else nan
+    else:
+        analysed = RESULT.match(normalize("NFC", table.name))
+        number = "".join(map(row.text, range(row.sheet.names.index("x"))))
+        frame, video = int(number) if number else nan, StoredVideo(analysed[1] if analysed else "")
+    is_by_people = table.name.startswith(TABLE)  # it may have a likelihood, which is 1
+
+    labels = []
+    for (individual, part), places in columns.items():
+        x, y = (row.number(places[axis]) + PIXEL_CENTRE for axis in "xy")
+        confidence = nan if is_by_people else row.number(places.get("likelihood"))
+        if not isnan(confidence):
+            provenance = Provenance.PREDICTED
+        elif (isnan(x) and isnan(y)) or row.number(places.get("visible")) < SEEN:
+            provenance = Provenance.HIDDEN
+        else:
+            provenance = Provenance.PLACED
+        labels.append(Label(part, frame, x, y, individual, provenance, confidence, video, image))
+    return labels
+
+
+def _located(image: str, table: Path) -> tuple[str, StoredVideo]:
+    """Where an image is on this machine, and its video. Its folder may have been renamed with the table."""
+    folder, stored = _absolute(table).parent, PureWindowsPath(image)
+    is_extracted = folder.parent.name == LABELED_DATA
+    named = folder.parent / stored.parent.name / stored.name if is_extracted else folder / image
+    found = existing_spelling(named) or existing_spelling(folder / stored.name)
+    if found is None:
+        return image, StoredVideo(folder_of(image))
+    return str(found), StoredVideo(folder_of(str(found) if is_extracted else image))
+
+
+def _orientation(image: str) -> tuple[int, tuple[int, int]] | None:
+    """These programs ignore the EXIF orientation, which ReTracker applies as viewers do."""
+    with suppress(ValueError, OSError):  # an image that is missing or damaged is named where it is needed
+        return stored_orientation(Path(image)) if os.path.isabs(image) else None
+    return None
+
+
+def _by_image(labels: Iterable[Label]) -> list[list[Label]]:
+    rows: dict[object, list[Label]] = {}
+    for label in labels:
+        rows.setdefault(label.image or label.frame, []).append(label)
+    return list(rows.values())
+
+
+def _each_image_once(rows: Iterable[list[Label]]) -> tuple[list[Label], str]:
+    """The labels of each image's first row that has any, and a remark on the other rows."""
+    chosen: dict[object, list[Label]] = {}
+    twice = []
+    for row in rows:
+        first = row[0]
+        name = normalize("NFC", PureWindowsPath(first.image).name) or f"frame {first.frame:.0f}"
+        earlier = chosen.setdefault((first.video.name, name), row)
+        if not any(label.has_position for label in earlier):
+            chosen[first.video.name, name] = row
+        elif earlier is not row and any(label.has_position for label in row):
+            twice.append(name)
+    remark = f"with only the first labels of images that are listed twice ({listed(twice)})" if twice else ""
+    return [label for row in chosen.values() for label in row], remark
+
+
+# Writing.
+
+
+def write(path: Path, labels: Iterable[Label]) -> None:
+    """A table as .csv or .h5: of labels that name their images, or else of predictions.
+
+    Readers take row k of predictions for frame k, so frames that are missing get a row without positions.
+    """
+    points, by_row = _cells(labels)
+    has_images = any(isinstance(key, tuple) for key in by_row)
+    axes = ("x", "y") if has_images else ("x", "y", "likelihood")
+    columns = [
+        (SCORER, *filter(None, [individual]), part, axis) for individual, part in points for axis in axes
+    ]
+    if has_images:
+        rows = ((image, cells[:, :2].ravel()) for image, cells in by_row.items())
+    else:
+        last = max(by_row, default=-1)
+        if by_row and not 0 <= min(by_row) <= last < MAX_ROWS:
+            raise ValueError(f"expected frames from 0 to {MAX_ROWS - 1}, got {min(by_row)} to {last}")
+        missing = np.tile([nan, nan, 0], len(points))
+        rows = (((t,), by_row.get(t, missing).ravel().astype(np.float32)) for t in range(last + 1))
+
+    if path.suffix.lower() == ".h5":
+        index, values = zip(*rows, strict=True)
+        write_hdf(path, np.array(values), index, columns, _levels(columns))
+        return
+    with replacing(path) as partial, partial.open("w", newline="", encoding="utf-8") as file:
+        csv.writer(file).writerows(_lines(columns, rows, 3 if has_images else 1))
+
+
+def write_configuration(
+    project: Path, videos: Sequence[StoredVideo], individuals: Sequence[str], parts: Sequence[str]
+) -> None:
+    """``config.yaml``, with the keys that DeepLabCut needs to extract and to label further frames."""
+    crops = {video.path: {"crop": "0, {1}, 0, {0}".format(*video.size or (0, 0))} for video in videos}
+    is_multi, today = any(individuals), date.today()
+    config: dict[str, object] = {
+        "Task": project.name,
+        "scorer": SCORER,
+        "date": f"{today:%b}{today.day}",
+        "iteration": 0,
+    }
+    config |= {"project_path": str(project.absolute()), "video_sets": crops, "multianimalproject": is_multi}
+    config["bodyparts"] = "MULTI!" if is_multi else list(parts)
+    if is_multi:
+        config |= {
+            "individuals": list(individuals),
+            "multianimalbodyparts": list(parts),
+            "uniquebodyparts": [],
+        }
+    config |= {"start": 0, "stop": 1, "numframes2pick": 20, "cropping": False}
+    config |= {"skeleton": [], "dotsize": 6, "pcutoff": 0.6, "colormap": "rainbow"}
+    write_text(project / CONFIG, yaml.dump(config, Dumper=_Quoting, allow_unicode=True, sort_keys=False))
+
+
+class _Quoting(yaml.SafeDumper):
+    """DeepLabCut reads YAML 1.2, in which 08 and 1e3 are numbers. PyYAML, of YAML 1.1, leaves them bare."""
+
+
+_Quoting.add_implicit_resolver("tag:yaml.org,2002:float", re.compile(r"[-+.\d]"), list("-+.0123456789"))
+
+
+def _cells(labels: Iterable[Label]) -> tuple[list[tuple[str, str]], dict[Any, Float[np.ndarray, "N 3"]]]:
+    """The points, and their x, y and likelihood by image or frame. Each animal has every part."""
+    points: dict[tuple[str, str], int] = {}
+    rows: dict[Any, int] = {}
+    entries = array("d")
+    for label in labels:
+        key = (LABELED_DATA, *PureWindowsPath(label.image).parts[-2:]) if label.image else int(label.frame)
+        point = points.setdefault((label.individual or "", label.part), len(points))
+        # A table of labels cannot say that a position is no person's.
+        is_kept = (
+            label.provenance is Provenance.PLACED
+            if label.image
+            else label.provenance is not Provenance.REJECTED
+        )
+        x, y = (label.x - PIXEL_CENTRE, label.y - PIXEL_CENTRE) if is_kept else (nan, nan)
+        entries.extend((rows.setdefault(key, len(rows)), point, x, y, label.confidence))
+
+    animals = list(dict.fromkeys(individual for individual, _ in points if individual not in ("", NO_ANIMAL)))
+    parts = dict.fromkeys(part for individual, part in points if individual in animals)
+    others = [point for point in points if point[0] not in animals]
+    columns = {point: n for n, point in enumerate([*product(animals, parts), *others])}
+    table = np.reshape(entries, (-1, 5))
+    cells = np.full((len(rows), len(columns), 3), [nan, nan, 0])
+    place = np.array([columns[point] for point in points], int)
+    cells[table[:, 0].astype(int), place[table[:, 1].astype(int)]] = table[:, 2:]
+    named = [((individual or NO_ANIMAL) if animals else "", part) for individual, part in columns]
+    return named, dict(zip(rows, cells, strict=True))
+
+
+def _levels(columns: Sequence[tuple[str, ...]]) -> list[str]:
+    has_individuals = bool(columns) and len(columns[0]) == len(LEVELS)
+    return [level for level in LEVELS if has_individuals or level != "individuals"]
+
+
+def _lines(
+    columns: Sequence[tuple[str, ...]], rows: Iterable[tuple[tuple, np.ndarray]], width: int
+) -> Iterator[list]:
+    """The cells of a .csv whose rows start with ``width`` cells. numpy's scalars print the fewest digits."""
+    for level, *headings in zip(_levels(columns), *columns, strict=True):
+        yield [level, *[""] * (width - 1), *map(escape_formula, headings)]
+    for start, numbers in rows:
+        yield [*(escape_formula(str(cell)) for cell in start), *("" if isnan(x) else x for x in numbers)]
+
+
+FORMAT = LabelFormat(
+    endings=(".csv", ".h5"),
+    read=read,
+    table_reader=table_reader,
+    write=write,
+    exports=(
+        Export("deeplabcut", "_deeplabcut.csv", "DeepLabCut", only_confident=True),
+        Export("h5", "_deeplabcut.h5", "DeepLabCut (.h5)", only_confident=True),
+    ),
+)

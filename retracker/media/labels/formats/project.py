@@ -1,0 +1,92 @@
+"""The labels in a project of the browser app. ``retracker/demo/project.py`` has the rest of that file."""
+
+import atexit
+import json
+import shutil
+import zipfile
+from collections.abc import Iterator
+from functools import partial
+from operator import index
+from pathlib import Path, PureWindowsPath
+from tempfile import mkdtemp
+from typing import Any
+
+from retracker.media.files import BROKEN_ARCHIVE, archive_read
+from retracker.media.labels.containers import DAMAGED, members_of
+from retracker.media.labels.individuals import part_of
+from retracker.media.labels.records import (
+    Label,
+    LabelFile,
+    LabelFormat,
+    LabelledVideo,
+    Provenance,
+    StoredVideo,
+    listed,
+)
+from retracker.media.track_files import distinct
+
+VERSION = 3
+ABOUT, VIDEO = "project.json", "film"  # in the archive; the video has its suffix, too
+
+
+def read(path: Path, _video: LabelledVideo) -> LabelFile | None:
+    """The clicks and corrections. A point without a name is called as in the app's tables, and is no part."""
+    if not (contents := members_of(path, ABOUT.__eq__)):
+        return None
+    try:
+        about = json.loads(contents[0])
+        version = index(about["version"])
+        file = _labels(path, about) if version <= VERSION else None
+    except (*DAMAGED, OverflowError) as error:
+        raise ValueError(f"{path}: is no project of ReTracker, or is damaged") from error
+    if file is None:
+        raise ValueError(f"{path}: was saved by a newer ReTracker (version {version} of the format)")
+    return file
+
+
+def _labels(path: Path, about: dict[str, Any]) -> LabelFile:
+    film, points = about["film"], about["points"]
+    video = StoredVideo.at(film["name"], (int(film["height"]), int(film["width"])))
+    video = video._replace(num_bytes=int(film["bytes"]))
+    labels: list[Label] = []
+    fixed = []  # a pivot or a reference is not to be tracked or learnt
+    for name, point in zip(distinct([point["name"] for point in points]), points, strict=True):
+        if point.get("kind") == "fixed":
+            fixed.append(name)
+        else:
+            labels += _anchors(point, name, video)
+    with zipfile.ZipFile(path) as archive:
+        member = next((name for name in archive.namelist() if Path(name).stem == VIDEO), None)
+    return LabelFile(
+        "ReTracker's page",
+        labels,
+        f"without the fixed points ({listed(fixed)})" if fixed else "",
+        unpack_video=partial(_unpack, path, member, film["name"]) if member else None,
+    )
+
+
+def _anchors(point: dict[str, Any], name: str, video: StoredVideo) -> Iterator[Label]:
+    individual = str(point["individual"]) if "individual" in point else None
+    part = part_of(point["name"], individual)
+    for t, x, y in point["anchors"]:
+        is_wrong = any(first <= t <= last for first, last in point.get("wrong", ()))
+        provenance = Provenance.REJECTED if is_wrong else Provenance.PLACED
+        yield Label(part, int(t), float(x), float(y), individual, provenance, video=video, name=name)
+
+
+def _unpack(path: Path, member: str, name: str) -> Path:
+    """The video, for as long as this process lives."""
+    folder = Path(mkdtemp(prefix="retracker-"))
+    atexit.register(shutil.rmtree, folder, ignore_errors=True)
+    name = "".join(filter(str.isprintable, PureWindowsPath(name).name))[-60:]
+    video = folder / (name if name.strip(".") else VIDEO)
+    try:
+        with archive_read(), zipfile.ZipFile(path) as archive:
+            with archive.open(member) as packed, video.open("wb") as file:
+                shutil.copyfileobj(packed, file)
+    except BROKEN_ARCHIVE as error:
+        raise ValueError(f"{path}: the video in it is damaged ({error})") from error
+    return video
+
+
+FORMAT = LabelFormat(endings=(), read=read)  # the browser app opens these as projects

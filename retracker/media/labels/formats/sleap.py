@@ -1,0 +1,217 @@
+"""SLEAP: projects and packages (.slp), and the analysis files that it exports (.h5, .csv)."""
+
+import re
+from collections.abc import Callable, Iterable, Iterator
+from math import isnan, nan
+from pathlib import Path, PureWindowsPath
+from types import ModuleType
+from typing import Any
+from unicodedata import normalize
+
+import h5py
+import numpy as np
+
+from retracker.media.files import replacing
+from retracker.media.labels import PIXEL_CENTRE
+from retracker.media.labels.containers import DAMAGED, hdf5_names, optional
+from retracker.media.labels.records import (
+    Export,
+    Label,
+    LabelFile,
+    LabelFormat,
+    LabelledVideo,
+    Provenance,
+    StoredVideo,
+    TableReader,
+    folder_of,
+    stem_of,
+)
+from retracker.media.text_tables import Row, Sheet
+
+PACKAGE = "sleap_io", "sleap-io"
+RESULT = re.compile(r".*?\.\d{3}_(.+)\.analysis\.\w+$")  # how SLEAP names an export after the video
+UNNAMED = "video.mp4"  # sleap-io takes a video without a name for one that the file holds
+ONLY_TRACK = "animal"  # of predictions that have no individuals
+
+
+def read(path: Path, _video: LabelledVideo) -> LabelFile | None:
+    names = hdf5_names(path)
+    if not names & {"videos_json", "node_names"}:
+        return None
+    sleap = optional(PACKAGE, path, "SLEAP") if names & {"videos_json", "point_scores"} else None
+    try:
+        if sleap is None:
+            return _analysis_without_scores(path)
+        is_project = "videos_json" in names
+        stored = (
+            sleap.load_slp(str(path), open_videos=False) if is_project else sleap.load_analysis_h5(str(path))
+        )
+        labels = list(_labels(stored, sleap.PredictedInstance, is_analysis=not is_project))
+    except DAMAGED as error:
+        raise ValueError(f"{path}: is a damaged file of SLEAP ({error})") from error
+    return LabelFile("SLEAP", labels, individuals=tuple(track.name for track in stored.tracks))
+
+
+def table_reader(header: list[str], _above: list[list[str]]) -> TableReader | None:
+    names = {cell.lower() for cell in header}
+    if "frame_idx" not in names:
+        return None
+    if {"node", "x", "y"} <= names:
+        return _table_of_points
+    return _table_of_instances if any(name.endswith(".x") for name in names) else None
+
+
+def write(path: Path, labels: Iterable[Label]) -> None:
+    """A track for each individual. Hidden and rejected points are missing from their instances."""
+    sleap = optional(PACKAGE, path, "SLEAP")
+    frames: dict[tuple[StoredVideo, int], dict[str, list[Label]]] = {}
+    nodes: dict[str, int] = {}
+    for label in labels:
+        frame = frames.setdefault((label.video, int(label.frame)), {})
+        frame.setdefault(label.individual or "", []).append(label)
+        nodes.setdefault(label.part, len(nodes))
+    skeleton = sleap.Skeleton(list(nodes))
+    stored = dict.fromkeys(video for video, _ in frames)
+    videos = {video: sleap.Video(video.path or video.name or UNNAMED, open_backend=False) for video in stored}
+    individuals = dict.fromkeys(individual for frame in frames.values() for individual in frame)
+    tracks = {individual: sleap.Track(individual or ONLY_TRACK) for individual in individuals}
+
+    labelled = []
+    for (video, t), frame in frames.items():
+        instances = [_instance(sleap, own, nodes, skeleton, tracks[one]) for one, own in frame.items()]
+        labelled.append(sleap.LabeledFrame(video=videos[video], frame_idx=t, instances=instances))
+    project = sleap.Labels(
+        labelled, videos=list(videos.values()), skeletons=[skeleton], tracks=list(tracks.values())
+    )
+    with replacing(path) as partial:
+        sleap.save_slp(project, str(partial), verbose=False)
+
+
+def packaged_frame(path: Path, dataset: str, frame: int) -> np.ndarray:
+    """The pixels of a frame in a package. Raises ValueError if it does not hold that frame."""
+    backend = optional(PACKAGE, path, "SLEAP").io.video_reading.HDF5Video
+    try:
+        return backend(str(path), dataset=dataset, grayscale=False, keep_open=False).get_frame(frame)
+    except DAMAGED as error:
+        raise ValueError(f"{path}: holds no image of frame {frame} in {dataset}") from error
+
+
+def _instance(
+    sleap: ModuleType, labels: list[Label], nodes: dict[str, int], skeleton: Any, track: Any
+) -> Any:
+    """SLEAP has one provenance for a whole instance: beside a person's points, predictions are left out."""
+    is_by_person = any(label.provenance is Provenance.PLACED for label in labels)
+    kept = Provenance.PLACED if is_by_person else Provenance.PREDICTED
+    points, scores = np.full((len(nodes), 2), nan), np.zeros(len(nodes))
+    for label in labels:
+        scores[nodes[label.part]] = label.confidence
+        if label.provenance is kept:
+            points[nodes[label.part]] = label.x - PIXEL_CENTRE, label.y - PIXEL_CENTRE
+    if is_by_person:
+        return sleap.Instance.from_numpy(points, skeleton, track=track)
+    score = float(np.mean([label.confidence for label in labels]))
+    return sleap.PredictedInstance.from_numpy(points, skeleton, point_scores=scores, score=score, track=track)
+
+
+def _provenance(x: float, y: float, *, is_predicted: bool) -> Provenance:
+    if is_predicted:
+        return Provenance.PREDICTED
+    return Provenance.HIDDEN if isnan(x) and isnan(y) else Provenance.PLACED
+
+
+def _labels(stored: Any, predicted: Any, *, is_analysis: bool) -> Iterator[Label]:
+    videos = {id(video): _video(video) for video in stored.videos}
+    for frame in stored.labeled_frames:
+        (video, images), t = videos[id(frame.video)], int(frame.frame_idx)
+        image = images[t] if t < len(images) else ""
+        if image:  # one list may hold the images of several folders
+            video = video._replace(name=folder_of(image), path=str(PureWindowsPath(image).parent.as_posix()))
+        for instance in frame.instances:
+            individual = "" if instance.track is None else instance.track.name
+            nodes = instance.skeleton.node_names
+            is_predicted = isinstance(instance, predicted)
+            scores = instance.points["score"] if is_predicted else np.full(len(nodes), nan)
+            if is_analysis:  # it marks a person's instances by their lack of scores
+                is_predicted = not np.isnan(scores).all()
+            for node, (x, y), score in zip(nodes, instance.numpy() + PIXEL_CENTRE, scores, strict=True):
+                provenance = _provenance(x, y, is_predicted=is_predicted)
+                yield Label(node, t, x, y, individual, provenance, score, video, image)
+
+
+def _video(video: Any) -> tuple[StoredVideo, list[str]]:
+    """The original, if a package holds its frames; and its files, if it is a list of images."""
+    about = video.backend_metadata
+    size = (int(about["shape"][1]), int(about["shape"][2])) if about.get("shape") else None
+    crop = tuple(map(int, about["crop"])) if about.get("crop") else None
+    dataset = about["dataset"] if about.get("filename") == "." else ""
+    while video.source_video is not None:
+        video = video.source_video
+    if not isinstance(video.filename, str):
+        return StoredVideo(dataset=dataset, crop=crop), video.filename  # type: ignore[arg-type]  # of four
+    path = "" if video.backend_metadata.get("filename") == "." else video.filename
+    return StoredVideo(stem_of(path), path, size, crop, dataset), []  # type: ignore[arg-type]
+
+
+def _analysis_without_scores(path: Path) -> LabelFile:
+    """The export of an early SLEAP, which sleap-io does not open."""
+    with h5py.File(path, "r") as file:
+        tracks = file["tracks"][()] + PIXEL_CENTRE  # individual, x and y, node, frame
+        nodes = [name.decode() for name in file["node_names"][()]]
+        names = [name.decode() for name in file.get("track_names", ())]
+    if tracks.ndim != 4 or tracks.shape[1:3] != (2, len(nodes)) or len(names) not in (0, len(tracks)):
+        raise ValueError(f"its tracks of the shape {tracks.shape} do not fit its names")
+    video = _video_in_name(path)
+    labels = (
+        Label(node, t, x, y, individual, Provenance.PREDICTED, video=video)
+        for t in range(tracks.shape[-1])
+        for individual, points in zip(names or [""] * len(tracks), tracks[..., t], strict=True)
+        for node, (x, y) in zip(nodes, points.T.tolist(), strict=True)
+    )
+    return LabelFile("SLEAP", labels, "which have no scores and all count as confident", tuple(names))
+
+
+def _video_in_name(path: str | Path) -> StoredVideo:
+    found = RESULT.match(normalize("NFC", Path(path).name))
+    return StoredVideo(found[1] if found else "")
+
+
+def _table_of_instances(sheet: Sheet, _video: LabelledVideo) -> LabelFile:
+    """The analysis CSV: a row for each animal and frame."""
+    nodes = [cell[:-2] for cell in sheet.header if cell.lower().endswith(".x")]
+    columns = [(node, sheet.place(f"{node}.x"), sheet.place(f"{node}.y")) for node in nodes]
+    return _table(sheet, lambda _: [(*column, sheet.find(f"{column[0]}.score")) for column in columns])
+
+
+def _table_of_points(sheet: Sheet, _video: LabelledVideo) -> LabelFile:
+    """A row for each point and frame."""
+    node, x, y = map(sheet.place, ("node", "x", "y"))
+    return _table(sheet, lambda row: [(row.text(node), x, y, sheet.find("score"))])
+
+
+def _table(sheet: Sheet, nodes_of: Callable[[Row], list[tuple[str, int, int, int | None]]]) -> LabelFile:
+    """``nodes_of`` gives the name of each node in a row, and the places of its x, y and score."""
+    frame, track = sheet.place("frame_idx"), sheet.find("track")
+    path, number = sheet.find("video_path"), sheet.find("video_idx")
+    individuals = tuple(dict.fromkeys(row.text(track) for row in sheet.rows()))
+    analysed = _video_in_name(sheet.path)
+
+    def labels() -> Iterator[Label]:
+        for row in sheet.rows():
+            video = analysed._replace(dataset=row.text(number))
+            video = StoredVideo.at(row.text(path)) if row.text(path) else video
+            for node, x, y, score in nodes_of(row):
+                position = row.number(x) + PIXEL_CENTRE, row.number(y) + PIXEL_CENTRE
+                confidence = row.number(score)
+                provenance = _provenance(*position, is_predicted=not isnan(confidence))
+                yield Label(node, row.frame(frame), *position, row.text(track), provenance, confidence, video)
+
+    return LabelFile("SLEAP", labels(), individuals=individuals)
+
+
+FORMAT = LabelFormat(
+    endings=(".slp", ".h5", ".csv"),
+    read=read,
+    table_reader=table_reader,
+    write=write,
+    exports=(Export("slp", ".slp", "SLEAP", package=PACKAGE),),
+)

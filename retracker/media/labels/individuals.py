@@ -1,0 +1,65 @@
+"""Individuals and parts, and the names of points that are made of them."""
+
+import re
+from collections.abc import Collection, Iterator
+from functools import cache
+from unicodedata import normalize
+
+from retracker.media.labels.records import Label, LabelFile
+
+NO_ANIMAL = "single"  # the individual of landmarks, as DeepLabCut calls it
+SEPARATORS = " _.-"  # between an individual and its part
+NUMBERED_ANIMAL = re.compile(rf"(\D*\d+)[{SEPARATORS}](.+)")  # as in mouse1_nose
+
+
+def point_name(individual: str | None, part: str) -> str:
+    """The name of a part among those of several animals."""
+    return part if individual in (None, "", NO_ANIMAL) else f"{individual}_{part}"
+
+
+def part_of(name: str, individual: str | None) -> str:
+    """The name of a point without that of its individual."""
+    if individual is None or individual in ("", NO_ANIMAL):
+        return name
+    rest = name.removeprefix(individual)
+    return rest[1:] if rest != name and len(rest) > 1 and rest[0] in SEPARATORS else name
+
+
+def are_several(individuals: Collection[str | None]) -> bool:
+    return len(set(individuals) - {None, "", NO_ANIMAL}) > 1
+
+
+def named(file: LabelFile) -> LabelFile:
+    """The file with its individuals, and with a name for each label. Accents get their composed form."""
+    if file.individuals is None:
+        listed = list(file.labels)
+        stated = dict.fromkeys(label.individual for label in listed)
+        file = file._replace(labels=listed, individuals=tuple(filter(None, stated)))
+    individuals = tuple(dict.fromkeys(normalize("NFC", one) for one in file.individuals or ()))
+    has_several = are_several(individuals)
+
+    @cache
+    def spelling(individual: str | None, part: str, name: str) -> tuple[str | None, str, str]:
+        individual, part = individual and normalize("NFC", individual), normalize("NFC", part)
+        usual = point_name(individual, part) if has_several and part else part
+        return individual, part, normalize("NFC", name) or usual
+
+    def labels() -> Iterator[Label]:
+        for label in file.labels:
+            individual, part, name = spelling(label.individual, label.part, label.name)
+            yield label._replace(individual=individual, part=part, name=name)
+
+    return file._replace(labels=labels(), individuals=individuals)
+
+
+def guess_individuals(names: Collection[str]) -> dict[str, tuple[str, str]]:
+    """The individual and the part of each name, if all are numbered as mouse1_nose is; else nothing."""
+    numbered = {name: (found[1], found[2]) for name in names if (found := NUMBERED_ANIMAL.fullmatch(name))}
+    bodies: dict[str, set[str]] = {}
+    for animal, part in numbered.values():
+        bodies.setdefault(animal, set()).add(part)
+    # Beside a wrist, finger1_tip and finger2_tip are parts of one hand.
+    if len(numbered) < len(names) or len(bodies) < 2 or len({one.rstrip("0123456789") for one in bodies}) > 1:
+        return {}
+    shared, all_parts = set.intersection(*bodies.values()), set.union(*bodies.values())
+    return numbered if 2 * len(shared) >= len(all_parts) else {}

@@ -1,0 +1,109 @@
+"""Queries with their names: the view of labels that ``track`` takes, and ReTracker's own files of them."""
+
+from collections.abc import Sequence
+from contextlib import suppress
+from dataclasses import dataclass, field
+from pathlib import Path
+
+import numpy as np
+import torch
+from jaxtyping import Float
+from torch import Tensor
+
+from retracker.media.files import open_npz
+from retracker.media.labels.individuals import are_several, named, part_of, point_name
+from retracker.media.labels.records import Label, LabelFile
+from retracker.media.text_tables import read_number_table
+from retracker.media.track_files import INDIVIDUAL, NAME, is_npz
+
+COLUMNS = ("t", "x", "y")
+
+
+@dataclass(frozen=True, kw_only=True)
+class Labels:
+    """Points that were labelled in another program, as ``track`` takes them.
+
+    Attributes:
+        queries: A row (t, x, y) for each label, in ReTracker's coordinates, (N, 3).
+        names: The name of each label's point, or None if no point has one. Labels of one name are keyframes.
+        size: Height and width of the video that was labelled, if the file stores them.
+        description: Which program wrote the file, and how it was read.
+        individuals: The animal of each label, or None unless the file tells several apart.
+        records: The labels themselves, as ``learn`` takes them.
+    """
+
+    queries: Float[Tensor, "N 3"]
+    names: tuple[str, ...] | None
+    size: tuple[int, int] | None
+    description: str
+    individuals: tuple[str, ...] | None = None
+    records: tuple[Label, ...] = field(default=(), repr=False)
+
+
+def read_plain_queries(path: str | Path, columns: tuple[str, ...] = COLUMNS) -> Labels:
+    """All rows of a table with these columns, or of the array ``queries`` of an .npz; it has no records.
+
+    Raises ValueError naming the line or query that is wrong.
+    """
+    if is_npz(path):
+        return _arrays(path, columns)
+    rows, names, individuals = _table(path, columns)
+    if not are_several(individuals):
+        return Labels(queries=rows, names=tuple(names) if any(names) else None, size=None, description="")
+    whole = tuple(
+        point_name(individual, name) if name and part_of(name, individual) == name else name
+        for name, individual in zip(names, individuals, strict=True)
+    )
+    return Labels(queries=rows, names=whole, size=None, description="", individuals=tuple(individuals))
+
+
+def read_query_table(path: Path) -> LabelFile:
+    """A table of queries as labels that a person placed."""
+    rows, names, individuals = _table(path, COLUMNS)
+    labels = []
+    stated: Sequence[str | None] = individuals or [None] * len(names)
+    for (t, x, y), name, individual in zip(rows.tolist(), names, stated, strict=True):
+        part = part_of(name, individual)
+        labels.append(Label(part, t, x, y, individual, name="" if part == name else name))
+    return named(LabelFile("a table", labels))
+
+
+def _table(path: str | Path, columns: tuple[str, ...]) -> tuple[Float[Tensor, "N C"], list[str], list[str]]:
+    """Its rows, their names, and their individuals if it has that column."""
+    names = ",".join(columns)
+    table = read_number_table(path, columns, bare=True, texts=[NAME, INDIVIDUAL])
+    if {"frame", "id", "visible"} <= set(table.names):
+        raise ValueError(f"{path}: holds tracks, not labels; the queries of that run are in its .npz")
+    rows = np.stack([table.columns[name] for name in columns], axis=-1)
+    if not len(rows):
+        raise ValueError(f"{path}: holds no queries, expected lines of {names}")
+    if not (finite := np.isfinite(rows).all(-1)).all():
+        line, got = table.lines[finite.argmin()], ",".join(f"{value:g}" for value in rows[finite.argmin()])
+        raise ValueError(f"{path}, line {line}: expected finite numbers {names}, got {got}")
+    if columns == COLUMNS and (fractional := rows[:, 0] % 1 != 0).any():
+        line, t = table.lines[fractional.argmax()], rows[fractional.argmax(), 0]
+        hint = "if these are seconds from Tracker, give its .trk file"
+        raise ValueError(f"{path}, line {line}: expected a whole frame number as t, got {t:g}; {hint}")
+    return torch.from_numpy(rows), table.texts.get(NAME, [""] * len(rows)), table.texts.get(INDIVIDUAL, [])
+
+
+def _arrays(path: str | Path, columns: tuple[str, ...]) -> Labels:
+    with open_npz(path, f"array of queries ({','.join(columns)})") as stored:
+        rows = np.asarray(stored["queries"], dtype=np.float64)
+        texts = {key: tuple(map(str, stored[key])) for key in ("names", "individuals") if key in stored}
+        size = None
+        with suppress(KeyError, TypeError, ValueError):
+            height, width = stored["size"].tolist()
+            size = int(height), int(width)
+    if rows.ndim != 2 or rows.shape[1] != len(columns) or not len(rows):
+        shape = f"(N, {len(columns)}) = ({', '.join(columns)})"
+        raise ValueError(f"{path}: expected queries of shape {shape}, got {rows.shape}")
+    if not (finite := np.isfinite(rows).all(-1)).all():
+        raise ValueError(f"{path}: query {finite.argmin()} is not finite")
+    return Labels(
+        queries=torch.from_numpy(rows),
+        names=texts.get("names"),
+        size=size,
+        description="",
+        individuals=texts.get("individuals"),
+    )

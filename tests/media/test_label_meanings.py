@@ -1,0 +1,262 @@
+"""A project means what its own program takes it to mean, and only what a person placed is learnt from."""
+
+import os
+import re
+import shutil
+from dataclasses import replace
+from pathlib import Path
+from unicodedata import normalize
+
+import h5py
+import numpy as np
+import pytest
+import torch
+import yaml
+from label_projects import HEIGHT, WIDTH, centre, deeplabcut, film, pixels
+from PIL import Image
+
+from retracker import Label, Provenance, StoredVideo, TrackResult, read_labels
+from retracker.demo.project import write_project
+from retracker.demo.session import Session, open_clip
+from retracker.detection import labels as learning_labels
+from retracker.detection.labels import read_labelled_frames
+from retracker.media.labels import formats
+from retracker.media.labels.formats.deeplabcut import write, write_configuration
+from retracker.media.labels.formats.napari import to_likelihood
+
+TABLE = "labeled-data/a/CollectedData_me.csv"
+
+
+@pytest.fixture(autouse=True)
+def in_folder(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+
+
+@pytest.fixture
+def clip(tmp_path):
+    return film(tmp_path / "clip.mp4")
+
+
+def text(name, content):
+    Path(name).write_text(content, encoding="utf-8")
+    return Path(name)
+
+
+def edit(name, old, new):
+    text(name, Path(name).read_text(encoding="utf-8").replace(old, new))
+
+
+def learnt(*sources):
+    """The frames' numbers, and all remarks."""
+    read = read_labelled_frames(sources)
+    return [frame.frame for frame in read.frames], " ".join(read.remarks)
+
+
+@pytest.mark.usefixtures("clip")
+@pytest.mark.parametrize(
+    ("content", "num_parts"),
+    [
+        ("t,x,y,name\n1,5,5,digit1_tip\n1,9,9,digit2_tip\n", 1),
+        ("t,x,y,name,individual\n1,5,5,digit1_tip,\n1,9,9,digit2_tip,\n", 2),
+        (
+            "scorer,m,m,m,m\nbodyparts,digit1_tip,digit1_tip,digit2_tip,digit2_tip\ncoords,x,y,x,y\n1,5,5,9,9\n",
+            2,
+        ),
+        ("frame_idx,node,x,y\n1,digit1_tip,5,5\n1,digit2_tip,9,9\n", 2),
+    ],
+)
+def test_animals_are_guessed_only_where_a_format_cannot_state_them_and_that_is_said(content, num_parts):
+    read = read_labelled_frames([text("clip.csv", content)])
+    assert len(read.parts) == num_parts
+    assert ("taken for 2 animals (digit1, digit2)" in " ".join(read.remarks)) == (num_parts == 1)
+
+
+@pytest.mark.parametrize("has_config", [True, False])
+def test_a_copy_of_a_folder_does_not_count(tmp_path, has_config):
+    deeplabcut(tmp_path, "a")
+    shutil.copytree("labeled-data/a", "labeled-data/A copy")
+    edit("labeled-data/A copy/CollectedData_me.csv", ",11.5,", ",30,")
+    if not has_config:
+        os.remove("config.yaml")
+    read = read_labelled_frames([tmp_path])
+    assert [frame.points.tolist() for frame in read.frames] == [[[centre(1)]], [[centre(3)]]]
+    assert ("A copy" if has_config else "listed twice (img001.png") in read.remarks[0]
+
+
+def test_a_folder_that_deeplabcut_would_not_read_is_refused_with_the_way_to_use_it(tmp_path):
+    deeplabcut(tmp_path, "a")
+    video = deeplabcut(tmp_path, "b", [2], row=36)
+    os.rename("labeled-data/b/CollectedData_me.csv", "labeled-data/b/CollectedData_Ada.csv")
+    with pytest.raises(ValueError, match=r"is not by the scorer me of config\.yaml; to use it, give its own"):
+        read_labels(tmp_path, video)
+    assert len(read_labels("labeled-data/b", video).queries) == 1
+
+
+def test_a_part_that_the_configuration_does_not_list_is_left_out_and_named(tmp_path):
+    video = deeplabcut(tmp_path, "a")
+    edit(TABLE, ",,\n", ",3,4\n")
+    edit("config.yaml", "scorer: me", "scorer: me\nbodyparts: [tail]")
+    labels = read_labels(tmp_path, video)
+    assert set(labels.names) == {"tail"}
+    assert "does not list (nose)" in labels.description
+
+
+def test_an_image_that_is_listed_with_both_kinds_of_slashes_counts_once(tmp_path):
+    video = deeplabcut(tmp_path, "a")
+    text(TABLE, Path(TABLE).read_text(encoding="utf-8") + "labeled-data/a/img001.png,1,2,,\n")
+    labels = read_labels(tmp_path, video)
+    assert labels.queries.tolist() == [[1, *centre(1)], [3, *centre(3)]]
+    assert "listed twice (img001.png)" in labels.description
+
+
+@pytest.mark.parametrize("change", ["Lightning Pose", "linked", "renamed", "split accents"])
+def test_images_are_found_where_their_program_finds_them(tmp_path, change):
+    name = normalize("NFD", "M\u00e4use") if change == "split accents" else "a"
+    deeplabcut(tmp_path / "p", name).unlink()
+    folder = Path("p/labeled-data", name)
+    if change == "Lightning Pose":
+        (folder / "CollectedData_me.csv").rename("p/CollectedData.csv")
+        text("p/CollectedData_new.csv", "its frames for testing")
+        os.remove("p/config.yaml")
+    elif change == "linked":
+        folder.symlink_to(folder.rename("elsewhere").resolve())
+    elif change == "renamed":
+        folder.rename("p/labeled-data/b")
+    assert len(read_labelled_frames([Path("p")]).frames) == 2
+
+
+@pytest.mark.usefixtures("clip")
+def test_what_lightning_pose_calls_occluded_is_not_learnt():
+    heads = "scorer,m,m,m\nbodyparts,nose,nose,nose\ncoords,x,y,visible\n"
+    assert learnt(text("clip.csv", heads + "img1.png,5,5,2\nimg2.png,6,6,1\n"))[0] == [1]
+
+
+@pytest.mark.parametrize("ending", ["png", "tif"])
+@pytest.mark.parametrize("orientation", range(1, 9))
+def test_labels_of_a_photograph_count_in_its_stored_pixels(tmp_path, orientation, ending):
+    stored, exif = np.zeros((HEIGHT, WIDTH, 3), np.uint8), Image.Exif()
+    stored[5, 20], exif[274] = 255, orientation
+    folder = tmp_path / "labeled-data" / "field"
+    folder.mkdir(parents=True)
+    Image.fromarray(stored).save(folder / f"a.{ending}", exif=exif)
+    write(folder / "CollectedData_me.csv", [Label("nose", 0, 20.5, 5.5, image=f"field/a.{ending}")])
+    [frame] = read_labelled_frames([tmp_path]).frames
+    assert frame.points[0, 0].tolist() == (np.argwhere(frame.image[..., 0])[0, ::-1] + 0.5).tolist()
+
+
+def test_an_early_analysis_file_of_sleap_has_predictions_without_scores():
+    with h5py.File("pair.h5", "w") as file:
+        file["tracks"] = np.arange(8.0).reshape(2, 2, 1, 2)
+        file["track_names"], file["node_names"] = np.array([b"f", b"m"]), np.array([b"body"])
+    labels = read_labels("pair.h5")
+    assert (labels.queries.tolist(), labels.individuals) == ([[0, 0.5, 2.5], [0, 4.5, 6.5]], ("f", "m"))
+    assert {label.provenance for label in labels.records} == {Provenance.PREDICTED}
+
+
+@pytest.mark.parametrize(
+    "config",
+    [
+        "skeleton: " + "[" * 1000 + "]" * 1000,
+        "a0: &a0 [x]\n"
+        + "".join(f"a{n + 1}: &a{n + 1} [{f'*a{n},' * 10}]\n" for n in range(9))
+        + "scorer: *a9",
+    ],
+    ids=["nested", "aliases"],
+)
+def test_a_configuration_without_end_is_left_out(tmp_path, config):
+    video = deeplabcut(tmp_path, "a")
+    text("config.yaml", config)
+    assert "config.yaml, which is damaged" in read_labels(tmp_path, video).description
+
+
+def test_a_new_project_and_a_damaged_video_are_named_as_such(tmp_path):
+    text("config.yaml", "scorer: me\nvideo_sets:\n")
+    with pytest.raises(ValueError, match="project of DeepLabCut, it has no labels yet"):
+        read_labelled_frames([tmp_path])
+    deeplabcut(tmp_path, "a").write_bytes(b"lost")
+    assert "a.mp4 cannot be decoded, so its images are used alone" in learnt(tmp_path)[1]
+
+
+def test_clicks_that_were_marked_wrong_or_have_no_name_are_no_labels(tmp_path, clip):
+    session = Session(open_clip(clip, clip.name), tmp_path)
+    session.add(1, [[5, 6], [7, 8]])
+    session.rename(1, "nose")
+    session.correct(1, 4, [9, 9])
+    session.mark_wrong(1, [(3, 5)])
+    project = write_project(session, {}, 0)[0]
+    read = read_labelled_frames([project])
+    assert (read.names, [frame.frame for frame in read.frames]) == (("nose",), [1])
+    assert "without 1 marked as wrong (nose in frame 4)" in read_labels(project, clip).description
+
+
+@pytest.mark.usefixtures("clip")
+def test_of_a_saved_layer_only_points_that_a_person_placed_or_moved_are_labels():
+    tracked = to_likelihood(np.array([0.9]), np.array([[5.0, 6.0]])).item()
+    rows = f"0,0,5,6,nose,,1.0\n1,1,5,6,nose,,{tracked}\n2,2,9,6,nose,,{tracked}\n3,3,5,6,nose,,0.1\n"
+    assert learnt(text("clip.csv", "index,axis-0,axis-1,axis-2,label,id,likelihood\n" + rows))[0] == [0, 2]
+
+
+@pytest.mark.usefixtures("clip")
+def test_of_a_detectors_result_only_the_keyframes_are_labels():
+    confidence = torch.full((6, 2), 0.9)
+    result = TrackResult(
+        tracks=torch.ones(6, 2, 2), visible=confidence > 0, confidence=confidence, names=("a", "b")
+    )
+    replace(result, keyframes=torch.tensor([[1.0, 4, 5, 6]])).save("clip.npz")
+    read = read_labelled_frames([Path("clip.npz")])
+    assert (read.names, [frame.frame for frame in read.frames]) == (("b",), [4])
+
+
+def test_labels_in_memory_may_be_of_frames_in_memory_and_say_where_they_come_from(clip):
+    video = StoredVideo.of([pixels(clip, t) for t in range(4)], "walk")
+    labels = [
+        Label("nose", t, 5, 6, provenance=kind, video=video) for t, kind in enumerate(map(str, Provenance))
+    ]
+    [frame] = read_labelled_frames([labels]).frames
+    assert (frame.name, frame.video) == ("walk, frame 0", video.frames)
+
+
+@pytest.mark.usefixtures("clip")
+def test_a_query_without_x_is_refused_and_names_may_differ_in_capitals():
+    with pytest.raises(ValueError, match="line 3: expected finite numbers"):
+        learnt(text("clip.csv", "t,x,y,name\n1,5,6,nose\n2,,6,nose\n"))
+    read = read_labelled_frames([text("clip.csv", "t,x,y,name\n1,5,6,nose\n2,5,6,NOSE\n")])
+    assert read.parts == ("nose",)
+    assert "NOSE as nose" in read.remarks[0]
+
+
+@pytest.mark.parametrize(("name", "what"), [("p{}", "parts"), ("fish{}_eye", "animals"), ("eye", "animals")])
+def test_too_many_points_are_refused_before_an_image_is_looked_for(name, what):
+    table = text("lost.csv", "t,x,y,name\n" + "".join(f"1,5,6,{name.format(n)}\n" for n in range(20_000)))
+    with pytest.raises(ValueError, match=f"20,000 {what}, but a detector learns at most 500"):
+        learnt(table)
+
+
+def test_images_that_do_not_fit_into_memory_are_read_again(tmp_path, monkeypatch):
+    video = deeplabcut(tmp_path, "a")
+    monkeypatch.setattr(learning_labels, "KEPT_BYTES", 3 * HEIGHT * WIDTH)
+    frames = read_labelled_frames([tmp_path]).frames
+    assert sum(callable(frame.pixels) for frame in frames) == 1
+    assert all((frame.image == pixels(video, frame.frame)).all() for frame in frames)
+
+
+def test_a_written_project_has_what_deeplabcut_needs_and_its_names_stay_text(tmp_path):
+    write_configuration(tmp_path, [StoredVideo.at("/a.mp4", (48, 64))], [""], ["08", "1e3"])
+    config = Path("config.yaml").read_text(encoding="utf-8")
+    assert {"iteration", "date"} <= yaml.safe_load(config).keys()
+    assert "crop: '0, 64, 0, 48'" in config and "- '08'\n- '1e3'" in config
+    write(Path("table.csv"), [Label("=1+1", 0, 1, 2, image="a/img0.png")])
+    assert ",'=1+1" in Path("table.csv").read_text(encoding="utf-8")
+
+
+def test_the_format_that_the_manual_adds_is_read(clip, monkeypatch):
+    manual = (Path(__file__).parents[2] / "docs" / "extending.md").read_text(encoding="utf-8")
+    module = {}
+    exec(re.search(r"## Add a format of labels.*?```python\n(.*?)```", manual, re.DOTALL)[1], module)
+    monkeypatch.setattr(formats, "FORMATS", (*formats.FORMATS, module["FORMAT"]))
+    module["write"](Path("clip.beetles"), [Label("head", 2, 5, 6, "ann"), Label("head", 2, 7, 8, "bob")])
+    assert (
+        read_labels("clip.beetles", clip).names
+        == read_labelled_frames([Path("clip.beetles")]).names
+        == ("ann_head", "bob_head")
+    )
