@@ -1,6 +1,7 @@
 """ReTracker in napari, and in the list of trackers of napari-deeplabcut."""
 
 import importlib
+import os
 import sys
 from contextlib import suppress
 from typing import Any
@@ -13,8 +14,26 @@ def _join_deeplabcut(manager: Any, activated: set[str]) -> None:
             importlib.import_module("retracker.napari.deeplabcut")
 
 
+def _load_triton(activated: set[str]) -> None:
+    """Load PyTorch's triton with its own LLVM, just before our first widget opens.
+
+    PyTorch imports it sooner or later. It would then take the LLVM with which Mesa draws napari's window,
+    and the process would die.
+    """
+    if not activated & {"retracker", "napari-deeplabcut"} or not hasattr(os, "RTLD_DEEPBIND"):
+        return
+    flags = sys.getdlopenflags()
+    sys.setdlopenflags(flags | os.RTLD_DEEPBIND)
+    try:
+        with suppress(ImportError):  # PyTorch for the CPU has none
+            importlib.import_module("triton")
+    finally:
+        sys.setdlopenflags(flags)
+
+
 # Work at import, for a reason: napari's list of plugins, npe2, imports this package when it looks for the
 # manifest folder inside it, each time napari starts. No other code of ours runs before a user asks for it.
 if "npe2" in sys.modules:
     _manager = sys.modules["npe2"].PluginManager.instance()
+    _manager.events.activation_changed.connect(lambda activated, _: _load_triton(activated))
     _manager.events.activation_changed.connect(lambda activated, _: _join_deeplabcut(_manager, activated))
