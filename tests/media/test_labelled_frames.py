@@ -130,7 +130,7 @@ def test_labels_beyond_the_edge_or_the_end_are_left_out_and_named(write):
         ("t,x,y\n1,5,6\n", "clip.csv", "points without a name"),
         ("t,x,y,name\n1,5,6,nose\n", "other.csv", "image or video is missing"),
         ("t,x,y,name\n1.5,5,6,nose\n", "clip.csv", "line 2: expected a whole frame number"),
-        ("frame,id,x,y,visible,name\n1,0,5,6,1,nose\n", "clip.csv", "holds tracks, not labels"),
+        ("frame,id,x,y,visible,name\n1,0,5,6,1,nose\n", "clip.csv", "holds tracks; the queries"),
         (
             "scorer,n,n,n\nbodyparts,a,a,a\ncoords,x,y,likelihood\n0,1,1,0.9\n",
             "clip.csv",

@@ -73,7 +73,7 @@ def _table(path: str | Path, columns: tuple[str, ...]) -> tuple[Float[Tensor, "N
     names = ",".join(columns)
     table = read_number_table(path, columns, bare=True, texts=[NAME, INDIVIDUAL])
     if {"frame", "id", "visible"} <= set(table.names):
-        raise ValueError(f"{path}: holds tracks, not labels; the queries of that run are in its .npz")
+        raise ValueError(f"{path}: holds tracks; the queries of that run are in its .npz")
     rows = np.stack([table.columns[name] for name in columns], axis=-1)
     if not len(rows):
         raise ValueError(f"{path}: holds no queries, expected lines of {names}")
