@@ -456,7 +456,7 @@ function render(picture) {
   $("redo").disabled = !work.redo || tracking.active;
   $("clear").disabled = !list.length || tracking.active;
   $("doubt").disabled = !list.some((point) => point.count > 1);
-  $("threshold").hidden = $("kind").value !== "deeplabcut";
+  $("threshold").hidden = !["deeplabcut", "h5"].includes($("kind").value);
   $("min-confidence-value").textContent = $("min-confidence").valueAsNumber.toFixed(2);
   $("download").disabled = !list.length || saving;
   $("download").textContent = saving ? "Writing …" : "Download";
