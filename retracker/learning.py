@@ -152,7 +152,7 @@ def learn_in(
     overrides: Sequence[str],
 ) -> tuple[Detector, Path]:
     """What every application starts: the detector, and the folder of its run. Raises InterruptedError."""
-    sources = [labels] if isinstance(labels, str | PathLike) else labels
+    sources = [labels] if isinstance(labels, str | PathLike) else list(labels)
     given = InMemory(
         labels=[one for one in sources if isinstance(one, Label)],
         video=None if video is None or isinstance(video, str | PathLike) else StoredVideo.of(video),

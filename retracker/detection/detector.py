@@ -111,9 +111,8 @@ class Detector(Finder):
             got = tuple(table.shape)
             raise ValueError(f"keyframes: expected a row (t, x, y) for each of {len(keys)} names, got {got}")
         rows = torch.column_stack([torch.tensor([columns[key] for key in keys]), table])
-        last = {
-            (point, t): row for row, (point, t) in enumerate(rows[:, :2].tolist())
-        }  # of a point in a frame
+        # Of a point's keyframes in one frame, the last counts.
+        last = {(point, t): row for row, (point, t) in enumerate(rows[:, :2].tolist())}
         return replace(self, keyframes=rows[list(last.values())])
 
     def find(

@@ -96,8 +96,8 @@ def read_labelled_frames(
 
     Args:
         sources: Projects, files that ``read_labels`` takes, tables of named queries, a ``tracks_folder``, or
-            lists of labels. Their points are merged by name, and a later source's frame replaces the same
-            frame of an earlier one.
+            lists of labels. Their points are merged by name, and of a frame that is given twice, the later
+            labels count.
         video: The video of labels that do not say where theirs is.
         may_guess: Whether numbered names may be taken for animals, where a source cannot state those.
 
@@ -108,20 +108,20 @@ def read_labelled_frames(
     if not sources:
         raise ValueError("expected a project or a file of labels, got none")
     given = _given(video)
-    frames: list[_Frame] = []
+    frames: dict[tuple, _Frame] = {}
     remarks: list[str] = []
     for source in (Path(one) if isinstance(one, str) else one for one in sources):
-        room = KEPT_BYTES - sum(3 * frame.size[0] * frame.size[1] for frame in frames)
+        room = KEPT_BYTES - sum(3 * frame.size[0] * frame.size[1] for frame in frames.values())
         read, said = _read_source(source, given, room, is_alone=len(sources) == 1)
-        contents = {frame.content for frame in read}
-        if replaced := [frame.bare.name for frame in frames if frame.content in contents]:
+        replaced = []
+        for frame in read:
+            if frame.content in frames:
+                replaced.append(frames[frame.content].bare.name)
+            frames[frame.content] = frame  # it keeps its place, which decides whether it is held out
+        if replaced:
             said.append(f"replaces the earlier labels of {listed(replaced)}")
-        # A frame keeps its place, which decides whether it is held out.
-        places = {frame.content: place for place, frame in enumerate(frames)}
-        others = [frame for frame in frames if frame.content not in contents]
-        frames = sorted(others + read, key=lambda frame: places.get(frame.content, len(places)))
         remarks += [f"{_title(source)}{remark}." for remark in said]
-    return _with_points(_with_distinct_names(frames), remarks, may_guess=may_guess)
+    return _with_points(_with_distinct_names(list(frames.values())), remarks, may_guess=may_guess)
 
 
 def _given(video: StoredVideo | Path | None) -> LabelledVideo:

@@ -15,6 +15,7 @@ import yaml
 from label_projects import HEIGHT, WIDTH, centre, deeplabcut, film, pixels
 from PIL import Image
 
+import retracker
 from retracker import Label, Provenance, StoredVideo, TrackResult, read_labels
 from retracker.demo.project import write_project
 from retracker.demo.session import Session, open_clip
@@ -23,6 +24,7 @@ from retracker.detection.labels import read_labelled_frames
 from retracker.media.labels import formats
 from retracker.media.labels.formats.deeplabcut import write, write_configuration
 from retracker.media.labels.formats.napari import to_likelihood
+from retracker.media.labels.reading import read_queries
 
 TABLE = "labeled-data/a/CollectedData_me.csv"
 
@@ -223,6 +225,63 @@ def test_a_query_without_x_is_refused_and_names_may_differ_in_capitals():
     read = read_labelled_frames([text("clip.csv", "t,x,y,name\n1,5,6,nose\n2,5,6,NOSE\n")])
     assert read.parts == ("nose",)
     assert "NOSE as nose" in read.remarks[0]
+
+
+@pytest.mark.usefixtures("clip")
+def test_a_row_without_x_and_y_is_of_a_hidden_point():
+    assert learnt(text("clip.csv", "t,x,y,name\n1,5,6,nose\n1,,,tail\n2,5,6,tail\n"))[0] == [1, 2]
+
+
+def test_individuals_alone_give_no_names():
+    assert read_queries(text("clip.csv", "t,x,y,individual\n1,5,6,ann\n1,7,8,bob\n")).names is None
+
+
+def test_of_a_video_that_was_opened_twice_the_later_labels_count(clip):
+    videos = [StoredVideo.of([pixels(clip, 0)], "walk") for _ in range(2)]
+    labels = [Label("nose", 0, x, 6, video=video) for x, video in zip((5, 9), videos, strict=True)]
+    [frame] = read_labelled_frames([labels]).frames
+    assert (frame.name, frame.points.tolist()) == ("walk, frame 0", [[[9, 6]]])
+
+
+def test_tracked_points_stay_predictions_when_a_spreadsheet_has_rounded_them():
+    yx = 40 * np.random.default_rng(0).random((3000, 2))
+    points = zip(yx.tolist(), to_likelihood(np.full(len(yx), 0.9), yx), strict=True)
+    rows = [f"{t},{y},{x},nose,{likelihood:.9f}\n" for t, ((y, x), likelihood) in enumerate(points)]
+    labels = read_labels(text("clip.csv", "axis-0,axis-1,axis-2,label,likelihood\n" + "".join(rows)))
+    assert [label.provenance for label in labels.records] == [Provenance.PREDICTED]
+
+
+@pytest.mark.usefixtures("clip")
+def test_beside_named_points_those_of_a_results_grid_are_no_parts():
+    confidence, queries = torch.ones(6, 2), torch.tensor([[0.0, 5, 5], [0, 9, 9]])
+    result = TrackResult(tracks=torch.ones(6, 2, 2), visible=confidence > 0, confidence=confidence)
+    replace(result, queries=queries, names=("nose", "")).save("clip.npz")
+    assert read_labelled_frames([Path("clip.npz")]).parts == ("nose",)
+
+
+@pytest.mark.parametrize("video", ["day.2", "day.2\\*.png"])
+def test_labels_of_a_folder_of_images_count_beside_those_of_a_video(tmp_path, video):
+    deeplabcut(tmp_path, "a", [1])
+    deeplabcut(tmp_path, "day.2", [2]).unlink()
+    edit("config.yaml", "day.2.avi", video)
+    assert len(read_labelled_frames([tmp_path]).frames) == 2
+
+
+def test_images_of_one_name_in_folders_of_one_name_are_two(tmp_path):
+    rows = "scorer,m,m\nbodyparts,nose,nose\ncoords,x,y\n"
+    for day in (1, 2):
+        image = Path(f"labeled-data/day{day}/cam/img1.png")
+        image.parent.mkdir(parents=True)
+        Image.new("RGB", (WIDTH, HEIGHT), day).save(image)
+        rows += f"{image},5,6\n"
+    text("CollectedData.csv", rows)
+    assert len(read_labelled_frames([tmp_path]).frames) == 2
+
+
+def test_learn_takes_sources_that_can_be_listed_only_once(tmp_path):
+    text("lost.csv", "t,x,y,name\n1,5,6,nose\n")
+    with pytest.raises(ValueError, match=r"lost\.csv: has no labelled frame"):
+        retracker.learn(tmp_path.glob("*.csv"))
 
 
 @pytest.mark.parametrize(("name", "what"), [("p{}", "parts"), ("fish{}_eye", "animals"), ("eye", "animals")])

@@ -3,6 +3,7 @@
 from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
+from math import isnan
 from pathlib import Path
 
 import numpy as np
@@ -12,7 +13,7 @@ from torch import Tensor
 
 from retracker.media.files import open_npz
 from retracker.media.labels.individuals import are_several, named, part_of, point_name
-from retracker.media.labels.records import Label, LabelFile
+from retracker.media.labels.records import Label, LabelFile, Provenance
 from retracker.media.text_tables import read_number_table
 from retracker.media.track_files import INDIVIDUAL, NAME, is_npz
 
@@ -54,21 +55,25 @@ def read_plain_queries(path: str | Path, columns: tuple[str, ...] = COLUMNS) -> 
         point_name(individual, name) if name and part_of(name, individual) == name else name
         for name, individual in zip(names, individuals, strict=True)
     )
-    return Labels(queries=rows, names=whole, size=None, description="", individuals=tuple(individuals))
+    joined = whole if any(whole) else None
+    return Labels(queries=rows, names=joined, size=None, description="", individuals=tuple(individuals))
 
 
 def read_query_table(path: Path) -> LabelFile:
-    """A table of queries as labels that a person placed."""
-    rows, names, individuals = _table(path, COLUMNS)
+    """A table of queries as labels that a person placed. A row without x and y is of a hidden point."""
+    rows, names, individuals = _table(path, COLUMNS, allows_hidden=True)
     labels = []
     stated: Sequence[str | None] = individuals or [None] * len(names)
     for (t, x, y), name, individual in zip(rows.tolist(), names, stated, strict=True):
         part = part_of(name, individual)
-        labels.append(Label(part, t, x, y, individual, name="" if part == name else name))
+        provenance = Provenance.HIDDEN if isnan(x) else Provenance.PLACED
+        labels.append(Label(part, t, x, y, individual, provenance, name="" if part == name else name))
     return named(LabelFile("a table", labels))
 
 
-def _table(path: str | Path, columns: tuple[str, ...]) -> tuple[Float[Tensor, "N C"], list[str], list[str]]:
+def _table(
+    path: str | Path, columns: tuple[str, ...], *, allows_hidden: bool = False
+) -> tuple[Float[Tensor, "N C"], list[str], list[str]]:
     """Its rows, their names, and their individuals if it has that column."""
     names = ",".join(columns)
     table = read_number_table(path, columns, bare=True, texts=[NAME, INDIVIDUAL])
@@ -77,7 +82,10 @@ def _table(path: str | Path, columns: tuple[str, ...]) -> tuple[Float[Tensor, "N
     rows = np.stack([table.columns[name] for name in columns], axis=-1)
     if not len(rows):
         raise ValueError(f"{path}: holds no queries, expected lines of {names}")
-    if not (finite := np.isfinite(rows).all(-1)).all():
+    finite = np.isfinite(rows).all(-1)
+    if allows_hidden:
+        finite |= np.isfinite(rows[:, 0]) & np.isnan(rows[:, 1:]).all(-1)
+    if not finite.all():
         line, got = table.lines[finite.argmin()], ",".join(f"{value:g}" for value in rows[finite.argmin()])
         raise ValueError(f"{path}, line {line}: expected finite numbers {names}, got {got}")
     if columns == COLUMNS and (fractional := rows[:, 0] % 1 != 0).any():

@@ -78,6 +78,11 @@ def _points(result: VideoTracks, video: StoredVideo) -> list[Label]:
 
 def _keyframes(result: VideoTracks, points: list[Label]) -> Iterator[Label]:
     """One whose own frame counts as not tracked was marked as wrong."""
+    if result.names and any(result.names):  # beside named points, those of a grid are no parts
+        points = [
+            point if name else point._replace(part="")
+            for point, name in zip(points, result.names, strict=True)
+        ]
     queries = [] if result.queries is None else result.queries.tolist()
     given = [[n, *query] for n, query in enumerate(queries)]
     row_of = {frame: row for row, frame in enumerate(frame_numbers(result))}

@@ -162,7 +162,7 @@ def _counting_tables(tables: list[Path], config: Configuration) -> tuple[list[Pa
 
     DeepLabCut reads the scorer's table of each video in its configuration, and all folders if it finds none.
     """
-    names = {video.name.casefold() for video in config.videos}
+    names = {name.casefold() for video in config.videos for name in _folder_names(video)}
     of_videos = [table for table in tables if _folder_name(table).casefold() in names] or tables
     of_scorer = [table for table in of_videos if table.stem == f"{TABLE}_{config.scorer}"] or of_videos
     chosen = {_folder_name(table): table for table in reversed(of_scorer)}
@@ -175,6 +175,12 @@ def _counting_tables(tables: list[Path], config: Configuration) -> tuple[list[Pa
     unused = [table.name for table in tables if chosen.get(_folder_name(table), table) != table]
     remark = f"without the tables of other scorers ({listed(unused)})" if unused else ""
     return sorted(chosen.values()), left_out, remark
+
+
+def _folder_names(video: StoredVideo) -> tuple[str, str]:
+    """Those that its labels may have. ``propose`` also takes a folder of images, or a pattern in one."""
+    name = normalize("NFC", PureWindowsPath(video.path).name)
+    return video.name, folder_of(video.path) if "*" in name or "%" in name else name
 
 
 def _read_configuration(file: Path) -> Configuration:
@@ -339,10 +345,12 @@ def _each_image_once(rows: Iterable[list[Label]]) -> tuple[list[Label], str]:
     twice = []
     for row in rows:
         first = row[0]
-        name = normalize("NFC", PureWindowsPath(first.image).name) or f"frame {first.frame:.0f}"
-        earlier = chosen.setdefault((first.video.name, name), row)
+        image = PureWindowsPath(normalize("NFC", first.image))
+        name = image.name or f"frame {first.frame:.0f}"
+        key = first.video.name, image.parent.parent.name, name  # day1/cam is not day2/cam
+        earlier = chosen.setdefault(key, row)
         if not any(label.has_position for label in earlier):
-            chosen[first.video.name, name] = row
+            chosen[key] = row
         elif earlier is not row and any(label.has_position for label in row):
             twice.append(name)
     remark = f"with only the first labels of images that are listed twice ({listed(twice)})" if twice else ""

@@ -19,6 +19,7 @@ from retracker.media.text_tables import Sheet
 
 MOVED_PX = 1e-3  # from where a point was tracked to; a person has put one that lies further
 STEPS = 10_000  # a likelihood keeps four decimals of the confidence
+MIN_INTACT = 0.1  # of the checksums; fewer fit by chance, as after a spreadsheet has rounded them
 MIXERS = (2**0.5, 3**0.5)  # irrational: no move by whole pixels leaves a checksum as it was
 
 
@@ -70,7 +71,8 @@ def _of_deeplabcut(sheet: Sheet, y: int, x: int) -> Iterator[tuple[bool, float]]
     is_ours = is_tracked(likelihood, cells[:, 1:])
     # Only ReTracker's likelihoods tell whether a person has moved the point since.
     has_checksum = abs(likelihood * STEPS % 1 - 0.5) <= 0.25
-    is_moved = has_checksum & ~is_ours & is_ours.any()
+    are_intact = is_ours.sum() >= MIN_INTACT * has_checksum.sum()
+    is_moved = has_checksum & ~is_ours & are_intact
     return zip(((likelihood < 1) & ~is_moved).tolist(), likelihood.tolist(), strict=True)
 
 
