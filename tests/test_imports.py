@@ -158,7 +158,9 @@ TABLE = {
         {"types", "metrics", "benchmarks", "stages", "tracking"}, {"torch", "pytorch_lightning"}
     ),
     "training/real_videos.py": Rule(
-        {"types", "metrics", "benchmarks", "data", "stages", "tracking"}, {"pytorch_lightning"}, {"pickle"}
+        {"types", "metrics", "benchmarks", "data", "stages", "tracking", "configuration"},
+        {"pytorch_lightning", "omegaconf"},
+        {"pickle"},
     ),
     "training/token_cache.py": Rule({"data", "models"}, TENSORS | {"numpy"}),
     "training/summary.py": Rule({"media", "visualize"}, {"jinja2", "tensorboard"}),

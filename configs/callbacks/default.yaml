@@ -1,7 +1,3 @@
-defaults:
-  - _self_
-  - /benchmark@real_videos.davis: tapvid_davis
-
 checkpoints:
   _target_: retracker.training.callbacks.Checkpoints
   directory: ${paths.output_dir}/checkpoints
@@ -25,9 +21,9 @@ pictures:
   _target_: retracker.training.image_logging.Pictures
   num_clips: 2
   num_points: 2
-real_videos: # scores TAP-Vid DAVIS, if it is below data_root, and labelled_videos; neither chooses a checkpoint
+real_videos: # scores TAP-Vid DAVIS, if it is there, and labelled_videos; neither chooses a checkpoint
   _target_: retracker.training.real_videos.RealVideoValidation
-  davis: {_partial_: true}
+  davis_root: ${data_root} # null: DAVIS is not watched
   labelled:
     _target_: retracker.training.real_videos.LabelledVideos
     folder: ${labelled_videos}

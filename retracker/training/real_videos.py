@@ -1,15 +1,17 @@
 """The labelled real videos that a run finds: TAP-Vid DAVIS, which it only watches, and the user's own."""
 
 import logging
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from functools import partial
 from tempfile import TemporaryDirectory
 
 import pytorch_lightning as pl
+from omegaconf import OmegaConf
 
 from retracker.benchmarks.tapvid import TapVidBenchmark
 from retracker.benchmarks.tracking import evenly, queries_txy
+from retracker.configuration import config_dir
 from retracker.data.cache import DiskCache
 from retracker.data.datasets.tracks_folder import TracksFolder
 from retracker.data.excerpts import Excerpts
@@ -61,7 +63,7 @@ class RealVideoValidation(pl.Callback):
 
     def __init__(
         self,
-        davis: Callable[..., TapVidBenchmark] | None,
+        davis_root: str | None,
         labelled: LabelledVideos,
         num_clips: int,
         num_frames: int,
@@ -71,7 +73,7 @@ class RealVideoValidation(pl.Callback):
                 f"real_videos: expected 1 clip or more of 2 frames or more, got {num_clips} of {num_frames}"
             )
         found = {
-            "davis": davis_clips(davis, num_clips, num_frames) if davis else [],
+            "davis": davis_clips(davis_root, num_clips, num_frames) if davis_root else [],
             "labelled": labelled.clips(num_clips, num_frames, METRIC_SIZE),
         }
         self.clips: Mapping[str, Sequence[VideoSample]] = {name: x for name, x in found.items() if x}
@@ -112,10 +114,13 @@ def score_clip(trainer: pl.Trainer, net: ReTracker, clips: Sequence[VideoSample]
     return scores_where_known(tracks, clips[index])
 
 
-def davis_clips(davis: Callable[..., TapVidBenchmark], num_clips: int, num_frames: int) -> list[VideoSample]:
+def davis_clips(root: str, num_clips: int, num_frames: int) -> list[VideoSample]:
     """The first frames of up to so many videos; none if the file is not there."""
+    needs = list(OmegaConf.load(config_dir() / "benchmark/tapvid_davis.yaml").needs)
     try:
-        benchmark = davis(max_frames=num_frames)
+        benchmark = TapVidBenchmark(
+            "davis", root, needs, "davis", "first", METRIC_SIZE, max_frames=num_frames
+        )
     except FileNotFoundError:
         return []
     with TemporaryDirectory() as folder:  # else a remote file would be fetched anew for each video

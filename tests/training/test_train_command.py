@@ -43,7 +43,7 @@ BOOSTER = "+experiment=booster"
         ([BOOSTER, "data.min_known=0"], "min_known"),
         ([BOOSTER, "pretrained=a.pth"], "a booster takes auto or none, and files by ckpt; got 'a.pth'"),
         ([BOOSTER, "data=booster_megadepth", "data_root=nowhere"], "nowhere"),
-        ([BOOSTER, "callbacks=matching"], "pictures, callbacks.pose, callbacks.match_pictures: only"),
+        ([BOOSTER, "callbacks=matching"], "real_videos, callbacks.pose, callbacks.match_pictures: only"),
     ],
 )
 def test_a_users_mistake_is_one_line_and_exit_code_2(overrides, message, capsys, tmp_path, monkeypatch):
