@@ -10,6 +10,7 @@ dependencies = [
     "av",
     "cv2",
     "einops",
+    "h5py",
     "huggingface_hub",
     "jaxtyping",
     "kornia",
