@@ -20,6 +20,8 @@ def _load_triton(activated: set[str]) -> None:
     PyTorch imports it sooner or later. It would then take the LLVM with which Mesa draws napari's window,
     and the process would die.
     """
+    if sys.platform != "linux":
+        return
     if not activated & {"retracker", "napari-deeplabcut"} or not hasattr(os, "RTLD_DEEPBIND"):
         return
     flags = sys.getdlopenflags()
