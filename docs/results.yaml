@@ -158,13 +158,13 @@ memory_modes:
 small_cpu:
   method: >-
     python -m retracker.train +experiment=small_cpu textures=videos/; its tracker is scored as in davis, on the original frames,
-    and for the last column with tracking.verifier.enabled=false
+    and for the last two columns with tracking.verifier.enabled=true and false
   machine: one core of an Intel Xeon at 2.0 GHz
-  columns: [steps, hours of one core, AJ on DAVIS, without the verifier]
+  columns: [steps, hours of one core, AJ on DAVIS, with the verifier, without it]
   rows:
-    - ["600", "1.7", "67.7", "68.0"]
-    - ["600, with `seed=2`", "1.5", "63.9", "66.7"]
-    - ["600, then a second run of 300 from its checkpoint", "", "67.6", ""]
+    - ["600, with `seed=2`", "2.4", "66.7", "63.9", "66.7"]
+    - ["600, with `'~selection'`", "1.7", "67.7", "67.7", "68.0"]
+    - ["the same, then a second run of 300 from its checkpoint", "", "67.6", "67.6", ""]
 
 ablations_davis:
   method: python tools/ablations.py --ckpt tiny --data-root /data
