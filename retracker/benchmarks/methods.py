@@ -31,7 +31,7 @@ from retracker.benchmarks.pose import DEGREES, PoseBenchmark
 from retracker.benchmarks.protocol import Benchmark, Matched, NamedMethod, Scores, Tracked, Tracker
 from retracker.benchmarks.runner import SEED
 from retracker.checkpoint.registers import with_variant_of_pretrained
-from retracker.configuration import compose_config, config_dir, to_dict
+from retracker.configuration import compose_config, quoted, config_dir, to_dict
 from retracker.data.storage import Storage
 from retracker.matching.matcher import grid_points, match, places_of
 from retracker.media.sources import FrameSource
@@ -344,5 +344,4 @@ def _made(benchmark: str, data_root: str) -> PoseBenchmark:
 
 
 def _config(benchmark: str, data_root: str) -> DictConfig:
-    quoted = data_root.replace("\\", "\\\\").replace("'", "\\'")
-    return compose_config("eval", [f"benchmark={benchmark}", f"data_root='{quoted}'"]).benchmark
+    return compose_config("eval", [f"benchmark={benchmark}", f"data_root={quoted(data_root)}"]).benchmark
