@@ -33,6 +33,7 @@ from retracker.commands.arguments import OneLineParser
 from retracker.configuration import run_command
 from retracker.launch import DATE, processes
 from retracker.launch.processes import ALIVE, DAEMON, ELSEWHERE, ProcessRecord, records
+from retracker.media.files import write_text
 
 START_TIMEOUT = 60  # s for a daemon to start: on a busy machine Python takes long
 ORPHAN_TIMEOUT = 3  # s for processes that outlive the command
@@ -251,9 +252,7 @@ class Daemon:
 
     def _write(self) -> None:
         with suppress(OSError):  # a full disk must not end the command
-            unfinished = self.folder / "status.part"
-            unfinished.write_text(json.dumps(asdict(self.status), indent=2) + "\n")
-            unfinished.replace(self.folder / "status.json")
+            write_text(self.folder / "status.json", json.dumps(asdict(self.status), indent=2) + "\n")
 
 
 def already_running(folder: Path) -> str:

@@ -10,7 +10,7 @@ import re
 import warnings
 import zipfile
 from collections.abc import Iterator
-from contextlib import contextmanager, suppress
+from contextlib import AbstractContextManager, contextmanager, suppress
 from itertools import pairwise
 from math import inf
 from pathlib import Path
@@ -19,13 +19,14 @@ from typing import BinaryIO
 import torch
 
 from retracker.checkpoint.pretrained import read_torch
-from retracker.host import flush, replace
+from retracker.media.files import replacing
 
 MARK = b"sha256:"
 COMMENT = len(MARK) + 64  # bytes: the mark and hexadecimal digits
 LENGTH = 2  # bytes: a zip archive ends in the length of its comment, and the comment
 ZIP_START, ZIP_END, ZIP_END_SIZE = b"PK\3\4", b"PK\5\6", 22  # the last record, where there is no comment
 CHUNK = 2**22
+UNFINISHED = ".unfinished"  # the ending of a file while it is written
 LAST = re.compile(r"last(?:\.(\d+))?\.ckpt")  # last.ckpt, last.1.ckpt ...
 VERIFIED: set[tuple[Path, int, int]] = set()  # path, size and time of files that this process has verified
 
@@ -49,20 +50,9 @@ def write_atomically(checkpoint: object, path: str | Path, *, keep: int = 1) -> 
         rotate_files(Path(path), keep)
 
 
-@contextmanager
-def committing(path: Path) -> Iterator[Path]:
-    """Yield a temporary path that is flushed to disk and renamed to ``path`` unless the body raises."""
-    path.parent.mkdir(parents=True, exist_ok=True)
-    unfinished = path.with_name(f".{path.name}.{os.getpid()}.unfinished")
-    try:
-        yield unfinished
-        flush(unfinished)
-        replace(unfinished, path)
-        with suppress(OSError):  # not every file system can flush a folder
-            flush(path.parent)
-    finally:
-        with suppress(OSError):  # the folder may not be writable
-            unfinished.unlink(missing_ok=True)
+def committing(path: Path) -> AbstractContextManager[Path]:
+    """``replacing`` for weights: durable, and under a name that no search for checkpoints finds."""
+    return replacing(path, durable=True, ending=UNFINISHED)
 
 
 def verify_hash(path: Path) -> None:
@@ -154,7 +144,7 @@ def steps_of(path: Path) -> int:
 
 def clear_unfinished(directory: str | Path) -> list[Path]:
     """Remove and return the files that runs were writing when they were killed."""
-    left = list(Path(directory).glob(".*.unfinished"))
+    left = list(Path(directory).glob(f".*{UNFINISHED}"))
     for path in left:
         path.unlink(missing_ok=True)
     return left

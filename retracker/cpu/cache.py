@@ -11,7 +11,6 @@ import logging
 import os
 import pickle
 import sys
-import uuid
 from collections.abc import Callable
 from contextlib import suppress
 from itertools import count
@@ -24,6 +23,8 @@ from llvmlite import binding
 from numba.core.caching import NullCache
 from numba.core.compiler import CompileResult
 from numba.core.serialize import dumps
+
+from retracker.media.files import replacing
 
 log = logging.getLogger(__name__)
 SOURCES = Path(__file__).parent
@@ -82,13 +83,8 @@ class KernelCache(NullCache):
 
 
 def _write(path: Path, code: bytes) -> None:
-    path.parent.mkdir(parents=True, exist_ok=True)
-    partial = path.with_name(f"{uuid.uuid4().hex[:16]}.partial")
-    try:
+    with replacing(path) as partial:
         partial.write_bytes(_seal(path, code) + code)
-        os.replace(partial, path)
-    finally:
-        partial.unlink(missing_ok=True)
 
 
 def _seal(path: Path, code: bytes) -> bytes:

@@ -12,6 +12,8 @@ from contextlib import contextmanager, suppress
 from dataclasses import asdict, dataclass
 from pathlib import Path
 
+from retracker.media.files import write_text
+
 FOLDER = "processes"  # in a run's output directory
 TRAIN, AGENT, DAEMON = "train", "torchrun", "daemon"
 DAEMON_RECORD = (
@@ -66,10 +68,7 @@ class ProcessRecord:
     def write(self, run: Path) -> Path:
         """Write the record to a run's directory, atomically; returns its path."""
         path = run / FOLDER / f"{self.host}_{self.pid}.json"
-        path.parent.mkdir(parents=True, exist_ok=True)
-        unfinished = path.with_suffix(f".{os.getpid()}")  # all ranks write the record of their agent
-        unfinished.write_text(json.dumps(asdict(self), indent=2) + "\n")
-        unfinished.replace(path)
+        write_text(path, json.dumps(asdict(self), indent=2) + "\n")
         return path
 
 

@@ -4,6 +4,7 @@ import errno
 import glob
 import hashlib
 import os
+import secrets
 import zipfile
 import zlib
 from collections.abc import Iterator, Sequence
@@ -35,14 +36,16 @@ def archive_read() -> Iterator[None]:
 
 
 @contextmanager
-def replacing(path: str | Path, *, durable: bool = False) -> Iterator[Path]:
+def replacing(path: str | Path, *, durable: bool = False, ending: str | None = None) -> Iterator[Path]:
     """Yield a temporary path that atomically replaces ``path`` unless the body raises; makes its folders.
 
     A ``durable`` file is on disk before it gets its name, so that a power cut leaves the old or the new one.
+    The temporary path has the suffix of ``path``, by which writers choose a format, or else ``ending``.
     """
     path = Path(path)
     path.parent.mkdir(parents=True, exist_ok=True)
-    partial = path.with_name(f".{path.stem}.{os.getpid()}.partial{path.suffix}")
+    number = secrets.randbelow(10**9)  # threads, and processes of other machines, may have the same pid
+    partial = path.with_name(f".{path.stem}.{number}.partial{ending or path.suffix}")
     try:
         yield partial
         if durable:

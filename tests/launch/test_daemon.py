@@ -83,11 +83,11 @@ def test_logs_are_rotated_by_size(tmp_path):
     assert logs[0].read_text().splitlines()[-1].startswith("line 300 ")
 
 
-@pytest.mark.parametrize("full", ["status.part", "log"])
+@pytest.mark.parametrize("full", ["status.json", "log"])
 def test_what_cannot_be_written_never_blocks_the_command(tmp_path, full):
     """A folder of that name stands for a full disk; the output is more than a pipe holds."""
     (tmp_path / "mine").mkdir()
-    says = f"until mkdir -p {tmp_path}/mine/{full}; do :; done; echo step 1/9; "
+    says = f"cd {tmp_path}/mine; until mkdir -p {full}; do rm {full}; done; echo step 1/9; "
     says += "head -c 300000 /dev/zero | tr '\\0' x | fold -w 3000; echo done > $RETRACKER_DAEMONS/done"
     if full == "log":
         (tmp_path / "mine" / "log").mkdir()
