@@ -17,9 +17,9 @@ from hydra.utils import instantiate
 from omegaconf import DictConfig, OmegaConf
 from omegaconf.errors import OmegaConfBaseException
 
-from retracker.commands.arguments import OneLineParser, did_you_mean
 from retracker.data.availability import describe_faults, readers_of, sources_of, unusable_sources
 from retracker.host import FAILURE, MISTAKE, Outage
+from retracker.options import OneLineParser, did_you_mean
 
 MISTAKES = (ValueError, OSError, HydraException, OmegaConfBaseException)
 EVERY = "benchmark=all"  # of eval: each benchmark whose data are there

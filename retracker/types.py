@@ -15,6 +15,8 @@ from jaxtyping import Bool, Float, Int, UInt8
 from torch import Tensor
 
 S = TypeVar("S", bound="TensorStruct")
+METRIC_SIZE = 256  # px: TAP-Vid measures in a 256 x 256 raster, whatever size the tracker saw
+SURE_PIXELS = 8.0  # in that raster: ``confidence`` is the probability of being closer than this
 
 
 @dataclass(frozen=True)

@@ -12,8 +12,8 @@ from collections.abc import Sequence
 import pytorch_lightning as pl
 
 from retracker.commands.arguments import OneLineParser
-from retracker.commands.arguments.parser import add_training_device, training_overrides
 from retracker.configuration import compose_config, run_command
+from retracker.options import add_training_device, training_overrides
 from retracker.train import build_data, build_module, build_trainer, set_up_process
 
 WARM_UP, TIMED = 4, 34  # steps

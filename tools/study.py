@@ -15,9 +15,9 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 
 from retracker.commands.arguments import OneLineParser
-from retracker.commands.arguments.parser import add_training_device, training_overrides
 from retracker.configuration import run_command
 from retracker.media.files import write_text
+from retracker.options import add_training_device, training_overrides
 
 ROOT = Path(__file__).parents[1]
 BASE = "as it is"

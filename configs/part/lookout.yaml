@@ -1,9 +1,9 @@
 # @package part.lookout
 # The lookout of `tiny` and `dino`, which new models do not get. It learns as the spotter does, and needs one.
-_target_: retracker.legacy.lookout.training.LookoutFit
+_target_: retracker.training.parts.lookout.LookoutFit
 places: 240000 # at most; 450 in each clip of data.train
 batch_size: 128
-loss: {_target_: retracker.legacy.lookout.training.lookout_loss, _partial_: true}
+loss: {_target_: retracker.training.parts.lookout.lookout_loss, _partial_: true}
 training:
   _target_: retracker.training.parts.trainer.Training
   steps: 15000

@@ -1,7 +1,7 @@
 """``retracker export``: write the network as a graph, and check the graph in onnxruntime."""
 
 from argparse import Namespace
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from typing import cast
 
 import numpy as np
@@ -9,12 +9,16 @@ from rich.console import Console
 from rich.table import Table
 
 from retracker.commands.shell import check_folder, load_model, require_extra, say
-from retracker.export.check import LIMIT, Clip, ClipCheck, check_graph, rendered_clips, video_clip
+from retracker.data.datasets.synthetic import render_one
+from retracker.data.synthetic import ClipSettings
+from retracker.data.synthetic.seeds import training_seed
+from retracker.export.check import LIMIT, SEED, Clip, ClipCheck, check_graph, video_clip
 from retracker.export.graph import check_size, export
 from retracker.host import FAILURE
 from retracker.stages.tracker import ReTracker
 
 TABLE_WIDTH = 110  # characters
+DIFFICULTIES = ("easy", "medium", "hard")
 
 
 def run(arguments: Namespace) -> int:
@@ -47,6 +51,16 @@ def clips_to_check(arguments: Namespace) -> list[Clip]:
     shape = (arguments.height, arguments.width, arguments.points, arguments.frames)
     real = [video_clip(arguments.video, *shape)] if arguments.video else []
     return [*rendered_clips(*shape), *real]
+
+
+def rendered_clips(height: int, width: int, num_points: int, num_frames: int) -> Iterator[Clip]:
+    """One rendered clip of each difficulty."""
+    for index, difficulty in enumerate(DIFFICULTIES):
+        settings = ClipSettings(
+            difficulty=difficulty, num_frames=num_frames, num_points=num_points, height=height, width=width
+        )
+        sample = render_one(training_seed(SEED, index), settings)
+        yield Clip(difficulty, sample.video, sample.queries.xy, sample.queries.frame)
 
 
 def print_checks(checks: Sequence[ClipCheck]) -> None:

@@ -9,7 +9,6 @@ from typing import Any
 import torch
 
 from retracker.commands import shell, tables
-from retracker.commands.arguments.parser import USE_A_POINT
 from retracker.commands.output_names import note_inputs, unused_stem
 from retracker.commands.shell import say
 from retracker.media.fitting import TIME, Fit, fit_curve, plotted_indices
@@ -23,6 +22,7 @@ from retracker.media.units import (
     point_index,
     with_fixed_points,
 )
+from retracker.options import USE_A_POINT
 from retracker.results import read_tracks
 from retracker.results.measuring import Measurement, measure
 from retracker.types import VideoTracks

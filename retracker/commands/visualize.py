@@ -8,11 +8,11 @@ import torch
 
 from retracker.commands import shell
 from retracker.commands.arguments import SHEET_FRAMES, TRAIL
-from retracker.commands.arguments.parser import USE_A_POINT
 from retracker.commands.output_names import possible_names
 from retracker.media.image import check_image_name
 from retracker.media.sources import FrameSource, Window
 from retracker.media.track_files import evenly_spaced
+from retracker.options import USE_A_POINT
 from retracker.results import read_tracks
 from retracker.results.rendering import Overlay, is_video, painter_of, write_overlay, write_spacetime
 from retracker.results.tracked_frames import check_size, source_of

@@ -2,7 +2,7 @@
 
 import importlib
 import time
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass
 from itertools import islice
 from pathlib import Path
@@ -13,9 +13,6 @@ import torch
 from jaxtyping import Float, Int, UInt8
 from torch import Tensor
 
-from retracker.data.datasets.synthetic import render_one
-from retracker.data.synthetic import ClipSettings
-from retracker.data.synthetic.seeds import training_seed
 from retracker.export.graph import FrameStep
 from retracker.media.resizing import resize
 from retracker.media.video import iterate_video
@@ -27,7 +24,6 @@ if TYPE_CHECKING:  # onnxruntime is optional
 
 LIMIT = 1e-3  # of one step: for visible positions in pixels, and for confidence
 SEED = 2718  # of the rendered clips, and of the points in a video
-DIFFICULTIES = ("easy", "medium", "hard")
 
 
 @dataclass(frozen=True)
@@ -85,16 +81,6 @@ def check_graph(net: ReTracker, graph: Path, clips: Sequence[Clip]) -> list[Clip
         alone, seconds = each_alone(net, exported, clip)
         checks.append(ClipCheck(clip.name, stepwise, alone, seconds))
     return checks
-
-
-def rendered_clips(height: int, width: int, num_points: int, num_frames: int) -> Iterator[Clip]:
-    """One rendered clip of each difficulty."""
-    for index, difficulty in enumerate(DIFFICULTIES):
-        settings = ClipSettings(
-            difficulty=difficulty, num_frames=num_frames, num_points=num_points, height=height, width=width
-        )
-        sample = render_one(training_seed(SEED, index), settings)
-        yield Clip(difficulty, sample.video, sample.queries.xy, sample.queries.frame)
 
 
 def video_clip(path: Path, height: int, width: int, num_points: int, num_frames: int) -> Clip:

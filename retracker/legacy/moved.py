@@ -28,6 +28,7 @@ MOVED: Mapping[str, str | tuple[str, ...]] = MappingProxyType(
         "benchmarks.synthetic_val": "benchmarks.synthetic",
         "checkpoint.legacy": "legacy.checkpoints",
         "checkpoint_files": "checkpoint.files",
+        "commands.arguments.parser": "options",
         "commands.boosters": "benchmarks.methods",
         "commands.extractors": "commands.boost",
         "commands.match_lists": "commands.match",
@@ -87,6 +88,7 @@ MOVED: Mapping[str, str | tuple[str, ...]] = MappingProxyType(
         "inference.verification": "matching.ransac",
         "labelling.agreement": "labelling.labeller",
         "launch.same_code": "launch.group",
+        "legacy.lookout.training": "training.parts.lookout",
         "losses.anchors": "losses.tracking",
         "losses.coarse": "losses.tracking",
         "losses.confidence": "losses.tracking",
@@ -112,7 +114,7 @@ MOVED: Mapping[str, str | tuple[str, ...]] = MappingProxyType(
         "release.files": "training.weight_files",
         "release.held_out": "training.parts.held_out",
         "release.interpolate": "training.interpolate",
-        "release.lookout": "legacy.lookout.training",
+        "release.lookout": "training.parts.lookout",
         "release.prune": "training.prune",
         "release.refiner.clips": "training.parts.refiner.clips",
         "release.refiner.examples": "training.parts.refiner.examples",
@@ -184,6 +186,7 @@ MOVED: Mapping[str, str | tuple[str, ...]] = MappingProxyType(
 MOVED_NAMES: Mapping[str, Mapping[str, str]] = MappingProxyType(
     {
         "commands.visualize": dict.fromkeys(("draw_result", "write_gif_or_mp4"), "results.rendering"),
+        "export.check": dict.fromkeys(("DIFFICULTIES", "rendered_clips"), "commands.export"),
         "media.track_files": {"read_tracks": "results"},
         "models.attention": {"rotate": "models.ops"},
         "models.memory": {"shift": "models.ops"},

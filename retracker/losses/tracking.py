@@ -11,10 +11,9 @@ from jaxtyping import Bool, Float, Int
 from torch import Tensor, nn
 
 from retracker.geometry.coords import cell_index, scale_256, vector
-from retracker.types import CellGrid, DenseFlow, Prediction, VideoSample
+from retracker.types import SURE_PIXELS, CellGrid, DenseFlow, Prediction, VideoSample
 
 Term = Callable[[Prediction, VideoSample], Tensor]
-SURE_PIXELS = 8.0  # at 256 scale: a point closer than this counts as found (contract of ``confidence``)
 
 
 class TrackingLoss(nn.Module):

@@ -10,10 +10,9 @@ from torch import Tensor
 
 from retracker.geometry.coords import rescale, scale_256
 from retracker.metrics.tapvid import THRESHOLDS, compute_tapvid_metrics
-from retracker.types import Tracks, VideoSample, stack
+from retracker.types import METRIC_SIZE, SURE_PIXELS, Tracks, VideoSample, stack
 
 PCK_PIXELS = (1, 3, 5)
-METRIC_SIZE = 256  # px: TAP-Vid measures in a 256 x 256 raster, whatever size the tracker saw
 TAPVID_NAMES = {"delta_avg": "average_pts_within_thresh", "AJ": "average_jaccard", "OA": "occlusion_accuracy"}
 ABSENCES = (1, 4, 16, 64, 256)  # frames
 RETURNS = (  # for protocols
@@ -23,7 +22,6 @@ RETURNS = (  # for protocols
 )
 Distances = Float[np.ndarray, "T N"]  # between prediction and truth, px
 Mask = Bool[np.ndarray, "T N"]
-SURE_PIXELS = 8.0  # at 256 x 256: what ``confidence`` promises
 
 
 def at_metric_size(xy: Float[Tensor, "*B 2"], video: Tensor) -> Float[Tensor, "*B 2"]:

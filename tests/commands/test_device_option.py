@@ -11,10 +11,10 @@ from stand_in_gpu import GPU, StandInGpu
 from retracker import devices, load
 from retracker.__main__ import main
 from retracker.commands import shell
-from retracker.commands.arguments.parser import training_overrides
 from retracker.cpu import accelerate
 from retracker.data.sprites import Sprites
 from retracker.media.video import write_video
+from retracker.options import training_overrides
 from retracker.stages import pipeline
 from retracker.training.parts.fitting import Fitting
 

@@ -13,10 +13,10 @@ from retracker.commands.arguments.inference import (
 )
 from retracker.commands.arguments.learn import parse_learn, parse_propose
 from retracker.commands.arguments.measure import parse_measure
-from retracker.commands.arguments.parser import OneLineParser as OneLineParser
-from retracker.commands.arguments.parser import did_you_mean as did_you_mean
 from retracker.commands.arguments.self_train import parse_self_train
 from retracker.commands.arguments.weights import parse_weights
+from retracker.options import OneLineParser as OneLineParser
+from retracker.options import did_you_mean as did_you_mean
 
 PARSE = {
     "track": parse_track,

@@ -4,7 +4,7 @@ import argparse
 from collections.abc import Sequence
 from pathlib import Path
 
-from retracker.commands.arguments.parser import OneLineParser
+from retracker.options import OneLineParser
 
 ABOUT = """Show what changed between two evaluations, and whether it is more than noise.
 

@@ -5,7 +5,7 @@ import re
 from collections.abc import Sequence
 from pathlib import Path
 
-from retracker.commands.arguments.parser import OneLineParser, choose_action, positive
+from retracker.options import OneLineParser, choose_action, positive
 
 ACTIONS = {
     "list": "show the known datasets",

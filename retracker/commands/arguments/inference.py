@@ -5,8 +5,8 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from retracker.commands.arguments.measure import add_measuring
-from retracker.commands.arguments.parser import OneLineParser, add_device, frame_rate, positive
 from retracker.media.labels import MIN_CONFIDENCE
+from retracker.options import OneLineParser, add_device, frame_rate, positive
 
 # Copies of constants whose modules import torch; tests/commands/test_arguments.py keeps them equal.
 TRACK_FORMATS = tuple(

@@ -4,7 +4,7 @@ import argparse
 from collections.abc import Sequence
 from pathlib import Path
 
-from retracker.commands.arguments.parser import OneLineParser
+from retracker.options import OneLineParser
 
 LEARN = """Learn to find the named points of a few labelled frames in any video like theirs.
 

@@ -5,7 +5,7 @@ import re
 from collections.abc import Sequence
 from pathlib import Path
 
-from retracker.commands.arguments.parser import (
+from retracker.options import (
     USE_A_POINT,
     OneLineParser,
     decimal,

@@ -4,7 +4,7 @@ import argparse
 from collections.abc import Sequence
 from pathlib import Path
 
-from retracker.commands.arguments.parser import OneLineParser, add_device, choose_action, positive
+from retracker.options import OneLineParser, add_device, choose_action, positive
 
 # Both sizes are stated: plain "tiny" equals one of them, and one tracker would vote twice.
 TEACHERS = "tiny@256,tiny@384,lucas_kanade"

@@ -4,7 +4,7 @@ import argparse
 from collections.abc import Sequence
 from pathlib import Path
 
-from retracker.commands.arguments.parser import OneLineParser, add_device, choose_action
+from retracker.options import OneLineParser, add_device, choose_action
 
 ACTIONS = {
     "convert": "turn a training's .ckpt into a .safetensors file, or back",

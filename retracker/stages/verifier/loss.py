@@ -6,9 +6,8 @@ import torch.nn.functional as F
 from jaxtyping import Bool, Float
 from torch import Tensor
 
-from retracker.metrics.tracks import METRIC_SIZE, SURE_PIXELS
 from retracker.stages.verifier.net import Evidence, Verifier
-from retracker.types import TensorStruct
+from retracker.types import METRIC_SIZE, SURE_PIXELS, TensorStruct
 
 PRECISE_PIXELS = 0.1  # at 256 x 256: scale of the loss of positions
 
