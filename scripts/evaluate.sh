@@ -28,8 +28,7 @@ if [[ ! "$PROCESSES" =~ ^[1-9][0-9]*$ ]]; then
     exit 2
 fi
 quoted() { # a path may have spaces, commas and all else that means something in Hydra's grammar
-    local quote="'" escaped="\\'"
-    echo "'${1//$quote/$escaped}'"
+    "$PYTHON" -c 'import sys; from retracker.configuration import quoted; print(quoted(sys.argv[1]))' "$1"
 }
 EVALUATE=(-m retracker.eval benchmark=all "ckpt=$(quoted "$CKPT")" "data_root=$(quoted "$DATA_ROOT")" "$@")
 export OMP_NUM_THREADS="${OMP_NUM_THREADS:-1}"

@@ -33,7 +33,7 @@ from hydra.core.override_parser.overrides_parser import OverridesParser
 
 from retracker.commands.arguments import OneLineParser
 from retracker.commands.sites import choose, sites
-from retracker.configuration import compose_config, run_command
+from retracker.configuration import compose_config, quoted, run_command
 from retracker.host import FAILURE, MISTAKE, STOPPED
 from retracker.launch.processes import DAEMON_RECORD
 from retracker.training.summary import read_history
@@ -124,8 +124,7 @@ def make_run(experiment: str, words: Sequence[str], all_words: Sequence[Sequence
     pairs = [words[i].partition("=")[::2] for i in varied]
     values = {key.lstrip("+"): value for key, value in pairs}
     own = folder / "_".join(f"{key.rpartition('.')[2]}={safe(value)}" for key, value in values.items())
-    quoted = str(own.resolve()).replace("'", "\\'")
-    return Run(values, [experiment, *words, f"paths.output_dir='{quoted}'", "resume=auto"], own)
+    return Run(values, [experiment, *words, f"paths.output_dir={quoted(own.resolve())}", "resume=auto"], own)
 
 
 def digest(text: str, length: int) -> str:

@@ -31,7 +31,7 @@ from retracker.benchmarks.pose import DEGREES, PoseBenchmark
 from retracker.benchmarks.protocol import Benchmark, Matched, NamedMethod, Scores, Tracked, Tracker
 from retracker.benchmarks.runner import SEED
 from retracker.checkpoint.registers import with_variant_of_pretrained
-from retracker.configuration import compose_config, quoted, config_dir, to_dict
+from retracker.configuration import compose_config, config_dir, quoted, to_dict
 from retracker.data.storage import Storage
 from retracker.matching.matcher import grid_points, match, places_of
 from retracker.media.sources import FrameSource

@@ -7,6 +7,7 @@ from pathlib import Path
 from typing import cast
 
 from retracker import checkpoint
+from retracker.configuration import quoted
 from retracker.labelling.labeller import folder_name, read_json
 from retracker.media.folders import is_result, pictures_in, videos_in
 
@@ -95,11 +96,11 @@ class Workspace:
         """The arguments of ``retracker train`` that fine-tune ``ckpt`` on the labels, or resume doing so."""
         return [
             "+experiment=self_training",
-            f"labels='{self.labels}'",
-            f"ckpt='{ckpt}'",
+            f"labels={quoted(self.labels)}",
+            f"ckpt={quoted(ckpt)}",
             f"total_steps={steps}",
             f"seed={seed}",
-            f"paths.output_dir='{self.training}'",
+            f"paths.output_dir={quoted(self.training)}",
             "resume=auto",
             "finish=false",  # the checkpoint keeps the parts of ``ckpt``, and is what is compared
         ]

@@ -13,6 +13,7 @@ from statistics import median_high
 from jinja2 import Environment, FileSystemLoader, select_autoescape
 from tensorboard.backend.event_processing.event_accumulator import EventAccumulator
 
+from retracker.configuration import quoted
 from retracker.visualize.curves import Chart, chart_svg
 
 OF_PART = re.compile(r"\w+-(train|val)/loss")  # such as verifier-train/loss; parts count steps of their own
@@ -209,26 +210,17 @@ def next_commands(record: Mapping, directory: Path, checkpoints: Sequence[Path])
     given = [word for word in options if not word.startswith(("resume=", "paths.output_dir="))]
     commands = []
     if record["steps"] < record["planned_steps"]:
-        again = shlex.join([*given, "resume=auto", f"paths.output_dir={hydra_quoted(directory)}"])
+        again = shlex.join([*given, "resume=auto", f"paths.output_dir={quoted(directory)}"])
         commands.append(("Go on", f"python -m retracker.train {again}"))
     is_tracker = "booster" not in str(record["config"]["model"].get("_target_"))
     best = [path for path in checkpoints if path.name == "best.ckpt"] or checkpoints[-1:]
     if (directory / TRACKER).exists():
         best = [directory / TRACKER]
     for path in best if is_tracker else ():
-        ckpt = shlex.quote(f"ckpt={hydra_quoted(path)}")
+        ckpt = shlex.quote(f"ckpt={quoted(path)}")
         commands.append(("Evaluate", f"python -m retracker.eval benchmark=synthetic_val {ckpt}"))
         commands.append(("Track", f"retracker track VIDEO --grid 20 --ckpt {shlex.quote(str(path))}"))
     return [*commands, ("Curves and pictures", f"tensorboard --logdir {shlex.quote(str(directory))}")]
-
-
-def hydra_quoted(path: Path) -> str:
-    """A path as the value of an override: Hydra gives a meaning to characters such as = and a comma."""
-    text = str(path)
-    if not set(text) & set("=,'\"(){}[]: "):
-        return text
-    escaped = text.replace("'", "\\'")
-    return f"'{escaped}'"
 
 
 def read_record(directory: Path) -> dict | None:

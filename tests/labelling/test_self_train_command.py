@@ -10,7 +10,9 @@ from retracker.__main__ import main
 from retracker.checkpoint import load
 from retracker.commands.arguments.self_train import TEACHERS
 from retracker.commands.self_train import model_for
+from retracker.configuration import compose_config
 from retracker.labelling.teachers import teacher_names
+from retracker.labelling.workspace import Workspace
 from retracker.media.image import write_image
 from tests.labelling.toys import film, pan
 
@@ -109,3 +111,10 @@ def test_no_default_teacher_votes_twice():
 @pytest.mark.parametrize(("ckpt", "overrides"), [("tiny", []), ("dino", ["model=dino"])])
 def test_weights_are_trained_with_the_model_that_fits_them(ckpt, overrides):
     assert model_for(ckpt) == overrides
+
+
+def test_an_apostrophe_in_a_path_reaches_the_training(tmp_path):
+    workspace = Workspace(tmp_path / "Anna's mice, day=2")
+    cfg = compose_config("train", workspace.training_overrides("Anna's net.ckpt", steps=1, seed=0))
+    paths = cfg.labels, cfg.ckpt, cfg.paths.output_dir
+    assert paths == (str(workspace.labels), "Anna's net.ckpt", str(workspace.training))
