@@ -22,7 +22,6 @@ from jaxtyping import Float, UInt8
 from omegaconf import DictConfig, OmegaConf
 from torch import Tensor, nn
 
-import retracker
 from retracker import checkpoint
 from retracker.benchmarks import protocol
 from retracker.benchmarks.baselines import rotated
@@ -274,7 +273,7 @@ def code_digest(folder: Path) -> str:
 
 def versions() -> dict[str, str]:
     """What numbers depend on beside their data: ReTracker's code, Python, and the libraries."""
-    found = {"code": code_digest(Path(retracker.__file__).parent), "python": platform.python_version()}
+    found = {"code": code_digest(Path(__file__).parents[1]), "python": platform.python_version()}
     for name in LIBRARIES:
         with suppress(PackageNotFoundError):
             found[name] = version(name)
