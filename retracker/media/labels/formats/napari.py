@@ -1,7 +1,8 @@
 """napari: a points layer that was saved as a table."""
 
-from collections.abc import Iterator
+from collections.abc import Mapping
 from math import nan
+from typing import Any
 
 import numpy as np
 from jaxtyping import Bool, Float
@@ -17,9 +18,12 @@ from retracker.media.labels.records import (
 )
 from retracker.media.text_tables import Sheet
 
+FOUND = ["found_frame", "found_y", "found_x"]  # features: where a point was when it was last tracked
+QUERY_FRAME = "tracking_query_frame"  # a feature of the layers that napari-deeplabcut's trackers make
 MOVED_PX = 1e-3  # from where a point was tracked to; a person has put one that lies further
 STEPS = 10_000  # a likelihood keeps four decimals of the confidence
 MIN_INTACT = 0.1  # of the checksums; fewer fit by chance, as after a spreadsheet has rounded them
+NOISE = 1e-15  # of a likelihood that was saved with 15 digits
 MIXERS = (2**0.5, 3**0.5)  # irrational: no move by whole pixels leaves a checksum as it was
 
 
@@ -37,43 +41,73 @@ def _layer(sheet: Sheet, _video: LabelledVideo) -> LabelFile:
     *time, y, x = (sheet.place(f"axis-{n}") for n in range(len(axes)))
     part = sheet.find("label", "name")
     individual = sheet.find("id") if "likelihood" in sheet.names else None  # a layer of napari-deeplabcut
-    predictions = _of_result(sheet, y, x) if "found_x" in sheet.names else _of_deeplabcut(sheet, y, x)
+
+    rows = list(sheet.rows())
+    # A scale in time gives frames such as 2.9999.
+    positions = [(round(row.number(time[0]), 0) if time else 0, row.number(y), row.number(x)) for row in rows]
+    numeric = ["likelihood", QUERY_FRAME]
+    if "found_x" in sheet.names:
+        numeric += [*FOUND, "confidence"]
+    places = {name: sheet.place(name) for name in numeric if name in sheet.names}
+    features: dict[str, list] = {name: [row.number(place) for row in rows] for name, place in places.items()}
+    keyframe = sheet.find("keyframe")
+    features["keyframe"] = [row.text(keyframe) for row in rows]
+    are_predicted, confidences = predictions(np.reshape(positions, (-1, 3)), features)
 
     labels = [
         Label(
             row.text(part),
-            round(row.number(time[0]), 0) if time else 0,  # a scale in time gives frames such as 2.9999
-            row.number(x) + PIXEL_CENTRE,
-            row.number(y) + PIXEL_CENTRE,
+            frame,
+            x + PIXEL_CENTRE,
+            y + PIXEL_CENTRE,
             None if individual is None else row.text(individual),
             Provenance.PREDICTED if is_predicted else Provenance.PLACED,
             confidence if is_predicted else nan,
         )
-        for row, (is_predicted, confidence) in zip(sheet.rows(), predictions, strict=True)
+        for row, (frame, y, x), is_predicted, confidence in zip(
+            rows, positions, are_predicted, confidences.tolist(), strict=True
+        )
     ]
     return LabelFile("napari", labels)
 
 
-def _of_result(sheet: Sheet, y: int, x: int) -> Iterator[tuple[bool, float]]:
-    """Whether each row of a result of our own widgets is a prediction, and its confidence."""
-    found_y, found_x, keyframe, confidence = map(sheet.find, ("found_y", "found_x", "keyframe", "confidence"))
-    for row in sheet.rows():
-        moved = abs(row.number(y) - row.number(found_y)) + abs(row.number(x) - row.number(found_x))
-        is_keyframe = row.text(keyframe).lower() in ("true", "1", "1.0")
-        yield moved < MOVED_PX and not is_keyframe, row.number(confidence)
+def predictions(
+    positions: Float[np.ndarray, "R 3"], features: Mapping[str, Any]
+) -> tuple[Bool[np.ndarray, " R"], Float[np.ndarray, " R"]]:
+    """Which points (frame, y, x) of a layer, open or saved, a program has placed; and their confidence.
 
+    napari does not note who placed a point, and leaves its features as they are when it is dragged. So a
+    prediction carries where it was found: in features of its own, or in napari-deeplabcut in its likelihood.
+    """
 
-def _of_deeplabcut(sheet: Sheet, y: int, x: int) -> Iterator[tuple[bool, float]]:
-    """The same for any other layer. napari-deeplabcut gives a person's points a likelihood of 1."""
-    places = sheet.find("likelihood"), y, x
-    cells = np.reshape([[row.number(place) for place in places] for row in sheet.rows()], (-1, 3))
-    likelihood = cells[:, 0]
-    is_ours = is_tracked(likelihood, cells[:, 1:])
-    # Only ReTracker's likelihoods tell whether a person has moved the point since.
-    has_checksum = abs(likelihood * STEPS % 1 - 0.5) <= 0.25
+    def numbers(name: str) -> Float[np.ndarray, " R"]:
+        return np.asarray(features.get(name, np.full(len(positions), nan)), dtype=float)
+
+    if "found_x" in features and QUERY_FRAME not in features:
+        is_keyframe = is_true(features.get("keyframe", ""))
+        return ~is_keyframe & ~has_moved(positions, features), numbers("confidence")
+
+    likelihood = numbers("likelihood")  # napari-deeplabcut gives a person's points 1
+    is_ours = is_tracked(likelihood, positions[:, 1:])
+    # Other programs' likelihoods are float32, or its few decimals.
+    is_long = (abs([likelihood.astype(np.float32), likelihood.round(10)] - likelihood) > NOISE).all(axis=0)
+    has_checksum = is_long & (abs(likelihood * STEPS % 1 - 0.5) <= 0.25)
     are_intact = is_ours.sum() >= MIN_INTACT * has_checksum.sum()
-    is_moved = has_checksum & ~is_ours & are_intact
-    return zip(((likelihood < 1) & ~is_moved).tolist(), likelihood.tolist(), strict=True)
+    is_unmixed = (has_checksum == is_long).all()  # half of any other long numbers are out of that range
+    is_moved = has_checksum & ~is_ours & are_intact & is_unmixed
+    is_of_tracker = abs(positions[:, 0] - numbers(QUERY_FRAME)) > 0  # others copy their query's likelihood
+    return ((likelihood < 1) | is_of_tracker) & ~is_moved, likelihood
+
+
+def has_moved(positions: Float[np.ndarray, "R 3"], features: Mapping[str, Any]) -> Bool[np.ndarray, " R"]:
+    """Which points are not where their features say that they were found."""
+    found = [features.get(name, positions[:, axis]) for axis, name in enumerate(FOUND)]
+    return ~(abs(positions - np.column_stack(found).astype(float)) < MOVED_PX).all(axis=1)
+
+
+def is_true(flags: Any) -> Bool[np.ndarray, " R"]:
+    """A saved layer gives them back as words or numbers."""
+    return np.isin(np.asarray(flags, dtype=str), ["True", "TRUE", "true", "1", "1.0"])
 
 
 def to_likelihood(
