@@ -1,51 +1,28 @@
-"""Layers for a detector: their points as labels to learn from, and its points as the table of a result."""
-
-from pathlib import Path
+"""A detector's keyframes, and its points as the table of a result."""
 
 import numpy as np
 import pandas as pd
-from napari.layers import Image
 
 from retracker.detection.detector import Detector
-from retracker.media.folders import is_video
-from retracker.media.labels import PIXEL_CENTRE
 from retracker.media.labels.individuals import NO_ANIMAL, point_name
-from retracker.media.labels.records import Label, StoredVideo
-from retracker.media.sources import FrameArray
-from retracker.napari.point_tables import POSITION, as_tracked, frames_of, table_of_tracks
-from retracker.napari.tracking import LayerFrames, to_xy
+from retracker.media.labels.records import Label
+from retracker.napari.labels import positions_of
+from retracker.napari.point_tables import POSITION, as_tracked, table_of_tracks
 from retracker.types import Tracks
 
 
-def source_of(film: Image) -> FrameArray:
-    return FrameArray(LayerFrames(frames_of(film)))
-
-
-def records_of(film: Image, labels: pd.DataFrame, *, has_individuals: bool) -> list[Label]:
-    """A film's ``labels_by_people``, as ``learn`` takes them."""
-    file = Path(film.source.path or "")
-    name = file.stem if is_video(file) else film.name
-    is_stills = bool(film.metadata.get("paths"))  # frames that DeepLabCut extracted have no neighbours
-    video = StoredVideo(name, frames=source_of(film), is_stills=is_stills)
-    rows = labels[[*POSITION, "animal", "part"]].itertuples(index=False)
-    return [
-        Label(part, t, x + PIXEL_CENTRE, y + PIXEL_CENTRE, animal if has_individuals else None, video=video)
-        for t, y, x, animal, part in rows
-    ]
-
-
-def with_labels(detector: Detector, labels: pd.DataFrame) -> tuple[Detector, pd.DataFrame]:
+def with_labels(detector: Detector, labels: list[Label]) -> tuple[Detector, pd.DataFrame]:
     """The detector with these keyframes, and their rows in a result. Raises ValueError for unknown names."""
-    labels = labels[labels["animal"] != NO_ANIMAL]  # a detector never has these
+    labels = [label for label in labels if label.individual != NO_ANIMAL]  # a detector never has these
     known = dict(zip(detector.points, detector.names, strict=True))
     names = [
         known.get((animal, part), point_name(animal, part) if detector.num_animals > 1 else part)
-        for animal, part in zip(labels["animal"], labels["part"], strict=True)
+        for animal, part in ((label.individual or "", label.part) for label in labels)
     ]
-    positions = labels[POSITION].to_numpy(float)
-    detector = detector.with_keyframes(np.column_stack([positions[:, 0], to_xy(positions).numpy()]), names)
+    queries = np.reshape([(label.frame, label.x, label.y) for label in labels], (-1, 3))
+    detector = detector.with_keyframes(queries, names)
     rows = _points(detector).iloc[detector.keyframes[:, 0].long().numpy()]
-    rows = rows.assign(**{axis: labels[axis].to_numpy() for axis in POSITION})
+    rows = rows.assign(**dict(zip(POSITION, positions_of(labels).T, strict=True)))
     return detector, as_tracked(rows.assign(visible=True, confidence=1.0, keyframe=True))
 
 

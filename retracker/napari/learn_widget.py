@@ -10,7 +10,7 @@ from pathlib import Path
 from tempfile import mkdtemp
 
 import pandas as pd
-from magicgui.widgets import CheckBox, PushButton, TextEdit, create_widget, show_file_dialog
+from magicgui.widgets import CheckBox, PushButton, TextEdit, show_file_dialog
 from napari.components import ViewerModel
 from napari.layers import Image, Points
 from napari.utils.notifications import show_error, show_warning
@@ -22,21 +22,18 @@ from retracker import learning
 from retracker.detection.detector import Detector, read_detector
 from retracker.detection.proposals import propose
 from retracker.media.labels.records import Label
-from retracker.napari.detecting import records_of, source_of, table_of_detections, with_labels
-from retracker.napari.panel import Panel, in_a_row
-from retracker.napari.point_tables import POSITION, frames_of, has_individuals, labels_by_people
+from retracker.napari.detecting import table_of_detections, with_labels
+from retracker.napari.labels import labels_by_people, source_of
+from retracker.napari.panel import Panel, in_a_row, layer_box
+from retracker.napari.point_tables import POSITION, frames_of
 
 SUFFIX = ".safetensors"
 NOTES_PX = 420  # wide enough for the table of errors
 POINT_SIZE = 0.03  # of the side of the crop around an animal
-WHOLE_FRAMES = {
-    "text": "whole corrected frames",
-    "tooltip": "In a frame where you moved a point, the accepted points are labels, too. Check them all.",
-}
-GO_ON = {
-    "text": "go on from the detector",
-    "tooltip": "Start from the present detector, and add the labels that it has learnt from in this window.",
-}
+ABOUT_WHOLE_FRAMES = (
+    "In a frame where you moved a point, the accepted points are labels, too. Check them all."
+)
+ABOUT_GOING_ON = "Start from the present detector, and add the labels that it has learnt from in this window."
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -59,9 +56,9 @@ class LearnPoints(Panel):
         weakref.finalize(self, shutil.rmtree, self._scratch, ignore_errors=True)
         self._learnt: Learnt | None = None
         self._proposed: list[int] = []
-        self.whole_frames = CheckBox(**WHOLE_FRAMES)
-        self.go_on = CheckBox(**GO_ON)
-        self.keyframes = create_widget(annotation=Points, label="keyframes", options={"nullable": True})
+        self.whole_frames = CheckBox(text="whole corrected frames", tooltip=ABOUT_WHOLE_FRAMES)
+        self.go_on = CheckBox(text="go on from the detector", tooltip=ABOUT_GOING_ON)
+        self.keyframes = layer_box(Points, "keyframes", nullable=True)
         self.learn_button = self._button("Learn", self.learn)
         self.detect_button = self._button("Detect", self.detect)
         self.open_button = self._button("Open...", lambda: self._ask("r", self.open))
@@ -73,7 +70,6 @@ class LearnPoints(Panel):
         self.notes.native.setReadOnly(True)
         self.notes.native.setFontFamily(QFontDatabase.systemFont(QFontDatabase.SystemFont.FixedFont).family())
         self.status.native.setTextFormat(Qt.TextFormat.PlainText)
-        self.status.native.setWordWrap(True)
 
         files = in_a_row(self.open_button, self.save_button, self.picture_button)
         files.label = "detector"
@@ -94,16 +90,15 @@ class LearnPoints(Panel):
             raise ValueError("ReTracker needs labels to learn from: add a points layer.")
         whole_from = self.min_confidence.value if self.whole_frames.value else inf
         labels = labels_by_people(points, film, self._viewer.dims.point, whole_from)
-        if labels.empty:
+        if not labels:
             hint = "their names are taken from a feature called label or name"
             raise ValueError(f"{points.name}: has no named points that you placed in {film.name}; {hint}.")
-        records = records_of(film, labels, has_individuals=has_individuals(points.features))
         earlier = self._learnt if self.go_on.value else None
         self.notes.native.setPlainText("")
-        self._note(f"Learning from {len(labels)} labels in {labels['frame'].nunique()} frames.")
+        self._note(f"Learning from {len(labels)} labels in {len({label.frame for label in labels})} frames.")
         self._launch(
             "Reading the labelled frames ...",
-            lambda: self._learn(points.unique_id, records, earlier),
+            lambda: self._learn(points.unique_id, labels, earlier),
             returned=self._adopt,
             errored=self._fail,
         )

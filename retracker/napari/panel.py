@@ -6,7 +6,7 @@ from typing import Any
 
 import pandas as pd
 import torch
-from magicgui.widgets import Container, FloatSpinBox, Label, ProgressBar, PushButton, Widget, create_widget
+from magicgui.widgets import ComboBox, Container, Label, ProgressBar, PushButton, Widget, create_widget
 from napari.components import ViewerModel
 from napari.layers import Image, Points
 from napari.qt.threading import create_worker
@@ -14,7 +14,7 @@ from qtpy.QtCore import QObject, Signal
 
 from retracker.checkpoint import load
 from retracker.devices import best_device
-from retracker.napari.confidence import BOX_OPTIONS, THRESHOLD
+from retracker.napari.confidence import threshold_box
 from retracker.napari.layers import place_of, show_paths, show_points
 from retracker.napari.point_tables import is_result, table_of_result
 
@@ -26,7 +26,7 @@ class _Messages(QObject):
     remark = Signal(str)
 
 
-class Panel(Container):
+class Panel(Container[Widget]):
     """A film and a points layer, which a subclass lays out with its own widgets."""
 
     def __init__(self, viewer: ViewerModel, hint: str) -> None:
@@ -34,9 +34,9 @@ class Panel(Container):
         self._viewer, self._stop, self._messages = viewer, Event(), _Messages()
         self._models: dict[str, torch.nn.Module] = {}
         self._worker: Any = None
-        self.film = create_widget(annotation=Image, label="film")
-        self.points = create_widget(annotation=Points, label="points")
-        self.min_confidence = THRESHOLD.show_in(FloatSpinBox(**BOX_OPTIONS))
+        self.film = layer_box(Image, "film")
+        self.points = layer_box(Points, "points")
+        self.min_confidence = threshold_box()
         self.halt = PushButton(text="Stop", enabled=False)
         self.bar = ProgressBar(label=" ")
         self.status = Label(label=" ", value=hint)
@@ -114,6 +114,13 @@ class Panel(Container):
     def _show_progress(self, done: int, total: int, words: str) -> None:
         self.bar.max, self.bar.value = total, done
         self.status.value = words
+
+
+def layer_box(kind: type, label: str, *, nullable: bool = False) -> ComboBox:
+    """A choice among the layers of one kind, which napari keeps up to date."""
+    box = create_widget(annotation=kind, label=label, options={"nullable": nullable})
+    assert isinstance(box, ComboBox)
+    return box
 
 
 def in_a_row(*buttons: Widget) -> Container:

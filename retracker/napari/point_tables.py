@@ -3,9 +3,8 @@
 A result keeps all that is known of it in its features, so that it can be saved, opened and corrected again.
 """
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Sequence
 from itertools import count
-from math import inf
 from typing import Any, NamedTuple
 from unicodedata import normalize
 
@@ -15,14 +14,14 @@ from jaxtyping import Bool, Float
 from napari.layers import Image, Points
 
 from retracker.media.labels import PIXEL_CENTRE
-from retracker.media.labels.formats.napari import MOVED_PX, is_tracked
+from retracker.media.labels.formats.deeplabcut import TABLE
+from retracker.media.labels.formats.napari import FOUND, QUERY_FRAME, has_moved, is_true, predictions
 from retracker.media.track_files import distinct
 from retracker.napari.tracking import to_yx
-from retracker.tracking.keyframes import affected_frames
+from retracker.tracking.keyframes import plan_correction
 from retracker.types import Tracks
 
 POSITION = ["frame", "y", "x"]  # of a row, in pixels of the film as napari counts them
-FOUND = ["found_frame", "found_y", "found_x"]  # where the row was when its point was last tracked
 KEY = ["track", "frame"]
 NAMES = ("label", "name")  # features that hold the names of points
 PLACE = ("scale", "translate", "rotate", "shear", "affine")  # how a layer lies in the world
@@ -42,7 +41,18 @@ def frames_of(film: Image) -> Any:
 
 
 def is_result(points: Points) -> bool:
-    return points.ndim == 3 and {"track", "visible", "confidence", *FOUND[1:]} <= set(points.features)
+    features = set(points.features)
+    is_copy = QUERY_FRAME in features  # napari-deeplabcut's trackers repeat the features of their queries
+    return points.ndim == 3 and {"track", "visible", "confidence", *FOUND[1:]} <= features and not is_copy
+
+
+def holds_predictions(points: Points) -> bool:
+    """Whether it is of napari-deeplabcut and of a file of predictions, whose likelihoods may be 1, too."""
+    name = str(points.metadata.get("name", points.name))
+    header = points.metadata.get("header")  # a model, or a dict
+    columns = header.get("columns", ()) if isinstance(header, dict) else getattr(header, "columns", ())
+    has_likelihood = any(column[-1] == "likelihood" for column in columns)
+    return name.startswith(PREDICTIONS) or (has_likelihood and not name.startswith(TABLE))
 
 
 def has_individuals(features: pd.DataFrame) -> bool:
@@ -55,14 +65,14 @@ def name_column(table: pd.DataFrame) -> str | None:
 
 
 def table_of_labels(points: Points, film: Image, now: Sequence[float]) -> pd.DataFrame:
-    """The points of any layer that are in the frame shown ``now`` (in the world's units), as keyframes.
+    """The points of any layer that are in the frame shown ``now`` (in the world's units), as tracks.
 
-    Points of the same name in other frames are their further keyframes.
+    Points of the same name in other frames belong to the same track.
     """
-    table = _table_of_points(points, film, now)
+    table = table_of_points(points, film, now)
     column = name_column(table)
-    names = _names(table)
-    animals = _animals(table)
+    names = names_in(table)
+    animals = individuals_in(table)
 
     # A name that occurs twice in a frame was copied by napari, or names a kind of thing: it joins nothing.
     point = animals + "\n" + names.map(lambda name: normalize("NFC", name))
@@ -73,39 +83,7 @@ def table_of_labels(points: Points, film: Image, now: Sequence[float]) -> pd.Dat
     if column:
         own = names[shown].groupby(animals[shown]).transform(lambda same: distinct(same.tolist()))
         table[column] = table["track"].map(dict(enumerate(own)))
-    table = table[(table["track"] >= 0) & table["frame"].between(0, len(frames_of(film)) - 1)]
-    inside = _inside(table, film)
-    return as_tracked(table).assign(
-        visible=inside, confidence=table["confidence"] * inside, keyframe=table["keyframe"] & inside
-    )
-
-
-def labels_by_people(
-    points: Points, film: Image, now: Sequence[float], whole_from: float = inf
-) -> pd.DataFrame:
-    """The named points that a person placed or moved, in all frames: their position, ``animal`` and ``part``.
-
-    In these frames, tracked points count as well from the confidence ``whole_from`` on.
-    Raises ValueError if the layer holds DeepLabCut's predictions, or a name twice in one frame.
-    """
-    if points.name.startswith(PREDICTIONS):
-        raise ValueError(
-            f"{points.name}: holds predictions; correct and save them, and choose CollectedData."
-        )
-    table = table_of_result(points, film) if is_result(points) else _table_of_points(points, film, now)
-    table = table.assign(animal=_animals(table), part=_names(table))
-    table = table[(table["part"] != "") & _inside(table, film)]
-    is_in_labelled_frame = table["frame"].isin(table.loc[table["keyframe"], "frame"])
-    is_confident = is_accepted(table, whole_from) if is_result(points) else table["confidence"] >= whole_from
-    labels = table.loc[
-        table["keyframe"] | (is_in_labelled_frame & is_confident), [*POSITION, "animal", "part"]
-    ]
-    repeated = labels[labels.duplicated(["frame", "animal", "part"])]
-    if len(repeated):
-        part, frame = repeated.iloc[0][["part", "frame"]]
-        hint = "give each point its own name, such as mouse1_nose and mouse2_nose"
-        raise ValueError(f"{points.name}: {part!r} occurs twice in frame {frame}; {hint}.")
-    return labels
+    return as_tracked(table[(table["track"] >= 0) & table["frame"].between(0, len(frames_of(film)) - 1)])
 
 
 def table_of_result(points: Points, film: Image) -> pd.DataFrame:
@@ -122,8 +100,7 @@ def table_of_result(points: Points, film: Image) -> pd.DataFrame:
         table = table.assign(found_frame=table["frame"]).fillna(
             {"found_y": table["y"], "found_x": table["x"]}
         )
-    for flag in ("visible", "keyframe"):  # napari's CSV files give them back as words or numbers
-        table[flag] = table[flag].astype(str).str.lower().isin(["true", "1", "1.0"])
+    table = table.assign(visible=is_true(table["visible"]), keyframe=is_true(table["keyframe"]))
 
     # napari gives a new point the features of another one.
     added = table.duplicated(["track", FOUND[0]]) | table.duplicated(KEY)
@@ -148,8 +125,7 @@ def table_of_result(points: Points, film: Image) -> pd.DataFrame:
 
 def is_corrected(table: pd.DataFrame) -> Bool[np.ndarray, " R"]:
     """Which rows a person has moved or added since their point was last tracked."""
-    moved = np.abs(table[POSITION].to_numpy(dtype=float) - table[FOUND].to_numpy(dtype=float))
-    return ~(moved < MOVED_PX).all(axis=1)
+    return has_moved(table[POSITION].to_numpy(dtype=float), table)
 
 
 def is_accepted(table: pd.DataFrame, min_confidence: float) -> Bool[np.ndarray, " R"]:
@@ -168,11 +144,8 @@ def plan_corrections(table: pd.DataFrame, reach: dict[int, range]) -> list[Task]
         keyframes = rows[rows["keyframe"]]
         first, last = rows["frame"].min(), rows["frame"].max()
         extent = reach[first] if len(rows) == 1 else range(first, last + 1)
-        spans = [
-            affected_frames(keyframes["frame"].tolist(), frame, extent.stop, backward=True)
-            for frame in corrected.loc[corrected["track"] == track, "frame"].tolist()
-        ]
-        for span in _joined(range(max(span.start, extent.start), span.stop) for span in spans):
+        changed = sorted(corrected.loc[corrected["track"] == track, "frame"])
+        for span in plan_correction(keyframes["frame"].tolist(), changed, extent):
             tasks.append(Task(keyframes[keyframes["frame"].isin(span)], span))
     return _batched(tasks)
 
@@ -222,18 +195,27 @@ def merged(table: pd.DataFrame, found: pd.DataFrame) -> pd.DataFrame:
     return rows.sort_values(["frame", "track"], ignore_index=True)
 
 
-def _table_of_points(points: Points, film: Image, now: Sequence[float]) -> pd.DataFrame:
-    """The rows of a layer that is no result, with the names that its text shows."""
+def table_of_points(points: Points, film: Image, now: Sequence[float]) -> pd.DataFrame:
+    """The rows of a layer that is no result, with the names that its text shows.
+
+    Those that a person placed are keyframes.
+    """
     table = points.features.reset_index(drop=True)
-    table[POSITION] = _in_film(points, film, now)
+    positions = _in_film(points, film, now)
+    own = np.column_stack(
+        [positions[:, 0].round(), points.data[:, -2:]]
+    )  # the marks are in the layer's pixels
+    is_predicted, confidence = predictions(own, table)
+    table[POSITION] = positions
     table["frame"] = table["frame"].round().astype(int)
     text = np.broadcast_to(np.asarray(points.text.values, dtype=str), len(table))
     if name_column(table) is None and (text != "").any():
         table["name"] = text
-    likelihood = table["likelihood"].to_numpy(float) if "likelihood" in table else np.ones(len(table))
-    table["keyframe"] = ~is_tracked(likelihood, points.data[:, -2:])  # not what a merge has brought in
-    table["confidence"] = np.where(table["keyframe"], 1.0, likelihood)
-    return table
+
+    inside = _inside(table, film)
+    is_placed = ~is_predicted & (not holds_predictions(points))
+    confidence = np.where(is_predicted & ~np.isnan(confidence), confidence, 1.0)
+    return table.assign(visible=inside, confidence=confidence * inside, keyframe=is_placed & inside)
 
 
 def _in_film(points: Points, film: Image, now: Sequence[float]) -> Float[np.ndarray, "R 3"]:
@@ -259,29 +241,18 @@ def _texts(column: pd.Series) -> pd.Series:
     return column.astype(object).where(column.notna(), "").astype(str)
 
 
-def _names(table: pd.DataFrame) -> pd.Series:
+def names_in(table: pd.DataFrame) -> pd.Series:
     column = name_column(table)
     return _texts(table[column]) if column else pd.Series("", table.index)
 
 
-def _animals(table: pd.DataFrame) -> pd.Series:
+def individuals_in(table: pd.DataFrame) -> pd.Series:
     """The individual of each row, in a layer of napari-deeplabcut."""
     return _texts(table["id"]) if has_individuals(table) else pd.Series("", table.index)
 
 
 def _keys(table: pd.DataFrame) -> pd.MultiIndex:
     return pd.MultiIndex.from_frame(table[KEY])
-
-
-def _joined(spans: Iterable[range]) -> list[range]:
-    """Spans that share a frame become one."""
-    joined: list[range] = []
-    for span in sorted(spans, key=lambda span: span.start):
-        if joined and span.start < joined[-1].stop:
-            joined[-1] = range(joined[-1].start, max(span.stop, joined[-1].stop))
-        else:
-            joined.append(span)
-    return joined
 
 
 def _batched(tasks: list[Task]) -> list[Task]:

@@ -2,32 +2,36 @@
 
 import importlib
 import json
+from collections.abc import Iterable
 from dataclasses import dataclass
-from pathlib import Path
+from math import dist, nan
+from pathlib import Path, PureWindowsPath
 from typing import Any
+from unicodedata import normalize
 
-import numpy as np
-import pandas as pd
 from magicgui import magic_factory
 from napari.layers import Image, Points
 from napari.utils.notifications import show_info
 
-from retracker.media.files import write_text
 from retracker.media.image import write_image
 from retracker.media.labels import MIN_CONFIDENCE
-from retracker.media.labels.formats.napari import is_tracked
-from retracker.media.pandas_hdf import DEEPLABCUT_KEY
+from retracker.media.labels.formats import deeplabcut
+from retracker.media.labels.formats.napari import MOVED_PX
+from retracker.media.labels.individuals import point_name
+from retracker.media.labels.records import Label, Provenance, folder_of
 from retracker.media.sources import FrameArray
 from retracker.napari.confidence import BOX_OPTIONS, THRESHOLD
-from retracker.napari.point_tables import POSITION, is_accepted, is_result, name_column, table_of_result
-from retracker.napari.tracking import LayerFrames
+from retracker.napari.labels import SHOWN, labels_of, positions_of, source_of
 
-TRACKED = "tracked_frames.json"  # the pictures whose labels nobody placed, each with a checksum of these
-SAME_SUM_PX = 1e-6
+TRACKED = "tracked_frames.csv"  # a copy of the saved labels that nobody placed
+TRACKED_SUMS = "tracked_frames.json"  # what releases up to 0.4.0 wrote in its place
 NO_PROJECT = (
     "Open a film from your project's folder 'videos', and its config.yaml, with napari-deeplabcut, "
     "and choose the two layers."
 )
+
+Point = tuple[str, str]  # an individual and a part
+Rows = dict[str, dict[Point, Label]]  # of a table, by the folder and the name of their picture
 
 
 @magic_factory(
@@ -49,55 +53,30 @@ def save_training_frames(
     Labels of other frames stay, and so do a person's labels of frames that the layer has only tracked.
     Raises ValueError if the layers are not those of a project.
     """
-    if film is None or keypoints is None or "root" not in film.metadata:
+    if film is None or keypoints is None or "root" not in film.metadata or keypoints.ndim != 3:
         raise ValueError(NO_PROJECT)
-    dataset = Dataset(Path(film.metadata["root"]), LayerFrames(film.data))
-    metadata = keypoints.metadata if "header" in keypoints.metadata else dataset.project_metadata()
-    labels = _labels(keypoints, film, min_confidence)
-    models = importlib.import_module("napari_deeplabcut.config.models")
-    header = models.DLCHeaderModel.model_validate(metadata["header"])  # in a viewer, it becomes a dict
-    if unknown := set(labels["label"]) - set(header.bodyparts):
-        raise ValueError(f"{keypoints.name}: {min(unknown)!r} is none of the project's bodyparts.")
+    dataset = Dataset.of(film, keypoints)
+    labels = [label for label in labels_of(keypoints, film, now=()) if label.provenance in SHOWN]
+    dataset.check_points(labels, keypoints.name)
+    placed = [label for label in labels if label.provenance is Provenance.PLACED]
+    accepted = dataset.rows([*placed, *(label for label in labels if label.confidence >= min_confidence)])
 
-    earlier = dataset.earlier_labels(labels)
-    by_person = set(labels.loc[labels["by_person"], "frame"])
-    labelled_earlier = dataset.labelled_by_people(earlier)
-    frames = sorted(set(labels.loc[labels["accepted"], "frame"]))
-    tracked = [t for t in frames[::every] if t not in by_person and dataset.row(t) not in labelled_earlier]
-    chosen = labels[labels["accepted"] & labels["frame"].isin([*by_person, *tracked])]
-    if not len(chosen):
+    earlier = dataset.earlier_rows(dataset.rows(labels))
+    tracked_earlier = dataset.tracked_rows(earlier)
+    by_person = {picture: accepted[picture] for picture in dataset.rows(placed)}
+    kept = {picture for picture, row in earlier.items() if row and picture not in tracked_earlier}
+    tracked = {
+        one: accepted[one] for one in sorted(accepted)[::every] if one not in by_person and one not in kept
+    }
+    if not by_person and not tracked:
         raise ValueError(f"{keypoints.name}: has no labels that are not in the project already.")
-    dataset.save(chosen, earlier, {"name": keypoints.name, "metadata": metadata})
-    dataset.note_tracked(chosen[chosen["frame"].isin(tracked)])
+
+    still_tracked = {picture: row for picture, row in tracked_earlier.items() if picture not in by_person}
+    dataset.save(earlier | tracked | by_person, still_tracked | tracked)
     show_info(
         f"Saved {len(by_person)} frames that you labelled or corrected, and {len(tracked)} tracked ones with "
         f"a confidence of {min_confidence:g} or more, in {dataset.folder}"
     )
-
-
-def _labels(keypoints: Points, film: Image, min_confidence: float) -> pd.DataFrame:
-    """A row for each point of a layer of napari-deeplabcut, or of a result of Track points."""
-    if is_result(keypoints):
-        table = table_of_result(keypoints, film)
-        table = table.assign(by_person=table["keyframe"], accepted=is_accepted(table, min_confidence))
-    else:
-        table = keypoints.features.reset_index(drop=True)
-        if keypoints.ndim != 3 or "likelihood" not in table:
-            raise ValueError(NO_PROJECT)
-        table[POSITION] = keypoints.data
-        table["frame"] = table["frame"].round().astype(int)
-        likelihood = table["likelihood"].to_numpy(dtype=float)
-        table["by_person"] = ~is_tracked(likelihood, keypoints.data[:, 1:])
-        table["accepted"] = table["by_person"] | (likelihood >= min_confidence)
-    if (column := name_column(table)) is None:
-        raise ValueError(f"{keypoints.name}: its points have no names; label them with napari-deeplabcut.")
-    table = table.assign(label=table[column], id=table.get("id", ""))
-    return table[table[POSITION].notna().all(axis=1)]
-
-
-def _checksums(labels: pd.DataFrame) -> pd.Series:
-    """By frame, the sum of its coordinates, which is also that of its row in DeepLabCut's table."""
-    return (labels["x"] + labels["y"]).groupby(labels["frame"]).sum()
 
 
 @dataclass(frozen=True)
@@ -105,100 +84,134 @@ class Dataset:
     """The folder of a film below ``labeled-data``: pictures of frames, and the table of their labels."""
 
     folder: Path
-    film: LayerFrames
+    film: FrameArray
+    table: Path  # its .h5, which DeepLabCut reads
+    points: dict[Point, Point]  # as the project spells them, by their ``_point``
 
-    def row(self, number: int) -> tuple[str, str, str]:
-        """What DeepLabCut calls a frame: its folders, and its picture as napari-deeplabcut names it."""
-        digits = len(str(len(self.film) - 1))
-        return self.folder.parent.name, self.folder.name, f"img{number:0{digits}d}.png"
+    @classmethod
+    def of(cls, film: Image, keypoints: Points) -> "Dataset":
+        """Raises ValueError without a project, or if several people have labelled the film."""
+        folder = Path(film.metadata["root"])
+        header = _header(keypoints, folder.parent.parent / deeplabcut.CONFIG)
+        tables = deeplabcut.project_tables(folder) or [folder / f"{deeplabcut.TABLE}_{header.scorer}.h5"]
+        if len(tables) > 1:
+            raise ValueError(f"{folder}: expected the labels of one scorer, got {tables[0].name} and others.")
+        points = {_point(*pair): pair for pair in header.form_individual_bodypart_pairs()}
+        return cls(folder, source_of(film), tables[0].with_suffix(".h5"), points)
 
-    def project_metadata(self) -> dict[str, Any]:
-        """What a layer of the project's labels would know."""
-        config = self.folder.parent.parent / "config.yaml"
+    def check_points(self, labels: list[Label], layer: str) -> None:
+        """Raises ValueError for a point that the project does not have."""
+        for individual, part in dict.fromkeys((label.individual, label.part) for label in labels):
+            if not part:
+                raise ValueError(f"{layer}: its points have no names; label them with napari-deeplabcut.")
+            if _point(individual, part) not in self.points:
+                raise ValueError(
+                    f"{layer}: {point_name(individual, part)!r} is none of the project's bodyparts."
+                )
+
+    def rows(self, labels: Iterable[Label]) -> Rows:
+        """The labels that have a position. Those of the film belong to the pictures of their frames."""
+        rows: Rows = {}
+        digits = len(str(self.film.declared() - 1))  # as napari-deeplabcut names them
+        own = normalize("NFC", self.folder.name)
+        for label in labels:
+            if label.image:
+                picture = f"{folder_of(label.image)}/{PureWindowsPath(label.image).name}"
+            else:
+                picture = f"{own}/img{int(label.frame):0{digits}d}.png"
+            row = rows.setdefault(picture, {})
+            if label.has_position:
+                row[_point(label.individual, label.part)] = label
+        return rows
+
+    def earlier_rows(self, of_layer: Rows) -> Rows:
+        """The project's table. Rows that napari-deeplabcut has saved from this very layer are left out."""
+        labels = self._earlier_labels()
+        without_pictures = self.rows(label for label in labels if not label.image)
+        others = {
+            one: row for one, row in without_pictures.items() if not _are_same(row, of_layer.get(one, {}))
+        }
+        return self.rows(label for label in labels if label.image) | others
+
+    def tracked_rows(self, rows: Rows) -> Rows:
+        """Those that are still as they were tracked. Without a readable note, all count as a person's."""
+        try:
+            if not (self.folder / TRACKED).exists():
+                return self._tracked_by_sums(rows)
+            tracked = self.rows(deeplabcut.read_table(self.folder / TRACKED).labels)
+        except (OSError, ValueError, TypeError):
+            return {}
+        return {
+            picture: row for picture, row in rows.items() if row and _are_same(row, tracked.get(picture, {}))
+        }
+
+    def save(self, rows: Rows, tracked: Rows) -> None:
+        """Write the pictures that are missing, the table, and the note of its ``tracked`` rows."""
+        for picture, row in sorted(rows.items()):
+            frames = {int(label.frame) for label in row.values() if not label.image}
+            if frames and not (path := self.folder / Path(picture).name).exists():
+                write_image(path, self.film.read(list(frames))[0])
+        for path in (self.table, self.table.with_suffix(".csv")):
+            deeplabcut.write(path, self._labels(rows))
+        if tracked:
+            deeplabcut.write(self.folder / TRACKED, self._labels(tracked))
+        else:
+            (self.folder / TRACKED).unlink(missing_ok=True)
+        (self.folder / TRACKED_SUMS).unlink(missing_ok=True)
+
+    def _earlier_labels(self) -> list[Label]:
+        text = self.table.with_suffix(".csv")
+        if not self.table.exists() and not text.exists():
+            return []
+        try:
+            file = deeplabcut.read_table(self.table if self.table.exists() else text)
+        except ValueError:
+            if not text.exists():
+                raise
+            file = deeplabcut.read_table(text)  # the .h5 is of a kind that only PyTables reads
+        if file.remark:
+            raise ValueError(f"{self.table}: is not rewritten, since it can only be read {file.remark}.")
+        return list(file.labels)
+
+    def _labels(self, rows: Rows) -> Iterable[Label]:
+        """Each picture with all points of the project. DeepLabCut is to take them all for a person's."""
+        missing = Label("", nan, nan, nan)
+        for picture, row in sorted(rows.items()):
+            for point in self.points | row:
+                individual, part = self.points.get(point, point)
+                label = row.get(point, missing)
+                yield Label(part, label.frame, label.x, label.y, individual, image=picture)
+
+    def _tracked_by_sums(self, rows: Rows) -> Rows:
+        """By the earlier note, which has the sum of each tracked picture's coordinates."""
+        sums = dict(json.loads((self.folder / TRACKED_SUMS).read_bytes()))
+        return {
+            picture: row
+            for picture, row in rows.items()
+            if abs(positions_of(list(row.values()))[:, 1:].sum() - sums.get(Path(picture).name, nan))
+            < MOVED_PX
+        }
+
+
+def _header(keypoints: Points, config: Path) -> Any:
+    """napari-deeplabcut's account of the scorer and the points: the layer's, or else the project's."""
+    metadata = keypoints.metadata
+    if "header" not in metadata:
         if not config.is_file():
             raise ValueError(NO_PROJECT)
         read = importlib.import_module("napari_deeplabcut").get_config_reader(str(config))
         [(_, options, _)] = read(str(config))
-        return options["metadata"] | {"root": str(self.folder)}
+        metadata = options["metadata"]
+    models = importlib.import_module("napari_deeplabcut.config.models")
+    return models.DLCHeaderModel.model_validate(metadata["header"])  # in a viewer, it becomes a dict
 
-    def earlier_labels(self, labels: pd.DataFrame) -> pd.DataFrame:
-        """The project's table, with a row for each picture; empty if there is none."""
-        path = self._table()
-        if path is None:
-            return pd.DataFrame()
-        table = pd.read_hdf(path)
-        if table.index.nlevels > 1:
-            return table
-        if table.index.dtype.kind != "i":  # paths, as DeepLabCut wrote them before version 2.2
-            return table.set_axis(table.index.str.split(r"[/\\]", expand=True))
-        # Saved from a film, rows have the frames' numbers and no pictures. This layer's own are dropped.
-        is_of_layer = (table.sum(axis=1) - _checksums(labels).reindex(table.index)).abs() < SAME_SUM_PX
-        table = table[~is_of_layer]
-        self._save_pictures(table.index.tolist())
-        return table.set_axis(
-            pd.MultiIndex.from_tuples(map(self.row, table.index.tolist()), names=[None] * 3)
-        )
 
-    def labelled_by_people(self, table: pd.DataFrame) -> set[tuple[str, ...]]:
-        """The rows of the project's table that have labels, but for those that are as they were tracked."""
-        tracked = self._tracked()
-        sums = table.dropna(how="all").sum(axis=1)
-        return {
-            row for row, total in sums.items() if not abs(total - tracked.get(row[-1], np.nan)) < SAME_SUM_PX
-        }
+def _point(individual: str | None, part: str) -> Point:
+    """As the reader of tables spells it."""
+    return normalize("NFC", individual or "").strip(), normalize("NFC", part).strip()
 
-    def note_tracked(self, labels: pd.DataFrame) -> None:
-        """Remember which saved labels nobody placed, so that tracking them again may replace them."""
-        sums = {self.row(number)[-1]: total for number, total in _checksums(labels).items()}
-        write_text(self.folder / TRACKED, json.dumps(self._tracked() | sums, indent=0, sort_keys=True))
 
-    def save(self, labels: pd.DataFrame, earlier: pd.DataFrame, attributes: dict[str, Any]) -> None:
-        """Write pictures and, with napari-deeplabcut, their labels. Other ``earlier`` rows stay."""
-        numbers, picture = np.unique(labels["frame"], return_inverse=True)
-        self._save_pictures(numbers.tolist())
-        data = np.column_stack([picture, labels["y"], labels["x"]])
-        paths = ["/".join(self.row(number)) for number in numbers.tolist()]
-        properties = {name: labels[name].to_numpy(dtype=object) for name in ("label", "id")}
-        attributes = attributes | {
-            "properties": properties,
-            "metadata": attributes["metadata"] | {"paths": paths},
-        }
-        write = importlib.import_module("napari_deeplabcut").write_hdf_napari_dlc
-        table = self._table()
-        if table is None:
-            write("", data, attributes)
-            return
-        aside = table.replace(table.with_suffix(".before"))  # it refuses tables that have no frame in common
-        try:
-            [written] = [Path(path) for path in write("", data, attributes) if path.endswith(".h5")]
-            saved = pd.read_hdf(written)
-            merged = pd.concat([saved, earlier[~earlier.index.isin(saved.index)]]).sort_index()
-            merged.to_hdf(written, key=DEEPLABCUT_KEY, mode="w")
-            merged.to_csv(written.with_suffix(".csv"))
-            aside.unlink()
-        finally:
-            if aside.exists():
-                aside.replace(table)
-
-    def _save_pictures(self, numbers: list[int]) -> None:
-        """Write the frames that have no picture so far."""
-        source = FrameArray(self.film)
-        for number in numbers:
-            path = self.folder / self.row(number)[-1]
-            if not path.exists():
-                write_image(path, source.read([number])[0])
-
-    def _table(self) -> Path | None:
-        tables = sorted(self.folder.glob("CollectedData_*.h5"))
-        if len(tables) > 1:
-            raise ValueError(
-                f"{self.folder}: expected the labels of one scorer, got {tables[0].name} and others."
-            )
-        return tables[0] if tables else None
-
-    def _tracked(self) -> dict[str, float]:
-        """Without a readable note, all saved labels count as a person's, and none is lost."""
-        try:
-            return dict(json.loads((self.folder / TRACKED).read_bytes()))
-        except (FileNotFoundError, ValueError, TypeError):
-            return {}
+def _are_same(row: dict[Point, Label], other: dict[Point, Label]) -> bool:
+    return row.keys() == other.keys() and all(
+        dist((label.x, label.y), (other[point].x, other[point].y)) < MOVED_PX for point, label in row.items()
+    )

@@ -6,13 +6,13 @@ from itertools import count
 
 import pandas as pd
 import torch
-from magicgui.widgets import CheckBox, ComboBox, PushButton, SpinBox
+from magicgui.widgets import ComboBox, PushButton, SpinBox
 from napari.components import ViewerModel
 from napari.layers import Image, Points
 from napari.utils.notifications import show_warning
 
 from retracker.napari import point_tables
-from retracker.napari.confidence import CHECK, CHECK_OPTIONS
+from retracker.napari.confidence import check_box
 from retracker.napari.panel import Panel, in_a_row
 from retracker.napari.point_tables import (
     POSITION,
@@ -53,7 +53,7 @@ class TrackPoints(Panel):
         self.weights = ComboBox(choices=WEIGHTS, label="weights", tooltip=ABOUT_WEIGHTS)
         self.direction = ComboBox(choices=[FORWARD, BACKWARD, BOTH], label="direction")
         self.frames = SpinBox(value=100, min=1, max=10**6, label="frames", tooltip="At most, each way")
-        self.check = CHECK.show_in(CheckBox(**CHECK_OPTIONS))
+        self.check = check_box()
         self.start = PushButton(text="Track")
         settings = [self.film, self.points, self.weights, self.direction, self.frames, self.min_confidence]
         self.extend([*settings, self.check, in_a_row(self.start, self.halt), self.bar, self.status])
@@ -87,7 +87,8 @@ class TrackPoints(Panel):
             )
         tasks = tasks or point_tables.plan_tracking(table, start, reach[start], self.min_confidence.value)
         if not tasks:
-            raise ValueError(f"{points.name}: none of its points in frame {start} lies in {film.name}.")
+            cause = f"lie outside {film.name}, or are predictions below the min. confidence"
+            raise ValueError(f"{points.name}: its points in frame {start} {cause}.")
         return TrackRequest(
             film=film,
             points=points,

@@ -1,5 +1,7 @@
 """ReTracker inside napari-deeplabcut: the contract of its trackers, and labelled frames in a project."""
 
+import json
+import sys
 from types import SimpleNamespace
 
 import numpy as np
@@ -9,12 +11,16 @@ pytest.importorskip("napari_deeplabcut.tracking")
 
 import napari_deeplabcut
 import pandas as pd
+import torch
 from napari.layers import Image, Points
 from napari_deeplabcut.tracking.core.data import TrackingWorkerData
+from napari_deeplabcut.tracking.core.merge import apply_tracking_merge, preview_tracking_merge
 from napari_deeplabcut.tracking.core.models import AVAILABLE_TRACKERS
 
+from retracker import TrackResult
 from retracker.media.labels.formats.napari import is_tracked, to_likelihood
 from retracker.napari import _join_deeplabcut
+from retracker.napari.labels import labels_by_people, labels_of
 from retracker.napari.training_frames import save_training_frames
 
 CONFIG = """
@@ -28,8 +34,10 @@ colormap: rainbow
 pytestmark = pytest.mark.usefixtures("threshold")
 
 
-def test_it_joins_the_list_of_trackers_when_the_plugin_starts():
-    AVAILABLE_TRACKERS.pop("ReTracker", None)
+def test_it_joins_the_list_of_trackers_when_the_plugin_starts(monkeypatch):
+    monkeypatch.delitem(sys.modules, "retracker.napari.deeplabcut", raising=False)
+    for name in ("ReTracker", "ReTracker with DINOv2"):
+        monkeypatch.delitem(AVAILABLE_TRACKERS, name, raising=False)
     _join_deeplabcut(SimpleNamespace(is_disabled=lambda name: name == "retracker"), {"napari-deeplabcut"})
     _join_deeplabcut(SimpleNamespace(is_disabled=lambda _: False), {"napari-svg"})
     assert "ReTracker" not in AVAILABLE_TRACKERS
@@ -79,6 +87,35 @@ def test_only_keypoints_from_the_threshold_on_are_kept(film, threshold):
     kept, _ = track(film)
     assert len(kept) < len(rows)
     assert kept.tolist() == rows[confidence >= threshold.value].tolist()
+
+
+def test_after_a_merge_only_placed_and_moved_keypoints_are_labels(film):
+    rows, features = track(film)
+    own = Points([[11, *GIVEN[0]]], features={"label": ["nose"], "id": [""], "likelihood": [1.0]})
+    found = Points(rows, features=features.assign(id=""))
+    data, features = apply_tracking_merge(found, own, preview=preview_tracking_merge(found, own))
+    data[-1, 1:] = 33, 44
+    labels = labels_by_people(Points(data, features=features), Image(np.zeros((15, 64, 64))), now=())
+    assert [label.frame for label in labels] == [11, 11, data[-1, 0]]
+
+
+def test_our_tracks_open_with_their_individuals_and_are_no_labels(film, tmp_path):
+    points = [(animal, part) for animal in ("Zo\u00eb", "08") for part in ("tail", "nose")]
+    xy = torch.arange(16.0).view(2, 4, 2) + 0.25
+    result = TrackResult(
+        tracks=xy,
+        visible=torch.ones(2, 4, dtype=torch.bool),
+        confidence=torch.ones(2, 4),
+        names=tuple(map("_".join, points)),
+        individuals=tuple(animal for animal, _ in points),
+    )
+    result.save(path := str(tmp_path / "clip_deeplabcut.h5"))
+    [(data, options, _)] = napari_deeplabcut.get_hdf_reader(path)(path)
+    labels = labels_of(Points(data, **options), Image(film), now=())
+    assert {(one.frame, one.individual, one.part): [one.x, one.y] for one in labels} == {
+        (t, *point): xy[t, n].tolist() for t in (0, 1) for n, point in enumerate(points)
+    }
+    assert {label.provenance for label in labels} == {"predicted"}
 
 
 def test_a_likelihood_is_the_confidence_and_tells_whether_its_point_was_moved():
@@ -144,6 +181,50 @@ def test_tracked_labels_replace_tracked_ones_but_never_those_of_a_person(project
     project.save(project.layer(by_person=[1], tracked=[2], x=5.0))
     table = project.save(project.layer(by_person=[0], tracked=[1, 2], x=7.0))
     assert table["nose"]["x"].to_dict() == {0: 7, 1: 5, 2: 7}
+
+
+def test_a_saved_frame_whose_labels_a_person_has_exchanged_is_no_longer_replaced(project):
+    points = project.layer(tracked=[1])
+    points.data[1, 1:] = 40, 50
+    points.features.loc[1, "likelihood"] = to_likelihood(np.array([0.9]), points.data[1:, 1:]).item()
+    project.save(points)
+    table = pd.read_hdf(path := project.folder / "CollectedData_Ada.h5")
+    table.iloc[0] = np.roll(table.iloc[0], 2)
+    table.to_hdf(path, key="df_with_missing", mode="w")
+    assert project.save(project.layer(tracked=[1, 2]))["nose"]["x"].to_dict() == {1: 50, 2: 20.25}
+
+
+def test_the_note_of_tracked_frames_of_release_0_4_is_taken_over(project):
+    project.save(project.layer(by_person=[1, 2, 3], x=5.0))
+    sums = {"img1.png": 32.0, "img2.png": 34.0, "img3.png": 99.0}  # a person has corrected the last
+    (project.folder / "tracked_frames.json").write_text(json.dumps(sums))
+    assert project.save(project.layer(tracked=[1, 3], x=7.0))["nose"]["x"].to_dict() == {1: 7, 2: 5, 3: 5}
+    assert project.save(project.layer(tracked=[2, 3], x=9.0))["nose"]["x"].to_dict() == {1: 7, 2: 9, 3: 5}
+
+
+@pytest.mark.parametrize("kind", ["table", "csv alone"])
+def test_earlier_labels_stay_if_only_their_csv_can_be_read(project, kind):
+    project.save(project.layer(by_person=[1]))
+    table = pd.read_hdf(path := project.folder / "CollectedData_Ada.h5")
+    path.unlink()
+    if kind == "table":
+        table.set_axis(map("/".join, table.index)).to_hdf(path, key="df_with_missing", format="table")
+    assert project.save(project.layer(by_person=[3])).index.tolist() == [1, 3]
+
+
+def test_several_animals_are_saved_as_several_and_open_in_napari_deeplabcut(project):
+    several = "true\nindividuals: [Zoe\u0308, Al, Bo]\nuniquebodyparts: [lever]\nmultianimalbodyparts"
+    (project.folder.parents[1] / "config.yaml").write_text(
+        CONFIG.replace("false\nbodyparts", several), "utf-8"
+    )
+    points = [("Al", "tail"), ("single", "lever"), ("Zoe\u0308", "nose")]
+    for t in (1, 3):
+        features = pd.DataFrame(points, columns=["id", "label"]).assign(likelihood=1.0)
+        project.save(Points([[t, n, 9] for n in range(3)], features=features))
+    _, (data, options, _) = napari_deeplabcut.get_folder_parser(str(project.folder))(str(project.folder))
+    assert options["metadata"]["header"].individuals == ["Zoe\u0308", "Al", "Bo", "single"]
+    shown = zip(data[:, 1], options["properties"]["id"], options["properties"]["label"], strict=True)
+    assert sorted(shown) == sorted(2 * [(n, *point) for n, point in enumerate(points)])
 
 
 def test_labels_that_were_saved_from_the_film_get_pictures_unless_they_are_of_this_layer(project):

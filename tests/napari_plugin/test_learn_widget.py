@@ -17,10 +17,9 @@ from qtpy.QtWidgets import QApplication
 
 from retracker.detection.labels import read_labelled_frames
 from retracker.media.labels.formats.napari import to_likelihood
-from retracker.napari.detecting import records_of
 from retracker.napari.films import open_films
+from retracker.napari.labels import labels_by_people
 from retracker.napari.learn_widget import LearnPoints
-from retracker.napari.point_tables import labels_by_people
 
 pytestmark = pytest.mark.usefixtures("threshold")
 WALK = walk(30)
@@ -88,8 +87,7 @@ def test_labels_reach_the_learner_with_their_frames_and_neighbours(kind, tmp_pat
         path = str(write_video(tmp_path / "day 1.mp4", FRAMES))
         film = Image(open_films(path)[0][0])
         film._source = film.source.model_copy(update={"path": path})
-    labels = labels_by_people(labelled([1, 3, 28]), film, NOW)
-    read = read_labelled_frames([records_of(film, labels, has_individuals=True)])
+    read = read_labelled_frames([labels_by_people(labelled([1, 3, 28]), film, NOW)])
     assert (read.names, read.remarks) == (NAMES, ())
     assert np.allclose([frame.points @ [1, 1j] for frame in read.frames], WALK[[1, 3, 28]], atol=1e-4)
     assert np.array_equal(read.frames[2].image, np.asarray(film.data[28]))
@@ -102,8 +100,8 @@ def test_tracked_points_are_labels_only_on_request_and_beside_a_persons():
     likelihood = to_likelihood(np.array([0.9, 0.9, 0.2, 0.9, 0.9]), given[:, 1:])
     given[0, 1] += 2
     points = Points(given, features={"label": list("abcab"), "id": "", "likelihood": likelihood})
-    assert labels_by_people(points, Image(FRAMES), NOW)["part"].tolist() == ["a"]
-    assert labels_by_people(points, Image(FRAMES), NOW, whole_from=0.6)["part"].tolist() == ["a", "b"]
+    assert [one.part for one in labels_by_people(points, Image(FRAMES), NOW)] == ["a"]
+    assert [one.part for one in labels_by_people(points, Image(FRAMES), NOW, whole_from=0.6)] == ["a", "b"]
 
 
 @pytest.mark.parametrize(
@@ -111,6 +109,7 @@ def test_tracked_points_are_labels_only_on_request_and_beside_a_persons():
     [
         ({}, "has no named points"),
         ({"features": {"name": ["a", "a"]}}, "'a' occurs twice in frame 1;"),
+        ({"features": {"name": ["a", "b"], "likelihood": [0.99, 0.5]}}, "has no named points"),
         ({"features": {"name": ["a", "b"]}, "name": "machinelabels-iter0"}, "holds predictions"),
     ],
 )
@@ -158,7 +157,7 @@ def test_a_correction_wins_over_the_detector_and_is_the_only_label(detecting):
     second = detect(detecting)
     labels = labels_by_people(second, detecting.film.value, NOW)
     assert second is not first
-    assert labels.to_numpy().tolist() == [[1, 60.123456789, 70, "<b>bob", "tail"]]
+    assert [label[:5] for label in labels] == [("tail", 1, 70.5, 60.623456789, "<b>bob")]
 
 
 def test_keyframes_of_other_points_are_refused(detecting):

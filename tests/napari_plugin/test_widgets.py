@@ -16,7 +16,7 @@ from napari_builtins.io import csv_to_layer_data, napari_write_points
 from retracker.media.labels.formats.napari import to_likelihood
 from retracker.media.labels.reading import read_labels
 from retracker.media.video import read_video, write_video
-from retracker.napari.confidence import ConfidenceThreshold
+from retracker.napari.confidence import CHECK, ConfidenceThreshold
 from retracker.napari.films import get_film_reader
 from retracker.napari.widget import TrackPoints
 
@@ -24,8 +24,9 @@ pytestmark = pytest.mark.usefixtures("threshold")
 
 
 @pytest.fixture
-def widget(model):
+def widget(model, monkeypatch):
     """The widget, and a function that tracks the points of a layer from a frame on, and waits."""
+    monkeypatch.setattr(CHECK, "value", value=False)  # it more than doubles the time
     viewer = ViewerModel()
     panel = TrackPoints(viewer)
     panel._models["tiny"] = model
@@ -77,6 +78,7 @@ def tracked(widget, film):
 
 
 def test_names_and_places_in_the_world_stay(widget, film):
+    widget.panel.check.value = True
     layer = Image(film, scale=(2, 0.5, 0.5), translate=(0, 100, 7))
     given = np.array([[1.0, 20.0, 30.0], [1.0, 40.0, 11.5], [3.0, 5.0, 5.0]])  # px of the film
     world = np.array([layer.data_to_world(point) for point in given])
@@ -111,6 +113,12 @@ def test_of_deeplabcuts_labels_those_of_a_person_are_keyframes_of_their_animal(w
     assert result.features["label"].tolist() == ["nose"] * 10
     assert result.features["id"].tolist() == ["a", "b"] * 5
     assert result.data[result.features["keyframe"]].tolist() == given[[0, 1, 3]].tolist()
+
+
+def test_imported_predictions_start_tracks_and_are_no_keyframes(widget, film):
+    features = {"name": ["a", "a"], "likelihood": [0.9, 0.8]}
+    result = widget(Image(film), Points([[0, 20, 30], [3, 9, 9]], features=features), frame=0)
+    assert (len(result.data), result.data[0].tolist(), keyframes(result)) == (5, [0, 20, 30], [])
 
 
 def test_a_correction_is_a_keyframe_that_also_changes_the_frames_before_it(widget, tracked):

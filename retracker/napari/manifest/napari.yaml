@@ -9,7 +9,7 @@ contributions:
       python_name: retracker.napari.learn_widget:LearnPoints
       title: Learn points
     - id: retracker.open_labels
-      python_name: retracker.napari.opening:open_labels
+      python_name: retracker.napari.labels:open_labels
       title: Open labels
     - id: retracker.get_film_reader
       python_name: retracker.napari.films:get_film_reader
@@ -31,6 +31,8 @@ contributions:
       display_name: Save labelled frames for DeepLabCut
     - command: retracker.confidence_threshold
       display_name: Confidence threshold
+  # Labels have the widget and no reader. They need their film; a list of endings here would miss new
+  # formats, and '*' would make napari ask which reader to use for every image.
   readers:
     - command: retracker.get_film_reader
       accepts_directories: false

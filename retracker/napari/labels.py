@@ -1,0 +1,143 @@
+"""Between points layers and the record of labels: ``labels_of`` a layer, and the ``layer_of`` some labels."""
+
+from collections import Counter
+from collections.abc import Iterable, Sequence
+from math import inf, nan
+from pathlib import Path
+
+import numpy as np
+import pandas as pd
+from jaxtyping import Float
+from magicgui import magic_factory
+from napari.layers import Image, Points
+from napari.utils.notifications import show_info
+
+from retracker.media.folders import is_video
+from retracker.media.labels import PIXEL_CENTRE
+from retracker.media.labels.formats.napari import FOUND
+from retracker.media.labels.individuals import part_of, point_name
+from retracker.media.labels.queries import Labels
+from retracker.media.labels.reading import read_queries
+from retracker.media.labels.records import Label, Provenance, StoredVideo
+from retracker.media.sources import FrameArray
+from retracker.media.track_files import are_among
+from retracker.napari import point_tables
+from retracker.napari.layers import place_of
+from retracker.napari.tracking import LayerFrames
+
+SHOWN = (Provenance.PLACED, Provenance.PREDICTED)
+
+
+def labels_of(points: Points, film: Image, now: Sequence[float]) -> list[Label]:
+    """A label for each point of any layer. A point without time lies in the frame that is shown ``now``.
+
+    Points outside the film, and those that a tracker did not see, are hidden.
+    """
+    if point_tables.is_result(points):
+        table = point_tables.table_of_result(points, film)
+    else:
+        table = point_tables.table_of_points(points, film, now)
+    is_placed = table["keyframe"].to_numpy()
+    provenances = np.select([is_placed, table["visible"].to_numpy()], SHOWN, Provenance.HIDDEN)
+    has_individuals = point_tables.has_individuals(table)
+    columns = zip(
+        point_tables.names_in(table),
+        table["frame"],
+        table["x"] + PIXEL_CENTRE,
+        table["y"] + PIXEL_CENTRE,
+        point_tables.individuals_in(table) if has_individuals else [None] * len(table),
+        map(Provenance, provenances.tolist()),
+        table["confidence"].mask(is_placed),
+        strict=True,
+    )
+    video = _video_of(film)
+    return [Label._make((*fields, video, "", "")) for fields in columns]
+
+
+def layer_of(labels: Iterable[Label], film: Image, name: str) -> Points:
+    """A point for each label that was placed or predicted, with the features that ``labels_of`` reads."""
+    shown = [label for label in labels if label.provenance in SHOWN and label.has_position]
+    positions = positions_of(shown)
+    is_placed = np.array([label.provenance is Provenance.PLACED for label in shown], dtype=bool)
+    confidence = np.where(is_placed, 1.0, [label.confidence for label in shown])
+
+    features = pd.DataFrame({"label": [_called(label) for label in shown]})
+    if any(label.individual is not None for label in shown):  # as napari-deeplabcut states them
+        features = features.assign(id=[label.individual or "" for label in shown], likelihood=confidence)
+    if not is_placed.all():  # as a result states them
+        features = features.assign(keyframe=is_placed, confidence=confidence)
+        features[FOUND] = positions
+    return Points(positions, features=features, text="label", name=name, **place_of(film))
+
+
+@magic_factory(call_button="Open", file={"label": "labels"})
+def open_labels(film: Image, file: Path) -> Points:
+    """The labels that ``--queries`` would take from a file for this film. Raises ValueError or OSError."""
+    if film is None or film.ndim != 3:
+        raise ValueError("ReTracker needs the film of the labels: open a video, or add an image layer.")
+    read = read_queries(file, film.source.path)
+    show_info(f"{file.name}: {len(read.queries)} {read.description or 'queries'}")
+    return layer_of(read.records or _records_of(read), film, file.stem)
+
+
+def labels_by_people(
+    points: Points, film: Image, now: Sequence[float], whole_from: float = inf
+) -> list[Label]:
+    """The named points that a person placed or moved.
+
+    A person may vouch for the predictions in these frames, which then count from the confidence
+    ``whole_from`` on. Raises ValueError for a file of predictions, or a name that occurs twice in a frame.
+    """
+    if point_tables.holds_predictions(points):
+        raise ValueError(
+            f"{points.name}: holds predictions; correct and save them, and choose CollectedData."
+        )
+    named = [label for label in labels_of(points, film, now) if label.part and label.provenance in SHOWN]
+    frames = {label.frame for label in named if label.provenance is Provenance.PLACED}
+    labels = [
+        label._replace(provenance=Provenance.PLACED, confidence=nan)
+        for label in named
+        if label.provenance is Provenance.PLACED or (label.frame in frames and label.confidence >= whole_from)
+    ]
+    uses = Counter((label.frame, label.individual, label.part) for label in labels)
+    for (frame, _, part), number in uses.items():
+        if number > 1:
+            hint = "give each point its own name, such as mouse1_nose and mouse2_nose"
+            raise ValueError(f"{points.name}: {part!r} occurs twice in frame {frame}; {hint}.")
+    return labels
+
+
+def positions_of(labels: Sequence[Label]) -> Float[np.ndarray, "R 3"]:
+    """napari's (frame, y, x)."""
+    rows = [(label.frame, label.y - PIXEL_CENTRE, label.x - PIXEL_CENTRE) for label in labels]
+    return np.reshape(rows, (-1, 3))
+
+
+def source_of(film: Image) -> FrameArray:
+    return FrameArray(LayerFrames(point_tables.frames_of(film)))
+
+
+def _video_of(film: Image) -> StoredVideo:
+    file = Path(film.source.path or "")
+    is_stills = bool(film.metadata.get("paths"))  # frames that DeepLabCut extracted have no neighbours
+    return StoredVideo(
+        file.stem if is_video(file) else film.name, frames=source_of(film), is_stills=is_stills
+    )
+
+
+def _called(label: Label) -> str:
+    """Its part, unless it has a name of its own, as the browser app gives to points without a part."""
+    is_usual = label.name in ("", label.part, point_name(label.individual, label.part))
+    return label.part if is_usual else part_of(label.name, label.individual)
+
+
+def _records_of(read: Labels) -> list[Label]:
+    """The queries of ReTracker's own files, which come without records."""
+    names = read.names or [""] * len(read.queries)
+    individuals: Sequence[str | None] = read.individuals or [None] * len(names)
+    are_predicted = are_among(read.queries, read.predicted)
+    provenances = [
+        Provenance.PREDICTED if is_predicted else Provenance.PLACED for is_predicted in are_predicted
+    ]
+    rows = zip(read.queries.tolist(), names, individuals, provenances, strict=True)
+    return [Label(part_of(name, animal), t, x, y, animal, origin) for (t, x, y), name, animal, origin in rows]
