@@ -340,7 +340,8 @@ class VideoTracks(Tracks):
     cuts: tuple[int, ...] = ()  # rows of the first frames behind hard cuts
     names: tuple[str, ...] | None = None  # what people call the points; "" for one without a name
     keyframes: Float[Tensor, "K 4"] | None = None  # float64 (column, t, x, y); None: only the queries
-    individuals: tuple[str, ...] | None = None  # the animal of each point; None: there are not several
+    individuals: tuple[str, ...] | None = None  # the animal of each point; None: they are not stated
+    predicted: Float[Tensor, "M 3"] | None = None  # float64 (t, x, y): keyframes that no person placed
 
     @property
     def labels(self) -> list[str]:

@@ -11,13 +11,12 @@ from torch import Tensor
 
 from retracker.commands.shell import parse_numbers, say
 from retracker.geometry.coords import inside
-from retracker.media.files import open_npz
 from retracker.media.labels import reading
 from retracker.media.labels.queries import COLUMNS, Labels, read_plain_queries
 from retracker.media.resizing import format_size
 from retracker.media.sources import FrameSource
 from retracker.media.text_tables import expected
-from retracker.media.track_files import is_npz
+from retracker.media.track_files import holds_tracks, is_npz
 from retracker.media.units import Scale
 from retracker.results.tracked_frames import check_size
 
@@ -52,11 +51,6 @@ def read_queries(path: str | Path, columns: tuple[str, ...] = COLUMNS) -> Float[
     return labels.queries[:, -len(columns) :]
 
 
-def read_names(path: str | Path) -> tuple[str, ...] | None:
-    """The names of the points that ``read_queries`` reads from the same file; None if it has none."""
-    return reading.read_queries(path).names
-
-
 def read_for_video(path: str | Path, source: FrameSource, *, keyframes: bool = False) -> Labels:
     """The queries that a file or a project has for this video. Says how labels were read.
 
@@ -78,14 +72,6 @@ def read_for_video(path: str | Path, source: FrameSource, *, keyframes: bool = F
         frame = f"frame {t:.0f}, which has {format_size(source.size())}"
         raise ValueError(f"{path}: {name} at ({x:g}, {y:g}) lies outside {frame}")
     return labels
-
-
-def holds_tracks(path: str | Path) -> bool:
-    """Whether this is the .npz of a result."""
-    if not is_npz(path):
-        return False
-    with open_npz(path, "queries") as stored:
-        return "tracks" in stored
 
 
 def parse_names(text: str) -> tuple[str, ...]:

@@ -191,12 +191,8 @@ def result_of(session: Session, keys: Iterable[int]) -> tuple[TrackResult, Bool[
     # A detector's points have no query: a guess of it must not pass for a label.
     has_queries = all(point.kind is not Kind.DETECTED for point in points)
     queries = [point.anchors[0] for point in points] if has_queries else []
-    # A list must cover all points, but for a detector's. Without one, a keyframe has a confidence of 1.
-    is_covered = all(point.anchors for point in points) or all(
-        p.kind is Kind.DETECTED and p.name for p in points
-    )
-    lists_keyframes = len(keyframes) > len(queries) and is_covered
-    individuals = tuple(point.individual or "" for point in points)
+    predicted = [anchor for point in points for anchor in point.predicted]
+    states_individuals = any(point.individual is not None for point in points)
     result = TrackResult(
         tracks=torch.from_numpy(np.take_along_axis(tracks["tracks"], last[..., None], axis=0)),
         visible=torch.from_numpy(tracks["visible"][span] & known),
@@ -207,10 +203,11 @@ def result_of(session: Session, keys: Iterable[int]) -> tuple[TrackResult, Bool[
         times=_capture_times(session),
         frames=None if len(span) == clip.num_frames else torch.tensor(span),
         queries=torch.tensor(queries, dtype=torch.float64) if queries else None,
-        keyframes=torch.tensor(keyframes, dtype=torch.float64) if lists_keyframes else None,
+        keyframes=torch.tensor(keyframes, dtype=torch.float64) if len(keyframes) > len(queries) else None,
         ids=torch.tensor([point.key for point in points]),
         names=tuple(point.name for point in points) if any(point.name for point in points) else None,
-        individuals=individuals if any(individuals) else None,
+        individuals=tuple(point.individual or "" for point in points) if states_individuals else None,
+        predicted=torch.tensor(predicted, dtype=torch.float64) if predicted else None,
     )
     return result, torch.from_numpy(known)
 

@@ -155,7 +155,7 @@ def labels_of(session: Session, folder: Path) -> list[Label]:
             for anchor in point.labels
         ]
     if not labels:
-        raise UserError("there are no labels: name the points, and place them in about ten frames")
+        raise UserError("there are no labels: name the points, and place or confirm them in about ten frames")
     folder.mkdir(parents=True, exist_ok=True)
     for make in (os.link, os.symlink, shutil.copyfile):
         if not video.exists():

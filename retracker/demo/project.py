@@ -16,7 +16,16 @@ from typing import Any
 import numpy as np
 
 from retracker.demo.measuring import Measuring
-from retracker.demo.points import MAX_NAME, TRACK, TRACK_FIELDS, Kind, Point, UserError, checked_name
+from retracker.demo.points import (
+    MAX_NAME,
+    TRACK,
+    TRACK_FIELDS,
+    Kind,
+    Point,
+    Predicted,
+    UserError,
+    checked_name,
+)
 from retracker.demo.session import Session, SessionClip, Work
 from retracker.media.files import BROKEN_ARCHIVE, archive_read
 from retracker.media.labels.formats.project import ABOUT, VERSION, VIDEO
@@ -62,6 +71,7 @@ def write_project(session: Session, settings: Mapping[str, Any], limit: int) -> 
                 "kind": p.kind,
             }
             | ({} if p.individual is None else {"individual": p.individual})
+            | ({"predicted": [anchor.t for anchor in p.predicted]} if p.predicted else {})
             for p in points
         ],
         "settings": settings,
@@ -80,6 +90,8 @@ def write_project(session: Session, settings: Mapping[str, Any], limit: int) -> 
 def least_version(work: Work) -> int:
     """The oldest version that holds all of the work, so that older releases open what they can."""
     points = work.points.values()
+    if any(point.predicted for point in points):
+        return 4
     if any(point.kind is not Kind.TRACKED for point in points) or work.measuring.followed:
         return 3
     return 2 if work.measuring != Measuring() or any(point.wrong for point in points) else 1
@@ -197,6 +209,8 @@ class Project:
         for entry, track in zip(entries, tracks, strict=True):
             key, hue = int(entry["id"]), float(entry["hue"])
             anchors = tuple(sorted(clip.anchor(index(t), float(x), float(y)) for t, x, y in entry["anchors"]))
+            predicted = set(map(index, entry.get("predicted", ())))
+            anchors = tuple(Predicted(*anchor) if anchor.t in predicted else anchor for anchor in anchors)
             frames = {anchor.t for anchor in anchors}
             kind = Kind(entry.get("kind", Kind.TRACKED))
             has_anchors = len(anchors) == len(frames) and (anchors or kind is Kind.DETECTED)

@@ -1,7 +1,6 @@
 """Reviewing on the page: finished tracks become points, and points get their list of doubtful stretches."""
 
 import re
-from dataclasses import replace
 from http import HTTPStatus
 from math import isclose
 from pathlib import Path
@@ -11,11 +10,21 @@ import numpy as np
 import torch
 
 from retracker.demo.files import result_of, tracked_result
-from retracker.demo.points import TRACK, TRACK_FIELDS, Anchor, Kind, UserError, point_names
+from retracker.demo.points import (
+    TRACK,
+    TRACK_FIELDS,
+    Anchor,
+    Kind,
+    Predicted,
+    UserError,
+    checked_name,
+    point_names,
+)
 from retracker.demo.session import Session, SessionClip
-from retracker.media.files import open_npz
+from retracker.media.labels.queries import Labels
+from retracker.media.labels.reading import read_queries
 from retracker.media.resizing import format_size
-from retracker.media.track_files import frame_numbers
+from retracker.media.track_files import are_among, frame_numbers, holds_tracks, is_npz
 from retracker.results.review import doubtful_stretches, given_positions
 from retracker.tracking.keyframes import keyframes_of
 from retracker.types import Reason, VideoTracks
@@ -24,14 +33,37 @@ MAX_LISTED = 200  # stretches that the page is sent
 HEAD_BYTES = 1024  # of a table: its header is in them
 
 
-def holds_tracks(path: Path) -> bool:
+def is_result(path: Path) -> bool:
     """Whether an .npz or a table is a result, rather than a list of queries."""
-    if path.suffix.lower() == ".npz":
-        with open_npz(path, "tracks or queries") as stored:
-            return "tracks" in stored
+    if is_npz(path):
+        return holds_tracks(path)
     with path.open("rb") as file:
         head = file.read(HEAD_BYTES).replace(b"\0", b"").lower()  # UTF-16 has zeros between the letters
     return {b"frame", b"id", b"visible"} <= set(re.findall(rb"\w+", head))
+
+
+def read_upload(path: Path, clip: SessionClip) -> Labels:
+    """The queries of a file; of the labels of several videos, those of this one. Raises ValueError.
+
+    Videos are told apart by their paths alone, so that an upload makes the server open no other file.
+    """
+    folders = clip.path.absolute().parent.parts[1:] if clip.path.name == clip.name else ()
+    nowhere = path.joinpath(*folders, clip.name)
+    try:
+        return read_queries(path, str(nowhere))
+    except ValueError as error:
+        raise ValueError(str(error).replace(str(nowhere), clip.name)) from error
+
+
+def open_labels(session: Session, labels: Labels) -> None:
+    """Add points that start from these labels. Raises UserError if one lies outside the video."""
+    anchors = []
+    are_predicted = are_among(labels.queries, labels.predicted)
+    for (t, x, y), is_predicted in zip(labels.queries.tolist(), are_predicted, strict=True):
+        anchor = session.clip.anchor(int(t) if t % 1 == 0 else -1, x, y)
+        anchors.append(Predicted(*anchor) if is_predicted else anchor)
+    names = list(map(checked_name, labels.names or ()))
+    session.add_queries(anchors, names, individuals=labels.individuals)
 
 
 def open_tracks(session: Session, result: VideoTracks, name: str) -> None:
@@ -96,20 +128,30 @@ def _is_detected(result: VideoTracks) -> bool:
 
 
 def _anchors(result: VideoTracks, clip: SessionClip, kind: Kind) -> list[tuple[Anchor, ...]]:
-    """The keyframes of each point; for a tracked one, at least its most confident position, if it has any."""
-    keyframes = keyframes_of(result)
-    if result.queries is None and result.keyframes is None:
-        given = given_positions(result)
-        is_fixed = given.all(0) & (result.tracks == result.tracks[0]).all(-1).all(0)
-        given[1:, is_fixed] = False
-        if kind is Kind.TRACKED:
-            given[result.confidence.argmax(0), keyframes.point] = result.confidence.amax(0) > 0
-        row, point = given.nonzero().T
-        frame = torch.tensor(frame_numbers(result))[row]
-        keyframes = replace(keyframes, xy=result.tracks[row, point], frame=frame, point=point)
-    ordered = keyframes.in_order()
-    inside = ordered.xy.clamp(min=0).minimum(ordered.xy.new_tensor(clip.size[::-1]))
-    anchors: list[list[Anchor]] = [[] for _ in range(result.tracks.shape[1])]
-    for n, t, xy in zip(ordered.point.tolist(), ordered.frame.tolist(), inside.tolist(), strict=True):
-        anchors[n].append(clip.anchor(t, *xy))
-    return list(map(tuple, anchors))
+    """The keyframes of each point; for a tracked one, at least its most confident position, if it has any.
+
+    Only those that the result lists can be a person's: a table does not say who placed what.
+    """
+    frames = frame_numbers(result)
+    rows: list[list[tuple[list[float], bool]]] = [[] for _ in range(result.tracks.shape[1])]
+    if result.queries is not None or result.keyframes is not None:
+        listed = keyframes_of(result).in_order().table()
+        are_predicted = are_among(listed[:, 1:], result.predicted)
+        for (n, *row), is_predicted in zip(listed.tolist(), are_predicted, strict=True):
+            rows[int(n)].append((row, is_predicted))
+
+    starts = given_positions(result)
+    is_fixed = starts.all(0) & (result.tracks == result.tracks[0]).all(-1).all(0)
+    starts[1:, is_fixed] = False
+    if kind is Kind.TRACKED:
+        confidence, best = result.confidence.max(0)
+        starts[best, torch.arange(len(best))] = confidence > 0
+    for n, own in enumerate(rows):
+        if not own:
+            own += [([frames[t], *result.tracks[t, n].tolist()], True) for t in starts[:, n].nonzero()[:, 0]]
+
+    def anchor(row: list[float], *, is_predicted: bool) -> Anchor:
+        inside = clip.anchor(int(row[0]), *np.clip(row[1:], 0, clip.size[::-1]))
+        return Predicted(*inside) if is_predicted else inside
+
+    return [tuple(anchor(row, is_predicted=is_predicted) for row, is_predicted in own) for own in rows]

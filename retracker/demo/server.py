@@ -43,14 +43,20 @@ from retracker.demo.files import (
 from retracker.demo.learner import Learner
 from retracker.demo.points import UserError, checked_name, naming, packed_track, track_json
 from retracker.demo.project import SUFFIX, Project, write_project
-from retracker.demo.review import detected_result, holds_tracks, open_tracks, review_json
+from retracker.demo.review import (
+    detected_result,
+    holds_tracks,
+    open_labels,
+    open_tracks,
+    read_upload,
+    review_json,
+)
 from retracker.demo.session import Session, SessionClip, Sessions, open_clip
 from retracker.demo.worker import Worker
 from retracker.detection.proposals import propose
 from retracker.media.fitting import TIME
 from retracker.media.labels import MIN_CONFIDENCE
 from retracker.media.labels.formats import ENDINGS
-from retracker.media.labels.reading import read_queries
 from retracker.results import read_tracks
 from retracker.visualize.tracks import TrackStyle
 
@@ -58,6 +64,7 @@ PAGE = Path(__file__).parent / "page"
 MAX_JSON_MB, MAX_TABLE_MB = 1, 64
 TOO_LARGE = HTTPStatus.REQUEST_ENTITY_TOO_LARGE
 TEXTS = (".tsv", ".txt")  # these are read as a .csv is
+MAX_STEM = 50  # characters of an upload's name that any file system takes
 MAX_CURVES = 12  # at once
 # The page needs nothing from anywhere else, and no other site may frame it or write to it.
 HEADERS = {
@@ -248,23 +255,18 @@ class Demo:
         session, wants_tracks = self._session(request), request.query_params.get("tracks") == "1"
         max_mb = max(MAX_TABLE_MB, self.max_upload_mb) if wants_tracks else MAX_TABLE_MB
         with TemporaryDirectory(dir=session.folder) as folder:
-            path, name = await receive(request, Path(folder, "table.csv"), max_mb)
+            path, name = await receive(request, Path(folder, "upload"), max_mb)
             ending = Path(name).suffix.lower()
-            path = (
-                path.rename(path.with_suffix(ending)) if ending in ENDINGS and ending not in TEXTS else path
-            )
+            ending = ending if ending in ENDINGS and ending not in TEXTS else ".csv"
+            path = path.rename(path.with_name(file_stem(name)[:MAX_STEM] + ending))  # readers look at it
             with naming(path, name):
-                if wants_tracks and holds_tracks(path):
+                if wants_tracks and is_result(path):
                     add = partial(open_tracks, session, await run_in_threadpool(read_tracks, path), name)
-                    return await run_in_threadpool(apply, request, session, add)
-                labels = await run_in_threadpool(read_queries, path)
-        queries = [
-            session.clip.anchor(int(t) if t % 1 == 0 else -1, x, y) for t, x, y in labels.queries.tolist()
-        ]
-        names = list(map(checked_name, labels.names or ()))
-        return apply(
-            request, session, lambda: session.add_queries(queries, names, individuals=labels.individuals)
-        )
+                else:
+                    add = partial(
+                        open_labels, session, await run_in_threadpool(read_upload, path, session.clip)
+                    )
+                return await run_in_threadpool(apply, request, session, add)
 
     async def track(self, request: Request) -> Response:
         session, body = self._session(request), await json_body(request)
@@ -521,7 +523,7 @@ def _changes(request: Request, session: Session, since: int) -> Json:
     changed, work = [], session.work
     for point in session.changed_since(since):
         about = {"id": point.key, "name": point.name, "colour": point.colour, "anchors": point.anchors}
-        about |= {"wrong": point.wrong, "kind": point.kind}
+        about |= {"wrong": point.wrong, "kind": point.kind, "predicted": [one.t for one in point.predicted]}
         if "retracker-packed" in request.headers:
             changed.append(about | packed_track(point.track))
         else:

@@ -19,6 +19,7 @@ from retracker.media.files import existing_file, open_npz, replacing, seen_from,
 from retracker.media.text_tables import NumberTable, escape_formula, read_number_table
 from retracker.types import Reason, VideoTracks
 
+VERSION = 2  # of the .npz; version 1 does not state it
 COLUMNS = ("frame", "id", "x", "y", "visible", "confidence", "time")
 NAME = "name"  # the last column, if points have names
 INDIVIDUAL = "individual"  # the one before it, if they are of several animals
@@ -30,11 +31,12 @@ JPEG_QUALITY = 85
 
 def write_tracks_npz(path: Path, result: VideoTracks, video: str) -> None:
     """The fields of a result that are known, and the video's name."""
-    names = ("tracks", "visible", "confidence", "fps", "times", "frames", "ids", "names", "size", "queries")
     reason = _unless_stale(result.reason, result.visible)
-    arrays = {name: getattr(result, name) for name in (*names, "playback_fps", "keyframes", "individuals")}
+    names = ["tracks", "visible", "confidence", "fps", "times", "frames", "ids", "names", "size", "queries"]
+    names += ["playback_fps", "keyframes", "individuals", "predicted"]
+    arrays = {name: getattr(result, name) for name in names}
     source = seen_from(Path(path).parent, video) if os.path.exists(video) or "*" in video else None
-    write_npz(path, video=video, source=source, reason=reason, **arrays)
+    write_npz(path, version=VERSION, video=video, source=source, reason=reason, **arrays)
 
 
 def write_tracks_csv(
@@ -48,7 +50,8 @@ def write_tracks_csv(
     measured = measured or {}
     columns = [x.numpy() for x in (result.tracks, result.visible, result.confidence, *measured.values())]
     ids = range(result.tracks.shape[1]) if result.ids is None else result.ids.tolist()
-    texts = {key: own for key, own in ((INDIVIDUAL, result.individuals), (NAME, result.names)) if own}
+    individuals = result.individuals if any(result.individuals or ()) else None
+    texts = {key: own for key, own in ((INDIVIDUAL, individuals), (NAME, result.names)) if own}
     names = [[escape_formula(own[n]) for own in texts.values()] for n in range(len(ids))]
     # Excel recognises UTF-8 only by a byte order mark.
     encoding = "utf-8" if "".join(chain(measured, *names)).isascii() else "utf-8-sig"
@@ -67,6 +70,14 @@ def write_tracks_csv(
 def frame_numbers(result: VideoTracks) -> Sequence[int]:
     """The video's number of each tracked frame."""
     return range(len(result.tracks)) if result.frames is None else result.frames.tolist()
+
+
+def are_among(rows: Float[Tensor, "K 3"], predicted: Float[Tensor, "M 3"] | None) -> list[bool]:
+    """Which rows (t, x, y) are among the predicted ones. Tracking rounds positions to float32."""
+    if predicted is None:
+        return [False] * len(rows)
+    known = set(map(tuple, predicted.float().tolist()))
+    return [tuple(row) in known for row in rows.float().tolist()]
 
 
 def distinct_names(result: VideoTracks) -> list[str]:
@@ -91,6 +102,14 @@ def is_npz(path: str | Path) -> bool:
     return Path(path).suffix.lower() == ".npz"
 
 
+def holds_tracks(path: str | Path) -> bool:
+    """Whether this is the .npz of a result, rather than a file of queries."""
+    if not is_npz(path):
+        return False
+    with open_npz(path, "queries") as stored:
+        return "tracks" in stored
+
+
 def read_track_file(path: str | Path) -> VideoTracks:
     """Read an .npz or a .csv of tracks, or an .npz of labels; ``retracker.read_tracks`` has the details."""
     file = existing_file(path)
@@ -99,7 +118,21 @@ def read_track_file(path: str | Path) -> VideoTracks:
     if file.suffix.lower() != ".npz":
         raise ValueError(f"{path}: expected tracks in a .npz or a .csv file")
     with open_npz(path, "tracks of retracker") as archive:
-        return _read_npz(archive)
+        # Labels that people write themselves may have a version of their own.
+        version = int(archive["version"]) if "version" in archive and "confidence" in archive else 1
+        if version <= VERSION:
+            return _read_npz(archive)
+    raise ValueError(f"{path}: was saved by a newer ReTracker (version {version} of the format)")
+
+
+def read_predicted(archive: Mapping[str, np.ndarray]) -> Float[Tensor, "M 3"] | None:
+    """The queries and keyframes of an .npz that no person placed. Raises ValueError if they are damaged."""
+    if "predicted" not in archive:
+        return None
+    rows = torch.from_numpy(archive["predicted"]).double()
+    if rows.ndim != 2 or rows.shape[1] != 3:
+        raise ValueError(f"predicted: expected rows (t, x, y), got {tuple(rows.shape)}")
+    return rows
 
 
 def evenly_spaced(result: VideoTracks) -> VideoTracks:
@@ -148,6 +181,7 @@ def _read_npz(archive: Mapping[str, np.ndarray]) -> VideoTracks:
         height, width = stored("size").tolist()
         known["size"] = int(height), int(width)
     known["keyframes"] = _read_keyframes(archive, tracks.shape[1])
+    known["predicted"] = read_predicted(archive)
     known["reason"] = _read_reason(archive, visible)
     known |= {name: float(stored(name)) for name in ("fps", "playback_fps") if name in archive}
     return _fill_gaps(VideoTracks(tracks=tracks, visible=visible, confidence=confidence, **known))

@@ -17,10 +17,10 @@ from retracker.media.labels import PIXEL_CENTRE
 from retracker.media.labels.formats.napari import FOUND
 from retracker.media.labels.individuals import part_of, point_name
 from retracker.media.labels.queries import Labels
-from retracker.media.labels.reading import read_queries
+from retracker.media.labels.reading import read_labels, read_queries
 from retracker.media.labels.records import Label, Provenance, StoredVideo
 from retracker.media.sources import FrameArray
-from retracker.media.track_files import are_among
+from retracker.media.track_files import are_among, holds_tracks
 from retracker.napari import point_tables
 from retracker.napari.layers import place_of
 from retracker.napari.tracking import LayerFrames
@@ -75,7 +75,7 @@ def open_labels(film: Image, file: Path) -> Points:
     """The labels that ``--queries`` would take from a file for this film. Raises ValueError or OSError."""
     if film is None or film.ndim != 3:
         raise ValueError("ReTracker needs the film of the labels: open a video, or add an image layer.")
-    read = read_queries(file, film.source.path)
+    read = (read_labels if holds_tracks(file) else read_queries)(file, film.source.path)
     show_info(f"{file.name}: {len(read.queries)} {read.description or 'queries'}")
     return layer_of(read.records or _records_of(read), film, file.stem)
 

@@ -40,7 +40,10 @@ class TrackResult(VideoTracks):
         keyframes: All positions that were given, as rows (n, t, x, y), where n is the point's column in
             ``tracks``, (K, 4). ``queries`` then holds each point's first. None means one for each point.
             A detector's result has no ``queries``, and keyframes only where they were given.
-        individuals: The animal of each point, if there are several. A point's name then starts with it.
+        individuals: The animal of each point, if its labels state that; empty for one without a name. Among
+            several animals, a point's name starts with it.
+        predicted: Those of the queries and keyframes that a program predicted, as rows (t, x, y), (M, 3).
+            ``learn`` leaves them out. None means that a person placed all.
     """
 
     def __repr__(self) -> str:

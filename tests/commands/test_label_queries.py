@@ -1,13 +1,15 @@
 """Labels of other programs go into ``retracker track``, and confident positions come out for DeepLabCut."""
 
 import csv
+from pathlib import Path
 
 import pytest
 
-from retracker import read_labels, read_tracks
+from retracker import correct, read_labels, read_tracks, track
 from retracker.commands.shell import say
 from retracker.demo.project import write_project
 from retracker.demo.session import Session, open_clip
+from retracker.detection.labels import read_labelled_frames
 
 HEADINGS = "scorer,,,me,me,me,me\nbodyparts,,,nose,nose,tail,tail\ncoords,,,x,y,x,y\n"
 
@@ -90,3 +92,30 @@ def test_a_table_of_an_earlier_run_beside_new_tracks_is_named(run, capsys):
 def test_a_name_cannot_steer_the_terminal(capsys):
     say("a\x1b[2J\rb.mp4")
     assert capsys.readouterr().out == "a\\x1b[2J\\rb.mp4\n"
+
+
+def test_predictions_that_were_tracked_as_queries_are_not_learnt_from_any_later_result(run, labels):
+    labels.write_text("scorer,m,m,m\nbodyparts,nose,nose,nose\ncoords,x,y,likelihood\n2,30.1,20,0.9\n")
+    assert run("track clip.mp4 --queries labels.csv --stride 2 --save npz") == 0
+    assert run("track clip.mp4 --queries out/clip_tracks.npz --names paw --save npz --out again") == 0
+    for folder in ("out", "again"):
+        with pytest.raises(ValueError, match="predictions are left out"):
+            read_labelled_frames([f"{folder}/clip_tracks.npz"], Path("clip.mp4"))
+
+
+def test_the_only_animal_of_a_file_stays_stated_and_its_tables_keep_three_header_rows(run, labels):
+    labels.write_text("frame_idx,node,x,y,track\n1,digit1_tip,5,5,ann\n1,digit2_tip,9,9,ann\n")
+    assert run("track clip.mp4 --queries labels.csv --save npz,deeplabcut") == 0
+    read = read_labelled_frames(["out/clip_tracks.npz"], Path("clip.mp4"))
+    assert (read.individuals, read.parts) == (("ann",), ("digit1_tip", "digit2_tip"))
+    assert "individuals" not in Path("out/clip_tracks_deeplabcut.csv").read_text()
+
+
+def test_python_keeps_predictions_apart_through_tracking_and_correcting(labels, loaded):
+    labels.write_text("scorer,m,m,m\nbodyparts,nose,nose,nose\ncoords,x,y,likelihood\n2,30.1,20,0.9\n")
+    model = loaded["net.safetensors"]
+    result = track(model, "clip.mp4", read_labels(labels))
+    result.save("table.csv")
+    for earlier in (result, read_tracks("table.csv")):
+        correct(model, "clip.mp4", earlier, "nose", [5, 31, 21]).save("clip.npz")
+        assert [frame.frame for frame in read_labelled_frames(["clip.npz"]).frames] == [5]

@@ -4,6 +4,7 @@ import pytest
 
 from retracker.commands import tables
 from retracker.commands.tables import parse_scale, read_queries
+from retracker.media.labels import reading
 
 QUERIES = [[0, 120.5, 64.25], [12, 300, 200.5]]
 
@@ -66,7 +67,7 @@ def test_what_can_be_meant_in_two_ways_is_refused(tmp_path, text, message):
 )
 def test_a_table_of_queries_may_name_its_points(tmp_path, text, encoding, names):
     (tmp_path / "q.csv").write_bytes(text.encode(encoding))
-    assert tables.read_names(tmp_path / "q.csv") == names
+    assert reading.read_queries(tmp_path / "q.csv").names == names
     assert len(read_queries(tmp_path / "q.csv")) == len(names or "1")
 
 

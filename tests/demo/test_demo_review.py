@@ -11,6 +11,8 @@ from retracker.demo import session, worker
 from retracker.demo.points import TRACK, Anchor, Point
 from retracker.demo.session import open_clip
 from retracker.media.agreement import DOUBTFUL
+from retracker.media.labels.formats import read_label_file
+from retracker.media.labels.records import LabelledVideo
 from retracker.results import TrackResult, read_tracks
 
 T = 6  # frames of the clip
@@ -123,7 +125,7 @@ def test_a_frame_is_counted_once_however_often_it_is_tracked(page):
 
 
 def test_a_checked_correction_doubts_what_does_not_track_back(page, give, finished, monkeypatch):
-    monkeypatch.setattr(worker.WayBack, "confirmed", lambda way_back, *_: way_back._given)
+    monkeypatch.setattr("retracker.tracking.way_back.vote", lambda _meets, _starts, given: given)
     give(finished)
     page.correct(2, 3, [23, 70])
     page.ask("POST", "/track", check=True)
@@ -192,3 +194,44 @@ def test_the_server_starts_with_saved_work(make_app, page, give, finished, clip,
     with type(page.client)(make_app(None, opened, saved)) as client:
         state = client.get(f"/api/sessions/{client.get('/api/hello').json()['session']}").json()
     assert [(point["name"], len(point["t"])) for point in state["changed"]] == [("ear", T), ("tail", T)]
+
+
+def upload(page, name, text):
+    return page.client.post(f"{page.url}/points/table", params={"name": name}, content=text)
+
+
+def placed_frames(page):
+    """Those that ``learn`` takes from the saved project, and from the downloaded tracks."""
+    project = page.folder / "saved.retracker"
+    project.write_bytes(page.client.post(f"{page.url}/project", json={"settings": {}}).content)
+    files = (read_label_file(path, LabelledVideo(None)) for path in (project, page.download("npz")))
+    first, second = ({one.frame for one in file.labels if one.provenance == "placed"} for file in files)
+    assert first == second
+    return first
+
+
+def test_imported_predictions_are_no_labels_until_a_person_moves_or_confirms_them(page):
+    upload(page, "a.csv", "scorer,m,m,m\nbodyparts,nose,nose,nose\ncoords,x,y,likelihood\n2,5.5,6,0.9\n")
+    assert "there are no labels" in page.ask("POST", "/learn", 400)["error"]
+    assert page.correct(1, 4, [9, 9])["predicted"] == [2]
+    assert placed_frames(page) == {4}
+    page.ask("POST", "/confirm", t=2)
+    assert placed_frames(page) == {2, 4}
+    page.ask("POST", "/undo")
+    assert placed_frames(page) == {4}
+
+
+@pytest.mark.parametrize(("ending", "frames"), [(".npz", {0}), (".csv", set())])
+def test_of_opened_tracks_only_the_keyframes_that_a_person_placed_are_labels(
+    page, give, finished, ending, frames
+):
+    give(replace(finished, predicted=finished.keyframes[1:2, 1:]), ending)
+    assert placed_frames(page) == frames
+
+
+def test_of_the_labels_of_several_videos_those_of_the_open_one_are_taken(page):
+    heads = "scorer,m,m\nbodyparts,nose,nose\ncoords,x,y\nlabeled-data/park/img1.png,1,1\n"
+    [point] = upload(page, "a.csv", heads + "labeled-data/street/img2.png,5,6\n").json()["changed"]
+    assert point["anchors"] == [[2, 5.5, 6.5]]
+    refusal = upload(page, "a.csv", heads + "labeled-data/lane/img2.png,5,6\n").json()["error"]
+    assert refusal == "a.csv: holds labels of 2 videos (park, lane), but none of street"

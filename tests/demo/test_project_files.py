@@ -13,7 +13,7 @@ from hypothesis.extra.numpy import arrays
 
 from retracker.demo.files import measure_points
 from retracker.demo.measuring import Measuring
-from retracker.demo.points import MAX_NAME, TRACK, Anchor, Kind, Point, UserError, checked_name
+from retracker.demo.points import MAX_NAME, TRACK, Anchor, Kind, Point, Predicted, UserError, checked_name
 from retracker.demo.project import ABOUT, TRACKS, Project, write_project
 from retracker.demo.session import Ruler, Session, Work, open_clip
 from retracker.media.units import UNITS, Axes
@@ -188,6 +188,15 @@ def test_a_project_of_version_2_opens_and_stays_one_until_a_point_is_fixed(new_s
         2,
         3,
     )
+
+
+def test_a_project_of_version_3_has_a_persons_anchors_and_becomes_4_with_a_predicted_one(new_session, saved):
+    session = opened(new_session(), with_member(saved, ABOUT, json.dumps(about_of(saved) | {"version": 3})))
+    assert not any(point.predicted for point in session.points.values())
+    session.add_queries([Predicted(2, 5, 6), Anchor(3, 7, 8)], ["paw", "paw"])
+    content = write_project(session, {}, limit=0)[0].read_bytes()
+    *_, paw = opened(new_session(), content).points.values()
+    assert (about_of(content)["version"], paw.predicted, paw.labels) == (4, [(2, 5, 6)], [(3, 7, 8)])
 
 
 def test_no_missing_or_awkward_value_gets_past_the_reader(new_session, saved):

@@ -20,6 +20,7 @@ from retracker import Label, Provenance, StoredVideo, TrackResult, read_labels
 from retracker.demo.project import write_project
 from retracker.demo.session import Session, open_clip
 from retracker.detection import labels as learning_labels
+from retracker.detection.examples import held_out_frames
 from retracker.detection.labels import read_labelled_frames
 from retracker.media.labels import formats
 from retracker.media.labels.formats.deeplabcut import write, write_configuration
@@ -101,6 +102,23 @@ def test_a_part_that_the_configuration_does_not_list_is_left_out_and_named(tmp_p
     labels = read_labels(tmp_path, video)
     assert set(labels.names) == {"tail"}
     assert "does not list (nose)" in labels.description
+
+
+@pytest.mark.parametrize("entry", [".", TABLE])
+def test_a_missing_image_of_another_folder_is_not_taken_for_its_namesake(tmp_path, entry):
+    deeplabcut(tmp_path, "a", [1, 3])
+    edit(TABLE, "a\\img003", "b\\img003")
+    frames, remarks = learnt(tmp_path / entry)
+    assert frames == [1] and "is missing, damaged or of another size (labeled-data/b/img003.png)" in remarks
+
+
+@pytest.mark.parametrize("is_in_project", [True, False])
+def test_an_image_whose_frame_is_not_known_is_refused_with_its_line(tmp_path, is_in_project):
+    video = deeplabcut(tmp_path, "a", [1])
+    edit(TABLE, "img001", "first")
+    table = TABLE if is_in_project else Path(TABLE).rename("copy.csv")
+    with pytest.raises(ValueError, match=r"csv, line 4: which frame DeepLabCut's image 'first\.png' shows"):
+        read_labels(table, video)
 
 
 def test_an_image_that_is_listed_with_both_kinds_of_slashes_counts_once(tmp_path):
@@ -198,6 +216,16 @@ def test_of_a_saved_layer_only_points_that_a_person_placed_or_moved_are_labels()
     assert learnt(text("clip.csv", "index,axis-0,axis-1,axis-2,label,id,likelihood\n" + rows))[0] == [0, 2]
 
 
+@pytest.mark.parametrize("kind", [np.float32, np.float64])
+def test_beside_tracked_points_the_predictions_of_other_programs_stay_predictions(kind):
+    yx = 40 * np.random.default_rng(0).random((200, 2))
+    foreign = np.random.default_rng(1).uniform(0.6, 1, 100).astype(kind).tolist()
+    points = zip(yx.tolist(), [*to_likelihood(np.full(100, 0.9), yx[:100]).tolist(), *foreign], strict=True)
+    rows = [f"{t},{y},{x},nose,{likelihood}\n" for t, ((y, x), likelihood) in enumerate(points)]
+    labels = read_labels(text("clip.csv", "axis-0,axis-1,axis-2,label,likelihood\n" + "".join(rows)))
+    assert [label.provenance for label in labels.records] == [Provenance.PREDICTED]
+
+
 @pytest.mark.usefixtures("clip")
 def test_of_a_detectors_result_only_the_keyframes_are_labels():
     confidence = torch.full((6, 2), 0.9)
@@ -216,6 +244,13 @@ def test_labels_in_memory_may_be_of_frames_in_memory_and_say_where_they_come_fro
     ]
     [frame] = read_labelled_frames([labels]).frames
     assert (frame.name, frame.video) == ("walk, frame 0", video.frames)
+
+
+def test_a_layers_frame_that_release_0_4_0_has_learnt_is_not_held_out(clip):
+    video = StoredVideo.of([pixels(clip, t) for t in range(2)], "day 1")
+    labels = read_labelled_frames([[Label("nose", t, 5, 6, video=video) for t in range(2)]])
+    [frame] = held_out_frames(labels, 1.0, ["labeled-data/day_1/img0.png"])
+    assert frame.name == "day 1, frame 1"
 
 
 @pytest.mark.usefixtures("clip")

@@ -9,11 +9,12 @@ from math import nan
 from pathlib import Path
 from tempfile import mkdtemp
 from unicodedata import normalize
+from xml.etree.ElementTree import Element, ElementTree, SubElement
 
 import numpy as np
 import pytest
 import torch
-from hypothesis import given, settings
+from hypothesis import Phase, given, settings
 from hypothesis import strategies as st
 from label_projects import HEIGHT, NUM_FRAMES, WIDTH, film
 
@@ -21,8 +22,9 @@ from retracker import Label, Provenance, StoredVideo, TrackResult, read_labels, 
 from retracker.commands import points as command_points
 from retracker.commands import track as command
 from retracker.demo.learner import labels_of
-from retracker.demo.points import Anchor
+from retracker.demo.points import UserError
 from retracker.demo.project import Project, write_project
+from retracker.demo.review import open_labels, open_tracks, read_upload
 from retracker.demo.session import Session, open_clip
 from retracker.detection.labels import read_labelled_frames
 from retracker.media.labels.formats import deeplabcut, sleap
@@ -35,7 +37,8 @@ from retracker.media.track_formats import TRACK_FORMATS, is_installed
 os.environ.setdefault("QT_QPA_PLATFORM", "offscreen")
 ANIMALS = ["mouse1", "Zoe\u0308", "08", "=1+1", "a, b", '"Al"', "\u9f20", "<b>"]
 PARTS = ["nose", "digit1_tip", "digit2_tip", "Schn\u00e4uzchen", "-5 cm", "1e3", "left;right", "#1", "it's"]
-few = settings(max_examples=max(5, settings.default.max_examples // 10))
+# Shrinking an example through all doors would take minutes.
+few = settings(max_examples=max(5, settings.default.max_examples // 10), phases=[Phase.generate])
 
 
 @pytest.fixture(scope="module")
@@ -67,7 +70,9 @@ def placed(labels):
 
 
 def facts(labels):
-    return {(normalize("NFC", one.individual), one.part, one.frame, one.x, one.y) for one in placed(labels)}
+    return {
+        (normalize("NFC", one.individual or ""), one.part, one.frame, one.x, one.y) for one in placed(labels)
+    }
 
 
 def write_csv(path, rows):
@@ -110,21 +115,72 @@ def as_napari(labels, _video, folder):
     return write_csv(folder / "layer.csv", [header, *rows])
 
 
-def session_with(queries, video, folder):
+def as_result(labels, video, folder):
+    """The .npz of a run, whose keyframes they are."""
+    keyframes, names = commands_keyframes(as_table(labels, video, folder), video)
+    confidence = torch.ones(NUM_FRAMES, keyframes.num_points)
+    TrackResult(
+        tracks=torch.ones(*confidence.shape, 2),
+        visible=confidence > 0,
+        confidence=confidence,
+        queries=keyframes.first_queries(),
+        keyframes=keyframes.table(),
+        names=names.points,
+        individuals=names.individuals,
+    ).save(folder / "result.npz")
+    return folder / "result.npz"
+
+
+def session_with(source, video, folder):
     session = Session(open_clip(video, video.name), folder)
-    anchors = [Anchor(int(t), x, y) for t, x, y in queries.queries.tolist()]
-    session.add_queries(anchors, queries.names, individuals=queries.individuals)
+    if source.suffix == ".npz":
+        open_tracks(session, read_tracks(source), source.name)
+    else:
+        open_labels(session, read_upload(source, session.clip))
     return session
 
 
-def as_project(labels, video, folder):
+def as_project(labels, video, folder, write=as_table):
     """Saved, opened, and saved again."""
-    session = session_with(read_queries(as_table(labels, video, folder)), video, folder)
+    session = session_with(write(labels, video, folder), video, folder)
     session.work, _ = Project(write_project(session, {}, 0)[0], "saved").work_on(session.clip)
     return write_project(session, {}, 2**30)[0]
 
 
-FORMATS = [as_deeplabcut, as_deeplabcut_h5, as_sleap, as_table, as_napari, as_project]
+FORMATS = [as_deeplabcut, as_deeplabcut_h5, as_sleap, as_table, as_napari, as_project, as_result]
+
+
+# Fiji and Tracker cannot state individuals: they get the names of the points, and of one animal's parts.
+
+
+def as_selections(labels, _video, folder):
+    roifile = pytest.importorskip("roifile", reason="pip install roifile")
+    selections = []
+    for label in labels:
+        roi = roifile.ImagejRoi.frompoints(np.array([label[2:4]], np.float32) - 0.5, name=label.part)
+        roi.roitype, roi.position = roifile.ROI_TYPE.POINT, label.frame + 1
+        selections.append(roi)
+    roifile.roiwrite(folder / "RoiSet.zip", selections, name=[f"{n}.roi" for n in range(len(labels))])
+    return folder / "RoiSet.zip"
+
+
+def as_fijis_results(labels, _video, folder):
+    rows = [(1, one.part, one.x - 0.5, one.y - 0.5, one.frame + 1) for one in labels]
+    return write_csv(folder / "Results.csv", [(" ", "Name", "X", "Y", "Slice"), *rows])
+
+
+def as_tracker(labels, _video, folder):
+    panel = Element("object", {"class": "osp.TrackerPanel"})
+    for part in dict.fromkeys(label.part for label in labels):
+        mass = SubElement(panel, "object", {"class": "osp.PointMass"})
+        SubElement(mass, "property", name="name").text = part
+        marks = SubElement(mass, "property", name="framedata")
+        for label in (one for one in labels if one.part == part):
+            mark = SubElement(SubElement(marks, "property", name=f"[{label.frame}]"), "object")
+            for axis in "xy":
+                SubElement(mark, "property", name=axis).text = str(getattr(label, axis))
+    ElementTree(panel).write(folder / "cam.trk", encoding="utf-8", xml_declaration=True)
+    return folder / "cam.trk"
 
 
 # Doors: each returns the labels that it gets from a source.
@@ -133,17 +189,16 @@ FORMATS = [as_deeplabcut, as_deeplabcut_h5, as_sleap, as_table, as_napari, as_pr
 def from_rows(rows, names, individuals):
     return [
         Label(part_of(name, animal), t, x, y, animal)
-        for (t, x, y), name, animal in zip(rows, names, individuals, strict=True)
+        for (t, x, y), name, animal in zip(rows, names, individuals or [""] * len(rows), strict=True)
     ]
 
 
 def learnt(sources, video=None):
     """By video."""
     read = read_labelled_frames(sources, video)
-    animals = [name.removesuffix(read.parts[0])[:-1] for name in read.names[:: len(read.parts)]]
     by_video = {}
     for frame in read.frames:
-        points = zip(product(animals, read.parts), frame.points.reshape(-1, 2).tolist(), strict=True)
+        points = zip(product(read.individuals, read.parts), frame.points.reshape(-1, 2).tolist(), strict=True)
         own = [
             Label(part, frame.frame, *xy, animal) for (animal, part), xy in points if np.isfinite(xy).all()
         ]
@@ -156,29 +211,41 @@ def by_learn(source, video, _folder):
     return labels
 
 
-def by_track(source, video, _folder):
+def commands_keyframes(source, video):
     frames, args = open_frames(video), Namespace(queries=source, names=None)
-    keyframes, names = command_points.join(args, *command.chosen_queries(args, frames), frames)
+    return command_points.join(args, *command.chosen_queries(args, frames), frames)
+
+
+def by_track(source, video, _folder):
+    keyframes, names = commands_keyframes(source, video)
     columns = keyframes.point.tolist()
-    return from_rows(keyframes.table()[:, 1:].tolist(), *([own[n] for n in columns] for own in names))
+    of_rows = (own and [own[n] for n in columns] for own in (names.points, names.individuals))
+    return from_rows(keyframes.table()[:, 1:].tolist(), *of_rows)
+
+
+def by_python(source, video, _folder):
+    """``read_labels`` takes no plain table: that is what ``track`` takes as it is."""
+    labels = read_queries(source) if source.name == "table.csv" else read_labels(source, video)
+    return from_rows(labels.queries.tolist(), labels.names, labels.individuals)
 
 
 def by_browser(source, video, folder):
-    return by_learn(labels_of(session_with(read_queries(source), video, folder), folder), None, folder)
+    return by_learn(labels_of(session_with(source, video, folder), folder), None, folder)
 
 
 def by_napari(source, video, folder):
     from napari.layers import Image  # noqa: PLC0415 -- it is optional
 
-    from retracker.napari import detecting, opening, point_tables  # noqa: PLC0415
+    from retracker.napari import labels  # noqa: PLC0415
 
     image = Image(np.stack([frame.permute(1, 2, 0).numpy() for frame in open_frames(video)]), rgb=True)
-    layer = opening.layer_of(read_queries(source, str(video)), image, "labels")
-    labels = point_tables.labels_by_people(layer, image, (0, 0, 0))
-    return by_learn(detecting.records_of(image, labels, has_individuals=True), None, folder)
+    layer = labels.open_labels()(film=image, file=source)
+    return by_learn(labels.labels_by_people(layer, image, (0, 0, 0)), None, folder)
 
 
-DOORS = [by_learn, by_track, by_browser]
+DOORS = [by_learn, by_track, by_python, by_browser]
+if importlib.util.find_spec("napari"):
+    DOORS.append(by_napari)
 
 
 @pytest.mark.parametrize("write", FORMATS)
@@ -189,8 +256,44 @@ def test_every_door_gets_the_labels_of_every_format(videos, tmp_path, write, sce
         pytest.importorskip("sleap_io", reason="pip install sleap-io")
     folder = Path(mkdtemp(dir=tmp_path))
     source = write(scene[0], videos[0], folder)
-    for door in [*DOORS, by_napari] if importlib.util.find_spec("napari") else DOORS:
+    for door in DOORS:
         assert facts(door(source, videos[0], folder)) == facts(scene[0]), door.__name__
+
+
+@pytest.mark.parametrize("write", [as_selections, as_fijis_results, as_tracker])
+@few
+@given(scene=scenes())
+def test_every_door_gets_the_labels_of_formats_without_individuals(videos, tmp_path, write, scene):
+    folder, animal = Path(mkdtemp(dir=tmp_path)), scene[0][0].individual
+    own = [label._replace(individual=None) for label in placed(scene[0]) if label.individual == animal]
+    own += [Label("wrist", 0, 5, 6)]  # without it, digit1_tip and digit2_tip are taken for two animals
+    source = write(own, videos[0], folder)
+    for door in DOORS:
+        assert facts(door(source, videos[0], folder)) == facts(own), door.__name__
+
+
+def as_predictions(labels, _video, folder, ending="_deeplabcut.csv"):
+    result_of(labels).save(folder / f"cam{ending}")
+    return folder / f"cam{ending}"
+
+
+@pytest.mark.parametrize("ending", ["_deeplabcut.csv", "_deeplabcut.h5", ".slp", ".retracker"])
+@few
+@given(scene=scenes())
+def test_no_door_makes_labels_of_predictions(videos, tmp_path, ending, scene):
+    if ending == ".slp":
+        pytest.importorskip("sleap_io", reason="pip install sleap-io")
+    video, folder = videos[0], Path(mkdtemp(dir=tmp_path))
+    if ending == ".retracker":
+        source = as_project(scene[0], video, folder, as_predictions)
+    else:
+        source = as_predictions(scene[0], video, folder, ending)
+    keyframes, names = commands_keyframes(source, video)
+    assert names.predicted.tolist() == keyframes.table()[:, 1:].tolist()
+    with pytest.raises(ValueError, match="predictions are left out"):
+        by_learn(source, video, folder)
+    with pytest.raises(UserError, match="there are no labels"):
+        by_browser(source, video, folder)
 
 
 @pytest.mark.parametrize("write", [None, as_deeplabcut, as_sleap, as_project])

@@ -12,7 +12,8 @@ from hypothesis import assume, given, settings
 from hypothesis import strategies as st
 from label_samples import TABLES, TRACKMATE, tracker_project
 
-from retracker.commands.tables import read_names, read_queries
+from retracker.commands.tables import read_queries
+from retracker.media.labels import reading
 from retracker.media.track_files import distinct
 from retracker.media.track_formats import write_tracks
 from retracker.results import TrackResult, read_tracks
@@ -105,7 +106,7 @@ def test_a_deeplabcut_file_of_ours_gives_queries_on_its_tracks(path, result):
     write_tracks(path, result, "deeplabcut")
     written = distinct(result.names or [""] * result.tracks.shape[1])
     called = [unicodedata.normalize("NFC", name) for name in written]  # as the reader composes accents
-    found = dict(zip(read_names(path), read_queries(path).tolist(), strict=True))
+    found = dict(zip(reading.read_queries(path).names, read_queries(path).tolist(), strict=True))
     for n, row in enumerate((result.confidence >= 0.6).int().argmax(0).tolist()):
         expected = [int(result.frames[row]), *result.tracks[row, n].tolist()]
         assert found[called[n]] == pytest.approx(expected, abs=2e-3)  # float32 at 10,000 px
@@ -130,7 +131,9 @@ def test_queries_come_back_however_a_spreadsheet_saves_them(
     writer.writerows([row[place] for place in order] for row in [["t", "x", "y", "name"], *cells])
     path.write_bytes(text.getvalue().encode(encoding))
     assert read_queries(path).tolist() == [list(row[:3]) for row in rows]
-    plain = [name.lstrip("'") for name in read_names(path) or [""] * len(rows)]  # it may escape a formula
+    plain = [
+        name.lstrip("'") for name in reading.read_queries(path).names or [""] * len(rows)
+    ]  # it may escape a formula
     assert plain == [row[3].lstrip("'") for row in rows]
 
 
@@ -139,7 +142,9 @@ def test_queries_come_back_however_a_spreadsheet_saves_them(
 def test_damaged_queries_are_finite_or_get_one_sentence(path, content):
     path.write_bytes(content)
     queries = read_or_refused(read_queries, path)
-    assert queries is None or (queries.isfinite().all() and len(read_names(path) or queries) == len(queries))
+    assert queries is None or (
+        queries.isfinite().all() and len(reading.read_queries(path).names or queries) == len(queries)
+    )
 
 
 @given(damaged([TRACKS]))

@@ -7,6 +7,7 @@ import numpy as np
 import pytest
 import torch
 
+from retracker.media.labels.grid import LabelGrid
 from retracker.media.track_files import COLUMNS, evenly_spaced
 from retracker.media.track_formats import TRACK_FORMATS, only_confident, write_tracks
 from retracker.results import TrackResult, read_tracks
@@ -311,3 +312,24 @@ def test_what_holds_no_tracks_is_named(name, content, tmp_path):
             np.save(file, content)
     with pytest.raises(ValueError, match=name):
         read_tracks(path)
+
+
+def test_an_npz_of_version_1_opens_and_one_of_a_later_version_is_refused(save):
+    path = save(replace(RESULT, queries=QUERIES, predicted=QUERIES[:1]), "npz")
+    arrays = dict(np.load(path))
+    assert (arrays.pop("version"), read_tracks(path).predicted.tolist()) == (2, QUERIES[:1].tolist())
+    del arrays["predicted"]
+    np.savez(path, **arrays)
+    older = read_tracks(path)
+    assert torch.equal(older.tracks, RESULT.tracks) and (older.predicted, older.individuals) == (None, None)
+    np.savez(path, **arrays, version=3)
+    with pytest.raises(ValueError, match=r"saved by a newer ReTracker \(version 3"):
+        read_tracks(path)
+
+
+@pytest.mark.parametrize("kind", ["deeplabcut", "h5", "slp"])
+def test_an_export_makes_no_label_for_each_position(save, kind, monkeypatch):
+    if kind == "slp":
+        pytest.importorskip("sleap_io", reason="pip install sleap-io")
+    monkeypatch.setattr(LabelGrid, "__iter__", None)
+    assert save(RESULT, kind).stat().st_size

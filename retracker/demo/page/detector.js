@@ -77,7 +77,7 @@ export class Detector {
   show(points, t, locked) {
     const { condition, share, remarks, detector } = this.state;
     const named = points.filter((point) => point.name && point.kind !== "fixed");
-    const frames = new Set(named.flatMap((point) => [...point.anchorFrames]));
+    const frames = new Set(named.flatMap((point) => [...point.placedFrames]));
     $("labels").textContent = frames.size
       ? `${counted(named.length, "named point")}, labelled in ${counted(frames.size, "frame")}`
       : "To learn points, name them and place them in about ten frames.";
@@ -86,7 +86,7 @@ export class Detector {
     $("learn-stop").disabled = condition === "stopping";
     $("learn").disabled = $("learn-again").disabled = !frames.size || this.learning;
     $("detector-open").disabled = this.learning;
-    $("confirm").disabled = locked || !named.some((point) => point.visible(t) && !point.anchored(t));
+    $("confirm").disabled = locked || !named.some((point) => point.visible(t) && !point.placedFrames.has(t));
     $("learn-bar").value = share;
     $("learn-pace").textContent = this.words();
     $("learn-pace").classList.toggle("bad", condition === "failed");
@@ -100,7 +100,7 @@ export class Detector {
     $("propose").disabled = locked || !points.some((point) => point.kind === "detected");
     fill($("proposed"), "button", this.proposed);
     this.proposed.forEach((frame, n) => {
-      const isDone = frames.has(frame) && named.every((point) => point.anchored(frame) || !point.visible(frame));
+      const isDone = frames.has(frame) && named.every((point) => point.placedFrames.has(frame) || !point.visible(frame));
       Object.assign($("proposed").children[n], { value: frame, className: isDone ? "done" : "", ariaCurrent: String(frame === t) });
     });
   }

@@ -170,7 +170,7 @@ function mark(context, at, radius, point, { t, room }) {
     context.strokeStyle = colour;
     context.stroke();
   }
-  const note = point.isWrong(t) ? " · marked as wrong" : point.kind === "fixed" ? " · fixed" : point.anchored(t) ? (point.born === t ? " · start" : " · corrected") : "";
+  const note = point.isWrong(t) ? " · marked as wrong" : point.kind === "fixed" ? " · fixed" : point.placedFrames.has(t) ? (point.born === t ? " · start" : " · corrected") : point.anchored(t) ? " · predicted" : "";
   return label(context, at, radius + 5, point, { room, note });
 }
 

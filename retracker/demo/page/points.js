@@ -15,6 +15,7 @@ export class Point {
     this.rgb = data.colour.join(" ");
     this.anchors = data.anchors.map(([t, x, y]) => ({ t, x, y }));
     this.anchorFrames = new Set(data.anchors.map(([t]) => t));
+    this.placedFrames = new Set([...this.anchorFrames].filter((t) => !data.predicted.includes(t))); // by a person
     this.wrong = data.wrong; // [first, last] of each stretch that is marked as wrong
     this.x = new Float32Array(numFrames);
     this.y = new Float32Array(numFrames);

@@ -15,7 +15,7 @@ from retracker.media.files import open_npz
 from retracker.media.labels.individuals import are_several, named, part_of, point_name
 from retracker.media.labels.records import Label, LabelFile, Provenance
 from retracker.media.text_tables import read_number_table
-from retracker.media.track_files import INDIVIDUAL, NAME, is_npz
+from retracker.media.track_files import INDIVIDUAL, NAME, is_npz, read_predicted
 
 COLUMNS = ("t", "x", "y")
 
@@ -29,7 +29,8 @@ class Labels:
         names: The name of each label's point, or None if no point has one. Labels of one name are keyframes.
         size: Height and width of the video that was labelled, if the file stores them.
         description: Which program wrote the file, and how it was read.
-        individuals: The animal of each label, or None unless the file tells several apart.
+        individuals: The animal of each label, or None if the file cannot state that.
+        predicted: The rows of ``queries`` that no person placed, (M, 3), or None if there are none.
         records: The labels themselves, as ``learn`` takes them.
     """
 
@@ -38,6 +39,7 @@ class Labels:
     size: tuple[int, int] | None
     description: str
     individuals: tuple[str, ...] | None = None
+    predicted: Float[Tensor, "M 3"] | None = None
     records: tuple[Label, ...] = field(default=(), repr=False)
 
 
@@ -49,14 +51,18 @@ def read_plain_queries(path: str | Path, columns: tuple[str, ...] = COLUMNS) -> 
     if is_npz(path):
         return _arrays(path, columns)
     rows, names, individuals = _table(path, columns)
-    if not are_several(individuals):
-        return Labels(queries=rows, names=tuple(names) if any(names) else None, size=None, description="")
-    whole = tuple(
-        point_name(individual, name) if name and part_of(name, individual) == name else name
-        for name, individual in zip(names, individuals, strict=True)
+    if are_several(individuals):
+        names = [
+            point_name(individual, name) if name and part_of(name, individual) == name else name
+            for name, individual in zip(names, individuals, strict=True)
+        ]
+    return Labels(
+        queries=rows,
+        names=tuple(names) if any(names) else None,
+        size=None,
+        description="",
+        individuals=tuple(individuals) or None,
     )
-    joined = whole if any(whole) else None
-    return Labels(queries=rows, names=joined, size=None, description="", individuals=tuple(individuals))
 
 
 def read_query_table(path: Path) -> LabelFile:
@@ -99,6 +105,7 @@ def _arrays(path: str | Path, columns: tuple[str, ...]) -> Labels:
     with open_npz(path, f"array of queries ({','.join(columns)})") as stored:
         rows = np.asarray(stored["queries"], dtype=np.float64)
         texts = {key: tuple(map(str, stored[key])) for key in ("names", "individuals") if key in stored}
+        predicted = read_predicted(stored)
         size = None
         with suppress(KeyError, TypeError, ValueError):
             height, width = stored["size"].tolist()
@@ -114,4 +121,5 @@ def _arrays(path: str | Path, columns: tuple[str, ...]) -> Labels:
         size=size,
         description="",
         individuals=texts.get("individuals"),
+        predicted=predicted,
     )

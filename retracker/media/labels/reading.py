@@ -1,7 +1,7 @@
 """Labels of other programs as queries: which of a file's labels are used."""
 
 from collections import defaultdict
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
 from functools import lru_cache
 from math import isfinite, isnan
@@ -15,7 +15,6 @@ from retracker.media.labels import MIN_CONFIDENCE
 from retracker.media.labels.containers import HDF5, XML, ZIP, starts_with
 from retracker.media.labels.formats import read_label_file
 from retracker.media.labels.formats.deeplabcut import configuration_of, project_tables
-from retracker.media.labels.individuals import are_several
 from retracker.media.labels.queries import Labels, read_plain_queries
 from retracker.media.labels.records import Label, LabelFile, LabelledVideo, Provenance, StoredVideo, listed
 from retracker.media.labels.videos import frame_in, labels_of_video, uncropped
@@ -78,7 +77,7 @@ def find_labels(
         started = {label.name for label in inside.by_video.get(labels[0].video, [])}
         labels = inside.by_video.get(labels[0].video, []) + [one for one in labels if one.name not in started]
 
-    labels, unnumbered = _numbered(labels, labelled, file)
+    labels, unnumbered = _numbered(labels, labelled, file, usable.file.lines)
     labels, labelled_size, cropped = uncropped(labels, labelled, file)
     labels, misplaced = _without_blemishes(labels, labelled)
     _check_finite(labels, file)
@@ -88,14 +87,16 @@ def find_labels(
     kind = "first confident predictions" if are_predictions else "labels"
     remarks = [of_other_video, cropped, unnumbered, *misplaced, skipped, *unused, usable.file.remark]
     names = tuple(label.name for label in labels)
-    individuals = tuple(label.individual or "" for label in labels)
+    states_individuals = any(label.individual is not None for label in labels)
+    queries = torch.tensor([[label.frame, label.x, label.y] for label in labels], dtype=torch.float64)
     own = StoredVideo() if labelled.place is None else StoredVideo.at(str(labelled.place))
     return Labels(
-        queries=torch.tensor([[label.frame, label.x, label.y] for label in labels], dtype=torch.float64),
+        queries=queries,
         names=names if any(names) else None,
         size=labelled_size,
         description=", ".join(filter(None, [f"{kind} of {usable.file.program}", *remarks])),
-        individuals=individuals if are_several(usable.file.individuals or ()) else None,
+        individuals=tuple(label.individual or "" for label in labels) if states_individuals else None,
+        predicted=queries if are_predictions else None,
         records=tuple(label._replace(video=own, image="") for label in labels),
     )
 
@@ -184,17 +185,21 @@ def _chosen(usable: _Usable, video: LabelledVideo, path: Path) -> tuple[list[Lab
     return labels_of_video(usable.by_video, video, path)
 
 
-def _numbered(labels: list[Label], video: LabelledVideo, path: Path) -> tuple[list[Label], str]:
+def _numbered(
+    labels: list[Label], video: LabelledVideo, path: Path, lines: Mapping[str, int]
+) -> tuple[list[Label], str]:
     """Give the labels of images their frames in this video; a few images that have none are left out."""
     frames = {label.image: frame_in(label, video) for label in labels if label.image}
     labels = [label._replace(frame=frames.get(label.image, label.frame)) for label in labels]
     lost = {label.image: None for label in labels if label.image and isnan(label.frame)}
     names = [PureWindowsPath(image).name for image in lost]
     if lost and 2 * len(lost) >= len(frames):
+        line = lines.get(next(iter(lost)))
+        where = f"{path}, line {line}" if line else path
         if video.frame_of_image:
-            raise ValueError(f"{path}: the image {names[0]!r} is not in {video.path}")
+            raise ValueError(f"{where}: the image {names[0]!r} is not in {video.path}")
         hint = "track the folder that holds it, or name it after its frame, as in img042.png"
-        raise ValueError(f"{path}: which frame DeepLabCut's image {names[0]!r} shows is not known: {hint}")
+        raise ValueError(f"{where}: which frame DeepLabCut's image {names[0]!r} shows is not known: {hint}")
     labels = [label for label in labels if label.image not in lost]
     return labels, f"without those of {listed(names)}, whose frames are not known" if lost else ""
 

@@ -106,6 +106,7 @@ class LabelFile(NamedTuple):
     remark: str = ""  # what users should know was assumed or left out
     individuals: tuple[str, ...] | None = None  # all that it declares; None: those of its labels
     unreadable: Mapping[str, str] = MappingProxyType({})  # why a project's labels of a video are missing
+    lines: Mapping[str, int] = MappingProxyType({})  # of a table: where each image is named
     unpack_video: Callable[[], Path] | None = None  # if the file holds its video
 
 

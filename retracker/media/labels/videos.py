@@ -100,7 +100,7 @@ def find_video(stored: StoredVideo, path: Path, *folders: Path) -> Path | None:
     home = path if path.is_dir() else path.parent
     above = [home, *home.resolve().parents[:2]]
     near = [*folders, home, *(folder / "videos" for folder in above)]
-    if stored.path and (found := _locate(stored.path, near)):
+    if stored.path and (found := _locate(stored.path, near, by_name=True)):
         return found
     return next(filter(None, (video_named(stored.name, folder) for folder in near)), None)
 
@@ -124,7 +124,10 @@ def labelled_image(label: Label, path: Path) -> Image | None:
         pixels = packaged_frame(path, label.video.dataset, int(label.frame))
         pixels = pixels if pixels.dtype == np.uint8 else to_bytes(pixels, value_range([pixels]))
         return _channels_last(to_rgb(pixels).numpy())
-    file = _locate(label.image, [path if path.is_dir() else path.parent]) if label.image else None
+    if not label.image:
+        return None
+    # In DeepLabCut's folders, the images of different videos have the same names.
+    file = _locate(label.image, [path if path.is_dir() else path.parent], by_name=path.suffix == ".slp")
     return None if file is None else _channels_last(read_image(file).numpy())
 
 
@@ -267,14 +270,17 @@ def _may_be_copy(stored: StoredVideo, original: Path | None, video: LabelledVide
     return all(other.stem == video.path.stem or is_result(other) for other in videos_in(video.path.parent))
 
 
-def _locate(stored: str, folders: Sequence[Path]) -> Path | None:
-    """A stored path on this machine: as it is, or else as much of its end as is found near the folders."""
+def _locate(stored: str, folders: Sequence[Path], *, by_name: bool) -> Path | None:
+    """A stored path on this machine: as it is, or else as much of its end as is found near the folders.
+
+    With ``by_name``, that may be the name alone.
+    """
     if os.path.isabs(stored) and os.path.exists(stored):
         return Path(stored)
     written = PureWindowsPath(stored)
     parts = written.parts[bool(written.anchor) :]
     above = [ancestor for folder in folders for ancestor in folder.resolve().parents[:NUM_ANCESTORS]]
-    for start in range(len(parts)):
+    for start in range(len(parts) if by_name else max(1, len(parts) - 1)):
         for folder in [*folders, *above] if start < len(parts) - 1 else folders:
             if found := existing_spelling(folder.joinpath(*parts[start:])):
                 return found
@@ -282,4 +288,4 @@ def _locate(stored: str, folders: Sequence[Path]) -> Path | None:
 
 
 def _channels_last(image: UInt8[np.ndarray, "3 H W"]) -> Image:
-    return np.ascontiguousarray(image.transpose(1, 2, 0))
+    return cv2.merge(list(image))

@@ -5,8 +5,10 @@ from math import nan
 from pathlib import Path
 
 import numpy as np
+import torch
 
 from retracker.media.files import open_npz
+from retracker.media.labels.grid import PROVENANCES, LabelGrid
 from retracker.media.labels.individuals import part_of
 from retracker.media.labels.records import (
     Label,
@@ -16,7 +18,7 @@ from retracker.media.labels.records import (
     Provenance,
     StoredVideo,
 )
-from retracker.media.track_files import distinct_names, frame_numbers, is_npz, read_track_file
+from retracker.media.track_files import are_among, distinct_names, frame_numbers, is_npz, read_track_file
 from retracker.types import VideoTracks
 
 MAX_DENSE_FRAMES = 200  # taken from all densely labelled clips together; their neighbours add little
@@ -53,17 +55,22 @@ def read_arrays(path: Path, video: StoredVideo, max_frames: int) -> LabelFile:
     return LabelFile("tracks_folder", labels, remark)
 
 
-def predictions_of(result: VideoTracks, video: StoredVideo) -> Iterator[Label]:
-    """A label for each point and frame of a result, with parts that differ within each individual."""
+def predictions_of(result: VideoTracks, video: StoredVideo) -> LabelGrid:
+    """The labels of a result's points in all its frames, with parts that differ within each individual."""
     points = _points(result, video)
-    parts = [point.part for point in points]
     if len({(point.individual, point.part) for point in points}) < len(points):
-        parts = [point.name for point in points]
-    for row, frame in enumerate(frame_numbers(result)):
-        columns = (values[row].tolist() for values in (result.tracks, result.visible, result.confidence))
-        for point, part, (x, y), is_visible, confidence in zip(points, parts, *columns, strict=True):
-            provenance = Provenance.PREDICTED if is_visible else Provenance.HIDDEN
-            yield Label(part, frame, x, y, point.individual, provenance, confidence, video, name=point.name)
+        points = [point._replace(part=point.name) for point in points]
+    seen, hidden = (np.int8(PROVENANCES.index(one)) for one in (Provenance.PREDICTED, Provenance.HIDDEN))
+    frames = frame_numbers(result)
+    return LabelGrid(
+        points=points,
+        videos=[video] * len(frames),
+        frames=frames,
+        images=[""] * len(frames),
+        xy=result.tracks.numpy(),
+        confidence=result.confidence.numpy(),
+        provenance=np.where(result.visible.numpy(), seen, hidden),
+    )
 
 
 def _points(result: VideoTracks, video: StoredVideo) -> list[Label]:
@@ -83,12 +90,16 @@ def _keyframes(result: VideoTracks, points: list[Label]) -> Iterator[Label]:
             point if name else point._replace(part="")
             for point, name in zip(points, result.names, strict=True)
         ]
-    queries = [] if result.queries is None else result.queries.tolist()
-    given = [[n, *query] for n, query in enumerate(queries)]
+    keyframes = result.keyframes
+    if keyframes is None:
+        queries = torch.zeros(0, 3) if result.queries is None else result.queries
+        keyframes = torch.column_stack([torch.arange(len(queries)), queries])
+    are_predicted = are_among(keyframes[:, 1:], result.predicted)
     row_of = {frame: row for row, frame in enumerate(frame_numbers(result))}
-    for n, t, x, y in given if result.keyframes is None else result.keyframes.tolist():
-        is_wrong = t in row_of and result.confidence[row_of[t], int(n)] == 0
-        provenance = Provenance.REJECTED if is_wrong else Provenance.PLACED
+    for (n, t, x, y), is_predicted in zip(keyframes.tolist(), are_predicted, strict=True):
+        provenance = Provenance.PREDICTED if is_predicted else Provenance.PLACED
+        if t in row_of and result.confidence[row_of[t], int(n)] == 0:
+            provenance = Provenance.REJECTED
         yield points[int(n)]._replace(frame=t, x=x, y=y, provenance=provenance)
 
 

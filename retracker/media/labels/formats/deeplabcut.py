@@ -8,8 +8,7 @@ import csv
 import io
 import os
 import re
-from array import array
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from datetime import date
 from functools import cache
@@ -27,6 +26,7 @@ from retracker.media.files import replacing, write_text
 from retracker.media.image import stored_orientation, upright_position
 from retracker.media.labels import PIXEL_CENTRE
 from retracker.media.labels.containers import DAMAGED, hdf5_names
+from retracker.media.labels.grid import LabelGrid
 from retracker.media.labels.individuals import NO_ANIMAL
 from retracker.media.labels.records import (
     EXTRACTED_FRAME,
@@ -77,8 +77,12 @@ def read(path: Path, _video: LabelledVideo) -> LabelFile | None:
         return None
     text = path.with_suffix(".csv")
     table = text if text != path and text.is_file() else path
-    file = _project(table, [table]) if project_tables(table) else _read_table(table)
-    return file if table == path else file._replace(remark=_joined(f"read from {text.name}", file.remark))
+    file = _project(table, [table]) if project_tables(table) else read_table(table)
+    return (
+        file
+        if table == path
+        else file._replace(remark=_joined(f"read from {text.name}", file.remark), lines={})
+    )
 
 
 def table_reader(header: list[str], _above: list[list[str]]) -> TableReader | None:
@@ -135,15 +139,17 @@ def _project(path: Path, tables: list[Path]) -> LabelFile:
     rows: list[list[Label]] = []
     copied: list[list[Label]] = []  # rows of the images of another folder
     remarks = [config.remark, other_scorers]
+    lines: Mapping[str, int] = {}
     for table in tables:
         own = _folder_name(table)
         try:
-            file = _read_table(table)
+            file = read_table(table)
             images = _by_image(file.labels)
         except (ValueError, OSError) as error:
             unreadable[own] = str(error)
             continue
         remarks.append(file.remark)
+        lines = file.lines if table == path else lines
         for labels in images:
             name = labels[0].video.name or own
             video = videos.get(name, StoredVideo(name))
@@ -154,7 +160,7 @@ def _project(path: Path, tables: list[Path]) -> LabelFile:
     unknown = {label.part: None for label in labels if label.has_position and label.part not in config.parts}
     if unknown and len(known) < len(labels):
         remarks.append(f"without the parts that {CONFIG} does not list ({listed(unknown)})")
-    return LabelFile(PROGRAM, known, _joined(*remarks, twice), unreadable=unreadable)
+    return LabelFile(PROGRAM, known, _joined(*remarks, twice), unreadable=unreadable, lines=lines)
 
 
 def _counting_tables(tables: list[Path], config: Configuration) -> tuple[list[Path], dict[str, str], str]:
@@ -215,9 +221,10 @@ def _stored_video(path: str, settings: Any) -> StoredVideo:
 # Tables.
 
 
-def _read_table(table: Path) -> LabelFile:
+def read_table(table: Path) -> LabelFile:
+    """All that one .h5 or .csv holds, whatever its project says. Raises ValueError if it is damaged."""
     if hdf5_names(table):
-        return _table(_sheet_of_hdf(table), LabelledVideo(None))
+        return _table(_sheet_of_hdf(table), LabelledVideo(None))._replace(lines={})
     if (found := open_sheet(table, table_reader)) is None:
         raise ValueError(f"{table}: expected DeepLabCut's rows scorer, bodyparts and coords")
     return _table(found[0], LabelledVideo(None))
@@ -243,12 +250,15 @@ def _table(sheet: Sheet, _video: LabelledVideo) -> LabelFile:
     """Labels (a row for each image) or predictions (a row for each frame), of one animal or several."""
     columns = _columns(sheet)
     individuals = tuple(dict.fromkeys(individual for individual, _ in columns))
-    rows = (_row(row, columns) for row in sheet.rows())
     first = next(sheet.rows(), None)
     if first is None or not _image_in(first):
-        return LabelFile(PROGRAM, (label for row in rows for label in row), individuals=individuals)
+        of_frames = (label for row in sheet.rows() for label in _row(row, columns, is_of_one_folder=False))
+        return LabelFile(PROGRAM, of_frames, individuals=individuals)
 
-    labels, twice = _each_image_once(rows)
+    is_of_one_folder = len({PureWindowsPath(_image_in(row)).parent for row in sheet.rows()}) == 1
+    rows = {row.line: _row(row, columns, is_of_one_folder=is_of_one_folder) for row in sheet.rows()}
+    lines = {row[0].image: line for line, row in reversed(rows.items())}
+    labels, twice = _each_image_once(rows.values())
     orientation_of = cache(_orientation)
     turned = [label.image for label in labels if orientation_of(label.image)]
     for n, label in enumerate(labels):
@@ -256,7 +266,7 @@ def _table(sheet: Sheet, _video: LabelledVideo) -> LabelFile:
             x, y = upright_position(label.x, label.y, *orientation)
             labels[n] = label._replace(x=x, y=y)
     upright = f"turned with the EXIF orientation of their images ({listed(Path(one).name for one in turned)})"
-    return LabelFile(PROGRAM, labels, _joined(twice, upright if turned else ""), individuals)
+    return LabelFile(PROGRAM, labels, _joined(twice, upright if turned else ""), individuals, lines=lines)
 
 
 def _columns(sheet: Sheet) -> dict[tuple[str, str], dict[str, int]]:
@@ -288,10 +298,10 @@ def _image_in(row: Row) -> str:
     return "" if image.isdecimal() else image
 
 
-def _row(row: Row, columns: dict[tuple[str, str], dict[str, int]]) -> list[Label]:
+def _row(row: Row, columns: dict[tuple[str, str], dict[str, int]], *, is_of_one_folder: bool) -> list[Label]:
     table = Path(row.sheet.path)
     if image := _image_in(row):
-        image, video = _located(image, table)
+        image, video = _located(image, table, may_have_moved=is_of_one_folder)
         extracted = EXTRACTED_FRAME.fullmatch(stem_of(image))
         frame = int(extracted[1]) if extracted else nan
     else:
@@ -314,12 +324,17 @@ def _row(row: Row, columns: dict[tuple[str, str], dict[str, int]]) -> list[Label
     return labels
 
 
-def _located(image: str, table: Path) -> tuple[str, StoredVideo]:
-    """Where an image is on this machine, and its video. Its folder may have been renamed with the table."""
+def _located(image: str, table: Path, *, may_have_moved: bool) -> tuple[str, StoredVideo]:
+    """Where an image is on this machine, and its video.
+
+    A table's only folder may have been renamed. Otherwise an image of that name beside it is another video's.
+    """
     folder, stored = _absolute(table).parent, PureWindowsPath(image)
     is_extracted = folder.parent.name == LABELED_DATA
     named = folder.parent / stored.parent.name / stored.name if is_extracted else folder / image
-    found = existing_spelling(named) or existing_spelling(folder / stored.name)
+    found = existing_spelling(named)
+    if found is None and may_have_moved and existing_spelling(named.parent) is None:
+        found = existing_spelling(folder / stored.name)
     if found is None:
         return image, StoredVideo(folder_of(image))
     return str(found), StoredVideo(folder_of(str(found) if is_extracted else image))
@@ -365,20 +380,24 @@ def write(path: Path, labels: Iterable[Label]) -> None:
 
     Readers take row k of predictions for frame k, so frames that are missing get a row without positions.
     """
-    points, by_row = _cells(labels)
-    has_images = any(isinstance(key, tuple) for key in by_row)
+    grid = LabelGrid.of(labels)
+    has_images = any(grid.images)
+    points, cells = _cells(grid, has_images=has_images)
     axes = ("x", "y") if has_images else ("x", "y", "likelihood")
+    scorer = path.stem.partition(f"{TABLE}_")[2] or SCORER  # DeepLabCut wants the one of the file's name
     columns = [
-        (SCORER, *filter(None, [individual]), part, axis) for individual, part in points for axis in axes
+        (scorer, *filter(None, [individual]), part, axis) for individual, part in points for axis in axes
     ]
     if has_images:
-        rows = ((image, cells[:, :2].ravel()) for image, cells in by_row.items())
+        images = ((LABELED_DATA, *PureWindowsPath(image).parts[-2:]) for image in grid.images)
+        rows: Iterator = zip(images, (own[:, :2].ravel() for own in cells), strict=True)
     else:
-        last = max(by_row, default=-1)
-        if by_row and not 0 <= min(by_row) <= last < MAX_ROWS:
-            raise ValueError(f"expected frames from 0 to {MAX_ROWS - 1}, got {min(by_row)} to {last}")
-        missing = np.tile([nan, nan, 0], len(points))
-        rows = (((t,), by_row.get(t, missing).ravel().astype(np.float32)) for t in range(last + 1))
+        row_of = {int(t): row for row, t in enumerate(grid.frames)}
+        last = max(row_of, default=-1)
+        if row_of and not 0 <= min(row_of) <= last < MAX_ROWS:
+            raise ValueError(f"expected frames from 0 to {MAX_ROWS - 1}, got {min(row_of)} to {last}")
+        missing = np.tile(np.array([nan, nan, 0], np.float32), len(points))
+        rows = (((t,), cells[row_of[t]].ravel() if t in row_of else missing) for t in range(last + 1))
 
     if path.suffix.lower() == ".h5":
         index, values = zip(*rows, strict=True)
@@ -420,33 +439,23 @@ class _Quoting(yaml.SafeDumper):
 _Quoting.add_implicit_resolver("tag:yaml.org,2002:float", re.compile(r"[-+.\d]"), list("-+.0123456789"))
 
 
-def _cells(labels: Iterable[Label]) -> tuple[list[tuple[str, str]], dict[Any, Float[np.ndarray, "N 3"]]]:
-    """The points, and their x, y and likelihood by image or frame. Each animal has every part."""
-    points: dict[tuple[str, str], int] = {}
-    rows: dict[Any, int] = {}
-    entries = array("d")
-    for label in labels:
-        key = (LABELED_DATA, *PureWindowsPath(label.image).parts[-2:]) if label.image else int(label.frame)
-        point = points.setdefault((label.individual or "", label.part), len(points))
-        # A table of labels cannot say that a position is no person's.
-        is_kept = (
-            label.provenance is Provenance.PLACED
-            if label.image
-            else label.provenance is not Provenance.REJECTED
-        )
-        x, y = (label.x - PIXEL_CENTRE, label.y - PIXEL_CENTRE) if is_kept else (nan, nan)
-        entries.extend((rows.setdefault(key, len(rows)), point, x, y, label.confidence))
-
+def _cells(grid: LabelGrid, *, has_images: bool) -> tuple[list[tuple[str, str]], Float[np.ndarray, "R C 3"]]:
+    """The individual and the part of each column, and its x, y and likelihood. Each animal has every part."""
+    points = [(point.individual or "", point.part) for point in grid.points]
     animals = list(dict.fromkeys(individual for individual, _ in points if individual not in ("", NO_ANIMAL)))
+    if len(animals) == 1 and not has_images and all(point.name == point.part for point in grid.points):
+        animals = []  # readers of one animal's tracks expect three header rows
     parts = dict.fromkeys(part for individual, part in points if individual in animals)
     others = [point for point in points if point[0] not in animals]
     columns = {point: n for n, point in enumerate([*product(animals, parts), *others])}
-    table = np.reshape(entries, (-1, 5))
-    cells = np.full((len(rows), len(columns), 3), [nan, nan, 0])
-    place = np.array([columns[point] for point in points], int)
-    cells[table[:, 0].astype(int), place[table[:, 1].astype(int)]] = table[:, 2:]
-    named = [((individual or NO_ANIMAL) if animals else "", part) for individual, part in columns]
-    return named, dict(zip(rows, cells, strict=True))
+
+    # A table of labels cannot say that a position is no person's.
+    is_kept = grid.are(Provenance.PLACED) if has_images else ~grid.are(Provenance.REJECTED)
+    cells = np.full((len(grid.xy), len(columns), 3), [nan, nan, 0], np.float64 if has_images else np.float32)
+    for n, point in enumerate(points):
+        cells[:, columns[point], :2] = np.where(is_kept[:, n, None], grid.xy[:, n] - PIXEL_CENTRE, nan)
+        cells[:, columns[point], 2] = grid.confidence[:, n]
+    return [((individual or NO_ANIMAL) if animals else "", part) for individual, part in columns], cells
 
 
 def _levels(columns: Sequence[tuple[str, ...]]) -> list[str]:

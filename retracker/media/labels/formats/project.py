@@ -25,7 +25,7 @@ from retracker.media.labels.records import (
 )
 from retracker.media.track_files import distinct
 
-VERSION = 3
+VERSION = 4
 ABOUT, VIDEO = "project.json", "film"  # in the archive; the video has its suffix, too
 
 
@@ -68,9 +68,11 @@ def _labels(path: Path, about: dict[str, Any]) -> LabelFile:
 def _anchors(point: dict[str, Any], name: str, video: StoredVideo) -> Iterator[Label]:
     individual = str(point["individual"]) if "individual" in point else None
     part = part_of(point["name"], individual)
+    predicted = set(point.get("predicted", ()))
     for t, x, y in point["anchors"]:
-        is_wrong = any(first <= t <= last for first, last in point.get("wrong", ()))
-        provenance = Provenance.REJECTED if is_wrong else Provenance.PLACED
+        provenance = Provenance.PREDICTED if t in predicted else Provenance.PLACED
+        if any(first <= t <= last for first, last in point.get("wrong", ())):
+            provenance = Provenance.REJECTED
         yield Label(part, int(t), float(x), float(y), individual, provenance, video=video, name=name)
 
 

@@ -14,6 +14,7 @@ import numpy as np
 from retracker.media.files import replacing
 from retracker.media.labels import PIXEL_CENTRE
 from retracker.media.labels.containers import DAMAGED, hdf5_names, optional
+from retracker.media.labels.grid import ABSENT, LabelGrid
 from retracker.media.labels.records import (
     Export,
     Label,
@@ -64,22 +65,24 @@ def table_reader(header: list[str], _above: list[list[str]]) -> TableReader | No
 def write(path: Path, labels: Iterable[Label]) -> None:
     """A track for each individual. Hidden and rejected points are missing from their instances."""
     sleap = optional(PACKAGE, path, "SLEAP")
-    frames: dict[tuple[StoredVideo, int], dict[str, list[Label]]] = {}
-    nodes: dict[str, int] = {}
-    for label in labels:
-        frame = frames.setdefault((label.video, int(label.frame)), {})
-        frame.setdefault(label.individual or "", []).append(label)
-        nodes.setdefault(label.part, len(nodes))
+    grid = LabelGrid.of(labels)
+    nodes = {part: n for n, part in enumerate(dict.fromkeys(point.part for point in grid.points))}
     skeleton = sleap.Skeleton(list(nodes))
-    stored = dict.fromkeys(video for video, _ in frames)
+    stored = dict.fromkeys(grid.videos)
     videos = {video: sleap.Video(video.path or video.name or UNNAMED, open_backend=False) for video in stored}
-    individuals = dict.fromkeys(individual for frame in frames.values() for individual in frame)
-    tracks = {individual: sleap.Track(individual or ONLY_TRACK) for individual in individuals}
+    columns: dict[str, list[int]] = {}
+    for n, point in enumerate(grid.points):
+        columns.setdefault(point.individual or "", []).append(n)
+    tracks = {individual: sleap.Track(individual or ONLY_TRACK) for individual in columns}
 
-    labelled = []
-    for (video, t), frame in frames.items():
-        instances = [_instance(sleap, own, nodes, skeleton, tracks[one]) for one, own in frame.items()]
-        labelled.append(sleap.LabeledFrame(video=videos[video], frame_idx=t, instances=instances))
+    labelled = [
+        sleap.LabeledFrame(video=videos[video], frame_idx=int(t), instances=[])
+        for video, t in zip(grid.videos, grid.frames, strict=True)
+    ]
+    for individual, own in columns.items():
+        places = [nodes[grid.points[n].part] for n in own]
+        for row, instance in _instances(sleap, grid, own, places, skeleton, tracks[individual]):
+            labelled[row].instances.append(instance)
     project = sleap.Labels(
         labelled, videos=list(videos.values()), skeletons=[skeleton], tracks=list(tracks.values())
     )
@@ -96,21 +99,30 @@ def packaged_frame(path: Path, dataset: str, frame: int) -> np.ndarray:
         raise ValueError(f"{path}: holds no image of frame {frame} in {dataset}") from error
 
 
-def _instance(
-    sleap: ModuleType, labels: list[Label], nodes: dict[str, int], skeleton: Any, track: Any
-) -> Any:
-    """SLEAP has one provenance for a whole instance: beside a person's points, predictions are left out."""
-    is_by_person = any(label.provenance is Provenance.PLACED for label in labels)
-    kept = Provenance.PLACED if is_by_person else Provenance.PREDICTED
-    points, scores = np.full((len(nodes), 2), nan), np.zeros(len(nodes))
-    for label in labels:
-        scores[nodes[label.part]] = label.confidence
-        if label.provenance is kept:
-            points[nodes[label.part]] = label.x - PIXEL_CENTRE, label.y - PIXEL_CENTRE
-    if is_by_person:
-        return sleap.Instance.from_numpy(points, skeleton, track=track)
-    score = float(np.mean([label.confidence for label in labels]))
-    return sleap.PredictedInstance.from_numpy(points, skeleton, point_scores=scores, score=score, track=track)
+def _instances(
+    sleap: ModuleType, grid: LabelGrid, columns: list[int], nodes: list[int], skeleton: Any, track: Any
+) -> Iterator[tuple[int, Any]]:
+    """The rows that have labels in an individual's columns, each with its instance.
+
+    SLEAP has one provenance for a whole instance: beside a person's points, predictions are left out.
+    """
+    is_placed, is_predicted = (grid.are(one)[:, columns] for one in (Provenance.PLACED, Provenance.PREDICTED))
+    is_by_person = is_placed.any(1)
+    is_kept = np.where(is_by_person[:, None], is_placed, is_predicted)
+    points = np.full((len(is_kept), len(skeleton), 2), nan)
+    points[:, nodes] = np.where(is_kept[..., None], grid.xy[:, columns], nan)
+    points -= PIXEL_CENTRE
+    scores = np.zeros(points.shape[:2])
+    scores[:, nodes] = grid.confidence[:, columns]
+
+    is_present = grid.provenance[:, columns] != ABSENT
+    means = scores.sum(1) / is_present.sum(1).clip(1)
+    for row in np.flatnonzero(is_present.any(1)).tolist():
+        if is_by_person[row]:
+            yield row, sleap.Instance.from_numpy(points[row], skeleton, track=track)
+        else:
+            scored = {"point_scores": scores[row], "score": float(means[row])}
+            yield row, sleap.PredictedInstance.from_numpy(points[row], skeleton, track=track, **scored)
 
 
 def _provenance(x: float, y: float, *, is_predicted: bool) -> Provenance:
