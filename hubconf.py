@@ -19,12 +19,12 @@ dependencies = [
     "numpy",
     "PIL",
     "psutil",
+    "rich",
     "safetensors",
     "scipy",
     "tifffile",
     "timm",
     "torch",
-    "tqdm",
 ]
 
 

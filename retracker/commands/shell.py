@@ -1,25 +1,19 @@
 """What all commands share: argument checks, model loading, progress bars and one-line errors."""
 
 import importlib.util
-import multiprocessing
 import os
 import re
 import shutil
 import signal
 import sys
-import time
 import warnings
 from argparse import Namespace
-from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
-from contextlib import ExitStack, contextmanager, suppress
-from datetime import timedelta
+from collections.abc import Callable, Collection, Iterator, Mapping
+from contextlib import contextmanager
 from pathlib import Path
-from typing import Any, TextIO
+from typing import Any
 
 import torch
-from rich.console import Console
-from rich.markup import escape
-from rich.progress import BarColumn, MofNCompleteColumn, Progress
 from torch import nn
 
 from retracker.checkpoint import load
@@ -28,18 +22,19 @@ from retracker.cpu.accelerate import outruns_gpu
 from retracker.devices import best_device
 from retracker.host import FAILURE, MISTAKE, STOPPED, Outage, signals
 from retracker.media.resizing import SHORTEST_PX
+from retracker.progress import progress_bar as progress_bar
+from retracker.progress import share_bar as share_bar
+from retracker.progress import with_progress as with_progress
+from retracker.progress import write_line
 from retracker.tracking.checks import check_tracker
 
 INTERRUPTED = 130  # what shells report after Ctrl-C
-LINE_EVERY = 30.0  # s, where there is no terminal for a bar
-WARM_UP = 2  # steps that say nothing about the speed: loops and graphs are compiled in them
 OUT_OF_MEMORY = (
     "out of memory",
     "can't allocate memory",
     "CUBLAS_STATUS_ALLOC_FAILED",
     "CUDNN_STATUS_ALLOC_FAILED",
 )
-CONTROL = re.compile(r"[\x00-\x08\x0b-\x1f\x7f-\x9f]")  # characters, but for tab and newline
 ACCUMULATE = "trainer.accumulate_grad_batches"
 # What costs memory in training, most expensive first, and the configuration's keys for it.
 MEMORY_KEYS = (
@@ -84,21 +79,14 @@ def attempt(program: str, action: Callable[[], int | None], where: str = "") -> 
 
 def complain(program: str, error: Exception | str) -> None:
     """Print an error in one line on stderr."""
-    _write(sys.stderr, f"{program}: {' '.join(str(error).split())}")
+    write_line(sys.stderr, f"{program}: {' '.join(str(error).split())}")
 
 
 def say(line: str) -> None:
     """Write one line for the user; what the terminal's encoding lacks, as in a file's name, is escaped."""
     encoding = sys.stdout.encoding or "utf-8"
     line = line.encode(encoding, "backslashreplace").decode(encoding)
-    _write(sys.stdout, line)
-
-
-def _write(stream: TextIO, line: str) -> None:
-    line = CONTROL.sub(lambda found: repr(found[0])[1:-1], line)  # in a name, they would steer the terminal
-    with suppress(OSError):  # a closed pipe or a full log must not cost the work
-        stream.write(f"{line}\n")
-        stream.flush()
+    write_line(sys.stdout, line)
 
 
 def pick(source: object, *names: str) -> dict[str, Any]:
@@ -196,69 +184,6 @@ def compile_model(net: nn.Module) -> None:
         raise ValueError("--compile: needs a C++ compiler (g++ or clang++), and there is none")
     say("compiling: the first frame takes a minute or more; graphs are cached for the next time")
     net.compile(frozen=True)
-
-
-@contextmanager
-def progress_bar(
-    title: str, total: int | None, unit: str = "items", waiting: str = "", earlier: int = 0
-) -> Iterator[Callable[[], None]]:
-    """A bar on stderr with its speed and the time left, or a line now and then if that is no terminal.
-
-    Yields what to call after each step. ``waiting`` is shown until there is a speed. ``earlier`` steps
-    of the total are done already.
-    """
-    console = Console(stderr=True)
-    has_bar = console.is_terminal and multiprocessing.parent_process() is None  # jobs share their terminal
-    columns = "{task.description}", BarColumn(), MofNCompleteColumn(), "{task.fields[speed]}"
-    started = reported = time.monotonic()
-    done = 0
-    with Progress(*columns, console=console, disable=not has_bar, transient=True) as progress:
-        task = progress.add_task(escape(title), total=total, completed=earlier, speed=waiting)
-
-        def step() -> None:
-            nonlocal started, reported, done
-            done, now, speed = done + 1, time.monotonic(), waiting
-            if done <= WARM_UP:
-                started = now
-            else:
-                rate = (done - WARM_UP) / max(now - started, 1e-9)
-                seconds = max(0, (total or 0) - earlier - done) / rate
-                left = f", {timedelta(seconds=round(seconds))} left" if total else ""
-                speed = f"{rate:.1f} {unit}/s{left}"
-            progress.update(task, advance=1, speed=speed)
-            if not has_bar and now - reported >= LINE_EVERY:
-                count = f"{earlier + done} {unit}" + ("" if total is None else f" of {total}")
-                _write(sys.stderr, f"{title}: {count}{speed and ', '}{speed}")
-                reported = now
-
-        yield step
-
-
-@contextmanager
-def share_bar(title: str) -> Iterator[Callable[[float], None]]:
-    """As ``progress_bar``, for work that reports the share of it that is done."""
-    with ExitStack() as stack:
-        step: Callable[[], None] | None = None
-        shown = 0
-
-        def report(share: float) -> None:
-            nonlocal step, shown
-            if step is None:  # what was done or skipped before says nothing of the speed
-                shown = int(100 * share)
-                step = stack.enter_context(progress_bar(title, 100, "%", earlier=shown))
-            while shown < int(100 * share):
-                step()
-                shown += 1
-
-        yield report
-
-
-def with_progress(frames: Iterable, title: str, total: int | None) -> Iterator:
-    """Iterate over frames with a progress bar."""
-    with progress_bar(title, total, "frames") as progress:
-        for frame in frames:
-            yield frame
-            progress()
 
 
 @contextmanager

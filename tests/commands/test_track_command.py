@@ -160,7 +160,7 @@ def test_what_is_done_when_ctrl_c_is_pressed_is_written(run, capsys, monkeypatch
             yield frame
 
     monkeypatch.setattr("retracker.media.sources.iterate_timed", decode)
-    monkeypatch.setattr("retracker.commands.shell.LINE_EVERY", 0.0)
+    monkeypatch.setattr("retracker.progress.LINE_EVERY", 0.0)
     assert run("track clip.mp4 --grid 2 --save npz") == 130
     (output, errors), done = capsys.readouterr(), len(read_tracks(f"{CLIP}.npz").tracks)
     assert 0 < done < 8 and f"after {done} frames" in output and "what was done is kept" in output
@@ -168,7 +168,7 @@ def test_what_is_done_when_ctrl_c_is_pressed_is_written(run, capsys, monkeypatch
 
 
 def test_the_time_of_compiling_is_left_out_of_the_speed(capsys, monkeypatch):
-    monkeypatch.setattr(shell, "time", SimpleNamespace(monotonic=iter([0, 30, 60, 90]).__next__))
+    monkeypatch.setattr("retracker.progress.time", SimpleNamespace(monotonic=iter([0, 30, 60, 90]).__next__))
     with shell.progress_bar("tracking", 9, "frames", "compiling") as step:
         step(), step(), step()
     first, _, last = capsys.readouterr().err.splitlines()

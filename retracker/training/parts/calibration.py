@@ -15,10 +15,11 @@ from torch import Tensor
 from retracker.benchmarks.tracking import queries_txy
 from retracker.checkpoint.settings import with_settings
 from retracker.metrics.tracks import after_query, is_correct
+from retracker.progress import with_progress
 from retracker.stages.tracker import ReTracker
 from retracker.tracking.video import track
 from retracker.training.parts.fitting import Fitting
-from retracker.training.parts.held_out import Gain, Scores, is_better, is_known, progress, score
+from retracker.training.parts.held_out import Gain, Scores, is_better, is_known, score
 from retracker.training.weight_files import reconfigured
 from retracker.types import VideoSample
 
@@ -116,7 +117,7 @@ def network_answers(
     uncalibrated = reconfigured(net, {"confidence_scale": 1.0, "confidence_shift": 0.0})
     logits = []
     outcomes = []
-    for clip in progress(clips, "tracking"):
+    for clip in with_progress(clips, "tracking", unit="clips"):
         # Without patches no later stage changes the confidence, and with a threshold cuts hide nothing.
         result = track(uncalibrated, clip.video, queries_txy(clip), subpixel=False, visible_threshold=0)
         counted = after_query(clip) & is_known(clip)

@@ -5,15 +5,12 @@ them may be a loss elsewhere, above all one that comes from hiding more points. 
 more than the noise between clips, and must not lower occlusion accuracy.
 """
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass
 from math import inf, sqrt
-from typing import TypeVar
 
 import torch
 from jaxtyping import Bool, Float
-from rich.console import Console
-from rich.progress import track as track_progress
 from torch import Tensor
 
 from retracker.benchmarks.tracking import queries_txy
@@ -21,6 +18,7 @@ from retracker.data.datasets.synthetic import Synthetic
 from retracker.data.sprites import Sprites
 from retracker.metrics.tracks import TAPVID_NAMES, after_query, brier, is_correct, scores_where_known
 from retracker.metrics.tracks import is_known as is_known
+from retracker.progress import with_progress
 from retracker.stages.tracker import ReTracker
 from retracker.tracking.video import track
 from retracker.types import Tracks, VideoSample
@@ -30,7 +28,6 @@ NUM_FRAMES = 32
 NUM_POINTS = 64
 STANDARD_ERRORS = 2.0  # by which a gain must exceed zero; chance does that in one of 40 trials
 SMALLEST_GAIN = 0.2  # of AJ, in percent: with few clips the standard error may be small by chance
-Item = TypeVar("Item")
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -92,7 +89,7 @@ def render_clips(num_each: int, seed: int) -> list[VideoSample]:
         for kind in KINDS
     ]
     jobs = [(dataset, index) for dataset in datasets for index in range(num_each)]
-    return [dataset[index] for dataset, index in progress(jobs, "rendering")]
+    return [dataset[index] for dataset, index in with_progress(jobs, "rendering", unit="clips")]
 
 
 def score(net: ReTracker, clips: Sequence[VideoSample]) -> Scores:
@@ -100,7 +97,7 @@ def score(net: ReTracker, clips: Sequence[VideoSample]) -> Scores:
     rows = []
     confidences = []
     outcomes = []
-    for clip in progress(clips, "tracking"):
+    for clip in with_progress(clips, "tracking", unit="clips"):
         result = track(net, clip.video, queries_txy(clip))
         counted = after_query(clip) & is_known(clip)
         confidences.append(result.confidence[counted])
@@ -115,12 +112,4 @@ def score(net: ReTracker, clips: Sequence[VideoSample]) -> Scores:
         brier=torch.tensor([brier(*answers) for answers in zip(confidences, outcomes, strict=True)]),
         confidence=torch.cat(confidences),
         correct=torch.cat(outcomes),
-    )
-
-
-def progress(items: Iterable[Item], title: str, total: int | None = None) -> Iterable[Item]:
-    """Iterate with a bar on stderr, if that is a terminal."""
-    console = Console(stderr=True)
-    return track_progress(
-        items, title, total, console=console, transient=True, disable=not console.is_terminal
     )

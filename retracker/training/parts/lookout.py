@@ -18,10 +18,10 @@ from retracker.data.arena.departed import CENTRE, Departure, places, stage
 from retracker.devices import net_device
 from retracker.legacy.lookout.net import Lookout
 from retracker.legacy.lookout.step import is_suspect, read_rays
+from retracker.progress import with_progress
 from retracker.stages.small_objects.settings import SpotConfig
 from retracker.stages.tracker import ReTracker
 from retracker.training.parts.fitting import HELD_OUT_SHARE, Fitting, images_of
-from retracker.training.parts.held_out import progress
 from retracker.training.parts.trainer import Objective, Training
 from retracker.training.weight_files import reconfigured, with_part
 from retracker.types import TensorStruct
@@ -100,7 +100,7 @@ def make_examples(fitting: Fitting, num_places: int, config: SpotConfig) -> Exam
     rng = np.random.default_rng(fitting.seed)
     clips = fitting.clips()
     batches = []
-    for done in progress(range(0, num_places, PLACES_AT_ONCE), "painting"):
+    for done in with_progress(range(0, num_places, PLACES_AT_ONCE), "painting", unit="batches"):
         _, clip = next(clips)
         chosen = places(images_of(clip), min(num_places - done, PLACES_AT_ONCE), rng)
         with tracking_kernels():

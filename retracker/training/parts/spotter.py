@@ -14,6 +14,7 @@ from torch import Tensor
 from retracker.cpu.accelerate import tracking_kernels
 from retracker.data.arena.thrown import Image, Throw, Vector, throw
 from retracker.devices import net_device
+from retracker.progress import with_progress
 from retracker.stages.motion.flow import grid_flow
 from retracker.stages.small_objects import windows
 from retracker.stages.small_objects.loss import SIDE, Examples, found_share
@@ -21,7 +22,6 @@ from retracker.stages.small_objects.settings import SpotConfig
 from retracker.stages.small_objects.spotter import SpotWindow
 from retracker.stages.tracker import ReTracker
 from retracker.training.parts.fitting import HELD_OUT_SHARE, Fitting, images_of
-from retracker.training.parts.held_out import progress
 from retracker.training.parts.trainer import Objective, Training
 from retracker.training.weight_files import reconfigured, with_part
 
@@ -47,7 +47,7 @@ class SpotterFit:
         torch.manual_seed(fitting.seed)
         num_windows = min(self.windows, 1 + self.batch_size * fitting.limited(self.training.steps))
         num_clips = min(fitting.limited(self.clips), num_windows)
-        clips = progress(islice(fitting.clips(), num_clips), "reading", total=num_clips)
+        clips = with_progress(islice(fitting.clips(), num_clips), "reading", total=num_clips, unit="clips")
         with tracking_kernels():
             pairs = [pair for _, clip in clips for pair in some_pairs(images_of(clip), rng)]
             examples = make_examples(pairs, num_windows, rng)
@@ -87,7 +87,7 @@ def some_pairs(frames: Sequence[Image], rng: Generator) -> list[Pair]:
 
 def make_examples(pairs: Sequence[Pair], number: int, rng: Generator) -> Examples:
     examples = []
-    for _ in progress(range(number), "painting"):
+    for _ in with_progress(range(number), "painting", unit="windows"):
         example = None
         while example is None:
             images, camera = pairs[int(rng.integers(len(pairs)))]

@@ -14,10 +14,10 @@ from torch import Tensor
 from retracker.cpu.accelerate import accelerate, can_accelerate, inference
 from retracker.devices import net_device
 from retracker.geometry.coords import sample
+from retracker.progress import with_progress
 from retracker.stages.tracker import ReTracker
 from retracker.stages.turning.regression import cyclic_products, least_squares_maps
 from retracker.training.parts.fitting import Fitting
-from retracker.training.parts.held_out import progress
 from retracker.training.weight_files import with_part
 from retracker.types import VideoSample
 
@@ -46,7 +46,8 @@ class SteererFit:
         net = with_part(start, "steerer", part)
         num_images = fitting.limited(self.images)
         images = (central_square(clip) for _, clip in islice(fitting.clips(), num_images))
-        fit_steerer(net, progress(images, "encoding", total=num_images), np.random.default_rng(fitting.seed))
+        counted = with_progress(images, "encoding", total=num_images, unit="images")
+        fit_steerer(net, counted, np.random.default_rng(fitting.seed))
         fitting.report(f"steerer: fitted to {num_images} images")
         return net
 

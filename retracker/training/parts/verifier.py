@@ -16,6 +16,7 @@ from torch import Tensor
 
 from retracker.benchmarks.tracking import queries_txy
 from retracker.devices import net_device
+from retracker.progress import with_progress
 from retracker.stages.tracker import ReTracker
 from retracker.stages.verifier.loss import LabelledEvidence
 from retracker.stages.verifier.net import Evidence
@@ -25,7 +26,6 @@ from retracker.training.parts.held_out import (
     describe_change,
     is_better,
     is_known,
-    progress,
     score,
 )
 from retracker.training.parts.trainer import Objective, Training
@@ -81,7 +81,7 @@ class VerifierFit:
         """Record tracks with ``net``, and train its verifier on them."""
         assert net.verifier is not None
         num_clips = fitting.limited(self.clips)
-        clips = progress(fitting.labelled_clips(num_clips), "tracking", total=num_clips)
+        clips = with_progress(fitting.labelled_clips(num_clips), "tracking", total=num_clips, unit="clips")
         tracks = side_by_side([record(net, clip) for clip in clips])
         validation = side_by_side([record(net, clip) for clip in held_out])
         device = net_device(net)

@@ -8,7 +8,7 @@ from retracker.data.augment import Augment, Crop, Flip, Reverse
 from retracker.data.datasets.tracks_folder import PseudoLabels
 from retracker.data.recordings import NoUsablePoints
 from retracker.data.stream import Source
-from retracker.training.parts.held_out import progress
+from retracker.progress import with_progress
 from retracker.types import VideoSample
 
 STRIDES = (2, 3, 4)  # the teachers saw every frame, so they knew better
@@ -19,7 +19,7 @@ class SpedUpVideos(Source):
 
     def __init__(self, root: str, num_frames: int, size: int) -> None:
         self.videos = PseudoLabels(root, hidden=False)
-        indices = progress(range(len(self.videos)), "checking")
+        indices = with_progress(range(len(self.videos)), "checking", unit="videos")
         self.usable = [index for index in indices if has_tracks(self.videos, index)]
         if not self.usable:
             raise ValueError(f"{root}: no point of its videos is visible in two frames")

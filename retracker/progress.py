@@ -1,0 +1,107 @@
+"""The one progress bar, of the commands, of Python's functions and of fitting."""
+
+import multiprocessing
+import re
+import sys
+import time
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import ExitStack, contextmanager, suppress
+from datetime import timedelta
+from operator import length_hint
+from typing import TextIO, TypeVar
+
+from rich.console import Console
+from rich.markup import escape
+from rich.progress import BarColumn, MofNCompleteColumn, Progress
+
+LINE_EVERY = 30.0  # s, where there is no terminal for a bar
+WARM_UP = 2  # steps that say nothing about the speed: loops and graphs are compiled in them
+CONTROL = re.compile(r"[\x00-\x08\x0b-\x1f\x7f-\x9f]")  # characters, but for tab and newline
+Item = TypeVar("Item")
+
+
+@contextmanager
+def progress_bar(
+    title: str,
+    total: int | None,
+    unit: str = "items",
+    waiting: str = "",
+    earlier: int = 0,
+    *,
+    always: bool = False,
+) -> Iterator[Callable[[], None]]:
+    """A bar on stderr with its speed and the time left, or a line now and then if that is no terminal.
+
+    Yields what to call after each step. ``waiting`` is shown until there is a speed. ``earlier`` steps
+    of the total are done already. With ``always``, as a caller asks for it, there is a bar also without a
+    terminal, and it stays. It is text, so that notebooks need no widgets.
+    """
+    console = Console(stderr=True, force_terminal=always or None, force_jupyter=False)
+    is_job = multiprocessing.parent_process() is not None  # jobs share their terminal
+    has_bar = always or (console.is_terminal and not is_job)
+    columns = "{task.description}", BarColumn(), MofNCompleteColumn(), "{task.fields[speed]}"
+    started = reported = time.monotonic()
+    done = 0
+    with Progress(
+        *columns,
+        console=console,
+        disable=not has_bar,
+        transient=not always,
+        redirect_stdout=not always,
+        redirect_stderr=not always,
+    ) as progress:
+        task = progress.add_task(escape(title), total=total, completed=earlier, speed=waiting)
+
+        def step() -> None:
+            nonlocal started, reported, done
+            done, now, speed = done + 1, time.monotonic(), waiting
+            if done <= WARM_UP:
+                started = now
+            else:
+                rate = (done - WARM_UP) / max(now - started, 1e-9)
+                seconds = max(0, (total or 0) - earlier - done) / rate
+                left = f", {timedelta(seconds=round(seconds))} left" if total else ""
+                speed = f"{rate:.1f} {unit}/s{left}"
+            progress.update(task, advance=1, speed=speed)
+            if not has_bar and now - reported >= LINE_EVERY:
+                count = f"{earlier + done} {unit}" + ("" if total is None else f" of {total}")
+                write_line(sys.stderr, f"{title}: {count}{speed and ', '}{speed}")
+                reported = now
+
+        yield step
+
+
+@contextmanager
+def share_bar(title: str, *, always: bool = False) -> Iterator[Callable[[float], None]]:
+    """As ``progress_bar``, for work that reports the share of it that is done."""
+    with ExitStack() as stack:
+        step: Callable[[], None] | None = None
+        shown = 0
+
+        def report(share: float) -> None:
+            nonlocal step, shown
+            if step is None:  # what was done or skipped before says nothing of the speed
+                shown = int(100 * share)
+                step = stack.enter_context(progress_bar(title, 100, "%", earlier=shown, always=always))
+            while shown < int(100 * share):
+                step()
+                shown += 1
+
+        yield report
+
+
+def with_progress(
+    items: Iterable[Item], title: str, total: int | None = None, unit: str = "frames"
+) -> Iterator[Item]:
+    """Iterate with a progress bar."""
+    with progress_bar(title, total or length_hint(items) or None, unit) as progress:
+        for item in items:
+            yield item
+            progress()
+
+
+def write_line(stream: TextIO, line: str) -> None:
+    line = CONTROL.sub(lambda found: repr(found[0])[1:-1], line)  # in a name, they would steer the terminal
+    with suppress(OSError):  # a closed pipe or a full log must not cost the work
+        stream.write(f"{line}\n")
+        stream.flush()
