@@ -49,7 +49,6 @@ setup(
         "tifffile>=2023.2.3",
         "timm>=1.0.21",
         "torch>=2.6",
-        "tqdm>=4.66",
     ],
     extras_require={
         "test": [

@@ -1,17 +1,16 @@
 """``retracker track --check``: track back, and say which points do not return."""
 
 from argparse import Namespace
-from collections.abc import Iterator
-from itertools import takewhile
 
 from jaxtyping import Bool
 from torch import Tensor, nn
 
 from retracker.commands import points, shell
-from retracker.media.sources import Frame, FrameSource, Window
+from retracker.media.sources import FrameSource, Window
 from retracker.results import TrackResult
-from retracker.tracking.journal import NO_FRAME, Journal
-from retracker.tracking.video import read_span, way_back_of
+from retracker.tracking.driver import Driver
+from retracker.tracking.journal import Journal
+from retracker.tracking.video import keyframes_to_check
 from retracker.tracking.way_back import DOUBTFUL, with_doubt
 
 MAX_NAMED = 8  # points
@@ -26,23 +25,11 @@ def run(
     journal: Journal,
 ) -> TrackResult:
     """The checked result; as it was, if the check is interrupted."""
-    way_back = way_back_of(result, source, args.points_per_chunk)
-    tracker = points.online_tracker(args, model)
-    tracker.record(journal, "checking")
-    bar = shell.progress_bar(
-        f"checking {source.where}", way_back.steps, "frames", earlier=tracker.num_recorded
-    )
+    driver = Driver(points.online_tracker(args, model), source, stop, journal)
+    steps = driver.check(result, keyframes_to_check(result, source.window), at_once=args.points_per_chunk)
+    bar = shell.progress_bar(f"checking {source.where}", steps.total, "frames", earlier=steps.earlier)
     with points.precision(args, model), bar as progress:
-
-        def read(span: range) -> Iterator[tuple[int, Frame]]:
-            recorded = span[: tracker.num_recorded]
-            yield from ((t, NO_FRAME) for t in recorded)
-            for numbered in takewhile(lambda _: not stop(), read_span(source, span[len(recorded) :])):
-                yield numbered
-                progress()
-                journal.save_if_due()
-
-        confirmed = way_back.confirmed(tracker, read)
+        confirmed = steps.finish(progress)
     if confirmed is None:
         shell.say("--check was interrupted; the tracks are kept unchecked")
         return result

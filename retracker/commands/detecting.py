@@ -6,7 +6,7 @@ from pathlib import Path
 
 from torch import nn
 
-from retracker.commands import shell
+from retracker.commands import points, shell
 from retracker.detection.detector import Detector, read_detector
 from retracker.media.sources import FrameSource
 from retracker.results import TrackResult
@@ -56,9 +56,7 @@ def run(
     journal: Journal | None,
 ) -> TrackResult:
     earlier = 0 if journal is None else journal.notes.get("frames", 0)
-    if earlier:
-        shell.say(f"going on with {source.where}, after the {earlier} frames that an earlier run has tracked")
-    with shell.progress_bar(f"tracking {source.where}", source.declared(), "frames", earlier=earlier) as bar:
+    with points.tracking_bar(source, source.declared(), earlier) as bar:
 
         def progress() -> None:
             bar()

@@ -1,6 +1,7 @@
 """The points of ``retracker track``: which queries are keyframes of one point, and what tracking takes."""
 
 from argparse import Namespace
+from collections.abc import Callable
 from contextlib import AbstractContextManager, nullcontext
 from pathlib import Path
 from typing import NamedTuple
@@ -12,28 +13,30 @@ from torch import Tensor, nn
 from retracker.commands import shell, tables
 from retracker.media.files import open_npz
 from retracker.media.sources import FrameSource
+from retracker.media.track_files import holds_tracks
 from retracker.media.track_formats import TRACK_FORMATS
-from retracker.results import read_tracks
-from retracker.tracking.clips import KeyframeTracker
+from retracker.results import TrackResult, read_tracks
+from retracker.tracking.driver import Driver, Steps
 from retracker.tracking.journal import Journal, RecordedTracker
 from retracker.tracking.keyframes import Keyframes, group_by_name, individuals_of, keyframes_of
 from retracker.tracking.memory import format_bytes, free_memory
-from retracker.tracking.passes import Passes, passes_of, plan_passes
+from retracker.tracking.passes import passes_of, plan_passes
 from retracker.tracking.queries import parse_queries
 
 DRAWING_BYTES = 10_000  # of one point with its trail
 
 
 class Names(NamedTuple):
-    """What the points, or the rows of a file, are called."""
+    """What a file says of its rows, or of their points, beside where they are."""
 
     points: tuple[str, ...] | None = None
     individuals: tuple[str, ...] | None = None
+    predicted: Float[Tensor, "M 3"] | None = None  # as in ``TrackResult``
 
 
 def earlier_keyframes(path: Path | None) -> Float[Tensor, "K 4"] | None:
     """Rows (point, t, x, y), point by point, if the file of queries is the result of an earlier run."""
-    if path is None or not tables.holds_tracks(path):
+    if path is None or not holds_tracks(path):
         return None
     with open_npz(path, "queries") as stored:
         has_keyframes = "keyframes" in stored
@@ -56,11 +59,11 @@ def join(
         given = tables.parse_names(args.names)
         if len(given) != count:
             raise ValueError(f"--names: expected one for each of the {count} points, got {len(given)}")
-        names = Names(given)
+        names = Names(given, predicted=names.predicted)
     parsed = parse_queries(queries, source.size())
     if earlier is None:
         keyframes, of_points = group_by_name(parsed, names.points)
-        return keyframes, Names(of_points, individuals_of(keyframes, names.individuals))
+        return keyframes, Names(of_points, individuals_of(keyframes, names.individuals), names.predicted)
     return Keyframes(**vars(parsed), point=earlier[:, 0].long()), names
 
 
@@ -77,13 +80,15 @@ def precision(args: Namespace, model: nn.Module) -> AbstractContextManager:
 
 def prepare(
     args: Namespace,
-    tracker: RecordedTracker,
+    model: nn.Module,
     source: FrameSource,
     keyframes: Keyframes,
     names: Names,
+    stop: shell.Stop,
     journal: Journal | None,
-) -> tuple[KeyframeTracker, Passes]:
+) -> Steps[TrackResult]:
     """Plan the work, and say what it is if that is not obvious. Raises ValueError if it cannot fit."""
+    tracker = online_tracker(args, model)
     num_points = keyframes.num_points
     options = {
         "backward": args.backward,
@@ -96,7 +101,6 @@ def prepare(
         chunk_size = journal.notes.setdefault("chunk_size", len(passes.chunks[0]))
         if chunk_size != len(passes.chunks[0]):
             passes = passes_of(keyframes, chunk_size, source.declared(), backward=args.backward)
-        tracker.record(journal, "tracking")
     is_drawn = "mp4" in shell.parse_formats(args.save, TRACK_FORMATS)
     drawing_bytes = num_points * DRAWING_BYTES
     if is_drawn and passes.summary and drawing_bytes > (free := free_memory()):
@@ -104,8 +108,8 @@ def prepare(
             f"drawing {num_points:,} points needs about {format_bytes(drawing_bytes)} of memory, "
             f"but {format_bytes(free)} are free; use fewer points, or --save npz"
         )
-    clip_tracker = KeyframeTracker(
-        tracker, keyframes, backward=args.backward, min_distance=args.min_distance, names=names.points or ()
+    steps = Driver(tracker, source, stop, journal).track(
+        keyframes, passes, backward=args.backward, min_distance=args.min_distance, names=names.points or ()
     )
 
     if len(keyframes.point) > num_points:
@@ -113,4 +117,12 @@ def prepare(
         shell.say(f"{len(keyframes.point)} queries are the keyframes of {what}")
     if passes.summary:
         shell.say(passes.summary + ("; drawing them takes further time" if is_drawn else ""))
-    return clip_tracker, passes
+    return steps
+
+
+def tracking_bar(
+    source: FrameSource, total: int | None, earlier: int, waiting: str = ""
+) -> AbstractContextManager[Callable[[], None]]:
+    if earlier:
+        shell.say(f"going on with {source.where}, after the {earlier} frames that an earlier run has tracked")
+    return shell.progress_bar(f"tracking {source.where}", total, "frames", waiting, earlier)

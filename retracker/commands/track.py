@@ -5,9 +5,10 @@ import json
 import shlex
 from argparse import Namespace
 from collections.abc import Iterator, Mapping, Sequence
-from contextlib import ExitStack, suppress
+from contextlib import ExitStack, redirect_stdout, suppress
 from dataclasses import dataclass, replace
 from functools import cached_property, partial
+from io import StringIO
 from itertools import pairwise
 from pathlib import Path
 from statistics import median
@@ -29,6 +30,7 @@ from retracker.commands.shell import Stop, say
 from retracker.configuration import quoted
 from retracker.cpu.accelerate import can_accelerate
 from retracker.detection.detector import Detector, read_detector
+from retracker.devices import net_device
 from retracker.host import FAILURE, MISTAKE, STOPPED
 from retracker.media.camera import open_camera, source_name
 from retracker.media.files import fingerprint
@@ -53,7 +55,6 @@ from retracker.tracking.live import FrameGrabber
 from retracker.tracking.memory import check_room, free_memory
 from retracker.tracking.queries import Dense, Grid, Layout, Mask
 from retracker.tracking.snapshot import digest, digest_of_tensors
-from retracker.tracking.video import track_passes
 
 PROGRAM = "retracker track"
 MAX_PRINTED = 8  # cuts, and contradictions
@@ -130,7 +131,7 @@ class Batch:
 
     def track_all(self, stop: Stop) -> dict[int, Outcome]:
         """The outcomes of the videos that were begun, by their numbers."""
-        device = next(self.model.parameters()).device
+        device = self.common_device()
         num_jobs = self.args.jobs or jobs.default_num_jobs(self.videos, chosen_window(self.args), device)
         num_jobs = min(num_jobs, len(self.videos))
         if num_jobs > 1:
@@ -144,6 +145,23 @@ class Batch:
                 outcome = Outcome("failed", code=FAILURE)
             outcomes[index] = outcome
         return outcomes
+
+    def common_device(self) -> torch.device:
+        """The model's device. It leaves the GPU if all videos have few points, to track them in jobs."""
+        args = self.args
+        is_open = args.device == "auto" and args.jobs is None and net_device(self.model).type != "cpu"
+        stays = detecting.has_detector(args) or any(is_live(video.where) for video in self.videos)
+        if is_open and len(self.videos) > 1 and not stays:
+            shell.move_to_faster_device(self.model, args, max(map(self.num_points, self.videos)))
+            if net_device(self.model).type == "cpu":  # a job of one thread would choose the GPU again
+                self.args = Namespace(**vars(args) | {"device": "cpu"})
+        return net_device(self.model)
+
+    def num_points(self, video: Video) -> int:
+        """Remarks on its queries, and mistakes in them, are printed when its turn comes."""
+        with suppress(ValueError, OSError), redirect_stdout(StringIO()):
+            return chosen_points(self.args, video.open(chosen_window(self.args), None))[0].num_points
+        return 0
 
     def track(self, index: int, stop: Stop) -> Outcome:
         video, outcome = self.videos[index], Outcome("failed")
@@ -263,6 +281,7 @@ def finish_video(
         result = replace(result, individuals=names.individuals)  # 0.4.0 did not store them
     else:
         result = run_tracker(args, model, source, queries, names, stop, journal)
+        result = replace(result, predicted=names.predicted)
         print_result(args, source, result, stop)
         if args.check and journal is not None and not stop():
             result, failures = checked(args, model, source, result, stop, journal)
@@ -332,22 +351,9 @@ def run_tracker(
             result.keyframes[:, 1] = source.window.start + result.keyframes[:, 1] * source.window.stride
         return in_whole_video(result, source.window)
     with points.precision(args, model):
-        tracker = points.online_tracker(args, model)
-        clip_tracker, passes = points.prepare(args, tracker, source, queries, names, journal)
-        if earlier := tracker.num_recorded:
-            say(f"going on with {source.where}, after the {earlier} frames that an earlier run has tracked")
-        with shell.progress_bar(
-            f"tracking {source.where}", passes.steps, "frames", COMPILING, earlier
-        ) as bar:
-
-            def progress() -> None:
-                bar()
-                if journal is not None:
-                    journal.save_if_due()
-
-            result = track_passes(clip_tracker, source, passes, progress, stop, journal)
-        if not stop():
-            tracker.reset()  # its points need not be saved again
+        steps = points.prepare(args, model, source, queries, names, stop, journal)
+        with points.tracking_bar(source, steps.total, steps.earlier, COMPILING) as progress:
+            result = steps.finish(progress)
     window = source.window
     renumbered = replace(queries, frame=window.start + queries.frame * window.stride)
     given = None if result.keyframes is None else renumbered.table()
@@ -372,12 +378,14 @@ def chosen_points(args: Namespace, source: FrameSource) -> tuple[Keyframes | Det
     if not detecting.has_detector(args):
         return points.join(args, *chosen_queries(args, source), source)
     detector = read_detector(args.queries)
+    names = Names(detector.names, detector.individual_of_points)
     if args.keyframes is not None:
         labels = tables.read_for_video(args.keyframes, source, keyframes=True)
         if labels.names is None:
             raise ValueError("--keyframes: expected a name for each, which says what point it is")
         detector = detector.with_keyframes(in_window(labels.queries, source.window), labels.names)
-    return detector, Names(detector.names, detector.individual_of_points)
+        names = names._replace(predicted=labels.predicted)
+    return detector, names
 
 
 def chosen_queries(args: Namespace, source: FrameSource) -> tuple[Float[Tensor, "N 3"], Names]:
@@ -385,7 +393,7 @@ def chosen_queries(args: Namespace, source: FrameSource) -> tuple[Float[Tensor, 
     window, names = source.window, Names()
     if args.queries is not None:
         labels = tables.read_for_video(args.queries, source)
-        queries, names = labels.queries, Names(labels.names, labels.individuals)
+        queries, names = labels.queries, Names(labels.names, labels.individuals, labels.predicted)
         if (earlier := points.earlier_keyframes(args.queries)) is not None:
             queries = earlier[:, 1:]
     elif args.points is not None:

@@ -12,7 +12,7 @@ from retracker.detection.detector import Detector
 from retracker.media.sources import FrameSource, Window, open_frames
 from retracker.results import TrackResult
 from retracker.tracking.checks import check_tracker
-from retracker.tracking.video import Clip
+from retracker.tracking.reading import Clip
 
 
 class Detection:

@@ -16,7 +16,6 @@ from retracker.demo.files import file_stem
 from retracker.demo.points import UserError, naming, point_names
 from retracker.demo.session import Session
 from retracker.detection.detector import Detector, read_detector
-from retracker.media.labels.individuals import part_of
 from retracker.media.labels.records import Label, StoredVideo
 
 SUFFIX = ".safetensors"
@@ -144,15 +143,9 @@ def labels_of(session: Session, folder: Path) -> list[Label]:
     stored = StoredVideo.at(str(video.absolute()))
     with session.lock:
         labels = [
-            Label(
-                part_of(point.name, point.individual),
-                *anchor,
-                point.individual,
-                video=stored,
-                name=point.name,
-            )
+            label._replace(video=stored)
             for point in session.points.values()
-            for anchor in point.labels
+            for label in point.records(point.labels)
         ]
     if not labels:
         raise UserError("there are no labels: name the points, and place or confirm them in about ten frames")

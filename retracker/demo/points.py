@@ -6,7 +6,6 @@ from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
 from enum import StrEnum
 from http import HTTPStatus
-from itertools import pairwise
 from math import dist
 from pathlib import Path
 from typing import Any, NamedTuple
@@ -15,8 +14,11 @@ import cv2
 import numpy as np
 from jaxtyping import Shaped
 
+from retracker.media.labels.individuals import part_of
+from retracker.media.labels.records import Label, Provenance
 from retracker.media.track_files import distinct
 from retracker.results.review import SURE_FRAMES, UNSURE
+from retracker.tracking.keyframes import plan_correction
 
 LIGHTNESS, CHROMA = 74.0, 60.0  # of CIELAB, in which all hues are equally light, unlike HSL
 MAX_NAME = 60  # characters
@@ -59,11 +61,15 @@ class Kind(StrEnum):
 
 
 class Anchor(NamedTuple):
-    """A position that the user set: frame, and px of the video."""
+    """A label's frame and position (px of the video). Its point has the rest: see ``Point.records``."""
 
     t: int
     x: float
     y: float
+
+
+class Predicted(Anchor):
+    """An anchor that no person is known to have placed. Tracks start from it, but it is never learnt."""
 
 
 class Segment(NamedTuple):
@@ -165,7 +171,21 @@ class Point:
         """The anchors that a detector may learn from, and must pass through."""
         if self.kind is Kind.FIXED or not self.name:
             return []
-        return [one for one in self.anchors if not any(first <= one.t <= last for first, last in self.wrong)]
+        return [one for one in self.anchors if self._provenance(one) is Provenance.PLACED]
+
+    def records(self, anchors: Iterable[Anchor]) -> list[Label]:
+        """Some of its anchors in the record of labels."""
+        part = part_of(self.name, self.individual)
+        return [Label(part, *one, self.individual, self._provenance(one), name=self.name) for one in anchors]
+
+    def _provenance(self, anchor: Anchor) -> Provenance:
+        if any(first <= anchor.t <= last for first, last in self.wrong):
+            return Provenance.REJECTED
+        return Provenance.PREDICTED if isinstance(anchor, Predicted) else Provenance.PLACED
+
+    @property
+    def predicted(self) -> list[Anchor]:
+        return [one for one in self.anchors if isinstance(one, Predicted)]
 
     def _awaits_mending(self) -> bool:
         return self.before is not None and bool((self.is_open & ~self.before.is_open).any())
@@ -233,6 +253,8 @@ class Point:
         """The point with the track of ``other``, if that has the same anchors."""
         if other is None or other.anchors != self.anchors or other.origin is not self.origin:
             return self
+        if other.predicted != self.predicted:  # it was confirmed
+            return self
         is_same = (other.name, other.individual, other.wrong) == (self.name, self.individual, self.wrong)
         return other if is_same else replace(self, track=other.track)
 
@@ -244,16 +266,9 @@ class Point:
         """
         if self.kind is not Kind.TRACKED:
             return
-        is_open = self.is_open
-        bounds = [anchor.t for anchor in self.anchors]
-        bounds = [min(bounds[0], span.start if backward else bounds[0]), *bounds, max(bounds[-1], span[-1])]
-        stretches: list[range] = []
-        for first, last in pairwise(bounds):
-            if first == last or not is_open[max(first, span.start) : min(last + 1, span.stop)].any():
-                continue
-            start = stretches.pop().start if stretches and stretches[-1][-1] == first else first
-            stretches.append(range(start, last + 1))
-        for frames in stretches:
+        changed = span.start + np.flatnonzero(self.is_open[span.start : span.stop])
+        reach = span if backward else range(self.anchors[0].t, span.stop)
+        for frames in plan_correction((anchor.t for anchor in self.anchors), changed, reach):
             yield Segment(self.key, tuple(anchor for anchor in self.anchors if anchor.t in frames), frames)
 
 

@@ -2,35 +2,36 @@
 
 import traceback
 from bisect import bisect
+from collections import deque
 from collections.abc import Generator, Iterator
 from concurrent.futures import ThreadPoolExecutor, wait
-from contextlib import suppress
 from http import HTTPStatus
-from itertools import takewhile
 from operator import attrgetter
 from threading import Event
+from typing import Any
 
 import numpy as np
 import torch
-from jaxtyping import Shaped, UInt8
+from jaxtyping import Shaped
 from torch import Tensor, nn
 
 from retracker.demo.detector import Detection
 from retracker.demo.job import Job
 from retracker.demo.points import TRACK, TRACK_FIELDS, Segment, UserError, naming
-from retracker.demo.session import Session, SessionClip
+from retracker.demo.session import Session
 from retracker.media.agreement import same_place_px
-from retracker.media.video import read_frames
-from retracker.tracking.clips import Stretch
+from retracker.media.labels.records import Label
+from retracker.media.sources import TimedFrame, VideoFile
+from retracker.tracking.driver import Activity, Driver, Step
 from retracker.tracking.keyframes import Keyframes
 from retracker.tracking.online import OnlineTracker
-from retracker.tracking.way_back import WayBack, with_doubt
+from retracker.tracking.reading import Excerpt
+from retracker.tracking.way_back import with_doubt
 from retracker.types import Tracks
 
-BATCH = 32  # frames, at most
-SEEK_FROM = 64  # frames: a short pass that begins later is not decoded from the start of the video
 # A correction is tracked so many frames each way, and so many times as far until it meets the old track.
 REACH, REACH_GROWTH = 32, 4
+NO_ENTRIES = np.zeros(0, TRACK)
 
 
 class Worker:
@@ -82,17 +83,9 @@ class Worker:
                 traceback.print_exception(error)
             job.future.set_exception(error)
 
-    def _stretch(self, segments: list[Segment], *, backward: bool) -> Stretch:
-        """The tracker of all segments, each as a point of its own, so that they share the frames."""
-        anchors = [anchor for segment in segments for anchor in segment.anchors]
-        keyframes = Keyframes(
-            xy=torch.tensor([anchor[1:] for anchor in anchors], dtype=torch.float32),
-            frame=torch.tensor([anchor.t for anchor in anchors]),
-            point=torch.tensor([n for n, segment in enumerate(segments) for _ in segment.anchors]),
-        )
-        tracker = OnlineTracker(self._net, self._image_size)
-        backward = backward or any(one.frames.start < one.anchors[0].t for one in segments)
-        return Stretch(tracker, keyframes, frames_spanned(segments), backward=backward)
+    def _driver(self, session: Session, segments: list[Segment]) -> Driver:
+        frames, job = Excerpt(SessionVideo(session), frames_spanned(segments)), session.job
+        return Driver(OnlineTracker(self._net, self._image_size), frames, lambda: job.stopped)
 
     def _steps(
         self,
@@ -111,7 +104,7 @@ class Worker:
             with naming(session.clip.path, session.clip.name):
                 tracked = yield from self._track(session, segments, backward=backward)
                 if check and tracked and not job.stopped:
-                    check_segments(session, tracked, OnlineTracker(self._net, self._image_size))
+                    yield from check_segments(session, tracked, self._driver(session, tracked))
                 if detects and not job.stopped:  # last, since it fails without the detector
                     detect(session, self._net)
         finally:
@@ -127,10 +120,8 @@ class Worker:
         reach = REACH
         while segments and not session.job.stopped:
             near = [session.points[one.key].near_corrections(one, reach) for one in segments]
-            stretch = self._stretch(near, backward=backward)
-            session.job.expect(sum(map(len, stretch.passes)))
-            yield from track_segments(session, near, stretch)
-            if session.clip.num_frames >= stretch.frames.stop and not session.job.stopped:
+            yield from track_segments(session, near, self._driver(session, near), backward=backward)
+            if session.clip.num_frames >= frames_spanned(near).stop and not session.job.stopped:
                 tracked += near
                 if near == segments:
                     break
@@ -140,6 +131,17 @@ class Worker:
                 reach *= REACH_GROWTH
             segments = session.open_segments(backward=backward)
         return tracked
+
+
+class SessionVideo(VideoFile):
+    """A session's video, which tells the session the times of the frames that are decoded."""
+
+    def __init__(self, session: Session) -> None:
+        super().__init__(session.clip.path)
+        self._session = session
+
+    def timed(self) -> Iterator[TimedFrame]:
+        return ((None, frame) for _, frame in self._session.decode(range(self._session.clip.num_frames)))
 
 
 def detect(session: Session, net: nn.Module) -> None:
@@ -174,7 +176,7 @@ def search(session: Session, detection: Detection, net: nn.Module) -> None:
     job.begin_pass("detecting", len(span))
 
     def advance() -> None:
-        job.advance({"t": next(numbers), "ids": [], "entries": np.zeros(0, TRACK)})
+        job.advance({"t": next(numbers), "ids": [], "entries": NO_ENTRIES})
 
     job.cuts |= set(detection.search(span, net, advance, lambda: job.stopped))
     if not job.stopped and detection.frames and not detection.covers(span):
@@ -185,56 +187,73 @@ def frames_spanned(segments: list[Segment]) -> range:
     return range(min(one.frames.start for one in segments), max(one.frames.stop for one in segments))
 
 
-def track_segments(session: Session, segments: list[Segment], stretch: Stretch) -> Iterator[int]:
-    """Track, and write each frame into the points at once; in the end, replace those by the fused tracks."""
-    written = np.zeros((len(stretch.frames), len(segments)), bool)
-    steps_left = sum(map(len, stretch.passes))
-    for span, t, frame in frames_of(session, stretch.passes):
-        chosen = [n for n, segment in enumerate(segments) if is_reached(segment, t, backward=span.step < 0)]
-        entries = entries_of(stretch.step(t, frame))[chosen]
-        with session.lock:
-            for n, entry in zip(chosen, entries, strict=True):
-                entry["stale"] = len(segments[n].anchors) > 1 and not is_anchored(segments[n], t)
-                session.points[segments[n].key].track[t] = entry
-        written[t - stretch.frames.start, chosen] = True
-        session.frames.put(t, frame)
-        session.job.advance({"t": t, "ids": [segments[n].key for n in chosen], "entries": entries})
-        steps_left -= 1
-        yield t
-        if session.job.stopped:
-            break
+def track_segments(
+    session: Session, segments: list[Segment], driver: Driver, *, backward: bool
+) -> Iterator[int]:
+    """Track, and write each frame into the points at once; in the end, replace those by the fused tracks.
 
-    final = entries_of(stretch.tracks())
+    Each segment is a point of its own, so that they share the frames.
+    """
+    frames = frames_spanned(segments)
+    keyframes = Keyframes.of(session.points[one.key].records(one.anchors) for one in segments)
+    backward = backward or any(one.frames.start < one.anchors[0].t for one in segments)
+    steps = driver.track(keyframes.within(frames), backward=backward)
+    steps_left = steps.total or 0
+    session.job.expect(steps_left)
+    written = np.zeros((len(frames), len(segments)), bool)
+    try:
+        for step in steps:
+            written[step.t, write_preview(session, segments, step, frames[step.t])] = True
+            steps_left -= 1
+            yield frames[step.t]
+    except ValueError:
+        deque(session.decode(range(frames.stop, frames.stop)), maxlen=0)  # shortens a clip that ends early
+        if session.clip.num_frames >= frames.stop:
+            raise
+
+    result = steps.result()
+    final = entries_of(result)
     with session.lock:
         for n, segment in enumerate(segments):
             rows = np.flatnonzero(written[:, n])
             if len(rows) and not (steps_left and len(segment.anchors) > 1):  # else it stays stale
-                session.points[segment.key].track[stretch.frames.start + rows] = final[rows, n]
-        session.job.cuts |= set(stretch.cuts)
+                session.points[segment.key].track[frames.start + rows] = final[rows, n]
+        session.job.cuts |= {frames[cut] for cut in result.cuts or ()}
 
 
-def check_segments(session: Session, segments: list[Segment], tracker: OnlineTracker) -> None:
+def write_preview(session: Session, segments: list[Segment], step: Step, t: int) -> list[int]:
+    """Show a step in frame ``t`` of the video; returns the segments of which it has something to say."""
+    assert step.preview is not None and isinstance(step.frame, Tensor)
+    backward = step.activity is Activity.BACKWARD
+    chosen = [n for n, segment in enumerate(segments) if is_reached(segment, t, backward=backward)]
+    entries = entries_of(step.preview)[chosen]
+    with session.lock:
+        for n, entry in zip(chosen, entries, strict=True):
+            entry["stale"] = len(segments[n].anchors) > 1 and not is_anchored(segments[n], t)
+            session.points[segments[n].key].track[t] = entry
+    session.frames.put(t, step.frame)
+    report(session.job, step, {"t": t, "ids": [segments[n].key for n in chosen], "entries": entries})
+    return chosen
+
+
+def check_segments(session: Session, segments: list[Segment], driver: Driver) -> Iterator[int]:
     """Lower the confidence where segments do not track back to their anchors, unless the job is stopped."""
-    job, frames = session.job, frames_spanned(segments)
-    columns = {key: n for n, key in enumerate(dict.fromkeys(segment.key for segment in segments))}
+    frames = frames_spanned(segments)
+    labels: dict[int, list[Label]] = {segment.key: [] for segment in segments}
+    columns = {key: n for n, key in enumerate(labels)}
     entries = np.zeros((len(frames), len(columns)), TRACK)
-    given = torch.zeros(entries.shape, dtype=torch.bool)
     for key, anchors, own in segments:
         rows = slice(own.start - frames.start, own.stop - frames.start)
         entries[rows, columns[key]] = session.points[key].track[own.start : own.stop]
-        given[[anchor.t - frames.start for anchor in anchors], columns[key]] = True
+        labels[key] += session.points[key].records(anchors)
     tracks = Tracks(**{name: torch.from_numpy(entries[name].copy()) for name in TRACK_FIELDS})
 
-    def read(span: range) -> Iterator[tuple[int, Tensor]]:
-        job.begin_pass("checking", len(span))
-        numbered = decode_batches(session.clip, frames if span.step > 0 else frames[::-1])
-        for t, frame in takewhile(lambda _: not job.stopped, numbered):
-            yield t - frames.start, frame
-            job.advance({"t": t, "ids": [], "entries": entries[0, :0]})
-
-    way_back = WayBack(tracks, given, session.clip.size)
-    job.expect(way_back.steps)
-    if (confirmed := way_back.confirmed(tracker, read)) is None:
+    steps = driver.check(tracks, Keyframes.of(labels.values()).within(frames))
+    session.job.expect(steps.total or 0)
+    for step in steps:
+        report(session.job, step, {"t": frames[step.t], "ids": [], "entries": NO_ENTRIES})
+        yield frames[step.t]
+    if (confirmed := steps.result()) is None:
         return
     confidence = with_doubt(tracks, confirmed).confidence.numpy()
     with session.lock:
@@ -243,32 +262,10 @@ def check_segments(session: Session, segments: list[Segment], tracker: OnlineTra
             session.points[key].track["confidence"][frames.start + known] = confidence[known, n]
 
 
-def frames_of(session: Session, passes: list[range]) -> Iterator[tuple[range, int, UInt8[Tensor, "3 H W"]]]:
-    """The numbered frames of each pass; only those of the first, if the video turns out to be shorter."""
-    forward, *others = passes
-    session.job.begin_pass("tracking", len(forward))
-    yield from ((forward, t, frame) for t, frame in decode_forward(session, forward))
-    for span in others if session.clip.num_frames >= forward.stop else ():
-        session.job.begin_pass("tracking back", len(span))
-        yield from ((span, t, frame) for t, frame in decode_batches(session.clip, span))
-
-
-def decode_forward(session: Session, span: range) -> Iterator[tuple[int, UInt8[Tensor, "3 H W"]]]:
-    """Numbered frames; it seeks to those that lie far into the video."""
-    if span.start > max(SEEK_FROM, len(span)):
-        with suppress(ValueError):  # the video ends early, which decoding from its start deals with
-            for numbered in decode_batches(session.clip, span):
-                yield numbered
-                span = span[1:]
-            return
-    yield from session.decode(span)
-
-
-def decode_batches(clip: SessionClip, span: range) -> Iterator[tuple[int, UInt8[Tensor, "3 H W"]]]:
-    """Numbered frames in the order of a span, in batches: a whole video would not fit into memory."""
-    size = clip.batch_size(BATCH)
-    for batch in (span[start : start + size] for start in range(0, len(span), size)):
-        yield from zip(batch, read_frames(clip.path, batch), strict=True)
+def report(job: Job, step: Step, found: dict[str, Any]) -> None:
+    if step.t == step.span[0]:
+        job.begin_pass(step.activity, len(step.span))
+    job.advance(found)
 
 
 def is_reached(segment: Segment, t: int, *, backward: bool) -> bool:

@@ -191,6 +191,7 @@ MOVED_NAMES: Mapping[str, Mapping[str, str]] = MappingProxyType(
         "models.attention": {"rotate": "models.ops"},
         "models.memory": {"shift": "models.ops"},
         "models.refiner": {"correlation": "models.ops"},
+        "tracking.clips": {"Stretch": "legacy.stretch"},
         "types": {"TrackResult": "results"},
     }
 )

@@ -2,29 +2,23 @@
 
 import math
 from bisect import bisect
-from collections.abc import Callable, Generator, Iterable, Sequence
-from contextlib import closing
-from dataclasses import fields, replace
+from collections.abc import Sequence
+from dataclasses import fields
 from operator import itemgetter
 
-import numpy as np
 import torch
 from jaxtyping import Int
 from torch import Tensor
 
 from retracker.cpu.accelerate import can_accelerate, has_large_layers
-from retracker.defaults import usual_defaults
 from retracker.media.resizing import Size
-from retracker.media.sources import Frame, rgb
+from retracker.media.sources import Frame
 from retracker.stages.frame import EncodedFrame
-from retracker.stages.visibility.cuts import CutFinder
 from retracker.stages.visibility.step import hide_behind_cuts, not_tracked
-from retracker.tracking.encoding import encode_ahead
 from retracker.tracking.fusion import Candidates, fuse
-from retracker.tracking.journal import NO_FRAME, RecordedTracker
 from retracker.tracking.keyframes import ENDLESS, LANES, Keyframes, Runs, plan_runs
 from retracker.tracking.online import OnlineTracker
-from retracker.types import Queries, Tracks
+from retracker.types import FrameTracks, Queries, Tracks
 
 # The tracks of several frames share one block of memory: at most so many frames, and so many positions.
 BLOCK_FRAMES = 128
@@ -50,11 +44,6 @@ class ClipTracker:
         self._blocks: list[Tracks] = []
         self.begin(torch.arange(len(queries.xy)))
 
-    @property
-    def num_recorded(self) -> int:
-        """How many of the next steps need no frame."""
-        return self._tracker.num_recorded if isinstance(self._tracker, RecordedTracker) else 0
-
     def begin(self, chosen: Int[Tensor, " n"]) -> None:
         """Go through the frames anew, to track only some of the queries."""
         self._tracker.reset()
@@ -62,43 +51,17 @@ class ClipTracker:
         self._ends = by_frame(chosen, self._last[chosen])
         self._column_of_id = torch.zeros_like(chosen)
 
-    def track_through(
-        self,
-        frames: Iterable[tuple[int, Frame]],
-        chosen: Int[Tensor, " n"],
-        progress: Callable[[], None] | None,
-        ahead: bool,
-        recorded: range = range(0),
-    ) -> None:
-        """Track some of the queries through numbered frames; ``ahead``: frames may be read in advance.
-
-        The ``recorded`` frames come before them, and are answered from the tracker's journal.
-        """
-        self.begin(chosen)
-        births = set(self._births)
-        for t in recorded:
-            self.step(t, NO_FRAME)
-        if any(t in recorded for t in births):
-            births.add(recorded[-1] + recorded.step)
-        encoded: Generator[tuple[int, Frame | EncodedFrame], None, None] = (pair for pair in frames)
-        if ahead and self._gains_from_encoding_ahead(len(self._column[chosen].unique())):
-            encoded = encode_ahead(self._tracker.encode, frames, births, self._tracker.config.flow)
-        with closing(encoded):
-            for t, frame in encoded:
-                self.step(t, frame)
-                if progress is not None:
-                    progress()
-
     def step(self, t: int, frame: Frame | EncodedFrame) -> None:
         """Track through frame ``t``: one that came before, or the next."""
         born = self.born_in(t)
         if len(born):
             self._id[born] = self._tracker.add_queries(self._queries.xy[born])
             self._column_of_id[self._id[born]] = self._column[born]
-        tracks = self._tracker.step(frame)
+        self._keep(t, self._tracker.step(frame))
         if t in self._ends:
             self._tracker.remove_queries(self._id[self._ends[t]])
 
+    def _keep(self, t: int, tracks: FrameTracks) -> None:
         block, row = divmod(t, self._block_frames)
         if block == len(self._blocks):
             self._blocks.append(self._resting.map(lambda x: x.expand(self._block_frames, *x.shape).clone()))
@@ -123,12 +86,12 @@ class ClipTracker:
         first, *others = blocks[:whole] + partial
         return first.map(lambda *parts: torch.cat(parts), *others)
 
-    def _gains_from_encoding_ahead(self, num_points: int) -> bool:
-        """Whether a CPU has threads to spare, and little else to do for each frame."""
+    def gains_from_encoding_ahead(self, chosen: Int[Tensor, " n"]) -> bool:
+        """Whether a CPU has threads to spare, and little else to do for these queries in each frame."""
         model = self._tracker.model
         return (
             torch.get_num_threads() > 1
-            and num_points <= self._tracker.group_size
+            and len(self._column[chosen].unique()) <= self._tracker.group_size
             and next(model.parameters()).device.type == "cpu"
             and (not model.compiled or can_accelerate(model))  # whole graphs gain more from all threads
             and not has_large_layers(self._tracker.net)  # such layers share out all threads themselves
@@ -167,9 +130,19 @@ class KeyframeTracker(ClipTracker):
         self.runs = plan_runs(keyframes, self._fused, backward=backward)
         lanes = self._earliest.xy[self._fused].repeat_interleave(LANES, dim=0)
         super().__init__(tracker, self.runs, resting=torch.cat([self._earliest.xy, lanes]))
+        self._newest = torch.arange(keyframes.num_points)  # the column of each point's newest run
+
+    def step(self, t: int, frame: Frame | EncodedFrame) -> None:
+        super().step(t, frame)
+        born = self.born_in(t)
+        self._newest[self.runs.point[born]] = self.runs.column[born]
+
+    def preview(self, t: int) -> Tracks:
+        """The points (N) in the frame that was just tracked, each from its newest run."""
+        return self.row(t).map(lambda x: x[self._newest])
 
     def runs_of(self, points: range, *, backward: bool) -> Int[Tensor, " n"]:
-        """The runs of some points in one direction, for ``begin`` and ``track_through``."""
+        """The runs of some points in one direction, for ``begin``."""
         runs = self.runs
         chosen = (runs.point >= points.start) & (runs.point < points.stop) & (runs.backward == backward)
         return chosen.nonzero()[:, 0]
@@ -214,74 +187,6 @@ class KeyframeTracker(ClipTracker):
                 columns.reason[place] = hidden.reason
         lanes = Candidates(**vars(columns), born=born)
         return lanes.map(lambda x: x[:, num_points:].unflatten(1, (-1, LANES)))
-
-
-class Stretch:
-    """Tracks points through some ``frames`` of a video from their keyframes there, one frame a call.
-
-    Hand ``step`` the frames of each of ``passes`` in turn, and then ask for ``tracks``. Keyframes outside of
-    ``frames`` are left out. Raises ValueError for a point that has none inside. Without ``backward``, a point
-    is not tracked before its first keyframe.
-    """
-
-    @usual_defaults()
-    def __init__(
-        self,
-        tracker: OnlineTracker,
-        keyframes: Keyframes,
-        frames: range,
-        min_distance: float | int | None = None,
-        *,
-        backward: bool = True,
-    ) -> None:
-        is_inside = (keyframes.frame >= frames.start) & (keyframes.frame < frames.stop)
-        inside = keyframes.map(lambda x: x[is_inside])
-        if missing := set(range(keyframes.num_points)) - set(inside.point.tolist()):
-            raise ValueError(f"point {min(missing)} has no keyframe from {frames.start} to {frames.stop - 1}")
-        inside = replace(inside, frame=inside.frame - frames.start)
-        self.frames = frames
-        self._clip = KeyframeTracker(tracker, inside, backward=backward, min_distance=min_distance)
-        self._shots = CutFinder(tracker.config.cuts)
-        self._size: Size = (0, 0)
-        self._steps = 0
-        self._shown = torch.arange(keyframes.num_points)  # the column of each point's newest run
-
-        points = range(keyframes.num_points)
-        self._forward = self._clip.runs_of(points, backward=False)
-        self._backward = self._clip.runs_of(points, backward=True)
-        back = self._clip.backward_frames(self._backward)
-        self.passes = [frames]
-        if back:
-            self.passes.append(range(frames.start + back.start, frames.start + back.stop, -1))
-
-    @usual_defaults()
-    def step(self, t: int, frame: Tensor | np.ndarray) -> Tracks:
-        """Track through frame ``t`` of the video; returns a preview (N), from each point's newest run."""
-        index = t - self.frames.start
-        frame = rgb(frame)
-        if self._steps == 0:
-            self._clip.begin(self._forward)
-        if self._steps == len(self.frames):
-            self._clip.begin(self._backward)
-        if self._steps < len(self.frames):
-            self._shots.see(frame)
-        self._clip.step(index, frame)
-        self._size = (frame.shape[-2], frame.shape[-1])
-        self._steps += 1
-
-        born = self._clip.born_in(index)
-        self._shown[self._clip.runs.point[born]] = self._clip.runs.column[born]
-        return self._clip.row(index).map(lambda x: x[self._shown])
-
-    @property
-    def cuts(self) -> list[int]:
-        """The frames of the video that follow a hard cut, as far as they were seen."""
-        return [self.frames.start + cut for cut in self._shots.cuts]
-
-    @usual_defaults()
-    def tracks(self) -> Tracks:
-        """The tracks (T N) in ``frames``; in fewer, if the first pass was not finished."""
-        return self._clip.fused_tracks(min(self._steps, len(self.frames)), self._size, self._shots.cuts)
 
 
 def by_frame(queries: Int[Tensor, " n"], frames: Int[Tensor, " n"]) -> dict[int, Tensor]:

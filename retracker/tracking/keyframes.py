@@ -4,14 +4,18 @@ Each keyframe is a query of its own. A *run* is its track in one direction of ti
 """
 
 import unicodedata
+from bisect import bisect_left
 from collections import Counter
 from collections.abc import Iterable, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
+from itertools import pairwise
 
+import numpy as np
 import torch
 from jaxtyping import Bool, Float, Int
 from torch import Tensor
 
+from retracker.media.labels.records import Label
 from retracker.types import Queries, VideoTracks
 
 # A run ends at the keyframe so many after its own. This bounds what a point costs, however often it is given.
@@ -25,9 +29,21 @@ ENDLESS = -1  # the last frame of a run that goes on as long as there are frames
 
 @dataclass(frozen=True, kw_only=True)
 class Keyframes(Queries):
-    """Queries, of which several may belong to one point, each in another frame."""
+    """Labels as the tracker takes them: queries, of which several may belong to one point."""
 
-    point: Int[Tensor, " N"]  # from 0 on, without gaps
+    point: Int[Tensor, " N"]  # from 0 on, without gaps; its keyframes lie in different frames
+
+    @classmethod
+    def of(cls, points: Iterable[Iterable[Label]]) -> "Keyframes":
+        """The view of the labels of each point."""
+        rows = [(n, label.frame, label.x, label.y) for n, labels in enumerate(points) for label in labels]
+        return cls.from_table(torch.tensor(rows, dtype=torch.float64).view(-1, 4))
+
+    @classmethod
+    def from_table(cls, table: Float[Tensor, "K 4"]) -> "Keyframes":
+        """The inverse of ``table``."""
+        point, frame = table[:, :2].long().T
+        return cls(xy=table[:, 2:].float(), frame=frame, point=point)
 
     @property
     def num_points(self) -> int:
@@ -38,6 +54,14 @@ class Keyframes(Queries):
         by_frame = self.frame.argsort(stable=True)
         order = by_frame[self.point[by_frame].argsort(stable=True)]
         return self.map(lambda x: x[order])
+
+    def within(self, frames: range) -> "Keyframes":
+        """Those in consecutive frames, counted from the first. Raises ValueError if a point has none."""
+        is_inside = (self.frame >= frames.start) & (self.frame < frames.stop)
+        inside = self.map(lambda x: x[is_inside])
+        if missing := set(range(self.num_points)) - set(inside.point.tolist()):
+            raise ValueError(f"point {min(missing)} has no keyframe from {frames.start} to {frames.stop - 1}")
+        return replace(inside, frame=inside.frame - frames.start)
 
     def earliest(self) -> Queries:
         """The first keyframe of each point."""
@@ -110,8 +134,7 @@ def keyframes_of(result: VideoTracks) -> Keyframes:
     """
     points = torch.arange(result.tracks.shape[1])
     if result.keyframes is not None:
-        point, frame = result.keyframes[:, :2].long().T
-        return Keyframes(xy=result.keyframes[:, 2:].float(), frame=frame, point=point)
+        return Keyframes.from_table(result.keyframes)
     if result.queries is not None:
         return Keyframes(xy=result.queries[:, 1:].float(), frame=result.queries[:, 0].long(), point=points)
     rows = result.confidence.argmax(0)
@@ -119,18 +142,22 @@ def keyframes_of(result: VideoTracks) -> Keyframes:
     return Keyframes(xy=result.tracks[rows, points], frame=frame, point=points)
 
 
-def affected_frames(
-    keyframes: Iterable[int], changed: int, num_frames: int, *, backward: bool = False
-) -> range:
-    """The frames to track again after a point's keyframe in frame ``changed`` was added, moved or removed.
+def plan_correction(
+    keyframes: Iterable[int], changed: Sequence[int] | Int[np.ndarray, " n"], frames: range
+) -> list[range]:
+    """The frames in which to track a point again, if it has ``changed`` in some, which are sorted.
 
-    They reach from its keyframe before to its keyframe after, both included. Without a later one they reach
-    to the end of the video; without an earlier one they start at ``changed``, or with ``backward`` at 0.
+    Each range reaches from keyframe to keyframe, both included, or beyond the outer ones to an end of
+    ``frames``. A keyframe that has changed affects both its sides. Ranges that share a keyframe are joined.
     """
-    frames = list(keyframes)
-    start = max((t for t in frames if t < changed), default=0 if backward else changed)
-    last = min((t for t in frames if t > changed), default=num_frames - 1)
-    return range(start, last + 1)
+    bounds = sorted(keyframes)
+    bounds = [min(bounds[0], frames.start), *bounds, max(bounds[-1], frames.stop - 1)]
+    planned: list[range] = []
+    for first, last in pairwise(bounds):
+        if bisect_left(changed, first) < bisect_left(changed, last + 1):
+            start = planned.pop().start if planned and planned[-1][-1] == first else first
+            planned.append(range(start, last + 1))
+    return planned
 
 
 def plan_runs(keyframes: Keyframes, fused: Bool[Tensor, " points"], *, backward: bool) -> Runs:

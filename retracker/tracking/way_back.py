@@ -8,7 +8,7 @@ This is the forward-backward error (Kalal et al. 2010) in overlapping pieces, so
 video's length and not with its square. Hidden frames have no stations, so probes outlast any occlusion.
 """
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Generator, Iterable, Iterator
 from dataclasses import replace
 from typing import TypeVar
 
@@ -50,6 +50,7 @@ class WayBack:
         both_ways: bool = True,
         at_once: int | None = None,
     ) -> None:
+        self.confirmed: Bool[Tensor, "T N"] | None = None  # the positions that lead to a keyframe
         self._xy = tracks.tracks.float()
         self._given = given
         self._seen = tracks.visible & inside(self._xy.flatten(0, 1), size).view_as(given)
@@ -69,17 +70,18 @@ class WayBack:
         """How many frames are read."""
         return len(self._passes) * len(self._given)
 
-    def confirmed(self, tracker: OnlineTracker, read: Reader) -> Bool[Tensor, "T N"] | None:
-        """The positions that lead to a keyframe. None if ``read`` ends early, as it does to stop the work."""
+    def probe(self, tracker: OnlineTracker, read: Reader) -> Iterator[tuple[range, int]]:
+        """Yields the pass and the number of each frame; sets ``confirmed``, unless ``read`` ends early."""
         confirmed = self._given.clone()
         for points, times, starts in self._passes:
-            given = self._given[times, points]
-            frames = (frame for _, frame in read(times[::-1]))
-            meets = run_probes(tracker, frames, self._xy[times, points], starts, given, self._radius)
+            given, span = self._given[times, points], times[::-1]
+            meets = yield from run_probes(
+                tracker, read, span, self._xy[times, points], starts, given, self._radius
+            )
             if meets is None:
-                return None
+                return
             confirmed[times, points] |= vote(meets, starts, given)
-        return confirmed & self._seen
+        self.confirmed = confirmed & self._seen
 
 
 def keyframe_mask(rows: Int[Tensor, " K"], points: Int[Tensor, " K"], tracks: Tracks) -> Bool[Tensor, "T N"]:
@@ -109,13 +111,14 @@ def probe_starts(seen: Bool[Tensor, "T N"], given: Bool[Tensor, "T N"]) -> Bool[
 
 def run_probes(
     tracker: OnlineTracker,
-    frames: Iterable[Frame],
+    read: Reader,
+    span: range,
     xy: Float[Tensor, "T N 2"],
     starts: Bool[Tensor, "T N"],
     given: Bool[Tensor, "T N"],
     radius: float,
-) -> Bool[Tensor, "T N probes"] | None:
-    """Which probes are on their point's track in each frame; ``frames`` come from the last to the first.
+) -> Generator[tuple[range, int], None, Bool[Tensor, "T N probes"] | None]:
+    """Returns which probes are on their point's track in each row; ``span`` has the last row's frame first.
 
     Probe 0 of a frame is that of the next station, probe 1 that of the station after it, and so on.
     None if frames are missing.
@@ -127,7 +130,7 @@ def run_probes(
     meets = given.new_zeros(*given.shape, REACH + 1)
     tracker.reset()
     t = len(xy)
-    for frame in frames:
+    for number, frame in read(span):
         t -= 1
         tracker.add_queries(xy[t, starts[t]])
         found = tracker.step(frame)
@@ -136,6 +139,7 @@ def run_probes(
         meets[t, points, passed] = (found.tracks - xy[t, points]).norm(dim=-1) < radius
         has_arrived = given[t, points] | (is_station[t, points] & (passed == REACH))
         tracker.remove_queries(found.ids[has_arrived])
+        yield span, number
     return meets if t == 0 else None
 
 

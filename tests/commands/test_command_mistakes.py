@@ -181,7 +181,7 @@ def test_an_outage_is_one_line_and_no_mistake_of_the_users(capsys):
 
 def test_running_out_of_memory_is_one_line_without_a_password(run, capsys, monkeypatch):
     too_much = Mock(side_effect=RuntimeError("DefaultCPUAllocator: can't allocate memory: 1199 bytes\nat"))
-    monkeypatch.setattr("retracker.commands.track.track_passes", too_much)
+    monkeypatch.setattr("retracker.tracking.driver.Steps.finish", too_much)
     assert run("track clip.mp4 --grid 2") == 1
     assert "retracker track: clip.mp4: out of memory (" in only_line(capsys)
     assert run("track clip.mp4 frames --grid 2") == 2

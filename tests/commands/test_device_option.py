@@ -1,6 +1,8 @@
 """``--device``: what "auto" finds, and that the commands work on a GPU, which a stand-in plays."""
 
+import shutil
 from argparse import Namespace
+from pathlib import Path
 
 import pytest
 import torch
@@ -8,9 +10,9 @@ from skimage import data
 from small_fitting import fitting_on, part_of
 from stand_in_gpu import GPU, StandInGpu
 
-from retracker import devices, load
+from retracker import devices, host, load
 from retracker.__main__ import main
-from retracker.commands import shell
+from retracker.commands import jobs, shell, track
 from retracker.cpu import accelerate
 from retracker.data.sprites import Sprites
 from retracker.media.video import write_video
@@ -86,6 +88,34 @@ def test_auto_leaves_few_points_to_the_cpu(num_points, threads, options, expecte
     with StandInGpu():
         shell.move_to_faster_device(net.to(GPU), Namespace(**usual | options), num_points)
         assert devices.net_device(net).type == expected
+
+
+@pytest.mark.parametrize(("points_of_b", "expected"), [(2, ("cpu", 2, True)), (200, ("auto", 1, False))])
+def test_videos_with_few_points_get_jobs_on_the_cpu(points_of_b, expected, video, net, monkeypatch):
+    def in_jobs(work, titles, num_jobs, _stop, *, on_cpu):
+        chosen.append((work.__self__.args.device, num_jobs, on_cpu))
+        return [(index, track.Outcome("failed", code=2)) for index in range(len(titles))]
+
+    chosen = []
+    for name, num_points in (("a", 2), ("b", points_of_b)):
+        shutil.copy(video, f"{name}.mp4")
+        Path(f"labeled-data/{name}").mkdir(parents=True)
+        parts = "".join(f",p{n},p{n}" for n in range(num_points))
+        rows = ["scorer" + ",me,me" * num_points, f"bodyparts{parts}", "coords" + ",x,y" * num_points]
+        rows.append(f"labeled-data/{name}/img0.png" + ",20,30" * num_points)
+        Path(f"labeled-data/{name}/CollectedData_me.csv").write_text("\n".join(rows), encoding="utf-8")
+    monkeypatch.setattr(shell, "best_device", lambda: str(GPU))
+    monkeypatch.setattr(shell, "load", lambda _: net)
+    monkeypatch.setattr(accelerate, "has_avx2", lambda: True)
+    monkeypatch.setattr(host, "num_granted_cores", lambda: 2)
+    monkeypatch.setattr(jobs, "JOB_BYTES", 1)
+    monkeypatch.setattr(jobs, "JOB_FRAMES", 1)
+    monkeypatch.setattr(jobs, "in_jobs", in_jobs)
+    torch.set_num_threads(2)
+    net.fast_cpu = True
+    with StandInGpu():
+        main(["track", "a.mp4", "b.mp4", "--queries", "."])
+    assert chosen == [expected]
 
 
 def test_track_runs_there_in_groups_of_the_given_size(video, monkeypatch):

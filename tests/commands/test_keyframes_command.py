@@ -56,7 +56,7 @@ def test_a_check_changes_only_the_confidence_and_knows_the_frames_of_a_window(ru
 
 
 def test_a_check_that_fails_does_not_cost_the_tracks(run, capsys, monkeypatch):
-    monkeypatch.setattr(WayBack, "confirmed", Mock(side_effect=MemoryError))
+    monkeypatch.setattr(WayBack, "probe", Mock(side_effect=MemoryError))
     assert run("track clip.mp4 --points 0,20,30 --check --save npz --out a") == 2
     assert "the tracks are unchecked (out of memory)" in capsys.readouterr().err
     assert read_tracks("a/clip_tracks.npz").visible[0].all()

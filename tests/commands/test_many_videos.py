@@ -137,7 +137,7 @@ def test_the_table_has_the_share_of_doubtful_stretches_and_contradictions_are_na
         size=(64, 64),
         keyframes=torch.tensor([[0.0, 0, 5, 5], [0, 4, 50, 50]]),
     )
-    monkeypatch.setattr(track, "track_passes", lambda *_: jumping)
+    monkeypatch.setattr("retracker.tracking.driver.Steps.finish", lambda *_: jumping)
     assert run("track videos --points 0,5,5;4,50,50 --names paw,paw --save npz") == 0
     output = capsys.readouterr().out
     assert table(output)["a"] == ["tracked", "5", "1", "100.0%", "60.0%"]

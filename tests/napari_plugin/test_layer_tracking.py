@@ -8,13 +8,13 @@ import torch
 from retracker.checkpoint import load
 from retracker.napari.tracking import (
     LayerFrames,
-    far_apart,
     to_keyframes,
     to_xy,
     to_yx,
     track_keyframes,
     track_points,
 )
+from retracker.tracking.jumps import far_apart
 from retracker.tracking.video import check, track
 
 

@@ -12,8 +12,8 @@ from retracker.tracking.keyframes import (
     ENDLESS,
     FORWARD_REACH,
     Keyframes,
-    affected_frames,
     group_by_name,
+    plan_correction,
     plan_runs,
 )
 from retracker.types import Queries
@@ -63,7 +63,16 @@ def test_rows_of_one_name_are_one_point_unless_two_share_a_frame(names, frames, 
     ],
 )
 def test_a_correction_reaches_to_the_keyframes_beside_it(changed, backward, expected):
-    assert affected_frames([30, 10, 20], changed, 50, backward=backward) == range(*expected)
+    frames = range(0 if backward else 10, 50)
+    assert plan_correction({30, 10, 20, changed}, [changed], frames) == [range(*expected)]
+
+
+@pytest.mark.parametrize(
+    ("changed", "expected"),
+    [([], []), ([15, 25], [(10, 31)]), ([5, 35], [(0, 11), (30, 50)]), ([10, 30], [(0, 50)])],
+)
+def test_corrections_are_tracked_together_where_they_share_a_keyframe(changed, expected):
+    assert plan_correction([10, 20, 30], changed, range(50)) == [range(*ends) for ends in expected]
 
 
 def test_runs_in_one_column_never_overlap_and_few_are_alive_however_many_keyframes():

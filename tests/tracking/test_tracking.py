@@ -60,7 +60,7 @@ def two_threads():
 def test_tracks_depend_neither_on_the_kind_of_source_nor_on_threads(
     model, sample, queries, tmp_path, monkeypatch
 ):
-    monkeypatch.setattr("retracker.tracking.video.READ_BACK", 2)  # in several blocks
+    monkeypatch.setattr("retracker.tracking.reading.READ_BACK", 2)  # in several blocks
     write_video(tmp_path / "clip.mp4", sample.video, fps=7)
     video, _ = read_video(tmp_path / "clip.mp4")
     torch.set_num_threads(1)

@@ -45,7 +45,9 @@ def confirmed(*stories, tracker=None, read=lambda span: ((t, None) for t in span
 
     xy = torch.where(marked("x")[..., None], THERE, HERE)
     tracks = Tracks(tracks=xy, visible=~marked("-"), confidence=torch.ones(xy.shape[:2]))
-    found = WayBack(tracks, marked("K"), (100, 100), **options).confirmed(tracker or Resting(), read)
+    way_back = WayBack(tracks, marked("K"), (100, 100), **options)
+    list(way_back.probe(tracker or Resting(), read))
+    found = way_back.confirmed
     return None if found is None else ["".join(".+"[x] for x in column) for column in found.T.tolist()]
 
 

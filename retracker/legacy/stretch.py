@@ -1,0 +1,73 @@
+"""``retracker.tracking.clips.Stretch``, for programs that hand over each frame themselves."""
+
+import numpy as np
+from torch import Tensor
+
+from retracker.defaults import usual_defaults
+from retracker.media.resizing import Size
+from retracker.media.sources import rgb
+from retracker.stages.visibility.cuts import CutFinder
+from retracker.tracking.clips import KeyframeTracker
+from retracker.tracking.keyframes import Keyframes
+from retracker.tracking.online import OnlineTracker
+from retracker.types import Tracks
+
+
+class Stretch:
+    """Tracks points through some ``frames`` of a video from their keyframes there, one frame a call.
+
+    Hand ``step`` the frames of each of ``passes`` in turn, and then ask for ``tracks``. Keyframes outside of
+    ``frames`` are left out. Raises ValueError for a point that has none inside. Without ``backward``, a point
+    is not tracked before its first keyframe.
+    """
+
+    @usual_defaults()
+    def __init__(
+        self,
+        tracker: OnlineTracker,
+        keyframes: Keyframes,
+        frames: range,
+        min_distance: float | int | None = None,
+        *,
+        backward: bool = True,
+    ) -> None:
+        inside = keyframes.within(frames)
+        self.frames = frames
+        self._clip = KeyframeTracker(tracker, inside, backward=backward, min_distance=min_distance)
+        self._shots = CutFinder(tracker.config.cuts)
+        self._size: Size = (0, 0)
+        self._steps = 0
+
+        points = range(keyframes.num_points)
+        self._forward = self._clip.runs_of(points, backward=False)
+        self._backward = self._clip.runs_of(points, backward=True)
+        back = self._clip.backward_frames(self._backward)
+        self.passes = [frames]
+        if back:
+            self.passes.append(range(frames.start + back.start, frames.start + back.stop, -1))
+
+    @usual_defaults()
+    def step(self, t: int, frame: Tensor | np.ndarray) -> Tracks:
+        """Track through frame ``t`` of the video; returns a preview (N), from each point's newest run."""
+        index = t - self.frames.start
+        frame = rgb(frame)
+        if self._steps == 0:
+            self._clip.begin(self._forward)
+        if self._steps == len(self.frames):
+            self._clip.begin(self._backward)
+        if self._steps < len(self.frames):
+            self._shots.see(frame)
+        self._clip.step(index, frame)
+        self._size = (frame.shape[-2], frame.shape[-1])
+        self._steps += 1
+        return self._clip.preview(index)
+
+    @property
+    def cuts(self) -> list[int]:
+        """The frames of the video that follow a hard cut, as far as they were seen."""
+        return [self.frames.start + cut for cut in self._shots.cuts]
+
+    @usual_defaults()
+    def tracks(self) -> Tracks:
+        """The tracks (T N) in ``frames``; in fewer, if the first pass was not finished."""
+        return self._clip.fused_tracks(min(self._steps, len(self.frames)), self._size, self._shots.cuts)

@@ -1,0 +1,234 @@
+"""The one loop over a video, for Python, the command, the browser app, napari and evaluation.
+
+``Driver.track`` and ``Driver.check`` return their work as ``Steps``: a generator with one item for each frame
+of each pass. To show progress, count the items. To stop, let the driver's ``stop`` return True.
+To track only some frames, as after a correction, give it an ``Excerpt``.
+"""
+
+from collections.abc import Callable, Generator, Iterable, Iterator, Sequence
+from contextlib import closing
+from dataclasses import dataclass
+from enum import StrEnum
+from functools import partial
+from itertools import chain, islice
+from typing import Generic, NamedTuple, TypeVar
+
+from jaxtyping import Bool, Int
+from torch import Tensor
+
+from retracker.media.sources import Frame, FrameSource
+from retracker.results import TrackResult
+from retracker.stages.frame import EncodedFrame
+from retracker.tracking.clips import KeyframeTracker
+from retracker.tracking.encoding import encode_ahead
+from retracker.tracking.journal import NO_FRAME, Journal, RecordedTracker
+from retracker.tracking.jumps import JumpTracker
+from retracker.tracking.keyframes import Keyframes
+from retracker.tracking.online import OnlineTracker
+from retracker.tracking.passes import Passes, passes_of
+from retracker.tracking.reading import Clip
+from retracker.tracking.way_back import WayBack, keyframe_mask
+from retracker.types import Queries, Tracks
+
+Result = TypeVar("Result")
+
+
+class Activity(StrEnum):
+    """What a pass through the frames does."""
+
+    FORWARD = "tracking"
+    BACKWARD = "tracking back"
+    CHECKING = "checking"
+
+
+class Step(NamedTuple):
+    """A frame that is done."""
+
+    activity: Activity
+    span: range  # the frames of its pass, in their order; empty if the video's length is not known
+    t: int
+    frame: Frame | EncodedFrame | None = None  # None in a check
+    preview: Tracks | None = None  # (N), from each point's newest run; None in a check
+
+
+@dataclass(frozen=True, kw_only=True)
+class Steps(Generic[Result]):
+    """Work that is done by iterating over it, once. Ask for its ``result`` then, also if it was stopped."""
+
+    total: int | None  # None: the video's length is not known
+    earlier: int  # of the total, which a journal has the answers to; they are not yielded
+    steps: Generator[Step, None, None]
+    result: Callable[[], Result]
+
+    def __iter__(self) -> Iterator[Step]:
+        return self.steps
+
+    def finish(self, progress: Callable[[], object] | None = None) -> Result:
+        """Take all steps, and call ``progress`` after each."""
+        with closing(self.steps):  # an error in ``progress`` must end the threads that read ahead
+            for _ in self.steps:
+                if progress is not None:
+                    progress()
+        return self.result()
+
+
+@dataclass(frozen=True)
+class Driver:
+    """Leads a tracker through the frames of a source. ``stop`` is asked before each frame.
+
+    With a ``journal``, the tracker is a ``RecordedTracker`` that serves one piece of work, which goes on
+    where an earlier process left it.
+    """
+
+    tracker: OnlineTracker
+    source: FrameSource
+    stop: Callable[[], object] | None = None
+    journal: Journal | None = None
+
+    def track(
+        self,
+        keyframes: Keyframes,
+        passes: Passes | None = None,
+        *,
+        backward: bool,
+        min_distance: float | int | None = None,
+        names: Sequence[str] | None = None,
+        rematch: bool = False,
+    ) -> Steps[TrackResult]:
+        """Track points through their keyframes; with ``backward``, also before their first ones.
+
+        With the ``passes`` of ``plan_passes``, points are tracked in chunks, and spare threads encode the
+        next frames; no other torch code should run between two steps then. ``min_distance`` and ``names`` are
+        those of ``KeyframeTracker``. With ``rematch``, all points are given in frame 0, and are matched again
+        after a jump, by ``JumpTracker``. Raises ValueError for a keyframe after the video's end.
+        """
+        source, declared = self.source, self.source.declared()
+        if declared is not None and bool((keyframes.frame >= declared).any()):  # before any is tracked
+            _check_end(keyframes, source.declared(exact=True) or declared)
+        ahead = passes is not None and source.repeatable
+        passes = passes or passes_of(keyframes, keyframes.num_points, declared, backward=backward)
+        earlier = self._record("tracking")
+        points: KeyframeTracker
+        if rematch:
+            points = JumpTracker(self.tracker, keyframes)
+        else:
+            points = KeyframeTracker(
+                self.tracker, keyframes, backward=backward, min_distance=min_distance, names=names
+            )
+        clip = Clip(source, self.stop, self.tracker.config.cuts, self.journal)
+
+        def result() -> TrackResult:
+            given = points.keyframes
+            return TrackResult(
+                **vars(points.fused_tracks(clip.num_frames, clip.size, clip.cuts)),
+                **clip.description(),
+                queries=given.first_queries(),
+                keyframes=given.table() if len(given.point) > given.num_points else None,
+            )
+
+        steps = self._saving(self._tracking(points, clip, passes.chunks, ahead=ahead), earlier)
+        return Steps(total=passes.steps, earlier=earlier, steps=steps, result=result)
+
+    def check(
+        self, tracks: Tracks, keyframes: Keyframes, *, both_ways: bool = True, at_once: int | None = None
+    ) -> Steps[Bool[Tensor, "T N"] | None]:
+        """Find the positions of tracks (T N) that lead back to their keyframes; None if that is stopped.
+
+        ``both_ways`` and ``at_once`` are those of ``WayBack``.
+        """
+        clip = Clip(self.source, self.stop, self.tracker.config.cuts)
+        given = keyframe_mask(keyframes.frame, keyframes.point, tracks)
+        way_back = WayBack(tracks, given, clip.size, both_ways=both_ways, at_once=at_once)
+        earlier = self._record("checking")
+
+        def read(span: range) -> Iterator[tuple[int, Frame]]:
+            recorded = span[: self._num_recorded]
+            return chain(_replayed(recorded), clip.read(span[len(recorded) :]))
+
+        probed = (Step(Activity.CHECKING, span, t) for span, t in way_back.probe(self.tracker, read))
+        steps = self._saving(probed, earlier)
+        return Steps(total=way_back.steps, earlier=earlier, steps=steps, result=lambda: way_back.confirmed)
+
+    def _tracking(
+        self, points: KeyframeTracker, clip: Clip, chunks: list[range], *, ahead: bool
+    ) -> Generator[Step, None, None]:
+        """For each chunk of points, a pass forward, and one backward from their last keyframe."""
+        one_pass = partial(self._pass, points, ahead=ahead)
+        whole = range(self.source.declared() or 0)
+        for chunk in chunks:
+            forward_runs = points.runs_of(chunk, backward=False)
+            backward_runs = points.runs_of(chunk, backward=True)
+            back = points.backward_frames(backward_runs)
+            self.source.keep(back.start + 1 if back else 0)
+            recorded = range(len(clip.times))[: self._num_recorded]
+            frames = clip.forward(len(recorded))
+            yield from one_pass(Activity.FORWARD, whole, forward_runs, recorded, frames)
+            if clip.stopped:
+                break
+            _check_end(points.keyframes, clip.num_frames)
+            recorded = back[: self._num_recorded]
+            frames = clip.read(back[len(recorded) :])
+            yield from one_pass(Activity.BACKWARD, back, backward_runs, recorded, frames)
+            if clip.stopped:
+                break
+        if not clip.stopped:
+            self.tracker.reset()  # its points need neither memory nor saving any more
+        if self.journal is not None and (clip.stopped or self.journal.exists):
+            self.journal.save()  # a scheduler may not wait until long tracks are fused
+
+    def _pass(
+        self,
+        points: KeyframeTracker,
+        activity: Activity,
+        span: range,
+        runs: Int[Tensor, " n"],
+        recorded: range,
+        frames: Iterable[tuple[int, Frame]],
+        *,
+        ahead: bool,
+    ) -> Iterator[Step]:
+        """Track some runs through the ``recorded`` frames, which the journal answers, and then the others."""
+        points.begin(runs)
+        encoded: Generator[tuple[int, Frame | EncodedFrame], None, None] = (pair for pair in frames)
+        if ahead and points.gains_from_encoding_ahead(runs):
+            births = set(points.runs.frame[runs].tolist())
+            if any(t in recorded for t in births):
+                births.add(recorded[-1] + recorded.step)
+            encoded = encode_ahead(self.tracker.encode, frames, births, self.tracker.config.flow)
+        with closing(encoded):
+            for t, frame in chain(_replayed(recorded), encoded):
+                points.step(t, frame)
+                yield Step(activity, span, t, frame, points.preview(t))
+
+    def _record(self, name: str) -> int:
+        """Let the journal keep the tracker's answers; returns how many it has already."""
+        if self.journal is not None:
+            assert isinstance(self.tracker, RecordedTracker)
+            self.tracker.record(self.journal, name)
+        return self._num_recorded
+
+    @property
+    def _num_recorded(self) -> int:
+        """How many of the next steps need no frame."""
+        return self.tracker.num_recorded if isinstance(self.tracker, RecordedTracker) else 0
+
+    def _saving(self, steps: Generator[Step, None, None], earlier: int) -> Generator[Step, None, None]:
+        """The steps after the earlier ones; the journal is saved between them."""
+        with closing(steps):
+            for step in islice(steps, earlier, None):
+                yield step
+                if self.journal is not None:
+                    self.journal.save_if_due()
+
+
+def _replayed(recorded: range) -> Iterator[tuple[int, Frame]]:
+    return ((t, NO_FRAME) for t in recorded)
+
+
+def _check_end(queries: Queries, num_frames: int) -> None:
+    late = (queries.frame >= num_frames).nonzero()[:, 0].tolist()
+    if late:
+        raise ValueError(
+            f"query {late[0]} is in frame {queries.frame[late[0]]}, after the end: "
+            f"the video has {num_frames} frames (0 to {num_frames - 1})"
+        )
