@@ -4,9 +4,9 @@ from dataclasses import replace
 
 import pytest
 import torch
+from toys import numbered, teacher
 
 from retracker.labelling.labeller import VERDICTS, Agreement, Checks, TeacherTracks, agree, track_both_ways
-from tests.labelling.toys import numbered, teacher
 
 RULE = Agreement(agree_px=1.0, quorum=2, least_frames=2)
 ALONE = replace(RULE, quorum=1)

@@ -5,6 +5,7 @@ from dataclasses import replace
 import numpy as np
 import pytest
 import torch
+from toys import film, numbered, pan, teacher
 
 from retracker.benchmarks.protocol import NamedMethod
 from retracker.data.datasets.tracks_folder import TracksFolder
@@ -12,7 +13,6 @@ from retracker.labelling import labeller
 from retracker.labelling.films import Cutting, cut_film
 from retracker.labelling.labeller import Agreement, Checks, Labels
 from retracker.media.image import write_image
-from tests.labelling.toys import film, numbered, pan, teacher
 
 RECIPE = labeller.Recipe(
     cutting=Cutting(num_frames=6, stride=6),

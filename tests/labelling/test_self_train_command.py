@@ -5,6 +5,7 @@ import json
 import pytest
 import torch
 from small_training import CHECKED
+from toys import film, pan
 
 from retracker.__main__ import main
 from retracker.checkpoint import load
@@ -14,7 +15,6 @@ from retracker.configuration import compose_config
 from retracker.labelling.teachers import teacher_names
 from retracker.labelling.workspace import Workspace
 from retracker.media.image import write_image
-from tests.labelling.toys import film, pan
 
 SMALL = ("--teachers=lucas_kanade", "--frames=6", "--points=24", "--least-frames=3", "--held-out=0.5")
 BRIEF = ("+debug=fast", "~callbacks.pictures", "trainer.accelerator=cpu", "trainer.devices=1", *CHECKED)
