@@ -2,8 +2,8 @@
 
 import ablations
 import numpy as np
-import pytest
 
+from retracker.benchmarks.synthetic import SyntheticValBenchmark
 from retracker.checkpoint import load
 from retracker.configuration import compose_config, to_dict
 from retracker.media.video import write_video
@@ -53,8 +53,8 @@ def test_missing_data_is_reported_in_one_line(tmp_path, capsys):
     assert "tapvid_davis.pkl" in capsys.readouterr().err.splitlines()[-1]
 
 
-@pytest.mark.slow
-def test_every_variant_gets_a_row(tmp_path, capsys):
+def test_every_variant_gets_a_row(sample, tmp_path, capsys, monkeypatch):
+    monkeypatch.setattr(SyntheticValBenchmark, "read", lambda *_: sample)  # a short and small clip
     assert ablations.main(["--out", str(tmp_path), "--also", "limit=1"]) == 0
     rows = capsys.readouterr().out.splitlines()[2:]
     assert [row.split(" | ")[0].removeprefix("| ") for row in rows] == list(ablations.VARIANTS)

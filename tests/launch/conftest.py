@@ -8,6 +8,7 @@ import sys
 from contextlib import suppress
 
 import pytest
+from gpu_days import Estimate
 
 
 @pytest.fixture
@@ -16,6 +17,12 @@ def free_port():
     with socket.socket() as free:
         free.bind(("127.0.0.1", 0))
         return free.getsockname()[1]
+
+
+@pytest.fixture
+def given_estimate(monkeypatch):
+    """The checks are told the GPU-days, which take them longer than all else."""
+    monkeypatch.setattr("preflight.estimate", lambda *_: Estimate(66, 140, 18, waits_for_data=False))
 
 
 @pytest.fixture

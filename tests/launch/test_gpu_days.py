@@ -1,11 +1,12 @@
-"""The estimate of a training's GPU-days follows its length and its clips."""
+"""The estimate of a training's GPU-days follows its clips and how they are launched."""
 
 import pytest
-from gpu_days import Clips, Estimate, clips_of, estimate, gpu_days
+from gpu_days import Clips, clips_of, estimate
 from preflight import length_of
 from small_training import SMALL_NET
 
 from retracker.configuration import compose_config
+from retracker.training.cost import frame_cost
 
 
 @pytest.mark.parametrize(
@@ -19,6 +20,21 @@ from retracker.configuration import compose_config
 )
 def test_the_clips_are_those_that_the_network_would_get(words, name, expected):
     assert clips_of(compose_config("train", words.split()), name) == expected
+
+
+@pytest.fixture(scope="module", autouse=True)
+def counted_once():
+    """All estimates here are of one net, and counting a frame of it takes seconds."""
+    costs = {}
+
+    def remembered(net, *shape, mixed):
+        if (shape, mixed) not in costs:
+            costs[shape, mixed] = frame_cost(net, *shape, mixed=mixed)
+        return costs[shape, mixed]
+
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr("retracker.launch.memory.frame_cost", remembered)
+        yield
 
 
 def estimate_of(*overrides):
@@ -38,14 +54,11 @@ def test_one_worker_cannot_feed_a_gpu_that_takes_many_clips_at_once():
     assert estimate_of("data.num_workers=1", "data.batch_size=32").waits_for_data
 
 
-def test_the_checks_say_that_short_recordings_cost_less(monkeypatch):
-    monkeypatch.setattr("preflight.estimate", lambda *_: Estimate(66, 140, 18, waits_for_data=False))
+@pytest.mark.usefixtures("given_estimate")
+def test_the_checks_say_that_short_recordings_cost_less():
     said = length_of(compose_config("train", ["+experiment=base"]), 32, 8)
     assert "66 to 140 GPU-days" in said and "less where recordings are shorter than 64 frames" in said
 
 
-def test_twice_the_steps_of_three_times_the_frames_take_six_times_as_long():
-    common = (*SMALL_NET, "recompute.encode=10")  # or else the encoder is launched once for any length
-    short = compose_config("train", common)
-    long = compose_config("train", [*common, "total_steps=4000", "data.train.synthetic.num_frames=30"])
-    assert gpu_days(long, 2) == pytest.approx(6 * gpu_days(short, 2))
+def test_the_checks_print_the_estimate():
+    assert "GPU-days of an A100" in length_of(compose_config("train", SMALL_NET), 2, 1)

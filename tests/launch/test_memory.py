@@ -94,11 +94,19 @@ def test_processes_are_counted_as_lightning_starts_them(devices, expected):
     assert num_devices(devices, "cpu") == expected
 
 
+def small_net():
+    return build_net(to_dict(compose_config("train", SMALL_NET).model))
+
+
+@pytest.fixture(scope="module")
+def cost():
+    return frame_cost(small_net(), (64, 64), 64, mixed=False)
+
+
 @pytest.mark.parametrize("launch", [Launch(1, 0, 0), Launch(2, 2, 2)])
-def test_the_count_of_one_frame_predicts_a_whole_batch(launch):
+def test_the_count_of_one_frame_predicts_a_whole_batch(launch, cost):
     """Within a fifth for operators; memory may be overestimated, by less than half."""
-    net = build_net(to_dict(compose_config("train", SMALL_NET).model))
-    cost = frame_cost(net, (64, 64), 64, mixed=False)
+    net = small_net()
     net.recompute(launch.encode, launch.follow)
     frames = torch.arange(64).remainder(4).expand(launch.batch_size, -1)
     queries = Queries(xy=torch.full((launch.batch_size, 64, 2), 32.0), frame=frames)

@@ -102,6 +102,7 @@ def test_the_plan_counts_processes_and_checkpoints(overrides, place, processes, 
     assert made.num_checkpoints == cfg.callbacks.checkpoints.keep + 2  # the best, and one being written
 
 
+@pytest.mark.usefixtures("given_estimate")
 def test_the_report_is_the_same_for_people_and_programs(tmp_path, monkeypatch, capsys):
     monkeypatch.setenv("RETRACKER_OUTPUTS", str(tmp_path))
     monkeypatch.setattr(preflight, "free_space", lambda _: 2**40)  # other programs write meanwhile
@@ -115,6 +116,7 @@ def test_the_report_is_the_same_for_people_and_programs(tmp_path, monkeypatch, c
         assert finding["level"] != FAILURE and f" {finding['check']}: {finding['told'][:9]}" in lines
 
 
+@pytest.mark.usefixtures("given_estimate")
 def test_what_must_be_put_right_is_exit_code_2_and_a_line_each(tmp_path, capsys):
     (tmp_path / "taken").touch()
     done = called(preflight.main, [*ON_CPU, f"paths.output_dir={tmp_path / 'taken'}"], capsys)

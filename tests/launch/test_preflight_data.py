@@ -84,6 +84,7 @@ def test_real_videos_that_cannot_be_read_are_named(own, tmp_path):
     assert re.match(r"callbacks.real_videos: .*tapvid_davis.pkl", fault_of(check_sources, own))
 
 
+@pytest.mark.usefixtures("given_estimate")
 def test_missing_data_end_the_checks_with_code_2(tmp_path, capsys):
     words = [*OWN, "trainer.accelerator=cpu", f"data_root={tmp_path}", f"paths.output_dir={tmp_path}"]
     done = called(preflight.main, words, capsys)

@@ -43,9 +43,9 @@ def test_scripts_install_the_tested_versions_and_again_only_when_they_change(tmp
     (tmp_path / "venv/bin").mkdir(parents=True)
     write_script(tmp_path / "venv/bin/python", 'echo "$@" >> calls.txt')
 
-    def install(**more):
+    def install(extra="", **more):
         (tmp_path / "calls.txt").write_text("")
-        script = f"set -euo pipefail; source {ROOT}/scripts/install.sh; install_retracker"
+        script = f"set -euo pipefail; source {ROOT}/scripts/install.sh; install_retracker {extra}"
         told = {**os.environ, "RETRACKER_VENV": "venv", "RETRACKER_NEWEST": "", **more}
         subprocess.run(["bash", "-c", script], cwd=tmp_path, env=told, check=True)
         limits = filter(None, notes(tmp_path / "venv/.constraints.txt"))
@@ -59,5 +59,7 @@ def test_scripts_install_the_tested_versions_and_again_only_when_they_change(tmp
     with (tmp_path / "constraints.txt").open("a") as file:
         file.write("another==1\n")
     assert install()[0] == 3
+    assert install("test-labels")[0] == 3 and ".[test,test-labels]" in (tmp_path / "calls.txt").read_text()
+    assert install("test-labels")[0] == install()[0] == 0
     assert install(RETRACKER_NEWEST="1") == (3, [])
     assert install()[0] == 3  # back to the tested ones
