@@ -1,21 +1,51 @@
 #!/usr/bin/env bash
-# Check style and types, and run the whole suite; arguments go to pytest:   bash scripts/test.sh --slow -k birth
+# Check style and types, and run tests.
+#   bash scripts/test.sh                    the quick set below
+#   bash scripts/test.sh --all [OPTIONS]    everything, with the slow tests and napari; options go to pytest
+#   bash scripts/test.sh ARGUMENTS          what pytest makes of them, such as:   --slow -k birth
 # RETRACKER_NEWEST=1 tests with the newest version of every package, instead of those that are known to work.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 export OMP_NUM_THREADS="${OMP_NUM_THREADS:-1}"
-export OMP_WAIT_POLICY=PASSIVE  # tests with two threads must not spin on the core of the other process
+export OMP_WAIT_POLICY=PASSIVE # tests with two threads must not spin on the core of the other process
+
+# About five minutes on two cores. A process takes the next file when it is free, so the longest come first.
+quick=(
+    tests/training/test_run.py::test_a_resumed_run_ends_exactly_where_an_unbroken_one_does
+    tests/training/test_run.py::test_it_leaves_checkpoints_curves_and_pictures
+    tests/detection/test_learning.py::test_it_finds_both_animals_and_keeps_them_apart
+    tests/detection/test_learning.py::test_a_saved_detector_finds_the_same
+    tests/detection/test_learning.py::test_the_command_learns_and_reports
+    tests/tracking/test_packaged_tracks.py
+    tests/tracking/test_pipeline.py
+    tests/demo/test_demo_server.py
+    tests/commands/test_track_command.py
+    tests/media/test_label_{files,meanings}.py
+    tests/media/test_track_files.py
+    tests/checkpoint/test_{moved,stored_settings}.py
+    tests/test_{api_reference,imports,result_tables}.py
+    tests/{losses,metrics,geometry}
+)
+
+# With --all these compare every call with its annotations, shapes of tensors included. It more than doubles their time.
+annotated=(tests/{geometry,losses,metrics,visualize} tests/models/test_{parts,attention}.py
+    tests/tracking/test_{tracking,subpixel}.py tests/data/test_{augment,contract,supervision}.py
+    tests/benchmarks/test_benchmark_contract.py tests/training/test_training_parts.py)
 
 source scripts/install.sh
-install_retracker
-"$PYTHON" -m ruff check .
-"$PYTHON" -m ruff format --check .
+pytest=("$PYTHON" -m pytest -rfEs --durations=15)
+# Two processes of one thread each: two threads in each would wait for one another.
+parallel=("${pytest[@]}" -n "${RETRACKER_TEST_PROCESSES:-2}" --dist loadfile)
+
+check_style() {
+    "$PYTHON" -m ruff check .
+    "$PYTHON" -m ruff format --check .
+}
 
 # For other systems mypy leaves out the packages, which take most of its time. What it says without them is void, but for
 # the names that the standard library lacks there.
-check_annotations() {
+check_other_systems() {
     local system report
-    "$PYTHON" -m mypy || return
     for system in darwin win32; do
         report=$("$PYTHON" -m mypy --platform "$system" --no-site-packages --cache-dir ".mypy_cache/$system") || (($? == 1)) || return
         if grep -E 'error: Module( "[^"]+")? has no attribute' <<<"$report"; then
@@ -25,22 +55,35 @@ check_annotations() {
     done
 }
 
-# Two processes of one thread each: two threads in each would wait for one another.
-run=("$PYTHON" -m pytest -n "${RETRACKER_TEST_PROCESSES:-2}" --dist loadfile -rs --durations=15)
-if (($#)); then
-    check_annotations
-    exec "${run[@]}" "$@"
-fi
-
-# These also compare every call with its annotations, shapes of tensors included. It more than doubles their time.
-annotated=(tests/{geometry,losses,metrics,visualize} tests/models/test_{parts,attention}.py
-    tests/tracking/test_{tracking,subpixel}.py tests/data/test_{augment,contract,supervision}.py
-    tests/benchmarks/test_benchmark_contract.py tests/training/test_training_parts.py)
-check_types() {
-    check_annotations && "$PYTHON" -m pytest -rs --jaxtyping-packages=retracker,beartype.beartype "${annotated[@]}"
+# What --all does beside the other tests. One failure hides no other.
+check_the_rest() {
+    local code=0
+    "$PYTHON" -m mypy || code=$?
+    check_other_systems || code=$?
+    "$PYTHON" -m pytest -qq --collect-only "${quick[@]}" >/dev/null || code=$? # its names still exist
+    "${pytest[@]}" --slow --jaxtyping-packages=retracker,beartype.beartype "$@" "${annotated[@]}" || code=$?
+    return "$code"
 }
 
-# Both at once, so that no core idles while a test waits for a process. A pipeline, so that Ctrl-C ends both.
+on_virtual_screen() {
+    if command -v xvfb-run >/dev/null; then
+        xvfb-run --auto-servernum --server-args="-screen 0 1280x800x24" "$@"
+    else
+        "$@"
+    fi
+}
+
+# Types are checked while the tests run, and reported after them. In a pipeline, so that Ctrl-C ends both.
 log=$(mktemp)
 trap 'cat "$log"; rm "$log"' EXIT
-check_types >"$log" 2>&1 | "${run[@]}" "${annotated[@]/#/--ignore=}"
+if [[ "${1:-}" == --all ]]; then
+    shift
+    install_retracker test-labels
+    check_style
+    check_the_rest "$@" >"$log" 2>&1 | on_virtual_screen "${parallel[@]}" --slow "${annotated[@]/#/--ignore=}" "$@"
+else
+    if (($# == 0)); then set -- "${quick[@]}"; fi
+    install_retracker
+    check_style
+    "$PYTHON" -m mypy >"$log" 2>&1 | "${parallel[@]}" "$@"
+fi
