@@ -45,7 +45,7 @@ from retracker.demo.points import UserError, checked_name, naming, packed_track,
 from retracker.demo.project import SUFFIX, Project, write_project
 from retracker.demo.review import (
     detected_result,
-    holds_tracks,
+    is_result,
     open_labels,
     open_tracks,
     read_upload,
