@@ -9,6 +9,7 @@ coarse:
   level: 1
   heads: 8
   blocks: 4
+  feature_scale: 16.0 # sqrt(channels); at 1, the first steps of a training drown the features
   dustbin_start: 6.0 # this level is standardised, so its cosines are lower than those of XFeat
 memory: {context: 24}
 refiner:

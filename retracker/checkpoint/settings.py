@@ -4,7 +4,12 @@ from collections.abc import Mapping
 
 from retracker.checkpoint.building import UNCALIBRATED, fitted, is_tracker
 from retracker.checkpoint.registers import with_variant_of_stored
-from retracker.legacy.checkpoints import with_current_names, with_layers_of, with_pyramid_of
+from retracker.legacy.checkpoints import (
+    with_current_names,
+    with_feature_scale_of,
+    with_layers_of,
+    with_pyramid_of,
+)
 from retracker.stages.config import (
     SHORTHANDS,
     Overrides,
@@ -70,13 +75,14 @@ def config_to_train(model: Mapping, stored: Mapping) -> dict:
     """The configuration of a net that starts or resumes from weights with the configuration ``stored``.
 
     What ``model`` states counts. The weights supply the tracking settings that it does not mention, and the
-    calibration where it says null. They also decide what their backbone computes.
+    calibration where it says null. They also decide what their backbone computes, and its scale.
     ``stored`` is empty if there are no such weights.
     """
     if not is_tracker(model):
         return dict(model)
     stored = with_settings(stored)
     model = with_pyramid_of(with_variant_of_stored(model, stored), stored)
+    model = with_feature_scale_of(model, stored)
     model = with_fitted_parts_of(model, stored)
     calibration = {key: stored.get(key) for key in UNCALIBRATED if key in model and model[key] is None}
     config = fitted(dict(model) | calibration | {"tracking": stored.get("tracking")})

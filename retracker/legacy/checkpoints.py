@@ -88,6 +88,16 @@ def with_pyramid_of(config: Mapping, stored: Mapping) -> dict:
     return config
 
 
+def with_feature_scale_of(config: Mapping, stored: Mapping) -> dict:
+    """A configuration with the ``coarse.feature_scale`` of trained weights: none, before version 13."""
+    if "coarse" not in stored:
+        return dict(config)
+    coarse = {key: value for key, value in config["coarse"].items() if key != "feature_scale"}
+    if "feature_scale" in stored["coarse"]:
+        coarse["feature_scale"] = stored["coarse"]["feature_scale"]
+    return {**config, "coarse": coarse}
+
+
 def monitored_the_same(state: Mapping, monitor: str) -> bool:
     """Whether the best value in the ``state`` of a checkpoint callback is of the metric ``monitor``.
 

@@ -35,7 +35,13 @@ class CoarseMatcher(nn.Module):
 
     Points never see each other: a query attends to its own memory and to the frame, nothing else. All blocks
     start as identities, so that an untrained matcher is nearest neighbour in the backbone's features.
+
+    Those have unit length, but what the blocks add to them grows with ``channels`` and ``blocks``: in a large
+    matcher a few steps of Adam drown them. A ``feature_scale`` of sqrt(channels) gives each channel the size
+    that a transformer's tokens have.
     """
+
+    feature_scale: float | int = 1.0  # also in a matcher that an earlier release pickled
 
     def __init__(  # noqa: PLR0913 -- a yaml's keys, one for one
         self,
@@ -51,12 +57,14 @@ class CoarseMatcher(nn.Module):
         # With XFeat, cosines of unrelated cells lie near 0.5 and of true matches near 0.93, which makes
         # logsumexp - log(K) about 13.5 for points that are there. The dustbin's logit starts below that.
         dustbin_start: float = 12.0,
+        feature_scale: float | int = 1.0,
     ) -> None:
         super().__init__()
         if position not in POSITIONS:
             raise ValueError(f"coarse.position: expected one of {', '.join(POSITIONS)}, got {position!r}")
         self.position, self.pooled_context = position, pooled_context
         self.channels, self.level = channels, level
+        self.feature_scale = feature_scale
         self.pool, self.window, self.heads = pool, window, heads
         self.map_blocks = nn.ModuleList(Block(channels, heads, 2, backend) for _ in range(blocks))
         self.memory_block = Block(channels, heads, 2, "full")
@@ -110,6 +118,8 @@ class CoarseMatcher(nn.Module):
         level = pyramid.levels[self.level]
         grid = grid_of(level, pyramid.height, pyramid.width)
         cells = level.map[..., : grid.rows, : grid.columns]
+        if self.feature_scale != 1:  # the default spares a pass over the map
+            cells = cells * self.feature_scale
 
         pooled = ops.average_pool(cells, self.pool)
         before = rearrange(pooled, "b c h w -> b (h w) c")

@@ -61,9 +61,9 @@ def test_a_later_format_is_refused_by_its_version(tiny, tmp_path):
     save_safetensors(tiny, tiny.config, tmp_path / "net.safetensors")
     with safe_open(tmp_path / "net.safetensors", framework="pt") as file:
         metadata = file.metadata()
-    assert json.loads(metadata["format_version"]) == FORMAT_VERSION == 12
-    save_file({}, tmp_path / "later.safetensors", metadata | {"format_version": "13"})
-    with pytest.raises(ValueError, match="version 13, and this ReTracker reads 1 to 12"):
+    assert json.loads(metadata["format_version"]) == FORMAT_VERSION == 13
+    save_file({}, tmp_path / "later.safetensors", metadata | {"format_version": "14"})
+    with pytest.raises(ValueError, match="version 14, and this ReTracker reads 1 to 13"):
         load(tmp_path / "later.safetensors")
 
 
@@ -169,3 +169,14 @@ def test_weights_of_version_11_are_saved_again_with_the_present_paths_of_their_c
 def test_of_stages_a_file_can_name_only_nets(tiny, target):
     with pytest.raises(ValueError, match="there is no class"):
         build_net(tiny.config | {"verifier": {"_target_": f"retracker.{target}"}})
+
+
+def test_base_of_version_12_goes_on_training_with_the_features_that_it_learnt_on():
+    model = model_of("model=base")
+    old = model | {"coarse": {key: x for key, x in model["coarse"].items() if key != "feature_scale"}}
+    assert config_to_train(model, old) == config_to_train(old, {})
+
+
+def test_weights_keep_their_feature_scale_under_any_model():
+    stored = config_to_train(model_of("+model.coarse.feature_scale=8.0"), {})
+    assert config_to_train(model_of(), stored)["coarse"]["feature_scale"] == 8.0

@@ -228,3 +228,18 @@ def test_a_centred_level_takes_each_correlation_map_less_its_own_mean():
     maps = torch.stack([torch.arange(9.0), torch.full((9,), 0.7)], dim=-1)  # of the template, and of a memory
     centred = level._centre(maps.view(1, 1, 18)).view(9, 2)
     torch.testing.assert_close(centred, torch.stack([torch.arange(-4.0, 5), torch.zeros(9)], dim=-1))
+
+
+@pytest.mark.parametrize(("feature_scale", "survives"), [(1.0, False), (16.0, True)])
+def test_scaled_features_survive_the_first_steps_of_a_large_matcher(feature_scale, survives):
+    """Of the size of ``base``. The loss asks the same of every cell, as the start of a training does."""
+    net = CoarseMatcher(256, 0, 8, blocks=4, pool=2, window=1, backend="full", feature_scale=feature_scale)
+    level = FeatureLevel(map=F.normalize(torch.randn(1, 256, 4, 4), dim=1), stride=8.0, offset=4.0)
+    features = FeaturePyramid(levels=(level,), height=32, width=32)
+    optimiser = torch.optim.Adam(net.parameters(), lr=5e-4)
+    for _ in range(3):
+        optimiser.zero_grad()
+        net.encode(features).map.sum().backward()
+        optimiser.step()
+    kept = F.cosine_similarity(net.encode(features).map, level.map).mean()
+    assert bool(kept > 0.5) == survives, kept

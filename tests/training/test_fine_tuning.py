@@ -145,7 +145,7 @@ def test_the_pipeline_is_validated_as_users_would_load_it(validated, clips):
 
 def test_a_checkpoint_stores_its_version_and_settings(validated):
     folder, _ = validated
-    assert read_torch(saved(folder))["format_version"] == 12
+    assert read_torch(saved(folder))["format_version"] == 13
     assert load(saved(folder)).tracking == load("tiny").tracking.override({"patches.rounds": 2})
 
 
