@@ -33,11 +33,11 @@ from retracker.tracking.keyframes import (
 )
 from retracker.tracking.memory import check_room
 from retracker.tracking.online import OnlineTracker
-from retracker.tracking.passes import Passes, plan_passes
+from retracker.tracking.passes import plan_passes
 from retracker.tracking.queries import Layout, parse_queries
 from retracker.tracking.reading import Clip, Excerpt
 from retracker.tracking.way_back import with_doubt
-from retracker.types import Queries, Tracks
+from retracker.types import Tracks
 
 __all__ = ["Clip", "ClipTracker", "check", "correct", "track"]
 
@@ -117,22 +117,49 @@ def track(  # noqa: PLR0913 -- what is tracked (5), how (9), how much of it and 
     if isinstance(queries, Finder):
         with _reporting(progress, source.declared()) as report:
             return queries.find(model, source, report, stop, visible_threshold)
+    keyframes, about = _points_of(queries, source, names, individuals)
+    options = {"backward": backward, "min_distance": min_distance, "names": about["names"] or ()}
+    result = _track_keyframes(Driver(tracker, source, stop), keyframes, options, points_per_chunk, progress)
+    return replace(result, **about)
+
+
+def _points_of(
+    queries: Tensor | np.ndarray | Sequence | Layout | Labels,
+    source: FrameSource,
+    names: Sequence[str] | None,
+    individuals: Sequence[str] | None,
+) -> tuple[Keyframes, dict[str, Any]]:
+    """The keyframes of the points, and the fields of a result that describe the points."""
     predicted = None
     if isinstance(queries, Labels):
         names = queries.names if names is None else names
         individuals = queries.individuals if individuals is None else individuals
         predicted = queries.predicted
         queries = queries.queries
-    keyframes, point_names = group_by_name(_parsed(queries, source), names)
+    if isinstance(queries, Layout):
+        check_room(queries.count(source.size()), source.declared())
+    keyframes, point_names = group_by_name(parse_queries(queries, source.size()), names)
     animals = individuals_of(keyframes, individuals)
-    apart = min_distance is not None
-    passes = plan_passes(tracker, source, keyframes, points_per_chunk, backward=backward, apart=apart)
-    steps = Driver(tracker, source, stop).track(
-        keyframes, passes, backward=backward, min_distance=min_distance, names=point_names or ()
+    return keyframes, {"names": point_names, "individuals": animals, "predicted": predicted}
+
+
+def _track_keyframes(
+    driver: Driver,
+    keyframes: Keyframes,
+    options: dict[str, Any],
+    points_per_chunk: int | None,
+    progress: Callable[[], None] | bool | None,
+) -> TrackResult:
+    """``options`` are those of ``Driver.track``."""
+    backward, apart = options["backward"], options["min_distance"] is not None
+    passes = plan_passes(
+        driver.tracker, driver.source, keyframes, points_per_chunk, backward=backward, apart=apart
     )
-    _warn_if_long(passes, progress)
+    steps = driver.track(keyframes, passes, **options)
+    if progress is None and passes.seconds is not None and passes.seconds > LONG_S:
+        warnings.warn(f"tracking {passes.summary}", stacklevel=4)  # past ``track`` and its decorator
     with _reporting(progress, steps.total) as report:
-        return replace(steps.finish(report), names=point_names, individuals=animals, predicted=predicted)
+        return steps.finish(report)
 
 
 @usual_defaults()
@@ -260,17 +287,6 @@ def _reporting(
     if callable(progress):
         return nullcontext(progress)
     return progress_bar("tracking", total, "frames", always=True) if progress else nullcontext()
-
-
-def _parsed(queries: Tensor | np.ndarray | Sequence | Layout, source: FrameSource) -> Queries:
-    if isinstance(queries, Layout):
-        check_room(queries.count(source.size()), source.declared())
-    return parse_queries(queries, source.size())
-
-
-def _warn_if_long(passes: Passes, progress: Callable[[], None] | bool | None) -> None:
-    if progress is None and passes.seconds is not None and passes.seconds > LONG_S:
-        warnings.warn(f"tracking {passes.summary}", stacklevel=4)  # past ``track`` and its decorator
 
 
 def _column_of(result: TrackResult, point: int | str) -> int:
