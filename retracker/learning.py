@@ -9,7 +9,7 @@ import json
 import logging
 import warnings
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack, contextmanager, nullcontext
 from dataclasses import asdict, dataclass, replace
 from os import PathLike
 from pathlib import Path
@@ -21,7 +21,6 @@ import pytorch_lightning as pl
 import torch
 from hydra.utils import instantiate
 from omegaconf import DictConfig, OmegaConf
-from tqdm import tqdm
 
 from retracker.checkpoint import build_net, fill, load, load_backbone_weights, read_weights
 from retracker.checkpoint.files import steps_of
@@ -42,7 +41,7 @@ from retracker.detection.examples import (
     without_contradictions,
 )
 from retracker.detection.labels import LabelledFrame, LabelledFrames, read_labelled_frames
-from retracker.detection.report import Report, matched, picture_of, report_of
+from retracker.detection.report import Report, matched, picture_of, report_of, searched_part
 from retracker.detection.skeleton import learn_skeleton
 from retracker.detection.views import Example, Views, animals_of
 from retracker.devices import best_device
@@ -51,6 +50,7 @@ from retracker.media.files import write_text
 from retracker.media.image import write_image
 from retracker.media.labels.records import Label, StoredVideo
 from retracker.media.sources import open_frames
+from retracker.progress import share_bar
 from retracker.tracking.encoding import keep_freed_memory
 from retracker.tracking.snapshot import digest_of_tensors
 from retracker.training.callbacks import Checkpoints, Preempted
@@ -73,6 +73,11 @@ NOT_OF_THE_RUN = (
     "trainer",
     "module.guard",
     "cache",
+    "selection",
+    "by_memory",
+    "gpu_memory_gb",
+    "pilot_minutes",
+    "labelled_videos",
 )
 
 Labelled = str | PathLike | Sequence[str | PathLike | Label]
@@ -86,15 +91,6 @@ class Listener:
     inform: Callable[[str], None] = lambda _: None  # what is being done
     progress: Callable[[float], object] = lambda _: None  # from 0 to 1
     stop: Callable[[], object] = lambda: False
-
-
-@dataclass(frozen=True, kw_only=True)
-class InMemory:
-    """What a run gets beside the files that its configuration names."""
-
-    labels: Sequence[Label] = ()
-    video: StoredVideo | None = None
-    earlier: Detector | None = None
 
 
 @usual_defaults()
@@ -131,10 +127,7 @@ def learn(
         stack.callback(torch.set_num_threads, torch.get_num_threads())  # a quota may lower the number
         scratch = Path(stack.enter_context(TemporaryDirectory()))
         if progress is True:
-            bar = stack.enter_context(
-                tqdm(desc="learning", total=100, bar_format="{l_bar}{bar}| {elapsed}<{remaining}")
-            )
-            progress = lambda share: bar.update(round(100 * share) - bar.n)  # noqa: E731
+            progress = stack.enter_context(share_bar("learning", always=True))
         listener = Listener(
             say=lambda remark: warnings.warn(remark, stacklevel=2),
             progress=progress or (lambda _: None),
@@ -144,28 +137,51 @@ def learn(
 
 
 def learn_in(
-    folder: Path,
+    folder: Path | None,
     labels: Labelled,
     video: Any,
     earlier: Detector | str | PathLike | None,
     listener: Listener,
     overrides: Sequence[str],
 ) -> tuple[Detector, Path]:
-    """What every application starts: the detector, and the folder of its run. Raises InterruptedError."""
+    """The one start of a run, which is continued: returns the detector, and the run's folder.
+
+    That lies below ``folder``. Without one, the overrides are all the arguments of ``retracker.train``.
+    Raises InterruptedError if it is stopped.
+    """
+    keep_to_quota()
     sources = [labels] if isinstance(labels, str | PathLike) else list(labels)
-    given = InMemory(
-        labels=[one for one in sources if isinstance(one, Label)],
-        video=None if video is None or isinstance(video, str | PathLike) else StoredVideo.of(video),
-        earlier=earlier if isinstance(earlier, Detector) else None,
-    )
-    files = [one for one in sources if not isinstance(one, Label)]
-    earlier_file = None if isinstance(earlier, Detector) else earlier
-    arguments = arguments_for(files, None if given.video else video, earlier_file, folder)
-    try:
-        with without_lightnings_notes():
-            return learn_detector([*arguments, "~callbacks.progress", *overrides], listener, given)
-    except Preempted:
-        raise InterruptedError("learning was stopped") from None
+    # The configuration names the files; what is in memory goes beside it.
+    in_memory = [one for one in sources if isinstance(one, Label)]
+    frames = None if video is None or isinstance(video, str | PathLike) else StoredVideo.of(video)
+    detector = earlier if isinstance(earlier, Detector) else None
+    arguments = list(overrides)
+    if folder is not None:
+        files = [one for one in sources if not isinstance(one, Label)]
+        paths = arguments_for(files, None if frames else video, None if detector else earlier, folder)
+        arguments = [*paths, "~callbacks.progress", *overrides]
+    cfg = composed(arguments)
+    detector = detector if cfg.ckpt is None else read_detector(cfg.ckpt)
+    checked, body = checked_labels(cfg, in_memory, frames, detector, listener)
+
+    digest = digest_of(cfg, checked, detector)
+    cfg = composed([*arguments, f"paths.date=labels-{digest}"])
+    run_folder = claimed(Path(cfg.paths.output_dir), digest)
+    if not (run_folder / DETECTOR).exists():
+        cfg.model = (
+            detector.net_config if detector else {**to_dict(cfg.model), "num_parts": len(checked.parts)}
+        )
+        OmegaConf.save(cfg, run_folder / "config.yaml")
+        notes = nullcontext() if folder is None else without_lightnings_notes()
+        with notes, torch.random.fork_rng(devices=[]), torch.enable_grad(), without_denormals():
+            torch.default_generator.manual_seed(cfg.seed)
+            try:
+                Run(cfg, checked, body, detector, listener).finish().save(run_folder / DETECTOR)
+            except Preempted:
+                raise InterruptedError("learning was stopped") from None
+        for checkpoint in (run_folder / "checkpoints").glob("*.ckpt"):
+            checkpoint.unlink()
+    return read_detector(run_folder / DETECTOR), run_folder
 
 
 def device_overrides(device: torch.device | str) -> list[str]:
@@ -190,43 +206,29 @@ def arguments_for(
     return ["+experiment=detector", *given, f"paths.outputs={text(folder)}", "name=."]
 
 
-def learn_detector(
-    arguments: Sequence[str], listener: Listener, given: InMemory | None = None
-) -> tuple[Detector, Path]:
-    """The detector of a configuration, and the folder of its run, which is continued. Raises Preempted."""
-    keep_to_quota()
-    cfg = composed(arguments)
-    given = given or InMemory()
-    earlier = given.earlier if cfg.ckpt is None else read_detector(cfg.ckpt)
+def checked_labels(
+    cfg: DictConfig,
+    in_memory: Sequence[Label],
+    frames: StoredVideo | None,
+    earlier: Detector | None,
+    listener: Listener,
+) -> tuple[LabelledFrames, Body]:
+    """What is learnt from, and the body of its animals. The listener hears what was left out."""
     files = [cfg.labels] if isinstance(cfg.labels, str | int) else cfg.labels
     sources: list[str | Path | Sequence[Label]] = [Path(str(each)) for each in files]
-    sources += [given.labels] if given.labels else []
-    video = Path(cfg.video) if cfg.video else given.video
+    sources += [in_memory] if in_memory else []
+    video = Path(cfg.video) if cfg.video else frames
     may_guess = earlier is None or earlier.num_animals > 1
     labels = usable_labels(read_labelled_frames(sources, video, may_guess=may_guess))
     labels = labels if earlier is None else in_order_of(earlier, with_animals_of(earlier, labels))
     labels = without_contradictions(labels, body_of(labels, earlier, cfg))
-    body = with_partners(body_of(labels, earlier, cfg), labels.parts)
+
     with_video = sum(frame.video is not None for frame in labels.frames)
-    frames = f"{len(labels.frames)} labelled frames, {with_video} of them with their video"
-    listener.inform(f"{len(labels.names)} points in {frames}")
+    counts = f"{len(labels.frames)} labelled frames, {with_video} of them with their video"
+    listener.inform(f"{len(labels.names)} points in {counts}")
     for remark in labels.remarks:
         listener.say(remark)
-
-    digest = digest_of(cfg, labels, earlier)
-    cfg = composed([*arguments, f"paths.date=labels-{digest}"])
-    folder = claimed(Path(cfg.paths.output_dir), digest)
-    if not (folder / DETECTOR).exists():
-        cfg.model = (
-            {**to_dict(cfg.model), "num_parts": len(labels.parts)} if earlier is None else earlier.net_config
-        )
-        OmegaConf.save(cfg, folder / "config.yaml")
-        with torch.random.fork_rng(devices=[]), torch.enable_grad(), without_denormals():
-            torch.default_generator.manual_seed(cfg.seed)
-            Run(cfg, labels, body, earlier, listener).finish().save(folder / DETECTOR)
-        for checkpoint in (folder / "checkpoints").glob("*.ckpt"):
-            checkpoint.unlink()
-    return read_detector(folder / DETECTOR), folder
+    return labels, with_partners(body_of(labels, earlier, cfg), labels.parts)
 
 
 def composed(arguments: Sequence[str]) -> DictConfig:
@@ -308,6 +310,7 @@ class Run:
         return Detector(
             names=self.labels.names,
             parts=self.labels.parts,
+            individuals=self.labels.individuals,
             report=None,
             net=net,
             net_config=config,
@@ -341,7 +344,7 @@ class Run:
     def assess(self, detector: Detector, frames: list[LabelledFrame]) -> None:
         """Let the detector find its points in each frame alone, and write the report."""
         trials = []
-        for frame in frames:
+        for frame in (searched_part(frame, self.body) for frame in frames):
             result = detector.find(self.tracker, open_frames(frame.image[None]))
             shape = frame.points.shape[:2]
             points = torch.view_as_complex(result.tracks[0]).numpy()
@@ -382,7 +385,13 @@ def with_animals_of(earlier: Detector, labels: LabelledFrames) -> LabelledFrames
         points = np.full((earlier.num_points, 2), np.nan, np.float32)
         points[rows] = frame.points.reshape(-1, 2)
         frames.append(replace(frame, points=points.reshape(earlier.num_animals, -1, 2)))
-    return replace(labels, parts=earlier.parts, names=earlier.names, frames=tuple(frames))
+    return replace(
+        labels,
+        parts=earlier.parts,
+        individuals=earlier.individuals,
+        names=earlier.names,
+        frames=tuple(frames),
+    )
 
 
 def in_order_of(earlier: Detector, labels: LabelledFrames) -> LabelledFrames:
@@ -394,13 +403,13 @@ def in_order_of(earlier: Detector, labels: LabelledFrames) -> LabelledFrames:
     order = [labels.parts.index(part) for part in earlier.parts]
     names = np.reshape(labels.names, (-1, len(order)))[:, order].ravel().tolist()
     frames = tuple(replace(frame, points=frame.points[:, order]) for frame in labels.frames)
-    missing = set(earlier.learnt_frames) - {frame.name for frame in frames}
+    missing = set(earlier.learnt_frames).difference(*(frame.aliases for frame in frames))
     remarks = labels.remarks
     if missing:
         remarks += (
             f"{len(missing)} frames of the earlier detector are not among the labels, and may be forgotten.",
         )
-    return LabelledFrames(parts=earlier.parts, names=tuple(names), frames=frames, remarks=remarks)
+    return replace(labels, parts=earlier.parts, names=tuple(names), frames=frames, remarks=remarks)
 
 
 def digest_of(cfg: DictConfig, labels: LabelledFrames, earlier: Detector | None) -> str:
@@ -411,7 +420,9 @@ def digest_of(cfg: DictConfig, labels: LabelledFrames, earlier: Detector | None)
     digest = hashlib.sha256(json.dumps([settings, labels.names], sort_keys=True).encode())
     digest.update(b"" if earlier is None else digest_of_tensors(earlier.net.state_dict()).encode())
     for frame in labels.frames:
-        digest.update(frame.image.tobytes() + frame.points.tobytes() + bytes([frame.video is None]))
+        # An image that is not in memory is not read again for this.
+        digest.update(frame.checksum if callable(frame.pixels) else frame.pixels.tobytes())
+        digest.update(frame.points.tobytes() + bytes([frame.video is None]))
     return digest.hexdigest()[:8]
 
 

@@ -428,9 +428,10 @@ def train_detector(cfg: DictConfig, arguments: Sequence[str]) -> int:
     if place(os.environ).launcher != ALONE:
         raise ValueError("+experiment=detector: runs in one process, without torchrun or srun")
     set_up_process(cfg)
+    listener = learning.Listener(say=say, inform=say)
     try:
-        detector, folder = learning.learn_detector(arguments, learning.Listener(say=say, inform=say))
-    except Preempted:
+        detector, folder = learning.learn_in(None, [], None, None, listener, arguments)
+    except InterruptedError:
         return STOPPED
     print_report(detector, folder, folder / learning.DETECTOR)
     return 0

@@ -22,6 +22,7 @@ class Animals(NamedTuple):
     """The labels of F frames, with an axis of animals and one of parts."""
 
     parts: tuple[str, ...]
+    individuals: tuple[str, ...]
     names: tuple[str, ...]  # animal by animal
     points: Float[np.ndarray, "F A P 2"]  # NaN where not labelled
     remarks: list[str]
@@ -53,7 +54,9 @@ def sorted_into_animals(frames: list[list[Label]], *, may_guess: bool, has_track
     for of_frame, frame_bodies in zip(points, bodies, strict=True):
         for row, body in _rows(frame_bodies, animals):
             of_frame[row] = [body.get(part, (np.nan, np.nan)) for part in parts]
-    return Animals(tuple(parts), names, points, remarks + said)
+    stated = {label.individual for labels in frames for label in labels if label.individual}
+    individuals = tuple(stated if animals == [""] and len(stated) == 1 else animals)
+    return Animals(tuple(parts), individuals, names, points, remarks + said)
 
 
 def check_counts(frames: list[list[Label]]) -> None:

@@ -23,17 +23,18 @@ from retracker.detection.keyframes import identified, offers, with_offers
 from retracker.detection.looking import Observer
 from retracker.detection.report import Report
 from retracker.detection.skeleton import Skeleton
-from retracker.detection.spreading import REACH, Excerpt, Given, spread, stretches
+from retracker.detection.spreading import REACH, Given, spread, stretches
 from retracker.devices import net_device
 from retracker.geometry.coords import inside
 from retracker.media.labels.records import listed
-from retracker.media.sources import FrameArray, FrameSource
+from retracker.media.sources import FrameSource
 from retracker.results import TrackResult
 from retracker.tracking.checks import check_tracker
 from retracker.tracking.encoding import keep_freed_memory
 from retracker.tracking.journal import Journal
 from retracker.tracking.queries import parse_queries
-from retracker.tracking.video import Clip, Finder
+from retracker.tracking.reading import Clip, Excerpt
+from retracker.tracking.video import Finder
 from retracker.types import Reason
 
 VISIBLE = 0.3  # confidence from which a point is called visible
@@ -49,11 +50,13 @@ class Detector(Finder):
     Attributes:
         names: The name of each point, animal by animal, as ``read_labels`` gives them.
         parts: The names of one animal's points.
+        individuals: The name of each animal; that of the only one may be empty.
         report: The errors on labelled frames that were held out; None if there were none.
     """
 
     names: tuple[str, ...]
     parts: tuple[str, ...]
+    individuals: tuple[str, ...] = ()
     report: Report | None
     net: nn.Module
     net_config: Mapping[str, Any]
@@ -61,6 +64,11 @@ class Detector(Finder):
     skeleton: Skeleton
     learnt_frames: tuple[str, ...]  # their names
     keyframes: Tensor = field(default_factory=lambda: torch.zeros(0, 4))  # rows (point, t, x, y)
+
+    def __post_init__(self) -> None:
+        if len(self.individuals) != self.num_animals:  # version 1 has them only at the start of its names
+            starts = (name.removesuffix(self.parts[0])[:-1] for name in self.names[:: len(self.parts)])
+            object.__setattr__(self, "individuals", tuple(starts))
 
     def __repr__(self) -> str:
         animals = f"{self.num_animals} animal{'s' * (self.num_animals > 1)}"
@@ -76,19 +84,14 @@ class Detector(Finder):
         return len(self.names) // len(self.parts)
 
     @property
-    def individuals(self) -> tuple[str, ...]:
-        """The name of each animal. That of the only one is empty, unless its points' names start with it."""
-        return tuple(name.removesuffix(self.parts[0])[:-1] for name in self.names[:: len(self.parts)])
-
-    @property
     def points(self) -> tuple[tuple[str, str], ...]:
         """The individual and the part of each of ``names``."""
         return tuple(product(self.individuals, self.parts))
 
     @property
-    def individual_of_points(self) -> tuple[str, ...] | None:
+    def individual_of_points(self) -> tuple[str, ...]:
         """The ``individuals`` of its results."""
-        return tuple(individual for individual, _ in self.points) if any(self.individuals) else None
+        return tuple(individual for individual, _ in self.points)
 
     def save(self, path: str | PathLike) -> None:
         """Write it to one .safetensors file, which ``read_detector`` and ``--queries`` take."""
@@ -168,7 +171,7 @@ class Detector(Finder):
         num_frames = len(candidates.points)
         given = {t: labels for t, labels in self.given(source).items() if t < num_frames}
         near = stretches(list(given), num_frames, REACH, 0) if given and source.repeatable else []
-        spreads = [spread(model, FrameArray(Excerpt(source, frames)), frames, given) for frames in near]
+        spreads = [spread(model, Excerpt(source, frames), frames, given) for frames in near]
         offered = offers(given, spreads, candidates.points.shape[:-1])
         if given:
             candidates = with_offers(identified(candidates, given), offered)

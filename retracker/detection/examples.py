@@ -15,11 +15,12 @@ from torch import nn
 from retracker.detection.body import Body, as_complex, fit_shape, known_mean
 from retracker.detection.crops import Image, image_of, surroundings
 from retracker.detection.labels import LabelledFrame, LabelledFrames
-from retracker.detection.spreading import REACH, Excerpt, Spread, spread, stretches
+from retracker.detection.spreading import REACH, Spread, spread, stretches
 from retracker.detection.views import Example, animals_of, with_pose
 from retracker.media.labels import MIN_CONFIDENCE
 from retracker.media.labels.records import listed
-from retracker.media.sources import FrameArray, FrameSource, Window, open_frames
+from retracker.media.sources import FrameSource, Window, open_frames
+from retracker.tracking.reading import Excerpt
 
 MIN_FRAMES = 3
 FEW = 5  # labels of a part, below which it is seldom learnt well
@@ -83,7 +84,8 @@ def usable_labels(labels: LabelledFrames) -> LabelledFrames:
 
     frames = tuple(replace(frame, points=frame.points[:, is_used]) for frame in labels.frames)
     names = np.reshape(labels.names, (-1, len(parts)))[:, is_used]
-    return LabelledFrames(
+    return replace(
+        labels,
         parts=tuple(parts[is_used].tolist()),
         names=tuple(names.ravel().tolist()),
         frames=frames,
@@ -183,7 +185,7 @@ def frames_of(video: Path | FrameSource, frames: range) -> FrameSource:
     """Those of these frames that a video has."""
     if isinstance(video, Path):
         return open_frames(video, Window(start=frames.start, end=frames.stop))
-    return FrameArray(Excerpt(video, range(frames.start, min(frames.stop, video.declared() or frames.stop))))
+    return Excerpt(video, range(frames.start, min(frames.stop, video.declared() or frames.stop)))
 
 
 def near_labels(
@@ -214,6 +216,6 @@ def around(animal: Complex[np.ndarray, " P"], whole: Example, body: Body) -> Exa
 
 def held_out_frames(labels: LabelledFrames, share: float, seen: Sequence[str]) -> list[LabelledFrame]:
     """Evenly spaced frames that are not among those ``seen`` by an earlier detector."""
-    fresh = [frame for frame in labels.frames if frame.name not in seen and len(posed_animals(frame))]
+    fresh = [frame for frame in labels.frames if frame.aliases.isdisjoint(seen) and len(posed_animals(frame))]
     count = min(len(fresh), max(1, round(share * len(fresh))))
     return [fresh[int((n + 0.5) * len(fresh) / count)] for n in range(count)]

@@ -19,7 +19,7 @@ from retracker.detection.skeleton import Skeleton
 from retracker.media.files import existing_file
 from retracker.models.detector import DetectorNet
 
-FORMAT, VERSION = "retracker-detector", 1
+FORMAT, VERSION = "retracker-detector", 2
 MAX_CROP_SIDE = 4096  # px
 
 Fields = Mapping[str, Any]  # those of a ``Detector``
@@ -27,7 +27,7 @@ Fields = Mapping[str, Any]  # those of a ``Detector``
 
 def write_fields(path: Path, fields: Fields) -> None:
     body, report = fields["body"], fields["report"]
-    about = {name: fields[name] for name in ("names", "parts", "learnt_frames", "net_config")}
+    about = {name: fields[name] for name in ("names", "parts", "individuals", "learnt_frames", "net_config")}
     about["body"] = asdict(body) | {"shape": as_xy(body.shape), "turn": as_xy(np.array(body.turn))}
     about["skeleton"] = asdict(fields["skeleton"])
     about["report"] = report and asdict(report)
@@ -57,9 +57,9 @@ def read_fields(path: Path) -> Fields:
     if metadata.get("format") != FORMAT:
         hint = "; a tracker's weights go with --ckpt" if metadata.get("format") == "retracker" else ""
         raise ValueError(f"{path}: expected a detector, as retracker learn writes it{hint}")
-    if (version := metadata.get("format_version")) != str(VERSION):
+    if (version := metadata.get("format_version")) not in map(str, range(1, VERSION + 1)):
         raise ValueError(
-            f"{path}: its format has version {version}, and this ReTracker reads {VERSION}: update it"
+            f"{path}: its format has version {version}, and this ReTracker reads 1 to {VERSION}: update it"
         )
     try:
         fields = _fields(json.loads(metadata["detector"]))
@@ -71,6 +71,7 @@ def read_fields(path: Path) -> Fields:
 
 def _fields(about: dict[str, Any]) -> Fields:
     names, parts, frames = (tuple(map(str, about[key])) for key in ("names", "parts", "learnt_frames"))
+    individuals = tuple(map(str, about.get("individuals", ())))  # version 1 has none
     count, stored = len(parts), about["body"]
     height, width = map(int, stored["size"])
     low, high = _numbers(stored["scales"], 2).tolist()
@@ -95,6 +96,7 @@ def _fields(about: dict[str, Any]) -> Fields:
         and net.head.out_channels == count + 1
         and names
         and len(names) % count == 0
+        and len(individuals) in (0, len(names) // count)
         and max(body.size) <= MAX_CROP_SIDE
         and min(*body.size, body.length, abs(body.turn), low, high, *body.rigidity) > 0
         and np.isin(skeleton.links, range(count)).all()
@@ -103,7 +105,12 @@ def _fields(about: dict[str, Any]) -> Fields:
         raise ValueError("its net, names and body do not fit together")
     net.eval().requires_grad_(requires_grad=False)
     report = about["report"] and Report(**{name: tuple(values) for name, values in about["report"].items()})
-    return {"names": names, "parts": parts, "learnt_frames": frames, "report": report} | {
+    return {
+        "names": names,
+        "parts": parts,
+        "individuals": individuals,
+        "learnt_frames": frames,
+        "report": report,
         "net": net,
         "net_config": about["net_config"],
         "body": body,

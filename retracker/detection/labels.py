@@ -1,5 +1,6 @@
 """The frames that people labelled, with their images, from files or from labels in memory."""
 
+import re
 from collections import Counter
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
@@ -43,6 +44,7 @@ from retracker.media.track_files import distinct
 
 MIN_DENSE_FRAMES = 5  # of each densely labelled clip
 KEPT_BYTES = 2**28  # of the images that stay in memory; the others are read again when they are needed
+FORMER_NAME = 40  # characters of a layer's name with which 0.4.0 named its frames
 NOT_LEARNT = {
     Provenance.PREDICTED: "predictions are left out",
     Provenance.REJECTED: "labels that are marked as wrong are left out",
@@ -59,18 +61,28 @@ class LabelledFrame:
     video: Path | FrameSource | None  # if that is at hand, and this really is its frame
     frame: int | None  # its number in that video
     name: str  # which no other frame has
+    checksum: bytes = b""  # of the image
 
     @property
     def image(self) -> Image:
         """RGB, as the frames of its video are decoded for tracking."""
         return self.pixels() if callable(self.pixels) else self.pixels
 
+    @property
+    def aliases(self) -> set[str]:
+        """What ``learnt_frames`` may call it. Release 0.4.0 named napari's frames as DeepLabCut's images."""
+        if (found := re.fullmatch(r"(.*), frame (\d+)", self.name)) is None:
+            return {self.name}
+        folders = found[1], re.sub(r"\W+", "_", found[1])[:FORMER_NAME]
+        return {self.name, *(f"labeled-data/{folder}/img{found[2]}.png" for folder in folders)}
+
 
 @dataclass(frozen=True, kw_only=True)
 class LabelledFrames:
-    """All that a detector learns from."""
+    """What people placed, as arrays of animals and parts: all that a detector learns from."""
 
     parts: tuple[str, ...]  # P
+    individuals: tuple[str, ...]  # A
     names: tuple[str, ...]  # A * P, animal by animal, as ``read_labels`` names the points
     frames: tuple[LabelledFrame, ...]  # may have several sizes
     remarks: tuple[str, ...]  # whatever was left out or assumed, a sentence each
@@ -321,9 +333,12 @@ def _frame(labels: list[Label], image: Image, video: LabelledVideo, name: str, p
     first = labels[0]
     number = None if video.frames is None else int(frame_in(first, video))
     where = video.path or video.in_memory
-    bare = LabelledFrame(pixels=image, points=np.zeros((0, 0, 2)), video=where, frame=number, name=name)
+    checksum = sha256(np.ascontiguousarray(image).data).digest()
+    bare = LabelledFrame(
+        pixels=image, points=np.zeros((0, 0, 2)), video=where, frame=number, name=name, checksum=checksum
+    )
     # With its number, also without the video: frames in which nothing moved have the same pixels.
-    content = sha256(image.tobytes()).digest(), number if isnan(first.frame) else first.frame
+    content = checksum, number if isnan(first.frame) else first.frame
     return _Frame(labels, bare, (image.shape[0], image.shape[1]), content, program)
 
 
@@ -366,5 +381,10 @@ def _with_points(frames: list[_Frame], remarks: list[str], *, may_guess: bool) -
     if not result:
         raise ValueError(f"all labels lie outside their images ({listed(outside)})")
     beyond = [f"Labels outside their images are left out ({counted(outside)})."] if outside else []
-    all_remarks = *remarks, *animals.remarks, *beyond
-    return LabelledFrames(parts=animals.parts, names=animals.names, frames=tuple(result), remarks=all_remarks)
+    return LabelledFrames(
+        parts=animals.parts,
+        individuals=animals.individuals,
+        names=animals.names,
+        frames=tuple(result),
+        remarks=(*remarks, *animals.remarks, *beyond),
+    )

@@ -75,9 +75,15 @@ class Observer:
 
     def centres(self, image: Image, views: Sequence[Pose], count: int) -> Complex[np.ndarray, " K"]:
         """Where animals may be in wide views, the likeliest first: up to ``count`` of each."""
-        maps = self._heatmaps([cut(image, pose, self.body.size) for pose in views])
-        probability = maps.centres[:, None].sigmoid()
-        cells, mass = peaks(probability, count)
+        # A large frame has thousands of views: of each, only the map of centres is kept.
+        for start in range(0, len(views), AT_ONCE):
+            maps = self._heatmaps(
+                [cut(image, pose, self.body.size) for pose in views[start : start + AT_ONCE]]
+            )
+            if not start:
+                logits = torch.empty(len(views), *maps.centres.shape[1:]).to(maps.centres)
+            logits[start : start + AT_ONCE] = maps.centres
+        cells, mass = peaks(logits[:, None].sigmoid(), count)
         points = self._in_crop(cells, maps)
         found = np.array([pose.to_frame(own) for pose, own in zip(views, points, strict=True)]).ravel()
         strength = mass.cpu().numpy().ravel() / (WINDOW**2 / 3)  # a whole target fills a third of the window

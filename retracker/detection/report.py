@@ -1,7 +1,7 @@
 """How far a detector is from labels that it has not learnt from, as a table and a picture."""
 
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from math import isnan
 
 import numpy as np
@@ -10,7 +10,7 @@ from scipy.optimize import linear_sum_assignment
 from torch import Tensor
 
 from retracker.detection.body import Body, Pose, as_complex, as_xy
-from retracker.detection.crops import cut
+from retracker.detection.crops import cut, wide_scale, wide_views
 from retracker.detection.labels import LabelledFrame
 from retracker.visualize.drawing import WHITE, Layer, hues, to_image
 from retracker.visualize.panels import picture_sheet
@@ -18,6 +18,8 @@ from retracker.visualize.panels import picture_sheet
 TILE_PX = 520  # the longer side of an animal's picture
 MAX_TILES = 12
 RADIUS_PX = 4.0
+MAX_VIEWS = 200  # wide views in which a whole frame is searched; a tiny animal in a large one has thousands
+NEAR_VIEWS = 2  # beyond the labels on each side, in which a larger frame is searched
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -63,6 +65,17 @@ class Trial:
     @property
     def labels(self) -> Complex[np.ndarray, "A P"]:
         return as_complex(self.frame.points)
+
+
+def searched_part(frame: LabelledFrame, body: Body) -> LabelledFrame:
+    """The frame, or the surroundings of its labels if searching all of it would take long."""
+    image = frame.image
+    if len(wide_views(body, image.shape[:2])) <= MAX_VIEWS:
+        return frame
+    margin = NEAR_VIEWS * wide_scale(body, image.shape[:2]) * np.array(body.size[::-1])
+    left, top = (np.nanmin(frame.points, axis=(0, 1)) - margin).clip(0).astype(int)
+    right, bottom = (np.nanmax(frame.points, axis=(0, 1)) + margin).astype(int)
+    return replace(frame, pixels=image[top:bottom, left:right].copy(), points=frame.points - (left, top))
 
 
 def matched(

@@ -1,20 +1,17 @@
 """The tracker carries labels into the frames around them."""
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
-from typing import Any
 
 import numpy as np
-import torch
 from jaxtyping import Complex, Float
-from torch import Tensor, nn
+from torch import nn
 
 from retracker.detection.body import as_complex
 from retracker.media.sources import FrameSource
 from retracker.tracking.video import track
 
 REACH = 8  # frames before and after a label; limbs are seldom followed rightly for longer
-BLOCK_BYTES = 2**28  # of frames that are read together
 
 Given = Mapping[int, Complex[np.ndarray, " N"]]  # by frame, the labels of N points; NaN: none
 
@@ -55,29 +52,6 @@ def spread(model: nn.Module, clip: FrameSource, frames: range, given: Given) -> 
     points[:, columns] = as_complex(result.tracks.double().numpy())
     confidence[:, columns] = (result.confidence * result.visible).numpy()
     return Spread(frames=frames[: shape[0]], points=points, confidence=confidence)
-
-
-class Excerpt(Sequence):
-    """Some frames of a source, which are read a few at a time: all of them may not fit into memory."""
-
-    def __init__(self, source: FrameSource, frames: range) -> None:
-        self._source, self._frames = source, frames
-        height, width = source.size()
-        self._length = max(1, BLOCK_BYTES // (3 * height * width))
-        self._block: tuple[int, Tensor] = -1, torch.zeros(0)
-
-    def __len__(self) -> int:
-        return len(self._frames)
-
-    def __getitem__(self, index: Any) -> Any:
-        number, place = divmod(range(len(self))[index], self._length)
-        block = self._block  # the tracker reads ahead in another thread
-        if block[0] != number:
-            block = self._block = (
-                number,
-                self._source.read(self._frames[number * self._length :][: self._length]),
-            )
-        return block[1][place].clone()
 
 
 def labelled_points(labels: Complex[np.ndarray, " N"]) -> Iterator[int]:

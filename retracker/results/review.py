@@ -138,7 +138,7 @@ def contradicting_keyframes(result: VideoTracks) -> list[Contradiction]:
 
 
 def given_positions(result: VideoTracks) -> Bool[Tensor, "T N"]:
-    """Marks the keyframes. A table of tracks does not list them: there they have a confidence of 1."""
+    """Marks the keyframes, whoever placed them. In a table of tracks, they have a confidence of 1."""
     if result.keyframes is not None:
         point, frame = result.keyframes[:, :2].long().T
     elif result.queries is not None:

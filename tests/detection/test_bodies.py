@@ -35,8 +35,9 @@ def labels_of(points):
         LabelledFrame(pixels=render([]), points=as_xy(own), video=None, frame=None, name=f"img{n}")
         for n, own in enumerate(points)
     ]
-    names = tuple(f"{animal}_{part}" for animal in "ab"[: points.shape[1]] for part in PARTS)
-    return LabelledFrames(parts=PARTS, names=names, frames=tuple(frames), remarks=())
+    animals = tuple("ab"[: points.shape[1]])
+    names = tuple(f"{animal}_{part}" for animal in animals for part in PARTS)
+    return LabelledFrames(parts=PARTS, individuals=animals, names=names, frames=tuple(frames), remarks=())
 
 
 def centre_of(weights):

@@ -17,12 +17,13 @@ from retracker import learning
 from retracker.__main__ import main
 from retracker.checkpoint import resolve
 from retracker.detection import examples as examples_module
-from retracker.detection import spreading
 from retracker.detection.body import as_complex, as_xy
+from retracker.detection.crops import wide_views
 from retracker.detection.examples import model_labelled
 from retracker.detection.following import VIEWS_PER_FRAME, Follower
 from retracker.detection.labels import LabelledFrame, LabelledFrames, read_labelled_frames
 from retracker.detection.looking import Observer
+from retracker.detection.report import MAX_VIEWS, searched_part
 from retracker.media.sources import open_frames
 from retracker.tracking.journal import Journal
 
@@ -128,7 +129,7 @@ def test_a_correction_of_its_result_costs_no_track_and_makes_up_no_keyframe(mode
 def test_the_frames_around_keyframes_are_read_a_few_at_a_time(model, detector, frames, monkeypatch):
     given = detector.with_keyframes([[t, *as_xy(WALK[t, 0, 0])] for t in (1, 9)], ["ann_head"] * 2)
     whole, source = retracker.track(model, frames[:12], given), open_frames(frames[:12])
-    monkeypatch.setattr(spreading, "BLOCK_BYTES", 3 * frames[0].nbytes)
+    monkeypatch.setattr("retracker.tracking.reading.READ_BACK_BYTES", 3 * frames[0].nbytes)
     monkeypatch.setattr(source, "read", Mock(wraps=source.read))
     assert torch.equal(retracker.track(model, source, given).tracks, whole.tracks)
     assert max(len(call.args[0]) for call in source.read.call_args_list) == 3
@@ -250,9 +251,10 @@ def test_a_saved_detector_finds_the_same(model, file, frames, result):
 @pytest.mark.parametrize(
     ("version", "change", "message"),
     [
-        ("2", {}, "version 2"),
+        ("3", {}, "version 3"),
         ("1", {"net_config": {"_target_": "os.system", "command": "true"}}, "only parts of"),
         ("1", {"parts": ["head"]}, "damaged"),
+        ("2", {"individuals": ["ann"]}, "do not fit together"),
         ("1", {"names": ["head"]}, "do not fit together"),
     ],
 )
@@ -263,6 +265,34 @@ def test_a_changed_file_is_refused(file, tmp_path, version, change, message):
     save_file(load_file(file), tmp_path / "changed.safetensors", metadata)
     with pytest.raises(ValueError, match=message):
         retracker.read_detector(tmp_path / "changed.safetensors")
+
+
+def test_a_detector_stores_its_individuals(detector, tmp_path):
+    replace(detector, names=tuple("abcdefgh")).save(tmp_path / "a.safetensors")
+    assert retracker.read_detector(tmp_path / "a.safetensors").individuals == ("ann", "bob")
+
+
+def test_a_detector_of_version_1_has_them_in_its_names_and_finds_the_same(
+    model, file, frames, result, tmp_path
+):
+    with safe_open(file, "pt") as stored:
+        metadata = stored.metadata()
+    about = json.loads(metadata["detector"])
+    del about["individuals"]
+    metadata |= {"format_version": "1", "detector": json.dumps(about)}
+    save_file(load_file(file), tmp_path / "older.safetensors", metadata)
+    again = retracker.track(model, frames, retracker.read_detector(tmp_path / "older.safetensors"))
+    assert again.individuals == result.individuals and torch.equal(again.tracks, result.tracks)
+
+
+def test_the_report_searches_a_large_frame_only_around_its_labels(detector):
+    image, points = np.zeros((6000, 8000, 3), np.uint8), as_xy(WALK[0]) + 3000
+    x, y = points[0, 0].astype(int)
+    image[y, x] = 255
+    frame = LabelledFrame(pixels=image, points=points, video=None, frame=None, name="large")
+    part = searched_part(frame, detector.body)
+    x, y = part.points[0, 0].astype(int)
+    assert part.image[y, x, 0] == 255 and len(wide_views(detector.body, part.image.shape[:2])) < MAX_VIEWS
 
 
 def test_detectors_and_weights_are_told_apart(file):
@@ -315,7 +345,7 @@ def test_an_earlier_detector_of_other_parts_is_refused(project, detector):
 def test_the_tracker_labels_the_frames_near_a_labelled_one(model, detector, frames, tmp_path):
     video = write_video(tmp_path / "walk.mp4", frames)
     frame = LabelledFrame(pixels=frames[10], points=as_xy(WALK[10]), video=video, frame=10, name="ten")
-    labels = LabelledFrames(parts=PARTS, names=NAMES, frames=(frame,), remarks=())
+    labels = LabelledFrames(parts=PARTS, individuals=("ann", "bob"), names=NAMES, frames=(frame,), remarks=())
     examples = model_labelled(model, labels, detector.body, 4, lambda _: None)
     assert {(each.sources, each.is_by_hand) for each in examples} == {(("ten",), False)}
     assert np.nanmedian(abs(np.array([each.points[0] for each in examples]) - WALK[8:13].reshape(-1, 4))) < 1
