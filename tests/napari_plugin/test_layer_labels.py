@@ -82,6 +82,12 @@ def test_a_result_of_release_0_4_opens_whole(film, tmp_path):
     ]
 
 
+def test_a_row_of_totals_below_a_saved_layer_is_refused(tmp_path):
+    (path := tmp_path / "result.csv").write_text(f"{RESULT_OF_0_4}Total,6,103,126,,,4,,2.75,0,6,86,126,,\n")
+    with pytest.raises(ValueError, match="line 6: expected a number in column index, got 'Total'"):
+        formats.read_label_file(path, LabelledVideo(None))
+
+
 OURS = to_likelihood(np.array([0.9]), np.array([[5.0, 6.0]])).item()
 
 

@@ -45,7 +45,7 @@ def _layer(sheet: Sheet, _video: LabelledVideo) -> LabelFile:
     rows = list(sheet.rows())
     # A scale in time gives frames such as 2.9999.
     positions = [(round(row.number(time[0]), 0) if time else 0, row.number(y), row.number(x)) for row in rows]
-    numeric = ["likelihood", QUERY_FRAME]
+    numeric = ["index", "likelihood", QUERY_FRAME]  # by its index, a row of totals is refused
     if "found_x" in sheet.names:
         numeric += [*FOUND, "confidence"]
     places = {name: sheet.place(name) for name in numeric if name in sheet.names}
