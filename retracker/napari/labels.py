@@ -51,7 +51,10 @@ def labels_of(points: Points, film: Image, now: Sequence[float]) -> list[Label]:
         strict=True,
     )
     video = _video_of(film)
-    return [Label._make((*fields, video, "", "")) for fields in columns]
+    return [
+        Label(part, t, x, y, individual, provenance, confidence, video)
+        for part, t, x, y, individual, provenance, confidence in columns
+    ]
 
 
 def layer_of(labels: Iterable[Label], film: Image, name: str) -> Points:

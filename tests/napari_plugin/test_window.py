@@ -34,6 +34,7 @@ def test_a_detector_is_learnt_and_applied_in_a_window(tmp_path):
     script = Path(__file__).with_name("in_a_window.py")
     words = [sys.executable, script, tmp_path, *QUICK, "total_steps=2"]
     variables = os.environ | {"QT_QPA_PLATFORM": "xcb", "NAPARI_CONFIG": str(tmp_path / "settings.yaml")}
+    variables["TMPDIR"] = str(tmp_path)  # the script ends without tidying up
     done = subprocess.run(words, env=variables, capture_output=True, text=True, timeout=HUNG_SECONDS)
     assert done.returncode == 0, done.stderr
     rows = pd.read_csv(tmp_path / "detected.csv")[["axis-0", "id", "label"]].to_numpy().tolist()
