@@ -303,7 +303,7 @@ class Session:
         for point in self.points.values():
             entry, is_wrong = point.track[t], any(first <= t <= last for first, last in point.wrong)
             is_seen = entry["known"] and entry["visible"] and not is_wrong
-            is_new = all(anchor.t != t for anchor in point.anchors)
+            is_new = all(anchor.t != t for anchor in point.labels)
             if is_seen and point.name and point.kind is not Kind.FIXED and is_new:
                 xy = entry["tracks"].clip(0, self.clip.size[::-1]).tolist()
                 confirmed[point.key] = point.corrected(self.clip.anchor(t, *xy))
