@@ -23,6 +23,7 @@ NO_TEXT = re.compile(r"[\x00-\x08\x0e-\x19]")
 TOP = 50  # lines in which the header is looked for: titles and comments may stand above it
 CHUNK = 500  # rows that are held as text: as many as stay in the cache
 DELIMITERS = (",", ";", "\t", "|", " ")  # " ": any whitespace
+SPREADSHEET_ERROR = re.compile(r"#(?:N/A|[A-ZÜ][A-ZÜ/0]+[!?])")  # such as #DIV/0!, in place of a number
 COMMENTS = ("#", "sep=")  # the latter tells Excel the delimiter
 FRAME = ("frame", "t")  # where a table has both, t may be seconds
 MISSING = frozenset({"", "na", "n/a", "#n/a", "#nv", "<na>", "null", "none", "-"})
@@ -231,6 +232,8 @@ def _holds_data(row: list[str], *, starts_with_name: bool) -> bool:
     """Whether a row is neither empty nor a comment. People call their points #1 and #2."""
     if not "".join(row).strip():
         return False
+    if SPREADSHEET_ERROR.fullmatch(row[0]):
+        return True
     is_numbered = starts_with_name and len(row) > 1 and row[0][1:2].isdecimal()
     return is_numbered or not row[0].startswith(COMMENTS)
 

@@ -354,3 +354,15 @@ def test_the_format_that_the_manual_adds_is_read(clip, monkeypatch):
         == read_labelled_frames([Path("clip.beetles")]).names
         == ("ann_head", "bob_head")
     )
+
+
+@pytest.mark.parametrize("note", ["Values,,,", "# Source: lab", "Report,,,\n,,,"])
+def test_a_note_below_trackers_names_does_not_replace_them(note):
+    table = text("a.csv", f",ball,,\n{note}\nt,frame,pixelx,pixely\n0.1,2,5,6\n")
+    assert read_labels(table).names == ("ball",)
+
+
+def test_a_row_that_starts_with_a_spreadsheets_error_is_no_comment():
+    with pytest.raises(ValueError, match="line 2"):
+        read_queries(text("a.csv", "t,x,y\n#DIV/0!,5,6\n1,5,6\n"))
+    assert len(read_labels(text("b.csv", "t,frame,pixelx,pixely\n#N/A,2,5,6\n0.2,3,5,6\n")).queries) == 2

@@ -155,8 +155,7 @@ def _table(sheet: Sheet, _video: LabelledVideo) -> LabelFile:
     if not xs or len(xs) != len(ys) or len(frames) not in (1, len(xs)):
         hint = "give its .trk file, or export the columns frame, pixelx and pixely"
         raise sheet.mistake(f"Tracker's t, x and y are seconds and lengths along its own axes: {hint}")
-    titles = [title for title in (sheet.above[-1] if sheet.above else []) if title]
-    names = titles if len(titles) == len(xs) else [f"track{n + 1}" for n in range(len(xs))]
+    names = _titles(sheet.above, len(xs))
     tracks = list(zip(names, frames * (len(xs) // len(frames)), xs, ys, strict=True))
     labels = (
         Label(name, row.frame(frame), row.number(x), row.number(y))
@@ -165,6 +164,13 @@ def _table(sheet: Sheet, _video: LabelledVideo) -> LabelFile:
         if row.text(x)
     )
     return LabelFile("Tracker", labels)
+
+
+def _titles(above: list[list[str]], count: int) -> list[str]:
+    """The names of the tracks. People add notes above the header, which start in the first column."""
+    rows = [row for row in above if sum(map(bool, row)) == count and not row[0].startswith(("# ", "#multi:"))]
+    of_tracker = [row for row in rows if not row[0] or TITLE.fullmatch(row[0])] or rows
+    return list(filter(None, of_tracker[-1])) if of_tracker else [f"track{n + 1}" for n in range(count)]
 
 
 def _without_subscript(name: str) -> str:
