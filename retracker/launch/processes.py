@@ -99,7 +99,7 @@ def recorded(run: Path, environ: Mapping[str, str], rank: int) -> Iterator[None]
 def records(run: Path) -> list[ProcessRecord]:
     """All records in a run's directory. Raises ValueError for a file that is not a record."""
     found = []
-    for path in sorted((run / FOLDER).glob("*.json")):
+    for path in sorted((run / FOLDER).glob("[!.]*.json")):  # hidden ones are still being written
         try:
             found.append(ProcessRecord(**json.loads(path.read_text())))
         except FileNotFoundError:

@@ -13,6 +13,7 @@ from launch_tools import called
 
 from retracker.launch import processes
 from retracker.launch.processes import AGENT, ALIVE, TRAIN, ProcessRecord, recorded, records, start_ticks
+from retracker.media.files import replacing
 
 STUBBORN = "trap '' TERM; echo ready; while true; do sleep 0.1; done"
 FAMILY = "sleep 60 & echo ready; wait"
@@ -36,6 +37,12 @@ def test_a_training_process_is_recorded_with_its_agent_while_it_trains(tmp_path)
         found = {each.role: (each.rank, each.pid, each.state) for each in records(tmp_path)}
     assert found == {TRAIN: (3, os.getpid(), ALIVE), AGENT: (-1, os.getppid(), ALIVE)}
     assert [each.role for each in records(tmp_path)] == [AGENT]
+
+
+def test_a_record_that_another_rank_is_writing_is_not_read(tmp_path):
+    with replacing(tmp_path / processes.FOLDER / "node_7.json") as partial:
+        partial.touch()
+        assert records(tmp_path) == []
 
 
 @pytest.mark.parametrize(
