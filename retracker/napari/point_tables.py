@@ -202,10 +202,8 @@ def table_of_points(points: Points, film: Image, now: Sequence[float]) -> pd.Dat
     """
     table = points.features.reset_index(drop=True)
     positions = _in_film(points, film, now)
-    own = np.column_stack(
-        [positions[:, 0].round(), points.data[:, -2:]]
-    )  # the marks are in the layer's pixels
-    is_predicted, confidence = predictions(own, table)
+    in_layer = np.column_stack([positions[:, 0].round(), points.data[:, -2:]])
+    is_predicted, confidence = predictions(in_layer, table)  # their marks are in the layer's pixels
     table[POSITION] = positions
     table["frame"] = table["frame"].round().astype(int)
     text = np.broadcast_to(np.asarray(points.text.values, dtype=str), len(table))

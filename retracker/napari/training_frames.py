@@ -2,7 +2,9 @@
 
 import importlib
 import json
+import shutil
 from collections.abc import Iterable
+from contextlib import suppress
 from dataclasses import dataclass
 from math import dist, nan
 from pathlib import Path, PureWindowsPath
@@ -11,9 +13,9 @@ from unicodedata import normalize
 
 from magicgui import magic_factory
 from napari.layers import Image, Points
-from napari.utils.notifications import show_info
+from napari.utils.notifications import show_info, show_warning
 
-from retracker.media.image import write_image
+from retracker.media.image import stored_orientation, upright_position, write_image
 from retracker.media.labels import MIN_CONFIDENCE
 from retracker.media.labels.formats import deeplabcut
 from retracker.media.labels.formats.napari import MOVED_PX
@@ -25,6 +27,9 @@ from retracker.napari.labels import SHOWN, labels_of, positions_of, source_of
 
 TRACKED = "tracked_frames.csv"  # a copy of the saved labels that nobody placed
 TRACKED_SUMS = "tracked_frames.json"  # what releases up to 0.4.0 wrote in its place
+BEFORE = ".before"  # is added to the name of a table that is kept as it was
+SIDEWAYS = (5, 6, 7, 8)  # the EXIF orientations that exchange height and width
+OPPOSITE_TURNS = {6: 8, 8: 6}  # each of the others undoes itself
 NO_PROJECT = (
     "Open a film from your project's folder 'videos', and its config.yaml, with napari-deeplabcut, "
     "and choose the two layers."
@@ -93,11 +98,12 @@ class Dataset:
         """Raises ValueError without a project, or if several people have labelled the film."""
         folder = Path(film.metadata["root"])
         header = _header(keypoints, folder.parent.parent / deeplabcut.CONFIG)
-        tables = deeplabcut.project_tables(folder) or [folder / f"{deeplabcut.TABLE}_{header.scorer}.h5"]
+        tables = sorted(folder.glob(f"{deeplabcut.TABLE}_*.h5"))
+        tables = tables or [folder / f"{deeplabcut.TABLE}_{header.scorer}.h5"]
         if len(tables) > 1:
             raise ValueError(f"{folder}: expected the labels of one scorer, got {tables[0].name} and others.")
         points = {_point(*pair): pair for pair in header.form_individual_bodypart_pairs()}
-        return cls(folder, source_of(film), tables[0].with_suffix(".h5"), points)
+        return cls(folder, source_of(film), tables[0], points)
 
     def check_points(self, labels: list[Label], layer: str) -> None:
         """Raises ValueError for a point that the project does not have."""
@@ -160,27 +166,35 @@ class Dataset:
         (self.folder / TRACKED_SUMS).unlink(missing_ok=True)
 
     def _earlier_labels(self) -> list[Label]:
+        """As the table stores them. If they may not be all that it holds, a copy of it is kept."""
         text = self.table.with_suffix(".csv")
-        if not self.table.exists() and not text.exists():
+        path = self.table if self.table.exists() else text
+        if not path.exists():
             return []
         try:
-            file = deeplabcut.read_table(self.table if self.table.exists() else text)
-        except ValueError:
+            file = deeplabcut.read_table(path)
+            remark = file.remark
+        except ValueError:  # the .h5 is of a kind that only PyTables reads
             if not text.exists():
                 raise
-            file = deeplabcut.read_table(text)  # the .h5 is of a kind that only PyTables reads
-        if file.remark:
-            raise ValueError(f"{self.table}: is not rewritten, since it can only be read {file.remark}.")
-        return list(file.labels)
+            file = deeplabcut.read_table(text)
+            remark = f"from {text.name}"
+        if not remark:
+            return list(file.labels)
+        copy = shutil.copyfile(path, path.with_name(path.name + BEFORE))
+        show_warning(f"{path.name} was read {remark}; {copy.name} keeps it as it was.")
+        return [_as_stored(label) for label in file.labels]
 
     def _labels(self, rows: Rows) -> Iterable[Label]:
         """Each picture with all points of the project. DeepLabCut is to take them all for a person's."""
         missing = Label("", nan, nan, nan)
         for picture, row in sorted(rows.items()):
+            is_own = folder_of(picture) == normalize("NFC", self.folder.name)
+            image = str(self.folder / Path(picture).name) if is_own else picture  # as the disk spells it
             for point in self.points | row:
                 individual, part = self.points.get(point, point)
                 label = row.get(point, missing)
-                yield Label(part, label.frame, label.x, label.y, individual, image=picture)
+                yield Label(part, label.frame, label.x, label.y, individual, image=image)
 
     def _tracked_by_sums(self, rows: Rows) -> Rows:
         """By the earlier note, which has the sum of each tracked picture's coordinates."""
@@ -204,6 +218,18 @@ def _header(keypoints: Points, config: Path) -> Any:
         metadata = options["metadata"]
     models = importlib.import_module("napari_deeplabcut.config.models")
     return models.DLCHeaderModel.model_validate(metadata["header"])  # in a viewer, it becomes a dict
+
+
+def _as_stored(label: Label) -> Label:
+    """In its image's stored pixels, as DeepLabCut counts; the reader has applied the EXIF orientation."""
+    image = Path(label.image)
+    with suppress(ValueError, OSError):  # the reader has not turned the labels of a damaged image either
+        if image.is_absolute() and (stored := stored_orientation(image)):
+            orientation, (height, width) = stored
+            size = (width, height) if orientation in SIDEWAYS else (height, width)
+            x, y = upright_position(label.x, label.y, OPPOSITE_TURNS.get(orientation, orientation), size)
+            return label._replace(x=x, y=y)
+    return label
 
 
 def _point(individual: str | None, part: str) -> Point:

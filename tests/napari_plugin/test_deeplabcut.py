@@ -16,6 +16,8 @@ from napari.layers import Image, Points
 from napari_deeplabcut.tracking.core.data import TrackingWorkerData
 from napari_deeplabcut.tracking.core.merge import apply_tracking_merge, preview_tracking_merge
 from napari_deeplabcut.tracking.core.models import AVAILABLE_TRACKERS
+from PIL import ExifTags
+from PIL import Image as Picture
 
 from retracker import TrackResult
 from retracker.media.labels.formats.napari import is_tracked, to_likelihood
@@ -210,6 +212,38 @@ def test_earlier_labels_stay_if_only_their_csv_can_be_read(project, kind):
     if kind == "table":
         table.set_axis(map("/".join, table.index)).to_hdf(path, key="df_with_missing", format="table")
     assert project.save(project.layer(by_person=[3])).index.tolist() == [1, 3]
+
+
+def test_a_table_that_lists_an_image_twice_keeps_its_first_row_and_a_copy(project):
+    project.save(project.layer(by_person=[1], x=5.0))
+    table = pd.read_hdf(path := project.folder / "CollectedData_Ada.h5")
+    pd.concat([table, table + 1]).to_hdf(path, key="df_with_missing", mode="w")
+    before = path.read_bytes()
+    assert project.save(project.layer(by_person=[3], x=7.0))["nose"]["x"].to_dict() == {1: 5, 3: 7}
+    assert (project.folder / "CollectedData_Ada.h5.before").read_bytes() == before
+
+
+@pytest.mark.parametrize("orientation", range(2, 9))
+def test_earlier_labels_of_a_turned_image_stay_where_they_are(project, orientation):
+    before = project.save(project.layer(by_person=[1]))
+    exif = Picture.Exif()
+    exif[ExifTags.Base.Orientation] = orientation
+    Picture.new("RGB", (50, 30)).save(project.folder / "img1.png", exif=exif)
+    assert project.save(project.layer(by_person=[3])).loc[1].tolist() == before.loc[1].tolist()
+
+
+def test_a_copy_of_the_csv_is_not_taken_for_another_scorer(project):
+    project.save(project.layer(by_person=[1]))
+    (project.folder / "CollectedData_Ada copy.csv").touch()
+    assert project.save(project.layer(by_person=[3])).index.tolist() == [1, 3]
+
+
+def test_the_table_spells_the_folder_as_the_disk_does(project, film):
+    folder = project.folder.rename(project.folder.with_name("Zoe\u0308"))
+    for t in (1, 3):
+        video = Image(film, metadata={"root": str(folder)})
+        save_training_frames()(film=video, keypoints=project.layer(by_person=[t]))
+    assert [row[1] for row in pd.read_hdf(folder / "CollectedData_Ada.h5").index] == [folder.name] * 2
 
 
 def test_several_animals_are_saved_as_several_and_open_in_napari_deeplabcut(project):
