@@ -192,6 +192,7 @@ MOVED_NAMES: Mapping[str, Mapping[str, str]] = MappingProxyType(
         "models.memory": {"shift": "models.ops"},
         "models.refiner": {"correlation": "models.ops"},
         "tracking.clips": {"Stretch": "legacy.stretch"},
+        "tracking.video": {"read_span": "tracking.reading", "track_passes": "legacy.stretch"},
         "types": {"TrackResult": "results"},
     }
 )

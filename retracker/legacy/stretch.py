@@ -1,15 +1,21 @@
-"""``retracker.tracking.clips.Stretch``, for programs that hand over each frame themselves."""
+"""``Stretch`` and ``track_passes``, by which programs drove a tracker before there was a ``Driver``."""
+
+from collections.abc import Callable
 
 import numpy as np
 from torch import Tensor
 
 from retracker.defaults import usual_defaults
 from retracker.media.resizing import Size
-from retracker.media.sources import rgb
+from retracker.media.sources import FrameSource, rgb
+from retracker.results import TrackResult
 from retracker.stages.visibility.cuts import CutFinder
 from retracker.tracking.clips import KeyframeTracker
+from retracker.tracking.driver import Driver
+from retracker.tracking.journal import Journal
 from retracker.tracking.keyframes import Keyframes
 from retracker.tracking.online import OnlineTracker
+from retracker.tracking.passes import Passes
 from retracker.types import Tracks
 
 
@@ -71,3 +77,16 @@ class Stretch:
     def tracks(self) -> Tracks:
         """The tracks (T N) in ``frames``; in fewer, if the first pass was not finished."""
         return self._clip.fused_tracks(min(self._steps, len(self.frames)), self._size, self._shots.cuts)
+
+
+def track_passes(
+    clip_tracker: KeyframeTracker,
+    source: FrameSource,
+    passes: Passes,
+    progress: Callable[[], None] | None,
+    stop: Callable[[], object] | None,
+    journal: Journal | None = None,
+) -> TrackResult:
+    """The work of ``track``, once it is planned. ``journal`` is the one in which the tracker records."""
+    driver = Driver(clip_tracker._tracker, source, stop, journal)
+    return driver.lead(clip_tracker, passes, ahead=source.repeatable).finish(progress)

@@ -102,12 +102,10 @@ class Driver:
         those of ``KeyframeTracker``. With ``rematch``, all points are given in frame 0, and are matched again
         after a jump, by ``JumpTracker``. Raises ValueError for a keyframe after the video's end.
         """
-        source, declared = self.source, self.source.declared()
-        if declared is not None and bool((keyframes.frame >= declared).any()):  # before any is tracked
-            _check_end(keyframes, source.declared(exact=True) or declared)
-        ahead = passes is not None and source.repeatable
-        passes = passes or passes_of(keyframes, keyframes.num_points, declared, backward=backward)
-        earlier = self._record("tracking")
+        ahead = passes is not None and self.source.repeatable
+        if passes is None:
+            passes = passes_of(keyframes, keyframes.num_points, self.source.declared(), backward=backward)
+        self._record("tracking")
         points: KeyframeTracker
         if rematch:
             points = JumpTracker(self.tracker, keyframes)
@@ -115,7 +113,15 @@ class Driver:
             points = KeyframeTracker(
                 self.tracker, keyframes, backward=backward, min_distance=min_distance, names=names
             )
-        clip = Clip(source, self.stop, self.tracker.config.cuts, self.journal)
+        return self.lead(points, passes, ahead=ahead)
+
+    def lead(self, points: KeyframeTracker, passes: Passes, *, ahead: bool) -> Steps[TrackResult]:
+        """The work of ``track``, for points of this tracker; ``ahead``: frames may be read in advance."""
+        declared = self.source.declared()
+        if declared is not None and bool((points.keyframes.frame >= declared).any()):  # before any is tracked
+            _check_end(points.keyframes, self.source.declared(exact=True) or declared)
+        earlier = self._num_recorded
+        clip = Clip(self.source, self.stop, self.tracker.config.cuts, self.journal)
 
         def result() -> TrackResult:
             given = points.keyframes
@@ -139,7 +145,8 @@ class Driver:
         clip = Clip(self.source, self.stop, self.tracker.config.cuts)
         given = keyframe_mask(keyframes.frame, keyframes.point, tracks)
         way_back = WayBack(tracks, given, clip.size, both_ways=both_ways, at_once=at_once)
-        earlier = self._record("checking")
+        self._record("checking")
+        earlier = self._num_recorded
 
         def read(span: range) -> Iterator[tuple[int, Frame]]:
             recorded = span[: self._num_recorded]
@@ -147,7 +154,7 @@ class Driver:
 
         probed = (Step(Activity.CHECKING, span, t) for span, t in way_back.probe(self.tracker, read))
         steps = self._saving(probed, earlier)
-        return Steps(total=way_back.steps, earlier=earlier, steps=steps, result=lambda: way_back.confirmed)
+        return Steps(total=way_back.steps, earlier=earlier, steps=steps, result=lambda: way_back.result)
 
     def _tracking(
         self, points: KeyframeTracker, clip: Clip, chunks: list[range], *, ahead: bool
@@ -200,12 +207,11 @@ class Driver:
                 points.step(t, frame)
                 yield Step(activity, span, t, frame, points.preview(t))
 
-    def _record(self, name: str) -> int:
-        """Let the journal keep the tracker's answers; returns how many it has already."""
+    def _record(self, name: str) -> None:
+        """Let the journal keep the tracker's answers, and give those that it has already."""
         if self.journal is not None:
             assert isinstance(self.tracker, RecordedTracker)
             self.tracker.record(self.journal, name)
-        return self._num_recorded
 
     @property
     def _num_recorded(self) -> int:

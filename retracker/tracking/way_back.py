@@ -8,6 +8,7 @@ This is the forward-backward error (Kalal et al. 2010) in overlapping pieces, so
 video's length and not with its square. Hidden frames have no stations, so probes outlast any occlusion.
 """
 
+from collections import deque
 from collections.abc import Callable, Generator, Iterable, Iterator
 from dataclasses import replace
 from typing import TypeVar
@@ -50,7 +51,7 @@ class WayBack:
         both_ways: bool = True,
         at_once: int | None = None,
     ) -> None:
-        self.confirmed: Bool[Tensor, "T N"] | None = None  # the positions that lead to a keyframe
+        self.result: Bool[Tensor, "T N"] | None = None  # of ``probe``
         self._xy = tracks.tracks.float()
         self._given = given
         self._seen = tracks.visible & inside(self._xy.flatten(0, 1), size).view_as(given)
@@ -70,8 +71,13 @@ class WayBack:
         """How many frames are read."""
         return len(self._passes) * len(self._given)
 
+    def confirmed(self, tracker: OnlineTracker, read: Reader) -> Bool[Tensor, "T N"] | None:
+        """The positions that lead to a keyframe. None if ``read`` ends early, as it does to stop the work."""
+        deque(self.probe(tracker, read), maxlen=0)
+        return self.result
+
     def probe(self, tracker: OnlineTracker, read: Reader) -> Iterator[tuple[range, int]]:
-        """Yields the pass and the number of each frame; sets ``confirmed``, unless ``read`` ends early."""
+        """``confirmed``, a frame at a time: yields its pass and its number, and then sets ``result``."""
         confirmed = self._given.clone()
         for points, times, starts in self._passes:
             given, span = self._given[times, points], times[::-1]
@@ -81,7 +87,7 @@ class WayBack:
             if meets is None:
                 return
             confirmed[times, points] |= vote(meets, starts, given)
-        self.confirmed = confirmed & self._seen
+        self.result = confirmed & self._seen
 
 
 def keyframe_mask(rows: Int[Tensor, " K"], points: Int[Tensor, " K"], tracks: Tracks) -> Bool[Tensor, "T N"]:

@@ -8,10 +8,12 @@ from retracker.media.labels.records import Label
 from retracker.media.sources import open_frames
 from retracker.media.video import read_video, write_video
 from retracker.tracking import reading
-from retracker.tracking.clips import Stretch
+from retracker.tracking.clips import KeyframeTracker, Stretch
 from retracker.tracking.driver import Driver
 from retracker.tracking.keyframes import Keyframes
+from retracker.tracking.passes import passes_of
 from retracker.tracking.reading import Excerpt
+from retracker.tracking.video import track_passes
 
 NOSE = Keyframes.of([[Label("nose", 1, 20.0, 30.0), Label("nose", 3, 22.0, 31.0)]])
 
@@ -21,6 +23,14 @@ def test_each_frame_of_each_pass_is_a_step(model, sample):
     taken = [(step.activity, step.t) for step in steps]
     assert taken == [("tracking", t) for t in range(4)] + [("tracking back", t) for t in (3, 2, 1)]
     assert steps.total == len(taken)
+
+
+def test_track_passes_of_release_0_4_gives_the_tracks_of_the_driver(model, sample):
+    tracker, source = retracker.OnlineTracker(model), open_frames(sample.video[:4])
+    expected = Driver(tracker, source).track(NOSE, backward=False).finish()
+    points = KeyframeTracker(tracker, NOSE, backward=False)
+    result = track_passes(points, source, passes_of(NOSE, 1, 4, backward=False), None, None)
+    assert torch.equal(result.tracks, expected.tracks)
 
 
 def test_a_check_that_is_stopped_confirms_nothing(model, sample):

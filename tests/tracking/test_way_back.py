@@ -45,9 +45,7 @@ def confirmed(*stories, tracker=None, read=lambda span: ((t, None) for t in span
 
     xy = torch.where(marked("x")[..., None], THERE, HERE)
     tracks = Tracks(tracks=xy, visible=~marked("-"), confidence=torch.ones(xy.shape[:2]))
-    way_back = WayBack(tracks, marked("K"), (100, 100), **options)
-    list(way_back.probe(tracker or Resting(), read))
-    found = way_back.confirmed
+    found = WayBack(tracks, marked("K"), (100, 100), **options).confirmed(tracker or Resting(), read)
     return None if found is None else ["".join(".+"[x] for x in column) for column in found.T.tolist()]
 
 
