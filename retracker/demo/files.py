@@ -20,6 +20,7 @@ from retracker.demo.points import TRACK_FIELDS, Kind, UserError, naming
 from retracker.demo.session import Session, SessionClip, Work
 from retracker.media.fitting import TIME
 from retracker.media.labels import MIN_CONFIDENCE
+from retracker.media.labels.records import Provenance
 from retracker.media.resizing import with_square_pixels
 from retracker.media.track_files import write_rrd, write_tracks_csv
 from retracker.media.track_formats import (
@@ -191,7 +192,9 @@ def result_of(session: Session, keys: Iterable[int]) -> tuple[TrackResult, Bool[
     # A detector's points have no query: a guess of it must not pass for a label.
     has_queries = all(point.kind is not Kind.DETECTED for point in points)
     queries = [point.anchors[0] for point in points] if has_queries else []
-    predicted = [anchor for point in points for anchor in point.predicted]
+    # With those that are marked as wrong: a result has no other way to keep them from being learnt.
+    labels = [label for point in points for label in point.records(point.anchors)]
+    predicted = [(one.frame, one.x, one.y) for one in labels if one.provenance is not Provenance.PLACED]
     states_individuals = any(point.individual is not None for point in points)
     result = TrackResult(
         tracks=torch.from_numpy(np.take_along_axis(tracks["tracks"], last[..., None], axis=0)),

@@ -112,8 +112,10 @@ class Point:
 
         The track after the anchor is dropped. That before it is stale, or dropped if it was tracked backward.
         So is a wrong stretch that holds the anchor, which loses its mark between those two anchors.
-        A fixed point moves, and a detected one keeps its other frames.
+        A fixed point moves, and a detected one keeps its other frames. A prediction replaces no label.
         """
+        if isinstance(anchor, Predicted) and any(label.t == anchor.t for label in self.labels):
+            return self
         if self.kind is Kind.FIXED:
             return self.restarted(Kind.FIXED, [anchor])
         if self.kind is Kind.DETECTED:

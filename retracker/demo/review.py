@@ -93,8 +93,8 @@ def open_tracks(session: Session, result: VideoTracks, name: str) -> None:
         fps = result.fps and result.fps * int(np.diff(frames[:2]).max(initial=1))
         if fps and not isclose(fps, clip.fps * clip.slowdown, rel_tol=1e-3):
             changes["measuring"] = session.work.measuring.updated({"fps": fps}, ())
-    kind = Kind.DETECTED if name.lower().endswith(".npz") and _is_detected(result) else Kind.TRACKED
-    anchors = _anchors(result, clip, kind)
+    kind = Kind.DETECTED if is_npz(name) and _is_detected(result) else Kind.TRACKED
+    anchors = _anchors(result, clip, kind, is_table=not is_npz(name))
     columns = [n for n, own in enumerate(anchors) if own or kind is Kind.DETECTED]
     if kind is Kind.DETECTED:
         changes["detection"] = None  # a correction would bring back the tracks of that detector
@@ -127,31 +127,36 @@ def _is_detected(result: VideoTracks) -> bool:
     return result.keyframes is not None or bool((result.confidence[result.visible] < 1).any())
 
 
-def _anchors(result: VideoTracks, clip: SessionClip, kind: Kind) -> list[tuple[Anchor, ...]]:
-    """The keyframes of each point; for a tracked one, at least its most confident position, if it has any.
+def _anchors(
+    result: VideoTracks, clip: SessionClip, kind: Kind, *, is_table: bool
+) -> list[tuple[Anchor, ...]]:
+    """The keyframes of each point; for a tracked one, at least its most confident position, if it has any."""
+    anchors: list[list[Anchor]] = [[] for _ in range(result.tracks.shape[1])]
 
-    Only those that the result lists can be a person's: a table does not say who placed what.
-    """
-    frames = frame_numbers(result)
-    rows: list[list[tuple[list[float], bool]]] = [[] for _ in range(result.tracks.shape[1])]
-    if result.queries is not None or result.keyframes is not None:
+    def add(n: int, t: float, xy: list[float], *, is_placed: bool) -> None:
+        inside = clip.anchor(int(t), *np.clip(xy, 0, clip.size[::-1]))
+        anchors[n].append(inside if is_placed else Predicted(*inside))
+
+    is_listed = result.queries is not None or result.keyframes is not None
+    if is_listed:
         listed = keyframes_of(result).in_order().table()
         are_predicted = are_among(listed[:, 1:], result.predicted)
-        for (n, *row), is_predicted in zip(listed.tolist(), are_predicted, strict=True):
-            rows[int(n)].append((row, is_predicted))
+        for (n, t, *xy), is_predicted in zip(listed.tolist(), are_predicted, strict=True):
+            add(int(n), t, xy, is_placed=not is_predicted)
 
-    starts = given_positions(result)
-    is_fixed = starts.all(0) & (result.tracks == result.tracks[0]).all(-1).all(0)
+    given = given_positions(result)
+    is_fixed = given.all(0) & (result.tracks == result.tracks[0]).all(-1).all(0)
+    starts = given.clone()
     starts[1:, is_fixed] = False
     if kind is Kind.TRACKED:
         confidence, best = result.confidence.max(0)
         starts[best, torch.arange(len(best))] = confidence > 0
-    for n, own in enumerate(rows):
-        if not own:
-            own += [([frames[t], *result.tracks[t, n].tolist()], True) for t in starts[:, n].nonzero()[:, 0]]
+    starts[:, [n for n, own in enumerate(anchors) if own]] = False
 
-    def anchor(row: list[float], *, is_predicted: bool) -> Anchor:
-        inside = clip.anchor(int(row[0]), *np.clip(row[1:], 0, clip.size[::-1]))
-        return Predicted(*inside) if is_predicted else inside
-
-    return [tuple(anchor(row, is_predicted=is_predicted) for row, is_predicted in own) for own in rows]
+    # An .npz of labels lists nothing, nor does a detector's result of 0.4.0: a confidence of 1 is a person's.
+    are_labels = bool((result.confidence[result.visible] == 1).all())
+    is_by_person = not (is_table or is_listed) and (are_labels or kind is Kind.DETECTED)
+    frames = frame_numbers(result)
+    for row, n in starts.nonzero().tolist():
+        add(n, frames[row], result.tracks[row, n].tolist(), is_placed=is_by_person and bool(given[row, n]))
+    return list(map(tuple, anchors))

@@ -34,7 +34,7 @@ from retracker.demo.points import (
     point_names,
 )
 from retracker.detection.detector import Detector
-from retracker.media.labels.individuals import part_of
+from retracker.media.labels.individuals import NO_ANIMAL, part_of
 from retracker.media.resizing import finest_size, format_size
 from retracker.media.timing import lacks_capture_rate
 from retracker.media.units import Scale
@@ -318,7 +318,10 @@ class Session:
         point = self._point(key)
         # A name such as mouse2_nose moves the point to that animal, and any other takes it from its own.
         known = {other.individual for other in self.points.values()}
-        individual = max((one for one in known if one and part_of(name, one) != name), key=len, default=None)
+        animals = [one for one in known if one and one != NO_ANIMAL]
+        is_in_names = any(part_of(one.name, one.individual) != one.name for one in self.points.values())
+        only = animals[0] if len(animals) == 1 and not is_in_names else None  # all points are its parts
+        individual = max((one for one in animals if part_of(name, one) != name), key=len, default=only)
         self.edit(points=self.points | {key: replace(point, name=name, individual=individual)})
 
     def mark_wrong(self, key: int, stretches: Iterable[Any]) -> None:

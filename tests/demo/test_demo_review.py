@@ -8,7 +8,9 @@ import torch
 
 from retracker.commands.demo import files_to_open
 from retracker.demo import session, worker
+from retracker.demo.files import result_of
 from retracker.demo.points import TRACK, Anchor, Point
+from retracker.demo.review import open_tracks
 from retracker.demo.session import open_clip
 from retracker.media.agreement import DOUBTFUL
 from retracker.media.labels.formats import read_label_file
@@ -235,3 +237,40 @@ def test_of_the_labels_of_several_videos_those_of_the_open_one_are_taken(page):
     assert point["anchors"] == [[2, 5.5, 6.5]]
     refusal = upload(page, "a.csv", heads + "labeled-data/lane/img2.png,5,6\n").json()["error"]
     assert refusal == "a.csv: holds labels of 2 videos (park, lane), but none of street"
+
+
+def test_an_npz_of_labels_opens_as_labels(page, finished):
+    path, visible = page.folder / "labels.npz", np.zeros((T, 2), bool)
+    visible[[1, 4]] = True
+    np.savez(path, tracks=finished.tracks.numpy(), visible=visible, names=finished.names)
+    query = {"name": path.name, "tracks": 1}
+    page.client.post(f"{page.url}/points/table", params=query, content=path.read_bytes()).raise_for_status()
+    assert placed_frames(page) == {1, 4}
+
+
+def test_the_keyframes_in_a_detectors_result_of_0_4_0_open_as_labels(page, give, finished):
+    give(replace(finished, queries=None, keyframes=None))
+    assert placed_frames(page) == {0, 5}
+
+
+def test_a_keyframe_that_was_marked_as_wrong_is_no_label_in_its_reopened_tracks(clip, finished, tmp_path):
+    first, second = (session.Session(open_clip(clip, clip.name), tmp_path) for _ in range(2))
+    open_tracks(first, finished, "given.npz")
+    first.mark_wrong(1, [(4, 5)])
+    open_tracks(second, result_of(first, first.points)[0], "saved.npz")
+    assert [anchor.t for anchor in second.points[1].labels] == [0]
+
+
+def test_an_imported_prediction_does_not_replace_a_persons_label(page):
+    upload(page, "a.csv", "t,x,y,name\n2,9,9,nose\n")
+    upload(page, "b.csv", "scorer,m,m,m\nbodyparts,nose,nose,nose\ncoords,x,y,likelihood\n2,5.5,6,0.9\n")
+    assert placed_frames(page) == {2}
+
+
+def test_a_point_that_gets_a_name_belongs_to_the_only_animal(clip, tmp_path):
+    work = session.Session(open_clip(clip, clip.name), tmp_path)
+    work.add_queries([Anchor(0, 5, 5), Anchor(0, 9, 9)], ["nose", "ear"], individuals=["ann", "ann"])
+    work.add(0, [[20, 20]])
+    work.rename(1, "snout")
+    work.rename(3, "tail")
+    assert {point.individual for point in work.points.values()} == {"ann"}
