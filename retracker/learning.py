@@ -48,6 +48,7 @@ from retracker.devices import best_device
 from retracker.launch.trainer import build_trainer
 from retracker.media.files import write_text
 from retracker.media.image import write_image
+from retracker.media.labels.individuals import guess_individuals
 from retracker.media.labels.records import Label, StoredVideo
 from retracker.media.sources import open_frames
 from retracker.progress import share_bar
@@ -158,7 +159,8 @@ def learn_in(
     arguments = list(overrides)
     if folder is not None:
         files = [one for one in sources if not isinstance(one, Label)]
-        paths = arguments_for(files, None if frames else video, None if detector else earlier, folder)
+        earlier_file = None if isinstance(earlier, Detector) else earlier
+        paths = arguments_for(files, None if frames else video, earlier_file, folder)
         arguments = [*paths, "~callbacks.progress", *overrides]
     cfg = composed(arguments)
     detector = detector if cfg.ckpt is None else read_detector(cfg.ckpt)
@@ -418,6 +420,9 @@ def digest_of(cfg: DictConfig, labels: LabelledFrames, earlier: Detector | None)
         key: x for key, x in dotted(to_dict(cfg)) if not isinstance(x, dict) and not is_incidental(key)
     }
     digest = hashlib.sha256(json.dumps([settings, labels.names], sort_keys=True).encode())
+    # Only where the names do not tell the animals, so that runs of 0.4.0 keep their folders.
+    if len(labels.individuals) == 1 and (labels.individuals[0] or guess_individuals(labels.names)):
+        digest.update(json.dumps(labels.individuals).encode())
     digest.update(b"" if earlier is None else digest_of_tensors(earlier.net.state_dict()).encode())
     for frame in labels.frames:
         # An image that is not in memory is not read again for this.

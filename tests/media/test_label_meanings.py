@@ -13,6 +13,7 @@ import pytest
 import torch
 import yaml
 from label_projects import HEIGHT, WIDTH, centre, deeplabcut, film, pixels
+from omegaconf import DictConfig
 from PIL import Image
 
 import retracker
@@ -22,6 +23,7 @@ from retracker.demo.session import Session, open_clip
 from retracker.detection import labels as learning_labels
 from retracker.detection.examples import held_out_frames
 from retracker.detection.labels import read_labelled_frames
+from retracker.learning import digest_of
 from retracker.media.labels import formats
 from retracker.media.labels.formats.deeplabcut import write, write_configuration
 from retracker.media.labels.formats.napari import to_likelihood
@@ -366,3 +368,18 @@ def test_a_row_that_starts_with_a_spreadsheets_error_is_no_comment():
     with pytest.raises(ValueError, match="line 2"):
         read_queries(text("a.csv", "t,x,y\n#DIV/0!,5,6\n1,5,6\n"))
     assert len(read_labels(text("b.csv", "t,frame,pixelx,pixely\n#N/A,2,5,6\n0.2,3,5,6\n")).queries) == 2
+
+
+@pytest.mark.filterwarnings("error::RuntimeWarning")
+def test_an_infinite_position_in_a_saved_layer_is_refused_without_a_warning():
+    with pytest.raises(ValueError, match="inf"):
+        read_labels(text("clip.csv", "axis-0,axis-1,axis-2,label,likelihood\n0,inf,6,nose,1.0\n"))
+
+
+def test_labels_that_differ_only_in_their_animals_have_runs_of_their_own(clip):
+    def digest(individual):
+        points = ("digit1_tip", 5), ("digit2_tip", 9)
+        labels = read_labelled_frames([[Label(part, 1, x, 6, individual) for part, x in points]], clip)
+        return digest_of(DictConfig({}), labels, None)
+
+    assert len({digest(None), digest(""), digest("hand")}) == 3

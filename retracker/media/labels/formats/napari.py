@@ -71,6 +71,7 @@ def _layer(sheet: Sheet, _video: LabelledVideo) -> LabelFile:
     return LabelFile("napari", labels)
 
 
+@np.errstate(invalid="ignore")  # an infinite position is refused later
 def predictions(
     positions: Float[np.ndarray, "R 3"], features: Mapping[str, Any]
 ) -> tuple[Bool[np.ndarray, " R"], Float[np.ndarray, " R"]]:
