@@ -57,7 +57,8 @@ def read_fields(path: Path) -> Fields:
     if metadata.get("format") != FORMAT:
         hint = "; a tracker's weights go with --ckpt" if metadata.get("format") == "retracker" else ""
         raise ValueError(f"{path}: expected a detector, as retracker learn writes it{hint}")
-    if (version := metadata.get("format_version")) not in map(str, range(1, VERSION + 1)):
+    version = metadata.get("format_version")
+    if version not in [str(known) for known in range(1, VERSION + 1)]:
         raise ValueError(
             f"{path}: its format has version {version}, and this ReTracker reads 1 to {VERSION}: update it"
         )

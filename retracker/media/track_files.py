@@ -22,7 +22,7 @@ from retracker.types import Reason, VideoTracks
 VERSION = 2  # of the .npz; version 1 does not state it
 COLUMNS = ("frame", "id", "x", "y", "visible", "confidence", "time")
 NAME = "name"  # the last column, if points have names
-INDIVIDUAL = "individual"  # the one before it, if they are of several animals
+INDIVIDUAL = "individual"  # the one before it, if their animals have names
 MAX_EXACT_INT = 2**53  # in float64
 MAX_ENTRIES = 20_000_000  # frames times points of tracks that are nearly all missing
 TRAIL = 12  # frames

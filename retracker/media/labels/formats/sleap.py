@@ -107,7 +107,7 @@ def _instances(
     SLEAP has one provenance for a whole instance: beside a person's points, predictions are left out.
     """
     is_placed, is_predicted = (grid.are(one)[:, columns] for one in (Provenance.PLACED, Provenance.PREDICTED))
-    is_by_person = is_placed.any(1)
+    is_by_person = is_placed.sum(1) > 0
     is_kept = np.where(is_by_person[:, None], is_placed, is_predicted)
     points = np.full((len(is_kept), len(skeleton), 2), nan)
     points[:, nodes] = np.where(is_kept[..., None], grid.xy[:, columns], nan)
