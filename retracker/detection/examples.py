@@ -73,7 +73,7 @@ def usable_labels(labels: LabelledFrames) -> LabelledFrames:
     remarks = list(labels.remarks)
     if alone := (has_label & ~is_known).sum():
         remarks.append(
-            f"{alone} labels are the only one of their animal in their frame; they guide only the tracker."
+            f"Labels that are their animal's only one in a frame ({alone}) guide only the tracker."
         )
     if not is_used.all():
         remarks.append(

@@ -91,7 +91,7 @@ class LearnPoints(Panel):
         whole_from = self.min_confidence.value if self.whole_frames.value else inf
         labels = labels_by_people(points, film, self._viewer.dims.point, whole_from)
         if not labels:
-            hint = "their names are taken from a feature called label or name"
+            hint = "predictions do not count, and names are taken from a feature called label or name"
             raise ValueError(f"{points.name}: has no named points that you placed in {film.name}; {hint}.")
         earlier = self._learnt if self.go_on.value else None
         self.notes.native.setPlainText("")

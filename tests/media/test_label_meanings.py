@@ -345,11 +345,29 @@ def test_a_written_project_has_what_deeplabcut_needs_and_its_names_stay_text(tmp
     assert ",'=1+1" in Path("table.csv").read_text(encoding="utf-8")
 
 
-def test_the_format_that_the_manual_adds_is_read(clip, monkeypatch):
+def add_format_of_manual(index, monkeypatch):
     manual = (Path(__file__).parents[2] / "docs" / "extending.md").read_text(encoding="utf-8")
+    section = manual.partition("## Add a format of labels")[2]
     module = {}
-    exec(re.search(r"## Add a format of labels.*?```python\n(.*?)```", manual, re.DOTALL)[1], module)
+    exec(re.findall(r"```python\n(.*?)```", section, re.DOTALL)[index], module)
     monkeypatch.setattr(formats, "FORMATS", (*formats.FORMATS, module["FORMAT"]))
+    return module
+
+
+def test_the_table_that_the_manual_adds_is_read(clip, monkeypatch):
+    add_format_of_manual(1, monkeypatch)
+    Path("clip.paws").write_text("frame;animal;paw;x;y\n2;ann;left;5;6\n", encoding="utf-16")
+    assert read_labels("clip.paws", clip).queries.tolist() == [[2, 5, 6]]
+
+
+def test_predictions_beside_labels_are_said_to_be_left_out(clip, monkeypatch):
+    predicted = [Label("head", t, 5, 6, provenance=Provenance.PREDICTED) for t in (3, 4)]
+    add_format_of_manual(0, monkeypatch)["write"](Path("clip.beetles"), [Label("head", 2, 5, 6), *predicted])
+    assert "without 2 that no person placed" in read_labels("clip.beetles", clip).description
+
+
+def test_the_format_that_the_manual_adds_is_read(clip, monkeypatch):
+    module = add_format_of_manual(0, monkeypatch)
     module["write"](Path("clip.beetles"), [Label("head", 2, 5, 6, "ann"), Label("head", 2, 7, 8, "bob")])
     assert (
         read_labels("clip.beetles", clip).names

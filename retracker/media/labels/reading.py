@@ -1,6 +1,6 @@
 """Labels of other programs as queries: which of a file's labels are used."""
 
-from collections import defaultdict
+from collections import Counter, defaultdict
 from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
 from functools import lru_cache
@@ -44,7 +44,8 @@ def read_labels(path: str | PathLike, video: str | PathLike | None = None) -> La
     """
     labels = find_labels(path, video)
     if labels is None:
-        raise ValueError(f"{path}: expected labels of DeepLabCut, SLEAP, napari, Fiji or Tracker")
+        known = "labels of DeepLabCut, SLEAP, napari, Fiji or Tracker"
+        raise ValueError(f"{path}: expected {known}, but no format of labels knows the header of this table")
     return labels
 
 
@@ -109,6 +110,7 @@ class _Usable(NamedTuple):
     points: dict[StoredVideo, dict[str, None]]  # the names of all, also of those without such a label
     incomplete: list[Label]  # that have only one of x and y
     rejected: list[Label]
+    num_predicted: Counter[StoredVideo]
 
 
 def _read_usable(path: Path, video: LabelledVideo, window: Window, size: Size | None) -> _Usable | None:
@@ -135,6 +137,7 @@ def _usable(file: LabelFile | None, window: Window, size: Size | None) -> _Usabl
     points: dict[StoredVideo, dict[str, None]] = defaultdict(dict)
     incomplete: list[Label] = []
     rejected: list[Label] = []
+    num_predicted: Counter[StoredVideo] = Counter()
 
     def noted(label: Label) -> Label:
         points[label.video][label.name] = None
@@ -142,10 +145,12 @@ def _usable(file: LabelFile | None, window: Window, size: Size | None) -> _Usabl
             incomplete.append(label)
         if label.provenance is Provenance.REJECTED:
             rejected.append(label)
+        if label.provenance is Provenance.PREDICTED and label.has_position:
+            num_predicted[label.video] += 1
         return label
 
     by_video = _by_video(map(noted, file.labels), window, size)
-    return _Usable(file._replace(labels=()), by_video, points, incomplete, rejected)
+    return _Usable(file._replace(labels=()), by_video, points, incomplete, rejected, num_predicted)
 
 
 def _by_video(labels: Iterable[Label], window: Window, size: Size | None) -> dict[StoredVideo, list[Label]]:
@@ -249,12 +254,14 @@ def _check_finite(labels: list[Label], path: Path) -> None:
 
 
 def _unused(usable: _Usable, labels: list[Label]) -> list[str]:
-    """Remarks on the video's incomplete and rejected labels, and on its points that none of these starts."""
+    """Remarks on the video's labels that are not used, and on its points that none of these starts."""
     video, used = labels[0].video, {"", *(label.name for label in labels)}
     incomplete = [_called(label) for label in usable.incomplete if label.video == video]
     rejected = [_called(label) for label in usable.rejected if label.video == video]
     unused = [name for name in usable.points[video] if name not in used]
+    num_predicted = usable.num_predicted[video] if labels[0].provenance is Provenance.PLACED else 0
     return [
+        f"without {num_predicted} that no person placed" if num_predicted else "",
         f"without {len(incomplete)} lacking x or y ({listed(incomplete)})" if incomplete else "",
         f"without {len(rejected)} marked as wrong ({listed(rejected)})" if rejected else "",
         f"with none for {listed(unused)}" if unused else "",
