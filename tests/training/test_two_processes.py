@@ -3,7 +3,9 @@
 import os
 import signal
 from dataclasses import replace
+from functools import partial
 from math import isnan
+from unittest.mock import patch
 
 import pytest
 import torch
@@ -171,10 +173,15 @@ def test_a_run_whose_processes_come_and_go_has_the_losses_of_an_unbroken_one(lon
     assert found == pytest.approx(long_losses, rel=0, abs=1e-5)
 
 
+def train_as_graphs(*arguments):
+    """Forward and backward graphs without Inductor's code, which takes each process over eight minutes."""
+    with patch("torch.compile", partial(torch.compile, backend="aot_eager")):
+        train_long(*arguments)
+
+
 @pytest.mark.slow
 def test_graphs_and_recomputed_parts_learn_the_same_on_two_processes(long_losses, tmp_path):
-    """With Inductor, whose sums round differently."""
     ways = ("compile=true", "recompute.encode=2", "recompute.follow=1", "trainer.max_steps=3")
-    spawn(train_long, 2, tmp_path, 2, *ways)
+    spawn(train_as_graphs, 2, tmp_path, 2, *ways)
     expected = dict(list(long_losses.items())[:3])
-    assert scalars(tmp_path)["train/loss"] == pytest.approx(expected, rel=1e-3)
+    assert scalars(tmp_path)["train/loss"] == pytest.approx(expected, rel=0, abs=1e-5)
