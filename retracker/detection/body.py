@@ -5,12 +5,14 @@ Positions are complex numbers, x + iy: a product then turns and scales them. NaN
 
 import re
 from collections.abc import Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from math import sqrt
 from typing import NamedTuple, TypeVar
 
 import numpy as np
 from jaxtyping import Complex, Float
+
+from retracker.detection.settings import CropSettings
 
 Points = Complex[np.ndarray, "*B P"]
 Position = TypeVar("Position", complex, np.ndarray)
@@ -19,11 +21,8 @@ Size = tuple[int, int]  # height and width
 ALIGNMENTS = 4  # rounds of Procrustes analysis
 UPRIGHT = 0.9  # mean resultant length of the bodies' angles, above which they all face one way
 MAX_RESIZE = 2.0  # how much larger or smaller than in most labels a body may get
-STIFFNESS = 0.02  # of the prior on a fit's turn, relative to a whole body's say in it
 ASYMMETRY = 0.1  # body lengths between the parts and their partners in a mirror, on average
-LARGE_ERROR = 0.2  # a pose error from which a crop tells little of where each part is
-LOOSE_ROOM = 0.3  # body lengths that are added to the sides of such a crop
-LOOSE_DISTRUST = 0.75  # exponent: the share of a small size that is put down to its posture
+LOOSE_ROOM = 0.3  # body lengths that are added to the sides of a loose body's crop
 OTHER_SIDE = {"left": "right", "right": "left", "l": "r", "r": "l"}
 SIDE_STEP = 16  # px; the sides of a crop are multiples of this
 
@@ -64,10 +63,13 @@ class Body:
     is_upright: bool = False  # the animals face one way or the opposite, so their crops do not turn
     partners: tuple[int, ...] = ()  # of each part in a mirror, if their names say left and right
     is_symmetric: bool = False  # with these partners, its mirror image has the same shape
+    settings: CropSettings = field(default_factory=CropSettings)
 
     def fit(self, points: Points, weights: Float[np.ndarray, " P"], prior: complex) -> Pose:
         """The pose in which the mean shape lies nearest to the points; ``prior`` is the turn of too few."""
-        pose = fit_shape(self.shape, points, weights * self.rigidity, prior, self.length)
+        pose = fit_shape(
+            self.shape, points, weights * self.rigidity, prior, self.length, self.settings.stiffness
+        )
         scale = abs(pose.turn)
         turn = pose.turn * np.clip(scale, *self.scales) / scale
         anchor = np.average(self.shape, weights=weights * self.rigidity * np.isfinite(points))
@@ -83,23 +85,30 @@ class Body:
         """
         size = abs(pose.turn / self.turn)
         turn = size * self.turn if self.is_upright else pose.turn
-        return Pose(pose.centre, turn / min(size, 1.0) ** (LOOSE_DISTRUST * self.looseness))
+        return Pose(pose.centre, turn / min(size, 1.0) ** (self.settings.distrust * self.looseness))
 
     @property
     def looseness(self) -> float:
         """From 0 for a body whose parts give a good pose, to 1 for one with few parts and many postures."""
-        return min(1.0, (self.pose_error / LARGE_ERROR) ** 2)
+        return min(1.0, (self.pose_error / self.settings.large_error) ** 2)
 
 
-def fit_shape(shape: Points, points: Points, weights: np.ndarray, prior: complex, length: float) -> Pose:
+def fit_shape(
+    shape: Points,
+    points: Points,
+    weights: np.ndarray,
+    prior: complex,
+    length: float,
+    stiffness: float = CropSettings.stiffness,
+) -> Pose:
     """The weighted least-squares similarity from a shape to the points that are known."""
     is_known = np.isfinite(points) & np.isfinite(shape)
     shape, points = shape[is_known], points[is_known]
     weights = weights[is_known] / weights[is_known].sum()
     middle, centre = weights @ shape, weights @ points
-    stiffness = STIFFNESS * (length / 4) ** 2
+    pull = stiffness * (length / 4) ** 2
     covariance = weights @ ((shape - middle).conj() * (points - centre))
-    turn = (covariance + stiffness * prior) / (weights @ abs(shape - middle) ** 2 + stiffness)
+    turn = (covariance + pull * prior) / (weights @ abs(shape - middle) ** 2 + pull)
     return Pose(complex(centre - turn * middle), complex(turn))
 
 
@@ -162,7 +171,7 @@ def pose_error(
     )
     freedom = 2 * (counts[counts > 2] - 2).sum()  # a similarity takes four degrees
     variance = np.nansum(abs(aligned - shape) ** 2) / freedom
-    return min(sqrt(variance / max(np.sum(abs(shape) ** 2), 1.0)), LARGE_ERROR)
+    return min(sqrt(variance / max(np.sum(abs(shape) ** 2), 1.0)), CropSettings.large_error)
 
 
 def common_axis(turns: Complex[np.ndarray, " K"], error: float) -> tuple[complex, bool]:

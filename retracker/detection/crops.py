@@ -10,7 +10,6 @@ from torch import Tensor
 from retracker.detection.body import Body, Pose, Size, as_xy
 
 Image = UInt8[np.ndarray, "H W 3"]
-WIDE_LENGTH = 40  # px; a body is at least so long in a wide view
 
 
 def image_of(frame: UInt8[Tensor, "3 H W"]) -> Image:
@@ -54,7 +53,7 @@ def wide_scale(body: Body, frame: Size) -> float:
     """Pixels of a frame for one of its wide views: all of it is in one view, unless a body gets too small."""
     whole = max(frame[0] / body.size[0], frame[1] / body.size[1])
     unit = abs(body.turn)
-    return float(np.clip(whole, 2 * unit, max(2.0, body.length / WIDE_LENGTH) * unit))
+    return float(np.clip(whole, 2 * unit, max(2.0, body.length / body.settings.wide_length) * unit))
 
 
 def wide_views(body: Body, frame: Size) -> list[Pose]:

@@ -58,7 +58,9 @@ def beliefs(
     evidence = np.concatenate([softened, (1 - total).clip(0)], axis=-1) + 1e-9
     on_body = candidates.on_body
     links = [
-        with_none(skeleton.agreement(n, on_body) + settings.link_floor, settings.link_none)
+        with_none(
+            skeleton.agreement(n, on_body, settings.link_freedom) + settings.link_floor, settings.link_none
+        )
         for n in range(len(skeleton.links))
     ]
     steps = with_none(step_agreement(candidates, settings) + settings.step_floor, settings.step_none)

@@ -26,7 +26,7 @@ from retracker.detection.report import Report
 from retracker.detection.searching import Search, search_together
 from retracker.detection.settings import DetectorSettings
 from retracker.detection.skeleton import Skeleton
-from retracker.detection.spreading import REACH, Given, Spread, spread, stretches
+from retracker.detection.spreading import Given, Spread, spread, stretches
 from retracker.detection.stills import Stills, with_cuts
 from retracker.devices import net_device
 from retracker.geometry.coords import inside
@@ -44,7 +44,6 @@ from retracker.tracking.video import Finder
 from retracker.types import Reason, Tracks, VideoTracks
 
 LEAST, MOST = 0.001, 0.999  # confidence; 0 means that a frame was not tracked, and 1 a keyframe
-EDGE = 0.5  # body lengths from the border of the frame, within which an animal that vanishes has left it
 JOURNAL_NAMES = "detector", "landmarks"
 
 
@@ -251,7 +250,8 @@ class Detector(Finder):
                 own = {0: given[t]} if t in given else {}
                 stills.append(self._decoded(candidates[t : t + 1], own, [], size, visible_threshold))
             return joined(stills, dim=0)
-        near = stretches(list(given), num_frames, REACH, 0) if given and source.repeatable else []
+        reach = self.settings.keyframes.reach
+        near = stretches(list(given), num_frames, reach, 0) if given and source.repeatable else []
         spreads = [spread(model, Excerpt(source, frames), frames, given) for frames in near]
         return self._decoded(candidates, given, spreads, source.size(), visible_threshold)
 
@@ -263,9 +263,9 @@ class Detector(Finder):
         size: Size,
         visible_threshold: float | None,
     ) -> Tracks:
-        offered = offers(given, spreads, candidates.points.shape[:-1])
+        offered = offers(given, spreads, candidates.points.shape[:-1], self.settings.keyframes.reach)
         if given:
-            candidates = with_offers(identified(candidates, given), offered)
+            candidates = with_offers(identified(candidates, given, self.settings.keyframes), offered)
 
         points, confidence = decode(candidates, self.skeleton, self.settings.decoding)
         shape = len(points), self.num_animals * len(self.parts)
@@ -276,7 +276,8 @@ class Detector(Finder):
         is_inside = inside(tracks, size)
         threshold = self.settings.decoding.visible if visible_threshold is None else visible_threshold
         visible = is_inside & (sureness >= threshold)
-        has_left = away(points.reshape(offered.wins.shape), visible.numpy(), self.body, size)
+        margin = self.settings.decoding.edge * self.body.length * abs(self.body.turn)
+        has_left = away(points.reshape(offered.wins.shape), visible.numpy(), margin, size)
         is_lost = (is_inside | (sureness == LEAST)) & ~torch.from_numpy(has_left)
         reason = torch.where(visible, Reason.VISIBLE, torch.where(is_lost, Reason.LOST, Reason.OUTSIDE))
         return Tracks(tracks=tracks, visible=visible, confidence=sureness, reason=reason.to(torch.uint8))
@@ -308,11 +309,10 @@ def read_detector(path: str | PathLike) -> Detector:
 
 
 def away(
-    points: Complex[np.ndarray, "T A P"], visible: Bool[np.ndarray, "T N"], body: Body, size: Size
+    points: Complex[np.ndarray, "T A P"], visible: Bool[np.ndarray, "T N"], margin: float, size: Size
 ) -> Bool[np.ndarray, "T N"]:
     """The points of animals that are not seen, and were at the edge before that and are there afterwards."""
     is_seen = visible.reshape(points.shape)
-    margin = EDGE * body.length * abs(body.turn)
     clearance = np.minimum(as_xy(points), np.array(size[::-1]) - as_xy(points)).min(-1)
     is_at_edge = np.where(is_seen, clearance, np.inf).min(-1) < margin
     is_present = is_seen.sum(-1) > 0

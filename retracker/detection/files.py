@@ -13,10 +13,10 @@ from safetensors.torch import save as serialise
 
 from retracker.checkpoint import build_net, fill
 from retracker.checkpoint.files import committing
-from retracker.detection.body import LARGE_ERROR, Body, as_complex, as_xy
+from retracker.detection.body import Body, as_complex, as_xy
 from retracker.detection.conditions import Conditions
 from retracker.detection.report import Report
-from retracker.detection.settings import settings_of
+from retracker.detection.settings import CropSettings, group_of, settings_of
 from retracker.detection.skeleton import Skeleton
 from retracker.media.files import existing_file
 from retracker.models.detector import DetectorNet
@@ -105,6 +105,7 @@ def _fields(about: dict[str, Any]) -> Fields:
         scales=(low, high),
         pose_error=float(_numbers(stored.get("pose_error", 0))),
         is_upright=stored.get("is_upright") is True,
+        settings=group_of("body", stored.get("settings", {}), CropSettings()),
     )
     stored = about["skeleton"]
     skeleton = Skeleton(
@@ -120,7 +121,7 @@ def _fields(about: dict[str, Any]) -> Fields:
         and names
         and len(names) % count == 0
         and len(individuals) in (0, len(names) // count)
-        and 0 <= body.pose_error <= LARGE_ERROR
+        and 0 <= body.pose_error <= body.settings.large_error
         and max(body.size) <= MAX_CROP_SIDE
         and min(*body.size, body.length, abs(body.turn), low, high, *body.rigidity) > 0
         and np.isin(skeleton.links, range(count)).all()

@@ -16,7 +16,6 @@ from retracker.detection.decoding import Candidates
 from retracker.detection.looking import Observer, Sighting
 from retracker.detection.settings import FollowingSettings
 
-SIZES = 2.0 ** np.arange(-2, 3)  # relative ones in which a centre is tried, as far as the labels have such
 UNSEEN_PX = 1e6  # animals that were never seen wait so far apart on the right, and are numbered from the left
 
 Sightings = list[Sighting | None]
@@ -176,7 +175,8 @@ class Follower:
         likeliest = float(np.median([abs(each.pose.turn) for each in sure] or usual)) / usual
         narrowing = self.settings.narrowing if sure else 1.0
         low, high = np.array(self.body.scales) / usual
-        first, *others = sorted(SIZES.tolist(), key=lambda size: abs(np.log(size / likeliest)))
+        sizes = [2.0**octave for octave in range(-self.settings.octaves, self.settings.octaves + 1)]
+        first, *others = sorted(sizes, key=lambda size: abs(np.log(size / likeliest)))
         return [first, *(size for size in others if low * narrowing <= size <= high / narrowing)]
 
     def views_to_search(self, image: Image) -> list[Pose]:

@@ -10,11 +10,10 @@ from jaxtyping import Bool, Complex, Float, Int
 from scipy.optimize import linear_sum_assignment
 
 from retracker.detection.decoding import Candidates
-from retracker.detection.spreading import REACH, Given, Spread
-from retracker.results.animals import TOUCHING, touches
+from retracker.detection.settings import KeyframeSettings
+from retracker.detection.spreading import Given, Spread
+from retracker.results.animals import touches
 
-LIKELY = 0.3  # probability from which a candidate can touch another animal
-FAR = 0.5  # body lengths from a keyframe; an animal that is farther, or not seen, is not told from others
 STAYS = 1e-3  # of two equal assignments, that which renames no animal wins
 
 
@@ -30,7 +29,7 @@ class Offers(NamedTuple):
         return self.weight > 0.5
 
 
-def identified(candidates: Candidates, given: Given) -> Candidates:
+def identified(candidates: Candidates, given: Given, settings: KeyframeSettings) -> Candidates:
     """The animals in the order of the keyframes. It changes where they last touched before a keyframe.
 
     If they did not, it changes where they were nearest; the first keyframe then names them from the start.
@@ -41,30 +40,31 @@ def identified(candidates: Candidates, given: Given) -> Candidates:
     order = np.tile(np.arange(num_animals), (num_frames, 1))
     for previous, t in pairwise([-1, *sorted(given)]):
         before = order[t]
-        after = order_at(candidates, t, given, before)
+        after = order_at(candidates, t, given, before, settings.far)
         if len(changed := before[before != after]):
             between = candidates[previous + 1 : t + 1, changed]
             nearest = abs(between.centre[:, :, None] - between.centre[:, None]).sum((1, 2)).argmin()
-            seen = np.where(between.probability[..., 0] > LIKELY, between.points[..., 0], np.nan)
-            rows = [touch.nearest for touch in touches(seen, TOUCHING * float(abs(between.axis).mean()))]
+            seen = np.where(between.probability[..., 0] > settings.likely, between.points[..., 0], np.nan)
+            reach = settings.touching * float(abs(between.axis).mean())
+            rows = [touch.nearest for touch in touches(seen, reach)]
             order[previous + 1 + max(rows, default=0 if previous < 0 else int(nearest)) :] = after
     return candidates[np.arange(num_frames)[:, None], order]
 
 
 def order_at(
-    candidates: Candidates, t: int, given: Given, before: Int[np.ndarray, " A"]
+    candidates: Candidates, t: int, given: Given, before: Int[np.ndarray, " A"], far: float
 ) -> Int[np.ndarray, " A"]:
     """For each named animal, the followed one that is nearest to its keyframes in a frame."""
     found = candidates.points[t, ..., 0]
     labels = given[t].reshape(found.shape)
     is_seen = candidates.probability[t].any((1, 2))[:, None]
     lengths = abs(labels[:, None] - found) / abs(candidates.axis[t])[:, None]
-    distances = np.nansum(np.maximum(lengths.clip(max=FAR), FAR * ~is_seen), axis=-1)
+    distances = np.nansum(np.maximum(lengths.clip(max=far), far * ~is_seen), axis=-1)
     distances[np.arange(len(before)), before] -= STAYS
     return linear_sum_assignment(distances)[1]
 
 
-def offers(given: Given, spreads: Sequence[Spread], shape: tuple[int, ...]) -> Offers:
+def offers(given: Given, spreads: Sequence[Spread], shape: tuple[int, ...], reach: int) -> Offers:
     """Keyframes and their tracks nearby, for (T, A, P) positions: the nearer, the likelier."""
     points, weight = np.zeros(shape, np.complex64), np.zeros(shape, np.float32)
     confidence = np.zeros_like(weight)
@@ -72,7 +72,7 @@ def offers(given: Given, spreads: Sequence[Spread], shape: tuple[int, ...]) -> O
         own = labels.reshape(shape[1:])
         is_given = np.isfinite(own)
         for tracks in (each for each in spreads if t in each.frames):
-            nearness = 1 - abs(np.array(tracks.frames) - t) / (REACH + 1)
+            nearness = 1 - abs(np.array(tracks.frames) - t) / (reach + 1)
             trust = (tracks.confidence * nearness[:, None]).reshape(-1, *shape[1:]) * is_given
             rows = np.s_[tracks.frames.start : tracks.frames.stop]
             is_better = trust > weight[rows]

@@ -11,7 +11,6 @@ from retracker.detection.body import as_xy, known_mean
 WIDENING = 1.5  # of the labels' covariance: they are few, and new videos have new postures
 MIN_DEVIATION = 0.02  # body lengths
 MIN_PAIRS = 3  # labels of both parts; with fewer their offset may be anything
-FREEDOM = 4  # degrees, of the Student distribution of an offset
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -22,12 +21,14 @@ class Skeleton:
     offsets: Float[np.ndarray, "L 2"]  # of the child from its parent
     precisions: Float[np.ndarray, "L 2 2"]
 
-    def agreement(self, link: int, points: Complex[np.ndarray, "*B P K"]) -> Float[np.ndarray, "*B K K"]:
+    def agreement(
+        self, link: int, points: Complex[np.ndarray, "*B P K"], freedom: int
+    ) -> Float[np.ndarray, "*B K K"]:
         """How well each candidate of a link's parent goes with each of its child, from 0 to 1."""
         parent, child = self.links[link]
         error = as_xy(points[..., child, None, :] - points[..., parent, :, None]) - self.offsets[link]
         squared = (error @ self.precisions[link] * error).sum(-1)
-        return (1 + squared / FREEDOM) ** (-FREEDOM / 2 - 1)
+        return (1 + squared / freedom) ** (-freedom / 2 - 1)
 
 
 def learn_skeleton(aligned: Complex[np.ndarray, "K P"]) -> Skeleton:

@@ -11,6 +11,7 @@ from retracker.detection.body import as_xy
 from retracker.detection.decoding import Candidates
 from retracker.detection.earlier import facing
 from retracker.detection.keyframes import identified
+from retracker.detection.settings import KeyframeSettings
 
 # Two animals, 100 px long, side by side: they touch in rows 3 to 5.
 APART = np.array([60, 45, 30, 20, 10, 20, 30, 45, 60])
@@ -61,7 +62,7 @@ def test_one_keyframe_exchanges_two_animals_from_their_last_touch_on(t, first):
     found = Candidates(
         points=points, probability=np.ones(points.shape), carried=points, centre=centre, axis=0 * centre + 100
     )
-    named = identified(found, {t: np.array([ANIMALS[t, 1, 0], np.nan, np.nan, np.nan])})
+    named = identified(found, {t: np.array([ANIMALS[t, 1, 0], np.nan, np.nan, np.nan])}, KeyframeSettings())
     assert named.centre[:, 0].tolist() == [*centre[:first, 0], *centre[first:, 1]]
 
 

@@ -10,7 +10,7 @@ from retracker.detection.body import as_xy
 from retracker.detection.decoding import Candidates, along_tree, decode
 from retracker.detection.keyframes import identified
 from retracker.detection.looking import peaks
-from retracker.detection.settings import DecodingSettings
+from retracker.detection.settings import DecodingSettings, KeyframeSettings
 from retracker.detection.skeleton import learn_skeleton
 
 SETTINGS = DecodingSettings()
@@ -89,7 +89,7 @@ def test_keyframes_undo_a_swap_where_the_animals_were_nearest():
     apart = 100 * np.array([5, 4, 3, 1, 2, 3, 4])
     found = candidates(7, np.column_stack([apart, -apart]))
     first_head = np.array([1, *[np.nan] * 5])
-    named = identified(found, {0: 500 * first_head + 0j, 6: -400 * first_head + 0j})
+    named = identified(found, {0: 500 * first_head + 0j, 6: -400 * first_head + 0j}, KeyframeSettings())
     assert named.centre[:, 0].tolist() == [500, 400, 300, -100, -200, -300, -400]
 
 
@@ -112,5 +112,5 @@ def test_proposals_for_a_single_point_are_spread_over_its_doubtful_stretches():
 def test_a_keyframe_on_a_lost_animal_renames_no_other():
     found = candidates(3, [0, 2000])
     found.probability[:, 1] = 0
-    named = identified(found, {1: np.array([*[np.nan] * 3, 400, np.nan, np.nan]) + 0j})
+    named = identified(found, {1: np.array([*[np.nan] * 3, 400, np.nan, np.nan]) + 0j}, KeyframeSettings())
     assert named.centre[0].tolist() == [0, 2000]

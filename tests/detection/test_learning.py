@@ -18,7 +18,7 @@ from retracker import learning
 from retracker.__main__ import main
 from retracker.checkpoint import resolve
 from retracker.detection import examples as examples_module
-from retracker.detection.body import CropLimits, as_complex, as_xy
+from retracker.detection.body import CropLimits, Pose, as_complex, as_xy
 from retracker.detection.crops import wide_views
 from retracker.detection.examples import model_labelled
 from retracker.detection.following import Follower
@@ -26,7 +26,7 @@ from retracker.detection.labels import LabelledFrame, LabelledFrames, read_label
 from retracker.detection.lessons import lessons_of
 from retracker.detection.looking import Observer
 from retracker.detection.report import MAX_VIEWS, searched_part
-from retracker.detection.settings import settings_of
+from retracker.detection.settings import CropSettings, settings_of
 from retracker.media.sources import open_frames
 from retracker.tracking.journal import Journal
 
@@ -345,6 +345,14 @@ def test_a_detector_tracks_by_the_settings_in_its_file(model, detector, frames, 
     assert not retracker.track(
         model, frames[:2], retracker.read_detector(tmp_path / "a.safetensors")
     ).visible.any()
+
+
+def test_a_detector_cuts_its_crops_by_the_settings_in_its_file(detector, tmp_path):
+    settings = CropSettings(large_error=0.1, distrust=0.5)
+    body = replace(detector.body, pose_error=0.1, settings=settings)
+    replace(detector, body=body).save(tmp_path / "a.safetensors")
+    stored = retracker.read_detector(tmp_path / "a.safetensors").body
+    assert stored.crop_at(Pose(0j, body.turn / 4)).turn == pytest.approx(body.turn / 2)
 
 
 def test_a_detector_stores_its_individuals(detector, tmp_path):
