@@ -6,7 +6,7 @@ import cv2
 import numpy as np
 from jaxtyping import Complex
 
-from retracker.detection.body import Body, Points, as_complex, as_xy
+from retracker.detection.body import Body, Points, as_complex, as_xy, long_axis
 
 NODES = 4  # per side of a crop, between which a displacement is interpolated
 MAX_SQUASH = 0.8  # the body is then 1.8 times shorter
@@ -45,7 +45,7 @@ def random_bend(
     ``squash`` shortens the body, as when it turns towards the camera.
     """
     centred = body.shape - body.shape.mean()
-    along = np.exp(0.5j * np.angle(np.sum(centred**2)))
+    along = long_axis(body.shape)
     width = max(np.ptp((centred / along).imag), MIN_WIDTH * body.length)
     angle_per_px = np.clip(rng.normal(), -2, 2) * 2 * arc / width
 

@@ -11,6 +11,7 @@ from typing import NamedTuple, TypeVar
 
 import numpy as np
 from jaxtyping import Complex, Float
+from scipy.optimize import linear_sum_assignment
 
 from retracker.detection.settings import CropSettings
 
@@ -63,6 +64,7 @@ class Body:
     is_upright: bool = False  # the animals face one way or the opposite, so their crops do not turn
     partners: tuple[int, ...] = ()  # of each part in a mirror, if their names say left and right
     is_symmetric: bool = False  # with these partners, its mirror image has the same shape
+    has_unnamed_pair: bool = False  # two parts look like partners, but their names do not say so
     settings: CropSettings = field(default_factory=CropSettings)
 
     def fit(self, points: Points, weights: Float[np.ndarray, " P"], prior: complex) -> Pose:
@@ -125,7 +127,7 @@ def learn_body(animals: Complex[np.ndarray, "K P"], frame_side: float, limits: C
     elif abs(heading) > UPRIGHT:
         rotation = heading / abs(heading)
     else:
-        rotation = np.exp(-0.5j * np.angle(np.sum((shape - shape.mean()) ** 2)))
+        rotation = long_axis(shape).conjugate()
     least, low, usual, high, most = np.quantile(abs(turns), [0, 0.25, 0.5, 0.75, 1])
     scales = np.clip([min(low / MAX_RESIZE, least), max(high * MAX_RESIZE, most)], usual / 4, usual * 4)
     body = Body(
@@ -211,27 +213,56 @@ def with_crop(body: Body, animals: Complex[np.ndarray, "K P"], limits: CropLimit
 
 
 def with_partners(body: Body, parts: Sequence[str]) -> Body:
-    """The body with its pairs of parts, if their names say left and right.
+    """The body with what a mirror does to its parts."""
+    partners = named_partners(parts)
+    has_pairs = partners != sorted(partners)
+    return replace(
+        body,
+        partners=tuple(partners) if has_pairs else (),
+        is_symmetric=has_pairs and is_symmetric(body, partners),
+        has_unnamed_pair=has_unnamed_pair(body, partners),
+    )
 
-    A mirror keeps the shape of an animal from above and of a person from the front, but not from the side.
-    """
+
+def named_partners(parts: Sequence[str]) -> list[int]:
+    """For each part, the one whose name says the other side, or else itself."""
     names = [part.lower() for part in parts]
-    partners = list(range(len(names)))
+    partners = []
     for n, name in enumerate(names):
         others = (
             name[: x.start()] + OTHER_SIDE[x[0]] + name[x.end() :]
             for x in re.finditer("|".join(OTHER_SIDE), name)
         )
-        partners[n] = next((names.index(other) for other in others if other in names), n)
-    if partners == sorted(partners) or any(partners[other] != n for n, other in enumerate(partners)):
-        return replace(body, partners=(), is_symmetric=False)
-    if len(names) == 2:  # any two points are symmetric
-        return replace(body, partners=tuple(partners), is_symmetric=False)
+        partners.append(next((names.index(other) for other in others if other in names), n))
+    is_mutual = all(partners[other] == n for n, other in enumerate(partners))
+    return partners if is_mutual else list(range(len(names)))
+
+
+def is_symmetric(body: Body, partners: list[int]) -> bool:
+    """A mirror keeps the shape of an animal from above or from the front, but not from the side."""
+    if len(partners) == 2:  # any two points would be
+        return False
     image = -body.shape[partners].conj()
     misfit = abs(fit_shape(image, body.shape, body.rigidity, 0, 0).to_frame(image) - body.shape).mean()
     apart = abs(body.shape[partners] - body.shape)
     limit = min(ASYMMETRY * body.length, apart.sum() / max(1, np.count_nonzero(apart)) / 2)
-    return replace(body, partners=tuple(partners), is_symmetric=bool(misfit < limit))
+    return bool(misfit < limit)
+
+
+def has_unnamed_pair(body: Body, named: list[int]) -> bool:
+    """Whether parts without a named partner lie on the two sides of a symmetric body, as ear1 and ear2 do."""
+    partners = np.array(named)
+    unnamed = np.flatnonzero(partners == np.arange(len(named)))
+    points = (body.shape[unnamed] - body.shape.mean()) / long_axis(body.shape)
+    _, opposite = linear_sum_assignment(abs(points[:, None] - points.conj()))
+    partners[unnamed] = unnamed[opposite]
+    are_apart = abs(points[opposite].imag - points.imag) > ASYMMETRY * body.length
+    return bool(are_apart.any()) and is_symmetric(body, partners.tolist())
+
+
+def long_axis(shape: Complex[np.ndarray, " P"]) -> complex:
+    """The direction in which the parts spread most."""
+    return np.exp(0.5j * np.angle(np.sum((shape - shape.mean()) ** 2)))
 
 
 def with_poses_of(body: Body, animals: Complex[np.ndarray, "K P"]) -> Body:

@@ -217,6 +217,8 @@ class Views(Source):
 
 def mirrored_share(body: Body) -> float:
     """Of the crops. Mirror images of another shape would spoil a good alignment."""
+    if body.has_unnamed_pair:  # two ears change places in a mirror, but the fins on back and belly do not
+        return 0.0
     return 0.5 if body.is_symmetric else 0.5 * body.looseness
 
 

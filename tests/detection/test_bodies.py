@@ -83,6 +83,25 @@ def test_names_give_the_partners_and_the_shape_their_symmetry(parts, shape, part
     assert (body.partners, body.is_symmetric) == (partners, is_symmetric)
 
 
+MOUSE = np.array([50, -50, 30 - 12j, 31 + 11j, -25 - 15j, -26 + 16j])
+
+
+@pytest.mark.parametrize(
+    ("parts", "shape", "share"),
+    [
+        ("nose tail ear1 ear2", MOUSE[:4], 0),
+        ("nez queue gauche droite", MOUSE[:4] * np.exp(1j), 0),
+        ("nose tail earL earR hip1 hip2", MOUSE, 0),
+        ("nose tail earL earR hipL hipR", MOUSE, 0.5),
+        ("nose tail back", np.array([50, -50, -30j]), 0.5),  # from the side
+        ("nose tail head neck", np.array([50, -50, 30 + 2j, 29 - 2j]), 0.5),  # all on the spine
+    ],
+)
+def test_a_body_is_not_mirrored_if_its_names_hide_a_pair(parts, shape, share):
+    loose = replace(learn_body(shape + np.arange(3)[:, None], 128, LIMITS), pose_error=0.2)
+    assert mirrored_share(with_partners(loose, parts.split())) == share
+
+
 def in_postures(num_parts, angles):
     """Bodies of 100 px whose parts each stray by 10 px."""
     noise = as_complex(np.random.default_rng(0).normal(0, 10, (len(angles), num_parts, 2)))
