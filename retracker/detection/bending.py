@@ -24,7 +24,9 @@ class Bend:
     def sources(self) -> Complex[np.ndarray, "h w"]:
         """What each pixel of the bent crop shows of the plain one."""
         curved = pixel_centres(*self.displacement.shape) + self.displacement
-        return np.log(1 + self.curvature * curved) / self.curvature
+        power = 1 + self.curvature * curved
+        logarithm = np.log(abs(power)) + 1j * np.angle(power)  # numpy's complex one is much slower
+        return logarithm / self.curvature
 
     def shown(self, points: Points) -> Points:
         """Where the bent crop shows points of the plain one."""
