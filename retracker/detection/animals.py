@@ -2,7 +2,7 @@
 
 from collections import Counter
 from collections.abc import Iterator, Sequence
-from math import isfinite
+from math import isfinite, isnan
 from typing import NamedTuple
 
 import numpy as np
@@ -12,6 +12,7 @@ from retracker.media.labels.individuals import guess_individuals, part_of, point
 from retracker.media.labels.records import Label, Provenance, counted, listed
 
 MAX_PARTS, MAX_ANIMALS = 500, 500  # of one detector
+FEW_FRAMES = 3  # of a video; a part may well be hidden in all of them
 
 Meanings = dict[str, tuple[str, str]]  # the animal and the part of each name
 Body = dict[str, Label]  # by part
@@ -26,6 +27,7 @@ class Animals(NamedTuple):
     names: tuple[str, ...]  # animal by animal
     points: Float[np.ndarray, "F A P 2"]  # NaN where not labelled
     hidden: Bool[np.ndarray, "F A P"]  # as a person has said; a position is then only a guess
+    empty: Bool[np.ndarray, "F A P"]  # the cells of a labelled animal that its file has, but leaves empty
     remarks: list[str]
 
 
@@ -35,7 +37,7 @@ def sorted_into_animals(frames: list[list[Label]], *, may_guess: bool, has_track
     meanings, is_guessed = _meanings([label for labels in frames for label in labels], may_guess=may_guess)
     bodies = [_bodies(labels, meanings) for labels in frames]
     all_parts = list(dict.fromkeys(part for _, part in meanings.values()))
-    labelled = {part for frame in bodies for body in frame.values() for part in body}
+    labelled = {meanings[label.name][1] for labels in frames for label in labels if teaches(label)}
     parts = [part for part in all_parts if part in labelled]
     if unused := [part for part in all_parts if part not in labelled]:
         remarks.append(f"Parts that are labelled in no frame are left out ({counted(unused)}).")
@@ -53,15 +55,35 @@ def sorted_into_animals(frames: list[list[Label]], *, may_guess: bool, has_track
     )
     points = np.full((len(frames), len(animals), len(parts), 2), np.nan, np.float32)
     hidden = np.zeros(points.shape[:-1], bool)
+    is_empty = np.zeros_like(hidden)
     columns = {part: n for n, part in enumerate(parts)}
     for frame, frame_bodies in enumerate(bodies):
         for row, body in _rows(frame_bodies, animals):
-            for part, label in body.items():
+            for part in body.keys() & labelled:
+                label = body[part]
                 points[frame, row, columns[part]] = label.x, label.y
                 hidden[frame, row, columns[part]] = label.provenance is Provenance.OCCLUDED
+                is_empty[frame, row, columns[part]] = label.provenance is Provenance.HIDDEN
     stated = {label.individual for labels in frames for label in labels if label.individual}
     individuals = tuple(stated if animals == [""] and len(stated) == 1 else animals)
-    return Animals(tuple(parts), individuals, names, points, hidden, remarks + said)
+    return Animals(tuple(parts), individuals, names, points, hidden, is_empty, remarks + said)
+
+
+def skipped_parts(animals: Animals, recordings: Sequence[str]) -> Bool[np.ndarray, "F A P"]:
+    """The empty cells that are not just unfinished labelling.
+
+    That is likely if half of an animal is empty, half of a part's cells, or all of them in a video.
+    """
+    is_placed = np.isfinite(animals.points[..., 0]) & ~animals.hidden
+    is_skipped = animals.empty & (is_placed.mean(-1, keepdims=True) > 0.5)
+    is_skipped &= is_placed.sum((0, 1)) > is_skipped.sum((0, 1))
+    frames_of: dict[str, list[int]] = {}
+    for frame, recording in enumerate(recordings):
+        frames_of.setdefault(recording, []).append(frame)
+    for frames in frames_of.values():
+        if len(frames) > FEW_FRAMES:
+            is_skipped[frames] &= is_placed[frames].any((0, 1))
+    return is_skipped
 
 
 def teaches(label: Label) -> bool:
@@ -130,15 +152,16 @@ def _meanings(labels: list[Label], *, may_guess: bool) -> tuple[Meanings, bool]:
 
 
 def _bodies(labels: list[Label], meanings: Meanings) -> Bodies:
-    """The labelled parts of each animal. A name's second label in a frame is that of a second animal."""
+    """The cells of each labelled animal. A name's second label in a frame is that of a second animal."""
     bodies: Bodies = {}
     seen = Counter[str]()
     for label in labels:
         animal, part = meanings[label.name]
-        if teaches(label):
+        is_empty = label.provenance is Provenance.HIDDEN and isnan(label.x) and isnan(label.y)
+        if teaches(label) or is_empty:
             bodies.setdefault((animal, seen[label.name]), {})[part] = label
         seen[label.name] += 1
-    return bodies
+    return {key: body for key, body in bodies.items() if any(map(teaches, body.values()))}
 
 
 def _animals(bodies: list[Bodies], meanings: Meanings, *, has_tracks: bool) -> tuple[list[str], list[str]]:

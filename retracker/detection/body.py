@@ -251,9 +251,12 @@ def is_symmetric(body: Body, partners: list[int]) -> bool:
 
 def has_unnamed_pair(body: Body, named: list[int]) -> bool:
     """Whether parts without a named partner lie on the two sides of a symmetric body, as ear1 and ear2 do."""
+    axis = long_axis(body.shape)
+    if body.is_upright and abs(axis.real) > abs(axis.imag):  # from the side: these are its back and its feet
+        return False
     partners = np.array(named)
     unnamed = np.flatnonzero(partners == np.arange(len(named)))
-    points = (body.shape[unnamed] - body.shape.mean()) / long_axis(body.shape)
+    points = (body.shape[unnamed] - body.shape.mean()) / axis
     _, opposite = linear_sum_assignment(abs(points[:, None] - points.conj()))
     partners[unnamed] = unnamed[opposite]
     are_apart = abs(points[opposite].imag - points.imag) > ASYMMETRY * body.length

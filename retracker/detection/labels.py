@@ -14,7 +14,7 @@ import numpy as np
 from jaxtyping import Bool, Float, Int
 
 from retracker.data.datasets.tracks_folder import TracksFolder
-from retracker.detection.animals import check_counts, sorted_into_animals, teaches
+from retracker.detection.animals import check_counts, skipped_parts, sorted_into_animals, teaches
 from retracker.detection.crops import Image
 from retracker.media.files import open_npz
 from retracker.media.folders import is_result
@@ -66,7 +66,7 @@ class LabelledFrame:
     name: str  # which no other frame has
     checksum: bytes = b""  # of the image
     recording: str = ""  # the path or the name of its video, also if that is not at hand
-    hidden: Bool[np.ndarray, "A P"] | None = None  # points that a person said to be hidden
+    hidden: Bool[np.ndarray, "A P"] | None = None  # points that a person said to be hidden, or skipped
     guide: Float[np.ndarray, "A P 2"] | None = None  # guesses, which place the crop where labels are missing
     is_by_hand: bool = True  # else an earlier detector labelled it
 
@@ -136,6 +136,7 @@ class _Frame(NamedTuple):
     size: tuple[int, int]
     content: tuple  # the same in every source that has this frame
     program: str
+    skips_hidden: bool = False  # as its ``LabelFile``
 
 
 def read_labelled_frames(
@@ -175,7 +176,10 @@ def read_labelled_frames(
             frames[frame.content] = frame  # it keeps its place, which decides whether it is held out
             if earlier is not None and _is_correction(frame, earlier):
                 by_name = {label.name: label for label in earlier.labels + frame.labels}
-                frames[frame.content] = earlier._replace(labels=list(by_name.values()))
+                withdraws = not all(map(teaches, frame.labels))
+                frames[frame.content] = earlier._replace(
+                    labels=list(by_name.values()), skips_hidden=earlier.skips_hidden and not withdraws
+                )
                 changed["corrects"].append(earlier.bare.name)
             elif earlier is not None:
                 changed["replaces"].append(earlier.bare.name)
@@ -210,7 +214,8 @@ def _apart(frames: list[_Frame], landmarks: Collection[str]) -> tuple[list[_Fram
             of_animals.append(frame._replace(labels=labels))
         labels = [label._replace(individual=NO_ANIMAL) for label in frame.labels if label.name in names]
         if any(map(teaches, labels)):
-            of_landmarks.append(frame._replace(labels=labels))
+            # What never moves is often labelled in only some frames.
+            of_landmarks.append(frame._replace(labels=labels, skips_hidden=False))
     return of_animals, of_landmarks
 
 
@@ -250,7 +255,7 @@ def _read_source(
                 frame = _frame(labels, image, shown_in, _frame_name(labels[0], video), file.program)
                 pixels = image if room >= 0 else partial(_image_again, labels, video, path)
                 bare = replace(frame.bare, pixels=pixels, recording=str(video.place or stored.name))
-                of_video.append(frame._replace(bare=bare))
+                of_video.append(frame._replace(bare=bare, skips_hidden=file.skips_hidden))
         frames += of_video[::-1]
         left_out += problems[::-1]
 
@@ -464,24 +469,30 @@ def _with_points(frames: list[_Frame], remarks: list[str], *, may_guess: bool) -
     animals = sorted_into_animals(
         [frame.labels for frame in frames], may_guess=may_guess, has_tracks=has_tracks
     )
+    are_skipped = skipped_parts(animals, [frame.bare.recording for frame in frames])
     result, outside = [], []
-    for frame, points, hidden in zip(frames, animals.points, animals.hidden, strict=True):
+    for frame, points, hidden, skipped in zip(
+        frames, animals.points, animals.hidden, are_skipped, strict=True
+    ):
         guide = np.where(hidden[..., None], points, np.nan)
         points[hidden] = np.nan
         is_outside = ((points < 0) | (points > frame.size[::-1])).any(-1)
         points[is_outside] = np.nan
         outside += [f"{animals.names[n]} in {frame.bare.name}" for n in np.flatnonzero(is_outside)]
-        if hidden.any():
-            result.append(replace(frame.bare, points=points, hidden=hidden, guide=guide))
+        skipped[:] &= frame.skips_hidden and np.isfinite(points).any()
+        if hidden.any() or skipped.any():
+            result.append(replace(frame.bare, points=points, hidden=hidden | skipped, guide=guide))
         elif np.isfinite(points).any():
             result.append(replace(frame.bare, points=points))
     if not result:
         raise ValueError(f"all labels lie outside their images ({listed(outside)})")
     beyond = [f"Labels outside their images are left out ({counted(outside)})."] if outside else []
+    counts = [f"{n} of {part}" for part, n in zip(animals.parts, are_skipped.sum((0, 1)), strict=True) if n]
+    as_hidden = [f"Empty labels are learnt as hidden parts: {listed(counts)}."] if counts else []
     return LabelledFrames(
         parts=animals.parts,
         individuals=animals.individuals,
         names=animals.names,
         frames=tuple(result),
-        remarks=(*remarks, *animals.remarks, *beyond),
+        remarks=(*remarks, *animals.remarks, *beyond, *as_hidden),
     )

@@ -1,7 +1,7 @@
 """The thresholds that decide a detector's tracks. Its file stores them, as they suit the net beside them.
 
 The defaults are those of files that store none: to change a value for new detectors, set it under
-``thresholds`` in ``configs/experiment/detector.yaml``.
+``thresholds`` in ``configs/experiment/detector.yaml``. A new body gets the default ``CropSettings``.
 """
 
 from collections.abc import Mapping

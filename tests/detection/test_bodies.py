@@ -98,8 +98,13 @@ MOUSE = np.array([50, -50, 30 - 12j, 31 + 11j, -25 - 15j, -26 + 16j])
     ],
 )
 def test_a_body_is_not_mirrored_if_its_names_hide_a_pair(parts, shape, share):
-    loose = replace(learn_body(shape + np.arange(3)[:, None], 128, LIMITS), pose_error=0.2)
+    loose = replace(learn_body(shape + np.arange(3)[:, None], 128, LIMITS), pose_error=0.2, is_upright=False)
     assert mirrored_share(with_partners(loose, parts.split())) == share
+
+
+def test_the_back_and_the_paw_of_an_upright_body_are_no_pair():
+    body = replace(BODY, shape=np.array([50, -50, -20j, 20j]), is_upright=True)
+    assert not with_partners(body, ["nose", "tail", "back", "paw"]).has_unnamed_pair
 
 
 def in_postures(num_parts, angles):

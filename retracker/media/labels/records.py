@@ -29,7 +29,7 @@ Edges = tuple[tuple[str, str], ...]  # a skeleton: the pairs of parts that are j
 
 
 class Provenance(StrEnum):
-    """Where a label comes from. Only what a person placed or answered is ever learnt from."""
+    """Where a label comes from. Only what a person placed, answered or skipped is ever learnt from."""
 
     PLACED = "placed"  # by a person
     PREDICTED = "predicted"  # by a program
@@ -112,6 +112,7 @@ class LabelFile(NamedTuple):
     lines: Mapping[str, int] = MappingProxyType({})  # of a table: where each image is named
     unpack_video: Callable[[StoredVideo], Path] | None = None  # if the file holds its videos
     edges: Edges = ()
+    skips_hidden: bool = False  # its empty cells are parts that a person skipped, since they cannot be seen
 
 
 TableReader = Callable[[Sheet, "LabelledVideo"], LabelFile]

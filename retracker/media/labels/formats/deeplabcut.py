@@ -165,8 +165,16 @@ def _project(path: Path, tables: list[Path]) -> LabelFile:
     unknown = {label.part: None for label in labels if label.has_position and label.part not in parts}
     if unknown and len(known) < len(labels):
         remarks.append(f"without the parts that {CONFIG} does not list ({listed(unknown)})")
+    # In the tables that we write, a cell is also empty where the detector or the tracker was unsure.
+    has_guesses = any(table.stem == f"{TABLE}_{SCORER}" for table in tables)
     return LabelFile(
-        PROGRAM, known, _joined(*remarks, twice), unreadable=unreadable, lines=lines, edges=config.edges
+        PROGRAM,
+        known,
+        _joined(*remarks, twice),
+        unreadable=unreadable,
+        lines=lines,
+        edges=config.edges,
+        skips_hidden=not has_guesses,
     )
 
 

@@ -53,7 +53,7 @@ def read(path: Path, _video: LabelledVideo) -> LabelFile | None:
         raise ValueError(f"{path}: is a damaged file of SLEAP ({error})") from error
     edges = dict.fromkeys(edge for skeleton in stored.skeletons for edge in skeleton.edge_names)
     individuals = tuple(track.name for track in stored.tracks)
-    return LabelFile("SLEAP", labels, individuals=individuals, edges=tuple(edges))
+    return LabelFile("SLEAP", labels, individuals=individuals, edges=tuple(edges), skips_hidden=is_project)
 
 
 def table_reader(header: list[str], _above: list[list[str]]) -> TableReader | None:

@@ -1,0 +1,55 @@
+"""Which empty cells of a project teach that a part is hidden."""
+
+import numpy as np
+import pytest
+from beetles import PARTS, walk, write_project
+
+from retracker.detection.animals import skipped_parts, sorted_into_animals
+from retracker.detection.labels import read_labelled_frames
+from retracker.media.labels.records import Label, Provenance
+
+
+def project_without(cells, folder, scorer="me"):
+    """Six frames of two beetles, with empty cells at this index of frame, animal and part."""
+    table = write_project(folder, walk(6)) / "labeled-data" / "walk" / "CollectedData_me.csv"
+    rows = np.loadtxt(table, str, delimiter=",")
+    is_empty = np.zeros((6, 2, 4, 2), bool)
+    is_empty[cells] = True
+    rows[4:, 1:][is_empty.reshape(6, -1)] = ""
+    table.unlink()
+    np.savetxt(table.with_stem(f"CollectedData_{scorer}"), rows, "%s", ",")
+    return folder
+
+
+def hidden_in(project):
+    frames = read_labelled_frames([project]).frames
+    return np.argwhere([frame.labelled & np.isnan(frame.points[..., 0]) for frame in frames]).tolist()
+
+
+def test_a_skipped_part_is_taught_as_hidden(tmp_path):
+    assert hidden_in(project_without(np.s_[2, 1, 3], tmp_path)) == [[2, 1, 3]]
+
+
+def test_the_skipped_parts_are_named(tmp_path):
+    labels = read_labelled_frames([project_without(np.s_[:2, 0, 0], tmp_path)])
+    assert "Empty labels are learnt as hidden parts: 2 of head." in labels.remarks
+
+
+@pytest.mark.parametrize(
+    "cells", [np.s_[0, 0], np.s_[0, 0, :2], np.s_[:3, :, 0]], ids=["animal", "half an animal", "half a part"]
+)
+def test_unfinished_labels_stay_unknown(tmp_path, cells):
+    assert hidden_in(project_without(cells, tmp_path)) == []
+
+
+def test_what_the_detector_missed_in_a_proposed_frame_stays_unknown(tmp_path):
+    assert hidden_in(project_without(np.s_[2, 1, 3], tmp_path, scorer="retracker")) == []
+
+
+@pytest.mark.parametrize(("recordings", "count"), [("aaaabbbbbb", 0), ("aabbccddee", 4), ("aaaaabbbbb", 4)])
+def test_a_part_that_all_of_a_videos_many_frames_lack_stays_unknown(recordings, count):
+    frames = [[Label(part, t, 1.0, 1.0, "", name=part) for part in PARTS] for t in range(10)]
+    for labels in frames[:4]:
+        labels[0] = labels[0]._replace(x=np.nan, y=np.nan, provenance=Provenance.HIDDEN)
+    animals = sorted_into_animals(frames, may_guess=False, has_tracks=False)
+    assert skipped_parts(animals, list(recordings)).sum() == count
