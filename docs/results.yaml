@@ -134,6 +134,16 @@ small_cpu:
     - ["600, with `seed=2`", "2.4", "66.7", "63.9", "66.7"]
     - ["600, with `'~selection'`", "1.7", "67.7", "67.7", "68.0"]
 
+base_cpu:
+  method: >-
+    python -m retracker.train +experiment=small_cpu model=base textures=videos/ total_steps=200 finish=false; its last.ckpt is
+    scored as in davis, on the original frames, with image_size=256 and 320
+  machine: one core of an Intel Xeon at 2.0 GHz
+  columns: ["`image_size`", AJ, delta_avg, OA]
+  rows:
+    - ["256", "56.0", "71.3", "80.2"]
+    - ["320", "58.9", "73.3", "80.8"]
+
 ablations:
   method: >-
     python tools/ablations.py --ckpt tiny --data-root /data --videos development/ test/ --clicks 3; the changes
@@ -153,20 +163,32 @@ ablations:
 
 detector:
   method: >-
-    retracker.learn with its defaults on each task's project, then retracker.track with the detector on its test videos; one run;
-    a task is the mean of its videos. Minutes are processor time, with the other core busy, and without the tracker's labelling
-  machine: one shared core of an Intel Xeon with AVX-512
+    retracker.learn with its defaults on each task's project, then retracker.track with the detector on its test videos; one run, seed=1;
+    a task is the mean of its videos. Minutes are processor time, with the other core busy
+  machine: one shared core of an Intel Xeon at 2.0 GHz
   columns: [task, labelled frames, right, wrong, confidently wrong, minutes to learn]
   rows:
-    - ["a mouse in an open field, in another video", 10, 98.8, 0.0, 0.0, 2.8]
-    - ["a mouse's paws in two views, in 70 other stills", 20, 91.8, 2.3, 0.1, 5.3]
-    - ["horses' legs, on three other horses", 12, 88.9, 1.1, 0.3, 5.8]
-    - ["two flies with legs, in the next 1,024 frames", 5, 93.5, 2.7, 1.1, 3.7]
-    - ["two mice, in the next 400 frames", 10, 77.9, 11.7, 6.2, 5.6]
-    - ["a mouse seen from all sides, in 99 stills of another recording", 18, 77.1, 4.5, 0.0, 4.2]
-    - ["a tongue in ultrasound, in 100 other stills", 20, 68.1, 6.0, 0.3, 4.6]
-    - ["players, a ball and a court's corners, in ten other stills", 10, 93.3, 3.3, 0.0, 5.4]
-    - [mean, "", 86.2, 4.0, 1.0, 4.7]
+    - ["a mouse in an open field, in another video", 10, 98.7, 0.0, 0.0, 4.3]
+    - ["a mouse's paws in two views, in 70 other stills", 20, 91.7, 2.2, 0.2, 7.9]
+    - ["horses' legs, on three other horses", 12, 82.8, 4.0, 0.3, 8.4]
+    - ["two flies with legs, in the next 1,024 frames", 5, 92.9, 2.3, 1.0, 5.2]
+    - ["two mice, in the next 400 frames", 10, 76.0, 11.3, 5.5, 8.8]
+    - ["a mouse seen from all sides, in 99 stills of another recording", 18, 74.7, 3.3, 0.0, 5.7]
+    - ["a tongue in ultrasound, in 100 other stills", 20, 64.4, 8.4, 1.3, 6.5]
+    - ["players, a ball and a court's corners, in ten other stills", 10, 92.2, 3.3, 0.0, 8.2]
+    - [mean, "", 84.2, 4.3, 1.0, 6.9]
+
+deeplabcut:
+  method: >-
+    DeepLabCut 3.0.2 with the departures from its defaults that the model card lists, scored like detector; one run;
+    minutes are processor time of the training alone
+  machine: one core of an Intel Xeon at 2.0 GHz
+  columns: [task, minutes to learn, DeepLabCut's right / wrong, right without a cut-off]
+  rows:
+    - ["a mouse's paws", "5", "54 / 2", "76"]
+    - ["a mouse's paws", "15", "64 / 2", "82"]
+    - [a mouse seen from all sides, "5.8", "31 / 4", "54"]
+    - [a tongue in ultrasound, "6.5", "57 / 1", "69"]
 
 detector_elsewhere:
   method: >-
