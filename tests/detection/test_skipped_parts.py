@@ -1,12 +1,14 @@
 """Which empty cells of a project teach that a part is hidden."""
 
+import cv2
 import numpy as np
 import pytest
-from beetles import PARTS, walk, write_project
+from beetles import PARTS, render, walk, write_project
 
 from retracker.detection.animals import skipped_parts, sorted_into_animals
 from retracker.detection.labels import read_labelled_frames
-from retracker.media.labels.records import Label, Provenance
+from retracker.media.labels.formats import sleap
+from retracker.media.labels.records import Label, Provenance, StoredVideo
 
 
 def project_without(cells, folder, scorer="me"):
@@ -53,3 +55,42 @@ def test_a_part_that_all_of_a_videos_many_frames_lack_stays_unknown(recordings, 
         labels[0] = labels[0]._replace(x=np.nan, y=np.nan, provenance=Provenance.HIDDEN)
     animals = sorted_into_animals(frames, may_guess=False, has_tracks=False)
     assert skipped_parts(animals, list(recordings)).sum() == count
+
+
+@pytest.fixture
+def sleap_io():
+    return pytest.importorskip("sleap_io", reason="pip install sleap-io")
+
+
+@pytest.fixture
+def film(tmp_path):
+    """A video of six frames, and the (x, y) of one beetle's parts in them."""
+    animals = walk(6)
+    path = str(tmp_path / "walk.avi")
+    frames = [render(parts) for parts in animals]
+    writer = cv2.VideoWriter(path, cv2.VideoWriter_fourcc(*"MJPG"), 10, frames[0].shape[1::-1])
+    for frame in frames:
+        writer.write(frame)
+    writer.release()
+    return path, np.stack([animals[:, 0].real, animals[:, 0].imag], axis=-1)
+
+
+def test_a_node_that_was_switched_off_in_sleap_is_taught_as_hidden(tmp_path, film, sleap_io):
+    path, points = film
+    video = sleap_io.Video(path, open_backend=False)
+    skeleton = sleap_io.Skeleton(list(PARTS))
+    instances = [sleap_io.Instance.from_numpy(xy, skeleton) for xy in points]
+    instances[2].points["visible"][3] = False
+    frames = [sleap_io.LabeledFrame(video, t, [instance]) for t, instance in enumerate(instances)]
+    sleap_io.save_slp(sleap_io.Labels(frames), str(tmp_path / "walk.slp"))
+    assert hidden_in(tmp_path / "walk.slp") == [[2, 0, 3]]
+
+
+@pytest.mark.usefixtures("sleap_io")
+def test_a_prediction_that_the_export_to_sleap_left_out_stays_unknown(tmp_path, film):
+    path, points = film
+    video = StoredVideo("walk", path)
+    labels = [Label(PARTS[n], t, *points[t, n], "", video=video) for t, n in np.ndindex(6, 4)]
+    labels[11] = labels[11]._replace(provenance=Provenance.PREDICTED)
+    sleap.write(tmp_path / "walk.slp", labels)
+    assert hidden_in(tmp_path / "walk.slp") == []
