@@ -2,7 +2,7 @@
 
 from collections import Counter
 from collections.abc import Iterator, Sequence
-from math import isfinite, isnan
+from math import isfinite
 from typing import NamedTuple
 
 import numpy as np
@@ -27,7 +27,7 @@ class Animals(NamedTuple):
     names: tuple[str, ...]  # animal by animal
     points: Float[np.ndarray, "F A P 2"]  # NaN where not labelled
     hidden: Bool[np.ndarray, "F A P"]  # as a person has said; a position is then only a guess
-    empty: Bool[np.ndarray, "F A P"]  # the cells of a labelled animal that its file has, but leaves empty
+    empty: Bool[np.ndarray, "F A P"]  # the cells of a labelled animal that a person skipped
     remarks: list[str]
 
 
@@ -63,7 +63,7 @@ def sorted_into_animals(frames: list[list[Label]], *, may_guess: bool, has_track
                 label = body[part]
                 points[frame, row, columns[part]] = label.x, label.y
                 hidden[frame, row, columns[part]] = label.provenance is Provenance.OCCLUDED
-                is_empty[frame, row, columns[part]] = label.provenance is Provenance.HIDDEN
+                is_empty[frame, row, columns[part]] = label.is_skipped
     stated = {label.individual for labels in frames for label in labels if label.individual}
     individuals = tuple(stated if animals == [""] and len(stated) == 1 else animals)
     return Animals(tuple(parts), individuals, names, points, hidden, is_empty, remarks + said)
@@ -72,7 +72,7 @@ def sorted_into_animals(frames: list[list[Label]], *, may_guess: bool, has_track
 def skipped_parts(animals: Animals, recordings: Sequence[str]) -> Bool[np.ndarray, "F A P"]:
     """The empty cells that are not just unfinished labelling.
 
-    That is likely if half of an animal is empty, half of a part's cells, or all of them in a video.
+    That is likely if half of an animal is empty, or half of a part's cells in all frames or in a video.
     """
     is_placed = np.isfinite(animals.points[..., 0]) & ~animals.hidden
     is_skipped = animals.empty & (is_placed.mean(-1, keepdims=True) > 0.5)
@@ -82,7 +82,7 @@ def skipped_parts(animals: Animals, recordings: Sequence[str]) -> Bool[np.ndarra
         frames_of.setdefault(recording, []).append(frame)
     for frames in frames_of.values():
         if len(frames) > FEW_FRAMES:
-            is_skipped[frames] &= is_placed[frames].any((0, 1))
+            is_skipped[frames] &= is_placed[frames].sum((0, 1)) > is_skipped[frames].sum((0, 1))
     return is_skipped
 
 
@@ -157,8 +157,7 @@ def _bodies(labels: list[Label], meanings: Meanings) -> Bodies:
     seen = Counter[str]()
     for label in labels:
         animal, part = meanings[label.name]
-        is_empty = label.provenance is Provenance.HIDDEN and isnan(label.x) and isnan(label.y)
-        if teaches(label) or is_empty:
+        if teaches(label) or label.is_skipped:
             bodies.setdefault((animal, seen[label.name]), {})[part] = label
         seen[label.name] += 1
     return {key: body for key, body in bodies.items() if any(map(teaches, body.values()))}

@@ -136,7 +136,6 @@ class _Frame(NamedTuple):
     size: tuple[int, int]
     content: tuple  # the same in every source that has this frame
     program: str
-    skips_hidden: bool = False  # as its ``LabelFile``
 
 
 def read_labelled_frames(
@@ -176,10 +175,7 @@ def read_labelled_frames(
             frames[frame.content] = frame  # it keeps its place, which decides whether it is held out
             if earlier is not None and _is_correction(frame, earlier):
                 by_name = {label.name: label for label in earlier.labels + frame.labels}
-                withdraws = not all(map(teaches, frame.labels))
-                frames[frame.content] = earlier._replace(
-                    labels=list(by_name.values()), skips_hidden=earlier.skips_hidden and not withdraws
-                )
+                frames[frame.content] = earlier._replace(labels=list(by_name.values()))
                 changed["corrects"].append(earlier.bare.name)
             elif earlier is not None:
                 changed["replaces"].append(earlier.bare.name)
@@ -215,7 +211,8 @@ def _apart(frames: list[_Frame], landmarks: Collection[str]) -> tuple[list[_Fram
         labels = [label._replace(individual=NO_ANIMAL) for label in frame.labels if label.name in names]
         if any(map(teaches, labels)):
             # What never moves is often labelled in only some frames.
-            of_landmarks.append(frame._replace(labels=labels, skips_hidden=False))
+            labels = [label._replace(is_skipped=False) for label in labels]
+            of_landmarks.append(frame._replace(labels=labels))
     return of_animals, of_landmarks
 
 
@@ -255,7 +252,7 @@ def _read_source(
                 frame = _frame(labels, image, shown_in, _frame_name(labels[0], video), file.program)
                 pixels = image if room >= 0 else partial(_image_again, labels, video, path)
                 bare = replace(frame.bare, pixels=pixels, recording=str(video.place or stored.name))
-                of_video.append(frame._replace(bare=bare, skips_hidden=file.skips_hidden))
+                of_video.append(frame._replace(bare=bare))
         frames += of_video[::-1]
         left_out += problems[::-1]
 
@@ -479,7 +476,7 @@ def _with_points(frames: list[_Frame], remarks: list[str], *, may_guess: bool) -
         is_outside = ((points < 0) | (points > frame.size[::-1])).any(-1)
         points[is_outside] = np.nan
         outside += [f"{animals.names[n]} in {frame.bare.name}" for n in np.flatnonzero(is_outside)]
-        skipped[:] &= frame.skips_hidden and np.isfinite(points).any()
+        skipped[:] &= np.isfinite(points).any()  # a frame whose labels all lie outside is left out
         if hidden.any() or skipped.any():
             result.append(replace(frame.bare, points=points, hidden=hidden | skipped, guide=guide))
         elif np.isfinite(points).any():
@@ -487,7 +484,8 @@ def _with_points(frames: list[_Frame], remarks: list[str], *, may_guess: bool) -
     if not result:
         raise ValueError(f"all labels lie outside their images ({listed(outside)})")
     beyond = [f"Labels outside their images are left out ({counted(outside)})."] if outside else []
-    counts = [f"{n} of {part}" for part, n in zip(animals.parts, are_skipped.sum((0, 1)), strict=True) if n]
+    by_part = Counter(animals.parts[part] for part in are_skipped.nonzero()[2])
+    counts = [f"{count} of {part}" for part, count in by_part.most_common()]
     as_hidden = [f"Empty labels are learnt as hidden parts: {listed(counts)}."] if counts else []
     return LabelledFrames(
         parts=animals.parts,

@@ -18,6 +18,7 @@ from napari.utils.notifications import show_info, show_warning
 from retracker.media.image import stored_orientation, upright_position, write_image
 from retracker.media.labels import MIN_CONFIDENCE
 from retracker.media.labels.formats import deeplabcut
+from retracker.media.labels.formats.deeplabcut import TRACKED, TRACKED_SUMS
 from retracker.media.labels.formats.napari import MOVED_PX
 from retracker.media.labels.individuals import point_name
 from retracker.media.labels.records import Label, Provenance, folder_of
@@ -25,8 +26,6 @@ from retracker.media.sources import FrameArray
 from retracker.napari.confidence import BOX_OPTIONS, THRESHOLD
 from retracker.napari.labels import SHOWN, labels_of, positions_of, source_of
 
-TRACKED = "tracked_frames.csv"  # a copy of the saved labels that nobody placed
-TRACKED_SUMS = "tracked_frames.json"  # what releases up to 0.4.0 wrote in its place
 BEFORE = ".before"  # is added to the name of a table that is kept as it was
 SIDEWAYS = (5, 6, 7, 8)  # the EXIF orientations that exchange height and width
 OPPOSITE_TURNS = {6: 8, 8: 6}  # each of the others undoes itself

@@ -7,8 +7,7 @@ from beetles import PARTS, render, walk, write_project
 
 from retracker.detection.animals import skipped_parts, sorted_into_animals
 from retracker.detection.labels import read_labelled_frames
-from retracker.media.labels.formats import sleap
-from retracker.media.labels.records import Label, Provenance, StoredVideo
+from retracker.media.labels.records import Label, Provenance
 
 
 def project_without(cells, folder, scorer="me"):
@@ -32,9 +31,9 @@ def test_a_skipped_part_is_taught_as_hidden(tmp_path):
     assert hidden_in(project_without(np.s_[2, 1, 3], tmp_path)) == [[2, 1, 3]]
 
 
-def test_the_skipped_parts_are_named(tmp_path):
-    labels = read_labelled_frames([project_without(np.s_[:2, 0, 0], tmp_path)])
-    assert "Empty labels are learnt as hidden parts: 2 of head." in labels.remarks
+def test_the_most_skipped_parts_are_named_first(tmp_path):
+    labels = read_labelled_frames([project_without(np.s_[[0, 1, 2], 0, [0, 3, 3]], tmp_path)])
+    assert "Empty labels are learnt as hidden parts: 2 of right_foot, 1 of head." in labels.remarks
 
 
 @pytest.mark.parametrize(
@@ -48,11 +47,11 @@ def test_what_the_detector_missed_in_a_proposed_frame_stays_unknown(tmp_path):
     assert hidden_in(project_without(np.s_[2, 1, 3], tmp_path, scorer="retracker")) == []
 
 
-@pytest.mark.parametrize(("recordings", "count"), [("aaaabbbbbb", 0), ("aabbccddee", 4), ("aaaaabbbbb", 4)])
-def test_a_part_that_all_of_a_videos_many_frames_lack_stays_unknown(recordings, count):
+@pytest.mark.parametrize(("recordings", "count"), [("aaaaaaaabb", 0), ("aabbccddee", 4), ("aaaaaaaaab", 4)])
+def test_a_part_that_half_of_a_videos_many_frames_lack_stays_unknown(recordings, count):
     frames = [[Label(part, t, 1.0, 1.0, "", name=part) for part in PARTS] for t in range(10)]
     for labels in frames[:4]:
-        labels[0] = labels[0]._replace(x=np.nan, y=np.nan, provenance=Provenance.HIDDEN)
+        labels[0] = labels[0]._replace(x=np.nan, y=np.nan, provenance=Provenance.HIDDEN, is_skipped=True)
     animals = sorted_into_animals(frames, may_guess=False, has_tracks=False)
     assert skipped_parts(animals, list(recordings)).sum() == count
 
@@ -86,11 +85,21 @@ def test_a_node_that_was_switched_off_in_sleap_is_taught_as_hidden(tmp_path, fil
     assert hidden_in(tmp_path / "walk.slp") == [[2, 0, 3]]
 
 
-@pytest.mark.usefixtures("sleap_io")
-def test_a_prediction_that_the_export_to_sleap_left_out_stays_unknown(tmp_path, film):
-    path, points = film
-    video = StoredVideo("walk", path)
-    labels = [Label(PARTS[n], t, *points[t, n], "", video=video) for t, n in np.ndindex(6, 4)]
-    labels[11] = labels[11]._replace(provenance=Provenance.PREDICTED)
-    sleap.write(tmp_path / "walk.slp", labels)
-    assert hidden_in(tmp_path / "walk.slp") == []
+@pytest.mark.parametrize("note", ["tracked_frames.csv", "tracked_frames.json"])
+def test_what_the_tracker_missed_in_napari_stays_unknown(tmp_path, note):
+    project_without(np.s_[2, 1, 3], tmp_path)
+    (tmp_path / "labeled-data" / "walk" / note).touch()
+    assert hidden_in(tmp_path) == []
+
+
+def test_a_table_teaches_the_same_as_its_folder(tmp_path):
+    [table] = project_without(np.s_[2, 1, 3], tmp_path).rglob("*.csv")
+    assert hidden_in(table) == [[2, 1, 3]]
+
+
+@pytest.mark.parametrize(("visible", "hidden"), [("220222", []), ("221222", [[2, 1, 3]])])
+def test_lightning_pose_tells_unlabelled_from_occluded(tmp_path, visible, hidden):
+    [table] = project_without(np.s_[2, 1, 3], tmp_path).rglob("*.csv")
+    column = ["me", "bob", PARTS[3], "visible", *visible]
+    np.savetxt(table, np.c_[np.loadtxt(table, str, delimiter=","), column], "%s", ",")
+    assert hidden_in(tmp_path) == hidden

@@ -83,6 +83,7 @@ class Label(NamedTuple):
         image: The path of the image file that was labelled, if there is one.
         name: What results call the point. If it is left empty, it is the part, and among several animals the
             individual and the part, as in ``mouse1_nose``.
+        is_skipped: Whether a person left it empty in a program in which hidden parts are skipped.
     """
 
     part: str
@@ -95,6 +96,7 @@ class Label(NamedTuple):
     video: StoredVideo = StoredVideo()
     image: str = ""
     name: str = ""
+    is_skipped: bool = False
 
     @property
     def has_position(self) -> bool:
@@ -112,7 +114,6 @@ class LabelFile(NamedTuple):
     lines: Mapping[str, int] = MappingProxyType({})  # of a table: where each image is named
     unpack_video: Callable[[StoredVideo], Path] | None = None  # if the file holds its videos
     edges: Edges = ()
-    skips_hidden: bool = False  # its empty cells are parts that a person skipped, since they cannot be seen
 
 
 TableReader = Callable[[Sheet, "LabelledVideo"], LabelFile]

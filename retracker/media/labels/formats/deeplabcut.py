@@ -50,9 +50,11 @@ from retracker.media.text_tables import Row, Sheet, escape_formula, open_sheet, 
 PROGRAM = "DeepLabCut"
 CONFIG, LABELED_DATA, TABLE = "config.yaml", "labeled-data", "CollectedData"
 SCORER = "retracker"  # the annotator, in the files that we write
+TRACKED = "tracked_frames.csv"  # napari's copy of the labels that it saved and nobody placed
+TRACKED_SUMS = "tracked_frames.json"  # what releases up to 0.4.0 wrote in its place
 LEVELS = ("scorer", "individuals", "bodyparts", "coords")  # of a table's columns
 RESULT = re.compile(r"(.+?)(?:DLC|DeepCut)_\w*[sS]huffle\d")  # how predictions are named after the video
-SEEN = 2  # in Lightning Pose's column visible; 1 is occluded
+UNLABELLED, SEEN = 0, 2  # in Lightning Pose's column visible; 1 is occluded
 MAX_ROWS = 10**8  # of predictions: more than a month of video
 MAX_CONFIG_BYTES = 2**22  # some 20,000 videos
 
@@ -165,16 +167,8 @@ def _project(path: Path, tables: list[Path]) -> LabelFile:
     unknown = {label.part: None for label in labels if label.has_position and label.part not in parts}
     if unknown and len(known) < len(labels):
         remarks.append(f"without the parts that {CONFIG} does not list ({listed(unknown)})")
-    # In the tables that we write, a cell is also empty where the detector or the tracker was unsure.
-    has_guesses = any(table.stem == f"{TABLE}_{SCORER}" for table in tables)
     return LabelFile(
-        PROGRAM,
-        known,
-        _joined(*remarks, twice),
-        unreadable=unreadable,
-        lines=lines,
-        edges=config.edges,
-        skips_hidden=not has_guesses,
+        PROGRAM, known, _joined(*remarks, twice), unreadable=unreadable, lines=lines, edges=config.edges
     )
 
 
@@ -343,19 +337,31 @@ def _row(row: Row, columns: dict[tuple[str, str], dict[str, int]], *, is_of_one_
         number = "".join(map(row.text, range(row.sheet.names.index("x"))))
         frame, video = int(number) if number else nan, StoredVideo(analysed[1] if analysed else "")
     is_by_people = table.name.startswith(TABLE)  # it may have a likelihood, which is 1
+    may_skip = is_by_people and not _has_guesses(table)
 
     labels = []
     for (individual, part), places in columns.items():
         x, y = (row.number(places[axis]) + PIXEL_CENTRE for axis in "xy")
         confidence = nan if is_by_people else row.number(places.get("likelihood"))
+        is_empty = isnan(x) and isnan(y)
+        visibility = row.number(places.get("visible"))
         if not isnan(confidence):
             provenance = Provenance.PREDICTED
-        elif (isnan(x) and isnan(y)) or row.number(places.get("visible")) < SEEN:
+        elif is_empty or visibility < SEEN:
             provenance = Provenance.HIDDEN
         else:
             provenance = Provenance.PLACED
-        labels.append(Label(part, frame, x, y, individual, provenance, confidence, video, image))
+        is_skipped = may_skip and is_empty and visibility != UNLABELLED
+        labels.append(
+            Label(part, frame, x, y, individual, provenance, confidence, video, image, is_skipped=is_skipped)
+        )
     return labels
+
+
+def _has_guesses(table: Path) -> bool:
+    """Whether we wrote into it: a cell is then also empty where the detector or the tracker was unsure."""
+    is_tracked = any(table.with_name(name).exists() for name in (TRACKED, TRACKED_SUMS))
+    return is_tracked or table.stem == f"{TABLE}_{SCORER}"
 
 
 def _located(image: str, table: Path, *, may_have_moved: bool) -> tuple[str, StoredVideo]:

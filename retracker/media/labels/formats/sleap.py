@@ -34,7 +34,6 @@ PACKAGE = "sleap_io", "sleap-io"
 RESULT = re.compile(r".*?\.\d{3}_(.+)\.analysis\.\w+$")  # how SLEAP names an export after the video
 UNNAMED = "video.mp4"  # sleap-io takes a video without a name for one that the file holds
 ONLY_TRACK = "animal"  # of predictions that have no individuals
-AUTHOR = "retracker"  # the ``source_software`` in the provenance of an export
 
 
 def read(path: Path, _video: LabelledVideo) -> LabelFile | None:
@@ -54,9 +53,7 @@ def read(path: Path, _video: LabelledVideo) -> LabelFile | None:
         raise ValueError(f"{path}: is a damaged file of SLEAP ({error})") from error
     edges = dict.fromkeys(edge for skeleton in stored.skeletons for edge in skeleton.edge_names)
     individuals = tuple(track.name for track in stored.tracks)
-    # In our exports, a person's instance also lacks the parts that were predicted.
-    skips_hidden = is_project and stored.provenance.get("source_software") != AUTHOR
-    return LabelFile("SLEAP", labels, individuals=individuals, edges=tuple(edges), skips_hidden=skips_hidden)
+    return LabelFile("SLEAP", labels, individuals=individuals, edges=tuple(edges))
 
 
 def table_reader(header: list[str], _above: list[list[str]]) -> TableReader | None:
@@ -93,7 +90,6 @@ def write(path: Path, labels: Iterable[Label], edges: Edges = ()) -> None:
     project = sleap.Labels(
         labelled, videos=list(videos.values()), skeletons=[skeleton], tracks=list(tracks.values())
     )
-    project.provenance["source_software"] = AUTHOR
     with replacing(path) as partial:
         sleap.save_slp(project, str(partial), verbose=False)
 
@@ -155,7 +151,8 @@ def _labels(stored: Any, predicted: Any, *, is_analysis: bool) -> Iterator[Label
                 is_predicted = not np.isnan(scores).all()
             for node, (x, y), score in zip(nodes, instance.numpy() + PIXEL_CENTRE, scores, strict=True):
                 provenance = _provenance(x, y, is_predicted=is_predicted)
-                yield Label(node, t, x, y, individual, provenance, score, video, image)
+                is_skipped = provenance is Provenance.HIDDEN and not is_analysis
+                yield Label(node, t, x, y, individual, provenance, score, video, image, is_skipped=is_skipped)
 
 
 def _video(video: Any) -> tuple[StoredVideo, list[str]]:
