@@ -63,7 +63,7 @@ def sorted_into_animals(frames: list[list[Label]], *, may_guess: bool, has_track
                 label = body[part]
                 points[frame, row, columns[part]] = label.x, label.y
                 hidden[frame, row, columns[part]] = label.provenance is Provenance.OCCLUDED
-                is_empty[frame, row, columns[part]] = label.is_skipped
+                is_empty[frame, row, columns[part]] = label.is_skipped and not label.has_position
     stated = {label.individual for labels in frames for label in labels if label.individual}
     individuals = tuple(stated if animals == [""] and len(stated) == 1 else animals)
     return Animals(tuple(parts), individuals, names, points, hidden, is_empty, remarks + said)

@@ -141,7 +141,7 @@ class Dataset:
     def tracked_rows(self, rows: Rows) -> Rows:
         """Those that are still as they were tracked. Without a readable note, all count as a person's."""
         try:
-            if not (self.folder / TRACKED).exists():
+            if (self.folder / TRACKED_SUMS).exists():  # ``save`` removes it, so it is the later note
                 return self._tracked_by_sums(rows)
             tracked = self.rows(deeplabcut.read_table(self.folder / TRACKED).labels)
         except (OSError, ValueError, TypeError):
@@ -160,8 +160,8 @@ class Dataset:
             deeplabcut.write(path, self._labels(rows))
         if tracked:
             deeplabcut.write(self.folder / TRACKED, self._labels(tracked))
-        else:
-            (self.folder / TRACKED).unlink(missing_ok=True)
+        else:  # a corrected frame lacks its unsure points, too, which ``learn`` must not take for hidden ones
+            (self.folder / TRACKED).write_bytes(b"")
         (self.folder / TRACKED_SUMS).unlink(missing_ok=True)
 
     def _earlier_labels(self) -> list[Label]:

@@ -56,6 +56,11 @@ def test_a_part_that_half_of_a_videos_many_frames_lack_stays_unknown(recordings,
     assert skipped_parts(animals, list(recordings)).sum() == count
 
 
+def test_a_skipped_label_that_was_filled_in_is_not_empty():
+    labels = [Label(part, 0, 1.0, 1.0, "", name=part, is_skipped=True) for part in PARTS]
+    assert not sorted_into_animals([labels], may_guess=False, has_tracks=False).empty.any()
+
+
 @pytest.fixture
 def sleap_io():
     return pytest.importorskip("sleap_io", reason="pip install sleap-io")

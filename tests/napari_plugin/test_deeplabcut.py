@@ -20,6 +20,7 @@ from PIL import ExifTags
 from PIL import Image as Picture
 
 from retracker import TrackResult
+from retracker.media.labels.formats.deeplabcut import read_table
 from retracker.media.labels.formats.napari import is_tracked, to_likelihood
 from retracker.napari import _join_deeplabcut
 from retracker.napari.labels import labels_by_people, labels_of
@@ -177,6 +178,14 @@ def test_labels_below_the_threshold_are_not_saved(project):
     points = project.layer(by_person=[0], tracked=[1, 2], confidence=[0, 0, 0.9, 0.7, 0.7, 0.7])
     table = project.save(points, min_confidence=0.8)
     assert table.xs("x", axis=1, level="coords").notna().to_numpy().tolist() == [[True, True], [True, False]]
+
+
+def test_an_unsure_point_of_a_corrected_frame_does_not_count_as_skipped(project):
+    points = project.layer(tracked=[1, 2, 3], confidence=0.7)
+    points.data[0, 2] += 3
+    project.save(points, min_confidence=0.8)
+    _, tail = read_table(project.folder / "CollectedData_Ada.csv").labels
+    assert (tail.has_position, tail.is_skipped) == (False, False)
 
 
 def test_tracked_labels_replace_tracked_ones_but_never_those_of_a_person(project):
