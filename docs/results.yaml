@@ -127,12 +127,14 @@ dino_pairs:
 small_cpu:
   method: >-
     python -m retracker.train +experiment=small_cpu textures=videos/; its tracker is scored as in davis, on the original frames,
-    and for the last two columns with tracking.verifier.enabled=true and false
+    and for the last column with tracking.verifier.enabled=true. Seeds 0 and 1 ran with '~callbacks.real_videos' and
+    trainer.val_check_interval=300, and their hours are processor time
   machine: one core of an Intel Xeon at 2.0 GHz
-  columns: [steps, hours on one core, AJ as the run saved it, AJ with the verifier, AJ without the verifier]
+  columns: [seed, hours on one core, AJ as the run saved it, AJ with the verifier switched on]
   rows:
-    - ["600, with `seed=2`", "2.4", "66.7", "63.9", "66.7"]
-    - ["600, with `'~selection'`", "1.7", "67.7", "67.7", "68.0"]
+    - ["0", "1.9", "68.0", "67.7"]
+    - ["1", "1.9", "66.6", "65.9"]
+    - ["2", "2.4", "66.7", "63.9"]
 
 base_cpu:
   method: >-
