@@ -47,6 +47,7 @@ from retracker.media.track_files import distinct, is_npz
 
 MIN_DENSE_FRAMES = 5  # of each densely labelled clip
 KEPT_BYTES = 2**28  # of the images that stay in memory; the others are read again when they are needed
+COMPARED_BYTES = 2**22  # at the start of two videos of one size
 FORMER_NAME = 40  # characters of a layer's name with which 0.4.0 named its frames
 NOT_LEARNT = {
     Provenance.PREDICTED: "predictions are left out",
@@ -182,7 +183,8 @@ def read_labelled_frames(
         said += [f"{verb} the earlier labels of {listed(names)}" for verb, names in changed.items() if names]
         remarks += [f"{_title(source)}{remark}." for remark in said]
 
-    of_animals, of_landmarks = _apart(_with_distinct_names(list(frames.values())), landmarks)
+    merged = _with_copies_as_one(list(frames.values()))
+    of_animals, of_landmarks = _apart(_with_distinct_names(merged), landmarks)
     labels = _with_points(of_animals or of_landmarks, remarks, may_guess=may_guess)
     if of_animals and of_landmarks:
         try:
@@ -193,10 +195,13 @@ def read_labelled_frames(
 
 
 def _is_correction(frame: _Frame, earlier: _Frame) -> bool:
-    """Whether it has only a few of the earlier points, and their names tell which."""
+    """Whether it has only a few of the earlier points, and their names tell which. It may add parts."""
     names, known = ({label.name for label in one.labels} for one in (frame, earlier))
     are_distinct = len(names) == len(frame.labels) and len(known) == len(earlier.labels)
-    return are_distinct and names <= known and 2 * len(names) <= len(known)
+    # An animal of another name may be one of the earlier ones.
+    animals = {label.individual for label in frame.labels if label.name not in known} - {None, "", NO_ANIMAL}
+    are_known = animals <= {label.individual for label in earlier.labels}
+    return are_distinct and are_known and 2 * len(names & known) <= len(known)
 
 
 def _apart(frames: list[_Frame], landmarks: Collection[str]) -> tuple[list[_Frame], list[_Frame]]:
@@ -444,6 +449,21 @@ def _frame_name(label: Label, video: LabelledVideo) -> str:
     return f"{where}, frame {label.frame:.0f}".removeprefix(", ")
 
 
+def _with_copies_as_one(frames: list[_Frame]) -> list[_Frame]:
+    """Copies of a video are one recording. A project often holds a copy, and the original is tracked."""
+    first: dict[object, str] = {}
+    original = {}
+    for recording, video in {one.bare.recording: one.bare.video for one in frames if one.bare.video}.items():
+        if isinstance(video, Path) and video.is_file():
+            with video.open("rb") as file:
+                content = video.stat().st_size, sha256(file.read(COMPARED_BYTES)).digest()
+            original[recording] = first.setdefault(content, recording)
+    return [
+        one._replace(bare=replace(one.bare, recording=original.get(one.bare.recording, one.bare.recording)))
+        for one in frames
+    ]
+
+
 def _with_distinct_names(frames: list[_Frame]) -> list[_Frame]:
     """Frames of namesakes are told apart by the folders of their videos, or else by numbers."""
     uses = Counter(frame.bare.name for frame in frames)
@@ -462,7 +482,7 @@ def _with_distinct_names(frames: list[_Frame]) -> list[_Frame]:
 
 def _with_points(frames: list[_Frame], remarks: list[str], *, may_guess: bool) -> LabelledFrames:
     """Give each frame its labels as an array of animals and parts."""
-    has_tracks = all(frame.program == "SLEAP" for frame in frames)
+    has_tracks = any(frame.program == "SLEAP" for frame in frames)
     animals = sorted_into_animals(
         [frame.labels for frame in frames], may_guess=may_guess, has_tracks=has_tracks
     )

@@ -9,6 +9,7 @@ from label_projects import NUM_FRAMES, centre, deeplabcut, film, page_project, p
 from retracker.detection import labels as reading
 from retracker.detection.labels import read_labelled_frames
 from retracker.media.labels.reading import read_labels
+from retracker.media.labels.records import Label
 
 MISSING = [np.nan, np.nan]
 
@@ -125,12 +126,18 @@ def test_a_single_correction_keeps_the_other_labels_of_its_frame(tmp_path, write
     assert_points(read, [[[[1, 2], [5, 6]]]])
 
 
-def test_a_later_source_replaces_a_frame_and_adds_its_parts(tmp_path, write):
+def test_a_later_source_with_most_points_of_a_frame_replaces_it(clip, write):
+    labels = write("t,x,y,name\n3,1,2,nose\n3,3,4,tail\n3,5,6,ear\n")
+    later = write("t,x,y,name\n3,7,8,nose\n3,9,9,tail\n", "later.csv")
+    assert_points(read_labelled_frames([labels, later], clip), [[[[7, 8], [9, 9]]]])
+
+
+def test_a_later_source_adds_its_parts_to_a_frame(tmp_path, write):
     video = deeplabcut(tmp_path, "a")
     corrections = write("t,x,y,name\n3,5,6,ear\n4,7,8,nose\n", "corrections.csv")
     read = read_labelled_frames([tmp_path, corrections], video)
     assert ([frame.frame for frame in read.frames], read.parts) == ([1, 3, 4], ("nose", "ear"))
-    assert_points(read, [[[centre(1), MISSING]], [[MISSING, [5, 6]]], [[[7, 8], MISSING]]])
+    assert_points(read, [[[centre(1), MISSING]], [[centre(3), [5, 6]]], [[[7, 8], MISSING]]])
 
 
 @pytest.mark.usefixtures("clip")
@@ -218,3 +225,28 @@ def test_namesakes_of_a_moved_sleap_project_keep_their_own_frames(tmp_path):
     shutil.move(tmp_path / "old", tmp_path / "new")
     read = read_labelled_frames([tmp_path / "new/labels.slp"])
     assert [frame.video.parent.name for frame in read.frames] == ["day12", "day36"]
+
+
+def test_landmarks_in_a_source_of_their_own_leave_the_animals(clip):
+    read = read_labelled_frames([[Label("nose", 1, 5, 6)], [Label("lever", 1, 7, 8, "single")]], clip)
+    assert (read.names, read.landmarks.names) == (("nose",), ("lever",))
+
+
+def test_animals_that_are_labelled_again_under_other_names_are_not_doubled(clip):
+    sources = [[Label("nose", 1, 5, 6, animal) for animal in animals] for animals in ("ab", "cd")]
+    assert read_labelled_frames(sources, clip).individuals == ("c", "d")
+
+
+def test_sleaps_tracks_do_not_become_animals_beside_another_source(tmp_path, clip):
+    frames = [(clip, t, [(f"track_{t}", [1, 2], [3, 4])]) for t in range(3)]
+    project = sleap_project(tmp_path / "labels.slp", frames)
+    assert read_labelled_frames([project, [Label("nose", 4, 5, 6)]], clip).names == ("nose", "tail")
+
+
+def test_a_copy_of_a_video_is_the_same_recording(tmp_path, clip, write):
+    shutil.copy(clip, tmp_path / "copy.mp4")
+    film(tmp_path / "other.mp4", row=36)
+    names = "clip.csv", "copy.csv", "other.csv"
+    tables = [write(f"t,x,y,name\n{t},5,6,nose\n", name) for t, name in enumerate(names)]
+    original, copy, other = (frame.recording for frame in read_labelled_frames(tables).frames)
+    assert original == copy != other
