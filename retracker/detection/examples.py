@@ -31,6 +31,7 @@ def example_of(frame: LabelledFrame) -> Example:
         image=frame.image,
         points=as_complex(frame.points),
         name=frame.name,
+        recording=frame.recording,
         sources=(frame.name,),
         hidden=frame.hidden,
         guide=None if frame.guide is None else as_complex(frame.guide),

@@ -30,6 +30,7 @@ class Example:
     image: Image
     points: Complex[np.ndarray, "A P"]  # in the frame
     name: str
+    recording: str = ""
     sources: tuple[str, ...] = ()  # the names of the labelled frames that its points come from
     place: Pose = Pose(0j, 1 + 0j)  # of the image's upper-left corner, and its pixels, in the frame
     is_by_hand: bool = True  # else model-labelled, with some points wrong
@@ -88,10 +89,7 @@ class Views(Source):
         self.body, self.settings, self.appearance = body, settings, appearance
         self.by_hand = [each for each in examples if each.is_by_hand and each.taught]
         self.by_model = [each for each in examples if not each.is_by_hand and each.taught]
-        # An animal without labels would teach that it is background.
-        frames = [each for each in self.by_hand if each.is_whole]
-        counts = [len(animals_of(each)) for each in frames]
-        self.whole = [each for each, count in zip(frames, counts, strict=True) if count == max(counts)]
+        self.whole = with_all_animals([each for each in self.by_hand if each.is_whole])
 
     def draw(self, rng: np.random.Generator) -> VideoSample:
         sample = self.any_view(rng)
@@ -213,6 +211,22 @@ class Views(Source):
             located=is_visible & example.is_by_hand,
             name=example.name,
         )
+
+
+def with_all_animals(frames: Sequence[Example]) -> list[Example]:
+    """The fullest frames of each recording: an animal without labels would teach that it is background.
+
+    A correction of a few points does not tell how many animals its recording has.
+    """
+    counts = [len(animals_of(each)) for each in frames]
+    most: dict[str, int] = {}
+    for each, count in zip(frames, counts, strict=True):
+        if each.labelled.mean(1).max() > 0.5:
+            most[each.recording] = max(count, most.get(each.recording, 0))
+    overall = max(counts, default=0)
+    return [
+        each for each, count in zip(frames, counts, strict=True) if count >= most.get(each.recording, overall)
+    ]
 
 
 def mirrored_share(body: Body) -> float:

@@ -229,3 +229,12 @@ def test_a_guide_places_the_crop_of_single_corrections_and_is_no_target():
     view = Views([example], BODY, SETTINGS, []).draw(np.random.default_rng(0))
     assert view.labelled[0, :4].tolist() == [True, True, False, False]
     assert view.visible[0, :4].tolist() == [True, False, False, False]
+
+
+def test_the_background_is_learnt_from_the_fullest_frames_of_each_recording():
+    def example(recording, num_labels):
+        points = np.where(np.arange(8).reshape(2, 4) < num_labels, ANIMALS[:2], np.nan)
+        return Example(image=render([]), points=points, name=f"{recording} {num_labels}", recording=recording)
+
+    examples = [example("pair", 8), example("pair", 4), example("alone", 4), example("corrected", 2)]
+    assert [each.name for each in Views(examples, BODY, SETTINGS, []).whole] == ["pair 8", "alone 4"]
