@@ -46,7 +46,7 @@ def identified(candidates: Candidates, given: Given, settings: KeyframeSettings)
             nearest = abs(between.centre[:, :, None] - between.centre[:, None]).sum((1, 2)).argmin()
             seen = np.where(between.probability[..., 0] > settings.likely, between.points[..., 0], np.nan)
             reach = settings.touching * float(abs(between.axis).mean())
-            rows = [touch.nearest for touch in touches(seen, reach)]
+            rows = [touch.nearest for touch in touches(seen, reach, settings.touching, settings.pause)]
             order[previous + 1 + max(rows, default=0 if previous < 0 else int(nearest)) :] = after
     return candidates[np.arange(num_frames)[:, None], order]
 
@@ -58,9 +58,13 @@ def order_at(
     found = candidates.points[t, ..., 0]
     labels = given[t].reshape(found.shape)
     is_seen = candidates.probability[t].any((1, 2))[:, None]
-    lengths = abs(labels[:, None] - found) / abs(candidates.axis[t])[:, None]
+    unchanged = np.arange(len(before)), before
+    pixels = abs(labels[:, None] - found)
+    # A keyframe on any part of its own animal may only say that two of its parts were confused.
+    pixels[unchanged] = abs(labels[..., None] - found[before, None]).min(-1)
+    lengths = pixels / abs(candidates.axis[t])[:, None]
     distances = np.nansum(np.maximum(lengths.clip(max=far), far * ~is_seen), axis=-1)
-    distances[np.arange(len(before)), before] -= STAYS
+    distances[unchanged] -= STAYS
     return linear_sum_assignment(distances)[1]
 
 

@@ -88,6 +88,7 @@ class KeyframeSettings:
     far: float = 0.5  # from a keyframe; an animal that is farther, or not seen, is not told from others
     likely: float = 0.3  # probability from which a candidate can touch another animal
     touching: float = 0.25  # between the nearest points of two animals
+    pause: int = 10  # frames within one touch in which the two may be apart
 
 
 @dataclass(frozen=True, kw_only=True)

@@ -104,9 +104,11 @@ def lengths_of(poses: Complex[np.ndarray, "K P"]) -> Float[np.ndarray, " k"]:
     )
 
 
-def touches(animals: Complex[np.ndarray, "T A P"], point_px: float) -> Iterator[Touch]:
+def touches(
+    animals: Complex[np.ndarray, "T A P"], point_px: float, touching: float = TOUCHING, pause: int = PAUSE
+) -> Iterator[Touch]:
     """Pair by pair; NaN is a point that is not seen. Animals of a single point touch within ``point_px``."""
-    reach = TOUCHING * np.median(lengths_of(animals.reshape(-1, animals.shape[-1]))) or point_px
+    reach = touching * np.median(lengths_of(animals.reshape(-1, animals.shape[-1]))) or point_px
     centres = np.ma.masked_invalid(animals).mean(-1).filled(np.nan)
     radii = np.fmax.reduce(abs(animals - centres[..., None]), axis=-1)
     # With the centres, so that bodies of a head and a tail touch when they cross.
@@ -118,5 +120,5 @@ def touches(animals: Complex[np.ndarray, "T A P"], point_px: float) -> Iterator[
             rows = np.flatnonzero(may_touch[:, other])
             is_near = [(abs(points[rows, other].T - part) < reach).any(0) for part in points[rows, animal].T]
             rows = rows[np.any(is_near, axis=0)]
-            for own in filter(len, np.split(rows, np.flatnonzero(np.diff(rows) > PAUSE + 1) + 1)):
+            for own in filter(len, np.split(rows, np.flatnonzero(np.diff(rows) > pause + 1) + 1)):
                 yield Touch(int(own[0]), int(own[-1]), int(own[apart[own, other].argmin()]), other, animal)

@@ -32,6 +32,13 @@ def result():
     )
 
 
+def candidates_at(animals):
+    points, centre = animals[..., None], animals.mean(-1)
+    return Candidates(
+        points=points, probability=np.ones(points.shape), carried=points, centre=centre, axis=0 * centre + 100
+    )
+
+
 def test_the_review_lists_where_animals_touch(result, tmp_path):
     result.save(tmp_path / "a_review.csv")
     rows = (tmp_path / "a_review.csv").read_text(encoding="utf-8").splitlines()
@@ -58,10 +65,7 @@ def test_an_exchange_that_cannot_be_is_refused(result, other, frame, message):
 
 @pytest.mark.parametrize(("t", "first"), [(7, 4), (1, 0)])
 def test_one_keyframe_exchanges_two_animals_from_their_last_touch_on(t, first):
-    points, centre = ANIMALS[..., None], ANIMALS.mean(-1)
-    found = Candidates(
-        points=points, probability=np.ones(points.shape), carried=points, centre=centre, axis=0 * centre + 100
-    )
+    found, centre = candidates_at(ANIMALS), ANIMALS.mean(-1)
     named = identified(found, {t: np.array([ANIMALS[t, 1, 0], np.nan, np.nan, np.nan])}, KeyframeSettings())
     assert named.centre[:, 0].tolist() == [*centre[:first, 0], *centre[first:, 1]]
 
@@ -70,3 +74,16 @@ def test_one_keyframe_exchanges_two_animals_from_their_last_touch_on(t, first):
 def test_a_guide_is_turned_round_if_its_head_is_corrected_to_its_tail(head, expected):
     found, labels = np.array([[0, 20 + 9j, 100], [head, np.nan, np.nan]])
     assert facing(found, labels, 100.0).tolist() == expected
+
+
+def test_correcting_the_head_of_a_reversed_animal_exchanges_no_animals():
+    animals = ANIMALS.copy()
+    animals[6, 0] = ANIMALS[6, 0, ::-1]
+    given = {6: np.array([ANIMALS[6, 0, 0], np.nan, np.nan, np.nan])}
+    assert (identified(candidates_at(animals), given, KeyframeSettings()).centre == ANIMALS.mean(-1)).all()
+
+
+def test_the_detectors_settings_say_whether_animals_touched():
+    given = {7: np.array([ANIMALS[7, 1, 0], np.nan, np.nan, np.nan])}
+    named = identified(candidates_at(ANIMALS), given, KeyframeSettings(touching=0.05))
+    assert (named.centre == ANIMALS.mean(-1)[:, ::-1]).all()
