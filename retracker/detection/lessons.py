@@ -4,7 +4,7 @@ from dataclasses import dataclass, replace
 
 import numpy as np
 
-from retracker.detection.body import Body, CropLimits, learn_body, with_partners
+from retracker.detection.body import Body, CropLimits, learn_body, with_partners, with_poses_of
 from retracker.detection.detector import Detector
 from retracker.detection.earlier import NEW, Origins, adapted_body, completed, in_order_of, with_guides
 from retracker.detection.examples import posed_animals
@@ -13,6 +13,8 @@ from retracker.detection.labels import LabelledFrames
 from retracker.detection.views import has_pose
 from retracker.media.labels.individuals import NO_ANIMAL
 from retracker.media.labels.records import Edges
+
+CAMERA_TILT = 0.1  # radians by which landmarks may turn between recordings of one set-up
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -37,8 +39,7 @@ def lessons_of(labels: LabelledFrames, earlier: Detector | None, limits: CropLim
         return [animals]
     try:
         lesson = lesson_of(labels.landmarks, earlier.landmarks if earlier else None, limits)
-        # Landmarks may differ only by their places, so they are never shown turned round.
-        landmarks = [replace(lesson, body=replace(lesson.body, pose_error=0.0))]
+        landmarks = [replace(lesson, body=body_of_landmarks(lesson))]
         remarks = [f"Landmarks: {remark}" for remark in landmarks[0].labels.remarks]
     except ValueError as error:
         landmarks = []
@@ -60,6 +61,15 @@ def lesson_of(labels: LabelledFrames, earlier: Detector | None, limits: CropLimi
         body = learn_body(animals, min(labels.frames[0].image.shape[:2]), limits)
     body = with_partners(body, labels.parts)
     return Lesson(labels=with_remark_on_lone_labels(labels), body=body, earlier=earlier, origins=origins)
+
+
+def body_of_landmarks(lesson: Lesson) -> Body:
+    """Landmarks may differ only by their places, so their crops stay upright unless the labels turn."""
+    body = lesson.body
+    if not body.is_upright:
+        labelled = np.concatenate([posed_animals(frame) for frame in lesson.labels.frames])
+        body = with_poses_of(replace(body, is_upright=True, pose_error=CAMERA_TILT), labelled)
+    return replace(body, pose_error=0.0)  # with an error, they would be taught mirrored and at any angle
 
 
 def edges_of(lessons: list[Lesson], learnt: Detector) -> Edges:

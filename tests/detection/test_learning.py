@@ -469,6 +469,35 @@ def test_landmarks_are_learnt_into_the_same_file_and_result(model, frames, tmp_p
     assert shares == sorted(shares) and shares[-1] == 1
 
 
+@pytest.mark.parametrize(("radians_per_frame", "is_upright"), [(0.002, True), (0.1, False)])
+def test_landmarks_stay_upright_unless_their_labels_turn(frames, radians_per_frame, is_upright):
+    labels = labels_in(frames, PARTS)
+    for one in labels[::8]:
+        for part, offset in (("lever", 50), ("feeder", -50)):
+            z = 80 + 64j + offset * np.exp(1j * radians_per_frame * one.frame)
+            labels.append(one._replace(part=part, individual="single", x=z.real, y=z.imag))
+    _, landmarks = lessons_of(read_labelled_frames([labels]), None, LIMITS)
+    assert landmarks.body.is_upright == is_upright
+
+
+@pytest.mark.slow
+def test_an_added_part_and_landmarks_that_look_alike_are_found(model, detector, frames):
+    corners = np.array([60 + 8j, 100 + 8j, 100 + 20j, 60 + 20j])
+    frames = [cv2.rectangle(frame.copy(), (60, 8), (99, 19), (255, 255, 0), -1) for frame in frames]
+    points = np.dstack([WALK, WALK[..., :2].mean(-1)])
+    labels = labels_in(frames, (*PARTS, "back"), points)
+    labels += [
+        one._replace(part=f"corner{n}", individual="single", x=z.real, y=z.imag)
+        for one in labels[::10]
+        for n, z in enumerate(corners)
+    ]
+    with pytest.warns(UserWarning, match="earlier detector"):
+        further = retracker.learn(labels, earlier=detector, overrides=[*QUICK, "total_steps=200"])
+    moved = [np.roll(frame, 6, axis=1) for frame in frames[1:6]]
+    truth = np.column_stack([points[1:6].reshape(5, -1), np.tile(corners, (5, 1))]) + 6
+    assert is_right(retracker.track(model, moved, further), truth).mean(0).min() > 0.5
+
+
 def test_a_stopped_pass_with_landmarks_gives_what_each_net_finds_alone(model, detector, frames, tmp_path):
     landmarks = replace(detector, names=PARTS, individuals=("single",))
     for stop in (after(3), None):
