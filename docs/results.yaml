@@ -191,6 +191,7 @@ deeplabcut:
     - ["a mouse's paws", "15", "64 / 2", "82"]
     - [a mouse seen from all sides, "5.8", "31 / 4", "54"]
     - [a tongue in ultrasound, "6.5", "57 / 1", "69"]
+    - ["a tongue in ultrasound, with the full schedule", "78", "51 / 1", "65"]
 
 detector_elsewhere:
   method: >-
