@@ -40,7 +40,7 @@ def identified(candidates: Candidates, given: Given, settings: KeyframeSettings)
     order = np.tile(np.arange(num_animals), (num_frames, 1))
     for previous, t in pairwise([-1, *sorted(given)]):
         before = order[t]
-        after = order_at(candidates, t, given, before, settings.far)
+        after = order_at(candidates, t, given, before, settings)
         if len(changed := before[before != after]):
             between = candidates[previous + 1 : t + 1, changed]
             nearest = abs(between.centre[:, :, None] - between.centre[:, None]).sum((1, 2)).argmin()
@@ -52,7 +52,7 @@ def identified(candidates: Candidates, given: Given, settings: KeyframeSettings)
 
 
 def order_at(
-    candidates: Candidates, t: int, given: Given, before: Int[np.ndarray, " A"], far: float
+    candidates: Candidates, t: int, given: Given, before: Int[np.ndarray, " A"], settings: KeyframeSettings
 ) -> Int[np.ndarray, " A"]:
     """For each named animal, the followed one that is nearest to its keyframes in a frame."""
     found = candidates.points[t, ..., 0]
@@ -61,9 +61,10 @@ def order_at(
     unchanged = np.arange(len(before)), before
     pixels = abs(labels[:, None] - found)
     # A keyframe on any part of its own animal may only say that two of its parts were confused.
-    pixels[unchanged] = abs(labels[..., None] - found[before, None]).min(-1)
+    likely = np.where(candidates.probability[t, ..., 0] > settings.likely, found, np.inf)
+    pixels[unchanged] = np.minimum(pixels[unchanged], abs(labels[..., None] - likely[before, None]).min(-1))
     lengths = pixels / abs(candidates.axis[t])[:, None]
-    distances = np.nansum(np.maximum(lengths.clip(max=far), far * ~is_seen), axis=-1)
+    distances = np.nansum(np.maximum(lengths.clip(max=settings.far), settings.far * ~is_seen), axis=-1)
     distances[unchanged] -= STAYS
     return linear_sum_assignment(distances)[1]
 

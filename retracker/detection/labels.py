@@ -175,8 +175,9 @@ def read_labelled_frames(
             earlier = frames.get(frame.content)
             frames[frame.content] = frame  # it keeps its place, which decides whether it is held out
             if earlier is not None and _is_correction(frame, earlier):
-                by_name = {label.name: label for label in earlier.labels + frame.labels}
-                frames[frame.content] = earlier._replace(labels=list(by_name.values()))
+                later = {label.name: label for label in frame.labels}
+                corrected = [later.pop(label.name, label) for label in earlier.labels]
+                frames[frame.content] = earlier._replace(labels=[*corrected, *later.values()])
                 changed["corrects"].append(earlier.bare.name)
             elif earlier is not None:
                 changed["replaces"].append(earlier.bare.name)
@@ -198,10 +199,19 @@ def _is_correction(frame: _Frame, earlier: _Frame) -> bool:
     """Whether it has only a few of the earlier points, and their names tell which. It may add parts."""
     names, known = ({label.name for label in one.labels} for one in (frame, earlier))
     are_distinct = len(names) == len(frame.labels) and len(known) == len(earlier.labels)
-    # An animal of another name may be one of the earlier ones.
-    animals = {label.individual for label in frame.labels if label.name not in known} - {None, "", NO_ANIMAL}
-    are_known = animals <= {label.individual for label in earlier.labels}
-    return are_distinct and are_known and 2 * len(names & known) <= len(known)
+    new = [label for label in frame.labels if label.name not in known]
+    if any(_may_be_among(label, earlier.labels) for label in new):
+        return False
+    has_only_landmarks = all(label.individual == NO_ANIMAL for label in frame.labels)
+    return (are_distinct or has_only_landmarks) and 2 * len(names & known) <= len(known)
+
+
+def _may_be_among(label: Label, earlier: list[Label]) -> bool:
+    """Whether a new name may stand for an earlier point, as Nose and mouse1_nose may for nose."""
+    if label.individual and label.individual in {NO_ANIMAL, *(one.individual for one in earlier)}:
+        return any(label.name.casefold() == one.name.casefold() for one in earlier)
+    part, others = label.part.casefold(), {one.part.casefold() for one in earlier}
+    return any(part.endswith(other) or other.endswith(part) for other in others)
 
 
 def _apart(frames: list[_Frame], landmarks: Collection[str]) -> tuple[list[_Frame], list[_Frame]]:

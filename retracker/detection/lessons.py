@@ -4,7 +4,7 @@ from dataclasses import dataclass, replace
 
 import numpy as np
 
-from retracker.detection.body import Body, CropLimits, learn_body, with_partners, with_poses_of
+from retracker.detection.body import Body, CropLimits, learn_body, with_partners
 from retracker.detection.detector import Detector
 from retracker.detection.earlier import NEW, Origins, adapted_body, completed, in_order_of, with_guides
 from retracker.detection.examples import posed_animals
@@ -14,7 +14,7 @@ from retracker.detection.views import has_pose
 from retracker.media.labels.individuals import NO_ANIMAL
 from retracker.media.labels.records import Edges
 
-CAMERA_TILT = 0.1  # radians by which landmarks may turn between recordings of one set-up
+CAMERA_TILT = 0.2  # radians by which landmarks may turn between recordings of one set-up
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -66,10 +66,10 @@ def lesson_of(labels: LabelledFrames, earlier: Detector | None, limits: CropLimi
 def body_of_landmarks(lesson: Lesson) -> Body:
     """Landmarks may differ only by their places, so their crops stay upright unless the labels turn."""
     body = lesson.body
-    if not body.is_upright:
-        labelled = np.concatenate([posed_animals(frame) for frame in lesson.labels.frames])
-        body = with_poses_of(replace(body, is_upright=True, pose_error=CAMERA_TILT), labelled)
-    return replace(body, pose_error=0.0)  # with an error, they would be taught mirrored and at any angle
+    turns = [body.pose_of(one).turn for frame in lesson.labels.frames for one in posed_animals(frame)]
+    is_level = bool(abs(np.angle(np.divide(turns, body.turn))).max() < CAMERA_TILT)
+    # With a pose error, they would be taught mirrored and at any angle.
+    return replace(body, is_upright=body.is_upright or is_level, pose_error=0.0)
 
 
 def edges_of(lessons: list[Lesson], learnt: Detector) -> Edges:

@@ -21,6 +21,7 @@ from retracker.types import Queries, VideoSample
 ZOOM_ERROR, ROTATION_ERROR, SHIFT_ERROR, SQUASH_ERROR = 0.8, 1.2, 0.4, 1.5
 LOOSE_ZOOM = 0.2  # that of a crop at any angle
 WRONG_SHIFT = 0.2  # that of a crop that is turned the wrong way, as a search beside an animal cuts it
+COUNTED_FRAMES = 3  # with a fully labelled animal; so many tell how many animals a recording has
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -216,13 +217,14 @@ class Views(Source):
 def with_all_animals(frames: Sequence[Example]) -> list[Example]:
     """The fullest frames of each recording: an animal without labels would teach that it is background.
 
-    A correction of a few points does not tell how many animals its recording has.
+    A recording with mere corrections is taken to have as many animals as the fullest frame of all.
     """
     counts = [len(animals_of(each)) for each in frames]
-    most: dict[str, int] = {}
+    by_recording: dict[str, list[int]] = {}
     for each, count in zip(frames, counts, strict=True):
-        if each.labelled.mean(1).max() > 0.5:
-            most[each.recording] = max(count, most.get(each.recording, 0))
+        if each.labelled.all(1).any():
+            by_recording.setdefault(each.recording, []).append(count)
+    most = {recording: max(own) for recording, own in by_recording.items() if len(own) >= COUNTED_FRAMES}
     overall = max(counts, default=0)
     return [
         each for each, count in zip(frames, counts, strict=True) if count >= most.get(each.recording, overall)

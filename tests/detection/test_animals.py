@@ -87,3 +87,10 @@ def test_the_detectors_settings_say_whether_animals_touched():
     given = {7: np.array([ANIMALS[7, 1, 0], np.nan, np.nan, np.nan])}
     named = identified(candidates_at(ANIMALS), given, KeyframeSettings(touching=0.05))
     assert (named.centre == ANIMALS.mean(-1)[:, ::-1]).all()
+
+
+def test_an_unseen_part_on_the_neighbour_prevents_no_exchange():
+    found = candidates_at(ANIMALS.copy())
+    found.points[7, 0, 1], found.probability[7, 0, 1] = ANIMALS[7, 1, 0], 0.01
+    named = identified(found, {7: np.array([ANIMALS[7, 1, 0], np.nan, np.nan, np.nan])}, KeyframeSettings())
+    assert named.centre[-1, 0] == ANIMALS[-1, 1].mean()

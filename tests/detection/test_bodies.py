@@ -236,5 +236,6 @@ def test_the_background_is_learnt_from_the_fullest_frames_of_each_recording():
         points = np.where(np.arange(8).reshape(2, 4) < num_labels, ANIMALS[:2], np.nan)
         return Example(image=render([]), points=points, name=f"{recording} {num_labels}", recording=recording)
 
-    examples = [example("pair", 8), example("pair", 4), example("alone", 4), example("corrected", 2)]
-    assert [each.name for each in Views(examples, BODY, SETTINGS, []).whole] == ["pair 8", "alone 4"]
+    examples = [example("pair", 8), example("pair", 4), example("alone", 4), example("corrected", 3)] * 3
+    examples.append(example("corrected once", 4))
+    assert [each.name for each in Views(examples, BODY, SETTINGS, []).whole] == ["pair 8", "alone 4"] * 3

@@ -469,7 +469,9 @@ def test_landmarks_are_learnt_into_the_same_file_and_result(model, frames, tmp_p
     assert shares == sorted(shares) and shares[-1] == 1
 
 
-@pytest.mark.parametrize(("radians_per_frame", "is_upright"), [(0.002, True), (0.1, False)])
+@pytest.mark.parametrize(
+    ("radians_per_frame", "is_upright"), [(0.002, True), (0.1, False), (np.pi / 6, False)]
+)
 def test_landmarks_stay_upright_unless_their_labels_turn(frames, radians_per_frame, is_upright):
     labels = labels_in(frames, PARTS)
     for one in labels[::8]:

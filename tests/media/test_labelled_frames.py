@@ -228,8 +228,8 @@ def test_namesakes_of_a_moved_sleap_project_keep_their_own_frames(tmp_path):
 
 
 def test_landmarks_in_a_source_of_their_own_leave_the_animals(clip):
-    read = read_labelled_frames([[Label("nose", 1, 5, 6)], [Label("lever", 1, 7, 8, "single")]], clip)
-    assert (read.names, read.landmarks.names) == (("nose",), ("lever",))
+    read = read_labelled_frames([[Label("nose", 1, 5, 6)] * 2, [Label("lever", 1, 7, 8, "single")]], clip)
+    assert (read.names, read.landmarks.names) == (("animal1_nose", "animal2_nose"), ("lever",))
 
 
 def test_animals_that_are_labelled_again_under_other_names_are_not_doubled(clip):
@@ -250,3 +250,10 @@ def test_a_copy_of_a_video_is_the_same_recording(tmp_path, clip, write):
     tables = [write(f"t,x,y,name\n{t},5,6,nose\n", name) for t, name in enumerate(names)]
     original, copy, other = (frame.recording for frame in read_labelled_frames(tables).frames)
     assert original == copy != other
+
+
+@pytest.mark.parametrize(
+    ("earlier", "later"), [("nose", "Nose"), ("nose", "rat1_nose"), ("rat1_nose", "nose")]
+)
+def test_a_point_that_is_labelled_again_under_a_like_name_is_not_doubled(clip, earlier, later):
+    assert read_labelled_frames([[Label(earlier, 1, 5, 6)], [Label(later, 1, 5, 6)]], clip).names == (later,)
