@@ -21,7 +21,8 @@ from retracker.configuration import compose_config, dotted, quoted, to_dict
 from retracker.cpu.threads import keep_to_quota
 from retracker.defaults import usual_defaults
 from retracker.detection.detector import Detector, read_detector
-from retracker.detection.labels import LabelledFrames, read_labelled_frames
+from retracker.detection.labelled_frames import LabelledFrames
+from retracker.detection.labels import read_labelled_frames
 from retracker.detection.lessons import Lesson, edges_of, lessons_of
 from retracker.detection.run import PICTURE as PICTURE
 from retracker.detection.run import Listener as Listener

@@ -10,7 +10,7 @@ import numpy as np
 
 from retracker.detection.body import as_complex
 from retracker.detection.crops import Image, image_of
-from retracker.detection.labels import LabelledFrame
+from retracker.detection.labelled_frames import LabelledFrame
 from retracker.detection.stills import Stills
 from retracker.media.sources import FrameSource
 from retracker.results.animals import lengths_of, visible_animals

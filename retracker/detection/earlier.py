@@ -23,7 +23,7 @@ from retracker.detection.crops import Image, image_of
 from retracker.detection.detector import Detector
 from retracker.detection.examples import evenly_spaced, posed_animals
 from retracker.detection.label_checks import MIN_FRAMES, outlines_of
-from retracker.detection.labels import LabelledFrame, LabelledFrames
+from retracker.detection.labelled_frames import LabelledFrame, LabelledFrames
 from retracker.detection.views import has_pose
 from retracker.media.labels.records import listed
 from retracker.media.sources import open_frames

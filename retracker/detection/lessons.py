@@ -9,7 +9,7 @@ from retracker.detection.detector import Detector
 from retracker.detection.earlier import NEW, Origins, adapted_body, completed, in_order_of, with_guides
 from retracker.detection.examples import posed_animals
 from retracker.detection.label_checks import usable_labels, with_remark_on_lone_labels, without_contradictions
-from retracker.detection.labels import LabelledFrames
+from retracker.detection.labelled_frames import LabelledFrames
 from retracker.detection.views import has_pose
 from retracker.media.labels.individuals import NO_ANIMAL
 from retracker.media.labels.records import Edges

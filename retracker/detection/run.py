@@ -30,7 +30,7 @@ from retracker.detection.examples import (
     model_labelled,
     whole_videos,
 )
-from retracker.detection.labels import LabelledFrame
+from retracker.detection.labelled_frames import LabelledFrame
 from retracker.detection.lessons import Lesson
 from retracker.detection.report import Report, matched, picture_of, report_of, searched_part
 from retracker.detection.settings import settings_of

@@ -6,7 +6,7 @@ import numpy as np
 import pytest
 from label_projects import NUM_FRAMES, centre, deeplabcut, film, page_project, pixels, sleap_project
 
-from retracker.detection import labels as reading
+from retracker.detection import label_sources
 from retracker.detection.labels import read_labelled_frames
 from retracker.media.labels.reading import read_labels
 from retracker.media.labels.records import Label
@@ -181,8 +181,8 @@ def test_a_project_of_the_page_gives_its_clicks_and_corrections(clip, holds_vide
 
 
 def test_of_a_tracks_folder_all_sparse_frames_and_some_dense_ones_are_used(tmp_path, clip, monkeypatch):
-    monkeypatch.setattr(reading, "MAX_DENSE_FRAMES", 4)
-    monkeypatch.setattr(reading, "MIN_DENSE_FRAMES", 1)
+    monkeypatch.setattr(label_sources, "MAX_DENSE_FRAMES", 4)
+    monkeypatch.setattr(label_sources, "MIN_DENSE_FRAMES", 1)
     tracks, visible = np.array([[centre(t)] for t in range(NUM_FRAMES)]), np.ones((NUM_FRAMES, 1), bool)
     np.savez(tmp_path / "clip.npz", tracks=tracks, visible=visible, labelled=tracks[..., 0] % 16 == 2)
     film(tmp_path / "dense.mp4", row=20)

@@ -1,0 +1,278 @@
+"""Reading one source of labels: the frames that people labelled, each with its image and its video."""
+
+from collections.abc import Sequence
+from dataclasses import replace
+from functools import partial
+from hashlib import sha256
+from math import isfinite, isnan
+from pathlib import Path, PureWindowsPath
+from typing import NamedTuple
+
+import numpy as np
+
+from retracker.data.datasets.tracks_folder import TracksFolder
+from retracker.detection.animals import check_counts, teaches
+from retracker.detection.crops import Image
+from retracker.detection.labelled_frames import LabelledFrame
+from retracker.media.files import open_npz
+from retracker.media.folders import is_result
+from retracker.media.labels.formats import read_label_file
+from retracker.media.labels.formats.arrays import MAX_DENSE_FRAMES, read_arrays
+from retracker.media.labels.individuals import named
+from retracker.media.labels.queries import read_query_table
+from retracker.media.labels.records import (
+    Edges,
+    Label,
+    LabelFile,
+    LabelledVideo,
+    Provenance,
+    StoredVideo,
+    counted,
+)
+from retracker.media.labels.videos import (
+    find_video,
+    frame_in,
+    is_same_image,
+    labelled_image,
+    labels_of_video,
+    namesakes,
+    video_frame,
+    video_named,
+)
+from retracker.media.track_files import is_npz
+
+MIN_DENSE_FRAMES = 5  # of each densely labelled clip
+NOT_LEARNT = {
+    Provenance.PREDICTED: "predictions are left out",
+    Provenance.REJECTED: "labels that are marked as wrong are left out",
+}
+NO_VIDEO = LabelledVideo(None)
+
+
+class SourceFrame(NamedTuple):
+    """A labelled frame whose labels are not yet sorted into animals and parts."""
+
+    labels: list[Label]  # also those that are hidden, which keep the order of parts and animals
+    bare: LabelledFrame  # without points
+    size: tuple[int, int]
+    content: tuple  # the same in every source that has this frame
+    program: str
+
+
+def title_of(source: Path | Sequence[Label]) -> str:
+    return f"{source}: " if isinstance(source, Path) else ""
+
+
+def read_source(
+    source: Path | Sequence[Label], given: LabelledVideo, room: int, *, is_alone: bool
+) -> tuple[list[SourceFrame], list[str], Edges]:
+    """The labelled frames of a source, remarks, and its skeleton. ``room`` bytes of images stay in memory."""
+    if isinstance(source, Path):
+        default = _default_video(source, given, is_alone=is_alone)
+        path, file = source, _read_file(source, default)
+    else:
+        default, path, file = given, Path(), named(LabelFile("Python", map(_checked, source)))
+    by_video, left_out = _by_people(file)
+    check_counts([labels for of_video in by_video.values() for labels in of_video])
+
+    frames: list[SourceFrame] = []
+    for stored, video in _videos_of(by_video, file, path, given, default, is_alone=is_alone).items():
+        of_video, problems = [], []
+        for labels in by_video[stored][::-1]:  # a video that cannot be sought is then decoded only once
+            image, shown_in, problem = _image_of(labels, video, path)
+            problems += [(problem, _frame_name(labels[0], video))] if problem else []
+            if image is not None:
+                room -= image.nbytes
+                frame = _frame(labels, image, shown_in, _frame_name(labels[0], video), file.program)
+                pixels = image if room >= 0 else partial(_image_again, labels, video, path)
+                bare = replace(frame.bare, pixels=pixels, recording=str(video.place or stored.name))
+                of_video.append(frame._replace(bare=bare))
+        frames += of_video[::-1]
+        left_out += problems[::-1]
+
+    by_problem: dict[str, list[str]] = {}
+    for problem, name in left_out:
+        by_problem.setdefault(problem, []).append(name)
+    remarks = [file.remark] if file.remark else []
+    remarks += [f"not used: {reason}" for reason in file.unreadable.values()]
+    remarks += [f"{problem} ({counted(names)})" for problem, names in by_problem.items()]
+    if not frames:
+        refusal = f"{title_of(source) or 'the list of labels '}has no labelled frame to learn from"
+        raise ValueError(f"{refusal}: {'; '.join(remarks)}" if remarks else refusal)
+    return frames, remarks, file.edges
+
+
+def _checked(label: Label) -> Label:
+    """A label of a caller, who may have given its provenance as text."""
+    if not isinstance(label.video, StoredVideo):
+        raise ValueError(f"a label's video: expected StoredVideo.of(video), got {type(label.video).__name__}")
+    if not (label.image or (label.frame >= 0 and label.frame % 1 == 0)):
+        raise ValueError(f"{label.part}: expected a whole frame number from 0 on, got {label.frame:g}")
+    return label._replace(provenance=Provenance(label.provenance))
+
+
+def _default_video(source: Path, given: LabelledVideo, *, is_alone: bool) -> LabelledVideo:
+    """That of a file's labels that name none."""
+    beside = video_named(source.stem, source.parent) or _folder_beside(source)
+    if beside is not None and is_result(beside):  # the tracks are drawn on it
+        beside = None
+    if given.frames is not None and (is_alone or beside is None):
+        return given
+    return LabelledVideo(beside or _tracked_video(source))
+
+
+def _folder_beside(source: Path) -> Path | None:
+    folder = source.parent / source.stem
+    return folder if source.is_file() and folder.is_dir() else None
+
+
+def _tracked_video(source: Path) -> Path | None:
+    """The video of a result, if it is still where it was tracked."""
+    if not (is_npz(source) and source.is_file()):
+        return None
+    with open_npz(source, "tracks") as stored:
+        video = source.parent / str(stored["source"]) if "source" in stored else None
+    return video if video is not None and video.exists() else None
+
+
+def _read_file(source: Path, video: LabelledVideo) -> LabelFile:
+    if (file := read_label_file(source, video)) is not None:
+        return file
+    return _read_tracks_folder(source) if source.is_dir() else read_query_table(source)
+
+
+def _read_tracks_folder(root: Path) -> LabelFile:
+    clips = TracksFolder(str(root)).clips
+    max_frames = max(MIN_DENSE_FRAMES, MAX_DENSE_FRAMES // len(clips))
+    files = []
+    for clip in clips:
+        video = StoredVideo(clip.folder, str((root / clip.images).resolve()))
+        files.append(named(read_arrays(root / clip.labels, video, max_frames)))
+    remarks = dict.fromkeys(file.remark for file in files if file.remark)
+    return LabelFile("tracks_folder", [label for file in files for label in file.labels], "; ".join(remarks))
+
+
+def _by_people(file: LabelFile) -> tuple[dict[StoredVideo, list[list[Label]]], list[tuple[str, str]]]:
+    """For each video the labels of each frame; and why which others are left out."""
+    frames: dict[StoredVideo, dict[object, list[Label]]] = {}
+    left_out: dict[tuple[str, str], None] = {}
+    for label in file.labels:
+        if label.provenance in NOT_LEARNT:
+            problem, what = NOT_LEARNT[label.provenance], label.name
+        elif not label.part:
+            problem, what = "points without a name are left out", _frame_name(label, NO_VIDEO)
+        else:
+            frames.setdefault(label.video, {}).setdefault(label.image or label.frame, []).append(label)
+            if label.provenance is Provenance.HIDDEN or teaches(label):
+                continue
+            problem = "labels that lack x or y are left out"
+            what = f"{label.name} in {_frame_name(label, NO_VIDEO)}"
+        if label.has_position or label.provenance is Provenance.PLACED:
+            left_out[problem, what] = None
+    return {video: list(of_video.values()) for video, of_video in frames.items()}, list(left_out)
+
+
+def _videos_of(
+    by_video: dict[StoredVideo, list[list[Label]]],
+    file: LabelFile,
+    source: Path,
+    given: LabelledVideo,
+    default: LabelledVideo,
+    *,
+    is_alone: bool,
+) -> dict[StoredVideo, LabelledVideo]:
+    """Where each labelled video is. ``default`` is that of labels that name none."""
+    videos = {}
+    for stored in by_video:
+        if stored.frames is not None:
+            video = LabelledVideo(None, in_memory=stored.frames)
+        elif file.unpack_video is not None:
+            video = LabelledVideo(file.unpack_video(stored))
+        elif not stored.name:
+            video = default if len(by_video) == 1 else NO_VIDEO
+        else:
+            is_given = stored in namesakes(by_video, given)
+            found = find_video(stored, source)
+            video = given if is_given and (is_alone or found is None) else LabelledVideo(found)
+            # Of namesakes from several folders, at most one is the file that was found.
+            rivals = {one.path for one in namesakes(by_video, video)}
+            video = video if rivals <= {stored.path} else NO_VIDEO
+        videos[stored] = video
+    if len(videos) == 1 and (default.path or default.in_memory):
+        [(stored, video)] = videos.items()
+        is_missing = video.path is None and video.in_memory is None
+        if is_missing and (is_alone or default is not given):  # it may have been renamed
+            labels_of_video(
+                {stored: [one for labels in by_video[stored] for one in _placed(labels)]}, default, source
+            )
+            videos[stored] = default
+    return videos
+
+
+def _placed(labels: list[Label]) -> list[Label]:
+    return [one for one in labels if one.provenance is Provenance.PLACED and isfinite(one.x + one.y)]
+
+
+def _image_of(
+    labels: list[Label], video: LabelledVideo, source: Path
+) -> tuple[Image | None, LabelledVideo, str]:
+    """The image of some labels unless it cannot be used, the video that shows it, and what is to be said."""
+    first, placed = labels[0], _placed(labels)
+    if not any(map(teaches, labels)):
+        return None, NO_VIDEO, "frames without a label are left out"
+    is_unreadable = video.path is not None and video.frames is None
+    decoded = video_frame(first, video)
+    if decoded is not None and first.video.size not in (None, decoded.shape[:2]):
+        left, top, right, bottom = first.video.crop or (0, 0, 0, 0)
+        decoded, video = decoded[top:bottom, left:right].copy(), NO_VIDEO
+        decoded = decoded if decoded.shape[:2] == first.video.size else None
+    try:
+        image = labelled_image(first, source)
+    except (ValueError, OSError):
+        image = None
+
+    if is_unreadable:
+        fate = "frames are left out" if image is None else "images are used alone"
+        return image, NO_VIDEO, f"{video.path} cannot be decoded, so its {fate}"
+    if image is None and decoded is None:
+        return (
+            None,
+            NO_VIDEO,
+            "frames are left out whose image or video is missing, damaged or of another size",
+        )
+    if image is None and first.image and any((first.video.crop or ())[:2]):
+        return None, NO_VIDEO, "frames are left out whose image is missing and may have been cropped"
+    if image is None or (decoded is not None and is_same_image(image, decoded, placed)):
+        return decoded, NO_VIDEO if first.video.is_stills else video, ""
+    return (
+        image,
+        NO_VIDEO,
+        "" if video.frames is None else "images that are not their video's frames are used without it",
+    )
+
+
+def _image_again(labels: list[Label], video: LabelledVideo, source: Path) -> Image:
+    image, _, _ = _image_of(labels, video, source)
+    if image is None:
+        raise ValueError(f"{_frame_name(labels[0], video)}: can no longer be read")
+    return image
+
+
+def _frame(labels: list[Label], image: Image, video: LabelledVideo, name: str, program: str) -> SourceFrame:
+    first = labels[0]
+    number = None if video.frames is None else int(frame_in(first, video))
+    where = video.path or video.in_memory
+    checksum = sha256(np.ascontiguousarray(image).data).digest()
+    bare = LabelledFrame(
+        pixels=image, points=np.zeros((0, 0, 2)), video=where, frame=number, name=name, checksum=checksum
+    )
+    # With its number, also without the video: frames in which nothing moved have the same pixels.
+    content = checksum, number if isnan(first.frame) else first.frame
+    return SourceFrame(labels, bare, (image.shape[0], image.shape[1]), content, program)
+
+
+def _frame_name(label: Label, video: LabelledVideo) -> str:
+    if label.image:
+        return "/".join(PureWindowsPath(label.image).parts[-3:])
+    where = label.video.name if video.path is None else video.path.name
+    return f"{where}, frame {label.frame:.0f}".removeprefix(", ")

@@ -1,0 +1,90 @@
+"""Images with their labels as arrays of animals and parts, which a detector learns from."""
+
+import re
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass, replace
+from pathlib import Path
+
+import numpy as np
+from jaxtyping import Bool, Float, Int
+
+from retracker.detection.crops import Image
+from retracker.media.labels.records import (
+    Edges,
+)
+from retracker.media.sources import FrameSource
+
+FORMER_NAME = 40  # characters of a layer's name with which 0.4.0 named its frames
+
+
+@dataclass(frozen=True, kw_only=True)
+class LabelledFrame:
+    """One image, and the points that were placed on it."""
+
+    pixels: Image | Callable[[], Image]  # the image, or what reads it
+    points: Float[np.ndarray, "A P 2"]  # animals x parts; NaN where not labelled
+    video: Path | FrameSource | None  # if that is at hand, and this really is its frame
+    frame: int | None  # its number in that video
+    name: str  # which no other frame has
+    checksum: bytes = b""  # of the image
+    recording: str = ""  # the path or the name of its video, also if that is not at hand
+    hidden: Bool[np.ndarray, "A P"] | None = None  # points that a person said to be hidden, or skipped
+    guide: Float[np.ndarray, "A P 2"] | None = None  # guesses, which place the crop where labels are missing
+    is_by_hand: bool = True  # else an earlier detector labelled it
+
+    @property
+    def labelled(self) -> Bool[np.ndarray, "A P"]:
+        """The points that are placed, or said to be hidden."""
+        is_placed = np.isfinite(self.points[..., 0])
+        return is_placed if self.hidden is None else is_placed | self.hidden
+
+    def rearranged(self, columns: Int[np.ndarray, "a p"]) -> "LabelledFrame":
+        """The frame with these of its points, which are counted animal by animal; -1 is one without label."""
+
+        def taken(values: np.ndarray, missing: float) -> np.ndarray:
+            flat = np.concatenate(values)
+            return np.concatenate([flat, np.full_like(flat[:1], missing)])[columns]
+
+        return replace(
+            self,
+            points=taken(self.points, np.nan),
+            hidden=None if self.hidden is None else taken(self.hidden, 0.0),
+            guide=None if self.guide is None else taken(self.guide, np.nan),
+        )
+
+    @property
+    def image(self) -> Image:
+        """RGB, as the frames of its video are decoded for tracking."""
+        return self.pixels() if callable(self.pixels) else self.pixels
+
+    @property
+    def aliases(self) -> set[str]:
+        """What ``learnt_frames`` may call it. Release 0.4.0 named napari's frames as DeepLabCut's images."""
+        if (found := re.fullmatch(r"(.*), frame (\d+)", self.name)) is None:
+            return {self.name}
+        folders = found[1], re.sub(r"\W+", "_", found[1])[:FORMER_NAME]
+        return {self.name, *(f"labeled-data/{folder}/img{found[2]}.png" for folder in folders)}
+
+
+@dataclass(frozen=True, kw_only=True)
+class LabelledFrames:
+    """What people placed, as arrays of animals and parts: all that a detector learns from."""
+
+    parts: tuple[str, ...]  # P
+    individuals: tuple[str, ...]  # A
+    names: tuple[str, ...]  # A * P, animal by animal, as ``read_labels`` names the points
+    frames: tuple[LabelledFrame, ...]  # may have several sizes
+    remarks: tuple[str, ...]  # whatever was left out or assumed, a sentence each
+    edges: Edges = ()
+    landmarks: "LabelledFrames | None" = None  # the points of no animal, as the parts of one further body
+
+    def with_remarks(self, *remarks: str) -> "LabelledFrames":
+        return replace(self, remarks=(*self.remarks, *remarks))
+
+    def with_parts(self, parts: Sequence[str]) -> "LabelledFrames":
+        """Only these of its parts, in this order."""
+        columns = np.arange(len(self.names)).reshape(-1, len(self.parts))
+        columns = columns[:, [self.parts.index(part) for part in parts]]
+        names = tuple(self.names[column] for column in columns.ravel())
+        frames = tuple(frame.rearranged(columns) for frame in self.frames)
+        return replace(self, parts=tuple(parts), names=names, frames=frames)
