@@ -12,7 +12,7 @@ from retracker.detection.animals import skipped_parts, sorted_into_animals, teac
 from retracker.detection.label_sources import SourceFrame, read_source, title_of
 from retracker.detection.labelled_frames import LabelledFrame as LabelledFrame
 from retracker.detection.labelled_frames import LabelledFrames
-from retracker.media.labels.individuals import NO_ANIMAL
+from retracker.media.labels.individuals import NO_ANIMAL, SEPARATORS
 from retracker.media.labels.records import Edges, Label, LabelledVideo, StoredVideo, counted, listed
 from retracker.media.sources import open_frames
 from retracker.media.track_files import distinct
@@ -93,7 +93,11 @@ def _may_be_among(label: Label, earlier: list[Label]) -> bool:
     if label.individual and label.individual in {NO_ANIMAL, *(one.individual for one in earlier)}:
         return any(label.name.casefold() == one.name.casefold() for one in earlier)
     part, others = label.part.casefold(), {one.part.casefold() for one in earlier}
-    return any(part.endswith(other) or other.endswith(part) for other in others)
+    return any(_ends_in_word(part, other) or _ends_in_word(other, part) for other in others)
+
+
+def _ends_in_word(name: str, word: str) -> bool:
+    return name == word or any(name.endswith(separator + word) for separator in SEPARATORS)
 
 
 def _apart(

@@ -257,3 +257,8 @@ def test_a_copy_of_a_video_is_the_same_recording(tmp_path, clip, write):
 )
 def test_a_point_that_is_labelled_again_under_a_like_name_is_not_doubled(clip, earlier, later):
     assert read_labelled_frames([[Label(earlier, 1, 5, 6)], [Label(later, 1, 5, 6)]], clip).names == (later,)
+
+
+def test_a_new_part_that_only_ends_in_the_letters_of_another_is_added(clip):
+    read = read_labelled_frames([[Label("ear", 1, 5, 6)], [Label("rear", 1, 7, 8)]], clip)
+    assert read.names == ("ear", "rear")
