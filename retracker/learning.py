@@ -37,7 +37,7 @@ from retracker.training.callbacks import Preempted
 DETECTOR, DIGEST = "detector.safetensors", "labels.txt"
 LANDMARKS = "landmarks"  # the folder of their run
 LANDMARK_STEPS = 0.5  # relative to those of the animals: landmarks have no postures
-STEPS_PER_MINUTE = 42  # on one core of 2 GHz, for the largest crops, and with the work around the steps
+STEPS_PER_MINUTE = 39  # on a busy core of 2 GHz, for the largest crops, and with the work around the steps
 DOLLAR = "\0"  # stands for a $ in a path while the configuration is composed; no path has it
 # Keys of the configuration that change no detector, or whose files count by their contents.
 NOT_OF_THE_RUN = (
