@@ -1,5 +1,6 @@
 """Sorting the labels of frames into animals and parts."""
 
+import re
 from collections import Counter
 from collections.abc import Iterator, Sequence
 from math import isfinite
@@ -13,6 +14,7 @@ from retracker.media.labels.records import Label, Provenance, counted, listed
 
 MAX_PARTS, MAX_ANIMALS = 500, 500  # of one detector
 FEW_FRAMES = 3  # of a video; a part may well be hidden in all of them
+FURTHER_POINT = re.compile(r"(animal\d+)_(.+)")  # of an animal that ``further_names`` has named
 
 Meanings = dict[str, tuple[str, str]]  # the animal and the part of each name
 Body = dict[str, Label]  # by part
@@ -144,6 +146,9 @@ def _meanings(labels: list[Label], *, may_guess: bool) -> tuple[Meanings, bool]:
     if all(name == part for name, (_, part) in stated.items()):
         stated = {}
     individuals = {individual for individual, _ in stated.values()}
+    parts = {label.part for label in labels}
+    further = (FURTHER_POINT.fullmatch(label.name) for label in labels if label.individual is None)
+    individuals |= {found[1] for found in further if found and found[2] in parts}
     for name in names.keys() - stated.keys():  # a table may correct the animals of a project
         prefixes = (name[:end] for end in range(len(name), 0, -1))
         individual = next((one for one in prefixes if one in individuals and part_of(name, one) != name), "")

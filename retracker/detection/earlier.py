@@ -10,6 +10,7 @@ from jaxtyping import Complex, Int
 from scipy.optimize import linear_sum_assignment
 from torch import Tensor
 
+from retracker.detection.animals import MAX_ANIMALS
 from retracker.detection.body import (
     Body,
     CropLimits,
@@ -45,12 +46,23 @@ def completed(earlier: Detector, labels: LabelledFrames) -> LabelledFrames:
         labels = labels.with_remarks(
             f"{len(missing)} frames of the earlier detector are not among the labels, and may be forgotten."
         )
+    earlier = with_further_animals(earlier, labels)
     laid_out = with_points_of(earlier, labels)
     num_full = sum(is_mostly_placed(frame).any() for frame in laid_out.frames)
     if missing and laid_out.names == earlier.names and num_full < MIN_FRAMES:
         return with_rehearsal(earlier, laid_out)
     has_animals = len(labels.names) > len(labels.parts) and set(labels.parts) <= set(earlier.parts)
     return labels if earlier.num_animals == 1 or has_animals else laid_out
+
+
+def with_further_animals(earlier: Detector, labels: LabelledFrames) -> Detector:
+    """The detector that gave the corrected tracks, which may have been asked for more animals."""
+    plain = replace(earlier, keyframes=earlier.keyframes[:0])
+    unknown = set(labels.names) - set(earlier.names)
+    columns = [n for n, name in enumerate(plain.with_animals(MAX_ANIMALS).names) if name in unknown]
+    if not columns:
+        return earlier
+    return plain.with_animals(max(2, 1 + columns[-1] // len(earlier.parts)))
 
 
 def with_points_of(earlier: Detector, labels: LabelledFrames) -> LabelledFrames:

@@ -362,12 +362,15 @@ def test_a_detector_stores_its_individuals(detector, tmp_path):
 
 
 def test_a_detector_of_version_1_has_them_in_its_names_and_finds_the_same(
-    model, file, frames, result, tmp_path
+    model, detector, file, frames, tmp_path
 ):
     with safe_open(file, "pt") as stored:
         metadata = stored.metadata()
     about = json.loads(metadata["detector"])
     del about["individuals"], about["edges"], about["conditions"], about["report"]["videos"]
+    del about["settings"], about["body"]["settings"], about["body"]["pose_error"], about["body"]["is_upright"]
+    older = replace(detector, settings=settings_of({}), body=replace(detector.body, pose_error=0.0))
+    result = retracker.track(model, frames, older)
     metadata |= {"format_version": "1", "detector": json.dumps(about)}
     save_file(load_file(file), tmp_path / "older.safetensors", metadata)
     again = retracker.track(model, frames, retracker.read_detector(tmp_path / "older.safetensors"))
@@ -452,6 +455,22 @@ def test_a_correction_of_one_point_is_taught_in_the_crop_of_its_animal(
     assert abs(example.outlines[0] - WALK[3, 1]).max() < NEAR_PX
 
 
+@pytest.mark.parametrize("is_alone", [False, True])
+@pytest.mark.parametrize("is_from_table", [False, True])
+@pytest.mark.parametrize("num_labelled", [1, 2])
+def test_a_correction_of_a_further_animal_adds_it(detector, frames, num_labelled, is_from_table, is_alone):
+    labels = labels_in(frames, PARTS)
+    if num_labelled == 1:
+        labels = [one._replace(individual="") for one in labels if one.individual == "ann"]
+        detector = replace(detector, names=PARTS, individuals=("",))
+    individual, part = (None, "animal3_tail") if is_from_table else ("animal3", "tail")
+    video = retracker.StoredVideo.of(frames[:6])
+    label = retracker.Label(part, 3, *as_xy(WALK[3, 1, 1]), individual, video=video, name="animal3_tail")
+    read = read_labelled_frames([[label]] if is_alone else [labels, [label]])
+    [lesson] = lessons_of(read, detector, LIMITS)
+    assert lesson.labels.names == detector.with_animals(3).names
+
+
 def test_an_empty_cell_is_not_taught_as_hidden(frames):
     first, *others = labels_in(frames, PARTS)
     empty = first._replace(x=np.nan, y=np.nan, provenance=retracker.Provenance.HIDDEN)
@@ -499,6 +518,25 @@ def test_an_added_part_and_landmarks_that_look_alike_are_found(model, detector, 
     moved = [np.roll(frame, 6, axis=1) for frame in frames[1:6]]
     truth = np.column_stack([points[1:6].reshape(5, -1), np.tile(corners, (5, 1))]) + 6
     assert is_right(retracker.track(model, moved, further), truth).mean(0).min() > 0.5
+
+
+@pytest.mark.slow
+def test_an_animal_is_found_from_either_side_and_from_the_front(model):
+    def seen(headings):
+        """Head, tail, ear and foot of an animal that turns on the floor."""
+        shape = np.cos(headings)[:, None] * [16, -16, 8, -2] + [-3j, 5j, -12j, 13j]
+        return shape + 80 + 64j + 30 * np.exp(1j * headings)[:, None]
+
+    labelled, turning = seen(np.linspace(0, np.pi, 8)), seen(np.linspace(0, 2 * np.pi, 24))
+    video = retracker.StoredVideo.of([render([animal]) for animal in labelled])
+    labels = [
+        retracker.Label(part, t, z.real, z.imag, video=video)
+        for t, animal in enumerate(labelled)
+        for part, z in zip(("head", "tail", "ear", "foot"), animal, strict=True)
+    ]
+    detector = retracker.learn(labels, overrides=[*QUICK, "total_steps=200"])
+    result = retracker.track(model, [render([animal]) for animal in turning], detector)
+    assert is_right(result, turning).mean() > 0.9
 
 
 def test_a_stopped_pass_with_landmarks_gives_what_each_net_finds_alone(model, detector, frames, tmp_path):
