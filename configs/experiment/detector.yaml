@@ -17,7 +17,7 @@ resume: auto
 finish: false
 total_steps: null # null: by the number of labelled frames, as below
 steps:
-  least: 420 # up to about ten minutes of one core
+  least: 420 # about ten minutes of one core, for the largest crops
   frames: 20 # beyond so many, the steps grow with the square root of their number
   most: 4200
 first_round: 0.3 # share of the steps in which data.held_out is left out, for the report

@@ -135,25 +135,30 @@ def _with_one_spelling(frames: list[list[Label]]) -> tuple[list[list[Label]], li
 def _meanings(labels: list[Label], *, may_guess: bool) -> tuple[Meanings, bool]:
     """As the labels state them; and whether they were guessed, since no label can state them."""
     names = dict.fromkeys(label.name for label in labels)
-    if (
-        may_guess
-        and all(label.individual is None for label in labels)
-        and (guess := guess_individuals(names))
-    ):
-        return guess, True
+    unstated = {label.name for label in labels if label.individual is None}
+    further = {found[0]: (found[1], found[2]) for found in map(FURTHER_POINT.fullmatch, unstated) if found}
+    guess = guess_individuals((unstated - further.keys()) or unstated) if may_guess else {}
+    if guess and all(label.individual is None for label in labels):
+        return {name: guess.get(name) or further[name] for name in names}, True
     stated = {label.name: (label.individual, label.part) for label in labels if label.individual}
+    # A table may have the animals of a detector's result, which are not all in the project.
+    parts = {label.part for label in labels} | {part for _, part in guess.values()}
+    stated = {name: meaning for name, meaning in further.items() if meaning[1] in parts} | stated
     # With one animal, a name is that of the part, whatever each source calls the animal.
     if all(name == part for name, (_, part) in stated.items()):
-        stated = {}
-    individuals = {individual for individual, _ in stated.values()}
-    parts = {label.part for label in labels}
-    further = (FURTHER_POINT.fullmatch(label.name) for label in labels if label.individual is None)
-    individuals |= {found[1] for found in further if found and found[2] in parts}
-    for name in names.keys() - stated.keys():  # a table may correct the animals of a project
-        prefixes = (name[:end] for end in range(len(name), 0, -1))
-        individual = next((one for one in prefixes if one in individuals and part_of(name, one) != name), "")
-        stated[name] = individual, part_of(name, individual)
-    return {name: stated[name] for name in names}, False
+        return {name: ("", name) for name in names}, False
+
+    individuals = {individual for individual, _ in (guess | stated).values()}
+    are_further = all(FURTHER_POINT.fullmatch(name) and part in names for name, (_, part) in stated.items())
+    unnamed = "animal1" if are_further else ""  # as a detector calls its only animal beside further ones
+    return {name: stated.get(name) or _by_prefix(name, individuals, unnamed) for name in names}, False
+
+
+def _by_prefix(name: str, individuals: set[str], unnamed: str) -> tuple[str, str]:
+    """The animal and the part of a name in a table, which may correct the animals of a project."""
+    prefixes = (name[:end] for end in range(len(name), 0, -1))
+    owner = next((one for one in prefixes if one in individuals and part_of(name, one) != name), unnamed)
+    return owner, part_of(name, owner)
 
 
 def _bodies(labels: list[Label], meanings: Meanings) -> Bodies:

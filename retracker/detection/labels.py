@@ -12,7 +12,7 @@ from retracker.detection.animals import skipped_parts, sorted_into_animals, teac
 from retracker.detection.label_sources import SourceFrame, read_source, title_of
 from retracker.detection.labelled_frames import LabelledFrame as LabelledFrame
 from retracker.detection.labelled_frames import LabelledFrames
-from retracker.media.labels.individuals import NO_ANIMAL, SEPARATORS
+from retracker.media.labels.individuals import NO_ANIMAL, NUMBERED_ANIMAL, part_of
 from retracker.media.labels.records import Edges, Label, LabelledVideo, StoredVideo, counted, listed
 from retracker.media.sources import open_frames
 from retracker.media.track_files import distinct
@@ -56,10 +56,8 @@ def read_labelled_frames(
         for frame in read:
             earlier = frames.get(frame.content)
             frames[frame.content] = frame  # it keeps its place, which decides whether it is held out
-            if earlier is not None and _is_correction(frame, earlier):
-                later = {label.name: label for label in frame.labels}
-                corrected = [later.pop(label.name, label) for label in earlier.labels]
-                frames[frame.content] = earlier._replace(labels=[*corrected, *later.values()])
+            if earlier is not None and (corrected := _corrected(earlier.labels, frame.labels)):
+                frames[frame.content] = earlier._replace(labels=corrected)
                 changed["corrects"].append(earlier.bare.name)
             elif earlier is not None:
                 changed["replaces"].append(earlier.bare.name)
@@ -77,27 +75,36 @@ def read_labelled_frames(
     return replace(labels, edges=edges)
 
 
-def _is_correction(frame: SourceFrame, earlier: SourceFrame) -> bool:
-    """Whether it has only a few of the earlier points, and their names tell which. It may add parts."""
-    names, known = ({label.name for label in one.labels} for one in (frame, earlier))
-    are_distinct = len(names) == len(frame.labels) and len(known) == len(earlier.labels)
-    new = [label for label in frame.labels if label.name not in known]
-    if any(_may_be_among(label, earlier.labels) for label in new):
-        return False
-    has_only_landmarks = all(label.individual == NO_ANIMAL for label in frame.labels)
-    return (are_distinct or has_only_landmarks) and 2 * len(names & known) <= len(known)
+def _corrected(earlier: list[Label], later: list[Label]) -> list[Label] | None:
+    """The labels of a frame with a few of them changed, or parts added; None if the later replace them."""
+    known, names = ({label.name for label in labels} for labels in (earlier, later))
+    are_distinct = len(known) == len(earlier) and len(names) == len(later)
+    if not (are_distinct or all(label.individual == NO_ANIMAL for label in later)):
+        return None
+    spellings = {name.casefold(): name for name in known - names}
+    respelt = {name: spellings.get(name.casefold(), name) for name in names - known}
+    changes = {respelt.get(label.name, label.name): label for label in later}
+    added = [label for name, label in changes.items() if name not in known]
+    num_unclear = sum(_may_be_among(label, earlier) for label in added)
+    share = (len(changes) - len(added) + num_unclear) / len(known)
+    if share > 0.5 or (share == 0.5 and num_unclear):  # that may be one of two animals, under another name
+        return None
+    return [changes.get(label.name, label) for label in earlier] + added
 
 
 def _may_be_among(label: Label, earlier: list[Label]) -> bool:
-    """Whether a new name may stand for an earlier point, as Nose and mouse1_nose may for nose."""
-    if label.individual and label.individual in {NO_ANIMAL, *(one.individual for one in earlier)}:
-        return any(label.name.casefold() == one.name.casefold() for one in earlier)
-    part, others = label.part.casefold(), {one.part.casefold() for one in earlier}
-    return any(_ends_in_word(part, other) or _ends_in_word(other, part) for other in others)
+    """Whether a new name may stand for an earlier point, as mouse1_nose may for nose or for ann_nose."""
+    if label.individual == NO_ANIMAL:
+        return False
+    if label.individual and label.name != label.part:
+        return all(part_of(one.name, label.individual) == one.name for one in earlier)
+    return any(_is_part(label.part, one.part) or _is_part(one.part, label.part) for one in earlier)
 
 
-def _ends_in_word(name: str, word: str) -> bool:
-    return name == word or any(name.endswith(separator + word) for separator in SEPARATORS)
+def _is_part(name: str, part: str) -> bool:
+    """Whether a name is that of this part, alone or of a numbered animal."""
+    numbered = NUMBERED_ANIMAL.fullmatch(name.casefold())
+    return part.casefold() in (name.casefold(), numbered and numbered[2])
 
 
 def _apart(

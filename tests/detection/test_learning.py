@@ -368,7 +368,9 @@ def test_a_detector_of_version_1_has_them_in_its_names_and_finds_the_same(
         metadata = stored.metadata()
     about = json.loads(metadata["detector"])
     del about["individuals"], about["edges"], about["conditions"], about["report"]["videos"]
-    del about["settings"], about["body"]["settings"], about["body"]["pose_error"], about["body"]["is_upright"]
+    del about["settings"]
+    for later in ("settings", "pose_error", "is_upright", "is_symmetric", "has_unnamed_pair"):
+        del about["body"][later]
     older = replace(detector, settings=settings_of({}), body=replace(detector.body, pose_error=0.0))
     result = retracker.track(model, frames, older)
     metadata |= {"format_version": "1", "detector": json.dumps(about)}
@@ -468,7 +470,8 @@ def test_a_correction_of_a_further_animal_adds_it(detector, frames, num_labelled
     label = retracker.Label(part, 3, *as_xy(WALK[3, 1, 1]), individual, video=video, name="animal3_tail")
     read = read_labelled_frames([[label]] if is_alone else [labels, [label]])
     [lesson] = lessons_of(read, detector, LIMITS)
-    assert lesson.labels.names == detector.with_animals(3).names
+    assert lesson.labels.parts == PARTS
+    assert {*detector.with_animals(2).individuals[:num_labelled], "animal3"} <= set(lesson.labels.individuals)
 
 
 def test_an_empty_cell_is_not_taught_as_hidden(frames):

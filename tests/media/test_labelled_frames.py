@@ -259,6 +259,47 @@ def test_a_point_that_is_labelled_again_under_a_like_name_is_not_doubled(clip, e
     assert read_labelled_frames([[Label(earlier, 1, 5, 6)], [Label(later, 1, 5, 6)]], clip).names == (later,)
 
 
-def test_a_new_part_that_only_ends_in_the_letters_of_another_is_added(clip):
-    read = read_labelled_frames([[Label("ear", 1, 5, 6)], [Label("rear", 1, 7, 8)]], clip)
-    assert read.names == ("ear", "rear")
+@pytest.mark.parametrize("part", ["rear", "inner_ear"])
+def test_a_new_part_whose_name_ends_like_another_is_added(clip, part):
+    read = read_labelled_frames([[Label("ear", 1, 5, 6)], [Label(part, 1, 7, 8)]], clip)
+    assert read.names == ("ear", part)
+
+
+def body_in(frame, individual=None, prefix=""):
+    return [Label(prefix + part, frame, 5, 6, individual) for part in ("nose", "ear", "tail")]
+
+
+def labels_per_animal(read):
+    return dict(zip(read.individuals, read.frames[0].labelled.sum(1).tolist(), strict=True))
+
+
+@pytest.mark.parametrize("is_from_table", [False, True])
+@pytest.mark.parametrize(
+    ("earlier", "counts"),
+    [
+        (body_in(1, ""), {"animal1": 3}),
+        (body_in(1, "mouse"), {"mouse": 3}),
+        (body_in(1, "ann") + body_in(1, "bob"), {"ann": 3, "bob": 3}),
+        (body_in(1, prefix="rat1_") + body_in(1, prefix="rat2_"), {"rat1": 3, "rat2": 3}),
+    ],
+)
+def test_a_point_of_a_further_animal_joins_a_labelled_frame(clip, earlier, counts, is_from_table):
+    individual, part = (None, "animal3_nose") if is_from_table else ("animal3", "nose")
+    read = read_labelled_frames([earlier, [Label(part, 1, 7, 8, individual, name="animal3_nose")]], clip)
+    assert labels_per_animal(read) == counts | {"animal3": 1}
+
+
+def test_a_result_corrects_a_table_of_numbered_animals(clip):
+    table = body_in(1, prefix="rat1_") + body_in(1, prefix="rat2_")
+    read = read_labelled_frames([table, [Label("nose", 1, 7, 8, "rat2", name="rat2_nose")]], clip)
+    assert labels_per_animal(read) == {"rat1": 3, "rat2": 3}
+
+
+def test_a_correction_in_other_capitals_keeps_the_rest_of_its_frame(clip):
+    [frame] = read_labelled_frames([body_in(1), [Label("Nose", 1, 7, 8)]], clip).frames
+    assert frame.points.tolist() == [[[7, 8], [5, 6], [5, 6]]]
+
+
+def test_other_animals_with_other_parts_replace_a_frame(clip):
+    sources = [body_in(1, "ann") + body_in(1, "bob"), body_in(1, "cy", "x") + body_in(1, "di", "x")]
+    assert labels_per_animal(read_labelled_frames(sources, clip)) == {"cy": 3, "di": 3}
