@@ -14,8 +14,10 @@ from retracker.detection.detector import Detector, read_detector
 from retracker.detection.stills import Stills
 from retracker.media.camera import source_name
 from retracker.media.folders import is_video, pictures_in
+from retracker.media.labels.records import listed
 from retracker.media.sources import FrameSource, Window
 from retracker.results import TrackResult
+from retracker.results.animals import leaps
 from retracker.tracking.journal import Journal
 from retracker.tracking.reading import OtherSizeError
 
@@ -77,6 +79,15 @@ def print_unfamiliar(args: Namespace, sentences: Mapping[str, str]) -> None:
     words = ["retracker", "propose", *sentences, "--detector", str(args.queries), "--out", "more"]
     words += [] if args.animals is None else ["--animals", str(args.animals)]
     shell.say(f"look at the drawn tracks; if they are wrong, label a few more frames: {shlex.join(words)}")
+
+
+def print_leaps(result: TrackResult) -> None:
+    """A keyframe exchanges animals from their last contact on, though it may be meant for the whole video."""
+    if result.queries is not None or result.keyframes is None:
+        return
+    if places := listed(f"{one} and {other} in frame {frame}" for one, other, frame in leaps(result)):
+        shell.say(f"animals jump onto each other's places: {places}")
+        shell.say("if their names are wrong from the start, add a keyframe in the first frame")
 
 
 def without_unused(args: Namespace) -> Namespace:

@@ -477,6 +477,7 @@ def print_result(args: Namespace, source: FrameSource, result: TrackResult, stop
         print_rate(args, source, result)
         if not isinstance(source, Stills):
             print_cuts(result, source.window)
+            detecting.print_leaps(result)
     if isinstance(source, LiveSource):
         say(source.report())
     contradictions = [] if stop() or result.keyframes is None else contradicting_keyframes(result)

@@ -2,6 +2,7 @@
 
 from collections.abc import Iterator
 from dataclasses import fields, replace
+from itertools import combinations
 from typing import Any, NamedTuple, TypeVar
 from unicodedata import normalize
 
@@ -17,6 +18,7 @@ from retracker.types import Tracks, VideoTracks
 
 TOUCHING = 0.25  # body lengths between the nearest points of two animals
 PAUSE = 10  # frames within one touch in which the two may be apart, or one be covered
+LEAP = 4  # times as far from its own last place as from that of another animal
 MAX_MEASURED = 200  # poses, for the length of a body
 
 Result = TypeVar("Result", bound=VideoTracks)
@@ -122,3 +124,15 @@ def touches(
             rows = rows[np.any(is_near, axis=0)]
             for own in filter(len, np.split(rows, np.flatnonzero(np.diff(rows) > pause + 1) + 1)):
                 yield Touch(int(own[0]), int(own[-1]), int(own[apart[own, other].argmin()]), other, animal)
+
+
+def leaps(result: VideoTracks) -> Iterator[tuple[str, str, int]]:
+    """Two animals that jump onto each other's places, and the frame of the video in which they do."""
+    individuals, columns = animal_columns(result)
+    animals, frames = visible_animals(result, columns), frame_numbers(result)
+    centres = np.ma.masked_invalid(animals).mean(-1).filled(np.nan)
+    steps = abs(centres[1:] - centres[:-1])
+    for animal, other in combinations(range(len(individuals)), 2):
+        crosswise = abs(centres[1:, [animal, other]] - centres[:-1, [other, animal]])
+        for row in np.flatnonzero((LEAP * crosswise < steps[:, [animal, other]]).all(1)):
+            yield individuals[animal], individuals[other], frames[row + 1]

@@ -102,9 +102,12 @@ class TrackPainter:
         """Write these beside the points, and join the parts of each animal by a skeleton.
 
         Named points get distinct colours, since neighbours' names move. Of several animals each has one
-        colour, and beside a skeleton only its own name.
+        colour, and beside a skeleton only its own name. An animal is not drawn before it is first seen.
         """
         self.ids = labels
+        if individuals:
+            arrivals = first_sightings(self.scene.visible, individuals)
+            self.scene = replace(self.scene, first=np.maximum(self.scene.first, arrivals))
         if all(label.isdecimal() for label in labels) and not edges:
             return
         individuals = individuals or [""] * len(labels)
@@ -195,6 +198,15 @@ class TrackPainter:
             colour=(colours[when, who] + colours[when + 1, who]) / 2,
             rim=max(0.6, 0.15 * radius),  # sets them off from a picture of their own colour
         )
+
+
+def first_sightings(visible: Bool[np.ndarray, "T N"], individuals: Sequence[str]) -> Int[np.ndarray, " N"]:
+    """For each point, the first frame that shows any of its animal; T for none."""
+    first = np.zeros(len(individuals), int)
+    for individual in set(individuals):
+        is_own = np.array([one == individual for one in individuals])
+        first[is_own] = np.flatnonzero(visible[:, is_own].any(1)).min(initial=len(visible))
+    return first
 
 
 def animal_colours(individuals: Sequence[str | None]) -> dict[str, Colour]:

@@ -7,11 +7,13 @@ import pytest
 import torch
 
 import retracker
+from retracker.commands.detecting import print_leaps
 from retracker.detection.body import as_xy
 from retracker.detection.decoding import Candidates
 from retracker.detection.earlier import facing
 from retracker.detection.keyframes import identified
 from retracker.detection.settings import KeyframeSettings
+from retracker.visualize.tracks import TrackPainter
 
 # Two animals, 100 px long, side by side: they touch in rows 3 to 5.
 APART = np.array([60, 45, 30, 20, 10, 20, 30, 45, 60])
@@ -94,3 +96,19 @@ def test_an_unseen_part_on_the_neighbour_prevents_no_exchange():
     found.points[7, 0, 1], found.probability[7, 0, 1] = ANIMALS[7, 1, 0], 0.01
     named = identified(found, {7: np.array([ANIMALS[7, 1, 0], np.nan, np.nan, np.nan])}, KeyframeSettings())
     assert named.centre[-1, 0] == ANIMALS[-1, 1].mean()
+
+
+@pytest.mark.parametrize("frame", [10, 13])
+def test_the_command_says_where_an_exchange_makes_animals_jump(result, capsys, frame):
+    still = replace(result, tracks=result.tracks[[0] * 9], keyframes=torch.tensor([[0.0, 15, 100, 100]]))
+    print_leaps(retracker.exchange(still, "ann", "bob", frame))
+    said = capsys.readouterr().out
+    assert "ann and bob in frame 13" in said if frame == 13 else not said
+
+
+def test_an_animal_is_not_drawn_before_it_is_first_seen(result):
+    result.visible[:8, 2:4] = False
+    painter = TrackPainter(result.tracks, result.visible)
+    painter.name_points(result.labels, result.individuals)
+    black = torch.zeros(3, 300, 300, dtype=torch.uint8)
+    assert [bool(painter.draw(black, t)[:, 155:165, 95:105].any()) for t in (0, 8)] == [False, True]
