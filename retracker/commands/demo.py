@@ -56,7 +56,7 @@ def run(args: Namespace) -> None:
         when_compiling(demo.note_compiling)
         name = f"[{host}]" if ":" in host else host
         address = f"http://{name}:{listening.getsockname()[1]}/"
-        fate = f"saves your work in {demo.project}" if videos else "deletes uploaded videos and all points"
+        fate = f"saves your work in {demo.project}" if videos else "discards uploads and unsaved work"
         say(f"open {address} in a browser; Ctrl-C ends it and {fate}")
         if not local:
             say("whoever reaches this machine on that port can use the page")

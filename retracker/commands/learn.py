@@ -35,7 +35,7 @@ def run(args: Namespace) -> int:
         except MISTAKES as error:  # of Hydra
             raise ValueError(one_line(error)) from None
     detector.save(args.out)
-    print_report(detector, folder / run_folder.name, args.out)
+    print_report(detector, folder / run_folder.name, args.out, has_earlier=args.earlier is not None)
     return 0
 
 
@@ -48,15 +48,17 @@ def check_replaceable(path: Path) -> None:
         raise ValueError(f"--out: {path} exists and is no detector; choose another name") from None
 
 
-def print_report(detector: Detector, folder: Path, file: Path) -> None:
+def print_report(detector: Detector, folder: Path, file: Path, *, has_earlier: bool = False) -> None:
     if detector.report is not None:
         count = len(detector.report.frames)
         total = len(detector.learnt_frames)
-        say(f"errors on {count} of the {total} labelled frames, before it learnt from these, too:")
+        say(f"tested on {count} of the {total} labelled frames, before it learnt from these, too:")
         say(str(detector.report))
         if detector.landmarks is not None and detector.landmarks.report is not None:
             say(f"and of the landmarks:\n{detector.landmarks.report}")
         say(detector.report.caveat)
+        if has_earlier:
+            say("Proposed points that you did not move make these errors look smaller than they are.")
         say(f"picture (rings: labels, dots: found): {folder / learning.PICTURE}")
     say(f"curves: tensorboard --logdir {shlex.quote(str(folder))}")
     say(f"wrote {file}; to use it: retracker track VIDEO --queries {shlex.quote(str(file))}")

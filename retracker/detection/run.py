@@ -90,7 +90,8 @@ class Run:
         )
 
     def spread_so_far(self, share: float) -> None:
-        self.listener.progress(SPREADING_SHARE * share)
+        if self.resume is None:  # else the leap to its step would pass for speed
+            self.listener.progress(SPREADING_SHARE * share)
         if self.listener.stop():
             raise Preempted
 

@@ -412,6 +412,15 @@ def test_stopped_learning_goes_on_to_the_same_detector(project, tmp_path):
     )
 
 
+def test_the_progress_of_a_continued_run_starts_at_its_step(frames, tmp_path):
+    labels, shares = labels_in(frames, PARTS)[:24], [0]
+    given = {"folder": tmp_path, "overrides": [*QUICK, "total_steps=6", "data.tracked_frames=6"]}
+    with pytest.raises(InterruptedError):
+        retracker.learn(labels, progress=shares.append, stop=lambda: shares[-1] > 0.5, **given)
+    retracker.learn(labels, progress=shares.append, **given)
+    assert shares == sorted(shares)
+
+
 def test_learning_goes_on_from_an_earlier_detector(model, project, detector, frames):
     further = retracker.learn(
         project,
@@ -682,7 +691,7 @@ def test_the_command_learns_and_reports(project, tmp_path, capsys):
         == 0
     )
     said = capsys.readouterr().out
-    assert said.index("3 steps, which take up to 1 min") < said.index("errors on 1 of the 6 labelled frames")
+    assert said.index("3 steps, which take up to 1 min") < said.index("tested on 1 of the 6 labelled frames")
     assert retracker.read_detector(tmp_path / "a b.safetensors").names == NAMES
 
 
