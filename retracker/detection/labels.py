@@ -12,7 +12,8 @@ from retracker.detection.animals import skipped_parts, sorted_into_animals, teac
 from retracker.detection.label_sources import SourceFrame, read_source, title_of
 from retracker.detection.labelled_frames import LabelledFrame as LabelledFrame
 from retracker.detection.labelled_frames import LabelledFrames
-from retracker.media.labels.individuals import NO_ANIMAL, NUMBERED_ANIMAL, part_of
+from retracker.detection.relabelling import corrected
+from retracker.media.labels.individuals import NO_ANIMAL
 from retracker.media.labels.records import Edges, Label, LabelledVideo, StoredVideo, counted, listed
 from retracker.media.sources import open_frames
 from retracker.media.track_files import distinct
@@ -52,16 +53,7 @@ def read_labelled_frames(
         room = KEPT_BYTES - sum(3 * frame.size[0] * frame.size[1] for frame in frames.values())
         read, said, own_edges = read_source(source, given, room, is_alone=len(sources) == 1)
         edges = tuple(dict.fromkeys(edges + own_edges))
-        changed: dict[str, list[str]] = {"replaces": [], "corrects": []}
-        for frame in read:
-            earlier = frames.get(frame.content)
-            frames[frame.content] = frame  # it keeps its place, which decides whether it is held out
-            if earlier is not None and (corrected := _corrected(earlier.labels, frame.labels)):
-                frames[frame.content] = earlier._replace(labels=corrected)
-                changed["corrects"].append(earlier.bare.name)
-            elif earlier is not None:
-                changed["replaces"].append(earlier.bare.name)
-        said += [f"{verb} the earlier labels of {listed(names)}" for verb, names in changed.items() if names]
+        said += _merge_into(frames, read)
         remarks += [f"{title_of(source)}{remark}." for remark in said]
 
     merged = _with_copies_as_one(list(frames.values()))
@@ -75,36 +67,24 @@ def read_labelled_frames(
     return replace(labels, edges=edges)
 
 
-def _corrected(earlier: list[Label], later: list[Label]) -> list[Label] | None:
-    """The labels of a frame with a few of them changed, or parts added; None if the later replace them."""
-    known, names = ({label.name for label in labels} for labels in (earlier, later))
-    are_distinct = len(known) == len(earlier) and len(names) == len(later)
-    if not (are_distinct or all(label.individual == NO_ANIMAL for label in later)):
-        return None
-    spellings = {name.casefold(): name for name in known - names}
-    respelt = {name: spellings.get(name.casefold(), name) for name in names - known}
-    changes = {respelt.get(label.name, label.name): label for label in later}
-    added = [label for name, label in changes.items() if name not in known]
-    num_unclear = sum(_may_be_among(label, earlier) for label in added)
-    share = (len(changes) - len(added) + num_unclear) / len(known)
-    if share > 0.5 or (share == 0.5 and num_unclear):  # that may be one of two animals, under another name
-        return None
-    return [changes.get(label.name, label) for label in earlier] + added
-
-
-def _may_be_among(label: Label, earlier: list[Label]) -> bool:
-    """Whether a new name may stand for an earlier point, as mouse1_nose may for nose or for ann_nose."""
-    if label.individual == NO_ANIMAL:
-        return False
-    if label.individual and label.name != label.part:
-        return all(part_of(one.name, label.individual) == one.name for one in earlier)
-    return any(_is_part(label.part, one.part) or _is_part(one.part, label.part) for one in earlier)
-
-
-def _is_part(name: str, part: str) -> bool:
-    """Whether a name is that of this part, alone or of a numbered animal."""
-    numbered = NUMBERED_ANIMAL.fullmatch(name.casefold())
-    return part.casefold() in (name.casefold(), numbered and numbered[2])
+def _merge_into(frames: dict[tuple, SourceFrame], read: list[SourceFrame]) -> list[str]:
+    """Add the frames of a later source. Returns remarks on those that were there already."""
+    changed: dict[str, list[str]] = {"replaces": [], "corrects": []}
+    without_animal: list[str] = []
+    for frame in read:
+        earlier = frames.get(frame.content)
+        frames[frame.content] = frame  # it keeps its place, which decides whether it is held out
+        if earlier is not None and (correction := corrected(earlier.labels, frame.labels)):
+            kept, left_out = correction
+            frames[frame.content] = earlier._replace(labels=kept)
+            without_animal += left_out
+            changed["corrects"].append(earlier.bare.name)
+        elif earlier is not None:
+            changed["replaces"].append(earlier.bare.name)
+    said = [f"{verb} the earlier labels of {listed(names)}" for verb, names in changed.items() if names]
+    if without_animal:
+        said.append(f"corrections that name no animal are left out ({counted(without_animal)})")
+    return said
 
 
 def _apart(

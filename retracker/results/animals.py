@@ -134,5 +134,5 @@ def leaps(result: VideoTracks) -> Iterator[tuple[str, str, int]]:
     steps = abs(centres[1:] - centres[:-1])
     for animal, other in combinations(range(len(individuals)), 2):
         crosswise = abs(centres[1:, [animal, other]] - centres[:-1, [other, animal]])
-        for row in np.flatnonzero((LEAP * crosswise < steps[:, [animal, other]]).all(1)):
+        for row in np.flatnonzero((LEAP * crosswise < steps[:, [animal, other]]).all(1)).tolist():
             yield individuals[animal], individuals[other], frames[row + 1]

@@ -480,7 +480,8 @@ def test_a_correction_of_a_further_animal_adds_it(detector, frames, num_labelled
     read = read_labelled_frames([[label]] if is_alone else [labels, [label]])
     [lesson] = lessons_of(read, detector, LIMITS)
     assert lesson.labels.parts == PARTS
-    assert {*detector.with_animals(2).individuals[:num_labelled], "animal3"} <= set(lesson.labels.individuals)
+    others = detector.with_animals(2).individuals[: 2 if is_alone else num_labelled]
+    assert lesson.labels.individuals == (*others, "animal3")
 
 
 def test_an_empty_cell_is_not_taught_as_hidden(frames):

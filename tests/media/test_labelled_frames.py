@@ -261,8 +261,10 @@ def test_a_point_that_is_labelled_again_under_a_like_name_is_not_doubled(clip, e
 
 @pytest.mark.parametrize("part", ["rear", "inner_ear"])
 def test_a_new_part_whose_name_ends_like_another_is_added(clip, part):
-    read = read_labelled_frames([[Label("ear", 1, 5, 6)], [Label(part, 1, 7, 8)]], clip)
-    assert read.names == ("ear", part)
+    read = read_labelled_frames(
+        [[Label("nose", 1, 3, 4), Label("ear", 1, 5, 6)], [Label(part, 1, 7, 8)]], clip
+    )
+    assert read.names == ("nose", "ear", part)
 
 
 def body_in(frame, individual=None, prefix=""):
@@ -296,10 +298,30 @@ def test_a_result_corrects_a_table_of_numbered_animals(clip):
 
 
 def test_a_correction_in_other_capitals_keeps_the_rest_of_its_frame(clip):
-    [frame] = read_labelled_frames([body_in(1), [Label("Nose", 1, 7, 8)]], clip).frames
-    assert frame.points.tolist() == [[[7, 8], [5, 6], [5, 6]]]
+    read = read_labelled_frames([body_in(1), [Label("Nose", 1, 7, 8)]], clip)
+    assert (read.names[0], read.frames[0].points.tolist()) == ("nose", [[[7, 8], [5, 6], [5, 6]]])
 
 
 def test_other_animals_with_other_parts_replace_a_frame(clip):
     sources = [body_in(1, "ann") + body_in(1, "bob"), body_in(1, "cy", "x") + body_in(1, "di", "x")]
     assert labels_per_animal(read_labelled_frames(sources, clip)) == {"cy": 3, "di": 3}
+
+
+@pytest.mark.parametrize("name", ["nose", "bobb_nose"])
+def test_a_correction_of_no_known_animal_is_left_out_with_a_remark(clip, name):
+    read = read_labelled_frames([body_in(1, "ann") + body_in(1, "bob"), [Label(name, 1, 7, 8)]], clip)
+    assert labels_per_animal(read) == {"ann": 3, "bob": 3} and f"left out ({name})" in read.remarks[-1]
+
+
+def test_a_whole_further_animal_joins_a_labelled_frame(clip):
+    read = read_labelled_frames([body_in(1, ""), body_in(1, prefix="animal2_")], clip)
+    assert labels_per_animal(read) == {"animal1": 3, "animal2": 3}
+
+
+def test_parts_that_are_labelled_again_with_a_prefix_are_not_doubled(clip):
+    assert len(read_labelled_frames([body_in(1), body_in(1, prefix="mouse_")], clip).parts) == 3
+
+
+def test_a_source_with_one_of_the_animals_corrects_that_animal(clip):
+    sources = [body_in(1, "ann") + body_in(1, "bob"), [Label("nose", 1, 7, 8, "bob")]]
+    assert read_labelled_frames(sources, clip).frames[0].points[:, 0].tolist() == [[5, 6], [7, 8]]
