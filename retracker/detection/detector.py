@@ -314,7 +314,7 @@ def away(
     """The points of animals that are not seen, and were at the edge before that and are there afterwards."""
     is_seen = visible.reshape(points.shape)
     clearance = np.minimum(as_xy(points), np.array(size[::-1]) - as_xy(points)).min(-1)
-    is_at_edge = np.where(is_seen, clearance, np.inf).min(-1) < margin
+    is_at_edge = (clearance < np.where(is_seen, margin, 0)).any(-1)  # also with a part beyond it
     is_present = is_seen.sum(-1) > 0
     has_left = ~is_present & is_present.any()  # also one that never came, unless nothing was found at all
     rows = np.arange(len(points))[:, None]

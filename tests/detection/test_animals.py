@@ -10,6 +10,7 @@ import retracker
 from retracker.commands.detecting import print_leaps
 from retracker.detection.body import as_xy
 from retracker.detection.decoding import Candidates
+from retracker.detection.detector import away
 from retracker.detection.earlier import facing
 from retracker.detection.keyframes import identified
 from retracker.detection.settings import KeyframeSettings
@@ -112,3 +113,10 @@ def test_an_animal_is_not_drawn_before_it_is_first_seen(result):
     painter.name_points(result.labels, result.individuals)
     black = torch.zeros(3, 300, 300, dtype=torch.uint8)
     assert [bool(painter.draw(black, t)[:, 155:165, 95:105].any()) for t in (0, 8)] == [False, True]
+
+
+@pytest.mark.parametrize(("head_x", "has_left"), [(170, True), (107, False)])
+def test_an_animal_that_vanishes_with_its_head_beyond_the_edge_has_left(head_x, has_left):
+    points = np.tile([head_x + 60j, 139 + 60j], (2, 1, 1))
+    visible = np.array([[False, True], [False, False]])
+    assert away(points, visible, 16, (120, 160))[1].tolist() == [has_left] * 2
