@@ -165,20 +165,20 @@ ablations:
 
 detector:
   method: >-
-    retracker.learn with its defaults on each task's project, then retracker.track with the detector on its test videos; one run, seed=1;
+    retracker.learn with its defaults on each task's project, then retracker.track with the detector on its test videos; one run for each seed;
     a task is the mean of its videos. Minutes are processor time, with the other core busy
   machine: one shared core of an Intel Xeon at 2.0 GHz
-  columns: [task, labelled frames, right, wrong, confidently wrong, minutes to learn]
+  columns: [task, labelled frames, right, wrong, confidently wrong, minutes to learn, right / wrong with seed 1]
   rows:
-    - ["a mouse in an open field, in another video", 10, 98.7, 0.0, 0.0, 4.3]
-    - ["a mouse's paws in two views, in 70 other stills", 20, 91.7, 2.2, 0.2, 7.9]
-    - ["horses' legs, on three other horses", 12, 82.8, 4.0, 0.3, 8.4]
-    - ["two flies with legs, in the next 1,024 frames", 5, 92.9, 2.3, 1.0, 5.2]
-    - ["two mice, in the next 400 frames", 10, 76.0, 11.3, 5.5, 8.8]
-    - ["a mouse seen from all sides, in 99 stills of another recording", 18, 74.7, 3.3, 0.0, 5.7]
-    - ["a tongue in ultrasound, in 100 other stills", 20, 64.4, 8.4, 1.3, 6.5]
-    - ["players, a ball and a court's corners, in ten other stills", 10, 92.2, 3.3, 0.0, 8.2]
-    - [mean, "", 84.2, 4.3, 1.0, 6.9]
+    - ["a mouse in an open field, in another video", 10, 98.8, 0.0, 0.0, 5.0, "98.7 / 0.0"]
+    - ["a mouse's paws in two views, in 70 other stills", 20, 91.9, 1.8, 0.0, 8.7, "91.7 / 2.2"]
+    - ["horses' legs, on three other horses", 12, 85.2, 2.2, 0.4, 10.6, "82.8 / 4.0"]
+    - ["two flies with legs, in the next 1,024 frames", 5, 92.9, 2.4, 1.2, 6.0, "92.9 / 2.3"]
+    - ["two mice, in the next 400 frames", 10, 78.2, 10.7, 6.3, 10.9, "76.0 / 11.3"]
+    - ["a mouse seen from all sides, in 99 stills of another recording", 18, 65.3, 1.6, 0.0, 6.0, "74.7 / 3.3"]
+    - ["a tongue in ultrasound, in 100 other stills", 20, 64.9, 7.0, 0.9, 8.5, "64.4 / 8.4"]
+    - ["players, a ball and a court's corners, in ten other stills", 10, 93.3, 3.3, 0.0, 9.9, "92.2 / 3.3"]
+    - [mean, "", 83.8, 3.6, 1.1, 8.2, "84.2 / 4.3"]
 
 deeplabcut:
   method: >-
