@@ -1,5 +1,6 @@
 """What the widgets have in common: work in the background, and a result that can be corrected."""
 
+import gc
 from collections.abc import Callable
 from threading import Event
 from typing import Any
@@ -63,6 +64,7 @@ class Panel(Container[Widget]):
 
     def _launch(self, status: str, work: Callable[[], object], **handlers: Callable) -> None:
         """Work in the background; ``handlers`` are for the signals of napari's workers."""
+        gc.collect()  # Qt crashes if the worker happens to collect a discarded widget
         self._stop.clear()
         self._set_running(running=True)
         self.status.value = status

@@ -1,7 +1,10 @@
 """Learning from a layer and detecting in one, with the real napari and a few steps on rendered beetles."""
 
+import gc
 import sys
+import threading
 import time
+import weakref
 from pathlib import Path
 
 import numpy as np
@@ -179,3 +182,12 @@ def test_the_proposed_frames_are_shown_in_turn(detecting):
 def test_saving_replaces_no_file_that_was_not_named(detecting, tmp_path):
     with pytest.raises(ValueError, match="exists"):
         detecting.save(tmp_path / "beetles")
+
+
+def test_a_discarded_panel_is_destroyed_in_the_windows_thread():
+    panel, discarded, threads = panel_with(Image(FRAMES)), panel_with(Image(FRAMES)), []
+    weakref.finalize(discarded.native, lambda: threads.append(threading.current_thread()))
+    del discarded
+    panel._launch("Working.", gc.collect)
+    wait(panel)
+    assert threads == [threading.main_thread()]
