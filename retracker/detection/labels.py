@@ -70,11 +70,12 @@ def read_labelled_frames(
 def _merge_into(frames: dict[tuple, SourceFrame], read: list[SourceFrame]) -> list[str]:
     """Add the frames of a later source. Returns remarks on those that were there already."""
     changed: dict[str, list[str]] = {"replaces": [], "corrects": []}
+    animals = {label.individual for one in frames.values() for label in one.labels if label.individual}
     without_animal: list[str] = []
     for frame in read:
         earlier = frames.get(frame.content)
         frames[frame.content] = frame  # it keeps its place, which decides whether it is held out
-        if earlier is not None and (correction := corrected(earlier.labels, frame.labels)):
+        if earlier is not None and (correction := corrected(earlier.labels, frame.labels, animals)):
             kept, left_out = correction
             frames[frame.content] = earlier._replace(labels=kept)
             without_animal += left_out

@@ -7,10 +7,12 @@ from retracker.media.labels.individuals import NO_ANIMAL, SEPARATORS, are_severa
 from retracker.media.labels.records import Label
 
 
-def corrected(earlier: list[Label], later: list[Label]) -> tuple[list[Label], list[str]] | None:
+def corrected(
+    earlier: list[Label], later: list[Label], animals: set[str]
+) -> tuple[list[Label], list[str]] | None:
     """The labels with a few changed or added, and the names that are left out as they lack their animal.
 
-    None if the later labels replace the earlier ones.
+    None if the later labels replace the earlier ones. ``animals`` are those of all earlier frames.
     """
     known = {label.name for label in earlier}
     changes = {label.name: label for label in _respelt(later, earlier)}
@@ -24,11 +26,13 @@ def corrected(earlier: list[Label], later: list[Label]) -> tuple[list[Label], li
     alike = [(label, one) for label in unclear for one in earlier if _are_alike(label.part, one.part)]
     num_alike = min(len({label.name for label, _ in alike}), len({one.name for _, one in alike}))
     share = (len(changes) - len(added) + max(num_alike, len(of_strangers))) / len(known)
-    if share > 0.5 or (share == 0.5 and of_strangers):  # that may be one of two animals, under another name
+    has_several = are_several([one.individual for one in earlier])
+    may_be_renamed = has_several and bool(of_strangers)  # half of the points are then one of two animals
+    if share > 0.5 or (share == 0.5 and may_be_renamed):
         return None
 
-    has_several = are_several([one.individual for one in earlier])
-    left_out = [label.name for label, _ in alike if has_several and label.name == label.part]
+    unstated = [label for label, _ in alike if has_several and not label.individual]
+    left_out = [label.name for label in unstated if not any(_is_of(label, animal) for animal in animals)]
     labels = [changes.get(label.name, label) for label in earlier]
     return labels + [label for label in added if label.name not in left_out], left_out
 

@@ -325,3 +325,14 @@ def test_parts_that_are_labelled_again_with_a_prefix_are_not_doubled(clip):
 def test_a_source_with_one_of_the_animals_corrects_that_animal(clip):
     sources = [body_in(1, "ann") + body_in(1, "bob"), [Label("nose", 1, 7, 8, "bob")]]
     assert read_labelled_frames(sources, clip).frames[0].points[:, 0].tolist() == [[5, 6], [7, 8]]
+
+
+@pytest.mark.parametrize("label", [Label("cy_nose", 1, 7, 8), Label("nose", 1, 7, 8, "cy")])
+def test_an_animal_that_a_frame_lacked_is_added_to_it(clip, label):
+    project = body_in(1, "ann") + body_in(1, "bob") + body_in(2, "cy")
+    assert labels_per_animal(read_labelled_frames([project, [label]], clip)) == {"ann": 3, "bob": 3, "cy": 1}
+
+
+def test_correcting_half_of_the_only_animal_by_its_number_keeps_the_other_half(clip):
+    sources = [body_in(1, "")[:2], [Label("nose", 1, 7, 8, "animal1", name="animal1_nose")]]
+    assert read_labelled_frames(sources, clip).frames[0].points.tolist() == [[[7, 8], [5, 6]]]
