@@ -90,7 +90,7 @@ class Run:
         )
 
     def spread_so_far(self, share: float) -> None:
-        if self.resume is None:  # else the leap to its step would pass for speed
+        if self.resume is None:  # a continued run starts at its step, or its time left would be too short
             self.listener.progress(SPREADING_SHARE * share)
         if self.listener.stop():
             raise Preempted

@@ -95,6 +95,11 @@ def visible_animals(result: VideoTracks, columns: Int[np.ndarray, "A P"]) -> Com
     return np.where(result.visible.numpy()[:, columns] & (columns >= 0), x + 1j * y, np.nan)
 
 
+def centres_of(animals: Complex[np.ndarray, "T A P"]) -> Complex[np.ndarray, "T A"]:
+    """The mean of the points that are seen; NaN if none is."""
+    return np.ma.masked_invalid(animals).mean(-1).filled(np.nan)
+
+
 def lengths_of(poses: Complex[np.ndarray, "K P"]) -> Float[np.ndarray, " k"]:
     """The largest distance within some of the more complete poses; a single 0 if none has two points."""
     counts = np.isfinite(poses).sum(1)
@@ -111,7 +116,7 @@ def touches(
 ) -> Iterator[Touch]:
     """Pair by pair; NaN is a point that is not seen. Animals of a single point touch within ``point_px``."""
     reach = touching * np.median(lengths_of(animals.reshape(-1, animals.shape[-1]))) or point_px
-    centres = np.ma.masked_invalid(animals).mean(-1).filled(np.nan)
+    centres = centres_of(animals)
     radii = np.fmax.reduce(abs(animals - centres[..., None]), axis=-1)
     # With the centres, so that bodies of a head and a tail touch when they cross.
     points = np.concatenate([animals, centres[..., None]], axis=-1)
@@ -130,7 +135,7 @@ def leaps(result: VideoTracks) -> Iterator[tuple[str, str, int]]:
     """Two animals that jump onto each other's places, and the frame of the video in which they do."""
     individuals, columns = animal_columns(result)
     animals, frames = visible_animals(result, columns), frame_numbers(result)
-    centres = np.ma.masked_invalid(animals).mean(-1).filled(np.nan)
+    centres = centres_of(animals)
     steps = abs(centres[1:] - centres[:-1])
     for animal, other in combinations(range(len(individuals)), 2):
         crosswise = abs(centres[1:, [animal, other]] - centres[:-1, [other, animal]])
