@@ -14,6 +14,7 @@ from retracker.media.labels.records import Label, Provenance, counted, listed
 
 MAX_PARTS, MAX_ANIMALS = 500, 500  # of one detector
 FEW_FRAMES = 3  # of a video; a part may well be hidden in all of them
+FIRST_ANIMAL = "animal1"  # as a detector calls its unnamed animal beside further ones
 FURTHER_POINT = re.compile(r"(animal\d+)_(.+)")  # of an animal that ``further_names`` has named
 
 Meanings = dict[str, tuple[str, str]]  # the animal and the part of each name
@@ -150,7 +151,7 @@ def _meanings(labels: list[Label], *, may_guess: bool) -> tuple[Meanings, bool]:
 
     individuals = {individual for individual, _ in (guess | stated).values()}
     are_further = all(FURTHER_POINT.fullmatch(name) and part in names for name, (_, part) in stated.items())
-    unnamed = "animal1" if are_further else ""  # as a detector calls its only animal beside further ones
+    unnamed = FIRST_ANIMAL if are_further else ""
     return {name: stated.get(name) or _by_prefix(name, individuals, unnamed) for name in names}, False
 
 

@@ -84,7 +84,7 @@ def _merge_into(frames: dict[tuple, SourceFrame], read: list[SourceFrame]) -> li
             changed["replaces"].append(earlier.bare.name)
     said = [f"{verb} the earlier labels of {listed(names)}" for verb, names in changed.items() if names]
     if without_animal:
-        said.append(f"corrections that name no animal are left out ({counted(without_animal)})")
+        said.append(f"corrections that name no known animal are left out ({counted(without_animal)})")
     return said
 
 

@@ -2,7 +2,7 @@
 
 from collections import Counter
 
-from retracker.detection.animals import FURTHER_POINT
+from retracker.detection.animals import FIRST_ANIMAL, FURTHER_POINT
 from retracker.media.labels.individuals import NO_ANIMAL, SEPARATORS, are_several, part_of, point_name
 from retracker.media.labels.records import Label
 
@@ -31,16 +31,31 @@ def corrected(
     if share > 0.5 or (share == 0.5 and may_be_renamed):
         return None
 
-    unstated = [label for label, _ in alike if has_several and not label.individual]
-    left_out = [label.name for label in unstated if not any(_is_of(label, animal) for animal in animals)]
-    labels = [changes.get(label.name, label) for label in earlier]
-    return labels + [label for label in added if label.name not in left_out], left_out
+    unstated = [label for label, _ in alike if has_several and label.name == label.part]
+    left_out = [label.name for label in unstated if not _names_one_of(animals, label)]
+    added = [label for label in added if label.name not in left_out]
+    if any(_is_of(one, one.individual) for one in earlier):
+        added = list(map(_named_in_full, added))
+    return [changes.get(label.name, label) for label in earlier] + added, left_out
+
+
+def _names_one_of(animals: set[str], label: Label) -> bool:
+    return label.individual in animals or any(_is_of(label, animal) for animal in animals)
+
+
+def _named_in_full(label: Label) -> Label:
+    """A source of one animal calls its nose just nose, which is ambiguous among several."""
+    if label.name != label.part:
+        return label
+    return label._replace(name=point_name(label.individual, label.part))
 
 
 def _respelt(later: list[Label], earlier: list[Label]) -> list[Label]:
-    """Nose corrects nose, unless a source has both."""
+    """Nose corrects nose, unless a source has both; and so does the name with that of its animal."""
     known, names = ({label.name for label in labels} for labels in (earlier, later))
-    spellings = {one.name.casefold(): one for one in earlier if one.name not in names}
+    others = [one for one in earlier if one.name not in names]
+    spellings = {point_name(one.individual or FIRST_ANIMAL, one.part).casefold(): one for one in others}
+    spellings |= {one.name.casefold(): one for one in others}
     labels = []
     for label in later:
         in_full = point_name(label.individual, label.part)  # a source of one animal leaves out its name

@@ -336,3 +336,46 @@ def test_an_animal_that_a_frame_lacked_is_added_to_it(clip, label):
 def test_correcting_half_of_the_only_animal_by_its_number_keeps_the_other_half(clip):
     sources = [body_in(1, "")[:2], [Label("nose", 1, 7, 8, "animal1", name="animal1_nose")]]
     assert read_labelled_frames(sources, clip).frames[0].points.tolist() == [[[7, 8], [5, 6]]]
+
+
+@pytest.mark.parametrize("seed", range(10))
+def test_each_of_many_small_sources_changes_only_the_point_that_it_names(clip, seed):
+    animals, rng = ["ann", "bob", "cy"], np.random.default_rng(seed)
+    sources = [body_in(1, "ann") + body_in(1, "bob") + body_in(2, "cy")]
+    expected = np.array([[5, 5, np.nan], [np.nan, np.nan, 5]])
+    for x in range(7, 15):
+        frame, row, spelling = rng.integers([2, 3, 3]).tolist()
+        bare, name = Label("nose", frame + 1, x, 8, animals[row]), f"{animals[row]}_nose"
+        sources.append([(bare, bare._replace(name=name), Label(name, frame + 1, x, 8))[spelling]])
+        expected[frame, row] = x
+    labels = read_labelled_frames(sources, clip)
+    rows = [labels.individuals.index(animal) for animal in animals]
+    np.testing.assert_array_equal([frame.points[rows, 0, 0] for frame in labels.frames], expected)
+
+
+def body_named_in_full(frame, animal):
+    return [label._replace(name=f"{animal}_{label.part}") for label in body_in(frame, animal)]
+
+
+def test_a_source_of_one_unknown_animal_does_not_double_one_of_a_frame(clip):
+    labels = read_labelled_frames([body_in(1, "ann") + body_in(1, "bob"), body_in(1, "track_0")], clip)
+    assert labels.individuals == ("ann", "bob")
+    assert "name no known animal" in labels.remarks[-1]
+
+
+@pytest.mark.parametrize(("animal", "called"), [("", "animal1"), ("mouse", "mouse")])
+def test_the_last_correction_of_the_only_animal_counts_with_or_without_its_name(clip, animal, called):
+    sources = [body_in(1, animal), body_named_in_full(1, called)[:1], [Label("nose", 1, 7, 8)]]
+    assert read_labelled_frames(sources, clip).frames[0].points[:, 0].tolist() == [[7, 8]]
+
+
+def test_new_parts_keep_the_labels_of_an_animal_that_has_company_in_another_frame(clip):
+    new_parts = [Label(part, 1, 7, 8, "mouse") for part in ("paw", "hip")]
+    labels = read_labelled_frames([body_in(1, "mouse"), body_named_in_full(2, "animal2"), new_parts], clip)
+    assert labels_per_animal(labels) == {"mouse": 5, "animal2": 0}
+
+
+def test_a_result_adds_a_whole_animal_to_a_table_of_numbered_ones(clip):
+    table = [Label(f"rat{n}_{label.part}", 1, 5, 6) for n in (1, 2) for label in body_in(1, "")]
+    labels = read_labelled_frames([table, body_named_in_full(1, "rat3")], clip)
+    assert labels_per_animal(labels) == {"rat1": 3, "rat2": 3, "rat3": 3}
