@@ -53,7 +53,7 @@ def read_labelled_frames(
         room = KEPT_BYTES - sum(3 * frame.size[0] * frame.size[1] for frame in frames.values())
         read, said, own_edges = read_source(source, given, room, is_alone=len(sources) == 1)
         edges = tuple(dict.fromkeys(edges + own_edges))
-        said += _merge_into(frames, read)
+        said += _merge_into(frames, read, landmarks)
         remarks += [f"{title_of(source)}{remark}." for remark in said]
 
     merged = _with_copies_as_one(list(frames.values()))
@@ -67,7 +67,9 @@ def read_labelled_frames(
     return replace(labels, edges=edges)
 
 
-def _merge_into(frames: dict[tuple, SourceFrame], read: list[SourceFrame]) -> list[str]:
+def _merge_into(
+    frames: dict[tuple, SourceFrame], read: list[SourceFrame], landmarks: Collection[str]
+) -> list[str]:
     """Add the frames of a later source. Returns remarks on those that were there already."""
     changed: dict[str, list[str]] = {"replaces": [], "corrects": []}
     animals = {label.individual for one in frames.values() for label in one.labels if label.individual}
@@ -75,7 +77,9 @@ def _merge_into(frames: dict[tuple, SourceFrame], read: list[SourceFrame]) -> li
     for frame in read:
         earlier = frames.get(frame.content)
         frames[frame.content] = frame  # it keeps its place, which decides whether it is held out
-        if earlier is not None and (correction := corrected(earlier.labels, frame.labels, animals)):
+        if earlier is not None and (
+            correction := corrected(earlier.labels, frame.labels, animals, landmarks)
+        ):
             kept, left_out = correction
             frames[frame.content] = earlier._replace(labels=kept)
             without_animal += left_out

@@ -1,6 +1,7 @@
 """A frame that two sources label: whether the later labels correct the earlier ones, or replace them."""
 
 from collections import Counter
+from collections.abc import Collection
 
 from retracker.detection.animals import FIRST_ANIMAL, FURTHER_POINT
 from retracker.media.labels.individuals import NO_ANIMAL, SEPARATORS, are_several, part_of, point_name
@@ -8,7 +9,7 @@ from retracker.media.labels.records import Label
 
 
 def corrected(
-    earlier: list[Label], later: list[Label], animals: set[str]
+    earlier: list[Label], later: list[Label], animals: set[str], landmarks: Collection[str]
 ) -> tuple[list[Label], list[str]] | None:
     """The labels with a few changed or added, and the names that are left out as they lack their animal.
 
@@ -35,7 +36,8 @@ def corrected(
     left_out = [label.name for label in unstated if not _names_one_of(animals, label)]
     added = [label for label in added if label.name not in left_out]
     if any(_is_of(one, one.individual) for one in earlier):
-        added = list(map(_named_in_full, added))
+        bare = {one.individual for one in earlier if one.name == one.part}
+        added = [one if one.individual in bare or one.name in landmarks else _in_full(one) for one in added]
     return [changes.get(label.name, label) for label in earlier] + added, left_out
 
 
@@ -43,7 +45,7 @@ def _names_one_of(animals: set[str], label: Label) -> bool:
     return label.individual in animals or any(_is_of(label, animal) for animal in animals)
 
 
-def _named_in_full(label: Label) -> Label:
+def _in_full(label: Label) -> Label:
     """A source of one animal calls its nose just nose, which is ambiguous among several."""
     if label.name != label.part:
         return label

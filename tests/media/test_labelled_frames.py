@@ -379,3 +379,14 @@ def test_a_result_adds_a_whole_animal_to_a_table_of_numbered_ones(clip):
     table = [Label(f"rat{n}_{label.part}", 1, 5, 6) for n in (1, 2) for label in body_in(1, "")]
     labels = read_labelled_frames([table, body_named_in_full(1, "rat3")], clip)
     assert labels_per_animal(labels) == {"rat1": 3, "rat2": 3, "rat3": 3}
+
+
+def test_a_new_part_of_the_first_animal_stays_with_it_in_a_later_table(clip):
+    pair = [body_in(1, "mouse")[:2], body_named_in_full(1, "animal2")[:1]]
+    labels = read_labelled_frames([*pair, body_in(1, "mouse")[2:], body_in(3, None)], clip)
+    assert np.isfinite(labels.frames[1].points[..., 0]).sum(1).tolist() == [3, 0]
+
+
+def test_a_known_landmark_on_a_track_of_its_own_is_no_animal(clip):
+    sources = [body_in(1, "ann") + body_in(1, "bob"), [Label("corner", 1, 7, 8, "arena")]]
+    assert read_labelled_frames(sources, clip, landmarks=["corner"]).individuals == ("ann", "bob")
