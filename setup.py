@@ -1,14 +1,17 @@
 """Metadata and the contents of the wheel; settings of tools are in pyproject.toml."""
 
+import re
 from pathlib import Path
 
 from setuptools import find_packages, setup
 
+PACKAGE_SOURCE = (Path(__file__).parent / "retracker" / "__init__.py").read_text(encoding="utf-8")
+[VERSION] = re.findall(r'^__version__ = "(.+?)"', PACKAGE_SOURCE, re.MULTILINE)
 DOCS = ["mkdocs>=1.6,<2", "mkdocs-material>=9.5", "mkdocstrings-python>=2"]
 
 setup(
     name="retracker",
-    version="0.4.0",
+    version=VERSION,
     description="Follow any chosen points through a video, online, and match points between images.",
     long_description=Path(__file__).with_name("README.md").read_text(encoding="utf-8"),
     long_description_content_type="text/markdown",

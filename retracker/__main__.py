@@ -8,10 +8,10 @@ import os
 import sys
 from argparse import Namespace
 from collections.abc import Callable, Sequence
-from importlib.metadata import version
 from types import ModuleType
 from typing import Any
 
+from retracker import __version__
 from retracker.commands.arguments import PARSE, did_you_mean
 from retracker.configuration import EVERY, compose_config, run_command
 from retracker.host import MISTAKE, tolerate_any_text
@@ -47,7 +47,7 @@ def main(argv: Sequence[str] | None = None) -> int:
         sys.stdout.write(f"usage: retracker COMMAND ...\n\n{lines}\nretracker COMMAND --help says more.\n")
         return 0
     if command == "--version":
-        sys.stdout.write(f"retracker {version('retracker')}\n")
+        sys.stdout.write(f"retracker {__version__}\n")
         return 0
     if command not in COMMANDS:
         known = f"expected one of the commands {', '.join(COMMANDS)}, got {command!r}"
