@@ -15,7 +15,8 @@ throughput:
   _target_: retracker.training.throughput.Throughput
 progress:
   _target_: retracker.training.callbacks.ProgressBar
-  metrics: [train/PCK@1, train/PCK@3, train/PCK@5, val/AJ, val/davis_AJ, val/labelled_AJ] # beside the loss
+  metrics: # beside the loss
+    [train/PCK@1, train/PCK@3, train/PCK@5, val/AJ, val/davis_AJ, val/davis_network_AJ, val/labelled_AJ, val/labelled_network_AJ]
   every_n_steps: 25
 pictures:
   _target_: retracker.training.image_logging.Pictures

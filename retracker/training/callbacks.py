@@ -399,8 +399,11 @@ class FirstValidation(pl.Callback):
         scores = {name: float(x) for name, x in trainer.callback_metrics.items() if name.startswith("val/")}
         for logger in trainer.loggers:
             logger.log_metrics(scores, step=0)
-        if trainer.is_global_zero and "val/AJ" in scores:
-            log.info("step 0/%d  val AJ %.3f", trainer.max_steps, scores["val/AJ"])
+        shown = [
+            f"{name.replace('/', ' ')} {scores[name]:.3f}" for name in sorted(scores) if name.endswith("AJ")
+        ]
+        if trainer.is_global_zero and shown:
+            log.info("step 0/%d  %s", trainer.max_steps, "  ".join(shown))
 
 
 class PatientLogger(TensorBoardLogger):

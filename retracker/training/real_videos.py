@@ -4,6 +4,7 @@ import logging
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from functools import partial
+from math import inf
 from tempfile import TemporaryDirectory
 
 import pytorch_lightning as pl
@@ -11,7 +12,7 @@ from omegaconf import OmegaConf
 
 from retracker.benchmarks.tapvid import TapVidBenchmark
 from retracker.benchmarks.tracking import evenly, queries_txy
-from retracker.configuration import config_dir
+from retracker.configuration import config_dir, to_dict
 from retracker.data.cache import DiskCache
 from retracker.data.datasets.tracks_folder import TracksFolder
 from retracker.data.excerpts import Excerpts
@@ -57,8 +58,10 @@ class LabelledVideos:
 class RealVideoValidation(pl.Callback):
     """After each validation, log ``val/davis_<name>`` and ``val/labelled_<name>``: AJ, delta_avg, OA and PCK.
 
-    They score ``retracker.track`` with the averaged weights. The clips are read at once, so that a faulty
-    file is named before the training.
+    They score ``retracker.track`` with the averaged weights. Its other stages follow easy points even with a
+    random network, so ``val/davis_network_<name>`` and ``val/labelled_network_<name>`` score the network
+    alone, and all curves begin before the first step. The clips are read at once, so that a faulty file is
+    named before the training.
     """
 
     def __init__(
@@ -77,29 +80,36 @@ class RealVideoValidation(pl.Callback):
             "labelled": labelled.clips(num_clips, num_frames, METRIC_SIZE),
         }
         self.clips: Mapping[str, Sequence[VideoSample]] = {name: x for name, x in found.items() if x}
+        self.network_alone = to_dict(OmegaConf.load(config_dir() / "tracking/network.yaml").settings)
 
     def on_fit_start(self, trainer: pl.Trainer, pl_module: NetModule) -> None:  # noqa: ARG002  Lightning's
         # Nodes may have disks of their own, and a process that scored alone would wait for ever.
         counts = of_all_ranks({name: len(clips) for name, clips in self.clips.items()}, trainer.world_size)
         uneven = {name for own in counts for name in own if any(x.get(name) != own[name] for x in counts)}
         self.clips = {name: clips for name, clips in self.clips.items() if name not in uneven}
+        if self.clips and not trainer.num_sanity_val_steps:
+            trainer.num_sanity_val_steps = inf  # all batches; ``FirstValidation`` logs them at step 0
         if not trainer.is_global_zero:
             return
         for name in sorted(uneven):
             log.warning("real videos: val/%s_AJ is not logged, as some nodes lack its videos", name)
         for name, clips in self.clips.items():
-            log.info("real videos: %d are watched, as val/%s_AJ", len(clips), name)
+            log.info(
+                "real videos: %d are watched, as val/%s_AJ and val/%s_network_AJ", len(clips), name, name
+            )
         if not self.clips:
             log.info("no real video is watched: `retracker data download tapvid_davis` fetches some")
 
     def on_validation_epoch_end(self, trainer: pl.Trainer, pl_module: NetModule) -> None:
         if not self.clips:
             return
-        net = net_as_shipped(pl_module)
+        tracker = net_as_shipped(pl_module)
+        network = tracker.with_tracking(tracker.tracking.override(self.network_alone))
         for name, clips in self.clips.items():
-            scores = score_on_all_ranks(trainer, len(clips), partial(score_clip, trainer, net, clips))
-            if all(scores.values()):  # a mean of some of the videos would be a step in the curve
-                log_means(pl_module, f"val/{name}_", scores)
+            for prefix, net in ((f"val/{name}_", tracker), (f"val/{name}_network_", network)):
+                scores = score_on_all_ranks(trainer, len(clips), partial(score_clip, trainer, net, clips))
+                if all(scores.values()):  # a mean of some of the videos would be a step in the curve
+                    log_means(pl_module, prefix, scores)
 
 
 def score_clip(trainer: pl.Trainer, net: ReTracker, clips: Sequence[VideoSample], index: int) -> Scores:

@@ -25,8 +25,16 @@ LOWER_IS_BETTER = ("EPE", "loss", "skipped")
 CHARTS = (
     ("Loss", ("train/loss", "val/loss"), False),
     ("Validation", ("val/AJ", "val/delta_avg", "val/OA"), True),
-    ("TAP-Vid DAVIS, first frames", ("val/davis_AJ", "val/davis_PCK@1", "val/davis_PCK@3"), True),
-    ("Your labelled videos", ("val/labelled_AJ", "val/labelled_PCK@1", "val/labelled_PCK@3"), True),
+    (
+        "TAP-Vid DAVIS, first frames",
+        ("val/davis_AJ", "val/davis_network_AJ", "val/davis_PCK@1", "val/davis_PCK@3"),
+        True,
+    ),
+    (
+        "Your labelled videos",
+        ("val/labelled_AJ", "val/labelled_network_AJ", "val/labelled_PCK@1", "val/labelled_PCK@3"),
+        True,
+    ),
     ("Points found, validation", ("val/PCK@1", "val/PCK@3", "val/PCK@5"), True),
     ("Points found, training", ("train/PCK@1", "train/PCK@3", "train/PCK@5"), True),
     ("Relative pose, validation", ("val/pose_AUC@5", "val/pose_AUC@10", "val/pose_AUC@20"), True),

@@ -9,6 +9,7 @@ from layouts import tapvid, tracks_folder
 from layouts.truth import rendered
 from training_runs import assert_same, run, scalars, weights
 
+import retracker
 from retracker.configuration import compose_config
 from retracker.data.storage import Storage
 from retracker.training import real_videos
@@ -38,6 +39,20 @@ def test_a_validation_logs_the_scores_of_davis_and_of_the_labelled_videos(watche
     assert names <= scalars(folder).keys()
 
 
+@pytest.mark.parametrize("curve", ["davis_AJ", "davis_network_AJ", "labelled_AJ", "labelled_network_AJ"])
+def test_a_curve_begins_before_the_first_step(watched, curve):
+    folder, _ = watched
+    assert list(scalars(folder)[f"val/{curve}"]) == [0, 1]
+
+
+def test_the_curve_of_the_network_is_its_score_without_the_other_stages(watched, data_root):
+    folder, trainer = watched
+    net = retracker.load(folder / "checkpoints/last.ckpt")
+    net.tracking = net.tracking.override({"patches.enabled": False, "turning.enabled": False})
+    scores = real_videos.score_clip(trainer, net, callback_of(data_root).clips["davis"], 0)
+    assert scalars(folder)["val/davis_network_EPE"][1] == pytest.approx(scores["EPE"])
+
+
 def test_watching_changes_no_weight(watched, tmp_path):
     _, trainer = watched
     assert_same(weights(run(tmp_path, *SHORT, f"data_root={tmp_path}")), weights(trainer))
@@ -61,7 +76,7 @@ def callback_of(data_root):
 def test_videos_that_another_node_lacks_are_not_scored(data_root, monkeypatch):
     monkeypatch.setattr(real_videos, "of_all_ranks", lambda own, _: [own, {"labelled": own["labelled"]}])
     callback = callback_of(data_root)
-    callback.on_fit_start(SimpleNamespace(world_size=2, is_global_zero=True), None)
+    callback.on_fit_start(SimpleNamespace(world_size=2, is_global_zero=True, num_sanity_val_steps=0), None)
     assert list(callback.clips) == ["labelled"]
 
 
