@@ -23,8 +23,8 @@ from retracker.commands.arguments import did_you_mean, parse_data
 from retracker.commands.shell import INTERRUPTED, attempt, check_folder, check_positive, progress_bar, say
 from retracker.configuration import config_dir
 from retracker.data.download.catalogue import Entry, read_catalogue
+from retracker.data.download.faults import AGAIN
 from retracker.data.download.installing import install
-from retracker.data.download.transfer import AGAIN
 from retracker.data.inspection import MASKS, DatasetPart, Inspection, excerpt, stratified_indices
 from retracker.data.recordings import Pairs, Recordings
 from retracker.host import FAILURE

@@ -204,7 +204,7 @@ class Storage:
                     if _is_client_error(error):
                         raise OSError(reason_of(error)) from error
                     raise
-                reached = self.answered or _http_status(error) is not None
+                reached = self.answered or http_status(error) is not None
                 if attempt == len(PAUSES) or (attempt == INITIAL_RETRIES and not reached):
                     message = f"{self.where(path)}: storage does not answer ({reason_of(error)})"
                     raise (Outage if reached else OSError)(message) from error
@@ -222,7 +222,7 @@ def is_outage(error: BaseException | None) -> bool:
     """Whether an error of fsspec, or its cause, is transient."""
     if error is None:
         return False
-    status = _http_status(error)
+    status = http_status(error)
     if status is not None:
         return status >= 500 or status in (408, 425, 429)  # Request Timeout, Too Early, Too Many Requests
     # s3fs's translations of these statuses, and network errors.
@@ -241,8 +241,8 @@ def _is_client_error(error: BaseException) -> bool:
     return type(error).__module__.partition(".")[0] in clients
 
 
-def _http_status(error: BaseException) -> int | None:
-    """aiohttp has it as status, gcsfs as code, requests and botocore in a response."""
+def http_status(error: BaseException) -> int | None:
+    """Find an error's HTTP status: aiohttp has it as status, gcsfs as code, the others in a response."""
     response = getattr(error, "response", None)
     if isinstance(response, dict):
         return response.get("ResponseMetadata", {}).get("HTTPStatusCode")

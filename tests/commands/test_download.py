@@ -1,5 +1,6 @@
 """``retracker data download``, against a server on loopback that stands for a mirror and for the hub."""
 
+import errno
 import io
 import json
 import re
@@ -12,6 +13,7 @@ from dataclasses import replace
 from functools import partial
 from http.server import SimpleHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 from huggingface_hub import constants
@@ -25,21 +27,34 @@ from retracker.commands.data import open_data_set
 from retracker.configuration import config_dir
 from retracker.data.download.catalogue import read_catalogue
 from retracker.data.download.transfer import RemoteFile, group_parts
+from retracker.data.storage import INITIAL_RETRIES, PAUSES
 from retracker.host import locked
 
 CATALOGUE = read_catalogue()
 HPATCHES = {"hpatches-sequences-release/v_wall/H_1_2": bytes(range(256)) * 8}  # no check reads it
 HOMOGRAPHY = Path("data/hpatches-sequences-release/v_wall/H_1_2")
+ON_HUB = "datasets/vbalnt/hpatches/resolve/main/hpatches-sequences-release.zip"
 ARRIVING = Path("data/hpatches-sequences-release/.download/hpatches/archives")
 
 
 class Handler(SimpleHTTPRequestHandler):
-    """Serves a folder, with ranges if the server has them, and lists it as the hub does."""
+    """Serves a folder, with ranges if the server has them, and lists it as the hub does.
+
+    A request meets the server's next fault, if there is one: a word, or a status with body and headers.
+    """
 
     def do_GET(self):
         self.server.requests.append((self.path, self.headers))
-        asked = re.fullmatch(r"bytes=(\d+)-", self.headers.get("Range", ""))
-        if listed := re.match(r"/api(/datasets/.+)/tree/main", self.path):
+        asked = re.fullmatch(r"bytes=(\d+)-(\d*)", self.headers.get("Range", ""))
+        faults = self.server.file_faults if asked else self.server.list_faults
+        self.fault = faults.pop(0) if faults else None
+        if isinstance(self.fault, tuple):
+            self.answer(*self.fault)
+        elif self.fault == "silence":
+            self.rfile.read()  # until the client hangs up
+        elif self.fault == "hang up":
+            return
+        elif listed := re.match(r"/api(/datasets/.+)/tree/main", self.path):
             root = Path(self.directory + listed[1], "resolve/main")
             files = [
                 {"type": "file", "oid": "0", "path": str(path.relative_to(root)), "size": path.stat().st_size}
@@ -48,7 +63,10 @@ class Handler(SimpleHTTPRequestHandler):
             self.answer(200, json.dumps(files).encode(), {})
         elif asked and self.server.has_ranges:
             whole, start = Path(self.translate_path(self.path)).read_bytes(), int(asked[1])
-            self.answer(206, whole[start:], {"Content-Range": f"bytes {start}-{len(whole) - 1}/{len(whole)}"})
+            last = int(asked[2] or len(whole) - 1)
+            self.answer(206, whole[start : last + 1], {"Content-Range": f"bytes {start}-{last}/{len(whole)}"})
+        elif asked:
+            self.answer(200, Path(self.translate_path(self.path)).read_bytes(), {})
         else:
             super().do_GET()
 
@@ -57,7 +75,7 @@ class Handler(SimpleHTTPRequestHandler):
         for name, value in (headers | {"Content-Length": len(body)}).items():
             self.send_header(name, str(value))
         self.end_headers()
-        self.wfile.write(body)
+        self.wfile.write(body[:100] if self.fault == "cut off" else body)
 
     def log_message(self, *_):
         pass
@@ -80,6 +98,11 @@ def server(tmp_path, monkeypatch):
     monkeypatch.setattr("retracker.commands.data.contact_sheet", lambda clips, _: clips[0].video[0])  # slow
     with ThreadingHTTPServer(("127.0.0.1", 0), partial(Handler, directory=tmp_path / "mirror")) as server:
         server.requests, server.has_ranges = [], True
+        server.file_faults, server.list_faults = [], []
+        server.pauses = []
+        monkeypatch.setattr(
+            "retracker.data.download.faults.time", SimpleNamespace(sleep=server.pauses.append)
+        )
         server.address = f"http://127.0.0.1:{server.server_port}"
         template = constants.HUGGINGFACE_CO_URL_TEMPLATE.replace(constants.ENDPOINT, server.address)
         monkeypatch.setattr(constants, "HUGGINGFACE_CO_URL_TEMPLATE", template)
@@ -228,6 +251,114 @@ def test_an_interrupted_transfer_goes_on(download, server, has_ranges):
     assert download("hpatches") == 0
     assert server.requests[-1][1]["Range"] == "bytes=1000-"
     assert [HOMOGRAPHY.read_bytes()] == list(HPATCHES.values())
+
+
+@pytest.mark.parametrize("has_ranges", [True, False])
+@pytest.mark.parametrize(
+    "fault",
+    [
+        "cut off",
+        "hang up",
+        "silence",
+        (502, b"", {}),
+        (429, b"", {}),
+        (200, b"<html>Back soon</html>" * 9, {}),
+        (206, b"another", {"Content-Range": "bytes 100-106/107"}),
+    ],
+    ids=lambda fault: str(fault)[:8],
+)
+def test_a_transfer_outlasts_a_passing_fault(download, server, monkeypatch, fault, has_ranges):
+    monkeypatch.setattr("retracker.data.download.transfer.TIMEOUT_S", 0.3)
+    publish("hpatches/all.zip", HPATCHES)
+    server.has_ranges = has_ranges
+    server.file_faults = ["cut off", fault]
+    assert download("hpatches") == 0
+    assert [HOMOGRAPHY.read_bytes()] == list(HPATCHES.values())
+
+
+@pytest.mark.parametrize("fault", ["hang up", (503, b"", {})])
+def test_a_listing_outlasts_a_passing_fault(download, server, fault):
+    publish("hpatches/all.zip", HPATCHES)
+    server.list_faults = [fault] * 2
+    assert download("hpatches") == 0
+
+
+def test_faults_do_not_add_up_while_bytes_arrive(download, server):
+    publish("hpatches/all.zip", HPATCHES)
+    server.file_faults = ["cut off"] * 2 * len(PAUSES)
+    assert download("hpatches") == 0
+
+
+@pytest.mark.parametrize("fault", ["cut off", (502, b"", {})])
+def test_a_transfer_that_gets_no_further_is_given_up(download, server, fault):
+    publish("hpatches/all.zip", HPATCHES)
+    server.has_ranges = False
+    server.file_faults = [fault] * 99
+    assert download("hpatches") == 1 and server.pauses == list(PAUSES)
+
+
+def test_a_server_that_never_answered_is_soon_given_up(download, server):
+    server.list_faults = ["hang up"] * 99
+    assert download("hpatches") == 1 and len(server.pauses) == INITIAL_RETRIES
+
+
+def test_a_server_gets_the_pause_that_it_asks_for(download, server):
+    publish("hpatches/all.zip", HPATCHES)
+    server.file_faults = [(429, b"", {"Retry-After": 90})]
+    assert download("hpatches") == 0 and server.pauses == [90]
+
+
+@pytest.mark.parametrize("faults", ["list_faults", "file_faults"])
+@pytest.mark.parametrize(
+    ("is_hub", "status", "advice"),
+    [(True, 401, "HF_TOKEN"), (True, 403, "terms"), (True, 404, "--mirror"), (False, 403, "server's owner")],
+)
+def test_a_refusal_says_at_once_what_helps(server, capsys, faults, is_hub, status, advice):
+    publish(ON_HUB if is_hub else "hpatches/all.zip", HPATCHES)
+    setattr(server, faults, [(status, b"", {})])
+    mirror = [] if is_hub else ["--mirror", server.address]
+    assert main(["data", "download", "hpatches", *mirror]) == 1
+    assert advice in capsys.readouterr().err and not server.pauses
+
+
+def test_the_offline_mode_of_the_hub_is_named_at_once(server, monkeypatch, capsys):
+    monkeypatch.setattr(constants, "HF_HUB_OFFLINE", True)
+    assert main(["data", "download", "hpatches"]) == 1
+    assert "unset HF_HUB_OFFLINE" in capsys.readouterr().err and not server.pauses
+
+
+def test_a_quota_that_runs_out_is_named_at_once(download, server, monkeypatch, capsys):
+    def write(*_):
+        raise OSError(errno.EDQUOT, "Disk quota exceeded")
+
+    publish("hpatches/all.zip", HPATCHES)
+    monkeypatch.setattr("retracker.data.download.transfer._append_range", write)
+    assert download("hpatches") == 2
+    assert "quota exceeded; make room" in capsys.readouterr().err and not server.pauses
+
+
+def test_a_large_file_is_fetched_in_ranges(server, monkeypatch):
+    monkeypatch.setattr("retracker.data.download.transfer.RANGE_BYTES", 1000)
+    size = len(publish(ON_HUB, HPATCHES))
+    assert main(["data", "download", "hpatches"]) == 0
+    ranges = [headers["Range"] for _, headers in server.requests[1:]]
+    assert ranges == ["bytes=0-999", "bytes=1000-1999", f"bytes=2000-{size - 1}"]
+
+
+def test_a_redirection_is_followed(server):
+    publish(ON_HUB, HPATCHES)
+    publish("moved.zip", HPATCHES)
+    server.file_faults = [(302, b"", {"Location": "/moved.zip"})]
+    assert main(["data", "download", "hpatches"]) == 0 and fetched(server)[-1] == "/moved.zip"
+
+
+def test_the_client_of_older_hubs_outlasts_faults_too(download, server, monkeypatch):
+    monkeypatch.setattr(
+        "retracker.data.download.transfer.get_session", pytest.importorskip("requests").Session
+    )
+    publish("hpatches/all.zip", HPATCHES)
+    server.file_faults = ["cut off", (502, b"", {})]
+    assert download("hpatches") == 0
 
 
 def test_archives_that_are_in_place_are_not_fetched_again(download, server):

@@ -113,7 +113,7 @@ megadepth_d2net: # cvg/glue-factory: gluefactory/datasets/megadepth.py
   title: MegaDepth with D2-Net's scene files, as glue-factory hosts it
   address: https://cvg-data.inf.ethz.ch/megadepth
   files: [Undistorted_SfM.tar.gz, depth_undistorted.tar.gz, scene_info.tar.gz]
-  size: unknown
+  size: about 420 GB
   licence: CC BY 4.0; the photographs have their own
   folder: megadepth
   holds: "*/[0-9][0-9][0-9][0-9]*"

@@ -7,14 +7,16 @@
 Readers skip hidden folders, so they never see half a recording.
 """
 
+import errno
 import shutil
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from typing import IO
 
 from retracker.data.download.catalogue import Entry
-from retracker.data.download.transfer import RemoteFile, fetch, list_archives, num_fetched
+from retracker.data.download.faults import AGAIN, Report, Retries
+from retracker.data.download.transfer import RemoteFile, fetch, list_archives, num_fetched, place_of
 from retracker.data.download.unpacking import (
     check_nothing_is_replaced,
     check_space,
@@ -26,23 +28,22 @@ from retracker.data.download.unpacking import (
 from retracker.host import locked
 
 
-def install(
-    entry: Entry, folder: Path, mirror: str | None, limit: int | None, report: Callable[[str], None]
-) -> None:
+def install(entry: Entry, folder: Path, mirror: str | None, limit: int | None, report: Report) -> None:
     """Download and unpack those of the first ``limit`` archives that are not in ``folder`` yet.
 
     Raises Outage for the network, OSError for the disk and ValueError for an archive that cannot be used.
     """
-    archives = dict(list(list_archives(entry, mirror).items())[:limit])
+    retries = Retries(place_of(entry, mirror), report)
+    archives = dict(list(list_archives(entry, mirror, retries).items())[:limit])
     work = folder / ".download" / entry.name
-    with _record(work) as record:
+    with _naming_a_full_disk(folder), _record(work) as record:
         done = set(record.read().splitlines())
         missing = {name: parts for name, parts in archives.items() if name not in done}
         check_space(folder, space_needed(missing, work / "archives"), entry.name)
         for number, (name, parts) in enumerate(missing.items(), start=len(archives) - len(missing) + 1):
             size = size_text(sum(part.size for part in parts))
             report(f"{entry.name}: archive {number} of {len(archives)}, {name}, {size}")
-            paths = [fetch(part, work / "archives") for part in parts]
+            paths = [fetch(part, work / "archives", retries) for part in parts]
             _put_in_place(entry, paths, work / "unpacked" / name, folder)
             record.write(f"{name}\n")
             record.flush()
@@ -55,6 +56,17 @@ def space_needed(archives: Mapping[str, Sequence[RemoteFile]], folder: Path) -> 
     contents = sum(part.size for parts in archives.values() for part in parts)
     downloads = [sum(part.size - num_fetched(part, folder) for part in parts) for parts in archives.values()]
     return contents + max(downloads, default=0)
+
+
+@contextmanager
+def _naming_a_full_disk(folder: Path) -> Iterator[None]:
+    """Say what to do if the disk fills up, or a quota does, which the free space does not show."""
+    try:
+        yield
+    except OSError as error:
+        if error.errno not in (errno.ENOSPC, errno.EDQUOT):
+            raise
+        raise OSError(f"{folder}: {error.strerror}; make room, and {AGAIN}") from error
 
 
 @contextmanager

@@ -1,31 +1,31 @@
 """Lists the archives of a dataset at its publisher or on a mirror, and fetches them."""
 
 import re
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 from fnmatch import fnmatch
+from functools import partial
+from http import HTTPStatus
 from pathlib import Path, PurePosixPath
-from typing import Any
+from typing import IO, Any
 from urllib.parse import unquote
 
-import aiohttp
 import fsspec
-from huggingface_hub import HfApi, hf_hub_url
-from huggingface_hub.errors import HfHubHTTPError
-from huggingface_hub.file_download import http_get  # hf_hub_download begins anew after an interruption
+from huggingface_hub import HfApi, get_session, hf_hub_url
 from huggingface_hub.hf_api import RepoFile
 from huggingface_hub.utils import build_hf_headers
+from rich.console import Console
+from rich.progress import DownloadColumn, Progress, TransferSpeedColumn
 
 from retracker.data.download.catalogue import Entry
-from retracker.host import Outage
+from retracker.data.download.faults import HUB, OWN_COPY, Retries
+from retracker.host import MEGABYTE, Outage
 
-HUB = "https://huggingface.co/datasets/"
 ENDING = r"\.(?:zip|tar|tgz|tar\.(?:gz|bz2|xz))"
 PART = r"[._-]?(?:part[._-]?)?(?P<number>[a-z]{2}|\d+)"  # as `split` numbers its files
-# The hub's HTTP library changes with its version; its errors share a base with the hub's own.
-NETWORK_ERRORS: tuple[Any, ...] = (*HfHubHTTPError.__bases__, aiohttp.ClientError, OSError)
-AGAIN = "the same command goes on from here"
+RANGE_BYTES = 10**9  # asked for at once: the hub serves files above 50 GB only in ranges
+TIMEOUT_S = 30  # of silence, after which a connection counts as lost
 
 
 @dataclass(frozen=True)
@@ -42,19 +42,23 @@ class RemoteFile:
         return "://" not in self.address
 
 
-def list_archives(entry: Entry, mirror: str | None) -> dict[str, list[RemoteFile]]:
+def place_of(entry: Entry, mirror: str | None) -> str:
+    """Name the address or folder that holds the archives of a dataset."""
+    return entry.address if mirror is None else f"{mirror.rstrip('/')}/{entry.name}"
+
+
+def list_archives(entry: Entry, mirror: str | None, retries: Retries) -> dict[str, list[RemoteFile]]:
     """The parts of each archive, by its name without the ending.
 
     Raises Outage if the server does not answer as it should, and ValueError if it has no archive.
     """
-    place = entry.address if mirror is None else f"{mirror.rstrip('/')}/{entry.name}"
-    with _reaching(place):
-        if mirror is not None:
-            files = _on_mirror(place)
-        elif place.startswith(HUB):
-            files = _on_hub(place.removeprefix(HUB), entry.files)
-        else:
-            files = [_linked(f"{place}/{name}") for name in entry.files]
+    place = place_of(entry, mirror)
+    if mirror is not None:
+        files = _on_mirror(place, retries)
+    elif place.startswith(HUB):
+        files = retries.run(place, partial(_on_hub, place.removeprefix(HUB), entry.files))
+    else:
+        files = [_linked(f"{place}/{name}", retries) for name in entry.files]
     archives = group_parts(files)
     if not archives:
         found = ", ".join(file.name for file in files[:3]) or "nothing"
@@ -73,18 +77,16 @@ def group_parts(files: Sequence[RemoteFile]) -> dict[str, list[RemoteFile]]:
     return dict(sorted(groups.items()))
 
 
-def fetch(file: RemoteFile, folder: Path) -> Path:
+def fetch(file: RemoteFile, folder: Path, retries: Retries) -> Path:
     """Download what ``folder`` lacks of a file; one that is local stays where it is. Raises Outage."""
     if file.is_local:
         return Path(file.address)
     path = folder / file.name
-    if num_fetched(file, folder) == file.size:
-        return path
-    start = num_fetched(file, folder)
-    with path.open("ab" if start else "wb") as target, _reaching(file.address):
-        http_get(file.address, target, resume_size=start, headers=dict(file.headers))
-    if (size := path.stat().st_size) != file.size:
-        raise Outage(f"{file.address}: sent {size} bytes instead of {file.size}; {AGAIN}")
+    mode = "ab" if num_fetched(file, folder) else "wb"
+    # Not hf_hub_download, which begins anew after an interruption.
+    with path.open(mode) as target, _progress_bar(file.size) as show:
+        while target.tell() < file.size:
+            retries.run(file.address, partial(_append_range, file, target, show), progress=target.tell)
     return path
 
 
@@ -97,6 +99,63 @@ def num_fetched(file: RemoteFile, folder: Path) -> int:
     return size if size <= file.size else 0
 
 
+def _append_range(file: RemoteFile, target: IO[bytes], show: Callable[[int], None]) -> None:
+    """Ask for the bytes that follow those of ``target``. Raises ConnectionError if none arrive."""
+    start = target.tell()
+    if start >= file.size:  # the connection broke after the last byte
+        return
+    last = min(start + RANGE_BYTES, file.size) - 1 if file.size > RANGE_BYTES else ""
+    headers = {**file.headers, "Range": f"bytes={start}-{last}", "Accept-Encoding": "identity"}
+    with _streamed(file.address, headers) as (response, chunks):
+        response.raise_for_status()
+        position = _first_byte(response, file.size)
+        if position > start:
+            raise ConnectionError(f"the server began at byte {position} instead of {start}")
+        for chunk in chunks:
+            num_known = max(0, start - position)  # a server without ranges sends them again
+            target.write(chunk[num_known:])
+            position += len(chunk)
+            show(position)
+    if position <= start:
+        raise ConnectionError(f"the server stopped after {position} of {file.size} bytes")
+
+
+def _first_byte(response: Any, size: int) -> int:
+    """Find where in a file of this size an answer begins. Raises ConnectionError if it is something else."""
+    headers = response.headers
+    if response.status_code == HTTPStatus.PARTIAL_CONTENT:
+        if match := re.fullmatch(rf"bytes (\d+)-\d+/(?:{size}|\*)", headers.get("Content-Range", "")):
+            return int(match[1])
+    elif "Content-Length" in headers:
+        if headers["Content-Length"] == str(size):
+            return 0
+    elif "html" not in headers.get("Content-Type", ""):
+        return 0
+    raise ConnectionError(f"the server sent something other than the file of {size} bytes")
+
+
+@contextmanager
+def _streamed(address: str, headers: Mapping[str, str]) -> Iterator[tuple[Any, Iterator[bytes]]]:
+    """Open an answer and its body with the hub's client, which keeps the token from other hosts."""
+    client: Any = get_session()
+    if callable(client.stream):
+        with client.stream("GET", address, headers=headers, timeout=TIMEOUT_S) as response:
+            yield response, response.iter_raw()
+    else:  # before version 1.0, the hub's client is that of requests
+        with client.get(address, headers=headers, timeout=TIMEOUT_S, stream=True) as response:
+            yield response, response.iter_content(MEGABYTE)
+
+
+@contextmanager
+def _progress_bar(size: int) -> Iterator[Callable[[int], None]]:
+    """Yield a function that shows, in a terminal, how many bytes have arrived."""
+    console = Console()
+    columns = (*Progress.get_default_columns(), DownloadColumn(), TransferSpeedColumn())
+    with Progress(*columns, console=console, transient=True, disable=not console.is_terminal) as bar:
+        task = bar.add_task("", total=size)
+        yield lambda num_bytes: bar.update(task, completed=num_bytes)
+
+
 def _on_hub(repository: str, patterns: Sequence[str]) -> list[RemoteFile]:
     files = []
     for item in HfApi().list_repo_tree(repository, repo_type="dataset", recursive=True):
@@ -106,36 +165,23 @@ def _on_hub(repository: str, patterns: Sequence[str]) -> list[RemoteFile]:
     return files
 
 
-def _on_mirror(place: str) -> list[RemoteFile]:
+def _on_mirror(place: str, retries: Retries) -> list[RemoteFile]:
     """The files of a folder, or those that a server's page of a folder links to."""
     if "://" not in place:
         paths = [path for path in Path(place).iterdir() if path.is_file() and path.name[0] != "."]
         return [RemoteFile(path.name, str(path), path.stat().st_size) for path in paths]
-    links = _web().ls(f"{place}/", detail=False)
-    files = [_linked(link) for link in links if not link.endswith("/") and "?" not in link]
+    links = retries.run(place, partial(_web().ls, f"{place}/", detail=False))
+    files = [_linked(link, retries) for link in links if not link.endswith("/") and "?" not in link]
     return [file for file in files if file.name[0] != "."]
 
 
-def _linked(address: str) -> RemoteFile:
-    size = _web().size(address)
+def _linked(address: str, retries: Retries) -> RemoteFile:
+    size = retries.run(address, partial(_web().size, address))
     if size is None:
-        raise Outage(f"{address}: the server does not tell its size")
+        raise Outage(f"{address}: the server does not tell its size; {OWN_COPY}")
     name = PurePosixPath(unquote(address).replace("\\", "/")).name
     return RemoteFile(name, address, size)
 
 
 def _web() -> Any:
     return fsspec.filesystem("http", client_kwargs={"trust_env": True})  # heeds proxies
-
-
-@contextmanager
-def _reaching(address: str) -> Iterator[None]:
-    """Turn the errors of the network into Outage; those of the disk stay."""
-    try:
-        yield
-    except NETWORK_ERRORS as error:
-        cause = error.__cause__ or error  # fsspec calls every failure a missing file
-        if type(error) in (OSError, PermissionError) and error.errno or "://" not in address:
-            raise
-        reason = "not found" if type(cause) is FileNotFoundError else str(cause) or type(cause).__name__
-        raise Outage(f"{address}: could not be fetched ({reason.splitlines()[0]}); {AGAIN}") from error
