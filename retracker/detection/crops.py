@@ -8,12 +8,13 @@ from jaxtyping import Complex, UInt8
 from torch import Tensor
 
 from retracker.detection.body import Body, Pose, Size, as_xy
+from retracker.media.layout import interleaved
 
 Image = UInt8[np.ndarray, "H W 3"]
 
 
 def image_of(frame: UInt8[Tensor, "3 H W"]) -> Image:
-    return cv2.merge(list(frame.numpy()))
+    return interleaved(frame, copy=True)  # the caller may reuse its buffer for the next frame
 
 
 def cut(image: Image, pose: Pose, size: Size, sources: Complex[np.ndarray, "h w"] | None = None) -> Image:

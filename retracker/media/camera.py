@@ -14,6 +14,7 @@ from cv2.utils import logging as opencv_log
 from jaxtyping import UInt8
 from torch import Tensor
 
+from retracker.media.layout import planar
 from retracker.media.video import iterate_timed, probe
 
 QUIET = "-8"  # FFmpeg's AV_LOG_QUIET
@@ -97,7 +98,7 @@ def _play(path: str) -> TimedFrames:
         if start is None:
             start, first = time.monotonic(), shown_s
         time.sleep(max(0.0, start + shown_s - first - time.monotonic()))
-        yield time.monotonic() - start if shown_s > first else 0.0, frame
+        yield time.monotonic() - start if shown_s > first else 0.0, planar(frame)
 
 
 @contextmanager

@@ -3,11 +3,12 @@
 from fractions import Fraction
 from functools import partial
 
-import cv2
 import torch
 import torch.nn.functional as F
 from jaxtyping import Float, UInt8
 from torch import Tensor
+
+from retracker.media.layout import interleaved
 
 SHORTEST_PX = 32  # shortest side of a working size, so that every feature level has a few cells
 Size = tuple[int, int]  # height and width in pixels
@@ -31,9 +32,8 @@ def resize(frame: UInt8[Tensor, "3 H W"], size: Size) -> UInt8[Tensor, "3 h w"]:
 
 def resize_bytes(frame: UInt8[Tensor, "3 H W"], sizes: set[Size]) -> dict[Size, Tensor]:
     """Resize a frame to several sizes in uint8: much faster than ``resize``, and within one grey level."""
-    planes = frame.numpy()
     # Always copy, with the channels last: the caller may reuse its buffer for the next frame.
-    pixels = planes.transpose(1, 2, 0).copy() if planes.strides[0] == 1 else cv2.merge(list(planes))
+    pixels = interleaved(frame, copy=True)
     image = torch.from_numpy(pixels)[None].permute(0, 3, 1, 2)
     resize_to = partial(F.interpolate, image, mode="bilinear", antialias=True)
     return {size: (image if size == frame.shape[1:] else resize_to(size))[0] for size in sizes}

@@ -3,6 +3,7 @@
 import os
 import warnings
 from abc import ABC, abstractmethod
+from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence, Sized
 from contextlib import suppress
 from dataclasses import dataclass
@@ -40,7 +41,15 @@ from retracker.media.image import (
 )
 from retracker.media.series import find_series, order_listed
 from retracker.media.timing import check_fps, is_watchable
-from retracker.media.video import SQUARE, UNKNOWN_FPS, count_frames, iterate_timed, probe, read_frames
+from retracker.media.video import (
+    SQUARE,
+    UNKNOWN_FPS,
+    count_frames,
+    iterate_frames,
+    iterate_timed,
+    probe,
+    read_frames,
+)
 
 CHANNELS = (1, 3, 4)  # grey, colours, colours with alpha
 
@@ -95,6 +104,14 @@ class FrameSource(ABC):
     @abstractmethod
     def read(self, indices: Sequence[int]) -> UInt8[Tensor, "T 3 H W"]:
         """The frames at these indices into the window."""
+
+    def read_each(self, indices: Sequence[int]) -> Iterator[Frame | None]:
+        """Yield the frames at ascending indices one at a time; None stands for one that cannot be read."""
+        for index in indices:
+            try:
+                yield self.read([index])[0]
+            except (ValueError, IndexError, OSError):
+                yield None
 
     def timed_from(self, index: int) -> Iterator[TimedFrame | None]:  # noqa: ARG002 -- a video file is decoded
         """As ``timed``, but the frames before ``index`` may be None, where that saves reading them."""
@@ -152,6 +169,13 @@ class VideoFile(FrameSource):
 
     def read(self, indices: Sequence[int]) -> UInt8[Tensor, "T 3 H W"]:
         return read_frames(self.path, [self.window.number(index) for index in indices])
+
+    def read_each(self, indices: Sequence[int]) -> Iterator[Frame | None]:
+        wanted = Counter(map(self.window.number, indices))
+        with suppress(ValueError, OSError):
+            for number, frame in iterate_frames(self.path, list(wanted)):
+                yield from wanted.pop(number) * [frame]
+        yield from wanted.total() * [None]
 
     def size(self) -> tuple[int, int]:
         if self.declared() == 0:  # the window starts after the end, if the index is right
@@ -305,6 +329,9 @@ class Retimed(FrameSource):
 
     def read(self, indices: Sequence[int]) -> UInt8[Tensor, "T 3 H W"]:
         return self._source.read(indices)
+
+    def read_each(self, indices: Sequence[int]) -> Iterator[Frame | None]:
+        return self._source.read_each(indices)
 
     def name(self, index: int) -> str:
         return self._source.name(index)

@@ -1,4 +1,4 @@
-"""Videos on disk <-> RGB tensors, frame by frame or whole, through FFmpeg's libraries (PyAV)."""
+"""Reading videos as RGB tensors, frame by frame or whole, through FFmpeg's libraries (PyAV)."""
 
 import re
 import warnings
@@ -9,10 +9,10 @@ from contextlib import closing, contextmanager, suppress
 from dataclasses import dataclass
 from fractions import Fraction
 from functools import lru_cache
-from itertools import groupby, islice
-from math import ceil, inf
+from itertools import groupby, islice, pairwise
+from math import inf
 from pathlib import Path
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 import av
 import numpy as np
@@ -21,32 +21,29 @@ from av.container import InputContainer
 from av.sidedata.sidedata import Type as SideData
 from av.stream import Disposition
 from av.video.frame import PictureType
-from av.video.reformatter import Colorspace, VideoReformatter
+from av.video.reformatter import VideoReformatter
 from jaxtyping import UInt8
 from torch import Tensor
 
-from retracker.media.files import existing_file, replacing
+from retracker.media.files import existing_file
 from retracker.media.image import sample_frames, to_bytes, value_range
+from retracker.media.layout import as_frame, planar
 from retracker.media.seeking import SeekTable, known_video
 from retracker.media.timing import ANDROID_TAG, stored_slowdown, usual_rate
+from retracker.media.video_writer import DRAWN as DRAWN
+from retracker.media.video_writer import VideoWriter as VideoWriter
+from retracker.media.video_writer import write_video as write_video
 
 SQUARE = Fraction(1)  # the width of a pixel by its height
 UNKNOWN_FPS = Fraction(25)  # for the rare container that does not say
-# Without it the same frames do not always give the same file: how x264's SIMD macroblock tree rounds depends
-# on the alignment of its buffers.
-REPEATABLE = "cpu-independent=1"
-CONSTANT_QUALITY = "18"  # x264's scale, lower is better; at 18 most people see no loss
-SEEK_BEHIND = 30  # frames: up to here, decoding from the start is faster than seeking
+SEEK_BEHIND = 30  # frames: decoding up to so many is faster than seeking past them
 # Not VP8, which hides frames, nor MPEG-4, which packs two in one.
 ONE_FRAME_A_PACKET = tuple("apng av1 ffv1 h264 hevc libdav1d mjpeg mpeg1video mpeg2video prores vp9".split())
 STILL_IMAGE = Disposition.attached_pic | Disposition.timed_thumbnails
 LOOK_AHEAD = 20  # packets that are read to tell video streams from cover images
 RATE_PACKETS = 120  # that are read to find the usual step between frames
 LONGEST_GAP = 10.0  # s: in formats that allow discontinuities, FFmpeg takes a longer gap for one
-BT_709 = 1  # the code of that standard's matrix, primaries and transfer curve: what browsers assume
-DRAWN = "Tracks drawn by ReTracker"  # the comment by which a result is told from a recording
 UNSPECIFIED = 2  # the code for none of the standards
-LIMITED_RANGE = 1
 LARGEST_JPEG = 2**25  # bytes, of a frame
 JPEG_HEADER = 24  # bytes at the start that the frames of a stream share, but a photograph's previews do not
 FOREIGN_ENDINGS = {  # of stacks that are not read, and what to do about them
@@ -55,9 +52,9 @@ FOREIGN_ENDINGS = {  # of stacks that are not read, and what to do about them
         "h5 hdf5 mat npy npz".split(), "load the array in Python, and pass it to retracker.track"
     ),
 }
-TICK = Fraction(1, 90_000)  # s, of files whose frames have times of their own (as in MPEG-2)
 
 Decoded = tuple[av.VideoStream, av.VideoFrame, bool]  # the bool: whether it replaces a lost frame
+Numbered = tuple[int, UInt8[Tensor, "3 H W"]]
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -83,27 +80,37 @@ def read_video(path: str | Path, max_frames: int | None = None) -> tuple[UInt8[T
 
 
 def read_frames(path: str | Path, frames: Sequence[int]) -> UInt8[Tensor, "T 3 H W"]:
-    """Read some frames of a video, in the order given: those that ``read_video`` gives under these numbers.
-
-    Seeks to the key frame before them if the file numbers its frames reliably, or if they were decoded
-    before. Else it decodes from the start.
-    """
-    wanted, last = set(frames), max(frames)
-    found = _frames_from_key(path, wanted) if min(wanted) > SEEK_BEHIND else {}
-    if len(found) < len(wanted):
-        found = _frames_from_start(path, wanted)
-    if len(found) < len(wanted):
-        raise ValueError(f"{path}: ends before frame {last}")
+    """Read some frames of a video, in the order given: those that ``read_video`` has under these numbers."""
+    found = {t: planar(frame) for t, frame in iterate_frames(path, frames)}
     return torch.stack([found[t] for t in frames])
+
+
+def iterate_frames(path: str | Path, frames: Iterable[int]) -> Iterator[Numbered]:
+    """Yield some frames with their numbers, in ascending order and in one pass through the video.
+
+    Seeks past long gaps if the file numbers its frames reliably, or if they were decoded before. Else it
+    decodes from the start. Raises ValueError if the video ends before the last of them.
+    """
+    missing = set(frames)
+    has_gap = any(later - earlier > SEEK_BEHIND for earlier, later in pairwise([0, *sorted(missing)]))
+    for read in (_frames_from_keys, _frames_from_start) if has_gap else (_frames_from_start,):
+        for t, frame in read(path, sorted(missing)) if missing else ():
+            missing.remove(t)
+            yield t, frame
+    if missing:
+        raise ValueError(f"{path}: ends before frame {max(missing)}")
 
 
 def iterate_video(path: str | Path) -> Iterator[UInt8[Tensor, "3 H W"]]:
     """Decode a video frame by frame, upright and in presentation order."""
-    return (frame for _, frame in iterate_timed(path))
+    return (planar(frame) for _, frame in iterate_timed(path))
 
 
 def iterate_timed(path: str | Path) -> Iterator[tuple[float, UInt8[Tensor, "3 H W"]]]:
-    """Yield (timestamp in s, frame); timestamps increase strictly, also if the file's are missing or jump."""
+    """Yield (timestamp in s, frame); timestamps increase strictly, also if the file's are missing or jump.
+
+    Unlike those of ``iterate_video``, the frames keep their channels interleaved in memory.
+    """
     # PyAV's shared reformatter has threads, and would hang in a forked process.
     colours = VideoReformatter()
     time, last_stamp, shift = None, 0.0, 0.0
@@ -151,6 +158,12 @@ def count_frames(path: str | Path) -> int:
     return scan_packets(path)[0]
 
 
+def estimate_frames(path: str | Path) -> int:
+    """Estimate the number of frames from the duration, which also files without an index state; else 0."""
+    with _open(path) as (container, stream):
+        return round((container.duration or 0) / av.time_base * _rate(stream))
+
+
 def scan_packets(path: str | Path) -> tuple[int, list[float] | None]:
     """The number of frames and their presentation times (s), which are None if packets do not have them."""
     with closing(_decode(path)) as frames:
@@ -162,86 +175,6 @@ def scan_packets(path: str | Path) -> tuple[int, list[float] | None]:
         if stream.time_base is None or container.format.name == "avi":  # AVI stores only the order
             return len(packets) - skipped, None
         return len(packets) - skipped, [float(ticks * stream.time_base) for ticks in times[skipped:]] or None
-
-
-def write_video(
-    path: str | Path,
-    frames: Iterable[Tensor],
-    fps: float | int,
-    times: Sequence[float] | None = None,
-    comment: str = "",
-) -> None:
-    """Write RGB frames (3, H, W) as H.264 in MP4; ``times`` (s) are for a variable frame rate."""
-    with VideoWriter(path, fps, comment) as writer:
-        for t, frame in enumerate(frames):
-            writer.write(frame, None if times is None else times[t])
-
-
-class VideoWriter:
-    """An H.264 MP4 that grows frame by frame and takes its name only when it is complete.
-
-    ``with VideoWriter(path, fps) as writer: writer.write(frame)``. Odd sizes are padded to even ones, which
-    4:2:0 chroma needs, by repeating the last row or column. If the body raises, no file is left or replaced.
-    Frames that do not come at an even rate are all written with their times.
-    """
-
-    def __init__(self, path: str | Path, fps: float | int, comment: str = "") -> None:
-        if not 0 < fps < inf:
-            raise ValueError(f"expected a positive number of frames per second, got {fps}")
-        self.path = Path(path)
-        self.fps = Fraction(fps).limit_denominator(max(1001, ceil(1 / fps)))  # 29.97 is 30000/1001
-        self._tags = {"comment": comment} if comment else {}
-        self._session = self._write_file()
-        self._size: tuple[int, int] | None = None  # H, W of the first frame
-        self._start, self._ticks = 0.0, -1
-        self._colours = VideoReformatter()
-
-    def __enter__(self) -> "VideoWriter":
-        self._session.__enter__()
-        return self
-
-    def __exit__(self, *error: Any) -> bool | None:
-        return self._session.__exit__(*error)
-
-    @contextmanager
-    def _write_file(self) -> Iterator[None]:
-        web = {"movflags": "+faststart"}  # the index comes first, so that a browser can start at once
-        with replacing(self.path) as partial:
-            with av.open(str(partial.resolve()), "w", format="mp4", options=web) as self._container:
-                self._container.metadata.update(self._tags)
-                yield
-                if self._size is None:
-                    raise ValueError(f"{self.path}: a video needs at least one frame, got none")
-                self._container.mux(self._stream.encode())
-
-    def write(self, frame: UInt8[Tensor, "3 H W"], time_s: float | None = None) -> None:
-        """Append one RGB frame, to be shown at ``time_s``."""
-        height, width = size = (frame.shape[-2], frame.shape[-1])
-        if self._size is None:
-            self._size, self._stream, self._start = size, self._add_stream(size), time_s or 0.0
-            if time_s is not None:
-                self._stream.codec_context.time_base = TICK
-        if size != self._size:
-            raise ValueError(f"{self.path}: expected frames of {self._size} (height, width), got {size}")
-        pixels = frame.cpu().permute(1, 2, 0).numpy()
-        pixels = np.pad(pixels, ((0, height % 2), (0, width % 2), (0, 0)), mode="edge")
-        picture = av.VideoFrame.from_ndarray(pixels, format="rgb24")
-        picture = self._colours.reformat(picture, format="yuv420p", dst_colorspace=Colorspace.ITU709)
-        if time_s is not None:
-            # MP4 needs strictly increasing timestamps.
-            self._ticks = max(self._ticks + 1, round((time_s - self._start) / TICK))
-            picture.time_base, picture.pts = TICK, self._ticks
-        self._container.mux(self._stream.encode(picture))
-
-    def _add_stream(self, size: tuple[int, int]) -> av.VideoStream:
-        stream = self._container.add_stream("libx264", rate=self.fps)
-        stream.height, stream.width = (side + side % 2 for side in size)
-        stream.pix_fmt = "yuv420p"
-        stream.options = {"crf": CONSTANT_QUALITY, "preset": "medium", "x264-params": REPEATABLE}
-        context = stream.codec_context
-        context.colorspace = context.color_primaries = context.color_trc = BT_709
-        context.color_range = LIMITED_RANGE
-        return stream
 
 
 class _Packet(NamedTuple):
@@ -280,32 +213,40 @@ def _num_undecodable(times: list[int], first: av.VideoFrame) -> int:
     return bisect_left(times, first.pts) if times and first.pts is not None else 0
 
 
-def _frames_from_key(path: str | Path, wanted: set[int]) -> dict[int, UInt8[Tensor, "3 H W"]]:
-    """The wanted frames, decoded from a key frame; not all of them if their numbers are not certain."""
-    found: dict[int, Tensor] = {}
+def _frames_from_keys(path: str | Path, wanted: list[int]) -> Iterator[Numbered]:
+    """Decode the wanted frames from the key frames before them, for as long as their numbers are certain."""
     colours = VideoReformatter()
     with _open(path) as (container, stream), suppress(av.error.FFmpegError):
         stream.thread_type = "AUTO"
         known = known_video(Path(path))
         table = known.table or _table_of_packets(stream, _packets(container.demux(stream)))
         known.learn(table)
-        times = table.times
-        first = table.key_before(min(wanted))
-        if max(wanted) >= len(times) or first is None:
-            return {}
-        container.seek(times[first], stream=stream)
-        decoded = container.decode(stream)  # earlier ones belong to the pictures before
-        later = (frame for frame in decoded if frame.pts is None or frame.pts >= times[first])
-        for t, frame in enumerate(later, first):
-            # Else frames do not correspond to packets, or the stream uses intra refresh.
-            whole = t > first or frame.pict_type == PictureType.I
-            if frame.pts != times[t] or frame.is_corrupt or not whole:
-                return {}
-            if t in wanted:
-                found[t] = _to_tensor(frame, colours, path)
-            if t == max(wanted):
-                break
-    return found
+        for n, t in enumerate(wanted):
+            key = table.key_before(t)
+            if t >= len(table.times) or key is None:
+                return
+            if n == 0 or key - wanted[n - 1] > SEEK_BEHIND:
+                decoded = _decode_from_key(container, stream, table, key)
+            frame = next((frame for number, frame in decoded if number == t), None)
+            if frame is None:
+                return
+            yield t, _to_tensor(frame, colours, path)
+
+
+def _decode_from_key(
+    container: InputContainer, stream: av.VideoStream, table: SeekTable, key: int
+) -> Iterator[tuple[int, av.VideoFrame]]:
+    """Seek to a key frame, and yield numbered frames until one is not the one that the table expects."""
+    times = table.times
+    container.seek(times[key], stream=stream)
+    decoded = container.decode(stream)  # earlier ones belong to the pictures before
+    later = (frame for frame in decoded if frame.pts is None or frame.pts >= times[key])
+    for t, frame in enumerate(later, key):
+        # Else frames do not correspond to packets, or the stream uses intra refresh.
+        whole = t > key or frame.pict_type == PictureType.I
+        if frame.pts != times[t] or frame.is_corrupt or not whole:
+            return
+        yield t, frame
 
 
 def _table_of_packets(stream: av.VideoStream, packets: Sequence[_Packet]) -> SeekTable:
@@ -316,20 +257,19 @@ def _table_of_packets(stream: av.VideoStream, packets: Sequence[_Packet]) -> See
     return SeekTable.of([(time, time in keys) for time in times])
 
 
-def _frames_from_start(path: str | Path, wanted: set[int]) -> dict[int, UInt8[Tensor, "3 H W"]]:
-    """The wanted frames that the video has. The key frames on the way are remembered."""
-    found: dict[int, Tensor] = {}
+def _frames_from_start(path: str | Path, wanted: list[int]) -> Iterator[Numbered]:
+    """Decode the wanted frames that the video has, and remember the key frames on the way."""
+    numbers = set(wanted)
     colours = VideoReformatter()
     passed: list[tuple[int | None, bool]] = []
     for t, (stream, frame, repeated) in enumerate(islice(_decode(path), max(wanted) + 1)):
         is_timed = not (repeated or frame.is_corrupt or _stores_only_order(stream))
         passed.append((frame.pts if is_timed else None, frame.key_frame))
-        if t in wanted:
-            found[t] = _to_tensor(frame, colours, path)
+        if t in numbers:
+            yield t, _to_tensor(frame, colours, path)
     known = known_video(Path(path))
     if known.table is not None:  # else the packets, which tell of the whole video, are asked first
         known.learn(SeekTable.of(passed))
-    return found
 
 
 def _stores_only_order(stream: av.VideoStream) -> bool:
@@ -517,7 +457,8 @@ def _to_tensor(frame: av.VideoFrame, colours: VideoReformatter, path: str | Path
         raise ValueError(f"{path}: its pixels ({frame.format.name}) cannot be converted to RGB") from error
     sideways, down, right = _orientation(frame)
     upright = (pixels.swapaxes(0, 1) if sideways else pixels)[::down, ::right]
-    return torch.from_numpy(np.ascontiguousarray(upright.transpose(2, 0, 1)))
+    is_shared = frame.format.name == "rgb24"  # with the decoder, which may build the next frame on it
+    return as_frame(upright.copy() if is_shared else np.ascontiguousarray(upright))
 
 
 def _converted(frame: av.VideoFrame, colours: VideoReformatter, pixel_format: str) -> np.ndarray:

@@ -49,7 +49,7 @@ def encode_frame(
         images = resize_bytes(frame.cpu(), sizes)
     else:
         # A copy: the colours are kept for the next frame, for which the caller may reuse this one.
-        on_device = frame.to(device, copy=True)
+        on_device = frame.to(device, copy=True, memory_format=torch.contiguous_format)
         images = {size: resize(on_device, size) for size in sizes}
 
     def greys_and_flow() -> tuple[list[Tensor], Tensor | None, GridFlow | None]:

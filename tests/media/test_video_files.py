@@ -352,8 +352,8 @@ def test_frames_late_in_a_video_are_those_of_the_whole(tmp_path, monkeypatch, na
     if seeks:  # decoding from the start is then an error
         monkeypatch.setattr(video_module, "_decode", lambda _: pytest.fail("decoded from the start"))
     if seeks is False:
-        assert video_module._frames_from_key(path, {60}) == {}
-    for frames in ([41, 40, 45], [39], [19, 21], [89, 60], [3], [88, 88]):
+        assert not list(video_module._frames_from_keys(path, [60]))
+    for frames in ([41, 40, 45], [39], [19, 21], [89, 60], [3], [88, 88], [2, 45, 85]):
         assert torch.equal(read_frames(path, frames), whole[list(frames)]), frames
 
 
@@ -369,8 +369,26 @@ def test_a_video_that_is_read_backward_is_gone_through_only_once(tmp_path, monke
         assert torch.equal(read_frames(path, range(start, start + 8)), whole[start : start + 8])
 
 
+def test_a_long_gap_between_two_frames_is_not_decoded(tmp_path, monkeypatch):
+    def counting(*arguments):
+        for t, frame in usual(*arguments):
+            decoded.append(t)
+            yield t, frame
+
+    decoded, usual = [], video_module._decode_from_key
+    monkeypatch.setattr(video_module, "_decode_from_key", counting)
+    read_frames(encode(tmp_path / "a.mp4", (*H264, numbered(90))), [82, 1, 80])
+    assert decoded == [0, 1, 80, 81, 82]
+
+
+def test_the_public_readers_give_contiguous_frames(tmp_path):
+    path = encode(tmp_path / "a.mp4", (*H264, numbered(3)))
+    frames = [*video_module.iterate_video(path), read_video(path)[0], read_frames(path, [1])]
+    assert all(frame.is_contiguous() for frame in frames)
+
+
 def test_a_video_that_was_replaced_is_read_anew(tmp_path):
     for length, group in ((50, "20"), (90, "33")):
         path = encode(tmp_path / "a.mp4", ("libx264", "yuv420p", {"g": group}, numbered(length)))
-        found = video_module._frames_from_key(path, {length - 1})
+        found = dict(video_module._frames_from_keys(path, [length - 1]))
         assert numbers(found[length - 1][None]) == [length - 1]

@@ -7,7 +7,7 @@ the image that was labelled decides.
 import glob
 import os
 import re
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from itertools import islice
 from math import inf, nan
@@ -31,6 +31,7 @@ from retracker.media.labels.records import (
     listed,
     stem_of,
 )
+from retracker.media.layout import interleaved
 from retracker.media.resizing import Size, format_size
 
 Image = UInt8[np.ndarray, "H W 3"]
@@ -123,12 +124,12 @@ def labelled_image(label: Label, path: Path) -> Image | None:
     if label.video.dataset and path.is_file() and path.suffix != ".csv":
         pixels = packaged_frame(path, label.video.dataset, int(label.frame))
         pixels = pixels if pixels.dtype == np.uint8 else to_bytes(pixels, value_range([pixels]))
-        return _channels_last(to_rgb(pixels).numpy())
+        return interleaved(to_rgb(pixels))
     if not label.image:
         return None
     # In DeepLabCut's folders, the images of different videos have the same names.
     file = _locate(label.image, [path if path.is_dir() else path.parent], by_name=path.suffix == ".slp")
-    return None if file is None else _channels_last(read_image(file).numpy())
+    return None if file is None else interleaved(read_image(file))
 
 
 def frame_in(label: Label, video: LabelledVideo) -> float:
@@ -146,11 +147,24 @@ def frame_in(label: Label, video: LabelledVideo) -> float:
 
 def video_frame(label: Label, video: LabelledVideo) -> Image | None:
     """That frame, if the video has it."""
-    frame = frame_in(label, video)
-    if video.frames is not None and 0 <= frame < inf:
-        with suppress(ValueError, IndexError, OSError):
-            return _channels_last(video.frames.read([int(frame)])[0].numpy())
-    return None
+    [(_, image)] = video_frames([label], video)
+    return image
+
+
+def video_frames(labels: Sequence[Label], video: LabelledVideo) -> Iterator[tuple[int, Image | None]]:
+    """Yield the index of each label with its frame, if the video has it, in one pass through the video."""
+    numbers = {}
+    for index, label in enumerate(labels):
+        number = frame_in(label, video)
+        if video.frames is not None and 0 <= number < inf:
+            numbers[index] = int(number)
+        else:
+            yield index, None
+    if video.frames is not None:
+        order = sorted(numbers, key=numbers.__getitem__)
+        frames = video.frames.read_each(sorted(numbers.values()))
+        for index, frame in zip(order, frames, strict=True):
+            yield index, None if frame is None else interleaved(frame, copy=True)
 
 
 def is_same_image(image: Image, other: Image, labels: Sequence[Label]) -> bool:
@@ -285,7 +299,3 @@ def _locate(stored: str, folders: Sequence[Path], *, by_name: bool) -> Path | No
             if found := existing_spelling(folder.joinpath(*parts[start:])):
                 return found
     return None
-
-
-def _channels_last(image: UInt8[np.ndarray, "3 H W"]) -> Image:
-    return cv2.merge(list(image))

@@ -1,0 +1,107 @@
+"""Writing RGB frames as H.264 in MP4, which all players and browsers show."""
+
+from collections.abc import Iterable, Iterator, Sequence
+from contextlib import contextmanager
+from fractions import Fraction
+from math import ceil, inf
+from pathlib import Path
+from typing import Any
+
+import av
+import cv2
+from av.video.reformatter import Colorspace, VideoReformatter
+from jaxtyping import UInt8
+from torch import Tensor
+
+from retracker.media.files import replacing
+from retracker.media.layout import interleaved
+
+# Without it the same frames do not always give the same file: how x264's SIMD macroblock tree rounds depends
+# on the alignment of its buffers.
+REPEATABLE = "cpu-independent=1"
+CONSTANT_QUALITY = "18"  # x264's scale, lower is better; at 18 most people see no loss
+BT_709 = 1  # the code of that standard's matrix, primaries and transfer curve: what browsers assume
+DRAWN = "Tracks drawn by ReTracker"  # the comment by which a result is told from a recording
+LIMITED_RANGE = 1
+TICK = Fraction(1, 90_000)  # s, of files whose frames have times of their own (as in MPEG-2)
+
+
+def write_video(
+    path: str | Path,
+    frames: Iterable[Tensor],
+    fps: float | int,
+    times: Sequence[float] | None = None,
+    comment: str = "",
+) -> None:
+    """Write RGB frames (3, H, W) as H.264 in MP4; ``times`` (s) are for a variable frame rate."""
+    with VideoWriter(path, fps, comment) as writer:
+        for t, frame in enumerate(frames):
+            writer.write(frame, None if times is None else times[t])
+
+
+class VideoWriter:
+    """An H.264 MP4 that grows frame by frame and takes its name only when it is complete.
+
+    ``with VideoWriter(path, fps) as writer: writer.write(frame)``. Odd sizes are padded to even ones, which
+    4:2:0 chroma needs, by repeating the last row or column. If the body raises, no file is left or replaced.
+    Frames that do not come at an even rate are all written with their times.
+    """
+
+    def __init__(self, path: str | Path, fps: float | int, comment: str = "") -> None:
+        if not 0 < fps < inf:
+            raise ValueError(f"expected a positive number of frames per second, got {fps}")
+        self.path = Path(path)
+        self.fps = Fraction(fps).limit_denominator(max(1001, ceil(1 / fps)))  # 29.97 is 30000/1001
+        self._tags = {"comment": comment} if comment else {}
+        self._session = self._write_file()
+        self._size: tuple[int, int] | None = None  # H, W of the first frame
+        self._start, self._ticks = 0.0, -1
+        self._colours = VideoReformatter()
+
+    def __enter__(self) -> "VideoWriter":
+        self._session.__enter__()
+        return self
+
+    def __exit__(self, *error: Any) -> bool | None:
+        return self._session.__exit__(*error)
+
+    @contextmanager
+    def _write_file(self) -> Iterator[None]:
+        web = {"movflags": "+faststart"}  # the index comes first, so that a browser can start at once
+        with replacing(self.path) as partial:
+            with av.open(str(partial.resolve()), "w", format="mp4", options=web) as self._container:
+                self._container.metadata.update(self._tags)
+                yield
+                if self._size is None:
+                    raise ValueError(f"{self.path}: a video needs at least one frame, got none")
+                self._container.mux(self._stream.encode())
+
+    def write(self, frame: UInt8[Tensor, "3 H W"], time_s: float | None = None) -> None:
+        """Append one RGB frame, to be shown at ``time_s``."""
+        height, width = size = (frame.shape[-2], frame.shape[-1])
+        if self._size is None:
+            self._size, self._stream, self._start = size, self._add_stream(size), time_s or 0.0
+            if time_s is not None:
+                self._stream.codec_context.time_base = TICK
+        if size != self._size:
+            raise ValueError(f"{self.path}: expected frames of {self._size} (height, width), got {size}")
+        pixels = interleaved(frame)
+        if height % 2 or width % 2:
+            pixels = cv2.copyMakeBorder(pixels, 0, height % 2, 0, width % 2, cv2.BORDER_REPLICATE)
+        picture = av.VideoFrame.from_numpy_buffer(pixels, format="rgb24")
+        picture = self._colours.reformat(picture, format="yuv420p", dst_colorspace=Colorspace.ITU709)
+        if time_s is not None:
+            # MP4 needs strictly increasing timestamps.
+            self._ticks = max(self._ticks + 1, round((time_s - self._start) / TICK))
+            picture.time_base, picture.pts = TICK, self._ticks
+        self._container.mux(self._stream.encode(picture))
+
+    def _add_stream(self, size: tuple[int, int]) -> av.VideoStream:
+        stream = self._container.add_stream("libx264", rate=self.fps)
+        stream.height, stream.width = (side + side % 2 for side in size)
+        stream.pix_fmt = "yuv420p"
+        stream.options = {"crf": CONSTANT_QUALITY, "preset": "medium", "x264-params": REPEATABLE}
+        context = stream.codec_context
+        context.colorspace = context.color_primaries = context.color_trc = BT_709
+        context.color_range = LIMITED_RANGE
+        return stream
