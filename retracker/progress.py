@@ -6,9 +6,11 @@ import sys
 import time
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import ExitStack, contextmanager, suppress
+from contextvars import ContextVar
 from datetime import timedelta
+from enum import IntEnum
 from operator import length_hint
-from typing import TextIO, TypeVar
+from typing import NamedTuple, TextIO, TypeVar
 
 from rich.console import Console
 from rich.markup import escape
@@ -20,6 +22,40 @@ CONTROL = re.compile(r"[\x00-\x08\x0b-\x1f\x7f-\x9f]")  # characters, but for ta
 Item = TypeVar("Item")
 
 
+class Stage(IntEnum):
+    """A part of the work on a video that has a bar of its own."""
+
+    TRACKING = 0
+    CHECKING = 1
+    DRAWING = 2
+
+
+class Measurement(NamedTuple):
+    """What the bar of a stage knows after a step."""
+
+    stage: Stage
+    total: int  # steps; 0 if that is not known
+    done: int  # also by an earlier run
+    timed: int  # the steps that took these seconds
+    seconds: float
+    has_bar: bool = False  # else only lines are printed
+
+
+Observer = Callable[[Measurement], str]  # returns a remark to stand beside the bar
+# Like the stream that bars are written to, it belongs to their surroundings, and not to the work they show.
+_OBSERVER: ContextVar[Observer] = ContextVar("observer", default=lambda _: "")
+
+
+@contextmanager
+def observed_by(observer: Observer) -> Iterator[None]:
+    """Tell an observer of each step of the stages that this thread begins meanwhile."""
+    token = _OBSERVER.set(observer)
+    try:
+        yield
+    finally:
+        _OBSERVER.reset(token)
+
+
 @contextmanager
 def progress_bar(
     title: str,
@@ -29,12 +65,14 @@ def progress_bar(
     earlier: int = 0,
     *,
     always: bool = False,
+    stage: Stage | None = None,
 ) -> Iterator[Callable[[], None]]:
     """A bar on stderr with its speed and the time left, or a line now and then if that is no terminal.
 
     Yields what to call after each step. ``waiting`` is shown until there is a speed. ``earlier`` steps
     of the total are done already. With ``always``, as a caller asks for it, there is a bar also without a
-    terminal, and it stays. It is text, so that notebooks need no widgets.
+    terminal, and it stays. It is text, so that notebooks need no widgets. The steps of a ``stage`` can be
+    observed.
     """
     console = Console(stderr=True, force_terminal=always or None, force_jupyter=False)
     is_job = multiprocessing.parent_process() is not None  # jobs share their terminal
@@ -42,6 +80,7 @@ def progress_bar(
     columns = "{task.description}", BarColumn(), MofNCompleteColumn(), "{task.fields[speed]}"
     started = reported = time.monotonic()
     done = 0
+    observe = _OBSERVER.get()
     with Progress(
         *columns,
         console=console,
@@ -62,7 +101,13 @@ def progress_bar(
                 seconds = max(0, (total or 0) - earlier - done) / rate
                 left = f", {timedelta(seconds=round(seconds))} left" if total else ""
                 speed = f"{rate:.1f} {unit}/s{left}"
-            progress.update(task, advance=1, speed=speed)
+            remark = ""
+            if stage is not None:
+                timed = max(0, done - WARM_UP)
+                remark = observe(
+                    Measurement(stage, total or 0, earlier + done, timed, now - started, has_bar)
+                )
+            progress.update(task, advance=1, speed=speed + remark)
             if not has_bar and now - reported >= LINE_EVERY:
                 count = f"{earlier + done} {unit}" + ("" if total is None else f" of {total}")
                 write_line(sys.stderr, f"{title}: {count}{speed and ', '}{speed}")
@@ -91,10 +136,18 @@ def share_bar(title: str, *, always: bool = False) -> Iterator[Callable[[float],
 
 
 def with_progress(
-    items: Iterable[Item], title: str, total: int | None = None, unit: str = "frames"
+    items: Iterable[Item],
+    title: str,
+    total: int | None = None,
+    unit: str = "frames",
+    *,
+    always: bool = False,
+    stage: Stage | None = None,
 ) -> Iterator[Item]:
     """Iterate with a progress bar."""
-    with progress_bar(title, total or length_hint(items) or None, unit) as progress:
+    with progress_bar(
+        title, total or length_hint(items) or None, unit, always=always, stage=stage
+    ) as progress:
         for item in items:
             yield item
             progress()

@@ -7,6 +7,7 @@ from torch import Tensor, nn
 
 from retracker.commands import points, shell
 from retracker.media.sources import FrameSource, Window
+from retracker.progress import Stage
 from retracker.results import TrackResult
 from retracker.tracking.driver import Driver
 from retracker.tracking.journal import Journal
@@ -27,7 +28,9 @@ def run(
     """The checked result; as it was, if the check is interrupted."""
     driver = Driver(points.online_tracker(args, model), source, stop, journal)
     steps = driver.check(result, keyframes_to_check(result, source.window), at_once=args.points_per_chunk)
-    bar = shell.progress_bar(f"checking {source.where}", steps.total, "frames", earlier=steps.earlier)
+    bar = shell.progress_bar(
+        f"checking {source.where}", steps.total, "frames", earlier=steps.earlier, stage=Stage.CHECKING
+    )
     with points.precision(args, model), bar as progress:
         confirmed = steps.finish(progress)
     if confirmed is None:

@@ -15,6 +15,7 @@ from retracker.media.files import open_npz
 from retracker.media.sources import FrameSource
 from retracker.media.track_files import holds_tracks
 from retracker.media.track_formats import TRACK_FORMATS
+from retracker.progress import Stage
 from retracker.results import TrackResult, read_tracks
 from retracker.tracking.driver import Driver, Steps
 from retracker.tracking.journal import Journal, RecordedTracker
@@ -125,4 +126,6 @@ def tracking_bar(
 ) -> AbstractContextManager[Callable[[], None]]:
     if earlier:
         shell.say(f"going on with {source.where}, after the {earlier} frames that an earlier run has tracked")
-    return shell.progress_bar(f"tracking {source.where}", total, "frames", waiting, earlier)
+    return shell.progress_bar(
+        f"tracking {source.where}", total, "frames", waiting, earlier, stage=Stage.TRACKING
+    )

@@ -111,6 +111,10 @@ class ResultFiles:
     def is_unchanged(self, kind: str) -> bool:
         return kind in self.written and self.written[kind].fingerprint == fingerprint([self.path(kind)])
 
+    def has_tracks(self) -> bool:
+        """Whether the missing formats can be made from this run's arrays, without tracking again."""
+        return self.is_done("npz") and self.is_unchanged("npz")
+
     def obstacle(self) -> str:
         """Why the run cannot have this name; empty if it can."""
         owner = output_names.owner_of(self.request.out, self.name)
@@ -210,13 +214,20 @@ def _try_lock(path: Path, locks: ExitStack) -> bool:
     return True
 
 
+def earlier_files(request: Request, planned: str) -> list[ResultFiles]:
+    """Find what any run has written under the names that this video's results may have."""
+    others = output_names.other_names(request.video)
+    numbered = takewhile(lambda name: ResultFiles(request, name).written, output_names.numbered(others[0]))
+    candidates = (ResultFiles(request, name) for name in dict.fromkeys([planned, *others, *numbered]))
+    return [files for files in candidates if files.written]
+
+
 def _names_to_try(request: Request, planned: str) -> Iterable[str]:
     """First those under which this run has written before."""
     others = output_names.other_names(request.video)
-    numbered = takewhile(lambda name: ResultFiles(request, name).written, output_names.numbered(others[0]))
-    for name in dict.fromkeys([planned, *others, *numbered]) if request.run else ():
-        if any(file.contents.run == request.run for file in ResultFiles(request, name).written.values()):
-            yield name
+    for files in earlier_files(request, planned) if request.run else ():
+        if any(file.contents.run == request.run for file in files.written.values()):
+            yield files.name
     yield planned
     yield from others
     yield from output_names.numbered(others[0])

@@ -9,11 +9,13 @@ import sys
 import warnings
 from argparse import Namespace
 from collections.abc import Callable, Collection, Iterator, Mapping
-from contextlib import contextmanager
+from contextlib import contextmanager, redirect_stdout, suppress
+from io import StringIO
 from pathlib import Path
 from typing import Any
 
 import torch
+from av.error import FFmpegError
 from torch import nn
 
 from retracker.checkpoint import load
@@ -29,6 +31,7 @@ from retracker.progress import write_line
 from retracker.tracking.checks import check_tracker
 
 INTERRUPTED = 130  # what shells report after Ctrl-C
+FAILURES = (ValueError, OSError, RuntimeError, MemoryError, FFmpegError)  # that must not cost other work
 OUT_OF_MEMORY = (
     "out of memory",
     "can't allocate memory",
@@ -75,6 +78,13 @@ def attempt(program: str, action: Callable[[], int | None], where: str = "") -> 
         detail = f" ({error})" if str(error) else ""
         complain(program, f"{where}out of memory{detail}; lower sizes, or points at a time")
         return FAILURE
+
+
+@contextmanager
+def quietly() -> Iterator[None]:
+    """Drop the remarks, warnings and failures of a look ahead. The work itself will report them."""
+    with suppress(*FAILURES), redirect_stdout(StringIO()), warnings.catch_warnings(action="ignore"):
+        yield
 
 
 def complain(program: str, error: Exception | str) -> None:

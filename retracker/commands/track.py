@@ -4,16 +4,11 @@ import hashlib
 import json
 import shlex
 from argparse import Namespace
-from collections.abc import Iterator, Mapping, Sequence
-from contextlib import ExitStack, redirect_stdout, suppress
+from collections.abc import Mapping, Sequence
+from contextlib import ExitStack
 from dataclasses import dataclass, replace
 from functools import cached_property, partial
-from io import StringIO
 from itertools import pairwise
-from pathlib import Path
-from statistics import median
-from tempfile import TemporaryDirectory
-from time import monotonic
 from typing import Any, NamedTuple
 
 import torch
@@ -22,10 +17,12 @@ from torch import Tensor, nn
 
 from retracker.commands import checking, detecting, jobs, measure, points, shell, tables, writing
 from retracker.commands.arguments import DEFAULT_GRID, DEFAULT_SPACING
+from retracker.commands.forecast import Forecast, Workload, draw_trial, stages_left, workload_of
 from retracker.commands.inputs import Video, is_live, videos_named
+from retracker.commands.live_source import LiveSource
 from retracker.commands.output_names import HIDDEN, folded, output_names, stored_name
 from retracker.commands.points import Names
-from retracker.commands.result_files import Contents, Request, ResultFiles, claim
+from retracker.commands.result_files import Contents, Request, ResultFiles, claim, earlier_files
 from retracker.commands.shell import Stop, say
 from retracker.configuration import quoted
 from retracker.cpu.accelerate import can_accelerate
@@ -33,18 +30,11 @@ from retracker.detection.detector import Detector
 from retracker.detection.stills import Stills, with_cuts, write_index
 from retracker.devices import net_device
 from retracker.host import FAILURE, MISTAKE, STOPPED
-from retracker.media.camera import open_camera, source_name
+from retracker.media.camera import source_name
 from retracker.media.files import fingerprint
 from retracker.media.image import read_mask
-from retracker.media.sources import (
-    FrameSource,
-    FrameStream,
-    VideoFile,
-    Window,
-    open_frames,
-)
+from retracker.media.sources import FrameSource, VideoFile, Window, open_frames
 from retracker.media.track_formats import TRACK_FORMATS, check_installed
-from retracker.media.video import UNKNOWN_FPS, VideoWriter
 from retracker.results import TrackResult, read_tracks
 from retracker.results.review import contradicting_keyframes, doubtful_mask
 from retracker.stages.tracker import ReTracker, missing_stages
@@ -52,7 +42,6 @@ from retracker.stages.visibility.cuts import CutFinder
 from retracker.tracking.checks import check_probability, check_tracker
 from retracker.tracking.journal import Journal
 from retracker.tracking.keyframes import Keyframes
-from retracker.tracking.live import FrameGrabber
 from retracker.tracking.memory import check_room, free_memory
 from retracker.tracking.queries import Dense, Grid, Layout, Mask
 from retracker.tracking.snapshot import digest, digest_of_tensors
@@ -122,6 +111,7 @@ class Batch:
     videos: list[Video]
     names: list[str]
     taken: frozenset[str]  # those names, folded, with the ones of other parts
+    forecast: Forecast | None = None  # of several recordings, once they are being tracked
 
     @cached_property
     def model(self) -> nn.Module:
@@ -140,6 +130,9 @@ class Batch:
         num_jobs = min(num_jobs, len(self.videos))
         if num_jobs > 1:
             say(f"{len(self.videos)} videos, {num_jobs} at a time")
+        if len(self.videos) > 1 and not any(is_live(video.where) for video in self.videos):
+            indices = shell.with_progress(range(len(self.videos)), "looking at the videos", unit="videos")
+            self.forecast = Forecast([Workload() if stop() else self.workload(n) for n in indices], num_jobs)
         outcomes = {}
         for index, outcome in jobs.in_jobs(
             self.track, self.names, num_jobs, stop, on_cpu=device.type == "cpu"
@@ -148,7 +141,22 @@ class Batch:
                 shell.complain(PROGRAM, f"{title_of(self.videos[index])}{outcome}")
                 outcome = Outcome("failed", code=FAILURE)
             outcomes[index] = outcome
+            if self.forecast is not None:
+                self.forecast.finish(index)
         return outcomes
+
+    def workload(self, index: int) -> Workload:
+        """Find out what earlier runs have left to do for a video."""
+        args = self.args
+        with shell.quietly():
+            source = detecting.open_recording(args, self.videos[index], chosen_window(args))
+            request = request_of(args, self.videos[index].where, run="")
+            if earlier_files(request, self.names[index]):  # else the queries need not be read
+                request = replace(
+                    request, run=run_hash(args, self.model, source, *chosen_points(args, source))
+                )
+            return workload_of(source, stages_left(request, self.names[index], is_checked=bool(args.check)))
+        return Workload()
 
     def common_device(self) -> torch.device:
         """The model's device. It leaves the GPU if all videos have few points, to track them in jobs."""
@@ -163,7 +171,7 @@ class Batch:
 
     def num_points(self, video: Video) -> int:
         """Remarks on its queries, and mistakes in them, are printed when its turn comes."""
-        with suppress(ValueError, OSError), redirect_stdout(StringIO()):
+        with shell.quietly():
             return chosen_points(self.args, video.open(chosen_window(self.args), None))[0].num_points
         return 0
 
@@ -174,8 +182,20 @@ class Batch:
             nonlocal outcome
             outcome = track_video(self.args, self.model, video, self.names[index], stop, self.taken)
 
-        code = shell.attempt(PROGRAM, action, title_of(video))
+        with ExitStack() as stack:
+            if self.forecast is not None:
+                self.try_drawing(index, self.forecast)
+                stack.enter_context(self.forecast.working_on(index))
+            code = shell.attempt(PROGRAM, action, title_of(video))
         return outcome._replace(code=stop() or code)
+
+    def try_drawing(self, index: int, forecast: Forecast) -> None:
+        """Measure how fast a video is drawn, if the forecast needs that."""
+        if num_frames := forecast.trial_frames(index):
+            with shell.quietly():
+                source = detecting.open_recording(self.args, self.videos[index], chosen_window(self.args))
+                num_points = chosen_points(self.args, source)[0].num_points
+                forecast.record(index, draw_trial(source, num_frames, num_points, self.args.max_size))
 
     def __getstate__(self) -> dict[str, Any]:
         """A process that is not forked loads the model itself."""
@@ -238,13 +258,8 @@ def track_video(
         if not isinstance(queries, Detector) and not is_live(video):  # the CPU gains by reading ahead
             shell.move_to_faster_device(model, args, queries.num_points)
         formats = shell.parse_formats(args.save, TRACK_FORMATS)
-        request = Request(
-            out=args.out,
-            video=source_name(video) if is_live(video) else video,
-            run=run_hash(args, model, source, queries, names) if source.repeatable else "",
-            formats={kind: writing.format_options(kind, args) for kind in formats},
-            inputs=[path for path in (args.queries, args.keyframes, args.mask) if path is not None],
-        )
+        run = run_hash(args, model, source, queries, names) if source.repeatable else ""
+        request = request_of(args, video, run)
         files = stack.enter_context(claim(request, name, taken, stop))
         if files is None:
             return Outcome("not begun")
@@ -257,6 +272,18 @@ def track_video(
             write_index(index, source)
             say(f"wrote {index}, which says what image each frame is")
         return outcome
+
+
+def request_of(args: Namespace, video: str, run: str) -> Request:
+    """Describe the files that a run is to write."""
+    formats = shell.parse_formats(args.save, TRACK_FORMATS)
+    return Request(
+        out=args.out,
+        video=source_name(video) if is_live(video) else video,
+        run=run,
+        formats={kind: writing.format_options(kind, args) for kind in formats},
+        inputs=[path for path in (args.queries, args.keyframes, args.mask) if path is not None],
+    )
 
 
 def run_hash(
@@ -289,7 +316,7 @@ def finish_video(
     video, run = files.request.video, files.request.run
     journal = Journal(args.out / HIDDEN / run) if run else None
     failures: list[str] = []
-    if files.is_done("npz") and files.is_unchanged("npz"):
+    if files.has_tracks():
         result, contents = read_tracks(files.path("npz")), files.written["npz"].contents
         result = with_cuts(replace(result, individuals=names.individuals), source)  # it may lack both
     else:
@@ -327,7 +354,7 @@ def checked(
     """The result to save, and what went wrong."""
     try:
         return checking.run(args, model, source, result, stop, journal), []
-    except writing.FAILURES as error:
+    except shell.FAILURES as error:
         return result, [f"--check failed, so the tracks are unchecked ({writing.reason_of(error)})"]
 
 
@@ -529,40 +556,3 @@ def print_scenes(given: Video, window: Window, fps: float | None) -> None:
     for n, (start, end) in enumerate(pairwise([0, *finder.cuts, len(times)]), 1):
         since = "" if times[start] is None else f", from {times[start]:.2f} s on"
         say(f"  {n}: frames {window.number(start)} to {window.number(end - 1)}{since}")
-
-
-class LiveSource(FrameStream):
-    """Always the latest frame of a camera or stream, open until ``stack`` closes.
-
-    The frames that are passed on are recorded in a temporary file, to draw the tracks on.
-    """
-
-    def __init__(self, video: str, window: Window, stack: ExitStack) -> None:
-        self.recording = Path(stack.enter_context(TemporaryDirectory()), "recording.mp4")
-        camera = stack.enter_context(open_camera(video))
-        self._grabber, self.fps = stack.enter_context(FrameGrabber(camera)), camera.fps
-        self._latencies: list[float] = []
-        super().__init__(self._latest(), window, source_name(video))
-
-    @property
-    def playback_fps(self) -> float:
-        return self.fps or float(UNKNOWN_FPS)
-
-    def _latest(self) -> Iterator:
-        start = None
-        for frame, arrival, _ in self._grabber.latest():
-            start = arrival if start is None else start
-            yield arrival - start, frame
-            self._latencies.append(monotonic() - arrival)
-
-    def timed(self) -> Iterator[tuple[float | None, Tensor]]:
-        # The recording is kept if the reader stops early.
-        with VideoWriter(self.recording, self.playback_fps) as writer, suppress(GeneratorExit):
-            for time_s, frame in super().timed():
-                writer.write(frame, time_s)
-                yield time_s, frame
-
-    def report(self) -> str:
-        """Dropped frames and latency, in one line."""
-        latency = f", median latency {1000 * median(self._latencies):.0f} ms" if self._latencies else ""
-        return f"{self._grabber.captured} frames captured, {self._grabber.dropped} dropped{latency}"

@@ -7,20 +7,17 @@ from contextlib import suppress
 from pathlib import Path
 from tempfile import mkdtemp
 
-from av.error import FFmpegError
-
 from retracker.commands import measure, shell
 from retracker.commands.result_files import Contents, ResultFiles
-from retracker.commands.shell import Stop, say
+from retracker.commands.shell import FAILURES, Stop, say
 from retracker.host import STOPPED
 from retracker.media.labels import MIN_CONFIDENCE
 from retracker.media.sources import FrameSource
 from retracker.media.track_formats import TRACK_FORMATS, WITH_VIDEO, only_confident
+from retracker.progress import Stage
 from retracker.results.saving import save_tracks
 from retracker.results.tracked_frames import Progress, silently
 from retracker.types import VideoTracks
-
-FAILURES = (ValueError, OSError, RuntimeError, MemoryError, FFmpegError)  # that must not cost the tracks
 
 
 def write_result(
@@ -38,7 +35,7 @@ def write_result(
         return stop() == STOPPED and bool(contents.run)
 
     def drawing(frames: Iterable, title: str, total: int) -> Iterator:
-        for frame in shell.with_progress(frames, f"{title} {files.name}", total):
+        for frame in shell.with_progress(frames, f"{title} {files.name}", total, stage=Stage.DRAWING):
             if is_ended():
                 raise InterruptedError
             yield frame
