@@ -7,6 +7,7 @@ import warnings
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack, contextmanager, nullcontext
 from dataclasses import replace
+from functools import partial
 from math import ceil, sqrt
 from os import PathLike
 from pathlib import Path
@@ -30,7 +31,8 @@ from retracker.detection.run import Run
 from retracker.devices import best_device
 from retracker.media.files import write_text
 from retracker.media.labels.records import Label, StoredVideo
-from retracker.progress import share_bar
+from retracker.progress import share_bar, with_progress
+from retracker.results.tracked_frames import Progress, silently
 from retracker.tracking.snapshot import digest_of_tensors
 from retracker.training.callbacks import Preempted
 
@@ -97,12 +99,15 @@ def learn(
     with ExitStack() as stack:
         stack.callback(torch.set_num_threads, torch.get_num_threads())  # a quota may lower the number
         scratch = Path(stack.enter_context(TemporaryDirectory()))
+        reading: Progress = silently
         if progress is True:
+            reading = partial(with_progress, always=True)
             progress = stack.enter_context(share_bar("learning", always=True))
         listener = Listener(
             say=lambda remark: warnings.warn(remark, stacklevel=2),
             progress=progress or (lambda _: None),
             stop=stop or (lambda: False),
+            reading=reading,
         )
         return learn_in(Path(folder or scratch / "run"), labels, video, earlier, listener, overrides)[0]
 
@@ -248,7 +253,9 @@ def checked_labels(
     video = Path(cfg.video) if cfg.video else frames
     may_guess = earlier is None or earlier.num_animals > 1
     landmarks = () if earlier is None else earlier.landmark_names
-    labels = read_labelled_frames(sources, video, may_guess=may_guess, landmarks=landmarks)
+    labels = read_labelled_frames(
+        sources, video, may_guess=may_guess, landmarks=landmarks, progress=listener.reading
+    )
     lessons = lessons_of(labels, earlier, instantiate(cfg.data.crop))
 
     with_video = sum(frame.video is not None for frame in labels.frames)

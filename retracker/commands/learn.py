@@ -22,7 +22,9 @@ def run(args: Namespace) -> int:
     overrides += [] if args.steps is None else [f"total_steps={args.steps}"]
 
     with shell.interruptible() as stop, shell.share_bar("learning") as progress:
-        listener = learning.Listener(say=say, inform=say, progress=progress, stop=stop)
+        listener = learning.Listener(
+            say=say, inform=say, progress=progress, stop=stop, reading=shell.with_progress
+        )
         try:
             detector, run_folder = learning.learn_in(
                 folder, args.labels, args.video, args.earlier, listener, overrides

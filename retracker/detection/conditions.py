@@ -10,7 +10,7 @@ import numpy as np
 
 from retracker.detection.body import as_complex
 from retracker.detection.crops import Image, image_of
-from retracker.detection.labelled_frames import LabelledFrame
+from retracker.detection.labelled_frames import LabelledFrame, with_images
 from retracker.detection.stills import Stills
 from retracker.media.sources import FrameSource
 from retracker.results.animals import lengths_of, visible_animals
@@ -35,7 +35,8 @@ class Conditions:
 
 
 def conditions_of(frames: Sequence[LabelledFrame]) -> Conditions:
-    measures = [measures_of(frame.image) for frame in frames[:: 1 + len(frames) // MAX_LABELLED]]
+    samples = frames[:: 1 + len(frames) // MAX_LABELLED]
+    measures = [measures_of(frame.image) for _, frame in with_images(samples)]
     brightness, contrast, frame_px = ((min(each), max(each)) for each in zip(*measures, strict=True))
     lengths = lengths_of(np.concatenate([as_complex(frame.points) for frame in frames]))
     low, high = np.quantile(lengths, [0.1, 0.9]).tolist()

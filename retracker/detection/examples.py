@@ -13,7 +13,7 @@ from torch import nn
 
 from retracker.detection.body import Body, as_complex
 from retracker.detection.crops import Image, image_of, surroundings
-from retracker.detection.labelled_frames import LabelledFrame, LabelledFrames
+from retracker.detection.labelled_frames import LabelledFrame, LabelledFrames, with_images
 from retracker.detection.spreading import REACH, Spread, spread, stretches
 from retracker.detection.views import Example, with_pose
 from retracker.media.labels import MIN_CONFIDENCE
@@ -50,15 +50,17 @@ def hand_labelled(labels: LabelledFrames, body: Body, held_out: Sequence[Labelle
         enumerate(labels.frames),
         key=lambda pair: (pair[1].name in names, -len(posed_animals(pair[1])), f"{pair[0]:032b}"[::-1]),
     )
-    examples: dict[int, list[Example]] = {}
+    kept_whole = set()
     room = WHOLE_BYTES
     for n, frame in order:
-        whole = example_of(frame)
         if room > 0 and len(posed_animals(frame)):
-            examples[n] = [whole]
-            room -= whole.image.nbytes
-        else:
-            examples[n] = [around(animal, whole, body) for animal in whole.taught]
+            kept_whole.add(n)
+            room -= frame.num_bytes or frame.image.nbytes
+
+    examples: dict[int, list[Example]] = {}
+    for n, frame in with_images(labels.frames):
+        whole = example_of(frame)
+        examples[n] = [whole] if n in kept_whole else [around(animal, whole, body) for animal in whole.taught]
     return [example for n in sorted(examples) for example in examples[n]]
 
 

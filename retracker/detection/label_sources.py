@@ -37,9 +37,11 @@ from retracker.media.labels.videos import (
     labels_of_video,
     namesakes,
     video_frame,
+    video_frames,
     video_named,
 )
 from retracker.media.track_files import is_npz
+from retracker.results.tracked_frames import Progress
 
 MIN_DENSE_FRAMES = 5  # of each densely labelled clip
 NOT_LEARNT = {
@@ -64,7 +66,7 @@ def title_of(source: Path | Sequence[Label]) -> str:
 
 
 def read_source(
-    source: Path | Sequence[Label], given: LabelledVideo, room: int, *, is_alone: bool
+    source: Path | Sequence[Label], given: LabelledVideo, room: int, progress: Progress, *, is_alone: bool
 ) -> tuple[list[SourceFrame], list[str], Edges]:
     """The labelled frames of a source, remarks, and its skeleton. ``room`` bytes of images stay in memory."""
     if isinstance(source, Path):
@@ -75,20 +77,9 @@ def read_source(
     by_video, left_out = _by_people(file)
     check_counts([labels for of_video in by_video.values() for labels in of_video])
 
-    frames: list[SourceFrame] = []
-    for stored, video in _videos_of(by_video, file, path, given, default, is_alone=is_alone).items():
-        of_video, problems = [], []
-        for labels in by_video[stored][::-1]:  # a video that cannot be sought is then decoded only once
-            image, shown_in, problem = _image_of(labels, video, path)
-            problems += [(problem, _frame_name(labels[0], video))] if problem else []
-            if image is not None:
-                room -= image.nbytes
-                frame = _frame(labels, image, shown_in, _frame_name(labels[0], video), file.program)
-                pixels = image if room >= 0 else partial(_image_again, labels, video, path)
-                bare = replace(frame.bare, pixels=pixels, recording=str(video.place or stored.name))
-                of_video.append(frame._replace(bare=bare))
-        frames += of_video[::-1]
-        left_out += problems[::-1]
+    videos = _videos_of(by_video, file, path, given, default, is_alone=is_alone)
+    frames, problems = _read_frames(by_video, videos, path, file.program, room, progress)
+    left_out += problems
 
     by_problem: dict[str, list[str]] = {}
     for problem, name in left_out:
@@ -100,6 +91,39 @@ def read_source(
         refusal = f"{title_of(source) or 'the list of labels '}has no labelled frame to learn from"
         raise ValueError(f"{refusal}: {'; '.join(remarks)}" if remarks else refusal)
     return frames, remarks, file.edges
+
+
+def _read_frames(
+    by_video: dict[StoredVideo, list[list[Label]]],
+    videos: dict[StoredVideo, LabelledVideo],
+    path: Path,
+    program: str,
+    room: int,
+    progress: Progress,
+) -> tuple[list[SourceFrame], list[tuple[str, str]]]:
+    """Read each video once. Return the usable frames in the file's order, and the problems of frames."""
+    places = [(stored, n) for stored in videos for n in range(len(by_video[stored]))]
+    decoded_frames = (
+        (stored, n, decoded)
+        for stored, video in videos.items()
+        for n, decoded in video_frames([labels[0] for labels in by_video[stored]], video)
+    )
+    usable, problems = {}, {}
+    for stored, n, decoded in progress(decoded_frames, "reading labelled frames", len(places)):
+        labels = by_video[stored][n]
+        video = videos[stored]
+        name = _frame_name(labels[0], video)
+        image, shown_in, problem = _image_of(labels, decoded, video, path)
+        if problem:
+            problems[stored, n] = problem, name
+        if image is not None:
+            room -= image.nbytes
+            frame = _frame(labels, image, shown_in, name, program)
+            pixels = image if room >= 0 else partial(_image_again, labels, video, path)
+            bare = replace(frame.bare, pixels=pixels, recording=str(video.place or stored.name))
+            usable[stored, n] = frame._replace(bare=bare)
+    frames = [usable[place] for place in places if place in usable]
+    return frames, [problems[place] for place in places if place in problems]
 
 
 def _checked(label: Label) -> Label:
@@ -214,14 +238,13 @@ def _placed(labels: list[Label]) -> list[Label]:
 
 
 def _image_of(
-    labels: list[Label], video: LabelledVideo, source: Path
+    labels: list[Label], decoded: Image | None, video: LabelledVideo, source: Path
 ) -> tuple[Image | None, LabelledVideo, str]:
     """The image of some labels unless it cannot be used, the video that shows it, and what is to be said."""
     first, placed = labels[0], _placed(labels)
     if not any(map(teaches, labels)):
         return None, NO_VIDEO, "frames without a label are left out"
     is_unreadable = video.path is not None and video.frames is None
-    decoded = video_frame(first, video)
     if decoded is not None and first.video.size not in (None, decoded.shape[:2]):
         left, top, right, bottom = first.video.crop or (0, 0, 0, 0)
         decoded, video = decoded[top:bottom, left:right].copy(), NO_VIDEO
@@ -252,7 +275,7 @@ def _image_of(
 
 
 def _image_again(labels: list[Label], video: LabelledVideo, source: Path) -> Image:
-    image, _, _ = _image_of(labels, video, source)
+    image, _, _ = _image_of(labels, video_frame(labels[0], video), video, source)
     if image is None:
         raise ValueError(f"{_frame_name(labels[0], video)}: can no longer be read")
     return image
@@ -264,7 +287,13 @@ def _frame(labels: list[Label], image: Image, video: LabelledVideo, name: str, p
     where = video.path or video.in_memory
     checksum = sha256(np.ascontiguousarray(image).data).digest()
     bare = LabelledFrame(
-        pixels=image, points=np.zeros((0, 0, 2)), video=where, frame=number, name=name, checksum=checksum
+        pixels=image,
+        points=np.zeros((0, 0, 2)),
+        video=where,
+        frame=number,
+        name=name,
+        checksum=checksum,
+        num_bytes=image.nbytes,
     )
     # With its number, also without the video: frames in which nothing moved have the same pixels.
     content = checksum, number if isnan(first.frame) else first.frame

@@ -1,18 +1,18 @@
 """Images with their labels as arrays of animals and parts, which a detector learns from."""
 
 import re
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
 
 import numpy as np
 from jaxtyping import Bool, Float, Int
 
-from retracker.detection.crops import Image
+from retracker.detection.crops import Image, image_of
 from retracker.media.labels.records import (
     Edges,
 )
-from retracker.media.sources import FrameSource
+from retracker.media.sources import FrameSource, open_frames
 
 FORMER_NAME = 40  # characters of a layer's name with which 0.4.0 named its frames
 
@@ -27,6 +27,7 @@ class LabelledFrame:
     frame: int | None  # its number in that video
     name: str  # which no other frame has
     checksum: bytes = b""  # of the image
+    num_bytes: int = 0  # of the image as it was read
     recording: str = ""  # the path or the name of its video, also if that is not at hand
     hidden: Bool[np.ndarray, "A P"] | None = None  # points that a person said to be hidden, or skipped
     guide: Float[np.ndarray, "A P 2"] | None = None  # guesses, which place the crop where labels are missing
@@ -88,3 +89,19 @@ class LabelledFrames:
         names = tuple(self.names[column] for column in columns.ravel())
         frames = tuple(frame.rearranged(columns) for frame in self.frames)
         return replace(self, parts=tuple(parts), names=names, frames=frames)
+
+
+def with_images(frames: Sequence[LabelledFrame]) -> Iterator[tuple[int, LabelledFrame]]:
+    """Yield each frame's index, and the frame with its image in memory, in one pass through each video."""
+    by_video: dict[Path | FrameSource, list[tuple[int, int]]] = {}
+    for index, frame in enumerate(frames):
+        if callable(frame.pixels) and frame.video is not None and frame.frame is not None:
+            by_video.setdefault(frame.video, []).append((frame.frame, index))
+        else:
+            yield index, replace(frame, pixels=frame.image)
+    for video, places in by_video.items():
+        numbers, indices = zip(*sorted(places), strict=True)
+        for index, decoded in zip(indices, open_frames(video).read_each(numbers), strict=True):
+            if decoded is None:
+                raise ValueError(f"{frames[index].name}: can no longer be read")
+            yield index, replace(frames[index], pixels=image_of(decoded))

@@ -17,6 +17,7 @@ from retracker.media.labels.individuals import NO_ANIMAL
 from retracker.media.labels.records import Edges, Label, LabelledVideo, StoredVideo, counted, listed
 from retracker.media.sources import open_frames
 from retracker.media.track_files import distinct
+from retracker.results.tracked_frames import Progress, silently
 
 KEPT_BYTES = 2**28  # of the images that stay in memory; the others are read again when they are needed
 COMPARED_BYTES = 2**22  # at the start of two videos of one size
@@ -28,6 +29,7 @@ def read_labelled_frames(
     *,
     may_guess: bool = True,
     landmarks: Collection[str] = (),
+    progress: Progress = silently,
 ) -> LabelledFrames:
     """Read the frames that people labelled. Predictions are never used.
 
@@ -38,6 +40,7 @@ def read_labelled_frames(
         video: The video of labels that do not say where theirs is.
         may_guess: Whether numbered names may be taken for animals, where a source cannot state those.
         landmarks: The names of points that belong to no animal, beside those of which a source says so.
+        progress: Passes on the frames of each source, and reports how many have been read.
 
     Raises:
         FileNotFoundError: If a source or the video does not exist.
@@ -51,7 +54,7 @@ def read_labelled_frames(
     edges: Edges = ()
     for source in (Path(one) if isinstance(one, str) else one for one in sources):
         room = KEPT_BYTES - sum(3 * frame.size[0] * frame.size[1] for frame in frames.values())
-        read, said, own_edges = read_source(source, given, room, is_alone=len(sources) == 1)
+        read, said, own_edges = read_source(source, given, room, progress, is_alone=len(sources) == 1)
         edges = tuple(dict.fromkeys(edges + own_edges))
         said += _merge_into(frames, read, landmarks)
         remarks += [f"{title_of(source)}{remark}." for remark in said]

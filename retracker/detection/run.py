@@ -5,7 +5,7 @@ them. The second learns from all.
 """
 
 import json
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from dataclasses import asdict, dataclass, replace
 from pathlib import Path
 
@@ -21,6 +21,7 @@ from retracker.configuration import to_dict
 from retracker.data.datamodule import StreamModule, collate_clips
 from retracker.data.stream import TrainingStream
 from retracker.detection.conditions import conditions_of
+from retracker.detection.crops import Image
 from retracker.detection.detector import Detector
 from retracker.detection.earlier import adapted_weights
 from retracker.detection.examples import (
@@ -30,7 +31,7 @@ from retracker.detection.examples import (
     model_labelled,
     whole_videos,
 )
-from retracker.detection.labelled_frames import LabelledFrame
+from retracker.detection.labelled_frames import LabelledFrame, with_images
 from retracker.detection.lessons import Lesson
 from retracker.detection.report import Report, matched, picture_of, report_of, searched_part
 from retracker.detection.settings import settings_of
@@ -39,6 +40,7 @@ from retracker.detection.views import Example, Views, animals_of, with_mirror_im
 from retracker.launch.trainer import build_trainer
 from retracker.media.files import write_text
 from retracker.media.image import write_image
+from retracker.results.tracked_frames import Progress, silently
 from retracker.tracking.encoding import keep_freed_memory
 from retracker.training.callbacks import Checkpoints, Preempted
 from retracker.training.parts.trainer import fit_interruptibly
@@ -56,6 +58,7 @@ class Listener:
     inform: Callable[[str], None] = lambda _: None  # what is being done
     progress: Callable[[float], object] = lambda _: None  # from 0 to 1
     stop: Callable[[], object] = lambda: False
+    reading: Progress = silently  # of the labelled frames, before the training
 
     def between(self, start: float, end: float) -> "Listener":
         """For a part of the work."""
@@ -148,7 +151,7 @@ class Run:
         stream = TrainingStream(
             {"views": views}, weights={}, transform=None, seed=cfg.seed, block=1, distinct=None
         )
-        val = [crop for frame in held_out for crop in views.plain_crops(example_of(frame))]
+        val = [crop for _, frame in with_images(held_out) for crop in views.plain_crops(example_of(frame))]
         data = StreamModule(stream, val, collate_clips, cfg.data.batch_size, cfg.data.num_workers)
 
         net = self.net.to(memory_format=torch.channels_last).train()
@@ -163,9 +166,17 @@ class Run:
 
     def assess(self, detector: Detector, frames: list[LabelledFrame]) -> None:
         """Let the detector find its points in each frame alone, and write the report."""
+        searched = {}
+
+        def images() -> Iterator[Image]:
+            for n, whole in with_images(frames):
+                part = searched_part(whole, self.body)
+                searched[n] = frames[n] if part is whole else part  # whole images do not stay in memory
+                yield part.image
+
+        results = list(detector.in_images(images()))
         trials = []
-        frames = [searched_part(frame, self.body) for frame in frames]
-        for frame, result in zip(frames, detector.in_images(frame.image for frame in frames), strict=True):
+        for _, frame, result in sorted(zip(searched, searched.values(), results, strict=True)):
             shape = frame.points.shape[:2]
             points = torch.view_as_complex(result.tracks[0]).numpy()
             trials.append(matched(frame, points.reshape(shape), result.visible.numpy().reshape(shape)))

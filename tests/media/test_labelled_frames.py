@@ -7,9 +7,12 @@ import pytest
 from label_projects import NUM_FRAMES, centre, deeplabcut, film, page_project, pixels, sleap_project
 
 from retracker.detection import label_sources
+from retracker.detection.labelled_frames import with_images
 from retracker.detection.labels import read_labelled_frames
+from retracker.media import video as video_module
 from retracker.media.labels.reading import read_labels
 from retracker.media.labels.records import Label
+from retracker.progress import with_progress
 
 MISSING = [np.nan, np.nan]
 
@@ -390,3 +393,40 @@ def test_a_new_part_of_the_first_animal_stays_with_it_in_a_later_table(clip):
 def test_a_known_landmark_on_a_track_of_its_own_is_no_animal(clip):
     sources = [body_in(1, "ann") + body_in(1, "bob"), [Label("corner", 1, 7, 8, "arena")]]
     assert read_labelled_frames(sources, clip, landmarks=["corner"]).individuals == ("ann", "bob")
+
+
+SHUFFLED = np.random.default_rng(0).permutation(NUM_FRAMES).tolist()
+IN_EVERY_FRAME = [Label("nose", t, 5.0, 6.0) for t in SHUFFLED]
+
+
+@pytest.fixture
+def openings(monkeypatch):
+    """Grows whenever a video is opened."""
+    paths, usual = [], video_module._open
+    monkeypatch.setattr(video_module, "_open", lambda path: paths.append(path) or usual(path))
+    return paths
+
+
+def test_a_video_that_is_labelled_in_every_frame_is_decoded_once(clip, openings):
+    read_labelled_frames([IN_EVERY_FRAME], clip)
+    assert len(openings) == 2  # the first time for its header
+
+
+def test_images_that_were_not_kept_are_read_again_in_one_pass(clip, openings, monkeypatch):
+    monkeypatch.setattr("retracker.detection.labels.KEPT_BYTES", 0)
+    frames = read_labelled_frames([IN_EVERY_FRAME], clip).frames
+    openings.clear()
+    assert len([frame.image for _, frame in with_images(frames)]) == NUM_FRAMES and len(openings) == 2
+
+
+@pytest.mark.parametrize("room", [0, 2**28])
+def test_frames_keep_the_order_of_their_labels(clip, monkeypatch, room):
+    monkeypatch.setattr("retracker.detection.labels.KEPT_BYTES", room)
+    for index, frame in with_images(read_labelled_frames([IN_EVERY_FRAME], clip).frames):
+        np.testing.assert_array_equal(frame.image, pixels(clip, SHUFFLED[index]))
+
+
+def test_reading_reports_its_progress(clip, capsys, monkeypatch):
+    monkeypatch.setattr("retracker.progress.LINE_EVERY", 0.0)
+    read_labelled_frames([IN_EVERY_FRAME], clip, progress=with_progress)
+    assert f"reading labelled frames: 2 frames of {NUM_FRAMES}" in capsys.readouterr().err
