@@ -6,8 +6,9 @@ import numpy as np
 from jaxtyping import Float, UInt8
 from torch import Tensor
 
+from retracker.media.layout import as_frame
 from retracker.media.units import Motion
-from retracker.visualize.drawing import Layer, Picture, mark_size, text, to_image
+from retracker.visualize.drawing import Layer, Picture, mark_size, text
 from retracker.visualize.tracks import SMALLEST_TEXT, TrackPainter
 
 ARM_COLOUR, ARC_COLOUR = (255, 255, 255), (255, 214, 92)
@@ -32,12 +33,12 @@ class AnglePainter:
             xy = self.painter.scene.tracks[t, list(angle.points)]
             if len(xy) == 2:  # a direction: its other arm lies along the x axis
                 xy = np.vstack([xy[0] + x_axis * np.linalg.norm(xy[1] - xy[0]) / 2, xy])
-            canvas = _with_angle(canvas, xy, angle.degrees[t].item())
-        return to_image(canvas)
+            _add_angle(canvas, xy, angle.degrees[t].item())
+        return as_frame(canvas)
 
 
-def _with_angle(canvas: Picture, xy: Float[np.ndarray, "3 2"], degrees: float) -> Picture:
-    """The picture with the angle at the second of three positions."""
+def _add_angle(canvas: Picture, xy: Float[np.ndarray, "3 2"], degrees: float) -> None:
+    """Draw the angle at the second of three positions into a picture."""
     height, width = canvas.shape[:2]
     mark, vertex = mark_size(height, width), xy[1]
     arms = xy[[0, 2]] - vertex
@@ -53,11 +54,10 @@ def _with_angle(canvas: Picture, xy: Float[np.ndarray, "3 2"], degrees: float) -
     layer = Layer(height, width)
     layer.lines(np.stack([vertex + gap, vertex + arms - gap], axis=1), 0.2 * mark, 0.9, ARM_COLOUR, rim=0.6)
     layer.lines(np.stack([arc[:-1], arc[1:]], axis=1), 0.25 * mark, 1.0, ARC_COLOUR, rim=0.6)
-    canvas = layer.onto(canvas)
+    layer.paint(canvas)
     size = max(SMALLEST_TEXT, 3.6 * mark)
     middle = outward[ARC_STEPS // 2]
     is_on_name = middle[0] > 0.5  # the vertex has its name on the right
     x, y = vertex + middle * (-2 * size if is_on_name else radius + 1.5 * size)
     if 0 <= x <= width and 0 <= y <= height:
         text(canvas, (x, y), f"{degrees:.0f}°", size, anchor="mm")
-    return canvas

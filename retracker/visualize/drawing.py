@@ -4,7 +4,7 @@ Text is drawn in place, as in OpenCV: a copy of the frame for each label would b
 """
 
 import importlib
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from functools import lru_cache
 
 import cv2
@@ -13,6 +13,9 @@ import torch
 from jaxtyping import Bool, Float, Int, Shaped, UInt8
 from PIL import Image, ImageDraw, ImageFont
 from torch import Tensor
+
+from retracker.media.layout import interleaved
+from retracker.visualize.strokes import LINE, SHIFT, SUPERSAMPLE, paint_strokes, strokes_of
 
 Picture = UInt8[np.ndarray, "_h _w 3"]  # RGB
 Colour = tuple[int, int, int]
@@ -25,8 +28,6 @@ PANEL = (24, 24, 28)  # below text, and between pictures in a grid
 GAP_PX = 8  # between pictures
 LUMA = np.array([0.299, 0.587, 0.114])
 DARK = 105.0  # luma below which a colour needs a light rim to stand out from a dark picture
-SUPERSAMPLE = 2  # marks are drawn at so many times the size, and then averaged
-SHIFT = 4  # bits of OpenCV's coordinates below a pixel
 FAR_PX = 30_000.0  # positions beyond it are as good as there
 RIM, RIM_OPACITY = 0.3, 0.7  # of a mark: width as a share of its radius
 LINE_RIM_OPACITY = 0.4  # times that of the line
@@ -48,7 +49,7 @@ DISTINCT: tuple[Colour, ...] = (
 
 def to_array(image: UInt8[Tensor, "3 h w"]) -> Picture:
     """A writable copy of an image, channels last, as OpenCV wants it."""
-    return np.array(image.detach().cpu().permute(1, 2, 0).numpy(), order="C")
+    return interleaved(image, copy=True)
 
 
 def to_image(array: Picture) -> UInt8[Tensor, "3 h w"]:
@@ -64,9 +65,9 @@ def resized(image: Picture, factor: float | int) -> Picture:
 
 def backdrop(image: UInt8[Tensor, "3 H W"], zoom: int, dimming: float | int) -> Picture:
     """An image enlarged, and faded towards its dark grey version (0: not at all), so that marks stand out."""
-    zoomed = resized(to_array(image), zoom)
-    grey = cv2.cvtColor(cv2.cvtColor(zoomed, cv2.COLOR_RGB2GRAY), cv2.COLOR_GRAY2RGB)
-    return cv2.addWeighted(zoomed, 1 - dimming, grey, 0.35 * dimming, 0)
+    zoomed = interleaved(image) if zoom == 1 else resized(interleaved(image), zoom)
+    mixture = (1 - dimming) * np.eye(3) + 0.35 * dimming * LUMA  # of a pixel's channels, a row for each
+    return cv2.transform(zoomed, mixture)
 
 
 def join_horizontally(pictures: Sequence[Picture], gap: int = GAP_PX, colour: Colour = WHITE) -> Picture:
@@ -167,7 +168,7 @@ class Layer:
 
     def __init__(self, height: int, width: int) -> None:
         self.size = (height, width)
-        self._sheet = np.zeros((SUPERSAMPLE * height, SUPERSAMPLE * width, 4), np.uint8)  # premultiplied
+        self._strokes: list[np.ndarray] = []
 
     def lines(
         self,
@@ -183,11 +184,8 @@ class Layer:
         colours, places = np.broadcast_to(colour, (len(ends), 3))[order], _fixed(ends)[order]
         rims = [(radii + rim, _premultiplied(_rims(colours), LINE_RIM_OPACITY * opacities))] if rim else []
         for half, inks in [*rims, (radii, _premultiplied(colours, opacities))]:
-            widths = (2 * SUPERSAMPLE * half - 1).round().clip(min=1).astype(int).tolist()
-            for start, end, ink, width in zip(
-                *map(_rows, (places[:, 0], places[:, 1], inks)), widths, strict=True
-            ):
-                cv2.line(self._sheet, start, end, ink, width, cv2.LINE_AA, SHIFT)
+            widths = (2 * SUPERSAMPLE * half - 1).round().clip(min=1)
+            self._strokes.append(strokes_of(places, LINE, widths, inks))
 
     def dot(self, xy: Position, radius: float, colour: Colours) -> None:
         """Draw a filled disc with a rim."""
@@ -228,17 +226,21 @@ class Layer:
             (SUPERSAMPLE * radius, max(1, round(2 * SUPERSAMPLE * x - 1))) for x in (half + ring_rim, half)
         ]
         rims = _premultiplied(_rims(colours), np.full(len(places), RIM_OPACITY))
-        columns = _fixed(places.astype(float)), rims, _premultiplied(colours, np.ones(len(places)))
-        for is_dot, centre, *inks in zip(filled.tolist(), *map(_rows, columns), strict=True):
-            for (reach, thickness), ink in zip(dot if is_dot else ring, inks, strict=True):
-                cv2.circle(self._sheet, centre, round(reach * 2**SHIFT), ink, thickness, cv2.LINE_AA, SHIFT)
+        inks = np.stack([rims, _premultiplied(colours, np.ones(len(places)))], axis=1).reshape(-1, 4)
+        radii, thicknesses = np.where(filled[:, None, None], dot, ring).reshape(-1, 2).T
+        centres = _fixed(places.astype(float)).repeat(2, axis=0)
+        self._strokes.append(strokes_of(centres[:, None], (radii * 2**SHIFT).round(), thicknesses, inks))
+
+    def paint(self, image: Picture) -> None:
+        """Paint the layer into ``image``."""
+        if self._strokes:
+            paint_strokes(image, np.concatenate(self._strokes))
 
     def onto(self, image: Picture) -> Picture:
         """A copy of ``image`` with the layer on top."""
-        sheet = cv2.resize(self._sheet, self.size[::-1], interpolation=cv2.INTER_AREA)
-        transparency = cv2.cvtColor(255 - sheet[..., 3], cv2.COLOR_GRAY2RGB)
-        behind = cv2.multiply(image, transparency, scale=1 / 255)
-        return cv2.add(behind, cv2.cvtColor(sheet, cv2.COLOR_RGBA2RGB))
+        painted = image.copy()
+        self.paint(painted)
+        return painted
 
 
 def link_views(
@@ -272,11 +274,6 @@ def _fixed(xy: Float[np.ndarray, "*B 2"]) -> np.ndarray:
 def _premultiplied(colours: Shaped[np.ndarray, "n 3"], opacity: Float[np.ndarray, " n"]) -> np.ndarray:
     """RGB times opacity, and the opacity."""
     return np.column_stack([colours * opacity[:, None], 255 * opacity])
-
-
-def _rows(table: np.ndarray) -> Iterator[tuple]:
-    """One at a time, for OpenCV: thousands of lists at once would start the garbage collector."""
-    return zip(*table.T.tolist(), strict=True)
 
 
 def _rims(colours: Colours) -> Int[np.ndarray, "*B 3"]:

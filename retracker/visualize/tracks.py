@@ -11,8 +11,9 @@ from torch import Tensor
 
 from retracker.media.labels.individuals import NO_ANIMAL, are_several, joined_points
 from retracker.media.labels.records import Edges
+from retracker.media.layout import as_frame
 from retracker.visualize.colouring import COLOURS, CameraMotion, DrawnTracks
-from retracker.visualize.drawing import DISTINCT, PAPER, Colour, Layer, Picture, backdrop, mark_size, to_image
+from retracker.visualize.drawing import DISTINCT, PAPER, Colour, Layer, Picture, backdrop, mark_size
 from retracker.visualize.names import add_names
 
 HEAD, TAIL = 0.42, 0.16  # half the width of a trail at its newest and at its oldest end, in radii of a mark
@@ -120,7 +121,7 @@ class TrackPainter:
 
     def draw(self, image: UInt8[Tensor, "3 H W"], t: int) -> UInt8[Tensor, "3 h w"]:
         """The video's frame ``t``, enlarged by the style's zoom, with every point that is born by then."""
-        return to_image(self.paint(image, t))
+        return as_frame(self.paint(image, t))
 
     def paint(self, image: UInt8[Tensor, "3 H W"], t: int, truth: DrawnTracks | None = None) -> Picture:
         """As ``draw``, channels last; red lines lead from the points to where they are in ``truth``."""
@@ -141,7 +142,7 @@ class TrackPainter:
         if truth is not None:
             errors = np.stack([xy, truth.tracks[t]], axis=1)[born & truth.visible[t]]
             layer.lines(errors, max(0.8, mark / 5), 0.95, ERROR_COLOUR)
-        canvas = layer.onto(canvas)
+        layer.paint(canvas)
         if style.legend:
             self._add_ids(canvas, xy, born & (visible | (style.hidden != "skip")), colours[-1])
         self.add_legend(canvas)
