@@ -30,7 +30,7 @@ from retracker.media.track_formats import (
     only_confident,
     write_tracks,
 )
-from retracker.media.video import VideoWriter
+from retracker.media.video_writer import FOR_WATCHING, VideoWriter
 from retracker.results import TrackResult
 from retracker.results.measuring import Measurement, measure
 from retracker.results.review import write_stretches
@@ -173,7 +173,7 @@ def write_mp4(
     overlay: TrackPainter | AnglePainter = painter
     if work.measuring.angles:
         overlay = AnglePainter(painter, measure_work(result, session.clip, work))
-    with VideoWriter(path, session.clip.fps) as writer:
+    with VideoWriter(path, session.clip.fps, encoding=FOR_WATCHING) as writer:
         for t, frame in session.decode(span):
             drawn = with_square_pixels(overlay.draw(frame, t - span.start), session.clip.pixel_aspect)
             writer.write(drawn, session.times[t])

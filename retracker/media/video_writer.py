@@ -5,7 +5,7 @@ from contextlib import contextmanager
 from fractions import Fraction
 from math import ceil, inf
 from pathlib import Path
-from typing import Any
+from typing import Any, NamedTuple
 
 import av
 import cv2
@@ -19,11 +19,23 @@ from retracker.media.layout import interleaved
 # Without it the same frames do not always give the same file: how x264's SIMD macroblock tree rounds depends
 # on the alignment of its buffers.
 REPEATABLE = "cpu-independent=1"
-CONSTANT_QUALITY = "18"  # x264's scale, lower is better; at 18 most people see no loss
 BT_709 = 1  # the code of that standard's matrix, primaries and transfer curve: what browsers assume
 DRAWN = "Tracks drawn by ReTracker"  # the comment by which a result is told from a recording
 LIMITED_RANGE = 1
 TICK = Fraction(1, 90_000)  # s, of files whose frames have times of their own (as in MPEG-2)
+
+
+class Encoding(NamedTuple):
+    """Settings of x264."""
+
+    preset: str
+    crf: int  # the constant quality; lower is better
+    parameters: tuple[str, ...] = ()
+
+
+FOR_TRACKING = Encoding("medium", 18)  # keeps the fine texture of a video that may be tracked later
+# The quickest preset, with the three cheap tools that spare it visible blocks and larger files.
+FOR_WATCHING = Encoding("ultrafast", 24, ("deblock=0,0", "cabac=1", "8x8dct=1"))
 
 
 def write_video(
@@ -32,9 +44,10 @@ def write_video(
     fps: float | int,
     times: Sequence[float] | None = None,
     comment: str = "",
+    encoding: Encoding = FOR_TRACKING,
 ) -> None:
     """Write RGB frames (3, H, W) as H.264 in MP4; ``times`` (s) are for a variable frame rate."""
-    with VideoWriter(path, fps, comment) as writer:
+    with VideoWriter(path, fps, comment, encoding) as writer:
         for t, frame in enumerate(frames):
             writer.write(frame, None if times is None else times[t])
 
@@ -47,12 +60,15 @@ class VideoWriter:
     Frames that do not come at an even rate are all written with their times.
     """
 
-    def __init__(self, path: str | Path, fps: float | int, comment: str = "") -> None:
+    def __init__(
+        self, path: str | Path, fps: float | int, comment: str = "", encoding: Encoding = FOR_TRACKING
+    ) -> None:
         if not 0 < fps < inf:
             raise ValueError(f"expected a positive number of frames per second, got {fps}")
         self.path = Path(path)
         self.fps = Fraction(fps).limit_denominator(max(1001, ceil(1 / fps)))  # 29.97 is 30000/1001
         self._tags = {"comment": comment} if comment else {}
+        self._encoding = encoding
         self._session = self._write_file()
         self._size: tuple[int, int] | None = None  # H, W of the first frame
         self._start, self._ticks = 0.0, -1
@@ -100,7 +116,12 @@ class VideoWriter:
         stream = self._container.add_stream("libx264", rate=self.fps)
         stream.height, stream.width = (side + side % 2 for side in size)
         stream.pix_fmt = "yuv420p"
-        stream.options = {"crf": CONSTANT_QUALITY, "preset": "medium", "x264-params": REPEATABLE}
+        preset, crf, parameters = self._encoding
+        stream.options = {
+            "crf": str(crf),
+            "preset": preset,
+            "x264-params": ":".join([REPEATABLE, *parameters]),
+        }
         context = stream.codec_context
         context.colorspace = context.color_primaries = context.color_trc = BT_709
         context.color_range = LIMITED_RANGE

@@ -19,7 +19,7 @@ from retracker.media.sources import FrameSource
 from retracker.media.timing import is_watchable
 from retracker.media.track_files import evenly_spaced
 from retracker.media.units import Motion
-from retracker.media.video import DRAWN, write_video
+from retracker.media.video_writer import DRAWN, FOR_WATCHING, write_video
 from retracker.results.tracked_frames import (
     Progress,
     are_stills,
@@ -165,7 +165,7 @@ def write_gif_or_mp4(
     if out.suffix.lower() == ".gif":
         write_animation(out, frames, fps)
     else:
-        write_video(out, frames, fps, times, DRAWN)
+        write_video(out, frames, fps, times, DRAWN, FOR_WATCHING)
 
 
 def _write_sheet(

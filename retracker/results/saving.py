@@ -20,7 +20,8 @@ from retracker.media.track_formats import (
     write_tracks,
 )
 from retracker.media.units import Motion
-from retracker.media.video import DRAWN, UNKNOWN_FPS, write_video
+from retracker.media.video import UNKNOWN_FPS
+from retracker.media.video_writer import DRAWN, FOR_WATCHING, write_video
 from retracker.results.review import write_stretches
 from retracker.results.tracked_frames import (
     Progress,
@@ -119,4 +120,4 @@ def _save_with_frames(
         numbered = enumerate(progress(frames, "drawing", num_frames))
         drawn = (with_square_pixels(overlay.draw(frame, t), source.pixel_aspect) for t, frame in numbered)
         played = as_played(result)
-        write_video(path, drawn, played.fps or float(UNKNOWN_FPS), uneven_times(played), DRAWN)
+        write_video(path, drawn, played.fps or float(UNKNOWN_FPS), uneven_times(played), DRAWN, FOR_WATCHING)
