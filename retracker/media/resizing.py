@@ -39,12 +39,17 @@ def resize_bytes(frame: UInt8[Tensor, "3 H W"], sizes: set[Size]) -> dict[Size, 
     return {size: (image if size == frame.shape[1:] else resize_to(size))[0] for size in sizes}
 
 
+def resize_to_show(frame: UInt8[Tensor, "3 H W"], size: Size) -> UInt8[Tensor, "3 h w"]:
+    """Resize a frame that is only looked at, where speed matters more than one grey level."""
+    return frame if frame.shape[-2:] == size else resize_bytes(frame, {size})[size]
+
+
 def with_square_pixels(frame: UInt8[Tensor, "3 H W"], aspect: Fraction) -> UInt8[Tensor, "3 h w"]:
     """Stretch a frame whose pixels are ``aspect`` times as wide as high to the shape that players show."""
     height, width = frame.shape[-2:]
     if aspect < 1:
-        return resize(frame, (round(height / aspect), width))
-    return resize(frame, (height, round(width * aspect)))
+        return resize_to_show(frame, (round(height / aspect), width))
+    return resize_to_show(frame, (height, round(width * aspect)))
 
 
 def finest_size(size: Size, max_size: int | None) -> Size:

@@ -15,6 +15,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 import av
+import cv2
 import numpy as np
 import torch
 from av.container import InputContainer
@@ -39,6 +40,7 @@ UNKNOWN_FPS = Fraction(25)  # for the rare container that does not say
 SEEK_BEHIND = 30  # frames: decoding up to so many is faster than seeking past them
 # Not VP8, which hides frames, nor MPEG-4, which packs two in one.
 ONE_FRAME_A_PACKET = tuple("apng av1 ffv1 h264 hevc libdav1d mjpeg mpeg1video mpeg2video prores vp9".split())
+FULL_CHROMA = ("yuv444p", "yuvj444p")  # FFmpeg converts these faster to planes of RGB, with the same values
 STILL_IMAGE = Disposition.attached_pic | Disposition.timed_thumbnails
 LOOK_AHEAD = 20  # packets that are read to tell video streams from cover images
 RATE_PACKETS = 120  # that are read to find the usual step between frames
@@ -452,7 +454,7 @@ def _to_tensor(frame: av.VideoFrame, colours: VideoReformatter, path: str | Path
             pixels = to_bytes(_deep_pixels(frame, colours), levels)
             pixels = pixels if pixels.ndim == 3 else np.dstack([pixels] * 3)
         else:
-            pixels = _converted(frame, colours, "rgb24")  # H W 3
+            pixels = _rgb_pixels(frame, colours)
     except av.error.FFmpegError as error:
         raise ValueError(f"{path}: its pixels ({frame.format.name}) cannot be converted to RGB") from error
     sideways, down, right = _orientation(frame)
@@ -461,12 +463,20 @@ def _to_tensor(frame: av.VideoFrame, colours: VideoReformatter, path: str | Path
     return as_frame(upright.copy() if is_shared else np.ascontiguousarray(upright))
 
 
-def _converted(frame: av.VideoFrame, colours: VideoReformatter, pixel_format: str) -> np.ndarray:
+def _rgb_pixels(frame: av.VideoFrame, colours: VideoReformatter) -> UInt8[np.ndarray, "H W 3"]:
+    if frame.format.name not in FULL_CHROMA:
+        return _converted(frame, colours, "rgb24").to_ndarray()
+    planes = _converted(frame, colours, "gbrp").planes
+    green, blue, red = (np.asarray(plane, np.uint8).reshape(frame.height, -1) for plane in planes)
+    return cv2.merge([red, green, blue])[:, : frame.width]
+
+
+def _converted(frame: av.VideoFrame, colours: VideoReformatter, pixel_format: str) -> av.VideoFrame:
     try:
-        return colours.reformat(frame, format=pixel_format).to_ndarray()
+        return colours.reformat(frame, format=pixel_format)
     except av.error.FFmpegError:  # tagged with colours that FFmpeg does not convert; players show it anyway
         frame.colorspace = frame.color_primaries = frame.color_trc = UNSPECIFIED
-        return colours.reformat(frame, format=pixel_format).to_ndarray()
+        return colours.reformat(frame, format=pixel_format)
 
 
 def _is_deep(form: av.VideoFormat) -> bool:
@@ -484,9 +494,10 @@ def _deep_pixels(frame: av.VideoFrame, colours: VideoReformatter) -> np.ndarray:
     """The stored values, (H, W) or (H, W, 3)."""
     is_grey = len(frame.format.components) < 3
     if re.search(r"f(16|32)", frame.format.name):
-        return _converted(frame, colours, "grayf32le" if is_grey else "gbrpf32le")
+        return _converted(frame, colours, "grayf32le" if is_grey else "gbrpf32le").to_ndarray()
     unused_bits = max(0, 16 - _bits(frame.format))
-    return _converted(frame, colours, "gray16le" if is_grey else "rgb48le") >> unused_bits
+    counts: np.ndarray = _converted(frame, colours, "gray16le" if is_grey else "rgb48le").to_ndarray()
+    return counts >> unused_bits
 
 
 @lru_cache(maxsize=64)

@@ -9,6 +9,7 @@ from typing import Any, NamedTuple
 
 import av
 import cv2
+import numpy as np
 from av.video.reformatter import Colorspace, VideoReformatter
 from jaxtyping import UInt8
 from torch import Tensor
@@ -22,20 +23,25 @@ REPEATABLE = "cpu-independent=1"
 BT_709 = 1  # the code of that standard's matrix, primaries and transfer curve: what browsers assume
 DRAWN = "Tracks drawn by ReTracker"  # the comment by which a result is told from a recording
 LIMITED_RANGE = 1
+RGB_TO_YUV = np.array(  # of BT.709 in that range, with the offsets in the last column
+    [[0.1826, 0.6142, 0.0620, 16], [-0.1006, -0.3386, 0.4392, 128], [0.4392, -0.3989, -0.0403, 128]]
+)
 TICK = Fraction(1, 90_000)  # s, of files whose frames have times of their own (as in MPEG-2)
 
 
 class Encoding(NamedTuple):
-    """Settings of x264."""
+    """How frames are converted to YUV, and the settings of x264."""
 
     preset: str
-    crf: int  # the constant quality; lower is better
-    parameters: tuple[str, ...] = ()
+    parameters: str
+    filters_chroma: bool = True  # else it is the mean of four pixels, which is quicker
 
 
-FOR_TRACKING = Encoding("medium", 18)  # keeps the fine texture of a video that may be tracked later
-# The quickest preset, with the three cheap tools that spare it visible blocks and larger files.
-FOR_WATCHING = Encoding("ultrafast", 24, ("deblock=0,0", "cabac=1", "8x8dct=1"))
+FOR_TRACKING = Encoding("medium", "crf=18")  # keeps the fine texture of a video that may be tracked later
+# A constant quantiser needs no analysis of the frames, and keeps moving marks as sharp as the background.
+# Without the deblocking filter, which this preset drops, smooth areas would turn grainy; and without finer
+# chroma, marks would leave specks of colour behind.
+FOR_WATCHING = Encoding("ultrafast", "qp=23:deblock=0,0:chroma-qp-offset=-4", filters_chroma=False)
 
 
 def write_video(
@@ -104,24 +110,28 @@ class VideoWriter:
         pixels = interleaved(frame)
         if height % 2 or width % 2:
             pixels = cv2.copyMakeBorder(pixels, 0, height % 2, 0, width % 2, cv2.BORDER_REPLICATE)
-        picture = av.VideoFrame.from_numpy_buffer(pixels, format="rgb24")
-        picture = self._colours.reformat(picture, format="yuv420p", dst_colorspace=Colorspace.ITU709)
+        picture = self._to_yuv(pixels)
         if time_s is not None:
             # MP4 needs strictly increasing timestamps.
             self._ticks = max(self._ticks + 1, round((time_s - self._start) / TICK))
             picture.time_base, picture.pts = TICK, self._ticks
         self._container.mux(self._stream.encode(picture))
 
+    def _to_yuv(self, pixels: UInt8[np.ndarray, "H W 3"]) -> av.VideoFrame:
+        if self._encoding.filters_chroma:
+            picture = av.VideoFrame.from_numpy_buffer(pixels, format="rgb24")
+            return self._colours.reformat(picture, format="yuv420p", dst_colorspace=Colorspace.ITU709)
+        luma, *chroma = cv2.split(cv2.transform(pixels, RGB_TO_YUV))
+        halved = [cv2.resize(plane, None, fx=0.5, fy=0.5, interpolation=cv2.INTER_AREA) for plane in chroma]
+        planes = np.concatenate([luma, *halved], axis=None).reshape(-1, luma.shape[1])
+        return av.VideoFrame.from_numpy_buffer(planes, format="yuv420p")
+
     def _add_stream(self, size: tuple[int, int]) -> av.VideoStream:
         stream = self._container.add_stream("libx264", rate=self.fps)
         stream.height, stream.width = (side + side % 2 for side in size)
         stream.pix_fmt = "yuv420p"
-        preset, crf, parameters = self._encoding
-        stream.options = {
-            "crf": str(crf),
-            "preset": preset,
-            "x264-params": ":".join([REPEATABLE, *parameters]),
-        }
+        preset, parameters, _ = self._encoding
+        stream.options = {"preset": preset, "x264-params": f"{REPEATABLE}:{parameters}"}
         context = stream.codec_context
         context.colorspace = context.color_primaries = context.color_trc = BT_709
         context.color_range = LIMITED_RANGE

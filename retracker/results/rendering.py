@@ -3,7 +3,6 @@
 import warnings
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
-from itertools import islice
 from math import cos, pi
 from os import PathLike
 from pathlib import Path
@@ -14,7 +13,7 @@ from jaxtyping import Int, UInt8
 from torch import Tensor
 
 from retracker.media.image import check_image_name, write_animation, write_image
-from retracker.media.resizing import finest_size, resize, with_square_pixels
+from retracker.media.resizing import finest_size, resize_to_show, with_square_pixels
 from retracker.media.sources import FrameSource
 from retracker.media.timing import is_watchable
 from retracker.media.track_files import evenly_spaced
@@ -24,6 +23,8 @@ from retracker.results.tracked_frames import (
     Progress,
     are_stills,
     as_played,
+    frames_to_draw,
+    in_bursts,
     silently,
     source_of,
     uneven_times,
@@ -54,7 +55,7 @@ class Reduced:
 
     def draw(self, image: UInt8[Tensor, "3 H W"], t: int) -> UInt8[Tensor, "3 h w"]:
         drawn = self.overlay.draw(image, t)
-        return resize(drawn, finest_size((drawn.shape[1], drawn.shape[2]), INLINE_PX))
+        return resize_to_show(drawn, finest_size((drawn.shape[1], drawn.shape[2]), INLINE_PX))
 
 
 Overlay = TrackPainter | AnglePainter | SideBySide | MatchLines | Reduced  # each has draw(frame, t)
@@ -128,8 +129,8 @@ def write_overlay(
     times = uneven_times(played)
     if times is not None:
         times = times[span.start : span.stop]
-    drawn = _draw_frames(overlay, source, islice(source, span.start, None), span, progress)
-    write_gif_or_mp4(out, drawn, played.fps, times)
+    drawn = _draw_frames(overlay, source, frames_to_draw(source, span), span, progress)
+    write_gif_or_mp4(out, in_bursts(drawn), played.fps, times)
 
 
 def write_spacetime(  # noqa: PLR0913 -- what is drawn (5), how (2), and who is told

@@ -2,14 +2,13 @@
 
 from collections.abc import Sequence
 from dataclasses import replace
-from itertools import islice
 from os import PathLike
 from pathlib import Path
 from typing import Any
 
 import numpy as np
 
-from retracker.media.resizing import finest_size, resize, with_square_pixels
+from retracker.media.resizing import finest_size, resize_to_show, with_square_pixels
 from retracker.media.sources import FrameSource
 from retracker.media.track_files import write_rrd, write_tracks_csv
 from retracker.media.track_formats import (
@@ -27,6 +26,8 @@ from retracker.results.tracked_frames import (
     Progress,
     are_stills,
     as_played,
+    frames_to_draw,
+    in_bursts,
     silently,
     source_of,
     uneven_times,
@@ -105,7 +106,7 @@ def _save_with_frames(
     assert result.size is not None
     num_frames = len(result.tracks)
     height, width = finest_size(result.size, max_size)
-    frames = (resize(frame, (height, width)) for frame in islice(source, num_frames))
+    frames = (resize_to_show(frame, (height, width)) for frame in frames_to_draw(source, range(num_frames)))
     tracks = result.tracks * result.tracks.new_tensor([width / result.size[1], height / result.size[0]])
     zoom = readable_zoom(height) if kind == "mp4" and max_size is None else 1
     style = TrackStyle(zoom=zoom, trail=0, hidden="skip") if are_stills(result) else TrackStyle(zoom=zoom)
@@ -120,4 +121,5 @@ def _save_with_frames(
         numbered = enumerate(progress(frames, "drawing", num_frames))
         drawn = (with_square_pixels(overlay.draw(frame, t), source.pixel_aspect) for t, frame in numbered)
         played = as_played(result)
-        write_video(path, drawn, played.fps or float(UNKNOWN_FPS), uneven_times(played), DRAWN, FOR_WATCHING)
+        fps = played.fps or float(UNKNOWN_FPS)
+        write_video(path, in_bursts(drawn), fps, uneven_times(played), DRAWN, FOR_WATCHING)

@@ -1,15 +1,18 @@
 """Reopening the frames of a video that a result was tracked in."""
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Iterator
 from dataclasses import replace
+from itertools import islice
 from pathlib import Path
 from typing import Any
 
 from retracker.media.resizing import Size, format_size
-from retracker.media.sources import FrameSource, Window, open_frames
+from retracker.media.sources import Frame, FrameSource, Window, open_frames
 from retracker.types import VideoTracks
 
 TIME_TOLERANCE_S = 2e-3  # containers round timestamps to milliseconds
+BURST_BYTES = 2**23  # of frames; more would push each other out of the processor's cache
+BURST_FRAMES = 8
 
 # Takes frames, a title and their number, and yields the same frames while it reports its progress.
 Progress = Callable[[Iterable, str, int], Iterable]
@@ -28,6 +31,19 @@ def source_of(result: VideoTracks, video: Any, name: str | Path = "the tracks") 
     if available is not None and available < num_frames:
         raise ValueError(f"{name}: has {num_frames} frames, more than the {available} of {source.where}")
     return source
+
+
+def frames_to_draw(source: FrameSource, span: range) -> Iterator[Frame]:
+    """Read the frames of a span. An iterator is not read ahead, because it may reuse a frame's memory."""
+    frames = islice(source, span.start, span.stop)
+    return in_bursts(frames) if source.repeatable else frames
+
+
+def in_bursts(frames: Iterator[Frame]) -> Iterator[Frame]:
+    """Fetch a few small frames at a time: decoding, drawing and encoding are slower if they take turns."""
+    for first in frames:
+        count = min(BURST_FRAMES, max(1, BURST_BYTES // first.numel()))
+        yield from [first, *islice(frames, count - 1)]
 
 
 def check_size(size: Size | None, source: FrameSource, name: str | Path) -> None:

@@ -2,8 +2,9 @@
 
 import unicodedata
 import warnings
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from functools import lru_cache
+from itertools import product
 
 import cv2
 import numpy as np
@@ -11,12 +12,15 @@ from jaxtyping import Float, UInt8
 from PIL import Image, ImageDraw
 
 from retracker.visualize.drawing import INK, Picture, font_of
+from retracker.visualize.strokes import blend
 
 MAX_LETTERS = 24  # a longer name is cut short
-CORNERS = np.array([[1, -1], [1, 1], [-1, -1], [-1, 1]])  # where a name may stand, the upper right first
+CORNERS = ((1, -1), (1, 1), (-1, -1), (-1, 1))  # where a name may stand, the upper right first
 NUM_RINGS = 4  # of such places around a mark, each a line of text further up and down
 
 Lettering = UInt8[np.ndarray, "_h _w"]  # how much of each pixel the letters cover
+Stamp = UInt8[np.ndarray, "_h _w 4"]  # premultiplied RGBA
+Box = tuple[int, int, int, int]  # left, top, right, bottom
 
 
 def add_names(
@@ -31,42 +35,54 @@ def add_names(
 
     A name that has to stand further off gets a line to its point. One that finds no room is left out.
     """
-    taken = np.hstack([xy - 0.8 * away, xy + 0.8 * away])  # boxes (left, top, right, bottom), first the marks
+    height, width = canvas.shape[:2]
+    taken = np.hstack([xy - 0.8 * away, xy + 0.8 * away]).tolist()  # boxes, first those of the marks
     placed = []
-    for name, point, colour in zip(names, xy, colours, strict=True):
-        lettering = _lettering(name, size)
-        boxes = _places(point, lettering, away, canvas)
-        overlaps = (boxes[:, None, :2] < taken[:, 2:]) & (boxes[:, None, 2:] > taken[:, :2])  # places taken 2
-        free = np.flatnonzero(~overlaps.all(-1).any(-1))
-        if not len(free):
+    for name, point, colour in zip(names, xy.tolist(), colours.tolist(), strict=True):
+        stamp = _stamp(name, size, tuple(colour))
+        places = enumerate(_places(point, stamp, away, height, width))
+        free = next(((rank, box) for rank, box in places if _is_free(box, taken)), None)
+        if free is None:
             continue
-        box = boxes[free[0]]
-        taken = np.vstack([taken, box])
-        placed.append((lettering, box, colour))
-        if free[0] >= len(CORNERS):
-            nearest = point.clip(box[:2], box[2:])
+        rank, box = free
+        taken.append(box)
+        placed.append((stamp, box))
+        if rank >= len(CORNERS):
+            nearest = np.clip(point, box[:2], box[2:])
             start = point + (nearest - point) * away / max(away, np.linalg.norm(nearest - point))
-            cv2.line(canvas, start.astype(int), nearest.astype(int), colour.tolist(), 1, cv2.LINE_AA)
-    for lettering, box, colour in placed:
-        _stamp(canvas[box[1] : box[3], box[0] : box[2]], lettering, colour, _stroke(size))
+            cv2.line(canvas, start.astype(int), nearest.astype(int), colour, 1, cv2.LINE_AA)
+    for stamp, (left, top, right, bottom) in placed:
+        blend(canvas[top:bottom, left:right], stamp[:height, :width])
 
 
-def _places(point: Float[np.ndarray, "2"], lettering: Lettering, away: float, canvas: Picture) -> np.ndarray:
-    """The boxes inside the picture in which a name may stand, the best first."""
-    extent = np.array(lettering.shape[::-1])
-    distances = away + np.arange(NUM_RINGS)[:, None, None] * extent[1] * np.array([0.5, 1])  # rings 1 2
-    centres = point + (CORNERS * (distances + extent / 2 - [0, 0.8 * away])).reshape(-1, 2)
-    room = np.maximum(np.array(canvas.shape[1::-1]) - extent, 0)
-    starts = (centres - extent / 2).round().clip(0, room).astype(int)
-    return np.hstack([starts, starts + extent])
+def _places(point: Sequence[float], stamp: Stamp, away: float, height: int, width: int) -> Iterator[Box]:
+    """Yield the boxes inside the picture in which a name may stand, the best first."""
+    x, y = point
+    rows, columns = stamp.shape[:2]
+    for ring, (x_sign, y_sign) in product(range(NUM_RINGS), CORNERS):
+        centre_x = x + x_sign * (away + ring * rows / 2 + columns / 2)
+        centre_y = y + y_sign * (0.2 * away + ring * rows + rows / 2)
+        left = max(0, min(round(centre_x - columns / 2), width - columns))
+        top = max(0, min(round(centre_y - rows / 2), height - rows))
+        yield left, top, left + columns, top + rows
 
 
-def _stamp(part: Picture, lettering: Lettering, colour: Float[np.ndarray, "3"], stroke: int) -> None:
-    """Write letters with a dark outline into a part of a picture."""
-    outline = cv2.dilate(lettering, np.ones((2 * stroke + 1, 2 * stroke + 1), np.uint8))
-    for cover, ink in ((outline, np.array(INK)), (lettering, colour)):
-        share = cover[: len(part), : part.shape[1], None] / 255
-        part[:] = ((1 - share) * part + share * ink).round()
+def _is_free(box: Box, taken: list) -> bool:
+    left, top, right, bottom = box
+    return not any(left < x1 and right > x0 and top < y1 and bottom > y0 for x0, y0, x1, y1 in taken)
+
+
+@lru_cache(maxsize=256)
+def _stamp(name: str, size: int, colour: tuple) -> Stamp:
+    """Colour the letters of a name, and give them a dark outline."""
+    lettering = _lettering(name, size)
+    side = 2 * _stroke(size) + 1
+    outline = cv2.dilate(lettering, np.ones((side, side), np.uint8))
+    stamp = np.zeros((*lettering.shape, 4))
+    for cover, ink in ((outline, INK), (lettering, colour)):
+        share = cover[..., None] / 255
+        stamp = (1 - share) * stamp + share * np.array([*ink, 255])
+    return stamp.round().astype(np.uint8)
 
 
 def _stroke(size: int) -> int:

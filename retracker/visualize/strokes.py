@@ -34,10 +34,14 @@ def paint_strokes(picture: UInt8[np.ndarray, "h w 3"], strokes: np.ndarray) -> N
     """Paint strokes into a picture. Where they overlap, the later one replaces the earlier."""
     for (left, top, width, height), group in _groups(strokes, *picture.shape[:2]):
         part = picture[top : top + height, left : left + width]
-        sheet = _rasterised(group, (left, top), *part.shape[:2])
-        transparency = cv2.cvtColor(255 - sheet[..., 3], cv2.COLOR_GRAY2RGB)
-        behind = cv2.multiply(part, transparency, scale=1 / 255)
-        part[:] = cv2.add(behind, cv2.cvtColor(sheet, cv2.COLOR_RGBA2RGB))
+        blend(part, _rasterised(group, (left, top), *part.shape[:2]))
+
+
+def blend(picture: UInt8[np.ndarray, "h w 3"], sheet: UInt8[np.ndarray, "h w 4"]) -> None:
+    """Lay a sheet of premultiplied RGBA onto a picture."""
+    transparency = cv2.cvtColor(255 - sheet[..., 3], cv2.COLOR_GRAY2RGB)
+    behind = cv2.multiply(picture, transparency, scale=1 / 255)
+    picture[:] = cv2.add(behind, cv2.cvtColor(sheet, cv2.COLOR_RGBA2RGB))
 
 
 def _groups(strokes: np.ndarray, height: int, width: int) -> Iterator[tuple[list[int], np.ndarray]]:

@@ -14,6 +14,7 @@ from retracker.media import video as video_module
 from retracker.media.camera import open_camera
 from retracker.media.resizing import with_square_pixels
 from retracker.media.video import count_frames, iterate_timed, probe, read_frames, read_video, write_video
+from retracker.media.video_writer import FOR_WATCHING
 
 
 def x264(options):
@@ -392,3 +393,20 @@ def test_a_video_that_was_replaced_is_read_anew(tmp_path):
         path = encode(tmp_path / "a.mp4", ("libx264", "yuv420p", {"g": group}, numbered(length)))
         found = dict(video_module._frames_from_keys(path, [length - 1]))
         assert numbers(found[length - 1][None]) == [length - 1]
+
+
+@pytest.mark.parametrize("pixel_format", video_module.FULL_CHROMA)
+@pytest.mark.parametrize("matrix", ["undef", "bt709"])
+def test_full_chroma_is_read_as_ffmpeg_converts_it(tmp_path, pixel_format, matrix):
+    options = {"x264-params": f"colormatrix={matrix}"}
+    path = encode(tmp_path / "a.mp4", ("libx264", pixel_format, options, numbered(2)[:, :45, :51].copy()))
+    with av.open(path) as file:
+        expected = [frame.to_ndarray(format="rgb24") for frame in file.decode(video=0)]
+    np.testing.assert_array_equal(read_video(path)[0].permute(0, 2, 3, 1), expected)
+
+
+@pytest.mark.parametrize("colour", [(255, 0, 0), (0, 255, 0), (0, 0, 255), (0, 0, 0), (255, 255, 255)])
+def test_a_video_for_watching_keeps_its_colours(tmp_path, colour):
+    pixel = torch.tensor(colour, dtype=torch.uint8)[:, None, None]
+    write_video(tmp_path / "a.mp4", [pixel.expand(3, 33, 49)], 25, encoding=FOR_WATCHING)
+    assert (read_video(tmp_path / "a.mp4")[0].int() - pixel).abs().max() <= 3  # YUV is rounded both ways
