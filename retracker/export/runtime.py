@@ -8,11 +8,14 @@ This file needs only NumPy and ONNX Runtime, so it can be copied into another pr
 """
 
 import json
+import os
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
 import numpy as np
+
+os.environ.setdefault("ORT_DISABLE_TELEMETRY", "1")  # ONNX Runtime reads it when it is imported
 import onnxruntime
 
 FORMAT = 1  # the version of the export format that this file reads

@@ -2,9 +2,12 @@
 
 import copy
 import json
+import os
+import shutil
 import subprocess
 import sys
 from functools import partial
+from importlib.util import find_spec
 
 import numpy as np
 import pytest
@@ -17,6 +20,7 @@ from retracker.tracking.online import OnlineTracker
 
 POINTS = 4
 CLOSE = {"atol": 1e-3, "rtol": 0}  # px and shares: what is promised
+os.environ.setdefault("ORT_DISABLE_TELEMETRY", "1")  # importorskip loads ONNX Runtime before our code does
 
 
 @pytest.fixture
@@ -181,3 +185,11 @@ def test_the_command_exports_the_packaged_weights_and_finds_them_equal(tmp_path,
     size = ["--height", "96", "--width", "128", "--points", "16", "--frames", "8"]
     assert main(["export", *size, "--out", str(tmp_path)]) == 0
     assert "checked: equal" in capsys.readouterr().out
+
+
+@pytest.mark.parametrize(("given", "seen"), [({}, "1"), ({"ORT_DISABLE_TELEMETRY": "0"}, "0")])
+def test_telemetry_is_off_before_onnxruntime_is_imported_unless_the_user_wants_it(tmp_path, given, seen):
+    (tmp_path / "onnxruntime.py").write_text("import os; print(os.environ.get('ORT_DISABLE_TELEMETRY'))")
+    copied = shutil.copy(find_spec("retracker.export.runtime").origin, tmp_path)
+    others = {name: value for name, value in os.environ.items() if name != "ORT_DISABLE_TELEMETRY"}
+    assert subprocess.check_output([sys.executable, copied], env=others | given, text=True).strip() == seen
