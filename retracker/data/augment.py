@@ -36,6 +36,11 @@ class Augment:
             sample = change(sample, rng)
         return place_queries(sample)
 
+    def max_points(self, num_frames: int) -> int | None:
+        """Find how many points a clip of this length keeps at most; None if it keeps all."""
+        choices = [change for change in self.transforms if isinstance(change, ChoosePoints)]
+        return min((choice.max_points(num_frames) for choice in choices), default=None)
+
 
 def place_queries(sample: VideoSample) -> VideoSample:
     """Query each point in its own frame if it is visible there, else in the first frame that shows it; one
@@ -324,11 +329,14 @@ class ChoosePoints:
         weight = 1 + self.moving * moves.numpy() + self.hidden * hidden.numpy()
         # The largest of u ** (1 / weight) are a weighted draw without replacement (Efraimidis and Spirakis).
         order = np.argsort(np.log(rng.random(len(usable))) / weight[usable])[::-1]
-        num = self.num_pair_points if len(sample.video) == 2 else self.num_points
+        num = self.max_points(len(sample.video))
         chosen = torch.from_numpy(np.sort(usable[order[:num]]))
         frame = self._query_frames(possible[:, chosen], rng)
         sample = select_points(sample, chosen)
         return replace(sample, queries=Queries(xy=positions_at(sample.tracks, frame), frame=frame))
+
+    def max_points(self, num_frames: int) -> int:
+        return self.num_pair_points if num_frames == 2 else self.num_points
 
     def _query_frames(self, possible: Bool[Tensor, "T N"], rng: np.random.Generator) -> Int[Tensor, " N"]:
         num_frames, num_points = possible.shape

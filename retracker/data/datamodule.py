@@ -6,6 +6,7 @@ import sys
 import warnings
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import replace
+from functools import partial
 from math import ceil
 from typing import Any
 
@@ -35,6 +36,7 @@ from retracker.types import DenseFlow, FeaturePair, TensorStruct, VideoSample, s
 
 GRACE_S = 120  # the longest that a cluster waits between SIGTERM and SIGKILL
 IDLE = -1
+POINTS_STEP = 32  # where no transform limits the points, their number is padded to a multiple of this
 ADVICE = {
     "SIGKILL": "most likely the machine ran out of memory: lower data.num_workers or data.batch_size",
     "SIGBUS": "most likely /dev/shm is full: make it larger (docker run --shm-size=8g), or lower "
@@ -122,7 +124,8 @@ class DataModule(StreamModule):
     """Mix ``train`` by ``weights`` (1 where not given); ``val`` is read in order, clip by clip.
 
     ``window`` turns recordings into clips, ``pairing`` posed pairs. Unless ``distinct`` is None, training and
-    validation use only that many samples, to check that the network can overfit them.
+    validation use only that many samples, to check that the network can overfit them. ``fixed_points``
+    pads all batches to one number of points, since a compiled network is compiled anew for each number.
     """
 
     def __init__(  # noqa: PLR0913  the keys of its yaml
@@ -138,6 +141,8 @@ class DataModule(StreamModule):
         batch_size: int,
         num_workers: int,
         seed: int,
+        *,
+        fixed_points: bool = False,
     ) -> None:
         if isinstance(val, Pairs):
             raise ValueError(f"data.val: {type(val).__name__} holds pairs: PairExcerpts makes clips of them")
@@ -150,7 +155,8 @@ class DataModule(StreamModule):
         augment = transform if isinstance(transform, Augment) else Augment([transform])
         stream = TrainingStream(sources, weights, augment, seed, block, distinct)
         clips = val if distinct is None else Subset(stream, range(distinct))
-        super().__init__(stream, clips, collate_clips, batch_size, num_workers)
+        collate = partial(collate_fixed_points, augment) if fixed_points else collate_clips
+        super().__init__(stream, clips, collate, batch_size, num_workers)
 
 
 class FeatureDataModule(StreamModule):
@@ -213,6 +219,15 @@ def collate_clips(samples: Sequence[VideoSample]) -> VideoSample:
         unknown = DenseFlow(displacement=torch.zeros(*nowhere.shape, 2), valid=nowhere, absent=nowhere)
         clips = [replace(clip, flow=clip.flow or unknown) for clip in clips]
     return stack(clips)
+
+
+def collate_fixed_points(augment: Augment, samples: Sequence[VideoSample]) -> VideoSample:
+    """Stack clips, padded to as many points as ``augment`` may leave."""
+    largest = max(sample.tracks.shape[-2] for sample in samples)
+    num_points = augment.max_points(max(len(sample.video) for sample in samples))
+    if num_points is None or num_points < largest:  # validation clips are not transformed
+        num_points = ceil(largest / POINTS_STEP) * POINTS_STEP
+    return collate_clips([pad_points(sample, num_points) for sample in samples])
 
 
 def pad_frames(sample: VideoSample, num_frames: int) -> VideoSample:

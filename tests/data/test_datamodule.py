@@ -23,7 +23,7 @@ from torch.utils.data import DataLoader
 from walls import Walls
 
 from retracker.configuration import compose_config
-from retracker.data.augment import Augment, Flip, ResizeFrames, Reverse
+from retracker.data.augment import Augment, ChoosePoints, Flip, ResizeFrames, Reverse
 from retracker.data.datamodule import DataModule, collate_clips, init_worker, pad_frames, pad_points
 from retracker.data.datasets.synthetic import Synthetic
 from retracker.data.excerpts import Excerpts, PairExcerpts
@@ -31,6 +31,7 @@ from retracker.data.recordings import NoUsablePoints
 from retracker.data.stream import Pairing, Window
 from retracker.host import DataFault
 from retracker.media.image import write_image
+from retracker.metrics.tracks import pck_scores, tapvid_scores
 from retracker.train import main
 
 CLIPS, PAIRS = {"clips": Synthetic(9, "easy", 3, 5, 32, 0)}, {"pairs": Walls("aab")}
@@ -283,3 +284,28 @@ def test_the_joint_mixture_is_read_from_the_layouts_of_its_data_sets(tmp_path):
 def test_batches_arrive_in_pinned_memory(tree):
     batch = next(iter(mixed(tree, num_workers=1).train_dataloader()))
     assert [tensor.is_pinned() for tensor in batch.tensors()] == [True] * 10
+
+
+@pytest.mark.parametrize(
+    ("limit", "num_frames", "num_points", "padded"),
+    [(12, 3, 5, 12), (12, 3, 12, 12), (12, 2, 5, 20), (12, 3, 13, 32), (None, 3, 5, 32)],
+)
+def test_fixed_points_are_as_many_as_the_transform_keeps(limit, num_frames, num_points, padded):
+    transform = Augment([ChoosePoints(limit, 20, 1, 1, 0, 0)] if limit else [])
+    data = data_module(CLIPS, transform=transform, fixed_points=True)
+    clip = Synthetic(1, "easy", num_frames, num_points, 32, 0)[0]
+    assert data.collate([clip]).tracks.shape[-2] == padded
+
+
+@pytest.mark.parametrize("is_compiled", [True, False])
+def test_points_are_fixed_for_a_compiled_network(is_compiled):
+    assert compose_config("train", ["data=kubric", f"compile={is_compiled}"]).data.fixed_points is is_compiled
+
+
+def test_fixed_points_change_no_validation_score(model):
+    scores = []
+    for is_fixed in (False, True):
+        batch = data_module(CLIPS, fixed_points=is_fixed).collate([CLIPS["clips"][0]])
+        prediction = model(batch.video, batch.queries)
+        scores.append(pck_scores(prediction, batch) | tapvid_scores(prediction, batch))
+    torch.testing.assert_close(*scores)
