@@ -22,6 +22,7 @@ from retracker.commands import prepare
 from retracker.commands.arguments import did_you_mean, parse_data
 from retracker.commands.shell import INTERRUPTED, attempt, check_folder, check_positive, progress_bar, say
 from retracker.configuration import config_dir
+from retracker.data.cache_use import cache_uses
 from retracker.data.download.catalogue import Entry, read_catalogue
 from retracker.data.download.faults import AGAIN
 from retracker.data.download.installing import install
@@ -114,7 +115,7 @@ def check(arguments: argparse.Namespace) -> int:
     check_image_name(out)
     if arguments.json is not None:
         check_folder("--json", arguments.json.parent)
-    dataset = open_data_set(arguments.dataset, arguments.root, arguments.overrides)
+    dataset = open_data_set(arguments.dataset, arguments.root, arguments.overrides, rereads=arguments.whole)
 
     inspection, rng = Inspection(dataset), np.random.default_rng(arguments.seed)
     num_stored = len(dataset) if isinstance(dataset, Recordings | Pairs) else 0  # other clips are generated
@@ -265,26 +266,15 @@ def known_data_sets() -> dict[str, str]:
     return found
 
 
-def open_data_set(name: str, root: str | None, overrides: Sequence[str]) -> Any:
+def open_data_set(name: str, root: str | None, overrides: Sequence[str], *, rereads: bool = False) -> Any:
     """The data set that configs/dataset/<name>.yaml describes, with ``key=value`` overrides.
 
-    Without a ``root`` it is read from where training reads it. Raises ValueError or OSError for a wrong
-    name, key, value or root.
+    Without a ``root`` it is read from where training reads it. Unpacked labels are kept on disk only if the
+    caller ``rereads`` them. Raises ValueError or OSError for a wrong name, key, value or root.
     """
-    if name not in known_data_sets():
-        raise ValueError(f"{name}: no such data set; known are {', '.join(known_data_sets())}")
-    cfg: Any = OmegaConf.load(config_dir() / "train.yaml")
-    cfg.paths = OmegaConf.load(config_dir() / "paths" / "default.yaml")
-    cfg.opened = OmegaConf.load(config_dir() / "dataset" / f"{name}.yaml")
-    for override in overrides:
-        apply_override(name, cfg, override)
-    if root is not None:  # the data set's own, or that of the one it takes its clips from
-        keys = [key for key in setting_keys(cfg.opened) if key.rpartition(".")[-1] == "root"]
-        if len(keys) != 1:
-            raise ValueError(f"{name}: takes no folder, got {root}")
-        OmegaConf.update(cfg.opened, keys[0], root)
+    cfg = configure_data_set(name, root, overrides, rereads=rereads)
     try:
-        return instantiate(cfg.opened)
+        dataset = instantiate(cfg.opened)
     except OmegaConfBaseException as error:
         raise ValueError(f"{name}: {error}") from error
     except InstantiationException as error:
@@ -292,6 +282,29 @@ def open_data_set(name: str, root: str | None, overrides: Sequence[str]) -> Any:
         if isinstance(cause, TypeError):  # a value of the wrong type, such as a string for a list
             cause = ValueError(f"{name}: {cause}")
         raise (cause if isinstance(cause, ValueError | OSError) else error) from None
+    for use in cache_uses(cfg.opened):
+        say(f"{name}: {use.describe()}")
+    return dataset
+
+
+def configure_data_set(name: str, root: str | None, overrides: Sequence[str], *, rereads: bool) -> DictConfig:
+    """Compose the settings of a training, with those of the dataset as ``opened``."""
+    if name not in known_data_sets():
+        raise ValueError(f"{name}: no such data set; known are {', '.join(known_data_sets())}")
+    cfg: Any = OmegaConf.load(config_dir() / "train.yaml")
+    cfg.paths = OmegaConf.load(config_dir() / "paths" / "default.yaml")
+    cfg.opened = OmegaConf.load(config_dir() / "dataset" / f"{name}.yaml")
+    for key in list(setting_keys(cfg.opened)):
+        if key.endswith("inflated_gb") and not rereads:
+            OmegaConf.update(cfg.opened, key, 0)
+    for override in overrides:
+        apply_override(name, cfg, override)
+    if root is not None:  # the data set's own, or that of the one it takes its clips from
+        keys = [key for key in setting_keys(cfg.opened) if key.rpartition(".")[-1] == "root"]
+        if len(keys) != 1:
+            raise ValueError(f"{name}: takes no folder, got {root}")
+        OmegaConf.update(cfg.opened, keys[0], root)
+    return cfg
 
 
 def apply_override(name: str, cfg: DictConfig, override: str) -> None:

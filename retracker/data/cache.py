@@ -66,6 +66,10 @@ class DiskCache:
             make(path)
             return load(path)
 
+    def num_bytes(self) -> int:
+        """Add up the sizes of all entries."""
+        return sum(held for _, held, _ in self._entries())
+
     def _shard(self, name: str) -> Path:
         return self.folder / name[:3]  # 4096 shards: 250 names each for a million entries
 
@@ -113,7 +117,7 @@ class DiskCache:
         shard.mkdir(exist_ok=True)
         with _locked(self.folder / "total", remove=False) as file:
             text = file.read(32).strip()
-            total = size + (int(text) if text.isdigit() else sum(held for _, held, _ in self._entries()))
+            total = size + (int(text) if text.isdigit() else self.num_bytes())
             # Count it before the rename: a process killed in between leaves a total that is too high, which
             # the next eviction corrects, never one that is too low.
             _write_total(file, total)

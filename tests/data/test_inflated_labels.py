@@ -10,7 +10,10 @@ from compare import same
 from layouts import open_config, pointodyssey
 from layouts.truth import rendered
 
+from retracker.__main__ import main
+from retracker.configuration import compose_config
 from retracker.data.cache import DiskCache
+from retracker.data.cache_use import CacheUse, cache_uses
 
 FRAMES = [4, 2]
 LABELS = "data/train/scene0/anno.npz"
@@ -106,3 +109,34 @@ def test_a_damaged_array_is_named_and_not_kept(opened, tmp_path):
     with pytest.raises(ValueError, match="scene0/anno.npz: "):
         opened().read(0, FRAMES)
     assert not list((tmp_path / "cache").rglob("*.npy"))
+
+
+@pytest.mark.usefixtures("opened")
+@pytest.mark.parametrize(("words", "is_kept"), [([], False), (["--whole"], True), (["inflated_gb=1"], True)])
+def test_a_check_keeps_labels_only_where_it_says_so(tmp_path, monkeypatch, capsys, words, is_kept):
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv("RETRACKER_CACHE", "cache")
+    monkeypatch.setattr("retracker.commands.data.contact_sheet", lambda clips, _: clips[0].video[0])  # slow
+    assert main(["data", "check", "pointodyssey", "data", *words]) == 0
+    assert (tmp_path / "cache").exists() == is_kept
+    assert ("GB of unpacked labels in cache" in capsys.readouterr().out) == is_kept
+
+
+@pytest.mark.parametrize(
+    ("overrides", "limits"),
+    [
+        (["data=kubric"], []),
+        (["data=tracking_mix", "cache.limit_gb=50"], [50, 120]),
+        (["data=pointodyssey", "data.train.pointodyssey.inflated_gb=7"], [120]),  # that of data.val
+    ],
+)
+def test_each_folder_that_a_run_fills_is_listed_once(overrides, limits):
+    assert [use.limit_gb for use in cache_uses(compose_config("train", overrides).data)] == limits
+
+
+def test_labels_that_are_already_kept_need_no_more_room(opened, disk, tmp_path):
+    dataset = opened()
+    dataset.read(0, FRAMES)
+    disk.free = 1e9 - 1
+    assert CacheUse(dataset.inflated.folder, 1, "", "").fits()
+    assert not CacheUse(tmp_path / "empty", 1, "", "").fits()

@@ -17,6 +17,7 @@ from retracker.data.storage import Storage, npz_names
 
 LABELS = ("anno.npz", "annotations.npz")
 NO_DEPTH = 2
+INFLATED_FOLDER = "inflated"  # below that of the cache
 
 
 class PointOdyssey(FrameFolders):
@@ -31,7 +32,9 @@ class PointOdyssey(FrameFolders):
     ) -> None:
         if not 0 <= inflated_gb < float("inf"):
             raise ValueError(f"inflated_gb: expected a size of at least 0, got {inflated_gb}")
-        self.inflated = DiskCache(str(cache.folder / "inflated"), inflated_gb) if cache else DiskCache("", 0)
+        self.inflated = (
+            DiskCache(str(cache.folder / INFLATED_FOLDER), inflated_gb) if cache else DiskCache("", 0)
+        )
         storage = Storage(root, cache)
         clips = find_clips(storage, split, beside("rgbs", *LABELS), "<seq>/rgbs beside <seq>/anno.npz")
         super().__init__("pointodyssey", storage, clips)
