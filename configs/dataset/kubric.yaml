@@ -2,5 +2,5 @@
 # ZhengGuangze/LBM, aharley/alltracker_data), unpacked.
 _target_: retracker.data.datasets.kubric.Kubric
 root: ${data_root}/kubric
-split: null # subfolder of root, such as train; see docs/data.md
+split: null # a subfolder of root, or train: all but valid, validation, val and test; see docs/data.md
 cache: ${cache}

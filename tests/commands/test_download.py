@@ -6,6 +6,7 @@ import json
 import re
 import shutil
 import socket
+import subprocess
 import tarfile
 import threading
 import zipfile
@@ -25,6 +26,7 @@ from retracker.__main__ import main
 from retracker.benchmarks.protocol import locate
 from retracker.commands.data import open_data_set
 from retracker.configuration import config_dir
+from retracker.data import safe_pickle
 from retracker.data.download.catalogue import read_catalogue
 from retracker.data.download.transfer import RemoteFile, group_parts
 from retracker.data.storage import INITIAL_RETRIES, PAUSES
@@ -188,6 +190,36 @@ def test_kubric_is_found_however_it_is_packed(download, truths, archive, around,
     assert download("kubric") == 0
     assert len(open_data_set("kubric", None, [])) == 2
     assert not list(Path("data").rglob("depths")) + list(Path("data").rglob("all.*"))
+
+
+@pytest.fixture
+def cotracker3(truths):
+    """Publishes two recordings, each in an archive of its own."""
+    files = files_of(kubric.write_cotracker, truths)
+    for name in ("0000", "0001"):
+        publish(
+            f"kubric_cotracker3/{name}.tar.gz", {path: x for path, x in files.items() if path[:4] == name}
+        )
+
+
+@pytest.mark.usefixtures("cotracker3")
+def test_only_the_labels_of_cotracker3_are_kept_beside_its_frames(download, truths):
+    assert download("kubric_cotracker3") == 0
+    [path] = Path("data/kubric/cotracker3/0000").glob("*.npy")
+    labels = {name: array.swapaxes(0, 1).tolist() for name, array in safe_pickle.load(path).items()}
+    assert labels == {"coords": truths[0].tracks.tolist(), "visibility": (~truths[0].visible).tolist()}
+
+
+@pytest.mark.usefixtures("cotracker3")
+def test_a_download_goes_on_after_the_validation_split_of_the_manual(download):
+    manual = (config_dir().parent / "docs/data.md").read_text(encoding="utf-8")
+    assert download("kubric_cotracker3", "--limit", "1") == 0
+    subprocess.run(
+        ["bash", "-c", re.search("cd /data/kubric && (.*)", manual)[1]], cwd="data/kubric", check=True
+    )
+    assert download("kubric_cotracker3") == 0
+    splits = [open_data_set("kubric", None, [f"split={split}"]) for split in ("train", "valid")]
+    assert [clip.folder for split in splits for clip in split.clips] == ["cotracker3/0001", "valid/0000"]
 
 
 def test_a_recording_is_not_replaced_by_another_of_its_name(download, truths, capsys):

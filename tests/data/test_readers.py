@@ -211,6 +211,13 @@ def test_kubrics_layouts_are_told_apart_and_a_divided_set_needs_a_split(tmp_path
     assert names == [f"kubric/valid/{name}" for name in ("0000", "0001/0000", "chunk_00/0000")]
 
 
+def test_kubrics_training_split_is_all_that_is_not_held_out(tmp_path):
+    for folder in ("lbm", "train/chunk/archive", "valid", "test"):
+        kubric.write_cotracker(tmp_path / folder, [tiny()])
+    folders = [clip.folder for clip in Kubric(str(tmp_path), split="train").clips]
+    assert folders == ["lbm/0000", "train/chunk/archive/0000"]
+
+
 def test_kubric_with_a_training_split_alone_needs_no_choice(tmp_path):
     kubric.write_cotracker(tmp_path / "train", [tiny()])
     assert [sample.name for sample in Kubric(str(tmp_path), split=None)] == ["kubric/train/0000"]

@@ -2,7 +2,7 @@
 
 import re
 from abc import ABC, abstractmethod
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Collection, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from functools import partial
@@ -19,7 +19,7 @@ from retracker.types import VideoSample
 IMAGES = (".png", ".jpg", ".jpeg", ".webp", ".bmp")
 VIDEOS = (".mp4", ".m4v", ".mov", ".avi", ".mkv", ".webm", ".mpg", ".mpeg", ".ts", ".wmv", ".flv", ".gif")
 ARCHIVES = (".tar.gz", ".tgz", ".tar", ".zip")
-DEPTH = 3  # folders between the place that is searched and a recording: a split, a chunk, an archive's name
+DEPTH = 4  # folders down to a recording: a split or version, a chunk, an archive's name, and its own
 SUFFIX = re.compile(r"\.[a-zA-Z]\w{0,4}$")  # of a file; folders may have dates in their names
 LISTINGS = 16  # in parallel: a network file system answers many as fast as one
 
@@ -107,11 +107,16 @@ class FrameFolders(Recordings, ABC):
 
 
 def find_clips(
-    storage: Storage, top: str, as_clip: Callable[[str, tuple[str, ...]], Clip | None], expected: str
+    storage: Storage,
+    top: str,
+    as_clip: Callable[[str, tuple[str, ...]], Clip | None],
+    expected: str,
+    without: Collection[str] = (),
 ) -> list[Clip]:
     """The recordings in ``top`` and the folders below it: ``as_clip`` gets each folder and its listing.
 
-    Raises ValueError, naming what was ``expected``, if nothing is found.
+    The folders ``without`` are not searched. Raises ValueError, naming what was ``expected``, if nothing is
+    found.
     """
     clips, folders = [], [top]
     with ThreadPoolExecutor(LISTINGS) as pool:
@@ -123,7 +128,7 @@ def find_clips(
                     below += [f"{folder}/{name}".lstrip("/") for name in names if may_be_folder(name)]
                 else:
                     clips.append(clip)
-            folders = below
+            folders = [folder for folder in below if folder not in without]
     if not clips:
         archives = [name for name in storage.names(top) if name.endswith(ARCHIVES)]
         also = f"; it has archives such as {archives[0]}: unpack them first" if archives else ""

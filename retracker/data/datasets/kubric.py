@@ -21,12 +21,14 @@ from retracker.data.safe_pickle import load_mapped
 from retracker.data.storage import Storage
 
 ALLTRACKER = "annot.npy"
-SPLITS = ("train", "valid", "validation", "val", "test")
+HELD_OUT = ("valid", "validation", "val", "test")
+SPLITS = ("train", *HELD_OUT)
 
 
 class Kubric(FrameFolders):
     """Every recording below ``root``, or below its folder ``split`` where the recordings are divided.
 
+    The split ``train`` is all that is not held out, so that each version can stay where it was downloaded.
     Raises ValueError if there is none, or if ``root`` has a split other than ``train`` and ``split`` does
     not say which to take.
     """
@@ -41,7 +43,8 @@ class Kubric(FrameFolders):
             return beside("frames", f"{PurePosixPath(folder).name}.npy", ALLTRACKER)(folder, names)
 
         expected = f"<seq>/frames beside <seq>/<seq>.npy or <seq>/{ALLTRACKER}"
-        super().__init__("kubric", storage, find_clips(storage, split or "", as_clip, expected))
+        top = split if split and split != "train" else ""
+        super().__init__("kubric", storage, find_clips(storage, top, as_clip, expected, without=HELD_OUT))
 
     def stored(self, path: str) -> Stored:
         def arrays(*names: str) -> list[np.ndarray]:

@@ -19,7 +19,8 @@ class Entry:
     folder: str  # below data_root
     files: Sequence[str] = ()  # its archives, or their parts; on the Hugging Face hub also patterns
     holds: str = ""  # a pattern of what belongs in ``folder``, whichever folders an archive has around it
-    unused: Sequence[str] = ()  # names of folders that no reader opens, and that are not unpacked
+    unused: Sequence[str] = ()  # patterns of files and folders that no reader opens; they are not unpacked
+    labels: Sequence[str] = ()  # the only arrays that are kept of a .npy file that has these among others
     dataset: str | None = None  # the file of configs/dataset that reads it
     settings: Mapping[str, str] = field(default_factory=dict)  # of that file
     by_hand: str = ""  # how to get what has no plain link

@@ -54,7 +54,8 @@ kubric_cotracker3: # gorkaydemir/track_on: dataset/README.md. The licence is wha
   licence: Apache-2.0
   folder: kubric/cotracker3
   holds: "*/frames"
-  unused: [depths]
+  unused: [depths, "*_trajs_2d.npy", "*_visibility.npy"] # the two files repeat the labels
+  labels: [coords, visibility] # three quarters of their file are depth and segmentations
   dataset: kubric
 
 kubric_alltracker24: # aharley/alltracker: README.md
@@ -85,7 +86,7 @@ pointodyssey: # The author's copy on the hub, by its users' scripts. The licence
   licence: CC BY-NC-SA 4.0
   folder: pointodyssey
   holds: "*/*/rgbs"
-  unused: [depths, normals]
+  unused: [depths, masks, normals]
   dataset: pointodyssey
 
 pointodyssey_test: # as pointodyssey
@@ -96,7 +97,7 @@ pointodyssey_test: # as pointodyssey
   licence: CC BY-NC-SA 4.0
   folder: pointodyssey
   holds: "*/*/rgbs"
-  unused: [depths, normals]
+  unused: [depths, masks, normals]
   dataset: pointodyssey
   settings: {split: test}
 

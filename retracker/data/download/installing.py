@@ -21,6 +21,7 @@ from retracker.data.download.unpacking import (
     check_nothing_is_replaced,
     check_space,
     find_contents,
+    keep_only_labels,
     move_into,
     size_text,
     unpack,
@@ -91,6 +92,8 @@ def _put_in_place(entry: Entry, parts: Sequence[Path], unpacked: Path, folder: P
     if contents is None:
         found = ", ".join(sorted(path.name for path in unpacked.glob("*"))[:3]) or "nothing"
         raise ValueError(f"{parts[0]}: expected {entry.holds} in it, found {found}; unpack it into {folder}")
+    if entry.labels:
+        keep_only_labels(contents, entry.labels)
     check_nothing_is_replaced(contents, folder, parts[0])
     move_into(contents, folder)
     shutil.rmtree(unpacked.parent)

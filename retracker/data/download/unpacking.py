@@ -1,6 +1,7 @@
 """Unpacks archives that came from elsewhere: only plain files, and only into the given folder."""
 
 import filecmp
+import fnmatch
 import io
 import lzma
 import os
@@ -16,6 +17,9 @@ from itertools import accumulate
 from pathlib import Path, PureWindowsPath
 from typing import IO, Any
 
+import numpy as np
+
+from retracker.data import safe_pickle
 from retracker.host import MEGABYTE, free_space
 
 DAMAGED = (tarfile.TarError, zipfile.BadZipFile, BadGzipFile, zlib.error, lzma.LZMAError, EOFError)
@@ -24,7 +28,7 @@ GIGABYTE = 10**9  # as publishers state sizes
 
 
 def unpack(parts: Sequence[Path], folder: Path, unused: Collection[str]) -> None:
-    """Unpack a zip or tar archive, whose ``parts`` are read as one file, without the folders ``unused``.
+    """Unpack a zip or tar archive, whose ``parts`` are read as one file, without what matches ``unused``.
 
     Raises ValueError if it is damaged or has a path that leads out of ``folder``, and OSError if the disk
     is too small.
@@ -36,7 +40,7 @@ def unpack(parts: Sequence[Path], folder: Path, unused: Collection[str]) -> None
                 path = PureWindowsPath(name)  # it knows both separators, and drives
                 if path.anchor or ".." in path.parts:
                     raise ValueError(f"{parts[0]}: refused: its file {name} would lie outside of its folder")
-                if {MACOS_METADATA, *unused}.isdisjoint(path.parts):
+                if not any(fnmatch.filter(path.parts, pattern) for pattern in (MACOS_METADATA, *unused)):
                     _write(content, folder.joinpath(*path.parts), size)
     except NotImplementedError as error:  # such as Deflate64, with which Windows packs large files
         raise ValueError(f"{parts[0]}: cannot be unpacked ({error}); unpack it by hand") from error
@@ -46,6 +50,18 @@ def unpack(parts: Sequence[Path], folder: Path, unused: Collection[str]) -> None
             f"{files}: damaged, or no zip or tar archive ({str(error).splitlines()[0].rstrip(':')}); "
             "move it away, and it is downloaded again"
         ) from error
+
+
+def keep_only_labels(folder: Path, names: Collection[str]) -> None:
+    """Rewrite each .npy file below a folder that holds a dict of these arrays, without its other entries."""
+    for path in folder.rglob("*.npy"):
+        try:
+            stored = safe_pickle.load(path)
+        except ValueError:
+            continue  # the dataset's reader names it, and the other archives are still worth having
+        if isinstance(stored, dict) and stored.keys() > set(names):
+            labels = {name: np.asarray(stored[name]) for name in names}
+            np.save(path, np.array(labels), allow_pickle=True)
 
 
 def check_space(folder: Path, num_bytes: int, purpose: str) -> None:
