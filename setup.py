@@ -30,6 +30,7 @@ setup(
         "av>=17",
         "einops>=0.8",
         "aiohttp>=3.9",
+        "filelock>=3.12",
         "fsspec>=2024.2",
         "h5py>=3.11",
         "huggingface-hub>=0.25",

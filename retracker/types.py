@@ -305,8 +305,13 @@ class Tracks(TensorStruct):
 
     tracks: Float[Tensor, "*T N 2"]  # px
     visible: Bool[Tensor, "*T N"]
-    confidence: Float[Tensor, "*T N"]  # P(visible and within 8 px at 256 scale); 0: not tracked there
+    # P(visible and within 8 px at 256 scale); 0: not tracked there. If it is left out, 1 where visible.
+    confidence: Float[Tensor, "*T N"] = None  # type: ignore[assignment]
     reason: UInt8[Tensor, "*T N"] | None = None  # each a ``Reason``; None: not known
+
+    def __post_init__(self) -> None:
+        if self.confidence is None:
+            object.__setattr__(self, "confidence", torch.as_tensor(self.visible).float())
 
 
 @dataclass(frozen=True, kw_only=True)

@@ -13,7 +13,15 @@ import torch
 from jaxtyping import Float, UInt8
 from torch import Tensor
 
-from retracker.benchmarks.protocol import Matched, Stream, Tracked, Tracker, keypoint_matches, size_of
+from retracker.benchmarks.protocol import (
+    Matched,
+    Stream,
+    Tracked,
+    Tracker,
+    as_tracked,
+    keypoint_matches,
+    size_of,
+)
 from retracker.data.keypoint_pairs import Extractor
 from retracker.geometry.coords import sample_image
 from retracker.types import FrameTracks, LocalFeatures, where
@@ -353,7 +361,7 @@ def rotated(tracker: Tracker, quarter_turns: Sequence[int]) -> Tracker:
     def track_turned(video: Tensor, queries: Tensor, turn: int) -> Tracked:
         shown = torch.rot90(video, turn, dims=(-2, -1)).contiguous() if turn else video
         xy = turn_points(queries[:, 1:], size_of(video), turn)
-        answer = tracker(shown, torch.cat([queries[:, :1], xy], dim=-1))
+        answer = as_tracked(tracker(shown, torch.cat([queries[:, :1], xy], dim=-1)))
         tracks = turn_points(answer.tracks, size_of(shown), -turn)
         return Tracked(tracks=tracks, visible=answer.visible, confidence=answer.confidence)
 

@@ -3,6 +3,8 @@
 import importlib
 import os
 import zipfile
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass
 from importlib import resources
 from pathlib import Path
@@ -11,6 +13,7 @@ from typing import Any
 
 import torch
 import torch.nn.functional as F
+from filelock import FileLock
 from jaxtyping import Float, UInt8
 from torch import Tensor
 
@@ -75,7 +78,8 @@ def load_predictor(model: str, repository: str, source: str, checkpoint: str | N
         raise ValueError(f"cotracker: expected source to be github or local, got {source!r}")
     options = {"trust_repo": True, "verbose": False, "pretrained": checkpoint is None}
     try:
-        predictor = torch.hub.load(repository, model, source=source, **options)
+        with locked_hub_cache():
+            predictor = torch.hub.load(repository, model, source=source, **options)
     except (OSError, RuntimeError, ImportError) as error:
         reason = " ".join(str(error).split())
         raise OSError(f"cotracker: cannot load {model} from {source} {repository}: {reason}") from error
@@ -93,6 +97,17 @@ def load_predictor(model: str, repository: str, source: str, checkpoint: str | N
         reason = " ".join(str(error).split())
         raise ValueError(f"{path}: its weights are not those of this CoTracker: {reason}") from error
     return predictor
+
+
+@contextmanager
+def locked_hub_cache() -> Iterator[None]:
+    """Let the processes of a run take turns at torch.hub's cache, which has no lock of its own."""
+    folder = Path(torch.hub.get_dir())
+    with ExitStack() as held:
+        with suppress(OSError, NotImplementedError):  # a read-only cache, or a file system without locks
+            folder.mkdir(parents=True, exist_ok=True)
+            held.enter_context(FileLock(folder / "retracker.lock"))
+        yield
 
 
 def _run_cotracker(

@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import Any, ClassVar, Generic, Protocol, TypeVar, runtime_checkable
 
 import numpy as np
+import torch
 from jaxtyping import Float
 from torch import Tensor
 
@@ -21,6 +22,17 @@ Item = TypeVar("Item")
 Answer = TypeVar("Answer")
 Scores = Mapping[str, float]  # by metric; NaN where a metric is undefined
 Tracked = Tracks  # a tracker's answer for one video, T N
+ANSWER = ("tracks", "visible", "confidence")  # the fields of an answer
+
+
+def as_tracked(answer: object) -> Tracked:
+    """Take the fields of a tracker's answer, which may be tensors or arrays, to the CPU."""
+    given = {name: value for name in ANSWER if (value := getattr(answer, name, None)) is not None}
+    if not {"tracks", "visible"} <= given.keys():
+        raise ValueError(
+            f"expected a tracker to return Tracked(tracks=..., visible=...), got a {type(answer).__name__}"
+        )
+    return Tracked(**{name: torch.as_tensor(value).detach().cpu() for name, value in given.items()})
 
 
 @dataclass(frozen=True, kw_only=True)

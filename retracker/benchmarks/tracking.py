@@ -15,12 +15,14 @@ from jaxtyping import Float, Int, UInt8
 from torch import Tensor
 
 from retracker.benchmarks.protocol import (
+    ANSWER,
     Benchmark,
     Column,
     Curve,
     Scores,
     Tracked,
     Tracker,
+    as_tracked,
     columns_at,
     size_of,
 )
@@ -60,7 +62,6 @@ AJ = Column("AJ", "average_jaccard")
 DELTA = Column("delta_avg", "average_pts_within_thresh")
 OA = Column("OA", "occlusion_accuracy")
 AJ_RD = Column("AJ_RD", "average_jaccard_redetection")
-ANSWER = ("tracks", "visible", "confidence")  # the fields of an answer
 MASKS = ("visible", "labelled", "located")
 LABELS = ("tracks", *MASKS)  # the fields of a sample with axes T N
 
@@ -170,7 +171,7 @@ def queries_txy(sample: VideoSample) -> Float[Tensor, "N 3"]:
 
 def checked_answer(found: Any, sample: VideoSample) -> Tracked:
     """A tracker's result on the CPU. Raises ValueError unless it is finite and shaped like the labels."""
-    answer = Tracked(**{part: getattr(found, part).detach().cpu() for part in ANSWER})  # it may hold more
+    answer = as_tracked(found)
     shape = tuple(sample.visible.shape)
     shapes = [tuple(getattr(answer, part).shape) for part in ANSWER]
     if shapes != [(*shape, 2), shape, shape]:

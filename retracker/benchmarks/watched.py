@@ -18,9 +18,16 @@ from torch import Tensor
 
 from retracker.benchmarks.corrections import PATIENCE, track_and_correct, track_from_latest
 from retracker.benchmarks.failures import draw_failures, longest_failures
-from retracker.benchmarks.protocol import Column, KeyframeMethod, OnlineMethod, Scores, Tracked, Tracker
+from retracker.benchmarks.protocol import (
+    Column,
+    KeyframeMethod,
+    OnlineMethod,
+    Scores,
+    Tracked,
+    Tracker,
+    as_tracked,
+)
 from retracker.benchmarks.tracking import (
-    ANSWER,
     DRAWN_POINTS,
     FRAMES_PER_SECOND,
     TrackBenchmark,
@@ -173,9 +180,9 @@ def track_keyframes(method: Tracker, item: LabelledVideo, min_distance: float | 
 
     counts = item.keyframes.sum(0)
     latest = counts.cumsum(0) - counts + (item.keyframes.cumsum(0) - 1).clamp(min=0)  # T N: which query
-    answer = method(torch.stack(list(item.video)), queries)
+    answer = as_tracked(method(torch.stack(list(item.video)), queries))
     rows = torch.arange(num_frames)[:, None]
-    return Tracked(**{part: getattr(answer, part).cpu()[rows, latest] for part in ANSWER})
+    return answer.map(lambda values: values[rows, latest])
 
 
 def worst_stretch(item: LabelledVideo, answer: Tracked) -> range:
