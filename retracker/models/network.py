@@ -10,7 +10,7 @@ from dataclasses import replace
 from functools import partial
 from inspect import signature
 from types import MethodType
-from typing import Any, TypeVar
+from typing import Any, Self, TypeVar
 
 import torch
 from jaxtyping import Bool, Float, UInt8
@@ -20,7 +20,7 @@ from torch.utils.checkpoint import checkpoint
 from retracker.geometry.coords import cell_centres, sample
 from retracker.models import ops
 from retracker.models.attention import without_cast_cache
-from retracker.models.backbones.backbone import Backbone, if_known
+from retracker.models.backbones.backbone import Backbone, freeze_statistics, if_known, start_training
 from retracker.models.coarse import CoarseMatcher
 from retracker.models.memory import Memory, push_context
 from retracker.models.ops import probability
@@ -263,6 +263,13 @@ class Network(nn.Module):
         self.encoded_at_once = self.followed_at_once = 0
         self.compiled = False
         check_parts(self)
+        start_training(backbone)
+
+    def train(self, mode: bool = True) -> Self:
+        """Switch the mode. The backbone's statistics stay frozen, whatever its own ``train`` does."""
+        super().train(mode)
+        freeze_statistics(self.backbone)
+        return self
 
     @property
     def redetection(self) -> RedetectionConfig:

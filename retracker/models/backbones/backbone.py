@@ -7,7 +7,6 @@ from typing import TypeVar
 import torch
 from jaxtyping import Float
 from torch import Tensor, nn
-from torch.nn.modules.batchnorm import _BatchNorm
 
 from retracker.models import ops
 from retracker.models.attention import zero_init
@@ -46,9 +45,7 @@ class Backbone(nn.Module):
     def train(self, mode: bool = True) -> "Backbone":
         """Switch the mode, but never let batch statistics move: a frame must not depend on its batch."""
         super().train(mode)
-        for module in self.modules():
-            if isinstance(module, _BatchNorm):
-                module.eval()
+        freeze_statistics(self)
         return self
 
     def pyramid(self, maps: Sequence[Float[Tensor, "B _ _ _"]], image: Tensor) -> FeaturePyramid:
@@ -62,7 +59,7 @@ class Backbone(nn.Module):
             return ops.normalise(level, 1, MIN_NORM)
 
         levels = tuple(
-            FeatureLevel(map=unit(level), stride=stride, offset=offset)
+            FeatureLevel(map=unit(level), stride=float(stride), offset=float(offset))
             for level, stride, offset in zip(maps, self.strides, self.offsets, strict=False)
         )
         return FeaturePyramid(levels=levels, height=image.shape[-2], width=image.shape[-1])
@@ -110,6 +107,42 @@ def if_known(tokens: Tensor | None) -> dict[str, Tensor]:
 def freeze(module: M) -> M:
     """Take every parameter of a module out of training."""
     return module.requires_grad_(requires_grad=False)
+
+
+def freeze_statistics(backbone: nn.Module) -> None:
+    """Put every layer with running statistics into eval mode, in which it uses them and leaves them alone."""
+    for module in backbone.modules():
+        if any(name in ("running_mean", "running_var") for name, _ in module.named_buffers(recurse=False)):
+            module.eval()
+
+
+def start_training(backbone: nn.Module) -> None:
+    """Call a new backbone's ``train``, which Lightning never does before the first step.
+
+    Layers that its constructor has put into eval mode stay in it.
+    """
+    in_eval_mode = [module for module in backbone.modules() if not module.training]
+    backbone.train()
+    for module in in_eval_mode:
+        module.training = False
+    freeze_statistics(backbone)
+
+
+def check_interface(backbone: object) -> Backbone:
+    """Return a backbone that describes its levels; raises ValueError for anything else."""
+    name = type(backbone).__name__
+    if not isinstance(backbone, Backbone):
+        raise ValueError(f"backbone {name}: make it a subclass of {Backbone.__module__}.Backbone")
+    stated = {key: getattr(backbone, key, None) for key in ("channels", "strides", "offsets")}
+    lengths = {len(values) if isinstance(values, Sequence) else 0 for values in stated.values()}
+    if len(lengths) > 1 or 0 in lengths or list(backbone.strides) != sorted(backbone.strides, reverse=True):
+        raise ValueError(
+            f"backbone {name}: state channels, strides and offsets as tuples with a number for each level, "
+            f"from coarse to fine; got {stated}"
+        )
+    if any(map(nn.parameter.is_lazy, backbone.parameters())):
+        raise ValueError(f"backbone {name}: replace its lazy layers with ones that state their channels")
+    return backbone
 
 
 def zero_residual(channels: int, hidden: int) -> nn.Sequential:

@@ -1,6 +1,5 @@
 """Convolutional networks from timm (ResNet, VGG, ...) with a top-down pathway, as a pyramid."""
 
-import re
 from collections.abc import Sequence
 from functools import partial
 from typing import Any
@@ -23,6 +22,7 @@ from retracker.types import FeaturePyramid
 COARSER_GAIN = 0.5
 COARSER_GAIN_IN_FINEST = 0.2
 VARIANCE_EPSILON = 1e-5  # InstanceNorm2d's
+STOCK_CNNS = ("resnet18", "resnet50", "vgg16_bn", "vgg19_bn")  # those of configs/backbone
 
 
 class CnnFpn(Backbone):
@@ -62,8 +62,10 @@ class CnnBody(nn.Module):
         import timm  # noqa: PLC0415 -- it takes seconds, and most commands build no such network
 
         super().__init__()
-        with torch.device("meta"):
-            whole: Any = timm.create_model(model_name, features_only=True, pretrained=False)
+        # timm builds VGG's classifier, 120 M parameters, only to cut it off again: make it narrow.
+        head: dict[str, Any] = {"mlp_ratio": 1 / 4096} if model_name.startswith("vgg") else {}
+        with torch.random.fork_rng(devices=[]), torch.device("meta" if model_name in STOCK_CNNS else "cpu"):
+            whole: Any = timm.create_model(model_name, features_only=True, pretrained=False, **head)
         reductions = whole.feature_info.reduction()
         known = sorted(set(strides) & set(reductions), reverse=True)
         if list(strides) != known or len(offsets) != len(strides):
@@ -72,8 +74,6 @@ class CnnBody(nn.Module):
                 f"expected descending strides out of {reductions}, and an offset for each"
             )
         indices = [reductions.index(stride) for stride in reversed(strides)]
-        # timm builds VGG's classifier, 120 M parameters, only to cut it off again: make it narrow.
-        head: dict[str, Any] = {"mlp_ratio": 1 / 4096} if model_name.startswith("vgg") else {}
         self.network = timm.create_model(
             model_name, features_only=True, pretrained=False, out_indices=indices, **head
         )
@@ -88,14 +88,19 @@ class CnnBody(nn.Module):
 
     def weight_target(self) -> WeightTarget:
         """The network, which ImageNet classifiers of the same name fit."""
-        hub_id = find_hub_id(self.model_name)
-        return WeightTarget(name=self.model_name, module=self.network, convert=self._convert, hub_id=hub_id)
+        return timm_target(self.model_name, self.network)
 
-    def _convert(self, state: dict[str, Tensor]) -> dict[str, Tensor]:
-        # timm flattens VGG's `features.0` to `features_0`; later stages and the classifier are cut off.
-        flat = {re.sub(r"^features\.(\d+)\.", r"features_\1.", key): value for key, value in state.items()}
-        wanted = self.network.state_dict().keys()
-        return {key: value for key, value in flat.items() if key in wanted}
+
+def timm_target(model_name: str, network: nn.Module) -> WeightTarget:
+    """Describe the released weights of a network from timm, which may have been cut by ``features_only``."""
+
+    def convert(state: dict[str, Tensor]) -> dict[str, Tensor]:
+        # timm flattens `features.0` to `features_0`; later stages and the classifier are cut off.
+        released = {key.replace(".", "_"): tensor for key, tensor in state.items()}
+        flat_keys = {key: key.replace(".", "_") for key in network.state_dict()}
+        return {key: released[flat] for key, flat in flat_keys.items() if flat in released}
+
+    return WeightTarget(name=model_name, module=network, convert=convert, hub_id=find_hub_id(model_name))
 
 
 def find_hub_id(model_name: str) -> str | None:
