@@ -3,8 +3,11 @@
 import io
 import re
 import sys
+import warnings
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import redirect_stdout, suppress
+from importlib.metadata import entry_points
+from importlib.util import find_spec
 from pathlib import Path
 from types import MappingProxyType
 from typing import Any
@@ -22,6 +25,7 @@ from retracker.host import FAILURE, MISTAKE, Outage
 from retracker.options import OneLineParser, did_you_mean
 
 MISTAKES = (ValueError, OSError, HydraException, OmegaConfBaseException)
+CONFIGS_GROUP = "retracker.configs"  # entry points: folders of yaml files in other packages
 EVERY = "benchmark=all"  # of eval: each benchmark whose data are there
 # Groups that are not in a command's defaults list: those within another group, and with a plus those that
 # have to be added.
@@ -62,6 +66,27 @@ def config_dir() -> Path:
     raise FileNotFoundError(f"no configs: looked for train.yaml in {folders[0]} and {folders[1]}")
 
 
+def package_config_dirs() -> list[Path]:
+    """Find the folders of yaml files that other installed packages declare; warns of a broken one."""
+    folders: list[Path] = []
+    for entry in sorted(entry_points(group=CONFIGS_GROUP), key=lambda entry: entry.value):
+        package, *inner = entry.module.split(".")
+        spec = find_spec(package)  # does not run its code
+        roots = (spec.submodule_search_locations if spec else None) or []
+        existing = [folder for root in roots if (folder := Path(root, *inner)).is_dir()]
+        if not existing:
+            warnings.warn(f"{CONFIGS_GROUP}: the folder {entry.value} is declared, but missing", stacklevel=1)
+        folders += existing
+    return folders
+
+
+def config_files(group: str) -> dict[str, Path]:
+    """List the choices of a group by name. Of two with the same name, ReTracker's own counts, as in Hydra."""
+    folders = [config_dir(), *package_config_dirs()]
+    files = {file.stem: file for folder in reversed(folders) for file in (folder / group).glob("*.yaml")}
+    return dict(sorted(files.items()))
+
+
 def compose_config(name: str, overrides: Sequence[str]) -> DictConfig:
     """Compose ``<name>.yaml`` with Hydra overrides such as ``model=tiny`` or ``data.batch_size=2``.
 
@@ -95,7 +120,13 @@ def compose_config(name: str, overrides: Sequence[str]) -> DictConfig:
 
 def _compose(name: str, overrides: Sequence[str]) -> DictConfig:
     with initialize_config_dir(str(config_dir()), version_base="1.3"):
-        return compose(name, list(overrides))
+        return compose(name, _with_search_path(overrides))
+
+
+def _with_search_path(overrides: Sequence[str]) -> list[str]:
+    """Let Hydra find the yaml files of other packages, unless the user gives it a search path."""
+    folders = [quoted(f"file://{folder}") for folder in package_config_dirs()]
+    return [f"hydra.searchpath=[{','.join(folders)}]", *overrides] if folders else list(overrides)
 
 
 def to_dict(cfg: DictConfig) -> dict:
@@ -146,7 +177,7 @@ def _help(name: str, words: Sequence[str]) -> str:
         return help_text(name)
     if asked.cfg is None:
         parser.error("--resolve and --package: are for --cfg")
-    what = (name, asked.overrides, asked.cfg, asked.package, asked.resolve)
+    what = (name, _with_search_path(asked.overrides), asked.cfg, asked.package, asked.resolve)
     with initialize_config_dir(str(config_dir()), version_base="1.3"), redirect_stdout(io.StringIO()) as text:
         hydra = GlobalHydra.instance().hydra
         assert hydra is not None  # within initialize_config_dir
@@ -163,8 +194,8 @@ def help_text(name: str) -> str:
     groups = [next(iter(entry)) for entry in OmegaConf.load(path).defaults if entry != "_self_"]
     choices = []
     for group in [*groups, *NESTED_GROUPS[name]]:
-        folder = config_dir() / group.removeprefix("+").partition("@")[0]
-        choices.append(f"  {group}={'|'.join(sorted(file.stem for file in folder.glob('*.yaml')))}")
+        files = config_files(group.removeprefix("+").partition("@")[0])
+        choices.append(f"  {group}={'|'.join(files)}")
     lines = path.read_text("utf-8").splitlines()
     return "\n".join(
         [f"usage: retracker {name} [group=choice] [key=value] ... [--cfg job]", "", "groups:", *choices]

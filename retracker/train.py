@@ -59,6 +59,7 @@ from retracker.configuration import (
 from retracker.data.datamodule import FeatureDataModule, StreamModule
 from retracker.host import FAILURE, MISTAKE, STOPPED, DataFault, Outage, die_with_parent, num_granted_cores
 from retracker.launch import DATE, REQUEUES
+from retracker.launch.backbone_check import check_own_backbone
 from retracker.launch.first import on_first_process
 from retracker.launch.memory import Mixture, choose_launch, describe_launch, gpu_memory_gib, launch_of
 from retracker.launch.place import ALONE, num_devices, place, run_id
@@ -99,6 +100,7 @@ IGNORED_WARNINGS = (
 def train(cfg: DictConfig) -> pl.Trainer:
     """Train to ``trainer.max_steps``; returns the trainer."""
     set_up_process(cfg)
+    check_own_backbone(cfg)
     resume = checkpoint_to_resume(cfg)
     data = build_data(cfg)
     module = build_module(cfg, fresh=resume is None, resume=resume)
@@ -231,7 +233,7 @@ def configure_net(cfg: DictConfig, *, fresh: bool, resume: str | None) -> dict:
         checkpoint: Any = read_torch(Path(resume), mmap=True)
         stored = as_trained(checkpoint["net_config"], checkpoint)
     elif fresh and cfg.ckpt is not None and is_tracker(model):
-        stored, _ = read_weights(str(cfg.ckpt))
+        stored, _ = read_weights(str(cfg.ckpt), cfg.pretrained)
     elif fresh:
         model = with_variant_of_pretrained(model, cfg.pretrained, Path(cfg.paths.cache_dir))
     if not stored and "tracking" in cfg:  # the saved configurations of 0.3.0 have no preset
@@ -246,7 +248,7 @@ def init_weights(net: nn.Module, cfg: DictConfig) -> None:
         if isinstance(net, FeatureBooster):
             fill(net, load_booster(str(cfg.ckpt)).state_dict(), str(cfg.ckpt))
         else:
-            start_from(net, to_dict(cfg.model), str(cfg.ckpt), skip=cfg.ckpt_skip)
+            start_from(net, to_dict(cfg.model), str(cfg.ckpt), skip=cfg.ckpt_skip, pretrained=cfg.pretrained)
     elif isinstance(net, ReTracker) and net.verifier is not None:
         raise ValueError(UNTRAINED_VERIFIER)
     elif cfg.pretrained == "none":
@@ -367,6 +369,7 @@ def fitted_to_gpus(cfg: DictConfig, arguments: Sequence[str], num_processes: int
     if not isinstance(clips, int) or clips < num_processes or clips % num_processes:
         clips = num_processes
         fixed["batch_size"] = cfg.data.batch_size  # nothing would make up for another one
+    check_own_backbone(cfg)  # counting runs it
     launch = choose_launch(Mixture(cfg), memory_gib, clips // num_processes, fixed)
     chosen = [f"by_memory.{key}={value}" for key, value in launch._asdict().items()]
     return compose_config("train", [*arguments, *chosen])

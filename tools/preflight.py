@@ -2,8 +2,8 @@
 
 Takes the overrides of a training (default: +experiment=tracking) and checks GPUs, driver, disk, shared memory
 and an all-reduce between all processes, fetches the backbone's weights, reads a clip of every dataset, and
-estimates the GPU-days. Under torchrun or srun every process takes part, and they compare revision, packages
-and clocks.
+estimates the GPU-days. It also tries a backbone of your own. Under torchrun or srun every process takes part,
+and they compare revision, packages and clocks.
 Exit code 2 if something must be fixed first, with a line for each problem.
 run_a100.sh calls it unless RETRACKER_SKIP_CHECKS=1.
 """
@@ -28,13 +28,15 @@ from omegaconf import DictConfig
 from preflight_data import check_sources
 from torch import distributed, multiprocessing
 
-from retracker.checkpoint import build_net
-from retracker.checkpoint.building import is_tracker
+from retracker.checkpoint import read_weights
+from retracker.checkpoint.building import build_outline, is_tracker
+from retracker.checkpoint.pretrained import caching_in
 from retracker.checkpoint.registers import fetch_pretrained
 from retracker.commands.arguments import OneLineParser
 from retracker.configuration import compose_config, run_command, to_dict
 from retracker.host import MEGABYTE, MISTAKE, free_space, nearest
 from retracker.launch import DATE
+from retracker.launch.backbone_check import check_own_backbone
 from retracker.launch.group import NodeInfo, differences, node_info
 from retracker.launch.memory import describe_launch, launch_of
 from retracker.launch.place import (
@@ -126,13 +128,13 @@ def run(words: Sequence[str]) -> None:
 
 
 def plan_of(cfg: DictConfig, here: LaunchInfo, num_processes: int | None) -> Plan:
-    """What the configuration needs. Raises ValueError for a model that cannot be built."""
+    """What the configuration needs. Raises ValueError for a model that cannot be built or trained."""
+    check_own_backbone(cfg)
     on_gpu = uses_gpu(cfg.trainer.accelerator)
     if num_processes is None:
         alone = num_devices(cfg.trainer.devices, cfg.trainer.accelerator)
         num_processes = alone if here.launcher == ALONE else here.local_size
-    with torch.device("meta"):
-        net = build_net(to_dict(cfg.model))
+    net = build_outline(to_dict(cfg.model))
     return Plan(
         output_dir=Path(cfg.paths.output_dir),
         num_processes=num_processes,
@@ -317,19 +319,26 @@ def check_shared_memory(plan: Plan, folder: Path) -> Finding:
 
 
 def check_weights(cfg: DictConfig) -> Finding:
-    """Fetch the weights that the backbone starts from, so that training finds them in a cache."""
+    """Fetch the weights that the run starts from, so that training finds them in a cache."""
     model = to_dict(cfg.model)
     has_checkpoints = any(Path(cfg.paths.output_dir).glob("checkpoints/*.ckpt"))
     resumes = has_checkpoints if cfg.resume == "auto" else cfg.resume is not None
     fresh = not resumes and cfg.ckpt is None
-    if cfg.pretrained == "none" or not is_tracker(model):
+    if not is_tracker(model):
         return Finding("weights", OK, "no pretrained ones are needed")
+    cache_dir = Path(cfg.paths.cache_dir)
+    files = []
     try:
-        files = fetch_pretrained(model, cfg.pretrained, Path(cfg.paths.cache_dir), fresh=fresh)
+        if cfg.ckpt is not None and not resumes:
+            with caching_in(cache_dir):
+                read_weights(str(cfg.ckpt), cfg.pretrained)
+            files.append(cfg.ckpt)
+        if cfg.pretrained != "none":
+            files += fetch_pretrained(model, cfg.pretrained, cache_dir, fresh=fresh).values()
     except (FileNotFoundError, ValueError) as error:
         may_resume = cfg.resume == "auto" and DATE not in os.environ  # an earlier run, which has them
         return Finding("weights", WARNING if may_resume else FAILURE, str(error))
-    return Finding("weights", OK, ", ".join(map(str, files.values())) or "nothing to download")
+    return Finding("weights", OK, ", ".join(map(str, files)) or "nothing to download")
 
 
 def check_data(cfg: DictConfig) -> Finding:
@@ -431,8 +440,14 @@ def rendezvous(
         raise GroupFault(
             f"rank {here.rank} on {socket.gethostname()}: no all-reduce with the {here.world_size - 1} other "
             f"processes within {timeout} s ({reason}): check that all nodes reach each other on every port; "
-            "NCCL_SOCKET_IFNAME=<network> chooses one of several"
+            f"{network_variable(error, on_gpu=on_gpu)}=<network> chooses one of several"
         ) from error
+
+
+def network_variable(error: Exception, *, on_gpu: bool) -> str:
+    """Name the variable that chooses the network of the backend that failed. Runs on GPUs use gloo, too."""
+    is_gloo = not on_gpu or "gloo" in str(error).lower()
+    return "GLOO_SOCKET_IFNAME" if is_gloo else "NCCL_SOCKET_IFNAME"
 
 
 def reduce_locally(num_processes: int, timeout: int, *, on_gpu: bool) -> None:
@@ -451,9 +466,10 @@ def reduce_locally(num_processes: int, timeout: int, *, on_gpu: bool) -> None:
                 if time.monotonic() > deadline:
                     raise GroupFault(f"{num_processes} processes of this machine did not meet in time")
         except (multiprocessing.ProcessRaisedException, multiprocessing.ProcessExitedException) as error:
+            advice = "NCCL_DEBUG=INFO says more" if on_gpu else "GLOO_SOCKET_IFNAME chooses the network"
             raise GroupFault(
                 f"no all-reduce between {num_processes} processes of this machine: "
-                f"{str(error).strip().splitlines()[-1]} (NCCL_DEBUG=INFO says more)"
+                f"{str(error).strip().splitlines()[-1]} ({advice})"
             ) from error
         finally:
             for process in context.processes:

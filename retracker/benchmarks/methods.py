@@ -7,7 +7,7 @@ import platform
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, contextmanager, suppress
 from dataclasses import dataclass, replace
-from functools import lru_cache
+from functools import cached_property, lru_cache
 from importlib.metadata import PackageNotFoundError, version
 from pathlib import Path
 from types import MappingProxyType
@@ -67,6 +67,11 @@ class NetMethod:
             raise ValueError(f"image_size: expected a positive number of px or null, got {self.image_size}")
         self.net()
 
+    @cached_property
+    def file(self) -> Path:
+        """The file of ``ckpt``. The hub is asked for it once, not for each video."""
+        return checkpoint.resolve(self.ckpt)
+
     def net(self) -> nn.Module:
         """The net in eval mode, on its device, in float32; the one loaded last is kept."""
         place = str(device_of(self.device))
@@ -74,7 +79,7 @@ class NetMethod:
             parts = (self.model, self.pretrained, self.cache_dir, self.seed)
             net = _untrained(json.dumps(parts, sort_keys=True), place)
         else:
-            path = checkpoint.resolve(self.ckpt).resolve()
+            path = self.file.resolve()
             net = _trained(path, path.stat().st_mtime_ns, place)
         check_tracker(net, self.ckpt)
         return net

@@ -1,7 +1,7 @@
 """Save a net, load it again, and rebuild it from its file alone.
 
 Nothing in a checkpoint can run code: files are read with ``weights_only=True`` (or as safetensors), and only
-our own models and the nets of stages are built from the configuration they carry.
+our own models, the nets of stages and the parts that installed packages declare are built from them.
 """
 
 import json
@@ -23,8 +23,11 @@ from retracker.checkpoint.files import clear_unfinished as clear_unfinished
 from retracker.checkpoint.files import committing, verify_hash
 from retracker.checkpoint.files import newest_valid as newest_valid
 from retracker.checkpoint.files import write_atomically as write_atomically
+from retracker.checkpoint.hub import SCHEME, download_weights
+from retracker.checkpoint.left_out import digests_to_leave_out, left_out_tensors
+from retracker.checkpoint.packages import packages_of, require_packages
 from retracker.checkpoint.pretrained import check_fit as check_fit
-from retracker.checkpoint.pretrained import enumerate_names
+from retracker.checkpoint.pretrained import enumerate_names, is_safetensors
 from retracker.checkpoint.pretrained import load_backbone_weights as load_backbone_weights
 from retracker.checkpoint.pretrained import read_torch as read_torch
 from retracker.checkpoint.registers import as_trained
@@ -35,13 +38,13 @@ from retracker.legacy.checkpoints import OPTIONAL_LAYERS as OPTIONAL_LAYERS
 from retracker.legacy.checkpoints import with_layers_of as with_layers_of
 from retracker.models.descriptor import PRESETS, FeatureBooster, build_booster
 
-FORMAT_VERSION = 13  # of .ckpt and .safetensors files; earlier ones do not state theirs
+FORMAT_VERSION = 14  # of .ckpt and .safetensors files; earlier ones do not state theirs
 PREFIX = "net."  # what Lightning puts before the names of our net's tensors
 
 
 @usual_defaults()
 def load(source: str | Path) -> nn.Module:
-    """Rebuild a net from a packaged name such as "tiny", or from the path of a .ckpt or .safetensors file.
+    """Rebuild a net from a packaged name such as "tiny", a .ckpt or .safetensors file, or "hf://user/name".
 
     The net is on the CPU, in eval mode, in float32; ``net.config`` is the dict that rebuilds it. Averaged
     (EMA) weights are preferred where the file has them. Raises FileNotFoundError if there is no such file,
@@ -51,10 +54,15 @@ def load(source: str | Path) -> nn.Module:
     return _rebuild(path, *read_weights(path))
 
 
-def read_weights(source: str | Path) -> tuple[dict, dict[str, Tensor]]:
-    """The configuration and the tensors that ``load`` would build a net from, even if they do not fit it."""
+def read_weights(source: str | Path, pretrained: str = "auto") -> tuple[dict, dict[str, Tensor]]:
+    """The configuration and the tensors that ``load`` would build a net from, even if they do not fit it.
+
+    A DINOv2 that the file has left out comes from ``pretrained``. For it, ``none`` means ``auto``.
+    """
     path = resolve(source)
-    return _read_safetensors(path) if path.suffix == ".safetensors" else _read_lightning(path)
+    if is_safetensors(path):
+        return _read_safetensors(path, "auto" if pretrained == "none" else pretrained)
+    return _read_lightning(path)
 
 
 @usual_defaults()
@@ -65,7 +73,7 @@ def load_booster(source: str | Path) -> FeatureBooster:
     such file, ValueError if it is damaged or holds no booster of a known shape.
     """
     path = resolve(source)
-    content = None if path.suffix == ".safetensors" else read_torch(path)
+    content = None if is_safetensors(path) else read_torch(path)
     ours = content is None or (isinstance(content, Mapping) and "net_config" in content)
     net = load(path) if ours else _rebuild(path, *_read_released_booster(path, content))
     if not isinstance(net, FeatureBooster):
@@ -84,7 +92,9 @@ def _rebuild(path: Path, config: dict, tensors: Mapping[str, Tensor]) -> nn.Modu
 
 
 def resolve(source: str | Path) -> Path:
-    """The file that a packaged name or a path stands for; raises FileNotFoundError if there is none."""
+    """Find the file of a packaged name, a path or an ``hf://`` address, or raise FileNotFoundError."""
+    if str(source).startswith(SCHEME):
+        return download_weights(str(source))
     known = packaged()
     if str(source) in known:
         return known[str(source)]
@@ -95,7 +105,7 @@ def resolve(source: str | Path) -> Path:
         names = ", ".join(known) or "none in this installation"
         raise FileNotFoundError(
             f"there is no checkpoint {str(source)!r}: give a .ckpt or .safetensors file, "
-            f"or a packaged name ({names})"
+            f"{SCHEME}USER/NAME, or a packaged name ({names})"
         )
     return path
 
@@ -106,13 +116,18 @@ def packaged() -> dict[str, Path]:
     return {path.stem: path for path in sorted(files) if path.suffix == ".safetensors"}
 
 
-def save_safetensors(net: nn.Module, config: Mapping, path: str | Path, *, half: bool = False) -> None:
+def save_safetensors(
+    net: nn.Module, config: Mapping, path: str | Path, *, half: bool = False, without_dinov2: bool = False
+) -> None:
     """Write a net and the configuration that rebuilds it to one .safetensors file, atomically.
 
     A tracker's configuration is stored with all its tracking settings; ``with_settings`` changes them.
     ``half`` stores float tensors as float16; ``load`` gives float32 again. Raises ValueError on overflow.
+    ``without_dinov2`` stores a digest in place of a DINOv2, and raises ValueError unless that is as released.
     """
-    tensors = {key: value.detach().cpu().contiguous().clone() for key, value in net.state_dict().items()}
+    left_out = digests_to_leave_out(net) if without_dinov2 else {}
+    state = {key: value for key, value in net.state_dict().items() if not key.startswith(tuple(left_out))}
+    tensors = {key: value.detach().cpu().contiguous().clone() for key, value in state.items()}
     for key, value in tensors.items() if half else ():
         if value.is_floating_point():
             tensors[key] = value.half()
@@ -121,6 +136,8 @@ def save_safetensors(net: nn.Module, config: Mapping, path: str | Path, *, half:
     plain = json.dumps(config, default=lambda part: dict(part) if isinstance(part, Mapping) else list(part))
     stored = json.dumps(with_settings(json.loads(plain)))
     metadata = {"format": "retracker", "format_version": str(FORMAT_VERSION), "config": stored}
+    metadata["packages"] = json.dumps(packages_of(config))
+    metadata["left_out"] = json.dumps(left_out)
     with committing(Path(path)) as unfinished:
         unfinished.write_bytes(serialise(tensors, metadata=metadata))
 
@@ -146,13 +163,14 @@ def _read_lightning(path: Path) -> tuple[dict, dict[str, Tensor]]:
             f"{path}: not a ReTracker checkpoint, which has net_config and state_dict; it holds {found}"
         )
     _check_version(path, checkpoint)
+    require_packages(checkpoint.get("packages", {}), str(path))
     tensors = {key: value for key, value in checkpoint["state_dict"].items() if key.startswith(PREFIX)}
     tensors |= checkpoint.get("ema_state_dict") or {}
     config = as_trained(checkpoint["net_config"], checkpoint)
     return config, {key.removeprefix(PREFIX): value for key, value in tensors.items()}
 
 
-def _read_safetensors(path: Path) -> tuple[dict, dict[str, Tensor]]:
+def _read_safetensors(path: Path, pretrained: str) -> tuple[dict, dict[str, Tensor]]:
     try:
         with safe_open(path, framework="pt", device="cpu") as file:
             metadata = file.metadata() or {}
@@ -164,7 +182,11 @@ def _read_safetensors(path: Path) -> tuple[dict, dict[str, Tensor]]:
     if metadata.get("format") != "retracker":
         raise ValueError(f"{path}: not a ReTracker checkpoint: its metadata hold no configuration")
     _check_version(path, metadata)
-    return as_trained(json.loads(metadata["config"]), metadata), tensors
+    require_packages(json.loads(metadata.get("packages", "{}")), str(path))
+    config = as_trained(json.loads(metadata["config"]), metadata)
+    if left_out := json.loads(metadata.get("left_out", "{}")):
+        tensors |= left_out_tensors(config, left_out, pretrained)
+    return config, tensors
 
 
 def _check_version(path: Path, content: Mapping) -> None:

@@ -1,8 +1,9 @@
-"""Build a net from its configuration. Only our own models, and the nets of stages, can be named."""
+"""Build a net from its configuration. It can name our models, the nets of stages, and declared parts."""
 
 import importlib
 import inspect
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import contextmanager
 from pathlib import Path
 from types import MappingProxyType
 from typing import Any
@@ -10,11 +11,18 @@ from typing import Any
 import torch
 from torch import nn
 
+from retracker.checkpoint.packages import load_declared, parts_in
 from retracker.checkpoint.pretrained import enumerate_names, load_external_weights
+from retracker.models.backbones.backbone import Backbone, check_interface
+from retracker.models.backbones.cnn import STOCK_CNNS
+from retracker.models.backbones.dino_layouts import HUB_IDS
 from retracker.stages.visibility.settings import VisibilityConfig
 
 MODELS = "retracker.models."  # a checkpoint may name anything that is defined there,
 STAGES = ("retracker.stages.", "retracker.legacy.")  # and the classes of nets there
+BACKBONES = f"{MODELS}backbones."
+STOCK_BACKBONES = tuple(f"{BACKBONES}{module}." for module in ("cnn", "dino", "dino_join", "xfeat"))
+STOCK_NETWORKS = (*STOCK_CNNS, *HUB_IDS, "vit_small_patch16_dinov3")  # by timm's names
 # What is fitted to weights after training, and its value until then.
 UNCALIBRATED = MappingProxyType(
     {"visible_threshold": VisibilityConfig().threshold, "confidence_scale": 1.0, "confidence_shift": 0.0}
@@ -36,6 +44,31 @@ def build_net(config: Mapping, pretrained: str = "auto", cache_dir: Path | None 
     return net
 
 
+def build_outline(config: Mapping) -> nn.Module:
+    """Build a net for its names and shapes alone, without using up random numbers.
+
+    Stock parts get tensors without data. Other people's code may read its tensors, so it gets real ones.
+    """
+    with _outlining(config):
+        return build_net(config, pretrained="none")
+
+
+def build_backbone(config: Mapping) -> Backbone:
+    """Build the outline of a backbone. Raises ValueError unless it describes its levels."""
+    with _outlining(config):
+        return check_interface(_build(config, "config.backbone"))
+
+
+def is_stock(config: Mapping) -> bool:
+    """Whether a configuration names only classes and networks that ReTracker offers, and its tests cover."""
+    for part in parts_in(config):
+        target = str(part["_target_"])
+        homes = STOCK_BACKBONES if target.startswith(BACKBONES) else (MODELS, *STAGES)
+        if not target.startswith(homes) or part.get("model_name") not in (None, *STOCK_NETWORKS):
+            return False
+    return True
+
+
 def is_tracker(config: Mapping) -> bool:
     """Whether a configuration is that of a tracker, not of a booster or of a single part."""
     return all(isinstance(config.get(part), Mapping) for part in ("backbone", "coarse", "refiner"))
@@ -54,8 +87,7 @@ def fitted(config: Mapping) -> dict:
     iterations = config["refiner"].get("iterations")
     if config["coarse"].get("channels", 0) is not None and not isinstance(iterations, int):
         return config
-    with torch.device("meta"):  # only its shape is needed
-        channels = _build(config["backbone"], "config.backbone").channels
+    channels = build_backbone(config["backbone"]).channels
     level = config["coarse"].get("level")
     level = level if level in range(len(channels)) else 0  # the net refuses a wrong one
     for part in ("coarse", "descriptor"):
@@ -66,9 +98,9 @@ def fitted(config: Mapping) -> dict:
 
 
 def find_target(target: object, where: str) -> Callable[..., object]:
-    """The class or function that a ``_target_`` names; raises ValueError unless it is one of our models'."""
+    """The class or function that a ``_target_`` names; raises ValueError unless it is ours or declared."""
     if not (isinstance(target, str) and target.startswith((MODELS, *STAGES))):
-        raise ValueError(f"{where}: only parts of {MODELS[:-1]} and of stages can be built, not {target!r}")
+        return load_declared(str(target), where)
     module_name, _, name = target.rpartition(".")
     try:
         factory = getattr(importlib.import_module(module_name), name, None)
@@ -80,6 +112,12 @@ def find_target(target: object, where: str) -> Callable[..., object]:
     if not callable(factory) or not getattr(factory, "__module__", "").startswith(homes):
         raise ValueError(f"{where}: there is no class {name!r} in {module_name}")
     return factory
+
+
+@contextmanager
+def _outlining(config: Mapping) -> Iterator[None]:
+    with torch.random.fork_rng(devices=[]), torch.device("meta" if is_stock(config) else "cpu"):
+        yield
 
 
 def _with_channels(value: object, channels: int) -> object:

@@ -66,6 +66,8 @@ def load_backbone_weights(net: nn.Module, source: str, cache_dir: Path | None) -
         return "random backbone weights"
     cache_dir = cache_dir or _default_cache()
     targets = backbone.weight_targets()
+    if not targets and source == "auto":
+        return "it has no weight_targets, so it starts as its constructor made it, at the full learning rate"
     files = find_weights(targets, source, cache_dir)
     loaded = []
     for target in targets:
@@ -108,10 +110,11 @@ def load_external_weights(net: nn.Module, source: str, cache_dir: Path | None) -
             )
 
 
-def digest_of(module: nn.Module) -> str:
+def digest_of(module: nn.Module | Mapping[str, Tensor]) -> str:
     """A hash of a module's tensors, whatever file they came from; a copy in float16 has the same."""
     sha256 = hashlib.sha256()
-    for _, tensor in sorted(module.state_dict().items()):
+    tensors = module.state_dict() if isinstance(module, nn.Module) else module
+    for _, tensor in sorted(tensors.items()):
         sha256.update(tensor.half().contiguous().numpy(force=True).data)
     return sha256.hexdigest()[:DIGEST_LENGTH]
 
@@ -126,6 +129,12 @@ def find_weights(targets: Sequence[WeightTarget], source: str, cache_dir: Path) 
         if file := files.get(target.name) or _installed(target, cache_dir) or _published(target, cache_dir):
             files[target.name] = file
     return files
+
+
+def released_tensors(target: WeightTarget, source: str) -> tuple[Path, dict[str, Tensor]]:
+    """Find the file of a published part in a ``source`` other than ``none``, and read its tensors."""
+    file = find_weights([target], source, _default_cache())[target.name]
+    return file, converted(target, file)
 
 
 def load_installed(target: WeightTarget) -> None:
@@ -162,6 +171,10 @@ def read_torch(path: Path, *, mmap: bool = False) -> object:
 
 def _given(targets: Sequence[WeightTarget], source: str, cache_dir: Path) -> dict[str, Path]:
     """The files in what the user has named, by the name of their part."""
+    if not targets:
+        raise ValueError(
+            f"pretrained={source}: name the layers that take them in the backbone's weight_targets"
+        )
     path = Path(source).expanduser()
     if not path.exists():
         path = _by_name(source, cache_dir)
@@ -344,8 +357,7 @@ def read_state(path: Path) -> dict[str, Tensor]:
         start = file.read(len(LFS_POINTER))
     if start == LFS_POINTER:
         raise ValueError(f"{path}: a pointer of Git LFS in place of the weights: run `git lfs pull` there")
-    # Files in the hub's cache are links to files without a suffix. Safetensors: a length, then JSON.
-    if path.suffix == ".safetensors" or start[8:10] == b'{"':
+    if is_safetensors(path):
         try:
             return safetensors.torch.load_file(path)
         except SafetensorError as error:
@@ -357,6 +369,17 @@ def read_state(path: Path) -> dict[str, Tensor]:
     if not isinstance(state, Mapping) or not all(isinstance(value, Tensor) for value in state.values()):
         raise ValueError(f"{path}: expected a state dict (names and tensors), got {type(state).__name__}")
     return dict(state)
+
+
+def is_safetensors(path: Path) -> bool:
+    """Tell a file's format by its name or content: those in the hub's cache have no suffix."""
+    with path.open("rb") as file:
+        return path.suffix == ".safetensors" or file.read(10)[8:] == b'{"'  # a length, then JSON
+
+
+def chosen_cache() -> Path | None:
+    """Return the cache that user or site has chosen; None stands for the hub's own."""
+    return _default_cache() if _is_chosen(_default_cache()) else None
 
 
 def _default_cache() -> Path:

@@ -2,12 +2,10 @@
 
 from collections.abc import Mapping
 from pathlib import Path
-from typing import cast
 
-import torch
 from torch import nn
 
-from retracker.checkpoint.building import build_net, is_tracker
+from retracker.checkpoint.building import build_backbone, is_tracker
 from retracker.checkpoint.pretrained import converted, digest_of, external_parts, find_weights, read_state
 from retracker.models.backbones.backbone import Backbone
 from retracker.models.backbones.dino_layouts import (
@@ -48,7 +46,9 @@ def with_variant_of_pretrained(model: Mapping, source: str, cache_dir: Path) -> 
     name = _dinov2_name(model)
     if name is None or source == "none":
         return dict(model)
-    file = find_weights(_backbone(model).weight_targets(), source, cache_dir)[name]
+    file = find_weights(_backbone(model).weight_targets(), source, cache_dir).get(name)
+    if file is None:
+        raise ValueError(f"backbone: return its {name} from weight_targets(), so that it gets its weights")
     return _with_variant(model, registers=REGISTERS in to_timm(read_state(file)))
 
 
@@ -77,8 +77,7 @@ def fetch_pretrained(model: Mapping, source: str, cache_dir: Path, *, fresh: boo
 
 
 def _backbone(model: Mapping) -> Backbone:
-    with torch.device("meta"):  # only names and shapes are needed
-        return cast(Backbone, build_net(model["backbone"]))
+    return build_backbone(model["backbone"])
 
 
 def _join_of(model: Mapping) -> Mapping:

@@ -107,7 +107,7 @@ def has_progress(folder: Path) -> bool:
 
 
 def run_convert(args: Namespace) -> None:
-    convert(args.source, args.target, half=args.half)
+    convert(args.source, args.target, half=args.half, without_dinov2=args.without_dinov2)
     say_written(args.target)
 
 

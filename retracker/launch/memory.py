@@ -9,7 +9,7 @@ import torch
 from hydra.utils import get_object
 from omegaconf import DictConfig, OmegaConf
 
-from retracker.checkpoint import build_net
+from retracker.checkpoint.building import build_outline, is_stock
 from retracker.configuration import to_dict
 from retracker.data.recordings import Pairs
 from retracker.launch.place import uses_gpu
@@ -40,12 +40,14 @@ class Mixture:
         drawn = [cfg.data.train[name] for name in cfg.data.train if cfg.data.weights.get(name, 1.0)]
         is_stated = "crop" in transforms_of(cfg) or all(dataset.get("size") for dataset in drawn)
         self.has_one_size = is_stated and len({clips.size for clips in self.clips}) == 1
-        with torch.device("meta"):
-            net = check_tracker(build_net(to_dict(cfg.model)))
-        net.to_empty(device="cpu")  # its memory is never touched
+        model = to_dict(cfg.model)
+        net = check_tracker(build_outline(model))
+        needs_data = not is_stock(model)
+        if not needs_data:
+            net.to_empty(device="cpu")  # its memory is never touched
         mixed = not str(cfg.trainer.precision).startswith(("32", "64"))
         shapes = {(clips.size, clips.num_points) for clips in self.clips}
-        costs = {shape: frame_cost(net, *shape, mixed=mixed) for shape in shapes}
+        costs = {shape: frame_cost(net, *shape, mixed=mixed, needs_data=needs_data) for shape in shapes}
         self.costs: list[FrameCost] = [costs[clips.size, clips.num_points] for clips in self.clips]
 
     def mean(self, values: list[float]) -> float:

@@ -10,6 +10,8 @@ from omegaconf import DictConfig
 from pytorch_lightning.strategies import DDPStrategy
 from torch.nn.parallel import DistributedDataParallel
 
+from retracker.checkpoint.building import is_stock
+from retracker.configuration import to_dict
 from retracker.devices import best_device
 from retracker.launch.place import choose_precision, trainer_settings
 from retracker.training.callbacks import Checkpoints
@@ -28,6 +30,8 @@ def build_trainer(cfg: DictConfig, callbacks: list[pl.Callback], logger: object)
         known = inspect.signature(DistributedDataParallel).parameters
         buffers = "forward_sync_buffers" if "forward_sync_buffers" in known else "broadcast_buffers"
         trainer.strategy._ddp_kwargs |= {buffers: False, "gradient_as_bucket_view": True}
+        if not is_stock(to_dict(cfg.model)):  # it may keep a classifier, or skip layers at random
+            trainer.strategy._ddp_kwargs.setdefault("find_unused_parameters", True)
     if any(isinstance(callback, Checkpoints) for callback in trainer.callbacks):
         # Lightning broadcasts in each batch whether it got SIGTERM: Checkpoints handles that.
         trainer.fit_loop.epoch_loop._broadcast_sigterm_tensor = lambda: None

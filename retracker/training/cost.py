@@ -22,6 +22,7 @@ from retracker.models.network import Network, takes_tokens
 from retracker.types import FeaturePyramid, FramePrediction, Noise
 
 NUM_ENCODED = 8  # frames that are counted together, so that reading the weights weighs as little as in a clip
+NUM_COMPUTED = 2  # the same, where they are really computed
 COPIES_OF_TRAINED = 4  # beside a trained weight: its gradient, its average, and Adam's two moments
 
 
@@ -107,23 +108,37 @@ class FrameCost:
         return self.weight_bytes + launch.batch_size * clip
 
 
-def frame_cost(net: Network, size: tuple[int, int], num_points: int, *, mixed: bool) -> FrameCost:
-    """Count a net whose weights are on the CPU, where they are never read; ``mixed``: with bf16."""
+def frame_cost(
+    net: Network, size: tuple[int, int], num_points: int, *, mixed: bool, needs_data: bool = False
+) -> FrameCost:
+    """Count a net whose weights are on the CPU; ``mixed``: with bf16.
+
+    They are never read, unless the encoder ``needs_data``. It then really runs, in float32, because many CPUs
+    would take minutes in bf16. Its memory is overestimated.
+    """
     weights = list(net.parameters())
     weight_bytes = sum(x.nbytes * (1 + COPIES_OF_TRAINED * x.requires_grad) for x in weights)
     autocast = torch.autocast("cpu", torch.bfloat16, enabled=mixed, cache_enabled=False)
-    with FakeTensorMode(allow_non_fake_inputs=True):
-        frozen, encode, features = count_encoding(net, size, autocast)
+    without_data = FakeTensorMode(allow_non_fake_inputs=True)
+    if needs_data:
+        in_float32 = torch.autocast("cpu", enabled=False)
+        frozen, encode, features = count_encoding(net, size, in_float32, NUM_COMPUTED)
+        features = features.map(without_data.from_tensor)
+        net.zero_grad()
+    else:
+        with without_data:
+            frozen, encode, features = count_encoding(net, size, autocast)
+    with without_data:
         follow, state_bytes = count_following(net, features, num_points, autocast)
     net.zero_grad()
     return FrameCost(frozen, encode, follow, state_bytes, weight_bytes)
 
 
 def count_encoding(
-    net: Network, size: tuple[int, int], autocast: torch.autocast
+    net: Network, size: tuple[int, int], autocast: torch.autocast, num_frames: int = NUM_ENCODED
 ) -> tuple[Work, Stage, FeaturePyramid]:
     """The frozen transformer, the rest of the encoder, and the features of one frame."""
-    images = torch.zeros(NUM_ENCODED, 3, *size, dtype=torch.uint8)
+    images = torch.zeros(num_frames, 3, *size, dtype=torch.uint8)
     with WorkCounter() as counter:
         with autocast:
             tokens = net.backbone.frozen_tokens(ops.to_unit_range(images)) if takes_tokens(net) else None
@@ -134,8 +149,8 @@ def count_encoding(
         backward = counter.take()
     result_bytes = 2 * bytes_of(features.tensors()) + bytes_of([images, tokens])
     activation_bytes = max(0, counter.peak_bytes - result_bytes)
-    frozen, forward, backward = (work.repeated(1 / NUM_ENCODED, 1) for work in (frozen, forward, backward))
-    stage = Stage(forward, backward, activation_bytes / NUM_ENCODED, result_bytes / NUM_ENCODED)
+    frozen, forward, backward = (work.repeated(1 / num_frames, 1) for work in (frozen, forward, backward))
+    stage = Stage(forward, backward, activation_bytes / num_frames, result_bytes / num_frames)
     return frozen, stage, features.map(lambda x: x[:1].detach().clone().requires_grad_(x.requires_grad))
 
 

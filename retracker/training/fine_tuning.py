@@ -25,13 +25,15 @@ UNTRAINED_STEM = (
 )
 
 
-def start_from(net: nn.Module, model: Mapping, source: str, skip: Sequence[str]) -> None:
+def start_from(
+    net: nn.Module, model: Mapping, source: str, skip: Sequence[str], pretrained: str = "auto"
+) -> None:
     """Copy the tensors of ``source`` into a net that was configured by ``model``, and log what differs.
 
     Layers that the file lacks keep their initial values, as do those that match a pattern of ``skip``.
     Raises ValueError if any other tensor of the file, except those of ``FITTED_PARTS``, has no place in it.
     """
-    stored, tensors = read_weights(source)
+    stored, tensors = read_weights(source, pretrained)
     if not is_tracker(stored):
         raise ValueError(
             f"{source}: expected the weights of a tracker, got those of {stored.get('_target_')}"

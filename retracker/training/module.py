@@ -2,6 +2,7 @@
 """The training step: loss, averaged weights, and steps that are skipped because a value is not finite."""
 
 import logging
+import zlib
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Mapping
 from dataclasses import asdict, dataclass
@@ -16,6 +17,7 @@ from torch.func import functional_call
 from torch.optim import Optimizer
 
 from retracker.checkpoint import FORMAT_VERSION
+from retracker.checkpoint.packages import packages_of
 from retracker.losses.tracking import anchor_grid
 from retracker.metrics.tracks import pck_scores, tapvid_scores
 from retracker.training.optimisation import Optimisation
@@ -127,6 +129,7 @@ class NetModule(pl.LightningModule, ABC):
         """Add what rebuilds the net, and what resumes the training exactly."""
         checkpoint["format_version"] = FORMAT_VERSION
         checkpoint["net_config"] = self.net_config
+        checkpoint["packages"] = packages_of(self.net_config)
         checkpoint["ema_state_dict"] = self.average.weights
         checkpoint["ema_updates"] = self.average.num_updates
         checkpoint["refused_in_a_row"] = self.guard.in_a_row
@@ -163,6 +166,10 @@ class TrackingModule(NetModule):
         super().__init__(net, net_config, loss, optimisation, ema_decay, guard)
         self.supervision = supervision
         self.stages = {"between_frames": TurnTemplates(net)} if supervision.turn_templates else {}
+
+    def on_train_batch_start(self, batch: VideoSample, batch_idx: int) -> None:
+        """Seed dropout by step and clips, so that processes differ in it and a resumed run repeats it."""
+        torch.manual_seed(zlib.crc32(repr((self.global_step, *batch.name)).encode()))
 
     def compute_loss(self, batch: VideoSample) -> tuple[Prediction, Tensor, dict[str, Tensor]]:
         num_anchors = self.supervision.num_anchors if batch.flow is not None else 0

@@ -6,11 +6,11 @@ from contextlib import contextmanager
 from datetime import datetime
 from pathlib import Path
 
-import torch
 from omegaconf import DictConfig
 from pytorch_lightning.utilities import rank_zero_only
 
-from retracker.checkpoint import PREFIX, build_net, resolve, same_net
+from retracker.checkpoint import PREFIX, resolve, same_net
+from retracker.checkpoint.building import build_outline
 from retracker.checkpoint.files import LAST, is_truncated, newest_valid, steps_of, survey, verify_once
 from retracker.checkpoint.pretrained import check_fit, read_torch
 from retracker.checkpoint.settings import config_to_train
@@ -145,8 +145,7 @@ def check_resumable(path: Path, config: Mapping, trained_layers: Sequence[str] =
         raise ValueError(f"{path}: expected the checkpoint of a training, got a {type(checkpoint).__name__}")
     if missing := [key for key in NEEDED if key not in checkpoint]:
         raise ValueError(f"{path}: not a checkpoint to resume from: it lacks {', '.join(missing)}")
-    with torch.device("meta"):  # only names and shapes are needed
-        net = build_net(config_to_train(config, checkpoint["net_config"]))
+    net = build_outline(config_to_train(config, checkpoint["net_config"]))
     train_only(net, trained_layers)
     state = checkpoint["state_dict"].items()
     tensors = {key.removeprefix(PREFIX): value for key, value in state if key.startswith(PREFIX)}

@@ -16,6 +16,7 @@ from retracker.checkpoint import (
     save_safetensors,
     write_atomically,
 )
+from retracker.checkpoint.packages import packages_of
 from retracker.checkpoint.pretrained import external_parts
 from retracker.checkpoint.settings import with_settings
 from retracker.devices import net_device
@@ -61,20 +62,23 @@ def rebuilt(net: nn.Module, config: dict, tensors: Mapping[str, Tensor]) -> ReTr
     return copy.eval().to(net_device(net))
 
 
-def convert(source: str | Path, target: Path, *, half: bool) -> None:
+def convert(source: str | Path, target: Path, *, half: bool, without_dinov2: bool = False) -> None:
     """Write ``target`` in the format of its suffix. Raises ValueError for another suffix, or a bad source."""
     if target.suffix not in (".safetensors", ".ckpt"):
         raise ValueError(f"{target}: expected a name that ends in .safetensors or .ckpt")
     if half and target.suffix == ".ckpt":
         raise ValueError("--half goes with .safetensors: a training goes on in float32")
+    if without_dinov2 and target.suffix == ".ckpt":
+        raise ValueError("--without-dinov2 goes with .safetensors")
     net: Any = load(source)  # a tracker or a booster
     if target.suffix == ".safetensors":
-        save_safetensors(net, net.config, target, half=half)
+        save_safetensors(net, net.config, target, half=half, without_dinov2=without_dinov2)
         return
     # What a training run would have written of this net, without optimiser and progress.
     checkpoint = {
         "state_dict": {f"{PREFIX}{name}": tensor for name, tensor in net.state_dict().items()},
         "net_config": with_settings(net.config),
+        "packages": packages_of(net.config),
         "format_version": FORMAT_VERSION,
         "pytorch-lightning_version": pl.__version__,
     }

@@ -61,9 +61,9 @@ def test_a_later_format_is_refused_by_its_version(tiny, tmp_path):
     save_safetensors(tiny, tiny.config, tmp_path / "net.safetensors")
     with safe_open(tmp_path / "net.safetensors", framework="pt") as file:
         metadata = file.metadata()
-    assert json.loads(metadata["format_version"]) == FORMAT_VERSION == 13
-    save_file({}, tmp_path / "later.safetensors", metadata | {"format_version": "14"})
-    with pytest.raises(ValueError, match="version 14, and this ReTracker reads 1 to 13"):
+    assert json.loads(metadata["format_version"]) == FORMAT_VERSION == 14
+    save_file({}, tmp_path / "later.safetensors", metadata | {"format_version": "15"})
+    with pytest.raises(ValueError, match="version 15, and this ReTracker reads 1 to 14"):
         load(tmp_path / "later.safetensors")
 
 

@@ -27,9 +27,9 @@ def counted_once():
     """All estimates here are of one net, and counting a frame of it takes seconds."""
     costs = {}
 
-    def remembered(net, *shape, mixed):
+    def remembered(net, *shape, mixed, needs_data):
         if (shape, mixed) not in costs:
-            costs[shape, mixed] = frame_cost(net, *shape, mixed=mixed)
+            costs[shape, mixed] = frame_cost(net, *shape, mixed=mixed, needs_data=needs_data)
         return costs[shape, mixed]
 
     with pytest.MonkeyPatch.context() as patch:

@@ -215,3 +215,20 @@ def test_the_revision_is_that_of_the_repository_which_tracks_the_file(monkeypatc
     assert node_info().revision.endswith(" with changes")
     monkeypatch.setenv("PATH", str(tmp_path))
     assert node_info().revision == "unknown"  # no git
+
+
+@pytest.mark.parametrize(
+    ("message", "on_gpu", "backend"),
+    [
+        ("timed out", False, "GLOO"),
+        ("Gloo connectFullMesh failed", True, "GLOO"),
+        ("NCCL error", True, "NCCL"),
+    ],
+)
+def test_the_advice_on_networks_is_for_the_backend_that_failed(message, on_gpu, backend):
+    assert preflight.network_variable(RuntimeError(message), on_gpu=on_gpu) == f"{backend}_SOCKET_IFNAME"
+
+
+def test_a_missing_ckpt_stops_the_run(tmp_path):
+    cfg = compose_config("train", [*ON_CPU, f"ckpt={tmp_path / 'missing.safetensors'}"])
+    assert preflight.check_weights(cfg).level == FAILURE

@@ -22,7 +22,7 @@ def parse_export(argv: Sequence[str] | None) -> argparse.Namespace:
     parser = OneLineParser(prog="retracker export", description=ABOUT)
     add = parser.add_argument
     add("--out", type=Path, required=True, help="folder for the files")
-    weights = "tiny (default), other packaged weights, or a .ckpt or .safetensors file"
+    weights = "tiny (default), other packaged weights, hf://USER/NAME, or a .ckpt or .safetensors file"
     add("--ckpt", default="tiny", help=weights)
     add("--height", type=int, default=256, help="of the frames, in pixels (default: %(default)s)")
     add("--width", type=int, default=256, help="of the frames, in pixels (default: %(default)s)")

@@ -43,7 +43,7 @@ def _add_model(parser: OneLineParser) -> None:
     add(
         "--ckpt",
         default="tiny",
-        help="tiny (default), other packaged weights, or a .ckpt or .safetensors file",
+        help="tiny (default), other packaged weights, hf://USER/NAME, or a .ckpt or .safetensors file",
     )
     add_device(parser)
     size = "working size, about N x N px (default: the model's; less for small videos)"

@@ -20,7 +20,7 @@ ACTIONS = {
     "choose": "say whether new weights are clearly better than old ones on held-out rendered clips",
 }
 ABOUT = "Change trained weights. What learns here is a part of `retracker train +experiment=parts`."
-SOURCE = "a .ckpt or .safetensors file, or a packaged name"
+SOURCE = "a .ckpt or .safetensors file, hf://USER/NAME, or a packaged name"
 OUT = "the .safetensors file to write"
 TEXTURES = "a folder of images or videos (default: scikit-image's photographs)"
 DEFAULT = " (default: %(default)s)"
@@ -62,6 +62,8 @@ def _add_convert(parser: OneLineParser) -> None:
     target = "a .safetensors file (averaged weights and configuration), or a .ckpt file without an optimiser"
     parser.add_argument("target", type=Path, help=target)
     _add_half(parser)
+    without_dinov2 = "leave out a frozen, unchanged DINOv2; loading then fetches the released one"
+    parser.add_argument("--without-dinov2", action="store_true", help=without_dinov2)
 
 
 def _add_calibrate(parser: OneLineParser) -> None:

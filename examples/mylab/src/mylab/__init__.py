@@ -1,0 +1,1 @@
+"""An example of a backbone, a loss and a dataset for ReTracker."""
