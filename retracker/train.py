@@ -56,6 +56,7 @@ from retracker.configuration import (
     run_command,
     to_dict,
 )
+from retracker.data.cache_use import cache_uses
 from retracker.data.datamodule import FeatureDataModule, StreamModule
 from retracker.host import FAILURE, MISTAKE, STOPPED, DataFault, Outage, die_with_parent, num_granted_cores
 from retracker.launch import DATE, REQUEUES
@@ -116,6 +117,8 @@ def train(cfg: DictConfig) -> pl.Trainer:
         output_dir.mkdir(parents=True, exist_ok=True)
         OmegaConf.save(cfg, output_dir / "config.yaml")
         log.info("data: %s", data.stream.describe())
+        for use in cache_uses(cfg.data):
+            log.info("cache: %s", use.describe())
         log.info("each launch: %s", describe_launch(launch_of(cfg)))
     try:
         with recorded(output_dir, os.environ, trainer.global_rank):
@@ -494,7 +497,12 @@ def finish(cfg: DictConfig, trainer: pl.Trainer, network: Callable[[], ReTracker
 
 def print_outcome(trainer: pl.Trainer, folder: Path) -> None:
     stopped = "" if trainer.global_step >= trainer.max_steps else " (stopped early; resume=auto goes on)"
-    scores = {"loss": "train/loss", "val AJ": "val/AJ", "DAVIS AJ": "val/davis_AJ"}
+    scores = {
+        "loss": "train/loss",
+        "val AJ": "val/AJ",
+        "DAVIS AJ": "val/davis_AJ",
+        "DAVIS AJ of the network alone": "val/davis_network_AJ",
+    }
     latest = trainer.callback_metrics
     measured = "".join(f", {name} {latest[key]:.3f}" for name, key in scores.items() if key in latest)
     say(f"trained {trainer.global_step} steps{stopped}{measured}")

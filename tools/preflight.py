@@ -34,6 +34,7 @@ from retracker.checkpoint.pretrained import caching_in
 from retracker.checkpoint.registers import fetch_pretrained
 from retracker.commands.arguments import OneLineParser
 from retracker.configuration import compose_config, run_command, to_dict
+from retracker.data.cache_use import cache_uses
 from retracker.host import MEGABYTE, MISTAKE, free_space, nearest
 from retracker.launch import DATE
 from retracker.launch.backbone_check import check_own_backbone
@@ -112,7 +113,8 @@ def run(words: Sequence[str]) -> None:
             findings += found
         except GroupFault as error:
             findings.append(Finding("all-reduce", FAILURE, str(error)))
-    findings.append(check_data(cfg))  # last: processes that read at different speeds would not meet in time
+    # Last: processes that read at different speeds would not meet in time.
+    findings += [*check_cache(cfg), check_data(cfg)]
     settings = describe(cfg, overrides, here, plan, nodes[0] if nodes else node_info())
     if arguments.processes is not None:
         settings["launcher"] = "torchrun, which is next"
@@ -346,6 +348,15 @@ def check_data(cfg: DictConfig) -> Finding:
         return Finding("data", OK, check_sources(cfg))
     except ValueError as error:
         return Finding("data", FAILURE, str(error))
+
+
+def check_cache(cfg: DictConfig) -> Iterator[Finding]:
+    """Name the folders that the datasets fill, and warn where the disk is too small for them."""
+    for use in cache_uses(cfg.data):
+        if use.fits():
+            yield Finding("cache", OK, use.describe())
+        else:
+            yield Finding("cache", WARNING, f"there is no room for {use.describe()}")
 
 
 def size(num_bytes: int) -> str:

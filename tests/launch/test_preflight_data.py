@@ -93,3 +93,10 @@ def test_missing_data_end_the_checks_with_code_2(tmp_path, capsys):
 
 def test_a_missing_folder_of_textures_is_named(own, tmp_path):
     assert "nowhere: no such folder" in fault_of(check_sources, [*own, f"+textures={tmp_path / 'nowhere'}"])
+
+
+@pytest.mark.parametrize(("free_gb", "level"), [(121, preflight.OK), (119, preflight.WARNING)])
+def test_the_room_for_unpacked_labels_is_checked(tmp_path, monkeypatch, free_gb, level):
+    monkeypatch.setattr("retracker.data.cache_use.free_space", lambda _: free_gb * 10**9)
+    cfg = compose_config("train", ["data=pointodyssey", f"paths.cache_dir={tmp_path}"])
+    assert [finding.level for finding in preflight.check_cache(cfg)] == [level]
