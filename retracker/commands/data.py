@@ -21,7 +21,7 @@ from rich.table import Table
 from retracker.commands import prepare
 from retracker.commands.arguments import did_you_mean, parse_data
 from retracker.commands.shell import INTERRUPTED, attempt, check_folder, check_positive, progress_bar, say
-from retracker.configuration import config_dir
+from retracker.configuration import config_dir, config_files
 from retracker.data.cache_use import cache_uses
 from retracker.data.download.catalogue import Entry, read_catalogue
 from retracker.data.download.faults import AGAIN
@@ -260,7 +260,7 @@ def print_columns(rows: Sequence[tuple[str, str]]) -> None:
 def known_data_sets() -> dict[str, str]:
     """Name and first comment of each yaml."""
     found = {}
-    for file in sorted((config_dir() / "dataset").glob("*.yaml")):
+    for file in config_files("dataset").values():
         comment = takewhile(lambda line: line.startswith("#"), file.read_text("utf-8").splitlines())
         found[file.stem] = " ".join(line.lstrip("# ") for line in comment)
     return found
@@ -293,7 +293,7 @@ def configure_data_set(name: str, root: str | None, overrides: Sequence[str], *,
         raise ValueError(f"{name}: no such data set; known are {', '.join(known_data_sets())}")
     cfg: Any = OmegaConf.load(config_dir() / "train.yaml")
     cfg.paths = OmegaConf.load(config_dir() / "paths" / "default.yaml")
-    cfg.opened = OmegaConf.load(config_dir() / "dataset" / f"{name}.yaml")
+    cfg.opened = OmegaConf.load(config_files("dataset")[name])
     for key in list(setting_keys(cfg.opened)):
         if key.endswith("inflated_gb") and not rereads:
             OmegaConf.update(cfg.opened, key, 0)
