@@ -10,7 +10,7 @@ from dataclasses import replace
 from functools import partial
 from inspect import signature
 from types import MethodType
-from typing import Any, Self, TypeVar
+from typing import Any, TypeVar
 
 import torch
 from jaxtyping import Bool, Float, UInt8
@@ -265,7 +265,7 @@ class Network(nn.Module):
         check_parts(self)
         start_training(backbone)
 
-    def train(self, mode: bool = True) -> Self:
+    def train(self, mode: bool = True) -> "Network":
         """Switch the mode. The backbone's statistics stay frozen, whatever its own ``train`` does."""
         super().train(mode)
         freeze_statistics(self.backbone)
