@@ -19,6 +19,7 @@ from jaxtyping import Float
 from retracker import progress
 from retracker.commands.result_files import Request, earlier_files
 from retracker.detection.stills import Stills
+from retracker.media.folders import is_video
 from retracker.media.sources import FrameSource
 from retracker.media.video import estimate_frames
 from retracker.progress import Measurement, Stage
@@ -67,9 +68,9 @@ def stages_left(request: Request, name: str, *, is_checked: bool) -> list[Stage]
 
 def workload_of(source: FrameSource, stages: Sequence[Stage]) -> Workload:
     """Describe the work of taking a recording through some stages."""
-    num_frames = source.declared()
-    if num_frames is None:
-        num_frames = source.window.count(estimate_frames(source.files[0]))
+    num_frames = source.declared() or 0
+    if not num_frames or is_video(source.files[0]):  # its index may be missing, or hold only a first fragment
+        num_frames = max(num_frames, source.window.count(estimate_frames(source.files[0])))
     size = source.image(0).shape[1:] if isinstance(source, Stills) else source.size()  # which reads them all
     return Workload(frames=dict.fromkeys(stages, num_frames), num_pixels=prod(size))
 
@@ -152,6 +153,7 @@ class Forecast:
         frames = self._frames[:, stage]
         total = self._rows["total"][:, stage]
         has_begun = (total > 0) & (frames > 0)
+        total = np.maximum(total, frames)  # a bar believes the index
         steps_per_frame = total[has_begun].sum() / frames[has_begun].sum() if has_begun.any() else 1.0
         expected = np.where(has_begun, total, steps_per_frame * frames)
         return (expected - self._rows["done"][:, stage]).clip(min=0)

@@ -3,11 +3,13 @@
 import shutil
 import sys
 
+import av
 import pytest
 import torch
 
 from retracker.commands import forecast as forecasting
-from retracker.commands.forecast import Forecast, Workload
+from retracker.commands.forecast import Forecast, Workload, workload_of
+from retracker.media.sources import open_frames
 from retracker.progress import Measurement, Stage
 
 TRACKING, CHECKING, DRAWING = Stage
@@ -62,6 +64,16 @@ def test_a_video_that_has_failed_takes_no_more_time():
 
 def test_there_is_no_forecast_without_a_measurement():
     assert Forecast([video(TRACKING)], 1).seconds_left() is None
+
+
+@pytest.mark.parametrize(("name", "options"), [("a.mkv", {}), ("a.mp4", {"movflags": "frag_keyframe"})])
+def test_a_video_without_a_whole_index_counts_by_its_duration(tmp_path, name, options):
+    with av.open(tmp_path / name, "w", options=options) as file:
+        stream = file.add_stream("mpeg4", 25, {"g": "5"}, width=32, height=32)
+        for _ in range(50):
+            file.mux(stream.encode(av.VideoFrame(32, 32)))
+        file.mux(stream.encode())
+    assert workload_of(open_frames(tmp_path / name), [TRACKING]).frames == {TRACKING: 50}
 
 
 @pytest.fixture
