@@ -32,6 +32,8 @@ def as_tracked(answer: object) -> Tracked:
         raise ValueError(
             f"expected a tracker to return Tracked(tracks=..., visible=...), got a {type(answer).__name__}"
         )
+    # Copy arrays: torch refuses reversed views, such as yx[..., ::-1].
+    given |= {name: value.copy() for name, value in given.items() if isinstance(value, np.ndarray)}
     return Tracked(**{name: torch.as_tensor(value).detach().cpu() for name, value in given.items()})
 
 

@@ -23,6 +23,12 @@ def test_an_answer_may_hold_arrays():
     assert torch.equal(as_tracked(answer).visible, VISIBLE)
 
 
+def test_an_answer_may_hold_an_array_whose_x_and_y_were_swapped():
+    yx = torch.tensor([[[1.0, 2.0], [3.0, 4.0]]]).numpy()
+    answer = SimpleNamespace(tracks=yx[..., ::-1], visible=VISIBLE)
+    assert as_tracked(answer).tracks.tolist() == [[[2, 1], [4, 3]]]
+
+
 def test_an_answer_without_the_fields_is_refused_with_their_names():
     with pytest.raises(ValueError, match=r"Tracked\(tracks=..., visible=...\), got a tuple"):
         as_tracked((TRACKS, VISIBLE))
