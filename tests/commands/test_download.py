@@ -222,6 +222,15 @@ def test_a_download_goes_on_after_the_validation_split_of_the_manual(download):
     assert [clip.folder for split in splits for clip in split.clips] == ["cotracker3/0001", "valid/0000"]
 
 
+@pytest.mark.usefixtures("cotracker3")
+def test_a_recording_that_was_unpacked_by_hand_stays_whole(download, truths):
+    kubric.write_cotracker(Path("data/kubric/cotracker3"), truths[:1])
+    labels = Path("data/kubric/cotracker3/0000/0000.npy")
+    whole = labels.read_bytes()
+    assert download("kubric_cotracker3") == 0
+    assert labels.read_bytes() == whole
+
+
 def test_a_recording_is_not_replaced_by_another_of_its_name(download, truths, capsys):
     first, second = (files_of(kubric.write_cotracker, [truth]) for truth in truths)
     publish("kubric/a.zip", first)

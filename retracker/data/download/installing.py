@@ -93,7 +93,7 @@ def _put_in_place(entry: Entry, parts: Sequence[Path], unpacked: Path, folder: P
         found = ", ".join(sorted(path.name for path in unpacked.glob("*"))[:3]) or "nothing"
         raise ValueError(f"{parts[0]}: expected {entry.holds} in it, found {found}; unpack it into {folder}")
     if entry.labels:
-        keep_only_labels(contents, entry.labels)
+        keep_only_labels(contents, folder, entry.labels)
     check_nothing_is_replaced(contents, folder, parts[0])
     move_into(contents, folder)
     shutil.rmtree(unpacked.parent)

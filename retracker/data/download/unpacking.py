@@ -52,9 +52,15 @@ def unpack(parts: Sequence[Path], folder: Path, unused: Collection[str]) -> None
         ) from error
 
 
-def keep_only_labels(folder: Path, names: Collection[str]) -> None:
-    """Rewrite each .npy file below a folder that holds a dict of these arrays, without its other entries."""
+def keep_only_labels(folder: Path, target: Path, names: Collection[str]) -> None:
+    """Rewrite each .npy file below a folder that holds a dict of these arrays, without its other entries.
+
+    A file that ``target`` already has stays whole, or it would count as another one.
+    """
     for path in folder.rglob("*.npy"):
+        existing = target / path.relative_to(folder)
+        if existing.exists() and filecmp.cmp(path, existing, shallow=False):
+            continue
         try:
             stored = safe_pickle.load(path)
         except ValueError:
