@@ -211,11 +211,25 @@ def test_kubrics_layouts_are_told_apart_and_a_divided_set_needs_a_split(tmp_path
     assert names == [f"kubric/valid/{name}" for name in ("0000", "0001/0000", "chunk_00/0000")]
 
 
+@pytest.mark.filterwarnings("ignore:.*also reads lbm")
 def test_kubrics_training_split_is_all_that_is_not_held_out(tmp_path):
     for folder in ("lbm", "train/chunk/archive", "valid", "test"):
         kubric.write_cotracker(tmp_path / folder, [tiny()])
     folders = [clip.folder for clip in Kubric(str(tmp_path), split="train").clips]
     assert folders == ["lbm/0000", "train/chunk/archive/0000"]
+
+
+def test_kubrics_training_split_leaves_out_what_a_version_holds_out(tmp_path):
+    for folder in ("lbm/train", "lbm/val"):
+        kubric.write_cotracker(tmp_path / folder, [tiny()])
+    assert [clip.folder for clip in Kubric(str(tmp_path), split="train").clips] == ["lbm/train/0000"]
+
+
+def test_kubrics_training_split_names_what_it_reads_beside_the_folder_train(tmp_path):
+    for folder in ("train", "holdout"):
+        kubric.write_cotracker(tmp_path / folder, [tiny()])
+    with pytest.warns(UserWarning, match="also reads holdout"):
+        Kubric(str(tmp_path), split="train")
 
 
 def test_kubric_with_a_training_split_alone_needs_no_choice(tmp_path):

@@ -115,8 +115,8 @@ def find_clips(
 ) -> list[Clip]:
     """The recordings in ``top`` and the folders below it: ``as_clip`` gets each folder and its listing.
 
-    The folders ``without`` are not searched. Raises ValueError, naming what was ``expected``, if nothing is
-    found.
+    Folders with a name in ``without`` are not searched. Raises ValueError, naming what was ``expected``, if
+    nothing is found.
     """
     clips, folders = [], [top]
     with ThreadPoolExecutor(LISTINGS) as pool:
@@ -128,7 +128,7 @@ def find_clips(
                     below += [f"{folder}/{name}".lstrip("/") for name in names if may_be_folder(name)]
                 else:
                     clips.append(clip)
-            folders = [folder for folder in below if folder not in without]
+            folders = [folder for folder in below if folder.rpartition("/")[2] not in without]
     if not clips:
         archives = [name for name in storage.names(top) if name.endswith(ARCHIVES)]
         also = f"; it has archives such as {archives[0]}: unpack them first" if archives else ""

@@ -10,6 +10,7 @@ CoTracker's ``visibility`` is true where a point is hidden (its own loader negat
 ``point_visibs`` is true where it is visible.
 """
 
+import warnings
 from functools import partial
 from pathlib import Path, PurePosixPath
 
@@ -43,8 +44,18 @@ class Kubric(FrameFolders):
             return beside("frames", f"{PurePosixPath(folder).name}.npy", ALLTRACKER)(folder, names)
 
         expected = f"<seq>/frames beside <seq>/<seq>.npy or <seq>/{ALLTRACKER}"
-        top = split if split and split != "train" else ""
-        super().__init__("kubric", storage, find_clips(storage, top, as_clip, expected, without=HELD_OUT))
+        if split == "train":
+            clips = find_clips(storage, "", as_clip, expected, without=HELD_OUT)
+            others = sorted({clip.folder.partition("/")[0] for clip in clips} - {"train"})
+            if "train" in divided and others:
+                warnings.warn(
+                    f"{root}: split=train also reads {', '.join(others)}; if those folders hold validation "
+                    "recordings, give the folder train as root",
+                    stacklevel=1,
+                )
+        else:
+            clips = find_clips(storage, split or "", as_clip, expected)
+        super().__init__("kubric", storage, clips)
 
     def stored(self, path: str) -> Stored:
         def arrays(*names: str) -> list[np.ndarray]:
