@@ -1,5 +1,8 @@
 """Backbones as people write them, rightly and wrongly, and a package that declares them."""
 
+import random
+
+import numpy as np
 import torch
 import torch.nn.functional as F
 from torch import nn
@@ -44,6 +47,8 @@ class Published(Plain):
 
     def forward(self, images):
         assert images.max().item() <= 1 and images.numpy().min() >= 0
+        if self.training:
+            images = images * random.uniform(0.9, 1) * np.random.uniform(0.9, 1)
         return super().forward(images)
 
     def train(self, mode=True):
@@ -75,6 +80,12 @@ class GatedNeighbour(nn.Module):
 class AlwaysNoisy(Plain):
     def __init__(self):
         super().__init__(F.dropout)
+
+
+class Unregistered(Plain):
+    def __init__(self):
+        super().__init__(lambda features: self.layers[0](features))
+        self.layers = [nn.Conv2d(8, 8, 1)]
 
 
 class InterpolatedPyramid(Backbone):

@@ -2,6 +2,7 @@
 """The training step: loss, averaged weights, and steps that are skipped because a value is not finite."""
 
 import logging
+import random
 import zlib
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Mapping
@@ -9,6 +10,7 @@ from dataclasses import asdict, dataclass
 from pathlib import Path
 from typing import Any
 
+import numpy as np
 import pytorch_lightning as pl
 import torch
 from jaxtyping import Float, UInt8
@@ -169,7 +171,10 @@ class TrackingModule(NetModule):
 
     def on_train_batch_start(self, batch: VideoSample, batch_idx: int) -> None:
         """Seed dropout by step and clips, so that processes differ in it and a resumed run repeats it."""
-        torch.manual_seed(zlib.crc32(repr((self.global_step, *batch.name)).encode()))
+        seed = zlib.crc32(repr((self.global_step, *batch.name)).encode())
+        torch.manual_seed(seed)
+        np.random.seed(seed)  # published backbones also skip layers by these two
+        random.seed(seed)
 
     def compute_loss(self, batch: VideoSample) -> tuple[Prediction, Tensor, dict[str, Tensor]]:
         num_anchors = self.supervision.num_anchors if batch.flow is not None else 0
