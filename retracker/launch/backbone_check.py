@@ -17,7 +17,7 @@ from pytorch_lightning.utilities.seed import isolate_rng
 from torch import Tensor, nn
 
 from retracker.checkpoint.building import build_backbone, is_stock, is_tracker
-from retracker.checkpoint.pretrained import enumerate_names
+from retracker.checkpoint.pretrained import enumerate_names, external_parts
 from retracker.configuration import to_dict
 from retracker.launch.place import choose_precision
 from retracker.models.backbones.backbone import Backbone, freeze_statistics, start_training
@@ -51,6 +51,7 @@ def _check_once(config: str, *, mixed: bool) -> None:
         backbone = build_backbone(json.loads(config))
         try:
             check_backbone(backbone, mixed=mixed)
+            check_reloading(json.loads(config))
         except ValueError as error:
             name = type(backbone).__name__
             raise ValueError(f"backbone {name}: {error} (check_backbone=false skips this check)") from None
@@ -79,6 +80,24 @@ def check_backbone(backbone: Backbone, *, mixed: bool) -> None:
         # XFeat's offsets are those of its released weights, and do not follow from its architecture.
         if not any(isinstance(module, XFeat) for module in backbone.modules()):
             check_offsets(backbone)
+
+
+@torch.no_grad()
+def check_reloading(config: dict) -> None:
+    """Check that a backbone's stored tensors are all that another process needs to rebuild it."""
+    saved = build_backbone(config)
+    frame = torch.rand(1, 3, *ODD_SIZE)  # drawn in between, so that the two start from different weights
+    loaded = build_backbone(config)
+    loaded.load_state_dict(saved.state_dict())
+    for part, original in zip(external_parts(loaded), external_parts(saved), strict=True):
+        part.module.load_state_dict(original.module.state_dict())
+    saved.eval()
+    loaded.eval()
+    if not are_equal(encode(saved, frame), encode(loaded, frame)):
+        raise ValueError(
+            "it gives other features once it is saved and loaded; keep its layers in an nn.ModuleList, not "
+            "a list, and its random tensors in parameters or persistent buffers"
+        )
 
 
 def symmetrise_kernels(backbone: Backbone) -> None:

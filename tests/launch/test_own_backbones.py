@@ -25,7 +25,7 @@ from retracker.checkpoint import build_net, load
 from retracker.checkpoint.building import is_stock
 from retracker.configuration import compose_config, config_dir, to_dict
 from retracker.launch import DATE
-from retracker.launch.backbone_check import check_backbone
+from retracker.launch.backbone_check import check_backbone, check_own_backbone
 from retracker.launch.memory import Mixture
 from retracker.models.backbones.backbone import check_interface
 from retracker.models.backbones.cnn import CnnBody, CnnFpn
@@ -91,6 +91,11 @@ def test_other_networks_of_timm_pass(name):
 def test_the_shift_of_the_usual_feature_pyramid_is_only_a_warning(caplog):
     check_backbone(InterpolatedPyramid(), mixed=False)
     assert "F.interpolate's shift" in caplog.text
+
+
+def test_a_layer_that_would_not_be_saved_is_refused(overrides_for):
+    with pytest.raises(ValueError, match="nn.ModuleList"):
+        check_own_backbone(compose_config("train", overrides_for("Unregistered")))
 
 
 def test_unused_parameters_are_named(caplog):
