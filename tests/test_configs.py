@@ -29,6 +29,7 @@ SOURCES = tuple(PACKAGE.rglob("*.py"))
 COMMANDS = (
     *PACKAGE.glob("*.py"),
     *(PACKAGE / "commands").glob("*.py"),
+    PACKAGE / "launch/backbone_check.py",
     PACKAGE / "launch/memory.py",
     PACKAGE / "detection/run.py",
 )

@@ -11,7 +11,7 @@ from training_runs import BRIEF, NO_SAVING, NO_VALIDATION, assert_same, run, sav
 
 from retracker import load, track
 from retracker.benchmarks.tracking import queries_txy, score_clip
-from retracker.checkpoint import build_net, fitted, read_torch
+from retracker.checkpoint import FORMAT_VERSION, build_net, fitted, read_torch
 from retracker.checkpoint.comparing import differences
 from retracker.configuration import compose_config, to_dict
 from retracker.data.sprites import Sprites
@@ -145,7 +145,7 @@ def test_the_pipeline_is_validated_as_users_would_load_it(validated, clips):
 
 def test_a_checkpoint_stores_its_version_and_settings(validated):
     folder, _ = validated
-    assert read_torch(saved(folder))["format_version"] == 13
+    assert read_torch(saved(folder))["format_version"] == FORMAT_VERSION
     assert load(saved(folder)).tracking == load("tiny").tracking.override({"patches.rounds": 2})
 
 
