@@ -10,7 +10,6 @@ import shutil
 import warnings
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from importlib.metadata import PackageNotFoundError, version
 from pathlib import Path
 from time import monotonic
 from typing import Any, Protocol, runtime_checkable
@@ -26,7 +25,8 @@ from retracker.tracking.online import OnlineTracker
 from retracker.tracking.snapshot import tensor_bytes
 from retracker.types import FrameTracks
 
-JOURNAL_VERSION = 1
+JOURNAL_VERSION = 2
+READABLE_VERSIONS = (1, 2)  # drop them if a run comes to make other calls of its tracker
 SAVE_EVERY_S = 45.0  # with the time that saving takes, less than a minute is lost
 NO_FRAME = torch.zeros(3, 0, 0, dtype=torch.uint8)  # stands for one that a journal has the answer to
 
@@ -45,7 +45,7 @@ class Resumable(Protocol):
 class Journal:
     """Saves the parts of a run together. Whoever names the folder vouches that it is of the same run.
 
-    A journal that is damaged, or of another release, is left behind with a warning.
+    A journal that is damaged, or of a later version, is left behind with a warning.
     """
 
     def __init__(self, folder: Path) -> None:
@@ -109,7 +109,7 @@ class Journal:
                 del self._unwritten[0]
                 self._num_files += 1
             contents = {"num_files": self._num_files, "notes": self.notes, "states": states}
-            write_state(self.folder / "state.zip", _versions() | contents)
+            write_state(self.folder / "state.zip", {"version": JOURNAL_VERSION} | contents)
         except OSError as error:
             warnings.warn(f"{self.folder}: the run's state cannot be saved ({error.strerror})", stacklevel=1)
             return False
@@ -122,7 +122,7 @@ class Journal:
 
     def _load(self) -> None:
         saved = read_state(self.folder / "state.zip")
-        if any(saved.get(key) != value for key, value in _versions().items()):
+        if saved.get("version") not in READABLE_VERSIONS:
             raise ValueError(f"{self.folder}: was saved by another release of ReTracker")
         for number in range(saved["num_files"]):
             read_state(self._rows_file(number))  # damage must show before any part goes on
@@ -250,12 +250,3 @@ def read_state(path: Path) -> dict[str, Any]:
 def _joined(pieces: Sequence[Rows]) -> dict[str, Any]:
     columns = {key: torch.cat([piece[key] for piece in pieces]) for key in pieces[0]}
     return {"lengths": [len(next(iter(piece.values()))) for piece in pieces], "columns": columns}
-
-
-def _versions() -> dict[str, Any]:
-    """Another release may make other calls of a tracker."""
-    try:
-        release = version("retracker")
-    except PackageNotFoundError:  # a clone that is not installed
-        release = ""
-    return {"version": JOURNAL_VERSION, "release": release}

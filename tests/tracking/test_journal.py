@@ -1,7 +1,6 @@
 """A journal gives back what was saved, writes each row once, and is never trusted if it is damaged."""
 
 import errno
-from importlib.metadata import PackageNotFoundError
 from unittest.mock import Mock
 
 import pytest
@@ -104,8 +103,8 @@ def test_a_damaged_journal_starts_anew_and_says_so(tmp_path, name, damage):
 
 
 def test_a_journal_of_another_version_starts_anew(tmp_path, monkeypatch):
-    saved_after_each(tmp_path, [1])
     monkeypatch.setattr(journals, "JOURNAL_VERSION", journals.JOURNAL_VERSION + 1)
+    saved_after_each(tmp_path, [1])
     with pytest.warns(UserWarning, match="another release"):
         assert sums(tmp_path) == []
 
@@ -116,6 +115,8 @@ def test_progress_is_a_switch_for_a_bar(model, sample, capsys, progress):
     assert ("2/2" in capsys.readouterr().err) == progress
 
 
-def test_a_clone_that_is_not_installed_saves_and_goes_on(tmp_path, monkeypatch):
-    monkeypatch.setattr(journals, "version", Mock(side_effect=PackageNotFoundError))
-    assert Journal(tmp_path).save() and Journal(tmp_path).exists
+def test_a_journal_of_an_earlier_release_goes_on(tmp_path):
+    Journal(tmp_path).save()
+    state = journals.read_state(tmp_path / "state.zip")
+    journals.write_state(tmp_path / "state.zip", state | {"version": 1, "release": "0.4.0"})
+    assert Journal(tmp_path).exists
