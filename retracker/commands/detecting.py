@@ -39,6 +39,10 @@ def check_options(args: Namespace) -> None:
         ),
         (args.names and has_detector(args), "--names: a detector has the names of its labels"),
         (args.animals and not has_detector(args), "--animals: is for a detector"),
+        (
+            args.every_frame and not has_detector(args),
+            "--every-frame: is for a detector; the tracker skips none",
+        ),
         (args.stills and not has_detector(args), "--stills: is for a detector; queries need a video"),
         (
             args.stills and (args.start or args.end or args.stride > 1 or args.max_frames or args.fps),
@@ -51,6 +55,7 @@ def check_options(args: Namespace) -> None:
 
 def chosen_detector(args: Namespace) -> Detector:
     detector = read_detector(args.queries)
+    detector = detector.with_every_frame() if args.every_frame else detector
     return detector if args.animals is None else detector.with_animals(args.animals)
 
 
@@ -95,7 +100,7 @@ def without_unused(args: Namespace) -> Namespace:
     unused = [name for name in UNUSED if has_detector(args) and getattr(args, name)]
     if unused:
         options = ", ".join(f"--{name.replace('_', '-')}" for name in unused)
-        shell.say(f"{options}: without effect on a detector, which looks at each frame anew")
+        shell.say(f"{options}: without effect on a detector, which finds its points itself")
     return Namespace(**vars(args) | dict.fromkeys(unused))
 
 

@@ -65,13 +65,18 @@ def unfamiliar(
         lengths = lengths_of(visible_animals(result, columns).reshape(-1, num_parts))
         causes += beyond(np.median(lengths), labelled.length_px, "the animals are {}", "smaller", "larger")
     if labelled is not None and source.repeatable:
-        frames = np.unique(np.linspace(0, len(result.tracks), NUM_TRACKED + 2)[1:-1].astype(int)).tolist()
+        frames = frames_to_measure(len(result.tracks))
         with suppress(ValueError, OSError):  # a video that cannot be read again must not cost its tracks
             causes += differences(labelled, source, frames, with_size=is_unsure)
     if is_unsure:
         guess = "" if causes else " (another size, view or background, or no animal)"
         causes.append(f"the detector is unsure in {unsure_share:.0%} of the frames{guess}")
     return f"Unlike the labelled videos: {'; '.join(causes)}." if causes else ""
+
+
+def frames_to_measure(num_frames: int) -> list[int]:
+    """Choose the frames of a tracked video whose light is compared with that of the labels."""
+    return np.unique(np.linspace(0, num_frames, NUM_TRACKED + 2)[1:-1].astype(int)).tolist()
 
 
 def differences(

@@ -6,12 +6,14 @@ It is loopy belief propagation. A part in a frame has a state for each candidate
 from dataclasses import dataclass, fields
 
 import numpy as np
-from jaxtyping import Complex, Float
+from jaxtyping import Bool, Complex, Float
 
+from retracker.detection.gaps import spread_over_gaps
 from retracker.detection.settings import DecodingSettings
 from retracker.detection.skeleton import Skeleton
 
 CHUNK, OVERLAP = 512, 32  # frames that are decoded at once, and those around them
+MAX_DRIFT = 0.15  # body lengths: a look that moves a part farther has chosen another place for it
 
 States = Float[np.ndarray, "T A P S"]
 
@@ -25,6 +27,7 @@ class Candidates:
     carried: Complex[np.ndarray, "T A P K"]  # where the flow takes those of the frame before; NaN: not known
     centre: Complex[np.ndarray, "T A"]
     axis: Complex[np.ndarray, "T A"]  # the crop's x axis, as long as the body
+    looked: Bool[np.ndarray, "T A"]  # else the flow has carried the animal, or the search for it has paused
 
     def __getitem__(self, index: slice | tuple) -> "Candidates":
         return Candidates(**{field.name: getattr(self, field.name)[index] for field in fields(self)})
@@ -143,13 +146,22 @@ def choose(
 
     # Where the flow takes a point near its next position, each is a second measurement of the other.
     gap = carried - points[1:]
+    looked = candidates.looked
     trust = closeness(gap / candidates.axis[1:, :, None], settings.flow_error)
+    trust = trust * (looked[:-1] & looked[1:])[..., None]
     shifts, weights = np.zeros_like(points), own + 1e-6
     for here, there, sign in ((np.s_[1:], np.s_[:-1], 1), (np.s_[:-1], np.s_[1:], -1)):
         shifts[here] += sign * trust * own[there] * np.nan_to_num(gap)
         weights[here] += trust * own[there]
+    steadied = points + shifts / weights
+
+    # Where the flow has stood in for the net, the next look corrects all frames since the last one.
+    drift = carried - steadied[1:]
+    is_drift = abs(drift / candidates.axis[1:, :, None]) < MAX_DRIFT
+    steadied = steadied + spread_over_gaps(np.where(is_drift, -drift, 0), looked)
+    own = (own + spread_over_gaps(np.where(is_drift, np.diff(own, axis=0), 0), looked)).clip(0, 1)
     # Belief propagation alone is too sure, as errors agree with each other; the net alone ignores the rest.
-    return points + shifts / weights, np.sqrt(mass.clip(0, 1) * own)
+    return steadied, np.sqrt(mass.clip(0, 1) * own)
 
 
 def closeness(offsets: np.ndarray, deviation: float) -> np.ndarray:

@@ -16,13 +16,14 @@ from torch import Tensor, nn
 from retracker.defaults import usual_defaults
 from retracker.detection.animals import MAX_ANIMALS, further_names
 from retracker.detection.body import Body, Size, as_complex, as_xy
-from retracker.detection.conditions import Conditions, unfamiliar
+from retracker.detection.conditions import Conditions, frames_to_measure, unfamiliar
 from retracker.detection.crops import Image
 from retracker.detection.decoding import Candidates, decode
 from retracker.detection.files import read_fields, write_fields
 from retracker.detection.keyframes import identified, offers, with_offers
 from retracker.detection.looking import Observer
 from retracker.detection.report import Report
+from retracker.detection.schedule import EVERY_FRAME, Schedule
 from retracker.detection.searching import Search, search_together
 from retracker.detection.settings import DetectorSettings
 from retracker.detection.skeleton import Skeleton
@@ -74,6 +75,7 @@ class Detector(Finder):
     landmarks: "Detector | None" = None
     conditions: Conditions | None = None  # of the labelled frames; version 1 has none
     keyframes: Tensor = field(default_factory=lambda: torch.zeros(0, 4))  # rows (point, t, x, y)
+    schedule: Schedule = field(default_factory=Schedule)
 
     def __post_init__(self) -> None:
         if len(self.individuals) != self.num_animals:  # version 1 has them only at the start of its names
@@ -131,6 +133,10 @@ class Detector(Finder):
             names = kept + tuple(starmap(point_name, product(individuals, self.parts)))[len(kept) :]
         return replace(self, individuals=individuals, names=names + self.landmark_names)
 
+    def with_every_frame(self) -> "Detector":
+        """The detector whose network looks at every frame, which is slower. Its file does not store this."""
+        return replace(self, schedule=EVERY_FRAME)
+
     def with_landmarks(self, landmarks: "Detector | None") -> "Detector":
         """The detector with the points of another as its landmarks, or without any."""
         names = self.names[: self.num_animals * len(self.parts)]
@@ -171,6 +177,7 @@ class Detector(Finder):
         given = self.given(source)  # a mistake in them is named before the video is read
         if (declared := source.declared()) is not None and max(given, default=0) >= declared:
             check_end(given, source.declared(exact=True) or declared)
+        source.expect(frames_to_measure(declared or 0))  # for ``unfamiliar``
         clip = Clip(source, stop, check_tracker(model).tracking.cuts, journal)
         candidates = self.candidates(clip, net_device(model), progress, journal)
         if not clip.stopped:
@@ -195,7 +202,9 @@ class Detector(Finder):
         """The slow half of ``find``, which keyframes do not change: the candidates of each net."""
         keep_freed_memory()
         bodies = zip(self._by_body(), JOURNAL_NAMES, strict=False)
-        searches = [detector._search(device, journal, name) for detector, name in bodies]
+        fps = clip.source.fps
+        schedule = self.schedule.at_rate(fps and fps / clip.source.window.stride)
+        searches = [detector._search(device, schedule, journal, name) for detector, name in bodies]
         return search_together(searches, clip, progress)
 
     def tracks_of(
@@ -222,13 +231,15 @@ class Detector(Finder):
 
     def in_images(self, images: Iterable[Image]) -> Iterator[Tracks]:
         """The points of the animals in each image by itself, as tracks of one frame."""
-        search = self._search(torch.device("cpu"))
+        search = self._search(torch.device("cpu"), self.schedule)
         for image in images:
             yield self._decoded(search.alone(image), {}, [], image.shape[:2], None)
 
-    def _search(self, device: torch.device, journal: Journal | None = None, name: str = "") -> Search:
+    def _search(
+        self, device: torch.device, schedule: Schedule, journal: Journal | None = None, name: str = ""
+    ) -> Search:
         observer = Observer(self.net, self.body, self.settings.following, device)
-        return Search(observer, self.num_animals, journal, name)
+        return Search(observer, self.num_animals, journal, name, schedule)
 
     def _by_body(self) -> list["Detector"]:
         """A detector of the animals, and one of the landmarks if there are any, each with its keyframes."""

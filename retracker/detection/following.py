@@ -2,19 +2,20 @@
 
 import sys
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from typing import Any, NamedTuple
+from typing import Any
 
-import cv2
 import numpy as np
 import torch
-from jaxtyping import Complex, UInt8
+from jaxtyping import Complex
 from scipy.optimize import linear_sum_assignment
 
-from retracker.detection.body import Pose, as_complex, as_xy
+from retracker.detection.body import Pose
 from retracker.detection.crops import Image, wide_views
 from retracker.detection.decoding import Candidates
+from retracker.detection.flow import Carrier, Carry, Glimpse, carried, glimpse_of
 from retracker.detection.looking import Observer, Sighting
-from retracker.detection.settings import FollowingSettings
+from retracker.detection.schedule import EVERY_FRAME, Schedule
+from retracker.detection.vacancy import Vacancy
 
 UNSEEN_PX = 1e6  # animals that were never seen wait so far apart on the right, and are numbered from the left
 
@@ -22,24 +23,26 @@ Sightings = list[Sighting | None]
 Looks = list[Callable[[], Sighting] | None]  # that have been started
 
 
-class Glimpse(NamedTuple):
-    """What the optical flow needs of a sighting."""
-
-    pose: Pose
-    grey: UInt8[np.ndarray, "h w"]
-    points: Complex[np.ndarray, "P K"]  # NaN for unlikely candidates
-
-
 class Follower:
-    """Finds the candidates of a number of animals in one frame after another."""
+    """Finds the candidates of a number of animals in one frame after another.
 
-    def __init__(self, observer: Observer, num_animals: int) -> None:
+    As far as the ``schedule`` allows, the optical flow stands in for the net, and vain searches pause.
+    """
+
+    def __init__(self, observer: Observer, num_animals: int, schedule: Schedule = EVERY_FRAME) -> None:
         self.observer, self.body, self.settings = observer, observer.body, observer.settings
         self.poses: list[Pose | None] = [None] * num_animals  # where each was last seen
         self.earlier_poses = list(self.poses)  # a frame before that
         self.glimpses: list[Glimpse | None] = [None] * num_animals  # of the frame before
         self.tried: list[tuple[complex, int]] = []  # places without an animal, and for how many more frames
         self.credit, self.next_view = sys.maxsize, 0  # wide views that may be searched, and the first of them
+        self.schedule = schedule
+        self.carrier = Carrier(self.body.length, self.settings, schedule)
+        self.carries: list[Carry | None] = [None] * num_animals  # None: the net looks in the next frame
+        self.vacancy = Vacancy(self.body, schedule.min_change)
+        self.num_vain = 0  # frames for which searches have changed nothing
+        self.pause = 0  # frames until the next search
+        self.surprises: list[int] = []  # animals that the latest frame shows otherwise than expected
 
     def follow(self, images: Iterable[Image]) -> Iterator[Candidates]:
         """The candidates of each frame, as a clip of one.
@@ -50,21 +53,21 @@ class Follower:
             waiting: list[tuple[Image, Looks]] = []
             for image in images:
                 poses = self.poses if waiting else self.earlier_poses
-                waiting.append((image, [pose and start(image, self.body.crop_at(pose)) for pose in poses]))
+                looks: Looks = [
+                    start(image, self.body.crop_at(pose)) if pose and glimpse and not carry else None
+                    for pose, glimpse, carry in zip(poses, self.glimpses, self.carries, strict=True)
+                ]
+                waiting.append((image, looks))
                 if len(waiting) == 2:
                     yield self.step(*waiting.pop(0))
             for image, looks in waiting:
                 yield self.step(image, looks)
 
     def step(self, image: Image, looks: Looks) -> Candidates:
+        """Find the animals in the next frame. ``looks`` only save time: they change no result."""
+        self.carries = [carry and self.carrier.advance(carry, image) for carry in self.carries]
+        sightings = self.without_doubles([self.sighting_of(n, image, look) for n, look in enumerate(looks)])
         self.earlier_poses = list(self.poses)
-        sightings: Sightings = []
-        for pose, look in zip(self.poses, looks, strict=True):
-            sighting = None if look is None else look()
-            if pose and (sighting is None or not self.is_aligned(pose, sighting)):
-                (sighting,) = self.observer.look(image, [self.body.crop_at(pose)])
-            sightings.append(sighting and self.aligned(image, sighting))
-        sightings = self.without_doubles(sightings)
 
         self.tried = [(place, frames - 1) for place, frames in self.tried if frames > 1]
         is_lost = [score(each) < self.settings.seen for each in sightings]
@@ -72,9 +75,44 @@ class Follower:
         if has_vanished and self.settings.retries_after_loss:
             self.tried = []  # an animal that was seen a frame ago may be at any of those places
         self.credit += self.settings.views_per_frame
-        if any(score(each) < self.settings.sure for each in sightings):
-            sightings = self.with_found(sightings, self.search(image, sightings))
-        return self.noted([each if score(each) >= self.settings.seen else None for each in sightings])
+
+        are_all_sure = all(score(each) >= self.settings.sure for each in sightings)
+        if has_vanished or are_all_sure:
+            self.num_vain = self.pause = 0
+        is_paused = self.pause > 0
+        if is_paused:
+            self.pause -= 1
+        elif not are_all_sure:
+            sightings = self.after_search(image, sightings)
+        seen = [each if score(each) >= self.settings.seen else None for each in sightings]
+        return self.noted(seen, is_paused=is_paused)
+
+    def sighting_of(self, n: int, image: Image, started: Callable[[], Sighting] | None) -> Sighting | None:
+        """Find an animal near its last pose: by the flow while that is trusted, or else by the net."""
+        pose, carry = self.poses[n], self.carries[n]
+        if pose is None or (self.glimpses[n] is None and self.pause):
+            return None
+        if carry and carry.is_trusted and carry.age <= self.schedule.max_carried:
+            return carry.sighting
+        if carry:
+            return self.look_at(image, self.pose_of(carry.sighting))
+        earlier = self.earlier_poses[n]
+        if earlier is None or not self.is_aligned(pose, self.body.crop_at(earlier)):
+            return self.look_at(image, pose)
+        return self.aligned(image, started()) if started else self.look_at(image, earlier)
+
+    def look_at(self, image: Image, pose: Pose) -> Sighting:
+        (sighting,) = self.observer.look(image, [self.body.crop_at(pose)])
+        return self.aligned(image, sighting)
+
+    def after_search(self, image: Image, sightings: Sightings) -> Sightings:
+        """Add what a search finds. The longer searching is in vain, the longer it then pauses."""
+        better = self.with_found(sightings, self.search(image, sightings))
+        if any(new is not old for new, old in zip(better, sightings, strict=True)):
+            self.num_vain = 0
+        self.pause = self.schedule.pause_after(self.num_vain)
+        self.num_vain += 1 + self.pause
+        return better
 
     def pose_of(self, sighting: Sighting) -> Pose:
         """By its parts. One wrong part among few would pull the crop away, so the net's centre counts."""
@@ -83,9 +121,9 @@ class Follower:
         trust = self.body.looseness * sighting.centre_probability
         return Pose(centre + trust * (sighting.centre - centre), turn)
 
-    def is_aligned(self, pose: Pose, sighting: Sighting) -> bool:
-        """Whether the crop for a pose is so near to that of a sighting that the net has learnt the rest."""
-        wanted, crop = self.body.crop_at(pose), sighting.pose
+    def is_aligned(self, pose: Pose, crop: Pose) -> bool:
+        """Whether a crop is so near to the one for a pose that the net has learnt the rest."""
+        wanted = self.body.crop_at(pose)
         offset = abs(crop.to_crop(wanted.centre)) / self.body.length + abs(wanted.turn / crop.turn - 1) / 2
         return bool(offset < self.settings.aligned + self.body.pose_error)
 
@@ -93,7 +131,7 @@ class Follower:
         """Look again while the parts that were found say that the crop is off."""
         for _ in range(self.settings.max_looks - 1):
             pose = self.pose_of(sighting)
-            if sighting.score < self.settings.seen / 2 or self.is_aligned(pose, sighting):
+            if sighting.score < self.settings.seen / 2 or self.is_aligned(pose, sighting.pose):
                 break
             (again,) = self.observer.look(image, [self.body.crop_at(pose)])
             if again.score < sighting.score - self.settings.better:
@@ -137,7 +175,7 @@ class Follower:
         radius = self.settings.same_place * self.body.length * abs(self.body.turn)
         found: list[Sighting] = []
         attempts = wanted + 1
-        for centre in self.observer.centres(image, self.views_to_search(image), len(sightings) + 2).tolist():
+        for centre in self.centres(image, len(sightings) + 2):
             if any(abs(centre - place) < radius for place in taken):
                 continue
             taken.append(centre)
@@ -179,12 +217,27 @@ class Follower:
         first, *others = sorted(sizes, key=lambda size: abs(np.log(size / likeliest)))
         return [first, *(size for size in others if low * narrowing <= size <= high / narrowing)]
 
-    def views_to_search(self, image: Image) -> list[Pose]:
-        """All wide views after a long time without a search, else the next few in turn."""
+    def centres(self, image: Image, count: int) -> list[complex]:
+        """Find where animals may be, the likeliest first: up to ``count`` in each view whose turn it is."""
         views = wide_views(self.body, image.shape[:2])
-        count = min(len(views), self.credit)
-        first, self.next_view, self.credit = self.next_view, (self.next_view + count) % len(views), 0
-        return [views[(first + n) % len(views)] for n in range(count)]
+        changed = self.vacancy.changed(image, views)
+        chosen = self.views_to_search(list(changed), len(views))
+        if not chosen:
+            return []
+        centres, strength = self.observer.centres(image, [views[n] for n in chosen], count)
+        is_likely = strength >= self.settings.min_centre
+        self.vacancy.empty |= {
+            n: changed[n] for n, own in zip(chosen, is_likely, strict=True) if not own.any()
+        }
+        return centres[is_likely][np.argsort(-strength[is_likely], kind="stable")].tolist()
+
+    def views_to_search(self, changed: list[int], num_views: int) -> list[int]:
+        """Choose all changed views after a long time without a search, or else the next few in turn."""
+        chosen = sorted(changed, key=lambda n: (n - self.next_view) % num_views)[: self.credit]
+        self.credit = 0
+        if chosen:
+            self.next_view = (chosen[-1] + 1) % num_views
+        return chosen
 
     def with_found(self, sightings: Sightings, found: list[Sighting]) -> Sightings:
         """Give what was found to the nearest unsure animals, where it is better than what they have."""
@@ -207,27 +260,52 @@ class Follower:
                 sightings[n] = better
         return sightings
 
-    def noted(self, sightings: Sightings) -> Candidates:
+    def noted(self, sightings: Sightings, *, is_paused: bool = False) -> Candidates:
         """Move each crop onto its animal. One that is not seen rests in its last pose, with probability 0."""
         shape = len(sightings), len(self.body.shape), self.settings.num_candidates
         points, flow = np.full((2, *shape), np.nan, np.complex64)
         probability = np.zeros(shape, np.float32)
-        for n, sighting in enumerate(sightings):
-            before, self.glimpses[n] = self.glimpses[n], None
-            if sighting is not None:
-                least = min(self.settings.worth_carrying, sighting.probability.max())
-                likely = np.where(sighting.probability >= least, sighting.points, np.nan)
-                now = Glimpse(sighting.pose, cv2.cvtColor(sighting.crop, cv2.COLOR_RGB2GRAY), likely)
-                self.poses[n], self.glimpses[n] = self.pose_of(sighting), now
-                points[n], probability[n] = sighting.points, sighting.probability
-                flow[n] = np.nan if before is None else carried(before, now, self.settings)
+        looked = np.full(len(sightings), not is_paused)
+        self.surprises = [n for n, sighting in enumerate(sightings) if self.is_surprise(n, sighting)]
+        for n, (sighting, carry) in enumerate(zip(sightings, list(self.carries), strict=True)):
+            if sighting is None:
+                self.glimpses[n] = self.carries[n] = None
+                continue
+            points[n], probability[n] = sighting.points, sighting.probability
+            looked[n] = carry is None or sighting is not carry.sighting
+            flow[n] = self.move(n, sighting, looked=bool(looked[n]))
         centre, turn = np.array([pose or Pose(0, self.body.turn) for pose in self.poses], np.complex64).T
         resting = (centre[:, None] + turn[:, None] * self.body.shape).astype(np.complex64)
         points = np.where(np.isnan(points), resting[..., None], points)
         axis = turn * np.float32(self.body.length)
-        return Candidates(points=points, probability=probability, carried=flow, centre=centre, axis=axis)[
-            np.s_[None,]
-        ]
+        frame = Candidates(
+            points=points, probability=probability, carried=flow, centre=centre, axis=axis, looked=looked
+        )
+        return frame[np.s_[None,]]
+
+    def is_surprise(self, n: int, sighting: Sighting | None) -> bool:
+        """Whether an animal has come back, or is not as the flow has carried it."""
+        carry = self.carries[n]
+        if carry is None:
+            return sighting is not None and self.glimpses[n] is None
+        return sighting is None or (
+            sighting is not carry.sighting and self.carrier.is_refuted(carry, sighting)
+        )
+
+    def move(self, n: int, sighting: Sighting, *, looked: bool) -> Complex[np.ndarray, "P K"]:
+        """Take a sighting as an animal's latest; returns the flow of the candidates before it."""
+        before, carry, last_pose = self.glimpses[n], self.carries[n], self.poses[n]
+        pose = self.poses[n] = self.pose_of(sighting)
+        now = self.glimpses[n] = glimpse_of(sighting, self.settings)
+        if before is None or last_pose is None:
+            return np.full_like(sighting.points, np.nan)
+        flow = carry.flow if carry else carried(before, now, self.settings)
+        if looked and self.schedule.max_carried:
+            # A flow that has failed at once must prove itself beside the net before it gets another try.
+            gets_a_try = carry is not None or self.carrier.foresees(flow, sighting)
+            velocity = carry.velocity if carry else pose.centre - last_pose.centre
+            self.carries[n] = self.carrier.start(sighting, velocity) if gets_a_try else None
+        return flow
 
     def state_dict(self) -> dict[str, Any]:
         def tensors(values: Sequence | None) -> list[torch.Tensor] | None:
@@ -235,7 +313,12 @@ class Follower:
 
         names = "poses", "earlier_poses", "glimpses", "tried"
         lists = {name: [tensors(each) for each in getattr(self, name)] for name in names}
-        return lists | {"search": [self.credit, self.next_view]}
+        return lists | {
+            "search": [self.credit, self.next_view],
+            "pause": [self.num_vain, self.pause],
+            "carries": [each and each.state_dict() for each in self.carries],
+            "vacancy": self.vacancy.state_dict(),
+        }
 
     def load_state_dict(self, state: Mapping[str, Any]) -> None:
         for name in ("poses", "earlier_poses"):
@@ -246,24 +329,11 @@ class Follower:
             each and Glimpse(Pose(*each[0].tolist()), each[1].numpy(), each[2].numpy())
             for each in state["glimpses"]
         ]
+        if "carries" in state:  # a journal of version 1 has none
+            self.num_vain, self.pause = state["pause"]
+            self.carries = [each and Carry.from_state(each) for each in state["carries"]]
+            self.vacancy.load_state_dict(state["vacancy"])
 
 
 def score(sighting: Sighting | None) -> float:
     return 0.0 if sighting is None else sighting.score
-
-
-def carried(before: Glimpse, now: Glimpse, settings: FollowingSettings) -> Complex[np.ndarray, "P K"]:
-    """Where Lucas-Kanade takes the candidates of a crop in the next one; NaN unless it also leads back."""
-    height, width = now.grey.shape
-    middle = complex(width - 1, height - 1) / 2
-    is_likely = np.isfinite(before.points)
-    start = as_xy(before.pose.to_crop(before.points[is_likely]) + middle).astype(np.float32)
-    window = settings.flow_window, settings.flow_window
-    options: dict[str, Any] = {"nextPts": None, "winSize": window, "maxLevel": settings.flow_levels}
-    end, is_found, _ = cv2.calcOpticalFlowPyrLK(before.grey, now.grey, start, **options)
-    back, is_back, _ = cv2.calcOpticalFlowPyrLK(now.grey, before.grey, end, **options)
-    returns = abs(as_complex(back - start)) < settings.flow_return
-    is_kept = np.logical_and(is_found, is_back).ravel() & returns
-    points = before.points.copy()
-    points[is_likely] = np.where(is_kept, now.pose.to_frame(as_complex(end) - middle), np.nan)
-    return points

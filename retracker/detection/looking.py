@@ -3,7 +3,7 @@
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass
-from functools import partial
+from functools import cached_property, partial
 
 import numpy as np
 import torch
@@ -33,7 +33,7 @@ class Sighting:
     centre: complex  # of the animal, as the net sees it without its parts
     centre_probability: float
 
-    @property
+    @cached_property
     def score(self) -> float:
         """How sure the net is of the better half of the parts: an animal may be half covered."""
         best = np.sort(self.probability[:, 0])
@@ -82,8 +82,10 @@ class Observer:
             )
         ]
 
-    def centres(self, image: Image, views: Sequence[Pose], count: int) -> Complex[np.ndarray, " K"]:
-        """Where animals may be in wide views, the likeliest first: up to ``count`` of each."""
+    def centres(
+        self, image: Image, views: Sequence[Pose], count: int
+    ) -> tuple[Complex[np.ndarray, "V K"], Float[np.ndarray, "V K"]]:
+        """Find the ``count`` likeliest centres of animals in each wide view, and their probabilities."""
         # A large frame has thousands of views: of each, only the map of centres is kept.
         for start in range(0, len(views), AT_ONCE):
             maps = self._heatmaps(
@@ -93,12 +95,10 @@ class Observer:
                 logits = torch.empty(len(views), *maps.centres.shape[1:]).to(maps.centres)
             logits[start : start + AT_ONCE] = maps.centres
         cells, mass = peaks(logits[:, None].sigmoid(), count, self.settings.peak_radius)
-        points = self._in_crop(cells, maps)
-        found = np.array([pose.to_frame(own) for pose, own in zip(views, points, strict=True)]).ravel()
+        points = self._in_crop(cells[:, 0], maps)
+        found = np.array([pose.to_frame(own) for pose, own in zip(views, points, strict=True)])
         window = (2 * self.settings.peak_radius + 1) ** 2
-        strength = mass.cpu().numpy().ravel() / (window / 3)  # a whole target fills a third of the window
-        order = np.argsort(-strength, kind="stable")
-        return found[order[strength[order] >= self.settings.min_centre]]
+        return found, mass[:, 0].cpu().numpy() / (window / 3)  # a whole target fills a third of the window
 
     @torch.inference_mode()
     def _heatmaps(self, crops: Sequence[Image]) -> Heatmaps:

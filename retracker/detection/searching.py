@@ -3,15 +3,19 @@
 from collections import deque
 from collections.abc import Callable, Generator, Iterator, Sequence
 from functools import partial
+from itertools import islice
 
 import numpy as np
 import torch
 
-from retracker.detection.crops import Image, image_of
+from retracker.detection.crops import Image
 from retracker.detection.decoding import Candidates
 from retracker.detection.following import Follower
+from retracker.detection.hindsight import look_back
 from retracker.detection.looking import Observer
+from retracker.detection.schedule import EVERY_FRAME, Schedule
 from retracker.detection.stills import Stills
+from retracker.media.layout import interleaved
 from retracker.media.sources import FrameSource
 from retracker.tracking.journal import Journal
 from retracker.tracking.reading import Clip
@@ -21,31 +25,65 @@ class Search:
     """Collects the candidates of a detector's animals, also in a journal, from which it goes on."""
 
     def __init__(
-        self, observer: Observer, num_animals: int, journal: Journal | None = None, name: str = ""
+        self,
+        observer: Observer,
+        num_animals: int,
+        journal: Journal | None = None,
+        name: str = "",
+        schedule: Schedule = EVERY_FRAME,
     ) -> None:
         self.journal, self.name = journal, name
-        self.new_follower = partial(Follower, observer, num_animals)
+        self.new_follower = partial(Follower, observer, num_animals, schedule)
         self.follower = self.new_follower()
         self.frames = Growing(self.new_follower().noted([None] * num_animals))
         if journal is not None:
             journal.attach(name, self.follower)
             for rows in journal.appended(name):
-                self.frames.append(Candidates(**{key: values.numpy() for key, values in rows.items()}))
+                columns = {key: values.numpy() for key, values in rows.items()}
+                # The rows of version 1 are in order, and all are looks.
+                [t] = columns.pop("frame", [self.frames.length])
+                columns.setdefault("looked", np.ones((1, num_animals), bool))
+                self.frames.put(int(t), Candidates(**columns))
+
+    @property
+    def first_needed(self) -> int:
+        """The first frame to read: a continued search may look back at frames that are done."""
+        return max(0, self.frames.length - self.follower.schedule.max_skipped)
 
     def through(
-        self, images: Iterator[tuple[int, Image]], source: FrameSource
+        self, numbered: Iterator[tuple[int, Image]], source: FrameSource
     ) -> Generator[None, None, None]:
-        """Yields after each of the numbered frames."""
+        """Search the frames from ``first_needed`` on; yields after each new one."""
+        recent = dict(islice(numbered, self.frames.length - self.first_needed))
+
+        def images() -> Iterator[Image]:
+            for t, image in numbered:
+                recent[t] = image
+                yield image
+
         frames: Iterator[Candidates]
         if isinstance(source, Stills):
-            frames = (self.alone(image[: source.sizes[t][0], : source.sizes[t][1]]) for t, image in images)
+            frames = (self.alone(image[: source.sizes[t][0], : source.sizes[t][1]]) for t, image in numbered)
         else:
-            frames = self.follower.follow(image for _, image in images)
+            frames = self.follower.follow(images())
         for found in frames:
+            first_changed = self.frames.length
             self.frames.append(found)
-            if self.journal is not None:
-                self.journal.append(self.name, {key: torch.tensor(x) for key, x in vars(found).items()})
+            for animal in self.follower.surprises:
+                first_changed = min(
+                    first_changed, look_back(self.follower, self.frames.so_far(), recent, animal)
+                )
+            self.record(first_changed)
+            recent.pop(self.first_needed - 1, None)
             yield
+
+    def record(self, first: int) -> None:
+        """Write the frames from ``first`` on to the journal, where a frame's last row counts."""
+        if self.journal is None:
+            return
+        for t in range(first, self.frames.length):
+            columns = {key: torch.from_numpy(x[t : t + 1].copy()) for key, x in self.frames.arrays.items()}
+            self.journal.append(self.name, columns | {"frame": torch.tensor([t])})
 
     def alone(self, image: Image) -> Candidates:
         [found] = self.new_follower().follow([image])
@@ -56,7 +94,10 @@ def search_together(
     searches: Sequence[Search], clip: Clip, progress: Callable[[], None] | None
 ) -> list[Candidates]:
     """The candidates of each search. The video is read once, as a camera must be."""
-    frames = ((t, image_of(frame)) for t, frame in clip.forward(searches[0].frames.length))
+    clip.num_frames = searches[0].frames.length  # also if it stops among those that are read again
+    may_be_reused = not clip.source.files  # a program may write each frame into the same buffer
+    numbered = clip.forward(searches[0].first_needed)
+    frames = ((t, interleaved(frame, copy=may_be_reused)) for t, frame in numbered)
     steps = [
         search.through(own, clip.source)
         for search, own in zip(searches, copies(frames, len(searches)), strict=True)
@@ -96,11 +137,15 @@ class Growing:
         self.length = 0
 
     def append(self, frame: Candidates) -> None:
+        self.put(self.length, frame)
+
+    def put(self, t: int, frame: Candidates) -> None:
+        """Replace a frame, or add the next one."""
         for name, values in vars(frame).items():
-            if self.length == len(self.arrays[name]):
+            if t == len(self.arrays[name]):
                 self.arrays[name] = np.concatenate([self.arrays[name], np.empty_like(self.arrays[name])])
-            self.arrays[name][self.length] = values[0]
-        self.length += 1
+            self.arrays[name][t] = values[0]
+        self.length = max(self.length, t + 1)
 
     def so_far(self) -> Candidates:
         return Candidates(**self.arrays)[: self.length]

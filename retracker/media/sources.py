@@ -39,6 +39,7 @@ from retracker.media.image import (
     to_rgb,
     value_range,
 )
+from retracker.media.layout import planar
 from retracker.media.series import find_series, order_listed
 from retracker.media.timing import check_fps, is_watchable
 from retracker.media.video import (
@@ -142,6 +143,9 @@ class FrameSource(ABC):
     def keep(self, count: int) -> None:  # noqa: B027 -- only iterators need to
         """Keep the first ``count`` frames, when they come, for ``read``."""
 
+    def expect(self, indices: Sequence[int]) -> None:  # noqa: B027 -- only a video file gains by it
+        """Announce a few frames that will be ``read`` after a pass, to spare decoding them twice."""
+
     def declared(self, *, exact: bool = False) -> int | None:  # noqa: ARG002 -- of files whose index is short
         """How many frames there should be, if that is known without decoding."""
         return None
@@ -158,16 +162,25 @@ class VideoFile(FrameSource):
         self.files = [self.path]
         self._info = probe(path)
         self.fps, self.pixel_aspect = self._info.capture_fps, self._info.pixel_aspect
+        self._expected: Sequence[int] = ()
+        self._kept: dict[int, Frame] = {}
 
     @property
     def playback_fps(self) -> float:
         return self._info.fps
 
     def timed(self) -> Iterator[TimedFrame]:
-        shown = self.window.take(iterate_timed(self.path))
-        return ((time / self._info.slowdown, frame) for time, frame in shown)
+        for index, (time, frame) in enumerate(self.window.take(iterate_timed(self.path))):
+            if index in self._expected:
+                self._kept[index] = planar(frame)
+            yield time / self._info.slowdown, frame
+
+    def expect(self, indices: Sequence[int]) -> None:
+        self._expected = indices
 
     def read(self, indices: Sequence[int]) -> UInt8[Tensor, "T 3 H W"]:
+        if self._kept and self._kept.keys() >= set(indices):
+            return torch.stack([self._kept[index] for index in indices])
         return read_frames(self.path, [self.window.number(index) for index in indices])
 
     def read_each(self, indices: Sequence[int]) -> Iterator[Frame | None]:

@@ -38,7 +38,12 @@ def result():
 def candidates_at(animals):
     points, centre = animals[..., None], animals.mean(-1)
     return Candidates(
-        points=points, probability=np.ones(points.shape), carried=points, centre=centre, axis=0 * centre + 100
+        points=points,
+        probability=np.ones(points.shape),
+        carried=points,
+        centre=centre,
+        axis=0 * centre + 100,
+        looked=np.ones(centre.shape, bool),
     )
 
 

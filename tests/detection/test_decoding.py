@@ -31,6 +31,7 @@ def candidates(num_frames, centres=(0,)):
         carried=carried,
         centre=centre,
         axis=np.full(centre.shape, 100 + 0j),
+        looked=np.ones(centre.shape, bool),
     )
 
 

@@ -276,12 +276,11 @@ def test_a_long_search_takes_a_few_views_of_each_frame_and_comes_round(detector)
     follower = Follower(
         Observer(detector.net, detector.body, detector.settings.following, torch.device("cpu")), 1
     )
-    empty = np.full((300, 400, 3), 200, np.uint8)
-    views = follower.views_to_search(empty)
+    views = follower.views_to_search(list(range(20)), 20)
     later = []
     for _ in views:
         follower.credit += follower.settings.views_per_frame
-        later.append(follower.views_to_search(empty))
+        later.append(follower.views_to_search(views, 20))
     assert len(views) > follower.settings.views_per_frame == max(map(len, later))
     assert {view for some in later for view in some} == set(views)
 

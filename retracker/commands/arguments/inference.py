@@ -87,6 +87,11 @@ def _add_queries(parser: OneLineParser) -> None:
     add("--spacing", type=int, metavar="PX", help=f"between points in a mask (default: {DEFAULT_SPACING})")
     add("--keyframes", type=Path, metavar="PATH", help="named queries or labels that win over a detector")
     add("--animals", type=positive, metavar="N", help="a detector finds up to N (default: as labelled)")
+    add(
+        "--every-frame",
+        action="store_true",
+        help="a detector's network looks at every frame, which is slower",
+    )
     add("--stills", action="store_true", help="the images are unrelated: a detector searches each by itself")
     add("--names", metavar="A,B,...", help="names of the queries; those of one name are keyframes of a point")
     add("--min-distance", type=float, metavar="PX", help="no two named points are visible within PX pixels")
