@@ -9,7 +9,7 @@ import numpy as np
 import torch
 from jaxtyping import Bool, Complex, Float, UInt8
 
-from retracker.detection.body import Pose, as_complex, as_xy
+from retracker.detection.body import Body, Pose, as_complex, as_xy
 from retracker.detection.crops import Image, cut
 from retracker.detection.looking import Sighting
 from retracker.detection.schedule import Schedule
@@ -35,7 +35,8 @@ class Carry(NamedTuple):
     """A look of the net, as the flow has carried it into the latest frame."""
 
     sighting: Sighting
-    patches: Float[np.ndarray, "S pixels"]  # around the checked candidates, at the look
+    patches: Float[np.ndarray, "S pixels"]  # around the checked candidates and the hidden parts, at the look
+    hidden: Complex[np.ndarray, " H"]  # where those parts would appear, from the sighting's centre
     velocity: complex  # of the animal, in pixels per frame
     age: int  # frames since the look
     flow: Complex[np.ndarray, "P K"]  # where it took the candidates of the frame before; NaN: not known
@@ -83,16 +84,25 @@ def middle_of(grey: UInt8[np.ndarray, "h w"]) -> complex:
 class Carrier:
     """Lets the optical flow stand in for the net."""
 
-    def __init__(self, length: float, settings: FollowingSettings, schedule: Schedule) -> None:
-        self.settings = replace(settings, flow_return=schedule.flow_return)
+    def __init__(self, body: Body, settings: FollowingSettings, schedule: Schedule) -> None:
+        self.body = body
+        self.settings = settings
         self.schedule = schedule
-        self.max_drift = schedule.max_drift * length  # pixels of a crop
+        self.max_drift = schedule.max_drift * body.length  # pixels of a crop
 
-    def start(self, sighting: Sighting, velocity: complex) -> Carry:
-        return Carry(sighting, self.patches(sighting), velocity, age=0, flow=sighting.points, is_trusted=True)
+    def start(self, sighting: Sighting, pose: Pose, velocity: complex) -> Carry | None:
+        """Begin to carry a look; None if the net is undecided, so that further looks would tell more."""
+        probability = self.probability_near(sighting, sighting.points[:, :1])
+        belief = np.sqrt(probability)  # as in decoding, which may still choose a faint candidate
+        if np.minimum(belief, 1 - belief).mean() > self.schedule.max_doubt:
+            return None
+        is_hidden = sighting.probability[:, 0] < self.schedule.checked
+        hidden = pose.to_frame(self.body.shape[is_hidden]) - sighting.centre
+        patches = self.patches(sighting, hidden)
+        return Carry(sighting, patches, hidden, velocity, age=0, flow=sighting.points, is_trusted=True)
 
-    def advance(self, carry: Carry, image: Image) -> Carry | None:
-        """Carry a look into the next frame; None if that fails right after the look.
+    def advance(self, carry: Carry, glimpse: Glimpse, image: Image) -> Carry | None:
+        """Carry a look from its latest ``glimpse`` into the next frame; None if the first step fails.
 
         Candidates without a flow move with the animal.
         """
@@ -100,7 +110,7 @@ class Carrier:
         # The crop keeps its turn: a new one at each look would disturb the flow in the rhythm of the looks.
         pose = Pose(before.pose.centre + carry.velocity, before.pose.turn)
         now = replace(before, pose=pose, crop=cut(image, pose, before.crop.shape[:2]))
-        flow = self.flow(glimpse_of(before, self.settings), glimpse_of(now, self.settings))
+        flow = self.flow(glimpse, glimpse_of(now, self.settings))
         steps = (flow - before.points)[before.probability >= self.schedule.checked]
         known = steps[np.isfinite(steps)]
         velocity = complex(known.mean()) if len(known) else 0j
@@ -108,11 +118,11 @@ class Carrier:
         now = replace(now, points=points, centre=before.centre + velocity)
 
         # The flow also leads back where it follows something that slowly covers a part.
-        change = (self.patches(now) - carry.patches).std(1) / (carry.patches.std(1) + NOISE)
+        change = (self.patches(now, carry.hidden) - carry.patches).std(1) / (carry.patches.std(1) + NOISE)
         is_trusted = 0 < len(known) == len(steps) and bool(change.max() <= self.schedule.max_change)
         if not is_trusted and not carry.age:
             return None
-        return Carry(now, carry.patches, velocity, carry.age + 1, flow, is_trusted)
+        return Carry(now, carry.patches, carry.hidden, velocity, carry.age + 1, flow, is_trusted)
 
     def flow(self, before: Glimpse, now: Glimpse) -> Complex[np.ndarray, "P K"]:
         """Refine the flow in a small window: a large one damps a paw's tremor by the still body beside it."""
@@ -130,29 +140,33 @@ class Carrier:
         flow[is_known] += np.where(is_kept, shift * now.pose.turn, 0)
         return flow
 
-    def patches(self, sighting: Sighting) -> Float[np.ndarray, "S pixels"]:
-        """Read the flow's window around each checked candidate."""
+    def patches(self, sighting: Sighting, hidden: Complex[np.ndarray, " H"]) -> Float[np.ndarray, "S pixels"]:
+        """Read the flow's window around each checked candidate, and where a hidden part would appear."""
         grey = cv2.cvtColor(sighting.crop, cv2.COLOR_RGB2GRAY)
-        points = sighting.points[sighting.probability >= self.schedule.checked]
+        checked = sighting.points[sighting.probability >= self.schedule.checked]
+        points = np.append(checked, sighting.centre + hidden)
         centres = as_xy(sighting.pose.to_crop(points) + middle_of(grey)).tolist()
         side = self.settings.flow_window
         patches = [cv2.getRectSubPix(grey, (side, side), xy, patchType=cv2.CV_32F) for xy in centres]
         return np.reshape(patches, (-1, side * side))
 
-    def foresees(self, flow: Complex[np.ndarray, "P K"], sighting: Sighting) -> bool:
-        """Whether the flow has taken a candidate of each likely part to where the net sees that part."""
+    def foresees(self, flow: Complex[np.ndarray, "P K"], sighting: Sighting) -> Bool[np.ndarray, " S"]:
+        """Say for each likely part whether the flow has taken a candidate to where the net sees it."""
         arrives = abs(flow - sighting.points[:, :1]) < self.max_drift * abs(sighting.pose.turn)
-        return bool(arrives.any(1)[sighting.probability[:, 0] >= self.schedule.checked].all())
+        return arrives.any(1)[sighting.probability[:, 0] >= self.schedule.checked]
 
     def agree(self, one: Sighting, other: Sighting) -> Bool[np.ndarray, " P"]:
         """Find the parts whose likeliest places are about as probable in two sightings of one frame."""
-        places = np.concatenate([one.points[:, :1], other.points[:, :1]], axis=1)[..., None]  # P 2 1
-        radius = self.max_drift * abs(one.pose.turn)
-        first, second = (
-            (each.probability[:, None] * (abs(each.points[:, None] - places) < radius)).sum(-1)
-            for each in (one, other)
-        )
-        return abs(first - second).max(1) <= self.schedule.max_surprise
+        places = np.concatenate([one.points[:, :1], other.points[:, :1]], axis=1)
+        change = self.probability_near(one, places) - self.probability_near(other, places)
+        return abs(change).max(1) <= self.schedule.max_surprise
+
+    def probability_near(
+        self, sighting: Sighting, places: Complex[np.ndarray, "P N"]
+    ) -> Float[np.ndarray, "P N"]:
+        """Add up each part's candidates that lie at one of its places, but for drift."""
+        distances = abs(sighting.points[:, None] - places[..., None]) / abs(sighting.pose.turn)
+        return (sighting.probability[:, None] * (distances < self.max_drift)).sum(-1)
 
     def is_refuted(self, carry: Carry, sighting: Sighting) -> bool:
         """Whether a look casts doubt on the frames before it. A part whose flow has just failed does not."""

@@ -37,14 +37,18 @@ class Follower:
         self.tried: list[tuple[complex, int]] = []  # places without an animal, and for how many more frames
         self.credit, self.next_view = sys.maxsize, 0  # wide views that may be searched, and the first of them
         self.schedule = schedule
-        self.carrier = Carrier(self.body.length, self.settings, schedule)
+        self.carrier = Carrier(self.body, self.settings, schedule)
         self.carries: list[Carry | None] = [None] * num_animals  # None: the net looks in the next frame
         self.vacancy = Vacancy(self.body, schedule.min_change)
         self.num_vain = 0  # frames for which searches have changed nothing
         self.pause = 0  # frames until the next search
-        self.surprises: list[int] = []  # animals that the latest frame shows otherwise than expected
+        self.num_skipped = 0  # frames that the present pause has lasted
+        self.refuted: list[int] = []  # animals that the latest frame shows otherwise than the flow had them
+        self.newcomers: list[int] = []  # animals that it has found at the end of a pause
 
-    def follow(self, images: Iterable[Image]) -> Iterator[Candidates]:
+    def follow(
+        self, images: Iterable[Image], is_stopped: Callable[[], bool] = lambda: False
+    ) -> Iterator[Candidates]:
         """The candidates of each frame, as a clip of one.
 
         The first look is at the poses of two frames before, so that two frames are in the net at once.
@@ -60,12 +64,17 @@ class Follower:
                 waiting.append((image, looks))
                 if len(waiting) == 2:
                     yield self.step(*waiting.pop(0))
+            if not is_stopped():  # the video ends, so a search cannot wait
+                self.pause = 0
             for image, looks in waiting:
                 yield self.step(image, looks)
 
     def step(self, image: Image, looks: Looks) -> Candidates:
         """Find the animals in the next frame. ``looks`` only save time: they change no result."""
-        self.carries = [carry and self.carrier.advance(carry, image) for carry in self.carries]
+        self.carries = [
+            carry and glimpse and self.carrier.advance(carry, glimpse, image)
+            for carry, glimpse in zip(self.carries, self.glimpses, strict=True)
+        ]
         sightings = self.without_doubles([self.sighting_of(n, image, look) for n, look in enumerate(looks)])
         self.earlier_poses = list(self.poses)
 
@@ -76,16 +85,21 @@ class Follower:
             self.tried = []  # an animal that was seen a frame ago may be at any of those places
         self.credit += self.settings.views_per_frame
 
-        are_all_sure = all(score(each) >= self.settings.sure for each in sightings)
-        if has_vanished or are_all_sure:
+        unsure = [n for n, each in enumerate(sightings) if score(each) < self.settings.sure]
+        if has_vanished or not unsure:
             self.num_vain = self.pause = 0
-        is_paused = self.pause > 0
-        if is_paused:
-            self.pause -= 1
-        elif not are_all_sure:
-            sightings = self.after_search(image, sightings)
-        seen = [each if score(each) >= self.settings.seen else None for each in sightings]
-        return self.noted(seen, is_paused=is_paused)
+        # Animals that touch are often unsure for a moment, and a search would only find them again.
+        may_wait = bool(unsure) and self.num_skipped < self.schedule.max_pause
+        is_paused = self.pause > 0 or (may_wait and all(self.is_confirmed(n, sightings[n]) for n in unsure))
+        self.pause = max(0, self.pause - 1)
+        best = self.after_search(image, sightings) if unsure and not is_paused else sightings
+        seen = [each if score(each) >= self.settings.seen else None for each in best]
+
+        found = [n for n, each in enumerate(seen) if each and not (self.glimpses[n] and each is sightings[n])]
+        self.newcomers = found if self.num_skipped else []
+        self.refuted = [n for n, each in enumerate(seen) if self.refutes_flow(n, each)]
+        self.num_skipped = self.num_skipped + 1 if is_paused else 0
+        return self.noted(seen)
 
     def sighting_of(self, n: int, image: Image, started: Callable[[], Sighting] | None) -> Sighting | None:
         """Find an animal near its last pose: by the flow while that is trusted, or else by the net."""
@@ -105,8 +119,16 @@ class Follower:
         (sighting,) = self.observer.look(image, [self.body.crop_at(pose)])
         return self.aligned(image, sighting)
 
+    def is_confirmed(self, n: int, sighting: Sighting | None) -> bool:
+        """Whether an animal is seen, and the flow from the frame before leads to one of its parts."""
+        before = self.glimpses[n]
+        if before is None or sighting is None or sighting.score < self.settings.seen:
+            return False
+        flow = carried(before, glimpse_of(sighting, self.settings), self.settings)
+        return bool(self.carrier.foresees(flow, sighting).any())
+
     def after_search(self, image: Image, sightings: Sightings) -> Sightings:
-        """Add what a search finds. The longer searching is in vain, the longer it then pauses."""
+        """Add what a search finds. After each search that finds nothing, the pause grows."""
         better = self.with_found(sightings, self.search(image, sightings))
         if any(new is not old for new, old in zip(better, sightings, strict=True)):
             self.num_vain = 0
@@ -174,7 +196,7 @@ class Follower:
         taken = [self.pose_of(each).centre for each in sure] + [place for place, _ in self.tried]
         radius = self.settings.same_place * self.body.length * abs(self.body.turn)
         found: list[Sighting] = []
-        attempts = wanted + 1
+        attempts = (wanted + 1) * (1 + self.num_skipped)  # else look-alikes would take all of them
         for centre in self.centres(image, len(sightings) + 2):
             if any(abs(centre - place) < radius for place in taken):
                 continue
@@ -260,13 +282,12 @@ class Follower:
                 sightings[n] = better
         return sightings
 
-    def noted(self, sightings: Sightings, *, is_paused: bool = False) -> Candidates:
+    def noted(self, sightings: Sightings) -> Candidates:
         """Move each crop onto its animal. One that is not seen rests in its last pose, with probability 0."""
         shape = len(sightings), len(self.body.shape), self.settings.num_candidates
         points, flow = np.full((2, *shape), np.nan, np.complex64)
         probability = np.zeros(shape, np.float32)
-        looked = np.full(len(sightings), not is_paused)
-        self.surprises = [n for n, sighting in enumerate(sightings) if self.is_surprise(n, sighting)]
+        looked = np.full(len(sightings), not self.num_skipped)
         for n, (sighting, carry) in enumerate(zip(sightings, list(self.carries), strict=True)):
             if sighting is None:
                 self.glimpses[n] = self.carries[n] = None
@@ -283,14 +304,12 @@ class Follower:
         )
         return frame[np.s_[None,]]
 
-    def is_surprise(self, n: int, sighting: Sighting | None) -> bool:
-        """Whether an animal has come back, or is not as the flow has carried it."""
+    def refutes_flow(self, n: int, sighting: Sighting | None) -> bool:
+        """Whether the net has found an animal otherwise than the flow has carried it."""
         carry = self.carries[n]
-        if carry is None:
-            return sighting is not None and self.glimpses[n] is None
-        return sighting is None or (
-            sighting is not carry.sighting and self.carrier.is_refuted(carry, sighting)
-        )
+        if carry is None or sighting is carry.sighting:
+            return False
+        return sighting is None or self.carrier.is_refuted(carry, sighting)
 
     def move(self, n: int, sighting: Sighting, *, looked: bool) -> Complex[np.ndarray, "P K"]:
         """Take a sighting as an animal's latest; returns the flow of the candidates before it."""
@@ -302,9 +321,9 @@ class Follower:
         flow = carry.flow if carry else carried(before, now, self.settings)
         if looked and self.schedule.max_carried:
             # A flow that has failed at once must prove itself beside the net before it gets another try.
-            gets_a_try = carry is not None or self.carrier.foresees(flow, sighting)
+            gets_a_try = carry is not None or self.carrier.foresees(flow, sighting).all()
             velocity = carry.velocity if carry else pose.centre - last_pose.centre
-            self.carries[n] = self.carrier.start(sighting, velocity) if gets_a_try else None
+            self.carries[n] = self.carrier.start(sighting, pose, velocity) if gets_a_try else None
         return flow
 
     def state_dict(self) -> dict[str, Any]:
@@ -315,7 +334,7 @@ class Follower:
         lists = {name: [tensors(each) for each in getattr(self, name)] for name in names}
         return lists | {
             "search": [self.credit, self.next_view],
-            "pause": [self.num_vain, self.pause],
+            "pause": [self.num_vain, self.pause, self.num_skipped],
             "carries": [each and each.state_dict() for each in self.carries],
             "vacancy": self.vacancy.state_dict(),
         }
@@ -330,7 +349,7 @@ class Follower:
             for each in state["glimpses"]
         ]
         if "carries" in state:  # a journal of version 1 has none
-            self.num_vain, self.pause = state["pause"]
+            self.num_vain, self.pause, self.num_skipped = state["pause"]
             self.carries = [each and Carry.from_state(each) for each in state["carries"]]
             self.vacancy.load_state_dict(state["vacancy"])
 

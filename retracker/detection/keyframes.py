@@ -97,4 +97,6 @@ def with_offers(candidates: Candidates, offered: Offers) -> Candidates:
     points[is_offered, -1] = offered.points[is_offered]
     probability[is_offered, -1] = weight[is_offered]
     carried[1:][is_offered[:-1], -1] = np.where(is_offered, offered.points, np.nan)[1:][is_offered[:-1]]
+    # The way to an offer is no drift of the flow, which decoding would spread beyond the keyframe's reach.
+    carried[1:][is_offered[1:] & ~candidates.looked[:-1, :, None], :-1] = np.nan
     return replace(candidates, points=points, probability=probability, carried=carried)

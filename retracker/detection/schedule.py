@@ -13,15 +13,15 @@ class Schedule:
     """How much of the net's work may be saved, and the checks that call it back."""
 
     max_carried: int = 7  # frames in a row in which the optical flow stands in for the net
+    max_doubt: float = 0.15  # of a look that is carried: the mean chance that it errs about a part
     checked: float = 0.3  # probability from which a part's flow must pass the checks
-    flow_return: float = 1.0  # pixels of the crop by which the flow back may miss the start
     core: int = 5  # pixels: the side of the window that follows a part itself, rather than its surroundings
-    max_change: float = 0.6  # of the patch around a part since the last look, relative to its contrast
+    max_change: float = 0.8  # of the patch around a part since the last look, relative to its contrast
     max_drift: float = 0.08  # body lengths between a carried part and where the net then sees it
     max_surprise: float = 0.5  # probability that a place may gain or lose between two looks
     max_pause: int = 12  # frames between two searches
     pause_share: float = 0.25  # of the frames for which searching has been in vain
-    min_change: float = 0.08  # from which an empty view is searched again, relative to the frame's contrast
+    min_change: int = 6  # grey levels by which an animal differs from its background, at least
 
     @property
     def max_skipped(self) -> int:
@@ -39,4 +39,4 @@ class Schedule:
         return min(self.max_pause, int(self.pause_share * num_vain))
 
 
-EVERY_FRAME = Schedule(max_carried=0, max_pause=0, min_change=0.0)
+EVERY_FRAME = Schedule(max_carried=0, max_pause=0, min_change=0)

@@ -11,12 +11,11 @@ import torch
 from retracker.detection.crops import Image
 from retracker.detection.decoding import Candidates
 from retracker.detection.following import Follower
-from retracker.detection.hindsight import look_back
+from retracker.detection.hindsight import Hindsight
 from retracker.detection.looking import Observer
 from retracker.detection.schedule import EVERY_FRAME, Schedule
 from retracker.detection.stills import Stills
 from retracker.media.layout import interleaved
-from retracker.media.sources import FrameSource
 from retracker.tracking.journal import Journal
 from retracker.tracking.reading import Clip
 
@@ -50,10 +49,9 @@ class Search:
         """The first frame to read: a continued search may look back at frames that are done."""
         return max(0, self.frames.length - self.follower.schedule.max_skipped)
 
-    def through(
-        self, numbered: Iterator[tuple[int, Image]], source: FrameSource
-    ) -> Generator[None, None, None]:
+    def through(self, numbered: Iterator[tuple[int, Image]], clip: Clip) -> Generator[None, None, None]:
         """Search the frames from ``first_needed`` on; yields after each new one."""
+        source = clip.source
         recent = dict(islice(numbered, self.frames.length - self.first_needed))
 
         def images() -> Iterator[Image]:
@@ -65,15 +63,10 @@ class Search:
         if isinstance(source, Stills):
             frames = (self.alone(image[: source.sizes[t][0], : source.sizes[t][1]]) for t, image in numbered)
         else:
-            frames = self.follower.follow(images())
+            frames = self.follower.follow(images(), lambda: clip.stopped)
         for found in frames:
-            first_changed = self.frames.length
             self.frames.append(found)
-            for animal in self.follower.surprises:
-                first_changed = min(
-                    first_changed, look_back(self.follower, self.frames.so_far(), recent, animal)
-                )
-            self.record(first_changed)
+            self.record(Hindsight(self.follower, self.frames.so_far(), recent).look_back())
             recent.pop(self.first_needed - 1, None)
             yield
 
@@ -99,8 +92,7 @@ def search_together(
     numbered = clip.forward(searches[0].first_needed)
     frames = ((t, interleaved(frame, copy=may_be_reused)) for t, frame in numbered)
     steps = [
-        search.through(own, clip.source)
-        for search, own in zip(searches, copies(frames, len(searches)), strict=True)
+        search.through(own, clip) for search, own in zip(searches, copies(frames, len(searches)), strict=True)
     ]
     try:
         for _ in zip(*steps, strict=True):

@@ -19,28 +19,27 @@ Thumbnail = UInt8[np.ndarray, "h w 3"]
 class Vacancy:
     """The thumbnails of a frame's wide views, as they were when they were last found empty."""
 
-    def __init__(self, body: Body, min_change: float) -> None:
+    def __init__(self, body: Body, min_change: int) -> None:
         self.body = body
         self.min_change = min_change
         self.empty: dict[int, Thumbnail] = {}  # by the number of the view
 
     def changed(self, image: Image, views: Sequence[Pose]) -> dict[int, Thumbnail]:
         """Find the views that may show an animal: they are neither plain nor as they were when empty."""
-        cell = int(
-            np.clip(round(self.body.length * abs(self.body.turn) / BODY_CELLS), 1, min(image.shape[:2]))
-        )
+        length = self.body.length * abs(self.body.turn)
+        cell = int(np.clip(round(length / BODY_CELLS), 1, min(image.shape[:2])))
         small = cv2.resize(image, None, fx=1 / cell, fy=1 / cell, interpolation=cv2.INTER_AREA)
-        threshold = self.min_change * contrast(small)
+        contrast = cv2.morphologyEx(small, cv2.MORPH_GRADIENT, np.ones((BODY_CELLS, BODY_CELLS), np.uint8))
         changed = {}
         for n, view in enumerate(views):
             centre = np.array([view.centre.imag, view.centre.real]) / cell
             reach = np.multiply(self.body.size, abs(view.turn) / cell / 2)
             top, left = np.floor(centre - reach).clip(0).astype(int)
             bottom, right = np.ceil(centre + reach).astype(int)
-            thumbnail = small[top:bottom, left:right].copy()
-            is_unchanged = n in self.empty and cv2.norm(thumbnail, self.empty[n], cv2.NORM_INF) < threshold
-            if not is_unchanged and contrast(thumbnail) >= threshold:
-                changed[n] = thumbnail
+            area = np.s_[top:bottom, left:right]
+            change = cv2.absdiff(small[area], self.empty[n]) if n in self.empty else contrast[area]
+            if min(change.max(), contrast[area].max()) >= self.min_change:
+                changed[n] = small[area].copy()
         return changed
 
     def state_dict(self) -> dict[int, torch.Tensor]:
@@ -48,8 +47,3 @@ class Vacancy:
 
     def load_state_dict(self, state: Mapping[int, Any]) -> None:
         self.empty = {n: thumbnail.numpy() for n, thumbnail in state.items()}
-
-
-def contrast(image: Thumbnail) -> int:
-    """The widest range of a colour channel."""
-    return max(int(np.ptp(channel)) for channel in cv2.split(image))

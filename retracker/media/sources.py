@@ -346,6 +346,9 @@ class Retimed(FrameSource):
     def read_each(self, indices: Sequence[int]) -> Iterator[Frame | None]:
         return self._source.read_each(indices)
 
+    def expect(self, indices: Sequence[int]) -> None:
+        self._source.expect(indices)
+
     def name(self, index: int) -> str:
         return self._source.name(index)
 

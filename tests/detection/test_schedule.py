@@ -11,9 +11,11 @@ from beetles import QUICK, SIZE, parts_at, render, walk, write_project, write_vi
 import retracker
 from retracker.__main__ import main
 from retracker.detection.body import as_complex
+from retracker.detection.flow import Carrier
 from retracker.detection.gaps import spread_over_gaps
 from retracker.detection.looking import Observer
 from retracker.detection.schedule import Schedule
+from retracker.detection.vacancy import Vacancy
 from retracker.media.sources import open_frames
 from retracker.tracking.journal import Journal, read_state, write_state
 
@@ -73,7 +75,7 @@ def test_the_spectrum_of_the_acceleration_has_no_line_at_the_rate_of_the_looks(m
     animal = parts_at(80 + 64j + 25 * np.exp(1j * t / 50), t / 60)
     acceleration = np.diff(positions(model, detector, filmed(animal)), 2, axis=0)
     power = (abs(np.fft.rfft(signal(acceleration), axis=0)) ** 2).mean(1)
-    assert power[40] < 3 * np.median(power[30:51])  # noise alone stays below this in 99 of 100 cases
+    assert power[40] < 3 * np.median(power[30:51])  # a line would stand far above the noise around it
 
 
 def test_a_part_that_is_covered_slowly_turns_hidden_when_the_net_would_say_so(model, detector):
@@ -88,6 +90,14 @@ def test_a_part_that_is_covered_slowly_turns_hidden_when_the_net_would_say_so(mo
     assert (seen != always).sum() <= 3  # the cover moves by one pixel in this time
 
 
+@pytest.mark.parametrize("start", [18, 21, 24])
+def test_a_hidden_part_that_shows_for_a_moment_is_seen(model, detector, start):
+    frames = np.stack([render([parts_at(80 + 60j, 0)])] * 36)
+    frames[:start, :, 91:] = frames[start + 3 :, :, 91:] = 120
+    visible = retracker.track(model, frames, detector.with_animals(1)).visible[:, 0]
+    assert visible[start : start + 3].all() and not visible[0]
+
+
 def test_a_steady_drift_is_spread_into_a_straight_line():
     t = np.arange(81)
     sawtooth = (t % 8 / 4)[:, None, None]
@@ -96,7 +106,7 @@ def test_a_steady_drift_is_spread_into_a_straight_line():
     assert corrected[16:-16] == pytest.approx(0, abs=1e-9)
 
 
-@pytest.mark.parametrize("arrival", [3, 30, 70, 77, 85])
+@pytest.mark.parametrize("arrival", [3, 30, 70, 77, 85, 98])
 def test_an_animal_that_comes_during_a_pause_is_seen_from_its_first_frame(model, detector, arrival):
     frames = [render([STAYING, *[VISITOR - (t - arrival) / 4] * (t >= arrival)]) for t in range(100)]
     visible = retracker.track(model, frames, detector).visible
@@ -111,6 +121,42 @@ def test_a_pause_lasts_at_most_half_a_second(fps, pause):
 def test_an_absent_animal_costs_less_than_a_look_in_each_frame(model, detector, crops):
     retracker.track(model, [render([STAYING + t / 8]) for t in range(300)], detector)
     assert len(crops) < 300
+
+
+def test_look_alikes_do_not_keep_an_animal_from_being_found(model, detector):
+    empty = cv2.copyMakeBorder(render([]), 0, 0, 0, 160, cv2.BORDER_REPLICATE)
+    for x in range(20, 320, 38):
+        cv2.line(empty, (x, 25), (x, 25), (30, 30, 30), 9)
+    visited = empty.copy()
+    visited[50:, 160:] = cv2.addWeighted(render([VISITOR]), 0.5, render([]), 0.5, 0)[50:]
+    frames = [empty] * 60 + [visited] * 30
+    found, always = (positions(model, x, frames)[-1] for x in (detector, detector.with_every_frame()))
+    assert abs(found - VISITOR - 160).max() < abs(always - VISITOR - 160).max() + 3
+
+
+def test_a_lamp_does_not_make_the_view_of_a_dim_animal_count_as_plain(detector):
+    frame = render([VISITOR]) // 14
+    frame[:10, :10] = 255
+    view = detector.body.pose_of(VISITOR)
+    assert list(Vacancy(detector.body, Schedule().min_change).changed(frame, [view])) == [0]
+
+
+def test_a_keyframe_moves_no_frame_beyond_its_reach(model, detector):
+    frames, alone = [render([STAYING])] * 45, detector.with_animals(1)
+    plain = positions(model, alone, frames)[:, 0]
+    for t in range(26, 26 + PERIOD):
+        given = alone.with_keyframes([[t, plain[t].real, plain[t].imag + 3]], ["ann_head"])
+        moved = as_complex(retracker.track(model, frames, given).tracks[:, 0].numpy())
+        assert abs(moved - plain)[: t - alone.settings.keyframes.reach].max() < 0.5
+
+
+@pytest.mark.parametrize(("probability", "is_carried"), [(0.95, True), (0.4, False)])
+def test_the_flow_does_not_carry_an_undecided_look(detector, probability, is_carried):
+    settings = detector.settings.following
+    observer = Observer(detector.net, detector.body, settings, torch.device("cpu"))
+    [sighting] = observer.look(render([STAYING]), [detector.body.pose_of(STAYING)])
+    sighting.probability[:] = probability, 0, 0, 0
+    assert bool(Carrier(detector.body, settings, Schedule()).start(sighting, sighting.pose, 0j)) == is_carried
 
 
 def test_plain_views_are_not_searched(model, detector, crops):
