@@ -64,13 +64,13 @@ class Follower:
                 waiting.append((image, looks))
                 if len(waiting) == 2:
                     yield self.step(*waiting.pop(0))
-            if not is_stopped():  # the video ends, so a search cannot wait
-                self.pause = 0
             for image, looks in waiting:
-                yield self.step(image, looks)
+                yield self.step(image, looks, is_last=not is_stopped())
 
-    def step(self, image: Image, looks: Looks) -> Candidates:
+    def step(self, image: Image, looks: Looks, *, is_last: bool = False) -> Candidates:
         """Find the animals in the next frame. ``looks`` only save time: they change no result."""
+        if is_last:
+            self.pause = 0
         self.carries = [
             carry and glimpse and self.carrier.advance(carry, glimpse, image)
             for carry, glimpse in zip(self.carries, self.glimpses, strict=True)
@@ -89,8 +89,10 @@ class Follower:
         if has_vanished or not unsure:
             self.num_vain = self.pause = 0
         # Animals that touch are often unsure for a moment, and a search would only find them again.
-        may_wait = bool(unsure) and self.num_skipped < self.schedule.max_pause
-        is_paused = self.pause > 0 or (may_wait and all(self.is_confirmed(n, sightings[n]) for n in unsure))
+        may_wait = bool(unsure) and not is_last and self.num_skipped < self.schedule.max_pause
+        is_paused = self.pause > 0 or (
+            may_wait and all(self.is_held_in_contact(n, sightings) for n in unsure)
+        )
         self.pause = max(0, self.pause - 1)
         best = self.after_search(image, sightings) if unsure and not is_paused else sightings
         seen = [each if score(each) >= self.settings.seen else None for each in best]
@@ -119,10 +121,13 @@ class Follower:
         (sighting,) = self.observer.look(image, [self.body.crop_at(pose)])
         return self.aligned(image, sighting)
 
-    def is_confirmed(self, n: int, sighting: Sighting | None) -> bool:
-        """Whether an animal is seen, and the flow from the frame before leads to one of its parts."""
-        before = self.glimpses[n]
+    def is_held_in_contact(self, n: int, sightings: Sightings) -> bool:
+        """Whether an animal is seen beside another, and the flow leads to one of its parts."""
+        before, sighting = self.glimpses[n], sightings[n]
         if before is None or sighting is None or sighting.score < self.settings.seen:
+            return False
+        others = [each for each in sightings if each and each is not sighting]
+        if all(abs(sighting.pose.to_crop(each.pose.centre)) > self.body.length for each in others):
             return False
         flow = carried(before, glimpse_of(sighting, self.settings), self.settings)
         return bool(self.carrier.foresees(flow, sighting).any())

@@ -1,5 +1,6 @@
 """The net skips frames, and the tracks of rendered beetles must not show it."""
 
+from dataclasses import replace
 from itertools import count
 
 import cv2
@@ -12,6 +13,7 @@ import retracker
 from retracker.__main__ import main
 from retracker.detection.body import as_complex
 from retracker.detection.flow import Carrier
+from retracker.detection.following import Follower
 from retracker.detection.gaps import spread_over_gaps
 from retracker.detection.looking import Observer
 from retracker.detection.schedule import Schedule
@@ -132,6 +134,12 @@ def test_look_alikes_do_not_keep_an_animal_from_being_found(model, detector):
     frames = [empty] * 60 + [visited] * 30
     found, always = (positions(model, x, frames)[-1] for x in (detector, detector.with_every_frame()))
     assert abs(found - VISITOR - 160).max() < abs(always - VISITOR - 160).max() + 3
+
+
+def test_a_lone_animal_that_is_unsure_causes_a_search_at_once(detector):
+    never_sure = replace(detector.settings.following, sure=1.0)
+    follower = Follower(Observer(detector.net, detector.body, never_sure, torch.device("cpu")), 1, Schedule())
+    assert [follower.num_skipped for _ in follower.follow([render([STAYING])] * 4)] == [0] * 4
 
 
 def test_a_lamp_does_not_make_the_view_of_a_dim_animal_count_as_plain(detector):
