@@ -217,6 +217,9 @@ def restore_group(stored: Mapping[str, Any], blank: GroupState) -> PointGroup:
     group = PointGroup(len(ids))
     group.ids = ids
     group.state = rebuild(parts, blank, "group")
+    # The weights decide whether spots have origins, not the snapshot's version.
+    if group.state.spots and blank.spots and blank.spots.origin and not group.state.spots.origin:
+        raise damaged("group.spots.origin", "the origins of small objects", None)
     return group
 
 

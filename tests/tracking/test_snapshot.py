@@ -134,6 +134,13 @@ def test_a_damaged_snapshot_gets_one_sentence_or_can_be_tracked_on(tiny, snapsho
         assert tracker.step(FRAMES[2]).tracks.isfinite().all()
 
 
+def test_spots_without_their_origins_are_refused(tiny, snapshot):
+    damaged = deepcopy(snapshot) | {"version": 6}
+    del damaged["groups"][1]["spots"]["origin"]
+    with pytest.raises(ValueError, match="damaged: group.spots.origin"):
+        OnlineTracker(tiny).restore(damaged)
+
+
 @settings(max_examples=settings().max_examples // 5)
 @given(data=st.data())
 def test_one_changed_bit_of_a_tensor_is_noticed(tiny, snapshot, data):
