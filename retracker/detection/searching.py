@@ -1,9 +1,10 @@
 """The pass through a video, or through stills, that collects a detector's candidates."""
 
 from collections import deque
-from collections.abc import Callable, Generator, Iterator, Sequence
+from collections.abc import Callable, Generator, Iterator, Mapping, Sequence
 from functools import partial
 from itertools import islice
+from typing import Any
 
 import numpy as np
 import torch
@@ -36,13 +37,16 @@ class Search:
         self.follower = self.new_follower()
         self.frames = Growing(self.new_follower().noted([None] * num_animals))
         if journal is not None:
-            journal.attach(name, self.follower)
+            journal.attach(name, self)
             for rows in journal.appended(name):
                 columns = {key: values.numpy() for key, values in rows.items()}
                 # The rows of version 1 are in order, and all are looks.
-                [t] = columns.pop("frame", [self.frames.length])
-                columns.setdefault("looked", np.ones((1, num_animals), bool))
-                self.frames.put(int(t), Candidates(**columns))
+                shape = columns["centre"].shape
+                numbers = columns.pop("frame", self.frames.length + np.arange(shape[0]))
+                columns.setdefault("looked", np.ones(shape, bool))
+                for row, t in enumerate(numbers.tolist()):
+                    self.frames.put(t, Candidates(**columns)[row : row + 1])
+        self.first_unsaved = self.frames.length
 
     @property
     def first_needed(self) -> int:
@@ -66,17 +70,26 @@ class Search:
             frames = self.follower.follow(images(), lambda: clip.stopped)
         for found in frames:
             self.frames.append(found)
-            self.record(Hindsight(self.follower, self.frames.so_far(), recent).look_back())
+            first_changed = Hindsight(self.follower, self.frames.so_far(), recent).look_back()
+            self.first_unsaved = min(self.first_unsaved, first_changed)
             recent.pop(self.first_needed - 1, None)
             yield
 
-    def record(self, first: int) -> None:
-        """Write the frames from ``first`` on to the journal, where a frame's last row counts."""
-        if self.journal is None:
-            return
-        for t in range(first, self.frames.length):
-            columns = {key: torch.from_numpy(x[t : t + 1].copy()) for key, x in self.frames.arrays.items()}
-            self.journal.append(self.name, columns | {"frame": torch.tensor([t])})
+    def state_dict(self) -> dict[str, Any]:
+        """Hand the journal the new and the changed frames, and return the follower's state.
+
+        They wait for a save, as small tensors for each frame would fragment the heap between the images.
+        """
+        assert self.journal is not None
+        unsaved = self.frames.so_far()[self.first_unsaved :]
+        columns = {key: torch.tensor(values) for key, values in vars(unsaved).items()}
+        numbers = torch.arange(self.first_unsaved, self.frames.length)
+        self.journal.append(self.name, columns | {"frame": numbers})
+        self.first_unsaved = self.frames.length
+        return self.follower.state_dict()
+
+    def load_state_dict(self, state: Mapping[str, Any]) -> None:
+        self.follower.load_state_dict(state)
 
     def alone(self, image: Image) -> Candidates:
         [found] = self.new_follower().follow([image])

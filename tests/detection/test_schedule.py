@@ -192,6 +192,13 @@ def test_a_run_that_is_often_stopped_ends_as_an_unbroken_one(model, detector, tm
     assert torch.equal(continued.confidence, unbroken.confidence)
 
 
+def test_the_journal_gets_the_frames_between_two_saves_in_one_piece(model, detector, tmp_path):
+    journal = Journal(tmp_path)
+    detector.find(model, open_frames(VISIT[:9]), journal=journal)
+    journal.save()
+    assert [rows["frame"].tolist() for rows in Journal(tmp_path).appended("detector")] == [list(range(9))]
+
+
 def test_a_journal_without_a_schedule_is_continued(model, detector, tmp_path):
     always, journal, calls = detector.with_every_frame(), Journal(tmp_path), count()
     always.find(model, open_frames(VISIT[:9]), stop=lambda: next(calls) >= 5, journal=journal)
