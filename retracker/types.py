@@ -346,6 +346,7 @@ class VideoTracks(Tracks):
     names: tuple[str, ...] | None = None  # what people call the points; "" for one without a name
     keyframes: Float[Tensor, "K 4"] | None = None  # float64 (column, t, x, y); None: only the queries
     individuals: tuple[str, ...] | None = None  # the animal of each point; None: they are not stated
+    parts: tuple[str, ...] | None = None  # what each point is of its animal; None: its name tells
     predicted: Float[Tensor, "M 3"] | None = None  # float64 (t, x, y): keyframes that no person placed
     edges: tuple[tuple[str, str], ...] = ()  # the skeleton: pairs of parts, which are joined in each animal
 

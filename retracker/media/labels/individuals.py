@@ -25,6 +25,23 @@ def part_of(name: str, individual: str | None) -> str:
     return rest[1:] if rest != name and len(rest) > 1 and rest[0] in SEPARATORS else name
 
 
+def parts_of(names: Sequence[str], individuals: Sequence[str | None]) -> tuple[str, ...]:
+    """Find the parts of points whose file states only their names and their individuals.
+
+    A name loses the individual's name at its start if all of that individual's names have it, or if the rest
+    is a name, too. So beside ``nose``, the ``mouse_center`` of an animal called ``mouse`` stays whole.
+    """
+    points = list(zip(names, individuals, strict=True))
+    rests = {point: part_of(*point) for point in set(points)}
+    with_bare_names = {individual for (name, individual), rest in rests.items() if name and rest == name}
+    all_names = set(names)
+    parts = {
+        (name, individual): name if individual in with_bare_names and rest not in all_names else rest
+        for (name, individual), rest in rests.items()
+    }
+    return tuple(parts[point] for point in points)
+
+
 def are_several(individuals: Collection[str | None]) -> bool:
     return len(set(individuals) - {None, "", NO_ANIMAL}) > 1
 

@@ -30,6 +30,7 @@ class Labels:
         size: Height and width of the video that was labelled, if the file stores them.
         description: Which program wrote the file, and how it was read.
         individuals: The animal of each label, or None if the file cannot state that.
+        parts: What each label's point is of its animal, or None if only its name tells that.
         predicted: The rows of ``queries`` that no person placed, (M, 3), or None if there are none.
         records: The labels themselves, as ``learn`` takes them.
         edges: The pairs of parts that the project's skeleton joins.
@@ -40,6 +41,7 @@ class Labels:
     size: tuple[int, int] | None
     description: str
     individuals: tuple[str, ...] | None = None
+    parts: tuple[str, ...] | None = None
     predicted: Float[Tensor, "M 3"] | None = None
     records: tuple[Label, ...] = field(default=(), repr=False)
     edges: tuple[tuple[str, str], ...] = ()

@@ -97,6 +97,7 @@ def find_labels(
         size=labelled_size,
         description=", ".join(filter(None, [f"{kind} of {usable.file.program}", *remarks])),
         individuals=tuple(label.individual or "" for label in labels) if states_individuals else None,
+        parts=tuple(label.part for label in labels) if states_individuals else None,
         predicted=queries if are_predictions else None,
         records=tuple(label._replace(video=own, image="") for label in labels),
         edges=usable.file.edges,
