@@ -61,14 +61,23 @@ class SourceFrame(NamedTuple):
     program: str
 
 
+class SourceLabels(NamedTuple):
+    """All that one source of labels gives."""
+
+    frames: list[SourceFrame]
+    remarks: list[str]
+    edges: Edges
+    empty_frames: list[LabelledFrame]  # in which a person said that there is no animal
+
+
 def title_of(source: Path | Sequence[Label]) -> str:
     return f"{source}: " if isinstance(source, Path) else ""
 
 
 def read_source(
     source: Path | Sequence[Label], given: LabelledVideo, room: int, progress: Progress, *, is_alone: bool
-) -> tuple[list[SourceFrame], list[str], Edges]:
-    """The labelled frames of a source, remarks, and its skeleton. ``room`` bytes of images stay in memory."""
+) -> SourceLabels:
+    """Read the labelled frames of a source. ``room`` bytes of images stay in memory."""
     if isinstance(source, Path):
         default = _default_video(source, given, is_alone=is_alone)
         path, file = source, _read_file(source, default)
@@ -90,7 +99,7 @@ def read_source(
     if not frames:
         refusal = f"{title_of(source) or 'the list of labels '}has no labelled frame to learn from"
         raise ValueError(f"{refusal}: {'; '.join(remarks)}" if remarks else refusal)
-    return frames, remarks, file.edges
+    return SourceLabels(frames, remarks, file.edges, [])
 
 
 def _read_frames(

@@ -78,6 +78,13 @@ class LabelledFrames:
     remarks: tuple[str, ...]  # whatever was left out or assumed, a sentence each
     edges: Edges = ()
     landmarks: "LabelledFrames | None" = None  # the points of no animal, as the parts of one further body
+    empty_frames: tuple[LabelledFrame, ...] = ()  # without points: a person said that they show no animal
+
+    def with_empty_frames(self, frames: Sequence[LabelledFrame]) -> "LabelledFrames":
+        """Add frames without an animal, each image once. An image that has labels is not empty."""
+        labelled = {frame.checksum for frame in self.frames}
+        empty = {frame.checksum: frame for frame in frames if frame.checksum not in labelled}
+        return replace(self, empty_frames=tuple(empty.values()))
 
     def with_remarks(self, *remarks: str) -> "LabelledFrames":
         return replace(self, remarks=(*self.remarks, *remarks))

@@ -52,9 +52,11 @@ def read_labelled_frames(
     frames: dict[tuple, SourceFrame] = {}
     remarks: list[str] = []
     edges: Edges = ()
+    empty_frames: list[LabelledFrame] = []
     for source in (Path(one) if isinstance(one, str) else one for one in sources):
         room = KEPT_BYTES - sum(3 * frame.size[0] * frame.size[1] for frame in frames.values())
-        read, said, own_edges = read_source(source, given, room, progress, is_alone=len(sources) == 1)
+        read, said, own_edges, empty = read_source(source, given, room, progress, is_alone=len(sources) == 1)
+        empty_frames += empty
         edges = tuple(dict.fromkeys(edges + own_edges))
         said += _merge_into(frames, read, landmarks)
         remarks += [f"{title_of(source)}{remark}." for remark in said]
@@ -67,7 +69,7 @@ def read_labelled_frames(
             labels = replace(labels, landmarks=_with_points(of_landmarks, [], may_guess=False))
         except ValueError as error:
             labels = labels.with_remarks(f"The landmarks are not learnt: {error}.")
-    return replace(labels, edges=edges)
+    return replace(labels, edges=edges).with_empty_frames(empty_frames)
 
 
 def _merge_into(
