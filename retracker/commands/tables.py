@@ -14,7 +14,7 @@ from retracker.geometry.coords import inside
 from retracker.media.labels import reading
 from retracker.media.labels.queries import COLUMNS, Labels, read_plain_queries
 from retracker.media.resizing import format_size
-from retracker.media.sources import FrameSource
+from retracker.media.sources import FrameSource, Window
 from retracker.media.text_tables import expected
 from retracker.media.track_files import holds_tracks, is_npz
 from retracker.media.units import Scale
@@ -72,6 +72,20 @@ def read_for_video(path: str | Path, source: FrameSource, *, keyframes: bool = F
         frame = f"frame {t:.0f}, which has {format_size(source.size())}"
         raise ValueError(f"{path}: {name} at ({x:g}, {y:g}) lies outside {frame}")
     return labels
+
+
+def in_window(queries: Float[Tensor, "N 3"], window: Window) -> Float[Tensor, "N 3"]:
+    """Queries with t counted in a window. Raises ValueError if it skips one."""
+    if window.start == 0 and window.stride == 1:  # ``track`` checks the queries
+        return queries
+    t = queries[:, 0]
+    index = (t - window.start) / window.stride
+    skipped = (index < 0) | (index % 1 != 0) | (t >= (window.end or torch.inf))
+    if skipped.any():
+        n, end = int(skipped.int().argmax()), f" before {window.end}" if window.end else ""
+        tracked = f"every {window.stride} from {window.start} on{end}"
+        raise ValueError(f"query {n} is in frame {t[n]:g}, which is not tracked: {tracked}")
+    return torch.cat([index[:, None], queries[:, 1:]], dim=-1)
 
 
 def parse_names(text: str) -> tuple[str, ...]:

@@ -15,7 +15,7 @@ import torch
 from jaxtyping import Float
 from torch import Tensor, nn
 
-from retracker.commands import checking, detecting, jobs, measure, points, shell, tables, writing
+from retracker.commands import checking, corrections, detecting, jobs, measure, points, shell, tables, writing
 from retracker.commands.arguments import DEFAULT_GRID, DEFAULT_SPACING
 from retracker.commands.forecast import Forecast, Workload, draw_trial, stages_left, workload_of
 from retracker.commands.inputs import Video, is_live, videos_named
@@ -430,11 +430,8 @@ def chosen_points(args: Namespace, source: FrameSource) -> tuple[Keyframes | Det
     detector = detecting.chosen_detector(args)
     names = Names(detector.names, detector.individual_of_points)
     if args.keyframes is not None:
-        labels = tables.read_for_video(args.keyframes, source, keyframes=True)
-        if labels.names is None:
-            raise ValueError("--keyframes: expected a name for each, which says what point it is")
-        detector = detector.with_keyframes(in_window(labels.queries, source.window), labels.names)
-        names = names._replace(predicted=labels.predicted)
+        detector, predicted = corrections.corrected(detector, args.keyframes, source)
+        names = names._replace(predicted=predicted)
     return detector, names
 
 
@@ -452,21 +449,7 @@ def chosen_queries(args: Namespace, source: FrameSource) -> tuple[Float[Tensor, 
         layout = _layout(args, window)
         check_room(layout.count(source.size()), source.declared())
         queries = layout.queries(source.size())
-    return in_window(queries, window), names
-
-
-def in_window(queries: Float[Tensor, "N 3"], window: Window) -> Float[Tensor, "N 3"]:
-    """Queries with t counted in a window. Raises ValueError if it skips one."""
-    if window.start == 0 and window.stride == 1:  # ``track`` checks the queries
-        return queries
-    t = queries[:, 0]
-    index = (t - window.start) / window.stride
-    skipped = (index < 0) | (index % 1 != 0) | (t >= (window.end or torch.inf))
-    if skipped.any():
-        n, end = int(skipped.int().argmax()), f" before {window.end}" if window.end else ""
-        tracked = f"every {window.stride} from {window.start} on{end}"
-        raise ValueError(f"query {n} is in frame {t[n]:g}, which is not tracked: {tracked}")
-    return torch.cat([index[:, None], queries[:, 1:]], dim=-1)
+    return tables.in_window(queries, window), names
 
 
 def _layout(args: Namespace, window: Window) -> Layout:
