@@ -328,6 +328,27 @@ class FrameTracks(Tracks):
     ids: Int[Tensor, " N"]
 
 
+class _StatedParts(tuple[str, ...]):
+    """Parts with the names and individuals that they were stated for."""
+
+    stated_for: list[tuple[str, ...]]
+
+
+def current_parts(
+    parts: Sequence[str] | None, names: Sequence[str] | None, individuals: Sequence[str] | None
+) -> tuple[str, ...] | None:
+    """The parts of a new record; None if ``replace`` has carried them over to other names or individuals.
+
+    Programs rename and select points with ``replace``, and need not know that there are parts.
+    """
+    if parts is None:
+        return None
+    stated = _StatedParts(parts)
+    stated.stated_for = [() if texts is None else tuple(texts) for texts in (names, individuals)]
+    is_stale = getattr(parts, "stated_for", stated.stated_for) != stated.stated_for
+    return None if is_stale else stated
+
+
 @dataclass(frozen=True, kw_only=True)
 class VideoTracks(Tracks):
     """The tracks (T N) of one video, on the CPU and in its own pixels: all that a file of tracks can hold.
@@ -349,6 +370,10 @@ class VideoTracks(Tracks):
     parts: tuple[str, ...] | None = None  # what each point is of its animal; None: its name tells
     predicted: Float[Tensor, "M 3"] | None = None  # float64 (t, x, y): keyframes that no person placed
     edges: tuple[tuple[str, str], ...] = ()  # the skeleton: pairs of parts, which are joined in each animal
+
+    def __post_init__(self) -> None:
+        super().__post_init__()
+        object.__setattr__(self, "parts", current_parts(self.parts, self.names, self.individuals))
 
     @property
     def labels(self) -> list[str]:

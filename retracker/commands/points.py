@@ -4,7 +4,6 @@ from argparse import Namespace
 from collections.abc import Callable
 from contextlib import AbstractContextManager, nullcontext
 from pathlib import Path
-from typing import NamedTuple
 
 import torch
 from jaxtyping import Float
@@ -19,20 +18,13 @@ from retracker.progress import Stage
 from retracker.results import TrackResult, read_tracks
 from retracker.tracking.driver import Driver, Steps
 from retracker.tracking.journal import Journal, RecordedTracker
-from retracker.tracking.keyframes import Keyframes, group_by_name, individuals_of, keyframes_of
+from retracker.tracking.keyframes import Keyframes, keyframes_of
 from retracker.tracking.memory import format_bytes, free_memory
+from retracker.tracking.names import Names
 from retracker.tracking.passes import passes_of, plan_passes
 from retracker.tracking.queries import parse_queries
 
 DRAWING_BYTES = 10_000  # of one point with its trail
-
-
-class Names(NamedTuple):
-    """What a file says of its rows, or of their points, beside where they are."""
-
-    points: tuple[str, ...] | None = None
-    individuals: tuple[str, ...] | None = None
-    predicted: Float[Tensor, "M 3"] | None = None  # as in ``TrackResult``
 
 
 def earlier_keyframes(path: Path | None) -> Float[Tensor, "K 4"] | None:
@@ -60,11 +52,10 @@ def join(
         given = tables.parse_names(args.names)
         if len(given) != count:
             raise ValueError(f"--names: expected one for each of the {count} points, got {len(given)}")
-        names = Names(given, predicted=names.predicted)
+        names = names.renamed(count, given, None)
     parsed = parse_queries(queries, source.size())
     if earlier is None:
-        keyframes, of_points = group_by_name(parsed, names.points)
-        return keyframes, Names(of_points, individuals_of(keyframes, names.individuals), names.predicted)
+        return names.grouped(parsed)
     return Keyframes(**vars(parsed), point=earlier[:, 0].long()), names
 
 

@@ -318,7 +318,7 @@ def finish_video(
     failures: list[str] = []
     if files.has_tracks():
         result, contents = read_tracks(files.path("npz")), files.written["npz"].contents
-        result = with_cuts(replace(result, individuals=names.individuals), source)  # it may lack both
+        result = with_cuts(names.given_to(result), source)  # an older file lacks some of both
     else:
         result = run_tracker(args, model, source, queries, names, stop, journal)
         result = replace(result, predicted=names.predicted)
@@ -407,7 +407,7 @@ def run_tracker(
     window = source.window
     renumbered = replace(queries, frame=window.start + queries.frame * window.stride)
     given = None if result.keyframes is None else renumbered.table()
-    result = replace(result, names=names.points, individuals=names.individuals)
+    result = names.given_to(result)
     return in_whole_video(replace(result, queries=renumbered.first_queries(), keyframes=given), window)
 
 
@@ -428,7 +428,8 @@ def chosen_points(args: Namespace, source: FrameSource) -> tuple[Keyframes | Det
     if not detecting.has_detector(args):
         return points.join(args, *chosen_queries(args, source), source)
     detector = detecting.chosen_detector(args)
-    names = Names(detector.names, detector.individual_of_points)
+    parts = tuple(part for _, part in detector.points)
+    names = Names(detector.names, detector.individual_of_points, parts=parts, edges=detector.edges)
     if args.keyframes is not None:
         detector, predicted = corrections.corrected(detector, args.keyframes, source)
         names = names._replace(predicted=predicted)
@@ -440,7 +441,7 @@ def chosen_queries(args: Namespace, source: FrameSource) -> tuple[Float[Tensor, 
     window, names = source.window, Names()
     if args.queries is not None:
         labels = tables.read_for_video(args.queries, source)
-        queries, names = labels.queries, Names(labels.names, labels.individuals, labels.predicted)
+        queries, names = labels.queries, Names.of(labels)
         if (earlier := points.earlier_keyframes(args.queries)) is not None:
             queries = earlier[:, 1:]
     elif args.points is not None:

@@ -167,7 +167,7 @@ def write_mp4(
     for n, point in enumerate(points):
         corrected[[anchor.t - span.start for anchor in point.anchors[1:] if anchor.t in span], n] = True
     painter = TrackPainter(result.tracks, result.visible, style=style)
-    painter.name_points(result.labels, result.individuals, result.edges)
+    painter.name_points(result.labels, result.individuals, result.edges, result.parts)
     colours = np.array(colours_of(work), float)
     painter.scene = replace(painter.scene, colours=colours, jumps=corrected)
     overlay: TrackPainter | AnglePainter = painter
@@ -236,6 +236,7 @@ def result_of(session: Session, keys: Iterable[int]) -> tuple[TrackResult, Bool[
         ids=torch.tensor([point.key for point in points]),
         names=tuple(point.name for point in points) if any(point.name for point in points) else None,
         individuals=tuple(point.individual or "" for point in points) if states_individuals else None,
+        parts=tuple(point.part for point in points) if states_individuals else None,
         predicted=torch.tensor(predicted, dtype=torch.float64) if predicted else None,
     )
     return result, torch.from_numpy(known)

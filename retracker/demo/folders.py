@@ -160,4 +160,5 @@ def _with_animals(labels: Labels, scheme: Scheme, animal_at: dict[tuple, str]) -
         labels,
         names=tuple(names.get(role, label.name) for role, label in zip(roles, labels.records, strict=True)),
         individuals=tuple(individual for individual, _ in roles),
+        parts=tuple(part for _, part in roles),
     )

@@ -11,7 +11,7 @@ from retracker.demo.detector import Exchange
 from retracker.demo.points import TRACK, Anchor, Kind, Point, UserError
 from retracker.demo.scheme import Role, Scheme
 from retracker.demo.session import Session, Work
-from retracker.media.labels.individuals import NO_ANIMAL, part_of
+from retracker.media.labels.individuals import NO_ANIMAL
 
 HIDDEN = "hidden"
 
@@ -21,7 +21,7 @@ Answer = Anchor | str | None  # where a point is, HIDDEN, or None to take a labe
 def points_of(work: Work, scheme: Scheme) -> dict[Role, Point]:
     """Those of a scheme's points that a video has, by their names or else by their animals and parts."""
     by_name = {normalize("NFC", point.name): point for point in work.points.values()}
-    by_role = {(point.individual, part_of(name, point.individual)): point for name, point in by_name.items()}
+    by_role = {(point.individual, normalize("NFC", point.part)): point for point in by_name.values()}
     found = {role: by_name.get(name) or by_role.get(role) for role, name in scheme.points.items()}
     return {role: point for role, point in found.items() if point is not None}
 
@@ -37,8 +37,9 @@ def label(session: Session, scheme: Scheme, t: int, answers: Mapping[str, Answer
     session.check_room(missing)
     for name in missing:
         track = np.zeros(session.clip.num_frames, TRACK)
-        points[roles[name]] = Point(
-            *session.new_key_and_hue(), (), track, name, kind=Kind.DETECTED, individual=roles[name][0]
+        individual, part = roles[name]
+        points[individual, part] = Point(
+            *session.new_key_and_hue(), (), track, name, kind=Kind.DETECTED, individual=individual, part=part
         )
 
     for name, answer in answers.items():
@@ -60,9 +61,9 @@ def follow_scheme(session: Session, before: Scheme, after: Scheme) -> None:
             if role in successors:
                 points.setdefault(successors[role], point)
         changed = {
-            point.key: replace(point, name=names[role], individual=role[0])
+            point.key: replace(point, name=names[role], individual=role[0], part=role[1])
             for role, point in points.items()
-            if (point.name, point.individual) != (names[role], role[0])
+            if (point.name, point.individual, point.part) != (names[role], *role)
         }
         return replace(work, points=work.points | changed)
 
@@ -76,11 +77,7 @@ def exchange(session: Session, keys: Sequence[int], t: int) -> None:
     if len(animals) != 2:
         raise UserError("expected points of two animals", HTTPStatus.CONFLICT)
     first, second = (
-        {
-            part_of(point.name, animal): point
-            for point in session.points.values()
-            if point.individual == animal
-        }
+        {point.part: point for point in session.points.values() if point.individual == animal}
         for animal in animals
     )
     pairs = [(point, second[part]) for part, point in first.items() if part in second]

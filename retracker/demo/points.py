@@ -14,7 +14,6 @@ import cv2
 import numpy as np
 from jaxtyping import Shaped
 
-from retracker.media.labels.individuals import part_of
 from retracker.media.labels.records import Label, Provenance
 from retracker.media.track_files import distinct
 from retracker.results.review import SURE_FRAMES, UNSURE
@@ -96,6 +95,10 @@ class Point:
     individual: str | None = None  # if its file or its detector tells animals apart
     # The frames in which the user says that it is hidden, each with its estimated (x, y) or with ().
     occluded: Mapping[int, tuple[float, ...]] = field(default_factory=dict)
+    part: str = ""  # what it is of its individual; if it is left out, its name
+
+    def __post_init__(self) -> None:
+        object.__setattr__(self, "part", self.part or self.name)
 
     @staticmethod
     def create(key: int, hue: float, anchor: Anchor, num_frames: int) -> "Point":
@@ -223,6 +226,7 @@ class Point:
             origin=object(),
             kind=kind,
             individual=self.individual,
+            part=self.part,
         )
 
     @property
@@ -249,8 +253,9 @@ class Point:
 
     def records(self, anchors: Iterable[Anchor]) -> list[Label]:
         """Some of its anchors in the record of labels."""
-        part = part_of(self.name, self.individual)
-        return [Label(part, *one, self.individual, self._provenance(one), name=self.name) for one in anchors]
+        return [
+            Label(self.part, *one, self.individual, self._provenance(one), name=self.name) for one in anchors
+        ]
 
     def _provenance(self, anchor: Anchor) -> Provenance:
         if any(first <= anchor.t <= last for first, last in self.wrong):
@@ -331,7 +336,7 @@ class Point:
             return self
         is_same = all(
             getattr(other, name) == getattr(self, name)
-            for name in ("name", "individual", "wrong", "occluded")
+            for name in ("name", "individual", "part", "wrong", "occluded")
         )
         return other if is_same else replace(self, track=other.track)
 

@@ -33,9 +33,19 @@ from retracker.demo.scheme import Scheme
 from retracker.demo.session import Session, SessionClip, Work
 from retracker.detection.detector import Detector
 from retracker.media.files import BROKEN_ARCHIVE, archive_read
-from retracker.media.labels.formats.project import ABOUT, VERSION, VIDEO, prefix_of, video_member, videos_of
+from retracker.media.labels.formats.project import (
+    ABOUT,
+    VERSION,
+    VIDEO,
+    prefix_of,
+    roles_of,
+    video_member,
+    videos_of,
+)
+from retracker.media.labels.individuals import NO_ANIMAL
 
 SUFFIX = ".retracker"
+SHARED_VERSION = 4  # the first with several videos, a scheme or a detector
 TRACKS, DETECTOR = "tracks.npz", "detector.safetensors"  # in the archive
 ARRAYS = (*TRACK_FIELDS, "known", "stale")
 MAX_ABOUT_BYTES = 64 * 2**20
@@ -71,7 +81,9 @@ def write_project(
             detector[1].save(file := path.with_suffix(".safetensors"))
             archive.write(file, DETECTOR)
             file.unlink()
-        version = VERSION if shared else least_version(session.work)
+        version = max(
+            SHARED_VERSION if shared else 1, *(least_version(one.work) for one in sessions.values())
+        )
         about = {"format": "retracker project", "version": version, **first, "settings": settings, **shared}
         archive.writestr(ABOUT, json.dumps(about, indent=1, ensure_ascii=False), zipfile.ZIP_DEFLATED)
 
@@ -113,7 +125,7 @@ def _write_work(archive: zipfile.ZipFile, prefix: str, session: Session) -> dict
                 "wrong": p.wrong,
                 "kind": p.kind,
             }
-            | ({} if p.individual is None else {"individual": p.individual})
+            | ({} if p.individual is None else {"individual": p.individual, "part": p.part})
             | ({"predicted": [anchor.t for anchor in p.predicted]} if p.predicted else {})
             | ({"occluded": [(t, *xy) for t, xy in p.occluded.items()]} if p.occluded else {})
             for p in points
@@ -138,6 +150,8 @@ def _packed(points: Sequence[Point], tracks: Sequence[np.ndarray], clip: Session
 def least_version(work: Work) -> int:
     """The oldest version that holds all of the work, so that older releases open what they can."""
     points = work.points.values()
+    if any(point.individual not in (None, "", NO_ANIMAL) for point in points):  # older ones guess its parts
+        return 5
     if any(point.predicted or point.occluded for point in points):
         return 4
     if any(point.kind is not Kind.TRACKED for point in points) or work.measuring.followed:
@@ -290,7 +304,7 @@ class Project:
         if ((tracks["confidence"] < 0) | (tracks["confidence"] > 1)).any():
             raise ValueError("its confidences are no probabilities")
         points: dict[int, Point] = {}
-        for entry, track in zip(entries, tracks, strict=True):
+        for entry, track, (individual, part) in zip(entries, tracks, roles_of(entries), strict=True):
             key, hue = int(entry["id"]), float(entry["hue"])
             anchors = tuple(sorted(clip.anchor(index(t), float(x), float(y)) for t, x, y in entry["anchors"]))
             predicted = set(map(index, entry.get("predicted", ())))
@@ -300,16 +314,15 @@ class Project:
             has_anchors = len(anchors) == len(frames) and (anchors or kind is Kind.DETECTED)
             if not (0 < key <= MAX_KEY and 0 <= hue <= 360 and has_anchors) or key in points:
                 raise ValueError(f"point {key} cannot be used")
-            name, individual = checked_name(entry["name"]), entry.get("individual")
-            individual = None if individual is None else str(individual)
             points[key] = Point(
                 key,
                 hue,
                 anchors,
                 track,
-                name,
+                checked_name(entry["name"]),
                 kind=kind,
                 individual=individual,
+                part=checked_name(part),
                 occluded=_occluded(entry, clip),
             )
             points[key] = points[key].with_wrong(entry.get("wrong", ()))

@@ -63,7 +63,7 @@ def open_labels(session: Session, labels: Labels) -> None:
         anchor = session.clip.anchor(int(t) if t % 1 == 0 else -1, x, y)
         anchors.append(Predicted(*anchor) if is_predicted else anchor)
     names = list(map(checked_name, labels.names or ()))
-    session.add_queries(anchors, names, individuals=labels.individuals)
+    session.add_queries(anchors, names, individuals=labels.individuals, parts=labels.parts)
 
 
 def open_tracks(session: Session, result: VideoTracks, name: str) -> None:
@@ -98,8 +98,10 @@ def open_tracks(session: Session, result: VideoTracks, name: str) -> None:
     columns = [n for n, own in enumerate(anchors) if own or kind is Kind.DETECTED]
     if kind is Kind.DETECTED:
         changes["detection"] = None  # a correction would bring back the tracks of that detector
-    individuals = result.individuals and [result.individuals[n] for n in columns]
-    session.add_tracks([(names[n], anchors[n], tracks[n]) for n in columns], kind, individuals, **changes)
+    individuals, parts = (own and [own[n] for n in columns] for own in (result.individuals, result.parts))
+    session.add_tracks(
+        [(names[n], anchors[n], tracks[n]) for n in columns], kind, individuals, parts, **changes
+    )
 
 
 def review_json(session: Session) -> dict[str, Any]:

@@ -61,7 +61,6 @@ from retracker.media.folders import VIDEO_ENDINGS, videos_in
 from retracker.media.labels import MIN_CONFIDENCE
 from retracker.media.labels.formats import ENDINGS
 from retracker.media.labels.formats.deeplabcut import read_configuration
-from retracker.media.labels.individuals import part_of
 from retracker.media.video import read_frames
 from retracker.results import read_tracks
 from retracker.visualize.tracks import TrackStyle
@@ -486,7 +485,7 @@ def _changes(request: Request, session: Session, since: int) -> Json:
     for point in session.changed_since(since):
         about = {"id": point.key, "name": point.name, "colour": point.colour, "anchors": point.anchors}
         about |= {"wrong": point.wrong, "kind": point.kind, "predicted": [one.t for one in point.predicted]}
-        about |= {"individual": point.individual, "part": part_of(point.name, point.individual)}
+        about |= {"individual": point.individual, "part": point.part}
         about |= {"occluded": sorted(point.occluded)}
         if "retracker-packed" in request.headers:
             changed.append(about | packed_track(point.track))

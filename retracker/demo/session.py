@@ -1,7 +1,7 @@
 """Sessions of the demo: one video each, with its frame cache, points and undo history."""
 
 import shutil
-from collections import Counter, OrderedDict
+from collections import OrderedDict
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, replace
@@ -22,8 +22,8 @@ from torch import Tensor
 from retracker.demo.detector import Detection, Exchange
 from retracker.demo.job import Job
 from retracker.demo.measuring import Measuring
+from retracker.demo.point_names import individuals_and_parts, meaning_of, numbered_within_frames
 from retracker.demo.points import (
-    MAX_NAME,
     TRACK,
     Anchor,
     Kind,
@@ -34,7 +34,6 @@ from retracker.demo.points import (
     point_names,
 )
 from retracker.detection.detector import Detector
-from retracker.media.labels.individuals import NO_ANIMAL, part_of
 from retracker.media.resizing import finest_size, format_size
 from retracker.media.timing import lacks_capture_rate
 from retracker.media.units import Scale
@@ -232,20 +231,22 @@ class Session:
         names: Sequence[str] = (),
         hues: Sequence[float] = (),
         individuals: Sequence[str] | None = None,
+        parts: Sequence[str] | None = None,
     ) -> None:
         """Add points, by default of distant hues; a repeated name corrects the point of that name."""
-        names = _numbered_within_frames([*names, *[""] * len(queries)][: len(queries)], queries)
+        names = numbered_within_frames([*names, *[""] * len(queries)][: len(queries)], queries)
+        roles = individuals_and_parts(names, individuals, parts)
         num_frames, points, key = self.clip.num_frames, dict(self.points), self._next_key
         keys = self._keys_by_name()
         self.check_room(names)
-        for anchor, name, hue, individual in zip_longest(queries, names, hues, individuals or ()):
+        for anchor, name, hue, (individual, part) in zip_longest(queries, names, hues, roles):
             spelling = normalize("NFC", name)
             if name and spelling in keys:
                 points[keys[spelling]] = points[keys[spelling]].corrected(anchor)
             else:
                 hue = _hue_of(key) if hue is None else hue
                 points[key] = replace(
-                    Point.create(key, hue, anchor, num_frames), name=name, individual=individual
+                    Point.create(key, hue, anchor, num_frames), name=name, individual=individual, part=part
                 )
                 keys[spelling], key = key, key + 1
         self.edit(points=points)
@@ -256,19 +257,29 @@ class Session:
         tracks: Sequence[tuple[str, tuple[Anchor, ...], Shaped[np.ndarray, " T"]]],
         kind: Kind = Kind.TRACKED,
         individuals: Sequence[str] | None = None,
+        parts: Sequence[str] | None = None,
         **changes: Any,
     ) -> list[int]:
         """Add points with names, anchors and tracks, in place of their namesakes. Returns their keys."""
         points, keys = dict(self.points), count(self._next_key)
         added = []
         named = self._keys_by_name()
-        for (name, anchors, track), individual in zip_longest(tracks, individuals or ()):
+        roles = individuals_and_parts([name for name, _, _ in tracks], individuals, parts)
+        for (name, anchors, track), (individual, part) in zip(tracks, roles, strict=True):
             for t, x, y in anchors:
                 if not track["known"][t]:  # tracking was stopped before it
                     track[t] = (x, y), True, 1.0, True, False
             key = named.get(normalize("NFC", name)) or next(keys)
             points[key] = Point(
-                key, _hue_of(key), anchors, track, name, origin=object(), kind=kind, individual=individual
+                key,
+                _hue_of(key),
+                anchors,
+                track,
+                name,
+                origin=object(),
+                kind=kind,
+                individual=individual,
+                part=part,
             )
             if key in self.points:
                 points[key] = points[key].with_answers_of(self.points[key])
@@ -288,7 +299,8 @@ class Session:
         ]
         earlier = self.work.detection
         sorts_labels = look_alike and (earlier.sorts_labels if earlier else not self.is_detected)
-        keys = self.add_tracks(tracks, Kind.DETECTED, [individual for individual, _ in detector.points])
+        individuals, parts = zip(*detector.points, strict=True)
+        keys = self.add_tracks(tracks, Kind.DETECTED, individuals, parts)
         detection = Detection(detector, keys, self.clip.path, sorts_labels=sorts_labels)
         # Another detector may not mix the animals up in the same places.
         repeats = earlier is not None and detection.repeats(earlier, self.work.span)
@@ -358,13 +370,8 @@ class Session:
         if self._keys_by_name().get(normalize("NFC", name), key) != key:
             raise UserError(f"there is already a point {name}", HTTPStatus.CONFLICT)
         point = self.point(key)
-        # A name such as mouse2_nose moves the point to that animal, and any other takes it from its own.
-        known = {other.individual for other in self.points.values()}
-        animals = [one for one in known if one and one != NO_ANIMAL]
-        is_in_names = any(part_of(one.name, one.individual) != one.name for one in self.points.values())
-        only = animals[0] if len(animals) == 1 and not is_in_names else None  # all points are its parts
-        individual = max((one for one in animals if part_of(name, one) != name), key=len, default=only)
-        self.edit(points=self.points | {key: replace(point, name=name, individual=individual)})
+        individual, part = meaning_of(name, self.points.values())
+        self.edit(points=self.points | {key: replace(point, name=name, individual=individual, part=part)})
 
     def mark_wrong(self, key: int, stretches: Iterable[Any]) -> None:
         """Set the stretches of a point, each a first and a last frame, that count as not tracked."""
@@ -465,17 +472,6 @@ class Session:
 
 def _hue_of(key: int) -> float:
     return (190 + GOLDEN_ANGLE * key) % 360
-
-
-def _numbered_within_frames(names: Sequence[str], queries: Sequence[Anchor]) -> list[str]:
-    """A name that occurs twice in one frame, such as "fish", names a kind: each of its rows gets a number."""
-    spellings = [normalize("NFC", name) for name in names]
-    uses = Counter(zip(spellings, (query.t for query in queries), strict=False))
-    numbers = {name: count(1) for (name, _), num_uses in uses.items() if name and num_uses > 1}
-    return [
-        f"{name[: MAX_NAME - 8]} {next(numbers[spelling])}" if spelling in numbers else name
-        for name, spelling in zip(names, spellings, strict=True)
-    ]
 
 
 class Sessions:

@@ -22,7 +22,7 @@ from retracker.demo.session import Session, SessionClip, Sessions, open_clip
 from retracker.demo.suggestions import shares_of, varied_frames
 from retracker.detection.detector import Detector
 from retracker.detection.proposals import propose_among
-from retracker.media.labels.individuals import part_of, point_name
+from retracker.media.labels.individuals import point_name
 from retracker.media.labels.records import Edges, listed
 from retracker.visualize.tracks import animal_colours
 
@@ -88,7 +88,7 @@ class Workspace:
         """As ``include``, for points that came with a skeleton."""
         if edges:
             points = session.points.values()
-            self.include([(one.individual or "", part_of(one.name, one.individual)) for one in points], edges)
+            self.include([(one.individual or "", one.part) for one in points], edges)
 
     def open_detector(self, path: Path, name: str) -> None:
         self.learner.open(path, name)

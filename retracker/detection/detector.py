@@ -226,6 +226,7 @@ class Detector(Finder):
             size=source.size(),
             keyframes=keyframes if len(keyframes) else None,
             individuals=self.individual_of_points,
+            parts=tuple(part for _, part in self.points),
             edges=self.edges,
         )
 

@@ -16,13 +16,15 @@ from jaxtyping import Bool, Float, Float64, Int, Int64, UInt8
 from torch import Tensor
 
 from retracker.media.files import existing_file, open_npz, replacing, seen_from, write_npz
+from retracker.media.labels.individuals import parts_of
 from retracker.media.text_tables import NumberTable, escape_formula, read_number_table
 from retracker.types import Reason, VideoTracks
 
-VERSION = 2  # of the .npz; version 1 does not state it
+VERSION = 3  # of the .npz; version 1 does not state it
 COLUMNS = ("frame", "id", "x", "y", "visible", "confidence", "time")
 NAME = "name"  # the last column, if points have names
-INDIVIDUAL = "individual"  # the one before it, if their animals have names
+PART = "part"  # before it, if names and individuals do not tell the parts
+INDIVIDUAL = "individual"  # before these, if animals have names
 MAX_EXACT_INT = 2**53  # in float64
 MAX_ENTRIES = 20_000_000  # frames times points of tracks that are nearly all missing
 TRAIL = 12  # frames
@@ -35,6 +37,7 @@ def write_tracks_npz(path: Path, result: VideoTracks, video: str) -> None:
     names = ["tracks", "visible", "confidence", "fps", "times", "frames", "ids", "names", "size", "queries"]
     names += ["playback_fps", "keyframes", "individuals", "predicted"]
     arrays = {name: getattr(result, name) for name in names} | {"edges": result.edges or None}
+    arrays["parts"] = _with_parts(result).parts
     source = seen_from(Path(path).parent, video) if os.path.exists(video) or "*" in video else None
     write_npz(path, version=VERSION, video=video, source=source, reason=reason, **arrays)
 
@@ -51,7 +54,8 @@ def write_tracks_csv(
     columns = [x.numpy() for x in (result.tracks, result.visible, result.confidence, *measured.values())]
     ids = range(result.tracks.shape[1]) if result.ids is None else result.ids.tolist()
     individuals = result.individuals if any(result.individuals or ()) else None
-    texts = {key: own for key, own in ((INDIVIDUAL, individuals), (NAME, result.names)) if own}
+    parts = result.parts if result.parts != point_parts(replace(result, parts=None)) else None
+    texts = {key: own for key, own in ((INDIVIDUAL, individuals), (PART, parts), (NAME, result.names)) if own}
     names = [[escape_formula(own[n]) for own in texts.values()] for n in range(len(ids))]
     # Excel recognises UTF-8 only by a byte order mark.
     encoding = "utf-8" if "".join(chain(measured, *names)).isascii() else "utf-8-sig"
@@ -70,6 +74,19 @@ def write_tracks_csv(
 def frame_numbers(result: VideoTracks) -> Sequence[int]:
     """The video's number of each tracked frame."""
     return range(len(result.tracks)) if result.frames is None else result.frames.tolist()
+
+
+def point_parts(result: VideoTracks) -> tuple[str, ...]:
+    """The part of each point: as the result states it, or else as its name tells. Empty for one without."""
+    if result.parts is not None:
+        return result.parts
+    unnamed = [""] * result.tracks.shape[1]
+    return parts_of(result.names or unnamed, result.individuals or unnamed)
+
+
+def _with_parts(result: VideoTracks) -> VideoTracks:
+    """State the parts of a result that states its individuals."""
+    return replace(result, parts=point_parts(result)) if result.individuals and result.names else result
 
 
 def are_among(rows: Float[Tensor, "K 3"], predicted: Float[Tensor, "M 3"] | None) -> list[bool]:
@@ -114,14 +131,14 @@ def read_track_file(path: str | Path) -> VideoTracks:
     """Read an .npz or a .csv of tracks, or an .npz of labels; ``retracker.read_tracks`` has the details."""
     file = existing_file(path)
     if file.suffix.lower() == ".csv":
-        return _read_csv(file)
+        return _with_parts(_read_csv(file))
     if file.suffix.lower() != ".npz":
         raise ValueError(f"{path}: expected tracks in a .npz or a .csv file")
     with open_npz(path, "tracks of retracker") as archive:
         # Labels that people write themselves may have a version of their own.
         version = int(archive["version"]) if "version" in archive and "confidence" in archive else 1
         if version <= VERSION:
-            return _read_npz(archive)
+            return _with_parts(_read_npz(archive))
     raise ValueError(f"{path}: was saved by a newer ReTracker (version {version} of the format)")
 
 
@@ -172,7 +189,7 @@ def _read_npz(archive: Mapping[str, np.ndarray]) -> VideoTracks:
         tracks = tracks.where(stored("located").bool()[..., None], torch.nan)
     known: dict[str, Any] = {name: stored(name).double() for name in ("times", "queries") if name in archive}
     known |= {name: stored(name).long() for name in ("frames", "ids") if name in archive}
-    known |= {name: tuple(map(str, archive[name])) for name in ("names", "individuals") if name in archive}
+    known |= read_point_names(archive)
     for name, values in known.items():
         expected = tracks.shape[0 if name in ("times", "frames") else 1]
         if len(values) != expected:
@@ -182,13 +199,22 @@ def _read_npz(archive: Mapping[str, np.ndarray]) -> VideoTracks:
         known["size"] = int(height), int(width)
     known["keyframes"] = _read_keyframes(archive, tracks.shape[1])
     known["predicted"] = read_predicted(archive)
-    known["edges"] = _read_edges(archive)
+    known["edges"] = read_edges(archive)
     known["reason"] = _read_reason(archive, visible)
     known |= {name: float(stored(name)) for name in ("fps", "playback_fps") if name in archive}
     return _fill_gaps(VideoTracks(tracks=tracks, visible=visible, confidence=confidence, **known))
 
 
-def _read_edges(archive: Mapping[str, np.ndarray]) -> tuple[tuple[str, str], ...]:
+def read_point_names(archive: Mapping[str, np.ndarray]) -> dict[str, tuple[str, ...]]:
+    """Those of ``names``, ``individuals`` and ``parts`` that an .npz has."""
+    texts = {key: tuple(map(str, archive[key])) for key in ("names", "individuals") if key in archive}
+    if "parts" in archive and archive["parts"].dtype.kind == "U":  # people's own labels may have other parts
+        texts["parts"] = tuple(map(str, archive["parts"]))
+    return texts
+
+
+def read_edges(archive: Mapping[str, np.ndarray]) -> tuple[tuple[str, str], ...]:
+    """The skeleton of an .npz; empty if it has none."""
     edges = archive["edges"] if "edges" in archive else np.zeros((0, 2), str)
     if edges.shape[1:] != (2,) or edges.dtype.kind != "U":  # people's own labels may have other edges
         return ()
@@ -237,7 +263,7 @@ def _unless_stale(
 
 
 def _read_csv(path: Path) -> VideoTracks:
-    table = read_number_table(path, COLUMNS[:5], COLUMNS[5:], texts=[NAME, INDIVIDUAL])
+    table = read_number_table(path, COLUMNS[:5], COLUMNS[5:], texts=[NAME, INDIVIDUAL, PART])
     if not len(table.lines):
         raise ValueError(f"{path}: holds no tracks below its header")
     unknown = np.full(len(table.lines), np.nan)
@@ -271,12 +297,13 @@ def _read_csv(path: Path) -> VideoTracks:
             ids=_unless_consecutive(points),
             names=_texts(path, table, NAME, n),
             individuals=_texts(path, table, INDIVIDUAL, n),
+            parts=_texts(path, table, PART, n),
         )
     )
 
 
 def _texts(path: Path, table: NumberTable, column: str, n: Int64[np.ndarray, " L"]) -> tuple[str, ...] | None:
-    """The name or the individual of each point, if any has one. Raises ValueError if its rows disagree."""
+    """The text of each point in a column, if any has one. Raises ValueError if its rows disagree."""
     named: dict[int, tuple[str, int]] = {}
     for point, name, line in zip(n.tolist(), table.texts.get(column, []), table.lines, strict=False):
         if not name:

@@ -265,6 +265,7 @@ def _with_new_point(result: VideoTracks, name: str) -> VideoTracks:
         ids=torch.tensor([*ids, max(ids, default=-1) + 1]),
         names=(*(result.names or [""] * num_points), name),
         individuals=result.individuals and (*result.individuals, ""),
+        parts=result.parts and (*result.parts, name),
     )
 
 

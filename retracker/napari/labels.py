@@ -15,7 +15,6 @@ from napari.utils.notifications import show_info
 from retracker.media.folders import is_video
 from retracker.media.labels import PIXEL_CENTRE
 from retracker.media.labels.formats.napari import FOUND
-from retracker.media.labels.individuals import part_of, point_name
 from retracker.media.labels.queries import Labels
 from retracker.media.labels.reading import read_labels, read_queries
 from retracker.media.labels.records import Label, Provenance, StoredVideo
@@ -64,7 +63,7 @@ def layer_of(labels: Iterable[Label], film: Image, name: str) -> Points:
     is_placed = np.array([label.provenance is Provenance.PLACED for label in shown], dtype=bool)
     confidence = np.where(is_placed, 1.0, [label.confidence for label in shown])
 
-    features = pd.DataFrame({"label": [_called(label) for label in shown]})
+    features = pd.DataFrame({"label": [label.part or label.name for label in shown]})
     if any(label.individual is not None for label in shown):  # as napari-deeplabcut states them
         features = features.assign(id=[label.individual or "" for label in shown], likelihood=confidence)
     if not is_placed.all():  # as a result states them
@@ -128,19 +127,13 @@ def _video_of(film: Image) -> StoredVideo:
     )
 
 
-def _called(label: Label) -> str:
-    """Its part, unless it has a name of its own, as the browser app gives to points without a part."""
-    is_usual = label.name in ("", label.part, point_name(label.individual, label.part))
-    return label.part if is_usual else part_of(label.name, label.individual)
-
-
 def _records_of(read: Labels) -> list[Label]:
     """The queries of ReTracker's own files, which come without records."""
-    names = read.names or [""] * len(read.queries)
-    individuals: Sequence[str | None] = read.individuals or [None] * len(names)
+    parts = read.parts or read.names or [""] * len(read.queries)
+    individuals: Sequence[str | None] = read.individuals or [None] * len(parts)
     are_predicted = are_among(read.queries, read.predicted)
     provenances = [
         Provenance.PREDICTED if is_predicted else Provenance.PLACED for is_predicted in are_predicted
     ]
-    rows = zip(read.queries.tolist(), names, individuals, provenances, strict=True)
-    return [Label(part_of(name, animal), t, x, y, animal, origin) for (t, x, y), name, animal, origin in rows]
+    rows = zip(read.queries.tolist(), parts, individuals, provenances, strict=True)
+    return [Label(part, t, x, y, animal, origin) for (t, x, y), part, animal, origin in rows]

@@ -42,6 +42,8 @@ class TrackResult(VideoTracks):
             A detector's result has no ``queries``, and keyframes only where they were given.
         individuals: The animal of each point, if its labels state that; empty for one without a name. Among
             several animals, a point's name starts with it.
+        parts: What each point is of its animal, such as ``nose``. None means that its name tells. They become
+            None if ``dataclasses.replace`` changes only ``names`` or ``individuals``.
         predicted: Those of the queries and keyframes that a program predicted, as rows (t, x, y), (M, 3).
             ``learn`` leaves them out. None means that a person placed all.
         edges: The skeleton that is drawn, as pairs of parts, which are joined within each animal.

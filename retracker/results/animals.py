@@ -11,9 +11,9 @@ import torch
 from jaxtyping import Complex, Float, Int
 
 from retracker.defaults import usual_defaults
-from retracker.media.labels.individuals import NO_ANIMAL, part_of
+from retracker.media.labels.individuals import NO_ANIMAL
 from retracker.media.labels.records import listed
-from retracker.media.track_files import frame_numbers
+from retracker.media.track_files import frame_numbers, point_parts
 from retracker.types import Tracks, VideoTracks
 
 TOUCHING = 0.25  # body lengths between the nearest points of two animals
@@ -76,11 +76,10 @@ def index_of(name: str, individuals: tuple[str, ...]) -> int:
 
 def animal_columns(result: VideoTracks) -> tuple[tuple[str, ...], Int[np.ndarray, "A P"]]:
     """The named animals, and the column of each of their parts; -1 for one that an animal lacks."""
+    described = zip(result.individuals or (), point_parts(result), result.labels, strict=False)
     points = {
-        (individual, part_of(name, individual)): column
-        for column, (individual, name) in enumerate(
-            zip(result.individuals or (), result.labels, strict=False)
-        )
+        (individual, part or label): column
+        for column, (individual, part, label) in enumerate(described)
         if individual not in ("", NO_ANIMAL)
     }
     individuals = tuple(dict.fromkeys(individual for individual, _ in points))

@@ -106,7 +106,7 @@ def painter_of(
     if births is None:
         births = result.first_frame
     painter = TrackPainter(result.tracks, result.visible, births, style, result.confidence, anchors)
-    painter.name_points(result.labels, result.individuals, result.edges)
+    painter.name_points(result.labels, result.individuals, result.edges, result.parts)
     return painter
 
 

@@ -111,7 +111,7 @@ def _save_with_frames(
     zoom = readable_zoom(height) if kind == "mp4" and max_size is None else 1
     style = TrackStyle(zoom=zoom, trail=0, hidden="skip") if are_stills(result) else TrackStyle(zoom=zoom)
     painter = TrackPainter(tracks, result.visible, result.first_frame, style)
-    painter.name_points(result.labels, result.individuals, result.edges)
+    painter.name_points(result.labels, result.individuals, result.edges, result.parts)
 
     if kind == "rrd":
         colours = np.array(rainbow(painter.scene.anchors, height, width), np.uint8).reshape(-1, 3)

@@ -89,42 +89,45 @@ class Runs(Keyframes):
     backward: Bool[Tensor, " N"]
 
 
-def group_by_name(queries: Queries, names: Sequence[str] | None) -> tuple[Keyframes, tuple[str, ...] | None]:
-    """Make one point of the queries that share a name; also returns the names of the points.
+def group_by_name(
+    queries: Queries, names: Sequence[str] | None, individuals: Sequence[str] | None = None
+) -> tuple[Keyframes, tuple[str, ...] | None]:
+    """Make one point of an animal's queries that share a name; also returns the names of the points.
 
     Points are numbered by their first rows. A name that occurs twice in one frame, such as "fish", names a
-    kind of thing: its rows stay separate points, as do rows with an empty name.
+    kind of thing: its rows stay separate points, as do rows with an empty name. A row without an individual
+    is of the last one that has its name.
     """
     if names is None:
         return Keyframes(**vars(queries), point=torch.arange(len(queries.frame))), None
-    if isinstance(names, str) or len(names) != len(queries.frame):
-        got = repr(names) if isinstance(names, str) else len(names)
-        raise ValueError(f"names: expected one for each of the {len(queries.frame)} queries, got {got}")
-    given = names.tolist() if hasattr(names, "tolist") else names
-    texts = ["" if name is None else str(name) for name in given]
-    keys = [unicodedata.normalize("NFC", text) for text in texts]
+    texts = texts_of("names", names, len(queries.frame))
+    spellings = [unicodedata.normalize("NFC", text) for text in texts]
+    animals = [unicodedata.normalize("NFC", one) for one in individuals or [""] * len(texts)]
+    rows = list(zip(animals, spellings, strict=True))
+    owners = {name: animal for animal, name in rows if animal}
+    keys = [(animal or owners.get(name, ""), name) for animal, name in rows]
     uses = Counter(zip(keys, queries.frame.tolist(), strict=True))
-    separate = {""} | {key for (key, _), count in uses.items() if count > 1}
+    repeated = {key for (key, _), count in uses.items() if count > 1}
 
-    point_of: dict[str | int, int] = {}
+    point_of: dict[tuple[str, str] | int, int] = {}
     points: list[int] = []
     point_names: list[str] = []
     for row, key in enumerate(keys):
-        point = point_of.setdefault(row if key in separate else key, len(point_of))
+        is_separate = key in repeated or not texts[row]
+        point = point_of.setdefault(row if is_separate else key, len(point_of))
         points.append(point)
         if point == len(point_names):
             point_names.append(texts[row])
     return Keyframes(**vars(queries), point=torch.tensor(points, dtype=torch.long)), tuple(point_names)
 
 
-def individuals_of(keyframes: Keyframes, of_queries: Sequence[str] | None) -> tuple[str, ...] | None:
-    """The individual of each point, from that of each of its queries."""
-    if of_queries is None:
-        return None
-    if isinstance(of_queries, str) or len(of_queries) != len(keyframes.point):
-        raise ValueError(f"individuals: expected one for each of the {len(keyframes.point)} queries")
-    of_point = dict(zip(keyframes.point.tolist(), map(str, of_queries), strict=True))
-    return tuple(of_point[point] for point in range(keyframes.num_points))
+def texts_of(argument: str, values: Sequence[str], count: int) -> tuple[str, ...]:
+    """Convert an argument that has a text for each of so many queries. Raises ValueError if it has not."""
+    if isinstance(values, str) or len(values) != count:
+        got = repr(values) if isinstance(values, str) else len(values)
+        raise ValueError(f"{argument}: expected one for each of the {count} queries, got {got}")
+    given = values.tolist() if hasattr(values, "tolist") else values
+    return tuple("" if value is None else str(value) for value in given)
 
 
 def keyframes_of(result: VideoTracks) -> Keyframes:

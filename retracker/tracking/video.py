@@ -24,14 +24,9 @@ from retracker.stages.config import Overrides
 from retracker.tracking.clips import ClipTracker
 from retracker.tracking.driver import Driver
 from retracker.tracking.journal import Journal
-from retracker.tracking.keyframes import (
-    Keyframes,
-    group_by_name,
-    individuals_of,
-    keyframes_of,
-    plan_correction,
-)
+from retracker.tracking.keyframes import Keyframes, keyframes_of, plan_correction
 from retracker.tracking.memory import check_room
+from retracker.tracking.names import Names
 from retracker.tracking.online import OnlineTracker
 from retracker.tracking.passes import plan_passes
 from retracker.tracking.queries import Layout, parse_queries
@@ -91,7 +86,7 @@ def track(  # noqa: PLR0913 -- what is tracked (5), how (9), how much of it and 
 
     ``queries`` has one row (t, x, y) for each point: its frame, and its position there in raster pixels. It
     may also be a ``Grid``, a ``Mask``, a ``Dense`` layout, or a ``Detector``, which finds its own points.
-    ``Labels`` bring their names and individuals, and tell the result which of them are predictions.
+    ``Labels`` bring their names, animals and skeleton, and tell the result which of them are predictions.
     ``video`` is a file, a folder or a pattern of images, an array, or a list or an iterator of frames: arrays
     (3, H, W) or (H, W, 3), Pillow's images, or paths. ``fps`` is their rate, in place of the stored one.
 
@@ -105,7 +100,7 @@ def track(  # noqa: PLR0913 -- what is tracked (5), how (9), how much of it and 
     The result lists the points in the order of their first rows. A name that is empty, or occurs twice in one
     frame, joins no queries. With ``min_distance``, no two named points are visible within so many pixels of
     each other, unless both were given there; tracks then depend on the other named points. ``individuals``
-    has the animal of each query, as ``Labels`` does; files for DeepLabCut and SLEAP then keep them apart.
+    has the animal of each query, as ``Labels`` does; queries of different animals are never one point.
 
     ``image_size``, ``group_size``, ``subpixel``, ``max_size``, ``visible_threshold`` and ``config`` are those
     of ``OnlineTracker``. ``points_per_chunk`` limits the points of one pass through the video, as the free
@@ -123,9 +118,9 @@ def track(  # noqa: PLR0913 -- what is tracked (5), how (9), how much of it and 
             result = queries.find(model, source, report, stop, visible_threshold)
         return _with_warning(queries, result, source)
     keyframes, about = _points_of(queries, source, names, individuals)
-    options = {"backward": backward, "min_distance": min_distance, "names": about["names"] or ()}
+    options = {"backward": backward, "min_distance": min_distance, "names": about.points or ()}
     result = _track_keyframes(Driver(tracker, source, stop), keyframes, options, points_per_chunk, progress)
-    return replace(result, **about)
+    return about.given_to(result)
 
 
 def _with_warning(finder: Finder, result: TrackResult, source: FrameSource) -> TrackResult:
@@ -140,19 +135,18 @@ def _points_of(
     source: FrameSource,
     names: Sequence[str] | None,
     individuals: Sequence[str] | None,
-) -> tuple[Keyframes, dict[str, Any]]:
-    """The keyframes of the points, and the fields of a result that describe the points."""
-    predicted = None
+) -> tuple[Keyframes, Names]:
+    """The keyframes of the points, and what they are called."""
+    about = Names()
     if isinstance(queries, Labels):
-        names = queries.names if names is None else names
-        individuals = queries.individuals if individuals is None else individuals
-        predicted = queries.predicted
+        about = Names.of(queries)
         queries = queries.queries
     if isinstance(queries, Layout):
         check_room(queries.count(source.size()), source.declared())
-    keyframes, point_names = group_by_name(parse_queries(queries, source.size()), names)
-    animals = individuals_of(keyframes, individuals)
-    return keyframes, {"names": point_names, "individuals": animals, "predicted": predicted}
+    parsed = parse_queries(queries, source.size())
+    names = about.points if names is None else names
+    individuals = about.individuals if individuals is None else individuals
+    return about.renamed(len(parsed.frame), names, individuals).grouped(parsed)
 
 
 def _track_keyframes(

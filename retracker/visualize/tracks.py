@@ -9,7 +9,7 @@ import numpy as np
 from jaxtyping import Bool, Float, Int, UInt8
 from torch import Tensor
 
-from retracker.media.labels.individuals import NO_ANIMAL, are_several, joined_points
+from retracker.media.labels.individuals import NO_ANIMAL, are_several, joined_points, parts_of
 from retracker.media.labels.records import Edges
 from retracker.media.layout import as_frame
 from retracker.visualize.colouring import COLOURS, CameraMotion, DrawnTracks
@@ -98,7 +98,11 @@ class TrackPainter:
         )
 
     def name_points(
-        self, labels: Sequence[str], individuals: Sequence[str] | None = None, edges: Edges = ()
+        self,
+        labels: Sequence[str],
+        individuals: Sequence[str] | None = None,
+        edges: Edges = (),
+        parts: Sequence[str] | None = None,
     ) -> None:
         """Write these beside the points, and join the parts of each animal by a skeleton.
 
@@ -115,7 +119,8 @@ class TrackPainter:
         of_animals = animal_colours(individuals)
         colours = [of_animals.get(individual, own) for individual, own in zip(individuals, cycle(DISTINCT))]
         self.scene = replace(self.scene, colours=np.array(colours, float))
-        self._bones = np.array(joined_points(labels, individuals, edges), int).reshape(-1, 2)
+        parts = parts or parts_of(labels, individuals)
+        self._bones = np.array(joined_points(parts, individuals, edges), int).reshape(-1, 2)
         if of_animals and len(self._bones):
             self._animals = {n: one for n, one in enumerate(individuals) if one not in ("", NO_ANIMAL)}
 

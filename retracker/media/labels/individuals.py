@@ -47,13 +47,14 @@ def are_several(individuals: Collection[str | None]) -> bool:
 
 
 def joined_points(
-    names: Sequence[str], individuals: Sequence[str | None], edges: Edges
+    parts: Sequence[str], individuals: Sequence[str | None], edges: Edges
 ) -> list[tuple[int, int]]:
     """The pairs of points that a skeleton joins, within each animal."""
     columns = {
-        (individual, part_of(name, individual)): n
-        for n, (name, individual) in enumerate(zip(names, individuals, strict=True))
+        (individual, normalize("NFC", part)): n
+        for n, (part, individual) in enumerate(zip(parts, individuals, strict=True))
     }
+    edges = tuple((normalize("NFC", one), normalize("NFC", other)) for one, other in edges)
     return [
         (columns[individual, one], columns[individual, other])
         for individual in dict.fromkeys(individuals)

@@ -12,10 +12,11 @@ from jaxtyping import Float
 from torch import Tensor
 
 from retracker.media.files import open_npz
-from retracker.media.labels.individuals import are_several, named, part_of, point_name
+from retracker.media.labels.individuals import are_several, named, parts_of, point_name
 from retracker.media.labels.records import Label, LabelFile, Provenance
 from retracker.media.text_tables import read_number_table
-from retracker.media.track_files import INDIVIDUAL, NAME, is_npz, read_predicted
+from retracker.media.track_files import INDIVIDUAL, NAME, is_npz, read_edges, read_point_names, read_predicted
+from retracker.types import current_parts
 
 COLUMNS = ("t", "x", "y")
 
@@ -46,6 +47,9 @@ class Labels:
     records: tuple[Label, ...] = field(default=(), repr=False)
     edges: tuple[tuple[str, str], ...] = ()
 
+    def __post_init__(self) -> None:
+        object.__setattr__(self, "parts", current_parts(self.parts, self.names, self.individuals))
+
 
 def read_plain_queries(path: str | Path, columns: tuple[str, ...] = COLUMNS) -> Labels:
     """All rows of a table with these columns, or of the array ``queries`` of an .npz; it has no records.
@@ -55,10 +59,11 @@ def read_plain_queries(path: str | Path, columns: tuple[str, ...] = COLUMNS) -> 
     if is_npz(path):
         return _arrays(path, columns)
     rows, names, individuals = _table(path, columns)
-    if are_several(individuals):
+    parts = parts_of(names, individuals) if individuals and any(names) else None
+    if parts and are_several(individuals):
         names = [
-            point_name(individual, name) if name and part_of(name, individual) == name else name
-            for name, individual in zip(names, individuals, strict=True)
+            point_name(individual, part) if part and part == name else name
+            for name, individual, part in zip(names, individuals, parts, strict=True)
         ]
     return Labels(
         queries=rows,
@@ -66,6 +71,7 @@ def read_plain_queries(path: str | Path, columns: tuple[str, ...] = COLUMNS) -> 
         size=None,
         description="",
         individuals=tuple(individuals) or None,
+        parts=parts,
     )
 
 
@@ -74,8 +80,8 @@ def read_query_table(path: Path) -> LabelFile:
     rows, names, individuals = _table(path, COLUMNS, allows_hidden=True)
     labels = []
     stated: Sequence[str | None] = individuals or [None] * len(names)
-    for (t, x, y), name, individual in zip(rows.tolist(), names, stated, strict=True):
-        part = part_of(name, individual)
+    parts = parts_of(names, stated)
+    for (t, x, y), name, individual, part in zip(rows.tolist(), names, stated, parts, strict=True):
         provenance = Provenance.HIDDEN if isnan(x) else Provenance.PLACED
         labels.append(Label(part, t, x, y, individual, provenance, name="" if part == name else name))
     return named(LabelFile("a table", labels))
@@ -108,7 +114,8 @@ def _table(
 def _arrays(path: str | Path, columns: tuple[str, ...]) -> Labels:
     with open_npz(path, f"array of queries ({','.join(columns)})") as stored:
         rows = np.asarray(stored["queries"], dtype=np.float64)
-        texts = {key: tuple(map(str, stored[key])) for key in ("names", "individuals") if key in stored}
+        texts = read_point_names(stored)
+        edges = read_edges(stored)
         predicted = read_predicted(stored)
         size = None
         with suppress(KeyError, TypeError, ValueError):
@@ -119,11 +126,18 @@ def _arrays(path: str | Path, columns: tuple[str, ...]) -> Labels:
         raise ValueError(f"{path}: expected queries of shape {shape}, got {rows.shape}")
     if not (finite := np.isfinite(rows).all(-1)).all():
         raise ValueError(f"{path}: query {finite.argmin()} is not finite")
+    for key, values in texts.items():
+        if len(values) != len(rows):
+            raise ValueError(f"{path}: expected {key} for each of the {len(rows)} queries, got {len(values)}")
+    if texts.keys() == {"names", "individuals"}:
+        texts["parts"] = parts_of(texts["names"], texts["individuals"])
     return Labels(
         queries=torch.from_numpy(rows),
         names=texts.get("names"),
         size=size,
         description="",
         individuals=texts.get("individuals"),
+        parts=texts.get("parts"),
         predicted=predicted,
+        edges=edges,
     )

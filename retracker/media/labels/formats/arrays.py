@@ -9,7 +9,6 @@ import torch
 
 from retracker.media.files import open_npz
 from retracker.media.labels.grid import PROVENANCES, LabelGrid
-from retracker.media.labels.individuals import part_of
 from retracker.media.labels.records import (
     Label,
     LabelFile,
@@ -18,7 +17,15 @@ from retracker.media.labels.records import (
     Provenance,
     StoredVideo,
 )
-from retracker.media.track_files import are_among, distinct_names, frame_numbers, is_npz, read_track_file
+from retracker.media.track_files import (
+    are_among,
+    distinct,
+    distinct_names,
+    frame_numbers,
+    is_npz,
+    point_parts,
+    read_track_file,
+)
 from retracker.types import VideoTracks
 
 MAX_DENSE_FRAMES = 200  # taken from all densely labelled clips together; their neighbours add little
@@ -36,7 +43,9 @@ def read_arrays(path: Path, video: StoredVideo, max_frames: int) -> LabelFile:
         is_result = "confidence" in archive
     if is_result:
         remark = "of a result, only the queries and keyframes are labels"
-        return LabelFile("ReTracker", _keyframes(stored, points), remark, stored.individuals)
+        return LabelFile(
+            "ReTracker", _keyframes(stored, points), remark, stored.individuals, edges=stored.edges
+        )
 
     rows, remark = np.flatnonzero(stored.visible.any(1).numpy()), ""
     if len(rows) > max(max_frames, len(stored.visible) / 2):
@@ -52,14 +61,12 @@ def read_arrays(path: Path, video: StoredVideo, max_frames: int) -> LabelFile:
             points, stored.tracks[row].tolist(), stored.visible[row].tolist(), strict=True
         )
     ]
-    return LabelFile("tracks_folder", labels, remark)
+    return LabelFile("tracks_folder", labels, remark, edges=stored.edges)
 
 
 def predictions_of(result: VideoTracks, video: StoredVideo) -> LabelGrid:
-    """The labels of a result's points in all its frames, with parts that differ within each individual."""
+    """The labels of a result's points in all its frames."""
     points = _points(result, video)
-    if len({(point.individual, point.part) for point in points}) < len(points):
-        points = [point._replace(part=point.name) for point in points]
     seen, hidden = (np.int8(PROVENANCES.index(one)) for one in (Provenance.PREDICTED, Provenance.HIDDEN))
     frames = frame_numbers(result)
     return LabelGrid(
@@ -74,11 +81,15 @@ def predictions_of(result: VideoTracks, video: StoredVideo) -> LabelGrid:
 
 
 def _points(result: VideoTracks, video: StoredVideo) -> list[Label]:
-    """What the labels of each column have in common."""
+    """What the labels of each column have in common. An individual's parts are made to differ."""
     names = distinct_names(result)
     individuals = result.individuals or [None] * len(names)
+    parts: dict[str | None, list[str]] = {}
+    for name, individual, part in zip(names, individuals, point_parts(result), strict=True):
+        parts.setdefault(individual, []).append(part or name)
+    next_parts = {individual: iter(distinct(own)) for individual, own in parts.items()}
     return [
-        Label(part_of(name, individual), nan, nan, nan, individual, video=video, name=name)
+        Label(next(next_parts[individual]), nan, nan, nan, individual, video=video, name=name)
         for name, individual in zip(names, individuals, strict=True)
     ]
 

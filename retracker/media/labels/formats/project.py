@@ -14,7 +14,7 @@ from typing import Any
 
 from retracker.media.files import BROKEN_ARCHIVE, archive_read
 from retracker.media.labels.containers import DAMAGED, members_of
-from retracker.media.labels.individuals import part_of
+from retracker.media.labels.individuals import parts_of
 from retracker.media.labels.records import (
     Label,
     LabelFile,
@@ -26,7 +26,7 @@ from retracker.media.labels.records import (
 )
 from retracker.media.track_files import distinct
 
-VERSION = 4
+VERSION = 5
 ABOUT, VIDEO = "project.json", "film"  # in the archive; the video has its suffix, too
 
 
@@ -50,6 +50,14 @@ def videos_of(about: dict[str, Any]) -> dict[str, dict[str, Any]]:
     return {prefix_of(n): video for n, video in enumerate([about, *about.get("others", ())])}
 
 
+def roles_of(points: list[dict[str, Any]]) -> list[tuple[str | None, str]]:
+    """The individual and the part of each point of a video. Up to version 4, only its name tells its part."""
+    individuals = [None if point.get("individual") is None else str(point["individual"]) for point in points]
+    told = parts_of([point["name"] for point in points], individuals)
+    parts = [str(point.get("part", part)) for point, part in zip(points, told, strict=True)]
+    return list(zip(individuals, parts, strict=True))
+
+
 def prefix_of(n: int) -> str:
     return f"{n + 1}/" if n else ""
 
@@ -69,11 +77,12 @@ def _labels(path: Path, about: dict[str, Any]) -> LabelFile:
         if any(other.path == video.path for other in prefixes):
             video = video._replace(path=prefix + video.path)
         prefixes[video] = prefix
-        for name, point in zip(distinct([point["name"] for point in points]), points, strict=True):
+        names = distinct([point["name"] for point in points])
+        for name, point, (individual, part) in zip(names, points, roles_of(points), strict=True):
             if point.get("kind") == "fixed":
                 fixed.append(name)
             else:
-                labels += _anchors(point, name, video)
+                labels += _anchors(point, Label(part, nan, nan, nan, individual, video=video, name=name))
     with zipfile.ZipFile(path) as archive:
         stored = {video: video_member(archive, prefix) for video, prefix in prefixes.items()}
     members = {video: member for video, member in stored.items() if member}
@@ -86,18 +95,17 @@ def _labels(path: Path, about: dict[str, Any]) -> LabelFile:
     )
 
 
-def _anchors(point: dict[str, Any], name: str, video: StoredVideo) -> Iterator[Label]:
-    individual = str(point["individual"]) if "individual" in point else None
-    part = part_of(point["name"], individual)
+def _anchors(point: dict[str, Any], common: Label) -> Iterator[Label]:
+    """The labels of a point, each with what all of them have in ``common``."""
     predicted = set(point.get("predicted", ()))
     for t, x, y in point["anchors"]:
         provenance = Provenance.PREDICTED if t in predicted else Provenance.PLACED
         if any(first <= t <= last for first, last in point.get("wrong", ())):
             provenance = Provenance.REJECTED
-        yield Label(part, int(t), float(x), float(y), individual, provenance, video=video, name=name)
+        yield common._replace(frame=int(t), x=float(x), y=float(y), provenance=provenance)
     for t, *estimate in point.get("occluded", ()):
         x, y = map(float, estimate or (nan, nan))
-        yield Label(part, int(t), x, y, individual, Provenance.OCCLUDED, video=video, name=name)
+        yield common._replace(frame=int(t), x=x, y=y, provenance=Provenance.OCCLUDED)
 
 
 def _unpack(path: Path, members: dict[StoredVideo, str], stored: StoredVideo) -> Path:
