@@ -294,6 +294,7 @@ def digest_of(cfg: DictConfig, labels: LabelledFrames, earlier: Detector | None)
         digest.update(frame.checksum if callable(frame.pixels) else frame.pixels.tobytes())
         digest.update(frame.points.tobytes() + bytes([frame.video is None]))
         digest.update(b"" if frame.hidden is None else frame.hidden.tobytes())
+    digest.update(b"".join(frame.checksum for frame in labels.empty_frames))
     return digest.hexdigest()[:8]
 
 

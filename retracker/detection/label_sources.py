@@ -4,7 +4,7 @@ from collections.abc import Sequence
 from dataclasses import replace
 from functools import partial
 from hashlib import sha256
-from math import isfinite, isnan
+from math import isnan
 from pathlib import Path, PureWindowsPath
 from typing import NamedTuple
 
@@ -13,9 +13,8 @@ import numpy as np
 from retracker.data.datasets.tracks_folder import TracksFolder
 from retracker.detection.animals import check_counts, teaches
 from retracker.detection.crops import Image
+from retracker.detection.label_media import NO_VIDEO, ByVideo, SourceMedia
 from retracker.detection.labelled_frames import LabelledFrame
-from retracker.media.files import open_npz
-from retracker.media.folders import is_result
 from retracker.media.labels.formats import read_label_file
 from retracker.media.labels.formats.arrays import MAX_DENSE_FRAMES, read_arrays
 from retracker.media.labels.individuals import named
@@ -30,17 +29,13 @@ from retracker.media.labels.records import (
     counted,
 )
 from retracker.media.labels.videos import (
-    find_video,
     frame_in,
     is_same_image,
     labelled_image,
-    labels_of_video,
-    namesakes,
+    placed_labels,
     video_frame,
     video_frames,
-    video_named,
 )
-from retracker.media.track_files import is_npz
 from retracker.results.tracked_frames import Progress
 
 MIN_DENSE_FRAMES = 5  # of each densely labelled clip
@@ -48,7 +43,7 @@ NOT_LEARNT = {
     Provenance.PREDICTED: "predictions are left out",
     Provenance.REJECTED: "labels that are marked as wrong are left out",
 }
-NO_VIDEO = LabelledVideo(None)
+NO_IMAGE = "frames are left out whose image or video is missing, damaged or of another size"
 
 
 class SourceFrame(NamedTuple):
@@ -78,16 +73,20 @@ def read_source(
     source: Path | Sequence[Label], given: LabelledVideo, room: int, progress: Progress, *, is_alone: bool
 ) -> SourceLabels:
     """Read the labelled frames of a source. ``room`` bytes of images stay in memory."""
+    media = SourceMedia(source if isinstance(source, Path) else None, given, is_alone=is_alone)
     if isinstance(source, Path):
-        default = _default_video(source, given, is_alone=is_alone)
-        path, file = source, _read_file(source, default)
+        file = _read_file(source, media.default)
     else:
-        default, path, file = given, Path(), named(LabelFile("Python", map(_checked, source)))
+        file = named(LabelFile("Python", map(_checked, source)))
     by_video, left_out = _by_people(file)
     check_counts([labels for of_video in by_video.values() for labels in of_video])
+    for label in file.empty_frames:
+        by_video.setdefault(label.video, []).append([label])
 
-    videos = _videos_of(by_video, file, path, given, default, is_alone=is_alone)
-    frames, problems = _read_frames(by_video, videos, path, file.program, room, progress)
+    by_video = media.with_moved_images(by_video)
+    read, problems = _read_frames(by_video, file, media, room, progress)
+    frames = [frame for frame in read if frame.labels[0].part]
+    empty_frames = [frame.bare for frame in read if not frame.labels[0].part]
     left_out += problems
 
     by_problem: dict[str, list[str]] = {}
@@ -95,22 +94,19 @@ def read_source(
         by_problem.setdefault(problem, []).append(name)
     remarks = [file.remark] if file.remark else []
     remarks += [f"not used: {reason}" for reason in file.unreadable.values()]
+    remarks += media.remarks()
     remarks += [f"{problem} ({counted(names)})" for problem, names in by_problem.items()]
-    if not frames:
+    if not frames and (is_alone or not empty_frames):
         refusal = f"{title_of(source) or 'the list of labels '}has no labelled frame to learn from"
         raise ValueError(f"{refusal}: {'; '.join(remarks)}" if remarks else refusal)
-    return SourceLabels(frames, remarks, file.edges, [])
+    return SourceLabels(frames, remarks, file.edges, empty_frames)
 
 
 def _read_frames(
-    by_video: dict[StoredVideo, list[list[Label]]],
-    videos: dict[StoredVideo, LabelledVideo],
-    path: Path,
-    program: str,
-    room: int,
-    progress: Progress,
+    by_video: ByVideo, file: LabelFile, media: SourceMedia, room: int, progress: Progress
 ) -> tuple[list[SourceFrame], list[tuple[str, str]]]:
     """Read each video once. Return the usable frames in the file's order, and the problems of frames."""
+    videos = media.videos(by_video, file)
     places = [(stored, n) for stored in videos for n in range(len(by_video[stored]))]
     decoded_frames = (
         (stored, n, decoded)
@@ -122,13 +118,14 @@ def _read_frames(
         labels = by_video[stored][n]
         video = videos[stored]
         name = _frame_name(labels[0], video)
-        image, shown_in, problem = _image_of(labels, decoded, video, path)
-        if problem:
+        image, shown_in, problem = _image_of(labels, decoded, video, media.path)
+        is_missing = problem == NO_IMAGE and media.note_missing(labels[0], video)
+        if problem and not is_missing:
             problems[stored, n] = problem, name
         if image is not None:
             room -= image.nbytes
-            frame = _frame(labels, image, shown_in, name, program)
-            pixels = image if room >= 0 else partial(_image_again, labels, video, path)
+            frame = _frame(labels, image, shown_in, name, file.program)
+            pixels = image if room >= 0 else partial(_image_again, labels, video, media.path)
             bare = replace(frame.bare, pixels=pixels, recording=str(video.place or stored.name))
             usable[stored, n] = frame._replace(bare=bare)
     frames = [usable[place] for place in places if place in usable]
@@ -142,30 +139,6 @@ def _checked(label: Label) -> Label:
     if not (label.image or (label.frame >= 0 and label.frame % 1 == 0)):
         raise ValueError(f"{label.part}: expected a whole frame number from 0 on, got {label.frame:g}")
     return label._replace(provenance=Provenance(label.provenance))
-
-
-def _default_video(source: Path, given: LabelledVideo, *, is_alone: bool) -> LabelledVideo:
-    """That of a file's labels that name none."""
-    beside = video_named(source.stem, source.parent) or _folder_beside(source)
-    if beside is not None and is_result(beside):  # the tracks are drawn on it
-        beside = None
-    if given.frames is not None and (is_alone or beside is None):
-        return given
-    return LabelledVideo(beside or _tracked_video(source))
-
-
-def _folder_beside(source: Path) -> Path | None:
-    folder = source.parent / source.stem
-    return folder if source.is_file() and folder.is_dir() else None
-
-
-def _tracked_video(source: Path) -> Path | None:
-    """The video of a result, if it is still where it was tracked."""
-    if not (is_npz(source) and source.is_file()):
-        return None
-    with open_npz(source, "tracks") as stored:
-        video = source.parent / str(stored["source"]) if "source" in stored else None
-    return video if video is not None and video.exists() else None
 
 
 def _read_file(source: Path, video: LabelledVideo) -> LabelFile:
@@ -205,52 +178,11 @@ def _by_people(file: LabelFile) -> tuple[dict[StoredVideo, list[list[Label]]], l
     return {video: list(of_video.values()) for video, of_video in frames.items()}, list(left_out)
 
 
-def _videos_of(
-    by_video: dict[StoredVideo, list[list[Label]]],
-    file: LabelFile,
-    source: Path,
-    given: LabelledVideo,
-    default: LabelledVideo,
-    *,
-    is_alone: bool,
-) -> dict[StoredVideo, LabelledVideo]:
-    """Where each labelled video is. ``default`` is that of labels that name none."""
-    videos = {}
-    for stored in by_video:
-        if stored.frames is not None:
-            video = LabelledVideo(None, in_memory=stored.frames)
-        elif file.unpack_video is not None:
-            video = LabelledVideo(file.unpack_video(stored))
-        elif not stored.name:
-            video = default if len(by_video) == 1 else NO_VIDEO
-        else:
-            is_given = stored in namesakes(by_video, given)
-            found = find_video(stored, source)
-            video = given if is_given and (is_alone or found is None) else LabelledVideo(found)
-            # Of namesakes from several folders, at most one is the file that was found.
-            rivals = {one.path for one in namesakes(by_video, video)}
-            video = video if rivals <= {stored.path} else NO_VIDEO
-        videos[stored] = video
-    if len(videos) == 1 and (default.path or default.in_memory):
-        [(stored, video)] = videos.items()
-        is_missing = video.path is None and video.in_memory is None
-        if is_missing and (is_alone or default is not given):  # it may have been renamed
-            labels_of_video(
-                {stored: [one for labels in by_video[stored] for one in _placed(labels)]}, default, source
-            )
-            videos[stored] = default
-    return videos
-
-
-def _placed(labels: list[Label]) -> list[Label]:
-    return [one for one in labels if one.provenance is Provenance.PLACED and isfinite(one.x + one.y)]
-
-
 def _image_of(
     labels: list[Label], decoded: Image | None, video: LabelledVideo, source: Path
 ) -> tuple[Image | None, LabelledVideo, str]:
     """The image of some labels unless it cannot be used, the video that shows it, and what is to be said."""
-    first, placed = labels[0], _placed(labels)
+    first, placed = labels[0], placed_labels(labels)
     if not any(map(teaches, labels)):
         return None, NO_VIDEO, "frames without a label are left out"
     is_unreadable = video.path is not None and video.frames is None
@@ -258,20 +190,13 @@ def _image_of(
         left, top, right, bottom = first.video.crop or (0, 0, 0, 0)
         decoded, video = decoded[top:bottom, left:right].copy(), NO_VIDEO
         decoded = decoded if decoded.shape[:2] == first.video.size else None
-    try:
-        image = labelled_image(first, source)
-    except (ValueError, OSError):
-        image = None
+    image = _own_image(first, source)
 
     if is_unreadable:
         fate = "frames are left out" if image is None else "images are used alone"
         return image, NO_VIDEO, f"{video.path} cannot be decoded, so its {fate}"
     if image is None and decoded is None:
-        return (
-            None,
-            NO_VIDEO,
-            "frames are left out whose image or video is missing, damaged or of another size",
-        )
+        return None, NO_VIDEO, NO_IMAGE
     if image is None and first.image and any((first.video.crop or ())[:2]):
         return None, NO_VIDEO, "frames are left out whose image is missing and may have been cropped"
     if image is None or (decoded is not None and is_same_image(image, decoded, placed)):
@@ -281,6 +206,16 @@ def _image_of(
         NO_VIDEO,
         "" if video.frames is None else "images that are not their video's frames are used without it",
     )
+
+
+def _own_image(label: Label, source: Path) -> Image | None:
+    """The image that a label was placed on, unless it is missing or damaged, or is a resized still."""
+    try:
+        image = labelled_image(label, source)
+    except (ValueError, OSError):
+        return None
+    is_resized = image is not None and label.video.size not in (None, image.shape[:2])
+    return None if is_resized and label.video.is_stills else image
 
 
 def _image_again(labels: list[Label], video: LabelledVideo, source: Path) -> Image:

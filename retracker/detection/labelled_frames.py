@@ -9,9 +9,7 @@ import numpy as np
 from jaxtyping import Bool, Float, Int
 
 from retracker.detection.crops import Image, image_of
-from retracker.media.labels.records import (
-    Edges,
-)
+from retracker.media.labels.records import Edges, counted
 from retracker.media.sources import FrameSource, open_frames
 
 FORMER_NAME = 40  # characters of a layer's name with which 0.4.0 named its frames
@@ -84,7 +82,14 @@ class LabelledFrames:
         """Add frames without an animal, each image once. An image that has labels is not empty."""
         labelled = {frame.checksum for frame in self.frames}
         empty = {frame.checksum: frame for frame in frames if frame.checksum not in labelled}
-        return replace(self, empty_frames=tuple(empty.values()))
+        names = {
+            "Frames without an animal are learnt as background": [frame.name for frame in empty.values()],
+            "Frames that are marked as empty but have labels keep these": [
+                frame.name for frame in frames if frame.checksum in labelled
+            ],
+        }
+        remarks = [f"{remark} ({counted(own)})." for remark, own in names.items() if own]
+        return replace(self, empty_frames=tuple(empty.values())).with_remarks(*remarks)
 
     def with_remarks(self, *remarks: str) -> "LabelledFrames":
         return replace(self, remarks=(*self.remarks, *remarks))

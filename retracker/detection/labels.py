@@ -61,6 +61,8 @@ def read_labelled_frames(
         said += _merge_into(frames, read, landmarks)
         remarks += [f"{title_of(source)}{remark}." for remark in said]
 
+    if not frames:
+        raise ValueError("the labels have no labelled frame to learn from, only frames without an animal")
     merged = _with_copies_as_one(list(frames.values()))
     of_animals, of_landmarks = _apart(_with_distinct_names(merged), landmarks)
     labels = _with_points(of_animals or of_landmarks, remarks, may_guess=may_guess)
@@ -120,7 +122,7 @@ def _given(video: StoredVideo | Path | None) -> LabelledVideo:
     if isinstance(video, StoredVideo):
         return LabelledVideo(None, in_memory=video.frames)
     given = LabelledVideo(None if video is None else Path(video))
-    if given.path is not None and given.frames is None:
+    if given.path is not None and not given.path.is_dir() and given.frames is None:
         open_frames(given.path)  # raises, with the reason
     return given
 

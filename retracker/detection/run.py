@@ -147,7 +147,9 @@ class Run:
         cfg.trainer.max_steps = steps
         cfg.trainer.limit_val_batches = cfg.trainer.limit_val_batches if held_out else 0
         appearance = instantiate(cfg.data.appearance, _convert_="all")
-        views = Views(examples, self.body, instantiate(cfg.data.views), appearance)
+        unseen = self.held_out_videos if held_out else ()
+        empty_frames = [frame for frame in self.labels.empty_frames if frame.recording not in unseen]
+        views = Views(examples, self.body, instantiate(cfg.data.views), appearance, empty_frames)
         stream = TrainingStream(
             {"views": views}, weights={}, transform=None, seed=cfg.seed, block=1, distinct=None
         )

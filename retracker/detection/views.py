@@ -15,12 +15,14 @@ from retracker.data.stream import Source
 from retracker.detection.bending import random_bend
 from retracker.detection.body import Body, Points, Pose, as_xy
 from retracker.detection.crops import Image, cut, wide_scale
+from retracker.detection.labelled_frames import LabelledFrame
 from retracker.types import Queries, VideoSample
 
 # Standard deviations that a pose error adds to each crop, as multiples of it.
 ZOOM_ERROR, ROTATION_ERROR, SHIFT_ERROR, SQUASH_ERROR = 0.8, 1.2, 0.4, 1.5
 LOOSE_ZOOM = 0.2  # that of a crop at any angle
 WRONG_SHIFT = 0.2  # that of a crop that is turned the wrong way, as a search beside an animal cuts it
+EMPTY_FRAMES = 1 / 3  # share of the wide and the empty views that come from frames without an animal, if any
 COUNTED_FRAMES = 3  # with a fully labelled animal; so many tell how many animals a recording has
 
 
@@ -85,12 +87,18 @@ class Views(Source):
     num_frames = 1
 
     def __init__(
-        self, examples: Sequence[Example], body: Body, settings: ViewSettings, appearance: Sequence[Transform]
+        self,
+        examples: Sequence[Example],
+        body: Body,
+        settings: ViewSettings,
+        appearance: Sequence[Transform],
+        empty_frames: Sequence[LabelledFrame] = (),
     ) -> None:
         self.body, self.settings, self.appearance = body, settings, appearance
         self.by_hand = [each for each in examples if each.is_by_hand and each.taught]
         self.by_model = [each for each in examples if not each.is_by_hand and each.taught]
         self.whole = with_all_animals([each for each in self.by_hand if each.is_whole])
+        self.empty_frames = empty_frames
 
     def draw(self, rng: np.random.Generator) -> VideoSample:
         sample = self.any_view(rng)
@@ -101,11 +109,18 @@ class Views(Source):
     def any_view(self, rng: np.random.Generator) -> VideoSample:
         kind = rng.random()
         if kind < self.settings.wide:
-            return self.wide_view(one_of(self.whole, rng), rng)
+            return self.wide_view(self.whole_frame(rng), rng)
         if kind < self.settings.wide + self.settings.empty:
-            return self.empty_view(one_of(self.whole, rng), rng)
+            return self.empty_view(self.whole_frame(rng), rng)
         is_by_hand = not self.by_model or rng.random() < self.settings.by_hand
         return self.crop(one_of(self.by_hand if is_by_hand else self.by_model, rng), rng)
+
+    def whole_frame(self, rng: np.random.Generator) -> Example:
+        """Draw a frame in which all animals are labelled, or one that is said to show none."""
+        if not self.empty_frames or rng.random() >= EMPTY_FRAMES:
+            return one_of(self.whole, rng)
+        frame = one_of(self.empty_frames, rng)
+        return Example(image=frame.image, points=np.full_like(self.whole[0].points, np.nan), name=frame.name)
 
     def plain_crops(self, example: Example) -> list[VideoSample]:
         """Each animal of a frame as it is, for validation."""
@@ -159,7 +174,8 @@ class Views(Source):
         centre = complex(rng.uniform(0, width), rng.uniform(0, height))
         pose = Pose(centre, body.turn * np.exp(1j * rng.uniform(-np.pi, np.pi) * (rng.random() < 0.5)))
         is_near = any(abs(each.to_crop(centre)) < 0.75 * body.length for each in poses)
-        has_wrong_way = len(body.shape) > 1 and not body.is_upright and rng.random() >= body.looseness
+        has_front = len(body.shape) > 1 and not body.is_upright
+        has_wrong_way = has_front and bool(poses) and rng.random() >= body.looseness
         if is_near and not has_wrong_way:
             return self.crop(example, rng)
         if has_wrong_way and (is_near or rng.random() < 0.5):
@@ -176,7 +192,7 @@ class Views(Source):
         centres = np.array([body.pose_of(points).centre for points in animals_of(example)])
         angle = rng.uniform(-np.pi, np.pi) if rng.random() < 0.5 else rng.normal(0, 0.1)
         turn = wide_scale(body, (height, width)) * np.exp(rng.normal(0, self.settings.wide_zoom) + 1j * angle)
-        if rng.random() < 0.8:
+        if len(centres) and rng.random() < 0.8:
             offset = complex(*rng.uniform(-0.45, 0.45, 2) * body.size[::-1])
             pose = Pose(one_of(centres, rng) + turn * offset, turn)
         else:

@@ -155,7 +155,7 @@ def test_labels_beyond_the_edge_or_the_end_are_left_out_and_named(write):
     ("text", "name", "message"),
     [
         ("t,x,y\n1,5,6\n", "clip.csv", "points without a name"),
-        ("t,x,y,name\n1,5,6,nose\n", "other.csv", "image or video is missing"),
+        ("t,x,y,name\n1,5,6,nose\n", "other.csv", "which video they are of .* --video"),
         ("t,x,y,name\n1.5,5,6,nose\n", "clip.csv", "line 2: expected a whole frame number"),
         ("frame,id,x,y,visible,name\n1,0,5,6,1,nose\n", "clip.csv", "holds tracks; the queries"),
         (

@@ -33,7 +33,7 @@ def parse_learn(argv: Sequence[str] | None) -> argparse.Namespace:
     kinds = "a project of DeepLabCut, SLEAP or the page, a table of named queries, or a tracks_folder"
     add("labels", type=Path, nargs="+", help=kinds)
     add("--out", type=Path, required=True, metavar="FILE", help="the detector, a .safetensors file")
-    add("--video", type=Path, help="of labels that do not say where theirs is")
+    add("--video", type=Path, help="of labels that name none, or a folder below which moved videos lie")
     add("--from", dest="earlier", type=Path, metavar="FILE", help="a detector to go on from")
     add("--steps", type=int, metavar="N", help="of the training (default: more for more labelled frames)")
     add("--device", default="auto", help=DEVICE)

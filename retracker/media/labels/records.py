@@ -50,6 +50,7 @@ class StoredVideo(NamedTuple):
     is_ambiguous: bool = False  # the project has several videos of this name, and mixes their labels
     frames: FrameSource | None = None  # of a video that is in memory
     is_stills: bool = False  # these frames do not follow each other
+    package: str = ""  # the file that holds ``dataset``, if that is not the file of the labels
 
     @classmethod
     def of(cls, video: Any, name: str = "video") -> "StoredVideo":
@@ -114,6 +115,7 @@ class LabelFile(NamedTuple):
     lines: Mapping[str, int] = MappingProxyType({})  # of a table: where each image is named
     unpack_video: Callable[[StoredVideo], Path] | None = None  # if the file holds its videos
     edges: Edges = ()
+    empty_frames: Sequence[Label] = ()  # one without a part for each frame that is said to show no animal
 
 
 TableReader = Callable[[Sheet, "LabelledVideo"], LabelFile]

@@ -10,7 +10,7 @@ import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from itertools import islice
-from math import inf, nan
+from math import inf, isfinite, nan
 from pathlib import Path, PureWindowsPath
 from unicodedata import normalize
 
@@ -25,6 +25,7 @@ from retracker.media.labels.records import (
     EXTRACTED_FRAME,
     Label,
     LabelledVideo,
+    Provenance,
     StoredVideo,
     existing_spelling,
     folder_of,
@@ -121,15 +122,33 @@ def labelled_image(label: Label, path: Path) -> Image | None:
 
     Raises ValueError if it is damaged.
     """
-    if label.video.dataset and path.is_file() and path.suffix != ".csv":
-        pixels = packaged_frame(path, label.video.dataset, int(label.frame))
-        pixels = pixels if pixels.dtype == np.uint8 else to_bytes(pixels, value_range([pixels]))
-        return interleaved(to_rgb(pixels))
-    if not label.image:
+    if (file := find_image(label, path)) is None:
+        return None
+    if not _is_packaged(label, path):
+        return interleaved(read_image(file))
+    pixels = packaged_frame(file, label.video.dataset, int(label.frame))
+    pixels = pixels if pixels.dtype == np.uint8 else to_bytes(pixels, value_range([pixels]))
+    return interleaved(to_rgb(pixels))
+
+
+def image_file(label: Label) -> str:
+    """The stored path of a label's image, or of the further file that holds it; empty without one."""
+    return label.video.package or label.image
+
+
+def find_image(label: Label, path: Path) -> Path | None:
+    """Find the image of a label of the file ``path`` on this machine, or the package that holds it."""
+    if _is_packaged(label, path) and not label.video.package:
+        return path
+    if not image_file(label):
         return None
     # In DeepLabCut's folders, the images of different videos have the same names.
-    file = _locate(label.image, [path if path.is_dir() else path.parent], by_name=path.suffix == ".slp")
-    return None if file is None else interleaved(read_image(file))
+    return _locate(image_file(label), [path if path.is_dir() else path.parent], by_name=path.suffix == ".slp")
+
+
+def placed_labels(labels: Iterable[Label]) -> list[Label]:
+    """The labels to which a person gave a position."""
+    return [one for one in labels if one.provenance is Provenance.PLACED and isfinite(one.x + one.y)]
 
 
 def frame_in(label: Label, video: LabelledVideo) -> float:
@@ -168,13 +187,16 @@ def video_frames(labels: Sequence[Label], video: LabelledVideo) -> Iterator[tupl
 
 
 def is_same_image(image: Image, other: Image, labels: Sequence[Label]) -> bool:
-    """Whether two images show the same around the labels, up to compression, brightness and contrast."""
+    """Whether two images show the same around the labels, up to compression, brightness and contrast.
+
+    Without labels, they are compared everywhere.
+    """
     if image.shape != other.shape:
         return False
     first, second = (cv2.blur(one.mean(-1, dtype=np.float32), (BLUR, BLUR)) for one in (image, other))
     gain = (first.std() + 1) / (second.std() + 1)
     difference = np.abs(first - first.mean() - gain * (second - second.mean()))
-    is_near = np.zeros(difference.shape, bool)
+    is_near = np.full(difference.shape, not labels)
     for label in labels:
         left, top = (int(np.clip(value - REACH, 0, max(image.shape))) for value in (label.x, label.y))
         is_near[top : top + 2 * REACH, left : left + 2 * REACH] = True
@@ -206,6 +228,10 @@ def uncropped(labels: list[Label], video: LabelledVideo, path: Path) -> tuple[li
         return labels, stored.size, ""
     sizes = f"{format_size(image.shape[:2])}, but {video.path} has {format_size(size)}"
     raise ValueError(f"{path}: its labelled images have {sizes}; track their folder, or state their crop")
+
+
+def _is_packaged(label: Label, path: Path) -> bool:
+    return bool(label.video.package or (label.video.dataset and path.is_file() and path.suffix != ".csv"))
 
 
 def _is_labelled_video(
@@ -265,8 +291,8 @@ def _has_namesake(video: LabelledVideo) -> bool:
     return place is not None and len(list(place.parent.parent.glob(f"*/{glob.escape(place.name)}"))) > 1
 
 
-def _are_of_one_series(name: str, other: str) -> bool:
-    """As day1 and day2 are."""
+def are_of_one_series(name: str, other: str) -> bool:
+    """Whether two names differ only in their numbers, as day1 and day2 do."""
     return name != other and re.sub(r"\d+", "0", name) == re.sub(r"\d+", "0", other)
 
 
@@ -274,8 +300,8 @@ def _may_be_copy(stored: StoredVideo, original: Path | None, video: LabelledVide
     """Without an image to compare: whether its path and its neighbours allow that it is the labelled one."""
     shorter, longer = sorted((stored.name.casefold(), video.stem.casefold()), key=len)
     if shorter == longer:
-        return video.place is None or not _are_of_one_series(folder_of(stored.path), video.place.parent.name)
-    if original is not None or _are_of_one_series(shorter, longer):
+        return video.place is None or not are_of_one_series(folder_of(stored.path), video.place.parent.name)
+    if original is not None or are_of_one_series(shorter, longer):
         return False
     if re.search(rf"(?<![^\W_]){re.escape(shorter)}(?![^\W_])", longer):  # as in clip and clip_converted
         return True

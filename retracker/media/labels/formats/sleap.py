@@ -49,11 +49,12 @@ def read(path: Path, _video: LabelledVideo) -> LabelFile | None:
             sleap.load_slp(str(path), open_videos=False) if is_project else sleap.load_analysis_h5(str(path))
         )
         labels = list(_labels(stored, sleap.PredictedInstance, is_analysis=not is_project))
+        empty_frames = list(_empty_frames(stored))
     except DAMAGED as error:
         raise ValueError(f"{path}: is a damaged file of SLEAP ({error})") from error
     edges = dict.fromkeys(edge for skeleton in stored.skeletons for edge in skeleton.edge_names)
     individuals = tuple(track.name for track in stored.tracks)
-    return LabelFile("SLEAP", labels, individuals=individuals, edges=tuple(edges))
+    return LabelFile("SLEAP", labels, individuals=individuals, edges=tuple(edges), empty_frames=empty_frames)
 
 
 def table_reader(header: list[str], _above: list[list[str]]) -> TableReader | None:
@@ -135,13 +136,27 @@ def _provenance(x: float, y: float, *, is_predicted: bool) -> Provenance:
     return Provenance.HIDDEN if isnan(x) and isnan(y) else Provenance.PLACED
 
 
-def _labels(stored: Any, predicted: Any, *, is_analysis: bool) -> Iterator[Label]:
+def _frames(stored: Any) -> Iterator[tuple[Any, StoredVideo, str]]:
+    """Yield each labelled frame with its video, and with its image if the video is a list of those."""
     videos = {id(video): _video(video) for video in stored.videos}
     for frame in stored.labeled_frames:
-        (video, images), t = videos[id(frame.video)], int(frame.frame_idx)
-        image = images[t] if t < len(images) else ""
+        video, images = videos[id(frame.video)]
+        image = images[frame.frame_idx] if frame.frame_idx < len(images) else ""
         if image:  # one list may hold the images of several folders
             video = video._replace(name=folder_of(image), path=str(PureWindowsPath(image).parent.as_posix()))
+        yield frame, video, image
+
+
+def _empty_frames(stored: Any) -> Iterator[Label]:
+    """The frames that a person marked as negative. Older releases of sleap-io do not know that mark."""
+    for frame, video, image in _frames(stored):
+        if getattr(frame, "is_negative", False) and not frame.has_user_instances:
+            yield Label("", int(frame.frame_idx), nan, nan, "", Provenance.OCCLUDED, video=video, image=image)
+
+
+def _labels(stored: Any, predicted: Any, *, is_analysis: bool) -> Iterator[Label]:
+    for frame, video, image in _frames(stored):
+        t = int(frame.frame_idx)
         for instance in frame.instances:
             individual = "" if instance.track is None else instance.track.name
             nodes = instance.skeleton.node_names
@@ -160,13 +175,21 @@ def _video(video: Any) -> tuple[StoredVideo, list[str]]:
     about = video.backend_metadata
     size = (int(about["shape"][1]), int(about["shape"][2])) if about.get("shape") else None
     crop = tuple(map(int, about["crop"])) if about.get("crop") else None
-    dataset = about["dataset"] if about.get("filename") == "." else ""
+    dataset = about["dataset"] if _is_package(video) else ""
+    package = video.filename if dataset and about.get("filename") != "." else ""
     while video.source_video is not None:
         video = video.source_video
+    stored = StoredVideo(crop=crop, dataset=dataset, package=package)  # type: ignore[arg-type]  # of four
     if not isinstance(video.filename, str):
-        return StoredVideo(dataset=dataset, crop=crop), video.filename  # type: ignore[arg-type]  # of four
-    path = "" if video.backend_metadata.get("filename") == "." else video.filename
-    return StoredVideo(stem_of(path), path, size, crop, dataset), []  # type: ignore[arg-type]
+        return stored, video.filename
+    path = "" if _is_package(video) else video.filename
+    return stored._replace(name=stem_of(path), path=path, size=size), []
+
+
+def _is_package(video: Any) -> bool:
+    """Whether a video is the frames that a file of SLEAP holds: the file of the labels, or another."""
+    name = video.backend_metadata.get("filename")
+    return name == "." or (isinstance(name, str) and name.lower().endswith(".slp"))
 
 
 def _analysis_without_scores(path: Path) -> LabelFile:

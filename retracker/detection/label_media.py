@@ -1,0 +1,226 @@
+"""Where the videos and images of one source of labels are on this machine, and which of them are missing."""
+
+from collections.abc import Collection
+from pathlib import Path
+
+from retracker.media.files import open_npz
+from retracker.media.folders import is_result, pictures_in
+from retracker.media.labels.moved import Match, SearchedFolder
+from retracker.media.labels.records import Label, LabelFile, LabelledVideo, StoredVideo, listed
+from retracker.media.labels.videos import (
+    are_of_one_series,
+    find_image,
+    find_video,
+    image_file,
+    labels_of_video,
+    namesakes,
+    placed_labels,
+    video_named,
+)
+from retracker.media.track_files import is_npz
+
+NO_VIDEO = LabelledVideo(None)
+MAX_MISSING = 50  # files that a message names
+
+ByVideo = dict[StoredVideo, list[list[Label]]]  # the labels of each frame
+
+
+class SourceMedia:
+    """The search for the videos and images of a source. It keeps what users must be told of it."""
+
+    def __init__(self, source: Path | None, given: LabelledVideo, *, is_alone: bool) -> None:
+        """``source`` is None for labels in memory. ``given`` is a video, or a folder to look below."""
+        folder = given.path if given.path is not None and given.path.is_dir() else None
+        self.path = source or Path()
+        self.folder = SearchedFolder(folder)
+        self.given = given if not self._is_of_videos() and given.frames is not None else NO_VIDEO
+        self.is_alone = is_alone
+        self._guesses: dict[str, None] = {}
+        self._doubts: dict[str, tuple[Path, ...]] = {}  # the namesakes of files that were not found
+        self._missing: dict[str, None] = {}
+        self._lacks_own_video = False
+        self._tracked = _tracked_video(self.path)
+        # The video of labels that name none, and whether it is a guess.
+        self.default, self._is_guessed = (self.given, False) if source is None else self._default_video()
+
+    def videos(self, by_video: ByVideo, file: LabelFile) -> dict[StoredVideo, LabelledVideo]:
+        """Find each labelled video. Raises ValueError if the only one is not the one that was given."""
+        videos = {stored: self._video_nearby(stored, by_video, file) for stored in by_video}
+        films = [stored for stored in videos if not stored.is_stills]
+        if file.unpack_video is None:
+            videos |= self._moved_videos({stored: videos[stored] for stored in films if stored.name})
+
+        if len(videos) == len(films) == 1:
+            [stored] = films
+            if videos[stored] == NO_VIDEO and self._may_be_renamed(stored):
+                labels = [label for labels in by_video[stored] for label in placed_labels(labels)]
+                labels_of_video({stored: labels}, self.default, self.path)
+                videos[stored] = self.default
+                self._guesses[f"{_called(stored)} is taken to be {_name_of(self.default)}"] = None
+            elif self._is_guessed and not stored.name and videos[stored] is self.default:
+                self._guesses[f"its labels are taken to be of {_name_of(self.default)}"] = None
+        return videos
+
+    def with_moved_images(self, by_video: ByVideo) -> ByVideo:
+        """Give the labels whose images or packages lie below the folder the paths of these."""
+        if self.folder.root is None:
+            return by_video
+        frames = [labels for of_video in by_video.values() for labels in of_video]
+        first_labels = {image_file(labels[0]): labels[0] for labels in frames if image_file(labels[0])}
+        nearby = {path: find_image(label, self.path) for path, label in first_labels.items()}
+        matches = self.folder.files(nearby)
+        taken = {file.resolve() for file in nearby.values() if file is not None}
+        found = self._accepted({path: matches[path] for path in nearby if nearby[path] is None}, taken)
+
+        def moved(label: Label) -> Label:
+            if (file := found.get(image_file(label))) is None:
+                return label
+            if label.video.package:
+                return label._replace(video=label.video._replace(package=str(file.absolute())))
+            return label._replace(image=str(file.absolute()))
+
+        return {
+            stored: [list(map(moved, labels)) for labels in of_video] for stored, of_video in by_video.items()
+        }
+
+    def note_missing(self, label: Label, video: LabelledVideo) -> bool:
+        """Note the files for want of which a label's frame has no image. Returns whether there are any."""
+        if video != NO_VIDEO or find_image(label, self.path) is not None:
+            return False
+        stored = label.video if label.video.name else self._tracked
+        names = ["" if stored.is_stills else _called(stored), image_file(label)]
+        self._missing |= dict.fromkeys(filter(None, names))
+        self._lacks_own_video |= not any(names)
+        return True
+
+    def remarks(self) -> list[str]:
+        """Say what was guessed, and which files are missing."""
+        remarks = list(self._guesses)
+        if self._lacks_own_video:
+            remedy = "name that file with --video" if self.is_alone else "give both the same name"
+            remedy += "" if self.is_alone else ", in one folder or with the video's folder as --video"
+            remarks.append(f"labels that do not say which video they are of are left out: {remedy}")
+        if doubtful := [name for name in self._missing if name in self._doubts]:
+            choices = [f"{name} may be {listed(map(str, self._doubts[name]))}" for name in doubtful]
+            remedy = "keep each in a folder of its former name, or name a narrower folder with --video"
+            remarks.append(f"frames are left out whose file has namesakes ({_each(choices)}): {remedy}")
+        if absent := [name for name in self._missing if name not in self._doubts]:
+            where = "" if self.folder.root is None else f", also below {self.folder.root}"
+            problem = f"frames are left out whose image or video is missing{where} ({_each(absent)})"
+            remarks.append(f"{problem}: name the folder that holds these with --video")
+        return remarks
+
+    def _is_of_videos(self) -> bool:
+        """Whether a folder was given that is no video of frames. One of videos may have their thumbnails."""
+        if self.folder.root is None:
+            return False
+        num_images = len(pictures_in(self.folder.root))
+        return not num_images or num_images <= len(self.folder.video_files())
+
+    def _default_video(self) -> tuple[LabelledVideo, bool]:
+        """That of a file's labels that name none, and whether users must be told of the choice."""
+        if self.given != NO_VIDEO and self.is_alone:
+            return self.given, self._tracked.name not in ("", self.given.stem)
+        beside = video_named(self.path.stem, self.path.parent) or _folder_beside(self.path)
+        if beside is not None and not is_result(beside):  # else the tracks are drawn on it
+            return LabelledVideo(beside), not self.is_alone or self.folder.root is not None
+        if self._tracked.path and (tracked := self.path.parent / self._tracked.path).exists():
+            return LabelledVideo(tracked), False
+
+        wanted = self._tracked if self._tracked.name else StoredVideo(self.path.stem)
+        match = self.folder.videos([wanted])[wanted]
+        if match.namesakes:
+            self._tracked = wanted
+            self._doubts[_called(wanted)] = match.namesakes
+            return NO_VIDEO, False
+        if match.file is not None:
+            return LabelledVideo(match.file), True
+        is_of_other_video = self.given.path is not None and self._tracked.name not in ("", self.given.stem)
+        if self.given != NO_VIDEO and not is_of_other_video:
+            return self.given, True
+        films = [] if self._tracked.name else self.folder.video_files()
+        if self.is_alone and len(films) == 1 and not are_of_one_series(self.path.stem, films[0].stem):
+            return LabelledVideo(films[0]), True
+        return NO_VIDEO, False
+
+    def _video_nearby(self, stored: StoredVideo, by_video: ByVideo, file: LabelFile) -> LabelledVideo:
+        """A video that the source holds, that was given, or that lies where the source says or near it."""
+        if stored.frames is not None:
+            return LabelledVideo(None, in_memory=stored.frames)
+        if file.unpack_video is not None:
+            return LabelledVideo(file.unpack_video(stored))
+        if stored.is_stills:
+            return NO_VIDEO
+        if not stored.name:
+            return self.default if len(by_video) == 1 else NO_VIDEO
+        is_given = stored in namesakes(by_video, self.given)
+        found = find_video(stored, self.path)
+        video = self.given if is_given and (self.is_alone or found is None) else LabelledVideo(found)
+        # Of namesakes from several folders, at most one is the file that was found.
+        rivals = {one.path for one in namesakes(by_video, video)}
+        return video if rivals <= {stored.path} else NO_VIDEO
+
+    def _moved_videos(self, nearby: dict[StoredVideo, LabelledVideo]) -> dict[StoredVideo, LabelledVideo]:
+        """Find those videos below the folder that are not near the source, or only as a namesake."""
+        differing = [stored for stored, video in nearby.items() if _is_other_file(stored, video)]
+        lost = [stored for stored, video in nearby.items() if video == NO_VIDEO] + differing
+        if not lost:
+            return {}
+        matches = self.folder.videos(nearby)
+        taken = {video.place for video in nearby.values()}
+        found = self._accepted({_called(stored): matches[stored] for stored in lost}, taken)
+        for stored in differing:
+            if _called(stored) not in found:
+                self._guesses[f"{nearby[stored].path} is used, but is not the file that was labelled"] = None
+        return {stored: LabelledVideo(found[_called(stored)]) for stored in lost if _called(stored) in found}
+
+    def _may_be_renamed(self, stored: StoredVideo) -> bool:
+        """Whether the default may stand for the source's only video, which was not found."""
+        if self.default == NO_VIDEO or _called(stored) in self._doubts:
+            return False
+        if self.default is self.given:
+            return self.is_alone
+        return self.folder.root is None or self.default.stem == self.path.stem
+
+    def _accepted(self, matches: dict[str, Match], taken: Collection[Path | None]) -> dict[str, Path]:
+        """The files that were found below the folder, unless other labels have ``taken`` them."""
+        files = {name: match.file for name, match in matches.items() if match.file is not None}
+        found = {name: file for name, file in files.items() if file.resolve() not in taken}
+        self._doubts |= {name: one.namesakes for name, one in matches.items() if one.namesakes}
+        if found:
+            pairs = [f"{name} is {file}" for name, file in found.items()]
+            self._guesses[f"found by name below {self.folder.root}: {listed(pairs)}"] = None
+        return found
+
+
+def _is_other_file(stored: StoredVideo, video: LabelledVideo) -> bool:
+    """Whether the source knows the size of its video's file, and this one has another."""
+    if stored.num_bytes is None or video.path is None or not video.path.is_file():
+        return False
+    return video.path.stat().st_size != stored.num_bytes
+
+
+def _folder_beside(source: Path) -> Path | None:
+    folder = source.parent / source.stem
+    return folder if source.is_file() and folder.is_dir() else None
+
+
+def _tracked_video(source: Path) -> StoredVideo:
+    """The video that a result was tracked in, as seen from the result; nameless for another source."""
+    if not (is_npz(source) and source.is_file()):
+        return StoredVideo()
+    with open_npz(source, "tracks") as stored:
+        return StoredVideo.at(str(stored["source"])) if "source" in stored else StoredVideo()
+
+
+def _called(stored: StoredVideo) -> str:
+    return stored.path or stored.name
+
+
+def _name_of(video: LabelledVideo) -> str:
+    return str(video.path or "the video that was given")
+
+
+def _each(names: list[str]) -> str:
+    further = f"; and {len(names) - MAX_MISSING} more" if len(names) > MAX_MISSING else ""
+    return "; ".join(names[:MAX_MISSING]) + further

@@ -1,0 +1,140 @@
+"""Finding the videos and images of labels below a folder to which they were moved."""
+
+import os
+from collections import defaultdict
+from collections.abc import Callable, Collection, Iterable, Mapping
+from functools import cached_property
+from pathlib import Path, PureWindowsPath
+from typing import NamedTuple, TypeVar
+from unicodedata import normalize
+
+from retracker.media.folders import is_result, is_video, pictures_in
+from retracker.media.labels.records import EXTRACTED_FRAME, LabelledVideo, StoredVideo, stem_of
+from retracker.media.labels.videos import are_of_one_series
+
+Wanted = TypeVar("Wanted")
+# Of a file with what is looked for: whether its folders allow it, and then the more the better.
+Likeness = tuple[int, ...]
+
+
+class Match(NamedTuple):
+    """What a search gives for one video or image."""
+
+    file: Path | None
+    namesakes: tuple[Path, ...] = ()  # without a file: those that it may be
+
+
+class SearchedFolder:
+    """A folder with its subfolders, which are listed once. None stands for a folder without files."""
+
+    def __init__(self, root: Path | None) -> None:
+        self.root = root
+
+    def videos(self, wanted: Collection[StoredVideo]) -> dict[StoredVideo, Match]:
+        """Find videos by their names, whatever their endings. A folder of frames is a video, too."""
+        return _matched({video: self._videos_like(video) for video in wanted}, lambda video: video.path)
+
+    def files(self, wanted: Collection[str]) -> dict[str, Match]:
+        """Find images or packages by their paths on another machine."""
+        return _matched({path: self._files_like(path) for path in wanted}, str)
+
+    def video_files(self) -> list[Path]:
+        """All video files but those on which tracks are drawn."""
+        paths = (path for namesakes in self._by_stem.values() for path in namesakes)
+        return [path for path in paths if is_video(path) and path.is_file() and not is_result(path)]
+
+    def _videos_like(self, video: StoredVideo) -> dict[Path, Likeness]:
+        ending = PureWindowsPath(video.path).suffix.lower()
+        likeness: dict[Path, Likeness] = {}
+        for path in self._by_stem.get(_plain(video.name), ()):
+            has_ending = path.suffix.lower() == ending
+            if path.is_dir():
+                is_candidate = not ending and _holds_frames(path)
+            else:
+                is_candidate = (is_video(path) or LabelledVideo(path).is_tiff) and not is_result(path)
+            is_copy = is_candidate and video.num_bytes == path.stat().st_size
+            is_other_file = has_ending and video.num_bytes is not None and not is_copy
+            if is_candidate and not is_other_file:
+                may_be_own, num_shared = self._compare_folders(video.path, path)
+                likeness[path] = may_be_own or is_copy, is_copy, num_shared, has_ending, path.is_file()
+        return likeness
+
+    def _files_like(self, stored: str) -> dict[Path, Likeness]:
+        name = PureWindowsPath(stored).name
+        is_extracted = EXTRACTED_FRAME.fullmatch(stem_of(name))  # each video of a project has such images
+        likeness: dict[Path, Likeness] = {}
+        for path in self._by_stem.get(_plain(stem_of(name)), ()):
+            may_be_own, num_shared = self._compare_folders(stored, path)
+            if _plain(path.name) == _plain(name) and path.is_file() and (num_shared or not is_extracted):
+                likeness[path] = may_be_own, num_shared
+        return likeness
+
+    def _compare_folders(self, stored: str, path: Path) -> tuple[bool, int]:
+        """Tell whether the folders of two namesakes allow that they are one, and count those that end alike.
+
+        Below the root, day1/top/video.mp4 is not day2/top/video.mp4.
+        """
+        depth = len(path.parts) - len((self.root or path).parts) - 1
+        pairs = list(zip(_folders_above(stored), _folders_above(os.path.abspath(path)), strict=False))
+        for num_shared, (one, other) in enumerate(pairs):
+            if one != other:
+                return num_shared >= depth or not are_of_one_series(one, other), num_shared
+        return True, len(pairs)
+
+    @cached_property
+    def _by_stem(self) -> dict[str, list[Path]]:
+        """The files by their names without ending, and the folders by their names."""
+        by_stem = defaultdict(list)
+        seen = set()
+        for folder, folders, files in os.walk(self.root, followlinks=True) if self.root else ():
+            if (place := os.path.realpath(folder)) in seen:  # a link leads back to it
+                folders.clear()
+                continue
+            seen.add(place)
+            folders[:] = _visible(folders)
+            by_stem[_plain(os.path.basename(os.path.abspath(folder)))].append(Path(folder))
+            for name in _visible(files):
+                if os.path.exists(path := Path(folder, name)):
+                    by_stem[_plain(path.stem)].append(path)
+        return dict(by_stem)
+
+
+def _matched(
+    likeness: Mapping[Wanted, Mapping[Path, Likeness]], path_of: Callable[[Wanted], str]
+) -> dict[Wanted, Match]:
+    """Pair a file with what is wanted if each is more like the other than anything else is."""
+    claims: dict[Path, dict[str, Likeness]] = defaultdict(dict)
+    for wanted, files in likeness.items():
+        for file, value in files.items():
+            claims[file][path_of(wanted)] = value
+    owners = {file: _best(claimants) for file, claimants in claims.items()}
+
+    matches = {}
+    for wanted, files in likeness.items():
+        best = [file for file in _best(files) if path_of(wanted) in owners[file]]
+        is_single = len({file.resolve() for file in best}) == 1
+        is_certain = is_single and len(owners[best[0]]) == 1 and files[best[0]][0]
+        matches[wanted] = Match(best[0]) if is_certain else Match(None, tuple(best))
+    return matches
+
+
+def _best(likeness: Mapping[Wanted, Likeness]) -> list[Wanted]:
+    most = max(likeness.values(), default=())
+    return [one for one, value in likeness.items() if value == most]
+
+
+def _holds_frames(folder: Path) -> bool:
+    """Whether it has images, and not only those that DeepLabCut extracted from a video."""
+    return any(not EXTRACTED_FRAME.fullmatch(image.stem) for image in pictures_in(folder))
+
+
+def _folders_above(path: str) -> list[str]:
+    return _plain(path).replace("\\", "/").split("/")[-2::-1]
+
+
+def _plain(name: str) -> str:
+    return normalize("NFC", name).casefold()
+
+
+def _visible(names: Iterable[str]) -> list[str]:
+    return sorted(name for name in names if not name.startswith("."))
