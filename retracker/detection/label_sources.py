@@ -15,7 +15,7 @@ from retracker.detection.animals import check_counts, teaches
 from retracker.detection.crops import Image
 from retracker.detection.label_media import NO_VIDEO, ByVideo, SourceMedia
 from retracker.detection.labelled_frames import LabelledFrame
-from retracker.media.labels.formats import read_label_file
+from retracker.media.labels.formats import read_label_file, unknown_format
 from retracker.media.labels.formats.arrays import MAX_DENSE_FRAMES, read_arrays
 from retracker.media.labels.individuals import named
 from retracker.media.labels.queries import read_query_table
@@ -148,7 +148,10 @@ def _read_file(source: Path, video: LabelledVideo) -> LabelFile:
 
 
 def _read_tracks_folder(root: Path) -> LabelFile:
-    clips = TracksFolder(str(root)).clips
+    try:
+        clips = TracksFolder(str(root)).clips
+    except ValueError as error:
+        raise unknown_format(f"{error}, and is no project of DeepLabCut or dataset of COCO") from error
     max_frames = max(MIN_DENSE_FRAMES, MAX_DENSE_FRAMES // len(clips))
     files = []
     for clip in clips:

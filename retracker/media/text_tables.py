@@ -7,7 +7,7 @@ import re
 from array import array
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
-from itertools import chain, islice
+from itertools import chain, islice, product
 from operator import itemgetter
 from pathlib import Path
 from sys import intern
@@ -32,6 +32,10 @@ DECIMAL_COMMA = re.compile(r"""(?:^|[;\t|])[ "]*-?\d+,\d+(?:[eE][-+]?\d+)?[ "]*(
 FORMULA = re.compile(r"'*[=+\-@\t\r]")  # what spreadsheets compute, unless there is an apostrophe before it
 
 Kind = TypeVar("Kind")
+
+
+class NoTable(ValueError):
+    """A file is no text, or has neither the header nor the numbers of the table that is expected."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -59,7 +63,7 @@ def open_text(
             raise ValueError(f"{path}, line {line}: expected text in UTF-8, got another encoding") from error
         encoding = code_page or encoding
     if binary:
-        raise ValueError(f"{path}: is not a {what}")
+        raise NoTable(f"{path}: is not a {what}")
     errors = "replace" if encoding == code_page else "strict"  # code pages have holes
     return io.TextIOWrapper(io.BytesIO(content), encoding, errors, newline=newline)
 
@@ -99,6 +103,8 @@ def read_number_table(
         try:
             layout = _layout(top, tuple(columns), optional, bare=bare)
             return _read_rows(chain(top[layout.start :], file), layout, texts)
+        except NoTable as error:
+            raise NoTable(f"{path}, {error}") from error
         except (csv.Error, ValueError) as error:
             raise ValueError(f"{path}, {error}") from error
 
@@ -151,6 +157,7 @@ def _layout(top: list[str], columns: tuple[str, ...], optional: Sequence[str], *
     if layout is None and rows and not bare:
         line = top[rows[0]].strip()[:80]
         raise ValueError(f"line {rows[0] + 1}: expected the columns {','.join(columns)}, got {line!r}")
+    has_header = layout is not None
     if layout is None:
         layout = replace(next(_headers([",".join(columns)], columns, ())), start=0)
     # numpy.savetxt takes any header, whatever it puts between the numbers.
@@ -160,7 +167,22 @@ def _layout(top: list[str], columns: tuple[str, ...], optional: Sequence[str], *
         row = found.fitted(_cells(first, delimiter))
         if row and not any(None in found.numbers(name, [row]) for name in found.places):
             return found
+    if rows and not has_header:
+        raise NoTable(_missing_header(top, rows[0], columns))
     return layout
+
+
+def _missing_header(top: list[str], first: int, columns: tuple[str, ...]) -> str:
+    """Describe the line that is most like a header, or else the first, and the columns that it lacks."""
+    line, missing = first, list(columns)
+    for (n, text), delimiter in product(enumerate(top), DELIMITERS):
+        names = {cell.strip().lower() for cell in _cells(text.lstrip("# "), delimiter)}
+        names.update(FRAME if names.intersection(FRAME) else ())
+        lacking = [name for name in columns if name not in names]
+        if len(lacking) < len(missing):
+            line, missing = n, lacking
+    got = f"line {line + 1}: {expected(columns)}, got {top[line].strip()[:80]!r}"
+    return f"{got}; as a header, it lacks {' and '.join(missing)}"
 
 
 def _headers(top: list[str], columns: tuple[str, ...], optional: Sequence[str]) -> Iterator[_Layout]:

@@ -186,7 +186,7 @@ def test_of_a_sleap_project_the_labels_of_people_in_this_video_are_used(tmp_path
     [
         (
             DEEPLABCUT + "labeled-data/clip/left_12.png,1,1,2,2",
-            "which frame DeepLabCut's image 'left_12.png'",
+            "which frame the image 'left_12.png'",
         ),
         (DEEPLABCUT + "labeled-data/clip/img1.png,,,,", "file of DeepLabCut holds no labels"),
         (DEEPLABCUT + "0,1,one,2,2", "line 4: expected a number in column y, got 'one'"),

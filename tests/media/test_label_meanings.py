@@ -111,7 +111,7 @@ def test_a_missing_image_of_another_folder_is_not_taken_for_its_namesake(tmp_pat
     deeplabcut(tmp_path, "a", [1, 3])
     edit(TABLE, "a\\img003", "b\\img003")
     frames, remarks = learnt(tmp_path / entry)
-    assert frames == [1] and "is missing, damaged or of another size (labeled-data/b/img003.png)" in remarks
+    assert frames == [1] and "is missing (b; labeled-data/b/img003.png)" in remarks
 
 
 @pytest.mark.parametrize("is_in_project", [True, False])
@@ -119,7 +119,7 @@ def test_an_image_whose_frame_is_not_known_is_refused_with_its_line(tmp_path, is
     video = deeplabcut(tmp_path, "a", [1])
     edit(TABLE, "img001", "first")
     table = TABLE if is_in_project else Path(TABLE).rename("copy.csv")
-    with pytest.raises(ValueError, match=r"csv, line 4: which frame DeepLabCut's image 'first\.png' shows"):
+    with pytest.raises(ValueError, match=r"csv, line 4: which frame the image 'first\.png' shows"):
         read_labels(table, video)
 
 

@@ -12,9 +12,11 @@ from jaxtyping import Float
 from torch import Tensor
 
 from retracker.media.files import open_npz
+from retracker.media.labels.formats import unknown_format
 from retracker.media.labels.individuals import are_several, named, parts_of, point_name
 from retracker.media.labels.records import Label, LabelFile, Provenance
-from retracker.media.text_tables import read_number_table
+from retracker.media.labels.summaries import refuse_summary
+from retracker.media.text_tables import NoTable, read_number_table
 from retracker.media.track_files import INDIVIDUAL, NAME, is_npz, read_edges, read_point_names, read_predicted
 from retracker.types import current_parts
 
@@ -92,7 +94,10 @@ def _table(
 ) -> tuple[Float[Tensor, "N C"], list[str], list[str]]:
     """Its rows, their names, and their individuals if it has that column."""
     names = ",".join(columns)
-    table = read_number_table(path, columns, bare=True, texts=[NAME, INDIVIDUAL])
+    try:
+        table = read_number_table(path, columns, bare=True, texts=[NAME, INDIVIDUAL])
+    except NoTable as error:
+        raise unknown_format(str(error)) from error
     if {"frame", "id", "visible"} <= set(table.names):
         raise ValueError(f"{path}: holds tracks; the queries of that run are in its .npz")
     rows = np.stack([table.columns[name] for name in columns], axis=-1)
@@ -104,6 +109,8 @@ def _table(
     if not finite.all():
         line, got = table.lines[finite.argmin()], ",".join(f"{value:g}" for value in rows[finite.argmin()])
         raise ValueError(f"{path}, line {line}: expected finite numbers {names}, got {got}")
+    words = [tuple(cells[n] for cells in table.texts.values()) for n in range(len(rows))]
+    refuse_summary(path, table.lines.tolist(), np.pad(rows, ((0, 0), (3 - len(columns), 0))), words)
     if columns == COLUMNS and (fractional := rows[:, 0] % 1 != 0).any():
         line, t = table.lines[fractional.argmax()], rows[fractional.argmax(), 0]
         hint = "if these are seconds from Tracker, give its .trk file"

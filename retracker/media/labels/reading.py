@@ -13,7 +13,8 @@ import torch
 
 from retracker.media.labels import MIN_CONFIDENCE
 from retracker.media.labels.containers import HDF5, XML, ZIP, starts_with
-from retracker.media.labels.formats import read_label_file
+from retracker.media.labels.formats import read_label_file, unknown_format
+from retracker.media.labels.formats.coco import json_files
 from retracker.media.labels.formats.deeplabcut import configuration_of, project_tables
 from retracker.media.labels.queries import Labels, read_plain_queries
 from retracker.media.labels.records import Label, LabelFile, LabelledVideo, Provenance, StoredVideo, listed
@@ -28,7 +29,7 @@ MAX_FRAME = 2**53  # whole numbers are exact in float64 up to here
 
 
 def read_labels(path: str | PathLike, video: str | PathLike | None = None) -> Labels:
-    """Read the labels of DeepLabCut, SLEAP, napari, Fiji, Tracker or ReTracker's page.
+    """Read the labels of DeepLabCut, SLEAP, COCO, napari, Fiji, Tracker or ReTracker's page.
 
     All labels that people placed are used. If a file holds only predictions, each point starts where it is
     first predicted with a confidence of at least 0.6.
@@ -44,8 +45,7 @@ def read_labels(path: str | PathLike, video: str | PathLike | None = None) -> La
     """
     labels = find_labels(path, video)
     if labels is None:
-        known = "labels of DeepLabCut, SLEAP, napari, Fiji or Tracker"
-        raise ValueError(f"{path}: expected {known}, but no format of labels knows the header of this table")
+        raise unknown_format(f"{path}: has no header of a program's labels", has_tables=False)
     return labels
 
 
@@ -67,7 +67,7 @@ def find_labels(
     file, labelled = Path(path), LabelledVideo(None if video is None else Path(video), tuple(files))
     usable = _read_usable(file, labelled, window, None)
     if usable is None and file.is_dir():
-        raise ValueError(f"{path}: expected a project of DeepLabCut, with labeled-data/*/CollectedData_*.csv")
+        raise unknown_format(f"{path}: is no project of DeepLabCut and no dataset of COCO")
     if usable is None:
         return None
     labels, of_other_video = _chosen(usable, labelled, file)
@@ -121,7 +121,7 @@ def _read_usable(path: Path, video: LabelledVideo, window: Window, size: Size | 
     is_project = path.is_dir() or starts_with(path, HDF5)
     if not path.exists() or (not is_project and (video.is_tiff or starts_with(path, (ZIP, *XML)))):
         return _usable(read_label_file(path, video), window, size)
-    tables = project_tables(path) or [path.parent / f"{path.stem}.csv"]
+    tables = project_tables(path) or json_files(path) or [path.parent / f"{path.stem}.csv"]
     files = [path, *filter(Path.is_file, [*tables, configuration_of(tables[0])])]
     states = [(file.resolve(), file.stat()) for file in files]
     version = tuple((file, state.st_ino, state.st_size, state.st_mtime_ns) for file, state in states)
@@ -206,7 +206,7 @@ def _numbered(
         if video.frame_of_image:
             raise ValueError(f"{where}: the image {names[0]!r} is not in {video.path}")
         hint = "track the folder that holds it, or name it after its frame, as in img042.png"
-        raise ValueError(f"{where}: which frame DeepLabCut's image {names[0]!r} shows is not known: {hint}")
+        raise ValueError(f"{where}: which frame the image {names[0]!r} shows is not known: {hint}")
     labels = [label for label in labels if label.image not in lost]
     return labels, f"without those of {listed(names)}, whose frames are not known" if lost else ""
 

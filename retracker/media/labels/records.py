@@ -136,6 +136,7 @@ class Export(NamedTuple):
 class LabelFormat:
     """How the labels of one program are read and written. Each file in ``formats`` has one as ``FORMAT``."""
 
+    title: str = ""  # in the list of the formats that are read; without one, its endings stand there
     endings: tuple[str, ...]  # of its files, which the browser app offers to open
     # The labels of a file or a folder; None for one of another program. Raises ValueError if it is damaged.
     read: Callable[[Path, "LabelledVideo"], LabelFile | None] | None = None

@@ -8,7 +8,7 @@ from retracker.media.files import existing_file
 from retracker.media.labels.containers import HDF5, ZIP, starts_with
 from retracker.media.labels.individuals import named
 from retracker.media.labels.records import LabelFile, LabelFormat, LabelledVideo, TableReader
-from retracker.media.text_tables import open_sheet
+from retracker.media.text_tables import NoTable, open_sheet
 
 FORMATS: tuple[LabelFormat, ...] = tuple(
     importlib.import_module(f"{__name__}.{module.name}").FORMAT for module in pkgutil.iter_modules(__path__)
@@ -26,14 +26,23 @@ def read_label_file(path: Path, video: LabelledVideo) -> LabelFile | None:
             return named(file)
     if path.is_dir():
         return None
-    if starts_with(existing_file(path), HDF5):
-        raise ValueError(f"{path}: expected labels of SLEAP or DeepLabCut in this HDF5 file")
-    if starts_with(path, ZIP):
-        raise ValueError(f"{path}: expected selections of Fiji (.roi) or a project of Tracker (.trk) in it")
-    if (found := open_sheet(path, _table_reader)) is None:
+    if starts_with(existing_file(path), (HDF5, ZIP)):
+        raise unknown_format(f"{path}: holds no labels in a known format")
+    try:
+        found = open_sheet(path, _table_reader)
+    except NoTable as error:
+        raise unknown_format(str(error)) from error
+    if found is None:
         return None
     sheet, read_table = found
     return named(read_table(sheet, video))
+
+
+def unknown_format(cause: str, *, has_tables: bool = True) -> ValueError:
+    """The refusal of a file or a folder that no format reads, with the list of those that are read."""
+    titles = sorted((one.title or " ".join(one.endings) for one in FORMATS), key=str.casefold)
+    titles += ["tables with the columns t, x, y and name"] if has_tables else []
+    return ValueError(f"{cause}. These formats are read: {', '.join(titles)}")
 
 
 def _table_reader(header: list[str], above: list[list[str]]) -> TableReader | None:

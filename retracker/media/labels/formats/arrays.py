@@ -114,4 +114,4 @@ def _keyframes(result: VideoTracks, points: list[Label]) -> Iterator[Label]:
         yield points[int(n)]._replace(frame=t, x=x, y=y, provenance=provenance)
 
 
-FORMAT = LabelFormat(endings=(".npz",), read=read)
+FORMAT = LabelFormat(title="ReTracker's tracks (.npz)", endings=(".npz",), read=read)

@@ -519,6 +519,7 @@ def _lines(
 
 
 FORMAT = LabelFormat(
+    title="DeepLabCut and Lightning Pose",
     endings=(".csv", ".h5"),
     read=read,
     table_reader=table_reader,

@@ -6,6 +6,8 @@ from math import isnan
 from pathlib import Path
 from typing import Any
 
+import numpy as np
+
 from retracker.media.folders import is_picture, is_video
 from retracker.media.labels import PIXEL_CENTRE
 from retracker.media.labels.containers import DAMAGED, members_of, optional, starts_with
@@ -21,6 +23,7 @@ from retracker.media.labels.records import (
     TableReader,
     stem_of,
 )
+from retracker.media.labels.summaries import refuse_summary
 from retracker.media.text_tables import Sheet
 
 ROI = b"Iout"  # how a selection starts
@@ -89,9 +92,13 @@ def _results(sheet: Sheet, video: LabelledVideo) -> LabelFile:
     x, y = map(sheet.place, ("x", "y") if "x" in sheet.names else ("xm", "ym"))
     frame, area, name = sheet.find("frame", "slice"), sheet.find("area"), sheet.find("name")
     title = sheet.find("label")
+    rows = list(sheet.rows())
+    numbers = [(0 if frame is None else row.number(frame), row.number(x), row.number(y)) for row in rows]
+    words = [(row.text(name), row.text(title)) for row in rows]  # Results > Summarize names its rows there
+    refuse_summary(sheet.path, [row.line for row in rows], np.array(numbers, float).reshape(-1, 3), words)
 
     def labels() -> Iterator[Label]:
-        for row in sheet.rows():
+        for row in rows:
             centre = 0.0 if row.number(area) > 0 or "x" not in sheet.names else PIXEL_CENTRE
             column, line = video.calibration.to_pixels(row.number(x), row.number(y))
             t = 0 if frame is None else row.frame(frame, first=1)
@@ -161,4 +168,6 @@ def _units_remark(calibration: Calibration) -> str:
     return f"positions taken as {unit}{axes}" + (" as the video says" if calibration.unit or axes else "")
 
 
-FORMAT = LabelFormat(endings=(".roi", ".zip", ".csv", ".txt"), read=read, table_reader=table_reader)
+FORMAT = LabelFormat(
+    title="Fiji", endings=(".roi", ".zip", ".csv", ".txt"), read=read, table_reader=table_reader
+)

@@ -129,4 +129,4 @@ def is_tracked(likelihood: Float[np.ndarray, " R"], yx: Float[np.ndarray, "R 2"]
     return np.abs(to_likelihood(likelihood, yx) - likelihood) < 1e-8 / STEPS
 
 
-FORMAT = LabelFormat(endings=(".csv",), table_reader=table_reader)
+FORMAT = LabelFormat(title="napari's points", endings=(".csv",), table_reader=table_reader)

@@ -123,4 +123,5 @@ def _unpack(path: Path, members: dict[StoredVideo, str], stored: StoredVideo) ->
     return video
 
 
-FORMAT = LabelFormat(endings=(), read=read)  # the browser app opens these as projects
+# It has no endings, since the browser app opens these files as projects.
+FORMAT = LabelFormat(title="ReTracker's projects (.retracker)", endings=(), read=read)

@@ -249,6 +249,7 @@ def _table(sheet: Sheet, nodes_of: Callable[[Row], list[tuple[str, int, int, int
 
 
 FORMAT = LabelFormat(
+    title="SLEAP",
     endings=(".slp", ".h5", ".csv"),
     read=read,
     table_reader=table_reader,

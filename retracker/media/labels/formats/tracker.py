@@ -178,4 +178,6 @@ def _without_subscript(name: str) -> str:
     return re.sub(r"[_{}]", "", name) if "{" in name else name
 
 
-FORMAT = LabelFormat(endings=(".trk", ".trz", ".csv", ".txt"), read=read, table_reader=table_reader)
+FORMAT = LabelFormat(
+    title="Tracker", endings=(".trk", ".trz", ".csv", ".txt"), read=read, table_reader=table_reader
+)

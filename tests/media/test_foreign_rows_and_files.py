@@ -1,0 +1,110 @@
+"""What is no label is refused: a spreadsheet's summary rows, and files of unknown formats."""
+
+import zipfile
+from functools import partial
+
+import h5py
+import numpy as np
+import pytest
+
+from retracker.detection.labels import read_labelled_frames
+from retracker.media.labels.reading import read_labels, read_queries
+
+PARTS = ("nose", "ear", "tail", "paw")
+READERS = [read_labels, read_queries, lambda path: read_labelled_frames([path])]
+
+
+def clicks(num_frames, seed=0):
+    """The name, t, x and y of each part in some frames."""
+    rng = np.random.default_rng(seed)
+    return [(part, 2 * t, *rng.uniform(0, 200, 2).round(1)) for t in range(num_frames) for part in PARTS]
+
+
+def summary(name, statistic, rows):
+    return name, *statistic(np.array([row[1:] for row in rows]), axis=0).round(2)
+
+
+@pytest.fixture
+def read(tmp_path):
+    def read_rows(rows, header="name,t,x,y"):
+        lines = [header, *(",".join(map(str, row)) for row in rows)]
+        (tmp_path / "clicks.csv").write_text("\n".join(lines), encoding="utf-8")
+        return read_queries(tmp_path / "clicks.csv")
+
+    return read_rows
+
+
+@pytest.mark.parametrize("statistic", [np.mean, np.sum, np.median, np.min, np.max, partial(np.std, ddof=1)])
+def test_a_summary_is_known_by_its_numbers(read, statistic):
+    with pytest.raises(ValueError, match="line 22: the row 'keskiarvo' holds the .* of lines 2 to 21"):
+        read([*clicks(5), summary("keskiarvo", statistic, clicks(5))])
+
+
+@pytest.mark.parametrize("header", ["name,t,x,y", "note,t,x,y", "individual,t,x,y"])
+def test_the_mean_of_a_single_frame_is_refused(read, header):
+    with pytest.raises(ValueError, match="line 6: .* holds the mean"):
+        read([*clicks(1), summary("keskiarvo", np.mean, clicks(1))], header)
+
+
+def test_a_summary_above_the_rows_is_refused(read):
+    with pytest.raises(ValueError, match="line 2: .* holds the sum"):
+        read([summary("yhteensä", np.sum, clicks(3)), *clicks(3)])
+
+
+def test_a_subtotal_of_each_part_is_refused(read):
+    groups = [clicks(5)[n::4] for n in range(4)]
+    with pytest.raises(ValueError, match="line 7: .* holds the mean of lines 2 to 6"):
+        read([row for group in groups for row in (*group, summary("keskiarvo", np.mean, group))])
+
+
+def test_an_average_below_each_frame_is_refused(read):
+    groups = [clicks(2)[:4], clicks(2)[4:]]
+    with pytest.raises(ValueError, match="line 6: the row 'Average' seems"):
+        read([row for group in groups for row in (*group, summary("Average", np.mean, group))])
+
+
+def test_a_total_that_is_out_of_date_is_known_by_its_name(read):
+    with pytest.raises(ValueError, match="line 14: the row 'Total:' seems"):
+        read([*clicks(3), summary("Total:", np.sum, clicks(2))])
+
+
+def test_fijis_summary_is_refused(read):
+    with pytest.raises(ValueError, match="line 4: the row 'Mean'"):
+        read([(1, "", 0, 10, 20), (2, "", 0, 30, 20), (3, "Mean", 0, 20, 20)], " ,Label,Area,X,Y")
+
+
+def test_the_centre_of_an_arena_is_a_point(read):
+    corners = [(f"corner{x}{y}", 0, x, y) for x in (0, 90) for y in (0, 50)]
+    assert len(read([*corners, ("centre", 0, 45, 25)]).queries) == 5
+
+
+@pytest.mark.parametrize("seed", range(20))
+def test_a_part_that_is_labelled_once_is_no_summary(read, seed):
+    rows = [*clicks(1 + seed % 4, seed), ("lever", *clicks(1, seed + 100)[0][1:])]
+    assert len(read(rows).queries) == len(rows)
+
+
+def unknown(folder, kind):
+    path = folder / f"labels.{kind}"
+    if kind == "folder":
+        path.mkdir()
+    elif kind == "xlsx":
+        with zipfile.ZipFile(path, "w") as archive:
+            archive.writestr("xl/workbook.xml", "")
+    elif kind == "h5":
+        h5py.File(path, "w").close()
+    else:
+        path.write_bytes({"json": b'{"shapes": []}', "xml": b"<annotations/>", "mat": b"MATLAB\0\1"}[kind])
+    return path
+
+
+@pytest.mark.parametrize("reader", READERS)
+@pytest.mark.parametrize("kind", ["folder", "xlsx", "h5", "json", "xml", "mat"])
+def test_an_unknown_file_is_refused_with_the_formats_that_are_read(tmp_path, reader, kind):
+    with pytest.raises(ValueError, match=f"labels.{kind}.*These formats are read: COCO.*DeepLabCut.*SLEAP"):
+        reader(unknown(tmp_path, kind))
+
+
+def test_a_table_is_told_which_columns_it_lacks(read):
+    with pytest.raises(ValueError, match="line 2: .* it lacks t and y"):
+        read([("nose", 0, 1, 2)], "My clicks\nname,time,x,height")
