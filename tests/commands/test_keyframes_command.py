@@ -2,6 +2,7 @@
 
 from unittest.mock import Mock
 
+import numpy as np
 import torch
 
 from retracker import TrackResult, read_tracks
@@ -95,3 +96,11 @@ def test_many_points_are_announced_with_their_time(run, capsys, monkeypatch):
     monkeypatch.setattr(passes, "MANY_POINTS", 3)
     assert run("track clip.mp4 --grid 2 --points-per-chunk 3 --end 2 --save npz") == 0
     assert capsys.readouterr().out.startswith("4 points, in 2 passes of 3: about ")
+
+
+def test_the_skeleton_of_the_queries_reaches_the_result_also_under_other_names(run):
+    np.savez("q.npz", queries=[[0, 5, 6], [0, 30, 40]], names=["nose", "tail"], edges=[["nose", "tail"]])
+    assert run("track clip.mp4 --queries q.npz --end 2 --save npz --out a") == 0
+    assert run("track clip.mp4 --queries a/clip_tracks.npz --names a,b --end 2 --save npz --out b") == 0
+    edges = [read_tracks(f"{out}/clip_tracks.npz").edges for out in "ab"]
+    assert edges == [(("nose", "tail"),), (("a", "b"),)]

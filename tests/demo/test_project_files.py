@@ -260,3 +260,12 @@ def test_damage_that_names_another_compression_is_refused(new_session, saved, me
     place = saved.index(b"PK\x01\x02") + 10  # of the method, in the first entry of the table of contents
     with pytest.raises(UserError, match="or is damaged"):
         opened(new_session(), saved[:place] + bytes([method]) + saved[place + 1 :])
+
+
+def test_a_project_of_version_4_gets_its_parts_from_its_names_and_becomes_5(new_session, saved):
+    about = about_of(saved) | {"version": 4}
+    for point, name in zip(about["points"], ("ann_nose", "bob_nose"), strict=True):
+        point |= {"name": name, "individual": name[:3]}
+    session = opened(new_session(), with_member(saved, ABOUT, json.dumps(about)))
+    assert [point.part for point in session.points.values()] == ["nose", "nose"]
+    assert about_of(write_project(session, {}, limit=0)[0].read_bytes())["version"] == 5
