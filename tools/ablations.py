@@ -2,8 +2,8 @@
 
 Evaluates the weights with all stages on, and once more with each stage switched off: on ten videos of TAP-Vid
 DAVIS, and on folders of labelled videos. With neither, it uses the hard clips of synthetic_val. Prints the
-tables of docs/ablations.md. Each cell comes from one run of retracker.eval, so the same command continues
-where it was interrupted.
+tables of the model card's ablations. Each cell comes from one run of retracker.eval, so the same command
+continues where it was interrupted.
 """
 
 import argparse

@@ -1,4 +1,5 @@
-# The whole tracker: the stages and settings that every new model gets. docs/ablations.md has what each contributes.
+# The whole tracker: the stages and settings that every new model gets.
+# The ablations in retracker/weights/MODEL_CARD.md show what each contributes.
 layers: # of a network that starts without ckpt, where `model` does not mention them
   choice: {redetect: true} # lost points also try less certain matches
   refiner: {peaks: true} # the refiner also sees where each correlation map peaks

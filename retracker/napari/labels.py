@@ -14,10 +14,11 @@ from napari.utils.notifications import show_info
 
 from retracker.media.folders import is_video
 from retracker.media.labels import PIXEL_CENTRE
+from retracker.media.labels.formats.deeplabcut import CONFIG, read_configuration
 from retracker.media.labels.formats.napari import FOUND
 from retracker.media.labels.queries import Labels
 from retracker.media.labels.reading import read_labels, read_queries
-from retracker.media.labels.records import Label, Provenance, StoredVideo
+from retracker.media.labels.records import Edges, Label, Provenance, StoredVideo
 from retracker.media.sources import FrameArray
 from retracker.media.track_files import are_among, holds_tracks
 from retracker.napari import point_tables
@@ -25,6 +26,7 @@ from retracker.napari.layers import place_of
 from retracker.napari.tracking import LayerFrames
 
 SHOWN = (Provenance.PLACED, Provenance.PREDICTED)
+SKELETON = "retracker_skeleton"  # in the metadata of a layer
 
 
 def labels_of(points: Points, film: Image, now: Sequence[float]) -> list[Label]:
@@ -79,7 +81,17 @@ def open_labels(film: Image, file: Path) -> Points:
         raise ValueError("ReTracker needs the film of the labels: open a video, or add an image layer.")
     read = (read_labels if holds_tracks(file) else read_queries)(file, film.source.path)
     show_info(f"{file.name}: {len(read.queries)} {read.description or 'queries'}")
-    return layer_of(read.records or _records_of(read), film, file.stem)
+    layer = layer_of(read.records or _records_of(read), film, file.stem)
+    layer.metadata[SKELETON] = read.edges
+    return layer
+
+
+def skeleton_of(points: Points, film: Image) -> Edges:
+    """The skeleton of a layer's file, or else of the project in which napari-deeplabcut has opened it."""
+    folder = points.metadata.get("root") or film.metadata.get("root")  # of labeled-data
+    if points.metadata.get(SKELETON) or not folder:
+        return points.metadata.get(SKELETON, ())
+    return read_configuration(Path(folder).parent.parent / CONFIG).edges
 
 
 def labels_by_people(

@@ -3,7 +3,7 @@
 import shutil
 import weakref
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from itertools import count
 from math import inf
 from pathlib import Path
@@ -21,9 +21,9 @@ from qtpy.QtWidgets import QLabel, QScrollArea
 from retracker import learning
 from retracker.detection.detector import Detector, read_detector
 from retracker.detection.proposals import propose
-from retracker.media.labels.records import Label
+from retracker.media.labels.records import Edges, Label
 from retracker.napari.detecting import table_of_detections, with_labels
-from retracker.napari.labels import labels_by_people, source_of
+from retracker.napari.labels import labels_by_people, skeleton_of, source_of
 from retracker.napari.panel import Panel, in_a_row, layer_box
 from retracker.napari.point_tables import POSITION, frames_of
 
@@ -94,11 +94,12 @@ class LearnPoints(Panel):
             hint = "predictions do not count, and names are taken from a feature called label or name"
             raise ValueError(f"{points.name}: has no named points that you placed in {film.name}; {hint}.")
         earlier = self._learnt if self.go_on.value else None
+        edges = skeleton_of(points, film)
         self.notes.native.setPlainText("")
         self._note(f"Learning from {len(labels)} labels in {len({label.frame for label in labels})} frames.")
         self._launch(
             "Reading the labelled frames ...",
-            lambda: self._learn(points.unique_id, labels, earlier),
+            lambda: self._learn(points.unique_id, labels, edges, earlier),
             returned=self._adopt,
             errored=self._fail,
         )
@@ -138,7 +139,7 @@ class LearnPoints(Panel):
         frame = next((t for t in self._proposed if t > shown), self._proposed[0])
         dims.set_point(dims.ndim - 3, film.data_to_world((frame, 0, 0))[0])
 
-    def _learn(self, layer_id: object, own: list[Label], earlier: Learnt | None) -> Learnt:
+    def _learn(self, layer_id: object, own: list[Label], edges: Edges, earlier: Learnt | None) -> Learnt:
         """Not in the window's thread."""
         labels = {key: kept for key, kept in earlier.labels.items() if key != layer_id} if earlier else {}
         labels[layer_id] = own
@@ -152,6 +153,8 @@ class LearnPoints(Panel):
         start = earlier.detector if earlier else None
         detector, folder = learning.learn_in(self._scratch, together, None, start, listener, overrides)
         picture = None if detector.report is None else folder / learning.PICTURE
+        parts = {part for _, part in detector.points}
+        detector = replace(detector, edges=tuple(filter(parts.issuperset, edges)) or detector.edges)
         return Learnt(detector=detector, labels=labels, picture=picture)
 
     def _detect(

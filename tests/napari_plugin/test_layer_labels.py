@@ -16,7 +16,7 @@ from napari_builtins.io import csv_to_layer_data, napari_write_points
 from retracker.media.labels import formats
 from retracker.media.labels.formats.napari import to_likelihood
 from retracker.media.labels.records import Label, LabelFile, LabelFormat, LabelledVideo, Provenance
-from retracker.napari.labels import labels_of, layer_of, open_labels
+from retracker.napari.labels import labels_of, layer_of, open_labels, skeleton_of
 
 PLACED, PREDICTED, REJECTED, HIDDEN, *_ = Provenance
 ANIMALS = ["mouse1", "Zo\u00eb", "08", "a, b", '"Al"', "\u9f20", "<b>", "single", ""]
@@ -116,3 +116,15 @@ def test_a_format_that_is_added_opens_without_a_word_in_the_plugin(film, tmp_pat
     (path := tmp_path / "day.beetles").write_text(json.dumps(marks))
     layer = open_labels()(film=film, file=path)
     assert [list(label[:5]) for label in labels_of(layer, film, now=())] == marks
+
+
+@pytest.mark.usefixtures("application")
+def test_a_layer_keeps_the_skeleton_of_its_file(film, tmp_path):
+    np.savez(tmp_path / "q.npz", queries=[[0, 5, 6], [0, 7, 8]], names=["a", "b"], edges=[["a", "b"]])
+    assert skeleton_of(open_labels()(film=film, file=tmp_path / "q.npz"), film) == (("a", "b"),)
+
+
+def test_a_layer_of_napari_deeplabcut_has_the_skeleton_of_its_project(film, tmp_path):
+    (tmp_path / "config.yaml").write_text("skeleton: [[nose, tail]]")
+    layer = Points(ndim=3, metadata={"root": str(tmp_path / "labeled-data" / "walk")})
+    assert skeleton_of(layer, film) == (("nose", "tail"),)

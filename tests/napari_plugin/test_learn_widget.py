@@ -21,7 +21,7 @@ from qtpy.QtWidgets import QApplication
 from retracker.detection.labels import read_labelled_frames
 from retracker.media.labels.formats.napari import to_likelihood
 from retracker.napari.films import open_films
-from retracker.napari.labels import labels_by_people
+from retracker.napari.labels import SKELETON, labels_by_people
 from retracker.napari.learn_widget import LearnPoints
 
 pytestmark = pytest.mark.usefixtures("threshold")
@@ -62,10 +62,16 @@ def wait(panel):
 
 @pytest.fixture(scope="module")
 def learnt(application):  # noqa: ARG001 -- widgets need it
-    panel = panel_with(Image(FRAMES[:6]), labelled([0, 2, 4]))
+    layer = labelled([0, 2, 4])
+    layer.metadata[SKELETON] = (tuple(PARTS)[:2], ("wing", "claw"))
+    panel = panel_with(Image(FRAMES[:6]), layer)
     panel.learn()
     wait(panel)
     return panel
+
+
+def test_the_detector_gets_the_layers_skeleton_among_its_parts(learnt):
+    assert learnt._detector().edges == (tuple(PARTS)[:2],)
 
 
 @pytest.fixture
