@@ -3,20 +3,22 @@
 import hashlib
 import json
 import logging
+import sys
 import warnings
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack, contextmanager, nullcontext
 from dataclasses import replace
 from functools import partial
+from itertools import groupby
 from math import ceil, sqrt
 from os import PathLike
 from pathlib import Path
 from tempfile import TemporaryDirectory
-from typing import Any
+from typing import Any, NamedTuple
 
 import torch
 from hydra.utils import instantiate
-from omegaconf import DictConfig, OmegaConf
+from omegaconf import DictConfig, ListConfig, OmegaConf
 
 from retracker.configuration import compose_config, dotted, quoted, to_dict
 from retracker.cpu.threads import keep_to_quota
@@ -25,18 +27,20 @@ from retracker.detection.detector import Detector, read_detector
 from retracker.detection.labelled_frames import LabelledFrames
 from retracker.detection.labels import read_labelled_frames
 from retracker.detection.lessons import Lesson, edges_of, lessons_of
+from retracker.detection.overview import Overview, lines_of, sheet_of
 from retracker.detection.run import PICTURE as PICTURE
 from retracker.detection.run import Listener as Listener
 from retracker.detection.run import Run
 from retracker.devices import best_device
 from retracker.media.files import write_text
+from retracker.media.image import write_image
 from retracker.media.labels.records import Label, StoredVideo
-from retracker.progress import share_bar, with_progress
+from retracker.progress import share_bar, with_progress, write_line
 from retracker.results.tracked_frames import Progress, silently
 from retracker.tracking.snapshot import digest_of_tensors
 from retracker.training.callbacks import Preempted
 
-DETECTOR, DIGEST = "detector.safetensors", "labels.txt"
+DETECTOR, DIGEST, SHEET = "detector.safetensors", "labels.txt", "labels.png"
 LANDMARKS = "landmarks"  # the folder of their run
 LANDMARK_STEPS = 0.5  # relative to those of the animals: landmarks have no postures
 STEPS_PER_MINUTE = 39  # on a busy core of 2 GHz, for the largest crops, and with the work around the steps
@@ -45,6 +49,7 @@ DOLLAR = "\0"  # stands for a $ in a path while the configuration is composed; n
 NOT_OF_THE_RUN = (
     "labels",
     "video",
+    "landmarks",
     "ckpt",
     "name",
     "resume",
@@ -62,7 +67,8 @@ NOT_OF_THE_RUN = (
     "steps",
 )
 
-Labelled = str | PathLike | Sequence[str | PathLike | Label]
+Source = str | PathLike | Sequence[Label]
+Labelled = str | PathLike | Sequence[Source | Label]
 
 
 @usual_defaults()
@@ -82,15 +88,17 @@ def learn(
 
     Args:
         labels: A project of DeepLabCut, SLEAP or the page, a table of named queries, a ``tracks_folder``,
-            or a list of these, or of ``Label``.
+            or a list of these, of ``Label``, or of lists of ``Label``. A later source changes the labels that
+            it states.
         video: The video of labels that do not say where theirs is: a file, or frames as ``track`` takes them.
         earlier: A detector to go on from, or its file. Parts may have been added, removed or renamed, and
             a correction of a single point counts.
-        folder: Where to keep curves, checkpoints and a picture of the report. A call that was interrupted
-            goes on from there.
-        progress: True for a bar, or called with the share of the work that is done.
+        folder: Where to keep curves, checkpoints, a sheet of the labelled frames and a picture of the report.
+            A call that was interrupted goes on from there.
+        progress: True for an overview of the labels and a bar, or called with the share that is done.
         stop: Once it returns True, the run ends with InterruptedError.
-        overrides: Changes to ``+experiment=detector``, such as ``total_steps=2000``.
+        overrides: Changes to ``+experiment=detector``, such as ``total_steps=2000``. ``landmarks=[a,b]``
+            names the points that belong to no animal, and ``landmarks=[]`` leaves all parts with theirs.
 
     Raises:
         FileNotFoundError: If a file does not exist, or the backbone's weights cannot be downloaded.
@@ -100,6 +108,7 @@ def learn(
         stack.callback(torch.set_num_threads, torch.get_num_threads())  # a quota may lower the number
         scratch = Path(stack.enter_context(TemporaryDirectory()))
         reading: Progress = silently
+        is_shown = progress is True
         if progress is True:
             reading = partial(with_progress, always=True)
             progress = stack.enter_context(share_bar("learning", always=True))
@@ -108,8 +117,18 @@ def learn(
             progress=progress or (lambda _: None),
             stop=stop or (lambda: False),
             reading=reading,
+            show=lambda overview: is_shown and write_line(sys.stderr, str(overview)),
         )
         return learn_in(Path(folder or scratch / "run"), labels, video, earlier, listener, overrides)[0]
+
+
+class Plan(NamedTuple):
+    """A run whose labels have been read and checked."""
+
+    arguments: list[str]  # of its configuration
+    lessons: list[Lesson]
+    earlier: Detector | None
+    folder: Path
 
 
 def learn_in(
@@ -120,26 +139,49 @@ def learn_in(
     listener: Listener,
     overrides: Sequence[str],
 ) -> tuple[Detector, Path]:
-    """The one start of a run, which is continued: returns the detector, and the run's folder.
+    """Start or continue a run. Returns the detector, and the run's folder.
 
     That lies below ``folder``. Without one, the overrides are all the arguments of ``retracker.train``.
     Raises InterruptedError if it is stopped.
     """
+    arguments, lessons, detector, run_folder = planned(folder, labels, video, earlier, listener, overrides)
+    if not (run_folder / DETECTOR).exists():
+        with nullcontext() if folder is None else without_lightnings_notes():
+            learnt = from_lessons(lessons, arguments, listener)
+        if learnt.landmarks is None and detector is not None:
+            learnt = learnt.with_landmarks(detector.landmarks)
+        learnt.with_order(lessons[0].labels.order).save(run_folder / DETECTOR)
+        for own in (run_folder, run_folder / LANDMARKS):
+            for checkpoint in own.glob("checkpoints/*.ckpt"):
+                checkpoint.unlink()
+
+    return with_current_edges(run_folder / DETECTOR, lessons), run_folder
+
+
+def planned(
+    folder: Path | None,
+    labels: Labelled,
+    video: Any,
+    earlier: Detector | str | PathLike | None,
+    listener: Listener,
+    overrides: Sequence[str],
+) -> Plan:
+    """Do what ``learn_in`` does before it trains: read the labels, and show what was understood of them."""
     keep_to_quota()
     sources = [labels] if isinstance(labels, str | PathLike) else list(labels)
     # The configuration names the files; what is in memory goes beside it.
-    in_memory = [one for one in sources if isinstance(one, Label)]
+    files = [one for one in sources if isinstance(one, str | PathLike)]
     frames = None if video is None or isinstance(video, str | PathLike) else StoredVideo.of(video)
     detector = earlier if isinstance(earlier, Detector) else None
     arguments = list(overrides)
     if folder is not None:
-        files = [one for one in sources if not isinstance(one, Label)]
         earlier_file = None if isinstance(earlier, Detector) else earlier
         paths = arguments_for(files, None if frames else video, earlier_file, folder)
         arguments = [*paths, "~callbacks.progress", *overrides]
     cfg = composed(arguments)
     detector = detector if cfg.ckpt is None else read_detector(cfg.ckpt)
-    lessons = checked_labels(cfg, in_memory, frames, detector, listener)
+    in_order = grouped(sources) or listed_in(cfg.labels)
+    lessons = checked_labels(cfg, in_order, frames, detector, listener)
 
     if cfg.total_steps is None:
         steps = steps_for(len(lessons[0].labels.frames), cfg.steps.least, cfg.steps.frames, cfg.steps.most)
@@ -149,18 +191,13 @@ def learn_in(
     digest = "".join(digest_of(cfg, lesson.labels, lesson.earlier) for lesson in lessons)
     arguments.append(f"paths.date=labels-{digest}")
     run_folder = claimed(Path(composed(arguments).paths.output_dir), digest)
+    write_image(run_folder / SHEET, sheet_of(lessons))
+    listener.show(Overview(lines=lines_of(lessons), sheet=run_folder / SHEET))
+    for remark in lessons[0].labels.remarks:
+        listener.say(remark)
     if not (run_folder / DETECTOR).exists():
         listener.inform(duration(cfg.total_steps, with_landmarks=len(lessons) > 1))
-        with nullcontext() if folder is None else without_lightnings_notes():
-            learnt = from_lessons(lessons, arguments, listener)
-        if learnt.landmarks is None and detector is not None:
-            learnt = learnt.with_landmarks(detector.landmarks)
-        learnt.save(run_folder / DETECTOR)
-        for own in (run_folder, run_folder / LANDMARKS):
-            for checkpoint in own.glob("checkpoints/*.ckpt"):
-                checkpoint.unlink()
-
-    return with_current_edges(run_folder / DETECTOR, lessons), run_folder
+    return Plan(arguments, lessons, detector, run_folder)
 
 
 def with_current_edges(path: Path, lessons: list[Lesson]) -> Detector:
@@ -235,35 +272,52 @@ def arguments_for(
     ]
 
 
+def landmarks_override(names: Sequence[str]) -> str:
+    """Name the parts that belong to no animal. Without any, none are chosen by how they move."""
+    return f"landmarks=[{','.join(quoted(name.replace('$', DOLLAR)) for name in names)}]"
+
+
 def as_override(path: str | PathLike | None) -> str:
     return quoted(None if path is None else str(Path(path).absolute()).replace("$", DOLLAR))
 
 
+def grouped(sources: Sequence[Source | Label]) -> list[Source]:
+    """Make one source of the labels that follow each other in a list."""
+    groups: list[Source] = []
+    for are_labels, group in groupby(sources, key=lambda one: isinstance(one, Label)):
+        members: list[Any] = list(group)
+        groups += [members] if are_labels else members
+    return groups
+
+
+def listed_in(value: Any) -> list[str]:
+    """Read a setting that is one name or a list of them; Hydra takes some names for numbers."""
+    return list(map(str, value if isinstance(value, ListConfig) else [value]))
+
+
 def checked_labels(
     cfg: DictConfig,
-    in_memory: Sequence[Label],
+    sources: Sequence[Source],
     frames: StoredVideo | None,
     earlier: Detector | None,
     listener: Listener,
 ) -> list[Lesson]:
-    """What is learnt from. The listener hears what was left out."""
-    files = [cfg.labels] if isinstance(cfg.labels, str | int) else cfg.labels
-    sources: list[str | Path | Sequence[Label]] = [Path(str(each)) for each in files]
-    sources += [in_memory] if in_memory else []
-    video = Path(cfg.video) if cfg.video else frames
-    may_guess = earlier is None or earlier.num_animals > 1
-    landmarks = () if earlier is None else earlier.landmark_names
+    """Read and check what is to be learnt."""
+    known = {} if earlier is None else dict(zip(earlier.names, earlier.points, strict=True))
     labels = read_labelled_frames(
-        sources, video, may_guess=may_guess, landmarks=landmarks, progress=listener.reading
+        [Path(one) if isinstance(one, str | PathLike) else one for one in sources],
+        Path(cfg.video) if cfg.video else frames,
+        known=known,
+        may_guess=earlier is None or earlier.num_animals > 1,
+        landmarks=None if cfg.landmarks == "auto" else listed_in(cfg.landmarks),
+        progress=listener.reading,
     )
-    lessons = lessons_of(labels, earlier, instantiate(cfg.data.crop))
-
-    with_video = sum(frame.video is not None for frame in labels.frames)
-    counts = f"{len(labels.frames)} labelled frames, {with_video} of them with their video"
-    listener.inform(f"{sum(len(lesson.labels.names) for lesson in lessons)} points in {counts}")
-    for remark in lessons[0].labels.remarks:
-        listener.say(remark)
-    return lessons
+    try:
+        return lessons_of(labels, earlier, instantiate(cfg.data.crop))
+    except ValueError:
+        for remark in labels.remarks:  # they may tell why there are too few labels
+            listener.say(remark)
+        raise
 
 
 def composed(arguments: Sequence[str]) -> DictConfig:

@@ -45,7 +45,7 @@ from retracker.checkpoint.building import is_tracker
 from retracker.checkpoint.pretrained import caching_in, external_parts
 from retracker.checkpoint.registers import as_trained, with_digest, with_variant_of_pretrained
 from retracker.checkpoint.settings import config_to_train, with_preset
-from retracker.commands.learn import print_report
+from retracker.commands.learn import print_overview, print_report
 from retracker.commands.shell import memory_advice, out_of_memory, say
 from retracker.configuration import (
     RunFailed,
@@ -434,7 +434,7 @@ def train_detector(cfg: DictConfig, arguments: Sequence[str]) -> int:
     if place(os.environ).launcher != ALONE:
         raise ValueError("+experiment=detector: runs in one process, without torchrun or srun")
     set_up_process(cfg)
-    listener = learning.Listener(say=say, inform=say)
+    listener = learning.Listener(say=say, inform=say, show=print_overview)
     try:
         detector, folder = learning.learn_in(None, [], None, None, listener, arguments)
     except InterruptedError:

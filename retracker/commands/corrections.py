@@ -18,5 +18,5 @@ def corrected(
     if labels.names is None:
         raise ValueError("--keyframes: expected a name for each, which says what point it is")
     queries = tables.in_window(labels.queries, source.window)
-    detector = detector.with_keyframes(queries, labels.names)
+    detector = detector.with_keyframes(queries, labels.names, labels.individuals)
     return detector, labels.predicted

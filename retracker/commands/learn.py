@@ -7,8 +7,10 @@ from pathlib import Path
 from retracker import learning
 from retracker.commands import shell
 from retracker.commands.shell import say
+from retracker.commands.tables import parse_names
 from retracker.configuration import MISTAKES, one_line
 from retracker.detection.detector import Detector, read_detector
+from retracker.detection.overview import Overview
 from retracker.host import STOPPED
 
 
@@ -20,15 +22,26 @@ def run(args: Namespace) -> int:
     device = args.device if args.device == "auto" else shell.find_device(args.device)
     overrides = learning.device_overrides(device)
     overrides += [] if args.steps is None else [f"total_steps={args.steps}"]
+    if args.landmarks is not None:
+        names = () if args.landmarks == "none" else parse_names(args.landmarks)
+        overrides.append(learning.landmarks_override(names))
 
     with shell.interruptible() as stop, shell.share_bar("learning") as progress:
         listener = learning.Listener(
-            say=say, inform=say, progress=progress, stop=stop, reading=shell.with_progress
+            say=say,
+            show=print_overview,
+            inform=say,
+            progress=progress,
+            stop=stop,
+            reading=shell.with_progress,
         )
+        request = folder, args.labels, args.video, args.earlier, listener, overrides
         try:
-            detector, run_folder = learning.learn_in(
-                folder, args.labels, args.video, args.earlier, listener, overrides
-            )
+            if args.dry_run:
+                learning.planned(*request)
+                say("nothing was learnt; if this is right, run the command again without --dry-run")
+                return 0
+            detector, run_folder = learning.learn_in(*request)
         except InterruptedError:
             say("stopped; the same command goes on from here")
             return stop() or STOPPED
@@ -48,6 +61,13 @@ def check_replaceable(path: Path) -> None:
             read_detector(path)
     except ValueError:
         raise ValueError(f"--out: {path} exists and is no detector; choose another name") from None
+
+
+def print_overview(overview: Overview) -> None:
+    say("It learns from:")
+    for line in overview.lines:
+        say(f"  {line}")
+    say(f"sheet of labelled frames, each beside the crop that the network sees: {overview.sheet}")
 
 
 def print_report(detector: Detector, folder: Path, file: Path, *, has_earlier: bool = False) -> None:

@@ -16,10 +16,12 @@ from retracker.demo.review import open_labels
 from retracker.demo.scheme import Scheme
 from retracker.demo.session import MAX_SESSIONS, open_clip
 from retracker.demo.workspace import Workspace
-from retracker.detection.animals import sorted_into_animals
+from retracker.detection.animals import sorted_into_animals, without_fragments
+from retracker.detection.merging import Statement, merged
 from retracker.media.files import existing_file
 from retracker.media.folders import is_result, videos_in
 from retracker.media.labels.formats import deeplabcut, read_label_file
+from retracker.media.labels.individuals import NO_ANIMAL
 from retracker.media.labels.queries import Labels
 from retracker.media.labels.reading import read_labels
 from retracker.media.labels.records import Label, LabelledVideo, Provenance, listed
@@ -137,8 +139,18 @@ def _numbered_animals(labels: list[Label]) -> dict[tuple, str]:
             frames.setdefault((label.video, label.frame), []).append(label)
     if not frames:
         return {}
-    animals = sorted_into_animals(list(frames.values()), may_guess=False, has_tracks=True)
-    if set(animals.individuals) == {label.individual for own in frames.values() for label in own}:
+    statements = [
+        Statement("", f"frame {t:.0f}", (video, t), video.path, video.size or (1, 1), own)
+        for (video, t), own in frames.items()
+    ]
+    statements, _ = without_fragments(statements, range(len(statements)))
+    cells, _ = merged(statements)
+    of_animals = [{key: own for key, own in frame.items() if key != NO_ANIMAL} for frame in cells.values()]
+    order = [label for one in statements for label in one.labels]
+    animals = sorted_into_animals(of_animals, [one.recording for one in statements], order)
+    if set(animals.individuals) == {label.individual for own in frames.values() for label in own} - {
+        NO_ANIMAL
+    }:
         return {}
     return {
         _place(Label(part, t, *xy)): individual

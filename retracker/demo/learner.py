@@ -20,6 +20,7 @@ from retracker.demo.points import UserError, naming, point_names
 from retracker.demo.scheme import Scheme
 from retracker.demo.session import Session
 from retracker.detection.detector import Detector, read_detector
+from retracker.detection.overview import Overview
 from retracker.media.labels.records import Label, StoredVideo
 
 SUFFIX = ".safetensors"
@@ -38,6 +39,7 @@ class Learner:
         self._stopped = False
         self._share = 0.0  # of the run that is done
         self._remarks: list[str] = []
+        self.overview: Overview | None = None  # of the labels of the latest run
         self._detector: Detector | None = None
         self._labels: ByVideo = {}  # that it has learnt here
         self.number = 0  # counts detectors, so that pages notice another
@@ -56,7 +58,7 @@ class Learner:
             detector = read_detector(path)
         with self._lock:
             self._check_idle()
-            self._run, self._remarks = None, []
+            self._run, self._remarks, self.overview = None, [], None
             self._take(detector, name, {}, None)
 
     def start(self, sessions: Iterable[Session], scheme: Scheme, *, again: bool) -> None:
@@ -71,6 +73,7 @@ class Learner:
             still_open = {folder: labels for folder, labels in self._labels.items() if folder.exists()}
             labels = (still_open if again else {}) | own
             self._stopped, self._share, self._remarks = False, 0.0, []
+            self.overview = None
             name = self.name if again else (videos[0].name if len(videos) == 1 else "detector") + SUFFIX
             self._run = self._executor.submit(self._learn, labels, earlier, name)
 
@@ -106,6 +109,8 @@ class Learner:
                 "condition": condition,
                 "share": self._share,
                 "remarks": list(self._remarks),
+                "overview": self.overview
+                and {"lines": self.overview.lines, "run": self.overview.sheet.parent.name},
                 "error": self._message(error) if condition == "failed" else None,
                 "detector": about and about | own,
             }
@@ -114,12 +119,14 @@ class Learner:
         learning = importlib.import_module("retracker.learning")  # Lightning is slow to load
         listener = learning.Listener(
             say=lambda remark: self._remarks.append(self._without_folders(remark)),
+            show=lambda overview: setattr(self, "overview", overview),
             progress=lambda share: setattr(self, "_share", share),
             stop=lambda: self._stopped,
         )
         together = [label for own in labels.values() for label in own]
         try:
-            overrides = learning.device_overrides(self._device)
+            # The user's scheme says which points are landmarks.
+            overrides = [*learning.device_overrides(self._device), learning.landmarks_override([])]
             detector, folder = learning.learn_in(
                 self._folder / "runs", together, None, earlier, listener, overrides
             )

@@ -170,6 +170,7 @@ class Demo:
             Route("/api/detector/stop", self.stop_learning, methods=["POST"]),
             Route("/api/detector/file", self.download_detector),
             Route("/api/detector/picture", self.report_picture),
+            Route("/api/detector/sheet", self.sheet_of_labels),
         ]
         for (method, path), endpoint in endpoints.items():
             routes.append(Route("/api/sessions/{session}" + path, endpoint, methods=[method]))
@@ -382,6 +383,11 @@ class Demo:
         if self._learner.picture is None:
             raise UserError("only a detector that was learnt here has a picture", HTTPStatus.NOT_FOUND)
         return FileResponse(self._learner.picture)
+
+    def sheet_of_labels(self, _: Request) -> Response:
+        if (overview := self._learner.overview) is None:
+            raise UserError("the labels are drawn when learning begins", HTTPStatus.NOT_FOUND)
+        return FileResponse(overview.sheet)
 
     def proposals(self, request: Request) -> Response:
         """The frames that are most worth labelling."""

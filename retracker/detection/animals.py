@@ -1,25 +1,28 @@
-"""Sorting the labels of frames into animals and parts."""
+"""Lay out the merged labels of frames as arrays, with an axis of animals and one of parts."""
 
-import re
 from collections import Counter
-from collections.abc import Iterator, Sequence
-from math import isfinite
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from typing import NamedTuple
 
 import numpy as np
 from jaxtyping import Bool, Float
 
-from retracker.media.labels.individuals import guess_individuals, part_of, point_name
+from retracker.detection.cells import Cells, teaches
+from retracker.detection.merging import Frame, Statement
+from retracker.media.labels.individuals import NO_ANIMAL, point_name
+from retracker.media.labels.naming import (
+    FURTHER,
+    NOTHING,
+    Known,
+    Point,
+    folded,
+    further_number,
+    numbered_animals,
+)
 from retracker.media.labels.records import Label, Provenance, counted, listed
 
 MAX_PARTS, MAX_ANIMALS = 500, 500  # of one detector
 FEW_FRAMES = 3  # of a video; a part may well be hidden in all of them
-FIRST_ANIMAL = "animal1"  # as a detector calls its unnamed animal beside further ones
-FURTHER_POINT = re.compile(r"(animal\d+)_(.+)")  # of an animal that ``further_names`` has named
-
-Meanings = dict[str, tuple[str, str]]  # the animal and the part of each name
-Body = dict[str, Label]  # by part
-Bodies = dict[tuple[str, int], Body]  # by animal, and by how many of its name came before
 
 
 class Animals(NamedTuple):
@@ -27,49 +30,104 @@ class Animals(NamedTuple):
 
     parts: tuple[str, ...]
     individuals: tuple[str, ...]
-    names: tuple[str, ...]  # animal by animal
     points: Float[np.ndarray, "F A P 2"]  # NaN where not labelled
     hidden: Bool[np.ndarray, "F A P"]  # as a person has said; a position is then only a guess
-    empty: Bool[np.ndarray, "F A P"]  # the cells of a labelled animal that a person skipped
+    empty: Bool[np.ndarray, "F A P"]  # the cells of a labelled animal that a source states to be empty
+    skipped: Bool[
+        np.ndarray, "F A P"
+    ]  # those of them that are of a program in which hidden parts are skipped
     remarks: list[str]
 
 
-def sorted_into_animals(frames: list[list[Label]], *, may_guess: bool, has_tracks: bool) -> Animals:
-    """With ``has_tracks``, the individuals are SLEAP's tracks, of which one animal may have several."""
-    frames, remarks = _with_one_spelling(frames)
-    meanings, is_guessed = _meanings([label for labels in frames for label in labels], may_guess=may_guess)
-    bodies = [_bodies(labels, meanings) for labels in frames]
-    all_parts = list(dict.fromkeys(part for _, part in meanings.values()))
-    labelled = {meanings[label.name][1] for labels in frames for label in labels if teaches(label)}
-    parts = [part for part in all_parts if part in labelled]
-    if unused := [part for part in all_parts if part not in labelled]:
-        remarks.append(f"Parts that are labelled in no frame are left out ({counted(unused)}).")
-
-    animals, said = _animals(bodies, meanings, has_tracks=has_tracks)
+def sorted_into_animals(
+    frames: Sequence[Frame], recordings: Sequence[str], order: Sequence[Label]
+) -> Animals:
+    """Give each animal a row and each part a column, in the ``order`` in which labels first name them."""
+    bodies = [{place: cells for place, cells in frame.items() if is_taught(cells)} for frame in frames]
+    labelled = {
+        one.part for frame in bodies for cells in frame.values() for one in cells.values() if teaches(one)
+    }
+    parts = [part for part in dict.fromkeys(label.part for label in order) if part in labelled]
+    animals, remarks = _individuals(bodies, recordings, order)
     _check(len(animals), len(parts))
-    if is_guessed:
-        remarks.append(
-            f"By their names, the points are taken for {len(animals)} animals ({listed(animals)}). If they "
-            f"are parts of one animal, put the number last, as in {parts[0]}_{animals[0]}."
-        )
-    name_of = {meaning: name for name, meaning in meanings.items() if name != meaning[1]}
-    names = tuple(
-        name_of.get((animal, part), point_name(animal, part)) for animal in animals for part in parts
-    )
+
     points = np.full((len(frames), len(animals), len(parts), 2), np.nan, np.float32)
     hidden = np.zeros(points.shape[:-1], bool)
     is_empty = np.zeros_like(hidden)
+    is_skipped = np.zeros_like(hidden)
     columns = {part: n for n, part in enumerate(parts)}
-    for frame, frame_bodies in enumerate(bodies):
-        for row, body in _rows(frame_bodies, animals):
-            for part in body.keys() & labelled:
-                label = body[part]
-                points[frame, row, columns[part]] = label.x, label.y
-                hidden[frame, row, columns[part]] = label.provenance is Provenance.OCCLUDED
-                is_empty[frame, row, columns[part]] = label.is_skipped and not label.has_position
-    stated = {label.individual for labels in frames for label in labels if label.individual}
-    individuals = tuple(stated if animals == [""] and len(stated) == 1 else animals)
-    return Animals(tuple(parts), individuals, names, points, hidden, is_empty, remarks + said)
+    for n, frame in enumerate(bodies):
+        for row, cells in _rows(frame, animals):
+            for part in cells.keys() & labelled:
+                label, cell = cells[part], (n, row, columns[part])
+                if teaches(label):
+                    points[cell] = label.x, label.y
+                hidden[cell] = label.provenance is Provenance.OCCLUDED
+                is_empty[cell] = label.provenance is Provenance.HIDDEN
+                is_skipped[cell] = label.is_skipped and not label.has_position
+    return Animals(tuple(parts), tuple(animals), points, hidden, is_empty, is_skipped, remarks)
+
+
+def is_taught(cells: Cells) -> bool:
+    return any(map(teaches, cells.values()))
+
+
+def names_of(animals: Animals, labels: Iterable[Label], known: Known = NOTHING) -> tuple[str, ...]:
+    """Name the points, animal by animal, as the user did. Only among several must a name have its animal."""
+    given = [(name, *point) for name, point in known.items()]
+    given += dict.fromkeys((label.name, label.individual or "", label.part) for label in labels)
+    in_full: dict[Point, str] = {}
+    bare = set()
+    for name, individual, part in given:
+        if folded(name) == folded(part) or individual == NO_ANIMAL:
+            bare.add(part)
+        else:
+            in_full.setdefault((individual, part), name)
+    if len(animals.individuals) == 1:
+        [only] = animals.individuals
+        return tuple(part if part in bare else in_full.get((only, part), part) for part in animals.parts)
+    return tuple(
+        in_full.get((animal, part), point_name(animal, part))
+        for animal in animals.individuals
+        for part in animals.parts
+    )
+
+
+def without_fragments(
+    statements: Sequence[Statement], tracked: Collection[int]
+) -> tuple[list[Statement], list[str]]:
+    """Drop the names of SLEAP's tracks unless each is one animal: a track may end, and another go on.
+
+    ``tracked`` are the numbers of the statements that come from SLEAP.
+    """
+    by_video: dict[str, set[str]] = {}
+    by_frame: dict[object, set[str]] = {}
+    has_doubles = False
+    for n, statement in enumerate(statements):
+        placed = [
+            one for one in statement.labels if teaches(one) and one.individual not in (None, "", NO_ANIMAL)
+        ]
+        names = {str(label.individual) for label in placed}
+        by_video.setdefault(statement.recording, set()).update(names)
+        by_frame.setdefault(statement.key, set()).update(names)
+        has_doubles |= n in tracked and len({(one.individual, one.part) for one in placed}) < len(placed)
+    num_tracks, at_once = (max(map(len, names.values())) for names in (by_video, by_frame))
+    if not tracked or (num_tracks <= at_once and not has_doubles):
+        return list(statements), []
+
+    def unnamed(label: Label) -> Label:
+        return label if label.individual == NO_ANIMAL else label._replace(individual="", name=label.part)
+
+    renamed = [
+        one._replace(labels=list(map(unnamed, one.labels))) if n in tracked else one
+        for n, one in enumerate(statements)
+    ]
+    cause = (
+        "a frame has two animals on one track"
+        if has_doubles
+        else f"a video has {num_tracks} tracks, but no frame has more than {at_once}"
+    )
+    return renamed, [f"The names of SLEAP's tracks are not used: {cause}."]
 
 
 def skipped_parts(animals: Animals, recordings: Sequence[str]) -> Bool[np.ndarray, "F A P"]:
@@ -78,7 +136,7 @@ def skipped_parts(animals: Animals, recordings: Sequence[str]) -> Bool[np.ndarra
     That is likely if half of an animal is empty, or half of a part's cells in all frames or in a video.
     """
     is_placed = np.isfinite(animals.points[..., 0]) & ~animals.hidden
-    is_skipped = animals.empty & (is_placed.mean(-1, keepdims=True) > 0.5)
+    is_skipped = animals.skipped & (is_placed.mean(-1, keepdims=True) > 0.5)
     is_skipped &= is_placed.sum((0, 1)) > is_skipped.sum((0, 1))
     frames_of: dict[str, list[int]] = {}
     for frame, recording in enumerate(recordings):
@@ -89,19 +147,20 @@ def skipped_parts(animals: Animals, recordings: Sequence[str]) -> Bool[np.ndarra
     return is_skipped
 
 
-def teaches(label: Label) -> bool:
-    """Whether a person has placed the point, or has said that it is hidden."""
-    is_placed = label.provenance is Provenance.PLACED and isfinite(label.x + label.y)
-    return is_placed or label.provenance is Provenance.OCCLUDED
-
-
 def check_counts(frames: list[list[Label]]) -> None:
     """Raise ValueError, before any image is read, for more animals or parts than a detector takes."""
-    labels = [label for labels in frames for label in labels if label.has_position]
-    meanings, is_guessed = _meanings(labels, may_guess=True)
-    at_once = [max(Counter(label.part for label in own).values()) for own in frames]
-    guessed = {animal for animal, _ in meanings.values()} if is_guessed else set()
-    _check(max([len(guessed), *at_once]), len({part for _, part in meanings.values()}))
+    placed = [[label for label in labels if label.has_position] for labels in frames]
+    unstated = {label.name for labels in placed for label in labels if label.individual is None}
+    split = numbered_animals(unstated)
+    parts = [[split.get(label.name, ("", label.part))[1] for label in labels] for labels in placed]
+    at_once = [count for own in parts for count in Counter(own).values()]
+    _check(max(at_once, default=0), len({part for own in parts for part in own}))
+
+
+def further_names(animals: Sequence[str], count: int, first: int) -> list[str]:
+    """Numbered names for the animals that are missing from ``count``."""
+    numbered = (f"{FURTHER}{n}" for n in range(first, first + count))
+    return [animal for animal in numbered if animal not in animals][: count - len(animals)]
 
 
 def _check(num_animals: int, num_parts: int) -> None:
@@ -110,98 +169,46 @@ def _check(num_animals: int, num_parts: int) -> None:
             raise ValueError(f"the labels have {count:,} {what}, but a detector learns at most {most}")
 
 
-def _with_one_spelling(frames: list[list[Label]]) -> tuple[list[list[Label]], list[str]]:
-    """NOSE is nose, unless a frame has both."""
-    first: dict[str, Label] = {}
-    distinct = set()
-    for labels in frames:
-        uses = Counter(name.casefold() for name in {label.name for label in labels})
-        distinct |= {name for name, count in uses.items() if count > 1}
-        for label in labels:
-            first.setdefault(label.name.casefold(), label)
-    changed = {}
+def _individuals(
+    frames: Sequence[Frame], recordings: Sequence[str], order: Sequence[Label]
+) -> tuple[list[str], list[str]]:
+    """Name the animals of a detector, after those of the video that has the most. Returns remarks, too."""
+    by_video: dict[str, set[str]] = {}
+    for frame, recording in zip(frames, recordings, strict=True):
+        by_video.setdefault(recording, set()).update(place for place in frame if isinstance(place, str))
+    labelled = set().union(*by_video.values())
+    named = [name for name in dict.fromkeys(label.individual or "" for label in order) if name in labelled]
 
-    def respelt(label: Label) -> Label:
-        usual = first[label.name.casefold()]
-        if usual.name == label.name or label.name.casefold() in distinct:
-            return label
-        changed[label.name] = f"{label.name} as {usual.name}"
-        return label._replace(name=usual.name, individual=usual.individual, part=usual.part)
+    # A detector's animal2 stands beside the labelled animal, also in another video.
+    has_unnamed = any(isinstance(place, int) for frame in frames for place in frame)
+    among_several = {label.individual for label in order if label.name != label.part}
+    further = {one for one in named if further_number(one) > 1 and (has_unnamed or one in among_several)}
+    chosen = max((names - further for names in by_video.values()), key=len)
+    animals = [name for name in named if name in chosen or name in further]
+    at_once = max(map(len, frames))
+    count = max(at_once, len(animals) + (has_unnamed and not chosen))
 
-    frames = [list(map(respelt, labels)) for labels in frames]
-    remark = f"Names that differ only in their capitals count as one: {listed(changed.values())}."
-    return frames, [remark] if changed else []
-
-
-def _meanings(labels: list[Label], *, may_guess: bool) -> tuple[Meanings, bool]:
-    """As the labels state them; and whether they were guessed, since no label can state them."""
-    names = dict.fromkeys(label.name for label in labels)
-    unstated = {label.name for label in labels if label.individual is None}
-    further = {found[0]: (found[1], found[2]) for found in map(FURTHER_POINT.fullmatch, unstated) if found}
-    guess = guess_individuals((unstated - further.keys()) or unstated) if may_guess else {}
-    if guess and all(label.individual is None for label in labels):
-        return {name: guess.get(name) or further[name] for name in names}, True
-    stated = {label.name: (label.individual, label.part) for label in labels if label.individual}
-    # A table may have the animals of a detector's result, which are not all in the project.
-    parts = {label.part for label in labels} | {part for _, part in guess.values()}
-    stated = {name: meaning for name, meaning in further.items() if meaning[1] in parts} | stated
-    # With one animal, a name is that of the part, whatever each source calls the animal.
-    if all(name == part for name, (_, part) in stated.items()):
-        return {name: ("", name) for name in names}, False
-
-    individuals = {individual for individual, _ in (guess | stated).values()}
-    are_further = all(FURTHER_POINT.fullmatch(name) and part in names for name, (_, part) in stated.items())
-    unnamed = FIRST_ANIMAL if are_further else ""
-    return {name: stated.get(name) or _by_prefix(name, individuals, unnamed) for name in names}, False
-
-
-def _by_prefix(name: str, individuals: set[str], unnamed: str) -> tuple[str, str]:
-    """The animal and the part of a name in a table, which may correct the animals of a project."""
-    prefixes = (name[:end] for end in range(len(name), 0, -1))
-    owner = next((one for one in prefixes if one in individuals and part_of(name, one) != name), unnamed)
-    return owner, part_of(name, owner)
-
-
-def _bodies(labels: list[Label], meanings: Meanings) -> Bodies:
-    """The cells of each labelled animal. A name's second label in a frame is that of a second animal."""
-    bodies: Bodies = {}
-    seen = Counter[str]()
-    for label in labels:
-        animal, part = meanings[label.name]
-        if teaches(label) or label.is_skipped:
-            bodies.setdefault((animal, seen[label.name]), {})[part] = label
-        seen[label.name] += 1
-    return {key: body for key, body in bodies.items() if any(map(teaches, body.values()))}
-
-
-def _animals(bodies: list[Bodies], meanings: Meanings, *, has_tracks: bool) -> tuple[list[str], list[str]]:
-    """The names of the animals, and remarks. The only animal may have no name."""
-    labelled = {animal for frame in bodies for animal, _ in frame} - {""}
-    animals = [animal for animal in dict.fromkeys(one for one, _ in meanings.values()) if animal in labelled]
-    count, remarks = max(map(len, bodies)), []
-    if len(animals) > count and has_tracks:
+    remarks = []
+    if others := [name for name in named if name not in animals]:
         remarks.append(
-            f"Of the {len(animals)} tracks, no frame has more than {count}, so that many animals are learnt."
+            f"Other videos have other animals ({counted(others)}). They are learnt from, but the detector "
+            f"looks for {count} at once."
         )
-        animals = []
-    if not animals and count == 1:
-        return [""], remarks
-    if len(animals) < count:
-        added = further_names(animals, count, first=1)
+    if count == 1:
+        return [""] if others or not animals else animals, remarks
+    if added := further_names(animals, count, first=1):
         remarks.append(f"Animals that the labels do not name are called {listed(added)}.")
-        animals += added
-    return animals, remarks
+    elif at_once < count:
+        remarks.append(
+            f"No frame has more than {at_once} of the {count} animals. If an animal has two names "
+            f"({listed(animals)}), call it the same everywhere."
+        )
+    return (animals + added if chosen else sorted(animals + added, key=further_number)), remarks
 
 
-def further_names(animals: Sequence[str], count: int, first: int) -> list[str]:
-    """Numbered names for the animals that are missing from ``count``."""
-    numbered = (f"animal{n}" for n in range(first, first + count))
-    return [animal for animal in numbered if animal not in animals][: count - len(animals)]
-
-
-def _rows(bodies: Bodies, animals: list[str]) -> Iterator[tuple[int, Body]]:
-    """Each body with the place of its animal; those of no known animal take the free places."""
-    rows = {key: animals.index(key[0]) for key in bodies if key[0] in animals and not key[1]}
-    free = (row for row in range(len(animals)) if row not in rows.values())
-    for key, body in bodies.items():
-        yield (rows[key] if key in rows else next(free)), body
+def _rows(frame: Frame, animals: Sequence[str]) -> Iterator[tuple[int, Cells]]:
+    """Yield each body with the row of its animal; those of no known animal take the free rows."""
+    free = (row for row, animal in enumerate(animals) if animal not in frame)
+    rows = {animal: row for row, animal in enumerate(animals)}
+    for place, cells in frame.items():
+        yield (rows[place] if isinstance(place, str) and place in rows else next(free)), cells

@@ -7,6 +7,7 @@ from math import sqrt
 
 import cv2
 import numpy as np
+from jaxtyping import Int
 
 from retracker.detection.body import as_complex
 from retracker.detection.crops import Image, image_of
@@ -51,11 +52,10 @@ def measures_of(image: Image) -> tuple[float, float, float]:
 
 
 def unfamiliar(
-    labelled: Conditions | None, result: VideoTracks, source: FrameSource, shape: tuple[int, int]
+    labelled: Conditions | None, result: VideoTracks, source: FrameSource, columns: Int[np.ndarray, "A P"]
 ) -> str:
-    """How a video differs from the labelled ones, if it does. ``shape`` counts animals and their parts."""
-    num_animals, num_parts = shape
-    columns = np.arange(num_animals * num_parts).reshape(shape)
+    """How a video differs from the labelled ones, if it does. ``columns`` are those of the animals."""
+    num_parts = columns.shape[1]
     better_half = np.sort(result.confidence.numpy()[:, columns])[..., num_parts // 2 :]
     unsure_share = (better_half.mean(-1).max(-1) < UNSURE).mean()
     is_unsure = bool(unsure_share > 0.5)

@@ -6,7 +6,6 @@ from itertools import product, starmap
 from os import PathLike
 from pathlib import Path
 from typing import Any
-from unicodedata import normalize
 
 import numpy as np
 import torch
@@ -32,7 +31,8 @@ from retracker.detection.stills import Stills, with_cuts
 from retracker.devices import net_device
 from retracker.geometry.coords import inside
 from retracker.media.labels.individuals import NO_ANIMAL, point_name
-from retracker.media.labels.records import Edges, listed
+from retracker.media.labels.naming import known_names
+from retracker.media.labels.records import Edges
 from retracker.media.sources import FrameSource
 from retracker.results import TrackResult
 from retracker.results.tracked_frames import source_of
@@ -53,7 +53,8 @@ class Detector(Finder):
     """Named points that were learnt from labels. Give it to ``track`` as the queries; it needs no click.
 
     Attributes:
-        names: The name of each point, animal by animal, as ``read_labels`` gives them; landmarks come last.
+        names: The name of each point, animal by animal, as ``read_labels`` gives them. Landmarks come last,
+            unless they were labelled among the parts of the only animal.
         parts: The names of one animal's points.
         individuals: The name of each animal; that of the only one may be empty.
         report: The errors on labelled frames that were held out; None if there were none.
@@ -73,6 +74,7 @@ class Detector(Finder):
     settings: DetectorSettings = field(default_factory=DetectorSettings)
     edges: Edges = ()
     landmarks: "Detector | None" = None
+    landmark_columns: tuple[int, ...] = ()  # their places among the names; empty: the last ones
     conditions: Conditions | None = None  # of the labelled frames; version 1 has none
     keyframes: Tensor = field(default_factory=lambda: torch.zeros(0, 4))  # rows (point, t, x, y)
     schedule: Schedule = field(default_factory=Schedule)
@@ -104,7 +106,14 @@ class Detector(Finder):
     @property
     def points(self) -> tuple[tuple[str, str], ...]:
         """The individual and the part of each of ``names``."""
-        return *product(self.individuals, self.parts), *product([NO_ANIMAL], self.landmark_names)
+        points = *product(self.individuals, self.parts), *product([NO_ANIMAL], self.landmark_names)
+        return tuple(points[n] for n in np.argsort(self._columns))
+
+    @property
+    def _columns(self) -> list[int]:
+        """The place among ``names`` of each point of the animals, and then of each landmark."""
+        of_landmarks = set(self.landmark_columns)
+        return [*(n for n in range(self.num_points) if n not in of_landmarks), *self.landmark_columns]
 
     @property
     def individual_of_points(self) -> tuple[str, ...]:
@@ -113,7 +122,7 @@ class Detector(Finder):
 
     def save(self, path: str | PathLike) -> None:
         """Write it to one .safetensors file, which ``read_detector`` and ``--queries`` take."""
-        write_fields(Path(path), [vars(one) for one in self._by_body()])
+        write_fields(Path(path), [vars(one) for one in self._by_body()], self.landmark_columns)
 
     def with_animals(self, count: int) -> "Detector":
         """The detector for up to so many animals at once. Further ones are called animal3, animal4 and so on.
@@ -124,14 +133,17 @@ class Detector(Finder):
             raise ValueError(f"animals: expected 1 to {MAX_ANIMALS}, got {count}")
         if len(self.keyframes):
             raise ValueError("animals: choose their number before giving keyframes")
+        if count == self.num_animals:
+            return self
+        animals = self.with_landmarks(None)
         individuals = self.individuals[:count]
-        names = self.names[: len(individuals) * len(self.parts)]
+        names = animals.names[: len(individuals) * len(self.parts)]
         if count > self.num_animals:
             individuals = tuple(one for one in individuals if one not in ("", NO_ANIMAL))
             individuals += tuple(further_names(individuals, count, first=len(individuals) + 1))
             kept = names if self.num_animals > 1 else ()  # the only animal's points do not bear its name
             names = kept + tuple(starmap(point_name, product(individuals, self.parts)))[len(kept) :]
-        return replace(self, individuals=individuals, names=names + self.landmark_names)
+        return replace(animals, individuals=individuals, names=names).with_landmarks(self.landmarks)
 
     def with_every_frame(self) -> "Detector":
         """The detector whose network looks at every frame, which is slower. Its file does not store this."""
@@ -139,23 +151,36 @@ class Detector(Finder):
 
     def with_landmarks(self, landmarks: "Detector | None") -> "Detector":
         """The detector with the points of another as its landmarks, or without any."""
-        names = self.names[: self.num_animals * len(self.parts)]
-        keyframes = self.keyframes[self.keyframes[:, 0] < len(names)]
-        names += () if landmarks is None else landmarks.names
-        return replace(self, landmarks=landmarks, names=names, keyframes=keyframes)
+        columns = self._columns[: self.num_animals * len(self.parts)]
+        names = tuple(self.names[n] for n in columns) + (() if landmarks is None else landmarks.names)
+        keyframes = self._keyframes_in(columns)
+        return replace(self, landmarks=landmarks, landmark_columns=(), names=names, keyframes=keyframes)
 
-    def with_keyframes(self, queries: Tensor | np.ndarray | Sequence, names: Sequence[str]) -> "Detector":
+    def with_order(self, parts: Sequence[str]) -> "Detector":
+        """The detector of one animal whose landmarks stand among its parts as in this list.
+
+        It has no keyframes. With several animals, the landmarks stay last.
+        """
+        last = replace(self.with_landmarks(self.landmarks), keyframes=self.keyframes[:0])
+        places = {part: n for n, part in enumerate(parts)}
+        ordered = sorted(last.points, key=lambda point: places.get(point[1], len(places)))
+        columns = tuple(n for n, (individual, _) in enumerate(ordered) if individual == NO_ANIMAL)
+        return last if self.num_animals > 1 or self.landmarks is None else last._with_landmarks_at(columns)
+
+    def with_keyframes(
+        self,
+        queries: Tensor | np.ndarray | Sequence,
+        names: Sequence[str],
+        individuals: Sequence[str] | None = None,
+    ) -> "Detector":
         """The detector for one video in which some positions are known: rows (t, x, y), and a name for each.
 
         Tracks pass through these keyframes, the frames near them follow, and they say which animal is which.
-        Raises ValueError for a name that the detector does not have.
+        With ``individuals``, a name may be that of the part alone.
+        Raises ValueError for a point that the detector does not have.
         """
-        columns = {normalize("NFC", name): n for n, name in enumerate(self.names)}
-        keys = [normalize("NFC", str(name)) for name in names]
-        if unknown := [key for key in dict.fromkeys(keys) if key not in columns]:
-            raise ValueError(
-                f"keyframes: the detector has no {listed(unknown)}, but {listed(list(self.names))}"
-            )
+        columns = {name: n for n, name in enumerate(self.names)}
+        keys = known_names(names, individuals, dict(zip(self.names, self.points, strict=True)))
         table = torch.as_tensor(np.asarray(queries, dtype=float))
         if table.shape != (len(keys), 3):
             got = tuple(table.shape)
@@ -190,7 +215,8 @@ class Detector(Finder):
         if not len(result.tracks):
             return ""
         source = video if isinstance(video, FrameSource) else source_of(result, video)
-        return unfamiliar(self.conditions, result, source, (self.num_animals, len(self.parts)))
+        columns = np.reshape(self._columns[: self.num_animals * len(self.parts)], (self.num_animals, -1))
+        return unfamiliar(self.conditions, result, source, columns)
 
     def candidates(
         self,
@@ -220,8 +246,9 @@ class Detector(Finder):
             for detector, own in zip(self._by_body(), candidates, strict=True)
         ]
         keyframes = self.keyframes[self.keyframes[:, 1] < len(tracks[0].tracks)].double()
+        order = np.argsort(self._columns).tolist()
         return TrackResult(
-            **vars(joined(tracks, dim=1)),
+            **vars(joined(tracks, dim=1).map(lambda values: values[:, order])),
             names=self.names,
             size=source.size(),
             keyframes=keyframes if len(keyframes) else None,
@@ -247,9 +274,21 @@ class Detector(Finder):
         animals = self.with_landmarks(None)
         if self.landmarks is None:
             return [animals]
-        keyframes = self.keyframes[self.keyframes[:, 0] >= animals.num_points]
-        keyframes[:, 0] -= animals.num_points
+        keyframes = self._keyframes_in(self._columns[animals.num_points :])
         return [animals, replace(self.landmarks, keyframes=keyframes)]
+
+    def _keyframes_in(self, columns: Sequence[int]) -> Tensor:
+        """Select the keyframes of some points, and count their points among these."""
+        places = torch.full((self.num_points,), -1)
+        places[list(columns)] = torch.arange(len(columns))
+        keyframes = self.keyframes.clone()
+        keyframes[:, 0] = places[self.keyframes[:, 0].long()]
+        return keyframes[keyframes[:, 0] >= 0]
+
+    def _with_landmarks_at(self, columns: tuple[int, ...]) -> "Detector":
+        """Move the landmarks from the end to these places among the names."""
+        moved = replace(self, landmark_columns=columns)
+        return replace(moved, names=tuple(self.names[n] for n in np.argsort(moved._columns)))
 
     def _tracks(
         self, candidates: Candidates, model: nn.Module, source: FrameSource, visible_threshold: float | None
@@ -316,8 +355,9 @@ def read_detector(path: str | PathLike) -> Detector:
         FileNotFoundError: If there is no such file.
         ValueError: If the file is damaged, holds no detector, or is of a later version.
     """
-    animals, *landmarks = (Detector(**fields) for fields in read_fields(Path(path)))
-    return animals.with_landmarks(landmarks[0] if landmarks else None)
+    bodies, landmark_columns = read_fields(Path(path))
+    animals, *landmarks = (Detector(**fields) for fields in bodies)
+    return animals.with_landmarks(landmarks[0] if landmarks else None)._with_landmarks_at(landmark_columns)
 
 
 def away(

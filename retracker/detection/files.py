@@ -3,6 +3,7 @@
 import json
 from collections.abc import Mapping, Sequence
 from dataclasses import asdict
+from operator import index
 from pathlib import Path
 from typing import Any
 
@@ -21,18 +22,22 @@ from retracker.detection.skeleton import Skeleton
 from retracker.media.files import existing_file
 from retracker.models.detector import DetectorNet
 
-FORMAT, VERSION = "retracker-detector", 2
+FORMAT, VERSION = "retracker-detector", 3
 MAX_CROP_SIDE = 4096  # px
 LANDMARKS = "landmarks."  # before the names of their net's tensors
 
 Fields = Mapping[str, Any]  # those of a ``Detector``
 
 
-def write_fields(path: Path, bodies: Sequence[Fields]) -> None:
+def write_fields(path: Path, bodies: Sequence[Fields], landmark_columns: Sequence[int] = ()) -> None:
     """Write the detector of the animals, and that of the landmarks if it follows."""
     about = _description(bodies[0])
     if len(bodies) > 1:
         about["landmarks"] = _description(bodies[1])
+    # Earlier releases read all else, so they are refused only what they would misread.
+    is_in_order = not landmark_columns or min(landmark_columns) >= len(about["names"])
+    if not is_in_order:
+        about["landmark_columns"] = landmark_columns
     text = json.dumps(about, default=lambda array: array.tolist())
     tensors = {
         prefix + name: x.detach().cpu().clone(memory_format=torch.contiguous_format)
@@ -40,7 +45,7 @@ def write_fields(path: Path, bodies: Sequence[Fields]) -> None:
         for name, x in fields["net"].state_dict().items()
     }
     with committing(path) as unfinished:
-        metadata = {"format": FORMAT, "format_version": str(VERSION), "detector": text}
+        metadata = {"format": FORMAT, "format_version": str(2 if is_in_order else VERSION), "detector": text}
         unfinished.write_bytes(_with_sorted_header(serialise(tensors, metadata)))
 
 
@@ -62,8 +67,11 @@ def _with_sorted_header(content: bytes) -> bytes:
     return len(header).to_bytes(8, "little") + header + content[end:]
 
 
-def read_fields(path: Path) -> list[Fields]:
-    """Raises ValueError if the file is damaged, is no detector, or is of a later version."""
+def read_fields(path: Path) -> tuple[list[Fields], tuple[int, ...]]:
+    """Read the detectors of the animals and of the landmarks, and the landmarks' places among the points.
+
+    Raises ValueError if the file is damaged, is no detector, or is of a later version.
+    """
     try:
         with safe_open(existing_file(path), framework="pt", device="cpu") as file:
             metadata = file.metadata() or {}
@@ -81,13 +89,23 @@ def read_fields(path: Path) -> list[Fields]:
     try:
         about = json.loads(metadata["detector"])
         bodies = [_fields(own) for own in ([about, about["landmarks"]] if "landmarks" in about else [about])]
+        columns = _landmark_columns(about)
     except (ValueError, TypeError, LookupError, AttributeError, RecursionError) as error:
         raise ValueError(f"{path}: the detector's description is damaged ({error})") from error
     for landmarks in bodies[1:]:
         keys = [key for key in tensors if key.startswith(LANDMARKS)]
         fill(landmarks["net"], {key.removeprefix(LANDMARKS): tensors.pop(key) for key in keys}, str(path))
     fill(bodies[0]["net"], tensors, str(path))
-    return bodies
+    return bodies, columns
+
+
+def _landmark_columns(about: dict[str, Any]) -> tuple[int, ...]:
+    if "landmark_columns" not in about:
+        return ()
+    columns, count = tuple(map(index, about["landmark_columns"])), len(about["landmarks"]["names"])
+    if len(columns) != count or len(set(columns) & set(range(len(about["names"]) + count))) != count:
+        raise ValueError("the places of its landmarks do not fit its names")
+    return columns
 
 
 def _fields(about: dict[str, Any]) -> Fields:

@@ -8,7 +8,7 @@ import numpy as np
 from jaxtyping import Bool, Complex
 from scipy.sparse.csgraph import connected_components
 
-from retracker.detection.body import Points, as_complex, fit_shape, known_mean, mean_shape
+from retracker.detection.body import MAX_RESIZE, Body, Points, as_complex, fit_shape, known_mean, mean_shape
 from retracker.detection.labelled_frames import LabelledFrame, LabelledFrames
 from retracker.detection.views import has_pose
 from retracker.media.labels.records import listed
@@ -21,6 +21,8 @@ SWAPPED_DEVIATIONS = 3.0  # or so far, and within that of another part, which li
 MIN_DEVIATION = 0.02  # body lengths
 CLOSE_PAIR = 0.4  # body lengths
 STRAY = 2.0  # times its usual distance from each other part, beyond which a label is off the animal
+BEYOND_SHARE = 0.15  # of the animals that may seem too small or too large, as when they face the camera
+SAME_PLACE = 0.03  # body lengths between two labels of one part
 
 
 def usable_labels(labels: LabelledFrames) -> LabelledFrames:
@@ -53,6 +55,39 @@ def with_remark_on_lone_labels(labels: LabelledFrames) -> LabelledFrames:
     count = sum(np.isfinite(points[..., 0]).sum() for points in unposed)
     remark = f"Labels that are their animal's only one in a frame ({count}) guide only the tracker."
     return labels.with_remarks(remark) if count else labels
+
+
+def with_remark_on_sizes(labels: LabelledFrames, body: Body) -> LabelledFrames:
+    """Say if the animals differ more in size than a detector can follow."""
+    animals = np.concatenate([outlines_of(frame) for frame in labels.frames])
+    poses = [
+        fit_shape(body.shape, animal, body.rigidity, 0, 0)
+        for animal in animals[np.isfinite(animals).sum(1) >= max(2, len(body.shape) / 2)]
+    ]
+    lengths = np.array([abs(pose.turn) * body.length for pose in poses])
+    if not len(lengths):
+        return labels
+    usual = np.median(lengths)
+    num_beyond = np.count_nonzero((lengths < usual / MAX_RESIZE) | (lengths > usual * MAX_RESIZE))
+    if num_beyond <= BEYOND_SHARE * len(lengths):
+        return labels
+    return labels.with_remarks(
+        f"The animals are from {lengths.min():.0f} to {lengths.max():.0f} px long, but a detector finds only "
+        f"those from half to twice the usual {usual:.0f} px reliably; {num_beyond} of {len(lengths)} lie "
+        "outside that range. Expect poor tracks, or learn a detector for each size."
+    )
+
+
+def with_remark_on_doubled_parts(labels: LabelledFrames, body: Body) -> LabelledFrames:
+    """Name the parts that always lie on each other: one part may have got two names in two sources."""
+    animals = np.concatenate([as_complex(frame.points) for frame in labels.frames])
+    limit = SAME_PLACE * body.length * abs(body.turn)
+    pairs = []
+    for n, part in enumerate(labels.parts):
+        farthest = np.fmax.reduce(abs(animals[:, n + 1 :] - animals[:, n, None]), axis=0)
+        pairs += [f"{part} and {labels.parts[n + 1 + other]}" for other in np.flatnonzero(farthest < limit)]
+    remark = f"Some parts lie on each other ({listed(pairs)}). If they are one, call it the same everywhere."
+    return labels.with_remarks(remark) if pairs else labels
 
 
 def outlines_of(frame: LabelledFrame) -> Complex[np.ndarray, "A P"]:

@@ -11,7 +11,8 @@ from typing import NamedTuple
 import numpy as np
 
 from retracker.data.datasets.tracks_folder import TracksFolder
-from retracker.detection.animals import check_counts, teaches
+from retracker.detection.animals import check_counts
+from retracker.detection.cells import is_answer
 from retracker.detection.crops import Image
 from retracker.detection.label_media import NO_VIDEO, ByVideo, SourceMedia
 from retracker.detection.labelled_frames import LabelledFrame
@@ -166,14 +167,16 @@ def _by_people(file: LabelFile) -> tuple[dict[StoredVideo, list[list[Label]]], l
     frames: dict[StoredVideo, dict[object, list[Label]]] = {}
     left_out: dict[tuple[str, str], None] = {}
     for label in file.labels:
+        # A label that is marked as wrong takes back those of earlier sources.
+        if label.part and label.provenance is not Provenance.PREDICTED:
+            frames.setdefault(label.video, {}).setdefault(label.image or label.frame, []).append(label)
         if label.provenance in NOT_LEARNT:
             problem, what = NOT_LEARNT[label.provenance], label.name
         elif not label.part:
             problem, what = "points without a name are left out", _frame_name(label, NO_VIDEO)
+        elif label.provenance is Provenance.HIDDEN or is_answer(label):
+            continue
         else:
-            frames.setdefault(label.video, {}).setdefault(label.image or label.frame, []).append(label)
-            if label.provenance is Provenance.HIDDEN or teaches(label):
-                continue
             problem = "labels that lack x or y are left out"
             what = f"{label.name} in {_frame_name(label, NO_VIDEO)}"
         if label.has_position or label.provenance is Provenance.PLACED:
@@ -186,7 +189,7 @@ def _image_of(
 ) -> tuple[Image | None, LabelledVideo, str]:
     """The image of some labels unless it cannot be used, the video that shows it, and what is to be said."""
     first, placed = labels[0], placed_labels(labels)
-    if not any(map(teaches, labels)):
+    if not any(map(is_answer, labels)):
         return None, NO_VIDEO, "frames without a label are left out"
     is_unreadable = video.path is not None and video.frames is None
     if decoded is not None and first.video.size not in (None, decoded.shape[:2]):

@@ -75,6 +75,8 @@ class LabelledFrames:
     frames: tuple[LabelledFrame, ...]  # may have several sizes
     remarks: tuple[str, ...]  # whatever was left out or assumed, a sentence each
     edges: Edges = ()
+    sources: tuple[tuple[str, int], ...] = ()  # each with the number of frames that it labels
+    order: tuple[str, ...] = ()  # of the parts, and of the landmarks that the sources list among them
     landmarks: "LabelledFrames | None" = None  # the points of no animal, as the parts of one further body
     empty_frames: tuple[LabelledFrame, ...] = ()  # without points: a person said that they show no animal
 

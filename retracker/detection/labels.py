@@ -1,121 +1,207 @@
-"""Merging what people labelled in several files, or in memory, into one set of labelled frames."""
+"""Read what people labelled in several files, or in memory, as one set of labelled frames."""
 
 from collections import Counter
 from collections.abc import Collection, Sequence
 from dataclasses import replace
 from hashlib import sha256
+from math import isnan
 from pathlib import Path
 
 import numpy as np
+from jaxtyping import Bool
 
-from retracker.detection.animals import skipped_parts, sorted_into_animals, teaches
+from retracker.detection.animals import (
+    Animals,
+    is_taught,
+    names_of,
+    skipped_parts,
+    sorted_into_animals,
+    without_fragments,
+)
 from retracker.detection.label_sources import SourceFrame, read_source, title_of
-from retracker.detection.labelled_frames import LabelledFrame as LabelledFrame
-from retracker.detection.labelled_frames import LabelledFrames
-from retracker.detection.relabelling import corrected
+from retracker.detection.labelled_frames import LabelledFrame, LabelledFrames
+from retracker.detection.landmarks import still_parts
+from retracker.detection.merging import Frame, Statement, merged
 from retracker.media.labels.individuals import NO_ANIMAL
+from retracker.media.labels.naming import NOTHING, Known, folded, identified
 from retracker.media.labels.records import Edges, Label, LabelledVideo, StoredVideo, counted, listed
+from retracker.media.labels.videos import is_same_image
 from retracker.media.sources import open_frames
 from retracker.media.track_files import distinct
 from retracker.results.tracked_frames import Progress, silently
 
 KEPT_BYTES = 2**28  # of the images that stay in memory; the others are read again when they are needed
 COMPARED_BYTES = 2**22  # at the start of two videos of one size
+IN_MEMORY = "labels in memory"  # what the overview calls such a source
 
 
 def read_labelled_frames(
     sources: Sequence[str | Path | Sequence[Label]],
     video: StoredVideo | Path | None = None,
     *,
+    known: Known = NOTHING,
     may_guess: bool = True,
-    landmarks: Collection[str] = (),
+    landmarks: Collection[str] | None = None,
     progress: Progress = silently,
 ) -> LabelledFrames:
     """Read the frames that people labelled. Predictions are never used.
 
     Args:
         sources: Projects, files that ``read_labels`` takes, tables of named queries, a ``tracks_folder``, or
-            lists of labels. Their points are merged by name, and of a frame that is given twice, the later
-            labels count. If these are at most half of its points, the others keep their earlier labels.
+            lists of labels. A later source changes the labels that it states, and no others.
         video: The video of labels that do not say where theirs is.
-        may_guess: Whether numbered names may be taken for animals, where a source cannot state those.
-        landmarks: The names of points that belong to no animal, beside those of which a source says so.
+        known: The individual and the part of each name of an earlier detector.
+        may_guess: Whether numbered or repeated names may be taken for animals, where a source cannot state
+            those.
+        landmarks: The parts that belong to no animal, beside those of which a source says so. None chooses
+            those that stay in place while the animal moves about.
         progress: Passes on the frames of each source, and reports how many have been read.
 
     Raises:
         FileNotFoundError: If a source or the video does not exist.
-        ValueError: If a source is damaged, or has no labels of people whose images can be found.
+        ValueError: If a source is damaged or ambiguous, or has no labels of people whose images can be found.
     """
     if not sources:
         raise ValueError("expected a project or a file of labels, got none")
     given = _given(video)
-    frames: dict[tuple, SourceFrame] = {}
+    frames = DistinctFrames()
     remarks: list[str] = []
     edges: Edges = ()
     empty_frames: list[LabelledFrame] = []
+    counts = []
     for source in (Path(one) if isinstance(one, str) else one for one in sources):
-        room = KEPT_BYTES - sum(3 * frame.size[0] * frame.size[1] for frame in frames.values())
-        read, said, own_edges, empty = read_source(source, given, room, progress, is_alone=len(sources) == 1)
-        empty_frames += empty
-        edges = tuple(dict.fromkeys(edges + own_edges))
-        said += _merge_into(frames, read, landmarks)
-        remarks += [f"{title_of(source)}{remark}." for remark in said]
+        read = read_source(source, given, KEPT_BYTES - frames.num_bytes, progress, is_alone=len(sources) == 1)
+        for frame in read.frames:
+            frames.add(frame, title_of(source))
+        empty_frames += read.empty_frames
+        edges = tuple(dict.fromkeys(edges + read.edges))
+        remarks += [f"{title_of(source)}{remark}." for remark in read.remarks]
+        if isinstance(source, Path) or len(sources) > 1:
+            counts.append((str(source) if isinstance(source, Path) else IN_MEMORY, len(read.frames)))
 
-    if not frames:
+    if not frames.frames:
         raise ValueError("the labels have no labelled frame to learn from, only frames without an animal")
-    merged = _with_copies_as_one(list(frames.values()))
-    of_animals, of_landmarks = _apart(_with_distinct_names(merged), landmarks)
-    labels = _with_points(of_animals or of_landmarks, remarks, may_guess=may_guess)
+    labels = _laid_out(frames, known, landmarks or (), may_guess=may_guess)
+    still, is_sure = still_parts(labels)
+    still = [part for part in still if all(part != own for _, own in known.values())]
+    if still and is_sure and landmarks is None:
+        labels = _laid_out(frames, known, still, may_guess=may_guess).with_remarks(
+            f"Points that stay in place while the animal moves are learnt as landmarks ({counted(still)}). "
+            "If they are parts of the animal, add --landmarks none."
+        )
+    elif still:
+        labels = labels.with_remarks(
+            f"Some points stay in place while the others move ({counted(still)}). They are learnt as parts "
+            "of the animal; if they belong to none, name them as landmarks."
+        )
+    labels = replace(labels, remarks=(*remarks, *labels.remarks), edges=edges, sources=tuple(counts))
+    return labels.with_empty_frames(empty_frames)
+
+
+class DistinctFrames:
+    """The frames of all sources, each image once, and what each source says of them."""
+
+    def __init__(self) -> None:
+        self.frames: list[
+            SourceFrame
+        ] = []  # in the order of their first labels, which decides what is held out
+        self.num_bytes = 0
+        self._read: list[tuple[str, int, SourceFrame]] = []
+        self._by_content: dict[tuple, int] = {}
+        self._by_number: dict[tuple[str, float], tuple[int, str]] = {}
+
+    def add(self, frame: SourceFrame, source: str) -> None:
+        index = self._index_of(frame, source)
+        if index == len(self.frames):
+            self.frames.append(frame)
+            self.num_bytes += frame.bare.num_bytes
+        elif self.frames[index].bare.video is None and frame.bare.video is not None:
+            self.frames[index] = frame._replace(bare=replace(frame.bare, name=self.frames[index].bare.name))
+        self._read.append((source, index, frame))
+
+    def named(self) -> list[SourceFrame]:
+        """Give the frames distinct names, and copies of a video one recording."""
+        return _with_distinct_names(_with_copies_as_one(self.frames))
+
+    def statements(self) -> tuple[list[Statement], set[int]]:
+        """List what the sources say, in their order, and which of that comes from SLEAP."""
+        frames = self.named()
+        statements = [
+            Statement(source, own.bare.name, index, frames[index].bare.recording, own.size, own.labels)
+            for source, index, own in self._read
+        ]
+        return statements, {n for n, (_, _, own) in enumerate(self._read) if own.program == "SLEAP"}
+
+    def _index_of(self, frame: SourceFrame, source: str) -> int:
+        first = frame.labels[0]
+        stem = frame.bare.video.stem if isinstance(frame.bare.video, Path) else first.video.name
+        index = len(self.frames)
+        if stem and not isnan(first.frame):
+            namesake, its_source = self._by_number.get((stem, first.frame), (index, source))
+            if its_source != source and _is_same_frame(self.frames[namesake], frame):
+                index = namesake
+        index = self._by_content.setdefault(frame.content, index)
+        self._by_number.setdefault((stem, first.frame), (index, source))
+        return index
+
+
+def _is_same_frame(one: SourceFrame, other: SourceFrame) -> bool:
+    """Compare an image whose video is missing with a frame of that name, which another decoder has read."""
+    if one.bare.video is not None and other.bare.video is not None:
+        return False
+    placed = [label for label in (*one.labels, *other.labels) if label.has_position]
+    return bool(placed) and is_same_image(one.bare.image, other.bare.image, placed)
+
+
+def _laid_out(
+    distinct_frames: DistinctFrames, known: Known, landmarks: Collection[str], *, may_guess: bool
+) -> LabelledFrames:
+    """Name and merge the labels, and lay out those of the animals and those of the landmarks."""
+    statements, of_sleap = distinct_frames.statements()
+    as_given = [label for one in statements for label in one.labels]
+    settled, remarks = identified([one.labels for one in statements], known, landmarks, may_guess=may_guess)
+    statements = [one._replace(labels=labels) for one, labels in zip(statements, settled, strict=True)]
+    statements, on_tracks = without_fragments(statements, of_sleap)
+    num_known = len({individual for individual, _ in known.values()} - {NO_ANIMAL})
+    cells, on_changes = merged(statements, num_known, may_guess=may_guess)
+    all_labels = [label for one in statements for label in one.labels]
+    _check_landmarks(landmarks, all_labels)
+
+    of_animals, of_landmarks = [], []
+    for index, frame in enumerate(distinct_frames.named()):
+        # What never moves is often labelled in only some frames.
+        fixed = {
+            part: one._replace(is_skipped=False) for part, one in cells[index].pop(NO_ANIMAL, {}).items()
+        }
+        if any(map(is_taught, cells[index].values())):
+            of_animals.append((frame, cells[index]))
+        if is_taught(fixed):
+            of_landmarks.append((frame, Frame({NO_ANIMAL: fixed})))
+    if not (of_animals or of_landmarks):
+        raise ValueError("there is no labelled frame to learn from: all labels are marked as wrong, or empty")
+
+    labels = _with_points(of_animals or of_landmarks, all_labels, known)
     if of_animals and of_landmarks:
         try:
-            labels = replace(labels, landmarks=_with_points(of_landmarks, [], may_guess=False))
+            labels = replace(labels, landmarks=_with_points(of_landmarks, all_labels, known))
         except ValueError as error:
             labels = labels.with_remarks(f"The landmarks are not learnt: {error}.")
-    return replace(labels, edges=edges).with_empty_frames(empty_frames)
+    learnt = {*labels.parts, *(labels.landmarks.parts if labels.landmarks else ())}
+    if unused := [label.part for label in all_labels if label.part not in learnt]:
+        remarks.append(f"Parts that are labelled in no frame are left out ({counted(unused)}).")
+    # Landmarks that were listed among the parts keep their places in the results.
+    among_parts = [
+        one.part for one, given in zip(all_labels, as_given, strict=True) if given.individual != NO_ANIMAL
+    ]
+    order = tuple(dict.fromkeys([*(part for _, part in known.values()), *among_parts]))
+    return replace(labels, remarks=(*on_changes, *remarks, *on_tracks, *labels.remarks), order=order)
 
 
-def _merge_into(
-    frames: dict[tuple, SourceFrame], read: list[SourceFrame], landmarks: Collection[str]
-) -> list[str]:
-    """Add the frames of a later source. Returns remarks on those that were there already."""
-    changed: dict[str, list[str]] = {"replaces": [], "corrects": []}
-    animals = {label.individual for one in frames.values() for label in one.labels if label.individual}
-    without_animal: list[str] = []
-    for frame in read:
-        earlier = frames.get(frame.content)
-        frames[frame.content] = frame  # it keeps its place, which decides whether it is held out
-        if earlier is not None and (
-            correction := corrected(earlier.labels, frame.labels, animals, landmarks)
-        ):
-            kept, left_out = correction
-            frames[frame.content] = earlier._replace(labels=kept)
-            without_animal += left_out
-            changed["corrects"].append(earlier.bare.name)
-        elif earlier is not None:
-            changed["replaces"].append(earlier.bare.name)
-    said = [f"{verb} the earlier labels of {listed(names)}" for verb, names in changed.items() if names]
-    if without_animal:
-        said.append(f"corrections that name no known animal are left out ({counted(without_animal)})")
-    return said
-
-
-def _apart(
-    frames: list[SourceFrame], landmarks: Collection[str]
-) -> tuple[list[SourceFrame], list[SourceFrame]]:
-    """The frames with their labels of animals, and with those of landmarks."""
-    stated = {label.name for frame in frames for label in frame.labels if label.individual == NO_ANIMAL}
-    names = stated.union(landmarks)
-    of_animals, of_landmarks = [], []
-    for frame in frames:
-        labels = [label for label in frame.labels if label.name not in names]
-        if any(map(teaches, labels)):
-            of_animals.append(frame._replace(labels=labels))
-        labels = [label._replace(individual=NO_ANIMAL) for label in frame.labels if label.name in names]
-        if any(map(teaches, labels)):
-            # What never moves is often labelled in only some frames.
-            labels = [label._replace(is_skipped=False) for label in labels]
-            of_landmarks.append(frame._replace(labels=labels))
-    return of_animals, of_landmarks
+def _check_landmarks(landmarks: Collection[str], labels: Sequence[Label]) -> None:
+    parts = dict.fromkeys(label.part for label in labels)
+    known = set(map(folded, parts))
+    if unknown := [name for name in landmarks if folded(name) not in known]:
+        raise ValueError(f"landmarks: the labels have no {listed(unknown)}, but {listed(parts)}")
 
 
 def _given(video: StoredVideo | Path | None) -> LabelledVideo:
@@ -158,22 +244,23 @@ def _with_distinct_names(frames: list[SourceFrame]) -> list[SourceFrame]:
     ]
 
 
-def _with_points(frames: list[SourceFrame], remarks: list[str], *, may_guess: bool) -> LabelledFrames:
+def _with_points(
+    frames: Sequence[tuple[SourceFrame, Frame]], all_labels: Sequence[Label], known: Known
+) -> LabelledFrames:
     """Give each frame its labels as an array of animals and parts."""
-    has_tracks = any(frame.program == "SLEAP" for frame in frames)
-    animals = sorted_into_animals(
-        [frame.labels for frame in frames], may_guess=may_guess, has_tracks=has_tracks
-    )
-    are_skipped = skipped_parts(animals, [frame.bare.recording for frame in frames])
+    recordings = [frame.bare.recording for frame, _ in frames]
+    animals = sorted_into_animals([cells for _, cells in frames], recordings, all_labels)
+    names = names_of(animals, all_labels, known)
+    are_skipped = skipped_parts(animals, recordings)
     result, outside = [], []
-    for frame, points, hidden, skipped in zip(
+    for (frame, _), points, hidden, skipped in zip(
         frames, animals.points, animals.hidden, are_skipped, strict=True
     ):
         guide = np.where(hidden[..., None], points, np.nan)
         points[hidden] = np.nan
         is_outside = ((points < 0) | (points > frame.size[::-1])).any(-1)
         points[is_outside] = np.nan
-        outside += [f"{animals.names[n]} in {frame.bare.name}" for n in np.flatnonzero(is_outside)]
+        outside += [f"{names[n]} in {frame.bare.name}" for n in np.flatnonzero(is_outside)]
         skipped[:] &= np.isfinite(points).any()  # a frame whose labels all lie outside is left out
         if hidden.any() or skipped.any():
             result.append(replace(frame.bare, points=points, hidden=hidden | skipped, guide=guide))
@@ -181,14 +268,23 @@ def _with_points(frames: list[SourceFrame], remarks: list[str], *, may_guess: bo
             result.append(replace(frame.bare, points=points))
     if not result:
         raise ValueError(f"all labels lie outside their images ({listed(outside)})")
-    beyond = [f"Labels outside their images are left out ({counted(outside)})."] if outside else []
-    by_part = Counter(animals.parts[part] for part in are_skipped.nonzero()[2])
-    counts = [f"{count} of {part}" for part, count in by_part.most_common()]
-    as_hidden = [f"Empty labels are learnt as hidden parts: {listed(counts)}."] if counts else []
+
+    remarks = list(animals.remarks)
+    if outside:
+        remarks.append(f"Labels outside their images are left out ({counted(outside)}).")
+    if are_skipped.any():
+        remarks.append(f"Empty labels are learnt as hidden parts: {_by_part(are_skipped, animals)}.")
+    if (are_unknown := animals.empty & ~are_skipped).any():
+        remarks.append(f"Empty labels count as unknown, not as hidden: {_by_part(are_unknown, animals)}.")
     return LabelledFrames(
         parts=animals.parts,
         individuals=animals.individuals,
-        names=animals.names,
+        names=names,
         frames=tuple(result),
-        remarks=(*remarks, *animals.remarks, *beyond, *as_hidden),
+        remarks=tuple(remarks),
     )
+
+
+def _by_part(cells: Bool[np.ndarray, "F A P"], animals: Animals) -> str:
+    counts = Counter(animals.parts[part] for part in cells.nonzero()[2])
+    return listed(f"{count} of {part}" for part, count in counts.most_common())

@@ -8,7 +8,13 @@ from retracker.detection.body import Body, CropLimits, learn_body, with_partners
 from retracker.detection.detector import Detector
 from retracker.detection.earlier import NEW, Origins, adapted_body, completed, in_order_of, with_guides
 from retracker.detection.examples import posed_animals
-from retracker.detection.label_checks import usable_labels, with_remark_on_lone_labels, without_contradictions
+from retracker.detection.label_checks import (
+    usable_labels,
+    with_remark_on_doubled_parts,
+    with_remark_on_lone_labels,
+    with_remark_on_sizes,
+    without_contradictions,
+)
 from retracker.detection.labelled_frames import LabelledFrames
 from retracker.detection.views import has_pose
 from retracker.media.labels.individuals import NO_ANIMAL
@@ -60,7 +66,10 @@ def lesson_of(labels: LabelledFrames, earlier: Detector | None, limits: CropLimi
     else:
         body = learn_body(animals, min(labels.frames[0].image.shape[:2]), limits)
     body = with_partners(body, labels.parts)
-    return Lesson(labels=with_remark_on_lone_labels(labels), body=body, earlier=earlier, origins=origins)
+    labels = with_remark_on_lone_labels(labels)
+    labels = with_remark_on_doubled_parts(labels, body)
+    labels = with_remark_on_sizes(labels, body)
+    return Lesson(labels=labels, body=body, earlier=earlier, origins=origins)
 
 
 def body_of_landmarks(lesson: Lesson) -> Body:

@@ -33,6 +33,7 @@ from retracker.detection.examples import (
 )
 from retracker.detection.labelled_frames import LabelledFrame, with_images
 from retracker.detection.lessons import Lesson
+from retracker.detection.overview import Overview
 from retracker.detection.report import Report, matched, picture_of, report_of, searched_part
 from retracker.detection.settings import settings_of
 from retracker.detection.skeleton import learn_skeleton
@@ -55,6 +56,7 @@ class Listener:
     """Who is told of a run, and may stop it."""
 
     say: Callable[[str], None]  # remarks on the labels, before the training
+    show: Callable[[Overview], object] = lambda _: None  # what was understood of them, before the remarks
     inform: Callable[[str], None] = lambda _: None  # what is being done
     progress: Callable[[float], object] = lambda _: None  # from 0 to 1
     stop: Callable[[], object] = lambda: False

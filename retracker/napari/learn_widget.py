@@ -149,7 +149,7 @@ class LearnPoints(Panel):
 
         listener = learning.Listener(say=self._messages.remark.emit, progress=progress, stop=self._halted)
         together = [label for of_layer in labels.values() for label in of_layer]
-        overrides = [*learning.device_overrides("auto"), *self.overrides]
+        overrides = [*learning.device_overrides("auto"), learning.landmarks_override([]), *self.overrides]
         start = earlier.detector if earlier else None
         detector, folder = learning.learn_in(self._scratch, together, None, start, listener, overrides)
         picture = None if detector.report is None else folder / learning.PICTURE

@@ -27,6 +27,16 @@ def hidden_in(project):
     return np.argwhere([frame.labelled & np.isnan(frame.points[..., 0]) for frame in frames]).tolist()
 
 
+def laid_out(frames):
+    cells = [{1: {label.part: label for label in labels}} for labels in frames]
+    return sorted_into_animals(cells, [""] * len(frames), frames[0])
+
+
+def test_empty_labels_that_teach_nothing_are_counted(tmp_path):
+    labels = read_labelled_frames([project_without(np.s_[2, 1, 3], tmp_path, scorer="retracker")])
+    assert "Empty labels count as unknown, not as hidden: 1 of right_foot." in labels.remarks
+
+
 def test_a_skipped_part_is_taught_as_hidden(tmp_path):
     assert hidden_in(project_without(np.s_[2, 1, 3], tmp_path)) == [[2, 1, 3]]
 
@@ -52,13 +62,12 @@ def test_a_part_that_half_of_a_videos_many_frames_lack_stays_unknown(recordings,
     frames = [[Label(part, t, 1.0, 1.0, "", name=part) for part in PARTS] for t in range(10)]
     for labels in frames[:4]:
         labels[0] = labels[0]._replace(x=np.nan, y=np.nan, provenance=Provenance.HIDDEN, is_skipped=True)
-    animals = sorted_into_animals(frames, may_guess=False, has_tracks=False)
-    assert skipped_parts(animals, list(recordings)).sum() == count
+    assert skipped_parts(laid_out(frames), list(recordings)).sum() == count
 
 
 def test_a_skipped_label_that_was_filled_in_is_not_empty():
     labels = [Label(part, 0, 1.0, 1.0, "", name=part, is_skipped=True) for part in PARTS]
-    assert not sorted_into_animals([labels], may_guess=False, has_tracks=False).empty.any()
+    assert not laid_out([labels]).skipped.any()
 
 
 @pytest.fixture

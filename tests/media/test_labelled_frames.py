@@ -129,12 +129,6 @@ def test_a_single_correction_keeps_the_other_labels_of_its_frame(tmp_path, write
     assert_points(read, [[[[1, 2], [5, 6]]]])
 
 
-def test_a_later_source_with_most_points_of_a_frame_replaces_it(clip, write):
-    labels = write("t,x,y,name\n3,1,2,nose\n3,3,4,tail\n3,5,6,ear\n")
-    later = write("t,x,y,name\n3,7,8,nose\n3,9,9,tail\n", "later.csv")
-    assert_points(read_labelled_frames([labels, later], clip), [[[[7, 8], [9, 9]]]])
-
-
 def test_a_later_source_adds_its_parts_to_a_frame(tmp_path, write):
     video = deeplabcut(tmp_path, "a")
     corrections = write("t,x,y,name\n3,5,6,ear\n4,7,8,nose\n", "corrections.csv")
@@ -230,16 +224,6 @@ def test_namesakes_of_a_moved_sleap_project_keep_their_own_frames(tmp_path):
     assert [frame.video.parent.name for frame in read.frames] == ["day12", "day36"]
 
 
-def test_landmarks_in_a_source_of_their_own_leave_the_animals(clip):
-    read = read_labelled_frames([[Label("nose", 1, 5, 6)] * 2, [Label("lever", 1, 7, 8, "single")]], clip)
-    assert (read.names, read.landmarks.names) == (("animal1_nose", "animal2_nose"), ("lever",))
-
-
-def test_animals_that_are_labelled_again_under_other_names_are_not_doubled(clip):
-    sources = [[Label("nose", 1, 5, 6, animal) for animal in animals] for animals in ("ab", "cd")]
-    assert read_labelled_frames(sources, clip).individuals == ("c", "d")
-
-
 def test_sleaps_tracks_do_not_become_animals_beside_another_source(tmp_path, clip):
     frames = [(clip, t, [(f"track_{t}", [1, 2], [3, 4])]) for t in range(3)]
     project = sleap_project(tmp_path / "labels.slp", frames)
@@ -253,146 +237,6 @@ def test_a_copy_of_a_video_is_the_same_recording(tmp_path, clip, write):
     tables = [write(f"t,x,y,name\n{t},5,6,nose\n", name) for t, name in enumerate(names)]
     original, copy, other = (frame.recording for frame in read_labelled_frames(tables).frames)
     assert original == copy != other
-
-
-@pytest.mark.parametrize(
-    ("earlier", "later"), [("nose", "Nose"), ("nose", "rat1_nose"), ("rat1_nose", "nose")]
-)
-def test_a_point_that_is_labelled_again_under_a_like_name_is_not_doubled(clip, earlier, later):
-    assert read_labelled_frames([[Label(earlier, 1, 5, 6)], [Label(later, 1, 5, 6)]], clip).names == (later,)
-
-
-@pytest.mark.parametrize("part", ["rear", "inner_ear"])
-def test_a_new_part_whose_name_ends_like_another_is_added(clip, part):
-    read = read_labelled_frames(
-        [[Label("nose", 1, 3, 4), Label("ear", 1, 5, 6)], [Label(part, 1, 7, 8)]], clip
-    )
-    assert read.names == ("nose", "ear", part)
-
-
-def body_in(frame, individual=None, prefix=""):
-    return [Label(prefix + part, frame, 5, 6, individual) for part in ("nose", "ear", "tail")]
-
-
-def labels_per_animal(read):
-    return dict(zip(read.individuals, read.frames[0].labelled.sum(1).tolist(), strict=True))
-
-
-@pytest.mark.parametrize("is_from_table", [False, True])
-@pytest.mark.parametrize(
-    ("earlier", "counts"),
-    [
-        (body_in(1, ""), {"animal1": 3}),
-        (body_in(1, "mouse"), {"mouse": 3}),
-        (body_in(1, "ann") + body_in(1, "bob"), {"ann": 3, "bob": 3}),
-        (body_in(1, prefix="rat1_") + body_in(1, prefix="rat2_"), {"rat1": 3, "rat2": 3}),
-    ],
-)
-def test_a_point_of_a_further_animal_joins_a_labelled_frame(clip, earlier, counts, is_from_table):
-    individual, part = (None, "animal3_nose") if is_from_table else ("animal3", "nose")
-    read = read_labelled_frames([earlier, [Label(part, 1, 7, 8, individual, name="animal3_nose")]], clip)
-    assert labels_per_animal(read) == counts | {"animal3": 1}
-
-
-def test_a_result_corrects_a_table_of_numbered_animals(clip):
-    table = body_in(1, prefix="rat1_") + body_in(1, prefix="rat2_")
-    read = read_labelled_frames([table, [Label("nose", 1, 7, 8, "rat2", name="rat2_nose")]], clip)
-    assert labels_per_animal(read) == {"rat1": 3, "rat2": 3}
-
-
-def test_a_correction_in_other_capitals_keeps_the_rest_of_its_frame(clip):
-    read = read_labelled_frames([body_in(1), [Label("Nose", 1, 7, 8)]], clip)
-    assert (read.names[0], read.frames[0].points.tolist()) == ("nose", [[[7, 8], [5, 6], [5, 6]]])
-
-
-def test_other_animals_with_other_parts_replace_a_frame(clip):
-    sources = [body_in(1, "ann") + body_in(1, "bob"), body_in(1, "cy", "x") + body_in(1, "di", "x")]
-    assert labels_per_animal(read_labelled_frames(sources, clip)) == {"cy": 3, "di": 3}
-
-
-@pytest.mark.parametrize("name", ["nose", "bobb_nose"])
-def test_a_correction_of_no_known_animal_is_left_out_with_a_remark(clip, name):
-    read = read_labelled_frames([body_in(1, "ann") + body_in(1, "bob"), [Label(name, 1, 7, 8)]], clip)
-    assert labels_per_animal(read) == {"ann": 3, "bob": 3} and f"left out ({name})" in read.remarks[-1]
-
-
-def test_a_whole_further_animal_joins_a_labelled_frame(clip):
-    read = read_labelled_frames([body_in(1, ""), body_in(1, prefix="animal2_")], clip)
-    assert labels_per_animal(read) == {"animal1": 3, "animal2": 3}
-
-
-def test_parts_that_are_labelled_again_with_a_prefix_are_not_doubled(clip):
-    assert len(read_labelled_frames([body_in(1), body_in(1, prefix="mouse_")], clip).parts) == 3
-
-
-def test_a_source_with_one_of_the_animals_corrects_that_animal(clip):
-    sources = [body_in(1, "ann") + body_in(1, "bob"), [Label("nose", 1, 7, 8, "bob")]]
-    assert read_labelled_frames(sources, clip).frames[0].points[:, 0].tolist() == [[5, 6], [7, 8]]
-
-
-@pytest.mark.parametrize("label", [Label("cy_nose", 1, 7, 8), Label("nose", 1, 7, 8, "cy")])
-def test_an_animal_that_a_frame_lacked_is_added_to_it(clip, label):
-    project = body_in(1, "ann") + body_in(1, "bob") + body_in(2, "cy")
-    assert labels_per_animal(read_labelled_frames([project, [label]], clip)) == {"ann": 3, "bob": 3, "cy": 1}
-
-
-def test_correcting_half_of_the_only_animal_by_its_number_keeps_the_other_half(clip):
-    sources = [body_in(1, "")[:2], [Label("nose", 1, 7, 8, "animal1", name="animal1_nose")]]
-    assert read_labelled_frames(sources, clip).frames[0].points.tolist() == [[[7, 8], [5, 6]]]
-
-
-@pytest.mark.parametrize("seed", range(10))
-def test_each_of_many_small_sources_changes_only_the_point_that_it_names(clip, seed):
-    animals, rng = ["ann", "bob", "cy"], np.random.default_rng(seed)
-    sources = [body_in(1, "ann") + body_in(1, "bob") + body_in(2, "cy")]
-    expected = np.array([[5, 5, np.nan], [np.nan, np.nan, 5]])
-    for x in range(7, 15):
-        frame, row, spelling = rng.integers([2, 3, 3]).tolist()
-        bare, name = Label("nose", frame + 1, x, 8, animals[row]), f"{animals[row]}_nose"
-        sources.append([(bare, bare._replace(name=name), Label(name, frame + 1, x, 8))[spelling]])
-        expected[frame, row] = x
-    labels = read_labelled_frames(sources, clip)
-    rows = [labels.individuals.index(animal) for animal in animals]
-    np.testing.assert_array_equal([frame.points[rows, 0, 0] for frame in labels.frames], expected)
-
-
-def body_named_in_full(frame, animal):
-    return [label._replace(name=f"{animal}_{label.part}") for label in body_in(frame, animal)]
-
-
-def test_a_source_of_one_unknown_animal_does_not_double_one_of_a_frame(clip):
-    labels = read_labelled_frames([body_in(1, "ann") + body_in(1, "bob"), body_in(1, "track_0")], clip)
-    assert labels.individuals == ("ann", "bob")
-    assert "name no known animal" in labels.remarks[-1]
-
-
-@pytest.mark.parametrize(("animal", "called"), [("", "animal1"), ("mouse", "mouse")])
-def test_the_last_correction_of_the_only_animal_counts_with_or_without_its_name(clip, animal, called):
-    sources = [body_in(1, animal), body_named_in_full(1, called)[:1], [Label("nose", 1, 7, 8)]]
-    assert read_labelled_frames(sources, clip).frames[0].points[:, 0].tolist() == [[7, 8]]
-
-
-def test_new_parts_keep_the_labels_of_an_animal_that_has_company_in_another_frame(clip):
-    new_parts = [Label(part, 1, 7, 8, "mouse") for part in ("paw", "hip")]
-    labels = read_labelled_frames([body_in(1, "mouse"), body_named_in_full(2, "animal2"), new_parts], clip)
-    assert labels_per_animal(labels) == {"mouse": 5, "animal2": 0}
-
-
-def test_a_result_adds_a_whole_animal_to_a_table_of_numbered_ones(clip):
-    table = [Label(f"rat{n}_{label.part}", 1, 5, 6) for n in (1, 2) for label in body_in(1, "")]
-    labels = read_labelled_frames([table, body_named_in_full(1, "rat3")], clip)
-    assert labels_per_animal(labels) == {"rat1": 3, "rat2": 3, "rat3": 3}
-
-
-def test_a_new_part_of_the_first_animal_stays_with_it_in_a_later_table(clip):
-    pair = [body_in(1, "mouse")[:2], body_named_in_full(1, "animal2")[:1]]
-    labels = read_labelled_frames([*pair, body_in(1, "mouse")[2:], body_in(3, None)], clip)
-    assert np.isfinite(labels.frames[1].points[..., 0]).sum(1).tolist() == [3, 0]
-
-
-def test_a_known_landmark_on_a_track_of_its_own_is_no_animal(clip):
-    sources = [body_in(1, "ann") + body_in(1, "bob"), [Label("corner", 1, 7, 8, "arena")]]
-    assert read_labelled_frames(sources, clip, landmarks=["corner"]).individuals == ("ann", "bob")
 
 
 SHUFFLED = np.random.default_rng(0).permutation(NUM_FRAMES).tolist()

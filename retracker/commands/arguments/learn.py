@@ -13,8 +13,9 @@ LEARN = """Learn to find the named points of a few labelled frames in any video 
   retracker learn my_project more --from mouse.safetensors --out mouse2.safetensors
   retracker track videos/ --queries mouse.safetensors
 
-It takes minutes, and says how far it is from labelled frames that it held out. Curves and a picture of
-those frames go to the folder mouse_learning. The same command goes on after an interruption.
+It first shows what it has understood of the labels; a later file changes the labels that it states.
+It then takes minutes, and says how far it is from labelled frames that it held out. Curves and pictures
+go to the folder mouse_learning. The same command goes on after an interruption.
 It is short for: retracker train +experiment=detector labels=my_project"""
 PROPOSE = """Choose the frames of new videos that are most worth labelling for a detector.
 
@@ -35,6 +36,9 @@ def parse_learn(argv: Sequence[str] | None) -> argparse.Namespace:
     add("--out", type=Path, required=True, metavar="FILE", help="the detector, a .safetensors file")
     add("--video", type=Path, help="of labels that name none, or a folder below which moved videos lie")
     add("--from", dest="earlier", type=Path, metavar="FILE", help="a detector to go on from")
+    landmarks = "points that belong to no animal, as a,b, or none (default: those that stay while it moves)"
+    add("--landmarks", metavar="NAMES", help=landmarks)
+    add("--dry-run", action="store_true", help="stop after showing what was understood of the labels")
     add("--steps", type=int, metavar="N", help="of the training (default: more for more labelled frames)")
     add("--device", default="auto", help=DEVICE)
     arguments = parser.parse_args(argv)

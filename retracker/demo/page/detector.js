@@ -9,7 +9,7 @@ export class Detector {
   // Callbacks in `on`: change(ask) makes an edit, track(), applied(), render(), toast(text, options)
   constructor(videos, on) {
     Object.assign(this, { videos, on });
-    this.state = { condition: "idle", share: 0, remarks: [], error: null, detector: null }; // as the server has it
+    this.state = { condition: "idle", share: 0, remarks: [], overview: null, error: null, detector: null }; // as the server has it
     this.asked = 0; // counts requests: an earlier one's answer is out of date
     this.start = null; // { time, share } when this page first saw the training move
     const clicks = {
@@ -91,6 +91,7 @@ export class Detector {
     $("learn-bar").value = share;
     $("learn-pace").textContent = this.words();
     $("learn-pace").classList.toggle("bad", condition === "failed");
+    this.showOverview();
     renew($("remarks"), remarks, () => remarks.map((remark) => make("li", {}, remark)));
 
     $("detector-box").hidden = !detector;
@@ -103,6 +104,15 @@ export class Detector {
     $("apply-all").hidden = list.length < 2;
     $("apply-all").disabled = locked || busy.length > 0;
     $("apply-all").textContent = `Apply to all ${list.length} videos`;
+  }
+
+  showOverview() {
+    const { overview } = this.state;
+    $("overview").hidden = !overview;
+    if (!overview) return;
+    renew($("overview-lines"), overview.lines, () => overview.lines.map((line) => make("li", {}, line)));
+    const sheet = `api/detector/sheet?run=${encodeURIComponent(overview.run)}`;
+    if ($("overview-sheet").getAttribute("src") !== sheet) $("overview-sheet").src = $("overview-link").href = sheet;
   }
 
   words() {

@@ -1,6 +1,5 @@
 """Individuals and parts, and the names of points that are made of them."""
 
-import re
 from collections.abc import Collection, Iterator, Sequence
 from functools import cache
 from unicodedata import normalize
@@ -9,7 +8,6 @@ from retracker.media.labels.records import Edges, Label, LabelFile
 
 NO_ANIMAL = "single"  # the individual of landmarks, as DeepLabCut calls it
 SEPARATORS = " _.-"  # between an individual and its part
-NUMBERED_ANIMAL = re.compile(rf"(\D*\d+)[{SEPARATORS}](.+)")  # as in mouse1_nose
 
 
 def point_name(individual: str | None, part: str) -> str:
@@ -85,16 +83,3 @@ def named(file: LabelFile) -> LabelFile:
 
     edges = tuple((normalize("NFC", one), normalize("NFC", other)) for one, other in file.edges)
     return file._replace(labels=labels(), individuals=individuals, edges=edges)
-
-
-def guess_individuals(names: Collection[str]) -> dict[str, tuple[str, str]]:
-    """The individual and the part of each name, if all are numbered as mouse1_nose is; else nothing."""
-    numbered = {name: (found[1], found[2]) for name in names if (found := NUMBERED_ANIMAL.fullmatch(name))}
-    bodies: dict[str, set[str]] = {}
-    for animal, part in numbered.values():
-        bodies.setdefault(animal, set()).add(part)
-    # Beside a wrist, finger1_tip and finger2_tip are parts of one hand.
-    if len(numbered) < len(names) or len(bodies) < 2 or len({one.rstrip("0123456789") for one in bodies}) > 1:
-        return {}
-    shared, all_parts = set.intersection(*bodies.values()), set.union(*bodies.values())
-    return numbered if 2 * len(shared) >= len(all_parts) else {}

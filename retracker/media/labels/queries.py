@@ -78,13 +78,13 @@ def read_plain_queries(path: str | Path, columns: tuple[str, ...] = COLUMNS) -> 
 
 
 def read_query_table(path: Path) -> LabelFile:
-    """A table of queries as labels that a person placed. A row without x and y is of a hidden point."""
+    """A table of queries as labels that a person placed. A row without x and y takes a label back."""
     rows, names, individuals = _table(path, COLUMNS, allows_hidden=True)
     labels = []
     stated: Sequence[str | None] = individuals or [None] * len(names)
     parts = parts_of(names, stated)
     for (t, x, y), name, individual, part in zip(rows.tolist(), names, stated, parts, strict=True):
-        provenance = Provenance.HIDDEN if isnan(x) else Provenance.PLACED
+        provenance = Provenance.REJECTED if isnan(x) else Provenance.PLACED
         labels.append(Label(part, t, x, y, individual, provenance, name="" if part == name else name))
     return named(LabelFile("a table", labels))
 

@@ -1,0 +1,88 @@
+"""Find the labelled parts that do not move with the animal, such as the corners of an arena.
+
+Learnt as one body with them, the animal would be a few pixels in a crop of the whole arena.
+"""
+
+import numpy as np
+from jaxtyping import Complex, Float
+
+from retracker.detection.body import as_complex, as_xy, known_mean
+from retracker.detection.label_checks import MIN_FRAMES
+from retracker.detection.labelled_frames import LabelledFrames
+from retracker.results.animals import lengths_of
+
+STILL = 0.1  # a part stays in place if it travels less than this share of the farthest part's travel
+# The travel of the other parts' centre, in their body lengths:
+MOVES = 0.3  # below this, nothing tells them from the limbs of an animal that stays
+ROAMS = 0.75  # from this on, they are an animal of their own if they turn, or go round the still parts
+WALKS = 3.0  # and from this on even if they do neither: no limb reaches so far
+STEADY = 0.7  # mean resultant length of directions that keep to one side; an even half circle has 0.64
+
+
+def still_parts(labels: LabelledFrames) -> tuple[list[str], bool]:
+    """Find the parts that stay while the others move, and say whether they surely belong to no animal.
+
+    The nose of a head-fixed animal stays, too, but a limb keeps its heading and its side of the nose.
+    """
+    points = as_complex(np.array([frame.points for frame in labels.frames]))  # F A P
+    views = _views(labels)
+    travel = np.array([_travel(points[..., part], views) for part in range(len(labels.parts))])
+    if np.isnan(travel).all():
+        return [], False
+    is_still = travel < STILL * np.nanmax(travel)
+    still = [part for part, stays in zip(labels.parts, is_still, strict=True) if stays]
+    if not still:
+        return [], False
+
+    moving = points[..., ~is_still]
+    animals = moving.reshape(-1, moving.shape[-1])
+    length = np.median(lengths_of(animals))
+    if not length:  # one point may be a ball, or the tip of a tongue
+        return still, False
+    centres = known_mean(np.moveaxis(moving, -1, 0))
+    reach = _travel(centres, views) / length
+    if not reach >= MOVES:
+        return [], False
+    bearings = [centres[frames] - _middle(points[frames][..., is_still]) for frames in views]
+    is_tethered = _is_steady(_headings(animals)) and _is_steady(np.concatenate(bearings))
+    return still, bool(reach >= WALKS or (reach >= ROAMS and not is_tethered))
+
+
+def _views(labels: LabelledFrames) -> list[list[int]]:
+    """Group the frames that one camera took from one place. Videos with a lone frame count as one."""
+    by_video: dict[str, list[int]] = {}
+    for n, frame in enumerate(labels.frames):
+        by_video.setdefault(frame.recording, []).append(n)
+    lone = [frames[0] for frames in by_video.values() if len(frames) == 1]
+    return [frames for frames in (*by_video.values(), lone) if len(frames) > 1]
+
+
+def _travel(points: Complex[np.ndarray, "F A"], views: list[list[int]]) -> float:
+    """Measure the usual distance from a point's middle in its video, in pixels; NaN with too few labels."""
+    distances: list[Float[np.ndarray, " n"]] = []
+    for frames in views:
+        known = points[frames][np.isfinite(points[frames])]
+        if len(known) > 1:
+            distances.append(abs(known - complex(np.median(known.real), np.median(known.imag))))
+    if sum(map(len, distances)) < MIN_FRAMES:
+        return np.nan
+    # A part that rests in most frames, as a paw does, still moves; and one slipped label moves no corner.
+    return float(np.quantile(np.concatenate(distances), 0.75))
+
+
+def _middle(points: Complex[np.ndarray, "*B"]) -> complex:
+    """Find the middle of the box around the known points; NaN without any."""
+    xy = as_xy(points).reshape(-1, 2)
+    return complex(*(np.fmin.reduce(xy) + np.fmax.reduce(xy)) / 2)
+
+
+def _headings(animals: Complex[np.ndarray, "K P"]) -> Complex[np.ndarray, " K"]:
+    """Take each animal's direction from the two parts that lie farthest apart."""
+    fullest = animals[np.isfinite(animals).sum(1).argmax()]
+    head, tail = divmod(int(np.nanargmax(abs(fullest[:, None] - fullest))), len(fullest))
+    return animals[:, head] - animals[:, tail]
+
+
+def _is_steady(directions: Complex[np.ndarray, "*B"]) -> bool:
+    known = directions[abs(directions) > 0]
+    return not len(known) or bool(abs(np.mean(known / abs(known))) >= STEADY)

@@ -1,0 +1,140 @@
+"""What ``learn`` makes of a project before it trains: landmarks, limits, and the overview."""
+
+from pathlib import Path
+
+import numpy as np
+import pytest
+
+import retracker
+from retracker import Label, StoredVideo, learning
+from retracker.__main__ import main
+from retracker.detection.labels import read_labelled_frames
+from retracker.media.image import read_image
+from retracker.media.video import write_video
+
+PARTS = {"nose": 16, "leftear": 7 - 7j, "rightear": 7 + 7j, "tail": -16}
+CORNERS = {"corner_a": 5 + 5j, "corner_b": 315 + 5j, "corner_c": 315 + 235j}
+IMAGES = [np.full((240, 320, 3), 20 * t, np.uint8) for t in range(10)]
+VIDEO = StoredVideo.of(IMAGES, "arena")
+
+
+def labels_of(scene, individual=""):
+    return [
+        Label(part, t, z.real + t % 2, z.imag, individual, video=VIDEO)
+        for t in range(len(IMAGES))
+        for part, z in scene(t).items()
+    ]
+
+
+def mouse(t, size=1.0, turn=2.4):
+    centre = complex(60 + 83 * t % 200, 60 + 47 * t % 120)
+    return {part: centre + size * z * np.exp(1j * turn * t) for part, z in PARTS.items()}
+
+
+def in_arena(t):
+    return {"corner_a": CORNERS["corner_a"]} | mouse(t) | CORNERS
+
+
+def planned(labels, folder, *overrides):
+    """The overview, and the remarks."""
+    overviews, remarks = [], []
+    listener = learning.Listener(say=remarks.append, show=overviews.append)
+    learning.planned(folder, labels, None, None, listener, overrides)
+    return overviews[0], " ".join(remarks)
+
+
+@pytest.mark.parametrize("turn", [2.4, 0.0], ids=["turning", "keeping its heading"])
+def test_corners_among_the_parts_become_landmarks(turn):
+    labels = read_labelled_frames([labels_of(lambda t: mouse(t, turn=turn) | CORNERS)])
+    assert (labels.parts, labels.landmarks.parts) == (tuple(PARTS), tuple(CORNERS))
+
+
+def test_an_object_that_stands_elsewhere_in_each_video_is_a_landmark():
+    other = StoredVideo.of([image + 5 for image in IMAGES], "day2")
+    later = [one._replace(video=other) for one in labels_of(lambda t: mouse(t) | {"toy": 250 + 200j})]
+    labels = read_labelled_frames([labels_of(lambda t: mouse(t) | {"toy": 50 + 40j}), later])
+    assert labels.landmarks.parts == ("toy",)
+
+
+def test_corners_that_are_labelled_with_each_animal_become_landmarks():
+    bob = labels_of(lambda t: mouse(t + 5) | {part: z + 1 for part, z in CORNERS.items()}, "bob")
+    labels = read_labelled_frames([labels_of(in_arena, "ann") + bob])
+    assert (labels.individuals, labels.landmarks.names) == (("ann", "bob"), tuple(CORNERS))
+
+
+@pytest.mark.parametrize(
+    "limbs",
+    [
+        lambda t: {"left": 100 + 150j + 30 * np.sin(t), "right": 200 + 150j - 30 * np.sin(t)},
+        lambda t: {"wrist": 140 + 150j + 40 * np.sin(t), "finger": 165 + 155j + 40 * np.sin(t)},
+        lambda t: {"tongue": 150 + 80j + 15j * (t % 3)},
+    ],
+    ids=["running", "reaching", "licking"],
+)
+def test_a_head_fixed_animal_is_one_body(limbs):
+    labels = labels_of(lambda t: {"nose": 150 + 60j, "eye": 130 + 40j} | limbs(t))
+    assert read_labelled_frames([labels]).landmarks is None
+
+
+def test_the_user_can_keep_still_points_with_the_animal(tmp_path):
+    overview, _ = planned(labels_of(in_arena), tmp_path, learning.landmarks_override([]))
+    assert overview.lines[1].startswith("7 parts")
+
+
+def test_the_user_can_name_landmarks_whatever_their_names_hold(tmp_path):
+    name = "${a}, 'b'"
+    labels = labels_of(lambda t: mouse(t) | {name: 30 * t + 9j})
+    overview, _ = planned(labels, tmp_path, learning.landmarks_override([name]))
+    assert f"1 landmark: {name} (10 labels)" in overview.lines
+
+
+@pytest.mark.parametrize(("ratio", "is_named"), [(9.0, True), (2.0, False)])
+def test_sizes_beyond_the_limits_are_named(tmp_path, ratio, is_named):
+    _, remarks = planned(labels_of(lambda t: mouse(t, size=0.3 * ratio ** (t / 9))), tmp_path)
+    assert ("from half to twice" in remarks) == is_named
+
+
+def test_a_part_with_two_names_is_named(tmp_path):
+    _, remarks = planned([labels_of(mouse), labels_of(lambda t: {"snout": mouse(t)["nose"]})], tmp_path)
+    assert "lie on each other (nose and snout)" in remarks
+
+
+def test_remarks_come_before_a_refusal_that_they_explain(tmp_path):
+    labels = [one._replace(x=one.x + 1000 * (one.frame > 1)) for one in labels_of(mouse)]
+    with pytest.warns(UserWarning, match="outside their images"), pytest.raises(ValueError, match="too few"):
+        retracker.learn(labels, folder=tmp_path)
+
+
+@pytest.fixture
+def table(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    write_video(Path("arena.mp4"), VIDEO.frames.read(range(10)), fps=10)
+    rows = [f"{one.frame},{one.x},{one.y},{one.part}\n" for one in labels_of(in_arena)]
+    Path("arena.csv").write_text("t,x,y,name\n" + "".join(rows))
+    return "arena.csv"
+
+
+def test_a_dry_run_shows_what_was_understood_and_learns_nothing(table, capsys):
+    assert main(["learn", table, "--out", "mouse.safetensors", "--dry-run"]) == 0
+    said = capsys.readouterr().out
+    assert (
+        "  4 parts: nose (10 labels), leftear (10), rightear (10), tail (10)\n  3 landmarks: corner_a" in said
+    )
+    assert "10 frames from arena.csv" in said and "add --landmarks none" in said
+    [sheet] = Path("mouse_learning").glob("*/labels.png")
+    assert read_image(sheet).any() and not list(Path().rglob("*.safetensors"))
+
+
+def test_a_table_corrects_the_labels_in_memory_before_it(table, tmp_path):
+    Path("fix.csv").write_text("t,x,y,name\n0,70,62,nose\n")
+    first = [one._replace(video=StoredVideo.of(Path(table).with_suffix(".mp4"))) for one in labels_of(mouse)]
+    plan = learning.planned(
+        tmp_path, [*first, "fix.csv"], "arena.mp4", None, learning.Listener(say=print), []
+    )
+    assert plan.lessons[0].labels.frames[0].points[0, 0].tolist() == [70, 62]
+
+
+def test_a_row_without_x_and_y_takes_an_earlier_label_back(table):
+    Path("fix.csv").write_text("t,x,y,name\n0,,,nose\n")
+    labels = read_labelled_frames([table, "fix.csv"], Path("arena.mp4"))
+    assert labels.frames[0].labelled.tolist() == [[False, True, True, True]]
