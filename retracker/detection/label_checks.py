@@ -22,7 +22,7 @@ MIN_DEVIATION = 0.02  # body lengths
 CLOSE_PAIR = 0.4  # body lengths
 STRAY = 2.0  # times its usual distance from each other part, beyond which a label is off the animal
 BEYOND_SHARE = 0.15  # of the animals that may seem too small or too large, as when they face the camera
-SAME_PLACE = 0.03  # body lengths between two labels of one part
+SAME_LENGTHS, SAME_PX = 0.03, 5.0  # between two labels of one part, at most: in body lengths, and in pixels
 
 
 def usable_labels(labels: LabelledFrames) -> LabelledFrames:
@@ -81,7 +81,7 @@ def with_remark_on_sizes(labels: LabelledFrames, body: Body) -> LabelledFrames:
 def with_remark_on_doubled_parts(labels: LabelledFrames, body: Body) -> LabelledFrames:
     """Name the parts that always lie on each other: one part may have got two names in two sources."""
     animals = np.concatenate([as_complex(frame.points) for frame in labels.frames])
-    limit = SAME_PLACE * body.length * abs(body.turn)
+    limit = min(SAME_PX, SAME_LENGTHS * body.length * abs(body.turn))
     pairs = []
     for n, part in enumerate(labels.parts):
         farthest = np.fmax.reduce(abs(animals[:, n + 1 :] - animals[:, n, None]), axis=0)

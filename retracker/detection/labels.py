@@ -92,7 +92,7 @@ def read_labelled_frames(
     elif still:
         labels = labels.with_remarks(
             f"Some points stay in place while the others move ({counted(still)}). They are learnt as parts "
-            "of the animal; if they belong to none, name them as landmarks."
+            "of the animal; if they belong to none, name them as landmarks (--landmarks)."
         )
     labels = replace(labels, remarks=(*remarks, *labels.remarks), edges=edges, sources=tuple(counts))
     return labels.with_empty_frames(empty_frames)

@@ -14,15 +14,17 @@ from retracker.results.animals import lengths_of
 STILL = 0.1  # a part stays in place if it travels less than this share of the farthest part's travel
 # The travel of the other parts' centre, in their body lengths:
 MOVES = 0.3  # below this, nothing tells them from the limbs of an animal that stays
-ROAMS = 0.75  # from this on, they are an animal of their own if they turn, or go round the still parts
-WALKS = 3.0  # and from this on even if they do neither: no limb reaches so far
-STEADY = 0.7  # mean resultant length of directions that keep to one side; an even half circle has 0.64
+ROAMS = 0.75  # from this on, they may be an animal of their own
+CROSSES = 0.25  # of the image's side: the travel of what crosses the image
+STEADY = 0.7  # mean resultant length of headings that keep to one side; an even half circle has 0.64
+ENCLOSED = 0.9  # share of the frames in which an animal is inside the box around its arena's points
 
 
 def still_parts(labels: LabelledFrames) -> tuple[list[str], bool]:
     """Find the parts that stay while the others move, and say whether they surely belong to no animal.
 
-    The nose of a head-fixed animal stays, too, but a limb keeps its heading and its side of the nose.
+    The nose of a head-fixed animal stays, too, but its limbs neither cross the image nor turn round, and no
+    arena surrounds them.
     """
     points = as_complex(np.array([frame.points for frame in labels.frames]))  # F A P
     views = _views(labels)
@@ -40,12 +42,16 @@ def still_parts(labels: LabelledFrames) -> tuple[list[str], bool]:
     if not length:  # one point may be a ball, or the tip of a tongue
         return still, False
     centres = known_mean(np.moveaxis(moving, -1, 0))
-    reach = _travel(centres, views) / length
-    if not reach >= MOVES:
+    travel_px = _travel(centres, views)
+    if not travel_px >= MOVES * length:
         return [], False
-    bearings = [centres[frames] - _middle(points[frames][..., is_still]) for frames in views]
-    is_tethered = _is_steady(_headings(animals)) and _is_steady(np.concatenate(bearings))
-    return still, bool(reach >= WALKS or (reach >= ROAMS and not is_tethered))
+    side_px = np.sqrt(np.median([frame.num_bytes for frame in labels.frames]) / 3)
+    is_free = (
+        travel_px >= CROSSES * side_px
+        or not _is_steady(_headings(animals))
+        or _is_enclosed(centres, points[..., is_still])
+    )
+    return still, bool(travel_px >= ROAMS * length and is_free)
 
 
 def _views(labels: LabelledFrames) -> list[list[int]]:
@@ -70,10 +76,11 @@ def _travel(points: Complex[np.ndarray, "F A"], views: list[list[int]]) -> float
     return float(np.quantile(np.concatenate(distances), 0.75))
 
 
-def _middle(points: Complex[np.ndarray, "*B"]) -> complex:
-    """Find the middle of the box around the known points; NaN without any."""
-    xy = as_xy(points).reshape(-1, 2)
-    return complex(*(np.fmin.reduce(xy) + np.fmax.reduce(xy)) / 2)
+def _is_enclosed(centres: Complex[np.ndarray, "F A"], still: Complex[np.ndarray, "F A S"]) -> bool:
+    corners = as_xy(still[np.isfinite(still)])
+    places = as_xy(centres[np.isfinite(centres)])
+    is_inside = (corners.min(0) <= places) & (places <= corners.max(0))
+    return bool(is_inside.all(1).mean() >= ENCLOSED)
 
 
 def _headings(animals: Complex[np.ndarray, "K P"]) -> Complex[np.ndarray, " K"]:

@@ -501,13 +501,17 @@ def test_landmarks_are_learnt_into_the_same_file_and_result(model, frames, tmp_p
     assert shares == sorted(shares) and shares[-1] == 1
 
 
-def test_a_landmark_among_the_parts_keeps_its_column_in_the_file_and_the_result(model, detector, frames, tmp_path):
+def test_a_landmark_among_the_parts_keeps_its_column_in_the_file_and_the_result(
+    model, detector, frames, tmp_path
+):
     animal = detector.with_animals(1)
     marks = ("a", "b", "c", "d")
     last = animal.with_landmarks(replace(animal, names=marks, parts=marks, individuals=("single",)))
     last.with_order(["a", PARTS[0], "b", *PARTS[1:]]).save(tmp_path / "a.safetensors")
     results = [
-        one.with_keyframes([[0, 20, 30], [1, 40, 50]], ["b", NAMES[0]]).find(model, open_frames(iter(frames[:2])))
+        one.with_keyframes([[0, 20, 30], [1, 40, 50]], ["b", NAMES[0]]).find(
+            model, open_frames(iter(frames[:2]))
+        )
         for one in (last, retracker.read_detector(tmp_path / "a.safetensors"))
     ]
     order = [4, 0, 5, 1, 2, 3, 6, 7]

@@ -49,6 +49,13 @@ def test_corners_among_the_parts_become_landmarks(turn):
     assert (labels.parts, labels.landmarks.parts) == (tuple(PARTS), tuple(CORNERS))
 
 
+def test_corners_become_landmarks_if_the_animal_keeps_to_one_wall():
+    def scene(t):
+        return {part: 30 + 70j + 10j * t + z for part, z in PARTS.items()} | CORNERS
+
+    assert read_labelled_frames([labels_of(scene)]).landmarks.parts == tuple(CORNERS)
+
+
 def test_an_object_that_stands_elsewhere_in_each_video_is_a_landmark():
     other = StoredVideo.of([image + 5 for image in IMAGES], "day2")
     later = [one._replace(video=other) for one in labels_of(lambda t: mouse(t) | {"toy": 250 + 200j})]
