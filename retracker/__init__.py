@@ -12,13 +12,13 @@ if TYPE_CHECKING:
     from retracker.checkpoint import load
     from retracker.detection.detector import Detector, read_detector
     from retracker.detection.proposals import propose
-    from retracker.detection.stills import Stills
     from retracker.learning import learn
     from retracker.matching.matcher import PairMatcher, match, warp
     from retracker.matching.ransac import verify
     from retracker.media.labels.queries import Labels
     from retracker.media.labels.reading import read_labels
     from retracker.media.labels.records import Label, Provenance, StoredVideo
+    from retracker.media.stills import Stills
     from retracker.media.units import Axes, Scale
     from retracker.results import TrackResult, read_tracks
     from retracker.results.animals import exchange
@@ -92,7 +92,7 @@ _HOMES = MappingProxyType(
         "Provenance": "retracker.media.labels.records",
         "Reason": "retracker.types",
         "Scale": "retracker.media.units",
-        "Stills": "retracker.detection.stills",
+        "Stills": "retracker.media.stills",
         "StoredVideo": "retracker.media.labels.records",
         "TrackResult": "retracker.results",
         "TrackingConfig": "retracker.stages.config",

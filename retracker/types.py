@@ -370,6 +370,9 @@ class VideoTracks(Tracks):
     parts: tuple[str, ...] | None = None  # what each point is of its animal; None: its name tells
     predicted: Float[Tensor, "M 3"] | None = None  # float64 (t, x, y): keyframes that no person placed
     edges: tuple[tuple[str, str], ...] = ()  # the skeleton: pairs of parts, which are joined in each animal
+    images: tuple[str, ...] | None = None  # of a video of image files: the path of each frame, by its number
+    checksums: tuple[str, ...] | None = None  # of those files; "" for one that was not tracked
+    is_stills: bool = False  # the images have nothing to do with each other
 
     def __post_init__(self) -> None:
         super().__post_init__()

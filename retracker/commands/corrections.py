@@ -1,4 +1,4 @@
-"""``retracker track --keyframes``: the corrections of a detector's tracks, and the video that they are of."""
+"""``retracker track --keyframes``: the corrections of a detector's tracks."""
 
 from pathlib import Path
 
@@ -6,7 +6,9 @@ from jaxtyping import Float
 from torch import Tensor
 
 from retracker.commands import tables
+from retracker.commands.shell import say
 from retracker.detection.detector import Detector
+from retracker.media.labels.records import listed
 from retracker.media.sources import FrameSource
 
 
@@ -19,4 +21,7 @@ def corrected(
         raise ValueError("--keyframes: expected a name for each, which says what point it is")
     queries = tables.in_window(labels.queries, source.window)
     detector = detector.with_keyframes(queries, labels.names, labels.individuals)
+    if source.is_stills:  # a frame's number means another image once the folder has changed
+        frames = sorted(set(queries[:, 0].long().tolist()) & set(range(len(source.images))))
+        say(f"{path} corrects {listed(f'{source.images[t].name} (frame {t})' for t in frames)}")
     return detector, labels.predicted

@@ -11,11 +11,11 @@ from torch import nn
 from retracker.commands import points, shell
 from retracker.commands.inputs import Video, is_live
 from retracker.detection.detector import Detector, read_detector
-from retracker.detection.stills import Stills
 from retracker.media.camera import source_name
 from retracker.media.folders import is_video, pictures_in
 from retracker.media.labels.records import listed
 from retracker.media.sources import FrameSource, Window
+from retracker.media.stills import Stills
 from retracker.results import TrackResult
 from retracker.results.animals import leaps
 from retracker.tracking.journal import Journal
@@ -64,7 +64,9 @@ def open_recording(args: Namespace, video: Video, window: Window) -> FrameSource
     if args.stills:
         if is_video(Path(video.where)):
             raise ValueError("--stills: expected images, got a video")
-        return Stills(video.frames or video.where)
+        stills = Stills(video.frames or video.where)
+        stills.where = video.where
+        return stills
     try:
         return video.open(window, args.fps)
     except ValueError as error:

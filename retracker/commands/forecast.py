@@ -18,9 +18,9 @@ from jaxtyping import Float
 
 from retracker import progress
 from retracker.commands.result_files import Request, earlier_files
-from retracker.detection.stills import Stills
 from retracker.media.folders import is_video
 from retracker.media.sources import FrameSource
+from retracker.media.stills import Stills
 from retracker.media.video import estimate_frames
 from retracker.progress import Measurement, Stage
 from retracker.results import TrackResult

@@ -3,11 +3,14 @@
 A hidden folder beside them has a record for each name, locks while a job is at work, and journals.
 """
 
+import hashlib
 import json
+import shutil
 import time
-from collections.abc import Collection, Iterable, Iterator, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager, suppress
-from dataclasses import asdict, dataclass
+from dataclasses import asdict, dataclass, replace
+from functools import cached_property
 from itertools import count, takewhile
 from pathlib import Path
 
@@ -17,9 +20,12 @@ from retracker.commands.output_names import HIDDEN, folded
 from retracker.commands.shell import Stop, say
 from retracker.media.files import fingerprint, flush, lock_file, remove_partial_files, replacing
 from retracker.media.track_formats import TRACK_FORMATS
+from retracker.media.tracked_images import INDEX_ENDING
 
 RECORD_VERSION = 1
 POLL_S = 0.5
+INDEX = "index"  # the table of a result's stills, which is kept like one of its formats
+ENDINGS = {kind: export.ending for kind, export in TRACK_FORMATS.items()} | {INDEX: INDEX_ENDING}
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -36,6 +42,8 @@ class Contents:
     visible: float  # shares of all positions
     doubtful: float | None  # None: there was no memory to tell
     unfamiliar: str = ""  # how the video differs from those that a detector has learnt from
+    stills: str = ""  # a hash of the stills that its frames are; empty for a video
+    uncorrected_run: str = ""  # if a detector had keyframes: what ``run`` is without them
 
     @property
     def frames(self) -> range:
@@ -50,6 +58,7 @@ class Contents:
             and self.num_points >= earlier.num_points
             and self.is_finished >= earlier.is_finished
             and self.is_checked >= earlier.is_checked
+            and bool(self.uncorrected_run) >= bool(earlier.uncorrected_run)
         )
 
 
@@ -71,6 +80,19 @@ class Request:
     run: str
     formats: Mapping[str, str]  # with the options that change the file, but not the tracks
     inputs: Collection[Path]  # the user's files that it reads
+    stills: Sequence[Path] = ()
+    uncorrected_run: str = ""
+
+
+def names_hash(files: Sequence[Path]) -> str:
+    """A hash of the names of some files; empty for none."""
+    names = json.dumps([file.name for file in files])
+    return hashlib.sha256(names.encode()).hexdigest()[:24] if files else ""
+
+
+def stills_hash(files: Sequence[Path]) -> str:
+    """A hash of the names and the contents of some stills; empty for none."""
+    return names_hash(files) + fingerprint(files)[:24] if files else ""
 
 
 class ResultFiles:
@@ -88,7 +110,7 @@ class ResultFiles:
                     self.written[kind] = Written(**entry | {"contents": Contents(**entry["contents"])})
 
     def path(self, kind: str, name: str | None = None) -> Path:
-        return self.request.out / f"{name or self.name}_tracks{TRACK_FORMATS[kind].ending}"
+        return self.request.out / f"{name or self.name}_tracks{ENDINGS[kind]}"
 
     def is_done(self, kind: str) -> bool:
         """Whether this run has finished that file, whatever a person has done to it since."""
@@ -105,7 +127,7 @@ class ResultFiles:
         """Say which files of this name another run wrote, in formats that this one does not."""
         run = self.request.run
         for kind, written in self.written.items():
-            if kind not in self.request.formats and (not run or written.contents.run != run):
+            if kind not in (*self.request.formats, INDEX) and (not run or written.contents.run != run):
                 say(f"{self.path(kind)} still has the tracks of an earlier run; --save {kind} replaces it")
 
     def is_unchanged(self, kind: str) -> bool:
@@ -120,7 +142,7 @@ class ResultFiles:
         owner = output_names.owner_of(self.request.out, self.name)
         if owner not in (None, output_names.UNKNOWN, output_names.place_of(self.request.video)):
             return f"{self.name}_tracks is the result of another video"
-        for kind in self.missing():
+        for kind in (*self.missing(), *self._of_other_stills):
             path = self.path(kind)
             if not path.is_file() or self.is_unchanged(kind):
                 continue
@@ -132,20 +154,49 @@ class ResultFiles:
 
     def worth_keeping(self, contents: Contents) -> list[str]:
         """The formats whose present files hold, or may hold, something that these contents lack."""
-        present = [kind for kind in self.missing() if self.path(kind).is_file()]
-        return [
-            k for k in present if not (self.is_unchanged(k) and contents.covers(self.written[k].contents))
-        ]
+        kept = list(self._of_other_stills)
+        for kind in self.missing():
+            if kind in kept or not self.path(kind).is_file():
+                continue
+            if not (
+                self.is_unchanged(kind) and (kind == INDEX or contents.covers(self.written[kind].contents))
+            ):
+                kept.append(kind)
+        return kept
+
+    def make_room(self, contents: Contents) -> dict[str, OSError]:
+        """Move aside all that is worth keeping, under one name and with its index. Return what failed."""
+        kinds = self.worth_keeping(contents)
+        names = (f"{self.name}_earlier{number}" for number in count(1))
+        name = next(name for name in names if not any(self.path(kind, name).exists() for kind in ENDINGS))
+        errors = {}
+        if kinds and INDEX not in kinds and INDEX in self.written:  # it also serves the files that stay
+            try:
+                shutil.copyfile(self.path(INDEX), self.path(INDEX, name))
+            except OSError as error:
+                errors[INDEX] = error
+        for kind in kinds:
+            try:
+                host.replace(self.path(kind), self.path(kind, name))
+            except OSError as error:
+                errors[kind] = error
+            else:
+                self.written.pop(kind, None)
+                say(f"kept the earlier {self.path(kind).name} as {self.path(kind, name)}")
+        return errors
+
+    @cached_property
+    def _of_other_stills(self) -> list[str]:
+        """The formats, asked for or not, whose frames are not the first of this run's stills."""
+        earlier = {kind: written.contents for kind, written in self.written.items()}
+        lengths = {contents.num_frames for contents in earlier.values()}
+        hashes = {length: stills_hash(self.request.stills[:length]) for length in lengths}
+        return [kind for kind, contents in earlier.items() if contents.stills != hashes[contents.num_frames]]
 
     @contextmanager
     def writing(self, kind: str, contents: Contents) -> Iterator[Path]:
-        """Yield where to write a format, after moving aside what is worth keeping there."""
+        """Yield where to write a format, once ``make_room`` has moved aside what is worth keeping there."""
         path = self.path(kind)
-        if kind in self.worth_keeping(contents):
-            places = (self.path(kind, f"{self.name}_earlier{number}") for number in count(1))
-            aside = next(place for place in places if not place.exists())
-            host.replace(path, aside)
-            say(f"kept the earlier {path.name} as {aside}")
         earlier = self.written.pop(kind, None)
         self._save_record()  # after a kill in between, the new file must not pass for an edited one
         remove_partial_files(path)
@@ -220,6 +271,19 @@ def earlier_files(request: Request, planned: str) -> list[ResultFiles]:
     numbered = takewhile(lambda name: ResultFiles(request, name).written, output_names.numbered(others[0]))
     candidates = (ResultFiles(request, name) for name in dict.fromkeys([planned, *others, *numbered]))
     return [files for files in candidates if files.written]
+
+
+def with_earlier_corrections(request: Request, planned: str) -> Request:
+    """Take over a finished run that differs from this one only by its keyframes, if there is one."""
+    for files in earlier_files(request, planned):
+        for contents in dict.fromkeys(written.contents for written in files.written.values()):
+            if contents.uncorrected_run != request.run:
+                continue
+            corrected = replace(request, run=contents.run, uncorrected_run=request.run)
+            done = ResultFiles(corrected, files.name)
+            if done.has_tracks() or set(done.missing()) <= {INDEX}:
+                return corrected
+    return request
 
 
 def _names_to_try(request: Request, planned: str) -> Iterable[str]:

@@ -57,7 +57,7 @@ def read_for_video(path: str | Path, source: FrameSource, *, keyframes: bool = F
     Of an earlier result they are the queries, or with ``keyframes`` all that a person gave.
     Raises ValueError if they belong to another video.
     """
-    where = source.where, source.window, source.files
+    where = source.where, source.window, source.files, source if source.is_stills else None
     labels = reading.find_labels(path, *where) if keyframes and holds_tracks(path) else None
     labels = labels or reading.read_queries(path, *where)
     check_size(labels.size, source, path)

@@ -1,7 +1,5 @@
 """``retracker track``: track points through videos, cameras and streams."""
 
-import hashlib
-import json
 import shlex
 from argparse import Namespace
 from collections.abc import Mapping, Sequence
@@ -17,24 +15,33 @@ from torch import Tensor, nn
 
 from retracker.commands import checking, corrections, detecting, jobs, measure, points, shell, tables, writing
 from retracker.commands.arguments import DEFAULT_GRID, DEFAULT_SPACING
+from retracker.commands.corrected_videos import corrected_videos
 from retracker.commands.forecast import Forecast, Workload, draw_trial, stages_left, workload_of
 from retracker.commands.inputs import Video, is_live, videos_named
 from retracker.commands.live_source import LiveSource
-from retracker.commands.output_names import HIDDEN, folded, output_names, stored_name
+from retracker.commands.output_names import HIDDEN, folded, output_names
 from retracker.commands.points import Names
-from retracker.commands.result_files import Contents, Request, ResultFiles, claim, earlier_files
+from retracker.commands.requests import identified, request_of
+from retracker.commands.result_files import (
+    INDEX,
+    Contents,
+    Request,
+    ResultFiles,
+    claim,
+    earlier_files,
+    stills_hash,
+)
 from retracker.commands.shell import Stop, say
 from retracker.configuration import quoted
 from retracker.cpu.accelerate import can_accelerate
 from retracker.detection.detector import Detector
-from retracker.detection.stills import Stills, with_cuts, write_index
 from retracker.devices import net_device
 from retracker.host import FAILURE, MISTAKE, STOPPED
 from retracker.media.camera import source_name
-from retracker.media.files import fingerprint
 from retracker.media.image import read_mask
 from retracker.media.sources import FrameSource, VideoFile, Window, open_frames
 from retracker.media.track_formats import TRACK_FORMATS, check_installed
+from retracker.media.tracked_images import describe_images
 from retracker.results import TrackResult, read_tracks
 from retracker.results.review import contradicting_keyframes, doubtful_mask
 from retracker.stages.tracker import ReTracker, missing_stages
@@ -44,15 +51,11 @@ from retracker.tracking.journal import Journal
 from retracker.tracking.keyframes import Keyframes
 from retracker.tracking.memory import check_room, free_memory
 from retracker.tracking.queries import Dense, Grid, Layout, Mask
-from retracker.tracking.snapshot import digest, digest_of_tensors
 
 PROGRAM = "retracker track"
 MAX_PRINTED = 8  # cuts, and contradictions
 DOUBT_BYTES = 80  # of a position, while the doubtful ones are looked for
 COMPILING = "the first run compiles for a while"
-# Options that change no track, or whose files count by their contents. Every other one makes another run.
-NOT_OF_THE_RUN = {"video", "queries", "mask", "ckpt", "out", "save", "min_confidence", *measure.OPTIONS}
-NOT_OF_THE_RUN |= {"keyframes", "jobs", "part", "device", "compile"}
 
 
 class Outcome(NamedTuple):
@@ -78,7 +81,8 @@ def run(args: Namespace) -> int:
         return exit_code([shell.attempt(PROGRAM, scan, title_of(video)) for video, scan in scans.items()])
 
     names = output_names([video.where for video in videos], args.out)  # of all parts, so that they agree
-    batch = Batch(args, videos[part], names[part], frozenset(map(folded, names)))
+    corrected = corrected_videos(args.keyframes, videos)  # also of all parts
+    batch = Batch(args, videos[part], names[part], frozenset(map(folded, names)), corrected)
     with shell.interruptible() as stop:
         outcomes = batch.track_all(stop)
         codes = [outcome.code for outcome in outcomes.values()]
@@ -111,6 +115,7 @@ class Batch:
     videos: list[Video]
     names: list[str]
     taken: frozenset[str]  # those names, folded, with the ones of other parts
+    corrected: frozenset[Video] = frozenset()  # those that --keyframes is of
     forecast: Forecast | None = None  # of several recordings, once they are being tracked
 
     @cached_property
@@ -122,6 +127,12 @@ class Batch:
         elif args.compile:
             shell.compile_model(model)
         return model
+
+    def args_for(self, video: Video) -> Namespace:
+        """The arguments for one video. Keyframes of others leave it as it is, with its own corrections."""
+        is_left_alone = self.args.keyframes is not None and video not in self.corrected
+        keyframes = None if is_left_alone else self.args.keyframes
+        return Namespace(**vars(self.args) | {"keyframes": keyframes, "keeps_corrections": is_left_alone})
 
     def track_all(self, stop: Stop) -> dict[int, Outcome]:
         """The outcomes of the videos that were begun, by their numbers."""
@@ -147,15 +158,14 @@ class Batch:
 
     def workload(self, index: int) -> Workload:
         """Find out what earlier runs have left to do for a video."""
-        args = self.args
+        video, name = self.videos[index], self.names[index]
+        args = self.args_for(video)
         with shell.quietly():
-            source = detecting.open_recording(args, self.videos[index], chosen_window(args))
-            request = request_of(args, self.videos[index].where, run="")
-            if earlier_files(request, self.names[index]):  # else the queries need not be read
-                request = replace(
-                    request, run=run_hash(args, self.model, source, *chosen_points(args, source))
-                )
-            return workload_of(source, stages_left(request, self.names[index], is_checked=bool(args.check)))
+            source = detecting.open_recording(args, video, chosen_window(args))
+            request = request_of(args, video.where, source)
+            if earlier_files(request, name):  # else the queries need not be read
+                request = identified(request, name, args, self.model, source, *chosen_points(args, source))
+            return workload_of(source, stages_left(request, name, is_checked=bool(args.check)))
         return Workload()
 
     def common_device(self) -> torch.device:
@@ -180,7 +190,9 @@ class Batch:
 
         def action() -> None:
             nonlocal outcome
-            outcome = track_video(self.args, self.model, video, self.names[index], stop, self.taken)
+            outcome = track_video(
+                self.args_for(video), self.model, video, self.names[index], stop, self.taken
+            )
 
         with ExitStack() as stack:
             if self.forecast is not None:
@@ -193,8 +205,9 @@ class Batch:
         """Measure how fast a video is drawn, if the forecast needs that."""
         if num_frames := forecast.trial_frames(index):
             with shell.quietly():
-                source = detecting.open_recording(self.args, self.videos[index], chosen_window(self.args))
-                num_points = chosen_points(self.args, source)[0].num_points
+                args = self.args_for(self.videos[index])
+                source = detecting.open_recording(args, self.videos[index], chosen_window(args))
+                num_points = chosen_points(args, source)[0].num_points
                 forecast.record(index, draw_trial(source, num_frames, num_points, self.args.max_size))
 
     def __getstate__(self) -> dict[str, Any]:
@@ -257,50 +270,20 @@ def track_video(
         measure.check_angles(args, names.points, queries.num_points)
         if not isinstance(queries, Detector) and not is_live(video):  # the CPU gains by reading ahead
             shell.move_to_faster_device(model, args, queries.num_points)
-        formats = shell.parse_formats(args.save, TRACK_FORMATS)
-        run = run_hash(args, model, source, queries, names) if source.repeatable else ""
-        request = request_of(args, video, run)
+        request = request_of(args, video, source)
+        if source.repeatable:
+            request = identified(request, name, args, model, source, queries, names)
         files = stack.enter_context(claim(request, name, taken, stop))
         if files is None:
             return Outcome("not begun")
-        if not files.missing():
-            say(f"skipped {video}, which is done: {files.path(formats[0])}")
-            return Outcome("done before", files.written[formats[0]].contents)
-        outcome = finish_video(args, model, source, queries, names, files, stop)
-        if isinstance(source, Stills):
-            index = args.out / f"{files.name}_tracks_images.csv"
-            write_index(index, source)
-            say(f"wrote {index}, which says what image each frame is")
-        return outcome
-
-
-def request_of(args: Namespace, video: str, run: str) -> Request:
-    """Describe the files that a run is to write."""
-    formats = shell.parse_formats(args.save, TRACK_FORMATS)
-    return Request(
-        out=args.out,
-        video=source_name(video) if is_live(video) else video,
-        run=run,
-        formats={kind: writing.format_options(kind, args) for kind in formats},
-        inputs=[path for path in (args.queries, args.keyframes, args.mask) if path is not None],
-    )
-
-
-def run_hash(
-    args: Namespace, model: nn.Module, source: FrameSource, queries: Keyframes | Detector, names: Names
-) -> str:
-    """What tells this run from others: its video, queries, weights and options."""
-    given = {key: value for key, value in vars(args).items() if value is not None and value is not False}
-    options = {key: given[key] for key in given.keys() - NOT_OF_THE_RUN}
-    video = stored_name(args.out, source.where), fingerprint(source.files)
-    weights = digest(model), getattr(model, "config", None), check_tracker(model).tracking.to_dict()
-    points_asked = (
-        detecting.facts_of(args.queries, queries)
-        if isinstance(queries, Detector)
-        else digest_of_tensors(vars(queries))
-    )
-    facts = [video, points_asked, names.points, weights, options]
-    return hashlib.sha256(json.dumps(facts, sort_keys=True, default=str).encode()).hexdigest()[:24]
+        if set(files.missing()) - {INDEX}:
+            return finish_video(args, model, source, queries, names, files, stop)
+        kind = next(iter(request.formats))
+        contents = files.written[kind].contents
+        say(f"skipped {video}, which is done: {files.path(kind)}")
+        if failures := writing.begin_result(files, contents):
+            raise ValueError("; ".join(failures.values()))
+        return Outcome("done before", contents)
 
 
 def finish_video(
@@ -318,7 +301,8 @@ def finish_video(
     failures: list[str] = []
     if files.has_tracks():
         result, contents = read_tracks(files.path("npz")), files.written["npz"].contents
-        result = with_cuts(names.given_to(result), source)  # an older file lacks some of both
+        result = names.given_to(result)  # an older file lacks some
+        result = replace(result, **describe_images(source, len(result.tracks)))  # they may have new names
     else:
         result = run_tracker(args, model, source, queries, names, stop, journal)
         result = replace(result, predicted=names.predicted)
@@ -328,7 +312,9 @@ def finish_video(
         is_stopped = bool(stop())
         # A check that failed may have left its tracker in the middle of a frame.
         is_saved = journal is not None and not failures and (is_stopped or journal.exists) and journal.save()
-        contents = contents_of(args, result, source, queries, run, is_finished=not (is_stopped or failures))
+        contents = contents_of(
+            args, result, source, queries, files.request, is_finished=not (is_stopped or failures)
+        )
         if is_stopped and is_saved:
             kept = [files.path(kind).name for kind in files.worth_keeping(contents)]
             remark = f"; until it is done, the earlier {kept[0]} stays" if kept else ""
@@ -363,7 +349,7 @@ def contents_of(
     result: TrackResult,
     source: FrameSource,
     queries: Keyframes | Detector,
-    run: str,
+    request: Request,
     *,
     is_finished: bool,
 ) -> Contents:
@@ -372,7 +358,7 @@ def contents_of(
     has_room = num_positions * DOUBT_BYTES < free_memory()  # the tracks are not written yet
     unfamiliar = queries.unfamiliar(result, source) if is_finished and isinstance(queries, Detector) else ""
     return Contents(
-        run=run,
+        run=request.run,
         is_finished=is_finished,
         is_checked=bool(args.check) and is_finished,
         start=args.start,
@@ -382,6 +368,8 @@ def contents_of(
         visible=int(result.visible.count_nonzero()) / num_positions,
         doubtful=int(doubtful_mask(result).count_nonzero()) / num_positions if has_room else None,
         unfamiliar=unfamiliar,
+        stills=stills_hash(request.stills[:num_frames]),
+        uncorrected_run=request.uncorrected_run,
     )
 
 
@@ -486,7 +474,7 @@ def print_result(args: Namespace, source: FrameSource, result: TrackResult, stop
         share = result.visible.float().mean().item()
         say(f"{num_points} points in {num_frames} frames of {source.where}, visible in {share:.0%}")
         print_rate(args, source, result)
-        if not isinstance(source, Stills):
+        if not source.is_stills:
             print_cuts(result, source.window)
             detecting.print_leaps(result)
     if isinstance(source, LiveSource):

@@ -8,12 +8,13 @@ from pathlib import Path
 from tempfile import mkdtemp
 
 from retracker.commands import measure, shell
-from retracker.commands.result_files import Contents, ResultFiles
+from retracker.commands.result_files import INDEX, Contents, ResultFiles, names_hash
 from retracker.commands.shell import FAILURES, Stop, say
 from retracker.host import STOPPED
 from retracker.media.labels import MIN_CONFIDENCE
 from retracker.media.sources import FrameSource
 from retracker.media.track_formats import TRACK_FORMATS, WITH_VIDEO, only_confident
+from retracker.media.tracked_images import write_index
 from retracker.progress import Stage
 from retracker.results.saving import save_tracks
 from retracker.results.tracked_frames import Progress, silently
@@ -40,16 +41,35 @@ def write_result(
                 raise InterruptedError
             yield frame
 
-    failures = {}
-    for kind in sorted(files.missing(), key=WITH_VIDEO.__contains__):  # videos are slow, and fail most often
+    failures = begin_result(files, contents)
+    kinds = [kind for kind in files.missing() if kind not in (INDEX, *failures)]
+    for kind in sorted(kinds, key=WITH_VIDEO.__contains__):  # videos are slow, and fail most often
         try:
             with suppress(InterruptedError), files.writing(kind, contents) as path:
                 write_format(path, kind, result, files.request.video, source, args, drawing)
         except FAILURES as error:
-            failures[kind] = f"{files.path(kind)}: cannot be written ({reason_of(error)})"
+            failures[kind] = not_written(files.path(kind), error)
 
-    rescued = write_elsewhere(args, files, lost_formats(files.request.formats, failures), result, source)
-    return [*failures.values(), *rescued]
+    formats = [kind for kind in files.request.formats if kind != INDEX]
+    lost = lost_formats(formats, failures.keys() & formats)
+    return [*failures.values(), *write_elsewhere(args, files, lost, result, source)]
+
+
+def begin_result(files: ResultFiles, contents: Contents) -> dict[str, str]:
+    """Keep the earlier files that are worth it, and write a missing index; returns what went wrong."""
+    errors = files.make_room(contents)
+    if INDEX in files.missing() and INDEX not in errors:
+        try:
+            with files.writing(INDEX, contents) as path:
+                write_index(path, files.request.stills[: contents.num_frames])
+            say(f"wrote {path}, which says what image each frame is")
+        except OSError as error:
+            errors[INDEX] = error
+    return {kind: not_written(files.path(kind), error) for kind, error in errors.items()}
+
+
+def not_written(path: Path, error: Exception) -> str:
+    return f"{path}: cannot be written ({reason_of(error)})"
 
 
 def lost_formats(formats: Collection[str], failed: Collection[str]) -> list[str]:
@@ -98,8 +118,10 @@ def write_format(
     say(f"wrote {path}{remark}")
 
 
-def format_options(kind: str, args: Namespace) -> str:
+def format_options(kind: str, args: Namespace, source: FrameSource) -> str:
     """Those of ``write_format``, as text."""
+    if TRACK_FORMATS[kind].has_images:
+        return names_hash(source.images)
     if TRACK_FORMATS[kind].only_confident:
         return repr(shell.pick(args, "min_confidence"))
     return repr(shell.pick(args, *measure.OPTIONS)) if kind in ("csv", "mp4") else ""

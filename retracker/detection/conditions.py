@@ -12,8 +12,8 @@ from jaxtyping import Int
 from retracker.detection.body import as_complex
 from retracker.detection.crops import Image, image_of
 from retracker.detection.labelled_frames import LabelledFrame, with_images
-from retracker.detection.stills import Stills
 from retracker.media.sources import FrameSource
+from retracker.media.stills import Stills
 from retracker.results.animals import lengths_of, visible_animals
 from retracker.types import VideoTracks
 

@@ -27,13 +27,14 @@ from retracker.detection.searching import Search, search_together
 from retracker.detection.settings import DetectorSettings
 from retracker.detection.skeleton import Skeleton
 from retracker.detection.spreading import Given, Spread, spread, stretches
-from retracker.detection.stills import Stills, with_cuts
+from retracker.detection.stills import without_unread
 from retracker.devices import net_device
 from retracker.geometry.coords import inside
 from retracker.media.labels.individuals import NO_ANIMAL, point_name
 from retracker.media.labels.naming import known_names
 from retracker.media.labels.records import Edges
 from retracker.media.sources import FrameSource
+from retracker.media.stills import Stills
 from retracker.results import TrackResult
 from retracker.results.tracked_frames import source_of
 from retracker.tracking.checks import check_tracker
@@ -208,7 +209,7 @@ class Detector(Finder):
         if not clip.stopped:
             check_end(given, clip.num_frames)
         result = replace(self.tracks_of(candidates, model, source, visible_threshold), **clip.description())
-        return with_cuts(result, source)
+        return without_unread(result, source)
 
     def unfamiliar(self, result: VideoTracks, video: Any) -> str:
         """A sentence with the likely cause if a tracked video is unlike the labelled ones, else empty."""

@@ -253,5 +253,7 @@ def _frame(labels: list[Label], image: Image, video: LabelledVideo, name: str, p
 def _frame_name(label: Label, video: LabelledVideo) -> str:
     if label.image:
         return "/".join(PureWindowsPath(label.image).parts[-3:])
+    if label.video.is_stills and video.frames is not None and video.frames.images:
+        return "/".join(video.frames.images[int(label.frame)].parts[-2:])
     where = label.video.name if video.path is None else video.path.name
     return f"{where}, frame {label.frame:.0f}".removeprefix(", ")

@@ -15,8 +15,8 @@ from retracker.detection.following import Follower
 from retracker.detection.hindsight import Hindsight
 from retracker.detection.looking import Observer
 from retracker.detection.schedule import EVERY_FRAME, Schedule
-from retracker.detection.stills import Stills
 from retracker.media.layout import interleaved
+from retracker.media.stills import Stills
 from retracker.tracking.journal import Journal
 from retracker.tracking.reading import Clip
 

@@ -98,7 +98,10 @@ def fingerprint(paths: Sequence[Path]) -> str:
     is_small = sum(status.st_size for status in statuses) <= HASHED_BYTES
     sha256 = hashlib.sha256()
     for path, status in zip(paths, statuses, strict=True):
-        sha256.update(path.read_bytes() if is_small else f"{status.st_size} {int(status.st_mtime)};".encode())
+        facts = f"{status.st_size} {int(status.st_mtime)};".encode()
+        with suppress(OSError):  # whoever needs the file names it
+            facts = path.read_bytes() if is_small else facts
+        sha256.update(facts)
     return sha256.hexdigest()
 
 

@@ -30,6 +30,18 @@ def pictures_in(folder: str | Path) -> list[Path]:
     return _visible_files(filter(is_picture, Path(folder).iterdir()))
 
 
+def own_pictures_in(folder: str | Path) -> list[Path]:
+    """The images in a folder that none of our commands drew."""
+    return [path for path in pictures_in(folder) if not is_result(path)]
+
+
+def pictures_named(where: str | Path) -> list[Path]:
+    """The user's images in a folder, those of a pattern, or the one at a path."""
+    if Path(where).is_dir():
+        return own_pictures_in(where)
+    return list(filter(is_picture, files_matching(str(where))))
+
+
 def videos_in(folder: str | Path) -> list[Path]:
     """The videos in a folder, in natural order."""
     return _visible_files(filter(is_video, Path(folder).iterdir()))

@@ -97,6 +97,8 @@ class FrameSource(ABC):
     pixel_aspect: Fraction = SQUARE
     repeatable = True  # whether all frames can be read more than once
     files: Sequence[Path] = ()  # that hold the frames
+    images: Sequence[Path] = ()  # if each frame is a file: those of all frames, also outside the window
+    is_stills = False  # whether the frames have nothing to do with each other
 
     @abstractmethod
     def timed(self) -> Iterator[TimedFrame]:
@@ -255,6 +257,7 @@ class ImageFiles(FrameArray):
         self.files = files
         self._times: list[float] | None = None
         self._is_stack = len(files) == 1 and (is_tiff(files[0]) or count_pages(files[0]) > 1)
+        self.images = () if self._is_stack else files
         super().__init__(self._open_stack(files[0]) if self._is_stack else files, window)
         self.where = str(files[0] if self._is_stack else where)
         if not self._is_stack and is_tiff(existing_file(files[0])):
@@ -328,6 +331,7 @@ class Retimed(FrameSource):
         self.pixel_aspect = source.pixel_aspect
         self.repeatable = source.repeatable
         self.files = source.files
+        self.images = source.images
 
     @property
     def playback_fps(self) -> float:

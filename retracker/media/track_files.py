@@ -18,6 +18,7 @@ from torch import Tensor
 from retracker.media.files import existing_file, open_npz, replacing, seen_from, write_npz
 from retracker.media.labels.individuals import parts_of
 from retracker.media.text_tables import NumberTable, escape_formula, read_number_table
+from retracker.media.tracked_images import image_arrays, read_images
 from retracker.types import Reason, VideoTracks
 
 VERSION = 3  # of the .npz; version 1 does not state it
@@ -38,6 +39,7 @@ def write_tracks_npz(path: Path, result: VideoTracks, video: str) -> None:
     names += ["playback_fps", "keyframes", "individuals", "predicted"]
     arrays = {name: getattr(result, name) for name in names} | {"edges": result.edges or None}
     arrays["parts"] = _with_parts(result).parts
+    arrays |= image_arrays(result, Path(path))
     source = seen_from(Path(path).parent, video) if os.path.exists(video) or "*" in video else None
     write_npz(path, version=VERSION, video=video, source=source, reason=reason, **arrays)
 
@@ -138,7 +140,7 @@ def read_track_file(path: str | Path) -> VideoTracks:
         # Labels that people write themselves may have a version of their own.
         version = int(archive["version"]) if "version" in archive and "confidence" in archive else 1
         if version <= VERSION:
-            return _with_parts(_read_npz(archive))
+            return _with_parts(replace(_read_npz(archive), **read_images(archive, file)))
     raise ValueError(f"{path}: was saved by a newer ReTracker (version {version} of the format)")
 
 

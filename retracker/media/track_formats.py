@@ -62,7 +62,9 @@ def write_tracks(path: Path, result: VideoTracks, kind: str, video: str = "") ->
         write_tracks_csv(path, result)
     elif kind in _LABEL_WRITERS:
         skeleton = {"edges": result.edges} if TRACK_FORMATS[kind].has_skeleton else {}
-        _LABEL_WRITERS[kind](path, predictions_of(result, StoredVideo.at(video, result.size)), **skeleton)
+        images = {"images": result.images or ()} if TRACK_FORMATS[kind].has_images else {}
+        labels = predictions_of(result, StoredVideo.at(video, result.size))
+        _LABEL_WRITERS[kind](path, labels, **skeleton, **images)
     else:
         write_text(path, _TEXTS[kind](result, video) + "\n")
 

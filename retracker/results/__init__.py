@@ -47,6 +47,11 @@ class TrackResult(VideoTracks):
         predicted: Those of the queries and keyframes that a program predicted, as rows (t, x, y), (M, 3).
             ``learn`` leaves them out. None means that a person placed all.
         edges: The skeleton that is drawn, as pairs of parts, which are joined within each animal.
+        images: If the video is made of image files, their absolute paths: frame t of the video is
+            ``images[t]``. Of the file formats that are read back, only .npz stores them.
+        checksums: A hash of each of these files, by which it is found after it was renamed. It is empty for
+            a frame that was not tracked.
+        is_stills: Whether the images were searched as ``Stills``.
     """
 
     def __repr__(self) -> str:

@@ -18,6 +18,7 @@ from retracker.media.track_formats import (
     only_confident,
     write_tracks,
 )
+from retracker.media.tracked_images import absolute
 from retracker.media.units import Motion
 from retracker.media.video import UNKNOWN_FPS
 from retracker.media.video_writer import DRAWN, FOR_WATCHING, write_video
@@ -53,6 +54,8 @@ def save_result(
             raise ValueError(f"{path}: shows the video, too: expected it as video=")
         check_installed(kind)
         saved = only_confident(result, min_confidence) if TRACK_FORMATS[kind].only_confident else result
+        if source is not None and TRACK_FORMATS[kind].has_images:  # they may have moved
+            saved = replace(saved, images=absolute(source.images) or None)
         save_tracks(path, kind, saved, video_name, source)
 
 

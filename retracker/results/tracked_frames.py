@@ -8,6 +8,7 @@ from typing import Any
 
 from retracker.media.resizing import Size, format_size
 from retracker.media.sources import Frame, FrameSource, Window, open_frames
+from retracker.media.tracked_images import reopen_images
 from retracker.types import VideoTracks
 
 TIME_TOLERANCE_S = 2e-3  # containers round timestamps to milliseconds
@@ -23,8 +24,11 @@ def source_of(result: VideoTracks, video: Any, name: str | Path = "the tracks") 
 
     Raises ValueError if the frames are not evenly spaced, or if the result belongs to another video.
     """
-    is_open = isinstance(video, FrameSource) and result.frames is None
-    source = video if is_open else open_frames(video, _tracked_window(result))
+    if isinstance(video, FrameSource) and result.frames is None:
+        source = video
+    else:
+        window = _tracked_window(result)
+        source = reopen_images(result, video, window) or open_frames(video, window)
     check_size(result.size, source, name)
     num_frames = len(result.tracks)
     available = source.declared(exact=True)

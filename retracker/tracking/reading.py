@@ -12,6 +12,7 @@ from torch import Tensor
 
 from retracker.media.resizing import Size, format_size
 from retracker.media.sources import WHOLE, Frame, FrameSource, TimedFrame
+from retracker.media.tracked_images import describe_images
 from retracker.stages.visibility.cuts import CutFinder
 from retracker.stages.visibility.settings import CutConfig
 from retracker.tracking.journal import Journal
@@ -89,6 +90,7 @@ class Clip:
             "playback_fps": None if source.fps in (None, source.playback_fps) else source.playback_fps,
             "times": None if times.isnan().any() else times,
             "cuts": self.cuts,
+            **describe_images(source, self.num_frames),
         }
 
     def state_dict(self) -> dict[str, Any]:

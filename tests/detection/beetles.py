@@ -5,6 +5,7 @@ import csv
 import cv2
 import numpy as np
 
+import retracker
 from retracker.media.video import VideoWriter
 from retracker.visualize.drawing import to_image
 
@@ -74,3 +75,10 @@ def write_project(folder, animals):
     with (pictures / "CollectedData_me.csv").open("w", newline="", encoding="utf-8") as file:
         csv.writer(file).writerows(rows)
     return folder
+
+
+def barely_learnt(folder):
+    """The file of a detector for tests in which it does not matter what it finds."""
+    detector = retracker.learn(write_project(folder, walk(6)), overrides=[*QUICK, "total_steps=2"])
+    detector.save(folder / "beetles.safetensors")
+    return folder / "beetles.safetensors"

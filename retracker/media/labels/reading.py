@@ -20,7 +20,7 @@ from retracker.media.labels.queries import Labels, read_plain_queries
 from retracker.media.labels.records import Label, LabelFile, LabelledVideo, Provenance, StoredVideo, listed
 from retracker.media.labels.videos import frame_in, labels_of_video, uncropped
 from retracker.media.resizing import Size
-from retracker.media.sources import WHOLE, Window
+from retracker.media.sources import WHOLE, FrameSource, Window
 from retracker.media.track_files import is_npz
 
 EDGE = 0.05  # of the frame's longer side: a label that lies no further outside has slipped over the edge
@@ -50,10 +50,14 @@ def read_labels(path: str | PathLike, video: str | PathLike | None = None) -> La
 
 
 def read_queries(
-    path: str | Path, video: str | None = None, window: Window = WHOLE, files: Sequence[Path] = ()
+    path: str | Path,
+    video: str | None = None,
+    window: Window = WHOLE,
+    files: Sequence[Path] = (),
+    stills: FrameSource | None = None,
 ) -> Labels:
     """The queries of any file: as ``find_labels`` gives them, or all those of a table or .npz of our own."""
-    labels = None if is_npz(path) else find_labels(path, video, window, files)
+    labels = None if is_npz(path) else find_labels(path, video, window, files, stills)
     return labels or read_plain_queries(path)
 
 
@@ -62,9 +66,10 @@ def find_labels(
     video: str | PathLike | None = None,
     window: Window = WHOLE,
     files: Sequence[Path] = (),
+    stills: FrameSource | None = None,
 ) -> Labels | None:
     """As ``read_labels``, for the frames of a window; None for a table that is of none of these programs."""
-    file, labelled = Path(path), LabelledVideo(None if video is None else Path(video), tuple(files))
+    file, labelled = Path(path), LabelledVideo(None if video is None else Path(video), tuple(files), stills)
     usable = _read_usable(file, labelled, window, None)
     if usable is None and file.is_dir():
         raise unknown_format(f"{path}: is no project of DeepLabCut and no dataset of COCO")
@@ -99,9 +104,22 @@ def find_labels(
         individuals=tuple(label.individual or "" for label in labels) if states_individuals else None,
         parts=tuple(label.part for label in labels) if states_individuals else None,
         predicted=queries if are_predictions else None,
-        records=tuple(label._replace(video=own, image="") for label in labels),
+        records=tuple(_in_video(label, own) for label in labels),
         edges=usable.file.edges,
     )
+
+
+def labels_by_video(
+    path: Path, video: LabelledVideo
+) -> tuple[dict[StoredVideo, list[Label]], Mapping[str, str]]:
+    """A file's labels that may become queries, and its ``unreadable``. A table of our own has neither."""
+    usable = _read_usable(path, video, WHOLE, None)
+    return ({}, {}) if usable is None else (usable.by_video, usable.file.unreadable)
+
+
+def _in_video(label: Label, video: StoredVideo) -> Label:
+    """Give a label its video, unless it has brought its own frames."""
+    return label if label.video.frames is not None else label._replace(video=video, image="")
 
 
 class _Usable(NamedTuple):

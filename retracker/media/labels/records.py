@@ -130,6 +130,7 @@ class Export(NamedTuple):
     package: tuple[str, str] | None = None  # that it needs: the module, and its name on PyPI
     only_confident: bool = False  # whether ``--min-confidence`` applies
     has_skeleton: bool = False  # whether ``write`` takes ``edges``
+    has_images: bool = False  # whether it takes ``images``, the files of a video's frames
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -202,7 +203,7 @@ class LabelledVideo:
     @cached_property
     def frames(self) -> FrameSource | None:
         """All its frames, if it is on this machine and can be opened."""
-        if self.path is not None and (self.is_images or self.path.is_file()):
+        if self.in_memory is None and self.path is not None and (self.is_images or self.path.is_file()):
             with suppress(ValueError, OSError):
                 return (
                     ImageFiles(self.path, self.files, WHOLE)

@@ -17,6 +17,7 @@ from retracker.media.labels.records import (
     Provenance,
     StoredVideo,
 )
+from retracker.media.labels.result_images import on_their_images
 from retracker.media.track_files import (
     are_among,
     distinct,
@@ -31,8 +32,10 @@ from retracker.types import VideoTracks
 MAX_DENSE_FRAMES = 200  # taken from all densely labelled clips together; their neighbours add little
 
 
-def read(path: Path, _video: LabelledVideo) -> LabelFile | None:
-    return read_arrays(path, StoredVideo(), MAX_DENSE_FRAMES) if is_npz(path) and path.is_file() else None
+def read(path: Path, video: LabelledVideo) -> LabelFile | None:
+    if not (is_npz(path) and path.is_file()):
+        return None
+    return on_their_images(read_arrays(path, StoredVideo(), MAX_DENSE_FRAMES), path, video)
 
 
 def read_arrays(path: Path, video: StoredVideo, max_frames: int) -> LabelFile:

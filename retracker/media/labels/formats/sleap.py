@@ -1,7 +1,7 @@
 """SLEAP: projects and packages (.slp), and the analysis files that it exports (.h5, .csv)."""
 
 import re
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from math import isnan, nan
 from pathlib import Path, PureWindowsPath
 from types import ModuleType
@@ -66,15 +66,17 @@ def table_reader(header: list[str], _above: list[list[str]]) -> TableReader | No
     return _table_of_instances if any(name.endswith(".x") for name in names) else None
 
 
-def write(path: Path, labels: Iterable[Label], edges: Edges = ()) -> None:
-    """A track for each individual. Hidden and rejected points are missing from their instances."""
+def write(path: Path, labels: Iterable[Label], edges: Edges = (), images: Sequence[str] = ()) -> None:
+    """Write a track for each individual. Hidden and rejected points are missing from their instances.
+
+    ``images`` are the files of the video's frames. Of a folder, SLEAP would take others, in another order.
+    """
     sleap = optional(PACKAGE, path, "SLEAP")
     grid = LabelGrid.of(labels)
     nodes = {part: n for n, part in enumerate(dict.fromkeys(point.part for point in grid.points))}
     skeleton = sleap.Skeleton(list(nodes))
     skeleton.add_edges([edge for edge in edges if nodes.keys() >= set(edge)])
-    stored = dict.fromkeys(grid.videos)
-    videos = {video: sleap.Video(video.path or video.name or UNNAMED, open_backend=False) for video in stored}
+    videos = {video: _video_to_write(sleap, video, images) for video in dict.fromkeys(grid.videos)}
     columns: dict[str, list[int]] = {}
     for n, point in enumerate(grid.points):
         columns.setdefault(point.individual or "", []).append(n)
@@ -102,6 +104,14 @@ def packaged_frame(path: Path, dataset: str, frame: int) -> np.ndarray:
         return backend(str(path), dataset=dataset, grayscale=False, keep_open=False).get_frame(frame)
     except DAMAGED as error:
         raise ValueError(f"{path}: holds no image of frame {frame} in {dataset}") from error
+
+
+def _video_to_write(sleap: ModuleType, video: StoredVideo, images: Sequence[str]) -> Any:
+    if not images:
+        return sleap.Video(video.path or video.name or UNNAMED, open_backend=False)
+    # Unless it is told, SLEAP lets the first image decide whether all are grey.
+    about = {"type": "ImageVideo", "filename": images[0], "filenames": list(images), "grayscale": False}
+    return sleap.Video(list(images), backend_metadata=about, open_backend=False)
 
 
 def _instances(
@@ -254,5 +264,5 @@ FORMAT = LabelFormat(
     read=read,
     table_reader=table_reader,
     write=write,
-    exports=(Export("slp", ".slp", "SLEAP", package=PACKAGE, has_skeleton=True),),
+    exports=(Export("slp", ".slp", "SLEAP", package=PACKAGE, has_skeleton=True, has_images=True),),
 )

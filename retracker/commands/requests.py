@@ -1,0 +1,76 @@
+"""``retracker track``: what a run is to write for one video, and what tells it from other runs."""
+
+import hashlib
+import json
+from argparse import Namespace
+from dataclasses import replace
+
+from torch import nn
+
+from retracker.commands import detecting, measure, shell, writing
+from retracker.commands.inputs import is_live
+from retracker.commands.output_names import stored_name
+from retracker.commands.points import Names
+from retracker.commands.result_files import INDEX, Request, names_hash, with_earlier_corrections
+from retracker.detection.detector import Detector
+from retracker.media.camera import source_name
+from retracker.media.files import fingerprint
+from retracker.media.sources import FrameSource
+from retracker.media.track_formats import TRACK_FORMATS
+from retracker.tracking.checks import check_tracker
+from retracker.tracking.keyframes import Keyframes
+from retracker.tracking.snapshot import digest, digest_of_tensors
+
+# Options that change no track, or whose files count by their contents. Every other one makes another run.
+NOT_OF_THE_RUN = {"video", "queries", "mask", "ckpt", "out", "save", "min_confidence", *measure.OPTIONS}
+NOT_OF_THE_RUN |= {"keyframes", "keeps_corrections", "jobs", "part", "device", "compile"}
+
+
+def request_of(args: Namespace, video: str, source: FrameSource) -> Request:
+    """Describe the files that a run is to write."""
+    kinds = shell.parse_formats(args.save, TRACK_FORMATS)
+    formats = {kind: writing.format_options(kind, args, source) for kind in kinds}
+    return Request(
+        out=args.out,
+        video=source_name(video) if is_live(video) else video,
+        run="",
+        formats=formats | {INDEX: ""} if source.is_stills else formats,
+        inputs=[path for path in (args.queries, args.keyframes, args.mask) if path is not None],
+        stills=source.images if source.is_stills else (),
+    )
+
+
+def identified(
+    request: Request,
+    name: str,
+    args: Namespace,
+    model: nn.Module,
+    source: FrameSource,
+    queries: Keyframes | Detector,
+    names: Names,
+) -> Request:
+    """Give a request its run, or the one that an earlier command has corrected if that is to be kept."""
+    request = replace(request, run=run_hash(args, model, source, queries, names))
+    if isinstance(queries, Detector) and len(queries.keyframes):
+        uncorrected = replace(queries, keyframes=queries.keyframes[:0])
+        return replace(request, uncorrected_run=run_hash(args, model, source, uncorrected, names))
+    return with_earlier_corrections(request, name) if args.keeps_corrections else request
+
+
+def run_hash(
+    args: Namespace, model: nn.Module, source: FrameSource, queries: Keyframes | Detector, names: Names
+) -> str:
+    """What tells this run from others: its video, queries, weights and options."""
+    given = {key: value for key, value in vars(args).items() if value is not None and value is not False}
+    options = {key: given[key] for key in given.keys() - NOT_OF_THE_RUN}
+    video = [stored_name(args.out, source.where), fingerprint(source.files)]
+    if source.is_stills:
+        video.append(names_hash(source.images))
+    weights = digest(model), getattr(model, "config", None), check_tracker(model).tracking.to_dict()
+    points_asked = (
+        detecting.facts_of(args.queries, queries)
+        if isinstance(queries, Detector)
+        else digest_of_tensors(vars(queries))
+    )
+    facts = [video, points_asked, names.points, weights, options]
+    return hashlib.sha256(json.dumps(facts, sort_keys=True, default=str).encode()).hexdigest()[:24]

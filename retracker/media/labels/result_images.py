@@ -1,0 +1,91 @@
+"""Putting the labels of a result on the images that were tracked, wherever these are in their folder."""
+
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from contextlib import suppress
+from pathlib import Path
+
+from retracker.media.files import open_npz
+from retracker.media.folders import own_pictures_in
+from retracker.media.labels.records import LabelFile, LabelledVideo, StoredVideo, counted
+from retracker.media.sources import WHOLE, ImageFiles
+from retracker.media.stills import Stills
+from retracker.media.track_files import read_track_file
+from retracker.media.tracked_images import find_images, image_name
+from retracker.types import VideoTracks
+
+
+def on_their_images(file: LabelFile, path: Path, video: LabelledVideo) -> LabelFile:
+    """Give a result's labels the numbers that their images have in a video, and name the missing images.
+
+    If the video lacks some, or is a folder of stills, the labels bring their own frames.
+    """
+    with open_npz(path, "tracks") as archive:
+        if "confidence" not in archive:  # labels that people wrote
+            return file
+    result = read_track_file(path)
+    if result.images is None:
+        return _with_remark(file, _guess_of_order(result, video) if video.is_images else "")
+    file = file._replace(labels=list(file.labels))
+    frames = {int(label.frame) for label in file.labels}
+    places: dict[int, int] = {}
+    stored = StoredVideo()
+    for candidate, files in _places_to_look(result, frames, video):
+        if len(found := find_images(result, frames, files)) > len(places):
+            places, stored = found, candidate
+        if len(places) == len(frames):
+            break
+    if frames and not places and not _is_of_images(video):  # a video may have been made of them
+        names = counted([image_name(result, frame) for frame in sorted(frames)])
+        return _with_remark(file, f"which go by their frame numbers, as their images are missing ({names})")
+    return _renumbered(file, result, places, stored)
+
+
+def _places_to_look(
+    result: VideoTracks, frames: Iterable[int], video: LabelledVideo
+) -> Iterator[tuple[StoredVideo, Sequence[Path]]]:
+    """Yield the videos that may have the images of these frames, the best first, each with its files."""
+    is_opened = bool(video.files) or video.in_memory is not None
+    if (is_opened or not result.is_stills) and video.frames is not None:
+        yield StoredVideo(frames=video.in_memory, is_stills=result.is_stills), video.frames.images
+    if is_opened:
+        return
+
+    images = list(map(Path, result.images or ()))
+    if not result.is_stills and (left := [image for image in images if image.is_file()]):
+        with suppress(ValueError, OSError):
+            yield StoredVideo(left[0].parent.name, frames=ImageFiles(left[0].parent, left, WHOLE)), left
+
+    folders = [video.place] if video.is_images and video.place else []
+    folders += [images[frame].parent for frame in sorted(frames) if 0 <= frame < len(images)]
+    files = [file for folder in dict.fromkeys(folders) if folder.is_dir() for file in own_pictures_in(folder)]
+    if files:
+        yield StoredVideo(files[0].parent.name, frames=Stills(files), is_stills=True), files
+
+
+def _is_of_images(video: LabelledVideo) -> bool:
+    return video.is_images or (video.frames is not None and bool(video.frames.images))
+
+
+def _renumbered(
+    file: LabelFile, result: VideoTracks, places: Mapping[int, int], video: StoredVideo
+) -> LabelFile:
+    lost = sorted({int(label.frame) for label in file.labels} - places.keys())
+    kept = [label for label in file.labels if label.frame in places]
+    file = file._replace(labels=[one._replace(frame=places[int(one.frame)], video=video) for one in kept])
+    if result.checksums is None:
+        file = _with_remark(file, "whose images are known only by their names")
+    names = ", ".join(image_name(result, frame) for frame in lost)
+    return _with_remark(file, f"without those of missing or changed images ({names})" if lost else "")
+
+
+def _guess_of_order(result: VideoTracks, video: LabelledVideo) -> str:
+    """A remark on a result that does not record its images."""
+    if video.frames is None:
+        return ""
+    guess = f"its {len(result.tracks)} frames are counted among the {video.frames.declared()} of {video.path}"
+    risk = "which is wrong for stills, and if images were added, removed or renamed"
+    return f"and as it does not record its images, {guess}, {risk}"
+
+
+def _with_remark(file: LabelFile, remark: str) -> LabelFile:
+    return file._replace(remark=", ".join(filter(None, [file.remark, remark])))

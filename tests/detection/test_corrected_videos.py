@@ -1,0 +1,160 @@
+"""The corrections of ``--keyframes`` reach their own video, and no other."""
+
+import shutil
+from pathlib import Path
+
+import numpy as np
+import pytest
+from beetles import barely_learnt, render, walk, write_video
+
+import retracker
+from retracker.__main__ import main
+from retracker.commands.corrected_videos import corrected_videos
+from retracker.commands.inputs import Video
+from retracker.media.labels.formats import sleap
+
+PICTURES = [render(animals) for animals in walk(6)]
+TRACK = "track videos --out out"
+
+
+@pytest.fixture(scope="module")
+def file(tmp_path_factory):
+    return barely_learnt(tmp_path_factory.mktemp("detector"))
+
+
+@pytest.fixture(autouse=True)
+def folder(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    for n, name in enumerate(["videos/day1", "videos/day2", "videos/day3", "a/cam", "b/cam"]):
+        Path(name).parent.mkdir(exist_ok=True)
+        write_video(Path(f"{name}.mp4"), PICTURES[n : n + 2])
+
+
+@pytest.fixture
+def run(file, capsys):
+    def command(line, code=0):
+        assert main([*line.split(), "--queries", str(file), "--save", "npz", "--jobs", "1"]) == code
+        return "".join(capsys.readouterr())
+
+    return command
+
+
+def table(name):
+    Path(name).write_text("t,x,y,name\n1,10,5,ann_head\n", encoding="utf-8")
+    return name
+
+
+def project(*videos):
+    pytest.importorskip("sleap_io")
+    labels = [
+        retracker.Label("head", 1, 10 * n, 5, animal, video=retracker.StoredVideo.at(video))
+        for n, video in enumerate(videos, 1)
+        for animal in ("ann", "bob")
+    ]
+    sleap.write(Path("project.slp"), labels)
+    return "project.slp"
+
+
+def result(source, typed=""):
+    arrays = {"tracks": np.zeros((2, 1, 2)), "visible": np.ones((2, 1)), "confidence": np.ones((2, 1))}
+    arrays |= {"queries": [[1.0, 10, 5]], "names": ["ann_head"], "video": typed}
+    np.savez("result.npz", **arrays, **({"source": source} if source else {}))
+    return "result.npz"
+
+
+def chosen(path, videos):
+    return sorted(video.where for video in corrected_videos(Path(path), list(map(Video, videos.split()))))
+
+
+def corrections():
+    """The x of the first keyframe in each result that has one."""
+    results = {path.name[:-11]: retracker.read_tracks(path) for path in Path("out").glob("*_tracks.npz")}
+    return {name: own.keyframes[0, 2].item() for name, own in results.items() if own.keyframes is not None}
+
+
+DAYS = "videos/day1.mp4 videos/day2.mp4"
+CAMS = "a/cam.mp4 b/cam.mp4"
+
+
+@pytest.mark.parametrize(
+    ("write", "name", "videos", "own"),
+    [
+        (table, "day2.csv", DAYS, "videos/day2.mp4"),
+        (table, "b/cam.csv", CAMS, "b/cam.mp4"),
+        (table, "b_cam.csv", CAMS, "b/cam.mp4"),
+        (table, "any.csv", "a/cam.mp4", "a/cam.mp4"),
+        (result, "b/cam.mp4", CAMS, "b/cam.mp4"),
+        (result, "gone/b/cam.mp4", CAMS, "b/cam.mp4"),
+        (project, "C:/lab/b/cam.mp4", CAMS, "b/cam.mp4"),
+        (project, "C:/lab/day2.mp4", DAYS, "videos/day2.mp4"),
+    ],
+)
+def test_corrections_go_to_the_video_that_is_beyond_doubt(write, name, videos, own):
+    assert chosen(write(name), videos) == [own]
+
+
+@pytest.mark.parametrize(
+    ("write", "name", "videos", "refusal"),
+    [
+        (table, "fixes.csv", DAYS, "name it after its video, as in day1.csv"),
+        (table, "cam.csv", CAMS, "as in .*a_cam.csv"),
+        (table, "a/cam.csv", "b/cam.mp4 videos/day1.mp4", "does not say which"),
+        (result, "", DAYS, "does not say which"),
+        (result, "a/cam.mp4", "b/cam.mp4", "is a result of .*a.cam.mp4, not of b/cam.mp4"),
+        (result, "gone/day1.mp4", "videos/day2.mp4", "is a result of .*day1.mp4, not of"),
+        (result, "gone/day7.mp4", "videos/day2.mp4", "holds the labels of .*day7.mp4, not of"),
+        (project, "C:/lab/cam.mp4", CAMS, "may be of any of"),
+        (project, "C:/lab/day7.mp4", DAYS, "day7.mp4, not of"),
+    ],
+)
+def test_corrections_of_a_doubtful_or_another_video_are_refused(write, name, videos, refusal):
+    with pytest.raises(ValueError, match=refusal):
+        chosen(write(name), videos)
+
+
+@pytest.mark.parametrize(
+    ("write", "name", "remark"),
+    [
+        (result, "", "does not say which video"),
+        (result, "gone/day2.mp4", "has moved"),
+        (table, "day1.csv", "is named after"),
+    ],
+)
+def test_a_guess_for_a_single_video_is_said(write, name, remark, capsys):
+    chosen(write(name), "videos/day2.mp4")
+    assert remark in capsys.readouterr().out
+
+
+def test_a_copy_of_the_video_gets_the_keyframes_of_its_result():
+    shutil.copy("a/cam.mp4", "copy.mp4")
+    assert chosen(result("a/cam.mp4"), "b/cam.mp4 copy.mp4") == ["copy.mp4"]
+
+
+def test_a_refusal_comes_before_any_work_also_in_a_part_of_one_video(run):
+    run(f"{TRACK} --part 2/3 --keyframes {table('fixes.csv')}", code=2)
+    assert not list(Path("out").glob("*"))
+
+
+def test_a_part_of_one_video_does_not_get_the_corrections_of_another(run):
+    for part in (1, 2):
+        run(f"{TRACK} --part {part}/3 --keyframes {table('day1.csv')}")
+    assert corrections() == {"day1": 10}
+
+
+def test_a_project_gives_each_video_its_own_and_done_ones_are_skipped(run):
+    run(TRACK)
+    said = run(f"{TRACK} --keyframes {project('videos/day1.mp4', 'videos/day3.mp4')}")
+    assert corrections() == {"day1": 10, "day3": 20}
+    assert "skipped videos/day2.mp4" in said.replace("\\", "/")
+
+
+def test_correcting_one_video_leaves_the_corrections_of_another(run):
+    for name in ("day1.csv", "day2.csv"):
+        run(f"{TRACK} --keyframes {table(name)}")
+    assert corrections() == {"day1": 10, "day2": 10}
+
+
+def test_a_corrected_result_is_kept_when_its_video_is_tracked_without_keyframes(run):
+    run(f"track videos/day1.mp4 --out out --keyframes {table('day1.csv')}")
+    run("track videos/day1.mp4 --out out")
+    assert corrections() == {"day1_earlier1": 10}
