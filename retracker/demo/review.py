@@ -21,12 +21,13 @@ from retracker.demo.points import (
     point_names,
 )
 from retracker.demo.session import Session, SessionClip
+from retracker.media.labels.formats.arrays import keyframes_with_provenance
 from retracker.media.labels.queries import Labels
 from retracker.media.labels.reading import read_queries
+from retracker.media.labels.records import Provenance
 from retracker.media.resizing import format_size
 from retracker.media.track_files import are_among, frame_numbers, holds_tracks, is_npz
 from retracker.results.review import doubtful_stretches, given_positions
-from retracker.tracking.keyframes import keyframes_of
 from retracker.types import Reason, VideoTracks
 
 MAX_LISTED = 200  # stretches that the page is sent
@@ -69,14 +70,7 @@ def open_labels(session: Session, labels: Labels) -> None:
 def open_tracks(session: Session, result: VideoTracks, name: str) -> None:
     """Add the points of a result with their tracks. Raises UserError if it belongs to another video."""
     clip, frames = session.clip, np.asarray(frame_numbers(result))
-    if result.size not in (None, clip.size):
-        sizes = f"{format_size(result.size or clip.size)}, but {clip.name} has {format_size(clip.size)}"
-        raise UserError(f"{name}: belongs to a video of {sizes}")
-    if not result.visible.numel():
-        raise UserError(f"{name}: holds no tracks")
-    if frames.min() < 0 or frames.max() >= clip.num_frames:
-        covered = f"{frames.min()} to {frames.max()}, but {clip.name} has 0 to {clip.num_frames - 1}"
-        raise UserError(f"{name}: has tracks of the frames {covered}")
+    _check_video(result, clip, name)
     names = point_names(result.names or [""] * result.tracks.shape[1])
     session.check_room(names)
 
@@ -99,9 +93,9 @@ def open_tracks(session: Session, result: VideoTracks, name: str) -> None:
     if kind is Kind.DETECTED:
         changes["detection"] = None  # a correction would bring back the tracks of that detector
     individuals, parts = (own and [own[n] for n in columns] for own in (result.individuals, result.parts))
-    session.add_tracks(
-        [(names[n], anchors[n], tracks[n]) for n in columns], kind, individuals, parts, **changes
-    )
+    points = [(names[n], anchors[n], tracks[n]) for n in columns]
+    keys = session.add_tracks(points, kind, individuals, parts, **changes)
+    _mark_rejected(session, dict(zip(columns, keys, strict=True)), result)
 
 
 def review_json(session: Session) -> dict[str, Any]:
@@ -128,6 +122,30 @@ def detected_result(session: Session) -> VideoTracks:
         return result_of(session, keys)[0]
 
 
+def _check_video(result: VideoTracks, clip: SessionClip, name: str) -> None:
+    """Raise UserError unless a result has tracks that fit this video."""
+    frames = np.asarray(frame_numbers(result))
+    if result.size not in (None, clip.size):
+        sizes = f"{format_size(result.size or clip.size)}, but {clip.name} has {format_size(clip.size)}"
+        raise UserError(f"{name}: belongs to a video of {sizes}")
+    if not result.visible.numel():
+        raise UserError(f"{name}: holds no tracks")
+    if frames.min() < 0 or frames.max() >= clip.num_frames:
+        covered = f"{frames.min()} to {frames.max()}, but {clip.name} has 0 to {clip.num_frames - 1}"
+        raise UserError(f"{name}: has tracks of the frames {covered}")
+
+
+def _mark_rejected(session: Session, keys: dict[int, int], result: VideoTracks) -> None:
+    """Mark the keyframes that a result rejects as wrong, unless the user has a label of their own there."""
+    rejected: dict[int, set[float]] = {}
+    for n, t, _, _, provenance in keyframes_with_provenance(result):
+        if provenance is Provenance.REJECTED:
+            rejected.setdefault(keys[n], set()).add(t)
+    for key, frames in rejected.items():
+        point = session.points[key]
+        session.amend([point.with_wrong((one.t, one.t) for one in point.predicted if one.t in frames)])
+
+
 def _is_detected(result: VideoTracks) -> bool:
     """Whether an .npz is a detector's: it has names but no queries, and is not dense labels."""
     if result.queries is not None or not (result.names and all(result.names)):
@@ -146,12 +164,8 @@ def _anchors(
         inside = clip.anchor(int(t), *np.clip(xy, 0, clip.size[::-1]))
         anchors[n].append(inside if is_placed else Predicted(*inside))
 
-    is_listed = result.queries is not None or result.keyframes is not None
-    if is_listed:
-        listed = keyframes_of(result).in_order().table()
-        are_predicted = are_among(listed[:, 1:], result.predicted)
-        for (n, t, *xy), is_predicted in zip(listed.tolist(), are_predicted, strict=True):
-            add(int(n), t, xy, is_placed=not is_predicted)
+    for n, t, x, y, provenance in sorted(keyframes_with_provenance(result)):
+        add(n, t, [x, y], is_placed=provenance is Provenance.PLACED)
 
     given = given_positions(result)
     is_fixed = given.all(0) & (result.tracks == result.tracks[0]).all(-1).all(0)
@@ -164,6 +178,7 @@ def _anchors(
 
     # An .npz of labels lists nothing, nor does a detector's result of 0.4.0: a confidence of 1 is a person's.
     are_labels = bool((result.confidence[result.visible] == 1).all())
+    is_listed = result.queries is not None or result.keyframes is not None
     is_by_person = not (is_table or is_listed) and (are_labels or kind is Kind.DETECTED)
     frames = frame_numbers(result)
     for row, n in starts.nonzero().tolist():

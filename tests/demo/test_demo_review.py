@@ -231,6 +231,15 @@ def test_of_opened_tracks_only_the_keyframes_that_a_person_placed_are_labels(
     assert placed_frames(page) == frames
 
 
+def test_a_keyframe_that_was_marked_as_wrong_stays_so_when_its_tracks_are_opened(page, give, finished):
+    n, t = finished.keyframes[1, :2].long().tolist()
+    confidence = finished.confidence.clone()
+    confidence[t, n] = 0
+    give(replace(finished, confidence=confidence), ".npz")
+    labels = read_label_file(page.download("npz"), LabelledVideo(None)).labels
+    assert [label.frame for label in labels if label.provenance == "rejected"] == [t]
+
+
 def test_of_the_labels_of_several_videos_those_of_the_open_one_are_taken(page):
     heads = "scorer,m,m\nbodyparts,nose,nose\ncoords,x,y\nlabeled-data/park/img1.png,1,1\n"
     [point] = upload(page, "a.csv", heads + "labeled-data/street/img2.png,5,6\n").json()["changed"]

@@ -98,12 +98,20 @@ def _points(result: VideoTracks, video: StoredVideo) -> list[Label]:
 
 
 def _keyframes(result: VideoTracks, points: list[Label]) -> Iterator[Label]:
-    """One whose own frame counts as not tracked was marked as wrong."""
     if result.names and any(result.names):  # beside named points, those of a grid are no parts
         points = [
             point if name else point._replace(part="")
             for point, name in zip(points, result.names, strict=True)
         ]
+    for n, t, x, y, provenance in keyframes_with_provenance(result):
+        yield points[n]._replace(frame=t, x=x, y=y, provenance=provenance)
+
+
+def keyframes_with_provenance(result: VideoTracks) -> Iterator[tuple[int, float, float, float, Provenance]]:
+    """The column, t, x, y and provenance of each keyframe that a result lists.
+
+    One whose own frame counts as not tracked was marked as wrong.
+    """
     keyframes = result.keyframes
     if keyframes is None:
         queries = torch.zeros(0, 3) if result.queries is None else result.queries
@@ -114,7 +122,7 @@ def _keyframes(result: VideoTracks, points: list[Label]) -> Iterator[Label]:
         provenance = Provenance.PREDICTED if is_predicted else Provenance.PLACED
         if t in row_of and result.confidence[row_of[t], int(n)] == 0:
             provenance = Provenance.REJECTED
-        yield points[int(n)]._replace(frame=t, x=x, y=y, provenance=provenance)
+        yield int(n), t, x, y, provenance
 
 
 FORMAT = LabelFormat(title="ReTracker's tracks (.npz)", endings=(".npz",), read=read)
