@@ -85,10 +85,11 @@ class SourceMedia:
 
     def note_missing(self, label: Label, video: LabelledVideo) -> bool:
         """Note the files for want of which a label's frame has no image. Returns whether there are any."""
-        if video != NO_VIDEO or find_image(label, self.path) is not None:
+        is_frame = video != NO_VIDEO and not (video.is_images and label.image)
+        if is_frame or find_image(label, self.path) is not None:
             return False
         stored = label.video if label.video.name else self._tracked
-        names = ["" if stored.is_stills else _called(stored), image_file(label)]
+        names = ["" if stored.is_stills or video != NO_VIDEO else _called(stored), image_file(label)]
         self._missing |= dict.fromkeys(filter(None, names))
         self._lacks_own_video |= not any(names)
         return True

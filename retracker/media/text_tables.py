@@ -182,7 +182,7 @@ def _missing_header(top: list[str], first: int, columns: tuple[str, ...]) -> str
         if len(lacking) < len(missing):
             line, missing = n, lacking
     got = f"line {line + 1}: {expected(columns)}, got {top[line].strip()[:80]!r}"
-    return f"{got}; as a header, it lacks {' and '.join(missing)}"
+    return f"{got}; as a header, it lacks {', '.join(missing)}"
 
 
 def _headers(top: list[str], columns: tuple[str, ...], optional: Sequence[str]) -> Iterator[_Layout]:

@@ -168,6 +168,7 @@ def test_files_that_disagree_on_an_image_are_refused(tmp_path, dataset):
     [
         ([1, 2, 3, 4], "annotation 0: expected x, y and visibility for each of the 2 keypoints"),
         ([1, 2, 5, 3, 4, 2], "annotation 0: expected 0, 1 or 2"),
+        ([1, None, 2, 3, 4, 2], "annotation 0: expected a finite x and y"),
         ([1, "left", 2, 3, 4, 2], "annotation 0: expected numbers"),
         ({"keypoints": WHOLE, "category_id": 7}, "annotation 0: expected its category 7"),
         ({"bbox": [1, 2, 3, 4]}, "has no annotation with keypoints"),

@@ -106,5 +106,5 @@ def test_an_unknown_file_is_refused_with_the_formats_that_are_read(tmp_path, rea
 
 
 def test_a_table_is_told_which_columns_it_lacks(read):
-    with pytest.raises(ValueError, match="line 2: .* it lacks t and y"):
+    with pytest.raises(ValueError, match="line 2: .* it lacks t, y"):
         read([("nose", 0, 1, 2)], "My clicks\nname,time,x,height")

@@ -183,3 +183,21 @@ def test_labels_of_sleap_take_their_images_from_another_package(tmp_path, raw, h
         np.abs(one.image - image.astype(int)).mean() for one, image in zip(read.frames, images, strict=True)
     ]
     assert max(differences) < 3  # another decoder wrote them
+
+
+def test_an_image_that_its_folder_lacks_is_not_replaced_by_its_neighbour(tmp_path, raw):
+    sleap = pytest.importorskip("sleap_io", reason="pip install sleap-io")
+    images = [tmp_path / "photos" / f"{n}.png" for n in range(3)]
+    for n, image in enumerate(images):
+        write_image(image, torch.full((3, HEIGHT, WIDTH), n, dtype=torch.uint8))
+    video = sleap.Video.from_filename(list(map(str, images)))
+    skeleton = sleap.Skeleton(["nose"])
+    frames = [
+        sleap.LabeledFrame(video, t, [sleap.Instance.from_numpy(np.ones((1, 2)), skeleton)]) for t in (0, 1)
+    ]
+    sleap.save_slp(sleap.Labels(frames), str(tmp_path / "labels.slp"), verbose=False)
+    images[0].unlink()
+    shutil.move(tmp_path / "photos", raw)
+    read = read_labelled_frames([tmp_path / "labels.slp"], raw)
+    assert [frame.image.max() for frame in read.frames] == [1]
+    assert any("missing" in remark and "photos/0.png" in remark for remark in read.remarks)

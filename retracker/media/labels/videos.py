@@ -161,6 +161,8 @@ def frame_in(label: Label, video: LabelledVideo) -> float:
     if label.image and is_extracted and label.video.name in (video.stem, ""):
         return nan
     extracted = EXTRACTED_FRAME.fullmatch(stem)
+    if label.image and not extracted and video.frame_of_image and label.video.name == video.stem:
+        return nan  # its folder has lost it, and another image has its place
     return int(extracted[1]) if extracted and video.path is not None else label.frame
 
 

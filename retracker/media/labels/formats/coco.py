@@ -27,6 +27,7 @@ from retracker.media.labels.records import (
     counted,
     existing_spelling,
     folder_of,
+    listed,
 )
 from retracker.media.text_tables import open_text
 
@@ -71,8 +72,6 @@ def read(path: Path, _video: LabelledVideo) -> LabelFile | None:
     with_keypoints = {file: about for file, about in documents.items() if _has_keypoints(about)}
     if not with_keypoints:
         raise ValueError(f"{path}: has no annotation with keypoints; export it as COCO Keypoints")
-    if path.is_dir():
-        remarks["read from"] = [file.relative_to(path).as_posix() for file in with_keypoints]
 
     stills = _each_image_once(with_keypoints, remarks)
     individuals = _individuals(stills, remarks)
@@ -80,7 +79,9 @@ def read(path: Path, _video: LabelledVideo) -> LabelFile | None:
     visible = VISIBLE if VISIBLE in visibilities else OCCLUDED
     labels = [label for still in stills for label in _labels(still, individuals, visible)]
     edges = dict.fromkeys(edge for category in individuals for edge in category.edges)
-    said = [f"{remark} ({counted(things)})" for remark, things in remarks.items()]
+    names = [file.relative_to(path).as_posix() for file in with_keypoints if file != path]
+    said = [f"read from {listed(names)}"] if names else []
+    said += [f"{remark} ({counted(things)})" for remark, things in remarks.items()]
     if visible == OCCLUDED and any(label.provenance is Provenance.PLACED for label in labels):
         said.append("with the visibility 1 taken for visible, since no keypoint has 2")
     return LabelFile("COCO", labels, ", ".join(said), edges=tuple(edges))
@@ -91,7 +92,7 @@ def json_files(path: Path) -> list[Path]:
     if path.is_file():
         with path.open("rb") as file:
             start = file.read(256).lstrip(b"\xef\xbb\xbf\xff\xfe\x00 \t\r\n")  # in UTF-8 or UTF-16
-        return [path] if start.startswith(b"{") else []
+        return [path] if start.startswith(b"{") or path.suffix.lower() == ".json" else []
     if not path.is_dir() or project_tables(path):
         return []
     files = [*path.glob("*.json"), *path.glob("*/*.json")]
@@ -225,9 +226,12 @@ def _instance(annotation: dict[str, Any], categories: dict[str, Category], calle
     has_flags = bool(np.isin(numbers[2::3], (UNLABELLED, OCCLUDED, VISIBLE)).all())
     if not has_flags and score is None:
         raise ValueError(f"{called}: expected 0, 1 or 2 as the visibility of each keypoint")
+    rows = numbers.reshape(-1, 3)
+    if not np.isfinite(rows[rows[:, 2] == VISIBLE]).all():
+        raise ValueError(f"{called}: expected a finite x and y for each visible keypoint")
     keypoints = tuple(
         (x, y, visibility) if visibility and isfinite(x + y) and (x or y) else (0, 0, UNLABELLED)
-        for x, y, visibility in numbers.reshape(-1, 3).tolist()
+        for x, y, visibility in rows.tolist()
     )
     if not any(visibility for _, _, visibility in keypoints):
         return None
