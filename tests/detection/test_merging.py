@@ -173,7 +173,7 @@ def test_a_part_that_begins_with_its_animal_stays_whole(correction):
     assert labels.parts == labels.names == (*PARTS, "mouse_center")
 
 
-@pytest.mark.parametrize("name", ["Left_Ear", "left ear", "left-ear"])
+@pytest.mark.parametrize("name", ["Left_Ear", "left ear", "left-ear", "left ear.", "ｌｅｆｔ_ｅａｒ"])
 def test_capitals_and_separators_make_no_other_part(name):
     assert cells(read([at("left_ear", 4j)], [at(name, 5j)])) == {(1, "", "left_ear"): 5j}
 
