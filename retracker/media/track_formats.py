@@ -13,7 +13,7 @@ from retracker.media.files import write_text
 from retracker.media.labels.formats import FORMATS
 from retracker.media.labels.formats.arrays import predictions_of
 from retracker.media.labels.records import Export, StoredVideo
-from retracker.media.track_files import write_tracks_csv, write_tracks_npz
+from retracker.media.track_files import frame_numbers, write_tracks_csv, write_tracks_npz
 from retracker.types import VideoTracks
 
 _EXPORTS = (
@@ -62,11 +62,23 @@ def write_tracks(path: Path, result: VideoTracks, kind: str, video: str = "") ->
         write_tracks_csv(path, result)
     elif kind in _LABEL_WRITERS:
         skeleton = {"edges": result.edges} if TRACK_FORMATS[kind].has_skeleton else {}
-        images = {"images": result.images or ()} if TRACK_FORMATS[kind].has_images else {}
+        images = {}
+        if TRACK_FORMATS[kind].has_images:
+            result = _only_searched(result) if result.is_stills else result
+            images = {"images": result.images or ()}
         labels = predictions_of(result, StoredVideo.at(video, result.size))
         _LABEL_WRITERS[kind](path, labels, **skeleton, **images)
     else:
         write_text(path, _TEXTS[kind](result, video) + "\n")
+
+
+def _only_searched(result: VideoTracks) -> VideoTracks:
+    """Leave out the stills that were not searched. SLEAP shows no image if it cannot read the first."""
+    rows = (result.confidence > 0).any(1).nonzero()[:, 0].tolist()
+    frames = frame_numbers(result)
+    images = result.images and tuple(result.images[frames[row]] for row in rows)
+    kept = {name: getattr(result, name)[rows] for name in ("tracks", "visible", "confidence")}
+    return replace(result, **kept, reason=None, frames=None, images=images)
 
 
 def only_confident(result: VideoTracks, min_confidence: float | int) -> VideoTracks:

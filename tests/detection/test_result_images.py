@@ -202,6 +202,16 @@ def test_sleap_shows_the_images_that_were_tracked(run, words, shown):
     assert np.array_equal(images, [PICTURES[t] for t in shown])
 
 
+@pytest.mark.filterwarnings("ignore:.*left out")
+def test_sleap_shows_the_other_stills_if_the_first_is_bad(run):
+    sleap = pytest.importorskip("sleap_io")
+    fill("photos", PHOTOS)
+    Path("photos/arena.png").write_bytes(b"")
+    run(f"{STILLS} --save slp")
+    images = [frame.image for frame in sleap.load_slp("out/photos_tracks.slp").labeled_frames]
+    assert np.array_equal(images, PICTURES[1:4])
+
+
 def index_of(name):
     lines = Path(f"out/{name}_tracks_images.csv").read_text(encoding="utf-8").splitlines()
     return [line.split(",")[1] for line in lines[1:]]
