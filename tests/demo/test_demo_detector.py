@@ -98,6 +98,8 @@ def test_named_points_are_learnt_and_learnt_again_with_another_video(open_page, 
     assert "Fewer than 5 labels" in state["remarks"][0]
     assert [row[0] for row in state["detector"]["report"]["rows"]] == list(PARTS)
     assert client.get("/api/detector/picture").content.startswith(b"\x89PNG")
+    assert state["overview"]["lines"][1].startswith(f"{len(PARTS)} parts: {PARTS[0]} (")
+    assert client.get("/api/detector/sheet").content.startswith(b"\x89PNG")
 
     (tmp_path / "day 2.mp4").write_bytes(video.read_bytes())
     labelled(open_page(tmp_path / "day 2.mp4"), [11]).ask("POST", "/learn", again=True)

@@ -207,6 +207,11 @@ def test_a_known_landmark_on_a_track_of_its_own_is_no_animal():
     assert labels.individuals == ("ann", "bob")
 
 
+def test_a_landmark_of_the_earlier_detector_stays_one_although_an_animal_lists_it():
+    labels = read([*pair(), at("corner", 7j, "ann")], known={"corner": ("single", "corner")})
+    assert (labels.parts, labels.landmarks.parts) == (tuple(PARTS), ("corner",))
+
+
 def test_a_landmark_that_the_labels_lack_is_refused():
     with pytest.raises(ValueError, match="the labels have no corner, but nose"):
         read(body(), landmarks=["corner"])

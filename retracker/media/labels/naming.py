@@ -9,7 +9,7 @@ from functools import cache
 from types import MappingProxyType
 from unicodedata import normalize
 
-from retracker.media.labels.individuals import NO_ANIMAL, SEPARATORS, part_of, point_name
+from retracker.media.labels.individuals import NO_ANIMAL, SEPARATORS, are_several, part_of, point_name
 from retracker.media.labels.records import Label, listed
 
 SEPARATOR = re.compile(f"[{SEPARATORS}]")
@@ -223,12 +223,15 @@ def _with_landmarks(frames: list[list[Label]], known: Known, landmarks: Collecti
     """Give each label of a landmark the individual of landmarks, also where its source cannot state that."""
     placed = {(one.individual, one.part) for labels in frames for one in labels if one.has_position}
     stated = {part for individual, part in [*placed, *known.values()] if individual == NO_ANIMAL}
-    chosen = set(map(folded, landmarks))
+    known_parts = {part for individual, part in known.values() if individual != NO_ANIMAL}
+    known_landmarks = {part for _, part in known.values()} - known_parts
+    chosen = set(map(folded, {*landmarks, *known_landmarks}))
+    has_several = are_several([individual for individual, _ in placed])
     is_chosen = cache(lambda part: folded(part) in chosen)
 
     def settled(label: Label) -> Label:
-        # A named animal may have a part that is called like a landmark.
-        is_own_part = bool(label.individual) and (label.individual, label.part) in placed
+        # Each of several animals may have a part that is called like a landmark.
+        is_own_part = has_several and bool(label.individual) and (label.individual, label.part) in placed
         is_landmark = is_chosen(label.part) or (label.part in stated and not is_own_part)
         return label._replace(individual=NO_ANIMAL) if is_landmark else label
 
