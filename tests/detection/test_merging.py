@@ -178,6 +178,10 @@ def test_capitals_and_separators_make_no_other_part(name):
     assert cells(read([at("left_ear", 4j)], [at(name, 5j)])) == {(1, "", "left_ear"): 5j}
 
 
+def test_an_animal_that_one_row_spells_otherwise_is_no_further_animal():
+    assert read([*body("ann"), at("paw", 4j, "ANN"), *body("bob")]).individuals == ("ann", "bob")
+
+
 @pytest.mark.parametrize("part", ["rear", "inner_ear"])
 def test_a_new_part_whose_name_ends_like_another_is_added(part):
     assert read(body(), [at(part, 12 + 12j)]).names == (*PARTS, part)

@@ -166,9 +166,13 @@ def _cuts(name: str) -> Iterator[tuple[str, str]]:
 
 
 def _with_one_spelling(frames: list[list[Label]], known: Known) -> tuple[list[list[Label]], list[str]]:
-    of_animals = [[label.individual or "" for label in labels] for labels in frames]
+    # Ann and ann are two animals only if they have the same part in one frame.
+    of_animals: dict[tuple[int, str], list[str]] = {}
+    for n, labels in enumerate(frames):
+        for label in labels:
+            of_animals.setdefault((n, folded(label.part)), []).append(label.individual or "")
     of_parts = [[label.part for label in labels] for labels in frames]
-    animals = _respellings([[animal for animal, _ in known.values()], *of_animals])
+    animals = _respellings([[animal for animal, _ in known.values()], *of_animals.values()])
     parts = _respellings([[part for _, part in known.values()], *of_parts])
     if not (animals or parts):
         return frames, []
