@@ -182,6 +182,11 @@ def test_an_animal_that_one_row_spells_otherwise_is_no_further_animal():
     assert read([*body("ann"), at("paw", 4j, "ANN"), *body("bob")]).individuals == ("ann", "bob")
 
 
+def test_a_point_of_a_respelt_animal_is_named_like_its_others():
+    later = [at("paw", 15 + 12j, "ANN"), at("paw", 65 + 12j, "bob")]
+    assert "ann_paw" in read(pair(), later).names
+
+
 @pytest.mark.parametrize("part", ["rear", "inner_ear"])
 def test_a_new_part_whose_name_ends_like_another_is_added(part):
     assert read(body(), [at(part, 12 + 12j)]).names == (*PARTS, part)

@@ -179,7 +179,10 @@ def _with_one_spelling(frames: list[list[Label]], known: Known) -> tuple[list[li
 
     def respelt(label: Label) -> Label:
         individual = label.individual and animals.get(label.individual, label.individual)
-        return label._replace(individual=individual, part=parts.get(label.part, label.part))
+        part = parts.get(label.part, label.part)
+        is_usual = label.name == point_name(label.individual, label.part)
+        name = point_name(individual, part) if is_usual else label.name
+        return label._replace(individual=individual, part=part, name=name)
 
     changes = listed(f"{name} as {usual}" for name, usual in (animals | parts).items())
     remark = f"Names that differ only in their capitals or separators count as one: {changes}."
