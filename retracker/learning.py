@@ -1,6 +1,7 @@
 """Learn a detector: ``retracker.learn``, ``retracker learn`` and ``train +experiment=detector``."""
 
 import hashlib
+import io
 import json
 import logging
 import sys
@@ -99,6 +100,7 @@ def learn(
         stop: Once it returns True, the run ends with InterruptedError.
         overrides: Changes to ``+experiment=detector``, such as ``total_steps=2000``. ``landmarks=[a,b]``
             names the points that belong to no animal, and ``landmarks=[]`` leaves all parts with theirs.
+            The landmarks of an ``earlier`` detector stay landmarks.
 
     Raises:
         FileNotFoundError: If a file does not exist, or the backbone's weights cannot be downloaded.
@@ -108,7 +110,7 @@ def learn(
         stack.callback(torch.set_num_threads, torch.get_num_threads())  # a quota may lower the number
         scratch = Path(stack.enter_context(TemporaryDirectory()))
         reading: Progress = silently
-        is_shown = progress is True
+        stream = sys.stderr if progress is True else io.StringIO()
         if progress is True:
             reading = partial(with_progress, always=True)
             progress = stack.enter_context(share_bar("learning", always=True))
@@ -117,7 +119,7 @@ def learn(
             progress=progress or (lambda _: None),
             stop=stop or (lambda: False),
             reading=reading,
-            show=lambda overview: is_shown and write_line(sys.stderr, str(overview)),
+            show=lambda overview: write_line(stream, str(overview)),
         )
         return learn_in(Path(folder or scratch / "run"), labels, video, earlier, listener, overrides)[0]
 
@@ -150,7 +152,7 @@ def learn_in(
             learnt = from_lessons(lessons, arguments, listener)
         if learnt.landmarks is None and detector is not None:
             learnt = learnt.with_landmarks(detector.landmarks)
-        learnt.with_order(lessons[0].labels.order).save(run_folder / DETECTOR)
+        learnt.with_order(order_of(lessons[0].labels, detector)).save(run_folder / DETECTOR)
         for own in (run_folder, run_folder / LANDMARKS):
             for checkpoint in own.glob("checkpoints/*.ckpt"):
                 checkpoint.unlink()
@@ -198,6 +200,13 @@ def planned(
     if not (run_folder / DETECTOR).exists():
         listener.inform(duration(cfg.total_steps, with_landmarks=len(lessons) > 1))
     return Plan(arguments, lessons, detector, run_folder)
+
+
+def order_of(labels: LabelledFrames, earlier: Detector | None) -> list[str]:
+    """List the parts, and the landmarks that stand among them: as the labels do, unless they lack some."""
+    if earlier is None or not earlier.landmark_columns or set(labels.order) >= set(earlier.landmark_names):
+        return list(labels.order)
+    return list(dict.fromkeys([*(part for _, part in earlier.points), *labels.order]))
 
 
 def with_current_edges(path: Path, lessons: list[Lesson]) -> Detector:

@@ -9,7 +9,6 @@ import numpy as np
 from jaxtyping import Complex, Float
 from scipy.spatial.distance import pdist
 
-from retracker.media.labels.individuals import NO_ANIMAL
 from retracker.media.labels.records import Label, Provenance, listed
 
 MAX_MEASURED = 200  # bodies whose length is measured
@@ -55,7 +54,8 @@ def bodies_in(labels: Iterable[Label]) -> list[LabelledBody]:
 def given_twice(names: Iterable[str]) -> ValueError:
     return ValueError(
         f"has several labels of {listed(names)}: remove the wrong ones, or give corrections as a later "
-        "source; if they are of different animals, name each label's individual"
+        "source; if they are of different animals, name each label's individual; if some belong to no "
+        "animal, name those with --landmarks"
     )
 
 
@@ -63,11 +63,9 @@ def _each_cell_once(labels: Sequence[Label]) -> Cells:
     cells: Cells = {}
     for label in labels:
         first = cells.setdefault(label.part, label)
-        # Landmarks may have been labelled with each animal.
-        may_differ = label.individual == NO_ANIMAL and first.name != label.name
         if not is_answer(first):
             cells[label.part] = label
-        elif is_answer(label) and answer_of(label) != answer_of(first) and not may_differ:
+        elif is_answer(label) and answer_of(label) != answer_of(first):
             raise given_twice([label.name])
     return cells
 
@@ -86,7 +84,8 @@ def _unnamed_bodies(labels: Sequence[Label]) -> list[Cells]:
     else:
         bodies = _one_after_another(labels)
 
-    distinct, seen = [], set()
+    distinct = []
+    seen: set[tuple] = set()
     for cells in bodies:
         answers = {(part, answer_of(label)) for part, label in cells.items() if is_answer(label)}
         if not answers <= seen:
@@ -135,14 +134,27 @@ def body_length(bodies: Sequence[Cells]) -> float:
     return float(np.median([pdist(np.column_stack([points.real, points.imag])).max() for points in some]))
 
 
-def distances_between(bodies: Sequence[Cells], others: Sequence[Cells]) -> Float[np.ndarray, "B O"]:
-    """Measure how far a body's labels lie from another's nearest, on average; infinite without positions."""
-    outlines = list(map(positions_of, others))
-    padded = np.full((len(others), max([1, *map(len, outlines)])), complex(np.inf))
-    for row, points in zip(padded, outlines, strict=True):
-        row[: len(points)] = points
-    distances = np.full((len(bodies), len(others)), np.inf)
-    for row, points in zip(distances, map(positions_of, bodies), strict=True):
-        if len(points):
-            row[:] = sum(abs(padded - point).min(1) for point in points) / len(points)
-    return distances
+class Outlines:
+    """The positions of some animals' labels, to tell on which of them other labels lie."""
+
+    def __init__(self, animals: Sequence[Cells]) -> None:
+        parts = dict.fromkeys(part for cells in animals for part in cells)
+        self._columns = {part: n for n, part in enumerate(parts)}
+        self._points = np.full((len(animals), len(parts) + 1), complex(np.nan))  # the last: a new part
+        for row, cells in zip(self._points, animals, strict=True):
+            for part, label in cells.items():
+                row[self._columns[part]] = complex(label.x, label.y)
+
+    def distances(self, cells: Cells) -> Float[np.ndarray, "K A"]:
+        """Measure how far each label with a position lies from each animal, in pixels.
+
+        That is the mean of the distances to its nearest label and to its label of the same part. The former
+        alone would give a sniffing nose to the neighbour, and the latter may be the mistake that is mended.
+        """
+        rows = []
+        for part, label in cells.items():
+            if isfinite(label.x + label.y):
+                to_each = abs(self._points - complex(label.x, label.y))
+                nearest = np.fmin.reduce(to_each, axis=1, initial=np.inf)
+                rows.append((nearest + np.fmax(nearest, to_each[:, self._columns.get(part, -1)])) / 2)
+        return np.reshape(rows, (len(rows), len(self._points)))

@@ -160,13 +160,14 @@ class Detector(Finder):
     def with_order(self, parts: Sequence[str]) -> "Detector":
         """The detector of one animal whose landmarks stand among its parts as in this list.
 
-        It has no keyframes. With several animals, the landmarks stay last.
+        It has no keyframes. With several animals, or if the list lacks a part, the landmarks stay last.
         """
         last = replace(self.with_landmarks(self.landmarks), keyframes=self.keyframes[:0])
         places = {part: n for n, part in enumerate(parts)}
         ordered = sorted(last.points, key=lambda point: places.get(point[1], len(places)))
         columns = tuple(n for n, (individual, _) in enumerate(ordered) if individual == NO_ANIMAL)
-        return last if self.num_animals > 1 or self.landmarks is None else last._with_landmarks_at(columns)
+        stay_last = self.num_animals > 1 or self.landmarks is None or min(columns) == len(self.parts)
+        return last if stay_last or not places.keys() >= set(self.parts) else last._with_landmarks_at(columns)
 
     def with_keyframes(
         self,

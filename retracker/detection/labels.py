@@ -1,5 +1,6 @@
 """Read what people labelled in several files, or in memory, as one set of labelled frames."""
 
+import os
 from collections import Counter
 from collections.abc import Collection, Sequence
 from dataclasses import replace
@@ -81,11 +82,11 @@ def read_labelled_frames(
 
     if not frames.frames:
         raise ValueError("the labels have no labelled frame to learn from, only frames without an animal")
-    labels = _laid_out(frames, known, landmarks or (), may_guess=may_guess)
+    labels = _laid_out(frames, known, landmarks or (), (), may_guess=may_guess)
     still, is_sure = still_parts(labels)
     still = [part for part in still if all(part != own for _, own in known.values())]
     if still and is_sure and landmarks is None:
-        labels = _laid_out(frames, known, still, may_guess=may_guess).with_remarks(
+        labels = _laid_out(frames, known, (), still, may_guess=may_guess).with_remarks(
             f"Points that stay in place while the animal moves are learnt as landmarks ({counted(still)}). "
             "If they are parts of the animal, add --landmarks none."
         )
@@ -108,7 +109,7 @@ class DistinctFrames:
         self.num_bytes = 0
         self._read: list[tuple[str, int, SourceFrame]] = []
         self._by_content: dict[tuple, int] = {}
-        self._by_number: dict[tuple[str, float], tuple[int, str]] = {}
+        self._by_alias: dict[tuple, tuple[int, str]] = {}  # the index of a frame, and its first source
 
     def add(self, frame: SourceFrame, source: str) -> None:
         index = self._index_of(frame, source)
@@ -133,20 +134,26 @@ class DistinctFrames:
         return statements, {n for n, (_, _, own) in enumerate(self._read) if own.program == "SLEAP"}
 
     def _index_of(self, frame: SourceFrame, source: str) -> int:
+        """Find a frame among those of other sources, which may number it otherwise, or lack its video."""
         first = frame.labels[0]
         stem = frame.bare.video.stem if isinstance(frame.bare.video, Path) else first.video.name
-        index = len(self.frames)
-        if stem and not isnan(first.frame):
-            namesake, its_source = self._by_number.get((stem, first.frame), (index, source))
-            if its_source != source and _is_same_frame(self.frames[namesake], frame):
-                index = namesake
-        index = self._by_content.setdefault(frame.content, index)
-        self._by_number.setdefault((stem, first.frame), (index, source))
+        aliases: list[tuple] = [("pixels", frame.bare.checksum)]
+        aliases += [("file", os.path.realpath(first.image))] if first.image else []
+        aliases += [("frame", stem, first.frame)] if stem and not isnan(first.frame) else []
+        earlier = (self._by_alias[alias] for alias in aliases if alias in self._by_alias)
+        same = (
+            n for n, its_source in earlier if its_source != source and _is_same_frame(self.frames[n], frame)
+        )
+        if frame.content not in self._by_content:
+            self._by_content[frame.content] = next(same, len(self.frames))
+        index = self._by_content[frame.content]
+        for alias in aliases:
+            self._by_alias.setdefault(alias, (index, source))
         return index
 
 
 def _is_same_frame(one: SourceFrame, other: SourceFrame) -> bool:
-    """Compare an image whose video is missing with a frame of that name, which another decoder has read."""
+    """Compare two images that another decoder may have read. Two frames of videos are two, however alike."""
     if one.bare.video is not None and other.bare.video is not None:
         return False
     placed = [label for label in (*one.labels, *other.labels) if label.has_position]
@@ -154,12 +161,21 @@ def _is_same_frame(one: SourceFrame, other: SourceFrame) -> bool:
 
 
 def _laid_out(
-    distinct_frames: DistinctFrames, known: Known, landmarks: Collection[str], *, may_guess: bool
+    distinct_frames: DistinctFrames,
+    known: Known,
+    landmarks: Collection[str],
+    still: Collection[str],
+    *,
+    may_guess: bool,
 ) -> LabelledFrames:
     """Name and merge the labels, and lay out those of the animals and those of the landmarks."""
     statements, of_sleap = distinct_frames.statements()
-    as_given = [label for one in statements for label in one.labels]
-    settled, remarks = identified([one.labels for one in statements], known, landmarks, may_guess=may_guess)
+    among_parts = {
+        folded(label.part) for one in statements for label in one.labels if label.individual != NO_ANIMAL
+    }
+    settled, remarks = identified(
+        [one.labels for one in statements], known, landmarks, still=still, may_guess=may_guess
+    )
     statements = [one._replace(labels=labels) for one, labels in zip(statements, settled, strict=True)]
     statements, on_tracks = without_fragments(statements, of_sleap)
     num_known = len({individual for individual, _ in known.values()} - {NO_ANIMAL})
@@ -190,10 +206,9 @@ def _laid_out(
     if unused := [label.part for label in all_labels if label.part not in learnt]:
         remarks.append(f"Parts that are labelled in no frame are left out ({counted(unused)}).")
     # Landmarks that were listed among the parts keep their places in the results.
-    among_parts = [
-        one.part for one, given in zip(all_labels, as_given, strict=True) if given.individual != NO_ANIMAL
-    ]
-    order = tuple(dict.fromkeys([*(part for _, part in known.values()), *among_parts]))
+    order = tuple(
+        part for part in dict.fromkeys(one.part for one in all_labels) if folded(part) in among_parts
+    )
     return replace(labels, remarks=(*on_changes, *remarks, *on_tracks, *labels.remarks), order=order)
 
 

@@ -4,6 +4,7 @@ from collections import Counter
 from collections.abc import Hashable, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, field
+from itertools import combinations
 from math import dist
 from typing import NamedTuple
 
@@ -13,11 +14,12 @@ from jaxtyping import Float
 from retracker.detection.cells import (
     Cells,
     LabelledBody,
+    Outlines,
     answer_of,
     bodies_in,
     body_length,
-    distances_between,
     given_twice,
+    positions_of,
     teaches,
 )
 from retracker.media.labels.individuals import NO_ANIMAL
@@ -25,7 +27,7 @@ from retracker.media.labels.naming import further_number
 from retracker.media.labels.records import Label, listed
 
 # Distances between labels and an animal, in body lengths:
-SAME = 0.05  # two whole bodies that lie so near are one
+SAME = 0.2  # two animals that lie so near in all their frames are one
 APART = 0.5  # labels that lie farther from all animals are of a further one, if the frame may have more
 REACH = 1.0  # and otherwise they lie on none
 CLEARLY = 2.0  # times as far as the nearest animal must the next one be
@@ -53,6 +55,7 @@ class Changes:
     counts: Counter[str] = field(default_factory=Counter)  # by verb
     frames: list[str] = field(default_factory=list)
     farthest_px: float = 0.0
+    with_further: list[str] = field(default_factory=list)  # labelled frames that have got another animal
 
     def note(self, before: Label, after: Label, frame: str) -> None:
         if not teaches(before) or answer_of(before) == answer_of(after):
@@ -62,15 +65,18 @@ class Changes:
         if before.has_position and after.has_position:
             self.farthest_px = max(self.farthest_px, dist((before.x, before.y), (after.x, after.y)))
 
-    def sentence(self, length_px: float) -> str:
-        done = " and ".join(f"{verb} {count}" for verb, count in sorted(self.counts.items()))
-        sentence = f"{done} of the earlier labels, in {listed(self.frames)}."
-        if self.farthest_px > REACH * length_px:
-            sentence += (
-                f" They move by up to {self.farthest_px:.0f} px, which is more than a body length; if they "
-                "are of another animal, name each label's individual."
-            )
-        return sentence
+    def sentences(self, length_px: float) -> Iterator[str]:
+        if self.counts:
+            done = " and ".join(f"{verb} {count}" for verb, count in sorted(self.counts.items()))
+            sentence = f"{done} of the earlier labels, in {listed(self.frames)}."
+            if self.farthest_px > REACH * length_px:
+                sentence += (
+                    f" They move by up to {self.farthest_px:.0f} px, which is more than a body length; if "
+                    "they are of another animal, name each label's individual."
+                )
+            yield sentence
+        if self.with_further:
+            yield f"adds an animal without a name to {listed(self.with_further)}, as it lies on no other."
 
 
 def merged(
@@ -84,25 +90,27 @@ def merged(
     for statement in statements:
         with _naming(statement):
             stated.append(bodies_in(statement.labels))
-    room = max(num_known, _num_animals(statements, stated, may_guess=may_guess))
+    rooms = _num_animals(statements, stated, may_guess=may_guess)
     length_px = body_length([body.cells for bodies in stated for body in _animals(bodies)])
 
     frames: dict[Hashable, Frame] = {}
     changes: dict[str, Changes] = {}
     for statement, bodies in zip(statements, stated, strict=True):
         frame = frames.setdefault(statement.key, {})
+        room = max(num_known, rooms[statement.recording])
         with _naming(statement):
             places = _places(bodies, frame, room, length_px or POINT_LENGTH * min(statement.size))
         own = changes.setdefault(statement.source, Changes())
+        if _present(frame) and any(isinstance(new, int) and new not in frame for _, new in places):
+            own.with_further.append(statement.name)
         for (before, place), body in zip(places, bodies, strict=True):
             cells = frame.pop(before) if before != place else frame.get(place, {})
             for part in cells.keys() & body.cells.keys():
                 own.note(cells[part], body.cells[part], statement.name)
             frame[place] = cells | body.cells
-    remarks = [
-        f"{source}{own.sentence(length_px or np.inf)}" for source, own in changes.items() if own.counts
-    ]
-    return frames, remarks
+    _check_names(statements, stated, frames, length_px)
+    said = [(source, own.sentences(length_px or np.inf)) for source, own in changes.items()]
+    return frames, [source + sentence for source, sentences in said for sentence in sentences]
 
 
 @contextmanager
@@ -122,27 +130,30 @@ def _is_labelled(cells: Cells) -> bool:
     return any(map(answer_of, cells.values()))
 
 
+def _present(frame: Frame) -> list[str | int]:
+    return [place for place, cells in frame.items() if place != NO_ANIMAL and _is_labelled(cells)]
+
+
 def _num_animals(
     statements: Sequence[Statement], stated: Sequence[list[LabelledBody]], *, may_guess: bool
-) -> int:
-    """Count the animals that a frame may have: as many as a video has names, or as a frame has bodies."""
+) -> Counter[str]:
+    """Count the animals that each video may have: as many as it has names, or as a frame has bodies."""
     by_frame = list(map(_animals, stated))
-    names: dict[str, set[str]] = {}
-    for statement, bodies in zip(statements, by_frame, strict=True):
-        names.setdefault(statement.recording, set()).update(
-            one.individual for one in bodies if one.individual
-        )
-    counts = [1, *map(len, names.values())]
-    if any(not body.individual for bodies in by_frame for body in bodies):
-        counts += [further_number(body.individual) for bodies in by_frame for body in bodies]
-
+    has_unnamed = any(not body.individual for bodies in by_frame for body in bodies)
     # Rows that a table repeats in only a few of its frames are a slip, and no further animal.
     rows = [sum(body.individual is None for body in bodies) for bodies in by_frame]
     enough = min(MANY_FRAMES, sum(count > 0 for count in rows) / 2)
     are_animals = may_guess and sum(count > 1 for count in rows) >= enough
-    for bodies, count in zip(by_frame, rows, strict=True):
-        counts.append(len(bodies) - (0 if are_animals else count))
-    return max(counts)
+
+    names: dict[str, set[str]] = {}
+    counts = Counter[str]()
+    for statement, bodies, num_rows in zip(statements, by_frame, rows, strict=True):
+        named = names.setdefault(statement.recording, set())
+        named.update(body.individual for body in bodies if body.individual)
+        at_once = len(bodies) - (0 if are_animals else num_rows)
+        numbers = [further_number(body.individual) for body in bodies if has_unnamed]
+        counts[statement.recording] = max(counts[statement.recording], 1, len(named), at_once, *numbers)
+    return counts
 
 
 def _places(
@@ -152,53 +163,85 @@ def _places(
     animals = _animals(bodies)
     if len(animals) > room:
         raise given_twice(label.name for label in animals[-1].cells.values())
-    present = [place for place, cells in frame.items() if place != NO_ANIMAL and _is_labelled(cells)]
+    present = _present(frame)
     named = {body.individual for body in bodies}
     others = [place for place in present if place not in named]
-    distances = distances_between([one.cells for one in bodies], [frame[one] for one in others]) / length_px
+    outlines = Outlines([frame[place] for place in others])
+    num_parts = max((len(positions_of(frame[place])) for place in others), default=0)
 
     places: list[tuple[str | int, str | int]] = []
     num_present = len(present)
     next_number = 1 + max((place for place in frame if isinstance(place, int)), default=0)
-    for body, row in zip(bodies, distances, strict=True):
+    for body in bodies:
         if body.individual and (body.individual in (NO_ANIMAL, *present) or not _is_labelled(body.cells)):
             places.append((body.individual, body.individual))
             continue
+        match: str | int | None = None
         if room == 1 and others:
             match = others[0]
-        else:
-            match = _match(body, others, row, is_full=num_present >= room)
+        elif any(isinstance(other, int) or not body.individual for other in others):
+            distances = outlines.distances(body.cells) / length_px
+            is_whole = 2 * len(distances) > num_parts
+            match = _match(body, others, distances, is_full=num_present >= room, is_whole=is_whole)
         if match is None:
             match = body.individual or next_number + len(places)
             num_present += 1
-        places.append((match, body.individual or match))
-        if [before for before, _ in places].count(match) > 1:
+        elif any(match == before for before, _ in places):
             raise given_twice(label.name for label in body.cells.values())
+        places.append((match, body.individual or match))
     return places
 
 
 def _match(
-    body: LabelledBody, others: Sequence[str | int], distances: Float[np.ndarray, " O"], *, is_full: bool
+    body: LabelledBody,
+    others: Sequence[str | int],
+    distances: Float[np.ndarray, "K O"],
+    *,
+    is_full: bool,
+    is_whole: bool,
 ) -> str | int | None:
-    """Find the animal on which a body lies beyond doubt; None if it is a further one."""
-    names = listed(label.name for label in body.cells.values())
-    if body.individual:
-        is_named = np.array([isinstance(other, str) for other in others], bool)
-        if len(body.cells) > 1 and (doubles := np.flatnonzero(is_named & (distances < SAME))).size:
-            raise ValueError(
-                f"has {body.individual} where an earlier source has {others[doubles[0]]}: call the animal "
-                "the same in both, or leave one of them out"
-            )
-        distances = np.where(is_named, np.inf, distances)
-
-    nearest, second = np.sort([*distances, np.inf, np.inf])[:2]
+    """Find the animal on which a body lies beyond doubt, by its labels' distances; None for a further one."""
+    means = distances.mean(0) if len(distances) else np.full(len(others), np.inf)
+    if body.individual:  # it cannot be an animal of another name
+        means[[isinstance(other, str) for other in others]] = np.inf
+    best = int(means.argmin())
+    nearest, second = np.sort([*means, np.inf])[:2]
     # In a frame that may have further animals, one of them could stand anywhere apart from these.
     rival = min(second, CLEARLY * REACH if is_full else APART)
-    if CLEARLY * nearest < rival:
-        return others[int(distances.argmin())]
-    if nearest > APART and (body.individual or not is_full):
+    # The rows of one frame may correct several animals.
+    is_divided = (CLEARLY * distances.min(1) < distances[:, best]).any()
+    if CLEARLY * nearest < rival and not is_divided:
+        return others[best]
+    if nearest > APART and (body.individual or (is_whole and not is_full)):
         return None
     raise ValueError(
-        f"has labels ({names}) of which it is not clear whether they belong to an animal of an earlier "
-        "source, or to which: name each label's individual in both, or give the whole frame in one source"
+        f"has labels ({listed(label.name for label in body.cells.values())}) of which it is not clear "
+        "whether they belong to an animal of an earlier source, or to which: name each label's individual "
+        "in both, or give the whole frame in one source; name points of no animal with --landmarks"
     )
+
+
+def _check_names(
+    statements: Sequence[Statement],
+    stated: Sequence[list[LabelledBody]],
+    frames: dict[Hashable, Frame],
+    length_px: float,
+) -> None:
+    """Raise ValueError for two animals that no source gives together, and that always lie on each other."""
+    given_in: dict[str, set[int]] = {}
+    for n, bodies in enumerate(stated):
+        for name in filter(None, (body.individual for body in _animals(bodies))):
+            given_in.setdefault(name, set()).add(n)
+    keys = {name: {statements[n].key for n in numbers} for name, numbers in given_in.items()}
+    for one, other in combinations(given_in, 2):
+        if not given_in[one].isdisjoint(given_in[other]):
+            continue
+        shared = keys[one] & keys[other]
+        distances = [Outlines([frames[key][one]]).distances(frames[key][other]) for key in shared]
+        means = [own.mean() for own in distances if len(own)]
+        if means and max(means) < SAME * length_px:
+            statement = next(statements[n] for n in sorted(given_in[other]) if statements[n].key in shared)
+            raise ValueError(
+                f"{statement.source}{statement.name} has {other} where an earlier source has {one}: call the "
+                "animal the same in both, or leave one of them out"
+            )

@@ -9,6 +9,7 @@ from hypothesis import strategies as st
 
 from retracker import Label, Provenance, StoredVideo
 from retracker.detection.labels import read_labelled_frames
+from retracker.media.image import write_image
 from retracker.media.labels.naming import known_names
 
 PARTS = {"nose": 0, "ear": 8 + 4j, "tail": 20}
@@ -118,6 +119,9 @@ def test_a_correction_that_moves_farther_than_the_body_is_long_is_named():
         ([pair(), [at("nose", 45 + 10j)]], "frame 1 has labels .nose. of which it is not clear"),
         ([pair(), [at("nose", 90 + 90j)]], "frame 1 has labels .nose. of which it is not clear"),
         ([pair(), [at("bobb_nose", 60 + 10j)]], "bobb_nose is neither a known part nor"),
+        ([pair(), [*body()[:2], body(place=1)[2]]], "of which it is not clear"),
+        ([pair(2) + body("ann"), [at("nose", 10 + 25j)]], "of which it is not clear"),
+        ([body("mouse"), [at("nose", 11 + 11j, "individual1")]], "has individual1 where an earlier source"),
         ([pair(), body("cy", 0)], "frame 1 has cy where an earlier source has ann"),
         ([[*pair(), at("nose", 5j, "ann")]], "frame 1 has several labels of ann_nose"),
         ([[*body(), at("nose", 5j)]], "frame 1 has several labels of nose"),
@@ -147,6 +151,40 @@ def test_a_point_of_a_further_animal_joins_a_labelled_frame(earlier, expected, i
     individual, part = (None, "animal3_nose") if is_from_table else ("animal3", "nose")
     later = [at(part, PLACES[2], individual, name="animal3_nose")]
     assert counts(read(earlier, later)) == expected | {"animal3": 1}
+
+
+def test_a_sniffing_nose_stays_with_its_animal():
+    bob = [at(part, 35 + 10j + z, "bob") for part, z in PARTS.items()]
+    assert cells(read(body("ann") + bob, [at("nose", 31 + 10j)]))[1, "bob", "nose"] == 31 + 10j
+
+
+def test_a_correction_goes_to_the_only_animal_of_its_video():
+    labels = read(body("ann") + body("ann", video=DAY2) + body("bob", 1, video=DAY2), [at("nose", 10 + 25j)])
+    assert labels.frames[0].points[0, 0].tolist() == [10, 25]
+
+
+def test_an_unnamed_animal_that_a_later_source_adds_is_named_in_a_remark():
+    labels = read(pair(2) + body("ann"), body("", 1))
+    assert "adds an animal without a name to day1, frame 1" in labels.remarks[0]
+
+
+def test_animals_of_two_files_may_lie_on_each_other_in_one_frame():
+    labels = read(body("ann") + body("ann", frame=2), body("bob") + body("bob", 1, frame=2))
+    assert labels.individuals == ("ann", "bob")
+
+
+def test_numbered_parts_that_a_table_adds_to_a_known_body_are_no_animals():
+    labels = read(body(""), [at("wing1_tip", 15 + 5j), at("wing2_tip", 15 + 15j)])
+    assert labels.names == (*PARTS, "wing1_tip", "wing2_tip")
+
+
+def test_a_correction_finds_its_photograph_whatever_number_that_has_in_its_source(tmp_path):
+    write_image(tmp_path / "dog.png", DAY1.frames.read([0])[0])
+    image = {"image": str(tmp_path / "dog.png"), "video": StoredVideo()}
+    table = tmp_path / "fix.csv"
+    table.write_text("scorer,m,m\nbodyparts,nose,nose\ncoords,x,y\ndog.png,4.5,5.5\n")
+    [frame] = read(body("", frame=3, **image), table).frames
+    assert frame.points[0, 0].tolist() == [5, 6]
 
 
 def test_a_named_animal_is_the_unnamed_one_on_which_it_lies():
@@ -237,6 +275,7 @@ TWO = {"rat1-nose": ("rat1", "nose"), "rat2-nose": ("rat2", "nose"), "lamp": ("s
         (TWO, "rat2_Nose", "", "rat2-nose"),
         (TWO, "rat2-nose", "rat2", "rat2-nose"),
         (TWO, "lamp", "", "lamp"),
+        (TWO | {"nose": ("single", "nose")}, "nose", "rat1", "rat1-nose"),
         (ONE, "nose", "bob", "nose"),
         (ONE, "lamp", "single", "lamp"),
     ],

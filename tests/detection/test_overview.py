@@ -63,10 +63,27 @@ def test_an_object_that_stands_elsewhere_in_each_video_is_a_landmark():
     assert labels.landmarks.parts == ("toy",)
 
 
-def test_corners_that_are_labelled_with_each_animal_become_landmarks():
-    bob = labels_of(lambda t: mouse(t + 5) | {part: z + 1 for part, z in CORNERS.items()}, "bob")
-    labels = read_labelled_frames([labels_of(in_arena, "ann") + bob])
-    assert (labels.individuals, labels.landmarks.names) == (("ann", "bob"), tuple(CORNERS))
+def test_a_pellet_beside_a_hand_does_not_make_its_digits_animals():
+    def scene(t):
+        digits = zip(
+            ("digit1_tip", "digit1_base", "digit2_tip", "digit2_base"), mouse(t).values(), strict=True
+        )
+        return dict(digits) | {"pellet": 50 + 40j}
+
+    labels = read_labelled_frames([labels_of(scene, None)])
+    assert (len(labels.parts), labels.landmarks.parts) == (4, ("pellet",))
+
+
+def test_stated_landmarks_are_not_listed_among_the_parts():
+    lamp = labels_of(lambda _: {"lamp": 9j}, "single")
+    assert read_labelled_frames([lamp + labels_of(mouse)]).order == tuple(PARTS)
+
+
+@pytest.mark.parametrize("names", [("ann", "bob"), ("", "")])
+def test_corners_that_are_labelled_with_each_animal_become_landmarks(names):
+    bob = labels_of(lambda t: mouse(t + 5) | {part: z + 1 for part, z in CORNERS.items()}, names[1])
+    labels = read_labelled_frames([labels_of(in_arena, names[0]) + bob])
+    assert (len(labels.individuals), labels.landmarks.names) == (2, tuple(CORNERS))
 
 
 @pytest.mark.parametrize(

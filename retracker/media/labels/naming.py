@@ -26,12 +26,15 @@ def identified(
     known: Known = NOTHING,
     landmarks: Collection[str] = (),
     *,
+    still: Collection[str] = (),
     may_guess: bool = True,
 ) -> tuple[list[list[Label]], list[str]]:
     """Give each label its individual and its part, in one spelling. Returns remarks, too.
 
     A label whose name does not tell its animal keeps the individual None. ``landmarks`` are parts that belong
-    to no animal, whatever their labels say. Raises ValueError for a name that could mean two things.
+    to no animal, whatever their labels say. So are the ``still`` parts, but these were found among animals
+    that have been told apart, and change no guess of those. Raises ValueError for a name that could mean two
+    things.
     """
     all_labels = [label for labels in frames for label in labels]
     stated = [(label.individual, label.part) for label in all_labels if label.individual is not None]
@@ -47,7 +50,7 @@ def identified(
 
     settled, respelt = _with_one_spelling([list(map(with_animal, labels)) for labels in frames], known)
     settled = _with_known_parts(settled, known)
-    return _with_landmarks(settled, known, landmarks), remarks + respelt
+    return _with_landmarks(settled, known, [*landmarks, *still]), remarks + respelt
 
 
 def known_names(names: Sequence[str], individuals: Sequence[str] | None, known: Known) -> list[str]:
@@ -88,9 +91,11 @@ def split_names(
     parts = {folded(part) for _, part in points}
     animals = {folded(animal): animal for animal, _ in sorted(points) if animal not in ("", NO_ANIMAL)}
     others = [name for name in names if folded(name) not in parts]
-    parts |= set(map(folded, others))
-
     guessed = numbered_animals(others) if may_guess else {}
+    body = {folded(part) for individual, part in points if individual != NO_ANIMAL}
+    if body and body.isdisjoint(folded(part) for _, part in guessed.values()):
+        guessed = {}  # beside a known body, wing1_tip and wing2_tip are further parts
+    parts |= set(map(folded, others))
     parts |= {folded(part) for _, part in guessed.values()}
     new_animals = [animal for animal, _ in guessed.values() if folded(animal) not in animals]
     animals |= {folded(animal): animal for animal in new_animals}
@@ -233,13 +238,23 @@ def _with_landmarks(frames: list[list[Label]], known: Known, landmarks: Collecti
     known_parts = {part for individual, part in known.values() if individual != NO_ANIMAL}
     known_landmarks = {part for _, part in known.values()} - known_parts
     chosen = set(map(folded, {*landmarks, *known_landmarks}))
-    has_several = are_several([individual for individual, _ in placed])
+    points = {*placed, *known.values()}
+    has_several = are_several([individual for individual, _ in points])
     is_chosen = cache(lambda part: folded(part) in chosen)
 
-    def settled(label: Label) -> Label:
+    def is_landmark(label: Label) -> bool:
         # Each of several animals may have a part that is called like a landmark.
-        is_own_part = has_several and bool(label.individual) and (label.individual, label.part) in placed
-        is_landmark = is_chosen(label.part) or (label.part in stated and not is_own_part)
-        return label._replace(individual=NO_ANIMAL) if is_landmark else label
+        is_own_part = has_several and bool(label.individual) and (label.individual, label.part) in points
+        return is_chosen(label.part) or (label.part in stated and not is_own_part)
 
-    return [list(map(settled, labels)) for labels in frames]
+    def settled(labels: list[Label]) -> Iterator[Label]:
+        taken = set()  # a landmark may have been labelled with each animal
+        for label in labels:
+            if label.individual == NO_ANIMAL or not is_landmark(label):
+                yield label
+            elif label.part not in taken:
+                yield label._replace(individual=NO_ANIMAL)
+                if label.has_position and label.individual is not None:
+                    taken.add(label.part)
+
+    return [list(settled(labels)) for labels in frames]
