@@ -3,7 +3,7 @@
 import heapq
 import multiprocessing
 import sys
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 from math import inf, prod
@@ -198,7 +198,14 @@ def draw_trial(source: FrameSource, num_frames: int, num_points: int, max_size: 
     result = TrackResult(
         tracks=tracks, visible=confidence.bool(), confidence=confidence, size=(height, width)
     )
-    started = monotonic()
+    arrivals = []
+
+    def timed(frames: Iterable, _title: str, _total: int) -> Iterator:
+        for frame in frames:
+            arrivals.append(monotonic())
+            yield frame
+
     with TemporaryDirectory() as folder:
-        save_tracks(Path(folder, "trial.mp4"), "mp4", result, "", source, max_size)
-    return Measurement(Stage.DRAWING, total=0, done=0, timed=num_frames, seconds=monotonic() - started)
+        save_tracks(Path(folder, "trial.mp4"), "mp4", result, "", source, max_size, progress=timed)
+    # From the first frame on: before it, all that --start leaves out is decoded.
+    return Measurement(Stage.DRAWING, total=0, done=0, timed=num_frames, seconds=monotonic() - arrivals[0])

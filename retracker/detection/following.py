@@ -69,12 +69,13 @@ class Follower:
 
     def step(self, image: Image, looks: Looks, *, is_last: bool = False) -> Candidates:
         """Find the animals in the next frame. ``looks`` only save time: they change no result."""
-        if is_last:
-            self.pause = 0
         self.carries = [
             carry and glimpse and self.carrier.advance(carry, glimpse, image)
             for carry, glimpse in zip(self.carries, self.glimpses, strict=True)
         ]
+        if is_last:  # no later search or look could make up for this one
+            self.pause = 0
+            self.carries = [carry and carry._replace(is_trusted=False) for carry in self.carries]
         sightings = self.without_doubles([self.sighting_of(n, image, look) for n, look in enumerate(looks)])
         self.earlier_poses = list(self.poses)
 
@@ -198,7 +199,9 @@ class Follower:
         """Animals at the likeliest centres of the whole frame, but for those that are surely seen."""
         sure = [each for each in sightings if each and each.score >= self.settings.sure]
         wanted = len(sightings) - len(sure)
-        taken = [self.pose_of(each).centre for each in sure] + [place for place, _ in self.tried]
+        # A place whose rest would end within another such pause is tried now, or it would wait for two.
+        resting = [place for place, frames in self.tried if frames > self.num_skipped]
+        taken = [self.pose_of(each).centre for each in sure] + resting
         radius = self.settings.same_place * self.body.length * abs(self.body.turn)
         found: list[Sighting] = []
         attempts = (wanted + 1) * (1 + self.num_skipped)  # else look-alikes would take all of them

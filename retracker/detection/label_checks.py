@@ -8,12 +8,13 @@ import numpy as np
 from jaxtyping import Bool, Complex
 from scipy.sparse.csgraph import connected_components
 
-from retracker.detection.body import MAX_RESIZE, Body, Points, as_complex, fit_shape, known_mean, mean_shape
+from retracker.detection.body import Points, as_complex, fit_shape, known_mean, mean_shape
 from retracker.detection.labelled_frames import LabelledFrame, LabelledFrames
 from retracker.detection.views import has_pose
 from retracker.media.labels.records import listed
 
 MIN_FRAMES = 3
+MAX_SHARE = 1.5  # the largest coordinate that is given as a share of the image, after a reader's half pixel
 FEW = 5  # labels of a part, below which it is seldom learnt well
 # A label is named if it lies so far from where the other frames have it:
 FAR_DEVIATIONS, FAR_LENGTHS = 6.0, 0.25  # in their standard deviations, and in body lengths
@@ -21,8 +22,6 @@ SWAPPED_DEVIATIONS = 3.0  # or so far, and within that of another part, which li
 MIN_DEVIATION = 0.02  # body lengths
 CLOSE_PAIR = 0.4  # body lengths
 STRAY = 2.0  # times its usual distance from each other part, beyond which a label is off the animal
-BEYOND_SHARE = 0.15  # of the animals that may seem too small or too large, as when they face the camera
-SAME_LENGTHS, SAME_PX = 0.03, 5.0  # between two labels of one part, at most: in body lengths, and in pixels
 
 
 def usable_labels(labels: LabelledFrames) -> LabelledFrames:
@@ -33,6 +32,8 @@ def usable_labels(labels: LabelledFrames) -> LabelledFrames:
     if (num_posed := is_known.any((1, 2)).sum()) < MIN_FRAMES:
         kind = "labelled frames" if needed < 2 else "frames with two or more labels on an animal"
         raise ValueError(f"too few labels: expected {MIN_FRAMES} {kind}, better 10; got {num_posed}")
+    if max(np.nanmax(frame.points, initial=0) for frame in labels.frames) <= MAX_SHARE:
+        raise ValueError("all labels lie in the first pixel: expected x and y in pixels, not from 0 to 1")
     counts = is_known.sum((0, 1))
     is_used = counts > 0
     parts = np.array(labels.parts)
@@ -53,41 +54,11 @@ def with_remark_on_lone_labels(labels: LabelledFrames) -> LabelledFrames:
     """No crop can be placed by one label, unless an earlier detector has found the rest of its animal."""
     unposed = [frame.points[~has_pose(outlines_of(frame))] for frame in labels.frames]
     count = sum(np.isfinite(points[..., 0]).sum() for points in unposed)
-    remark = f"Labels that are their animal's only one in a frame ({count}) guide only the tracker."
-    return labels.with_remarks(remark) if count else labels
-
-
-def with_remark_on_sizes(labels: LabelledFrames, body: Body) -> LabelledFrames:
-    """Say if the animals differ more in size than a detector can follow."""
-    animals = np.concatenate([outlines_of(frame) for frame in labels.frames])
-    poses = [
-        fit_shape(body.shape, animal, body.rigidity, 0, 0)
-        for animal in animals[np.isfinite(animals).sum(1) >= max(2, len(body.shape) / 2)]
-    ]
-    lengths = np.array([abs(pose.turn) * body.length for pose in poses])
-    if not len(lengths):
-        return labels
-    usual = np.median(lengths)
-    num_beyond = np.count_nonzero((lengths < usual / MAX_RESIZE) | (lengths > usual * MAX_RESIZE))
-    if num_beyond <= BEYOND_SHARE * len(lengths):
-        return labels
-    return labels.with_remarks(
-        f"The animals are from {lengths.min():.0f} to {lengths.max():.0f} px long, but a detector finds only "
-        f"those from half to twice the usual {usual:.0f} px reliably; {num_beyond} of {len(lengths)} lie "
-        "outside that range. Expect poor tracks, or learn a detector for each size."
+    remark = (
+        f"Labels that are their animal's only one in a frame ({count}) guide only the tracker. To have them "
+        "learnt, label a second part there, or go on from a detector."
     )
-
-
-def with_remark_on_doubled_parts(labels: LabelledFrames, body: Body) -> LabelledFrames:
-    """Name the parts that always lie on each other: one part may have got two names in two sources."""
-    animals = np.concatenate([as_complex(frame.points) for frame in labels.frames])
-    limit = min(SAME_PX, SAME_LENGTHS * body.length * abs(body.turn))
-    pairs = []
-    for n, part in enumerate(labels.parts):
-        farthest = np.fmax.reduce(abs(animals[:, n + 1 :] - animals[:, n, None]), axis=0)
-        pairs += [f"{part} and {labels.parts[n + 1 + other]}" for other in np.flatnonzero(farthest < limit)]
-    remark = f"Some parts lie on each other ({listed(pairs)}). If they are one, call it the same everywhere."
-    return labels.with_remarks(remark) if pairs else labels
+    return labels.with_remarks(remark) if count else labels
 
 
 def outlines_of(frame: LabelledFrame) -> Complex[np.ndarray, "A P"]:

@@ -120,9 +120,11 @@ class SourceMedia:
 
     def _default_video(self) -> tuple[LabelledVideo, bool]:
         """That of a file's labels that name none, and whether users must be told of the choice."""
+        is_named_otherwise = are_of_one_series(self.path.stem, self.given.stem)
         if self.given != NO_VIDEO and self.is_alone:
-            return self.given, self._tracked.name not in ("", self.given.stem)
+            return self.given, is_named_otherwise or self._tracked.name not in ("", self.given.stem)
         beside = video_named(self.path.stem, self.path.parent) or _folder_beside(self.path)
+        beside = beside or (self.given.place and video_named(self.path.stem, self.given.place.parent))
         if beside is not None and not is_result(beside):  # else the tracks are drawn on it
             return LabelledVideo(beside), not self.is_alone or self.folder.root is not None
         if self._tracked.path and (tracked := self.path.parent / self._tracked.path).exists():
@@ -137,7 +139,7 @@ class SourceMedia:
         if match.file is not None:
             return LabelledVideo(match.file), True
         is_of_other_video = self.given.path is not None and self._tracked.name not in ("", self.given.stem)
-        if self.given != NO_VIDEO and not is_of_other_video:
+        if self.given != NO_VIDEO and not (is_of_other_video or is_named_otherwise):
             return self.given, True
         films = [] if self._tracked.name else self.folder.video_files()
         if self.is_alone and len(films) == 1 and not are_of_one_series(self.path.stem, films[0].stem):

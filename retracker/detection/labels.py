@@ -1,11 +1,8 @@
 """Read what people labelled in several files, or in memory, as one set of labelled frames."""
 
-import os
 from collections import Counter
 from collections.abc import Collection, Sequence
 from dataclasses import replace
-from hashlib import sha256
-from math import isnan
 from pathlib import Path
 
 import numpy as np
@@ -19,20 +16,18 @@ from retracker.detection.animals import (
     sorted_into_animals,
     without_fragments,
 )
+from retracker.detection.distinct_frames import DistinctFrames
 from retracker.detection.label_sources import SourceFrame, read_source, title_of
 from retracker.detection.labelled_frames import LabelledFrame, LabelledFrames
-from retracker.detection.landmarks import still_parts
-from retracker.detection.merging import Frame, Statement, merged
+from retracker.detection.landmarks import independent_groups, still_parts
+from retracker.detection.merging import Frame, merged
 from retracker.media.labels.individuals import NO_ANIMAL
 from retracker.media.labels.naming import NOTHING, Known, folded, identified
 from retracker.media.labels.records import Edges, Label, LabelledVideo, StoredVideo, counted, listed
-from retracker.media.labels.videos import is_same_image
 from retracker.media.sources import open_frames
-from retracker.media.track_files import distinct
 from retracker.results.tracked_frames import Progress, silently
 
 KEPT_BYTES = 2**28  # of the images that stay in memory; the others are read again when they are needed
-COMPARED_BYTES = 2**22  # at the start of two videos of one size
 IN_MEMORY = "labels in memory"  # what the overview calls such a source
 
 
@@ -71,7 +66,10 @@ def read_labelled_frames(
     empty_frames: list[LabelledFrame] = []
     counts = []
     for source in (Path(one) if isinstance(one, str) else one for one in sources):
-        read = read_source(source, given, KEPT_BYTES - frames.num_bytes, progress, is_alone=len(sources) == 1)
+        likeliest = given if video is not None or not isinstance(source, Path) else frames.video_for(source)
+        read = read_source(
+            source, likeliest, KEPT_BYTES - frames.num_bytes, progress, is_alone=len(sources) == 1
+        )
         for frame in read.frames:
             frames.add(frame, title_of(source))
         empty_frames += read.empty_frames
@@ -80,6 +78,15 @@ def read_labelled_frames(
         if isinstance(source, Path) or len(sources) > 1:
             counts.append((str(source) if isinstance(source, Path) else IN_MEMORY, len(read.frames)))
 
+    labels = _with_landmarks(frames, known, landmarks, may_guess=may_guess)
+    labels = replace(labels, remarks=(*remarks, *labels.remarks), edges=edges, sources=tuple(counts))
+    return labels.with_empty_frames(empty_frames)
+
+
+def _with_landmarks(
+    frames: DistinctFrames, known: Known, landmarks: Collection[str] | None, *, may_guess: bool
+) -> LabelledFrames:
+    """Lay out the labels, and see whether all parts of the animal move with it."""
     if not frames.frames:
         raise ValueError("the labels have no labelled frame to learn from, only frames without an animal")
     labels = _laid_out(frames, known, landmarks or (), (), may_guess=may_guess)
@@ -91,73 +98,17 @@ def read_labelled_frames(
             "If they are parts of the animal, add --landmarks none."
         )
     elif still:
-        labels = labels.with_remarks(
+        return labels.with_remarks(
             f"Some points stay in place while the others move ({counted(still)}). They are learnt as parts "
             "of the animal; if they belong to none, name them as landmarks (--landmarks)."
         )
-    labels = replace(labels, remarks=(*remarks, *labels.remarks), edges=edges, sources=tuple(counts))
-    return labels.with_empty_frames(empty_frames)
-
-
-class DistinctFrames:
-    """The frames of all sources, each image once, and what each source says of them."""
-
-    def __init__(self) -> None:
-        self.frames: list[
-            SourceFrame
-        ] = []  # in the order of their first labels, which decides what is held out
-        self.num_bytes = 0
-        self._read: list[tuple[str, int, SourceFrame]] = []
-        self._by_content: dict[tuple, int] = {}
-        self._by_alias: dict[tuple, tuple[int, str]] = {}  # the index of a frame, and its first source
-
-    def add(self, frame: SourceFrame, source: str) -> None:
-        index = self._index_of(frame, source)
-        if index == len(self.frames):
-            self.frames.append(frame)
-            self.num_bytes += frame.bare.num_bytes
-        elif self.frames[index].bare.video is None and frame.bare.video is not None:
-            self.frames[index] = frame._replace(bare=replace(frame.bare, name=self.frames[index].bare.name))
-        self._read.append((source, index, frame))
-
-    def named(self) -> list[SourceFrame]:
-        """Give the frames distinct names, and copies of a video one recording."""
-        return _with_distinct_names(_with_copies_as_one(self.frames))
-
-    def statements(self) -> tuple[list[Statement], set[int]]:
-        """List what the sources say, in their order, and which of that comes from SLEAP."""
-        frames = self.named()
-        statements = [
-            Statement(source, own.bare.name, index, frames[index].bare.recording, own.size, own.labels)
-            for source, index, own in self._read
-        ]
-        return statements, {n for n, (_, _, own) in enumerate(self._read) if own.program == "SLEAP"}
-
-    def _index_of(self, frame: SourceFrame, source: str) -> int:
-        """Find a frame among those of other sources, which may number it otherwise, or lack its video."""
-        first = frame.labels[0]
-        stem = frame.bare.video.stem if isinstance(frame.bare.video, Path) else first.video.name
-        aliases: list[tuple] = [("pixels", frame.bare.checksum)]
-        aliases += [("file", os.path.realpath(first.image))] if first.image else []
-        aliases += [("frame", stem, first.frame)] if stem and not isnan(first.frame) else []
-        earlier = (self._by_alias[alias] for alias in aliases if alias in self._by_alias)
-        same = (
-            n for n, its_source in earlier if its_source != source and _is_same_frame(self.frames[n], frame)
+    if groups := independent_groups(labels):
+        return labels.with_remarks(
+            f"These groups of points move independently, but are learnt as one body: "
+            f"{listed(f'({listed(group)})' for group in groups)}. If they are several animals, give each "
+            "label its individual; name points of no animal as landmarks (--landmarks)."
         )
-        if frame.content not in self._by_content:
-            self._by_content[frame.content] = next(same, len(self.frames))
-        index = self._by_content[frame.content]
-        for alias in aliases:
-            self._by_alias.setdefault(alias, (index, source))
-        return index
-
-
-def _is_same_frame(one: SourceFrame, other: SourceFrame) -> bool:
-    """Compare two images that another decoder may have read. Two frames of videos are two, however alike."""
-    if one.bare.video is not None and other.bare.video is not None:
-        return False
-    placed = [label for label in (*one.labels, *other.labels) if label.has_position]
-    return bool(placed) and is_same_image(one.bare.image, other.bare.image, placed)
+    return labels
 
 
 def _laid_out(
@@ -226,37 +177,6 @@ def _given(video: StoredVideo | Path | None) -> LabelledVideo:
     if given.path is not None and not given.path.is_dir() and given.frames is None:
         open_frames(given.path)  # raises, with the reason
     return given
-
-
-def _with_copies_as_one(frames: list[SourceFrame]) -> list[SourceFrame]:
-    """Copies of a video are one recording. A project often holds a copy, and the original is tracked."""
-    first: dict[object, str] = {}
-    original = {}
-    for recording, video in {one.bare.recording: one.bare.video for one in frames if one.bare.video}.items():
-        if isinstance(video, Path) and video.is_file():
-            with video.open("rb") as file:
-                content = video.stat().st_size, sha256(file.read(COMPARED_BYTES)).digest()
-            original[recording] = first.setdefault(content, recording)
-    return [
-        one._replace(bare=replace(one.bare, recording=original.get(one.bare.recording, one.bare.recording)))
-        for one in frames
-    ]
-
-
-def _with_distinct_names(frames: list[SourceFrame]) -> list[SourceFrame]:
-    """Frames of namesakes are told apart by the folders of their videos, or else by numbers."""
-    uses = Counter(frame.bare.name for frame in frames)
-    names = []
-    for frame in frames:
-        name, video = frame.bare.name, frame.bare.video
-        names.append(
-            f"{video.absolute().parent.name}/{name}" if uses[name] > 1 and isinstance(video, Path) else name
-        )
-    if len(set(names)) < len(names):
-        names = distinct(names)
-    return [
-        frame._replace(bare=replace(frame.bare, name=name)) for frame, name in zip(frames, names, strict=True)
-    ]
 
 
 def _with_points(

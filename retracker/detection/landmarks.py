@@ -5,6 +5,7 @@ Learnt as one body with them, the animal would be a few pixels in a crop of the 
 
 import numpy as np
 from jaxtyping import Complex, Float
+from scipy.sparse.csgraph import connected_components
 
 from retracker.detection.body import as_complex, as_xy, known_mean
 from retracker.detection.label_checks import MIN_FRAMES
@@ -18,6 +19,11 @@ ROAMS = 0.75  # from this on, they may be an animal of their own
 CROSSES = 0.25  # of the image's side: the travel of what crosses the image
 STEADY = 0.7  # mean resultant length of headings that keep to one side; an even half circle has 0.64
 ENCLOSED = 0.9  # share of the frames in which an animal is inside the box around its arena's points
+INDEPENDENT = 0.08  # body lengths by which the distance of two groups usually differs from its median
+MAX_MEASURED, MAX_COMPARED = (
+    50,
+    30,
+)  # animals whose distances are measured, and parts with which one is compared
 
 
 def still_parts(labels: LabelledFrames) -> tuple[list[str], bool]:
@@ -28,10 +34,7 @@ def still_parts(labels: LabelledFrames) -> tuple[list[str], bool]:
     """
     points = as_complex(np.array([frame.points for frame in labels.frames]))  # F A P
     views = _views(labels)
-    travel = np.array([_travel(points[..., part], views) for part in range(len(labels.parts))])
-    if np.isnan(travel).all():
-        return [], False
-    is_still = travel < STILL * np.nanmax(travel)
+    is_still = np.array([_is_still(part, points, views) for part in range(len(labels.parts))])
     still = [part for part, stays in zip(labels.parts, is_still, strict=True) if stays]
     if not still:
         return [], False
@@ -54,6 +57,37 @@ def still_parts(labels: LabelledFrames) -> tuple[list[str], bool]:
     return still, bool(travel_px >= ROAMS * length and is_free)
 
 
+def independent_groups(labels: LabelledFrames) -> list[list[str]]:
+    """Group the parts if they do not move as one body, as those of two animals do; else there is no group."""
+    animals = np.concatenate([as_complex(frame.points) for frame in labels.frames])
+    animals = animals[:: 1 + len(animals) // MAX_MEASURED]
+    distances = np.ma.masked_invalid(abs(animals[:, :, None] - animals[:, None]))  # K P P
+    usual = np.ma.median(distances, axis=0)
+    # Animals may also differ in size, which shows in the distance of each part from its nearest neighbour.
+    neighbours = np.arange(len(usual)), np.ma.masked_equal(usual, 0).argmin(1)
+    sizes = np.ma.median((distances / usual)[:, neighbours[0], neighbours[1]], axis=1)[:, None, None]
+    plain, scaled = (np.ma.median(abs(each - usual), axis=0) for each in (distances, distances / sizes))
+    variation = np.minimum(plain.filled(np.inf), scaled.filled(np.inf))
+    is_rigid = variation <= INDEPENDENT * usual.filled(0).max()
+    is_rigid |= distances.count(0) < MIN_FRAMES
+    count, groups = connected_components(is_rigid, directed=False)
+    parts = np.array(labels.parts)
+    return [parts[groups == n].tolist() for n in range(count)] if count > 1 else []
+
+
+def _is_still(part: int, points: Complex[np.ndarray, "F A P"], views: list[list[int]]) -> bool:
+    """Compare a part's travel with that of the others in the same frames: corners are seldom labelled."""
+    is_labelled = np.isfinite(points[..., part]).any(1)
+    own = [[n for n in frames if is_labelled[n]] for frames in views]
+    if max(map(len, own), default=0) < 2:  # once in each video
+        own = [np.flatnonzero(is_labelled).tolist()]
+    others = np.delete(points, part, axis=-1)
+    travels = [
+        _travel(others[..., n], own) for n in range(0, others.shape[-1], 1 + others.shape[-1] // MAX_COMPARED)
+    ]
+    return bool(_travel(points[..., part], own) < STILL * np.fmax.reduce(travels, initial=0.0))
+
+
 def _views(labels: LabelledFrames) -> list[list[int]]:
     """Group the frames that one camera took from one place. Videos with a lone frame count as one."""
     by_video: dict[str, list[int]] = {}
@@ -70,7 +104,7 @@ def _travel(points: Complex[np.ndarray, "F A"], views: list[list[int]]) -> float
         known = points[frames][np.isfinite(points[frames])]
         if len(known) > 1:
             distances.append(abs(known - complex(np.median(known.real), np.median(known.imag))))
-    if sum(map(len, distances)) < MIN_FRAMES:
+    if not distances:
         return np.nan
     # A part that rests in most frames, as a paw does, still moves; and one slipped label moves no corner.
     return float(np.quantile(np.concatenate(distances), 0.75))

@@ -5,14 +5,13 @@ from dataclasses import dataclass, replace
 import numpy as np
 
 from retracker.detection.body import Body, CropLimits, learn_body, with_partners
+from retracker.detection.body_checks import remarks_on_bodies
 from retracker.detection.detector import Detector
 from retracker.detection.earlier import NEW, Origins, adapted_body, completed, in_order_of, with_guides
 from retracker.detection.examples import posed_animals
 from retracker.detection.label_checks import (
     usable_labels,
-    with_remark_on_doubled_parts,
     with_remark_on_lone_labels,
-    with_remark_on_sizes,
     without_contradictions,
 )
 from retracker.detection.labelled_frames import LabelledFrames
@@ -66,9 +65,7 @@ def lesson_of(labels: LabelledFrames, earlier: Detector | None, limits: CropLimi
     else:
         body = learn_body(animals, min(labels.frames[0].image.shape[:2]), limits)
     body = with_partners(body, labels.parts)
-    labels = with_remark_on_lone_labels(labels)
-    labels = with_remark_on_doubled_parts(labels, body)
-    labels = with_remark_on_sizes(labels, body)
+    labels = with_remark_on_lone_labels(labels).with_remarks(*remarks_on_bodies(labels, body))
     return Lesson(labels=labels, body=body, earlier=earlier, origins=origins)
 
 

@@ -174,6 +174,7 @@ def _places(
     next_number = 1 + max((place for place in frame if isinstance(place, int)), default=0)
     for body in bodies:
         if body.individual and (body.individual in (NO_ANIMAL, *present) or not _is_labelled(body.cells)):
+            _check_owner(body, frame, others, outlines, length_px)
             places.append((body.individual, body.individual))
             continue
         match: str | int | None = None
@@ -219,6 +220,25 @@ def _match(
         "whether they belong to an animal of an earlier source, or to which: name each label's individual "
         "in both, or give the whole frame in one source; name points of no animal with --landmarks"
     )
+
+
+def _check_owner(
+    body: LabelledBody, frame: Frame, others: Sequence[str | int], outlines: Outlines, length_px: float
+) -> None:
+    """Raise ValueError for a correction that lies on another animal: a detector names animals by position."""
+    own = {} if body.individual == NO_ANIMAL else frame.get(str(body.individual), {})
+    changes = {part: label for part, label in body.cells.items() if part in own and label.has_position}
+    if not (changes and others):
+        return
+    to_others = outlines.distances(changes).mean(0)
+    to_own = Outlines([own]).distances(changes).mean()
+    if to_others.min() < SAME * length_px < to_own / CLEARLY:
+        other = others[int(to_others.argmin())]
+        raise ValueError(
+            f"has {listed(label.name for label in changes.values())} on the animal that an earlier source "
+            f"calls {other if isinstance(other, str) else 'otherwise'}: call the animals the same in both, "
+            "or give all animals of that frame in the later source"
+        )
 
 
 def _check_names(

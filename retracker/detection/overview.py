@@ -44,7 +44,7 @@ def lines_of(lessons: Sequence[Lesson]) -> tuple[str, ...]:
     animals, *landmarks = lessons
     labels = animals.labels
     frames = [frame for frame in labels.frames if frame.is_by_hand]
-    counts = np.sum([frame.labelled for frame in frames], axis=0)  # A P
+    counts = np.sum([np.isfinite(frame.points[..., 0]) for frame in frames], axis=0)  # A P
     if labels.individuals == (NO_ANIMAL,):
         lines = ["no animal", _points("landmark", labels)]
     elif labels.individuals == ("",):
@@ -93,7 +93,7 @@ def _counted(count: int, noun: str) -> str:
 
 
 def _line(noun: str, names: Sequence[str], counts: Int[np.ndarray, " N"]) -> str:
-    """List names, each with the number of its labels."""
+    """List names, each with the number of its labels that have a position."""
     numbers = [_counted(int(counts[0]), "label"), *counts[1:].tolist()]
     entries = [f"{name} ({number})" for name, number in zip(names, numbers, strict=True)]
     more = f" and {len(entries) - MAX_NAMED} more" if len(entries) > MAX_NAMED else ""
@@ -101,7 +101,9 @@ def _line(noun: str, names: Sequence[str], counts: Int[np.ndarray, " N"]) -> str
 
 
 def _points(noun: str, labels: LabelledFrames) -> str:
-    counts = np.sum([frame.labelled for frame in labels.frames if frame.is_by_hand], axis=(0, 1))
+    counts = np.sum(
+        [np.isfinite(frame.points[..., 0]) for frame in labels.frames if frame.is_by_hand], axis=(0, 1)
+    )
     return _line(noun, labels.parts, counts)
 
 

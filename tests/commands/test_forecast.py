@@ -8,7 +8,7 @@ import pytest
 import torch
 
 from retracker.commands import forecast as forecasting
-from retracker.commands.forecast import Forecast, Workload, workload_of
+from retracker.commands.forecast import Forecast, Workload, draw_trial, workload_of
 from retracker.media.sources import open_frames
 from retracker.progress import Measurement, Stage
 
@@ -106,3 +106,17 @@ def test_drawing_is_measured_before_the_first_video_is_tracked(run, monkeypatch)
     monkeypatch.setattr(Forecast, "record", lambda _self, _index, one: measurements.append(one))
     assert run(f"{LINE} --jobs 1") == 0
     assert (measurements[0].stage, measurements[0].timed) == (DRAWING, 4)
+
+
+def test_the_trial_does_not_count_the_wait_for_its_first_frame(monkeypatch):
+    clock = [0.0]
+
+    def frames(*_):
+        clock[0] += 100
+        for _ in range(4):
+            yield torch.zeros(3, 32, 32, dtype=torch.uint8)
+            clock[0] += 1
+
+    monkeypatch.setattr("retracker.commands.forecast.monotonic", lambda: clock[0])
+    monkeypatch.setattr("retracker.results.saving.frames_to_draw", frames)
+    assert draw_trial(open_frames(torch.zeros(4, 3, 32, 32, dtype=torch.uint8)), 4, 1, None).seconds == 4

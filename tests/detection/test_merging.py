@@ -122,6 +122,7 @@ def test_a_correction_that_moves_farther_than_the_body_is_long_is_named():
         ([pair(), [*body()[:2], body(place=1)[2]]], "of which it is not clear"),
         ([pair(2) + body("ann"), [at("nose", 10 + 25j)]], "of which it is not clear"),
         ([body("mouse"), [at("nose", 11 + 11j, "individual1")]], "has individual1 where an earlier source"),
+        ([pair(), [at("nose", 61 + 10j, "ann")]], "has nose on the animal that an earlier source calls bob"),
         ([pair(), body("cy", 0)], "frame 1 has cy where an earlier source has ann"),
         ([[*pair(), at("nose", 5j, "ann")]], "frame 1 has several labels of ann_nose"),
         ([[*body(), at("nose", 5j)]], "frame 1 has several labels of nose"),
@@ -211,7 +212,9 @@ def test_a_part_that_begins_with_its_animal_stays_whole(correction):
     assert labels.parts == labels.names == (*PARTS, "mouse_center")
 
 
-@pytest.mark.parametrize("name", ["Left_Ear", "left ear", "left-ear", "left ear.", "ｌｅｆｔ_ｅａｒ"])
+@pytest.mark.parametrize(
+    "name", ["Left_Ear", "left ear", "leftear", "left-ear", "left ear.", "ｌｅｆｔ_ｅａｒ"]
+)
 def test_capitals_and_separators_make_no_other_part(name):
     assert cells(read([at("left_ear", 4j)], [at(name, 5j)])) == {(1, "", "left_ear"): 5j}
 

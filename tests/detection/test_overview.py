@@ -8,6 +8,7 @@ import pytest
 import retracker
 from retracker import Label, StoredVideo, learning
 from retracker.__main__ import main
+from retracker.commands.arguments.learn import parse_learn
 from retracker.detection.labels import read_labelled_frames
 from retracker.media.image import read_image
 from retracker.media.video import write_video
@@ -121,6 +122,47 @@ def test_sizes_beyond_the_limits_are_named(tmp_path, ratio, is_named):
 def test_a_part_with_two_names_is_named(tmp_path):
     _, remarks = planned([labels_of(mouse), labels_of(lambda t: {"snout": mouse(t)["nose"]})], tmp_path)
     assert "lie on each other (nose and snout)" in remarks
+
+
+def two_as_one(t):
+    return mouse(t) | {f"bob_{part}": z for part, z in mouse(3 * t + 1).items()}
+
+
+def renamed(**names):
+    """The mouse, with other names in every second frame."""
+    return lambda t: {names.get(part, part) if t % 2 else part: z for part, z in mouse(t).items()}
+
+
+@pytest.mark.parametrize(
+    ("scene", "remark"),
+    [
+        (two_as_one, "move independently"),
+        (renamed(nose="snout"), "never labelled together (nose and snout)"),
+        (renamed(leftear="rightear", rightear="leftear"), "changed sides in 5 of 10"),
+    ],
+)
+def test_labels_that_do_not_fit_one_body_are_named(tmp_path, scene, remark):
+    assert remark in planned(labels_of(scene), tmp_path)[1]
+
+
+def test_ordinary_labels_get_no_remark(tmp_path):
+    assert planned(labels_of(mouse), tmp_path)[1] == ""
+
+
+def test_corners_that_are_labelled_in_two_frames_are_no_parts():
+    labels = read_labelled_frames([labels_of(lambda t: in_arena(t) if t < 2 else mouse(t))])
+    assert labels.parts == tuple(PARTS)
+
+
+def test_positions_from_0_to_1_are_refused(tmp_path):
+    with pytest.raises(ValueError, match="not from 0 to 1"):
+        planned([one._replace(x=one.x / 320, y=one.y / 240) for one in labels_of(mouse)], tmp_path)
+
+
+def test_two_videos_are_refused_rather_than_the_first_dropped(capsys):
+    with pytest.raises(SystemExit):
+        parse_learn(["a.csv", "--video", "a.mp4", "--video", "b.mp4", "--out", "a.safetensors"])
+    assert "--video: expected one" in capsys.readouterr().err
 
 
 def test_remarks_come_before_a_refusal_that_they_explain(tmp_path):

@@ -142,6 +142,21 @@ def test_a_lone_animal_that_is_unsure_causes_a_search_at_once(detector):
     assert [follower.num_skipped for _ in follower.follow([render([STAYING])] * 4)] == [0] * 4
 
 
+@pytest.mark.parametrize(("num_skipped", "count"), [(0, 0), (12, 1)])
+def test_a_place_that_was_tried_in_vain_does_not_wait_for_a_second_pause(detector, num_skipped, count):
+    observer = Observer(detector.net, detector.body, detector.settings.following, torch.device("cpu"))
+    follower = Follower(observer, 1, Schedule())
+    follower.tried = [(place, 2) for place in [VISITOR.mean(), *VISITOR]]
+    follower.num_skipped = num_skipped
+    assert len(follower.search(render([VISITOR]), [None])) == count
+
+
+def test_the_net_looks_at_the_last_frame(detector):
+    observer = Observer(detector.net, detector.body, detector.settings.following, torch.device("cpu"))
+    *_, before, last = Follower(observer, 1, Schedule()).follow([render([STAYING])] * 6)
+    assert (before.looked.item(), last.looked.item()) == (False, True)
+
+
 def test_a_lamp_does_not_make_the_view_of_a_dim_animal_count_as_plain(detector):
     frame = render([VISITOR]) // 14
     frame[:10, :10] = 255
@@ -199,7 +214,8 @@ def test_the_journal_gets_the_frames_between_two_saves_in_one_piece(model, detec
     assert [rows["frame"].tolist() for rows in Journal(tmp_path).appended("detector")] == [list(range(9))]
 
 
-def test_a_journal_without_a_schedule_is_continued(model, detector, tmp_path):
+@pytest.mark.parametrize(("has_schedule", "tolerance_px"), [(False, 0), (True, 2)])  # the flow's drift
+def test_a_journal_without_a_schedule_is_continued(model, detector, tmp_path, has_schedule, tolerance_px):
     always, journal, calls = detector.with_every_frame(), Journal(tmp_path), count()
     always.find(model, open_frames(VISIT[:9]), stop=lambda: next(calls) >= 5, journal=journal)
     journal.save()
@@ -211,9 +227,10 @@ def test_a_journal_without_a_schedule_is_continued(model, detector, tmp_path):
     write_state(tmp_path / "state.zip", state | {"version": 1})
     write_state(tmp_path / "rows_0.zip", rows)
     done = []
-    result = always.find(model, open_frames(VISIT[:9]), lambda: done.append(1), journal=Journal(tmp_path))
+    later = detector if has_schedule else always
+    result = later.find(model, open_frames(VISIT[:9]), lambda: done.append(1), journal=Journal(tmp_path))
     assert len(done) == 4
-    assert torch.equal(result.tracks, retracker.track(model, VISIT[:9], always).tracks)
+    assert (result.tracks - retracker.track(model, VISIT[:9], always).tracks).abs().max() <= tolerance_px
 
 
 def test_the_tracks_do_not_depend_on_the_threads(model, detector):

@@ -201,3 +201,35 @@ def test_an_image_that_its_folder_lacks_is_not_replaced_by_its_neighbour(tmp_pat
     read = read_labelled_frames([tmp_path / "labels.slp"], raw)
     assert [frame.image.max() for frame in read.frames] == [1]
     assert any("missing" in remark and "photos/0.png" in remark for remark in read.remarks)
+
+
+def test_a_table_that_is_named_after_another_video_is_not_taken_in_silence(tmp_path):
+    (tmp_path / "day1.csv").write_text("t,x,y,name\n1,5,6,nose\n")
+    read = read_labelled_frames([tmp_path / "day1.csv"], film(tmp_path / "day2.mp4"))
+    assert "are taken to be of" in read.remarks[0]
+
+
+def test_a_table_of_another_video_is_not_put_on_the_given_one(tmp_path, raw):
+    videos = [film(raw / "day1.mp4"), film(raw / "day2.mp4", row=36)]
+    read = read_labelled_frames([table(tmp_path / "day1.csv"), table(tmp_path / "day2.csv")], videos[0])
+    assert videos_of(read) == videos
+
+
+@pytest.mark.parametrize("name", ["day1.csv", "fix.csv"])
+def test_a_table_after_a_project_is_of_its_video(tmp_path, name):
+    video = deeplabcut(tmp_path / "project", "day1")
+    (tmp_path / name).write_text("t,x,y,name\n1,5,6,nose\n")
+    first, _ = read_labelled_frames([tmp_path / "project", tmp_path / name]).frames
+    assert (first.video, first.points.tolist()) == (video, [[[5, 6]]])
+
+
+def test_a_table_of_several_videos_is_refused(tmp_path):
+    (tmp_path / "all.csv").write_text("t,x,y,name,Video\n1,5,6,nose,day1\n2,5,6,nose,day2\n")
+    with pytest.raises(ValueError, match=r"several videos \(day1, day2\)"):
+        read_labelled_frames([tmp_path / "all.csv"], film(tmp_path / "day1.mp4"))
+
+
+def test_the_columns_of_a_table_that_are_not_read_are_named(tmp_path):
+    (tmp_path / "day1.csv").write_text("t,x,y,name,animal\n1,5,6,nose,ann\n")
+    read = read_labelled_frames([tmp_path / "day1.csv"], film(tmp_path / "day1.mp4"))
+    assert "but not animal" in read.remarks[0]

@@ -31,10 +31,11 @@ def parse_learn(argv: Sequence[str] | None) -> argparse.Namespace:
         prog="retracker learn", usage="%(prog)s LABELS ... --out FILE [options]", description=LEARN
     )
     add = parser.add_argument
-    kinds = "a project of DeepLabCut, SLEAP or the page, a table of named queries, or a tracks_folder"
+    kinds = "projects of DeepLabCut, SLEAP or the browser app, COCO's keypoints, tables, or corrected results"
     add("labels", type=Path, nargs="+", help=kinds)
     add("--out", type=Path, required=True, metavar="FILE", help="the detector, a .safetensors file")
-    add("--video", type=Path, help="of labels that name none, or a folder below which moved videos lie")
+    videos = "of labels that name none, or a folder below which moved videos lie"
+    add("--video", type=Path, action="append", help=videos)
     add("--from", dest="earlier", type=Path, metavar="FILE", help="a detector to go on from")
     landmarks = "points that belong to no animal, as a,b, or none (default: those that stay while it moves)"
     add("--landmarks", metavar="NAMES", help=landmarks)
@@ -42,6 +43,9 @@ def parse_learn(argv: Sequence[str] | None) -> argparse.Namespace:
     add("--steps", type=int, metavar="N", help="of the training (default: more for more labelled frames)")
     add("--device", default="auto", help=DEVICE)
     arguments = parser.parse_args(argv)
+    *earlier, arguments.video = arguments.video or [None]
+    if any(video != arguments.video for video in earlier):
+        parser.error("--video: expected one; for several videos, give the folder that holds them")
     if arguments.out.suffix != ".safetensors":
         parser.error(f"--out: expected a name that ends in .safetensors, got {arguments.out}")
     if arguments.steps is not None and arguments.steps < 2:

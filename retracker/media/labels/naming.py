@@ -123,7 +123,7 @@ def further_number(individual: str | None) -> int:
 
 def folded(name: str) -> str:
     """Drop the differences in capitals and separators."""
-    return SEPARATOR.sub("_", normalize("NFKC", name).casefold()).rstrip("_")
+    return SEPARATOR.sub("", normalize("NFKC", name).casefold()) or name
 
 
 def numbered_animals(names: Collection[str]) -> dict[str, Point]:

@@ -14,13 +14,14 @@ from torch import Tensor
 from retracker.media.files import open_npz
 from retracker.media.labels.formats import unknown_format
 from retracker.media.labels.individuals import are_several, named, parts_of, point_name
-from retracker.media.labels.records import Label, LabelFile, Provenance
+from retracker.media.labels.records import Label, LabelFile, Provenance, listed
 from retracker.media.labels.summaries import refuse_summary
 from retracker.media.text_tables import NoTable, read_number_table
 from retracker.media.track_files import INDIVIDUAL, NAME, is_npz, read_edges, read_point_names, read_predicted
 from retracker.types import current_parts
 
 COLUMNS = ("t", "x", "y")
+VIDEO = "video"  # a column that tells us of rows that must not be mixed
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -60,7 +61,7 @@ def read_plain_queries(path: str | Path, columns: tuple[str, ...] = COLUMNS) -> 
     """
     if is_npz(path):
         return _arrays(path, columns)
-    rows, names, individuals = _table(path, columns)
+    rows, names, individuals, _ = _table(path, columns)
     parts = parts_of(names, individuals) if individuals and any(names) else None
     if parts and are_several(individuals):
         names = [
@@ -79,27 +80,31 @@ def read_plain_queries(path: str | Path, columns: tuple[str, ...] = COLUMNS) -> 
 
 def read_query_table(path: Path) -> LabelFile:
     """A table of queries as labels that a person placed. A row without x and y takes a label back."""
-    rows, names, individuals = _table(path, COLUMNS, allows_hidden=True)
+    rows, names, individuals, unread = _table(path, COLUMNS, allows_hidden=True)
     labels = []
     stated: Sequence[str | None] = individuals or [None] * len(names)
     parts = parts_of(names, stated)
     for (t, x, y), name, individual, part in zip(rows.tolist(), names, stated, parts, strict=True):
         provenance = Provenance.REJECTED if isnan(x) else Provenance.PLACED
         labels.append(Label(part, t, x, y, individual, provenance, name="" if part == name else name))
-    return named(LabelFile("a table", labels))
+    remark = f"the columns t, x, y, {NAME} and {INDIVIDUAL} are read, but not {listed(unread)}"
+    return named(LabelFile("a table", labels, remark if unread else ""))
 
 
 def _table(
     path: str | Path, columns: tuple[str, ...], *, allows_hidden: bool = False
-) -> tuple[Float[Tensor, "N C"], list[str], list[str]]:
-    """Its rows, their names, and their individuals if it has that column."""
+) -> tuple[Float[Tensor, "N C"], list[str], list[str], list[str]]:
+    """Read its rows, their names, their individuals if it has that column, and the other columns' names."""
     names = ",".join(columns)
     try:
-        table = read_number_table(path, columns, bare=True, texts=[NAME, INDIVIDUAL])
+        table = read_number_table(path, columns, bare=True, texts=[NAME, INDIVIDUAL, VIDEO])
     except NoTable as error:
         raise unknown_format(str(error)) from error
     if {"frame", "id", "visible"} <= set(table.names):
         raise ValueError(f"{path}: holds tracks; the queries of that run are in its .npz")
+    if len(videos := dict.fromkeys(filter(None, table.texts.get(VIDEO, ())))) > 1:
+        remedy = "save a table for each, under the name of its video"
+        raise ValueError(f"{path}: has rows of several videos ({listed(videos)}); {remedy}")
     rows = np.stack([table.columns[name] for name in columns], axis=-1)
     if not len(rows):
         raise ValueError(f"{path}: holds no queries, expected lines of {names}")
@@ -115,7 +120,13 @@ def _table(
         line, t = table.lines[fractional.argmax()], rows[fractional.argmax(), 0]
         hint = "if these are seconds from Tracker, give its .trk file"
         raise ValueError(f"{path}, line {line}: expected a whole frame number as t, got {t:g}; {hint}")
-    return torch.from_numpy(rows), table.texts.get(NAME, [""] * len(rows)), table.texts.get(INDIVIDUAL, [])
+    unread = [name for name in table.names if name and name not in (*columns, NAME, INDIVIDUAL)]
+    return (
+        torch.from_numpy(rows),
+        table.texts.get(NAME, [""] * len(rows)),
+        table.texts.get(INDIVIDUAL, []),
+        unread,
+    )
 
 
 def _arrays(path: str | Path, columns: tuple[str, ...]) -> Labels:
