@@ -68,14 +68,26 @@ def test_a_tremor_keeps_its_amplitude(model, detector, parts, direction):
     animal = np.tile(parts_at(80 + 60j, 0.5), (120, 1))
     animal[:, parts] += direction * wave[:, None]
     amplitudes = (wave @ positions(model, detector, filmed(animal)) / (wave @ wave) / direction).real
-    assert amplitudes[parts] == pytest.approx(1, abs=0.15)
+    # A foot that moves to and from the body keeps 0.84 to 0.9, by the noise; with the net alone it keeps 0.7.
+    assert amplitudes[parts] == pytest.approx(1, abs=0.2)
 
 
-@pytest.mark.parametrize("signal", [np.real, np.imag, np.abs])
-def test_the_spectrum_of_the_acceleration_has_no_line_at_the_rate_of_the_looks(model, detector, signal):
+@pytest.fixture(scope="module")
+def acceleration(model, detector):
+    """Of a beetle that walks in a circle for 40 looks."""
     t = np.arange(40 * PERIOD + 2)
     animal = parts_at(80 + 64j + 25 * np.exp(1j * t / 50), t / 60)
-    acceleration = np.diff(positions(model, detector, filmed(animal)), 2, axis=0)
+    return np.diff(positions(model, detector, filmed(animal)), 2, axis=0)
+
+
+def test_the_acceleration_is_about_as_large_at_a_look_as_between(acceleration):
+    by_phase = abs(acceleration).reshape(40, PERIOD, -1).mean((0, 2))
+    # The flow's jitter is up to 13 % larger in the middle of a gap.
+    assert by_phase / by_phase.mean() == pytest.approx(1, abs=0.2)
+
+
+@pytest.mark.parametrize("signal", [np.real, np.imag])
+def test_the_spectrum_of_the_acceleration_has_no_line_at_the_rate_of_the_looks(acceleration, signal):
     power = (abs(np.fft.rfft(signal(acceleration), axis=0)) ** 2).mean(1)
     assert power[40] < 3 * np.median(power[30:51])  # a line would stand far above the noise around it
 
@@ -120,9 +132,12 @@ def test_a_pause_lasts_at_most_half_a_second(fps, pause):
     assert Schedule().at_rate(fps).pause_after(10**6) == pause
 
 
-def test_an_absent_animal_costs_less_than_a_look_in_each_frame(model, detector, crops):
-    retracker.track(model, [render([STAYING + t / 8]) for t in range(300)], detector)
-    assert len(crops) < 300
+def test_an_absent_animal_costs_a_fraction_of_the_looks_without_pauses(model, detector, crops):
+    frames = [render([STAYING + t / 8]) for t in range(300)]
+    retracker.track(model, frames, detector)
+    with_pauses = len(crops)
+    retracker.track(model, frames, detector.with_every_frame())
+    assert with_pauses < (len(crops) - with_pauses) / 3
 
 
 def test_look_alikes_do_not_keep_an_animal_from_being_found(model, detector):
@@ -146,7 +161,7 @@ def test_a_lone_animal_that_is_unsure_causes_a_search_at_once(detector):
 def test_a_place_that_was_tried_in_vain_does_not_wait_for_a_second_pause(detector, num_skipped, count):
     observer = Observer(detector.net, detector.body, detector.settings.following, torch.device("cpu"))
     follower = Follower(observer, 1, Schedule())
-    follower.tried = [(place, 2) for place in [VISITOR.mean(), *VISITOR]]
+    follower.tried = [(place, 2) for place in Follower(observer, 1).centres(render([VISITOR]), 3)]
     follower.num_skipped = num_skipped
     assert len(follower.search(render([VISITOR]), [None])) == count
 
