@@ -41,6 +41,8 @@ SEEK_BEHIND = 30  # frames: decoding up to so many is faster than seeking past t
 # Not VP8, which hides frames, nor MPEG-4, which packs two in one.
 ONE_FRAME_A_PACKET = tuple("apng av1 ffv1 h264 hevc libdav1d mjpeg mpeg1video mpeg2video prores vp9".split())
 FULL_CHROMA = ("yuv444p", "yuvj444p")  # FFmpeg converts these faster to planes of RGB, with the same values
+NO_CHROMA = 128
+COLOUR_TAGS = ("colorspace", "color_range", "color_primaries", "color_trc")  # of a frame
 STILL_IMAGE = Disposition.attached_pic | Disposition.timed_thumbnails
 LOOK_AHEAD = 20  # packets that are read to tell video streams from cover images
 RATE_PACKETS = 120  # that are read to find the usual step between frames
@@ -466,9 +468,31 @@ def _to_tensor(frame: av.VideoFrame, colours: VideoReformatter, path: str | Path
 def _rgb_pixels(frame: av.VideoFrame, colours: VideoReformatter) -> UInt8[np.ndarray, "H W 3"]:
     if frame.format.name not in FULL_CHROMA:
         return _converted(frame, colours, "rgb24").to_ndarray()
-    planes = _converted(frame, colours, "gbrp").planes
-    green, blue, red = (np.asarray(plane, np.uint8).reshape(frame.height, -1) for plane in planes)
-    return cv2.merge([red, green, blue])[:, : frame.width]
+    # FFmpeg stores a monochrome camera's video like this, and converts it as slowly as it decodes it.
+    luma, *chroma = _planes(frame)
+    if all(plane.min() == NO_CHROMA == plane.max() for plane in chroma):
+        tags = tuple(getattr(frame, name) for name in COLOUR_TAGS)
+        if (greys := _greys(frame.format.name, tags)) is not None:
+            return cv2.cvtColor(cv2.LUT(luma, greys), cv2.COLOR_GRAY2RGB)
+    green, blue, red = _planes(_converted(frame, colours, "gbrp"))
+    return cv2.merge([red, green, blue])
+
+
+def _planes(frame: av.VideoFrame) -> list[UInt8[np.ndarray, "H W"]]:
+    """View the planes of a frame that has a byte for each pixel in each, without their padding."""
+    return [np.asarray(plane, np.uint8).reshape(frame.height, -1)[:, : frame.width] for plane in frame.planes]
+
+
+@lru_cache(maxsize=16)
+def _greys(pixel_format: str, tags: tuple[int, ...]) -> UInt8[np.ndarray, " 256"] | None:
+    """Ask FFmpeg for the grey level of each luma without chroma; None if these ``COLOUR_TAGS`` tint it."""
+    ramp = av.VideoFrame(256, 1, pixel_format)
+    for name, value in zip(COLOUR_TAGS, tags, strict=True):
+        setattr(ramp, name, value)
+    for plane, values in zip(_planes(ramp), (np.arange(256), NO_CHROMA, NO_CHROMA), strict=True):
+        plane[:] = values
+    levels = np.concatenate(_planes(_converted(ramp, VideoReformatter(), "gbrp")))
+    return levels[0] if (levels == levels[0]).all() else None
 
 
 def _converted(frame: av.VideoFrame, colours: VideoReformatter, pixel_format: str) -> av.VideoFrame:
