@@ -12,6 +12,7 @@ SHIFT = 4  # bits of OpenCV's coordinates below a pixel
 UNIT = SUPERSAMPLE * 2**SHIFT  # those coordinates in a pixel of the picture
 TILE_PX = 16  # strokes on adjoining tiles are painted together
 FRINGE_PX = 2  # that antialiasing adds around a stroke, at most
+THICK = 3  # a line of this thickness is smoothed by the averaging alone, which takes a quarter of the time
 LINE = -1  # as a radius: the stroke is no circle
 
 # In OpenCV's terms. Both ends of a circle are its centre, and the ink is premultiplied RGBA.
@@ -75,7 +76,8 @@ def _rasterised(
     columns = _rows(starts), _rows(ends), radii, thicknesses, _rows(strokes["ink"])
     for start, end, radius, thickness, ink in zip(*columns, strict=True):
         if radius == LINE:
-            cv2.line(sheet, start, end, ink, thickness, cv2.LINE_AA, SHIFT)
+            edge = cv2.LINE_AA if thickness < THICK else cv2.LINE_8
+            cv2.line(sheet, start, end, ink, thickness, edge, SHIFT)
         else:
             cv2.circle(sheet, start, radius, ink, thickness, cv2.LINE_AA, SHIFT)
     return cv2.resize(sheet, (width, height), interpolation=cv2.INTER_AREA)
