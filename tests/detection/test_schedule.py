@@ -256,6 +256,20 @@ def test_the_tracks_do_not_depend_on_the_threads(model, detector):
     assert torch.equal(*tracks)
 
 
+def test_the_tracks_do_not_depend_on_the_jobs(detector, tmp_path):
+    videos, file = tmp_path / "videos", tmp_path / "a.safetensors"
+    videos.mkdir()
+    for name in "abc":  # one job gets a second video, and must not remember its first
+        write_video(videos / f"{name}.mp4", VISIT)
+    detector.save(file)
+    torch.set_num_threads(1)
+    words = ["track", str(videos), "--queries", str(file), "--save", "npz"]
+    for jobs in "12":
+        assert main([*words, "--jobs", jobs, "--out", str(tmp_path / jobs)]) == 0
+    first, *others = (retracker.read_tracks(path).tracks for path in tmp_path.glob("[12]/*.npz"))
+    assert [torch.equal(first, other) for other in others] == [True] * 5
+
+
 def test_an_option_lets_the_net_look_at_every_frame(detector, crops, tmp_path):
     video, file = write_video(tmp_path / "a.mp4", VISIT[:40]), tmp_path / "a.safetensors"
     detector.with_animals(1).save(file)
