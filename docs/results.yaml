@@ -165,7 +165,7 @@ ablations:
 
 detector:
   method: >-
-    retracker.learn with its defaults on each task's project, then retracker.track with the detector on its test videos; one run for each seed;
+    retracker.learn with its defaults on each task's project, then retracker.track on its test videos, with a look at every frame; one run for each seed;
     a task is the mean of its videos. Minutes are processor time, with the other core busy
   machine: one shared core of an Intel Xeon at 2.0 GHz
   columns: [task, labelled frames, right, wrong, confidently wrong, minutes to learn, right / wrong with seed 1]
@@ -179,6 +179,32 @@ detector:
     - ["a tongue in ultrasound, in 100 other stills", 20, 64.9, 7.0, 0.9, 8.5, "64.4 / 8.4"]
     - ["players, a ball and a court's corners, in ten other stills", 10, 93.3, 3.3, 0.0, 9.9, "92.2 / 3.3"]
     - [mean, "", 83.8, 3.6, 1.1, 8.2, "84.2 / 4.3"]
+
+detector_speed:
+  method: >-
+    retracker track with the detectors of the first seed on 100 to 2,330 frames of their test videos, less the time of a run of 8 frames;
+    processor time, the median of three or four runs; the hours are for 3.6 million frames at that rate
+  machine: one core of an Intel Xeon at 2.0 GHz, shared with several other programs
+  columns: [video, outputs, frames/s, hours for a study]
+  rows:
+    - ["a mouse in an open field, 640 x 480", tracks, 94, 11]
+    - ["", tracks and a drawn video, 46, 22]
+    - ["the same, enlarged to 1920 x 1080", tracks, 56, 18]
+    - ["", tracks and a drawn video, 17, 60]
+    - ["the same at 640 x 480, with a second animal that never comes", tracks, 33, 30]
+    - ["two flies with legs, 384 x 384", tracks, 23, 44]
+    - ["a horse's legs, 828 x 466", tracks, 20, 51]
+    - ["two mice that often touch, 1024 x 768", tracks, 8.5, 117]
+
+detector_skipping:
+  method: retracker track with its defaults and the detectors of the first seed, scored like detector; one run
+  machine: Intel Xeon, 2.0 GHz
+  columns: [task, right, wrong]
+  rows:
+    - [a mouse in an open field, 99.1, 0.0]
+    - [horses' legs, 84.1, 3.1]
+    - [two flies with legs, 92.8, 2.5]
+    - [two mice, 79.2, 11.4]
 
 deeplabcut:
   method: >-
@@ -195,12 +221,14 @@ deeplabcut:
 
 detector_elsewhere:
   method: >-
-    retracker.learn of release 0.4.0 with its defaults, scored like detector, on eight further projects that chose no setting;
-    the mean of the projects
+    retracker.learn of release 0.5.0 with its defaults, scored like detector, on further projects that chose no setting;
+    the first row is the mean of its projects
   machine: x86 CPU
-  columns: [detector, projects, "% right / % wrong"]
+  columns: [projects, "% right / % wrong"]
   rows:
-    - [release 0.4.0, eight that chose no setting, &detector_unseen "79 / 6"]
+    - [the mean of eight projects, &detector_unseen "81 / 6"]
+    - ["a further one: two people in a room", "91 / 2"]
+    - ["a further one: small birds of all sizes outdoors, with a moving camera", "7 / 23"]
 
 proposals:
   method: >-
@@ -221,4 +249,4 @@ headline:
     - ["20 videos of TAP-Vid DAVIS, first 32 frames", AJ, *tiny_others, ""]
     - ["12 videos of animals, people and objects, one click for each point", "% right / % wrong", *tiny_test, *lk_test]
     - [only the limbs among these, "% right / % wrong", *tiny_limbs, *lk_limbs]
-    - ["8 projects of other people, with a detector that release 0.4.0 learnt from their labels", "% right / % wrong", *detector_unseen, ""]
+    - ["8 projects of other people, with a detector that release 0.5.0 learnt from their labels", "% right / % wrong", *detector_unseen, ""]
