@@ -145,7 +145,7 @@ def _arrays(path: str | Path, columns: tuple[str, ...]) -> Labels:
     if not (finite := np.isfinite(rows).all(-1)).all():
         raise ValueError(f"{path}: query {finite.argmin()} is not finite")
     for key, values in texts.items():
-        if len(values) != len(rows):
+        if "individuals" in texts and len(values) != len(rows):  # names alone may be more or fewer
             raise ValueError(f"{path}: expected {key} for each of the {len(rows)} queries, got {len(values)}")
     if texts.keys() == {"names", "individuals"}:
         texts["parts"] = parts_of(texts["names"], texts["individuals"])
