@@ -15,8 +15,8 @@ from retracker.detection.label_checks import outlines_of
 from retracker.detection.labelled_frames import LabelledFrame, LabelledFrames, with_images
 from retracker.detection.lessons import Lesson
 from retracker.detection.views import has_pose, mirrored_share
-from retracker.media.labels.individuals import NO_ANIMAL
-from retracker.media.labels.records import Edges, listed
+from retracker.media.labels.individuals import NO_ANIMAL, joined_points
+from retracker.media.labels.records import listed
 from retracker.visualize.drawing import WHITE, Layer, hues, text, to_image
 from retracker.visualize.panels import picture_sheet
 
@@ -52,7 +52,8 @@ def lines_of(lessons: Sequence[Lesson]) -> tuple[str, ...]:
     else:
         lines = [_line("animal", labels.individuals, counts.sum(1)), _points("part", labels)]
     lines += [_points("landmark", lesson.labels) for lesson in landmarks]
-    if edges := _bones([part for lesson in lessons for part in lesson.labels.parts], labels.edges):
+    parts = [part for lesson in lessons for part in lesson.labels.parts]
+    if edges := joined_points(parts, [""] * len(parts), labels.edges):
         lines.append(f"a skeleton of {_counted(len(edges), 'line')}")
 
     videos = _counted(len({frame.recording for frame in frames}), "video")
@@ -117,11 +118,6 @@ def _of_crop(body: Body, parts: Sequence[str]) -> Iterator[str]:
         yield f"mirror images, too, in which {pairs or 'no parts'} change places"
 
 
-def _bones(parts: Sequence[str], edges: Edges) -> list[tuple[int, int]]:
-    columns = {part: n for n, part in enumerate(parts)}
-    return [(columns[one], columns[other]) for one, other in edges if one in columns and other in columns]
-
-
 def _whole_frame(frame: LabelledFrame, lessons: Sequence[Lesson], crops: Sequence[Pose]) -> Image:
     """Draw the frame with its animals and their names, its landmarks, and the outline of each crop."""
     labels, body = lessons[0].labels, lessons[0].body
@@ -174,7 +170,8 @@ def _crop(frame: LabelledFrame, lesson: Lesson, pose: Pose, *, with_names: bool)
 
 def _draw_animals(layer: Layer, animals: Complex[np.ndarray, "A P"], labels: LabelledFrames) -> None:
     """Draw the skeletons, and a dot in its part's colour for each label."""
-    bones = np.array(_bones(labels.parts, labels.edges), int).reshape(-1, 2)
+    pairs = joined_points(labels.parts, [""] * len(labels.parts), labels.edges)
+    bones = np.array(pairs, int).reshape(-1, 2)
     ends = animals[:, bones].reshape(-1, 2)
     layer.lines(as_xy(ends[np.isfinite(ends).all(1)]), 0.7, 1.0, WHITE)
     colours = hues(np.linspace(0, 180, len(labels.parts), endpoint=False), 200, 255)
