@@ -7,6 +7,7 @@ from typing import Any, NamedTuple
 
 import numpy as np
 import torch
+from jaxtyping import Float, Int
 from scipy.optimize import linear_sum_assignment
 from torch import nn
 
@@ -84,10 +85,7 @@ class Detection:
         self.unfamiliar = self.detector.unfamiliar(result, self._source(self.frames))
 
     def with_sorted_labels(self, points: dict[int, Point], net: nn.Module) -> dict[int, Point]:
-        """Give each labelled animal to the one that was followed there; the first labelled frame names them.
-
-        People label animals that look alike in any order. As keyframes, such labels would exchange them.
-        """
+        """Sort the labels by the animals that are followed from the first labelled frame."""
         labels = {key: {anchor.t: anchor for anchor in point.labels} for key, point in points.items()}
         frames = sorted({t for own in labels.values() for t in own if t in self.frames})
         columns = [n for n, (individual, _) in enumerate(self.detector.points) if individual != NO_ANIMAL]
@@ -96,19 +94,30 @@ class Detection:
         keys = np.array(self.keys)[columns].reshape(self.detector.num_animals, -1)  # A P
         first = {key: [own[frames[0]]] for key, own in labels.items() if frames[0] in own}
         followed = self.tracks(first, net).tracks[:, columns].numpy().reshape(-1, *keys.shape, 2)
-
-        points = dict(points)
-        for t in frames[1:]:
-            placed = np.array([[labels[key].get(t, (t, np.nan, np.nan))[1:] for key in own] for own in keys])
-            distances = np.linalg.norm(followed[t - self.frames.start, :, None] - placed, axis=-1)  # A A P
-            _, nearest = linear_sum_assignment(np.nansum(distances, axis=-1))
-            pairs = zip(keys.ravel().tolist(), keys[nearest].ravel().tolist(), strict=True)
-            points |= {
-                key: points[key].spliced(points[other], range(t, t + 1))
-                for key, other in pairs
-                if key != other
-            }
-        return points
+        return sorted_labels(points, keys, followed, self.frames)
 
     def _source(self, span: range) -> FrameSource:
         return open_frames(self._video, Window(start=span.start, end=span.stop))
+
+
+def sorted_labels(
+    points: dict[int, Point],
+    keys: Int[np.ndarray, "A P"],
+    followed: Float[np.ndarray, "T A P 2"],
+    frames: range,
+) -> dict[int, Point]:
+    """Give each labelled animal in ``frames`` to the one that was followed there, with its track's entry.
+
+    People label animals that look alike in any order. As keyframes, such labels would exchange them.
+    """
+    labels = {key: {anchor.t: anchor for anchor in points[key].labels} for key in keys.ravel().tolist()}
+    points = dict(points)
+    for t in sorted({t for own in labels.values() for t in own if t in frames}):
+        placed = np.array([[labels[key].get(t, (t, np.nan, np.nan))[1:] for key in own] for own in keys])
+        distances = np.linalg.norm(followed[frames.index(t), :, None] - placed, axis=-1)  # A A P
+        _, nearest = linear_sum_assignment(np.nansum(distances, axis=-1))
+        pairs = zip(keys.ravel().tolist(), keys[nearest].ravel().tolist(), strict=True)
+        points |= {
+            key: points[key].spliced(points[other], range(t, t + 1)) for key, other in pairs if key != other
+        }
+    return points
