@@ -50,14 +50,17 @@ def run(args: Namespace) -> None:
             device=args.device,
             detector_file=args.detector,
             videos=videos,
+            save_in=Path(),
+            ckpt=args.ckpt,
         )
         for remark in demo.remarks:
             say(remark)
         when_compiling(demo.note_compiling)
         name = f"[{host}]" if ":" in host else host
         address = f"http://{name}:{listening.getsockname()[1]}/"
-        fate = f"saves your work in {demo.project}" if videos else "discards uploads and unsaved work"
-        say(f"open {address} in a browser; Ctrl-C ends it and {fate}")
+        say(f"open {address} in a browser; Ctrl-C ends it")
+        again = demo.videos or demo.project.parent
+        say(f"your work is saved in {demo.project}; to go on with it, start retracker demo with {again}")
         if not local:
             say("whoever reaches this machine on that port can use the page")
         if not args.no_browser:

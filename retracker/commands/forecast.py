@@ -111,6 +111,12 @@ class Forecast:
             heapq.heapreplace(ends, ends[0] + seconds)
         return max(ends)
 
+    def shares_tracked(self) -> dict[int, float]:
+        """Tell how far the videos that are being tracked have come, by their numbers."""
+        done = self._rows["done"][:, Stage.TRACKING]
+        frames = np.maximum(self._frames[:, Stage.TRACKING], done)
+        return {int(n): float(done[n] / frames[n]) for n in np.flatnonzero(self._is_pending & (done > 0))}
+
     def record(self, index: int, measurement: Measurement) -> None:
         """Note how far a stage of a video has come."""
         row = self._rows[index]

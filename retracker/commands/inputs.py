@@ -9,7 +9,15 @@ from typing import NamedTuple
 
 from retracker import SAMPLE_VIDEO
 from retracker.commands.shell import say
-from retracker.media.folders import files_matching, is_picture, is_result, is_video, pictures_in, videos_in
+from retracker.media.folders import (
+    files_matching,
+    is_picture,
+    is_result,
+    is_video,
+    pictures_in,
+    videos_below,
+    videos_in,
+)
 from retracker.media.image import TiffPages, count_pages, is_tiff
 from retracker.media.series import find_series, natural_order, pattern_of
 from retracker.media.sources import FrameSource, ImageFiles, Retimed, Window, open_frames
@@ -65,6 +73,8 @@ def _expand(word: str) -> list[str]:
         files = _with_broken_links(files_matching(word), map(Path, glob.glob(word)))
         return [str(file) for file in files if is_picture(file) or is_video(file)] or [word]
     videos = _with_broken_links(videos_in(path), path.iterdir()) if path.is_dir() else []
+    if path.is_dir() and not videos and not pictures_in(path):
+        videos = list(videos_below(path))
     if not videos:
         return [word]
     has_frames = not all(map(is_result, pictures_in(path)))

@@ -4,6 +4,7 @@ import hashlib
 import json
 from argparse import Namespace
 from dataclasses import replace
+from typing import NamedTuple
 
 from torch import nn
 
@@ -23,7 +24,20 @@ from retracker.tracking.snapshot import digest, digest_of_tensors
 
 # Options that change no track, or whose files count by their contents. Every other one makes another run.
 NOT_OF_THE_RUN = {"video", "queries", "mask", "ckpt", "out", "save", "min_confidence", *measure.OPTIONS}
-NOT_OF_THE_RUN |= {"keyframes", "keeps_corrections", "jobs", "part", "device", "compile"}
+NOT_OF_THE_RUN |= {"keyframes", "given_keyframes", "keeps_corrections", "jobs", "part", "device", "compile"}
+
+
+class RunFacts(NamedTuple):
+    """All that the tracks of a run depend on."""
+
+    video: list[str]
+    queries: list | str
+    names: object
+    weights: object
+    options: dict[str, object]
+
+    def digest(self) -> str:
+        return hashlib.sha256(json.dumps(self, sort_keys=True, default=str).encode()).hexdigest()[:24]
 
 
 def request_of(args: Namespace, video: str, source: FrameSource) -> Request:
@@ -61,16 +75,21 @@ def run_hash(
     args: Namespace, model: nn.Module, source: FrameSource, queries: Keyframes | Detector, names: Names
 ) -> str:
     """What tells this run from others: its video, queries, weights and options."""
-    given = {key: value for key, value in vars(args).items() if value is not None and value is not False}
-    options = {key: given[key] for key in given.keys() - NOT_OF_THE_RUN}
     video = [stored_name(args.out, source.where), fingerprint(source.files)]
     if source.is_stills:
         video.append(names_hash(source.images))
+    return run_facts(args, model, video, queries, names).digest()
+
+
+def run_facts(
+    args: Namespace, model: nn.Module, video: list[str], queries: Keyframes | Detector, names: Names
+) -> RunFacts:
+    given = {key: value for key, value in vars(args).items() if value is not None and value is not False}
+    options = {key: given[key] for key in given.keys() - NOT_OF_THE_RUN}
     weights = digest(model), getattr(model, "config", None), check_tracker(model).tracking.to_dict()
     points_asked = (
         detecting.facts_of(args.queries, queries)
         if isinstance(queries, Detector)
         else digest_of_tensors(vars(queries))
     )
-    facts = [video, points_asked, names.points, weights, options]
-    return hashlib.sha256(json.dumps(facts, sort_keys=True, default=str).encode()).hexdigest()[:24]
+    return RunFacts(video, points_asked, names.points, weights, options)

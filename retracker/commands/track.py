@@ -152,9 +152,12 @@ class Batch:
                 shell.complain(PROGRAM, f"{title_of(self.videos[index])}{outcome}")
                 outcome = Outcome("failed", code=FAILURE)
             outcomes[index] = outcome
-            if self.forecast is not None:
-                self.forecast.finish(index)
+            self.finish(index, outcome)
         return outcomes
+
+    def finish(self, index: int, _outcome: Outcome) -> None:
+        if self.forecast is not None:
+            self.forecast.finish(index)
 
     def workload(self, index: int) -> Workload:
         """Find out what earlier runs have left to do for a video."""
@@ -421,6 +424,8 @@ def chosen_points(args: Namespace, source: FrameSource) -> tuple[Keyframes | Det
     if args.keyframes is not None:
         detector, predicted = corrections.corrected(detector, args.keyframes, source)
         names = names._replace(predicted=predicted)
+    elif "given_keyframes" in args:  # by the browser app
+        detector = replace(detector, keyframes=args.given_keyframes)
     return detector, names
 
 

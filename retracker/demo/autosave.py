@@ -1,32 +1,42 @@
 """Keeping the work on a folder in its project file, and copies of what that file would lose."""
 
 import glob
+import json
 import logging
 import shutil
+import zipfile
 from collections.abc import Iterator
-from contextlib import ExitStack, contextmanager, suppress
+from contextlib import ExitStack, contextmanager
+from dataclasses import asdict
 from datetime import datetime
 from pathlib import Path
 from tempfile import mkdtemp
-from threading import Event, Thread
+from threading import Event, Lock, Thread
 
+from retracker.demo.files import display_name
+from retracker.demo.project import FORMAT
+from retracker.demo.results import stamp_of
 from retracker.demo.workspace import Workspace
 from retracker.media.files import lock_file, replacing
+from retracker.media.labels.formats.project import ABOUT, VERSION
 
-SAVE_EVERY_S = 15
+SAVE_EVERY_S = 0.5  # what tracking and learning have changed; edits are saved before they are answered
+RETRY_S = 15
 
 log = logging.getLogger(__name__)
 
 
 class Autosave:
-    """Writes a workspace to a project file soon after each change, and in the end."""
+    """Keeps what people have made in a project file. Tracks and the detector lie with the results."""
 
-    def __init__(self, workspace: Workspace, path: Path, *, is_whole: bool) -> None:
-        """``is_whole`` says that the workspace has all that the file holds."""
+    def __init__(self, workspace: Workspace, path: Path, source: str = ".", *, is_whole: bool = True) -> None:
+        """``source`` is what was opened, seen from the file. Unless it ``is_whole``, a copy of it is kept."""
         self._workspace, self._path = workspace, path
-        self._saved = workspace.version
-        self._replaceable = _stamp_of(path) if is_whole else None
+        self._source = source
+        self._saved = self._version()
+        self._replaceable = stamp_of(path) if is_whole else None
         self._error = ""
+        self._lock = Lock()
         self._closed = Event()
         self._thread = Thread(target=self._run, name="autosave", daemon=True)
 
@@ -37,10 +47,10 @@ class Autosave:
         """Save for the last time, if need be in another place."""
         self._closed.set()
         self._thread.join()
-        self._save()
+        self.save()
         if self._error:
             spare = Path(mkdtemp(prefix="retracker-"), self._path.name)
-            self._write(spare)
+            shutil.move(self._workspace.save({}, limit=0, only_used=True)[0], spare)
             log.warning(
                 "%s cannot be written, so your work is in %s: move it to a safe place", self._path, spare
             )
@@ -48,39 +58,58 @@ class Autosave:
     def to_json(self) -> dict[str, object]:
         return {
             "name": self._path.name,
-            "is_saved": self._saved == self._workspace.version,
+            "folder": display_name(self._path.absolute().parent.name),
+            "is_saved": self._saved == self._version(),
             "error": self._error,
         }
 
-    def _run(self) -> None:
-        while not self._closed.wait(SAVE_EVERY_S):
-            self._save()
-
-    def _save(self) -> None:
-        version = self._workspace.version
-        if version == self._saved or not self._workspace.sessions.by_key:
-            return
-        try:
-            if _stamp_of(self._path) not in (None, self._replaceable):
-                log.warning("%s holds work that is not open; %s keeps it", self._path, _copy(self._path).name)
-            self._write(self._path)
-        except (OSError, ValueError) as error:
-            if not self._error:
-                log.warning("%s was not saved: %s", self._path, error)
-            self._error = f"{self._path.name} cannot be written: use Save project"
-        else:
-            self._replaceable = _stamp_of(self._path)
-            self._saved = version
-            self._error = ""
-
-    def _write(self, path: Path) -> None:
-        with replacing(path, durable=True) as partial:
-            partial.touch()  # a folder that is read-only fails before the work of packing
-            packed, _ = self._workspace.save({}, limit=0, only_used=True)
+    def save(self) -> None:
+        """Write all changes to disk. A failure is shown in the browser, and the next save tries again."""
+        with self._lock:
+            if self._version() == self._saved or not self._workspace.sessions.by_key:
+                return
             try:
-                shutil.copyfile(packed, partial)
-            finally:
-                packed.unlink()
+                self._write()
+            except (OSError, ValueError) as error:
+                if not self._error:
+                    log.warning("%s was not saved: %s", self._path, error)
+                self._error = f"{self._path.name} cannot be written: use Save project"
+            else:
+                self._error = ""
+        self._workspace.sessions.trim()
+
+    def _run(self) -> None:
+        while not self._closed.wait(RETRY_S if self._error else SAVE_EVERY_S):
+            self.save()
+
+    def _version(self) -> object:
+        """It is another after each change that the file would store."""
+        workspace = self._workspace
+        videos = [one.stored if one.is_stored else one.version for one in workspace.sessions if one.is_used]
+        return videos, workspace.scheme, workspace.learner.number
+
+    def _write(self) -> None:
+        workspace = self._workspace
+        scheme, number = workspace.scheme, workspace.learner.number
+        if number:
+            workspace.save_detector()
+        for session in workspace.sessions:
+            if not session.is_stored:
+                workspace.store.save(session)
+        videos = [one.stored for one in workspace.sessions if one.stored]
+
+        # The format describes one video at least.
+        first, *others = videos or [workspace.store.blank(next(iter(workspace.sessions)))]
+        about = {"format": FORMAT, "version": VERSION, **first, "others": others, "settings": {}}
+        about |= {"scheme": asdict(scheme), "detector": workspace.learner.name}
+        about["study"] = {"source": self._source, "renamed": list(workspace.renamed.items())}
+        if stamp_of(self._path) not in (None, self._replaceable):
+            log.warning("the earlier %s is kept as %s", self._path, _copy(self._path).name)
+        with replacing(self._path, durable=True) as partial, zipfile.ZipFile(partial, "w") as archive:
+            archive.writestr(ABOUT, json.dumps(about))
+        self._replaceable = stamp_of(self._path)
+        self._saved = videos, scheme, number
+        workspace.store.remove_replaced()
 
 
 @contextmanager
@@ -110,11 +139,3 @@ def _copy(project: Path) -> Path:
     with replacing(copy, durable=True) as partial:
         shutil.copyfile(project, partial)
     return copy
-
-
-def _stamp_of(path: Path) -> tuple[int, int] | None:
-    """It changes when a file is written; None if there is no file."""
-    with suppress(OSError):
-        state = path.stat()
-        return state.st_size, state.st_mtime_ns
-    return None

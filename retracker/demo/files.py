@@ -1,9 +1,8 @@
 """The names and types of uploads, and downloads: tracks as tables, for other programs, or drawn."""
 
 import re
-import zipfile
 from collections import deque
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from http import HTTPStatus
@@ -23,7 +22,7 @@ from retracker.media.fitting import TIME
 from retracker.media.labels import MIN_CONFIDENCE
 from retracker.media.labels.records import Edges, Provenance
 from retracker.media.resizing import with_square_pixels
-from retracker.media.track_files import distinct, write_rrd, write_tracks_csv
+from retracker.media.track_files import write_rrd, write_tracks_csv
 from retracker.media.track_formats import (
     TRACK_FORMATS,
     is_installed,
@@ -38,6 +37,7 @@ from retracker.visualize.angles import AnglePainter
 from retracker.visualize.tracks import TrackPainter, TrackStyle, animal_colours
 
 HEAD_BYTES = 512
+MAX_STEM = 50  # characters of an upload's name that any file system takes
 # What containers begin with. Playlists (.m3u8, ffconcat, .mpd ...) are not among them: they would make
 # FFmpeg open whatever files and addresses they name.
 SIGNATURES = {
@@ -67,8 +67,8 @@ def display_name(given: str) -> str:
 
 
 def file_stem(name: str) -> str:
-    """The stem of a display name, as any file system takes it."""
-    return re.sub(r"[^\w.-]+", "_", Path(name).stem).strip("._") or "video"
+    """The stem of a display name with its subfolders, as any file system takes it."""
+    return re.sub(r"[^\w.-]+", "_", Path(name.replace("/", "_")).stem).strip("._") or "video"
 
 
 def with_suffix(path: Path, name: str) -> Path:
@@ -121,21 +121,6 @@ def write_download(
             write_mp4(path, session, work, with_gaps, style)
         else:
             write_tracks(path, result, kind, clip.name)
-    return path
-
-
-def write_archive(sessions: Iterable[Session], kind: str, write: Callable[[Session], Path]) -> Path:
-    """The downloads of all videos that have tracks, as a new zip file for the caller to delete."""
-    tracked = [one for one in sessions if any(point.has_track for point in one.points.values())]
-    if not tracked:
-        raise UserError("no video has tracks yet", HTTPStatus.CONFLICT)
-    path = tracked[0].folder / f"{token_hex(8)}.zip"
-    with zipfile.ZipFile(path, "w", zipfile.ZIP_DEFLATED, compresslevel=1) as archive:
-        stems = distinct([file_stem(one.clip.name) for one in tracked])
-        for session, stem in zip(tracked, stems, strict=True):
-            file = write(session)
-            archive.write(file, f"{stem}_tracks{FORMATS[kind].ending}")
-            file.unlink()
     return path
 
 

@@ -3,23 +3,30 @@
 import os
 from contextlib import suppress
 from dataclasses import replace
+from datetime import datetime
+from itertools import islice
 from pathlib import Path
+from tempfile import mkdtemp
 from typing import NamedTuple
 
 import numpy as np
 
 from retracker.demo.autosave import Autosave, copies_of
+from retracker.demo.clips import ListedVideo
+from retracker.demo.descriptions import UNREADABLE
 from retracker.demo.labelling import follow_scheme
 from retracker.demo.points import UserError
-from retracker.demo.project import SUFFIX, Project
+from retracker.demo.project import DETECTOR, SUFFIX, Project
 from retracker.demo.review import open_labels
 from retracker.demo.scheme import Scheme
-from retracker.demo.session import MAX_SESSIONS, open_clip
+from retracker.demo.session import Session
+from retracker.demo.sessions import MAX_SESSIONS
+from retracker.demo.store import rename_points
 from retracker.demo.workspace import Workspace
 from retracker.detection.animals import sorted_into_animals, without_fragments
 from retracker.detection.merging import Statement, merged
 from retracker.media.files import existing_file
-from retracker.media.folders import is_result, videos_in
+from retracker.media.folders import videos_below, videos_in
 from retracker.media.labels.formats import deeplabcut, read_label_file
 from retracker.media.labels.individuals import NO_ANIMAL
 from retracker.media.labels.queries import Labels
@@ -45,6 +52,30 @@ def project_file(source: Path) -> Path:
     return source / PROJECT if source.is_dir() else source.with_suffix(SUFFIX)
 
 
+def results_folder(project: Path) -> Path:
+    """Where the tracks and the detector of a project file are kept."""
+    return project.absolute().with_name("tracks" if project.name == PROJECT else f"{project.stem}_tracks")
+
+
+def source_of(project: Path) -> Path | None:
+    """Find the folder or the file of SLEAP that a project was saved for; None if it is whole in itself."""
+    study = Project(project, project.name).study
+    source = project.parent / Path(str(study.get("source"))).name
+    return source if study and project_file(source) == project and source.exists() else None
+
+
+def new_home(parent: Path) -> Path:
+    """Make a folder for work that has none: in ``parent``, or else among the temporary files."""
+    name = f"retracker-{datetime.now():%Y%m%d-%H%M%S}"
+    try:
+        (parent / name).mkdir()
+    except FileExistsError:
+        return Path(mkdtemp(prefix=f"{name}-", dir=parent))
+    except OSError:
+        return Path(mkdtemp(prefix=f"{name}-"))
+    return parent / name
+
+
 def open_folder(workspace: Workspace, source: Path) -> tuple[Autosave, list[str]]:
     """Open all videos, with the work that was saved or else with the other program's labels.
 
@@ -54,21 +85,16 @@ def open_folder(workspace: Workspace, source: Path) -> tuple[Autosave, list[str]
     videos, labelled, scheme, animal_at, remarks = _contents(source)
     if len(videos) > MAX_SESSIONS:
         advice = "label a folder with some of them, and give the detector to retracker track"
-        raise ValueError(f"{source}: has {len(videos)} videos, but the app opens {MAX_SESSIONS}; {advice}")
-    sessions = {}
-    for video in videos:
-        name = os.fsencode(video.name).decode(errors="replace")  # JSON takes no bytes of other encodings
-        try:
-            sessions[video] = workspace.sessions[workspace.add_video(open_clip(video.resolve(), name))]
-        except ValueError as error:
-            remarks.append(str(error))
-    if not sessions:
-        raise ValueError("; ".join([f"{source}: has no video that can be opened", *remarks[:1]]))
+        raise ValueError(f"{source}: has more than the {MAX_SESSIONS} videos that the app opens; {advice}")
+    saved = project_file(source)
+    is_plain = source.is_dir() and not (source / deeplabcut.CONFIG).is_file()
+    sessions = {video: _list(workspace, video, source if is_plain else video.parent) for video in videos}
 
     workspace.scheme = scheme
-    saved = project_file(source)
-    missing = _open_saved(workspace, saved) if saved.exists() else []
-    remarks += [f"{name} is missing or has changed; its labels return when it does" for name in missing]
+    is_whole = True
+    if saved.exists():
+        is_whole, on_saved = _open_saved(workspace, saved)
+        remarks += on_saved
 
     for video, session in sessions.items():
         try:
@@ -77,26 +103,98 @@ def open_folder(workspace: Workspace, source: Path) -> tuple[Autosave, list[str]
                 follow_scheme(session, scheme, workspace.scheme)
         except ValueError as error:
             remarks.append(str(error))
-    return Autosave(workspace, saved, is_whole=not missing), remarks
+    remarks += _load_first(workspace)
+    if not any(one.is_loaded for one in workspace.sessions):
+        raise ValueError("; ".join([f"{source}: has no video that can be opened", *remarks[:1]]))
+    return Autosave(workspace, saved, "." if source.is_dir() else source.name, is_whole=is_whole), remarks
 
 
-def _open_saved(workspace: Workspace, saved: Path) -> list[str]:
-    """Returns the names of its videos that are missing. One that is back gets its work from a copy."""
+def _list(workspace: Workspace, video: Path, folder: Path) -> Session:
+    """Add a video under its path in a folder, without reading it."""
+    name = os.fsencode(video.relative_to(folder).as_posix()).decode(errors="replace")  # JSON takes only UTF-8
+    path = folder.resolve() / video.relative_to(folder)  # a link keeps its name, for its result
+    return workspace.sessions[workspace.add_video(ListedVideo(path, name, video.stat().st_size))]
+
+
+def _load_first(workspace: Workspace) -> list[str]:
+    """Load the first video that can be read, for the browser to begin with. Return remarks on the others."""
+    remarks = []
+    for key, session in workspace.sessions.by_key.items():
+        try:
+            workspace.sessions[key].load()
+            break
+        except UserError as error:
+            remarks.append(str(error))
+            if not session.is_used:
+                workspace.sessions.close(key)
+    return remarks
+
+
+def _open_saved(workspace: Workspace, saved: Path) -> tuple[bool, list[str]]:
+    """Return whether saving would keep all that the file holds, and remarks.
+
+    A video that was missing, and is back, gets its work from a copy of the file.
+    """
     try:
         project = Project(saved, str(saved))
-        _, missing = workspace.open_videos(project)
         workspace.open_shared(project)
-    except UserError as error:
-        raise ValueError(f"{error}; to start without it, move it to another folder") from error
+        missing = _open_study(workspace, project) if project.study else workspace.open_videos(project)[1]
+    except UNREADABLE as error:
+        cause = error if isinstance(error, UserError) else f"{saved}: is damaged"
+        raise ValueError(f"{cause}; to start without it, move it to another folder") from error
+    remarks = [f"{name} is missing or has changed; its labels return when it does" for name in missing]
+    try:
+        if project.study and project.detector_name:
+            workspace.learner.open(results_folder(saved) / DETECTOR, project.detector_name)
+            workspace.save_detector()
+    except (UserError, OSError) as error:
+        remarks.append(f"{error}; the detector belongs in {results_folder(saved) / DETECTOR}")
 
     for copy in copies_of(saved):
-        with suppress(UserError):  # a damaged copy does not keep the project from opening
+        with suppress(*UNREADABLE):  # a damaged copy does not keep the project from opening
             for video in Project(copy, copy.name).videos():
-                sessions = [workspace.sessions[key] for key in workspace.keys_of(video)]
-                if sessions and not sessions[0].is_used:
-                    video.restore(sessions[0])
-                    follow_scheme(sessions[0], video.scheme, workspace.scheme)
+                _take_from_copy(workspace, video)
+    return bool(project.study) and not missing, remarks
+
+
+def _open_study(workspace: Workspace, project: Project) -> list[str]:
+    """Give the videos their descriptions, and return the names of those that are missing."""
+    workspace.renamed = {tuple(former): tuple(role) for former, role in project.study["renamed"]}
+    names = {one.video.name for one in workspace.sessions}
+    missing = []
+    # Of identical videos, each first gets what was saved under its own name.
+    for video in sorted(project.videos(), key=lambda video: video.about["film"]["name"] not in names):
+        alike = (workspace.sessions[key] for key in workspace.keys_of(video))
+        session = next((one for one in alike if not one.is_used), None) or _list_by_path(workspace, video)
+        if not (video.about["frames"] or video.about["measuring"]):  # it only fills the first video's place
+            continue
+        if session is None:
+            missing.append(video.video_name)
+        else:
+            workspace.store.take(session, video)
+            workspace.summary(session)  # damage shows here, and not in the list
     return missing
+
+
+def _list_by_path(workspace: Workspace, video: Project) -> Session | None:
+    """Add a saved video that lies outside the folder, if it is still there."""
+    path = Path(os.path.normpath(workspace.home / video.about["film"].get("path", "")))
+    return _list(workspace, path, path.parent) if video.is_of(path) else None
+
+
+def _take_from_copy(workspace: Workspace, video: Project) -> None:
+    alike = [one for one in workspace.sessions if one.video.num_bytes == video.num_bytes]
+    if alike and all(one.is_used for one in alike):
+        return  # without hashing any
+    key = next(workspace.keys_of(video), None)
+    session = workspace.sessions[key] if key else _list_by_path(workspace, video)
+    if session is None or session.is_used:
+        return
+    if video.study:
+        workspace.store.take(session, video)
+    else:
+        video.restore(session)
+    rename_points(session, video.scheme, workspace.scheme)
 
 
 def scheme_of(config: deeplabcut.Configuration) -> Scheme:
@@ -105,9 +203,7 @@ def scheme_of(config: deeplabcut.Configuration) -> Scheme:
 
 def _contents(source: Path) -> Contents:
     if source.is_dir() and not (source / deeplabcut.CONFIG).is_file():
-        return Contents(
-            [video for video in videos_in(source) if not is_result(video)], set(), Scheme(), {}, []
-        )
+        return Contents(list(islice(videos_below(source), MAX_SESSIONS + 1)), set(), Scheme(), {}, [])
     config = deeplabcut.read_configuration(source / deeplabcut.CONFIG)
     has_labels = deeplabcut.project_tables(source) if source.is_dir() else existing_file(source)
     file = read_label_file(source, LabelledVideo(None)) if has_labels else None

@@ -44,6 +44,7 @@ class Learner:
         self._labels: ByVideo = {}  # that it has learnt here
         self.number = 0  # counts detectors, so that pages notice another
         self.name = ""  # of its file
+        self.content: bytes | None = None  # of that file, while the detector is as it was opened
         self.picture: Path | None = None  # of its report
 
     @property
@@ -59,7 +60,7 @@ class Learner:
         with self._lock:
             self._check_idle()
             self._run, self._remarks, self.overview = None, [], None
-            self._take(detector, name, {}, None)
+            self._take(detector, name, {}, None, path.read_bytes())
 
     def start(self, sessions: Iterable[Session], scheme: Scheme, *, again: bool) -> None:
         """Learn these videos' labels; ``again`` goes on from the detector, with its earlier labels."""
@@ -83,6 +84,7 @@ class Learner:
             self._check_idle()  # the detector that is being learnt would have the former names
             if self._detector and {part for _, part in self._detector.points}.isdisjoint(parts.values()):
                 self._detector = _renamed(self._detector, parts)
+                self.content = None
 
     def stop(self) -> None:
         """End the run after its next step. The same labels go on from there."""
@@ -138,7 +140,15 @@ class Learner:
         with self._lock:
             self._take(detector, name, labels, picture if picture.exists() else None)
 
-    def _take(self, detector: Detector, name: str, labels: ByVideo, picture: Path | None) -> None:
+    def _take(
+        self,
+        detector: Detector,
+        name: str,
+        labels: ByVideo,
+        picture: Path | None,
+        content: bytes | None = None,
+    ) -> None:
+        self.content = content
         self._detector, self._labels = detector, labels
         self.name = name
         self.picture = picture

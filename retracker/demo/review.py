@@ -48,8 +48,9 @@ def read_upload(path: Path, clip: SessionClip) -> Labels:
 
     Videos are told apart by their paths alone, so that an upload makes the server open no other file.
     """
-    folders = clip.path.absolute().parent.parts[1:] if clip.path.name == clip.name else ()
-    nowhere = path.joinpath(*folders, clip.name)
+    name = Path(clip.name).name
+    folders = clip.path.absolute().parent.parts[1:] if clip.path.name == name else ()
+    nowhere = path.joinpath(*folders, name)
     try:
         return read_queries(path, str(nowhere))
     except ValueError as error:
@@ -70,7 +71,7 @@ def open_labels(session: Session, labels: Labels) -> None:
 def open_tracks(session: Session, result: VideoTracks, name: str) -> None:
     """Add the points of a result with their tracks. Raises UserError if it belongs to another video."""
     clip, frames = session.clip, np.asarray(frame_numbers(result))
-    _check_video(result, clip, name)
+    check_video(result, clip, name)
     names = point_names(result.names or [""] * result.tracks.shape[1])
     session.check_room(names)
 
@@ -122,7 +123,7 @@ def detected_result(session: Session) -> VideoTracks:
         return result_of(session, keys)[0]
 
 
-def _check_video(result: VideoTracks, clip: SessionClip, name: str) -> None:
+def check_video(result: VideoTracks, clip: SessionClip, name: str) -> None:
     """Raise UserError unless a result has tracks that fit this video."""
     frames = np.asarray(frame_numbers(result))
     if result.size not in (None, clip.size):

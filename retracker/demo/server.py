@@ -1,6 +1,9 @@
 """The demo's HTTP server and its JSON API."""
 
+import json
 import mimetypes
+import os
+import signal
 from collections.abc import AsyncIterator, Callable
 from contextlib import ExitStack, asynccontextmanager, suppress
 from dataclasses import dataclass
@@ -10,39 +13,51 @@ from pathlib import Path
 from secrets import token_hex
 from socket import socket
 from tempfile import TemporaryDirectory
-from urllib.parse import urlsplit
+from threading import current_thread, main_thread
 
-import numpy as np
 import uvicorn
 from starlette.applications import Starlette
 from starlette.background import BackgroundTask
 from starlette.concurrency import run_in_threadpool
-from starlette.datastructures import Headers, MutableHeaders
 from starlette.exceptions import HTTPException
 from starlette.requests import Request
 from starlette.responses import FileResponse, JSONResponse, Response
 from starlette.routing import Mount, Route
 from starlette.staticfiles import StaticFiles
-from starlette.types import ASGIApp, Message, Receive, Scope, Send
 from torch import nn
 
+from retracker import host
+from retracker.demo.archives import write_archive
 from retracker.demo.autosave import Autosave, claimed
+from retracker.demo.cameras import same_camera, share_scale
+from retracker.demo.clips import SessionClip, jpeg_of, open_clip
 from retracker.demo.curves import curves_json, fit_json
+from retracker.demo.deeplabcut_project import write_deeplabcut_project
 from retracker.demo.edits import EDITS, Edit, set_labels
 from retracker.demo.files import (
     FORMATS,
-    colours_of,
+    MAX_STEM,
     file_stem,
     measure_points,
     with_suffix,
-    write_archive,
     write_download,
     write_plot,
 )
-from retracker.demo.folders import open_folder, project_file, scheme_of
-from retracker.demo.points import UserError, naming, packed_track, track_json
+from retracker.demo.folders import (
+    PROJECT,
+    new_home,
+    open_folder,
+    project_file,
+    results_folder,
+    scheme_of,
+    source_of,
+)
+from retracker.demo.middleware import OriginCheck, SaveFirst
+from retracker.demo.points import UserError, naming
 from retracker.demo.project import SUFFIX, Project, write_project
-from retracker.demo.requests import Json, fit_choice, integer, json_body, query_numbers, receive
+from retracker.demo.requests import fit_choice, integer, json_body, query_numbers, receive
+from retracker.demo.responses import apply, changes_json, error_response, progress_of, send_and_delete
+from retracker.demo.results import Results
 from retracker.demo.review import (
     detected_result,
     is_result,
@@ -52,15 +67,17 @@ from retracker.demo.review import (
     review_json,
 )
 from retracker.demo.scheme import Scheme
-from retracker.demo.session import Session, SessionClip, jpeg_of, open_clip
+from retracker.demo.session import Session
+from retracker.demo.study import Study
 from retracker.demo.worker import Worker
-from retracker.demo.workspace import Workspace
+from retracker.demo.workspace import UPLOADS, Workspace
 from retracker.detection.proposals import propose
 from retracker.media.fitting import TIME
 from retracker.media.folders import VIDEO_ENDINGS, videos_in
 from retracker.media.labels import MIN_CONFIDENCE
 from retracker.media.labels.formats import ENDINGS
 from retracker.media.labels.formats.deeplabcut import read_configuration
+from retracker.media.labels.records import listed
 from retracker.media.video import read_frames
 from retracker.results import read_tracks
 from retracker.visualize.tracks import TrackStyle
@@ -68,18 +85,7 @@ from retracker.visualize.tracks import TrackStyle
 PAGE = Path(__file__).parent / "page"
 MAX_TABLE_MB = 64
 TEXTS = (".tsv", ".txt")  # these are read as a .csv is
-MAX_STEM = 50  # characters of an upload's name that any file system takes
 MAX_CURVES = 12  # at once
-# The page needs nothing from anywhere else, and no other site may frame it or write to it.
-HEADERS = {
-    "content-security-policy": "default-src 'none'; script-src 'self'; style-src 'self'; "
-    "img-src 'self' data: blob:; connect-src 'self'; base-uri 'none'; form-action 'none'; "
-    "frame-ancestors 'none'",
-    "cross-origin-opener-policy": "same-origin",
-    "cross-origin-resource-policy": "same-origin",
-    "referrer-policy": "no-referrer",
-    "x-content-type-options": "nosniff",
-}
 
 
 @dataclass(kw_only=True)
@@ -96,34 +102,29 @@ class Demo:
     device: str = "auto"  # on which detectors are learnt
     detector_file: Path | None = None  # opened from the start, and applied to the first videos
     videos: Path | None = None  # in place of a clip: a folder of videos, or a project of DeepLabCut or SLEAP
+    save_in: Path | None = None  # without those, a folder for the work is made here; None: nothing is kept
+    ckpt: str = "tiny"  # the weights of the net, for the batch
 
     def __post_init__(self) -> None:
-        folder = TemporaryDirectory(prefix="retracker-demo-", ignore_cleanup_errors=True)
-        self._folder = Path(folder.name)
-        self._workspace = Workspace(self._folder, self.device)
-        self._sessions, self._learner = self._workspace.sessions, self._workspace.learner
-        self._worker = Worker(self.net, self.image_size)
-        self.project = self.videos and project_file(self.videos)  # to which the work is saved
-        self._autosave: Autosave | None = None
+        if self.saved is not None and self.clip is None:
+            self.videos = source_of(self.saved)
         with ExitStack() as stack:
-            stack.callback(folder.cleanup)
-            stack.callback(self._worker.close)
-            stack.callback(self._learner.close)
-            if self.project:
-                stack.enter_context(claimed(self.project))
+            self._open_workspace(stack)
             self.remarks = self._open_first()  # on what could not be opened
-            to_detect = self._open_first_detector(self.detector_file) if self.detector_file else []
+            applies = self.detector_file is not None and self._open_first_detector(self.detector_file)
             shutdown = stack.pop_all()
-        self._first = next(iter(self._sessions.by_key), None)
+        self._first = next((key for key, one in self._sessions.by_key.items() if not one.fault), None)
 
         @asynccontextmanager
         async def lifespan(_: Starlette) -> AsyncIterator[None]:
-            for session in to_detect:
-                self._worker.start(session, backward=False)
             if self._autosave:
                 self._autosave.start()
                 shutdown.callback(self._autosave.close)
+            for part in (self._study, self._worker, self._learner):  # their last work is saved, too
+                shutdown.callback(part.close)
             with shutdown:
+                if applies:
+                    self._apply_first_detector()
                 yield
 
         # Windows' registry may call these plain text, and browsers then refuse them.
@@ -131,7 +132,38 @@ class Demo:
             mimetypes.add_type(kind, suffix)
         errors: dict = dict.fromkeys((UserError, HTTPException, Exception), error_response)
         self.app = Starlette(routes=self._routes(), exception_handlers=errors, lifespan=lifespan)
+        if self._autosave:
+            self.app.add_middleware(SaveFirst, save=self._autosave.save)
         self.app.add_middleware(OriginCheck, hosts=self.hosts)
+
+    def _open_workspace(self, stack: ExitStack) -> None:
+        folder = TemporaryDirectory(prefix="retracker-demo-", ignore_cleanup_errors=True)
+        self._folder = Path(stack.enter_context(folder))
+        self.project = self.videos and project_file(self.videos)  # to which the work is saved
+        if self.project is None and self.save_in is not None:
+            self.project = new_home(self.save_in) / PROJECT
+            stack.callback(self._remove_unused_home, self.project)
+        if self.project:
+            stack.enter_context(claimed(self.project))
+        home = self.project.parent.resolve() if self.project else self._folder
+        out = results_folder(self.project or home / PROJECT)
+        if not (out.exists() or os.access(home, os.W_OK)):
+            out = self._folder / out.name
+        results = Results(out, self.ckpt, self.device)
+        stack.callback(results.close)
+        self._workspace = Workspace(self._folder, self.device, home, results)
+        self._sessions, self._learner = self._workspace.sessions, self._workspace.learner
+        self._worker = Worker(self.net, self.image_size)
+        self._study = Study(self._workspace)
+
+    def _remove_unused_home(self, project: Path) -> None:
+        if project.exists():
+            return
+        for upload in self._workspace.uploads:
+            host.remove(upload)
+        for folder in (project.with_name(UPLOADS), project.parent):
+            with suppress(OSError):
+                folder.rmdir()
 
     def _routes(self) -> list[Route | Mount]:
         endpoints: dict[tuple[str, str], Callable] = {  # of one session
@@ -150,6 +182,7 @@ class Demo:
             ("GET", "/motion"): self.motion,
             ("GET", "/plot"): self.plot,
             ("GET", "/download/{kind}"): self.download,
+            ("POST", "/camera"): self.share_scale,
             ("POST", "/project"): self.save_project,
             ("PUT", "/project"): self.load_project,
         } | {route: partial(self.edit, edit) for route, edit in EDITS.items()}
@@ -165,6 +198,7 @@ class Demo:
             Route("/api/workspace/suggestions", self.suggest, methods=["POST"]),
             Route("/api/workspace/detect", self.detect_all, methods=["POST"]),
             Route("/api/workspace/cancel", self.cancel_all, methods=["POST"]),
+            Route("/api/workspace/deeplabcut", self.download_labels),
             Route("/api/detector", lambda _: JSONResponse(self._learner.to_json())),
             Route("/api/detector", self.upload_detector, methods=["PUT"]),
             Route("/api/detector/stop", self.stop_learning, methods=["POST"]),
@@ -177,11 +211,15 @@ class Demo:
         return routes
 
     def serve(self, listening: socket) -> None:
-        """Serve on a listening socket until Ctrl-C."""
+        """Serve on a listening socket until Ctrl-C, or until the terminal is closed."""
         config = uvicorn.Config(
             self.app, log_level="warning", access_log=False, server_header=False, timeout_graceful_shutdown=2
         )
-        uvicorn.Server(config).run(sockets=[listening])
+        server = uvicorn.Server(config)
+        for number in host.signals("SIGHUP") if current_thread() is main_thread() else ():
+            if signal.getsignal(number) != signal.SIG_IGN:  # as under nohup
+                signal.signal(number, lambda *_: setattr(server, "should_exit", True))
+        server.run(sockets=[listening])
 
     def note_compiling(self) -> None:
         """Let the page say that the tracker is being compiled."""
@@ -189,7 +227,7 @@ class Demo:
 
     def hello(self, _: Request) -> Response:
         formats = {kind: known.title for kind, known in FORMATS.items()}
-        limits = {"max_upload_mb": self.max_upload_mb, "full": self._sessions.full}
+        limits = {"max_upload_mb": self.max_upload_mb, "full": not self._sessions.has_room(1)}
         first = self._first if self._first in self._sessions else None
         about = {
             "session": first,
@@ -203,7 +241,11 @@ class Demo:
     def example(self, request: Request) -> Response:
         with self._sessions.new_folder() as folder:
             path = folder / "upload.mp4"
-            return self._state(request, self._sessions.add(open_clip(path, self.write_example(path)), folder))
+            return self._state(request, self._add_upload(path, self.write_example(path)))
+
+    def _add_upload(self, path: Path, name: str) -> str:
+        self._sessions.check_room(1)
+        return self._sessions.insert(Session(self._workspace.kept(open_clip(path, name)), path.parent))
 
     async def upload(self, request: Request) -> Response:
         """Open a session for a video, or for a project with all that is in it."""
@@ -211,17 +253,18 @@ class Demo:
             path, name = await receive(request, folder / "upload", self.max_upload_mb)
             path = with_suffix(path, name)
             if path.suffix != SUFFIX:
-                clip = await run_in_threadpool(open_clip, path, name)
-                return self._state(request, self._sessions.add(clip, folder))
+                return self._state(request, await run_in_threadpool(self._add_upload, path, name))
             key, remark = await run_in_threadpool(lambda: self._workspace.open_project(Project(path, name)))
             path.unlink()
             folder.rmdir()
             return self._state(request, key, remark=remark)
 
     def _open_first(self) -> list[str]:
+        self._autosave: Autosave | None
         if self.videos is not None:
             self._autosave, remarks = open_folder(self._workspace, self.videos)
             return remarks
+        remark = ""
         if self.clip is not None:
             session = self._sessions[self._workspace.add_video(self.clip)]
             if self.saved is not None:
@@ -233,25 +276,36 @@ class Demo:
             _, remark = self._workspace.open_project(
                 project, [folder / Path(project.video_name).name, *videos_in(folder)]
             )
-            return [remark] if remark else []
-        return []
+        self._autosave = self.project and Autosave(self._workspace, self.project)
+        return [remark] if remark else []
 
-    def _open_first_detector(self, file: Path) -> list[Session]:
-        """Returns the videos that it is to search. A folder keeps its own: saving would lose that one."""
-        if self.project and self._learner.number:
+    def _open_first_detector(self, file: Path) -> bool:
+        """Return whether it is to be applied. A folder keeps its own: that may have been learnt since."""
+        if not (self.videos and self.project and self._learner.number):
+            self._workspace.open_detector(file, file.name)
+        elif not (file.is_file() and file.read_bytes() == self._learner.content):
             advice = f"to replace it, open {file.name} in the app"
             self.remarks.append(f"{self.project.name} goes on with its own detector; {advice}")
-            return []
-        self._workspace.open_detector(file, file.name)
-        sessions = list(self._sessions.by_key.values())
-        for session in sessions:
+            return False
+        if self._is_study:
+            self._workspace.save_detector()
+        for session in () if self._is_study else self._sessions:
             self._add_detector(session)
-        return sessions
+        return True
 
-    def overview(self, _: Request) -> Response:
-        return JSONResponse(
-            self._workspace.to_json() | {"autosave": self._autosave and self._autosave.to_json()}
-        )
+    @property
+    def _is_study(self) -> bool:
+        return self.videos is not None or len(self._sessions.by_key) > 1
+
+    def _apply_first_detector(self) -> None:
+        if self._is_study:
+            self._study.track(list(self._sessions))
+        elif self._first is not None:
+            self._worker.start(self._sessions[self._first], backward=False)
+
+    def overview(self, _: Request, **more: int) -> Response:
+        about = self._workspace.to_json() | self._study.to_json() | {"is_study": self._is_study}
+        return JSONResponse(about | more | {"autosave": self._autosave and self._autosave.to_json()})
 
     async def set_scheme(self, request: Request) -> Response:
         changes = await json_body(request)
@@ -276,16 +330,27 @@ class Demo:
         return await self.edit(partial(set_labels, self._workspace.scheme), request)
 
     def detect_all(self, request: Request) -> Response:
-        sessions = self._sessions.by_key.values()
-        for session in sessions:
-            session.check_idle()
-        for session in sessions:
-            with session.lock:
-                self._add_detector(session)
-                self._worker.start(session, backward=False)
-        return self.overview(request)
+        """Track all videos, or ``only`` one, with the command's batch."""
+        only = request.query_params.get("only")
+        sessions = [self._sessions[only]] if only else list(self._sessions)
+        background = request.query_params.get("background") == "1"
+        return self.overview(request, num_started=self._study.track(sessions, background=background))
+
+    async def share_scale(self, request: Request) -> Response:
+        """Name the videos of this one's camera, and with ``apply`` give them its scale and axes."""
+        session, body = self._session(request), await json_body(request)
+        others = await run_in_threadpool(same_camera, self._workspace, session, str(body.get("named", "")))
+        if body.get("apply") is True:
+            await run_in_threadpool(share_scale, self._workspace, session, others)
+        return JSONResponse({"count": len(others), "names": listed(one.video.name for one in others)})
+
+    def download_labels(self, _: Request) -> Response:
+        path = self._folder / f"{token_hex(8)}.zip"
+        write_deeplabcut_project(self._workspace.labelled(), self._workspace.scheme, path)
+        return FileResponse(path, filename="deeplabcut_project.zip", background=BackgroundTask(path.unlink))
 
     def cancel_all(self, request: Request) -> Response:
+        self._study.cancel()
         for session in self._sessions.by_key.values():
             if session.job.active:
                 session.job.cancel()
@@ -299,7 +364,7 @@ class Demo:
         # The video it was started with and those that were edited stay, for pages that come back.
         is_unused = key != self._first and key in self._sessions and not self._sessions[key].edited
         if is_unused or request.query_params.get("discard") == "1":
-            self._sessions.close(key)
+            self._workspace.close_video(key)
         return JSONResponse({})
 
     def frame(self, request: Request) -> Response:
@@ -350,13 +415,15 @@ class Demo:
         return JSONResponse({})
 
     def progress(self, request: Request) -> Response:
-        return JSONResponse(progress_of(self._session(request), query_numbers(request, "since", 0)[0]))
+        session = self._session(request)
+        in_batch = self._study.progress_of(session)
+        return JSONResponse(progress_of(session, query_numbers(request, "since", 0)[0]) | in_batch)
 
     async def learn(self, request: Request) -> Response:
         session, body = self._session(request), await json_body(request)
-        sessions, scheme = [session], Scheme()
+        sessions, scheme = iter([session]), Scheme()
         if body.get("all") is True:
-            sessions, scheme = list(self._sessions.by_key.values()), self._workspace.scheme
+            sessions, scheme = self._workspace.labelled(), self._workspace.scheme
         await run_in_threadpool(self._learner.start, sessions, scheme, again=body.get("again") is True)
         return JSONResponse(self._learner.to_json())
 
@@ -432,8 +499,12 @@ class Demo:
             edges=self._workspace.scheme.edges,
         )
         if request.query_params.get("all") == "1":
-            path = write_archive(self._sessions.by_key.values(), kind, write)
-            return FileResponse(path, filename="tracks.zip", background=BackgroundTask(path.unlink))
+            path, remarks = write_archive(self._workspace, kind, write)
+            lines = [f"{remark}: {listed(names)}" for remark, names in remarks.items()]
+            headers = {"retracker-remarks": json.dumps(lines)}
+            return FileResponse(
+                path, headers=headers, filename="tracks.zip", background=BackgroundTask(path.unlink)
+            )
         return send_and_delete(write(session), session, f"_tracks{FORMATS[kind].ending}")
 
     async def save_project(self, request: Request) -> Response:
@@ -465,100 +536,11 @@ class Demo:
     def _state(self, request: Request, key: str, **more: str) -> Response:
         """All that a page needs to show a session; of the points, those changed ``since`` a revision."""
         session, since = self._sessions[key], query_numbers(request, "since", 0)[0]
+        self._workspace.refresh([session])
         with session.lock:
             clip = session.clip
-            state = _changes(request, session, since) | {"session": key, "settings": session.settings}
+            state = changes_json(request, session, since) | {"session": key, "settings": session.settings}
         video = {"name": clip.name, "height": clip.size[0], "width": clip.size[1], "times": clip.times}
         video |= {"num_frames": clip.num_frames, "fps": clip.fps, "pixel_aspect": float(clip.pixel_aspect)}
         video |= {"slowdown": clip.slowdown, "lacks_rate": clip.lacks_rate}
         return JSONResponse(state | video | more | {"job": progress_of(session)})
-
-
-def apply(request: Request, session: Session, edit: Callable[[], None]) -> Response:
-    """Make an edit, and respond with what changed ``since`` the previous revision."""
-    with session.lock:
-        since = session.revision
-        edit()
-        return JSONResponse({"since": since, **_changes(request, session, since)})
-
-
-# Responses.
-
-
-def _changes(request: Request, session: Session, since: int) -> Json:
-    """The state of the work, with the tracks of only those points that changed after a revision."""
-    changed, work = [], session.work
-    for point in session.changed_since(since):
-        about = {"id": point.key, "name": point.name, "colour": point.colour, "anchors": point.anchors}
-        about |= {"wrong": point.wrong, "kind": point.kind, "predicted": [one.t for one in point.predicted]}
-        about |= {"individual": point.individual, "part": point.part}
-        about |= {"occluded": sorted(point.occluded)}
-        if "retracker-packed" in request.headers:
-            changed.append(about | packed_track(point.track))
-        else:
-            frames = np.flatnonzero(point.track["known"])
-            about |= {"stale": np.flatnonzero(point.track["stale"]).tolist(), "t": frames.tolist()}
-            changed.append(about | track_json(point.track[frames]))
-    return {
-        "order": list(work.points),
-        "colours": colours_of(work),
-        "changed": changed,
-        "span": [work.span[0], work.span[-1]],
-        "ruler": work.ruler and work.ruler._asdict(),
-        "measuring": work.measuring.to_json(),
-        "revision": session.revision,
-        **{direction: bool(steps) for direction, steps in session.history.items()},
-    }
-
-
-def progress_of(session: Session, since: int = 0) -> Json:
-    return session.job.poll(since) | {"revision": session.revision, "num_frames": session.clip.num_frames}
-
-
-def send_and_delete(path: Path, session: Session, ending: str, headers: dict | None = None) -> Response:
-    """A temporary file as a download that is named after the video."""
-    delete = BackgroundTask(path.unlink, missing_ok=True)
-    return FileResponse(
-        path, filename=file_stem(session.clip.name) + ending, headers=headers, background=delete
-    )
-
-
-async def error_response(_: Request, error: Exception) -> Response:
-    if isinstance(error, UserError):
-        return JSONResponse({"error": str(error)}, error.status)
-    if isinstance(error, HTTPException):
-        return JSONResponse({"error": error.detail}, error.status_code)
-    message = f"the server failed ({type(error).__name__}); its terminal says more"
-    return JSONResponse({"error": message}, HTTPStatus.INTERNAL_SERVER_ERROR)
-
-
-class OriginCheck:
-    """Refuses cross-site writes (CSRF) and, with ``hosts``, other Host headers (DNS rebinding)."""
-
-    def __init__(self, app: ASGIApp, hosts: frozenset[str] | None) -> None:
-        self._app, self._hosts = app, hosts
-
-    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
-        async def send_with_headers(message: Message) -> None:
-            if message["type"] == "http.response.start":
-                headers = MutableHeaders(scope=message)
-                headers.update(HEADERS)
-                headers.setdefault("cache-control", "no-store")
-            await send(message)
-
-        reason = self._objection(scope["method"], Headers(scope=scope)) if scope["type"] == "http" else None
-        app = self._app if reason is None else JSONResponse({"error": reason}, HTTPStatus.FORBIDDEN)
-        await app(scope, receive, send_with_headers)
-
-    def _objection(self, method: str, headers: Headers) -> str | None:
-        host, name = headers.get("host", ""), None
-        with suppress(ValueError):  # no host at all, such as "[half"
-            name = urlsplit(f"//{host}").hostname
-        if self._hosts is not None and name not in self._hosts:
-            return "this page is not reached under that name"
-        # Browsers write this one, and no page can. It holds behind a proxy, too, which may send its own Host.
-        site, origin = headers.get("sec-fetch-site"), headers.get("origin")
-        own = origin is None or origin.partition("://")[2] == host
-        if method in ("GET", "HEAD") or site == "same-origin" or (site in (None, "none") and own):
-            return None
-        return "another site's page may change nothing here"

@@ -1,24 +1,20 @@
 """Sessions of the demo: one video each, with its frame cache, points and undo history."""
 
-import shutil
-from collections import OrderedDict
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, replace
-from fractions import Fraction
 from http import HTTPStatus
 from itertools import count, islice, zip_longest
 from pathlib import Path
-from secrets import token_urlsafe
-from threading import Lock, RLock
-from typing import Any, NamedTuple
+from threading import RLock
+from typing import Any
 from unicodedata import normalize
 
-import cv2
 import numpy as np
 from jaxtyping import Shaped, UInt8
 from torch import Tensor
 
+from retracker.demo.clips import FrameCache, ListedVideo, Ruler, SessionClip, open_clip
 from retracker.demo.detector import Detection, Exchange
 from retracker.demo.job import Job
 from retracker.demo.measuring import Measuring
@@ -30,104 +26,17 @@ from retracker.demo.points import (
     Point,
     Segment,
     UserError,
-    naming,
     point_names,
 )
 from retracker.detection.detector import Detector
-from retracker.media.resizing import finest_size, format_size
-from retracker.media.timing import lacks_capture_rate
-from retracker.media.units import Scale
-from retracker.media.video import iterate_timed, probe, read_frames, scan_packets
+from retracker.media.video import iterate_timed
 from retracker.tracking.queries import grid_points
 
-MAX_SESSIONS = 200
-MAX_CACHES = 8  # of frames: those of the videos that were used last
 MAX_UNDO = 100
 MAX_POSITIONS = 12_000_000  # points times frames, of 15 bytes each
-MAX_PIXELS = 8192 * 4608
 MAX_GRID = 40  # points a side
 GOLDEN_ANGLE = 137.508  # degrees: hues that follow one another at this angle stay far apart
 GRID_HUES = 300.0  # degrees: a grid's hues go with the position, and stop before they wrap around
-JPEG_PX = 1280  # longer side of the frames that the page shows; positions stay in px of the video
-CACHE_BYTES = 48 * 2**20  # of JPEG
-BATCH_BYTES = 64 * 2**20  # of raw frames that are decoded at once
-
-
-class Ruler(NamedTuple):
-    """A known length in the picture, and its ends (px)."""
-
-    start: Sequence[float]
-    end: Sequence[float]
-    length: float
-    unit: str
-
-
-@dataclass(frozen=True, kw_only=True)
-class SessionClip:
-    """A session's video file and its metadata."""
-
-    path: Path
-    name: str
-    size: tuple[int, int]  # height and width, px
-    fps: float  # of playback
-    num_frames: int
-    times: tuple[float, ...] | None  # s, as the packets declare them
-    pixel_aspect: Fraction  # a pixel's width by its height
-    slowdown: float = 1.0  # seconds of playback for a real second, as the file notes
-    lacks_rate: bool = False  # it is slow motion, and does not note how slow
-    num_bytes: int = 0
-
-    def batch_size(self, most: int) -> int:
-        """How many frames to decode at once."""
-        return min(most, max(1, BATCH_BYTES // (3 * self.size[0] * self.size[1])))
-
-    def check_frame(self, t: int, status: int = HTTPStatus.BAD_REQUEST) -> None:
-        if not 0 <= t < self.num_frames:
-            last = self.num_frames - 1
-            raise UserError(f"there is no frame {t}: the video's frames are 0 to {last}", status)
-
-    def anchor(self, t: int, x: float, y: float) -> Anchor:
-        """Raises UserError if it lies outside the video."""
-        self.check_frame(t)
-        if not (0 <= x <= self.size[1] and 0 <= y <= self.size[0]):  # also for NaN
-            raise UserError(f"the point ({x:g}, {y:g}) lies outside the frame of {format_size(self.size)}")
-        return Anchor(t, float(x), float(y))
-
-    def ruler(self, start: Sequence[float], end: Sequence[float], length: float, unit: str) -> Ruler:
-        """Raises UserError if it lies outside the frame, or gives no scale."""
-        ruler = Ruler(self.anchor(0, *start)[1:], self.anchor(0, *end)[1:], float(length), str(unit))
-        try:
-            self.scale(ruler)
-        except ValueError as error:
-            raise UserError(str(error)) from error
-        return ruler
-
-    def scale(self, ruler: Ruler | None) -> Scale:
-        """The scale of a ruler, or px without one."""
-        if ruler is None:
-            return Scale(unit_per_px=1.0, unit="px", pixel_aspect=float(self.pixel_aspect))
-        return Scale.between(*ruler, float(self.pixel_aspect))
-
-
-def open_clip(path: Path, name: str) -> SessionClip:
-    """Probe a video; raises UserError if it is unreadable or too large."""
-    with naming(path, name):
-        info, (num_frames, times) = probe(path), scan_packets(path)
-    size = (info.height, info.width)
-    if info.height * info.width > MAX_PIXELS:
-        raise UserError(f"{name}: frames of {format_size(size)} are larger than this page can show")
-    return SessionClip(
-        path=path,
-        name=name,
-        size=size,
-        fps=info.fps,
-        num_frames=max(1, num_frames),
-        times=tuple(times) if times and len(times) == num_frames else None,
-        pixel_aspect=info.pixel_aspect,
-        num_bytes=path.stat().st_size,
-        slowdown=info.slowdown,
-        lacks_rate=info.slowdown == 1 and lacks_capture_rate(path, info.fps),
-    )
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -148,13 +57,19 @@ class Work:
 
 
 class Session:
-    """The work on one clip. Edit it with ``lock`` held; edits raise UserError while points are tracked."""
+    """The work on one clip. Edit it with ``lock`` held; edits raise UserError while points are tracked.
 
-    def __init__(self, clip: SessionClip, folder: Path) -> None:
-        self.clip, self.folder, self.job = clip, folder, Job(0)
+    The video and the work are loaded when they are needed, and can be unloaded once the work is stored.
+    """
+
+    def __init__(self, video: SessionClip | ListedVideo, folder: Path) -> None:
+        self.video = ListedVideo(video.path, video.name, video.num_bytes)
+        self.folder, self.job = folder, Job(0)
         self.job.future.set_result(None)
         self.frames, self.lock = FrameCache(), RLock()
-        self.work = Work(points={}, span=range(clip.num_frames))
+        self._clip = video if isinstance(video, SessionClip) else None
+        self._work: Work | None = None
+        self.on_load: Callable[[Session], None] = lambda _: None
         self.revision = 0  # counts edits, and starts and ends of tracking, so that other tabs notice them
         self._changed_in: dict[int, int] = {}  # the revision of each point's last change
         self.settings: dict[str, Any] = {}  # of the page, as a project stores them
@@ -162,25 +77,93 @@ class Session:
         self.history: dict[str, list[Work]] = {"undo": [], "redo": []}
         self.was_tracked = False
         self.suggested: frozenset[int] = frozenset()  # frames to label
-        # As they were saved last: the video's hash, and the compressed tracks by their revision.
-        self.digest = ""
-        self.packed_tracks: dict[int, bytes] = {}
-        self._is_restored = False
+        self.result = ""  # identifies the result on disk from which it has taken tracks
+        self.fault = ""  # why its video or that result cannot be opened
+        self.digest = ""  # the video's hash, once it has been needed
+        self.stored: dict[str, Any] | None = None  # the description from which the work is loaded
+        self.stored_version = self.version
+        self.track_files: dict[int, str] = {}  # of the points whose tracks are stored
         self._next_key = 1
+
+    @property
+    def work(self) -> Work:
+        return self.load()[1]
+
+    @work.setter
+    def work(self, work: Work) -> None:
+        self._work = work
+
+    @property
+    def clip(self) -> SessionClip:
+        return self.load()[0]
 
     @property
     def points(self) -> dict[int, Point]:
         return self.work.points
 
     @property
-    def edited(self) -> bool:
-        """Whether closing it would lose work."""
-        return self.was_tracked or bool(self.points) or any(self.history.values())
+    def version(self) -> object:
+        return self.revision, self.suggested
+
+    @property
+    def is_loaded(self) -> bool:
+        return self._work is not None
+
+    @property
+    def is_stored(self) -> bool:
+        """Whether loading it again would give the same work."""
+        return self.version == self.stored_version
 
     @property
     def is_used(self) -> bool:
         """Whether a project has anything to store of it, if only that its points were removed."""
-        return self.edited or self._is_restored or bool(self.suggested)
+        return self.stored is not None or not self.is_stored
+
+    @property
+    def edited(self) -> bool:
+        """Whether closing it would lose work."""
+        has_points = self._work.points if self._work else self.stored and self.stored["points"]
+        return self.was_tracked or (self.is_used and bool(has_points)) or any(self.history.values())
+
+    def load(self) -> tuple[SessionClip, Work]:
+        """Open the video and its work, unless they are open. Raises UserError if that fails."""
+        with self.lock:
+            if self._clip is None or self._work is None:
+                try:
+                    self.fault = ""
+                    self._clip = self._clip or open_clip(self.video.path, self.video.name)
+                    self._work = Work(points={}, span=range(self._clip.num_frames))
+                    self.on_load(self)
+                except UserError as error:
+                    self._clip = self._work = None
+                    self.fault = str(error)
+                    raise
+            return self._clip, self._work
+
+    def unload(self) -> None:
+        """Free its memory, undo history included, unless it is in use or has work that is not stored."""
+        if not self.lock.acquire(blocking=False):
+            return
+        self.frames = FrameCache()
+        if self.is_stored and not self.job.active:
+            self._clip = self._work = None
+            self.times = {}
+            self.result = ""
+            self._next_key = 1
+            self.forget_history()
+        self.lock.release()
+
+    def forget_history(self) -> None:
+        self.history = {"undo": [], "redo": []}
+
+    @contextmanager
+    def derived(self) -> Iterator[None]:
+        """Make changes that need not be stored, because loading makes them again."""
+        with self.lock:
+            was_stored = self.is_stored
+            yield
+            if was_stored:
+                self.stored_version = self.version
 
     @property
     def is_detected(self) -> bool:
@@ -199,17 +182,16 @@ class Session:
     def touch(self, keys: Iterable[int]) -> None:
         """Begin a revision in which these points have changed."""
         self.revision += 1
-        self._changed_in |= dict.fromkeys(keys, self.revision)
+        for key in keys:
+            self._changed_in[key] = self.revision
+            self.track_files.pop(key, None)
 
     def restore(self, work: Work, settings: dict[str, Any]) -> None:
-        """Load a project's state. Raises UserError if there are points already."""
+        """Load a project's state."""
         with self.lock:
-            if self.edited:
-                raise UserError("there are points already: open the project by itself", HTTPStatus.CONFLICT)
             self.settings = settings
-            self._is_restored = True
             if work.points:  # tracking may have found the video shorter than it declares
-                self.clip = replace(self.clip, num_frames=len(next(iter(work.points.values())).track))
+                self._clip = replace(self.clip, num_frames=len(next(iter(work.points.values())).track))
             self._change_to(work)
             self._next_key = max(work.points, default=0) + 1
 
@@ -434,7 +416,7 @@ class Session:
             return work.changed(points=points, span=span or range(num_frames))
 
         with self.lock:
-            self.clip = replace(self.clip, num_frames=num_frames)
+            self._clip = replace(self.clip, num_frames=num_frames)
             self.suggested = frozenset(t for t in self.suggested if t < num_frames)
             self.rewrite(cut)
 
@@ -446,12 +428,13 @@ class Session:
 
     def decode(self, span: range) -> Iterator[tuple[int, UInt8[Tensor, "3 H W"]]]:
         """Yield the numbered frames of a span, and record their times. Shortens a clip that ends before."""
+        t = -1
         for t, (time, frame) in enumerate(islice(iterate_timed(self.clip.path), span.stop)):
             self.times[t] = time
             if t in span:
                 yield t, frame
-        if len(self.times) < span.stop:
-            self.shorten(len(self.times))
+        if t + 1 < span.stop:
+            self.shorten(t + 1)
 
     def _change_to(self, work: Work) -> None:
         self.touch([key for key, point in work.points.items() if self.points.get(key) is not point])
@@ -472,116 +455,3 @@ class Session:
 
 def _hue_of(key: int) -> float:
     return (190 + GOLDEN_ANGLE * key) % 360
-
-
-class Sessions:
-    """The sessions of a server. When it is full, the least recently used is closed, unedited ones first."""
-
-    def __init__(self, folder: Path) -> None:
-        self._folder, self._lock = folder, Lock()
-        self._sessions: OrderedDict[str, Session] = OrderedDict()  # the one that was used last comes last
-        self.by_key: dict[str, Session] = {}  # in the order of opening; it is replaced, and never changed
-
-    def __contains__(self, key: object) -> bool:
-        return key in self._sessions
-
-    def __getitem__(self, key: str) -> Session:
-        """Raises UserError if there is no such session (any more)."""
-        with self._lock:
-            if key not in self._sessions:
-                raise UserError("this video is no longer here: load it again", HTTPStatus.NOT_FOUND)
-            self._sessions.move_to_end(key)
-            for unused in islice(reversed(self._sessions.values()), MAX_CACHES, None):
-                unused.frames = FrameCache()
-            return self._sessions[key]
-
-    @contextmanager
-    def new_folder(self) -> Iterator[Path]:
-        """An empty folder for a session, deleted if the body raises."""
-        folder = self._folder / token_urlsafe(12)
-        folder.mkdir(parents=True)
-        try:
-            yield folder
-        except BaseException:
-            shutil.rmtree(folder, ignore_errors=True)
-            raise
-
-    def add(self, clip: SessionClip, folder: Path) -> str:
-        """Open a session; returns its key."""
-        return self.insert(Session(clip, folder))
-
-    def insert(self, session: Session) -> str:
-        key = token_urlsafe(24)
-        with self._lock:
-            by_priority = sorted(self._sessions, key=lambda other: self._sessions[other].edited)
-            self._sessions[key] = session
-            self.by_key = self.by_key | {key: session}
-        if len(by_priority) >= MAX_SESSIONS:
-            self.close(by_priority[0])
-        return key
-
-    def close(self, key: str) -> None:
-        """Cancel a session's job and delete its files, if there is such a session."""
-        with self._lock:
-            session = self._sessions.pop(key, None)
-            self.by_key = {other: one for other, one in self.by_key.items() if other != key}
-        if session is not None:
-            session.job.cancel()
-            shutil.rmtree(session.folder, ignore_errors=True)
-
-    def check_room(self, count: int) -> None:
-        """Raises UserError if so many more videos would close one with points."""
-        if count > 1 and count + sum(one.edited for one in self.by_key.values()) > MAX_SESSIONS:
-            raise UserError(f"at most {MAX_SESSIONS} videos can be open", HTTPStatus.CONFLICT)
-
-    @property
-    def videos(self) -> list[Path]:
-        with self._lock:
-            return [session.clip.path for session in self._sessions.values()]
-
-    @property
-    def full(self) -> bool:
-        """Whether opening another session closes one that was edited."""
-        with self._lock:
-            return len(self._sessions) >= MAX_SESSIONS and all(one.edited for one in self._sessions.values())
-
-
-class FrameCache:
-    """An LRU cache of a video's frames as JPEG; neighbouring frames are decoded together."""
-
-    BATCH = 16  # frames, at most
-
-    def __init__(self) -> None:
-        self._lock = RLock()
-        self._jpegs: OrderedDict[int, bytes] = OrderedDict()
-
-    def jpeg(self, clip: SessionClip, t: int) -> bytes:
-        """Frame ``t``; raises UserError if there is none, or it cannot be read."""
-        clip.check_frame(t, HTTPStatus.NOT_FOUND)
-        with self._lock, naming(clip.path, clip.name):  # a request for a neighbour waits, and finds it here
-            if t not in self._jpegs:
-                size = clip.batch_size(self.BATCH)
-                batch = range(clip.num_frames)[t - t % size :][:size]
-                try:
-                    frames = read_frames(clip.path, batch)
-                except ValueError:  # the video ends earlier than it declares
-                    batch, frames = range(t, t + 1), read_frames(clip.path, [t])
-                for number, frame in zip(batch, frames, strict=True):
-                    self.put(number, frame)
-            self._jpegs.move_to_end(t)
-            return self._jpegs[t]
-
-    def put(self, t: int, frame: UInt8[Tensor, "3 H W"]) -> None:
-        with self._lock:
-            if t in self._jpegs:
-                return
-            self._jpegs[t] = jpeg_of(frame, JPEG_PX)
-            while len(self._jpegs) > self.BATCH and sum(map(len, self._jpegs.values())) > CACHE_BYTES:
-                self._jpegs.popitem(last=False)
-
-
-def jpeg_of(frame: UInt8[Tensor, "3 H W"], longer_side: int | None = None) -> bytes:
-    pixels = np.ascontiguousarray(frame.flip(0).permute(1, 2, 0).numpy())  # H W 3, BGR
-    height, width = finest_size((pixels.shape[0], pixels.shape[1]), longer_side)
-    pixels = cv2.resize(pixels, (width, height), interpolation=cv2.INTER_AREA)
-    return cv2.imencode(".jpg", pixels, [cv2.IMWRITE_JPEG_QUALITY, 90])[1].tobytes()

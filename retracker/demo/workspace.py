@@ -1,46 +1,63 @@
 """All that the app has open: the videos, and the scheme and the detector that they share."""
 
-from collections import Counter
-from collections.abc import Iterable, Mapping, Sequence
+import shutil
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import asdict, replace
 from http import HTTPStatus
+from itertools import chain
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from threading import Lock
 from typing import Any
 from weakref import WeakKeyDictionary
 
-from retracker.demo.files import with_suffix
-from retracker.demo.labelling import follow_scheme, points_of
+from retracker import host
+from retracker.commands.output_names import HIDDEN, numbered
+from retracker.demo.adopting import adopt
+from retracker.demo.clips import ListedVideo, SessionClip, open_clip
+from retracker.demo.files import MAX_STEM, file_stem, with_suffix
 from retracker.demo.learner import Learner
+from retracker.demo.listing import Summary, summary_of
 from retracker.demo.points import UserError
-from retracker.demo.project import Project, write_project
+from retracker.demo.project import DETECTOR, Project, write_project
+from retracker.demo.results import Results
 from retracker.demo.review import detected_result
 from retracker.demo.scheme import Role, Scheme
-from retracker.demo.session import Session, SessionClip, Sessions, open_clip
+from retracker.demo.session import Session
+from retracker.demo.sessions import Sessions
+from retracker.demo.store import Store, rename_points, without_tracks
 from retracker.demo.suggestions import shares_of, varied_frames
 from retracker.detection.detector import Detector
 from retracker.detection.proposals import propose_among
+from retracker.media.files import replacing
 from retracker.media.labels.individuals import point_name
 from retracker.media.labels.records import Edges, listed
 from retracker.visualize.tracks import animal_colours
 
 MAX_SUGGESTED = 200  # frames at once
-MAX_LISTED = 500  # labelled frames of a video that the page is sent
-ADVICE = "Label a few of its frames, and learn again."
+MAX_PROPOSING = 10  # videos whose tracks are searched for them: the most doubtful ones
+UPLOADS = "uploads"
 
 
 class Workspace:
     """What a project file stores. Methods raise UserError for what cannot be done."""
 
-    def __init__(self, folder: Path, device: str) -> None:
+    def __init__(self, folder: Path, device: str, home: Path, results: Results) -> None:
+        """``folder`` is temporary, whereas ``home`` outlasts the app, unless it is that folder."""
         self.folder = folder
-        self.sessions = Sessions(folder)
+        self.home = home
+        self.results = results
+        self.store = Store(home, results.folder / HIDDEN / "edited")
+        self.sessions = Sessions(folder, self._load)
+        self.uploads: list[Path] = []  # that were moved home
+        self.renamed: dict[Role, Role] = {}  # what has become of the points that earlier results name
         self.learner = Learner(device, folder / "learning")
         self.scheme = Scheme()
         self._suggesting = Lock()
-        self._answers: WeakKeyDictionary[Session, tuple[object, Counter[int]]] = WeakKeyDictionary()
+        self._saving_detector = Lock()
+        self._saved_detector: object = None
+        self._summaries: WeakKeyDictionary[Session, tuple[object, Summary]] = WeakKeyDictionary()
 
     @property
     def detector(self) -> Detector:
@@ -55,25 +72,87 @@ class Workspace:
             detector = replace(detector, names=tuple(point_name(*role) for role in detector.points))
         return replace(detector, edges=tuple(edge for edge in self.scheme.edges if parts.issuperset(edge)))
 
-    @property
-    def version(self) -> object:
-        """It is another after each change that a project would store."""
-        videos = [(key, one.revision, one.suggested) for key, one in self.sessions.by_key.items()]
-        return videos, self.scheme, self.learner.number
-
-    def add_video(self, clip: SessionClip) -> str:
+    def add_video(self, video: SessionClip | ListedVideo) -> str:
         with self.sessions.new_folder() as folder:
-            return self.sessions.add(clip, folder)
+            return self.sessions.insert(Session(video, folder))
+
+    def kept(self, upload: SessionClip) -> SessionClip:
+        """Move an uploaded video home, as its labels are of no use without it."""
+        if self.home == self.folder:
+            return upload
+        stem = file_stem(upload.name)[:MAX_STEM]
+        for name in chain([stem], numbered(stem)):
+            path = self.home / UPLOADS / f"{name}{upload.path.suffix}"
+            if not path.exists():
+                break
+        with suppress(OSError):  # saving says that the folder cannot be written
+            with replacing(path) as partial:
+                shutil.copyfile(upload.path, partial)
+            upload.path.unlink()
+            self.uploads.append(path)
+            return replace(upload, path=path)
+        return upload
+
+    def close_video(self, key: str) -> None:
+        session = self.sessions.by_key.get(key)
+        self.sessions.close(key)
+        if session is not None and session.video.path in self.uploads:
+            host.remove(session.video.path)
+
+    def save_detector(self) -> None:
+        """Write the detector beside the results, if it has changed. Raises OSError if that fails."""
+        with self._saving_detector:
+            number, detector = self.learner.number, self.detector
+            if self._saved_detector == (number, detector.names) and self.results.detector_file.exists():
+                return
+            # Runs are told apart by the file's bytes, so one that was opened stays as it is.
+            content = self.learner.content if detector.names == self.learner.detector.names else None
+            if content is None:
+                with TemporaryDirectory(dir=self.folder) as folder:
+                    detector.save(Path(folder, DETECTOR))
+                    content = Path(folder, DETECTOR).read_bytes()
+            self.results.set_detector(detector, content)
+            self._saved_detector = number, detector.names
+
+    def refresh(self, sessions: Iterable[Session]) -> None:
+        """Give those of some sessions that are loaded their latest results."""
+        self.results.scan()
+        for session in sessions:
+            if session.is_loaded and (result := self.results.of(session.video.path)):
+                adopt(session, result, self.scheme, self.renamed)
+
+    def _load(self, session: Session) -> None:
+        self.store.load(session)
+        self.refresh([session])
+
+    def summary(self, session: Session) -> Summary:
+        """Browsers ask often, and labels may be dense, so it is kept until something changes."""
+        version = session.revision, session.stored is None, self.scheme, self.learner.number
+        known = self._summaries.get(session)
+        if known is None or known[0] != version:
+            names = self.detector.names if self.learner.number and session.is_used else ()
+            with session.lock:
+                known = self._summaries[session] = version, summary_of(session, self.scheme, names)
+        return known[1]
+
+    def labelled(self) -> Iterator[Session]:
+        """Yield the sessions that have or had labels, without loading their videos or tracks."""
+        return (without_tracks(one) for one in self.sessions if one.is_used)
+
+    def has_tracks(self, session: Session) -> bool:
+        return self.summary(session).has_tracks or self.results.of(session.video.path) is not None
 
     def set_scheme(self, scheme: Scheme) -> None:
         if scheme.points != self.scheme.points:
-            sessions = self.sessions.by_key.values()
-            for session in sessions:
+            for session in self.sessions:
                 session.check_idle()
             if parts := self.scheme.renamed_parts(scheme):
                 self.learner.rename(parts)
-            for session in sessions:
-                follow_scheme(session, self.scheme, scheme)
+            for session in self.sessions:
+                rename_points(session, self.scheme, scheme)
+            successors = self.scheme.successors(scheme)
+            self.renamed = {former: successors.get(role, role) for former, role in self.renamed.items()}
+            self.renamed |= successors | {role: role for role in scheme.points}
         self.scheme = scheme
 
     def include(self, roles: Iterable[Role], edges: Edges) -> None:
@@ -93,7 +172,7 @@ class Workspace:
     def open_detector(self, path: Path, name: str) -> None:
         self.learner.open(path, name)
         detector = self.learner.detector
-        has_labels = any(map(self._num_answers, self.sessions.by_key.values()))
+        has_labels = any(self.summary(one).answers for one in self.sessions)
         if not has_labels and self.scheme.parts != detector.parts:
             self.scheme = Scheme()
         self.include(detector.points, detector.edges)
@@ -103,68 +182,65 @@ class Workspace:
         if not 1 <= count <= MAX_SUGGESTED:
             raise UserError(f"expected 1 to {MAX_SUGGESTED} frames, got {count}")
         with self._suggesting:
-            sessions = list(self.sessions.by_key.values())
-            if detected := [one for one in sessions if one.is_detected]:
-                results = list(map(detected_result, detected))
-                for session, result in zip(detected, results, strict=True):
-                    span = session.work.span
-                    rows = [t - span.start for t in self._frames_of(session) if t in span]
-                    result.confidence[rows] = 0  # as frames without an animal, these are not proposed
-                for session, frames in zip(detected, propose_among(results, count), strict=True):
-                    session.suggested |= set(frames)
-                    count -= len(frames)
+            self._suggest_varied(count - self._suggest_doubtful(count))
 
-            taken = [{t for t in self._frames_of(one) if t in one.work.span} for one in sessions]
-            num_free = [len(one.work.span) - len(own) for one, own in zip(sessions, taken, strict=True)]
-            shares = shares_of(count, list(map(len, taken)), num_free)
-            for session, share, own in zip(sessions, shares, taken, strict=True):
-                if share:
-                    session.suggested |= set(varied_frames(session.clip, session.work.span, share, own))
+    def _suggest_doubtful(self, count: int) -> int:
+        """Return how many frames were added."""
+
+        def doubt(session: Session) -> float:
+            result = self.results.of(session.video.path)
+            return self.summary(session).detected if result is None else result.contents.doubtful or 0.0
+
+        self.results.scan()
+        results = {}
+        for session in sorted(filter(self.has_tracks, self.sessions), key=doubt, reverse=True)[
+            :MAX_PROPOSING
+        ]:
+            with suppress(UserError):  # the list names a video that cannot be read
+                if session.is_detected:
+                    results[session], span = detected_result(session), session.work.span
+                    rows = [t - span.start for t in self._frames_of(session) if t in span]
+                    results[session].confidence[rows] = 0  # as frames without an animal, these are left out
+        proposed = propose_among(list(results.values()), count) if results else []
+        for session, frames in zip(results, proposed, strict=True):
+            session.suggested |= set(frames)
+        return sum(map(len, proposed))
+
+    def _suggest_varied(self, count: int) -> None:
+        """Only the chosen videos are opened. What one of them cannot give is asked of the others."""
+        sessions = list(self.sessions)
+        while count and sessions:
+            num_taken = [len(self._frames_of(one)) for one in sessions]
+            shares = shares_of(count, num_taken, [count] * len(sessions))
+            for session, share in [pair for pair in zip(sessions, shares, strict=True) if pair[1]]:
+                frames = []
+                with suppress(UserError):
+                    clip, work = session.load()
+                    taken = {t for t in self._frames_of(session) if t in work.span}
+                    frames = varied_frames(clip, work.span, share, taken)
+                session.suggested |= set(frames)
+                count -= len(frames)
+                if len(frames) < share:
+                    sessions.remove(session)
 
     def to_json(self) -> dict[str, Any]:
-        """The scheme, and how far each video is."""
+        """Describe the scheme."""
         colours = animal_colours(self.scheme.animals)
         points = [
             {"name": name, "individual": individual, "part": part, "colour": colours.get(individual)}
             for (individual, part), name in self.scheme.points.items()
         ]
-        videos = [{"session": key} | self._video_json(one) for key, one in self.sessions.by_key.items()]
-        return {"scheme": asdict(self.scheme) | {"points": points}, "videos": videos}
-
-    def _video_json(self, session: Session) -> dict[str, Any]:
-        answers, detection = self._num_answers(session), session.work.detection
-        frames = sorted(session.suggested.union(sorted(answers)[:MAX_LISTED]))
-        condition, error = session.job.outcome
-        return {
-            "name": session.clip.name,
-            "frames": [{"t": t, "answers": answers[t], "suggested": t in session.suggested} for t in frames],
-            "num_labelled": len(answers),
-            "has_points": bool(session.points),
-            "is_detected": session.is_detected,
-            "condition": condition,
-            "share": session.job.share,
-            "warning": error
-            or (f"{detection.unfamiliar} {ADVICE}" if detection and detection.unfamiliar else ""),
-        }
+        return {"scheme": asdict(self.scheme) | {"points": points}}
 
     def _frames_of(self, session: Session) -> frozenset[int]:
-        return session.suggested.union(self._num_answers(session))
-
-    def _num_answers(self, session: Session) -> Counter[int]:
-        """For how many points each frame has a label. Pages ask often, and labels may be dense."""
-        with session.lock:
-            version = session.revision, self.scheme
-            counted, answers = self._answers.get(session, (None, Counter[int]()))
-            if counted != version:
-                points = points_of(session.work, self.scheme) if self.scheme.points else session.points
-                answers = Counter(int(label.frame) for point in points.values() for label in point.answers)
-                self._answers[session] = version, answers
-        return answers
+        return session.suggested.union(self.summary(session).answers)
 
     def save(self, settings: Mapping[str, Any], limit: int, *, only_used: bool = False) -> tuple[Path, bool]:
         """As ``write_project``, with everything. Each video that is saved must be read once for its hash."""
-        sessions = list(self.sessions.by_key.values())
-        first, *others = [one for one in sessions if one.is_used or not only_used] or sessions[:1]
+        sessions = list(self.sessions)
+        used = [one for one in sessions if one.is_used or self.has_tracks(one)]
+        others = _loaded((used or sessions[:1]) if only_used else sessions)
+        first = next(others, sessions[0])
         detector = (self.learner.name, self.detector) if self.learner.number else None
         return write_project(first, settings, limit, others, self.scheme, detector)
 
@@ -196,19 +272,19 @@ class Workspace:
                 missing.append(video.video_name)
         return keys, missing
 
-    def keys_of(self, video: Project) -> list[str]:
+    def keys_of(self, video: Project) -> Iterator[str]:
         """Those of the open videos that are a project's file; a namesake comes before other copies."""
-        names = {
-            key: one.clip.name for key, one in self.sessions.by_key.items() if video.is_of(one.clip.path)
-        }
-        return sorted(names, key=lambda key: names[key] != video.video_name)
+        sessions = self.sessions.by_key
+        keys = [key for key, one in sessions.items() if one.video.num_bytes == video.num_bytes]
+        keys.sort(key=lambda key: sessions[key].video.name != video.about["film"]["name"])
+        return (key for key in keys if video.is_of(sessions[key].video.path))
 
     def open_shared(self, project: Project) -> None:
         """Take a project's scheme and detector."""
         if project.scheme.points:
             self.scheme = project.scheme
         with TemporaryDirectory(dir=self.folder) as folder:
-            if project.detector_name:
+            if project.detector_name and not project.study:
                 self.learner.open(project.extract_detector(Path(folder)), project.detector_name)
 
     def _open_video(self, video: Project, nearby: Sequence[Path], used: Sequence[str]) -> str:
@@ -222,8 +298,19 @@ class Workspace:
             if path := next(filter(video.is_of, namesakes_first), None):
                 clip = open_clip(path.resolve(), path.name)
             else:
-                path = with_suffix(video.extract_video(folder, self.sessions.videos), video.video_name)
-                clip = open_clip(path, video.video_name)
+                path = video.extract_video(folder, (one.video.path for one in self.sessions))
+                clip = self.kept(open_clip(with_suffix(path, video.video_name), video.video_name))
             session = Session(clip, folder)
             video.restore(session)
             return self.sessions.insert(session)
+
+
+def _loaded(sessions: Iterable[Session]) -> Iterator[Session]:
+    """Load sessions one by one. Of a video that cannot be read, only the labels are left."""
+    for session in sessions:
+        with suppress(UserError):
+            session.load()
+        if session.is_loaded or not session.fault:
+            yield session
+        elif session.stored and session.stored["points"]:
+            yield without_tracks(session)

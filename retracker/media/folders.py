@@ -1,8 +1,10 @@
 """The images and videos in a folder, or that a pattern names."""
 
 import glob
+import os
 import re
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
+from contextlib import suppress
 from pathlib import Path
 
 from retracker.media.series import natural_order
@@ -16,6 +18,7 @@ VIDEO_ENDINGS = frozenset(  # of what FFmpeg reads; its own lists do not tell vi
     "h265 hevc insv ivf lrv m1v m2p m2t m2ts m2v m4v mj2 mjpeg mjpg mk3d mkv mod mov mp4 mp4v mpe mpeg mpg "
     "mpv mts mxf nsv nut obu ogm ogv ogx qt rm rmvb ser tod tp trp ts vc1 vob webm wmv wtv xvid y4m".split()
 )
+TAGS_BYTES = 2**16
 COUNTER = re.compile(r"%\d*d")  # FFmpeg's, as in frame_%04d.png
 DRAWINGS = (
     "_visualized.mp4",
@@ -47,6 +50,19 @@ def videos_in(folder: str | Path) -> list[Path]:
     return _visible_files(filter(is_video, Path(folder).iterdir()))
 
 
+def videos_below(folder: Path) -> Iterator[Path]:
+    """Yield the videos in a folder and then those in its subfolders, without hidden folders and results."""
+    visited = set()
+    for parent, subfolders, _ in os.walk(folder, followlinks=True):
+        if (place := os.path.realpath(parent)) in visited:  # a link has led back to it
+            subfolders.clear()
+            continue
+        visited.add(place)
+        shown = sorted((Path(name) for name in subfolders if not name.startswith(".")), key=natural_order)
+        subfolders[:] = map(str, shown)
+        yield from (video for video in videos_in(parent) if not is_result(video))
+
+
 def files_matching(pattern: str) -> list[Path]:
     """The files that a pattern with *, ? or FFmpeg's %04d names, in natural order."""
     starred = COUNTER.sub("*", pattern)
@@ -74,7 +90,26 @@ def is_result(path: Path) -> bool:
         return True
     if path.stem.endswith(BESIDE_ARRAYS) and path.with_suffix(".npz").exists():
         return True
-    return path.suffix.lower() == ".mp4" and read_comment(path) == DRAWN
+    return (
+        path.suffix.lower() == ".mp4" and DRAWN.encode() in _mp4_header(path) and read_comment(path) == DRAWN
+    )
+
+
+def _mp4_header(path: Path) -> bytes:
+    """Read the end of the box "moov", where the tags are. Opening a video takes far longer."""
+    with suppress(OSError, ValueError, OverflowError), path.open("rb") as file:
+        end = 0
+        while len(head := file.read(16)) == 16:
+            size = int.from_bytes(head[:4])
+            size = int.from_bytes(head[8:]) if size == 1 else size  # a box of more than 4 GB
+            if size < 8:
+                break
+            end += size
+            if head[4:8] == b"moov":
+                file.seek(max(0, end - TAGS_BYTES))
+                return file.read(TAGS_BYTES)
+            file.seek(end)
+    return b""
 
 
 def _visible_files(paths: Iterable[Path]) -> list[Path]:

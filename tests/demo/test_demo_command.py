@@ -52,11 +52,13 @@ def test_a_mistake_gets_one_line(capsys, tmp_path, monkeypatch):
 def test_the_page_is_there_until_it_is_stopped_and_leaves_nothing(clip, tmp_path, ending):
     command = [sys.executable, "-m", "retracker", "demo", str(clip), "--port", "0", "--no-browser"]
     environment = {**os.environ, "TMPDIR": str(tmp_path), "PYTHONUNBUFFERED": "1"}
-    with subprocess.Popen(command, stdout=subprocess.PIPE, text=True, env=environment) as server:
+    with subprocess.Popen(
+        command, stdout=subprocess.PIPE, text=True, env=environment, cwd=tmp_path
+    ) as server:
         address = re.search(r"http://127\.0\.0\.1:\d+/", server.stdout.readline()).group()
         with urllib.request.urlopen(f"{address}api/hello", timeout=60) as reply:
             assert b'"session":"' in reply.read()
-        assert [path.name[:15] for path in tmp_path.iterdir()] == ["retracker-demo-"]
+        assert sorted(path.name[:11] for path in tmp_path.iterdir()) == ["retracker-2", "retracker-d"]
         server.send_signal(ending)
         # 0 where Ctrl-C is ignored from the start, as in what a shell runs in the background.
         assert server.wait(timeout=30) in (0, 130, -signal.SIGTERM)

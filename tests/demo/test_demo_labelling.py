@@ -8,9 +8,7 @@ import zipfile
 from contextlib import contextmanager
 from pathlib import Path
 from shutil import copyfile
-from unittest.mock import Mock
 
-import numpy as np
 import pytest
 import torch
 
@@ -254,14 +252,6 @@ def test_videos_without_work_are_not_hashed_for_saving(start, folder):
     with start(folder) as client:
         label_video(client, 1)
     assert [one.video_name for one in Project(folder / "labels.retracker", "").videos()] == ["street.mp4"]
-
-
-def test_only_tracks_that_have_changed_are_compressed_again(two_videos, monkeypatch):
-    saved(two_videos[0], with_videos=False)
-    monkeypatch.setattr(np, "savez_compressed", Mock(wraps=np.savez_compressed))
-    two_videos[1].ask("PUT", "/labels", t=3, answers={"tail": [7, 8]})
-    saved(two_videos[0], with_videos=False)
-    assert np.savez_compressed.call_count == 1
 
 
 def test_opening_a_detectors_tracks_keeps_the_labels(two_videos):

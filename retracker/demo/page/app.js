@@ -109,7 +109,7 @@ const tracking = new Tracking({
     render();
   },
 });
-const videos = new Videos({ visit: (key, t) => turnTo(key, t).catch(complain), close: (video) => close(video).catch(complain), render: () => render() });
+const videos = new Videos({ visit: (key, t) => turnTo(key, t).catch(complain), close: (video) => close(video).catch(complain), toast, render: () => render() });
 const labelling = new Labelling(videos, { change, visit: turnTo, catchUp, toast, render: () => render() });
 const detector = new Detector(videos, {
   change,
@@ -129,7 +129,9 @@ const steps = new Steps((step) => {
 const opening = new Opening({
   change,
   toast,
+  videos,
   hasVideo: () => clip !== null,
+  hasDetector: () => detector.state.detector !== null,
   show: (state) => {
     if (clip) history.pushState(null, "", `#${state.session}`); // the browser's Back leads to the video before
     show(state);
@@ -153,7 +155,7 @@ function isLabelling() {
 // Begin with the step that the work has come to.
 function chooseStep() {
   const hasTracks = points.list.some((point) => point.kind === "detected" && (point.hasTrack || tracking.active));
-  const isFolder = videos.autosave !== null || videos.list.length > 1;
+  const isFolder = videos.isStudy;
   if (hasTracks) steps.go("review");
   else if (detector.state.detector || detector.learning) steps.go("learn");
   else steps.go(videos.scheme.points.length || (isFolder && !points.map.size) ? "label" : "track");

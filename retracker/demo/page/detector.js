@@ -3,6 +3,7 @@
 import { call, downloadDetector, own, send } from "./api.js";
 import { $, counted, make, renew } from "./dom.js";
 
+const REPLACED = ["corrected", "outdated", "in_app", "checking"]; // states of videos whose finished tracks may change
 const pixels = (value) => (value === null ? "–" : value.toFixed(1));
 
 export class Detector {
@@ -20,7 +21,7 @@ export class Detector {
       "detector-apply": () => this.apply(),
       "detector-save": downloadDetector,
       "detector-report": () => this.showReport(),
-      "apply-all": () => videos.change("POST", "detect").then(on.applied),
+      "apply-all": () => this.track(videos.list, ""),
       "cancel-all": () => videos.change("POST", "cancel"),
     };
     for (const [id, act] of Object.entries(clicks)) {
@@ -32,15 +33,25 @@ export class Detector {
     return ["learning", "stopping"].includes(this.state.condition);
   }
 
+  // What becomes of a detector that is replaced.
+  get fate() {
+    return this.videos.autosave ? "Its file is kept with the results." : "";
+  }
+
   poll() {
     return this.ask(call("GET", "api/detector"), { isPoll: true });
   }
 
-  learn({ again }) {
-    return this.ask(own("POST", "/learn", { again, all: true }));
+  async learn({ again }) {
+    const { detector } = this.state;
+    if (detector && !again && !confirm(`Learn a new detector in place of ${detector.name}? ${this.fate}`)) return;
+    if (detector && again) this.on.toast(`The new detector will replace ${detector.name}, unless you press Stop. ${this.fate}`);
+    await this.ask(own("POST", "/learn", { again, all: true }));
   }
 
   async open(file, hasVideo) {
+    const { detector } = this.state;
+    if (detector && !confirm(`Use ${file.name} in place of ${detector.name}? ${this.fate}`)) return;
     this.on.toast(`Reading ${file.name}`);
     await this.ask(send("PUT", "api/detector", file));
     this.on.toast(hasVideo ? `Opened ${file.name}` : `Opened ${file.name}: now open a video, and press Apply`);
@@ -48,8 +59,24 @@ export class Detector {
   }
 
   async apply() {
-    if (!(await this.on.change(() => own("POST", "/detector", {})))) return;
+    await this.videos.refresh();
+    const { list, session, isStudy } = this.videos;
+    const shown = list.filter((video) => video.session === session);
+    if (isStudy) return this.track(shown, `&only=${session}`);
+    if (shown[0].is_detected && !confirm("Replace this video's tracks? Your labels stay.")) return undefined;
+    if (!(await this.on.change(() => own("POST", "/detector", {})))) return undefined;
     await this.on.track();
+    return this.on.applied();
+  }
+
+  // Track those of some videos that are not done, in the background.
+  async track(videos, query) {
+    const count = videos.filter(({ state }) => REPLACED.includes(state)).length;
+    const question = `This tracks up to ${counted(count, "video")} again. Their tracks stay until the new ones are whole, and your labels stay. `
+      + "With another detector, exchanges of animals and intervals marked as wrong are dropped. Go on?";
+    if (count && !confirm(question)) return;
+    const { num_started: numStarted } = await this.videos.change("POST", `detect?background=1${query}`);
+    this.on.toast(numStarted ? `Tracking ${counted(numStarted, "video")}. You can label and review meanwhile` : "There is nothing left to track");
     await this.on.applied();
   }
 

@@ -9,7 +9,7 @@ const [NEEDS_VIDEO, OTHER_VIDEO] = [424, 409]; // the status of a project that w
 const KINDS = ["video", "project", "scheme", "points", "detector"]; // each may need those before it
 
 export class Opening {
-  // Callbacks in `on`: hasVideo(), show(state), detector(file), change(ask), opened(kinds), toast(text, options)
+  // In `on`: videos, and the callbacks hasVideo(), hasDetector(), show(state), detector(file), change(ask), opened(kinds), toast(text, options)
   constructor(on) {
     this.on = on;
     this.project = null; // a file that waits for its videos
@@ -52,6 +52,9 @@ export class Opening {
 
     const most = this.welcome.hello.max_upload_mb;
     if (file.size > most * MEGABYTE) throw new Error(`${file.name} is larger than ${most} MB, the limit of uploads: start the app with its folder`);
+    if (kind === "project" && this.on.hasDetector() && !confirm(`If ${file.name} has a detector, it replaces the present one. Go on?`)) {
+      throw new Error(`${file.name} was not opened`);
+    }
     await checkRoom();
     const wait = (share) => this.welcome.waitFor(share < 1 ? "Uploading" : "Reading the video", file.name, { share });
     wait(0);
@@ -71,6 +74,10 @@ export class Opening {
   // The points of a table, or finished tracks, become points of the open video.
   async addPoints(file) {
     if (!this.on.hasVideo()) throw new Error(`Open the video first, then ${file.name}`);
+    const { list, session } = this.on.videos;
+    const video = list.find((one) => one.session === session);
+    const question = `${file.name} replaces the tracks of points that have the same names, and their labels in the same frames. Go on?`;
+    if ((video?.is_detected || video?.num_labelled > 1) && !confirm(question)) return;
     this.on.toast(`Reading ${file.name}`);
     const changed = await this.on.change(() => sendOwn("POST", "/points/table", file, "&tracks=1"));
     if (changed) this.on.toast(`${counted(changed.length, "point")} of ${file.name}`);
@@ -97,7 +104,5 @@ export class Opening {
 
 async function checkRoom() {
   const { full } = await call("GET", "api/hello");
-  if (full && !confirm("Many videos with points are open. The oldest will be closed, and its points lost. Go on?")) {
-    throw new Error("No other video was opened");
-  }
+  if (full) throw new Error("Too many videos with points are open: close one first");
 }

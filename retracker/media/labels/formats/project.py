@@ -72,7 +72,7 @@ def _labels(path: Path, about: dict[str, Any]) -> LabelFile:
     prefixes: dict[StoredVideo, str] = {}
     for prefix, described in videos_of(about).items():
         film, points = described["film"], described["points"]
-        video = StoredVideo.at(film["name"], (int(film["height"]), int(film["width"])))
+        video = StoredVideo.at(film.get("path", film["name"]), (int(film["height"]), int(film["width"])))
         video = video._replace(num_bytes=int(film["bytes"]))
         if any(other.path == video.path for other in prefixes):
             video = video._replace(path=prefix + video.path)

@@ -1,0 +1,112 @@
+"""Giving a session the tracks of its result on disk, together with the labels that it has."""
+
+from collections.abc import Mapping
+from contextlib import nullcontext
+from math import dist
+from unicodedata import normalize
+
+import numpy as np
+
+from retracker.demo.detector import sorted_labels
+from retracker.demo.points import MOVED_PX, TRACK, Anchor, Kind, UserError, naming, point_names
+from retracker.demo.results import Result
+from retracker.demo.review import check_video
+from retracker.demo.scheme import Role, Scheme
+from retracker.demo.session import Session
+from retracker.demo.store import share_detected
+from retracker.demo.worker import entries_of
+from retracker.media.labels.formats.arrays import keyframes_with_provenance
+from retracker.media.labels.individuals import NO_ANIMAL
+from retracker.media.labels.records import Provenance
+from retracker.media.track_files import frame_numbers
+from retracker.results import TrackResult, read_tracks
+
+
+def adopt(session: Session, result: Result, scheme: Scheme, renamed: Mapping[Role, Role]) -> None:
+    """Take the tracks of a result that is new to a loaded session, unless its own are worth more."""
+    with session.lock:
+        if not session.is_loaded or session.result == result.identity or session.job.active:
+            return
+        if _is_superior(session, result):
+            return
+        try:
+            with naming(result.path, result.path.name):
+                tracks = read_tracks(result.path)
+            check_video(tracks, session.clip, result.path.name)
+            # A video that nobody has worked on needs no copy of its result.
+            with nullcontext() if session.edited else session.derived():
+                _take(session, tracks, scheme, renamed)
+                if _ends_early(session, result):
+                    session.shorten(result.contents.num_frames)
+        except UserError as error:
+            session.fault = str(error)
+        else:
+            session.result = result.identity
+            session.fault = ""
+
+
+def _is_superior(session: Session, result: Result) -> bool:
+    """Whole tracks give way neither to a part, nor to a repetition without their exchanges and marks."""
+    if share_detected(session.work) < 1:
+        return False
+    has_marks = session.work.exchanges or any(point.wrong for point in session.detected_points())
+    return not result.contents.is_finished or (bool(has_marks) and session.result.startswith(result.origin))
+
+
+def _ends_early(session: Session, result: Result) -> bool:
+    """Whether the video has packets without a frame at its end, as a recording that was cut off has."""
+    contents = result.contents
+    if not contents.is_finished or contents.frames.stop != contents.num_frames:
+        return False
+    if contents.num_frames == session.clip.num_frames:
+        return False
+    try:
+        session.frames.jpeg(session.clip, contents.num_frames)
+    except UserError:
+        return session.video.path.exists()
+    return False
+
+
+def _take(session: Session, result: TrackResult, scheme: Scheme, renamed: Mapping[Role, Role]) -> None:
+    if result.queries is not None or not (result.names and result.individuals and result.parts):
+        raise UserError(f"the result of {session.clip.name} is not a detector's: use Open to see it")
+    roles = list(zip(result.individuals, result.parts, strict=True))
+    names = point_names(result.names)
+    present = scheme.points
+    for n, role in enumerate(roles):
+        if renamed.get(role) in present:
+            roles[n] = renamed[role]
+            names[n] = present[roles[n]]
+    session.check_room(names)
+    entries = np.zeros((session.clip.num_frames, len(names)), TRACK)
+    entries[list(frame_numbers(result))] = entries_of(result)
+
+    points = session.points
+    keys_by_name = {normalize("NFC", point.name): key for key, point in points.items()}
+    keys = [keys_by_name.get(normalize("NFC", name)) for name in names]
+    columns = [n for n, (individual, _) in enumerate(roles) if individual != NO_ANIMAL]
+    num_animals = len({roles[n][0] for n in columns})
+    is_unsorted = scheme.look_alike and num_animals > 1 and share_detected(session.work) < 1
+    if is_unsorted and None not in keys and result.frames is None:
+        by_animal = np.array(keys)[columns].reshape(num_animals, -1)
+        followed = result.tracks[:, columns].numpy().reshape(-1, *by_animal.shape, 2)
+        points = sorted_labels(points, by_animal, followed, range(len(followed)))
+        session.amend(points.values())
+
+    labels: list[list[Anchor]] = [points[key].labels if key else [] for key in keys]
+    for n, t, x, y, provenance in sorted(keyframes_with_provenance(result)):
+        if keys[n] is None and provenance is Provenance.PLACED:  # else the user may have removed it since
+            labels[n].append(session.clip.anchor(int(t), x, y))
+    tracks = [(name, tuple(labels[n]), _through(labels[n], entries[:, n])) for n, name in enumerate(names)]
+    individuals, parts = zip(*roles, strict=True)
+    session.add_tracks(tracks, Kind.DETECTED, individuals, parts, detection=None, exchanges=())
+    session.forget_history()  # undoing an answer must not bring back the earlier tracks
+
+
+def _through(labels: list[Anchor], track: np.ndarray) -> np.ndarray:
+    """Put labels into a copy of a track. Those that it missed are stale, until they have been spread."""
+    track = track.copy()
+    for t, x, y in labels:
+        is_missed = dist(track["tracks"][t], (x, y)) > MOVED_PX or track["confidence"][t] < 1
+        track[t] = (x, y), True, 1.0, True, is_missed
+    return track

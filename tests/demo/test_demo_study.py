@@ -1,0 +1,346 @@
+"""A folder of videos in the app: the command's batch, results on disk, and work that outlasts the server."""
+
+import io
+import json
+import os
+import random
+import re
+import subprocess
+import sys
+import threading
+import time
+import zipfile
+from contextlib import closing, contextmanager, suppress
+from dataclasses import replace
+from pathlib import Path
+from shutil import copyfile, copytree, rmtree
+from unittest.mock import Mock
+
+import numpy as np
+import pytest
+
+import retracker
+from retracker.__main__ import main
+from retracker.demo.clips import open_clip
+from retracker.detection.labels import read_labelled_frames
+from retracker.detection.settings import settings_of
+
+sys.path.append(str(Path(__file__).parents[1] / "detection"))
+from beetles import PARTS, QUICK, render, walk, write_video
+
+WALK = walk(24)[:, :1]
+NAMES = "ann/day 1.mp4", "bö/day 1.mp4"
+RULER = {"ends": [[0, 0], [10, 0]], "length": 5, "unit": "cm"}
+
+
+@pytest.fixture(scope="module")
+def untracked(tmp_path_factory):
+    """Two namesakes of 12 frames in subfolders."""
+    folder = tmp_path_factory.mktemp("study") / "videos"
+    for name, frames in zip(NAMES, (WALK[:12], WALK[12:]), strict=True):
+        (folder / name).parent.mkdir(parents=True)
+        write_video(folder / name, [render(frame) for frame in frames])
+    return folder
+
+
+@pytest.fixture(scope="module")
+def detector(untracked):
+    """It has hardly learnt, and takes anything for an animal. other.safetensors lies beside it."""
+    table = untracked.with_name("labels.csv")
+    rows = [
+        f"{t},{z.real},{z.imag},{part}"
+        for t in (0, 3, 6, 9)
+        for part, z in zip(PARTS, WALK[t, 0], strict=True)
+    ]
+    table.write_text("\n".join(["t,x,y,name", *rows]), encoding="utf-8")
+    learnt = retracker.learn(table, untracked / NAMES[0], overrides=[*QUICK, "total_steps=2"])
+    following = {"min_centre": 0, "seen": 1e-6, "better": 0, "sure": 1e-6, "same_animal": 0.01}
+    learnt.save(untracked.with_name("other.safetensors"))
+    path = untracked.with_name("beetle.safetensors")
+    replace(learnt, settings=settings_of({"following": following})).save(path)
+    return path
+
+
+def command(folder, detector, *options):
+    words = ["track", folder, "--queries", detector, "--out", folder / "tracks", "--save", "npz", "--jobs", 1]
+    assert main(list(map(str, [*words, *options]))) == 0
+
+
+@pytest.fixture(scope="module")
+def by_the_command(untracked, detector):
+    folder = copytree(untracked, untracked.with_name("tracked"))
+    command(folder, detector)
+    return folder
+
+
+@pytest.fixture
+def folder(by_the_command, tmp_path):
+    return copytree(by_the_command, tmp_path / "my videos")
+
+
+class App:
+    """The requests of the browser, with videos by their places in the list."""
+
+    def __init__(self, client):
+        self.client = client
+
+    def videos(self):
+        return self.client.get("/api/workspace").raise_for_status().json()["videos"]
+
+    def states(self):
+        """Once nothing is being tracked or compared."""
+        while True:
+            videos = self.videos()
+            if all(
+                {one["condition"], one["state"]}.isdisjoint({"waiting", "running", "checking"})
+                for one in videos
+            ):
+                return [one["state"] for one in videos]
+            time.sleep(0.2)
+
+    def ask(self, n, method="GET", path="", **body):
+        url = f"/api/sessions/{self.videos()[n]['session']}{path}"
+        return self.client.request(method, url, json=body).raise_for_status()
+
+    def points(self, n):
+        return self.ask(n).json()["changed"]
+
+    def label(self, n, t, xy):
+        self.ask(n, "PUT", "/labels", t=t, answers={PARTS[0]: xy})
+
+    def apply(self):
+        return self.client.post("/api/workspace/detect?background=1").raise_for_status().json()["num_started"]
+
+    def open_detector(self, path):
+        self.client.put(f"/api/detector?name={path.name}", content=path.read_bytes()).raise_for_status()
+
+    def export(self):
+        reply = self.ask(0, "GET", "/download/csv?all=1")
+        return zipfile.ZipFile(io.BytesIO(reply.content)), json.loads(reply.headers["retracker-remarks"])
+
+
+@pytest.fixture
+def start(make_app):
+    @contextmanager
+    def started(videos=None, **more):
+        serve = pytest.importorskip("starlette.testclient").TestClient
+        with serve(make_app(None, videos=videos, **more)) as client:
+            yield App(client)
+
+    return started
+
+
+@pytest.fixture
+def app(start, folder, detector):
+    with start(folder, detector_file=detector) as app:
+        yield app
+
+
+def test_what_the_command_has_tracked_is_done(app):
+    assert [one["name"] for one in app.videos()] == list(NAMES)
+    assert (app.states(), app.apply()) == (["done", "done"], 0)
+
+
+def test_a_video_opens_with_the_tracks_of_its_own_result(app, folder):
+    shown = np.load(io.BytesIO(app.ask(1, "GET", "/download/npz").content))
+    np.testing.assert_array_equal(shown["tracks"], np.load(folder / "tracks/bö_day 1_tracks.npz")["tracks"])
+
+
+def test_new_and_corrected_videos_are_tracked_as_the_command_would(start, folder, detector, capsys):
+    copyfile(folder / NAMES[0], folder / "ann/day 2.mp4")
+    with start(folder) as app:
+        app.open_detector(detector)
+        app.label(2, 5, [50.1, 60.7])
+        assert app.states() == ["done", "untracked", "corrected"]
+        assert (app.apply(), app.states()) == (2, ["done"] * 3)
+    command(folder, folder / "tracks/detector.safetensors", "--keyframes", folder / "labels.retracker")
+    assert capsys.readouterr().out.count("done before") == 3
+
+
+def test_tracks_stay_when_the_run_of_another_detector_is_cancelled(app, detector):
+    before = app.points(0)
+    app.open_detector(detector.with_stem("other"))
+    app.apply()
+    app.client.post("/api/workspace/cancel")
+    assert (app.states(), app.points(0)) == (["outdated"] * 2, before)
+
+
+def test_a_replaced_detector_is_kept(app, folder, detector):
+    app.open_detector(detector.with_stem("other"))
+    assert (folder / "tracks/detector_earlier1.safetensors").read_bytes() == detector.read_bytes()
+
+
+def test_a_video_that_was_stopped_is_listed_and_exported_as_incomplete(start, folder, detector, monkeypatch):
+    @contextmanager
+    def interruptible():
+        yield lambda: 130 * (saves.call_count >= 5)
+
+    (folder / "tracks/bö_day 1_tracks.npz").unlink()
+    monkeypatch.setattr("retracker.tracking.journal.Journal.save_if_due", saves := Mock())
+    monkeypatch.setattr("retracker.commands.shell.interruptible", interruptible)
+    with pytest.raises(AssertionError, match="130"):
+        command(folder, detector)
+    with start(folder) as app:
+        assert app.states() == ["done", "partly"]
+        assert app.export()[0].namelist() == [
+            "ann_day_1_tracks.csv",
+            "bö_day_1_tracks_incomplete.csv",
+            "NOTES.txt",
+        ]
+
+
+def test_removed_points_come_back_from_the_result(app):
+    app.ask(0, "DELETE", "/points")
+    assert app.states() == ["untracked", "done"]
+    assert (app.apply(), len(app.points(0))) == (0, len(PARTS))
+
+
+def test_a_damaged_result_is_named_and_left_out(app, folder):
+    (folder / "tracks/bö_day 1_tracks.npz").write_bytes(b"PK")
+    assert app.export()[1] == [f"Left out, as they cannot be read: {NAMES[1]}"]
+
+
+def test_an_export_in_two_units_says_so(app):
+    app.ask(0, "PUT", "/ruler", **RULER)
+    assert app.export()[1] == [
+        f"The units differ; measured in {unit}: {name}"
+        for unit, name in zip(("cm", "px"), NAMES, strict=True)
+    ]
+
+
+def test_a_scale_reaches_the_videos_of_the_same_size(start, folder, clip):
+    copyfile(clip, folder / "bö/street.mp4")
+    with start(folder) as app:
+        ruler = app.ask(0, "PUT", "/ruler", **RULER).json()["ruler"]
+        app.ask(0, "POST", "/camera", apply=True)
+    with start(folder) as app:
+        assert [app.ask(n).json()["ruler"] for n in range(3)] == [ruler, ruler, None]
+
+
+def test_the_list_opens_only_the_first_video(start, folder, detector, monkeypatch):
+    with start(folder, detector_file=detector) as app:
+        app.label(1, 5, [50, 60])
+    monkeypatch.setattr("retracker.demo.session.open_clip", opened := Mock(wraps=open_clip))
+    with start(folder) as app:
+        assert ([one["num_labelled"] for one in app.videos()], opened.call_count) == ([0, 1], 1)
+
+
+def test_a_video_that_has_left_the_memory_comes_back_as_it_was(start, folder, detector, monkeypatch):
+    monkeypatch.setattr("retracker.demo.sessions.MAX_LOADED", 1)
+    monkeypatch.setattr("retracker.demo.sessions.MAX_PASSING", 1)
+    with start(folder, detector_file=detector) as app:
+        app.ask(0, "POST", "/points/1/hidden", t=3)
+        app.ask(0, "PUT", "/points/2/wrong", stretches=[[4, 6]])
+        before = app.points(0)
+        app.ask(1)
+        state = app.ask(0).json()
+    assert (state["changed"], state["undo"]) == (before, False)
+
+
+def test_an_edit_writes_only_the_track_that_it_changes(app, folder):
+    for t in (3, 4, 5):
+        app.ask(0, "POST", "/points/1/hidden", t=t)
+    files = (folder / "tracks/.retracker/edited").iterdir()
+    assert sorted(len(np.load(file)) for file in files) == [1, len(PARTS)]
+
+
+def test_a_renamed_part_is_renamed_in_videos_that_are_not_loaded(start, folder, detector):
+    parts = ["snout", *PARTS[1:]]
+    with start(folder, detector_file=detector) as app:
+        app.label(1, 5, [50, 60])
+    with start(folder) as app:
+        app.client.put("/api/workspace/scheme", json={"parts": parts})
+    with start(folder) as app:
+        assert [[point["name"] for point in app.points(n)] for n in (0, 1)] == [parts, parts]
+
+
+def test_labels_outlast_the_folder_of_results(start, folder, detector):
+    with start(folder, detector_file=detector) as app:
+        app.label(1, 5, [50, 60])
+    rmtree(folder / "tracks")
+    with start(folder) as app:
+        assert app.points(1)[0]["anchors"] == [[5, 50, 60]]
+        assert app.states() == ["untracked"] * 2
+
+
+def test_learn_finds_the_labelled_one_of_two_namesakes(app, folder):
+    answers = {part: [z.real, z.imag] for part, z in zip(PARTS, WALK[17, 0], strict=True)}
+    app.ask(1, "PUT", "/labels", t=5, answers=answers)
+    (folder / NAMES[0]).write_bytes(b"no video")
+    assert len(read_labelled_frames([folder / "labels.retracker"]).frames) == 1
+
+
+def test_a_project_with_its_tracks_and_detector_inside_becomes_a_study(app, start, untracked, tmp_path):
+    app.ask(1, "POST", "/points/1/hidden", t=3)
+    packed = app.ask(0, "POST", "/project", settings={}, all=True).content
+    old = copytree(untracked, tmp_path / "old")
+    (old / "labels.retracker").write_bytes(packed)
+    with start(old) as migrated:
+        migrated.label(0, 5, [50, 60])
+    with start(saved=old / "labels.retracker") as migrated:
+        assert migrated.points(1) == app.points(1)
+        assert migrated.client.get("/api/detector").json()["detector"]["name"] == "beetle.safetensors"
+    assert [copy.read_bytes() for copy in old.glob("labels-*")] == [packed]
+
+
+@pytest.mark.parametrize("is_uploaded", [False, True])
+def test_work_without_a_folder_gets_one(start, clip, tmp_path, is_uploaded):
+    with start(clip=None if is_uploaded else open_clip(clip, clip.name), save_in=tmp_path) as app:
+        if is_uploaded:
+            app.client.post("/api/sessions?name=street.mp4", content=clip.read_bytes())
+        before = app.ask(0, "POST", "/points", t=2, points=[[5, 6]]).json()["changed"]
+    [home] = tmp_path.iterdir()
+    with start(home) as app:
+        assert app.points(0) == before
+
+
+def test_too_many_videos_are_refused_unread(make_app, tmp_path):
+    for n in range(2001):
+        (tmp_path / f"{n}.mp4").touch()
+    with pytest.raises(ValueError, match="more than the 2000 videos"):
+        make_app(None, videos=tmp_path)
+
+
+@pytest.mark.slow
+def test_a_killed_server_loses_no_label_that_it_has_answered(start, untracked, detector, tmp_path):
+    httpx = pytest.importorskip("httpx")
+    folder, rng = copytree(untracked, tmp_path / "videos"), random.Random(0)
+    line = [
+        sys.executable,
+        "-u",
+        "-m",
+        "retracker",
+        "demo",
+        folder,
+        "--detector",
+        detector,
+        "--port=0",
+        "--no-browser",
+    ]
+    possible = {}  # by video and frame: the last label that was answered, and one that was on its way
+
+    def label(app):
+        place, xy = (rng.randrange(2), rng.randrange(3)), [rng.uniform(9, 99), rng.uniform(9, 99)]
+        possible.setdefault(place, [None]).append(xy)
+        app.label(*place, xy)
+        possible[place] = [xy]
+
+    for waits_for_tracking in (False, True, True):
+        environment = os.environ | {"TMPDIR": str(tmp_path)}
+        with subprocess.Popen(line, stdout=subprocess.PIPE, env=environment) as server:
+            try:
+                address = re.search(rb"http://127\S+", server.stdout.readline())[0].decode()
+                app = App(httpx.Client(base_url=address, timeout=None, trust_env=False))
+                while waits_for_tracking and app.videos()[0]["condition"] == "waiting":
+                    time.sleep(0.1)
+                label(app)
+                threading.Timer(rng.random(), server.kill).start()
+                with closing(app.client), suppress(httpx.TransportError):
+                    while True:
+                        label(app)
+            finally:
+                server.kill()
+            server.stdout.read()  # until the batch has ended, too
+        with start(folder) as app:
+            found = {(n, t): xy for n in (0, 1) for one in app.points(n) for t, *xy in one["anchors"]}
+        assert [place for place, allowed in possible.items() if found.get(place) not in allowed] == []
