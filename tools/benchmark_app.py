@@ -61,9 +61,9 @@ def make_study(folder: Path, args: argparse.Namespace, num_videos: int) -> None:
 
 
 def measure(folder: Path, detector: Path) -> str:
-    def ask(path: str, body: object = None) -> Any:
+    def ask(path: str, body: object = None, method: str = "PUT") -> Any:
         data = None if body is None else json.dumps(body).encode()
-        method = "GET" if body is None else "PUT"
+        method = "GET" if body is None else method
         request = urllib.request.Request(
             f"{address}api/{path}", data, {"retracker-packed": "1"}, method=method
         )
@@ -85,6 +85,7 @@ def measure(folder: Path, detector: Path) -> str:
             ask(videos[0])
             ask(f"{videos[0]}/frames/0")
             first_page = time.perf_counter() - started
+            ask(f"{videos[0]}/camera", {"apply": True}, "POST")  # every video is in the project file
             for video in videos[:NUM_VISITED]:
                 label(video, 0)
             saving = statistics.median(label(videos[0], t) for t in range(NUM_LABELS))

@@ -34,12 +34,13 @@ def adopt(session: Session, result: Result, scheme: Scheme, renamed: Mapping[Rol
                 tracks = read_tracks(result.path)
             check_video(tracks, session.clip, result.path.name)
             # A video that nobody has worked on needs no copy of its result.
-            with nullcontext() if session.edited else session.derived():
+            is_own = session.edited or (session.stored or {}).get("result")
+            with nullcontext() if is_own else session.derived():
                 _take(session, tracks, scheme, renamed)
                 if _ends_early(session, result):
                     session.shorten(result.contents.num_frames)
         except UserError as error:
-            session.fault = str(error)
+            session.fault = f"{error}; to track the video again, move that file away and press Apply"
         else:
             session.result = result.identity
             session.fault = ""
@@ -47,10 +48,15 @@ def adopt(session: Session, result: Result, scheme: Scheme, renamed: Mapping[Rol
 
 def _is_superior(session: Session, result: Result) -> bool:
     """Whole tracks give way neither to a part, nor to a repetition without their exchanges and marks."""
-    if share_detected(session.work) < 1:
+    work, contents = session.work, result.contents
+    is_clicked = any(point.kind is Kind.TRACKED and point.has_track for point in work.points.values())
+    if share_detected(work) < 1 and not is_clicked:
         return False
-    has_marks = session.work.exchanges or any(point.wrong for point in session.detected_points())
-    return not result.contents.is_finished or (bool(has_marks) and session.result.startswith(result.origin))
+    covers = contents.stride == 1 and work.span[0] in contents.frames and work.span[-1] in contents.frames
+    if not (contents.is_finished and (covers or _ends_early(session, result))):
+        return True
+    has_marks = work.exchanges or any(point.wrong for point in session.detected_points())
+    return bool(has_marks) and session.result.startswith(result.origin)
 
 
 def _ends_early(session: Session, result: Result) -> bool:
@@ -69,7 +75,7 @@ def _ends_early(session: Session, result: Result) -> bool:
 
 def _take(session: Session, result: TrackResult, scheme: Scheme, renamed: Mapping[Role, Role]) -> None:
     if result.queries is not None or not (result.names and result.individuals and result.parts):
-        raise UserError(f"the result of {session.clip.name} is not a detector's: use Open to see it")
+        raise UserError(f"the result file of {session.clip.name} is not a detector's")
     roles = list(zip(result.individuals, result.parts, strict=True))
     names = point_names(result.names)
     present = scheme.points

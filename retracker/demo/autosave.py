@@ -1,11 +1,12 @@
 """Keeping the work on a folder in its project file, and copies of what that file would lose."""
 
+import functools
 import glob
 import json
 import logging
 import shutil
 import zipfile
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
 from dataclasses import asdict
 from datetime import datetime
@@ -68,14 +69,10 @@ class Autosave:
         with self._lock:
             if self._version() == self._saved or not self._workspace.sessions.by_key:
                 return
-            try:
-                self._write()
-            except (OSError, ValueError) as error:
-                if not self._error:
-                    log.warning("%s was not saved: %s", self._path, error)
-                self._error = f"{self._path.name} cannot be written: use Save project"
-            else:
-                self._error = ""
+            failure = self._write_all()
+            if failure and not self._error:
+                log.warning("%s was not saved: %s", *failure)
+            self._error = f"{failure[0].name} cannot be written: use Save project" if failure else ""
         self._workspace.sessions.trim()
 
     def _run(self) -> None:
@@ -88,28 +85,43 @@ class Autosave:
         videos = [one.stored if one.is_stored else one.version for one in workspace.sessions if one.is_used]
         return videos, workspace.scheme, workspace.learner.number
 
-    def _write(self) -> None:
+    def _write_all(self) -> tuple[Path, Exception] | None:
+        """Return what has failed, and why. The labels are written even if the tracks cannot be."""
         workspace = self._workspace
         scheme, number = workspace.scheme, workspace.learner.number
-        if number:
-            workspace.save_detector()
-        for session in workspace.sessions:
-            if not session.is_stored:
-                workspace.store.save(session)
-        videos = [one.stored for one in workspace.sessions if one.stored]
+        steps: list[Callable[[], None]] = [workspace.save_detector] if number else []
+        steps += [
+            functools.partial(workspace.store.save, one) for one in workspace.sessions if not one.is_stored
+        ]
+        failure = None
+        for step in steps:
+            try:
+                step()
+            except (OSError, ValueError) as error:
+                failure = workspace.results.folder, error
 
+        videos = [one.stored for one in workspace.sessions if one.stored]
+        try:
+            self._write_project(videos)
+        except (OSError, ValueError) as error:
+            return self._path, error
+        if failure is None:
+            self._saved = videos, scheme, number
+            workspace.store.remove_replaced()
+        return failure
+
+    def _write_project(self, videos: list[dict]) -> None:
+        workspace = self._workspace
         # The format describes one video at least.
         first, *others = videos or [workspace.store.blank(next(iter(workspace.sessions)))]
         about = {"format": FORMAT, "version": VERSION, **first, "others": others, "settings": {}}
-        about |= {"scheme": asdict(scheme), "detector": workspace.learner.name}
+        about |= {"scheme": asdict(workspace.scheme), "detector": workspace.learner.name}
         about["study"] = {"source": self._source, "renamed": list(workspace.renamed.items())}
         if stamp_of(self._path) not in (None, self._replaceable):
             log.warning("the earlier %s is kept as %s", self._path, _copy(self._path).name)
         with replacing(self._path, durable=True) as partial, zipfile.ZipFile(partial, "w") as archive:
             archive.writestr(ABOUT, json.dumps(about))
         self._replaceable = stamp_of(self._path)
-        self._saved = videos, scheme, number
-        workspace.store.remove_replaced()
 
 
 @contextmanager

@@ -145,8 +145,7 @@ def _open_saved(workspace: Workspace, saved: Path) -> tuple[bool, list[str]]:
     remarks = [f"{name} is missing or has changed; its labels return when it does" for name in missing]
     try:
         if project.study and project.detector_name:
-            workspace.learner.open(results_folder(saved) / DETECTOR, project.detector_name)
-            workspace.save_detector()
+            workspace.open_saved_detector(project.detector_name)
     except (UserError, OSError) as error:
         remarks.append(f"{error}; the detector belongs in {results_folder(saved) / DETECTOR}")
 

@@ -7,7 +7,7 @@ from unicodedata import normalize
 
 from retracker.demo.batch import KeyframeRows
 from retracker.demo.labelling import points_of
-from retracker.demo.points import point_names
+from retracker.demo.points import Kind, point_names
 from retracker.demo.results import Results
 from retracker.demo.scheme import Scheme
 from retracker.demo.session import Session
@@ -36,6 +36,8 @@ class Summary(NamedTuple):
     detected: float = 0.0  # the share of the chosen frames that have a detector's tracks
     result: str = ""  # the identity of the result that these came from
     unfamiliar: str = ""  # how the video differs, if the detector was applied to it without the batch
+    has_marks: bool = False  # exchanges, or wrong or hidden frames, which no result of the batch holds
+    is_clicked: bool = False  # some points were tracked without a detector
 
 
 def summary_of(session: Session, scheme: Scheme, detector_names: tuple[str, ...]) -> Summary:
@@ -53,13 +55,23 @@ def summary_of(session: Session, scheme: Scheme, detector_names: tuple[str, ...]
         for t, x, y in point.labels
     )
     if session.is_loaded or session.stored is None:
-        has_tracks = any(point.has_track for point in work.points.values())
+        kinds = {point.kind for point in work.points.values() if point.has_track}
         detected, result = share_detected(work), session.result
     else:
-        has_tracks = any(entry.get("tracks") for entry in session.stored["points"])
+        kinds = {Kind(entry["kind"]) for entry in session.stored["points"] if entry.get("tracks")}
         detected, result = session.stored.get("detected", 0.0), session.stored.get("result", "")
-    unfamiliar = work.detection.unfamiliar if work.detection else ""
-    return Summary(answers, keyframes, bool(work.points), has_tracks, detected, result, unfamiliar)
+    return Summary(
+        answers,
+        keyframes,
+        has_points=bool(work.points),
+        has_tracks=bool(kinds),
+        detected=detected,
+        result=result,
+        unfamiliar=work.detection.unfamiliar if work.detection else "",
+        has_marks=bool(work.exchanges)
+        or any(point.wrong or point.occluded for point in work.points.values()),
+        is_clicked=Kind.TRACKED in kinds,
+    )
 
 
 def state_of(session: Session, summary: Summary, results: Results, deadline: float | None = None) -> State:
@@ -74,7 +86,7 @@ def state_of(session: Session, summary: Summary, results: Results, deadline: flo
     if result is not None and summary.result == result.identity and summary.detected < 1:
         return State.PARTLY if summary.detected else State.UNTRACKED  # as when its points were removed
     if result is None or not result.contents.is_finished:
-        if summary.detected == 1:
+        if summary.detected == 1 or summary.is_clicked:
             return State.IN_APP
         return State.PARTLY if result or summary.detected or run in results.journals else State.UNTRACKED
     if run in (None, result.contents.run):

@@ -33,6 +33,7 @@ from retracker.demo.points import (
 )
 from retracker.demo.scheme import Scheme
 from retracker.demo.session import Session, SessionClip, Work
+from retracker.demo.sessions import MAX_SESSIONS
 from retracker.detection.detector import Detector
 from retracker.media.files import archive_read
 from retracker.media.labels.formats.project import (
@@ -52,7 +53,7 @@ TRACKS, DETECTOR = "tracks.npz", "detector.safetensors"  # in the archive
 ARRAYS = (*TRACK_FIELDS, "known", "stale")
 MAX_ABOUT_BYTES = 64 * 2**20
 MAX_DETECTOR_BYTES = 2**31
-NUM_SAMPLES, SAMPLE_BYTES = 16, 2**16
+NUM_SAMPLES, SAMPLE_BYTES = 16, 2**14
 HEADER_BYTES = 512  # at most, of a member of the archive
 COMPRESSIONS = (zipfile.ZIP_STORED, zipfile.ZIP_DEFLATED)  # other decoders raise errors of their own
 
@@ -156,6 +157,12 @@ def _digest(path: Path, _version: tuple) -> str:
 
 def sample_of(path: Path) -> str:
     """Hash pieces from all over a video. That tells recordings apart, without the seconds of a full hash."""
+    state = path.stat()
+    return _sample(path, (state.st_ino, state.st_size, state.st_mtime_ns))
+
+
+@lru_cache(maxsize=MAX_SESSIONS)  # videos of equal size are compared with each other's descriptions
+def _sample(path: Path, _version: tuple) -> str:
     pieces = sha256()
     step = max(SAMPLE_BYTES, path.stat().st_size // NUM_SAMPLES)
     with path.open("rb") as file:

@@ -273,9 +273,8 @@ class Demo:
                 self._workspace.include_skeleton(session, result.edges)
         elif self.saved is not None:
             project, folder = Project(self.saved, self.saved.name), self.saved.parent
-            _, remark = self._workspace.open_project(
-                project, [folder / Path(project.video_name).name, *videos_in(folder)]
-            )
+            named = [folder / one.about["film"]["name"] for one in project.videos()]  # also in subfolders
+            _, remark = self._workspace.open_project(project, [*named, *videos_in(folder)])
         self._autosave = self.project and Autosave(self._workspace, self.project)
         return [remark] if remark else []
 
@@ -299,7 +298,7 @@ class Demo:
 
     def _apply_first_detector(self) -> None:
         if self._is_study:
-            self._study.track(list(self._sessions))
+            self._study.track_unfinished()
         elif self._first is not None:
             self._worker.start(self._sessions[self._first], backward=False)
 
@@ -411,7 +410,10 @@ class Demo:
         return JSONResponse(progress_of(session))
 
     def cancel(self, request: Request) -> Response:
-        self._session(request).job.cancel()
+        session = self._session(request)
+        session.job.cancel()
+        if self._study.stands_for(session):
+            self._study.cancel()
         return JSONResponse({})
 
     def progress(self, request: Request) -> Response:

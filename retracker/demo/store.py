@@ -32,18 +32,21 @@ class Store:
         self._replaced: set[str] = set()  # files that only earlier descriptions name
 
     def save(self, session: Session) -> None:
-        """Bring a session's stored description and tracks up to date."""
+        """Store a session's tracks and description. It gets the latter also if this raises OSError."""
         with session.lock:
             if session.is_stored:  # it was only being loaded
                 return
             about = describe(session)
-            self._write_tracks(session)
-            for entry in about["points"]:
-                entry["tracks"] = session.track_files.get(entry["id"])
-            about["film"] |= self._identity(session)
+            try:
+                self._write_tracks(session)
+            finally:
+                for entry in about["points"]:
+                    entry["tracks"] = session.track_files.get(entry["id"])
+                about["film"] |= self._identity(session)
+                self._replaced |= _files_of(session.stored) - _files_of(about)
+                session.stored = about
             about |= {"result": session.result, "detected": share_detected(session.work)}
-            self._replaced |= _files_of(session.stored) - _files_of(about)
-            session.stored, session.stored_version = about, session.version
+            session.stored_version = session.version
 
     def remove_replaced(self) -> None:
         """Delete the files of earlier descriptions, once the new ones are on disk."""

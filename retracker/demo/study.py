@@ -55,6 +55,22 @@ class Study:
             self._jobs = {} if background else {one: one.job for one in sessions}
         return len(keyframes)
 
+    def track_unfinished(self) -> None:
+        """Start tracking the videos that have no whole tracks, as nobody can be asked about the others."""
+
+        def is_unfinished(session: Session) -> bool:
+            summary, result = self._workspace.summary(session), self._results.of(session.video.path)
+            return not (
+                summary.detected == 1 or summary.is_clicked or (result and result.contents.is_finished)
+            )
+
+        self._results.scan()
+        self.track(list(filter(is_unfinished, self._workspace.sessions)))
+
+    def stands_for(self, session: Session) -> bool:
+        """Whether the batch is reported, and cancelled, as this session's job."""
+        return self._jobs.get(session) is session.job
+
     def cancel(self) -> None:
         with self._lock:
             if self._batch is not None:
@@ -68,7 +84,7 @@ class Study:
         """Give a session its latest result, and return what the batch changes of its job's progress."""
         in_batch = self._in_batch(session)  # before the result: once it says done, that is there
         self._workspace.refresh([session])
-        if in_batch is None or self._jobs.get(session) is not session.job:
+        if in_batch is None or not self.stands_for(session):
             return {}
         condition, share = in_batch
         total = session.clip.num_frames
@@ -123,6 +139,7 @@ class Study:
             "frames": [{"t": t, "answers": answers[t], "suggested": t in session.suggested} for t in frames],
             "num_labelled": len(answers),
             "has_points": summary.has_points,
+            "has_marks": summary.has_marks,
             "is_detected": result is not None or summary.detected > 0,
             "state": state_of(session, summary, self._results, deadline),
             "doubtful": result and result.contents.doubtful,

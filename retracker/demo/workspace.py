@@ -56,7 +56,7 @@ class Workspace:
         self.scheme = Scheme()
         self._suggesting = Lock()
         self._saving_detector = Lock()
-        self._saved_detector: object = None
+        self._saved_detector: tuple[int, tuple[Role, ...]] = 0, ()  # its number, and its file's points
         self._summaries: WeakKeyDictionary[Session, tuple[object, Summary]] = WeakKeyDictionary()
 
     @property
@@ -100,19 +100,37 @@ class Workspace:
             host.remove(session.video.path)
 
     def save_detector(self) -> None:
-        """Write the detector beside the results, if it has changed. Raises OSError if that fails."""
+        """Write the detector beside the results, if it has changed. Raises OSError if that fails.
+
+        Runs are told apart by the file's bytes, so new names for its points leave it as it is.
+        """
         with self._saving_detector:
             number, detector = self.learner.number, self.detector
-            if self._saved_detector == (number, detector.names) and self.results.detector_file.exists():
+            saved_number, saved_points = self._saved_detector
+            is_same = number == saved_number and self._present(saved_points) == self._present(detector.points)
+            if is_same and self.results.detector_file.exists():
                 return
-            # Runs are told apart by the file's bytes, so one that was opened stays as it is.
             content = self.learner.content if detector.names == self.learner.detector.names else None
             if content is None:
                 with TemporaryDirectory(dir=self.folder) as folder:
                     detector.save(Path(folder, DETECTOR))
                     content = Path(folder, DETECTOR).read_bytes()
             self.results.set_detector(detector, content)
-            self._saved_detector = number, detector.names
+            self._saved_detector = number, detector.points
+
+    def open_saved_detector(self, name: str) -> None:
+        """Open the detector beside the results, with the names that its parts have got since."""
+        file = self.results.detector_file
+        self.learner.open(file, name)
+        points = self.learner.detector.points
+        self.results.set_detector(self.learner.detector, file.read_bytes())
+        self._saved_detector = self.learner.number, points
+        pairs = zip(points, self._present(points), strict=True)
+        if parts := {former: part for (_, former), (_, part) in pairs if former != part}:
+            self.learner.rename(parts)
+
+    def _present(self, roles: Iterable[Role]) -> list[Role]:
+        return [self.renamed.get(role, role) for role in roles]
 
     def refresh(self, sessions: Iterable[Session]) -> None:
         """Give those of some sessions that are loaded their latest results."""
@@ -294,9 +312,10 @@ class Workspace:
                 video.restore(self.sessions[key])
                 return key
         with self.sessions.new_folder() as folder:
-            namesakes_first = sorted(nearby, key=lambda path: path.name != video.video_name)
+            name = video.about["film"]["name"]
+            namesakes_first = sorted(nearby, key=lambda path: not f"/{path.as_posix()}".endswith(f"/{name}"))
             if path := next(filter(video.is_of, namesakes_first), None):
-                clip = open_clip(path.resolve(), path.name)
+                clip = open_clip(path.resolve(), name if path.name == Path(name).name else path.name)
             else:
                 path = video.extract_video(folder, (one.video.path for one in self.sessions))
                 clip = self.kept(open_clip(with_suffix(path, video.video_name), video.video_name))

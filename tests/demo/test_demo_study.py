@@ -189,10 +189,48 @@ def test_a_video_that_was_stopped_is_listed_and_exported_as_incomplete(start, fo
         ]
 
 
-def test_removed_points_come_back_from_the_result(app):
-    app.ask(0, "DELETE", "/points")
-    assert app.states() == ["untracked", "done"]
-    assert (app.apply(), len(app.points(0))) == (0, len(PARTS))
+def test_removed_points_come_back_from_the_result(start, folder, detector):
+    with start(folder, detector_file=detector) as app:
+        app.ask(0, "DELETE", "/points")
+    with start(folder) as app:
+        assert (app.states(), app.apply()) == (["untracked", "done"], 0)
+    with start(folder) as app:
+        assert len(app.points(0)) == len(PARTS)
+
+
+def test_a_short_trial_of_the_command_replaces_no_reviewed_tracks(app, folder, detector):
+    app.ask(0, "PUT", "/points/2/wrong", stretches=[[4, 6]])
+    before = app.points(0)
+    command(folder, detector, "--max-frames", 3)
+    assert app.points(0) == before
+
+
+def test_starting_with_another_detector_replaces_no_finished_tracks(start, folder, detector):
+    with start(folder, detector_file=detector.with_stem("other")) as app:
+        assert app.states() == ["outdated"] * 2
+
+
+def test_labels_are_saved_although_the_tracks_cannot_be(start, folder, detector, tmp_path, monkeypatch):
+    monkeypatch.setattr("tempfile.tempdir", str(tmp_path))
+    (folder / "tracks/.retracker/edited").touch()
+    with start(folder, detector_file=detector) as app:
+        app.label(1, 5, [50, 60])
+        assert app.client.get("/api/workspace").json()["autosave"]["error"].startswith("tracks cannot")
+    with start(folder) as app:
+        assert app.points(1)[0]["anchors"] == [[5, 50, 60]]
+
+
+def test_a_packed_project_finds_its_videos_in_subfolders(app, start, folder):
+    (folder / "all.retracker").write_bytes(app.ask(0, "POST", "/project", settings={}, all=True).content)
+    with start(saved=folder / "all.retracker") as other:
+        assert [one["name"] for one in other.videos()] == list(NAMES)
+
+
+def test_a_new_name_leaves_the_videos_done(start, folder, detector):
+    with start(folder, detector_file=detector) as app:
+        app.client.put("/api/workspace/scheme", json={"parts": ["snout", *PARTS[1:]]})
+    with start(folder) as app:
+        assert (app.apply(), app.client.get("/api/detector").json()["detector"]["points"][0]) == (0, "snout")
 
 
 def test_a_damaged_result_is_named_and_left_out(app, folder):

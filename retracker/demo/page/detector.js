@@ -73,7 +73,7 @@ export class Detector {
   async track(videos, query) {
     const count = videos.filter(({ state }) => REPLACED.includes(state)).length;
     const question = `This tracks up to ${counted(count, "video")} again. Their tracks stay until the new ones are whole, and your labels stay. `
-      + "With another detector, exchanges of animals and intervals marked as wrong are dropped. Go on?";
+      + "Exchanges of animals and intervals marked as wrong stay only in videos that are listed as corrected. Go on?";
     if (count && !confirm(question)) return;
     const { num_started: numStarted } = await this.videos.change("POST", `detect?background=1${query}`);
     this.on.toast(numStarted ? `Tracking ${counted(numStarted, "video")}. You can label and review meanwhile` : "There is nothing left to track");

@@ -134,6 +134,7 @@ function statusOf(video, withState) {
   if (["waiting", "failed"].includes(video.condition)) return video.condition;
   return [
     withState && STATES[video.state],
+    video.is_detected && video.has_marks && "edited in the app",
     video.doubtful !== null && `${(100 * video.doubtful).toFixed(1)} % doubtful`,
     video.num_labelled && `${video.num_labelled} labelled`,
     video.warning && "unlike the labelled videos",
