@@ -1,5 +1,5 @@
 # @package _global_
-# `small` for about twelve hours of one CPU core: longer clips than small_cpu, more occlusion, and more weight on re-detection.
+# `small` for about fifteen hours of one CPU core: longer clips than small_cpu, more occlusion, and more weight on re-detection.
 # textures=<folder of videos> makes the rendered clips look real. Where the processor is quick at bf16, add trainer.precision=bf16-mixed.
 defaults:
   - small_cpu
