@@ -82,6 +82,11 @@ class AlwaysNoisy(Plain):
         super().__init__(F.dropout)
 
 
+class NewBatchNorm(Plain):
+    def __init__(self):
+        super().__init__(nn.BatchNorm2d(8))
+
+
 class Unregistered(Plain):
     def __init__(self):
         super().__init__(lambda features: self.layers[0](features))

@@ -41,14 +41,16 @@ def check_own_backbone(cfg: DictConfig) -> None:
     model = to_dict(cfg.model)
     if is_tracker(model) and not is_stock(model["backbone"]) and cfg.get("check_backbone") is not False:
         precision = choose_precision(cfg.trainer.precision, cfg.trainer.accelerator)
-        _check_once(json.dumps(model["backbone"]), mixed="bf16" in str(precision))
+        pretrained = cfg.pretrained != "none" or cfg.ckpt is not None
+        _check_once(json.dumps(model["backbone"]), mixed="bf16" in str(precision), pretrained=pretrained)
 
 
 @lru_cache(maxsize=1)
-def _check_once(config: str, *, mixed: bool) -> None:
+def _check_once(config: str, *, mixed: bool, pretrained: bool) -> None:
     with isolate_rng(include_cuda=False):
         seed_generators()
         backbone = build_backbone(json.loads(config))
+        warn_of_new_batch_norms(backbone, pretrained=pretrained)
         try:
             check_backbone(backbone, mixed=mixed)
             check_reloading(json.loads(config))
@@ -97,6 +99,23 @@ def check_reloading(config: dict) -> None:
         raise ValueError(
             "it gives other features once it is saved and loaded; keep its layers in an nn.ModuleList, not "
             "a list, and its random tensors in parameters or persistent buffers"
+        )
+
+
+def warn_of_new_batch_norms(backbone: Backbone, *, pretrained: bool) -> None:
+    """Name the batch norms that get their statistics neither from the constructor nor from a file."""
+    targets = (*backbone.external_targets(), *(backbone.weight_targets() if pretrained else ()))
+    released = {module for target in targets for module in target.module.modules()}
+    new = []
+    for name, module in backbone.named_modules():
+        variance = getattr(module, "running_var", None)
+        if variance is not None and (variance == 1).all() and module not in released:
+            new.append(name)
+    if new:
+        log.warning(
+            "these batch norms of the backbone are frozen without trained statistics, so they normalise "
+            "nothing, and several in a row can leave all cells alike; replace them with GroupNorm: %s",
+            enumerate_names(new),
         )
 
 

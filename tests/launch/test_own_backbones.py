@@ -25,7 +25,7 @@ from retracker.checkpoint import build_net, load
 from retracker.checkpoint.building import is_stock
 from retracker.configuration import compose_config, config_dir, to_dict
 from retracker.launch import DATE
-from retracker.launch.backbone_check import check_backbone, check_own_backbone
+from retracker.launch.backbone_check import check_backbone, check_own_backbone, warn_of_new_batch_norms
 from retracker.launch.memory import Mixture
 from retracker.models.backbones.backbone import check_interface
 from retracker.models.backbones.cnn import CnnBody, CnnFpn
@@ -96,6 +96,24 @@ def test_the_shift_of_the_usual_feature_pyramid_is_only_a_warning(caplog):
 def test_a_layer_that_would_not_be_saved_is_refused(overrides_for):
     with pytest.raises(ValueError, match="nn.ModuleList"):
         check_own_backbone(compose_config("train", overrides_for("Unregistered")))
+
+
+def test_new_batch_norms_are_named_before_a_run(overrides_for, caplog):
+    check_own_backbone(compose_config("train", overrides_for("NewBatchNorm")))
+    assert "GroupNorm: between" in caplog.text
+
+
+@pytest.mark.parametrize("pretrained", [True, False])
+def test_the_batch_norms_of_a_released_network_are_new_only_without_its_weights(pretrained, caplog):
+    warn_of_new_batch_norms(CnnFpn(CnnBody("resnet18", [4, 2], [0.5, 0.5]), [8, 8]), pretrained=pretrained)
+    assert ("GroupNorm" in caplog.text) != pretrained
+
+
+def test_statistics_that_a_constructor_has_loaded_get_no_warning(caplog):
+    norm = nn.BatchNorm2d(8)
+    norm.running_var.fill_(0.3)
+    warn_of_new_batch_norms(Plain(norm), pretrained=False)
+    assert not caplog.text
 
 
 def test_unused_parameters_are_named(caplog):
