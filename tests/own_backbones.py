@@ -77,6 +77,21 @@ class GatedNeighbour(nn.Module):
         return features + self.gate * features.roll(-1, 0)
 
 
+class MergingAdapter(nn.Conv2d):
+    """Its correction starts at zero, and is added to its weight in eval mode, as in LoRA."""
+
+    def __init__(self):
+        super().__init__(8, 8, 1)
+        self.correction = nn.Parameter(torch.zeros_like(self.weight))
+
+    def forward(self, features):
+        return F.conv2d(features, self.weight + self.training * self.correction, self.bias)
+
+    def train(self, mode=True):
+        self.weight.data += (self.training - mode) * self.correction.data
+        return super().train(mode)
+
+
 class AlwaysNoisy(Plain):
     def __init__(self):
         super().__init__(F.dropout)

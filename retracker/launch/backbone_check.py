@@ -69,6 +69,7 @@ def check_backbone(backbone: Backbone, *, mixed: bool) -> None:
         check_levels(backbone)
         check_repeatable(backbone)
         check_independent_frames(backbone)
+    check_mode_switch(backbone)
     backbone.train()
     freeze_statistics(backbone)
     check_frozen_state(backbone)
@@ -184,6 +185,19 @@ def check_independent_frames(backbone: Backbone) -> None:
         raise ValueError(
             "a frame's features depend on the other frames of its batch, so it would see the future in "
             "training; compute nothing across the batch, and give batch norms track_running_stats=True"
+        )
+
+
+def check_mode_switch(backbone: Backbone) -> None:
+    """Check that both modes have the same parameters: a file does not say in which it was written."""
+    backbone.train()
+    before = {name: tensor.clone() for name, tensor in backbone.named_parameters()}
+    backbone.eval()
+    after = dict(backbone.named_parameters())
+    if changed := [name for name in before if name not in after or not before[name].equal(after[name])]:
+        raise ValueError(
+            f"eval() changes {enumerate_names(changed)}, so its saved weights would not load as they were; "
+            "merge no layers there, and give LoRA layers merge_weights=False"
         )
 
 

@@ -13,6 +13,7 @@ from own_backbones import (
     Counting,
     GatedNeighbour,
     InterpolatedPyramid,
+    MergingAdapter,
     Plain,
     Published,
     declare,
@@ -49,6 +50,7 @@ FAULTS = {
     "track_running_stats=True": lambda: Plain(nn.BatchNorm2d(8, track_running_stats=False)),
     "see the future": lambda: Plain(GatedNeighbour()),
     "changes between.seen": lambda: Plain(Counting()),
+    "merge_weights=False": lambda: Plain(MergingAdapter()),
     "backward pass": lambda: Plain(lambda x: x.sigmoid().add_(1)),
     "in bfloat16": lambda: Plain(lambda x: torch.from_numpy(x.detach().numpy())),
 }
