@@ -102,6 +102,27 @@ class NewBatchNorm(Plain):
         super().__init__(nn.BatchNorm2d(8))
 
 
+class CachingInEval(Plain):
+    """It keeps a table of biases in eval mode, until ``train`` clears it."""
+
+    def __init__(self):
+        super().__init__(self.add_biases)
+        self.biases = nn.Parameter(torch.ones(8, 1, 1))
+        self.table = None
+
+    def add_biases(self, features):
+        if self.training:
+            return features + self.biases
+        if self.table is None:
+            self.table = self.biases.clone()
+        return features + self.table
+
+    def train(self, mode=True):
+        if mode:
+            self.table = None
+        return super().train(mode)
+
+
 class Unregistered(Plain):
     def __init__(self):
         super().__init__(lambda features: self.layers[0](features))

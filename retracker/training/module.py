@@ -193,6 +193,10 @@ class TrackingModule(NetModule):
             self.add_validation_scores(scores | {"loss": loss})
         return {"prediction": prediction}
 
+    def on_validation_end(self) -> None:
+        """Let layers undo what their ``eval`` did. Lightning then restores only their ``training`` flags."""
+        self.net.train()
+
     def predict(self, video: UInt8[Tensor, "B T 3 H W"], queries: Queries) -> Prediction:
         """Track with the averaged weights."""
         return functional_call(self.net, self.average.weights, (video, queries), self.stages)

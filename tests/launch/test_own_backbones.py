@@ -35,6 +35,7 @@ SHORT_RUN = [
     *("+experiment=tracking", "+debug=fast", "finish=false", "trainer.limit_val_batches=0", *SMALL_MODEL),
     *("trainer.accelerator=cpu", "data.train.synthetic.num_frames=3", "data.train.synthetic.size=64"),
 ]
+ONE_VALIDATION = ["total_steps=1", "trainer.limit_val_batches=1", "data.val.num_frames=2", "data.val.size=64"]
 FAULTS = {
     "subclass of": nn.Identity,
     "a number for each level": lambda: Plain(offsets=(4.0,)),
@@ -148,6 +149,17 @@ def test_what_an_overridden_train_freezes_is_frozen_from_the_start(net):
 
 def test_what_a_constructor_puts_into_eval_mode_stays_in_it(net):
     assert not net.backbone.head.training
+
+
+def test_what_a_backbone_caches_in_one_validation_is_cleared_for_the_next(overrides_for):
+    trainer = train.train(compose_config("train", [*overrides_for("CachingInEval"), *ONE_VALIDATION]))
+    assert trainer.lightning_module.net.backbone.table is None
+
+
+def test_a_validation_leaves_each_layer_in_its_mode(published):
+    trainer = train.train(compose_config("train", [*published, *ONE_VALIDATION]))
+    backbone = trainer.lightning_module.net.backbone
+    assert [layer.training for layer in (*backbone.between, backbone.head)] == [False, False, True, False]
 
 
 def test_the_cost_of_a_backbone_that_reads_its_tensors_is_counted(published):
