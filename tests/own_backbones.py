@@ -123,6 +123,11 @@ class CachingInEval(Plain):
         return super().train(mode)
 
 
+class TiedToGpu(Plain):
+    def __init__(self):
+        super().__init__(torch.ones(8, 1, 1).cuda().mul)
+
+
 class Unregistered(Plain):
     def __init__(self):
         super().__init__(lambda features: self.layers[0](features))

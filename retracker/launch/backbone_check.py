@@ -49,7 +49,11 @@ def check_own_backbone(cfg: DictConfig) -> None:
 def _check_once(config: str, *, mixed: bool, pretrained: bool) -> None:
     with isolate_rng(include_cuda=False):
         seed_generators()
-        backbone = build_backbone(json.loads(config))
+        try:
+            backbone = build_backbone(json.loads(config))
+        except (RuntimeError, AssertionError) as error:
+            reason = explain(error, "in its constructor", "check its arguments")
+            raise ValueError(f"backbone: {reason}") from None
         warn_of_new_batch_norms(backbone, pretrained=pretrained)
         try:
             check_backbone(backbone, mixed=mixed)
@@ -299,10 +303,17 @@ def explained(when: str, advice: str) -> Iterator[None]:
     try:
         yield
     except (RuntimeError, AssertionError, TypeError, ValueError, LookupError, AttributeError) as error:
-        calls = traceback.extract_tb(error.__traceback__)
-        call = [each for each in calls if not each.filename.startswith(torch.__path__[0])][-1]
-        place = "" if call.filename == __file__ else f" at {call.filename}:{call.lineno}"
-        raise ValueError(f"it fails {when}{place} ({type(error).__name__}: {error}); {advice}") from None
+        raise ValueError(explain(error, when, advice)) from None
+
+
+def explain(error: Exception, when: str, advice: str) -> str:
+    """Say where the backbone's code failed, and what to change."""
+    calls = traceback.extract_tb(error.__traceback__)
+    call = [each for each in calls if not each.filename.startswith(torch.__path__[0])][-1]
+    place = "" if call.filename == __file__ else f" at {call.filename}:{call.lineno}"
+    if "cuda" in f"{call.line} {error}".lower():
+        advice = "name no device: keep constants in buffers, and create other tensors on images.device"
+    return f"it fails {when}{place} ({type(error).__name__}: {error}); {advice}"
 
 
 def are_equal(maps: list[Tensor], others: list[Tensor]) -> bool:

@@ -52,6 +52,7 @@ FAULTS = {
     "see the future": lambda: Plain(GatedNeighbour()),
     "changes between.seen": lambda: Plain(Counting()),
     "merge_weights=False": lambda: Plain(MergingAdapter()),
+    "name no device": lambda: Plain(lambda x: x * torch.ones(8, 1, 1).cuda()),
     "backward pass": lambda: Plain(lambda x: x.sigmoid().add_(1)),
     "in bfloat16": lambda: Plain(lambda x: torch.from_numpy(x.detach().numpy())),
 }
@@ -99,6 +100,11 @@ def test_the_shift_of_the_usual_feature_pyramid_is_only_a_warning(caplog):
 def test_a_layer_that_would_not_be_saved_is_refused(overrides_for):
     with pytest.raises(ValueError, match="nn.ModuleList"):
         check_own_backbone(compose_config("train", overrides_for("Unregistered")))
+
+
+def test_a_constructor_that_names_a_gpu_is_refused_with_its_line(overrides_for):
+    with pytest.raises(ValueError, match="own_backbones.py.*name no device"):
+        check_own_backbone(compose_config("train", overrides_for("TiedToGpu")))
 
 
 def test_new_batch_norms_are_named_before_a_run(overrides_for, caplog):
