@@ -77,9 +77,55 @@ class GatedNeighbour(nn.Module):
         return features + self.gate * features.roll(-1, 0)
 
 
+class MergingAdapter(nn.Conv2d):
+    """Its correction starts at zero, and is added to its weight in eval mode, as in LoRA."""
+
+    def __init__(self):
+        super().__init__(8, 8, 1)
+        self.correction = nn.Parameter(torch.zeros_like(self.weight))
+
+    def forward(self, features):
+        return F.conv2d(features, self.weight + self.training * self.correction, self.bias)
+
+    def train(self, mode=True):
+        self.weight.data += (self.training - mode) * self.correction.data
+        return super().train(mode)
+
+
 class AlwaysNoisy(Plain):
     def __init__(self):
         super().__init__(F.dropout)
+
+
+class NewBatchNorm(Plain):
+    def __init__(self):
+        super().__init__(nn.BatchNorm2d(8))
+
+
+class CachingInEval(Plain):
+    """It keeps a table of biases in eval mode, until ``train`` clears it."""
+
+    def __init__(self):
+        super().__init__(self.add_biases)
+        self.biases = nn.Parameter(torch.ones(8, 1, 1))
+        self.table = None
+
+    def add_biases(self, features):
+        if self.training:
+            return features + self.biases
+        if self.table is None:
+            self.table = self.biases.clone()
+        return features + self.table
+
+    def train(self, mode=True):
+        if mode:
+            self.table = None
+        return super().train(mode)
+
+
+class TiedToGpu(Plain):
+    def __init__(self):
+        super().__init__(torch.ones(8, 1, 1).cuda().mul)
 
 
 class Unregistered(Plain):

@@ -41,14 +41,20 @@ def check_own_backbone(cfg: DictConfig) -> None:
     model = to_dict(cfg.model)
     if is_tracker(model) and not is_stock(model["backbone"]) and cfg.get("check_backbone") is not False:
         precision = choose_precision(cfg.trainer.precision, cfg.trainer.accelerator)
-        _check_once(json.dumps(model["backbone"]), mixed="bf16" in str(precision))
+        pretrained = cfg.pretrained != "none" or cfg.ckpt is not None
+        _check_once(json.dumps(model["backbone"]), mixed="bf16" in str(precision), pretrained=pretrained)
 
 
 @lru_cache(maxsize=1)
-def _check_once(config: str, *, mixed: bool) -> None:
+def _check_once(config: str, *, mixed: bool, pretrained: bool) -> None:
     with isolate_rng(include_cuda=False):
         seed_generators()
-        backbone = build_backbone(json.loads(config))
+        try:
+            backbone = build_backbone(json.loads(config))
+        except (RuntimeError, AssertionError) as error:
+            reason = explain(error, "in its constructor", "check its arguments")
+            raise ValueError(f"backbone: {reason}") from None
+        warn_of_new_batch_norms(backbone, pretrained=pretrained)
         try:
             check_backbone(backbone, mixed=mixed)
             check_reloading(json.loads(config))
@@ -67,6 +73,7 @@ def check_backbone(backbone: Backbone, *, mixed: bool) -> None:
         check_levels(backbone)
         check_repeatable(backbone)
         check_independent_frames(backbone)
+    check_mode_switch(backbone)
     backbone.train()
     freeze_statistics(backbone)
     check_frozen_state(backbone)
@@ -97,6 +104,23 @@ def check_reloading(config: dict) -> None:
         raise ValueError(
             "it gives other features once it is saved and loaded; keep its layers in an nn.ModuleList, not "
             "a list, and its random tensors in parameters or persistent buffers"
+        )
+
+
+def warn_of_new_batch_norms(backbone: Backbone, *, pretrained: bool) -> None:
+    """Name the batch norms that get their statistics neither from the constructor nor from a file."""
+    targets = (*backbone.external_targets(), *(backbone.weight_targets() if pretrained else ()))
+    released = {module for target in targets for module in target.module.modules()}
+    new = []
+    for name, module in backbone.named_modules():
+        variance = getattr(module, "running_var", None)
+        if variance is not None and (variance == 1).all() and module not in released:
+            new.append(name)
+    if new:
+        log.warning(
+            "these batch norms of the backbone are frozen without trained statistics, so they normalise "
+            "nothing, and several in a row can leave all cells alike; replace them with GroupNorm: %s",
+            enumerate_names(new),
         )
 
 
@@ -165,6 +189,19 @@ def check_independent_frames(backbone: Backbone) -> None:
         raise ValueError(
             "a frame's features depend on the other frames of its batch, so it would see the future in "
             "training; compute nothing across the batch, and give batch norms track_running_stats=True"
+        )
+
+
+def check_mode_switch(backbone: Backbone) -> None:
+    """Check that both modes have the same parameters: a file does not say in which it was written."""
+    backbone.train()
+    before = {name: tensor.clone() for name, tensor in backbone.named_parameters()}
+    backbone.eval()
+    after = dict(backbone.named_parameters())
+    if changed := [name for name in before if name not in after or not before[name].equal(after[name])]:
+        raise ValueError(
+            f"eval() changes {enumerate_names(changed)}, so its saved weights would not load as they were; "
+            "merge no layers there, and give LoRA layers merge_weights=False"
         )
 
 
@@ -266,10 +303,17 @@ def explained(when: str, advice: str) -> Iterator[None]:
     try:
         yield
     except (RuntimeError, AssertionError, TypeError, ValueError, LookupError, AttributeError) as error:
-        calls = traceback.extract_tb(error.__traceback__)
-        call = [each for each in calls if not each.filename.startswith(torch.__path__[0])][-1]
-        place = "" if call.filename == __file__ else f" at {call.filename}:{call.lineno}"
-        raise ValueError(f"it fails {when}{place} ({type(error).__name__}: {error}); {advice}") from None
+        raise ValueError(explain(error, when, advice)) from None
+
+
+def explain(error: Exception, when: str, advice: str) -> str:
+    """Say where the backbone's code failed, and what to change."""
+    calls = traceback.extract_tb(error.__traceback__)
+    call = [each for each in calls if not each.filename.startswith(torch.__path__[0])][-1]
+    place = "" if call.filename == __file__ else f" at {call.filename}:{call.lineno}"
+    if "cuda" in f"{call.line} {error}".lower():
+        advice = "name no device: keep constants in buffers, and create other tensors on images.device"
+    return f"it fails {when}{place} ({type(error).__name__}: {error}); {advice}"
 
 
 def are_equal(maps: list[Tensor], others: list[Tensor]) -> bool:

@@ -13,6 +13,7 @@ from own_backbones import (
     Counting,
     GatedNeighbour,
     InterpolatedPyramid,
+    MergingAdapter,
     Plain,
     Published,
     declare,
@@ -25,7 +26,7 @@ from retracker.checkpoint import build_net, load
 from retracker.checkpoint.building import is_stock
 from retracker.configuration import compose_config, config_dir, to_dict
 from retracker.launch import DATE
-from retracker.launch.backbone_check import check_backbone, check_own_backbone
+from retracker.launch.backbone_check import check_backbone, check_own_backbone, warn_of_new_batch_norms
 from retracker.launch.memory import Mixture
 from retracker.models.backbones.backbone import check_interface
 from retracker.models.backbones.cnn import CnnBody, CnnFpn
@@ -34,6 +35,7 @@ SHORT_RUN = [
     *("+experiment=tracking", "+debug=fast", "finish=false", "trainer.limit_val_batches=0", *SMALL_MODEL),
     *("trainer.accelerator=cpu", "data.train.synthetic.num_frames=3", "data.train.synthetic.size=64"),
 ]
+ONE_VALIDATION = ["total_steps=1", "trainer.limit_val_batches=1", "data.val.num_frames=2", "data.val.size=64"]
 FAULTS = {
     "subclass of": nn.Identity,
     "a number for each level": lambda: Plain(offsets=(4.0,)),
@@ -49,6 +51,8 @@ FAULTS = {
     "track_running_stats=True": lambda: Plain(nn.BatchNorm2d(8, track_running_stats=False)),
     "see the future": lambda: Plain(GatedNeighbour()),
     "changes between.seen": lambda: Plain(Counting()),
+    "merge_weights=False": lambda: Plain(MergingAdapter()),
+    "name no device": lambda: Plain(lambda x: x * torch.ones(8, 1, 1).cuda()),
     "backward pass": lambda: Plain(lambda x: x.sigmoid().add_(1)),
     "in bfloat16": lambda: Plain(lambda x: torch.from_numpy(x.detach().numpy())),
 }
@@ -98,6 +102,29 @@ def test_a_layer_that_would_not_be_saved_is_refused(overrides_for):
         check_own_backbone(compose_config("train", overrides_for("Unregistered")))
 
 
+def test_a_constructor_that_names_a_gpu_is_refused_with_its_line(overrides_for):
+    with pytest.raises(ValueError, match="own_backbones.py.*name no device"):
+        check_own_backbone(compose_config("train", overrides_for("TiedToGpu")))
+
+
+def test_new_batch_norms_are_named_before_a_run(overrides_for, caplog):
+    check_own_backbone(compose_config("train", overrides_for("NewBatchNorm")))
+    assert "GroupNorm: between" in caplog.text
+
+
+@pytest.mark.parametrize("pretrained", [True, False])
+def test_the_batch_norms_of_a_released_network_are_new_only_without_its_weights(pretrained, caplog):
+    warn_of_new_batch_norms(CnnFpn(CnnBody("resnet18", [4, 2], [0.5, 0.5]), [8, 8]), pretrained=pretrained)
+    assert ("GroupNorm" in caplog.text) != pretrained
+
+
+def test_statistics_that_a_constructor_has_loaded_get_no_warning(caplog):
+    norm = nn.BatchNorm2d(8)
+    norm.running_var.fill_(0.3)
+    warn_of_new_batch_norms(Plain(norm), pretrained=False)
+    assert not caplog.text
+
+
 def test_unused_parameters_are_named(caplog):
     check_backbone(Published(), mixed=False)
     assert "head.bias, head.weight" in caplog.text
@@ -128,6 +155,17 @@ def test_what_an_overridden_train_freezes_is_frozen_from_the_start(net):
 
 def test_what_a_constructor_puts_into_eval_mode_stays_in_it(net):
     assert not net.backbone.head.training
+
+
+def test_what_a_backbone_caches_in_one_validation_is_cleared_for_the_next(overrides_for):
+    trainer = train.train(compose_config("train", [*overrides_for("CachingInEval"), *ONE_VALIDATION]))
+    assert trainer.lightning_module.net.backbone.table is None
+
+
+def test_a_validation_leaves_each_layer_in_its_mode(published):
+    trainer = train.train(compose_config("train", [*published, *ONE_VALIDATION]))
+    backbone = trainer.lightning_module.net.backbone
+    assert [layer.training for layer in (*backbone.between, backbone.head)] == [False, False, True, False]
 
 
 def test_the_cost_of_a_backbone_that_reads_its_tensors_is_counted(published):
