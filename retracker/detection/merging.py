@@ -56,6 +56,7 @@ class Changes:
     frames: list[str] = field(default_factory=list)
     farthest_px: float = 0.0
     with_further: list[str] = field(default_factory=list)  # labelled frames that have got another animal
+    in_vain: list[str] = field(default_factory=list)  # frames of which it only takes back what nobody gave
 
     def note(self, before: Label, after: Label, frame: str) -> None:
         if not teaches(before) or answer_of(before) == answer_of(after):
@@ -77,6 +78,8 @@ class Changes:
             yield sentence
         if self.with_further:
             yield f"adds an animal without a name to {listed(self.with_further)}, as it lies on no other."
+        if self.in_vain:
+            yield f"has no label to add or to remove in {listed(self.in_vain)}."
 
 
 def merged(
@@ -103,6 +106,8 @@ def merged(
         own = changes.setdefault(statement.source, Changes())
         if _present(frame) and any(isinstance(new, int) and new not in frame for _, new in places):
             own.with_further.append(statement.name)
+        if not frame and not any(teaches(label) or label.has_position for label in statement.labels):
+            own.in_vain.append(statement.name)
         for (before, place), body in zip(places, bodies, strict=True):
             cells = frame.pop(before) if before != place else frame.get(place, {})
             for part in cells.keys() & body.cells.keys():

@@ -298,3 +298,16 @@ def test_a_keyframe_finds_its_point_by_individual_and_part(known, name, individu
 def test_a_keyframe_of_no_known_animal_is_refused(known, individual, message):
     with pytest.raises(ValueError, match=message):
         known_names(["nose"], [individual], known)
+
+
+def test_a_removal_in_a_frame_without_labels_is_named():
+    removal = at("nose", complex(np.nan, np.nan), frame=2, provenance=Provenance.REJECTED)
+    assert "or to remove in day1, frame 2" in read(body(), [removal]).remarks[0]
+
+
+def test_a_part_that_one_of_two_animals_spells_otherwise_is_no_further_part():
+    assert read([*body("ann"), at("Nose", PLACES[1], "bob")]).parts == tuple(PARTS)
+
+
+def test_a_landmark_keeps_the_spelling_that_tells_it_from_a_part():
+    assert read([*body("ann"), at("Nose", 90j, "single")]).landmarks.parts == ("Nose",)

@@ -176,7 +176,7 @@ def _with_one_spelling(frames: list[list[Label]], known: Known) -> tuple[list[li
     for n, labels in enumerate(frames):
         for label in labels:
             of_animals.setdefault((n, folded(label.part)), []).append(label.individual or "")
-    of_parts = [[label.part for label in labels] for labels in frames]
+    of_parts = [parts for labels in frames for parts in _parts_of_each_animal(labels)]
     animals = _respellings([[animal for animal, _ in known.values()], *of_animals.values()])
     parts = _respellings([[part for _, part in known.values()], *of_parts])
     if not (animals or parts):
@@ -192,6 +192,15 @@ def _with_one_spelling(frames: list[list[Label]], known: Known) -> tuple[list[li
     changes = listed(f"{name} as {usual}" for name, usual in (animals | parts).items())
     remark = f"Names that differ only in their capitals or separators count as one: {changes}."
     return [list(map(respelt, labels)) for labels in frames], [remark]
+
+
+def _parts_of_each_animal(labels: Sequence[Label]) -> list[list[str]]:
+    """Group the parts of a frame that cannot be the same: those of one named animal, and those of none."""
+    by_animal: dict[str, list[str]] = {}
+    for label in labels:
+        by_animal.setdefault(label.individual or NO_ANIMAL, []).append(label.part)
+    others = by_animal.pop(NO_ANIMAL, [])
+    return [parts + others for parts in by_animal.values()] or [others]
 
 
 def _respellings(groups: Iterable[Sequence[str]]) -> dict[str, str]:
