@@ -8,11 +8,12 @@ from jaxtyping import Complex
 
 from retracker.detection.body import MAX_RESIZE, Body, as_complex
 from retracker.detection.label_checks import MIN_FRAMES
-from retracker.detection.labelled_frames import LabelledFrames
+from retracker.detection.labelled_frames import LabelledFrame, LabelledFrames
 from retracker.media.labels.records import listed
 
 BEYOND_SHARE = 0.15  # of the animals that may seem too small or too large, as when they face the camera
 SAME_LENGTHS, SAME_PX = 0.03, 5.0  # between two labels of one part, at most: in body lengths, and in pixels
+TWIN_LENGTHS = 0.1  # body lengths within which all parts of two animals cannot well lie on each other
 ACROSS = 0.7  # sine of the angle to the body's axis, from which a pair of parts lies on its two sides
 MIXED_SHARE = 0.2  # of the animals whose sides are exchanged, from which that is more than a slip
 MAX_MEASURED = 200  # animals whose sizes are compared
@@ -26,6 +27,7 @@ def remarks_on_bodies(labels: LabelledFrames, body: Body) -> list[str]:
     places = [frame.name for frame in frames for _ in frame.points]
     return [
         *_of_doubled_parts(animals, labels.parts, body),
+        *_of_doubled_animals(frames, body),
         *_of_sides(animals, places, labels.parts, body),
         *_of_sizes(animals[:: 1 + len(animals) // MAX_MEASURED], body),
     ]
@@ -45,6 +47,23 @@ def _of_doubled_parts(animals: Animals, parts: tuple[str, ...], body: Body) -> I
     for pairs, how in ((alike, "lie on each other"), (apart, "are never labelled together")):
         if pairs:
             yield f"Some parts {how} ({listed(pairs)}). If two are one part, call it the same everywhere."
+
+
+def _of_doubled_animals(frames: list[LabelledFrame], body: Body) -> Iterator[str]:
+    """Name the frames in which an animal was pasted or labelled twice, which makes it count as two."""
+    limit = TWIN_LENGTHS * body.length * abs(body.turn)
+    doubled = []
+    for frame in frames:
+        animals = as_complex(frame.points)
+        distances = abs(animals[:, None] - animals)  # A A P
+        are_twins = ((distances < limit).sum(-1) > 1) & ~(distances >= limit).any(-1)
+        if np.triu(are_twins, 1).any():
+            doubled.append(frame.name)
+    if doubled:
+        yield (
+            f"Two animals lie on each other, and are learnt as two ({listed(doubled)}). If one animal is "
+            "labelled twice there, remove the copy."
+        )
 
 
 def _of_sides(animals: Animals, places: list[str], parts: tuple[str, ...], body: Body) -> Iterator[str]:

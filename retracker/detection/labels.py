@@ -19,7 +19,7 @@ from retracker.detection.animals import (
 from retracker.detection.distinct_frames import DistinctFrames
 from retracker.detection.label_sources import SourceFrame, read_source, title_of
 from retracker.detection.labelled_frames import LabelledFrame, LabelledFrames
-from retracker.detection.landmarks import independent_groups, still_parts
+from retracker.detection.landmarks import distant_parts, independent_groups, still_parts
 from retracker.detection.merging import Frame, merged
 from retracker.media.labels.individuals import NO_ANIMAL
 from retracker.media.labels.naming import NOTHING, Known, folded, identified
@@ -91,7 +91,7 @@ def _with_landmarks(
         raise ValueError("the labels have no labelled frame to learn from, only frames without an animal")
     labels = _laid_out(frames, known, landmarks or (), (), may_guess=may_guess)
     still, is_sure = still_parts(labels)
-    still = [part for part in still if all(part != own for _, own in known.values())]
+    still = _new_parts(still, known)
     if still and is_sure and landmarks is None:
         labels = _laid_out(frames, known, (), still, may_guess=may_guess).with_remarks(
             f"Points that stay in place while the animal moves are learnt as landmarks ({counted(still)}). "
@@ -102,6 +102,12 @@ def _with_landmarks(
             f"Some points stay in place while the others move ({counted(still)}). They are learnt as parts "
             "of the animal; if they belong to none, name them as landmarks (--landmarks)."
         )
+    if distant := _new_parts(distant_parts(labels), known):
+        labels = labels.with_remarks(
+            f"Some points with few labels lie far from the others ({counted(distant)}). They are learnt as "
+            "parts of the animal, which enlarges its crops; if they belong to none, name them as landmarks "
+            "(--landmarks)."
+        )
     if groups := independent_groups(labels):
         return labels.with_remarks(
             f"These groups of points move independently, but are learnt as one body: "
@@ -109,6 +115,10 @@ def _with_landmarks(
             "label its individual; name points of no animal as landmarks (--landmarks)."
         )
     return labels
+
+
+def _new_parts(parts: Sequence[str], known: Known) -> list[str]:
+    return [part for part in parts if all(part != own for _, own in known.values())]
 
 
 def _laid_out(

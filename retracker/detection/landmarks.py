@@ -20,10 +20,8 @@ CROSSES = 0.25  # of the image's side: the travel of what crosses the image
 STEADY = 0.7  # mean resultant length of headings that keep to one side; an even half circle has 0.64
 ENCLOSED = 0.9  # share of the frames in which an animal is inside the box around its arena's points
 INDEPENDENT = 0.08  # body lengths by which the distance of two groups usually differs from its median
-MAX_MEASURED, MAX_COMPARED = (
-    50,
-    30,
-)  # animals whose distances are measured, and parts with which one is compared
+MAX_MEASURED = 50  # animals whose distances are measured
+MAX_COMPARED = 30  # parts with which one is compared
 
 
 def still_parts(labels: LabelledFrames) -> tuple[list[str], bool]:
@@ -55,6 +53,17 @@ def still_parts(labels: LabelledFrames) -> tuple[list[str], bool]:
         or _is_enclosed(centres, points[..., is_still])
     )
     return still, bool(travel_px >= ROAMS * length and is_free)
+
+
+def distant_parts(labels: LabelledFrames) -> list[str]:
+    """Find the parts that have too few labels to tell how they move, and lie a body length off the animal."""
+    animals = np.concatenate([as_complex(frame.points) for frame in labels.frames])
+    is_rare = np.isfinite(animals).sum(0) < MIN_FRAMES
+    bodies = animals[:, ~is_rare]
+    if bodies.shape[1] < 2 or not (length := np.median(lengths_of(bodies))):
+        return []
+    gaps = {n: np.fmin.reduce(abs(bodies - animals[:, n, None]), axis=None) for n in np.flatnonzero(is_rare)}
+    return [labels.parts[n] for n, gap in gaps.items() if gap > length]
 
 
 def independent_groups(labels: LabelledFrames) -> list[list[str]]:

@@ -137,12 +137,19 @@ def renamed(**names):
     ("scene", "remark"),
     [
         (two_as_one, "move independently"),
+        (lambda t: mouse(t) if t else in_arena(t), "few labels lie far from the others (3: corner_a"),
         (renamed(nose="snout"), "never labelled together (nose and snout)"),
         (renamed(leftear="rightear", rightear="leftear"), "changed sides in 5 of 10"),
     ],
 )
 def test_labels_that_do_not_fit_one_body_are_named(tmp_path, scene, remark):
     assert remark in planned(labels_of(scene), tmp_path)[1]
+
+
+@pytest.mark.parametrize(("shift_px", "is_named"), [(1, True), (10, False)])
+def test_an_animal_that_is_labelled_twice_is_named(tmp_path, shift_px, is_named):
+    copy = [one._replace(x=one.x + shift_px) for one in labels_of(mouse) if one.frame == 3]
+    assert ("learnt as two (arena, frame 3)" in planned(labels_of(mouse) + copy, tmp_path)[1]) == is_named
 
 
 def test_ordinary_labels_get_no_remark(tmp_path):
