@@ -233,3 +233,8 @@ def test_the_columns_of_a_table_that_are_not_read_are_named(tmp_path):
     (tmp_path / "day1.csv").write_text("t,x,y,name,animal\n1,5,6,nose,ann\n")
     read = read_labelled_frames([tmp_path / "day1.csv"], film(tmp_path / "day1.mp4"))
     assert "but not animal" in read.remarks[0]
+
+
+def test_a_column_frame_is_not_said_to_be_unread(tmp_path):
+    (tmp_path / "day1.csv").write_text("frame,x,y,name\n1,5,6,nose\n")
+    assert not read_labelled_frames([tmp_path / "day1.csv"], film(tmp_path / "day1.mp4")).remarks

@@ -16,7 +16,7 @@ from retracker.media.labels.formats import unknown_format
 from retracker.media.labels.individuals import are_several, named, parts_of, point_name
 from retracker.media.labels.records import Label, LabelFile, Provenance, listed
 from retracker.media.labels.summaries import refuse_summary
-from retracker.media.text_tables import NoTable, read_number_table
+from retracker.media.text_tables import FRAME, NoTable, read_number_table
 from retracker.media.track_files import INDIVIDUAL, NAME, is_npz, read_edges, read_point_names, read_predicted
 from retracker.types import current_parts
 
@@ -80,21 +80,20 @@ def read_plain_queries(path: str | Path, columns: tuple[str, ...] = COLUMNS) -> 
 
 def read_query_table(path: Path) -> LabelFile:
     """A table of queries as labels that a person placed. A row without x and y takes a label back."""
-    rows, names, individuals, unread = _table(path, COLUMNS, allows_hidden=True)
+    rows, names, individuals, remark = _table(path, COLUMNS, allows_hidden=True)
     labels = []
     stated: Sequence[str | None] = individuals or [None] * len(names)
     parts = parts_of(names, stated)
     for (t, x, y), name, individual, part in zip(rows.tolist(), names, stated, parts, strict=True):
         provenance = Provenance.REJECTED if isnan(x) else Provenance.PLACED
         labels.append(Label(part, t, x, y, individual, provenance, name="" if part == name else name))
-    remark = f"the columns t, x, y, {NAME} and {INDIVIDUAL} are read, but not {listed(unread)}"
-    return named(LabelFile("a table", labels, remark if unread else ""))
+    return named(LabelFile("a table", labels, remark))
 
 
 def _table(
     path: str | Path, columns: tuple[str, ...], *, allows_hidden: bool = False
-) -> tuple[Float[Tensor, "N C"], list[str], list[str], list[str]]:
-    """Read its rows, their names, their individuals if it has that column, and the other columns' names."""
+) -> tuple[Float[Tensor, "N C"], list[str], list[str], str]:
+    """Read its rows, their names, their individuals if it has that column, and a remark on other columns."""
     names = ",".join(columns)
     try:
         table = read_number_table(path, columns, bare=True, texts=[NAME, INDIVIDUAL, VIDEO])
@@ -120,12 +119,15 @@ def _table(
         line, t = table.lines[fractional.argmax()], rows[fractional.argmax(), 0]
         hint = "if these are seconds from Tracker, give its .trk file"
         raise ValueError(f"{path}, line {line}: expected a whole frame number as t, got {t:g}; {hint}")
-    unread = [name for name in table.names if name and name not in (*columns, NAME, INDIVIDUAL)]
+    frame = next((name for name in FRAME if name in table.names), "t")
+    read = (frame, "x", "y", NAME, INDIVIDUAL)
+    unread = [name for name in table.names if name and name not in read]
+    remark = f"the columns {frame}, x, y, {NAME} and {INDIVIDUAL} are read, but not {listed(unread)}"
     return (
         torch.from_numpy(rows),
         table.texts.get(NAME, [""] * len(rows)),
         table.texts.get(INDIVIDUAL, []),
-        unread,
+        remark if unread else "",
     )
 
 
