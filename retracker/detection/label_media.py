@@ -6,7 +6,7 @@ from pathlib import Path
 from retracker.media.files import open_npz
 from retracker.media.folders import is_result, pictures_in
 from retracker.media.labels.moved import Match, SearchedFolder
-from retracker.media.labels.records import Label, LabelFile, LabelledVideo, StoredVideo, listed
+from retracker.media.labels.records import Label, LabelFile, LabelledVideo, StoredVideo, folder_of, listed
 from retracker.media.labels.videos import (
     are_of_one_series,
     find_image,
@@ -14,6 +14,7 @@ from retracker.media.labels.videos import (
     image_file,
     labels_of_video,
     namesakes,
+    other_length,
     placed_labels,
     video_named,
 )
@@ -59,6 +60,7 @@ class SourceMedia:
                 self._guesses[f"{_called(stored)} is taken to be {_name_of(self.default)}"] = None
             elif self._is_guessed and not stored.name and videos[stored] is self.default:
                 self._guesses[f"its labels are taken to be of {_name_of(self.default)}"] = None
+        self._note_surprises(videos)
         return videos
 
     def with_moved_images(self, by_video: ByVideo) -> ByVideo:
@@ -111,6 +113,16 @@ class SourceMedia:
             remarks.append(f"{problem}: name the folder that holds these with --video")
         return remarks
 
+    def _note_surprises(self, videos: dict[StoredVideo, LabelledVideo]) -> None:
+        """Note the videos whose length has changed, and a given file that others were preferred to."""
+        lengths = (other_length(stored, video) for stored, video in videos.items())
+        self._guesses |= dict.fromkeys(filter(None, lengths))
+        used = [video.place for video in videos.values() if video.place]
+        is_given_file = self.is_alone and self.given.place and not self.given.is_images
+        if is_given_file and used and self.given.place not in used:
+            own = listed(place.name for place in used)
+            self._guesses[f"{self.given.path} is not used, as the labels have their own video ({own})"] = None
+
     def _is_of_videos(self) -> bool:
         """Whether a folder was given that is no video of frames. One of videos may have their thumbnails."""
         if self.folder.root is None:
@@ -161,7 +173,13 @@ class SourceMedia:
         video = self.given if is_given and (self.is_alone or found is None) else LabelledVideo(found)
         # Of namesakes from several folders, at most one is the file that was found.
         rivals = {one.path for one in namesakes(by_video, video)}
-        return video if rivals <= {stored.path} else NO_VIDEO
+        if not rivals <= {stored.path}:
+            return NO_VIDEO
+        if video is self.given and video.place and not self.is_alone:  # it may be another source's namesake
+            if are_of_one_series(folder_of(stored.path), video.place.parent.name):
+                return NO_VIDEO
+            self._guesses[f"{_called(stored)} is taken to be {_name_of(video)}"] = None
+        return video
 
     def _moved_videos(self, nearby: dict[StoredVideo, LabelledVideo]) -> dict[StoredVideo, LabelledVideo]:
         """Find those videos below the folder that are not near the source, or only as a namesake."""

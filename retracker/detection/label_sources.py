@@ -37,6 +37,7 @@ from retracker.media.labels.videos import (
     video_frame,
     video_frames,
 )
+from retracker.media.resizing import format_size
 from retracker.results.tracked_frames import Progress
 
 MIN_DENSE_FRAMES = 5  # of each densely labelled clip
@@ -44,7 +45,10 @@ NOT_LEARNT = {
     Provenance.PREDICTED: "predictions are left out",
     Provenance.REJECTED: "labels that are marked as wrong are left out",
 }
-NO_IMAGE = "frames are left out whose image or video is missing, damaged or of another size"
+NO_IMAGE = "frames are left out whose image cannot be read"
+OTHER_IMAGE = "images that are not their video's frames are used without it"
+FROM_VIDEO = "images that are missing or cannot be read are taken from their video"
+OTHER_VIDEO = "frames are left out that have no image, and whose video differs from the other labelled images"
 
 
 class SourceFrame(NamedTuple):
@@ -129,6 +133,13 @@ def _read_frames(
             pixels = image if room >= 0 else partial(_image_again, labels, video, media.path)
             bare = replace(frame.bare, pixels=pixels, recording=str(video.place or stored.name))
             usable[stored, n] = frame._replace(bare=bare)
+
+    # A video that was cut or resized after the labelling cannot stand in for an image.
+    changed = {stored for (stored, _), (problem, _) in problems.items() if problem == OTHER_IMAGE}
+    for (stored, n), (problem, name) in problems.items():
+        if problem == FROM_VIDEO and stored in changed:
+            problems[stored, n] = OTHER_VIDEO, name
+            del usable[stored, n]
     frames = [usable[place] for place in places if place in usable]
     return frames, [problems[place] for place in places if place in problems]
 
@@ -192,36 +203,53 @@ def _image_of(
     if not any(map(is_answer, labels)):
         return None, NO_VIDEO, "frames without a label are left out"
     is_unreadable = video.path is not None and video.frames is None
-    if decoded is not None and first.video.size not in (None, decoded.shape[:2]):
+    why_none = _lacking(first, video)
+    if decoded is not None and (resized := _other_size(first, decoded)):
+        why_none = resized
         left, top, right, bottom = first.video.crop or (0, 0, 0, 0)
         decoded, video = decoded[top:bottom, left:right].copy(), NO_VIDEO
         decoded = decoded if decoded.shape[:2] == first.video.size else None
     image = _own_image(first, source)
+    if image is not None and first.video.is_stills and (resized := _other_size(first, image)):
+        return None, NO_VIDEO, resized
 
     if is_unreadable:
         fate = "frames are left out" if image is None else "images are used alone"
         return image, NO_VIDEO, f"{video.path} cannot be decoded, so its {fate}"
     if image is None and decoded is None:
-        return None, NO_VIDEO, NO_IMAGE
+        return None, NO_VIDEO, why_none
     if image is None and first.image and any((first.video.crop or ())[:2]):
         return None, NO_VIDEO, "frames are left out whose image is missing and may have been cropped"
     if image is None or (decoded is not None and is_same_image(image, decoded, placed)):
-        return decoded, NO_VIDEO if first.video.is_stills else video, ""
-    return (
-        image,
-        NO_VIDEO,
-        "" if video.frames is None else "images that are not their video's frames are used without it",
-    )
+        is_stand_in = image is None and first.image and not video.is_images
+        return decoded, NO_VIDEO if first.video.is_stills else video, FROM_VIDEO if is_stand_in else ""
+    return image, NO_VIDEO, "" if video.frames is None else OTHER_IMAGE
+
+
+def _lacking(label: Label, video: LabelledVideo) -> str:
+    """Say why a video may not give a label's frame."""
+    count = None if video.frames is None else video.frames.declared()
+    number = frame_in(label, video)
+    if count and (number < 0 or number >= count):
+        return f"frames are left out that lie outside their video, which has the frames 0 to {count - 1}"
+    return NO_IMAGE
+
+
+def _other_size(label: Label, image: Image) -> str:
+    """Say that an image does not have the size that was labelled; empty if it may have."""
+    size = image.shape[0], image.shape[1]
+    if label.video.size is None or label.video.size == size:
+        return ""
+    sizes = f"{format_size(size)}, but were labelled at {format_size(label.video.size)}"
+    return f"frames are left out that have {sizes}"
 
 
 def _own_image(label: Label, source: Path) -> Image | None:
-    """The image that a label was placed on, unless it is missing or damaged, or is a resized still."""
+    """The image that a label was placed on, unless it is missing or damaged."""
     try:
-        image = labelled_image(label, source)
+        return labelled_image(label, source)
     except (ValueError, OSError):
         return None
-    is_resized = image is not None and label.video.size not in (None, image.shape[:2])
-    return None if is_resized and label.video.is_stills else image
 
 
 def _image_again(labels: list[Label], video: LabelledVideo, source: Path) -> Image:

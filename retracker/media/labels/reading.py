@@ -18,7 +18,7 @@ from retracker.media.labels.formats.coco import json_files
 from retracker.media.labels.formats.deeplabcut import configuration_of, project_tables
 from retracker.media.labels.queries import Labels, read_plain_queries
 from retracker.media.labels.records import Label, LabelFile, LabelledVideo, Provenance, StoredVideo, listed
-from retracker.media.labels.videos import frame_in, labels_of_video, uncropped
+from retracker.media.labels.videos import frame_in, labels_of_video, other_length, uncropped
 from retracker.media.resizing import Size
 from retracker.media.sources import WHOLE, FrameSource, Window
 from retracker.media.track_files import is_npz
@@ -91,7 +91,8 @@ def find_labels(
     labels, skipped = _in_window(labels, window, file)
 
     kind = "first confident predictions" if are_predictions else "labels"
-    remarks = [of_other_video, cropped, unnumbered, *misplaced, skipped, *unused, usable.file.remark]
+    cut = other_length(labels[0].video, labelled)
+    remarks = [of_other_video, cut, cropped, unnumbered, *misplaced, skipped, *unused, usable.file.remark]
     names = tuple(label.name for label in labels)
     states_individuals = any(label.individual is not None for label in labels)
     queries = torch.tensor([[label.frame, label.x, label.y] for label in labels], dtype=torch.float64)

@@ -51,6 +51,7 @@ class StoredVideo(NamedTuple):
     frames: FrameSource | None = None  # of a video that is in memory
     is_stills: bool = False  # these frames do not follow each other
     package: str = ""  # the file that holds ``dataset``, if that is not the file of the labels
+    num_frames: int | None = None  # when it was labelled
 
     @classmethod
     def of(cls, video: Any, name: str = "video") -> "StoredVideo":

@@ -13,7 +13,7 @@ from contextlib import suppress
 from datetime import date
 from functools import cache
 from itertools import pairwise, product
-from math import isnan, nan
+from math import dist, isnan, nan
 from pathlib import Path, PureWindowsPath
 from typing import Any, NamedTuple
 from unicodedata import normalize
@@ -55,6 +55,7 @@ TRACKED_SUMS = "tracked_frames.json"  # what releases up to 0.4.0 wrote in its p
 LEVELS = ("scorer", "individuals", "bodyparts", "coords")  # of a table's columns
 RESULT = re.compile(r"(.+?)(?:DLC|DeepCut)_\w*[sS]huffle\d")  # how predictions are named after the video
 UNLABELLED, SEEN = 0, 2  # in Lightning Pose's column visible; 1 is occluded
+ROUNDED_PX = 1.0  # by which a spreadsheet may move a label when it saves fewer digits
 MAX_ROWS = 10**8  # of predictions: more than a month of video
 MAX_CONFIG_BYTES = 2**22  # some 20,000 videos
 
@@ -144,6 +145,7 @@ def _project(path: Path, tables: list[Path]) -> LabelFile:
 
     rows: list[list[Label]] = []
     copied: list[list[Label]] = []  # rows of the images of another folder
+    disputed = []  # folders whose two tables differ
     remarks = [config.remark, other_scorers]
     lines: Mapping[str, int] = {}
     for table in tables:
@@ -155,21 +157,48 @@ def _project(path: Path, tables: list[Path]) -> LabelFile:
             unreadable[own] = str(error)
             continue
         remarks.append(file.remark)
+        if _differs_from_hdf(table, images):
+            disputed.append(own)
         lines = file.lines if table == path else lines
         for labels in images:
             name = labels[0].video.name or own
             video = videos.get(name, StoredVideo(name))
             (rows if name == own else copied).append([label._replace(video=video) for label in labels])
 
+    if disputed:
+        remedy = "to use the .h5, as DeepLabCut does, move the .csv away"
+        remarks.append(f"from the .csv where the .h5 has other labels ({listed(disputed)}; {remedy})")
     labels, twice = _each_image_once([*rows, *copied])
+    labels, unlisted = _of_listed_parts(labels, config)
+    remark = _joined(*remarks, unlisted, twice)
+    return LabelFile(PROGRAM, labels, remark, unreadable=unreadable, lines=lines, edges=config.edges)
+
+
+def _of_listed_parts(labels: list[Label], config: Configuration) -> tuple[list[Label], str]:
+    """Keep the labels of the configuration's parts, or all if it has none of them. Returns a remark, too."""
     parts = {*config.parts, *config.landmarks}
     known = [label for label in labels if label.part in parts] or labels
     unknown = {label.part: None for label in labels if label.has_position and label.part not in parts}
     if unknown and len(known) < len(labels):
-        remarks.append(f"without the parts that {CONFIG} does not list ({listed(unknown)})")
-    return LabelFile(
-        PROGRAM, known, _joined(*remarks, twice), unreadable=unreadable, lines=lines, edges=config.edges
-    )
+        return known, f"without the parts that {CONFIG} does not list ({listed(unknown)})"
+    return known, ""
+
+
+def _differs_from_hdf(table: Path, images: list[list[Label]]) -> bool:
+    """Tell whether only one of a folder's two tables was edited. An unreadable .h5 tells nothing."""
+    hdf = table.with_suffix(".h5")
+    if hdf == table or not hdf.is_file():
+        return False
+    try:
+        other = _positions(read_table(hdf).labels)
+    except (ValueError, OSError):
+        return False
+    own = _positions(label for labels in images for label in labels)
+    return own.keys() != other.keys() or any(dist(own[cell], other[cell]) > ROUNDED_PX for cell in own)
+
+
+def _positions(labels: Iterable[Label]) -> dict[tuple, tuple[float, float]]:
+    return {(one.image, one.individual, one.part): (one.x, one.y) for one in labels if one.has_position}
 
 
 def _counting_tables(tables: list[Path], config: Configuration) -> tuple[list[Path], dict[str, str], str]:

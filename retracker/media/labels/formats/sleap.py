@@ -187,13 +187,14 @@ def _video(video: Any) -> tuple[StoredVideo, list[str]]:
     crop = tuple(map(int, about["crop"])) if about.get("crop") else None
     dataset = about["dataset"] if _is_package(video) else ""
     package = video.filename if dataset and about.get("filename") != "." else ""
+    num_frames = int(about["shape"][0]) if size and not dataset else None  # a package counts its own
     while video.source_video is not None:
         video = video.source_video
     stored = StoredVideo(crop=crop, dataset=dataset, package=package)  # type: ignore[arg-type]  # of four
     if not isinstance(video.filename, str):
         return stored, video.filename
     path = "" if _is_package(video) else video.filename
-    return stored._replace(name=stem_of(path), path=path, size=size), []
+    return stored._replace(name=stem_of(path), path=path, size=size, num_frames=num_frames), []
 
 
 def _is_package(video: Any) -> bool:
