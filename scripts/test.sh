@@ -40,6 +40,7 @@ prepare() {
     install_retracker "$@"
     "$PYTHON" -m ruff check .
     "$PYTHON" -m ruff format --check .
+    bash scripts/javascript.sh
     # With PYTHONDONTWRITEBYTECODE, as in most containers, each process that a test starts would do this again.
     "$PYTHON" -m compileall -q retracker
 }
