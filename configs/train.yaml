@@ -35,7 +35,7 @@ gpu_memory_gb: null # GiB that they are chosen for; null: those of this machine'
 pilot_minutes: null # train only so long, keep nothing, and report memory, speed and the days of the whole run
 global_batch: null # clips per step over all processes, reached by accumulating gradients; null: no accumulation
 target_batch: null # the same, but where the processes do not divide it, the nearest number that they do
-data_root: ${paths.data_root} # folder of the data sets, or any URL supported by fsspec
+data_root: ${paths.data_root} # folder of the datasets, or any URL supported by fsspec
 labelled_videos: auto # a folder of yours, to watch and to choose stages on; auto: data_root/tracks_folder_val, if any; null: none
 cache:
   _target_: retracker.data.cache.DiskCache

@@ -508,4 +508,4 @@ def print_outcome(trainer: pl.Trainer, folder: Path) -> None:
     say(f"trained {trainer.global_step} steps{stopped}{measured}")
     say(f"checkpoints: {folder / 'checkpoints'}")
     say(f"summary: {folder / 'summary.html'}")
-    say(f"curves and pictures: tensorboard --logdir {shlex.quote(str(folder))}")
+    say(f"curves and images: tensorboard --logdir {shlex.quote(str(folder))}")

@@ -39,7 +39,7 @@ track --out "$OUT"
 "$PYTHON" -m retracker visualize "$bikes" "$OUT/bikes_tracks.npz" --sheet 4 --out "$OUT/bikes.png"
 cat <<TRACKED
 
-The film:    $PWD/$OUT/bikes_tracks.mp4
+The video:   $PWD/$OUT/bikes_tracks.mp4
 A picture:   $PWD/$OUT/bikes.png
 Your own:    source $VENV/bin/activate; retracker track clip.mp4 --grid 20
 TRACKED

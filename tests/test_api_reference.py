@@ -1,5 +1,8 @@
 """The reference has every public name, and the present tracking settings."""
 
+import inspect
+import re
+
 import api_reference
 
 import retracker
@@ -19,3 +22,8 @@ def test_a_page_that_differs_fails_the_check(tmp_path, capsys):
 def test_every_public_name_is_listed():
     lines = (api_reference.ROOT / "docs/api.md").read_text(encoding="utf-8").splitlines()
     assert [name for name in retracker.__all__ if f"::: retracker.{name}" not in lines] == []
+
+
+def test_track_describes_each_of_its_parameters():
+    described = re.findall(r"^    ([a-z_]+): ", inspect.getdoc(retracker.track), re.MULTILINE)
+    assert described == list(inspect.signature(retracker.track).parameters)

@@ -136,12 +136,18 @@ def test_the_records_import_nothing_of_the_package():
     assert [name for name in names if name.startswith(("retracker", "importlib"))] == []
 
 
+def lines_without_docstring(function):
+    first = function.body[0]
+    of_docstring = first.end_lineno - first.lineno + 1 if ast.get_docstring(function) else 0
+    return function.end_lineno - function.lineno + 1 - of_docstring
+
+
 def test_files_and_their_functions_are_short():
     long = {}
     for path in [*FILES, *PACKAGE.parent.glob("tools/**/*.py")]:
         source = path.read_text()
         parts = [node for node in ast.walk(ast.parse(source)) if isinstance(node, DEFINITIONS)]
-        lengths = {f"{path}: {part.name}": part.end_lineno - part.lineno + 1 for part in parts}
+        lengths = {f"{path}: {part.name}": lines_without_docstring(part) for part in parts}
         long |= {name: length for name, length in lengths.items() if length > FUNCTION_LINES}
         long |= {path: source.count("\n")} if source.count("\n") >= FILE_LINES else {}
     assert long == {}

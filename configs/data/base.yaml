@@ -5,7 +5,7 @@ defaults:
 
 _target_: retracker.data.datamodule.DataModule
 train: {}
-weights: {} # sampling weight of each data set of ``train``; default 1
+weights: {} # sampling weight of each dataset of ``train``; default 1
 window: # how clips are cut from recordings
   _target_: retracker.data.stream.Window
   num_frames: 24 # at most: shorter recordings give shorter clips

@@ -1,4 +1,4 @@
-# All tracking data sets with a reader, clips of up to 24 frames. Leave out what you do not have, such as
+# All tracking datasets with a reader, clips of up to 24 frames. Leave out what you do not have, such as
 # ~data.train.k_epic ~data.weights.k_epic
 defaults:
   - tracking_mix

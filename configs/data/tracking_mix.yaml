@@ -1,4 +1,4 @@
-# Six tracking data sets, clips of up to 24 frames. Leave out what you do not have, such as
+# Six tracking datasets, clips of up to 24 frames. Leave out what you do not have, such as
 # ~data.train.k_epic ~data.weights.k_epic
 defaults:
   - base

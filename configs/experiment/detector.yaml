@@ -11,7 +11,7 @@ defaults:
   - _self_
 
 name: detector
-labels: ??? # a project of DeepLabCut, SLEAP or the page, a table of named queries or a tracks_folder; or a list
+labels: ??? # a project of DeepLabCut, SLEAP or the browser app, a table of named queries or a tracks_folder; or a list
 video: null # of labels that do not say where theirs is
 landmarks: auto # points of no animal, beside those that the labels state: a list; auto: those that stay while it moves
 resume: auto

@@ -1,6 +1,6 @@
 # @package _global_
 # The recipe of the weights `dino`: `tiny` stays as it is, and the layers that join DINOv2 to it learn from what needs meaning:
-# long gaps, turning bodies, wide baselines, and model-labelled films (retracker self-train label --frames 64, then labels=).
+# long gaps, turning bodies, wide baselines, and model-labelled videos (retracker self-train label --frames 64, then labels=).
 defaults:
   - arena
   - /dataset@data.train.films: pseudo_labels

@@ -1,6 +1,6 @@
 # @package _global_
 # Wide-baseline matching on rendered posed pairs: 2 pairs per step, 256 x 256 px, 256 points, 1,024 coarse anchors.
-# A pair is a clip of two frames, so network and loss are those of tracking. data=matching_mix uses public data sets.
+# A pair is a clip of two frames, so network and loss are those of tracking. data=matching_mix uses public datasets.
 defaults:
   - override /model: tiny
   - override /data: synthetic_posed

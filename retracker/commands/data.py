@@ -290,7 +290,7 @@ def open_data_set(name: str, root: str | None, overrides: Sequence[str], *, rere
 def configure_data_set(name: str, root: str | None, overrides: Sequence[str], *, rereads: bool) -> DictConfig:
     """Compose the settings of a training, with those of the dataset as ``opened``."""
     if name not in known_data_sets():
-        raise ValueError(f"{name}: no such data set; known are {', '.join(known_data_sets())}")
+        raise ValueError(f"{name}: no such dataset; known are {', '.join(known_data_sets())}")
     cfg: Any = OmegaConf.load(config_dir() / "train.yaml")
     cfg.paths = OmegaConf.load(config_dir() / "paths" / "default.yaml")
     cfg.opened = OmegaConf.load(config_files("dataset")[name])

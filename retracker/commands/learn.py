@@ -81,6 +81,6 @@ def print_report(detector: Detector, folder: Path, file: Path, *, has_earlier: b
         say(detector.report.caveat)
         if has_earlier:
             say("Proposed points that you did not move make these errors look smaller than they are.")
-        say(f"picture (rings: labels, dots: found): {folder / learning.PICTURE}")
+        say(f"image (rings: labels, dots: found): {folder / learning.PICTURE}")
     say(f"curves: tensorboard --logdir {shlex.quote(str(folder))}")
     say(f"wrote {file}; to use it: retracker track VIDEO --queries {shlex.quote(str(file))}")

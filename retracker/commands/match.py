@@ -74,7 +74,7 @@ def _check_arguments(args: Namespace) -> None:
         (args.solver and not args.geometry, "--solver: needs --geometry"),
         (args.threshold is not None and not args.geometry, "--threshold: needs --geometry"),
         (args.warp_grid and not args.warp, "--warp-grid: needs --warp"),
-        (args.pairs and args.stitch is not None, "--stitch: expected the pictures themselves, not --pairs"),
+        (args.pairs and args.stitch is not None, "--stitch: expected the images themselves, not --pairs"),
         (args.pairs and args.image_a, "--pairs: names the images itself, expected none beside it"),
         (args.pairs and points, "--pairs: matches grids or corners, expected neither --points nor --queries"),
         (cameras and not essential, "--camera-a and --camera-b: expected only with --geometry essential"),

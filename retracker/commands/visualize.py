@@ -71,7 +71,7 @@ def _check_arguments(args: Namespace, out: Path) -> None:
     shell.check_positive("--sheet", args.sheet)
     num_files, sheets = len(args.tracks), args.spacetime
     inputs = [path.resolve() for path in (args.video, *args.tracks, args.truth) if path]
-    picture = f"expected --out with the name of a picture such as .png, got {out}"
+    picture = f"expected --out with the name of an image such as .png, got {out}"
     shell.refuse(
         (args.lines and (num_files > 1 or args.truth), "--lines: expected one file of tracks and no --truth"),
         (out.resolve() in inputs, f"--out: {out} is read, and would be overwritten"),

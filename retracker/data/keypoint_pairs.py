@@ -284,7 +284,7 @@ class FeatureFiles:
         stored = view.stored
         if stored is None:
             raise DataFault(
-                "extractor: features are read from files, but these pictures are made: take views of files, "
+                "extractor: features are read from files, but these images are made: take views of files, "
                 "as in data=booster_megadepth"
             )
         path = str(PurePosixPath(stored.path).with_suffix("")) + self.suffix

@@ -58,7 +58,7 @@ class Recordings(Dataset[VideoSample], ABC):
 
     def __getitem__(self, index: int) -> VideoSample:
         if not 0 <= index < len(self):
-            raise IndexError(f"recording {index} of a data set of {len(self)}")
+            raise IndexError(f"recording {index} of a dataset of {len(self)}")
         return self.read(index, range(self.num_frames(index)))
 
 
@@ -168,7 +168,7 @@ class Pairs(Dataset[PairSample], ABC):
 
     def __getitem__(self, index: int) -> PairSample:
         if not 0 <= index < len(self):
-            raise IndexError(f"pair {index} of a data set of {len(self)}")
+            raise IndexError(f"pair {index} of a dataset of {len(self)}")
         view0, view1 = self.view(index, 0), self.view(index, 1)
         if not (view0.depth.any() and view1.depth.any()):
             raise NoUsablePoints(f"{self.name(index)}: no depth is known")

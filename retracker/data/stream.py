@@ -86,7 +86,7 @@ class TrainingStream(Dataset[Any]):
         if not sources or weights.keys() - sources.keys():
             raise ValueError(
                 f"mixture: weights name {', '.join(weights) or 'nothing'}; "
-                f"the data sets are {', '.join(sources) or 'none'}"
+                f"the datasets are {', '.join(sources) or 'none'}"
             )
         share = np.array([weights.get(name, 1.0) for name in sources], dtype=float)
         if not np.isfinite(share).all() or (share < 0).any() or share.sum() == 0:
@@ -211,7 +211,7 @@ class ClipSource(Source):
         length = getattr(dataset, "num_frames", None)
         self.dataset, self.num_frames = dataset, length if isinstance(length, int) else None
         if len(dataset) == 0:
-            raise ValueError(f"{type(dataset).__name__}: an empty data set cannot be trained on")
+            raise ValueError(f"{type(dataset).__name__}: an empty dataset cannot be trained on")
 
     def draw(self, rng: np.random.Generator) -> VideoSample:
         index = int(rng.integers(len(self.dataset)))
@@ -296,7 +296,7 @@ class Scenes:
         numbers: dict[str, int] = {}
         scene = np.fromiter((numbers.setdefault(label, len(numbers)) for label in labels), np.int32)
         if len(scene) == 0:
-            raise ValueError("an empty data set cannot be trained on")
+            raise ValueError("an empty dataset cannot be trained on")
         sizes = np.bincount(scene)
         self.items = np.argsort(scene, kind="stable").astype(np.int32)  # scene by scene
         self.start = np.concatenate([[0], np.cumsum(sizes)])

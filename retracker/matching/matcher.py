@@ -79,7 +79,7 @@ class Matches(TensorStruct):
         Args:
             image_a: The first image that was matched.
             image_b: The second.
-            path: An image file. Without it, a picture is returned that shows in a notebook.
+            path: An image file. Without it, an image is returned that shows in a notebook.
             geometry: What ``verify`` returned for these matches. Inliers are then green, and the others red.
         """
         if geometry is not None and len(geometry.inliers) != len(self):

@@ -28,7 +28,7 @@ def stitch(pictures: Sequence[Picture], steps: Sequence[Matrix]) -> Picture:
     extent = np.ptp(corners, axis=0)
     longest_side = max(max(picture.shape) for picture in pictures)
     if not extent.max() < MAX_STRETCH * len(pictures) * longest_side:  # also catches NaN
-        raise ValueError("the pictures do not fit into one plane: the camera turned too far between them")
+        raise ValueError("the images do not fit into one plane: the camera turned too far between them")
     scale = min(1.0, (MAX_PIXELS / extent.prod()) ** 0.5)
     width, height = np.ceil(scale * extent).astype(int).tolist()
     to_canvas = np.array([[scale, 0.0, -scale * left], [0.0, scale, -scale * top], [0.0, 0.0, 1.0]])

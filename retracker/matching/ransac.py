@@ -71,7 +71,7 @@ class Geometry(TensorStruct):
 
     @property
     def description(self) -> str:
-        """What was estimated, and how."""
+        """The kind of geometry and the method that estimated it, as text."""
         noun = "homography" if self.kind == "homography" else f"{self.kind} matrix"
         return f"{noun}, {self.solver}, {self.threshold_px:g} px"
 

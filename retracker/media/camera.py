@@ -36,7 +36,7 @@ class CameraStream:
 
 @contextmanager
 def open_camera(source: int | str, timeout_s: float | int = 10.0) -> Iterator[CameraStream]:
-    """A camera by its number, a stream by its URL (rtsp://, http:// ...), or a video file in place of one.
+    """Open a camera by its number, a stream by its URL (rtsp://, http:// ...), or a video file.
 
     Raises ValueError if it cannot be opened or a device stops sending, FileNotFoundError for a missing file,
     and TimeoutError if a stream sends no frame for ``timeout_s``.

@@ -136,7 +136,7 @@ def _stride(result: VideoTracks) -> int:
 
 
 AFTER_EFFECTS = """\
-// After Effects: open the composition of the film, then File > Scripts > Run Script File...
+// After Effects: open the composition of the video, then File > Scripts > Run Script File...
 (function () {
     var video = %s, width = %d, height = %d;
     var points = %s;
@@ -163,7 +163,7 @@ AFTER_EFFECTS = """\
 })();"""
 
 BLENDER = '''\
-"""Blender: Scripting > Text > Open this file > Run Script. Then look at the film in the Movie Clip Editor."""
+"""Blender: Scripting > Text > Open this file > Run Script. Then see the video in the Movie Clip Editor."""
 
 import os
 
@@ -177,7 +177,7 @@ TRACKS = [
 
 
 def find_clip():
-    """The clip that is open already, or else the film's file."""
+    """The clip that is open already, or else the video's file."""
     for clip in bpy.data.movieclips:
         if os.path.basename(clip.filepath) == os.path.basename(VIDEO):
             return clip

@@ -104,7 +104,7 @@ class Fit:
 
     @property
     def lines(self) -> list[str]:
-        """What was fitted, and then each number, as people read them."""
+        """The fit as lines of text: a heading, and a line for each coefficient."""
         heading = f"{self.name}, frames {self.frames[0]} to {self.frames[1]}: {self.formula}"
         return [heading, *(repr(number) for number in (*self.coefficients, self.rate) if number)]
 

@@ -37,14 +37,14 @@ RAW_ENDINGS = frozenset("3fr arw cr2 cr3 dng erf nef nrw orf pef raf rw2 srw x3f
 SAVE_AS = "save or export it as PNG or JPEG"
 FOREIGN = (  # signatures of unsupported formats, and their messages
     (rb"....ftyp(hei|hev|mif1|msf1)", f"is a HEIC photo, a format that is not read; {SAVE_AS}"),
-    (rb"....ftypavi", "is an AVIF picture, which Pillow reads from version 11.3 on (pip install -U pillow)"),
-    (rb"\xff\x0a|....JXL ", f"is a JPEG XL picture, a format that is not read; {SAVE_AS}"),
-    (rb"v/1\x01|#\?|PF\s", "is an EXR, HDR or PFM picture, which is not read; save it as TIFF or PNG"),
-    (rb"%PDF", f"is a PDF document, not a picture; {SAVE_AS}"),
+    (rb"....ftypavi", "is an AVIF image, which Pillow reads from version 11.3 on (pip install -U pillow)"),
+    (rb"\xff\x0a|....JXL ", f"is a JPEG XL image, a format that is not read; {SAVE_AS}"),
+    (rb"v/1\x01|#\?|PF\s", "is an EXR, HDR or PFM image, which is not read; save it as TIFF or PNG"),
+    (rb"%PDF", f"is a PDF document, not an image; {SAVE_AS}"),
     (rb"\s*(<\?xml.*)?(<!--.*)?(<!DOCTYPE svg.*)?<svg", f"is an SVG drawing, which has no pixels; {SAVE_AS}"),
-    (rb"\s*<(!doctype )?html", "is a web page, not a picture; download the picture itself"),
-    (rb"version https://git-lfs", "is a Git LFS pointer, not the picture itself (git lfs pull fetches it)"),
-    (rb"....ftyp|\x1a\x45\xdf\xa3|RIFF....AVI ", "is a video, not a picture"),
+    (rb"\s*<(!doctype )?html", "is a web page, not an image; download the image itself"),
+    (rb"version https://git-lfs", "is a Git LFS pointer, not the image itself (git lfs pull fetches it)"),
+    (rb"....ftyp|\x1a\x45\xdf\xa3|RIFF....AVI ", "is a video, not an image"),
 )
 TIFF_SIGNATURES = (b"II*\0", b"MM\0*", b"II+\0", b"MM\0+")  # in both byte orders; + is BigTIFF
 DECODING_ERRORS = (  # what Pillow, tifffile and OpenCV raise for damaged files

@@ -253,7 +253,7 @@ class ImageFiles(FrameArray):
 
     def __init__(self, where: str | Path, files: Sequence[Path], window: Window) -> None:
         if not files:
-            raise ValueError(f"{where}: holds no picture and no video")
+            raise ValueError(f"{where}: holds no image and no video")
         self.files = files
         self._times: list[float] | None = None
         self._is_stack = len(files) == 1 and (is_tiff(files[0]) or count_pages(files[0]) > 1)
@@ -480,7 +480,7 @@ def rgb(frame: Tensor | np.ndarray | Image.Image | av.VideoFrame) -> Frame:
     raise ValueError(
         f"expected a frame of shape (3, H, W) or (H, W, 3) and type uint8, "
         f"got shape {shape} and type {dtype}; "
-        "bring deeper ones to 0 ... 255, all frames of a film alike"
+        "bring deeper ones to 0 ... 255, all frames of a video alike"
     )
 
 

@@ -53,7 +53,7 @@ class Scale:
     def between(
         start: Sequence[float], end: Sequence[float], length: float, unit: str, pixel_aspect: float = 1.0
     ) -> "Scale":
-        """The scale at which two positions (x, y) in pixels are ``length`` apart."""
+        """Compute the scale at which two positions (x, y) in pixels are ``length`` apart."""
         distance = hypot((end[0] - start[0]) * pixel_aspect, end[1] - start[1])
         if distance < 1:
             raise ValueError(f"scale: expected two places that are at least 1 px apart, got {distance:g} px")
@@ -86,7 +86,7 @@ class Axes:
     def through(
         origin: Sequence[float], towards: Sequence[float], pixel_aspect: float = 1.0, *, flip_y: bool = False
     ) -> "Axes":
-        """The axes whose x axis runs from ``origin`` through ``towards``, both (x, y) in pixels."""
+        """Make the axes whose x axis runs from ``origin`` through ``towards``, both (x, y) in pixels."""
         right = (towards[0] - origin[0]) * pixel_aspect
         up = origin[1] - towards[1]
         if hypot(right, up) < 1:

@@ -377,7 +377,7 @@ def _open(path: str | Path) -> Iterator[tuple[InputContainer, av.VideoStream]]:
                 raise ValueError(f"{path}: holds no video stream")
             videos = [stream for stream in container.streams.video if not stream.disposition & STILL_IMAGE]
             if not videos:
-                raise ValueError(f"{path}: holds no film, only a still picture (a cover or a thumbnail)")
+                raise ValueError(f"{path}: holds no video, only a still image (a cover or a thumbnail)")
             video = videos[0] if len(videos) == 1 else _main_stream(name, videos)
             if video.codec_context is None:
                 raise ValueError(f"{path}: its video codec is not known")

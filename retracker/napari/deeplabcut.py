@@ -100,7 +100,7 @@ class ReTrackerPoints(TrackingModel):
     ) -> tuple[bool, str]:
         """Every keypoint that lies in the picture is seen at least in the reference frame."""
         found = len(outputs.keypoints) > 0
-        return found, "" if found else f"none of the {len(inputs.keypoints)} keypoints lies in the picture"
+        return found, "" if found else f"none of the {len(inputs.keypoints)} keypoints lies in the image"
 
 
 @register_backbone("ReTracker with DINOv2")

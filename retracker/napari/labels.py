@@ -74,11 +74,11 @@ def layer_of(labels: Iterable[Label], film: Image, name: str) -> Points:
     return Points(positions, features=features, text="label", name=name, **place_of(film))
 
 
-@magic_factory(call_button="Open", file={"label": "labels"})
+@magic_factory(call_button="Open", film={"label": "video"}, file={"label": "labels"})
 def open_labels(film: Image, file: Path) -> Points:
     """The labels that ``--queries`` would take from a file for this film. Raises ValueError or OSError."""
     if film is None or film.ndim != 3:
-        raise ValueError("ReTracker needs the film of the labels: open a video, or add an image layer.")
+        raise ValueError("ReTracker needs the video of the labels: open a video, or add an image layer.")
     read = (read_labels if holds_tracks(file) else read_queries)(file, film.source.path)
     show_info(f"{file.name}: {len(read.queries)} {read.description or 'queries'}")
     layer = layer_of(read.records or _records_of(read), film, file.stem)

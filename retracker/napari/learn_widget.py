@@ -181,7 +181,7 @@ class LearnPoints(Panel):
         if detector.report is not None:
             self._note(f"Errors on the held-out frames ({len(detector.report.frames)}):\n{detector.report}")
             self._note(detector.report.caveat)
-        self.status.value = "Choose a film, and press Detect."
+        self.status.value = "Choose a video, and press Detect."
         self._set_running(running=False)
 
     def _show(self, film: Image, detector: Detector, table: pd.DataFrame, proposed: list[int]) -> None:

@@ -35,7 +35,7 @@ class Panel(Container[Widget]):
         self._viewer, self._stop, self._messages = viewer, Event(), _Messages()
         self._models: dict[str, torch.nn.Module] = {}
         self._worker: Any = None
-        self.film = layer_box(Image, "film")
+        self.film = layer_box(Image, "video")
         self.points = layer_box(Points, "points")
         self.min_confidence = threshold_box()
         self.halt = PushButton(text="Stop", enabled=False)
@@ -50,7 +50,7 @@ class Panel(Container[Widget]):
         """Raises ValueError if it is no video."""
         film = self.film.value
         if film is None:
-            raise ValueError("ReTracker needs a film: open a video, or add an image layer.")
+            raise ValueError("ReTracker needs a video: open a video, or add an image layer.")
         if film.ndim != 3:
             raise ValueError(
                 f"{film.name}: expected frames of (y, x), got {film.ndim} axes; split it into single stacks."

@@ -30,7 +30,7 @@ BEFORE = ".before"  # is added to the name of a table that is kept as it was
 SIDEWAYS = (5, 6, 7, 8)  # the EXIF orientations that exchange height and width
 OPPOSITE_TURNS = {6: 8, 8: 6}  # each of the others undoes itself
 NO_PROJECT = (
-    "Open a film from your project's folder 'videos', and its config.yaml, with napari-deeplabcut, "
+    "Open a video from your project's folder 'videos', and its config.yaml, with napari-deeplabcut, "
     "and choose the two layers."
 )
 
@@ -39,7 +39,8 @@ Rows = dict[str, dict[Point, Label]]  # of a table, by the folder and the name o
 
 
 @magic_factory(
-    call_button="Save pictures and labels",
+    call_button="Save images and labels",
+    film={"label": "video"},
     every={
         "label": "every n-th",
         "min": 1,

@@ -88,7 +88,7 @@ class Measurement(Motion):
         """Plot quantities, one below the other.
 
         Args:
-            path: A .png, .pdf or .svg file. Without it, a picture is returned that shows in a notebook.
+            path: A .png, .pdf or .svg file. Without it, an image is returned that shows in a notebook.
             quantities: Some of x, y, path, speed, vx, vy, ax, ay, acceleration, angle and angular_velocity.
                 The default is those of ``fits``, or else x, y, speed and angle, as far as they are known.
             points: Names or ids of up to 12 points. The default is those of ``fits``, or else all but

@@ -59,7 +59,7 @@ class TrackingConfig:
         return all(getattr(self, name).enabled for name in (stage, *NEEDS.get(stage, ())))
 
     def override(self, changes: "TrackingConfig | Mapping[str, Any] | None") -> "TrackingConfig":
-        """A copy with some settings changed: ``{"motion.enabled": False}``, or the same as nested mappings.
+        """Return a copy with some settings changed: ``{"motion.enabled": False}``, or nested mappings.
 
         A whole ``TrackingConfig`` replaces all of them. Raises ValueError for an unknown name, and for a
         value of the wrong kind or out of range.
@@ -72,7 +72,7 @@ class TrackingConfig:
         return config
 
     def to_dict(self) -> dict[str, dict[str, Any]]:
-        """Plain values by stage and name, as weights and snapshots store them."""
+        """Return the plain values by stage and name, as weights and snapshots store them."""
         return asdict(self)
 
 

@@ -109,7 +109,7 @@ class OnlineTracker:
     @cached_property
     @usual_defaults()
     def net(self) -> ReTracker:
-        """What computes: the model, with the CPU backend's layers if it can have them."""
+        """The network that is run: the model, with the CPU backend's layers where these are available."""
         keep_freed_memory()
         return accelerate(self.model) if can_accelerate(self.model) else self.model
 
@@ -219,11 +219,11 @@ class OnlineTracker:
             self._groups[-1].add(keys[start : start + size], xy[start : start + size])
 
     def state_bytes(self) -> int:
-        """The memory that the points take; it does not grow with time."""
+        """Count the bytes that the points take. Their number does not grow with time."""
         return sum(x.nbytes for group in self._groups for x in group.state.tensors())
 
     def snapshot(self) -> dict[str, Any]:
-        """All that the tracks in later frames depend on: plain containers of tensors, for ``torch.save``."""
+        """Return the tracker's whole state as plain containers of tensors, for ``torch.save``."""
         snapshot = {
             "version": SNAPSHOT_VERSION,
             "weights": digest(self.model),
@@ -242,7 +242,7 @@ class OnlineTracker:
 
     @usual_defaults()
     def restore(self, kept: Mapping[str, Any]) -> None:
-        """Go on from a ``snapshot`` as if nothing had been in between, to the bit; also in another process.
+        """Continue from a ``snapshot``, also in another process, with exactly the same tracks.
 
         All settings, and the working size, are the snapshot's. Raises ValueError if it is none, is damaged,
         or was taken with other weights.

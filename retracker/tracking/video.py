@@ -84,31 +84,43 @@ def track(  # noqa: PLR0913 -- what is tracked (5), how (9), how much of it and 
 ) -> TrackResult:
     """Track points through a video.
 
-    ``queries`` has one row (t, x, y) for each point: its frame, and its position there in raster pixels. It
-    may also be a ``Grid``, a ``Mask``, a ``Dense`` layout, or a ``Detector``, which finds its own points.
-    ``Labels`` bring their names, animals and skeleton, and tell the result which of them are predictions.
-    ``video`` is a file, a folder or a pattern of images, an array, or a list or an iterator of frames: arrays
-    (3, H, W) or (H, W, 3), Pillow's images, or paths. ``fps`` is their rate, in place of the stored one.
+    Before its query's frame a point rests at its query, hidden, with confidence 0. Behind a hard cut, points
+    are hidden until they are confidently re-detected. The result's ``reason`` says why a point is hidden.
 
-    Before its query's frame a point rests at its query, hidden, with confidence 0. With ``backward`` it is
-    also tracked from its query back to the start; an iterator's frames up to the last query are then kept in
-    memory. Behind a hard cut, points are hidden until they are confidently re-detected, unless
-    ``visible_threshold`` is given. The result's ``reason`` says why a point is hidden.
+    Args:
+        model: The network, as ``load`` returns it.
+        video: A file, a folder or a pattern of images, an array, or a list or an iterator of frames: arrays
+            (3, H, W) or (H, W, 3), Pillow's images, or paths.
+        queries: One row (t, x, y) for each point: its frame, and its position there in raster pixels. It may
+            also be a ``Grid``, a ``Mask``, a ``Dense`` layout, or a ``Detector``, which finds its own points.
+            ``Labels`` bring their names, animals and skeleton, and say which of them are predictions.
+        backward: Whether points are also tracked from their queries back to the start. An iterator's frames
+            up to the last query are then kept in memory.
+        image_size: The network works on about ``image_size ** 2`` pixels of each frame. None is the model's
+            own size, or less for small videos.
+        progress: True for a bar, or a function that is called after each frame.
+        max_frames: Track at most so many frames, from the start of the video.
+        subpixel: Whether the patch around each query is aligned with the frames, which refines its position.
+        points_per_chunk: Limits the points of one pass through the video, as the free memory does anyway. It
+            changes at most rounding.
+        max_size: Limits the longer side, in pixels, of the frames with which patches are aligned.
+        stop: Once it returns True, tracking ends within two frames, and what is left has confidence 0.
+        visible_threshold: From 0 to 1, in place of the model's. With it, hard cuts hide no points.
+        config: Overrides of the model's ``TrackingConfig``, such as ``{"verifier.enabled": False}``.
+        fps: The frame rate, in place of the stored one.
+        names: A name for each query. Queries with the same name are *keyframes* of one point: its track
+            passes through all of them, and the frames between two are tracked from both ends, as with
+            ``backward``. The result lists the points in the order of their first rows. A name that is empty,
+            or occurs twice in one frame, joins no queries.
+        min_distance: No two named points are visible within so many pixels of each other, unless both were
+            given there. Tracks then depend on the other named points.
+        group_size: How many points go through the network at once, as in ``OnlineTracker``.
+        individuals: The animal of each query. Queries of different animals are never one point.
 
-    ``names`` has a name for each query. Queries with the same name are *keyframes* of one point: its track
-    passes through all of them, and the frames between two are tracked from both ends, as with ``backward``.
-    The result lists the points in the order of their first rows. A name that is empty, or occurs twice in one
-    frame, joins no queries. With ``min_distance``, no two named points are visible within so many pixels of
-    each other, unless both were given there; tracks then depend on the other named points. ``individuals``
-    has the animal of each query, as ``Labels`` does; queries of different animals are never one point.
-
-    ``image_size``, ``group_size``, ``subpixel``, ``max_size``, ``visible_threshold`` and ``config`` are those
-    of ``OnlineTracker``. ``points_per_chunk`` limits the points of one pass through the video, as the free
-    memory does anyway; it changes at most rounding. ``progress`` is True for a bar, or called after each
-    frame. Once ``stop()`` is True, tracking ends within two frames, and what is left has confidence 0.
-
-    Raises ValueError for a network that tracks no points, an unknown setting, an undecodable video, a query
-    that is not finite or not in the video, and tracks too large for memory; OSError for an unreadable file.
+    Raises:
+        ValueError: For a network that tracks no points, an unknown setting, an undecodable video, a query
+            that is not finite or not in the video, and tracks too large for memory.
+        OSError: For an unreadable file.
     """
     settings = image_size, group_size, subpixel, max_size, visible_threshold
     tracker = OnlineTracker(model, *settings, config=config)
@@ -177,7 +189,7 @@ def correct(
     keyframe: Tensor | np.ndarray | Sequence,
     **options: Any,
 ) -> TrackResult:
-    """Put a point of a result right in one frame, and track it again as far as that matters.
+    """Correct a point of a result in one frame, and track it again in the frames that this affects.
 
     ``point`` is its name, or its column in ``result.tracks``. ``keyframe`` is (t, x, y), where t is a frame
     number of ``video``; it replaces an earlier keyframe in that frame. Only the frames from the point's

@@ -10,7 +10,7 @@ from tempfile import TemporaryDirectory
 
 @dataclass(frozen=True)
 class Inline:
-    """A picture or a video, which Jupyter shows if it is the last value of a cell or given to ``display``.
+    """An image or a video, which Jupyter shows if it is the last value of a cell or given to ``display``.
 
     Attributes:
         content: The bytes of its file.

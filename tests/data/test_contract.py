@@ -128,7 +128,7 @@ def test_a_wrong_root_or_a_broken_file_is_named_and_the_others_are_read(layout, 
     dataset, of_pairs = layout.open(tree), isinstance(layout, pair_layouts.PairLayout)
     whole, file = dataset[1], tree / layout.a_file if of_pairs else layout.a_file(tree)
     assert same(pickle.loads(pickle.dumps(dataset))[1], whole)  # as in a worker
-    assert_named(lambda: dataset[len(dataset)], "of a data set of 2", IndexError)
+    assert_named(lambda: dataset[len(dataset)], "of a dataset of 2", IndexError)
     for _ in damaged(file):
         assert_named(lambda: dataset[0], f"{file.name}|{file.parent.name}")
     file.rename(tmp_path / "away")

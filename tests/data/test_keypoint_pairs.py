@@ -119,7 +119,7 @@ def test_features_of_files_lie_where_the_pixels_of_a_crop_are(tmp_path):
     assert ((found.xy >= 0) & (found.xy < 32)).all()
     assert torch.cosine_similarity(colours(view, found.xy) + 1, found.descriptors).median() > 0.99
     assert FeatureFiles(".dots.npz", 7, 0)(view).xy.shape == (7, 2)
-    with pytest.raises(DataFault, match="these pictures are made"):
+    with pytest.raises(DataFault, match="these images are made"):
         FeatureFiles(".dots.npz", 10, 0)(warped().draw(rng(0))[0])
 
 

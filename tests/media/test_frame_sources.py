@@ -89,7 +89,7 @@ def test_folders_tell_pictures_and_videos_apart(folder, tmp_path):
     assert [path.name for path in videos_in(tmp_path)] == names
     assert [path.stem for path in pictures_in(folder / "frames")] == [f"frame_{t}" for t in range(7, 14)]
     (tmp_path / "empty").mkdir()
-    with pytest.raises(ValueError, match="empty: holds no picture and no video"):
+    with pytest.raises(ValueError, match="empty: holds no image and no video"):
         open_frames(tmp_path / "empty")
     (tmp_path / "empty" / "photo.heic").write_bytes(b"\0\0\0\x18ftypheic" + bytes(99))
     with pytest.raises(ValueError, match=r"photo\.heic: is a HEIC photo"):

@@ -282,7 +282,7 @@ def test_what_holds_no_film_is_named(tmp_path):
         stream.height, stream.width, stream.pix_fmt = 48, 64, "yuv420p"
         container.start_encoding()
     (tmp_path / "art.ans").write_text("This is a text file.\n" * 50)  # which FFmpeg would draw
-    causes = {"song.mp3": "no film, only a still picture", "hollow.mp4": "", "art.ans": "text"}
+    causes = {"song.mp3": "no video, only a still image", "hollow.mp4": "", "art.ans": "text"}
     for name, cause in causes.items():
         with pytest.raises(ValueError, match=rf"{name}: .*{cause}"):
             read_video(tmp_path / name)

@@ -46,7 +46,7 @@ def _add_model(parser: OneLineParser) -> None:
         help="tiny (default), other packaged weights, hf://USER/NAME, or a .ckpt or .safetensors file",
     )
     add_device(parser)
-    size = "working size, about N x N px (default: the model's; less for small videos)"
+    size = "working size, about N x N pixels (default: the model's; less for small videos)"
     add("--image-size", type=int, metavar="N", help=size)
 
 
@@ -81,8 +81,8 @@ def _add_queries(parser: OneLineParser) -> None:
     points("--queries", type=Path, metavar="PATH", help=f"{queries} of {programs}")
     points("--points", metavar="'T,X,Y;...'", help="queries as frame,x,y")
     points("--grid", type=int, metavar="N", help=f"N x N points (default: {DEFAULT_GRID})")
-    points("--dense", type=int, metavar="PX", help="points PX px apart; 1: every pixel")
-    mask = "points where a picture of the frame's size is neither black nor transparent"
+    points("--dense", type=int, metavar="PX", help="points PX pixels apart; 1: every pixel")
+    mask = "points where an image of the frame's size is neither black nor transparent"
     points("--mask", type=Path, metavar="IMAGE", help=mask)
     add("--spacing", type=int, metavar="PX", help=f"between points in a mask (default: {DEFAULT_SPACING})")
     add("--keyframes", type=Path, metavar="PATH", help="named queries or labels that win over a detector")
@@ -144,7 +144,7 @@ def _add_geometry(parser: OneLineParser) -> None:
     add("--geometry", choices=GEOMETRIES, help="verify matches with this two-view model")
     add("--solver", choices=SOLVERS, help=f"the robust estimator (default: {SOLVERS[0]})")
     add("--threshold", type=float, metavar="PX", help=f"the inlier threshold (default: {THRESHOLD_PX:g})")
-    add("--camera-a", metavar="FX,FY,CX,CY", help="intrinsics in px, for an essential matrix")
+    add("--camera-a", metavar="FX,FY,CX,CY", help="intrinsics in pixels, for an essential matrix")
     add("--camera-b", metavar="FX,FY,CX,CY", help="intrinsics of B (default: those of A)")
 
 
@@ -157,8 +157,8 @@ def parse_match(argv: Sequence[str] | None) -> argparse.Namespace:
     points = parser.add_mutually_exclusive_group().add_argument
     points("--grid", type=int, help=f"points a side (default: {MATCH_GRID})")
     points("--corners", type=int, metavar="N", help="up to N corners instead: best for a pose")
-    points("--queries", type=Path, metavar="CSV", help="a file of lines x,y (px of A)")
-    points("--points", metavar="'X,Y;...'", help="points of A, in px")
+    points("--queries", type=Path, metavar="CSV", help="a file of lines x,y (pixels of A)")
+    points("--points", metavar="'X,Y;...'", help="points of A, in pixels")
     add("--mutual", action="store_true", help="match in both directions, keep consistent matches")
     add("--no-subpixel", dest="subpixel", action="store_false", help=NO_SUBPIXEL)
     add("--no-rectify", dest="rectify", action="store_false", help="do not warp far-apart views: faster")
@@ -167,7 +167,7 @@ def parse_match(argv: Sequence[str] | None) -> argparse.Namespace:
     add("--num", type=int, help="sample this many confident matches, spread over the scene")
     add("--seed", type=int, default=0, help="the seed of that sample (default: 0)")
     _add_geometry(parser)
-    stitch = "write only a panorama: of A, B and further pictures, each of which overlaps the one before"
+    stitch = "write only a panorama: of A, B and further images, each of which overlaps the one before"
     add("--stitch", type=Path, nargs="*", metavar="MORE", help=stitch)
     add("--warp", action="store_true", help="also a semi-dense warp: flow and certainty")
     add("--warp-grid", type=int, help=f"tiles a side of that warp (default: {WARP_GRID})")
@@ -206,9 +206,9 @@ def parse_visualize(argv: Sequence[str] | None) -> argparse.Namespace:
     add("--start", type=int, help="the first frame that is drawn")
     add("--end", type=int, help="the frame before which to stop")
     shown = parser.add_mutually_exclusive_group().add_argument
-    shown("--frame", type=int, help="the frame that a picture shows")
+    shown("--frame", type=int, help="the frame that an image shows")
     shown("--sheet", type=int, help=f"or how many it shows (default: {SHEET_FRAMES})")
-    out = ".mp4, .gif, or one picture (default: VIDEO_visualized.mp4 or VIDEO_spacetime.png)"
+    out = ".mp4, .gif, or one image (default: VIDEO_visualized.mp4 or VIDEO_spacetime.png)"
     add("--out", type=Path, help=out)
     return parser.parse_args(argv)
 

@@ -14,12 +14,12 @@ LEARN = """Learn to find the named points of a few labelled frames in any video 
   retracker track videos/ --queries mouse.safetensors
 
 It first shows what it has understood of the labels; a later file changes the labels that it states.
-It then takes minutes, and says how far it is from labelled frames that it held out. Curves and pictures
+It then takes minutes, and says how far it is from labelled frames that it held out. Curves and images
 go to the folder mouse_learning. The same command goes on after an interruption.
 It is short for: retracker train +experiment=detector labels=my_project"""
 PROPOSE = """Choose the frames of new videos that are most worth labelling for a detector.
 
-Writes them as pictures into OUT/labeled-data/<video>, with the detector's guesses in
+Writes them as images into OUT/labeled-data/<video>, with the detector's guesses in
 CollectedData_retracker.csv, as DeepLabCut keeps labels. Correct the guesses, and then:
 
   retracker learn my_project OUT --from mouse.safetensors --out mouse2.safetensors"""

@@ -19,7 +19,7 @@ def add_measuring(parser: OneLineParser) -> None:
     add = parser.add_argument_group("measuring", about).add_argument
     scale = "a known length: 120px=30cm, or x,y;x,y=30cm (default: pixels)"
     add("--scale", type=known_length, metavar="PX=LENGTH", help=scale)
-    origin = "a position in px, or a tracked point that the origin follows (default: the lower-left corner)"
+    origin = "a position in pixels, or a tracked point to follow (default: the lower-left corner)"
     add("--origin", metavar="X,Y|POINT", help=origin)
     x_axis = "degrees counter-clockwise from pointing right, or a position x,y on it (default: 0)"
     add("--x-axis", metavar="DEG|X,Y", help=x_axis)
@@ -32,7 +32,7 @@ def add_measuring(parser: OneLineParser) -> None:
     add("--smoothing", type=int, metavar="FRAMES", help=smoothing)
     angle = "the angle at point B, or with A,B the direction from A to B; may be repeated"
     add("--angle", action="append", default=[], metavar="A,B,C", help=angle)
-    fixed = "a point that stays at this position in px, such as pivot=120,80; may be repeated"
+    fixed = "a point that stays at this position in pixels, such as pivot=120,80; may be repeated"
     add("--fixed", action="append", default=[], metavar="NAME=X,Y", help=fixed)
 
 

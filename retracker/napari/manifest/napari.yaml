@@ -13,7 +13,7 @@ contributions:
       title: Open labels
     - id: retracker.get_film_reader
       python_name: retracker.napari.films:get_film_reader
-      title: Open a film
+      title: Open a video
     - id: retracker.save_training_frames
       python_name: retracker.napari.training_frames:save_training_frames
       title: Save labelled frames for DeepLabCut
