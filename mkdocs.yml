@@ -44,6 +44,7 @@ nav:
   - Home: index.md
   - contents.md
   - install.md
+  - tutorial.md
   - Use:
       - demo.md
       - tracking.md

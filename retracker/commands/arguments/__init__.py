@@ -2,6 +2,7 @@
 
 from retracker.commands.arguments.compare import parse_compare
 from retracker.commands.arguments.data import parse_data
+from retracker.commands.arguments.example import parse_example
 from retracker.commands.arguments.export import parse_export
 from retracker.commands.arguments.inference import *  # noqa: F403  # with the defaults that commands read
 from retracker.commands.arguments.inference import (
@@ -22,6 +23,7 @@ PARSE = {
     "track": parse_track,
     "learn": parse_learn,
     "propose": parse_propose,
+    "example": parse_example,
     "visualize": parse_visualize,
     "measure": parse_measure,
     "match": parse_match,
