@@ -9,12 +9,18 @@ import numpy as np
 from jaxtyping import Bool, Complex, Float, Int
 from scipy.optimize import linear_sum_assignment
 
+from retracker.detection.body import Size
 from retracker.detection.decoding import Candidates
 from retracker.detection.settings import KeyframeSettings
 from retracker.detection.spreading import Given, Spread
+from retracker.media.agreement import CLICK_PX, same_place_px
 from retracker.results.animals import touches
+from retracker.results.review import APPROVED, UNSURE
 
 STAYS = 1e-3  # of two equal assignments, that which renames no animal wins
+UNMOVED = 0.25  # of the distance within which two tracks agree: a correction may be finer than that
+
+Positions = tuple[Complex[np.ndarray, "T A P"], Float[np.ndarray, "T A P"]]  # with their confidence
 
 
 class Offers(NamedTuple):
@@ -100,3 +106,31 @@ def with_offers(candidates: Candidates, offered: Offers) -> Candidates:
     # The way to an offer is no drift of the flow, which decoding would spread beyond the keyframe's reach.
     carried[1:][is_offered[1:] & ~candidates.looked[:-1, :, None], :-1] = np.nan
     return replace(candidates, points=points, probability=probability, carried=carried)
+
+
+def where_moved(plain: Positions, guided: Positions, offered: Offers, size: Size) -> Positions:
+    """Take what was decoded with offers only where it lies elsewhere; ``corrected`` adds those that win.
+
+    An offer that agrees with a candidate takes probability from it, which is no reason for doubt.
+    """
+    has_moved = ~_agree(plain[0], guided[0], size) & ~offered.wins
+    return np.where(has_moved, guided[0], plain[0]), np.where(has_moved, guided[1], plain[1])
+
+
+def corrected(found: Positions, offered: Offers, size: Size) -> Positions:
+    """Move positions to the offers that outweigh them, and approve those that an offer confirms."""
+    points, confidence = found
+    is_keyframe = offered.weight == 1
+    is_trusted = offered.wins | (offered.confidence >= UNSURE)
+    agrees = _agree(points, offered.points, size)
+    outweighs = offered.weight > (1 - offered.weight) * confidence
+    moves = is_keyframe | (is_trusted & outweighs & ~agrees)
+    is_confirmed = is_trusted & agrees & (confidence < APPROVED)
+    confidence = np.where(moves | is_confirmed, APPROVED, confidence)
+    return np.where(moves, offered.points, points), np.where(is_keyframe, 1, confidence)
+
+
+def _agree(
+    points: Complex[np.ndarray, "T A P"], others: Complex[np.ndarray, "T A P"], size: Size
+) -> Bool[np.ndarray, "T A P"]:
+    return abs(points - others) < max(CLICK_PX, UNMOVED * same_place_px(size))

@@ -26,6 +26,10 @@ from retracker.types import Reason, VideoTracks
 UNSURE = 0.6  # confidence: below it, a stretch begins
 FALL, FALL_FRAMES = 0.2, 10  # so it does where confidence falls by so much within so many frames
 SURE, SURE_FRAMES = 0.8, 5  # so confident in so many frames in a row, and a stretch has ended
+# Confidences that mark what a person's answer in a nearby frame has settled, so that every format keeps it.
+APPROVED = 0.8999  # of a visible position: sure, but less so than what the person has seen
+DISMISSED = 0.0009  # of a hidden one: below all that a detector gives, and not the 0 of an untracked frame
+USUAL_ROWS = 200  # over which the usual distance of two points is measured
 NEIGHBOURS = 6  # that a point is compared with, so that time stays linear in a crowd
 COLUMNS = ("rank", "id", "name", "first", "last", "why", "best_frame", "expected_errors")
 
@@ -206,15 +210,23 @@ def _doubts(result: VideoTracks) -> tuple[Bool[np.ndarray, "T N"], dict[Why, Boo
     if not visible.size:
         return visible.copy(), {}
     given = given_positions(result).numpy()
-    is_exempt = given | (~visible & ((confidence == 0) | _outside(result)))
+    # A tracker starts from its keyframes. Those of a detector are answers, which must raise no doubt nearby.
+    is_detected = result.queries is None and result.keyframes is not None
+    starts = np.zeros_like(given) if is_detected else given
+    is_marked = confidence == np.where(visible, APPROVED, DISMISSED).astype(confidence.dtype)
+    is_settled = is_marked | (given & ~starts)
+    is_exempt = given | is_settled | (~visible & ((confidence == 0) | _outside(result)))
     jumps = _jumps(result)
+    lacks_speed = np.roll(starts, 1, axis=0)
+    for ago in (1, 2):  # a step from or to a corrected position is no motion
+        lacks_speed[ago:] |= is_settled[:-ago]
     signs = {
         Why.CONTRADICTION: _disputed(result, given, jumps),
         Why.HIDDEN: ~visible,
-        Why.OVERLAP: _overlapped(result, given),
+        Why.OVERLAP: _overlapped(result, starts, is_settled),
         Why.UNCONFIRMED: confidence == DOUBTFUL,
-        Why.JUMP: jumps & ~np.roll(given, 1, axis=0),  # at a keyframe, no speed may be known yet
-        Why.UNSURE: (confidence < UNSURE) | _falls(np.where(given, 0, confidence)),
+        Why.JUMP: jumps & ~lacks_speed,
+        Why.UNSURE: (confidence < UNSURE) | _falls(np.where(given | is_settled, 0, confidence)),
     }
     if are_stills(result):  # which are not compared with each other
         signs = {Why.HIDDEN: ~visible, Why.OVERLAP: np.zeros_like(given), Why.UNSURE: confidence < UNSURE}
@@ -228,9 +240,9 @@ def _doubts(result: VideoTracks) -> tuple[Bool[np.ndarray, "T N"], dict[Why, Boo
         return begins, causes
 
     # Doubt lingers in the direction of tracking: backward before a point's first keyframe.
-    is_sure = (confidence >= SURE) & ~begins
+    is_sure = ((confidence >= SURE) | (confidence == 0)) & ~begins
     is_doubtful = _lingering(begins, is_sure, is_exempt)
-    is_early = given.any(0) & ~np.logical_or.accumulate(given)
+    is_early = starts.any(0) & ~np.logical_or.accumulate(starts)
     if (is_early & begins).any():
         backward = _lingering(begins[::-1], is_sure[::-1], is_exempt[::-1])[::-1]
         is_doubtful = np.where(is_early, backward, is_doubtful)
@@ -305,20 +317,45 @@ def _disputed(
     return is_disputed
 
 
-def _overlapped(result: VideoTracks, given: Bool[np.ndarray, "T N"]) -> Bool[np.ndarray, "T N"]:
-    """Where a point lies on one that is at least as confident, although the two were given apart."""
+def _overlapped(
+    result: VideoTracks, starts: Bool[np.ndarray, "T N"], is_settled: Bool[np.ndarray, "T N"]
+) -> Bool[np.ndarray, "T N"]:
+    """Where a point lies on one that is at least as confident, although the two were given apart.
+
+    A detector's points were not given, so their usual distance counts.
+    """
     xy, visible, confidence = result.tracks.numpy(), result.visible.numpy(), result.confidence.numpy()
     apart = _apart_px(result)
-    born = np.where(given.any(0), given.argmax(0), visible.argmax(0))
-    row, one, other = _close_pairs(xy, visible, apart / 2)
-    both_born = np.maximum(born[one], born[other])
-    were_apart = _lengths(xy[both_born, one] - xy[both_born, other]) > apart
+    row, one, other = _close_pairs(xy, visible & ~is_settled, apart / 2)
+    if starts.any():
+        born = np.where(starts.any(0), starts.argmax(0), visible.argmax(0))
+        both_born = np.maximum(born[one], born[other])
+        were_apart = _lengths(xy[both_born, one] - xy[both_born, other]) > apart
+    else:
+        were_apart = _usual_distances(xy, visible, one, other) > apart
 
     overlapped = np.zeros_like(visible)
     for point, rival in ((one, other), (other, one)):
         loses = were_apart & (confidence[row, point] <= confidence[row, rival])
         overlapped[row[loses], point[loses]] = True
     return overlapped
+
+
+def _usual_distances(
+    xy: Float[np.ndarray, "T N 2"],
+    visible: Bool[np.ndarray, "T N"],
+    one: Int[np.ndarray, " P"],
+    other: Int[np.ndarray, " P"],
+) -> Float[np.ndarray, " P"]:
+    """Measure the mean distance of pairs of points while both are visible."""
+    num_frames, num_points = visible.shape
+    pairs, places = np.unique(one * num_points + other, return_inverse=True)
+    first, second = np.divmod(pairs, num_points)
+    rows = slice(None, None, 1 + num_frames // USUAL_ROWS)
+    are_seen = visible[rows, first] & visible[rows, second]
+    distances = _lengths(xy[rows, first] - xy[rows, second])
+    means = distances.sum(0, where=are_seen) / are_seen.sum(0).clip(min=1)
+    return means[places]
 
 
 def _close_pairs(
