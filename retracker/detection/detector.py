@@ -19,7 +19,7 @@ from retracker.detection.conditions import Conditions, frames_to_measure, unfami
 from retracker.detection.crops import Image
 from retracker.detection.decoding import Candidates, decode
 from retracker.detection.files import read_fields, write_fields
-from retracker.detection.keyframes import identified, offers, with_offers
+from retracker.detection.keyframes import corrected, identified, offers, where_moved, with_offers
 from retracker.detection.looking import Observer
 from retracker.detection.report import Report
 from retracker.detection.schedule import EVERY_FRAME, Schedule
@@ -317,13 +317,14 @@ class Detector(Finder):
         visible_threshold: float | None,
     ) -> Tracks:
         offered = offers(given, spreads, candidates.points.shape[:-1], self.settings.keyframes.reach)
-        if given:
-            candidates = with_offers(identified(candidates, given, self.settings.keyframes), offered)
-
+        candidates = identified(candidates, given, self.settings.keyframes)
         points, confidence = decode(candidates, self.skeleton, self.settings.decoding)
+        if given:
+            guided = decode(with_offers(candidates, offered), self.skeleton, self.settings.decoding)
+            points, confidence = where_moved((points, confidence), guided, offered, size)
+        points, confidence = corrected((points, confidence.clip(LEAST, MOST)), offered, size)
         shape = len(points), self.num_animals * len(self.parts)
-        points = np.where(offered.wins, offered.points, points).reshape(shape)
-        confidence = np.where(offered.wins, offered.confidence, confidence.clip(LEAST, MOST)).reshape(shape)
+        points, confidence = points.reshape(shape), confidence.reshape(shape)
 
         tracks, sureness = torch.from_numpy(as_xy(points)), torch.from_numpy(confidence)
         is_inside = inside(tracks, size)
