@@ -72,6 +72,7 @@ class TimePanel(NamedTuple):
     across: Sequence[Sequence[float]] = ()  # each line's own horizontal positions, instead of the times
     fits: Sequence[FittedLine] = ()
     to_scale: bool = False  # whether a unit is as long on both axes, if this is the only panel
+    doubtful: Sequence[Sequence[int]] = ()  # for each line, the indices of the values that get a cross
 
 
 def write_time_plot(path: Path, axis: str, times: Sequence[float], panels: Sequence[TimePanel]) -> None:
@@ -102,6 +103,14 @@ def _draw_over_time(axes: Axes, times: Sequence[float], panel: TimePanel) -> Non
         axes.plot(across, values, dashes, color=colours[index % len(colours)], marker=marker, markersize=3)
         known = [value for value in values if isfinite(value)]
         names.append(f"{name}: mean {fmean(known):.4g}" if panel.with_means and known else name)
+    crosses = [
+        ((panel.across[index] if panel.across else times)[row], panel.lines[index][1][row])
+        for index, rows in enumerate(panel.doubtful)
+        for row in rows
+    ]
+    if crosses:
+        axes.plot(*zip(*crosses, strict=True), "x", color="black", markersize=6 if marker else 3, mew=0.8)
+        names.append("doubtful")
     for fit in panel.fits:
         axes.plot(fit.across, fit.values, color="black", linewidth=1.2, marker="|", markevery=[0, -1], ms=14)
         names.append(fit.label)
