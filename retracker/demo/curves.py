@@ -9,6 +9,8 @@ from jaxtyping import Float
 from torch import Tensor
 
 from retracker.media.fitting import TIME, Fit
+from retracker.media.units import OF_ANGLES
+from retracker.results.doubtful_values import doubtful_values
 from retracker.results.measuring import Measurement
 
 FIT_STEPS = 100  # of a drawn curve
@@ -61,7 +63,20 @@ def curves_json(
         }
         for angle in measurement.angles
     ]
-    return {"points": points, "angles": angles, "smoothing": measurement.smoothing}
+    doubtful = doubtful_json(measurement, ids, quantity or "", against)
+    return {"points": points, "angles": angles, "smoothing": measurement.smoothing, "doubtful": doubtful}
+
+
+def doubtful_json(measurement: Measurement, ids: Sequence[int], quantity: str, against: str) -> Json:
+    """List the indices of each curve's doubtful values, by the ids of its points with commas between."""
+    if quantity in measurement.curves:
+        owners = list(map(str, ids))
+    elif quantity in OF_ANGLES and measurement.angles:
+        owners = [",".join(str(ids[n]) for n in angle.points) for angle in measurement.angles]
+    else:
+        return {}
+    is_doubtful = doubtful_values(measurement, quantity, against)
+    return {owner: is_doubtful[:, n].nonzero()[:, 0].tolist() for n, owner in enumerate(owners)}
 
 
 def plotted(curve: Float[Tensor, " T"]) -> list[float | None]:

@@ -85,7 +85,7 @@ class Measurement(Motion):
         against: str | None = None,
         fits: Sequence[Fit] | Fit = (),
     ) -> Inline | None:
-        """Plot quantities, one below the other.
+        """Plot quantities, one below the other. Values that rest on a doubtful position get a cross.
 
         Args:
             path: A .png, .pdf or .svg file. Without it, a picture is returned that shows in a notebook.

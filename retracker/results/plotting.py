@@ -7,6 +7,7 @@ import torch
 
 from retracker.media.fitting import TIME, Fit, curves_of, plotted_indices
 from retracker.media.units import OF_ANGLES, QUANTITIES, Motion, PointName
+from retracker.results.doubtful_values import doubtful_values
 from retracker.visualize.curves import FittedLine, TimePanel, write_time_plot
 
 FIT_STEPS = 100  # of a drawn curve
@@ -48,6 +49,7 @@ def _panel(
     motion: Motion, quantity: str, against: str, indices: Sequence[int], fits: Sequence[Fit]
 ) -> TimePanel:
     curves, across = zip(*(curves_of(motion, quantity, against, n) for n in indices), strict=True)
+    is_doubtful = doubtful_values(motion, quantity, against)
     return TimePanel(
         title=_title(quantity, curves[0].unit),
         lines=[(curve.name, curve.values.tolist()) for curve in curves],
@@ -55,6 +57,7 @@ def _panel(
         across=[curve.values.tolist() for curve in across],
         fits=[_fitted_line(fit) for fit in fits],
         to_scale={quantity, against} == {"x", "y"},
+        doubtful=[is_doubtful[:, n].nonzero()[:, 0].tolist() for n in indices],
     )
 
 

@@ -1,0 +1,32 @@
+"""Which measured values rest on doubtful positions."""
+
+import torch
+import torch.nn.functional as F
+from jaxtyping import Bool
+from torch import Tensor
+
+from retracker.media.fitting import TIME
+from retracker.media.units import OF_ANGLES, QUANTITIES, Motion, point_index
+from retracker.results.review import doubtful_mask
+
+ORDERS = QUANTITIES | {"angular_velocity": 1}  # of the derivatives
+
+
+def doubtful_values(motion: Motion, quantity: str, against: str = TIME) -> Bool[Tensor, "T K"]:
+    """Mark the doubtful values of a plotted quantity, for each point or for each angle."""
+    # A hidden position is in no value.
+    is_doubtful = doubtful_mask(motion.tracks) & motion.tracks.visible
+    if quantity in OF_ANGLES:
+        is_doubtful = torch.stack([is_doubtful[:, angle.points].any(1) for angle in motion.angles], dim=1)
+        curves = [angle.degrees if quantity == "angle" else angle.degrees_per_s for angle in motion.angles]
+        values = torch.stack(curves, dim=1)
+    else:
+        values = motion.curves[quantity]
+        if isinstance(motion.axes.origin, str | int):
+            is_doubtful = is_doubtful | is_doubtful[:, point_index(motion.tracks, motion.axes.origin), None]
+
+    # A rate of change is fitted to the frames around it.
+    order = max(ORDERS.get(name, 0) for name in (quantity, against))
+    reach = order * (motion.smoothing // 2)
+    is_near = F.max_pool1d(is_doubtful.T.float(), 2 * reach + 1, stride=1, padding=reach).T > 0
+    return is_near & values.isfinite()
