@@ -28,7 +28,7 @@ class Exchange(NamedTuple):
 
 
 class Detection:
-    """A detector at work on one video. It keeps the net's candidates, so that corrections are quick."""
+    """A detector at work on one video. It keeps the net's candidates, from which tracks are chosen."""
 
     def __init__(self, detector: Detector, keys: Sequence[int], video: Path, *, sorts_labels: bool) -> None:
         self.detector = detector

@@ -2,6 +2,7 @@
 
 from collections.abc import Callable
 
+from retracker.demo.answers import approve, approve_touch, hide
 from retracker.demo.labelling import HIDDEN, Answer, exchange, label
 from retracker.demo.points import UserError, checked_name
 from retracker.demo.requests import Json, integer, positions
@@ -75,6 +76,27 @@ def toggle_hidden(session: Session, body: Json) -> None:
     session.toggle_hidden(body["point"], integer(body, "t"))
 
 
+def answer_right(session: Session, body: Json) -> None:
+    approve(session, integer(body, "t"), parts_of(body))
+
+
+def answer_hidden(session: Session, body: Json) -> None:
+    hide(session, integer(body, "t"), [key for key, _, _ in parts_of(body)])
+
+
+def answer_touch(session: Session, body: Json) -> None:
+    approve_touch(session, integer(body, "t"), [integer(body, "point"), integer(body, "other")])
+
+
+def parts_of(body: Json) -> list[list[int]]:
+    """Read the parts of a question. Raises UserError for anything else."""
+    parts = body.get("parts")
+    rows = parts if isinstance(parts, list) else []
+    if not rows or not all(isinstance(row, list) and list(map(type, row)) == [int] * 3 for row in rows):
+        raise UserError("parts: expected rows of whole numbers [point, first frame, last frame]")
+    return rows
+
+
 EDITS: dict[tuple[str, str], Edit] = {
     ("POST", "/points"): add_points,
     ("DELETE", "/points"): lambda session, _: session.edit(points={}),
@@ -83,6 +105,9 @@ EDITS: dict[tuple[str, str], Edit] = {
     ("PUT", "/points/{point:number}/name"): rename_point,
     ("PUT", "/points/{point:number}/wrong"): mark_wrong,
     ("POST", "/points/{point:number}/hidden"): toggle_hidden,
+    ("POST", "/review/right"): answer_right,
+    ("POST", "/review/hidden"): answer_hidden,
+    ("POST", "/review/touch"): answer_touch,
     ("POST", "/exchange"): exchange_animals,
     ("POST", "/points/fixed"): fix_point,
     ("PUT", "/points/{point:number}/fixed"): fix_point,

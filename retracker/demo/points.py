@@ -150,7 +150,7 @@ class Point:
         )
 
     def _with_keyframe(self, anchor: Anchor) -> "Point":
-        """The frame is stale until the detector has been told of it, and is no longer marked as wrong."""
+        """The frame is stale until the label has spread, and is no longer marked as wrong."""
         track = self.track.copy()
         track[anchor.t] = (anchor.x, anchor.y), True, 1.0, True, True
         others = [old for old in self.anchors if old.t != anchor.t]

@@ -9,7 +9,7 @@ from typing import Any
 import numpy as np
 import torch
 
-from retracker.demo.files import result_of, tracked_result
+from retracker.demo.files import result_of
 from retracker.demo.points import (
     TRACK,
     TRACK_FIELDS,
@@ -20,6 +20,7 @@ from retracker.demo.points import (
     checked_name,
     point_names,
 )
+from retracker.demo.questions import open_questions
 from retracker.demo.session import Session, SessionClip
 from retracker.media.labels.formats.arrays import keyframes_with_provenance
 from retracker.media.labels.queries import Labels
@@ -27,10 +28,10 @@ from retracker.media.labels.reading import read_queries
 from retracker.media.labels.records import Provenance
 from retracker.media.resizing import format_size
 from retracker.media.track_files import are_among, frame_numbers, holds_tracks, is_npz
-from retracker.results.review import doubtful_stretches, given_positions
+from retracker.results.review import given_positions
 from retracker.types import Reason, VideoTracks
 
-MAX_LISTED = 200  # stretches that the page is sent
+MAX_LISTED = 200  # questions that the page is sent
 HEAD_BYTES = 1024  # of a table: its header is in them
 
 
@@ -99,19 +100,16 @@ def open_tracks(session: Session, result: VideoTracks, name: str) -> None:
 
 
 def review_json(session: Session) -> dict[str, Any]:
-    """The first of the doubtful stretches in the chosen frames, and how many there are."""
-    with session.lock:
-        keys, revision = list(session.points), session.revision
-        result = tracked_result(session) if keys else None
-    stretches = [] if result is None else doubtful_stretches(result)
+    """List the first questions about the chosen frames, each as its worst stretch with all its ``parts``."""
+    revision = session.revision  # before the list: a page asks again if that is of a later one
+    questions = open_questions(session)
     # One exchange spoils all later frames, so touches are not crowded out.
-    touches = [stretch for stretch in stretches[MAX_LISTED:] if stretch.other is not None]
+    touches = [question for question in questions[MAX_LISTED:] if question[0].other is not None]
     listed = [
-        vars(stretch)
-        | {"point": keys[stretch.point], "other": None if stretch.other is None else keys[stretch.other]}
-        for stretch in stretches[:MAX_LISTED] + touches[:MAX_LISTED]
+        vars(question[0]) | {"parts": [(part.point, part.first, part.last) for part in question]}
+        for question in questions[:MAX_LISTED] + touches[:MAX_LISTED]
     ]
-    return {"revision": revision, "count": len(stretches), "stretches": listed}
+    return {"revision": revision, "count": len(questions), "stretches": listed}
 
 
 def detected_result(session: Session) -> VideoTracks:

@@ -5,6 +5,7 @@ from bisect import bisect
 from collections import deque
 from collections.abc import Generator, Iterator
 from concurrent.futures import ThreadPoolExecutor, wait
+from contextlib import suppress
 from dataclasses import replace
 from http import HTTPStatus
 from operator import attrgetter
@@ -16,6 +17,7 @@ import torch
 from jaxtyping import Shaped
 from torch import Tensor, nn
 
+from retracker.demo.corrections import spread_next
 from retracker.demo.detector import Detection
 from retracker.demo.job import Job
 from retracker.demo.points import TRACK, TRACK_FIELDS, Segment, UserError, naming
@@ -42,6 +44,7 @@ class Worker:
         self._net, self._image_size = net, image_size
         self._executor = ThreadPoolExecutor(max_workers=1, thread_name_prefix="tracking")
         self._jobs: list[Job] = []
+        self._is_closed = False
         self.compiling = Event()  # for whoever learns that the tracker is being compiled
 
     def start(self, session: Session, *, backward: bool, check: bool = False) -> None:
@@ -64,8 +67,21 @@ class Worker:
         steps = self._steps(session, job, segments, backward=backward, check=check, detects=detects)
         self._executor.submit(self._take_turn, job, steps)
 
+    def spread(self, session: Session) -> None:
+        """Spread the corrections of detected points. That is no job: the session can be edited meanwhile."""
+        with suppress(RuntimeError):  # it is closing; the labels stay stale, and spread after the next start
+            self._executor.submit(self._spread_next, session)
+
+    def _spread_next(self, session: Session) -> None:
+        try:
+            if not self._is_closed and spread_next(session, self._net):
+                self.spread(session)
+        except Exception as error:  # noqa: BLE001 -- the label stays stale, and Track reports the cause
+            traceback.print_exception(error)
+
     def close(self) -> None:
         """Stop at the next frame, and wait for that."""
+        self._is_closed = True
         for job in self._jobs:
             job.cancel()
         wait([job.future for job in self._jobs])
@@ -146,21 +162,40 @@ class SessionVideo(VideoFile):
 
 
 def detect(session: Session, net: nn.Module) -> None:
-    """Give the detected points their tracks through their keyframes.
-
-    Without their detector, as in a project that was opened again, a keyframe changes only its own frame.
-    """
+    """Give the detected points the tracks that they lack, and spread their corrections."""
     job, detection, span = session.job, session.work.detection, session.work.span
-    is_new = detection is not None and not detection.covers(span)
-    if detection is not None and is_new:
+    if detection is not None and not (detection.covers(span) and is_complete(session, span)):
+        apply_detection(session, detection, net)
+    job.begin_pass("spreading corrections", 0)
+    while not job.stopped and spread_next(session, net):
+        pass
+    if not job.stopped and not is_complete(session, span):
+        raise UserError(
+            "some frames have not been detected: learn or open the points' detector, and apply it"
+        )
+
+
+def is_complete(session: Session, span: range) -> bool:
+    """Tell whether these frames are detected. A part that was added after learning has only its labels."""
+    detection = session.work.detection
+    expected = [
+        point for point in session.detected_points() if detection is None or point.key in detection.keys
+    ]
+    return all(point.track["known"][span.start : span.stop].all() for point in expected)
+
+
+def apply_detection(session: Session, detection: Detection, net: nn.Module) -> None:
+    """Replace the tracks of the detector's points by new ones through their labels."""
+    is_new = not detection.covers(session.work.span)
+    if is_new:
         search(session, detection, net)
-    job.begin_pass("choosing the best positions", 0)
+    session.job.begin_pass("choosing the best positions", 0)
     points = {point.key: point for point in session.detected_points()}
-    if detection is not None and is_new and detection.sorts_labels:
+    if is_new and detection.sorts_labels:
         points = detection.with_sorted_labels(points, net)
         detection.sorts_labels = not detection.covers(session.work.span)
     tracks = {key: point.track.copy() for key, point in points.items()}
-    if detection is not None and detection.frames:
+    if detection.frames:
         labels = {key: point.labels for key, point in points.items()}
         result = detection.tracks(labels, net, session.work.exchanges)
         if is_new:
@@ -168,16 +203,8 @@ def detect(session: Session, net: nn.Module) -> None:
         columns = dict(zip(detection.keys, entries_of(result).T, strict=True))
         for key in tracks.keys() & columns.keys():
             tracks[key][detection.frames.start : detection.frames.stop] = columns[key]
-    for track in tracks.values():
-        track["stale"] = False
     with session.lock:
         session.amend(replace(points[key], track=track) for key, track in tracks.items())
-    # A part that was added after learning has only its labels.
-    expected = [track for key, track in tracks.items() if detection is None or key in detection.keys]
-    if not job.stopped and not all(track["known"][span.start : span.stop].all() for track in expected):
-        raise UserError(
-            "some frames have not been detected: learn or open the points' detector, and apply it"
-        )
 
 
 def search(session: Session, detection: Detection, net: nn.Module) -> None:

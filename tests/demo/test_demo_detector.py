@@ -276,15 +276,21 @@ def test_tracks_and_proposals_are_those_of_python(detected, net, video, detector
     assert detected.ask("GET", "/review")["count"] > 0
 
 
-def test_a_correction_wins_without_a_second_search_and_can_be_undone(detected, net, video, detector_file):
+def test_a_correction_wins_without_a_second_search_and_can_be_undone(detected):
     before = detected.tracks()
     assert detected.correct(2, 5, [50, 60])["t"] == list(range(12))
     assert detected.track()["frames_tracked"] == 0
-    detector = retracker.read_detector(detector_file).with_keyframes([[5, 50, 60]], ["tail"])
-    torch.testing.assert_close(detected.tracks().tracks, retracker.track(net, video, detector).tracks)
     assert detected.tracks().tracks[5, 1].tolist() == [50, 60]
     detected.ask("POST", "/undo")
     assert torch.equal(detected.tracks().tracks, before.tracks)
+
+
+def test_what_was_called_right_outlasts_the_next_correction(detected):
+    detected.ask("POST", "/review/right", t=0, parts=[[1, 0, 11]])
+    detected.correct(2, 5, [50, 60])
+    detected.track()
+    questions = detected.ask("GET", "/review")["stretches"]
+    assert 1 not in {key for question in questions for key, _, _ in question["parts"]}
 
 
 def test_keyframes_count_in_the_video_when_only_some_frames_are_chosen(detected):

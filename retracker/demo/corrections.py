@@ -1,0 +1,79 @@
+"""Spreading the labels of detected points into the finished tracks around them, without their detector."""
+
+from collections.abc import Sequence
+from dataclasses import replace
+
+import numpy as np
+from torch import nn
+
+from retracker.demo.points import Anchor, Point
+from retracker.demo.session import Session, SessionClip
+from retracker.detection.body import Size, as_complex, as_xy
+from retracker.detection.detector import LEAST
+from retracker.detection.keyframes import Offers, corrected, offers
+from retracker.detection.spreading import REACH, spread
+from retracker.media.sources import VideoFile
+from retracker.results.review import APPROVED
+from retracker.tracking.reading import Excerpt
+
+
+def spread_next(session: Session, net: nn.Module) -> bool:
+    """Spread the stale labels of one frame, and tell whether there were any.
+
+    The session is not locked while the tracker runs. A point whose labels change meanwhile stays stale.
+    """
+    with session.lock:
+        clip = session.clip
+        waiting = [
+            point for point in session.detected_points() if point.has_track and point.track["stale"].any()
+        ]
+    if not waiting:
+        return False
+    t = min(int(point.track["stale"].argmax()) for point in waiting)
+    frames = range(max(0, t - REACH), min(clip.num_frames, t + REACH + 1))
+    labels = {point.key: _labels_in(point, frames) for point in waiting if point.track["stale"][t]}
+    offered = _offers(net, clip, frames, list(labels.values()))
+
+    with session.lock:
+        points = {point.key: point for point in session.detected_points()}
+        session.amend(
+            _with_offers(points[key], t, frames, own, clip.size)
+            for key, own in zip(labels, offered, strict=True)
+            if key in points
+            and points[key].track["stale"][t]
+            and _labels_in(points[key], frames) == labels[key]
+        )
+    return True
+
+
+def _labels_in(point: Point, frames: range) -> list[Anchor]:
+    return [label for label in point.labels if label.t in frames]
+
+
+def _offers(net: nn.Module, clip: SessionClip, frames: range, labels: Sequence[list[Anchor]]) -> list[Offers]:
+    """Track the labels of each point through some frames."""
+    given: dict[int, np.ndarray] = {}
+    for n, own in enumerate(labels):
+        for t, x, y in own:
+            given.setdefault(t - frames.start, np.full(len(labels), np.nan + 0j))[n] = complex(x, y)
+    spreads = [spread(net, Excerpt(VideoFile(clip.path), frames), range(len(frames)), given)] if given else []
+    offered = offers(given, spreads, (len(frames), 1, len(labels)), REACH)
+    return [Offers(*(values[..., [n]] for values in offered)) for n in range(len(labels))]
+
+
+def _with_offers(point: Point, t: int, frames: range, offered: Offers, size: Size) -> Point:
+    """Correct a point in the frames around its label of frame ``t``."""
+    track = point.track.copy()
+    track["stale"][t] = False
+    if not track["visible"][t]:  # the label was taken back: the review is to ask about this frame
+        track["confidence"][t] = LEAST
+
+    near = track[frames.start : frames.stop, None, None]  # T A P, a view
+    positions, confidence = corrected((as_complex(near["tracks"]), near["confidence"]), offered, size)
+    answered = [*point.occluded, *(anchor.t for anchor in point.anchors)]
+    is_free = near["known"] & ~np.isin(np.array(frames), answered)[:, None, None]
+    changes = is_free & (confidence == APPROVED)
+    near["tracks"][changes] = as_xy(positions)[changes]
+    near["confidence"][changes] = APPROVED
+    near["visible"][changes] = True
+    return replace(point, track=track)
