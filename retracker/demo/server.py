@@ -141,6 +141,7 @@ class Demo:
             ("POST", "/points/table"): self.load_points,
             ("PUT", "/labels"): self.label,
             ("POST", "/track"): self.track,
+            ("POST", "/spread"): self.spread,
             ("POST", "/cancel"): self.cancel,
             ("GET", "/progress"): self.progress,
             ("GET", "/review"): lambda request: JSONResponse(review_json(self._session(request))),
@@ -344,6 +345,10 @@ class Demo:
         session, body = self._session(request), await json_body(request)
         self._worker.start(session, backward=body.get("backward") is True, check=body.get("check") is True)
         return JSONResponse(progress_of(session))
+
+    def spread(self, request: Request) -> Response:
+        self._worker.spread(self._session(request))
+        return JSONResponse({})
 
     def cancel(self, request: Request) -> Response:
         self._session(request).job.cancel()
