@@ -392,7 +392,6 @@ def test_a_click_on_the_selected_name_leaves_the_keys_to_the_video(page):
 
 def start_labelling(page, parts, animals=""):
     page.click("#step-label")
-    page.click("#scheme-parts")
     page.keyboard.insert_text(parts)
     page.fill("#scheme-animals", animals)
     press(page, "Enter")
@@ -502,3 +501,82 @@ def test_each_step_has_the_points_and_the_next_step_in_view(page):
         points = page.locator("#parts" if step == "label" else "#table-box").bounding_box()
         button = page.locator("#next-step").bounding_box()
         assert points["y"] + 200 < points["y"] + points["height"] < button["y"] < 800 - button["height"], step
+
+
+@pytest.mark.usefixtures("meeting")
+def test_a_touch_that_is_right_leaves_the_list(page):
+    page.click("#stretches li:has-text('ann and bob')")
+    wait(page, '#stage[data-frame="3"]')
+    press(page, "y")
+    page.wait_for_selector("#stretches li:has-text('ann and bob')", state="detached")
+
+
+@pytest.fixture
+def questioned(page, tmp_path):
+    """The question is about the nose and the ear in frame 1. The tail's is in frame 5."""
+    tracks = torch.tensor([[40.0, 40], [50, 40], [50, 55]]).repeat(6, 1, 1)
+    tracks[5, 2, 0] = 45
+    confidence = torch.full((6, 3), 0.9)
+    confidence[:3, :2] = torch.tensor([0.4, 0.5])
+    names = ("nose", "ear", "tail")
+    TrackResult(tracks=tracks, visible=confidence > 0, confidence=confidence, names=names).save(
+        tmp_path / "a.npz"
+    )
+    page.set_input_files("#file", tmp_path / "a.npz")
+    wait(page, "#review-count:text-is('2')")
+    press(page, "u")
+    wait(page, '#stage[data-frame="1"]', "#task:has-text('nose belongs. Y: the 2 circled are right')")
+
+
+@pytest.mark.usefixtures("questioned")
+def test_a_question_is_zoomed_to_its_animal(page):
+    assert int(page.inner_text("#zoom-fit").split()[0]) > 300
+
+
+@pytest.mark.usefixtures("questioned")
+def test_answers_go_on_while_a_correction_has_yet_to_spread(page):
+    page.route("**/spread", lambda route: route.fulfill(json={}))
+    page.click("#stage")
+    wait(page, "#task:has-text('ear belongs')", "#track:has-text('Spreading')")
+    press(page, "y")
+    wait(page, '#stage[data-frame="5"]', "#task:has-text('tail belongs')")
+    page.unroute("**/spread")
+    page.reload()
+    wait(page, "#track:has-text('All tracked')")
+    assert [len(point["anchors"]) for point in on_server(page)] == [1, 1, 0]
+
+
+@pytest.mark.usefixtures("questioned")
+def test_an_answer_that_is_taken_back_is_asked_for_again(page):
+    press(page, "Shift+H")
+    wait(page, '#stage[data-frame="5"]', "#review-count:text-is('1')")
+    press(page, "Backspace")
+    wait(page, '#stage[data-frame="1"]', "#review-count:text-is('2')", "#task:has-text('nose belongs')")
+
+
+@pytest.mark.usefixtures("questioned")
+def test_no_track_is_removed_without_asking(page):
+    asked = []
+    page.on("dialog", lambda dialog: asked.append(dialog.message) or dialog.dismiss())
+    press(page, "Delete")
+    page.click("#rows tr:last-child .remove")
+    page.click("#clear")
+    press(page, "0", "f")
+    page.evaluate("() => new Promise((done) => requestAnimationFrame(() => requestAnimationFrame(done)))")
+    page.mouse.click(*on_screen(page, 40, 40))
+    assert [point["kind"] for point in on_server(page)] == ["detected"] * 3
+    assert len(asked) == 4
+
+
+@pytest.mark.usefixtures("questioned")
+def test_a_doubtful_minimum_is_called_so(page):
+    page.click("#rows tr:last-child .name")
+    page.select_option("#quantity", "x")
+    wait(page, "#strip-label:has-text('min 45.0 (doubtful; else 50.0) · max 50.0')")
+
+
+def test_a_plot_leaves_room_for_the_video_in_a_low_window(page):
+    page.set_viewport_size({"width": 1366, "height": 680})
+    page.select_option("#quantity", "y")
+    page.select_option("#fit", "parabola")
+    assert page.locator("#stage").bounding_box()["height"] >= 300

@@ -1,11 +1,13 @@
 // The page: the open video, the actions of buttons and keys, and rendering.
 
+import { Answers } from "./answers.js";
 import { call, download, own, saveProject, use } from "./api.js";
 import { Detector } from "./detector.js";
 import { $ } from "./dom.js";
 import { fullFrame } from "./frames.js";
 import { describe, listen } from "./keys.js";
 import { Labelling } from "./labelling.js";
+import { mayLose } from "./losses.js";
 import { Measuring } from "./measuring.js";
 import { Nudge } from "./nudge.js";
 import { Opening } from "./opening.js";
@@ -35,6 +37,7 @@ let isTrailChosen = false;
 let recorded = 0; // frames received; measured curves are stale when it changes
 let starting = false; // the request to track is on its way
 let pending = 0; // requests whose answers bring the page up to date; tracks of an hour take seconds
+let spreadAt = null; // the state of the work in which the server was last asked to spread corrections
 let shown = 0; // the frame on the canvas: its picture comes after it is asked for
 
 const stage = new Stage($("stage"), {
@@ -71,31 +74,41 @@ const table = new Table($("rows"), {
   select: (id) => measuring.pick(id) || select(id),
   toggle: (id) => measuring.pick(id) || select(id === selected ? null : id),
   rename: (id, name) => change(() => own("PUT", `/points/${id}/name`, { name })).then(() => render()),
-  remove: (id) => change(() => own("DELETE", `/points/${id}`)),
+  remove,
 });
-const nudge = new Nudge({ moved: () => render(), correct: (id, xy, t) => correct(id, xy, t), ended: () => mend() });
+const nudge = new Nudge({
+  moved: () => render(),
+  correct: moveTo,
+  ended: ({ id, t }) => {
+    if (t === player.wanted && id === selected && points.get(id)?.placedFrames.has(t)) answers.proceed([id], t);
+    mend();
+  },
+});
 const span = new Span({
   moving: (first, last) => strip.show({ span: [first, last] }),
   set: (first, last) => setSpan(first, last),
 });
 const measuring = new Measuring({ change, go, toast, render: () => render(), timeOf: (t) => player.timeOf(t) });
 const review = new Review({
-  visit: ({ point: id, other, best_frame: t }) => {
-    const point = points.get(id);
-    go(t);
-    selected = other ? null : id; // a touch asks about no single point
-    table.reveal(id);
+  visit: ask,
+  renewed: () => {
+    fetchUpcoming();
     render();
-    stage.reveal({ x: point.x[t], y: point.y[t] });
   },
-  renewed: () => render(),
   failed: complain,
 });
+const answers = new Answers(review, {
+  view: () => ({ points, selected, t: shown }),
+  change,
+  select: (id) => select(id, { reveal: true }),
+  next: nextQuestion,
+  mend,
+});
 const tracking = new Tracking({
-  found: (answers, activity) => {
-    for (const found of answers) points.record(found);
-    recorded += answers.length;
-    if ($("follow").checked && !player.playing && steps.current !== "review" && activity !== "detecting") player.seek(answers.at(-1).t);
+  found: (frames, activity) => {
+    for (const found of frames) points.record(found);
+    recorded += frames.length;
+    if ($("follow").checked && !player.playing && steps.current !== "review" && activity !== "detecting") player.seek(frames.at(-1).t);
     render();
   },
   ended: (progress) => {
@@ -271,9 +284,9 @@ async function change(ask) {
     const { session } = clip;
     const reply = await counted(ask());
     if (session !== clip.session) return null;
-    if (reply.since !== work.revision) { // another tab was quicker
+    if (reply.since !== work.revision) { // another tab was quicker, or a correction has spread
       await catchUp();
-      return null;
+      return session === clip.session ? reply.changed.map(({ id }) => id) : null;
     }
     const count = points.map.size;
     const changed = take(reply);
@@ -315,37 +328,73 @@ function take(reply) {
   work = reply;
   player.span = reply.span;
   if (!points.get(selected)) selected = null;
-  if (!points.get(review.current?.point)) review.current = null;
+  if (!review.current?.parts.every(([id]) => points.get(id))) review.current = null;
   if (!points.get(nudge.held?.id)) nudge.held = null;
   table.list(points.list);
   if (selected !== null) table.reveal(selected);
   return changed;
 }
 
-async function correct(id, { x, y }, t) {
-  const again = points.get(id).count > 1;
-  review.waits = steps.current === "review" && !nudge.held;
+function remove(id) {
+  const point = points.get(id);
+  if (mayLose([point], `Remove ${point.title} in all frames?`)) change(() => own("DELETE", `/points/${id}`));
+}
+
+function correct(id, xy, t) {
+  return steps.current === "review" ? answers.place(id, xy, t) : moveTo(id, xy, t);
+}
+
+async function moveTo(id, { x, y }, t) {
+  const { count, kind, title } = points.get(id);
   const changed = await change(() => own("PUT", `/points/${id}`, { t, xy: [x, y] }));
-  review.waits = false;
-  if (changed && steps.current === "review") mend();
-  else if (changed && again && points.get(id).kind !== "fixed") toast(`${points.get(id).title} is corrected in frame ${t}: Track mends the frames before and after it`);
+  if (changed && count > 1 && kind === "tracked" && steps.current !== "review") toast(`${title} is corrected in frame ${t}: Track mends the frames before and after it`);
 }
 
-// During a review, a correction is tracked and checked at once.
+function awaitsTracking() {
+  return points.list.some((point) => point.kind === "tracked" && point.status(work.span, $("backward").checked).open);
+}
+
+// During a review, the correction of a tracked point is tracked and checked at once.
 function mend() {
-  if (steps.current === "review" && !nudge.held) startTracking();
+  if (steps.current === "review" && !nudge.held && awaitsTracking()) startTracking();
+  render();
 }
 
-// Make a keyframe of the selected point where it is.
-function approve() {
-  const point = points.get(selected);
-  if (!point?.known(shown)) return false;
-  return correct(selected, { x: point.x[shown], y: point.y[shown] }, shown);
+// Those of detected points spread in the background, and polling brings the result.
+function spread() {
+  if (spreadAt === work || nudge.held || !points.areSpreading) return;
+  spreadAt = work;
+  own("POST", "/spread").catch(complain);
 }
 
-// Say that the selected point really is hidden, or take that back.
-function toggleHidden() {
-  return selected !== null && change(() => own("POST", `/points/${selected}/hidden`, { t: shown }));
+// Show a question, zoomed to its animal.
+async function ask(question) {
+  const { point: id, other, best_frame: t } = question;
+  await go(t);
+  if (review.current !== question) return;
+  const ids = other ? [id, other] : review.open;
+  if (!ids.every((one) => points.get(one))) return select(null); // the list is older than an edit
+  const point = points.get(ids[0]);
+  selected = other ? null : point.id; // a touch asks about no single point
+  table.reveal(point.id);
+  if (point.kind === "detected") stage.zoomTo(points.placesAround(ids, t));
+  else stage.reveal({ x: point.x[t], y: point.y[t] });
+  render();
+  fetchUpcoming();
+}
+
+function fetchUpcoming() {
+  if (steps.current === "review") for (const { best_frame: t } of review.upcoming) player.frames.get(t).catch(() => {});
+}
+
+async function nextQuestion() {
+  if (awaitsTracking()) return; // which may change the whole list
+  if (!review.upcoming.length) review.want(work.revision, points);
+  if (!(await review.step(1))) toast(review.count ? "U goes through the questions that are left" : "No question is left in this video");
+}
+
+async function undo() {
+  if ((await change(() => own("POST", "/undo"))) && steps.current === "review") review.reopen(points);
 }
 
 async function exchange() {
@@ -357,9 +406,7 @@ async function exchange() {
 async function confirmFrame() {
   if (nudge.held) await nudge.end();
   const t = shown;
-  if (!(await change(() => own("POST", "/confirm", { t })))) return;
-  toast(`Frame ${t} is labelled`);
-  mend();
+  if (await answers.wholeFrame()) toast(`Frame ${t} is labelled`);
 }
 
 function setSpan(first, last) {
@@ -396,6 +443,7 @@ async function seekDoubtful(direction) {
   if (starting || tracking.active) toast("The list is renewed when tracking ends");
   else if (await review.step(direction)) $("toast").textContent = "";
   else if (!review.count) toast("There is no doubtful interval");
+  else if (direction > 0 && points.areSpreading) toast("The other questions wait until your corrections have spread");
   else toast(direction > 0 ? "You have looked at all listed intervals: U begins again" : "This is the top of the list");
 }
 
@@ -446,7 +494,7 @@ async function save({ all }) {
 function render(picture) {
   const list = points.list;
   const asked = steps.current === "review" && review.asks(selected) ? selected : null;
-  const look = { points: list, selected, asked, t: shown };
+  const look = { points: list, selected, asked, circled: review.current ? review.open.filter((id) => id !== asked) : [], t: shown };
   const focus = points.get(selected) ?? (list.length === 1 ? list[0] : null);
   measuring.show({ clip, work, points, selected, focus, t: shown, locked: tracking.active, recorded });
   labelling.show({ session: clip?.session, t: shown, size: stage.size, points: list, isAtHand: isLabelling() });
@@ -457,7 +505,10 @@ function render(picture) {
   const skeleton = { bones: points.bones(videos.scheme.edges), animals: points.animals };
   const tools = { ...measuring.overlay, ...(isLabelling() && labelling.overlay) };
   stage.show(picture, { ...look, ...view, ...skeleton, ...tools, locked: tracking.active, held: nudge.held });
-  if (clip && !tracking.active && !starting && !review.waits && !isLabelling()) review.want(work.revision);
+  if (clip && !tracking.active && !starting && !answers.isBusy && !isLabelling()) {
+    review.want(work.revision, points);
+    spread();
+  }
   review.show(points, tracking.active);
   detector.show(tracking.active);
   $("task").replaceChildren(...task());
@@ -480,7 +531,8 @@ function render(picture) {
   $("doubt").disabled = !list.some((point) => point.count > 1);
   $("threshold").hidden = !["deeplabcut", "h5"].includes($("kind").value);
   $("min-confidence-value").textContent = $("min-confidence").valueAsNumber.toFixed(2);
-  $("right").disabled = $("occluded").disabled = tracking.active || !points.get(selected)?.known(shown);
+  $("occluded").disabled = tracking.active || !points.get(selected)?.known(shown);
+  $("right").disabled = review.current?.other ? tracking.active : $("occluded").disabled;
   $("confirm").disabled = tracking.active || !list.some((point) => point.name && point.visible(shown) && !point.placedFrames.has(shown));
   $("next-step").classList.toggle("primary", isLabelling() && videos.frames.length > 0 && !labelling.waiting.length);
   $("download").disabled = $("download-this").disabled = !list.length || saving;
@@ -491,6 +543,7 @@ function render(picture) {
 
 function trackWords({ open, lost, gaps }) {
   const some = (count) => (count === 1 ? "1 point" : `${count} points`);
+  if (open && points.areSpreading && !awaitsTracking()) return "Spreading corrections …";
   if (open) return `Track ${some(open)}`;
   if (lost) return `Tracked, ${some(lost)} lost at the end`;
   return gaps ? `Tracked, ${some(gaps)} with gaps` : "All tracked";
@@ -501,8 +554,8 @@ function task() {
   if (isLabelling()) return [labelling.task].filter(Boolean);
   if (measuring.task) return [measuring.task];
   if (nudge.held) return [`Arrows move ${nudge.held.title} by 1 px, with Shift 10, with Alt 0.1. Enter ends`];
-  if (review.current && !tracking.active) return [review.task(points)].filter(Boolean);
-  if (steps.current === "review" && review.count && !tracking.active && !review.visited.size) return ["Press U for the most doubtful interval"];
+  if (review.current && !tracking.active) return [review.task(points, selected, shown)];
+  if (steps.current === "review" && review.count && !tracking.active && !answers.isBusy) return [`Press U for the ${review.visited.size ? "next" : "most"} doubtful interval`];
   if (clip && steps.current === "track" && !points.map.size && !measuring.ruler.ends) return ["Click what you want to track"];
   return [];
 }
@@ -551,11 +604,11 @@ const KEYS = [
     [["n"], "name it", () => selected !== null && table.edit(selected)],
     [["ArrowUp", "ArrowDown"], "move it by 1 px, then with all arrows; Shift: 10 px, Alt: 0.1 px", move],
     [["Enter"], "begin or end moving it", () => measuring.confirm() || (nudge.held ? nudge.end() : hold())],
-    [["y"], "it is right in this frame: make that a keyframe; with Shift all named points", (event) => (event.shiftKey ? confirmFrame() : approve())],
-    [["h"], "it really is hidden in this frame", toggleHidden],
+    [["y"], "it is right, and so are the circled ones; with Shift all named points", (event) => event.repeat || (event.shiftKey ? confirmFrame() : answers.right())],
+    [["h"], "it really is hidden in this frame; with Shift all parts of the question", (event) => event.repeat || answers.hidden({ all: event.shiftKey })],
     [["w"], "mark it as wrong: press in the first and in the last wrong frame", () => !isLabelling() && $("wrong").click()],
     [["Backspace"], "in a review, take back the last answer", () => steps.current === "review" && $("undo").click()],
-    [["Delete", "Backspace"], "remove it", () => selected !== null && change(() => own("DELETE", `/points/${selected}`))],
+    [["Delete", "Backspace"], "remove it in all frames", () => selected !== null && remove(selected)],
     [["Escape"], "deselect it", () => (measuring.cancel() ? render() : nudge.held ? nudge.end() : select(null))],
   ]],
   ["Work", [
@@ -591,16 +644,16 @@ const clicks = {
   forth: () => go(player.wanted + 1),
   play: () => player.toggle(),
   grid: () => change(() => own("POST", "/points", { t: shown, grid: Number($("grid-size").value) })),
-  undo: () => change(() => own("POST", "/undo")),
+  undo,
   redo: () => change(() => own("POST", "/redo")),
-  clear: () => change(() => own("DELETE", "/points")),
+  clear: () => mayLose(points.list, "Remove all points?") && change(() => own("DELETE", "/points")),
   track: startTracking,
   cancel: () => own("POST", "/cancel").catch(complain),
   download: () => save({ all: false }),
   "download-this": () => save({ all: false }),
   "download-all": () => save({ all: true }),
-  right: approve,
-  occluded: toggleHidden,
+  right: () => answers.right(),
+  occluded: () => answers.hidden(),
   confirm: confirmFrame,
   exchange,
   "review-learn": () => detector.learn({ again: true }).then(() => steps.go("learn"), complain),

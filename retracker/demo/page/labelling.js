@@ -2,6 +2,7 @@
 
 import { own } from "./api.js";
 import { $, make, renew } from "./dom.js";
+import { mayLoseKeyframes } from "./losses.js";
 import { NO_ANIMAL, SchemeForm } from "./scheme.js";
 
 const HIDDEN = "hidden";
@@ -172,6 +173,8 @@ export class Labelling {
 
   async record(answers) {
     const { session, t } = this.view;
+    const emptied = answers.filter(([, answer]) => !Array.isArray(answer)).map(([name]) => name);
+    if (!mayLoseKeyframes(this.entries.filter(({ name }) => emptied.includes(name)).map(({ point }) => point), t)) return null;
     const before = new Map(this.entries.map(({ name, answer }) => [name, answer]));
     const changed = await this.send(t, answers);
     if (changed) this.history.push({ session, t, answers: answers.map(([name]) => [name, before.get(name)]) });

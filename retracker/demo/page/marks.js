@@ -7,11 +7,12 @@ const ARROW = 64; // px, the length of an axis' arrow
 const ARC_RADIUS = 34; // px
 const MANY = 120; // points, from where on marks are small and trails plain
 const NAMED = 60; // points, up to which all names are shown
+const CLEAR = 30; // px around the point in question, in which no name stands
 const LINE = 14; // px, the height of a name
 const FONT = "600 12px system-ui, 'DejaVu Sans', sans-serif";
 
 export function drawPoints(context, look, { place, inside, hover, dragged, room }) {
-  const { points, t, selected, trail, hidden, bones, animals, labelling } = look;
+  const { points, t, selected, trail, hidden, bones, animals, labelling, asked, circled } = look;
   const many = points.length > MANY;
   const radius = many || labelling || bones.length ? 3.4 : 5.2;
   const at = (point, frame) => place(point.x[frame], point.y[frame]);
@@ -32,9 +33,12 @@ export function drawPoints(context, look, { place, inside, hover, dragged, room 
     if (labelling && !point.placedFrames.has(t)) ring(context, at(point, t), radius + 2, point); // a guess
     else dot(context, at(point, t), radius, point);
   }
-  const taken = shown.filter((point) => point.id === selected).map((point) => mark(context, at(point, t), radius, point, { t, room }));
+  for (const point of shown.filter((one) => circled.includes(one.id) && one.visible(t))) circle(context, at(point, t), radius + 6, PAPER);
+  // The hint names the point in question. Its right place is probably near, so no name stands there.
+  const taken = shown.filter((point) => point.id === selected).map((point) => (point.id === asked ? ask(context, at(point, t), radius) : mark(context, at(point, t), radius, point, { t, room })));
+  taken.push(...shown.filter((point) => circled.includes(point.id)).map((point) => square(at(point, t), radius + 5)));
   if (points.length <= NAMED) {
-    taken.push(...shown.map((point) => at(point, t)).map(({ x, y }) => ({ left: x - radius, top: y - radius, width: 2 * radius, height: 2 * radius })));
+    taken.push(...shown.map((point) => square(at(point, t), radius)));
     const named = new Set(); // an animal's name stands at its first point, and its colour at the others
     for (const point of shown.filter((one) => one.name && one.id !== selected && (hidden || one.visible(t)))) {
       const isFirst = animals.length > 1 && animals.includes(point.individual) && !named.has(point.individual);
@@ -180,14 +184,28 @@ function ring(context, at, radius, point) {
   context.stroke();
 }
 
-// The selected point: a circle, its number, and a diamond where somebody has put it.
-function mark(context, at, radius, point, { t, room }) {
-  for (const [width, colour] of [[4, INK], [1.8, PAPER]]) {
-    disc(context, at, radius + 6);
+function circle(context, at, radius, colour) {
+  for (const [width, style] of [[4, INK], [1.8, colour]]) {
+    disc(context, at, radius);
     context.lineWidth = width;
-    context.strokeStyle = colour;
+    context.strokeStyle = style;
     context.stroke();
   }
+}
+
+function square({ x, y }, radius) {
+  return { left: x - radius, top: y - radius, width: 2 * radius, height: 2 * radius };
+}
+
+// The point in question. Returns the box that stays free.
+function ask(context, at, radius) {
+  circle(context, at, radius + 12, ARC);
+  return square(at, CLEAR);
+}
+
+// The selected point: a circle, its number, and a diamond where somebody has put it.
+function mark(context, at, radius, point, { t, room }) {
+  circle(context, at, radius + 6, PAPER);
   const note = point.isWrong(t) ? " · marked as wrong" : point.occluded.has(t) ? " · hidden" : point.kind === "fixed" ? " · fixed" : point.placedFrames.has(t) ? (point.born === t ? " · start" : " · corrected") : point.anchored(t) ? " · predicted" : "";
   return label(context, at, radius + 5, point, { room, note });
 }

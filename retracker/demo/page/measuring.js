@@ -2,7 +2,8 @@
 
 import { downloadPlot, own } from "./api.js";
 import { Axes } from "./axes.js";
-import { isOfAngles, isRate, Motion, summary, written } from "./motion.js";
+import { mayLose } from "./losses.js";
+import { isOfAngles, isRate, Motion, summary, written, writtenExtremes } from "./motion.js";
 import { Plot } from "./plot.js";
 import { Ruler } from "./ruler.js";
 
@@ -139,6 +140,7 @@ export class Measuring {
 
   async fix({ x, y }, point, t) {
     this.fixing = false;
+    if (point && !mayLose([point], `Hold ${point.title} still?`)) return this.on.render();
     await this.on.change(() => own(point ? "PUT" : "POST", point ? `/points/${point.id}/fixed` : "/points/fixed", { t, xy: [x, y] }));
     this.on.render();
   }
@@ -207,7 +209,7 @@ export class Measuring {
     this.showControls();
     this.showList();
     const lines = this.lines();
-    $("strip-label").textContent = this.legend(lines);
+    $("strip-label").textContent = $("strip-label").title = this.legend(lines);
     this.showFit();
     if (!$("plot-box").hidden) this.showPlot(lines);
   }
@@ -298,7 +300,7 @@ export class Measuring {
       const vertex = points.get(ids.at(-2) ?? owner);
       const values = this.motion.curve(owner, this.quantity);
       const across = this.against === "t" ? null : this.motion.curve(owner, this.against);
-      return { owner, across, name: this.nameOf(ids), colour: (alpha) => vertex.colour(alpha), values, concerned: ids.includes(selected) };
+      return { owner, across, name: this.nameOf(ids), colour: (alpha) => vertex.colour(alpha), values, doubtful: this.motion.doubtful(owner), concerned: ids.includes(selected) };
     });
     const some = lines.some((line) => line.concerned);
     return lines.filter(({ values, across }) => values.length && (!across || across.length)).map((line) => ({ ...line, faint: some && !line.concerned }));
@@ -340,7 +342,7 @@ export class Measuring {
     if (!all) return `of ${line.name}: not tracked yet`;
     const now = `${line.name}: ${written(motion.at(line.owner, quantity, t), motion.unitOf(quantity))}`;
     if (quantity === "path") return now;
-    return `${now} · ${isRate(quantity) ? `mean ${written(all.mean)} · ` : ""}min ${written(all.least)} · max ${written(all.most)}`;
+    return `${now} · ${isRate(quantity) ? `mean ${written(all.mean)} · ` : ""}${writtenExtremes(line)}`;
   }
 
   // What the list of points shows in place of the confidence: { title, value(point) }, or null.

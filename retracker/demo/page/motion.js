@@ -49,6 +49,11 @@ export class Motion {
     return curves?.[quantity] ?? [];
   }
 
+  // The indices of the plotted curve's values that rest on doubtful positions.
+  doubtful(owner) {
+    return this.curves.doubtful?.[owner] ?? [];
+  }
+
   at(owner, quantity, t) {
     return this.curve(owner, quantity)[t - this.curves.first] ?? null;
   }
@@ -67,4 +72,13 @@ export function summary(values) {
   if (!known.length) return null;
   const [least, most, sum] = [Math.min, Math.max, (one, other) => one + other].map((join) => known.reduce((one, other) => join(one, other)));
   return { least, most, mean: sum / known.length };
+}
+
+// A curve's least and greatest value in words. One that is doubtful is followed by that of the other values.
+export function writtenExtremes({ values, doubtful }) {
+  const sure = [...values];
+  for (const i of doubtful) sure[i] = null;
+  const [all, rest] = [values, sure].map(summary);
+  const remark = (end) => (all[end] === rest?.[end] ? "" : ` (doubtful${rest ? `; else ${written(rest[end])}` : ""})`);
+  return `min ${written(all.least)}${remark("least")} · max ${written(all.most)}${remark("most")}`;
 }

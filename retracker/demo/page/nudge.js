@@ -3,7 +3,7 @@
 const PAUSE_MS = 600;
 
 export class Nudge {
-  // Callbacks in `on`: moved() at each step, correct(id, xy, t) after a pause, ended()
+  // Callbacks in `on`: moved() at each step, correct(id, xy, t) after a pause, ended(held)
   constructor(on) {
     this.on = on;
     this.held = null; // { id, t, x, y, moved }
@@ -35,10 +35,11 @@ export class Nudge {
   }
 
   async end() {
+    const { held } = this;
     const kept = this.keep();
     this.held = null;
     this.on.moved();
     await kept;
-    this.on.ended();
+    this.on.ended(held);
   }
 }

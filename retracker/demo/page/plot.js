@@ -7,6 +7,8 @@ const MARGIN = { left: 62, right: 24, top: 36, bottom: 26 }; // px
 const TICK_GAP = { x: 90, y: 42 }; // px, roughly
 const DOT_GAP = 6; // px between frames, from where on each gets a dot
 const [GRID, AXIS, LABEL] = ["#222731", "#59616f", "#9da6b5"];
+const DOUBT = "#f0a35e";
+const CROSS = 3.5; // px, half the width of the mark of a doubtful value
 const PIECES = 1000; // of a long curve: about one for each px
 const outlines = new WeakMap(); // by the values of a curve
 
@@ -23,7 +25,7 @@ export class Plot {
     new ResizeObserver(() => this.draw()).observe(canvas);
   }
 
-  // `look`: { title, lines: [{ name, colour(alpha), values, faint }], first: the frame of their first values,
+  // `look`: { title, lines: [{ name, colour(alpha), values, doubtful: indices, faint }], first: the frame of their first values,
   //   withZero, wrong: [[first, last]], span, t, timeOf(frame), hint: what to say if there is no curve,
   //   across: the title of the horizontal axis unless that is time; lines then have values `across`, too,
   //   fit: { across, values } }
@@ -102,7 +104,9 @@ export class Plot {
     for (const [from, to] of this.look.across ? [] : this.look.wrong) context.fillRect(x(from) - 2, box.top, x(to) - x(from) + 4, box.bottom - box.top);
     const dotted = (box.right - box.left) / (span[1] - span[0]) >= DOT_GAP;
     for (const line of [...lines].sort((one, other) => other.faint - one.faint)) {
-      drawLine(context, line, (i) => (line.across ? xOf(line.across[i]) : x(first + i)), y, { dotted, now: t - first });
+      const xAt = (i) => (line.across ? xOf(line.across[i]) : x(first + i));
+      drawLine(context, line, xAt, y, { dotted, now: t - first });
+      if (!line.faint) drawDoubts(context, line, xAt, y);
     }
     if (this.look.fit) {
       const { across, values } = this.look.fit;
@@ -126,8 +130,9 @@ export class Plot {
   // The quantity, then the names of as many lines as fit before the buttons.
   drawTitle(context, box) {
     const room = this.canvas.nextElementSibling.offsetLeft - 8;
+    const key = this.look.lines.some(({ doubtful, faint }) => doubtful.length && !faint) ? [{ name: "× doubtful", colour: () => DOUBT }] : [];
     let left = 10;
-    for (const { name, colour, faint } of [{ name: this.look.title, colour: () => "#e8eaee" }, ...this.look.lines]) {
+    for (const { name, colour, faint } of [{ name: this.look.title, colour: () => "#e8eaee" }, ...key, ...this.look.lines]) {
       const { width } = context.measureText(name);
       if (left + width > room) return;
       write(context, name, left, box.top / 2, "left", colour(faint ? 0.55 : 1));
@@ -182,6 +187,21 @@ function drawLine(context, { colour, values, faint }, x, y, { dotted, now }) {
     context.arc(x(i), y(values[i]), i === now ? 4.5 : 2.2, 0, 2 * Math.PI);
     context.fill();
   }
+}
+
+// A cross on each doubtful value that the line shows.
+function drawDoubts(context, { values, doubtful }, x, y) {
+  const isDoubtful = new Set(doubtful);
+  context.strokeStyle = DOUBT;
+  context.lineWidth = 1.4;
+  context.beginPath();
+  for (const i of outline(values).filter((one) => isDoubtful.has(one))) {
+    for (const side of [-CROSS, CROSS]) {
+      context.moveTo(x(i) - CROSS, y(values[i]) - side);
+      context.lineTo(x(i) + CROSS, y(values[i]) + side);
+    }
+  }
+  context.stroke();
 }
 
 // The indices of the values to draw: of a long curve, the least and the greatest in each of its pieces.

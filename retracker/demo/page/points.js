@@ -27,6 +27,7 @@ export class Point {
     this.flags = new Uint8Array(numFrames);
     this.sum = 0;
     this.count = 0;
+    this.isStale = false; // in any frame
     this.unpack(data.first, atob(data.packed));
   }
 
@@ -38,6 +39,7 @@ export class Point {
       if (!bytes[at + 13]) continue;
       this.put(t, view.getFloat32(at, true), view.getFloat32(at + 4, true), bytes[at + 8], view.getFloat32(at + 9, true));
       if (bytes[at + 14]) this.flags[t] |= STALE;
+      this.isStale ||= bytes[at + 14] > 0;
     }
   }
 
@@ -133,6 +135,20 @@ export class Points {
 
   get animals() {
     return [...new Set(this.list.map((point) => point.individual))].filter((name) => name && name !== NO_ANIMAL);
+  }
+
+  // Whether a detected point has a label that has yet to spread to the frames around it.
+  get areSpreading() {
+    return this.list.some((point) => point.kind === "detected" && point.hasTrack && point.isStale);
+  }
+
+  // Where some points are in frame t, and the visible parts of their animals; nothing if the animals are lost.
+  placesAround(ids, t) {
+    const animals = ids.map((id) => this.get(id).individual);
+    const parts = this.list.filter((point) => point.kind === "detected" && animals.includes(point.individual) && point.known(t));
+    const shown = parts.filter((point) => point.visible(t) || ids.includes(point.id));
+    const isFound = parts.filter((point) => point.visible(t)).length > 1;
+    return isFound ? shown.map((point) => ({ x: point.x[t], y: point.y[t] })) : [];
   }
 
   // The pairs of points that a skeleton joins, within each animal.

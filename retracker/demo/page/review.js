@@ -1,9 +1,10 @@
-// The ranked list of doubtful stretches, and the one that is being looked at.
+// The ranked list of questions, and the one that is asked. Each is a doubtful stretch with its `parts`: [id, first, last].
 
 import { own } from "./api.js";
 import { $, renew } from "./dom.js";
 
 const MENUS = ["exchange-one", "exchange-other"];
+const AHEAD = 2; // questions whose frames are fetched before they are asked
 const keyOf = ({ point, other, first, last }) => `${point} ${other} ${first} ${last}`;
 const framesOf = ({ first, last }) => (first === last ? `${first}` : `${first} – ${last}`);
 
@@ -21,36 +22,74 @@ export class Review {
   clear() {
     Object.assign(this, { stretches: [], count: 0, revision: -1, wanted: -1, request: null, drawn: null });
     this.current = null; // the stretch that was gone to, until the user turns to something else
-    this.waits = false; // a correction is about to be tracked: a list of the state before that is of no use
+    this.open = []; // the ids of its parts that have no answer yet
+    this.answered = []; // { stretch, open, ids, t } of each answer, for taking it back
+    this.recent = []; // the parts of answers whose whole effect the list may not show yet
     this.visited = new Set();
   }
 
   // Ask for the list, unless it is that of this revision or a later one.
-  async want(revision) {
+  async want(revision, { areSpreading = false } = {}) {
     const asked = (this.wanted = Math.max(this.wanted, revision));
     if (this.request || asked <= this.revision) return;
+    const numFinished = areSpreading ? 0 : this.recent.length;
     const request = (this.request = own("GET", "/review").catch((error) => this.on.failed(error)));
     const reply = await request;
     if (this.request !== request) return; // another video was opened meanwhile
     Object.assign(this, { request: null, revision: reply?.revision ?? asked, stretches: reply?.stretches ?? [], count: reply?.count ?? 0 });
+    this.recent.splice(0, numFinished);
     this.on.renewed();
   }
 
   // Go to the worst stretch that has not been looked at, or with -1 up the list. Returns whether there is one.
   async step(direction) {
-    while (this.request) await this.request;
+    while (this.request && !this.upcoming.length) await this.request;
     const rank = this.stretches.findIndex((one) => this.isCurrent(one));
-    const stretch = direction > 0 ? this.stretches.find((one) => !this.visited.has(keyOf(one))) : this.stretches[rank - 1];
-    if (stretch) this.visit(stretch);
+    const stretch = direction > 0 ? this.upcoming[0] : this.stretches[rank - 1];
+    if (stretch) await this.visit(stretch);
     else if (direction > 0) this.visited.clear();
     return Boolean(stretch);
   }
 
-  visit(stretch) {
+  // What is left of an answered question waits until the answer has spread.
+  get upcoming() {
+    const waits = ([id, first, last]) => this.recent.some(([other, from, to]) => id === other && first <= to && from <= last);
+    return this.stretches.filter((one) => !this.visited.has(keyOf(one)) && (one.other || !one.parts.some(waits))).slice(0, AHEAD);
+  }
+
+  async visit(stretch, open = stretch.other ? [] : stretch.parts.map(([id]) => id)) {
     this.current = stretch;
+    this.open = open;
     this.visited.add(keyOf(stretch));
-    this.on.visit(stretch);
+    await this.on.visit(stretch);
     $("stretches").querySelector(".selected")?.scrollIntoView({ block: "nearest" });
+  }
+
+  // Note an answer for some points in frame t, or for a touch without any. Returns whether it was asked for.
+  answer(ids, t) {
+    const { current: stretch, open } = this;
+    if (!stretch || (stretch.other ? ids.length : !ids.some((id) => open.includes(id)))) return false;
+    this.answered.push({ stretch, open, ids, t });
+    this.recent.push(...stretch.parts.filter(([id]) => ids.includes(id)));
+    this.open = open.filter((id) => !ids.includes(id));
+    if (!this.open.length) this.current = null;
+    return true;
+  }
+
+  // Ask the last question again if its answer was undone.
+  reopen(points) {
+    if (!this.answered.length) return;
+    const { stretch, open, ids, t } = this.answered.at(-1);
+    const concerned = stretch.other ? points.list : ids.map((id) => points.get(id));
+    if (concerned.some((point) => !point || point.anchored(t) || point.occluded.has(t))) return;
+    this.answered.pop();
+    this.visit(stretch, open);
+  }
+
+  // The doubtful stretch of a point around frame t, or else that frame alone.
+  partAt(id, t) {
+    const parts = [this.current, ...this.stretches].flatMap((one) => (one && !one.other ? one.parts : []));
+    return parts.find(([point, first, last]) => point === id && first <= t && t <= last) ?? [id, t, t];
   }
 
   isCurrent(stretch) {
@@ -58,16 +97,16 @@ export class Review {
   }
 
   // The hint over the frame.
-  task(points) {
-    if (!this.current) return null;
-    if (!this.stretches.some((one) => this.isCurrent(one))) return this.count ? "Press U for the next doubtful interval" : null;
-    if (this.current.other) return "Step through the touch. Press E where the colours swap, if they do";
-    return `Click where ${titleOf(this.current, points)} belongs. Y: it is right. H: it is hidden`;
+  task(points, selected, t) {
+    if (this.current.other) return "Step through the touch. E: the colours swap here. Y: they are right";
+    if (!this.asks(selected)) return "Select a circled point, or press U for the next question";
+    const count = this.open.filter((id) => id === selected || points.get(id).visible(t)).length;
+    return `Click where ${points.get(selected).title} belongs. Y: ${count > 1 ? `the ${count} circled are` : "it is"} right. H: it is hidden`;
   }
 
   // Whether a plain click answers for this point.
   asks(id) {
-    return this.current?.point === id && !this.current.other && this.stretches.some((one) => this.isCurrent(one));
+    return this.current !== null && this.open.includes(id);
   }
 
   // A point of each of the two animals that are to be exchanged.
@@ -78,7 +117,7 @@ export class Review {
 
   // The first and the last frames of the stretches of a point, or of all with null.
   bands(id) {
-    return this.stretches.filter(({ point }) => id === null || point === id).map(({ first, last }) => [first, last]);
+    return this.stretches.flatMap(({ parts }) => parts).filter(([point]) => id === null || point === id).map(([, ...frames]) => frames);
   }
 
   show(points, locked) {
@@ -108,8 +147,9 @@ export class Review {
   }
 }
 
-function titleOf({ point, other }, points) {
-  return other ? [point, other].map((id) => points.get(id)?.individual).join(" and ") : points.get(point)?.title;
+function titleOf({ point, other, parts }, points) {
+  if (other) return [point, other].map((id) => points.get(id)?.individual).join(" and ");
+  return (parts.length > 1 ? `${parts.length}: ` : "") + parts.map(([id]) => points.get(id)?.title).join(", ");
 }
 
 function makeRow(stretch, rank, points) {

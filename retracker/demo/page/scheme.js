@@ -42,6 +42,8 @@ export class SchemeForm {
     $("scheme-set").textContent = this.isNew ? "Start labelling" : "Save names";
     this.isOpen = true;
     this.show();
+    $("scheme").hidden = false;
+    $("scheme-parts").focus(); // else the letters of the names would act as keys
   }
 
   // A name from a file may hold a comma.

@@ -7,6 +7,8 @@ const REACH = 12; // px: a click this close to a point means that point
 const GRIP = 7; // px: likewise for a drag while labelling, when parts may lie close together
 const MIN_DRAG = 4; // px: a shorter drag is a click
 const MOST_ZOOM = 40;
+const FILL = 0.55; // of the view, for an animal: a part that was missed may lie beyond the others
+const MOST_FRAMING = 5; // zoom
 const SHOW_PIXELS = 5; // px of the screen per px of the picture, from where on its pixels stay sharp
 
 export class Stage {
@@ -68,6 +70,17 @@ export class Stage {
   reveal(xy) {
     const { x, y } = this.toCanvas(xy);
     if (x < 0 || y < 0 || x > this.room.width || y > this.room.height) this.panBy(xy.x - this.centre.x, xy.y - this.centre.y);
+  }
+
+  // Zoom to some positions of the video, or fit the frame without any.
+  zoomTo(places) {
+    this.fit();
+    const inside = places.filter((place) => this.inside(place));
+    if (!inside.length) return;
+    const [[left, right], [top, bottom]] = ["x", "y"].map((axis) => [Math.min, Math.max].map((end) => end(...inside.map((place) => place[axis]))));
+    const filling = Math.min(this.room.width / (this.scale.x * (right - left)), this.room.height / (this.scale.y * (bottom - top)));
+    this.zoomBy(Math.min(MOST_FRAMING, FILL * filling));
+    this.panBy((left + right) / 2 - this.centre.x, (top + bottom) / 2 - this.centre.y);
   }
 
   panBy(x, y) {

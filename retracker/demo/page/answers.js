@@ -1,0 +1,77 @@
+// The answers of a review. Each is one edit, and the last one to a question leads to the next question.
+
+import { own } from "./api.js";
+import { mayLoseKeyframes } from "./losses.js";
+
+export class Answers {
+  // Callbacks in `on`: view() gives { points, selected, t }; change(ask) makes an edit; select(id); next(); mend()
+  constructor(review, on) {
+    this.review = review;
+    this.on = on;
+    this.isBusy = false; // a second key must not answer a question that is not shown yet
+  }
+
+  // Confirm the touch or the open parts of the question, or else the selected point.
+  right() {
+    const { points, selected, t } = this.on.view();
+    const { current, open } = this.review;
+    if (current?.other && selected === null) {
+      const touch = { t: current.best_frame, point: current.point, other: current.other };
+      return this.give([], t, () => own("POST", "/review/touch", touch));
+    }
+    if (!points.get(selected)?.known(t)) return false;
+    const others = this.review.asks(selected) ? open.filter((id) => id !== selected) : [];
+    // The guess for a hidden part becomes a label only if that very part is asked for.
+    return this.send("right", [selected, ...others.filter((id) => points.get(id).visible(t))], t);
+  }
+
+  // Confirm all named points that are visible.
+  wholeFrame() {
+    const { points, t } = this.on.view();
+    const isNew = (point) => point.name && point.kind !== "fixed" && point.visible(t) && !point.placedFrames.has(t);
+    const ids = points.list.filter(isNew).map((point) => point.id);
+    return ids.length > 0 && this.send("right", ids, t);
+  }
+
+  // Say that the selected point, or all open parts of the question, cannot be seen; or take that back.
+  hidden({ all = false } = {}) {
+    const { points, selected, t } = this.on.view();
+    if (selected === null) return false;
+    const takeBack = () => own("POST", `/points/${selected}/hidden`, { t });
+    if (points.get(selected).occluded.has(t)) return this.on.change(takeBack);
+    const ids = all && this.review.asks(selected) ? this.review.open : [selected];
+    const hidden = ids.map((id) => points.get(id));
+    return mayLoseKeyframes(hidden, t) && this.send("hidden", ids, t);
+  }
+
+  place(id, { x, y }, t) {
+    return this.give([id], t, () => own("PUT", `/points/${id}`, { t, xy: [x, y] }));
+  }
+
+  send(answer, ids, t) {
+    const parts = ids.map((id) => this.review.partAt(id, t));
+    return this.give(ids, t, () => own("POST", `/review/${answer}`, { t, parts }));
+  }
+
+  // Make the edit that answers for these points in frame t, or for a touch without any.
+  async give(ids, t, ask) {
+    if (this.isBusy) return null;
+    const { review } = this;
+    const question = review.current;
+    this.isBusy = true;
+    try {
+      const changed = await this.on.change(ask);
+      if (changed && question === review.current) await this.proceed(ids, t);
+      return changed;
+    } finally {
+      this.isBusy = false;
+      this.on.mend();
+    }
+  }
+
+  async proceed(ids, t) {
+    if (!this.review.answer(ids, t)) return;
+    if (this.review.current) this.on.select(this.review.open[0]);
+    else await this.on.next();
+  }
+}

@@ -1,0 +1,219 @@
+"""A review of a detector's finished tracks: its questions, its answers, and how corrections spread."""
+
+import runpy
+from dataclasses import replace
+from pathlib import Path
+
+import numpy as np
+import pytest
+import torch
+
+import retracker
+from retracker.demo import corrections
+from retracker.demo.answers import approve, approve_touch, hide
+from retracker.demo.corrections import spread_next
+from retracker.demo.curves import curves_json
+from retracker.demo.files import result_of
+from retracker.demo.questions import open_questions
+from retracker.demo.review import open_tracks
+from retracker.demo.session import Session, open_clip
+from retracker.detection.keyframes import Offers, corrected, where_moved
+from retracker.detection.spreading import REACH
+from retracker.media.video import read_video, write_video
+from retracker.results import TrackResult
+from retracker.results.review import doubtful_mask
+
+T = 40
+PLACES = [[30.0, 30.0], [30.0, 60.0], [90.0, 30.0], [90.0, 60.0]]
+NAMES = ("ann_nose", "ann_tail", "bob_nose", "bob_tail")
+
+
+@pytest.fixture(scope="module")
+def tracker():
+    return retracker.load("tiny")
+
+
+@pytest.fixture(scope="module")
+def video(clip):
+    """Nothing moves in it."""
+    write_video(clip.with_stem("still"), read_video(clip)[0][:1].repeat(T, 1, 1, 1), fps=8)
+    return clip.with_stem("still")
+
+
+@pytest.fixture
+def result():
+    """Two animals at rest. Ann's nose is unsure in the frames 5 to 34."""
+    confidence = torch.full((T, 4), 0.85)
+    confidence[5:35, 0] = 0.4
+    return TrackResult(
+        tracks=torch.tensor(PLACES).repeat(T, 1, 1),
+        visible=confidence > 0,
+        confidence=confidence,
+        size=(96, 128),
+        names=NAMES,
+        individuals=("ann", "ann", "bob", "bob"),
+    )
+
+
+@pytest.fixture
+def opened(video, tmp_path):
+    def open_saved(result):
+        result.save(tmp_path / "tracks.npz")
+        session = Session(open_clip(video, video.name), tmp_path)
+        open_tracks(session, retracker.read_tracks(tmp_path / "tracks.npz"), "tracks.npz")
+        return session
+
+    return open_saved
+
+
+def tracks_of(session):
+    return result_of(session, session.points)[0]
+
+
+def asked(session):
+    return [
+        [(part.point, part.first, part.last) for part in question] for question in open_questions(session)
+    ]
+
+
+def test_parts_of_an_animal_that_are_doubtful_together_are_one_question(opened, result):
+    result.confidence[15:25, 1:3] = 0.4
+    assert asked(opened(result)) == [[(1, 5, 34), (2, 15, 24)], [(3, 15, 24)]]
+
+
+def test_right_settles_its_stretch_also_in_saved_tracks(opened, result):
+    result.visible[7:9, 0] = False
+    result.tracks[30, 0] += 9
+    session = opened(result)
+    approve(session, 20, asked(session)[0])
+    assert asked(opened(tracks_of(session))) == []
+
+
+def test_right_is_one_step_to_undo(opened, result):
+    session = opened(result)
+    approve(session, 20, [(1, 5, 34)])
+    session.revert("undo")
+    assert torch.equal(tracks_of(session).confidence, result.confidence)
+
+
+def test_right_leaves_nothing_of_a_clicked_point_to_track(opened, result):
+    session = opened(replace(result, queries=torch.tensor([[0, *xy] for xy in PLACES]).double()))
+    approve(session, 20, [(1, 5, 34)])
+    assert asked(session) == session.open_segments(backward=True) == []
+
+
+def test_hidden_answers_its_whole_question(opened, result):
+    session = opened(result)
+    hide(session, 20, [1])
+    assert asked(session) == []
+
+
+def test_a_touch_is_settled_without_a_label(opened, result):
+    result.confidence[:] = 0.85
+    result.tracks[:, 2:, 0] = 35
+    session = opened(result)
+    [[touch]] = open_questions(session)
+    approve_touch(session, touch.best_frame, [touch.point, touch.other])
+    session = opened(tracks_of(session))
+    assert asked(session) == [label for point in session.points.values() for label in point.labels] == []
+
+
+@pytest.mark.parametrize("t", [0, 4, 20, 38])
+@pytest.mark.parametrize("answer", ["right", "hidden", "elsewhere", "on another part"])
+def test_an_answer_adds_no_doubt(opened, result, answer, t):
+    result.confidence[:5] = 0.65
+    session = opened(result)
+    if answer == "right":
+        approve(session, t, [(1, t, t + 1)])
+    elif answer == "hidden":
+        hide(session, t, [1])
+    else:
+        session.correct(1, t, [50, 20] if answer == "elsewhere" else PLACES[1])
+    assert not (doubtful_mask(tracks_of(session)) & ~doubtful_mask(result)).any()
+
+
+@pytest.mark.parametrize("weight", [0.3, 0.55])
+def test_an_offer_that_agrees_with_the_detector_costs_no_confidence(weight):
+    one = np.ones((1, 1, 1))
+    plain, split = (20j * one, 0.95 * one), (20.5j * one, 0.5 * one)
+    offered = Offers(20.5j * one, weight * one, 0.7 * one)
+    np.testing.assert_equal(
+        corrected(where_moved(plain, split, offered, (96, 128)), offered, (96, 128)), plain
+    )
+
+
+@pytest.fixture
+def astray(opened, result):
+    """Ann's nose is in the wrong place while it is unsure, and has been corrected in frame 20."""
+    result.tracks[5:35, 0, 0] += 20
+    session = opened(result)
+    session.correct(1, 20, PLACES[0])
+    return session
+
+
+def test_a_correction_spreads_within_its_reach_without_a_detector(astray, result, tracker):
+    assert [spread_next(astray, tracker) for _ in range(2)] == [True, False]
+    tracks = tracks_of(astray).tracks
+    assert (tracks[17:24, 0] - torch.tensor(PLACES[0])).abs().max() < 2  # a click's precision
+    assert ((tracks != result.tracks).nonzero()[:, 0] - 20).abs().max() <= REACH
+
+
+def test_a_correction_that_is_undone_while_it_spreads_leaves_no_trace(astray, result, tracker, monkeypatch):
+    spread = corrections.spread
+    monkeypatch.setattr(corrections, "spread", lambda *given: astray.revert("undo") or spread(*given))
+    spread_next(astray, tracker)
+    assert torch.equal(tracks_of(astray).tracks, result.tracks)
+
+
+def test_undoing_the_next_answer_keeps_a_correction_spreading(astray, tracker):
+    hide(astray, 3, [2])
+    spread_next(astray, tracker)
+    expected = tracks_of(astray).tracks
+    astray.revert("undo")
+    spread_next(astray, tracker)
+    assert torch.equal(tracks_of(astray).tracks, expected)
+
+
+@pytest.mark.parametrize("parts", [None, [], [1], [[1, 0]], [[1, 0, 2.5]], [[1, -1, 2]], [[1, 0, 10**12]]])
+def test_an_answer_with_invalid_parts_is_refused(page, parts):
+    page.add(0, [20, 30])
+    page.ask("POST", "/review/right", 400, t=0, parts=parts)
+
+
+@pytest.mark.parametrize(
+    ("quantity", "owner", "reach"),
+    [
+        ("x", "0", 0),
+        ("speed", "0", 1),
+        ("ay", "0", 2),
+        ("angle", "0,1,3", 0),
+        ("angular_velocity", "0,1,3", 1),
+    ],
+)
+def test_values_that_rest_on_a_doubtful_position_are_marked(result, quantity, owner, reach):
+    measurement = retracker.measure(replace(result, ids=torch.arange(4)), fps=8, angles=[(0, 1, 3)])
+    doubtful = curves_json(measurement, range(4), quantity)["doubtful"]
+    assert {key: rows for key, rows in doubtful.items() if rows} == {
+        owner: list(range(5 - reach, 35 + reach))
+    }
+
+
+@pytest.mark.parametrize(("origin", "is_marked"), [("ann_nose", True), ("ann_tail", False)])
+def test_a_saved_plot_marks_what_is_measured_from_a_doubtful_origin(result, tmp_path, origin, is_marked):
+    retracker.measure(result, axes=retracker.Axes(origin=origin)).plot(
+        tmp_path / "x.svg", ["x"], ["bob_nose"]
+    )
+    assert ("doubtful" in (tmp_path / "x.svg").read_text(encoding="utf-8")) == is_marked
+
+
+def test_the_simulated_user_ends_the_review_with_all_positions_right(result, video, tracker, tmp_path):
+    tool = runpy.run_path(str(Path(__file__).parents[2] / "tools" / "simulated_review.py"))
+    labels = {"tracks": result.tracks.numpy(), "visible": result.visible.numpy(), "names": NAMES}
+    np.savez(video.with_suffix(".npz"), **labels, tolerance=4, animals=2)
+    result.tracks[18:22, 1, 0] += 20
+    result.confidence[18:22, 1] = 0.4
+    reviewer = tool["Reviewer"](video, tmp_path)
+    reviewer.open(result)
+    before, after = tool["review"]([reviewer], tracker, [0, 5])
+    assert before == "| 0 answers | 0 | 97.5 | 2.50 | 1 | 0 |"
+    assert after.endswith("| 100.0 | 0.00 | 0 | 0 |")
