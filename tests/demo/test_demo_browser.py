@@ -540,6 +540,7 @@ def test_answers_go_on_while_a_correction_has_yet_to_spread(page):
     wait(page, "#task:has-text('ear belongs')", "#track:has-text('Spreading')")
     press(page, "y")
     wait(page, '#stage[data-frame="5"]', "#task:has-text('tail belongs')")
+    wait(page, "#stretches:not(:has-text('ear'))")
     page.unroute("**/spread")
     page.reload()
     wait(page, "#track:has-text('All tracked')")

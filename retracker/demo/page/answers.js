@@ -8,7 +8,12 @@ export class Answers {
   constructor(review, on) {
     this.review = review;
     this.on = on;
-    this.isBusy = false; // a second key must not answer a question that is not shown yet
+    this.edits = new Set(); // that the server has yet to confirm
+    this.isTurning = false; // a second key must not answer a question that is not shown yet
+  }
+
+  get isBusy() {
+    return this.isTurning || this.edits.size > 0;
   }
 
   // Confirm the touch or the open parts of the question, or else the selected point.
@@ -55,23 +60,31 @@ export class Answers {
 
   // Make the edit that answers for these points in frame t, or for a touch without any.
   async give(ids, t, ask) {
-    if (this.isBusy) return null;
+    if (this.isTurning) return null;
     const { review } = this;
-    const question = review.current;
-    this.isBusy = true;
-    try {
-      const changed = await this.on.change(ask);
-      if (changed && question === review.current) await this.proceed(ids, t);
-      return changed;
-    } finally {
-      this.isBusy = false;
-      this.on.mend();
-    }
+    const { current: question, open } = review;
+    const { points } = this.on.view();
+    const edit = this.on.change(ask);
+    this.edits.add(edit);
+    // The next question does not wait for the server, unless the answer decides which it is.
+    const isEarly = review.upcoming.length > 0 && ids.every((id) => points.get(id).kind === "detected");
+    if (isEarly) await this.proceed(ids, t);
+    const changed = await edit;
+    this.edits.delete(edit);
+    if (changed && !isEarly && question === review.current) await this.proceed(ids, t);
+    if (!changed && isEarly && question && points === this.on.view().points) await review.visit(question, open);
+    this.on.mend();
+    return changed;
   }
 
   async proceed(ids, t) {
     if (!this.review.answer(ids, t)) return;
-    if (this.review.current) this.on.select(this.review.open[0]);
-    else await this.on.next();
+    this.isTurning = true;
+    try {
+      if (this.review.current) this.on.select(this.review.open[0]);
+      else await this.on.next();
+    } finally {
+      this.isTurning = false;
+    }
   }
 }

@@ -394,6 +394,7 @@ async function nextQuestion() {
 }
 
 async function undo() {
+  await Promise.all(answers.edits);
   if ((await change(() => own("POST", "/undo"))) && steps.current === "review") review.reopen(points);
 }
 
@@ -501,7 +502,7 @@ function render(picture) {
   videos.show(clip?.session, shown, isLabelling());
   if (!isTrailChosen) $("trail").value = videos.scheme.edges.length ? 0 : $("trail").defaultValue; // trails obscure a skeleton
   $("trail-length").textContent = $("trail").value;
-  const view = { trail: Number($("trail").value), hidden: $("hidden").checked, labelling: false, prompt: "" };
+  const view = { trail: asked === null ? Number($("trail").value) : 0, hidden: $("hidden").checked, labelling: false, prompt: "" };
   const skeleton = { bones: points.bones(videos.scheme.edges), animals: points.animals };
   const tools = { ...measuring.overlay, ...(isLabelling() && labelling.overlay) };
   stage.show(picture, { ...look, ...view, ...skeleton, ...tools, locked: tracking.active, held: nudge.held });
