@@ -63,6 +63,7 @@ def _approved(point: Point, anchor: Anchor, stretch: range) -> Point:
     frames = np.setdiff1d(np.array(stretch, int), [one.t for one in labelled.anchors])
     track["confidence"][frames] = np.where(track["visible"][frames], APPROVED, DISMISSED)
     track["confidence"][t] = 1
+    track["stale"][t] = not is_shown  # the tracker must not move what the user has called right
     return replace(labelled, track=track, origin=object())
 
 

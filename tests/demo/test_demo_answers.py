@@ -89,6 +89,12 @@ def test_right_settles_its_stretch_also_in_saved_tracks(opened, result):
     assert asked(opened(tracks_of(session))) == []
 
 
+def test_right_gives_the_tracker_nothing_to_move(opened, result, net):
+    session = opened(result)
+    approve(session, 20, [(1, 5, 34)])
+    assert not spread_next(session, net)
+
+
 def test_right_is_one_step_to_undo(opened, result):
     session = opened(result)
     approve(session, 20, [(1, 5, 34)])
