@@ -62,7 +62,7 @@ def run(args: Namespace) -> None:
         again = demo.videos or demo.project.parent
         say(f"your work is saved in {demo.project}; to go on with it, start retracker demo with {again}")
         if not local:
-            say("whoever reaches this machine on that port can use the page")
+            say("whoever reaches this machine on that port can use the app")
         if not args.no_browser:
             webbrowser.open(address)
         demo.serve(listening)
@@ -91,7 +91,7 @@ def files_to_open(path: Path | None) -> tuple[Path | None, Path | None]:
             if video.is_file():
                 return video, path
     which = f"its video, {names[-1]}, is not there" if any(names) else "does not name its video"
-    raise ValueError(f"{path}: {which}; start with the video, and open the tracks on the page")
+    raise ValueError(f"{path}: {which}; start with the video, and open the tracks in the app")
 
 
 def when_compiling(call: Callable[[], None]) -> None:

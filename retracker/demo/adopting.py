@@ -15,11 +15,13 @@ from retracker.demo.scheme import Role, Scheme
 from retracker.demo.session import Session
 from retracker.demo.store import share_detected
 from retracker.demo.worker import entries_of
+from retracker.media.agreement import CLICK_PX
 from retracker.media.labels.formats.arrays import keyframes_with_provenance
 from retracker.media.labels.individuals import NO_ANIMAL
 from retracker.media.labels.records import Provenance
 from retracker.media.track_files import frame_numbers
 from retracker.results import TrackResult, read_tracks
+from retracker.results.review import APPROVED, DISMISSED
 
 
 def adopt(session: Session, result: Result, scheme: Scheme, renamed: Mapping[Role, Role]) -> None:
@@ -55,7 +57,7 @@ def _is_superior(session: Session, result: Result) -> bool:
     covers = contents.stride == 1 and work.span[0] in contents.frames and work.span[-1] in contents.frames
     if not (contents.is_finished and (covers or _ends_early(session, result))):
         return True
-    has_marks = work.exchanges or any(point.wrong for point in session.detected_points())
+    has_marks = work.exchanges or any(point.wrong or point.predicted for point in session.detected_points())
     return bool(has_marks) and session.result.startswith(result.origin)
 
 
@@ -74,31 +76,20 @@ def _ends_early(session: Session, result: Result) -> bool:
 
 
 def _take(session: Session, result: TrackResult, scheme: Scheme, renamed: Mapping[Role, Role]) -> None:
-    if result.queries is not None or not (result.names and result.individuals and result.parts):
-        raise UserError(f"the result file of {session.clip.name} is not a detector's")
-    roles = list(zip(result.individuals, result.parts, strict=True))
-    names = point_names(result.names)
-    present = scheme.points
-    for n, role in enumerate(roles):
-        if renamed.get(role) in present:
-            roles[n] = renamed[role]
-            names[n] = present[roles[n]]
+    names, roles = _names_and_roles(result, scheme, renamed)
     session.check_room(names)
     entries = np.zeros((session.clip.num_frames, len(names)), TRACK)
     entries[list(frame_numbers(result))] = entries_of(result)
 
-    points = session.points
-    keys_by_name = {normalize("NFC", point.name): key for key, point in points.items()}
+    keys_by_name = {normalize("NFC", point.name): key for key, point in session.points.items()}
     keys = [keys_by_name.get(normalize("NFC", name)) for name in names]
-    columns = [n for n, (individual, _) in enumerate(roles) if individual != NO_ANIMAL]
-    num_animals = len({roles[n][0] for n in columns})
-    is_unsorted = scheme.look_alike and num_animals > 1 and share_detected(session.work) < 1
-    if is_unsorted and None not in keys and result.frames is None:
-        by_animal = np.array(keys)[columns].reshape(num_animals, -1)
-        followed = result.tracks[:, columns].numpy().reshape(-1, *by_animal.shape, 2)
-        points = sorted_labels(points, by_animal, followed, range(len(followed)))
-        session.amend(points.values())
+    if scheme.look_alike and share_detected(session.work) < 1:
+        _sort_labels(session, result, keys)
+    points = session.points
 
+    for n, key in enumerate(keys):
+        if key is not None:
+            entries["confidence"][:, n] = _with_settled(entries[:, n], points[key].track)
     labels: list[list[Anchor]] = [points[key].labels if key else [] for key in keys]
     for n, t, x, y, provenance in sorted(keyframes_with_provenance(result)):
         if keys[n] is None and provenance is Provenance.PLACED:  # else the user may have removed it since
@@ -107,6 +98,40 @@ def _take(session: Session, result: TrackResult, scheme: Scheme, renamed: Mappin
     individuals, parts = zip(*roles, strict=True)
     session.add_tracks(tracks, Kind.DETECTED, individuals, parts, detection=None, exchanges=())
     session.forget_history()  # undoing an answer must not bring back the earlier tracks
+
+
+def _names_and_roles(
+    result: TrackResult, scheme: Scheme, renamed: Mapping[Role, Role]
+) -> tuple[list[str], list[Role]]:
+    """Name a result's points as they are called at present."""
+    if result.queries is not None or not (result.names and result.individuals and result.parts):
+        raise UserError("its result file is not a detector's")
+    roles = list(zip(result.individuals, result.parts, strict=True))
+    names = point_names(result.names)
+    present = scheme.points
+    for n, role in enumerate(roles):
+        if renamed.get(role) in present:
+            roles[n] = renamed[role]
+            names[n] = present[roles[n]]
+    return names, roles
+
+
+def _sort_labels(session: Session, result: TrackResult, keys: list[int | None]) -> None:
+    """Give the labels of animals that look alike to those that the result follows."""
+    animals = {n: one for n, one in enumerate(result.individuals or ()) if one != NO_ANIMAL}
+    num_animals = len(set(animals.values()))
+    if num_animals < 2 or None in keys or result.frames is not None:
+        return
+    by_animal = np.array(keys)[list(animals)].reshape(num_animals, -1)
+    followed = result.tracks[:, list(animals)].numpy().reshape(-1, *by_animal.shape, 2)
+    session.amend(sorted_labels(session.points, by_animal, followed, range(len(followed))).values())
+
+
+def _with_settled(track: np.ndarray, former: np.ndarray) -> np.ndarray:
+    """Return a track's confidence, in which positions that have not moved stay settled by the review."""
+    settled = np.where(track["visible"], APPROVED, DISMISSED).astype(np.float32)
+    is_unmoved = np.linalg.norm(track["tracks"] - former["tracks"], axis=-1) < CLICK_PX
+    return np.where(is_unmoved & (former["confidence"] == settled), settled, track["confidence"])
 
 
 def _through(labels: list[Anchor], track: np.ndarray) -> np.ndarray:

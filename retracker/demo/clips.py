@@ -100,7 +100,7 @@ def open_clip(path: Path, name: str) -> SessionClip:
         info, (num_frames, times) = probe(path), scan_packets(path)
     size = (info.height, info.width)
     if info.height * info.width > MAX_PIXELS:
-        raise UserError(f"{name}: frames of {format_size(size)} are larger than this page can show")
+        raise UserError(f"{name}: frames of {format_size(size)} are larger than the app can show")
     return SessionClip(
         path=path,
         name=name,

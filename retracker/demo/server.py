@@ -276,7 +276,7 @@ class Demo:
             project, folder = Project(self.saved, self.saved.name), self.saved.parent
             named = [folder / one.about["film"]["name"] for one in project.videos()]  # also in subfolders
             _, remark = self._workspace.open_project(project, [*named, *videos_in(folder)])
-        self._autosave = self.project and Autosave(self._workspace, self.project)
+        self._autosave = Autosave(self._workspace, self.project) if self.project else None
         return [remark] if remark else []
 
     def _open_first_detector(self, file: Path) -> bool:

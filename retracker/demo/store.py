@@ -95,7 +95,7 @@ class Store:
         session.track_files |= {point.key: name for point in points}
 
     def _read_tracks(self, about: About, num_frames: int) -> dict[int, np.ndarray]:
-        tracks = {}
+        tracks: dict[int, np.ndarray] = {}
         for name in _files_of(about):
             keys = {n: str(one["id"]) for n, one in enumerate(about["points"]) if one.get("tracks") == name}
             with suppress(OSError, *UNREADABLE), open_npz(self._file(name), "tracks") as archive:

@@ -205,6 +205,29 @@ def test_a_short_trial_of_the_command_replaces_no_reviewed_tracks(app, folder, d
     assert app.points(0) == before
 
 
+def test_an_answered_question_stays_settled_when_the_video_is_tracked_again(app, folder, detector):
+    app.ask(0, "POST", "/review/right", t=0, parts=[[1, 0, 11]])
+    before = app.points(0)[0]["confidence"][-1]
+    command(folder, detector, "--keyframes", folder / "labels.retracker")
+    assert app.points(0)[0]["confidence"][-1] == before
+
+
+def test_labels_of_animals_that_look_alike_go_to_those_of_the_result(start, untracked, detector, tmp_path):
+    folder = copytree(untracked, tmp_path / "videos")
+    pair = retracker.read_detector(detector).with_animals(2)
+    pair.save(file := tmp_path / "pair.safetensors")
+    command(folder, file)
+    found = np.load(folder / "tracks/ann_day 1_tracks.npz")["tracks"][11].clip(0, 128)
+    away = (folder / "tracks/ann_day 1_tracks.npz").rename(tmp_path / "away.npz")
+    with start(folder) as app:
+        app.open_detector(file)
+        app.client.put("/api/workspace/scheme", json={"look_alike": True})
+        exchanged = np.roll(found, len(PARTS), axis=0).tolist()
+        app.ask(0, "PUT", "/labels", t=11, answers=dict(zip(pair.names, exchanged, strict=True)))
+        away.rename(folder / "tracks/ann_day 1_tracks.npz")
+        assert [point["anchors"][0][1:] for point in app.points(0)] == found.tolist() != exchanged
+
+
 def test_starting_with_another_detector_replaces_no_finished_tracks(start, folder, detector):
     with start(folder, detector_file=detector.with_stem("other")) as app:
         assert app.states() == ["outdated"] * 2
