@@ -1,6 +1,6 @@
 """Carry an animal's candidates into the next frame by Lucas-Kanade, and check whether that can be trusted."""
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import asdict, replace
 from typing import Any, NamedTuple
 
@@ -16,6 +16,7 @@ from retracker.detection.schedule import Schedule
 from retracker.detection.settings import FollowingSettings
 
 NOISE = 2.0  # grey levels: a plain patch counts as having this much contrast
+MIN_WINDOW = 3  # pixels: the smallest that OpenCV takes
 
 
 class Glimpse(NamedTuple):
@@ -81,6 +82,25 @@ def middle_of(grey: UInt8[np.ndarray, "h w"]) -> complex:
     return complex(width - 1, height - 1) / 2
 
 
+def regions_around(
+    points: Complex[np.ndarray, "*B"], images: Sequence[Image], scale: float, margin: int
+) -> tuple[list[Image], Pose]:
+    """Cut one box out of frames, and average it over cells of about ``scale`` pixels that never move.
+
+    The margin is in cells. Also returns the pose of OpenCV's coordinates in the box.
+    """
+    height, width = images[0].shape[:2]
+    cell = max(1, min(round(scale), height, width))
+    limit = np.array([width, height]) // cell
+    cells = (as_xy(points.ravel()) // cell).astype(int)
+    left, top = (cells.min(0) - margin).clip(0, limit - 1).tolist()
+    right, bottom = (cells.max(0) + margin + 1).clip(1, limit).tolist()
+    box = np.s_[top * cell : bottom * cell, left * cell : right * cell]
+    size = right - left, bottom - top
+    regions = [cv2.resize(image[box], size, interpolation=cv2.INTER_AREA) for image in images]
+    return regions, Pose(complex(left + 0.5, top + 0.5) * cell, complex(cell))
+
+
 class Carrier:
     """Lets the optical flow stand in for the net."""
 
@@ -101,16 +121,16 @@ class Carrier:
         patches = self.patches(sighting, hidden)
         return Carry(sighting, patches, hidden, velocity, age=0, flow=sighting.points, is_trusted=True)
 
-    def advance(self, carry: Carry, glimpse: Glimpse, image: Image) -> Carry | None:
-        """Carry a look from its latest ``glimpse`` into the next frame; None if the first step fails.
+    def advance(self, carry: Carry, glimpse: Glimpse, previous: Image, image: Image) -> Carry | None:
+        """Carry a look from its ``glimpse`` of one frame into the next; None if the first step fails.
 
         Candidates without a flow move with the animal.
         """
         before = carry.sighting
-        # The crop keeps its turn: a new one at each look would disturb the flow in the rhythm of the looks.
         pose = Pose(before.pose.centre + carry.velocity, before.pose.turn)
         now = replace(before, pose=pose, crop=cut(image, pose, before.crop.shape[:2]))
-        flow = self.flow(glimpse, glimpse_of(now, self.settings))
+        flow = carried(glimpse, glimpse_of(now, self.settings), self.settings)
+        flow = self.refined(flow, glimpse, previous, image)
         steps = (flow - before.points)[before.probability >= self.schedule.checked]
         known = steps[np.isfinite(steps)]
         velocity = complex(known.mean()) if len(known) else 0j
@@ -124,21 +144,33 @@ class Carrier:
             return None
         return Carry(now, carry.patches, carry.hidden, velocity, carry.age + 1, flow, is_trusted)
 
-    def flow(self, before: Glimpse, now: Glimpse) -> Complex[np.ndarray, "P K"]:
-        """Refine the flow in a small window: a large one damps a paw's tremor by the still body beside it."""
-        flow = carried(before, now, self.settings)
+    def refined(
+        self, flow: Complex[np.ndarray, "P K"], before: Glimpse, previous: Image, image: Image
+    ) -> Complex[np.ndarray, "P K"]:
+        """Refine the flow in a small window: a large one damps a paw's tremor by the still body beside it.
+
+        It reads the frames, not the crops. The flow's error depends on where a part lies between pixels, and
+        each look aligns the crop with the body again, so errors in crops repeat at the rate of the looks.
+        """
         is_known = np.isfinite(flow)
         if not is_known.any():
             return flow
-        start = as_xy(before.in_crop[is_known]).astype(np.float32)
-        guess = as_xy(now._replace(points=flow).in_crop[is_known]).astype(np.float32)
-        window = self.schedule.core, self.schedule.core
-        options: dict[str, Any] = {"winSize": window, "maxLevel": 0, "flags": cv2.OPTFLOW_USE_INITIAL_FLOW}
-        end, is_found, _ = cv2.calcOpticalFlowPyrLK(before.grey, now.grey, start, guess.copy(), **options)
-        shift = as_complex(end - guess)
-        is_kept = is_found.ravel().astype(bool) & (abs(shift) < self.settings.flow_return)
-        flow[is_known] += np.where(is_kept, shift * now.pose.turn, 0)
-        return flow
+        scale = abs(before.pose.turn)
+        points = np.stack([before.points[is_known], flow[is_known]])
+        regions, grid = regions_around(points, (previous, image), scale, margin=self.schedule.core)
+        start, guess = as_xy(grid.to_crop(points)).astype(np.float32)
+        side = max(MIN_WINDOW, round(self.schedule.core * scale / abs(grid.turn)))
+        options: dict[str, Any] = {
+            "winSize": (side, side),
+            "maxLevel": 0,
+            "flags": cv2.OPTFLOW_USE_INITIAL_FLOW,
+        }
+        end, is_found, _ = cv2.calcOpticalFlowPyrLK(regions[0], regions[1], start, guess.copy(), **options)
+        shift = as_complex(end - guess) * grid.turn
+        is_kept = is_found.ravel().astype(bool) & (abs(shift) < self.settings.flow_return * scale)
+        refined = flow.copy()
+        refined[is_known] += np.where(is_kept, shift, 0)
+        return refined
 
     def patches(self, sighting: Sighting, hidden: Complex[np.ndarray, " H"]) -> Float[np.ndarray, "S pixels"]:
         """Read the flow's window around each checked candidate, and where a hidden part would appear."""

@@ -39,6 +39,7 @@ class Follower:
         self.schedule = schedule
         self.carrier = Carrier(self.body, self.settings, schedule)
         self.carries: list[Carry | None] = [None] * num_animals  # None: the net looks in the next frame
+        self.previous: Image | None = None  # the frame before; not in the state, as it can be read again
         self.vacancy = Vacancy(self.body, schedule.min_change)
         self.num_vain = 0  # frames for which searches have changed nothing
         self.pause = 0  # frames until the next search
@@ -69,10 +70,8 @@ class Follower:
 
     def step(self, image: Image, looks: Looks, *, is_last: bool = False) -> Candidates:
         """Find the animals in the next frame. ``looks`` only save time: they change no result."""
-        self.carries = [
-            carry and glimpse and self.carrier.advance(carry, glimpse, image)
-            for carry, glimpse in zip(self.carries, self.glimpses, strict=True)
-        ]
+        self.carries = [self.carried_into(image, n) for n in range(len(self.carries))]
+        self.previous = image
         if is_last:  # no later search or look could make up for this one
             self.pause = 0
             self.carries = [carry and carry._replace(is_trusted=False) for carry in self.carries]
@@ -103,6 +102,13 @@ class Follower:
         self.refuted = [n for n, each in enumerate(seen) if self.refutes_flow(n, each)]
         self.num_skipped = self.num_skipped + 1 if is_paused else 0
         return self.noted(seen)
+
+    def carried_into(self, image: Image, n: int) -> Carry | None:
+        """Carry an animal from the frame before into this one; None if the net must look."""
+        carry, glimpse = self.carries[n], self.glimpses[n]
+        if carry is None or glimpse is None or self.previous is None:
+            return None
+        return self.carrier.advance(carry, glimpse, self.previous, image)
 
     def sighting_of(self, n: int, image: Image, started: Callable[[], Sighting] | None) -> Sighting | None:
         """Find an animal near its last pose: by the flow while that is trusted, or else by the net."""

@@ -15,7 +15,7 @@ class Schedule:
     max_carried: int = 7  # frames in a row in which the optical flow stands in for the net
     max_doubt: float = 0.15  # of a look that is carried: the mean chance that it errs about a part
     checked: float = 0.3  # probability from which a part's flow must pass the checks
-    core: int = 5  # pixels: the side of the window that follows a part itself, rather than its surroundings
+    core: int = 6  # pixels of a crop: the side of the window that follows a part, and not its surroundings
     max_change: float = 0.8  # of the patch around a part since the last look, relative to its contrast
     max_drift: float = 0.08  # body lengths between a carried part and where the net then sees it
     max_surprise: float = 0.5  # probability that a place may gain or lose between two looks

@@ -57,6 +57,7 @@ class Search:
         """Search the frames from ``first_needed`` on; yields after each new one."""
         source = clip.source
         recent = dict(islice(numbered, self.frames.length - self.first_needed))
+        self.follower.previous = recent.get(self.frames.length - 1)
 
         def images() -> Iterator[Image]:
             for t, image in numbered:

@@ -11,8 +11,8 @@ from beetles import QUICK, SIZE, parts_at, render, walk, write_project, write_vi
 
 import retracker
 from retracker.__main__ import main
-from retracker.detection.body import as_complex
-from retracker.detection.flow import Carrier
+from retracker.detection.body import Pose, as_complex
+from retracker.detection.flow import Carrier, Glimpse
 from retracker.detection.following import Follower
 from retracker.detection.gaps import spread_over_gaps
 from retracker.detection.looking import Observer
@@ -22,6 +22,7 @@ from retracker.media.sources import open_frames
 from retracker.tracking.journal import Journal, read_state, write_state
 
 PERIOD = Schedule().max_carried + 1  # of the looks
+NUM_LOOKS = 40  # in the stretch of one spectrum, so that their rate is in this bin
 STAYING, VISITOR = parts_at(40 + 40j, 0.5), parts_at(115 + 85j, 2.0)
 # It has carried frames, pauses, and a look back for the visitor.
 VISIT = [render([STAYING + t / 4, *[VISITOR] * (t >= 44)]) for t in range(60)]
@@ -48,8 +49,9 @@ def crops(monkeypatch):
 
 def filmed(animal):
     """Noisy frames of one beetle, whose parts are (T, 4)."""
-    noise = np.random.default_rng(0).normal(0, 3, (len(animal), *SIZE, 3))
-    return (np.stack([render([parts]) for parts in animal]) + noise).clip(0, 255).astype(np.uint8)
+    rng = np.random.default_rng(0)
+    noisy = (render([parts]) + rng.normal(0, 3, (*SIZE, 3)) for parts in animal)
+    return np.stack([frame.clip(0, 255).astype(np.uint8) for frame in noisy])
 
 
 def positions(model, detector, frames):
@@ -68,28 +70,51 @@ def test_a_tremor_keeps_its_amplitude(model, detector, parts, direction):
     animal = np.tile(parts_at(80 + 60j, 0.5), (120, 1))
     animal[:, parts] += direction * wave[:, None]
     amplitudes = (wave @ positions(model, detector, filmed(animal)) / (wave @ wave) / direction).real
-    # A foot that moves to and from the body keeps 0.84 to 0.9, by the noise; with the net alone it keeps 0.7.
-    assert amplitudes[parts] == pytest.approx(1, abs=0.2)
+    assert amplitudes[parts] == pytest.approx(1, abs=0.1)
 
 
 @pytest.fixture(scope="module")
 def acceleration(model, detector):
-    """Of a beetle that walks in a circle for 40 looks."""
-    t = np.arange(40 * PERIOD + 2)
+    """Track a beetle that turns and walks in a circle; returns (stretches, frames, parts)."""
+    num_stretches = 3  # the spectrum of a single one has peaks by chance
+    t = np.arange(num_stretches * NUM_LOOKS * PERIOD + 2)
     animal = parts_at(80 + 64j + 25 * np.exp(1j * t / 50), t / 60)
-    return np.diff(positions(model, detector, filmed(animal)), 2, axis=0)
+    tracks = positions(model, detector, filmed(animal))
+    return np.diff(tracks, 2, axis=0).reshape(num_stretches, -1, 4)
 
 
-def test_the_acceleration_is_about_as_large_at_a_look_as_between(acceleration):
-    by_phase = abs(acceleration).reshape(40, PERIOD, -1).mean((0, 2))
-    # The flow's jitter is up to 13 % larger in the middle of a gap.
-    assert by_phase / by_phase.mean() == pytest.approx(1, abs=0.2)
+def test_the_acceleration_is_as_large_at_a_look_as_between(acceleration):
+    by_phase = abs(acceleration).reshape(-1, PERIOD, 4).mean((0, 2))
+    assert by_phase / by_phase.mean() == pytest.approx(1, abs=0.1)
 
 
-@pytest.mark.parametrize("signal", [np.real, np.imag])
-def test_the_spectrum_of_the_acceleration_has_no_line_at_the_rate_of_the_looks(acceleration, signal):
-    power = (abs(np.fft.rfft(signal(acceleration), axis=0)) ** 2).mean(1)
-    assert power[40] < 3 * np.median(power[30:51])  # a line would stand far above the noise around it
+@pytest.mark.parametrize("signal", [np.real, np.imag, np.abs])
+@pytest.mark.parametrize("harmonic", range(1, PERIOD // 2 + 1))
+def test_the_acceleration_has_no_line_near_the_rate_of_the_looks(acceleration, signal, harmonic):
+    power = (abs(np.fft.fft(signal(acceleration), axis=1)) ** 2).mean((0, 2))
+    distance = abs(np.arange(len(power)) - harmonic * NUM_LOOKS)
+    # An error that turns with the animal has its lines beside the rate, and none at it.
+    assert power[distance <= 5].max() < 3 * np.median(power[distance <= 10])
+
+
+def refined_flow(detector, points, guess, frames, scale):
+    carrier = Carrier(detector.body, detector.settings.following, Schedule())
+    before = Glimpse(Pose(0j, scale * 1j), frames[0][..., 0], points[:, None])
+    return carrier.refined(guess[:, None], before, *frames)[:, 0]
+
+
+@pytest.mark.parametrize("scale", [0.75, 1, 1.5, 3])
+def test_a_rough_flow_is_refined_for_an_animal_of_any_size(detector, scale):
+    moved = STAYING + 2 - 1j
+    frames = [cv2.resize(render([parts]), None, fx=scale, fy=scale) for parts in (STAYING, moved)]
+    flow = refined_flow(detector, scale * STAYING, scale * (moved + 0.8), frames, scale)
+    assert flow / scale == pytest.approx(moved, abs=0.3)
+
+
+@pytest.mark.parametrize("shift", [-300 - 300j, 300 + 300j])
+def test_a_flow_outside_the_frame_stays_as_it_is(detector, shift):
+    outside = STAYING + shift
+    assert np.array_equal(refined_flow(detector, outside, outside + 1, VISIT[:2], 3), outside + 1)
 
 
 def test_a_part_that_is_covered_slowly_turns_hidden_when_the_net_would_say_so(model, detector):
@@ -137,7 +162,7 @@ def test_an_absent_animal_costs_a_fraction_of_the_looks_without_pauses(model, de
     retracker.track(model, frames, detector)
     with_pauses = len(crops)
     retracker.track(model, frames, detector.with_every_frame())
-    assert with_pauses < (len(crops) - with_pauses) / 3
+    assert with_pauses < (len(crops) - with_pauses) / 4
 
 
 def test_look_alikes_do_not_keep_an_animal_from_being_found(model, detector):
