@@ -202,9 +202,9 @@ detector_skipping:
   columns: [task, right, wrong]
   rows:
     - [a mouse in an open field, 99.1, 0.0]
-    - [horses' legs, 84.1, 3.1]
-    - [two flies with legs, 92.8, 2.5]
-    - [two mice, 79.2, 11.4]
+    - [horses' legs, 85.0, 2.4]
+    - [two flies with legs, 92.8, 2.4]
+    - [two mice, 77.9, 11.4]
 
 deeplabcut:
   method: >-
