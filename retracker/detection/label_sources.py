@@ -45,6 +45,8 @@ NOT_LEARNT = {
     Provenance.PREDICTED: "predictions are left out",
     Provenance.REJECTED: "labels that are marked as wrong are left out",
 }
+NO_LABEL = "frames without a label are left out"
+NO_CHANGE = "frames without a label are passed over, and keep any labels of other sources"
 NO_IMAGE = "frames are left out whose image cannot be read"
 OTHER_IMAGE = "images that are not their video's frames are used without it"
 FROM_VIDEO = "images that are missing or cannot be read are taken from their video"
@@ -124,6 +126,8 @@ def _read_frames(
         video = videos[stored]
         name = _frame_name(labels[0], video)
         image, shown_in, problem = _image_of(labels, decoded, video, media.path)
+        if problem == NO_LABEL and not media.is_alone:
+            problem = NO_CHANGE
         is_missing = problem == NO_IMAGE and media.note_missing(labels[0], video)
         if problem and not is_missing:
             problems[stored, n] = problem, name
@@ -156,7 +160,7 @@ def _checked(label: Label) -> Label:
 def _read_file(source: Path, video: LabelledVideo) -> LabelFile:
     if (file := read_label_file(source, video)) is not None:
         return file
-    return _read_tracks_folder(source) if source.is_dir() else read_query_table(source)
+    return _read_tracks_folder(source) if source.is_dir() else read_query_table(source, video)
 
 
 def _read_tracks_folder(root: Path) -> LabelFile:
@@ -201,7 +205,7 @@ def _image_of(
     """The image of some labels unless it cannot be used, the video that shows it, and what is to be said."""
     first, placed = labels[0], placed_labels(labels)
     if not any(map(is_answer, labels)):
-        return None, NO_VIDEO, "frames without a label are left out"
+        return None, NO_VIDEO, NO_LABEL
     is_unreadable = video.path is not None and video.frames is None
     why_none = _lacking(first, video)
     if decoded is not None and (resized := _other_size(first, decoded)):

@@ -57,6 +57,8 @@ class Changes:
     farthest_px: float = 0.0
     with_further: list[str] = field(default_factory=list)  # labelled frames that have got another animal
     in_vain: list[str] = field(default_factory=list)  # frames of which it only takes back what nobody gave
+    with_fewer: list[str] = field(default_factory=list)  # frames that it gives again without some animal
+    by_order: list[str] = field(default_factory=list)  # frames whose animals only the rows' order tells apart
 
     def note(self, before: Label, after: Label, frame: str) -> None:
         if not teaches(before) or answer_of(before) == answer_of(after):
@@ -65,6 +67,23 @@ class Changes:
         self.frames.append(frame)
         if before.has_position and after.has_position:
             self.farthest_px = max(self.farthest_px, dist((before.x, before.y), (after.x, after.y)))
+
+    def note_frame(
+        self,
+        statement: Statement,
+        frame: Frame,
+        bodies: Sequence[LabelledBody],
+        places: Sequence[tuple[str | int, str | int]],
+    ) -> None:
+        """Note what may surprise in a statement, before it changes its frame."""
+        if _present(frame) and any(isinstance(new, int) and new not in frame for _, new in places):
+            self.with_further.append(statement.name)
+        if not frame and not any(teaches(label) or label.has_position for label in statement.labels):
+            self.in_vain.append(statement.name)
+        if _omits_animal(frame, bodies, [before for before, _ in places]):
+            self.with_fewer.append(statement.name)
+        if sum(body.individual is None and len(body.cells) > 1 for body in bodies) > 1:
+            self.by_order.append(statement.name)
 
     def sentences(self, length_px: float) -> Iterator[str]:
         if self.counts:
@@ -80,6 +99,16 @@ class Changes:
             yield f"adds an animal without a name to {listed(self.with_further)}, as it lies on no other."
         if self.in_vain:
             yield f"has no label to add or to remove in {listed(self.in_vain)}."
+        if self.with_fewer:
+            yield (
+                f"lacks an animal that an earlier source has in {listed(self.with_fewer)}. It is still "
+                "learnt; if you deleted it, leave the earlier source out."
+            )
+        if self.by_order:
+            yield (
+                f"the second row of a name is taken to be of the second animal ({listed(self.by_order)}). If "
+                "the rows have another order, add a column individual."
+            )
 
 
 def merged(
@@ -104,10 +133,7 @@ def merged(
         with _naming(statement):
             places = _places(bodies, frame, room, length_px or POINT_LENGTH * min(statement.size))
         own = changes.setdefault(statement.source, Changes())
-        if _present(frame) and any(isinstance(new, int) and new not in frame for _, new in places):
-            own.with_further.append(statement.name)
-        if not frame and not any(teaches(label) or label.has_position for label in statement.labels):
-            own.in_vain.append(statement.name)
+        own.note_frame(statement, frame, bodies, places)
         for (before, place), body in zip(places, bodies, strict=True):
             cells = frame.pop(before) if before != place else frame.get(place, {})
             for part in cells.keys() & body.cells.keys():
@@ -137,6 +163,14 @@ def _is_labelled(cells: Cells) -> bool:
 
 def _present(frame: Frame) -> list[str | int]:
     return [place for place, cells in frame.items() if place != NO_ANIMAL and _is_labelled(cells)]
+
+
+def _omits_animal(frame: Frame, bodies: Sequence[LabelledBody], places: Sequence[str | int]) -> bool:
+    """Tell whether a source gives a whole animal again and lacks another, as a project's later copy may."""
+    present = set(_present(frame))
+    stated = dict(zip(places, bodies, strict=True))
+    is_copy = any(frame[place].keys() <= stated[place].cells.keys() for place in present & stated.keys())
+    return is_copy and not present <= stated.keys()
 
 
 def _num_animals(

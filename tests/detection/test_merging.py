@@ -311,3 +311,17 @@ def test_a_part_that_one_of_two_animals_spells_otherwise_is_no_further_part():
 
 def test_a_landmark_keeps_the_spelling_that_tells_it_from_a_part():
     assert read([*body("ann"), at("Nose", 90j, "single")]).landmarks.parts == ("Nose",)
+
+
+@pytest.mark.parametrize(("count", "is_named"), [(1, False), (3, True), (6, False)])
+def test_an_animal_that_a_later_copy_lacks_is_said_to_stay(count, is_named):
+    assert ("lacks an animal" in " ".join(read(pair(), pair()[:count]).remarks)) == is_named
+
+
+def test_a_wholly_empty_frame_is_not_said_to_be_left_out_while_it_is_learnt():
+    empty = [at(part, complex(np.nan, np.nan), provenance=Provenance.HIDDEN) for part in PARTS]
+    assert "keep any labels of other sources" in " ".join(read(body(), empty + body(frame=2)).remarks)
+
+
+def test_animals_that_are_told_apart_by_the_order_of_rows_are_named():
+    assert "second row of a name" in " ".join(read(body() + body(place=1)).remarks)

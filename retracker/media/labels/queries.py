@@ -5,6 +5,7 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from math import isnan
 from pathlib import Path
+from typing import NamedTuple
 
 import numpy as np
 import torch
@@ -14,14 +15,22 @@ from torch import Tensor
 from retracker.media.files import open_npz
 from retracker.media.labels.formats import unknown_format
 from retracker.media.labels.individuals import are_several, named, parts_of, point_name
-from retracker.media.labels.records import Label, LabelFile, Provenance, listed
+from retracker.media.labels.records import Label, LabelFile, LabelledVideo, Provenance, listed
 from retracker.media.labels.summaries import refuse_summary
+from retracker.media.labels.table_checks import (
+    FILES,
+    VIDEO,
+    other_numbering,
+    other_video,
+    refuse_merged_cells,
+    refuse_other_video,
+    stated_video,
+)
 from retracker.media.text_tables import FRAME, NoTable, read_number_table
 from retracker.media.track_files import INDIVIDUAL, NAME, is_npz, read_edges, read_point_names, read_predicted
 from retracker.types import current_parts
 
 COLUMNS = ("t", "x", "y")
-VIDEO = "video"  # a column that tells us of rows that must not be mixed
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -54,14 +63,26 @@ class Labels:
         object.__setattr__(self, "parts", current_parts(self.parts, self.names, self.individuals))
 
 
-def read_plain_queries(path: str | Path, columns: tuple[str, ...] = COLUMNS) -> Labels:
+class _Table(NamedTuple):
+    rows: Float[Tensor, "N C"]
+    names: list[str]
+    individuals: list[str]  # empty without that column
+    lines: list[int]
+    video: str  # that its rows name, if any
+    remark: str  # on the columns that are not read
+
+
+def read_plain_queries(
+    path: str | Path, columns: tuple[str, ...] = COLUMNS, video: str | None = None
+) -> Labels:
     """All rows of a table with these columns, or of the array ``queries`` of an .npz; it has no records.
 
     Raises ValueError naming the line or query that is wrong.
     """
     if is_npz(path):
         return _arrays(path, columns)
-    rows, names, individuals, _ = _table(path, columns)
+    table = _table(path, columns)
+    names, individuals = table.names, table.individuals
     parts = parts_of(names, individuals) if individuals and any(names) else None
     if parts and are_several(individuals):
         names = [
@@ -69,41 +90,41 @@ def read_plain_queries(path: str | Path, columns: tuple[str, ...] = COLUMNS) -> 
             for name, individual, part in zip(names, individuals, parts, strict=True)
         ]
     return Labels(
-        queries=rows,
+        queries=table.rows,
         names=tuple(names) if any(names) else None,
         size=None,
-        description="",
+        description=other_video(table.video, LabelledVideo(Path(video))) if video else "",
         individuals=tuple(individuals) or None,
         parts=parts,
     )
 
 
-def read_query_table(path: Path) -> LabelFile:
+def read_query_table(path: Path, video: LabelledVideo) -> LabelFile:
     """A table of queries as labels that a person placed. A row without x and y takes a label back."""
-    rows, names, individuals, remark = _table(path, COLUMNS, allows_hidden=True)
+    rows, names, individuals, lines, own_video, unread = _table(path, COLUMNS, allows_hidden=True)
+    refuse_other_video(path, own_video, video)
     labels = []
     stated: Sequence[str | None] = individuals or [None] * len(names)
     parts = parts_of(names, stated)
     for (t, x, y), name, individual, part in zip(rows.tolist(), names, stated, parts, strict=True):
         provenance = Provenance.REJECTED if isnan(x) else Provenance.PLACED
         labels.append(Label(part, t, x, y, individual, provenance, name="" if part == name else name))
-    return named(LabelFile("a table", labels, remark))
+    refuse_merged_cells(path, lines, labels)
+    numberings = (other_numbering(int(t), video) for t in (rows[:, 0].min(), rows[:, 0].max()))
+    remarks = [unread, other_video(own_video, video), next(filter(None, numberings), "")]
+    return named(LabelFile("a table", labels, "; ".join(filter(None, remarks))))
 
 
-def _table(
-    path: str | Path, columns: tuple[str, ...], *, allows_hidden: bool = False
-) -> tuple[Float[Tensor, "N C"], list[str], list[str], str]:
-    """Read its rows, their names, their individuals if it has that column, and a remark on other columns."""
+def _table(path: str | Path, columns: tuple[str, ...], *, allows_hidden: bool = False) -> _Table:
+    """Read a table with these columns. Raises ValueError naming the line that is wrong."""
     names = ",".join(columns)
     try:
-        table = read_number_table(path, columns, bare=True, texts=[NAME, INDIVIDUAL, VIDEO])
+        table = read_number_table(path, columns, bare=True, texts=[NAME, INDIVIDUAL, VIDEO, *FILES])
     except NoTable as error:
         raise unknown_format(str(error)) from error
     if {"frame", "id", "visible"} <= set(table.names):
         raise ValueError(f"{path}: holds tracks; the queries of that run are in its .npz")
-    if len(videos := dict.fromkeys(filter(None, table.texts.get(VIDEO, ())))) > 1:
-        remedy = "save a table for each, under the name of its video"
-        raise ValueError(f"{path}: has rows of several videos ({listed(videos)}); {remedy}")
+    video = stated_video(path, table)
     rows = np.stack([table.columns[name] for name in columns], axis=-1)
     if not len(rows):
         raise ValueError(f"{path}: holds no queries, expected lines of {names}")
@@ -113,7 +134,8 @@ def _table(
     if not finite.all():
         line, got = table.lines[finite.argmin()], ",".join(f"{value:g}" for value in rows[finite.argmin()])
         raise ValueError(f"{path}, line {line}: expected finite numbers {names}, got {got}")
-    words = [tuple(cells[n] for cells in table.texts.values()) for n in range(len(rows))]
+    texts = [cells for name, cells in table.texts.items() if name not in FILES]
+    words = [tuple(cells[n] for cells in texts) for n in range(len(rows))]
     refuse_summary(path, table.lines.tolist(), np.pad(rows, ((0, 0), (3 - len(columns), 0))), words)
     if columns == COLUMNS and (fractional := rows[:, 0] % 1 != 0).any():
         line, t = table.lines[fractional.argmax()], rows[fractional.argmax(), 0]
@@ -123,10 +145,12 @@ def _table(
     read = (frame, "x", "y", NAME, INDIVIDUAL)
     unread = [name for name in table.names if name and name not in read]
     remark = f"the columns {frame}, x, y, {NAME} and {INDIVIDUAL} are read, but not {listed(unread)}"
-    return (
+    return _Table(
         torch.from_numpy(rows),
         table.texts.get(NAME, [""] * len(rows)),
         table.texts.get(INDIVIDUAL, []),
+        table.lines.tolist(),
+        video,
         remark if unread else "",
     )
 

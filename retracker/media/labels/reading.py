@@ -58,7 +58,7 @@ def read_queries(
 ) -> Labels:
     """The queries of any file: as ``find_labels`` gives them, or all those of a table or .npz of our own."""
     labels = None if is_npz(path) else find_labels(path, video, window, files, stills)
-    return labels or read_plain_queries(path)
+    return labels or read_plain_queries(path, video=video)
 
 
 def find_labels(

@@ -1,0 +1,81 @@
+"""Check what a table of one's own says of its video and its animals."""
+
+import re
+from collections.abc import Sequence
+from itertools import pairwise
+from pathlib import Path, PureWindowsPath
+from unicodedata import normalize
+
+from retracker.media.folders import is_video
+from retracker.media.labels.individuals import NO_ANIMAL
+from retracker.media.labels.records import Label, LabelledVideo, listed, stem_of
+from retracker.media.labels.videos import are_of_one_series, video_named
+from retracker.media.text_tables import NumberTable
+
+VIDEO = "video"
+FILES = ("file", "filename", "file_name", "video_name", "video_file", "video_path")  # may name images, too
+
+
+def stated_video(path: str | Path, table: NumberTable) -> str:
+    """Find the video that a table's rows name; empty if none. Raises ValueError if they name several."""
+    columns = [table.texts.get(VIDEO, [])]
+    for name in FILES:
+        columns.append([cell for cell in dict.fromkeys(table.texts.get(name, ())) if is_video(Path(cell))])
+    videos = dict.fromkeys(filter(None, next(filter(any, columns), [])))
+    if len(videos) > 1:
+        remedy = "save a table for each, under the name of its video"
+        raise ValueError(f"{path}: has rows of several videos ({listed(videos)}); {remedy}")
+    return next(iter(videos), "")
+
+
+def other_video(stated: str, video: LabelledVideo) -> str:
+    """Say that a table's rows do not name the video for which they are read; empty if they may."""
+    if not (stated and video.path) or video.stem.casefold() in map(str.casefold, _stems(stated)):
+        return ""
+    return f"rows that name the video {stated} are used for {video.stem}"
+
+
+def refuse_other_video(path: Path, stated: str, video: LabelledVideo) -> None:
+    """Raise ValueError if the rows are of a neighbour of the video, or of another in its series."""
+    if video.place is None or not other_video(stated, video):
+        return
+    for stem in _stems(stated):
+        is_neighbour = not video.is_images and video_named(stem, video.place.parent)
+        if is_neighbour or are_of_one_series(stem, video.stem):
+            raise ValueError(
+                f"{path}: has rows of the video {stated}, not of {video.path}; give that video and name the "
+                "table after it, or correct the column"
+            )
+
+
+def _stems(stated: str) -> tuple[str, str]:
+    """Give both readings of a cell, whose last dot may or may not begin an ending."""
+    return stem_of(stated), normalize("NFC", PureWindowsPath(stated).name)
+
+
+def other_numbering(frame: int, video: LabelledVideo) -> str:
+    """Say which image a frame is, if another image of the folder has that number in its name."""
+    stems = {t: stem for stem, t in video.frame_of_image.items()}
+    numbered = [t for t, stem in stems.items() if re.search(rf"(?<!\d)0*{frame}\D*$", stem)]
+    if frame not in stems or not numbered or frame in numbered:
+        return ""
+    return (
+        f"frames are counted from 0, so frame {frame} is the image {stems[frame]}, not {stems[numbered[0]]}"
+    )
+
+
+def refuse_merged_cells(path: Path, lines: Sequence[int], labels: Sequence[Label]) -> None:
+    """Raise ValueError if each animal is named only in the first of its rows, as merged cells are saved."""
+    starts = [n for n, label in enumerate(labels) if label.individual]
+    blocks = {start: labels[start:end] for start, end in pairwise([*starts, len(labels)])}
+    animals = {start: block for start, block in blocks.items() if block[0].individual != NO_ANIMAL}
+    further_parts = [
+        {label.part for label in rest if label.frame == first.frame} - {first.part}
+        for first, *rest in animals.values()
+    ]
+    # A single such row is as likely the correction of a landmark.
+    if all(further_parts) and sum(map(len, further_parts)) > 1:
+        raise ValueError(
+            f"{path}, line {lines[min(animals) + 1]}: has no individual, as if its cell were merged with the "
+            f"one above; name the animal in every row, and write {NO_ANIMAL} for points of no animal"
+        )
