@@ -15,13 +15,11 @@ from retracker.demo.scheme import Role, Scheme
 from retracker.demo.session import Session
 from retracker.demo.store import share_detected
 from retracker.demo.worker import entries_of
-from retracker.media.agreement import CLICK_PX
 from retracker.media.labels.formats.arrays import keyframes_with_provenance
 from retracker.media.labels.individuals import NO_ANIMAL
 from retracker.media.labels.records import Provenance
 from retracker.media.track_files import frame_numbers
 from retracker.results import TrackResult, read_tracks
-from retracker.results.review import APPROVED, DISMISSED
 
 
 def adopt(session: Session, result: Result, scheme: Scheme, renamed: Mapping[Role, Role]) -> None:
@@ -49,7 +47,7 @@ def adopt(session: Session, result: Result, scheme: Scheme, renamed: Mapping[Rol
 
 
 def _is_superior(session: Session, result: Result) -> bool:
-    """Whole tracks give way neither to a part, nor to a repetition without their exchanges and marks."""
+    """Whole tracks give way neither to a part, nor once they are reviewed to a run of the same detector."""
     work, contents = session.work, result.contents
     is_clicked = any(point.kind is Kind.TRACKED and point.has_track for point in work.points.values())
     if share_detected(work) < 1 and not is_clicked:
@@ -57,8 +55,8 @@ def _is_superior(session: Session, result: Result) -> bool:
     covers = contents.stride == 1 and work.span[0] in contents.frames and work.span[-1] in contents.frames
     if not (contents.is_finished and (covers or _ends_early(session, result))):
         return True
-    has_marks = work.exchanges or any(point.wrong or point.predicted for point in session.detected_points())
-    return bool(has_marks) and session.result.startswith(result.origin)
+    has_answers = any(point.anchors or point.wrong or point.occluded for point in session.detected_points())
+    return (has_answers or bool(work.exchanges)) and session.result.startswith(result.origin)
 
 
 def _ends_early(session: Session, result: Result) -> bool:
@@ -87,9 +85,6 @@ def _take(session: Session, result: TrackResult, scheme: Scheme, renamed: Mappin
         _sort_labels(session, result, keys)
     points = session.points
 
-    for n, key in enumerate(keys):
-        if key is not None:
-            entries["confidence"][:, n] = _with_settled(entries[:, n], points[key].track)
     labels: list[list[Anchor]] = [points[key].labels if key else [] for key in keys]
     for n, t, x, y, provenance in sorted(keyframes_with_provenance(result)):
         if keys[n] is None and provenance is Provenance.PLACED:  # else the user may have removed it since
@@ -125,13 +120,6 @@ def _sort_labels(session: Session, result: TrackResult, keys: list[int | None]) 
     by_animal = np.array(keys)[list(animals)].reshape(num_animals, -1)
     followed = result.tracks[:, list(animals)].numpy().reshape(-1, *by_animal.shape, 2)
     session.amend(sorted_labels(session.points, by_animal, followed, range(len(followed))).values())
-
-
-def _with_settled(track: np.ndarray, former: np.ndarray) -> np.ndarray:
-    """Return a track's confidence, in which positions that have not moved stay settled by the review."""
-    settled = np.where(track["visible"], APPROVED, DISMISSED).astype(np.float32)
-    is_unmoved = np.linalg.norm(track["tracks"] - former["tracks"], axis=-1) < CLICK_PX
-    return np.where(is_unmoved & (former["confidence"] == settled), settled, track["confidence"])
 
 
 def _through(labels: list[Anchor], track: np.ndarray) -> np.ndarray:

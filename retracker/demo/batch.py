@@ -1,5 +1,6 @@
 """The batch of ``retracker track``, run for the browser app in a process of its own."""
 
+import logging
 import multiprocessing
 import os
 import sys
@@ -23,6 +24,8 @@ from retracker.commands.output_names import folded, output_names
 REPORT_EVERY_S = 0.3
 NICENESS = 5  # labelling and reviewing come first
 FAILED = "tracking failed; the app's terminal says why"
+
+log = logging.getLogger(__name__)
 
 KeyframeRows = tuple[tuple[float, ...], ...]  # (point, t, x, y)
 
@@ -58,6 +61,10 @@ class BatchProcess:
         return self._listener.is_alive()
 
     @property
+    def has_work(self) -> bool:
+        return self.active and len(self._report.ended) < len(self._numbers)
+
+    @property
     def seconds_left(self) -> float | None:
         return self._report.seconds_left if self.active else None
 
@@ -80,6 +87,8 @@ class BatchProcess:
 
     def close(self) -> None:
         """Stop, and wait until the state is saved."""
+        if self.has_work:
+            log.warning("saving the state of the videos that are being tracked")
         self.cancel()
         self._listener.join()
 

@@ -506,13 +506,20 @@ class Demo:
             edges=self._workspace.scheme.edges,
         )
         if request.query_params.get("all") == "1":
-            path, remarks = write_archive(self._workspace, kind, write)
-            lines = [f"{remark}: {listed(names)}" for remark, names in remarks.items()]
-            headers = {"retracker-remarks": json.dumps(lines)}
-            return FileResponse(
-                path, headers=headers, filename="tracks.zip", background=BackgroundTask(path.unlink)
-            )
+            return self._download_all(kind, write)
         return send_and_delete(write(session), session, f"_tracks{FORMATS[kind].ending}")
+
+    def _download_all(self, kind: str, write: Callable[[Session], Path]) -> Response:
+        def spread_and_write(session: Session) -> Path:
+            self._worker.finish_spreading(session)
+            return write(session)
+
+        path, remarks = write_archive(self._workspace, kind, spread_and_write)
+        lines = [f"{remark} ({len(names)}): {listed(names)}" for remark, names in remarks.items()]
+        headers = {"retracker-remarks": json.dumps(lines)}
+        return FileResponse(
+            path, headers=headers, filename="tracks.zip", background=BackgroundTask(path.unlink)
+        )
 
     async def save_project(self, request: Request) -> Response:
         session, body = self._session(request), await json_body(request)

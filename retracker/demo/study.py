@@ -39,8 +39,9 @@ class Study:
         """
         workspace = self._workspace
         with self._lock:
-            if self._batch is not None and self._batch.active:
+            if self._batch is not None and self._batch.has_work:
                 raise UserError("videos are being tracked: wait for them, or cancel", HTTPStatus.CONFLICT)
+            self.close()
             try:
                 workspace.save_detector()
                 # The user may learn another detector meanwhile.

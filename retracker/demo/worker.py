@@ -72,6 +72,12 @@ class Worker:
         with suppress(RuntimeError):  # it is closing; the labels stay stale, and spread after the next start
             self._executor.submit(self._spread_next, session)
 
+    def finish_spreading(self, session: Session) -> None:
+        """Spread all corrections that wait, as after a restart, and return when that is done."""
+        with naming(session.video.path, session.video.name):
+            while not session.job.active and self._executor.submit(spread_next, session, self._net).result():
+                pass
+
     def _spread_next(self, session: Session) -> None:
         try:
             if not self._is_closed and spread_next(session, self._net):

@@ -205,11 +205,11 @@ def test_a_short_trial_of_the_command_replaces_no_reviewed_tracks(app, folder, d
     assert app.points(0) == before
 
 
-def test_an_answered_question_stays_settled_when_the_video_is_tracked_again(app, folder, detector):
+def test_reviewed_tracks_stay_when_the_same_detector_tracks_again(app, folder, detector):
     app.ask(0, "POST", "/review/right", t=0, parts=[[1, 0, 11]])
-    before = app.points(0)[0]["confidence"][-1]
+    before = app.points(0)
     command(folder, detector, "--keyframes", folder / "labels.retracker")
-    assert app.points(0)[0]["confidence"][-1] == before
+    assert app.points(0) == before
 
 
 def test_labels_of_animals_that_look_alike_go_to_those_of_the_result(start, untracked, detector, tmp_path):
@@ -226,6 +226,13 @@ def test_labels_of_animals_that_look_alike_go_to_those_of_the_result(start, untr
         app.ask(0, "PUT", "/labels", t=11, answers=dict(zip(pair.names, exchanged, strict=True)))
         away.rename(folder / "tracks/ann_day 1_tracks.npz")
         assert [point["anchors"][0][1:] for point in app.points(0)] == found.tolist() != exchanged
+
+
+def test_an_export_spreads_the_corrections_that_wait(app):
+    app.label(1, 5, [50, 60])
+    assert app.points(1)[0]["stale"] == [5]
+    app.export()
+    assert app.points(1)[0]["stale"] == []
 
 
 def test_starting_with_another_detector_replaces_no_finished_tracks(start, folder, detector):
@@ -258,13 +265,13 @@ def test_a_new_name_leaves_the_videos_done(start, folder, detector):
 
 def test_a_damaged_result_is_named_and_left_out(app, folder):
     (folder / "tracks/bö_day 1_tracks.npz").write_bytes(b"PK")
-    assert app.export()[1] == [f"Left out, as they cannot be read: {NAMES[1]}"]
+    assert app.export()[1] == [f"Left out, as they cannot be read (1): {NAMES[1]}"]
 
 
 def test_an_export_in_two_units_says_so(app):
     app.ask(0, "PUT", "/ruler", **RULER)
     assert app.export()[1] == [
-        f"The units differ; measured in {unit}: {name}"
+        f"The units differ; measured in {unit} (1): {name}"
         for unit, name in zip(("cm", "px"), NAMES, strict=True)
     ]
 

@@ -3,7 +3,7 @@
 import { call, downloadDetector, own, send } from "./api.js";
 import { $, counted, make, renew } from "./dom.js";
 
-const REPLACED = ["corrected", "outdated", "in_app", "checking"]; // states of videos whose finished tracks may change
+const REPLACED = ["outdated", "in_app", "checking"]; // states of videos whose finished tracks may change
 const pixels = (value) => (value === null ? "–" : value.toFixed(1));
 
 export class Detector {
@@ -72,8 +72,8 @@ export class Detector {
   // Track those of some videos that are not done, in the background.
   async track(videos, query) {
     const count = videos.filter(({ state }) => REPLACED.includes(state)).length;
-    const question = `This tracks up to ${counted(count, "video")} again. Their tracks stay until the new ones are whole, and your labels stay. `
-      + "Exchanges of animals and intervals marked as wrong stay only in videos that are listed as corrected. Go on?";
+    const question = `This replaces the finished tracks of up to ${counted(count, "video")}, once the new ones are whole. `
+      + "Your labels stay, but the rest of their review begins anew. Go on?";
     if (count && !confirm(question)) return;
     const { num_started: numStarted } = await this.videos.change("POST", `detect?background=1${query}`);
     this.on.toast(numStarted ? `Tracking ${counted(numStarted, "video")}. You can label and review meanwhile` : "There is nothing left to track");
