@@ -101,6 +101,7 @@ def open_folder(workspace: Workspace, source: Path) -> tuple[Autosave, list[str]
             if video in labelled and not session.is_used:
                 open_labels(session, _with_animals(read_labels(source, video), scheme, animal_at))
                 follow_scheme(session, scheme, workspace.scheme)
+                session.forget_history()  # one undo too many would remove all these labels
         except ValueError as error:
             remarks.append(str(error))
     remarks += _load_first(workspace)

@@ -278,6 +278,13 @@ def test_deeplabcuts_labels_are_read_for_a_video_that_comes_later(start, tmp_pat
         ]
 
 
+def test_undo_cannot_remove_the_labels_that_a_project_was_opened_with(start, tmp_path):
+    deeplabcut(tmp_path, "day1", frames=(1, 3))
+    with start(tmp_path) as client:
+        key = client.get("/api/hello").json()["session"]
+        assert client.post(f"/api/sessions/{key}/undo").status_code == 409
+
+
 def test_a_project_of_deeplabcut_opens_with_its_videos_labels_and_skeleton(start, tmp_path):
     deeplabcut(tmp_path, "day1", frames=(1, 3))
     deeplabcut(tmp_path, "day2", frames=(2,), row=30)
