@@ -27,12 +27,16 @@ def adopt(session: Session, result: Result, scheme: Scheme, renamed: Mapping[Rol
     with session.lock:
         if not session.is_loaded or session.result == result.identity or session.job.active:
             return
-        if _is_superior(session, result):
+        if _is_only_a_part(session, result):
             return
         try:
             with naming(result.path, result.path.name):
                 tracks = read_tracks(result.path)
             check_video(tracks, session.clip, result.path.name)
+            names, _ = _names_and_roles(tracks, scheme, renamed)
+            if _keeps_review(session, result, tracks, names):
+                session.result = result.identity
+                return
             # A video that nobody has worked on needs no copy of its result.
             is_own = session.edited or (session.stored or {}).get("result")
             with nullcontext() if is_own else session.derived():
@@ -46,17 +50,45 @@ def adopt(session: Session, result: Result, scheme: Scheme, renamed: Mapping[Rol
             session.fault = ""
 
 
-def _is_superior(session: Session, result: Result) -> bool:
-    """Whole tracks give way neither to a part, nor once they are reviewed to a run of the same detector."""
+def _is_only_a_part(session: Session, result: Result) -> bool:
+    """Whether a result lacks frames for which the session has tracks."""
     work, contents = session.work, result.contents
     is_clicked = any(point.kind is Kind.TRACKED and point.has_track for point in work.points.values())
     if share_detected(work) < 1 and not is_clicked:
         return False
     covers = contents.stride == 1 and work.span[0] in contents.frames and work.span[-1] in contents.frames
-    if not (contents.is_finished and (covers or _ends_early(session, result))):
+    return not (contents.is_finished and (covers or _ends_early(session, result)))
+
+
+def _keeps_review(session: Session, result: Result, tracks: TrackResult, names: list[str]) -> bool:
+    """Reviewed tracks give way to a run of the same detector only if its keyframes exchange animals."""
+    if share_detected(session.work) < 1 or not session.result.startswith(result.origin):
+        return False
+    points = session.detected_points()
+    if session.work.exchanges or any(point.wrong for point in points):  # which no run can repeat
         return True
-    has_answers = any(point.anchors or point.wrong or point.occluded for point in session.detected_points())
-    return (has_answers or bool(work.exchanges)) and session.result.startswith(result.origin)
+    is_reordered = tracks.keyframes is not None and _is_reordered(session, tracks, names)
+    return not is_reordered and any(point.anchors or point.occluded for point in points)
+
+
+def _is_reordered(session: Session, result: TrackResult, names: list[str]) -> bool:
+    """Whether in some frame an animal of a result lies on another one of the session."""
+    own = {point.name: point.track["tracks"] for point in session.points.values()}
+    columns = _columns_by_animal(result)
+    if len(columns) < 2 or not own.keys() >= set(names):
+        return False
+    former = np.stack([own[name] for name in names], 1)[list(frame_numbers(result))][:, columns]  # T A P 2
+    for animal, parts in enumerate(columns):
+        offsets = former - result.tracks.numpy()[:, None, parts]
+        distances = np.median(np.linalg.norm(offsets, axis=-1), axis=-1)  # T A
+        if (distances.min(1) < distances[:, animal]).any():
+            return True
+    return False
+
+
+def _columns_by_animal(result: TrackResult) -> np.ndarray:
+    animals = {n: one for n, one in enumerate(result.individuals or ()) if one != NO_ANIMAL}
+    return np.array(list(animals), int).reshape(max(1, len(set(animals.values()))), -1)
 
 
 def _ends_early(session: Session, result: Result) -> bool:
@@ -113,12 +145,11 @@ def _names_and_roles(
 
 def _sort_labels(session: Session, result: TrackResult, keys: list[int | None]) -> None:
     """Give the labels of animals that look alike to those that the result follows."""
-    animals = {n: one for n, one in enumerate(result.individuals or ()) if one != NO_ANIMAL}
-    num_animals = len(set(animals.values()))
-    if num_animals < 2 or None in keys or result.frames is not None:
+    columns = _columns_by_animal(result)
+    if len(columns) < 2 or None in keys or result.frames is not None:
         return
-    by_animal = np.array(keys)[list(animals)].reshape(num_animals, -1)
-    followed = result.tracks[:, list(animals)].numpy().reshape(-1, *by_animal.shape, 2)
+    by_animal = np.array(keys)[columns]
+    followed = result.tracks.numpy()[:, columns]
     session.amend(sorted_labels(session.points, by_animal, followed, range(len(followed))).values())
 
 

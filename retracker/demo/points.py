@@ -14,9 +14,10 @@ import cv2
 import numpy as np
 from jaxtyping import Shaped
 
+from retracker.detection.spreading import REACH
 from retracker.media.labels.records import Label, Provenance
 from retracker.media.track_files import distinct
-from retracker.results.review import SURE_FRAMES, UNSURE
+from retracker.results.review import APPROVED, SURE_FRAMES, UNSURE
 from retracker.tracking.keyframes import plan_correction
 
 LIGHTNESS, CHROMA = 74.0, 60.0  # of CIELAB, in which all hues are equally light, unlike HSL
@@ -152,11 +153,20 @@ class Point:
     def _with_keyframe(self, anchor: Anchor) -> "Point":
         """The frame is stale until the label has spread, and is no longer marked as wrong."""
         track = self.track.copy()
+        if any(old.t == anchor.t and dist(old, anchor) > MOVED_PX for old in self.labels):
+            track = self._unsettled(anchor.t)
         track[anchor.t] = (anchor.x, anchor.y), True, 1.0, True, True
         others = [old for old in self.anchors if old.t != anchor.t]
         earlier = [(first, min(last, anchor.t - 1)) for first, last in self.wrong if first < anchor.t]
         later = [(max(first, anchor.t + 1), last) for first, last in self.wrong if last > anchor.t]
         return replace(self, anchors=tuple(sorted([*others, anchor])), track=track, wrong=(*earlier, *later))
+
+    def _unsettled(self, t: int) -> Shaped[np.ndarray, " T"]:
+        """Copy the track, with doubt where the label of frame ``t``, which is taken back, may have spread."""
+        track = self.track.copy()
+        near = track["confidence"][max(0, t - REACH) : t + REACH + 1]
+        near[near == np.float32(APPROVED)] = UNSURE / 2
+        return track
 
     def hidden_in(self, t: int) -> "Point":
         """A copy that is hidden in a frame, whatever its track says."""
@@ -171,6 +181,7 @@ class Point:
             return replace(self, occluded=occluded)
         track = self.track.copy()
         if self.kind is Kind.DETECTED:
+            track = self._unsettled(t)
             track[t] = track["tracks"][t], False, 0.0, self.has_track, True
         else:
             start = max((anchor.t + 1 for anchor in anchors if anchor.t < t), default=0)

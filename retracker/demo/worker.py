@@ -170,8 +170,10 @@ class SessionVideo(VideoFile):
 def detect(session: Session, net: nn.Module) -> None:
     """Give the detected points the tracks that they lack, and spread their corrections."""
     job, detection, span = session.job, session.work.detection, session.work.span
-    if detection is not None and not (detection.covers(span) and is_complete(session, span)):
-        apply_detection(session, detection, net)
+    if detection is not None:
+        may_exchange = detection.detector.num_animals > 1  # labels also say which animal is which
+        if may_exchange or not (detection.covers(span) and is_complete(session, span)):
+            apply_detection(session, detection, net)
     job.begin_pass("spreading corrections", 0)
     while not job.stopped and spread_next(session, net):
         pass

@@ -95,6 +95,16 @@ def test_right_gives_the_tracker_nothing_to_move(opened, result, net):
     assert not spread_next(session, net)
 
 
+def test_a_label_that_is_moved_again_leaves_no_settled_position_behind(opened, result, tracker):
+    session = opened(result)
+    for xy in ([60, 45], PLACES[0]):
+        session.correct(1, 20, xy)
+        spread_next(session, tracker)
+    tracks = tracks_of(session)
+    is_astray = (tracks.tracks[:, 0] - torch.tensor(PLACES[0])).norm(dim=-1) > 10
+    assert doubtful_mask(tracks)[is_astray, 0].all()
+
+
 def test_right_is_one_step_to_undo(opened, result):
     session = opened(result)
     approve(session, 20, [(1, 5, 34)])

@@ -235,6 +235,20 @@ def test_an_export_spreads_the_corrections_that_wait(app):
     assert app.points(1)[0]["stale"] == []
 
 
+def test_labels_that_name_the_animals_otherwise_reach_the_whole_track(start, untracked, detector, tmp_path):
+    folder = copytree(untracked, tmp_path / "videos")
+    pair = retracker.read_detector(detector).with_animals(2)
+    pair.save(file := tmp_path / "pair.safetensors")
+    command(folder, file)
+    result = folder / "tracks/ann_day 1_tracks.npz"
+    exchanged = np.roll(np.load(result)["tracks"][0].clip(1, 127), len(PARTS), axis=0).tolist()
+    with start(folder, detector_file=file) as app:
+        app.ask(0, "PUT", "/labels", t=0, answers=dict(zip(pair.names, exchanged, strict=True)))
+        command(folder, file, "--keyframes", folder / "labels.retracker")
+        shown = np.load(io.BytesIO(app.ask(0, "GET", "/download/npz").content))
+    np.testing.assert_array_equal(shown["tracks"], np.load(result)["tracks"])
+
+
 def test_starting_with_another_detector_replaces_no_finished_tracks(start, folder, detector):
     with start(folder, detector_file=detector.with_stem("other")) as app:
         assert app.states() == ["outdated"] * 2
