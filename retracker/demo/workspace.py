@@ -43,12 +43,14 @@ UPLOADS = "uploads"
 class Workspace:
     """What a project file stores. Methods raise UserError for what cannot be done."""
 
-    def __init__(self, folder: Path, device: str, home: Path, results: Results) -> None:
+    def __init__(
+        self, folder: Path, device: str, home: Path | None = None, results: Results | None = None
+    ) -> None:
         """``folder`` is temporary, whereas ``home`` outlasts the app, unless it is that folder."""
         self.folder = folder
-        self.home = home
-        self.results = results
-        self.store = Store(home, results.folder / HIDDEN / "edited")
+        self.home = home or folder
+        self.results = results or Results(folder / "tracks", "tiny", device)
+        self.store = Store(self.home, self.results.folder / HIDDEN / "edited")
         self.sessions = Sessions(folder, self._load)
         self.uploads: list[Path] = []  # that were moved home
         self.renamed: dict[Role, Role] = {}  # what has become of the points that earlier results name
