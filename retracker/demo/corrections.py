@@ -17,18 +17,20 @@ from retracker.results.review import APPROVED
 from retracker.tracking.reading import Excerpt
 
 
+def waiting_points(session: Session) -> list[Point]:
+    """List the detected points that have a label to spread."""
+    with session.lock:
+        return [one for one in session.detected_points() if one.has_track and one.track["stale"].any()]
+
+
 def spread_next(session: Session, net: nn.Module) -> bool:
     """Spread the stale labels of one frame, and tell whether there were any.
 
     The session is not locked while the tracker runs. A point whose labels change meanwhile stays stale.
     """
-    with session.lock:
-        clip = session.clip
-        waiting = [
-            point for point in session.detected_points() if point.has_track and point.track["stale"].any()
-        ]
-    if not waiting:
+    if not (waiting := waiting_points(session)):
         return False
+    clip = session.clip
     t = min(int(point.track["stale"].argmax()) for point in waiting)
     frames = range(max(0, t - REACH), min(clip.num_frames, t + REACH + 1))
     labels = {point.key: _labels_in(point, frames) for point in waiting if point.track["stale"][t]}

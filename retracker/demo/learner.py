@@ -11,6 +11,7 @@ from dataclasses import replace
 from http import HTTPStatus
 from math import isnan
 from pathlib import Path
+from tempfile import TemporaryDirectory
 from threading import RLock
 from typing import Any
 
@@ -19,7 +20,7 @@ from retracker.demo.labelling import points_of
 from retracker.demo.points import UserError, naming, point_names
 from retracker.demo.scheme import Scheme
 from retracker.demo.session import Session
-from retracker.detection.detector import Detector, read_detector
+from retracker.detection.detector import Detector, read_detector, read_outline
 from retracker.detection.overview import Overview
 from retracker.media.labels.records import Label, StoredVideo
 
@@ -41,6 +42,7 @@ class Learner:
         self._remarks: list[str] = []
         self.overview: Overview | None = None  # of the labels of the latest run
         self._detector: Detector | None = None
+        self._unread: bytes | None = None  # its file, until its nets are needed
         self._labels: ByVideo = {}  # that it has learnt here
         self.number = 0  # counts detectors, so that pages notice another
         self.name = ""  # of its file
@@ -48,19 +50,34 @@ class Learner:
         self.picture: Path | None = None  # of its report
 
     @property
-    def detector(self) -> Detector:
+    def outline(self) -> Detector:
+        """The detector for its names and its skeleton: it may lack its nets."""
         if self._detector is None:
             raise UserError("there is no detector yet: learn one, or open its file", HTTPStatus.CONFLICT)
         return self._detector
 
-    def open(self, path: Path, name: str) -> None:
-        """Take the detector of a file. Raises UserError if it holds none, or one is being learnt."""
+    @property
+    def detector(self) -> Detector:
+        with self._lock:
+            if self._unread is not None:
+                with TemporaryDirectory() as folder, naming(path := Path(folder, "detector"), self.name):
+                    path.write_bytes(self._unread)
+                    self._detector = _with_nets(self.outline, read_detector(path))
+                self._unread = None
+            return self.outline
+
+    def open(self, path: Path, name: str, *, lazily: bool = False) -> None:
+        """Take the detector of a file. Raises UserError if it holds none, or one is being learnt.
+
+        If it is opened ``lazily``, its nets are built and checked when they are first needed.
+        """
         with naming(path, name):
-            detector = read_detector(path)
+            detector = read_outline(path) if lazily else read_detector(path)
         with self._lock:
             self._check_idle()
             self._run, self._remarks, self.overview = None, [], None
             self._take(detector, name, {}, None, path.read_bytes())
+            self._unread = self.content if lazily else None
 
     def start(self, sessions: Iterable[Session], scheme: Scheme, *, again: bool) -> None:
         """Learn these videos' labels; ``again`` goes on from the detector, with its earlier labels."""
@@ -149,6 +166,7 @@ class Learner:
         content: bytes | None = None,
     ) -> None:
         self.content = content
+        self._unread = None
         self._detector, self._labels = detector, labels
         self.name = name
         self.picture = picture
@@ -167,6 +185,11 @@ class Learner:
         for folder in self._folder.iterdir():
             text = text.replace(f"{folder}{os.sep}", "")
         return text
+
+
+def _with_nets(outline: Detector, whole: Detector) -> Detector:
+    landmarks = outline.landmarks and whole.landmarks and _with_nets(outline.landmarks, whole.landmarks)
+    return replace(outline, net=whole.net, landmarks=landmarks)
 
 
 def _renamed(detector: Detector, parts: Mapping[str, str]) -> Detector:

@@ -6,12 +6,14 @@ from typing import NamedTuple
 from unicodedata import normalize
 
 from retracker.demo.batch import KeyframeRows
+from retracker.demo.files import tracked_result
 from retracker.demo.labelling import points_of
 from retracker.demo.points import Kind, point_names
-from retracker.demo.results import Results
+from retracker.demo.results import Result, Results
 from retracker.demo.scheme import Scheme
 from retracker.demo.session import Session
 from retracker.demo.store import share_detected, without_tracks
+from retracker.results.review import doubtful_mask
 
 
 class State(StrEnum):
@@ -94,3 +96,28 @@ def state_of(session: Session, summary: Summary, results: Results, deadline: flo
     if results.run_of(video, (), None) != result.origin:
         return State.OUTDATED
     return State.CORRECTED if summary.has_points else State.DONE  # else the command had the corrections
+
+
+def share_doubtful(session: Session, result: Result | None) -> float | None:
+    """Find the share of doubtful positions in a video's reviewed tracks, or else in its result."""
+    _measure_doubt(session)
+    about = session.stored or {}
+    is_superseded = result is not None and not session.is_loaded and about.get("result") != result.identity
+    if "doubtful" in about and not is_superseded:
+        return about["doubtful"]
+    return None if result is None else result.contents.doubtful
+
+
+def _measure_doubt(session: Session) -> None:
+    """Add the share to a loaded session's description. Saving leaves it out, as answers would wait."""
+    about = session.stored
+    if about is None or "doubtful" in about or not about.get("detected"):
+        return
+    with session.lock:
+        if not (session.is_loaded and session.is_stored and session.is_detected):
+            return
+        tracks = tracked_result(session)
+    mask = doubtful_mask(tracks)
+    with session.lock:
+        if session.stored is about:
+            session.stored = about | {"doubtful": int(mask.count_nonzero()) / max(1, mask.numel())}

@@ -45,7 +45,7 @@ class OriginCheck:
         with suppress(ValueError):  # no host at all, such as "[half"
             name = urlsplit(f"//{host}").hostname
         if self._hosts is not None and name not in self._hosts:
-            return "this page is not reached under that name"
+            return "the app is not reached under that name"
         # Browsers write this one, and no page can. It holds behind a proxy, too, which may send its own Host.
         site, origin = headers.get("sec-fetch-site"), headers.get("origin")
         own = origin is None or origin.partition("://")[2] == host

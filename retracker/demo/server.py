@@ -282,7 +282,7 @@ class Demo:
     def _open_first_detector(self, file: Path) -> bool:
         """Return whether it is to be applied. A folder keeps its own: that may have been learnt since."""
         if not (self.videos and self.project and self._learner.number):
-            self._workspace.open_detector(file, file.name)
+            self._workspace.open_detector(file, file.name, lazily=True)
         elif not (file.is_file() and file.read_bytes() == self._learner.content):
             advice = f"to replace it, open {file.name} in the app"
             self.remarks.append(f"{self.project.name} goes on with its own detector; {advice}")
@@ -304,8 +304,9 @@ class Demo:
             self._worker.start(self._sessions[self._first], backward=False)
 
     def overview(self, _: Request, **more: int) -> Response:
+        autosave = self._autosave and self._autosave.to_json()
         about = self._workspace.to_json() | self._study.to_json() | {"is_study": self._is_study}
-        return JSONResponse(about | more | {"autosave": self._autosave and self._autosave.to_json()})
+        return JSONResponse(about | more | {"autosave": autosave})
 
     async def set_scheme(self, request: Request) -> Response:
         changes = await json_body(request)
@@ -497,24 +498,21 @@ class Demo:
         style = TrackStyle(trail=trail, dimming=0, hidden=hidden)
         measured = request.query_params.get("measured") == "1"
         percent = query_numbers(request, "min_confidence_percent", round(100 * MIN_CONFIDENCE))[0]
-        write = partial(
-            write_download,
-            kind=kind,
-            style=style,
-            measured=measured,
-            min_confidence=min(percent, 100) / 100,
-            edges=self._workspace.scheme.edges,
-        )
+        min_confidence = min(percent, 100) / 100
+        edges = self._workspace.scheme.edges
+
+        def write(one: Session) -> Path:
+            self._worker.finish_spreading(one)
+            return write_download(
+                one, kind, style, measured=measured, min_confidence=min_confidence, edges=edges
+            )
+
         if request.query_params.get("all") == "1":
             return self._download_all(kind, write)
         return send_and_delete(write(session), session, f"_tracks{FORMATS[kind].ending}")
 
     def _download_all(self, kind: str, write: Callable[[Session], Path]) -> Response:
-        def spread_and_write(session: Session) -> Path:
-            self._worker.finish_spreading(session)
-            return write(session)
-
-        path, remarks = write_archive(self._workspace, kind, spread_and_write)
+        path, remarks = write_archive(self._workspace, kind, write)
         lines = [f"{remark} ({len(names)}): {listed(names)}" for remark, names in remarks.items()]
         headers = {"retracker-remarks": json.dumps(lines)}
         return FileResponse(

@@ -45,7 +45,7 @@ class Store:
                 about["film"] |= self._identity(session)
                 self._replaced |= _files_of(session.stored) - _files_of(about)
                 session.stored = about
-            about |= {"result": session.result, "detected": share_detected(session.work)}
+            session.stored = about | {"result": session.result, "detected": share_detected(session.work)}
             session.stored_version = session.version
 
     def remove_replaced(self) -> None:

@@ -10,7 +10,7 @@ from typing import Any
 
 from retracker.demo.batch import FAILED, BatchProcess, KeyframeRows
 from retracker.demo.job import Job
-from retracker.demo.listing import State, state_of
+from retracker.demo.listing import State, share_doubtful, state_of
 from retracker.demo.points import UserError
 from retracker.demo.project import DETECTOR
 from retracker.demo.session import Session
@@ -143,7 +143,7 @@ class Study:
             "has_marks": summary.has_marks,
             "is_detected": result is not None or summary.detected > 0,
             "state": state_of(session, summary, self._results, deadline),
-            "doubtful": result and result.contents.doubtful,
+            "doubtful": share_doubtful(session, result),
             "condition": "failed" if session.fault and condition == "done" else condition,
             "share": share,
             "warning": session.fault or error or (f"{unfamiliar} {ADVICE}" if unfamiliar else ""),

@@ -17,7 +17,7 @@ import torch
 from jaxtyping import Shaped
 from torch import Tensor, nn
 
-from retracker.demo.corrections import spread_next
+from retracker.demo.corrections import spread_next, waiting_points
 from retracker.demo.detector import Detection
 from retracker.demo.job import Job
 from retracker.demo.points import TRACK, TRACK_FIELDS, Segment, UserError, naming
@@ -75,8 +75,8 @@ class Worker:
     def finish_spreading(self, session: Session) -> None:
         """Spread all corrections that wait, as after a restart, and return when that is done."""
         with naming(session.video.path, session.video.name):
-            while not session.job.active and self._executor.submit(spread_next, session, self._net).result():
-                pass
+            while not session.job.active and waiting_points(session):
+                self._executor.submit(spread_next, session, self._net).result()
 
     def _spread_next(self, session: Session) -> None:
         try:

@@ -18,7 +18,7 @@ from retracker.demo.adopting import adopt
 from retracker.demo.clips import ListedVideo, SessionClip, open_clip
 from retracker.demo.files import MAX_STEM, file_stem, with_suffix
 from retracker.demo.learner import Learner
-from retracker.demo.listing import Summary, summary_of
+from retracker.demo.listing import Summary, share_doubtful, summary_of
 from retracker.demo.points import UserError
 from retracker.demo.project import DETECTOR, Project, write_project
 from retracker.demo.results import Results
@@ -63,8 +63,14 @@ class Workspace:
 
     @property
     def detector(self) -> Detector:
-        """With the skeleton and the animals of the scheme, which may have changed since learning."""
-        detector = self.learner.detector
+        return self._with_scheme(self.learner.detector)
+
+    @property
+    def _outline(self) -> Detector:
+        return self._with_scheme(self.learner.outline)
+
+    def _with_scheme(self, detector: Detector) -> Detector:
+        """Give a detector the scheme's skeleton and animals, which may have changed since learning."""
         parts = {part for _, part in detector.points}
         if parts.isdisjoint(part for _, part in self.scheme.points):
             return detector
@@ -107,15 +113,15 @@ class Workspace:
         Runs are told apart by the file's bytes, so new names for its points leave it as it is.
         """
         with self._saving_detector:
-            number, detector = self.learner.number, self.detector
+            number, detector = self.learner.number, self._outline
             saved_number, saved_points = self._saved_detector
             is_same = number == saved_number and self._present(saved_points) == self._present(detector.points)
             if is_same and self.results.detector_file.exists():
                 return
-            content = self.learner.content if detector.names == self.learner.detector.names else None
+            content = self.learner.content if detector.names == self.learner.outline.names else None
             if content is None:
                 with TemporaryDirectory(dir=self.folder) as folder:
-                    detector.save(Path(folder, DETECTOR))
+                    self.detector.save(Path(folder, DETECTOR))
                     content = Path(folder, DETECTOR).read_bytes()
             self.results.set_detector(detector, content)
             self._saved_detector = number, detector.points
@@ -123,9 +129,9 @@ class Workspace:
     def open_saved_detector(self, name: str) -> None:
         """Open the detector beside the results, with the names that its parts have got since."""
         file = self.results.detector_file
-        self.learner.open(file, name)
-        points = self.learner.detector.points
-        self.results.set_detector(self.learner.detector, file.read_bytes())
+        self.learner.open(file, name, lazily=True)
+        points = self.learner.outline.points
+        self.results.set_detector(self.learner.outline, file.read_bytes())
         self._saved_detector = self.learner.number, points
         pairs = zip(points, self._present(points), strict=True)
         if parts := {former: part for (_, former), (_, part) in pairs if former != part}:
@@ -150,7 +156,7 @@ class Workspace:
         version = session.revision, session.stored is None, self.scheme, self.learner.number
         known = self._summaries.get(session)
         if known is None or known[0] != version:
-            names = self.detector.names if self.learner.number and session.is_used else ()
+            names = self._outline.names if self.learner.number and session.is_used else ()
             with session.lock:
                 known = self._summaries[session] = version, summary_of(session, self.scheme, names)
         return known[1]
@@ -189,9 +195,9 @@ class Workspace:
             points = session.points.values()
             self.include([(one.individual or "", one.part) for one in points], edges)
 
-    def open_detector(self, path: Path, name: str) -> None:
-        self.learner.open(path, name)
-        detector = self.learner.detector
+    def open_detector(self, path: Path, name: str, *, lazily: bool = False) -> None:
+        self.learner.open(path, name, lazily=lazily)
+        detector = self.learner.outline
         has_labels = any(self.summary(one).answers for one in self.sessions)
         if not has_labels and self.scheme.parts != detector.parts:
             self.scheme = Scheme()
@@ -209,7 +215,7 @@ class Workspace:
 
         def doubt(session: Session) -> float:
             result = self.results.of(session.video.path)
-            return self.summary(session).detected if result is None else result.contents.doubtful or 0.0
+            return self.summary(session).detected if result is None else share_doubtful(session, result) or 0
 
         self.results.scan()
         results = {}

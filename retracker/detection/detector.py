@@ -18,7 +18,7 @@ from retracker.detection.body import Body, Size, as_complex, as_xy
 from retracker.detection.conditions import Conditions, frames_to_measure, unfamiliar
 from retracker.detection.crops import Image
 from retracker.detection.decoding import Candidates, decode
-from retracker.detection.files import read_fields, write_fields
+from retracker.detection.files import Fields, read_fields, write_fields
 from retracker.detection.keyframes import corrected, identified, offers, where_moved, with_offers
 from retracker.detection.looking import Observer
 from retracker.detection.report import Report
@@ -126,7 +126,7 @@ class Detector(Finder):
         write_fields(Path(path), [vars(one) for one in self._by_body()], self.landmark_columns)
 
     def with_animals(self, count: int) -> "Detector":
-        """The detector for up to so many animals at once. Further ones are called animal3, animal4 and so on.
+        """Return a copy for up to so many animals at once. Further ones are animal3, animal4 and so on.
 
         Raises ValueError if the number is out of range, or if keyframes were given before.
         """
@@ -147,18 +147,18 @@ class Detector(Finder):
         return replace(animals, individuals=individuals, names=names).with_landmarks(self.landmarks)
 
     def with_every_frame(self) -> "Detector":
-        """The detector whose network looks at every frame, which is slower. Its file does not store this."""
+        """Return a slower copy whose network looks at every frame. Its file does not store this."""
         return replace(self, schedule=EVERY_FRAME)
 
     def with_landmarks(self, landmarks: "Detector | None") -> "Detector":
-        """The detector with the points of another as its landmarks, or without any."""
+        """Return a copy with the points of another detector as its landmarks, or without any."""
         columns = self._columns[: self.num_animals * len(self.parts)]
         names = tuple(self.names[n] for n in columns) + (() if landmarks is None else landmarks.names)
         keyframes = self._keyframes_in(columns)
         return replace(self, landmarks=landmarks, landmark_columns=(), names=names, keyframes=keyframes)
 
     def with_order(self, parts: Sequence[str]) -> "Detector":
-        """The detector of one animal whose landmarks stand among its parts as in this list.
+        """Return a copy whose landmarks stand among the parts of its one animal as in this list.
 
         It has no keyframes. With several animals, or if the list lacks a part, the landmarks stay last.
         """
@@ -175,7 +175,7 @@ class Detector(Finder):
         names: Sequence[str],
         individuals: Sequence[str] | None = None,
     ) -> "Detector":
-        """The detector for one video in which some positions are known: rows (t, x, y), and a name for each.
+        """Return a copy for one video with some known positions: rows (t, x, y), and a name for each.
 
         Tracks pass through these keyframes, the frames near them follow, and they say which animal is which.
         With ``individuals``, a name may be that of the part alone.
@@ -358,7 +358,15 @@ def read_detector(path: str | PathLike) -> Detector:
         FileNotFoundError: If there is no such file.
         ValueError: If the file is damaged, holds no detector, or is of a later version.
     """
-    bodies, landmark_columns = read_fields(Path(path))
+    return _assembled(*read_fields(Path(path)))
+
+
+def read_outline(path: Path) -> Detector:
+    """Read a detector without its nets, whose library takes seconds to import. It cannot run or be saved."""
+    return _assembled(*read_fields(path, with_nets=False))
+
+
+def _assembled(bodies: Sequence[Fields], landmark_columns: tuple[int, ...]) -> Detector:
     animals, *landmarks = (Detector(**fields) for fields in bodies)
     return animals.with_landmarks(landmarks[0] if landmarks else None)._with_landmarks_at(landmark_columns)
 

@@ -25,6 +25,7 @@ from retracker.models.detector import DetectorNet
 FORMAT, VERSION = "retracker-detector", 3
 MAX_CROP_SIDE = 4096  # px
 LANDMARKS = "landmarks."  # before the names of their net's tensors
+MISFIT = "its net, names and body do not fit together"
 
 Fields = Mapping[str, Any]  # those of a ``Detector``
 
@@ -67,7 +68,7 @@ def _with_sorted_header(content: bytes) -> bytes:
     return len(header).to_bytes(8, "little") + header + content[end:]
 
 
-def read_fields(path: Path) -> tuple[list[Fields], tuple[int, ...]]:
+def read_fields(path: Path, *, with_nets: bool = True) -> tuple[list[Fields], tuple[int, ...]]:
     """Read the detectors of the animals and of the landmarks, and the landmarks' places among the points.
 
     Raises ValueError if the file is damaged, is no detector, or is of a later version.
@@ -90,6 +91,9 @@ def read_fields(path: Path) -> tuple[list[Fields], tuple[int, ...]]:
         about = json.loads(metadata["detector"])
         bodies = [_fields(own) for own in ([about, about["landmarks"]] if "landmarks" in about else [about])]
         columns = _landmark_columns(about)
+        if not with_nets:
+            return bodies, columns
+        bodies = [{**fields, "net": _net(fields)} for fields in bodies]
     except (ValueError, TypeError, LookupError, AttributeError, RecursionError) as error:
         raise ValueError(f"{path}: the detector's description is damaged ({error})") from error
     for landmarks in bodies[1:]:
@@ -131,12 +135,8 @@ def _fields(about: dict[str, Any]) -> Fields:
         offsets=_numbers(stored["offsets"], count - 1, 2),
         precisions=_numbers(stored["precisions"], count - 1, 2, 2),
     )
-    with torch.random.fork_rng(devices=[]):
-        net = build_net(about["net_config"])
     is_sound = (
-        isinstance(net, DetectorNet)
-        and net.head.out_channels == count + 1
-        and names
+        names
         and len(names) % count == 0
         and len(individuals) in (0, len(names) // count)
         and 0 <= body.pose_error <= body.settings.large_error
@@ -145,8 +145,7 @@ def _fields(about: dict[str, Any]) -> Fields:
         and np.isin(skeleton.links, range(count)).all()
     )
     if not is_sound:
-        raise ValueError("its net, names and body do not fit together")
-    net.eval().requires_grad_(requires_grad=False)
+        raise ValueError(MISFIT)
     report = about["report"] and Report(**{name: tuple(values) for name, values in about["report"].items()})
     ranges = {name: tuple(_numbers(x, 2).tolist()) for name, x in (about.get("conditions") or {}).items()}
     return {
@@ -158,11 +157,19 @@ def _fields(about: dict[str, Any]) -> Fields:
         "edges": tuple((str(one), str(other)) for one, other in about.get("edges", ())),
         "conditions": Conditions(**ranges) if ranges else None,
         "settings": settings_of(about.get("settings", {})),
-        "net": net,
+        "net": None,
         "net_config": about["net_config"],
         "body": body,
         "skeleton": skeleton,
     }
+
+
+def _net(fields: Fields) -> DetectorNet:
+    with torch.random.fork_rng(devices=[]):
+        net = build_net(fields["net_config"])
+    if not isinstance(net, DetectorNet) or net.head.out_channels != len(fields["parts"]) + 1:
+        raise ValueError(MISFIT)
+    return net.eval().requires_grad_(requires_grad=False)
 
 
 def _numbers(values: Any, *shape: int) -> np.ndarray:

@@ -228,10 +228,11 @@ def test_labels_of_animals_that_look_alike_go_to_those_of_the_result(start, untr
         assert [point["anchors"][0][1:] for point in app.points(0)] == found.tolist() != exchanged
 
 
-def test_an_export_spreads_the_corrections_that_wait(app):
+@pytest.mark.parametrize("query", ["", "?all=1"])
+def test_an_export_spreads_the_corrections_that_wait(app, query):
     app.label(1, 5, [50, 60])
     assert app.points(1)[0]["stale"] == [5]
-    app.export()
+    app.ask(1, "GET", f"/download/csv{query}")
     assert app.points(1)[0]["stale"] == []
 
 
@@ -275,6 +276,30 @@ def test_a_new_name_leaves_the_videos_done(start, folder, detector):
         app.client.put("/api/workspace/scheme", json={"parts": ["snout", *PARTS[1:]]})
     with start(folder) as app:
         assert (app.apply(), app.client.get("/api/detector").json()["detector"]["points"][0]) == (0, "snout")
+
+
+def test_a_study_is_listed_without_building_its_detectors_net(start, folder, detector, monkeypatch):
+    monkeypatch.delattr("retracker.detection.files.build_net")
+    for options in ({"detector_file": detector}, {}):
+        with start(folder, **options) as app:
+            app.label(1, 5, [50, 60])
+            assert app.states() == ["done", "corrected"]
+
+
+def test_a_studys_detector_is_downloaded_with_its_net_and_its_new_names(app, detector, tmp_path):
+    app.client.put("/api/workspace/scheme", json={"parts": ["snout", *PARTS[1:]]})
+    (tmp_path / "renamed").write_bytes(app.client.get("/api/detector/file").content)
+    renamed, original = map(retracker.read_detector, (tmp_path / "renamed", detector))
+    assert renamed.names[0] == "snout" and renamed.net.head.weight.equal(original.net.head.weight)
+
+
+def test_a_reviewed_video_is_listed_without_doubt_also_after_a_restart(start, folder, detector):
+    with start(folder, detector_file=detector) as app:
+        before = app.videos()[1]["doubtful"]
+        app.ask(1, "POST", "/review/right", t=0, parts=[[one["id"], 0, 11] for one in app.points(1)])
+        after = app.videos()[1]["doubtful"]
+    with start(folder) as app:
+        assert before > after == app.videos()[1]["doubtful"] == 0
 
 
 def test_a_damaged_result_is_named_and_left_out(app, folder):

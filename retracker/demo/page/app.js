@@ -7,7 +7,7 @@ import { $ } from "./dom.js";
 import { fullFrame } from "./frames.js";
 import { describe, listen } from "./keys.js";
 import { Labelling } from "./labelling.js";
-import { mayLose } from "./losses.js";
+import { mayDetectAgain, mayLose } from "./losses.js";
 import { Measuring } from "./measuring.js";
 import { Nudge } from "./nudge.js";
 import { Opening } from "./opening.js";
@@ -461,6 +461,7 @@ function select(id, { reveal = false } = {}) {
 async function startTracking() {
   if (nudge.held) await nudge.end();
   if (starting || tracking.active || $("track").disabled) return;
+  if (!videos.isStudy && !mayDetectAgain(points.list, work.span)) return;
   player.pause();
   starting = true;
   try {
@@ -523,8 +524,9 @@ function render(picture) {
   $("count").textContent = list.length || "";
   $("no-points").hidden = list.length > 0;
   const tally = tracking.active || !list.length ? null : points.tally(work.span, $("backward").checked);
-  $("track").textContent = tally ? trackWords(tally) : "Track";
-  $("track").disabled = !tally?.open;
+  const isQueued = videos.isStudy && videos.busy.some((video) => video.session === clip?.session) && !list.some((point) => point.hasTrack);
+  $("track").textContent = isQueued ? "Waiting for its tracks …" : tally ? trackWords(tally) : "Track";
+  $("track").disabled = isQueued || !tally?.open;
   $("track").hidden = tracking.active;
   $("cancel").hidden = !tracking.active;
   for (const id of ["grid", "backward", "check"]) $(id).disabled = !clip || tracking.active;

@@ -129,6 +129,7 @@ export class Detector {
     $("detector-report").title = detector.report ? "Its errors on labelled frames that were held out" : "No labelled frames could be set aside to test it";
     $("detector-apply").classList.toggle("primary", list.length < 2);
     $("apply-all").hidden = list.length < 2;
+    $("apply-all").classList.toggle("primary", list.some((video) => video.state !== "done"));
     $("apply-all").disabled = locked || busy.length > 0;
     $("apply-all").textContent = `Apply to all ${list.length} videos`;
   }
