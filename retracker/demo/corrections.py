@@ -16,6 +16,8 @@ from retracker.media.sources import VideoFile
 from retracker.results.review import APPROVED
 from retracker.tracking.reading import Excerpt
 
+UNKNOWN = np.nan, np.nan  # as after a restart: the label may then have corrected any error
+
 
 def waiting_points(session: Session) -> list[Point]:
     """List the detected points that have a label to spread."""
@@ -71,7 +73,9 @@ def _with_offers(point: Point, t: int, frames: range, offered: Offers, size: Siz
         track["confidence"][t] = LEAST
 
     near = track[frames.start : frames.stop, None, None]  # T A P, a view
-    positions, confidence = corrected((as_complex(near["tracks"]), near["confidence"]), offered, size)
+    detected = as_complex(near["tracks"])
+    detected[frames.index(t)] = complex(*point.replaced.get(t, UNKNOWN))
+    positions, confidence = corrected((detected, near["confidence"]), offered, size)
     answered = [*point.occluded, *(anchor.t for anchor in point.anchors)]
     is_free = near["known"] & ~np.isin(np.array(frames), answered)[:, None, None]
     changes = is_free & (confidence == APPROVED)

@@ -97,6 +97,8 @@ class Point:
     # The frames in which the user says that it is hidden, each with its estimated (x, y) or with ().
     occluded: Mapping[int, tuple[float, ...]] = field(default_factory=dict)
     part: str = ""  # what it is of its individual; if it is left out, its name
+    # By frame, the detected (x, y) that a label has replaced. It guides spreading, and is not stored.
+    replaced: Mapping[int, tuple[float, ...]] = field(default_factory=dict, repr=False)
 
     def __post_init__(self) -> None:
         object.__setattr__(self, "part", self.part or self.name)
@@ -159,7 +161,11 @@ class Point:
         others = [old for old in self.anchors if old.t != anchor.t]
         earlier = [(first, min(last, anchor.t - 1)) for first, last in self.wrong if first < anchor.t]
         later = [(max(first, anchor.t + 1), last) for first, last in self.wrong if last > anchor.t]
-        return replace(self, anchors=tuple(sorted([*others, anchor])), track=track, wrong=(*earlier, *later))
+        replaced = {t: xy for t, xy in self.replaced.items() if self.track["stale"][t : t + 1].any()}
+        if self.track["known"][anchor.t] and not self.track["stale"][anchor.t]:
+            replaced[anchor.t] = tuple(self.track["tracks"][anchor.t].tolist())
+        anchors = tuple(sorted([*others, anchor]))
+        return replace(self, anchors=anchors, track=track, wrong=(*earlier, *later), replaced=replaced)
 
     def _unsettled(self, t: int) -> Shaped[np.ndarray, " T"]:
         """Copy the track, with doubt where the label of frame ``t``, which is taken back, may have spread."""

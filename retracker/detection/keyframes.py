@@ -29,6 +29,7 @@ class Offers(NamedTuple):
     points: Complex[np.ndarray, "T A P"]
     weight: Float[np.ndarray, "T A P"]  # 1 at a keyframe; 0: there is no offer
     confidence: Float[np.ndarray, "T A P"]  # the tracker's
+    keyframe: Int[np.ndarray, "T A P"]  # the row from which it was tracked
 
     @property
     def wins(self) -> Bool[np.ndarray, "T A P"]:
@@ -79,6 +80,7 @@ def offers(given: Given, spreads: Sequence[Spread], shape: tuple[int, ...], reac
     """Keyframes and their tracks nearby, for (T, A, P) positions: the nearer, the likelier."""
     points, weight = np.zeros(shape, np.complex64), np.zeros(shape, np.float32)
     confidence = np.zeros_like(weight)
+    keyframe = np.zeros(shape, np.int32)
     for t, labels in given.items():
         own = labels.reshape(shape[1:])
         is_given = np.isfinite(own)
@@ -89,9 +91,11 @@ def offers(given: Given, spreads: Sequence[Spread], shape: tuple[int, ...], reac
             is_better = trust > weight[rows]
             for best, new in ((points, tracks.points), (confidence, tracks.confidence), (weight, trust)):
                 best[rows][is_better] = new.reshape(trust.shape)[is_better]
+            keyframe[rows][is_better] = t
         points[t][is_given] = own[is_given]
         weight[t][is_given] = confidence[t][is_given] = 1
-    return Offers(points, weight, confidence)
+        keyframe[t][is_given] = t
+    return Offers(points, weight, confidence, keyframe)
 
 
 def with_offers(candidates: Candidates, offered: Offers) -> Candidates:
@@ -118,16 +122,27 @@ def where_moved(plain: Positions, guided: Positions, offered: Offers, size: Size
 
 
 def corrected(found: Positions, offered: Offers, size: Size) -> Positions:
-    """Move positions to the offers that outweigh them, and approve those that an offer confirms."""
+    """Move positions to the offers that outweigh them, and approve those that an offer confirms.
+
+    A keyframe speaks against the detector only while that repeats its error. Elsewhere, the surer one wins.
+    """
     points, confidence = found
     is_keyframe = offered.weight == 1
     is_trusted = offered.wins | (offered.confidence >= UNSURE)
     agrees = _agree(points, offered.points, size)
-    outweighs = offered.weight > (1 - offered.weight) * confidence
+    credit = np.where(_has_other_error(points, offered), 1, 1 - offered.weight)
+    outweighs = offered.weight > credit * confidence
     moves = is_keyframe | (is_trusted & outweighs & ~agrees)
     is_confirmed = is_trusted & agrees & (confidence < APPROVED)
     confidence = np.where(moves | is_confirmed, APPROVED, confidence)
     return np.where(moves, offered.points, points), np.where(is_keyframe, 1, confidence)
+
+
+def _has_other_error(points: Complex[np.ndarray, "T A P"], offered: Offers) -> Bool[np.ndarray, "T A P"]:
+    """Find where the way to an offer differs from its keyframe's correction by at least that correction."""
+    shifts = offered.points - points
+    corrections = np.take_along_axis(shifts, offered.keyframe, axis=0)
+    return abs(shifts - corrections) >= abs(corrections)
 
 
 def _agree(

@@ -152,10 +152,33 @@ def test_an_answer_adds_no_doubt(opened, result, answer, t):
 def test_an_offer_that_agrees_with_the_detector_costs_no_confidence(weight):
     one = np.ones((1, 1, 1))
     plain, split = (20j * one, 0.95 * one), (20.5j * one, 0.5 * one)
-    offered = Offers(20.5j * one, weight * one, 0.7 * one)
+    offered = Offers(20.5j * one, weight * one, 0.7 * one, np.zeros_like(one, int))
     np.testing.assert_equal(
         corrected(where_moved(plain, split, offered, (96, 128)), offered, (96, 128)), plain
     )
+
+
+@pytest.mark.parametrize(
+    ("offer", "confidence", "expected"), [(12, 0.95, 12), (40, 0.95, 0), (-10, 0.95, 0), (40, 0.5, 40)]
+)
+def test_a_sure_detector_gives_way_only_to_a_shift_like_the_keyframes(offer, confidence, expected):
+    def two_frames(*values):
+        return np.reshape(values, (2, 1, 1))
+
+    found = two_frames(0j, 0j), two_frames(confidence, confidence)
+    offered = Offers(two_frames(10 + 0j, offer), two_frames(1, 0.7), two_frames(1, 0.8), two_frames(0, 0))
+    assert corrected(found, offered, (96, 128))[0].ravel().tolist() == [10, expected]
+
+
+def test_a_small_correction_reaches_only_the_sure_frames_with_its_error(opened, result, tracker):
+    result.confidence[:] = 0.95
+    result.tracks[:21, 0, 0] += 6
+    result.tracks[21:, 0, 1] += 20
+    session = opened(result)
+    session.correct(1, 20, PLACES[0])
+    spread_next(session, tracker)
+    has_moved = (tracks_of(session).tracks != result.tracks).any(-1)
+    assert has_moved[18:23, 0].tolist() == [True, True, True, False, False]
 
 
 @pytest.fixture
