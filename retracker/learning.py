@@ -88,7 +88,7 @@ def learn(
     Labels that are few, or that contradict the others, are named in warnings before the training.
 
     Args:
-        labels: A project of DeepLabCut, SLEAP or the page, a table of named queries, a ``tracks_folder``,
+        labels: A project of DeepLabCut, SLEAP or the app, a table of named queries, a ``tracks_folder``,
             or a list of these, of ``Label``, or of lists of ``Label``. A later source changes the labels that
             it states.
         video: The video of labels that do not say where theirs is: a file, or frames as ``track`` takes them.

@@ -12,6 +12,7 @@ from retracker.commands.shell import say
 from retracker.media.camera import source_name
 from retracker.media.files import open_npz
 from retracker.media.folders import is_result, pictures_named
+from retracker.media.labels.formats.project import is_project, videos_with_edited_tracks
 from retracker.media.labels.reading import labels_by_video
 from retracker.media.labels.records import Label, LabelledVideo, StoredVideo, listed
 from retracker.media.labels.videos import find_video, labels_of_video, namesakes, video_named
@@ -25,18 +26,25 @@ ByVideo = Mapping[StoredVideo, list[Label]]
 
 
 def corrected_videos(path: Path | None, videos: Sequence[Video]) -> frozenset[Video]:
-    """Choose the videos that get a file's corrections. Raises ValueError for a doubt, or if none does."""
+    """Choose the videos that get a file's corrections.
+
+    Raises ValueError for a doubt, or if none does, unless the file is a project of the app.
+    """
     if path is None:
         return frozenset()
     with warnings.catch_warnings(action="ignore"):  # a video has its say when its turn comes
         chosen = _of_result(path, videos) if holds_tracks(path) else _of_labels(path, videos)
-    if len(chosen) < len(videos):
+    if not chosen:
+        say(f"{path} corrects none of these videos")
+    elif len(chosen) < len(videos):
         say(f"{path} corrects only {_listed(chosen)}")
     return frozenset(chosen)
 
 
 def _of_labels(path: Path, videos: Sequence[Video]) -> list[Video]:
     """The videos of a project, or of a table. That of a single video is checked when it is read."""
+    if is_project(path):
+        return _of_study(path, videos)
     if len(videos) == 1:
         _remark_on_name(path, videos[0])
         return list(videos)
@@ -48,6 +56,14 @@ def _of_labels(path: Path, videos: Sequence[Video]) -> list[Video]:
     if any(stored.name for stored in by_video):
         return _with_labels(path, by_video, videos)
     return [_by_name(path, videos)]
+
+
+def _of_study(path: Path, videos: Sequence[Video]) -> list[Video]:
+    """Choose the videos that a project of the app has labels of. Most videos of a study have none."""
+    by_video, _ = labels_by_video(path, LabelledVideo(None))
+    if edited := listed(videos_with_edited_tracks(path)):
+        say(f"{path}: only the app applies exchanges of animals, and intervals marked as wrong ({edited})")
+    return _with_labels(path, by_video, videos, may_lack=True) if by_video else []
 
 
 def _of_result(path: Path, videos: Sequence[Video]) -> list[Video]:
@@ -101,7 +117,9 @@ def _with_images(path: Path, result: VideoTracks, videos: Sequence[Video]) -> li
     return holders
 
 
-def _with_labels(path: Path, by_video: ByVideo, videos: Sequence[Video]) -> list[Video]:
+def _with_labels(
+    path: Path, by_video: ByVideo, videos: Sequence[Video], *, may_lack: bool = False
+) -> list[Video]:
     """The videos of which a file has labels. No labelled frame goes to two of them."""
     rivals: dict[tuple[StoredVideo, object], dict[Video, None]] = {}
     reasons = []
@@ -120,7 +138,7 @@ def _with_labels(path: Path, by_video: ByVideo, videos: Sequence[Video]) -> list
     chosen = {_likest(path, stored, list(own)) for (stored, _), own in rivals.items()}
     used = {stored for stored, _ in rivals}
     unused = listed(stored.path or stored.name for stored in by_video if stored not in used)
-    if not chosen:
+    if not (chosen or may_lack):
         reason = "; ".join(reasons) or f"{path}: holds labels of {unused}, not of {_listed(videos)}"
         raise ValueError(f"{reason}; {ALONE}" if len(videos) > 1 else reason)
     if unused:

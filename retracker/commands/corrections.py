@@ -1,5 +1,6 @@
 """``retracker track --keyframes``: the corrections of a detector's tracks."""
 
+from collections.abc import Sequence
 from pathlib import Path
 
 from jaxtyping import Float
@@ -8,6 +9,8 @@ from torch import Tensor
 from retracker.commands import tables
 from retracker.commands.shell import say
 from retracker.detection.detector import Detector
+from retracker.media.labels.naming import known_names
+from retracker.media.labels.queries import Labels
 from retracker.media.labels.records import listed
 from retracker.media.sources import FrameSource
 
@@ -21,7 +24,26 @@ def corrected(
         raise ValueError("--keyframes: expected a name for each, which says what point it is")
     queries = tables.in_window(labels.queries, source.window)
     detector = detector.with_keyframes(queries, labels.names, labels.individuals)
+    if labels.records and labels.predicted is not None:
+        say(
+            f"{path}: no position of this video is marked as placed by a person; if you edited some, give "
+            "these as a table with the columns t, x, y and name"
+        )
+    if repeated := _repeated(labels, labels.names, detector):
+        say(
+            f"{path}: has several positions of {listed(repeated)}, of which the last is used; if they are of "
+            "different animals, name each one's individual"
+        )
     if source.is_stills:  # a frame's number means another image once the folder has changed
         frames = sorted(set(queries[:, 0].long().tolist()) & set(range(len(source.images))))
         say(f"{path} corrects {listed(f'{source.images[t].name} (frame {t})' for t in frames)}")
     return detector, labels.predicted
+
+
+def _repeated(labels: Labels, names: Sequence[str], detector: Detector) -> list[str]:
+    """List the detector's points that have different keyframes in one frame."""
+    points = known_names(names, labels.individuals, dict(zip(detector.names, detector.points, strict=True)))
+    positions: dict[str, set[tuple[float, float]]] = {}
+    for point, (t, x, y) in zip(points, labels.queries.tolist(), strict=True):
+        positions.setdefault(f"{point} in frame {t:.0f}", set()).add((x, y))
+    return [cell for cell, own in positions.items() if len(own) > 1]

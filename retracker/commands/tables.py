@@ -59,9 +59,11 @@ def read_for_video(path: str | Path, source: FrameSource, *, keyframes: bool = F
     """
     where = source.where, source.window, source.files, source if source.is_stills else None
     labels = reading.find_labels(path, *where) if keyframes and holds_tracks(path) else None
-    labels = labels or reading.read_queries(path, *where)
+    labels = labels or reading.read_queries(path, *where, is_strict=keyframes)
     check_size(labels.size, source, path)
     if not labels.records:
+        if labels.description:
+            say(f"{path}: {labels.description}")
         return labels
     say(f"{path}: {len(labels.queries)} {labels.description}")
     outside = ~inside(labels.queries[:, 1:], source.size())

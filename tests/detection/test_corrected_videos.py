@@ -1,6 +1,8 @@
 """The corrections of ``--keyframes`` reach their own video, and no other."""
 
+import json
 import shutil
+import zipfile
 from pathlib import Path
 
 import numpy as np
@@ -158,3 +160,48 @@ def test_a_corrected_result_is_kept_when_its_video_is_tracked_without_keyframes(
     run(f"track videos/day1.mp4 --out out --keyframes {table('day1.csv')}")
     run("track videos/day1.mp4 --out out")
     assert corrections() == {"day1_earlier1": 10}
+
+
+@pytest.mark.parametrize(
+    ("rows", "code", "words"),
+    [
+        ("1,10,5,ann_head,day2", 2, "has rows of the video day2"),
+        ("1,10,5,ann_head,Monday", 0, "name the video Monday are used for day1"),
+        ("1,10,5,ann_head,\n1,20,9,Ann head,", 0, "several positions of ann_head in frame 1"),
+    ],
+)
+def test_what_a_table_leaves_in_doubt_is_said(run, rows, code, words):
+    Path("fix.csv").write_text(f"t,x,y,name,video\n{rows}\n")
+    assert words in run("track videos/day1.mp4 --out out --keyframes fix.csv", code)
+
+
+def study(**point):
+    """Write a project of the app with one point in day1."""
+    height, width = retracker.StoredVideo.of(PICTURES).frames.size()
+    film = {"name": "day1.mp4", "bytes": Path("videos/day1.mp4").stat().st_size}
+    about = {"version": 5, "film": film | {"height": height, "width": width}}
+    with zipfile.ZipFile("videos/labels.retracker", "w") as archive:
+        archive.writestr("project.json", json.dumps(about | {"points": [{"name": "ann_head"} | point]}))
+    return "videos/labels.retracker"
+
+
+@pytest.mark.parametrize("anchors", [[], [[1, 10, 5]]])
+@pytest.mark.parametrize("videos", ["videos/day2.mp4", CAMS])
+def test_videos_of_which_a_study_has_no_labels_are_tracked_without(run, anchors, videos):
+    assert "corrects none" in run(f"track {videos} --out out --keyframes {study(anchors=anchors)}")
+
+
+def test_points_that_are_marked_as_hidden_are_said_to_be_no_keyframes(run):
+    said = run(f"track videos/day1.mp4 --out out --keyframes {study(anchors=[[1, 10, 5]], occluded=[[0]])}")
+    assert "without 1 marked as hidden (ann_head in frame 0)" in said
+
+
+def test_intervals_that_are_marked_as_wrong_are_said_not_to_be_applied(capsys):
+    chosen(study(anchors=[[1, 10, 5]], wrong=[[0, 0]]), DAYS)
+    assert "only the app applies" in capsys.readouterr().out
+
+
+def test_edits_in_a_table_of_predictions_are_said_not_to_count(run):
+    header = "scorer,m,m,m\nindividuals,ann,ann,ann\nbodyparts,head,head,head\ncoords,x,y,likelihood\n"
+    Path("edited.csv").write_text(f"{header}0,10,5,0.9\n1,20,9,1\n")
+    assert "if you edited some" in run("track videos/day1.mp4 --out out --keyframes edited.csv")

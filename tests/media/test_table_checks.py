@@ -67,3 +67,13 @@ def test_images_that_are_numbered_from_one_are_named(tmp_path, first, is_named):
         write_image(tmp_path / "frames" / f"cam1_{n:03}.png", torch.full((3, HEIGHT, WIDTH), n).byte())
     said = remarks_of(table(tmp_path, "individual", "m1"), tmp_path / "frames")
     assert ("frame 1 is the image" in said) == is_named
+
+
+def test_rows_of_a_namesake_from_another_day_are_reported(tmp_path):
+    video = film(tmp_path / "day1" / "cam.mp4")
+    assert "are used for" in remarks_of(table(tmp_path, "video", "day2/cam.mp4"), video)
+
+
+@pytest.mark.parametrize(("column", "remark"), [("animal", "but not animal"), ("individual", "were merged")])
+def test_queries_get_the_remarks_of_labels(tmp_path, video, column, remark):
+    assert remark in read_queries(table(tmp_path, column, "m1", "", ""), str(video)).description

@@ -50,7 +50,10 @@ def identified(
 
     settled, respelt = _with_one_spelling([list(map(with_animal, labels)) for labels in frames], known)
     settled = _with_known_parts(settled, known)
-    return _with_landmarks(settled, known, [*landmarks, *still]), remarks + respelt
+    settled, repeated = _with_landmarks(settled, known, [*landmarks, *still])
+    if repeated:
+        remarks.append(f"Of a landmark that a frame has twice, the first label counts: {listed(repeated)}.")
+    return settled, remarks + respelt
 
 
 def known_names(names: Sequence[str], individuals: Sequence[str] | None, known: Known) -> list[str]:
@@ -240,8 +243,14 @@ def _with_known_parts(frames: list[list[Label]], known: Known) -> list[list[Labe
     return settled
 
 
-def _with_landmarks(frames: list[list[Label]], known: Known, landmarks: Collection[str]) -> list[list[Label]]:
-    """Give each label of a landmark the individual of landmarks, also where its source cannot state that."""
+def _with_landmarks(
+    frames: list[list[Label]], known: Known, landmarks: Collection[str]
+) -> tuple[list[list[Label]], list[str]]:
+    """Give each label of a landmark the individual of landmarks, also where its source cannot state that.
+
+    Also returns the landmarks of which a frame's further labels were dropped.
+    """
+    repeated: list[str] = []
     placed = {(one.individual, one.part) for labels in frames for one in labels if one.has_position}
     stated = {part for individual, part in [*placed, *known.values()] if individual == NO_ANIMAL}
     known_parts = {part for individual, part in known.values() if individual != NO_ANIMAL}
@@ -257,13 +266,15 @@ def _with_landmarks(frames: list[list[Label]], known: Known, landmarks: Collecti
         return is_chosen(label.part) or (label.part in stated and not is_own_part)
 
     def settled(labels: list[Label]) -> Iterator[Label]:
-        taken = set()  # a landmark may have been labelled with each animal
+        taken: dict[str, tuple[float, float]] = {}  # a landmark may have been labelled with each animal
         for label in labels:
             if label.individual == NO_ANIMAL or not is_landmark(label):
                 yield label
             elif label.part not in taken:
                 yield label._replace(individual=NO_ANIMAL)
                 if label.has_position and label.individual is not None:
-                    taken.add(label.part)
+                    taken[label.part] = label.x, label.y
+            elif label.has_position and taken[label.part] != (label.x, label.y):
+                repeated.append(label.part)
 
-    return [list(settled(labels)) for labels in frames]
+    return [list(settled(labels)) for labels in frames], repeated

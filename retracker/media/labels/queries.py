@@ -20,9 +20,9 @@ from retracker.media.labels.summaries import refuse_summary
 from retracker.media.labels.table_checks import (
     FILES,
     VIDEO,
+    merged_cells,
     other_numbering,
     other_video,
-    refuse_merged_cells,
     refuse_other_video,
     stated_video,
 )
@@ -73,15 +73,21 @@ class _Table(NamedTuple):
 
 
 def read_plain_queries(
-    path: str | Path, columns: tuple[str, ...] = COLUMNS, video: str | None = None
+    path: str | Path,
+    columns: tuple[str, ...] = COLUMNS,
+    video: LabelledVideo | None = None,
+    *,
+    is_strict: bool = False,
 ) -> Labels:
     """All rows of a table with these columns, or of the array ``queries`` of an .npz; it has no records.
 
-    Raises ValueError naming the line or query that is wrong.
+    Raises ValueError naming the line or query that is wrong; if ``is_strict``, also for another video's rows.
     """
     if is_npz(path):
         return _arrays(path, columns)
     table = _table(path, columns)
+    if video and is_strict:
+        refuse_other_video(Path(path), table.video, video)
     names, individuals = table.names, table.individuals
     parts = parts_of(names, individuals) if individuals and any(names) else None
     if parts and are_several(individuals):
@@ -93,7 +99,7 @@ def read_plain_queries(
         queries=table.rows,
         names=tuple(names) if any(names) else None,
         size=None,
-        description=other_video(table.video, LabelledVideo(Path(video))) if video else "",
+        description=_remarks(table, video) if video else "",
         individuals=tuple(individuals) or None,
         parts=parts,
     )
@@ -101,18 +107,34 @@ def read_plain_queries(
 
 def read_query_table(path: Path, video: LabelledVideo) -> LabelFile:
     """A table of queries as labels that a person placed. A row without x and y takes a label back."""
-    rows, names, individuals, lines, own_video, unread = _table(path, COLUMNS, allows_hidden=True)
-    refuse_other_video(path, own_video, video)
+    table = _table(path, COLUMNS, allows_hidden=True)
+    refuse_other_video(path, table.video, video)
+    labels = _labels(table)
+    if doubt := merged_cells(table.lines, labels):
+        raise ValueError(f"{path}, {doubt}")
+    return named(LabelFile("a table", labels, _remarks(table, video)))
+
+
+def _labels(table: _Table) -> list[Label]:
     labels = []
-    stated: Sequence[str | None] = individuals or [None] * len(names)
-    parts = parts_of(names, stated)
-    for (t, x, y), name, individual, part in zip(rows.tolist(), names, stated, parts, strict=True):
+    stated: Sequence[str | None] = table.individuals or [None] * len(table.names)
+    parts = parts_of(table.names, stated)
+    for (t, x, y), name, individual, part in zip(
+        table.rows.tolist(), table.names, stated, parts, strict=True
+    ):
         provenance = Provenance.REJECTED if isnan(x) else Provenance.PLACED
         labels.append(Label(part, t, x, y, individual, provenance, name="" if part == name else name))
-    refuse_merged_cells(path, lines, labels)
-    numberings = (other_numbering(int(t), video) for t in (rows[:, 0].min(), rows[:, 0].max()))
-    remarks = [unread, other_video(own_video, video), next(filter(None, numberings), "")]
-    return named(LabelFile("a table", labels, "; ".join(filter(None, remarks))))
+    return labels
+
+
+def _remarks(table: _Table, video: LabelledVideo) -> str:
+    """Say what a table may mean otherwise than it is read, be it as labels, queries or keyframes."""
+    frames = table.rows[:, 0]
+    numberings = (other_numbering(int(t), video) for t in (frames.min(), frames.max()))
+    remarks = [table.remark, other_video(table.video, video), next(filter(None, numberings), "")]
+    if table.individuals:
+        remarks.append(merged_cells(table.lines, _labels(table)))
+    return "; ".join(filter(None, remarks))
 
 
 def _table(path: str | Path, columns: tuple[str, ...], *, allows_hidden: bool = False) -> _Table:
@@ -142,7 +164,7 @@ def _table(path: str | Path, columns: tuple[str, ...], *, allows_hidden: bool = 
         hint = "if these are seconds from Tracker, give its .trk file"
         raise ValueError(f"{path}, line {line}: expected a whole frame number as t, got {t:g}; {hint}")
     frame = next((name for name in FRAME if name in table.names), "t")
-    read = (frame, "x", "y", NAME, INDIVIDUAL)
+    read = (frame, "x", "y", NAME, INDIVIDUAL, VIDEO)
     unread = [name for name in table.names if name and name not in read]
     remark = f"the columns {frame}, x, y, {NAME} and {INDIVIDUAL} are read, but not {listed(unread)}"
     return _Table(

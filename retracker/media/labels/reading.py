@@ -26,10 +26,11 @@ from retracker.media.track_files import is_npz
 EDGE = 0.05  # of the frame's longer side: a label that lies no further outside has slipped over the edge
 BLEMISHES = 0.1  # the share of labels that may be out of place in a file that does belong to its video
 MAX_FRAME = 2**53  # whole numbers are exact in float64 up to here
+MARKED = {Provenance.REJECTED: "marked as wrong", Provenance.OCCLUDED: "marked as hidden"}
 
 
 def read_labels(path: str | PathLike, video: str | PathLike | None = None) -> Labels:
-    """Read the labels of DeepLabCut, SLEAP, COCO, napari, Fiji, Tracker or ReTracker's page.
+    """Read the labels of DeepLabCut, SLEAP, COCO, napari, Fiji, Tracker or ReTracker's app.
 
     All labels that people placed are used. If a file holds only predictions, each point starts where it is
     first predicted with a confidence of at least 0.6.
@@ -55,10 +56,13 @@ def read_queries(
     window: Window = WHOLE,
     files: Sequence[Path] = (),
     stills: FrameSource | None = None,
+    *,
+    is_strict: bool = False,
 ) -> Labels:
     """The queries of any file: as ``find_labels`` gives them, or all those of a table or .npz of our own."""
     labels = None if is_npz(path) else find_labels(path, video, window, files, stills)
-    return labels or read_plain_queries(path, video=video)
+    labelled = LabelledVideo(Path(video) if video else None, tuple(files), stills)
+    return labels or read_plain_queries(path, video=labelled, is_strict=is_strict)
 
 
 def find_labels(
@@ -129,8 +133,7 @@ class _Usable(NamedTuple):
     file: LabelFile
     by_video: dict[StoredVideo, list[Label]]
     points: dict[StoredVideo, dict[str, None]]  # the names of all, also of those without such a label
-    incomplete: list[Label]  # that have only one of x and y
-    rejected: list[Label]
+    left_out: dict[str, list[Label]]  # what people gave, by the reason
     num_predicted: Counter[StoredVideo]
 
 
@@ -156,22 +159,21 @@ def _usable(file: LabelFile | None, window: Window, size: Size | None) -> _Usabl
     if file is None:
         return None
     points: dict[StoredVideo, dict[str, None]] = defaultdict(dict)
-    incomplete: list[Label] = []
-    rejected: list[Label] = []
+    left_out: dict[str, list[Label]] = defaultdict(list)
     num_predicted: Counter[StoredVideo] = Counter()
 
     def noted(label: Label) -> Label:
         points[label.video][label.name] = None
         if isnan(label.x) != isnan(label.y):
-            incomplete.append(label)
-        if label.provenance is Provenance.REJECTED:
-            rejected.append(label)
+            left_out["lacking x or y"].append(label)
+        if label.provenance in MARKED:
+            left_out[MARKED[label.provenance]].append(label)
         if label.provenance is Provenance.PREDICTED and label.has_position:
             num_predicted[label.video] += 1
         return label
 
     by_video = _by_video(map(noted, file.labels), window, size)
-    return _Usable(file._replace(labels=()), by_video, points, incomplete, rejected, num_predicted)
+    return _Usable(file._replace(labels=()), by_video, points, left_out, num_predicted)
 
 
 def _by_video(labels: Iterable[Label], window: Window, size: Size | None) -> dict[StoredVideo, list[Label]]:
@@ -277,20 +279,22 @@ def _check_finite(labels: list[Label], path: Path) -> None:
 def _unused(usable: _Usable, labels: list[Label]) -> list[str]:
     """Remarks on the video's labels that are not used, and on its points that none of these starts."""
     video, used = labels[0].video, {"", *(label.name for label in labels)}
-    incomplete = [_called(label) for label in usable.incomplete if label.video == video]
-    rejected = [_called(label) for label in usable.rejected if label.video == video]
+    left_out = {
+        reason: [_called(label) for label in own if label.video == video]
+        for reason, own in usable.left_out.items()
+    }
     unused = [name for name in usable.points[video] if name not in used]
     num_predicted = usable.num_predicted[video] if labels[0].provenance is Provenance.PLACED else 0
     return [
         f"without {num_predicted} that no person placed" if num_predicted else "",
-        f"without {len(incomplete)} lacking x or y ({listed(incomplete)})" if incomplete else "",
-        f"without {len(rejected)} marked as wrong ({listed(rejected)})" if rejected else "",
+        *(f"without {len(names)} {reason} ({listed(names)})" for reason, names in left_out.items() if names),
         f"with none for {listed(unused)}" if unused else "",
     ]
 
 
 def _called(label: Label) -> str:
-    return f"{label.name or 'a label'} in frame {label.frame:.0f}"
+    where = PureWindowsPath(label.image).name if isnan(label.frame) else f"frame {label.frame:.0f}"
+    return f"{label.name or 'a label'} in {where}"
 
 
 def _in_window(labels: list[Label], window: Window, path: Path) -> tuple[list[Label], str]:

@@ -9,7 +9,7 @@ from unicodedata import normalize
 from retracker.media.folders import is_video
 from retracker.media.labels.individuals import NO_ANIMAL
 from retracker.media.labels.records import Label, LabelledVideo, listed, stem_of
-from retracker.media.labels.videos import are_of_one_series, video_named
+from retracker.media.labels.videos import are_of_one_series, is_in_other_folder, video_named
 from retracker.media.text_tables import NumberTable
 
 VIDEO = "video"
@@ -30,14 +30,18 @@ def stated_video(path: str | Path, table: NumberTable) -> str:
 
 def other_video(stated: str, video: LabelledVideo) -> str:
     """Say that a table's rows do not name the video for which they are read; empty if they may."""
-    if not (stated and video.path) or video.stem.casefold() in map(str.casefold, _stems(stated)):
+    if not (stated and video.place):
         return ""
-    return f"rows that name the video {stated} are used for {video.stem}"
+    if not _is_namesake(stated, video):
+        return f"rows that name the video {stated} are used for {video.stem}"
+    if is_in_other_folder(stated, video.place):
+        return f"rows that name the video {stated} are used for {video.place}"
+    return ""
 
 
 def refuse_other_video(path: Path, stated: str, video: LabelledVideo) -> None:
     """Raise ValueError if the rows are of a neighbour of the video, or of another in its series."""
-    if video.place is None or not other_video(stated, video):
+    if video.place is None or not stated or _is_namesake(stated, video):
         return
     for stem in _stems(stated):
         is_neighbour = not video.is_images and video_named(stem, video.place.parent)
@@ -46,6 +50,10 @@ def refuse_other_video(path: Path, stated: str, video: LabelledVideo) -> None:
                 f"{path}: has rows of the video {stated}, not of {video.path}; give that video and name the "
                 "table after it, or correct the column"
             )
+
+
+def _is_namesake(stated: str, video: LabelledVideo) -> bool:
+    return video.stem.casefold() in map(str.casefold, _stems(stated))
 
 
 def _stems(stated: str) -> tuple[str, str]:
@@ -64,8 +72,8 @@ def other_numbering(frame: int, video: LabelledVideo) -> str:
     )
 
 
-def refuse_merged_cells(path: Path, lines: Sequence[int], labels: Sequence[Label]) -> None:
-    """Raise ValueError if each animal is named only in the first of its rows, as merged cells are saved."""
+def merged_cells(lines: Sequence[int], labels: Sequence[Label]) -> str:
+    """Say that each animal is named only in its first row, as merged cells are saved; empty if not."""
     starts = [n for n, label in enumerate(labels) if label.individual]
     blocks = {start: labels[start:end] for start, end in pairwise([*starts, len(labels)])}
     animals = {start: block for start, block in blocks.items() if block[0].individual != NO_ANIMAL}
@@ -75,7 +83,8 @@ def refuse_merged_cells(path: Path, lines: Sequence[int], labels: Sequence[Label
     ]
     # A single such row is as likely the correction of a landmark.
     if all(further_parts) and sum(map(len, further_parts)) > 1:
-        raise ValueError(
-            f"{path}, line {lines[min(animals) + 1]}: has no individual, as if its cell were merged with the "
+        return (
+            f"line {lines[min(animals) + 1]}: has no individual, as if its cell were merged with the "
             f"one above; name the animal in every row, and write {NO_ANIMAL} for points of no animal"
         )
+    return ""

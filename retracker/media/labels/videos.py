@@ -253,14 +253,16 @@ def _is_labelled_video(
     video: LabelledVideo, labels: list[Label], path: Path, original: Path | None
 ) -> bool | None:
     """Whether the video has the images that were labelled, or those of the original; None without any."""
-    if labels[0].video.num_bytes is not None and video.place is not None:
-        if labels[0].video.num_bytes == video.place.stat().st_size:
-            return True
-        if original is None:
-            return False
+    stored = labels[0].video
+    # Uncompressed recordings of one length have as many bytes, so the original's frames are better proof.
+    if stored.num_bytes is not None and video.place is not None and original is None:
+        return stored.num_bytes == video.place.stat().st_size
     source, is_alike = LabelledVideo(original), None
+    # Around a landmark, all recordings of one arena look the same.
+    is_elsewhere = video.place is not None and is_in_other_folder(stored.path, video.place)
+    is_suspect = is_elsewhere or not _may_be_copy(stored, None, video)
     for placed in islice(_by_image(labels), NUM_COMPARED):
-        is_shown = _shows(video, placed, path, source)
+        is_shown = _shows(video, placed, path, source, everywhere=is_suspect)
         if is_shown:
             return True
         is_alike = is_alike if is_shown is None else False
@@ -274,7 +276,14 @@ def _by_image(labels: list[Label]) -> list[list[Label]]:
     return list(by_image.values())
 
 
-def _shows(video: LabelledVideo, placed: list[Label], path: Path, original: LabelledVideo) -> bool | None:
+def _shows(
+    video: LabelledVideo,
+    placed: list[Label],
+    path: Path,
+    original: LabelledVideo,
+    *,
+    everywhere: bool = False,
+) -> bool | None:
     """Whether the video has the image of these labels in their frame; None if that image is not at hand."""
     first, image = placed[0], None
     with suppress(ValueError):
@@ -286,7 +295,7 @@ def _shows(video: LabelledVideo, placed: list[Label], path: Path, original: Labe
     if frame is not None and frame.shape != image.shape and first.video.crop:
         left, top, right, bottom = first.video.crop
         frame = frame[top:bottom, left:right]
-    return frame is not None and is_same_image(image, frame, placed)
+    return frame is not None and is_same_image(image, frame, [] if everywhere else placed)
 
 
 def _of_own_images(labels: list[Label], video: LabelledVideo, path: Path) -> tuple[list[Label], str]:
@@ -309,6 +318,14 @@ def _has_namesake(video: LabelledVideo) -> bool:
 def are_of_one_series(name: str, other: str) -> bool:
     """Whether two names differ only in their numbers, as day1 and day2 do."""
     return name != other and re.sub(r"\d+", "0", name) == re.sub(r"\d+", "0", other)
+
+
+def is_in_other_folder(stored: str, place: Path) -> bool:
+    """Tell whether a stored path names a neighbour of a file's folder, or another folder of its series."""
+    folder, own = folder_of(stored), folder_of(str(place))
+    if folder.casefold() in ("", "..", own.casefold()):
+        return False
+    return are_of_one_series(folder, own) or os.path.isdir(place.parent.parent / folder)
 
 
 def _may_be_copy(stored: StoredVideo, original: Path | None, video: LabelledVideo) -> bool:

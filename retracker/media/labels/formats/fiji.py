@@ -91,7 +91,7 @@ def _results(sheet: Sheet, video: LabelledVideo) -> LabelFile:
     """Analyze > Measure. Frames count from 1; points from the centre of a pixel, areas from its corner."""
     x, y = map(sheet.place, ("x", "y") if "x" in sheet.names else ("xm", "ym"))
     frame, area, name = sheet.find("frame", "slice"), sheet.find("area"), sheet.find("name")
-    title = sheet.find("label")
+    title, individual = sheet.find("label"), sheet.find("individual")
     rows = list(sheet.rows())
     numbers = [(0 if frame is None else row.number(frame), row.number(x), row.number(y)) for row in rows]
     words = [(row.text(name), row.text(title)) for row in rows]  # Results > Summarize names its rows there
@@ -104,7 +104,8 @@ def _results(sheet: Sheet, video: LabelledVideo) -> LabelFile:
             t = 0 if frame is None else row.frame(frame, first=1)
             image = Path(row.text(title).partition(":")[0])  # then come the selection and the slice
             stored = StoredVideo(stem_of(image.name) if is_picture(image) or is_video(image) else "")
-            yield Label(row.text(name), t, column + centre, line + centre, video=stored)
+            animal = None if individual is None else row.text(individual)
+            yield Label(row.text(name), t, column + centre, line + centre, animal, video=stored)
 
     where = "all in the first frame, for want of a column Slice or Frame, " if frame is None else ""
     return LabelFile("Fiji", labels(), remark=where + _units_remark(video.calibration))

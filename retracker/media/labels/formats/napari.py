@@ -40,7 +40,8 @@ def _layer(sheet: Sheet, _video: LabelledVideo) -> LabelFile:
         raise sheet.mistake(f"expected napari's points with the axes time, y and x, got {len(axes)} axes")
     *time, y, x = (sheet.place(f"axis-{n}") for n in range(len(axes)))
     part = sheet.find("label", "name")
-    individual = sheet.find("id") if "likelihood" in sheet.names else None  # a layer of napari-deeplabcut
+    is_of_deeplabcut = "likelihood" in sheet.names
+    individual = sheet.find("id" if is_of_deeplabcut else "individual")
 
     rows = list(sheet.rows())
     # A scale in time gives frames such as 2.9999.
@@ -68,7 +69,7 @@ def _layer(sheet: Sheet, _video: LabelledVideo) -> LabelFile:
             rows, positions, are_predicted, confidences.tolist(), strict=True
         )
     ]
-    return LabelFile("napari", labels)
+    return LabelFile("napari", labels, "" if time else "all in the first frame, for want of an axis of time")
 
 
 @np.errstate(invalid="ignore")  # an infinite position is refused later

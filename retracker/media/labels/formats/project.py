@@ -45,6 +45,20 @@ def read(path: Path, _video: LabelledVideo) -> LabelFile | None:
     return file
 
 
+def is_project(path: Path) -> bool:
+    return bool(members_of(path, ABOUT.__eq__))
+
+
+def videos_with_edited_tracks(path: Path) -> list[str]:
+    """List the videos of a readable project in which animals were exchanged, or intervals marked as wrong."""
+    about = json.loads(members_of(path, ABOUT.__eq__)[0])
+    return [
+        str(video["film"]["name"])
+        for video in videos_of(about).values()
+        if video.get("exchanges") or any(point.get("wrong") for point in video["points"])
+    ]
+
+
 def videos_of(about: dict[str, Any]) -> dict[str, dict[str, Any]]:
     """The description of each video, by what the names of its members of the archive start with."""
     return {prefix_of(n): video for n, video in enumerate([about, *about.get("others", ())])}
@@ -87,7 +101,7 @@ def _labels(path: Path, about: dict[str, Any]) -> LabelFile:
         stored = {video: video_member(archive, prefix) for video, prefix in prefixes.items()}
     members = {video: member for video, member in stored.items() if member}
     return LabelFile(
-        "ReTracker's page",
+        "ReTracker's app",
         labels,
         f"without the fixed points ({listed(fixed)})" if fixed else "",
         unpack_video=partial(_unpack, path, members) if len(members) == len(prefixes) else None,
