@@ -2,12 +2,13 @@
 
 from collections import Counter
 from collections.abc import Collection, Iterable, Iterator, Sequence
+from pathlib import Path
 from typing import NamedTuple
 
 import numpy as np
 from jaxtyping import Bool, Float
 
-from retracker.detection.cells import Cells, teaches
+from retracker.detection.cells import Cells, is_removal, teaches
 from retracker.detection.merging import Frame, Statement
 from retracker.media.labels.individuals import NO_ANIMAL, point_name
 from retracker.media.labels.naming import (
@@ -63,7 +64,7 @@ def sorted_into_animals(
                 if teaches(label):
                     points[cell] = label.x, label.y
                 hidden[cell] = label.provenance is Provenance.OCCLUDED
-                is_empty[cell] = label.provenance is Provenance.HIDDEN
+                is_empty[cell] = label.provenance is Provenance.HIDDEN or is_removal(label)
                 is_skipped[cell] = label.is_skipped and not label.has_position
     return Animals(tuple(parts), tuple(animals), points, hidden, is_empty, is_skipped, remarks)
 
@@ -194,6 +195,12 @@ def _individuals(
             f"Other videos have other animals ({counted(others)}). They are learnt from, but the detector "
             f"looks for {count} at once."
         )
+    if chosen and count > 1 and (unnamed := _unnamed_rows(frames, recordings, animals)):
+        remarks.append(
+            f"Labels that name no animal are counted with one that their frame lacks ({listed(unnamed)}), "
+            f"and the detector looks for {count} at once. If such labels of one frame are of several "
+            "animals, name each label's individual."
+        )
     if count == 1:
         return [""] if others or not animals else animals, remarks
     if added := further_names(animals, count, first=1):
@@ -204,6 +211,18 @@ def _individuals(
             f"({listed(animals)}), call it the same everywhere."
         )
     return (animals + added if chosen else sorted(animals + added, key=further_number)), remarks
+
+
+def _unnamed_rows(frames: Sequence[Frame], recordings: Sequence[str], animals: Sequence[str]) -> list[str]:
+    """List the named animals whose rows go to bodies without a name, each with its video."""
+    taken = []
+    for frame, recording in zip(frames, recordings, strict=True):
+        free = (animal for animal in animals if animal not in frame)
+        strangers = (place for place in frame if place not in animals)
+        for place, animal in zip(strangers, free, strict=False):
+            if isinstance(place, int):
+                taken.append(f"{animal} in {Path(recording).name or 'the video'}")
+    return taken
 
 
 def _rows(frame: Frame, animals: Sequence[str]) -> Iterator[tuple[int, Cells]]:

@@ -34,6 +34,11 @@ def is_answer(label: Label) -> bool:
     return teaches(label) or label.provenance is Provenance.REJECTED
 
 
+def is_removal(label: Label) -> bool:
+    """Whether it takes a label back without giving a position, as a table's row without x and y does."""
+    return label.provenance is Provenance.REJECTED and not label.has_position
+
+
 def bodies_in(labels: Iterable[Label]) -> list[LabelledBody]:
     """Group the labels that one source gives for one frame. A row that is repeated exactly counts once.
 

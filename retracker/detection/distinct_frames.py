@@ -9,11 +9,16 @@ from pathlib import Path
 
 from retracker.detection.label_sources import SourceFrame
 from retracker.detection.merging import Statement
-from retracker.media.labels.records import LabelledVideo
+from retracker.media.labels.records import Label, LabelledVideo, counted
 from retracker.media.labels.videos import is_same_image
 from retracker.media.track_files import distinct
 
 COMPARED_BYTES = 2**22  # at the start of two videos of one size
+SHIFTED = "positions are converted between the whole frame and the crop that a project has labelled"
+UNMATCHED = (
+    "does not correct frames for which an earlier source has another image under the same video's name and "
+    "number; both are learnt, so make any corrections in that source"
+)
 
 
 class DistinctFrames:
@@ -27,19 +32,33 @@ class DistinctFrames:
         self._read: list[tuple[str, int, SourceFrame]] = []
         self._by_content: dict[tuple, int] = {}
         self._by_alias: dict[tuple, tuple[int, str]] = {}  # the index of a frame, and its first source
+        self._noted: dict[str, list[str]] = {}  # the names of frames, by what is to be said of them
 
-    def add(self, frame: SourceFrame, source: str) -> None:
+    def add(self, frame: SourceFrame, source: str) -> int:
+        """Add what a source says of a frame. Returns the frame's index."""
         index = self._index_of(frame, source)
         if index == len(self.frames):
             self.frames.append(frame)
             self.num_bytes += frame.bare.num_bytes
+        elif self.frames[index].whole or frame.whole:
+            if shift := frame.origin - self.frames[index].origin:
+                frame = frame._replace(labels=[_shifted(label, shift) for label in frame.labels])
+                self._note(source, SHIFTED, frame)
         elif self.frames[index].bare.video is None and frame.bare.video is not None:
             self.frames[index] = frame._replace(bare=replace(frame.bare, name=self.frames[index].bare.name))
         self._read.append((source, index, frame))
+        return index
+
+    def remarks(self) -> list[str]:
+        """Say which frames were matched through a crop, and which may be one but are learnt as two."""
+        return [f"{remark} ({counted(names)})." for remark, names in self._noted.items()]
 
     def video_for(self, source: Path) -> LabelledVideo:
         """Find the video of a later file that names none: the one of its name, or else the only one."""
-        videos = {frame.bare.video for frame in self.frames}
+        shown_in = (Path(frame.bare.recording) if frame.whole else frame.bare.video for frame in self.frames)
+        # Two sources may reach one file by different paths.
+        by_place = {one.resolve() if isinstance(one, Path) else one: one for one in dict.fromkeys(shown_in)}
+        videos = list(by_place.values())
         files = [video for video in videos if isinstance(video, Path) and video.is_file()]
         namesakes = [video for video in files if video.stem == source.stem]
         candidates = namesakes or (files if len(videos) == 1 else [])
@@ -62,25 +81,51 @@ class DistinctFrames:
         """Find a frame among those of other sources, which may number it otherwise, or lack its video."""
         first = frame.labels[0]
         stem = frame.bare.video.stem if isinstance(frame.bare.video, Path) else first.video.name
-        aliases: list[tuple] = [("pixels", frame.bare.checksum)]
+        aliases: list[tuple] = [
+            ("pixels", frame.whole or frame.bare.checksum),
+            ("pixels", frame.bare.checksum),
+        ]
         aliases += [("file", os.path.realpath(first.image))] if first.image else []
         aliases += [("frame", stem, first.frame)] if stem and not isnan(first.frame) else []
-        earlier = (self._by_alias[alias] for alias in aliases if alias in self._by_alias)
-        same = (
-            n for n, its_source in earlier if its_source != source and _is_same_frame(self.frames[n], frame)
-        )
+        found = (self._by_alias[alias] for alias in aliases if alias in self._by_alias)
+        earlier = dict.fromkeys(n for n, its_source in found if its_source != source)
         if frame.content not in self._by_content:
+            same = (n for n in earlier if _is_same_frame(self.frames[n], frame))
             self._by_content[frame.content] = next(same, len(self.frames))
         index = self._by_content[frame.content]
+        if index == len(self.frames) and any(_may_be_meant(self.frames[n], frame) for n in earlier):
+            self._note(source, UNMATCHED, frame)
         for alias in aliases:
             self._by_alias.setdefault(alias, (index, source))
         return index
+
+    def _note(self, source: str, remark: str, frame: SourceFrame) -> None:
+        self._noted.setdefault(source + remark, []).append(frame.bare.name)
+
+
+def _shifted(label: Label, shift: complex) -> Label:
+    return label._replace(x=label.x + shift.real, y=label.y + shift.imag)
+
+
+def _may_be_meant(one: SourceFrame, other: SourceFrame) -> bool:
+    """Tell whether two images stand for one frame of a video that was since cut, resized or converted."""
+    if one.labels[0].frame != other.labels[0].frame:
+        return False
+    if one.bare.video is None or other.bare.video is None:
+        return one.bare.video != other.bare.video
+    return one.size != other.size or _look_alike(one, other)
 
 
 def _is_same_frame(one: SourceFrame, other: SourceFrame) -> bool:
     """Compare two images that another decoder may have read. Two frames of videos are two, however alike."""
     if one.bare.video is not None and other.bare.video is not None:
         return False
+    if one.whole == other.bare.checksum or other.whole == one.bare.checksum:
+        return True
+    return _look_alike(one, other)
+
+
+def _look_alike(one: SourceFrame, other: SourceFrame) -> bool:
     placed = [label for label in (*one.labels, *other.labels) if label.has_position]
     return bool(placed) and is_same_image(one.bare.image, other.bare.image, placed)
 

@@ -11,7 +11,7 @@ from scipy.sparse.csgraph import connected_components
 from retracker.detection.body import Points, as_complex, fit_shape, known_mean, mean_shape
 from retracker.detection.labelled_frames import LabelledFrame, LabelledFrames
 from retracker.detection.views import has_pose
-from retracker.media.labels.records import listed
+from retracker.media.labels.records import counted, listed
 
 MIN_FRAMES = 3
 MAX_SHARE = 1.5  # the largest coordinate that is given as a share of the image, after a reader's half pixel
@@ -45,9 +45,26 @@ def usable_labels(labels: LabelledFrames) -> LabelledFrames:
             f"Left out, since they have no label beside another: {listed(parts[~is_used].tolist())}."
         )
     if (is_rare := is_used & (counts < FEW)).any():
-        remarks.append(f"Fewer than {FEW} labels are seldom enough: {listed(parts[is_rare].tolist())}.")
+        has_lone = (has_label & ~is_known)[..., is_rare].any()
+        which = " beside another label of their animal" if has_lone else ""
+        remarks.append(
+            f"Fewer than {FEW} labels{which} are seldom enough: {listed(parts[is_rare].tolist())}."
+        )
+    if zeros := _in_first_pixel(labels):
+        remarks.append(
+            f"Some labels lie in the first pixel ({counted(zeros)}). If 0 stands for a missing label, leave "
+            "its x and y empty."
+        )
 
     return replace(labels.with_parts(parts[is_used].tolist()), remarks=tuple(remarks))
+
+
+def _in_first_pixel(labels: LabelledFrames) -> list[str]:
+    return [
+        f"{labels.names[n]} in {frame.name}"
+        for frame in labels.frames
+        for n in np.flatnonzero((frame.points < 1).all(-1))
+    ]
 
 
 def with_remark_on_lone_labels(labels: LabelledFrames) -> LabelledFrames:

@@ -12,6 +12,7 @@ from retracker.media.labels.videos import (
     find_image,
     find_video,
     image_file,
+    is_in_other_folder,
     labels_of_video,
     namesakes,
     other_length,
@@ -114,9 +115,12 @@ class SourceMedia:
         return remarks
 
     def _note_surprises(self, videos: dict[StoredVideo, LabelledVideo]) -> None:
-        """Note the videos whose length has changed, and a given file that others were preferred to."""
+        """Note videos of another length or folder, and a given file that others were preferred to."""
         lengths = (other_length(stored, video) for stored, video in videos.items())
         self._guesses |= dict.fromkeys(filter(None, lengths))
+        for stored, video in videos.items():
+            if video.place and stored.num_bytes is None and is_in_other_folder(stored.path, video.place):
+                self._guesses[f"{_called(stored)} is taken to be {_name_of(video)}"] = None
         used = [video.place for video in videos.values() if video.place]
         is_given_file = self.is_alone and self.given.place and not self.given.is_images
         if is_given_file and used and self.given.place not in used:

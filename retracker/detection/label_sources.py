@@ -30,6 +30,7 @@ from retracker.media.labels.records import (
     counted,
 )
 from retracker.media.labels.videos import (
+    find_image,
     frame_in,
     is_same_image,
     labelled_image,
@@ -49,7 +50,8 @@ NO_LABEL = "frames without a label are left out"
 NO_CHANGE = "frames without a label are passed over, and keep any labels of other sources"
 NO_IMAGE = "frames are left out whose image cannot be read"
 OTHER_IMAGE = "images that are not their video's frames are used without it"
-FROM_VIDEO = "images that are missing or cannot be read are taken from their video"
+MISSING_IMAGE = "images that are missing are taken from their video"
+DAMAGED_IMAGE = "images that cannot be read are taken from their video"
 OTHER_VIDEO = "frames are left out that have no image, and whose video differs from the other labelled images"
 
 
@@ -61,6 +63,8 @@ class SourceFrame(NamedTuple):
     size: tuple[int, int]
     content: tuple  # the same in every source that has this frame
     program: str
+    whole: bytes = b""  # if the image is a crop of its video's frame: the checksum of that frame
+    origin: complex = 0j  # of that crop
 
 
 class SourceLabels(NamedTuple):
@@ -134,6 +138,7 @@ def _read_frames(
         if image is not None:
             room -= image.nbytes
             frame = _frame(labels, image, shown_in, name, file.program)
+            frame = frame if decoded is None else _placed_in(decoded, frame)
             pixels = image if room >= 0 else partial(_image_again, labels, video, media.path)
             bare = replace(frame.bare, pixels=pixels, recording=str(video.place or stored.name))
             usable[stored, n] = frame._replace(bare=bare)
@@ -141,7 +146,7 @@ def _read_frames(
     # A video that was cut or resized after the labelling cannot stand in for an image.
     changed = {stored for (stored, _), (problem, _) in problems.items() if problem == OTHER_IMAGE}
     for (stored, n), (problem, name) in problems.items():
-        if problem == FROM_VIDEO and stored in changed:
+        if problem in (MISSING_IMAGE, DAMAGED_IMAGE) and stored in changed:
             problems[stored, n] = OTHER_VIDEO, name
             del usable[stored, n]
     frames = [usable[place] for place in places if place in usable]
@@ -226,8 +231,13 @@ def _image_of(
         return None, NO_VIDEO, "frames are left out whose image is missing and may have been cropped"
     if image is None or (decoded is not None and is_same_image(image, decoded, placed)):
         is_stand_in = image is None and first.image and not video.is_images
-        return decoded, NO_VIDEO if first.video.is_stills else video, FROM_VIDEO if is_stand_in else ""
+        remark = _why_replaced(first, source) if is_stand_in else ""
+        return decoded, NO_VIDEO if first.video.is_stills else video, remark
     return image, NO_VIDEO, "" if video.frames is None else OTHER_IMAGE
+
+
+def _why_replaced(label: Label, source: Path) -> str:
+    return MISSING_IMAGE if find_image(label, source) is None else DAMAGED_IMAGE
 
 
 def _lacking(label: Label, video: LabelledVideo) -> str:
@@ -267,7 +277,7 @@ def _frame(labels: list[Label], image: Image, video: LabelledVideo, name: str, p
     first = labels[0]
     number = None if video.frames is None else int(frame_in(first, video))
     where = video.path or video.in_memory
-    checksum = sha256(np.ascontiguousarray(image).data).digest()
+    checksum = _checksum(image)
     bare = LabelledFrame(
         pixels=image,
         points=np.zeros((0, 0, 2)),
@@ -280,6 +290,21 @@ def _frame(labels: list[Label], image: Image, video: LabelledVideo, name: str, p
     # With its number, also without the video: frames in which nothing moved have the same pixels.
     content = checksum, number if isnan(first.frame) else first.frame
     return SourceFrame(labels, bare, (image.shape[0], image.shape[1]), content, program)
+
+
+def _placed_in(decoded: Image, frame: SourceFrame) -> SourceFrame:
+    """Note where an image lies in its video's frame, if it is the crop that its project states."""
+    crop = frame.labels[0].video.crop
+    if crop is None or frame.size == decoded.shape[:2]:
+        return frame
+    left, top, right, bottom = crop
+    if not is_same_image(frame.bare.image, decoded[top:bottom, left:right], placed_labels(frame.labels)):
+        return frame
+    return frame._replace(whole=_checksum(decoded), origin=complex(left, top))
+
+
+def _checksum(image: Image) -> bytes:
+    return sha256(np.ascontiguousarray(image).data).digest()
 
 
 def _frame_name(label: Label, video: LabelledVideo) -> str:

@@ -4,6 +4,7 @@ import re
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
+from typing import NamedTuple
 
 import numpy as np
 from jaxtyping import Bool, Float, Int
@@ -65,6 +66,14 @@ class LabelledFrame:
         return {self.name, *(f"labeled-data/{folder}/img{found[2]}.png" for folder in folders)}
 
 
+class SourceCount(NamedTuple):
+    """How many frames one source labels."""
+
+    name: str
+    num_frames: int
+    num_shared: int  # of these, with earlier sources
+
+
 @dataclass(frozen=True, kw_only=True)
 class LabelledFrames:
     """What people placed, as arrays of animals and parts: all that a detector learns from."""
@@ -75,7 +84,7 @@ class LabelledFrames:
     frames: tuple[LabelledFrame, ...]  # may have several sizes
     remarks: tuple[str, ...]  # whatever was left out or assumed, a sentence each
     edges: Edges = ()
-    sources: tuple[tuple[str, int], ...] = ()  # each with the number of frames that it labels
+    sources: tuple[SourceCount, ...] = ()
     order: tuple[str, ...] = ()  # of the parts, and of the landmarks that the sources list among them
     landmarks: "LabelledFrames | None" = None  # the points of no animal, as the parts of one further body
     empty_frames: tuple[LabelledFrame, ...] = ()  # without points: a person said that they show no animal

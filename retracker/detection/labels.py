@@ -18,7 +18,7 @@ from retracker.detection.animals import (
 )
 from retracker.detection.distinct_frames import DistinctFrames
 from retracker.detection.label_sources import SourceFrame, read_source, title_of
-from retracker.detection.labelled_frames import LabelledFrame, LabelledFrames
+from retracker.detection.labelled_frames import LabelledFrame, LabelledFrames, SourceCount
 from retracker.detection.landmarks import distant_parts, independent_groups, still_parts
 from retracker.detection.merging import Frame, merged
 from retracker.media.labels.individuals import NO_ANIMAL
@@ -70,17 +70,34 @@ def read_labelled_frames(
         read = read_source(
             source, likeliest, KEPT_BYTES - frames.num_bytes, progress, is_alone=len(sources) == 1
         )
-        for frame in read.frames:
-            frames.add(frame, title_of(source))
+        num_earlier = len(frames.frames)
+        indices = [frames.add(frame, title_of(source)) for frame in read.frames]
         empty_frames += read.empty_frames
         edges = tuple(dict.fromkeys(edges + read.edges))
         remarks += [f"{title_of(source)}{remark}." for remark in read.remarks]
         if isinstance(source, Path) or len(sources) > 1:
-            counts.append((str(source) if isinstance(source, Path) else IN_MEMORY, len(read.frames)))
+            name = str(source) if isinstance(source, Path) else IN_MEMORY
+            counts.append(SourceCount(name, len(indices), sum(index < num_earlier for index in indices)))
+    remarks += frames.remarks()
 
     labels = _with_landmarks(frames, known, landmarks, may_guess=may_guess)
-    labels = replace(labels, remarks=(*remarks, *labels.remarks), edges=edges, sources=tuple(counts))
-    return labels.with_empty_frames(empty_frames)
+    labels = replace(labels, remarks=(*remarks, *labels.remarks), sources=tuple(counts))
+    return _with_edges(labels, edges).with_empty_frames(empty_frames)
+
+
+def _with_edges(labels: LabelledFrames, edges: Edges) -> LabelledFrames:
+    """Add a skeleton, whose source may spell the parts otherwise than an earlier one."""
+    parts = [*labels.parts, *(labels.landmarks.parts if labels.landmarks else ())]
+    spellings = {folded(part): part for part in parts}
+
+    def respelt(part: str) -> str:
+        return part if part in parts else spellings.get(folded(part), part)
+
+    edges = tuple(dict.fromkeys((respelt(one), respelt(other)) for one, other in edges))
+    labels = replace(labels, edges=edges)
+    if unknown := [part for edge in edges for part in edge if part not in parts]:
+        return labels.with_remarks(f"The skeleton has lines to parts without labels ({counted(unknown)}).")
+    return labels
 
 
 def _with_landmarks(

@@ -19,6 +19,7 @@ from retracker.detection.cells import (
     bodies_in,
     body_length,
     given_twice,
+    is_removal,
     positions_of,
     teaches,
 )
@@ -80,6 +81,9 @@ class Changes:
             self.with_further.append(statement.name)
         if not frame and not any(teaches(label) or label.has_position for label in statement.labels):
             self.in_vain.append(statement.name)
+        for (before, _), body in zip(places, bodies, strict=True):
+            if frame and before not in frame and all(map(is_removal, body.cells.values())):
+                self.in_vain.append(f"{statement.name} for {body.individual or 'an animal'}")
         if _omits_animal(frame, bodies, [before for before, _ in places]):
             self.with_fewer.append(statement.name)
         if sum(body.individual is None and len(body.cells) > 1 for body in bodies) > 1:

@@ -12,7 +12,7 @@ from torch import Tensor
 from retracker.detection.body import Body, Pose, as_complex, as_xy
 from retracker.detection.crops import Image, cut
 from retracker.detection.label_checks import outlines_of
-from retracker.detection.labelled_frames import LabelledFrame, LabelledFrames, with_images
+from retracker.detection.labelled_frames import LabelledFrame, LabelledFrames, SourceCount, with_images
 from retracker.detection.lessons import Lesson
 from retracker.detection.views import has_pose, mirrored_share
 from retracker.media.labels.individuals import NO_ANIMAL, joined_points
@@ -25,6 +25,7 @@ MAX_TILES = 12
 TILE_SIZE = 300, 400  # height and width of a frame on the sheet; its crop gets a square beside it
 RADIUS_PX = 3.0
 TEXT_PX = 12
+NO_CROP = "no crop: too few labels on an animal"
 BOX = 255, 220, 60  # the colour of a crop's outline
 
 
@@ -61,9 +62,9 @@ def lines_of(lessons: Sequence[Lesson]) -> tuple[str, ...]:
     lines.append(
         f"{_counted(len(frames), 'labelled frame')} of {videos}; {with_video} have their video at hand"
     )
-    lines += [f"{_counted(count, 'frame')} from {source}" for source, count in labels.sources[:MAX_NAMED]]
+    lines += [_of_source(source, is_first=n == 0) for n, source in enumerate(labels.sources[:MAX_NAMED])]
     if more := labels.sources[MAX_NAMED:]:
-        lines.append(f"{sum(count for _, count in more)} frames from {len(more)} further sources")
+        lines.append(f"{sum(source.num_frames for source in more)} frames from {len(more)} further sources")
     if labels.empty_frames:
         lines.append(f"{_counted(len(labels.empty_frames), 'frame')} without an animal")
     return *lines, *_of_crop(animals.body, labels.parts)
@@ -85,12 +86,20 @@ def sheet_of(lessons: Sequence[Lesson]) -> UInt8[Tensor, "3 H W"]:
         crop = np.zeros((TILE_SIZE[0], TILE_SIZE[0], 3), np.uint8)
         if crops:
             crop = _crop(frame, animals, crops[n % len(crops)], with_names=bool(n == fullest))
+        else:
+            text(crop, (TEXT_PX, TILE_SIZE[0] / 2), NO_CROP, TEXT_PX, anchor="lm")
         tiles[n] = to_image(np.hstack([whole, crop]))
     return picture_sheet([tiles[n] for n in sorted(tiles)], [frame.name for frame in frames])
 
 
 def _counted(count: int, noun: str) -> str:
     return f"{count} {noun}{'s' * (count != 1)}"
+
+
+def _of_source(source: SourceCount, *, is_first: bool) -> str:
+    """Count a source's frames. That none is an earlier one shows a correction that has missed its frame."""
+    line = f"{_counted(source.num_frames, 'frame')} from {source.name}"
+    return line if is_first else f"{line}, of which earlier sources have {source.num_shared or 'none'}"
 
 
 def _line(noun: str, names: Sequence[str], counts: Int[np.ndarray, " N"]) -> str:

@@ -325,3 +325,21 @@ def test_a_wholly_empty_frame_is_not_said_to_be_left_out_while_it_is_learnt():
 
 def test_animals_that_are_told_apart_by_the_order_of_rows_are_named():
     assert "second row of a name" in " ".join(read(body() + body(place=1)).remarks)
+
+
+def test_a_lone_animal_that_is_counted_with_a_named_one_is_said_to_be():
+    assert "(ann in day2)" in " ".join(read(pair(), body("", video=DAY2)).remarks)
+
+
+def test_a_removal_for_a_misspelt_animal_is_named():
+    removal = at("nose", complex(np.nan, np.nan), "anne", provenance=Provenance.REJECTED)
+    assert "to remove in day1, frame 1 for anne" in " ".join(read(pair(), [removal]).remarks)
+
+
+def test_a_row_without_a_position_is_said_not_to_be_a_hidden_part():
+    empty = at("nose", complex(np.nan, np.nan), provenance=Provenance.REJECTED)
+    assert "not as hidden: 1 of nose" in " ".join(read([empty, *body()[1:], *body(frame=2)]).remarks)
+
+
+def test_a_landmark_of_which_a_second_label_is_dropped_is_named():
+    assert "the first label counts: ear" in " ".join(read(pair(), landmarks=["ear"]).remarks)

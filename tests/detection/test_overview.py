@@ -211,3 +211,24 @@ def test_a_row_without_x_and_y_takes_an_earlier_label_back(table):
     Path("fix.csv").write_text("t,x,y,name\n0,,,nose\n")
     labels = read_labelled_frames([table, "fix.csv"], Path("arena.mp4"))
     assert labels.frames[0].labelled.tolist() == [[False, True, True, True]]
+
+
+def with_lone_paws(t):
+    return {"paw": 50 + 50j} if t < 4 else mouse(t) | ({"paw": mouse(t)["nose"] + 3} if t < 6 else {})
+
+
+def test_a_part_with_many_lone_labels_is_not_just_said_to_have_few(tmp_path):
+    _, remarks = planned(labels_of(with_lone_paws), tmp_path)
+    assert "Fewer than 5 labels beside another label" in remarks
+
+
+def test_the_sheet_says_why_a_frame_has_no_crop(tmp_path, monkeypatch):
+    written = []
+    monkeypatch.setattr("retracker.detection.overview.text", lambda *given, **_: written.append(given[2]))
+    planned(labels_of(with_lone_paws), tmp_path)
+    assert sum(words.startswith("no crop") for words in written) == 4
+
+
+def test_zeros_in_place_of_missing_labels_are_named(tmp_path):
+    labels = labels_of(lambda t: mouse(t) | ({} if t % 2 else {"leftear": 0j, "rightear": 0j}))
+    assert "lie in the first pixel (10: leftear" in planned(labels, tmp_path)[1]

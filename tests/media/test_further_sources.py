@@ -1,0 +1,120 @@
+"""A later source reaches the frame and the animal that it means, or ``learn`` says that it does not."""
+
+import shutil
+
+import pytest
+from label_projects import centre, deeplabcut, film, page_project, sleap_project
+
+from retracker import read_labels
+from retracker.detection.labels import read_labelled_frames
+from retracker.media.video import read_frames, write_video
+
+CROP = 8, 56, 4, 40
+
+
+def table(path, *rows, header="t,x,y,name"):
+    path.write_text("\n".join([header, *rows]))
+    return path
+
+
+def said(*sources):
+    return " ".join(read_labelled_frames(sources).remarks)
+
+
+def test_a_table_corrects_a_cropped_project_in_the_coordinates_of_its_video(tmp_path):
+    deeplabcut(tmp_path / "project", "a", [1], crop=CROP)
+    [frame] = read_labelled_frames([tmp_path / "project", table(tmp_path / "fix.csv", "1,20,14,nose")]).frames
+    assert (frame.image.shape[:2], frame.points.tolist()) == ((36, 48), [[[12, 10]]])
+
+
+def test_a_cropped_project_corrects_a_table(tmp_path):
+    video = deeplabcut(tmp_path, "a", [1], crop=CROP)
+    [frame] = read_labelled_frames([table(video.with_suffix(".csv"), "1,20,14,nose"), tmp_path]).frames
+    assert frame.points.tolist() == [[centre(1)]]
+
+
+def test_two_crops_of_one_frame_stay_two(tmp_path):
+    deeplabcut(tmp_path / "one", "a", [1], crop=CROP)
+    deeplabcut(tmp_path / "other", "a", [1], crop=(0, 32, 0, 32))
+    assert len(read_labelled_frames([tmp_path / "one", tmp_path / "other"]).frames) == 2
+
+
+def test_a_correction_that_misses_the_image_of_a_changed_video_is_named(tmp_path):
+    video = film(deeplabcut(tmp_path, "a"), row=36)
+    assert "both are learnt" in said(tmp_path, table(video.with_suffix(".csv"), "1,20,14,nose"))
+
+
+def test_a_correction_on_a_converted_copy_is_named(tmp_path):
+    video = deeplabcut(tmp_path / "project", "a")
+    write_video(tmp_path / "a.mp4", read_frames(video, range(6)).clamp(min=33), fps=8)
+    assert "both are learnt" in said(tmp_path / "project", table(tmp_path / "a.csv", "1,20,14,nose"))
+
+
+def test_frames_that_earlier_sources_have_are_counted(tmp_path):
+    deeplabcut(tmp_path, "a")
+    labels = read_labelled_frames([tmp_path, table(tmp_path / "fix.csv", "1,20,14,nose", "2,9,9,nose")])
+    assert [source.num_shared for source in labels.sources] == [0, 1]
+
+
+def test_a_missing_image_is_told_from_a_damaged_one(tmp_path):
+    deeplabcut(tmp_path, "a")
+    (tmp_path / "labeled-data/a/img001.png").unlink()
+    (tmp_path / "labeled-data/a/img003.png").write_bytes(b"lost")
+    missing, damaged, *_ = read_labelled_frames([tmp_path]).remarks
+    assert "are missing" in missing and "img001" in missing
+    assert "cannot be read" in damaged and "img003" in damaged
+
+
+def test_a_namesake_from_another_day_is_named(tmp_path):
+    film(tmp_path / "day1/cam.mp4")
+    frames = [(film(tmp_path / "day2/cam.mp4", 36), 1, [(None, (5, 5), (9, 9))])]
+    project = sleap_project(tmp_path / "day1/labels.slp", frames)
+    shutil.rmtree(tmp_path / "day2")
+    assert "cam.mp4 is taken to be" in said(project)
+
+
+def test_a_recording_with_as_many_bytes_does_not_get_the_labels_of_a_project(tmp_path):
+    own, other = film(tmp_path / "day1.mp4"), film(tmp_path / "day2.mp4", 36)
+    for video in (own, other):
+        video.write_bytes(video.read_bytes().ljust(2**15, b"\0"))
+    project = page_project(own, [("nose", (1, *centre(1)))], limit=0)
+    with pytest.raises(ValueError, match=r"holds the labels of .*day1"):
+        read_labels(project, other)
+
+
+def test_a_landmark_does_not_make_another_recording_of_its_arena_a_copy(tmp_path):
+    project = page_project(film(tmp_path / "ann.mp4"), [("corner", (1, 60, 44))], limit=0)
+    with pytest.raises(ValueError, match=r"holds the labels of .*ann"):
+        read_labels(project, film(tmp_path / "bob.mp4", 36))
+
+
+def test_a_skeleton_follows_the_spelling_of_an_earlier_source(tmp_path):
+    video = deeplabcut(tmp_path, "a")
+    with (tmp_path / "config.yaml").open("a") as config:
+        config.write("skeleton: [[nose, tail]]\n")
+    first = table(video.with_suffix(".csv"), "2,20,14,Nose", "2,9,9,Tail")
+    assert read_labelled_frames([first, tmp_path]).edges == (("Nose", "Tail"),)
+
+
+def test_a_line_of_a_skeleton_to_no_part_is_named(tmp_path):
+    deeplabcut(tmp_path, "a")
+    with (tmp_path / "config.yaml").open("a") as config:
+        config.write("skeleton: [[nose, neck]]\n")
+    assert "parts without labels (neck)" in said(tmp_path)
+
+
+@pytest.mark.parametrize("header", ["Slice,X,Y,Name,Individual", "axis-0,axis-1,axis-2,label,individual"])
+def test_a_column_of_individuals_counts_in_the_tables_of_fiji_and_napari(tmp_path, header):
+    source = table(tmp_path / "a.csv", "1,5,5,nose,ann", "2,9,9,nose,bob", header=header)
+    assert read_labels(source).names == ("ann_nose", "bob_nose")
+
+
+def test_a_layer_without_time_is_said_to_lie_in_the_first_frame(tmp_path):
+    source = table(tmp_path / "a.csv", "5,5", header="axis-0,axis-1")
+    assert "in the first frame" in read_labels(source).description
+
+
+def test_a_video_that_two_sources_reach_by_different_paths_is_the_only_one(tmp_path):
+    deeplabcut(tmp_path, "a")
+    tables = table(tmp_path / "videos/../videos/a.csv", "2,9,9,nose"), table(tmp_path / "b.csv", "4,9,9,nose")
+    assert len(read_labelled_frames([tmp_path, *tables]).frames) == 4
