@@ -44,6 +44,17 @@ class OneLineParser(argparse.ArgumentParser):
         raise SystemExit(MISTAKE)
 
 
+class LastCounts(argparse.Action):
+    """Stores a value, and says so if that replaces another: people repeat such options to add values."""
+
+    def __call__(
+        self, parser: argparse.ArgumentParser, namespace: argparse.Namespace, values: Any, option: Any = None
+    ) -> None:
+        if (earlier := getattr(namespace, self.dest)) not in (None, values):
+            sys.stderr.write(f"{parser.prog}: only the last {option} counts, so {earlier} is left out\n")
+        setattr(namespace, self.dest, values)
+
+
 def did_you_mean(word: str, known: Iterable[str]) -> str:
     """A suffix for an error message that suggests the closest known word, if there is one."""
     return "".join(f"; did you mean {near}?" for near in get_close_matches(word, known, n=1))

@@ -130,6 +130,13 @@ class ResultFiles:
             if kind not in (*self.request.formats, INDEX) and (not run or written.contents.run != run):
                 say(f"{self.path(kind)} still has the tracks of an earlier run; --save {kind} replaces it")
 
+    def name_replaced_corrections(self) -> None:
+        """Say so if this run's keyframes take the place of those of an earlier one."""
+        request = self.request
+        corrected = {one.contents.run for one in self.written.values() if one.contents.uncorrected_run}
+        if request.uncorrected_run and corrected and request.run not in corrected:
+            say(f"these keyframes replace the earlier ones of {request.video}; keep them all in one file")
+
     def is_unchanged(self, kind: str) -> bool:
         return kind in self.written and self.written[kind].fingerprint == fingerprint([self.path(kind)])
 

@@ -57,6 +57,7 @@ def write_result(
 
 def begin_result(files: ResultFiles, contents: Contents) -> dict[str, str]:
     """Keep the earlier files that are worth it, and write a missing index; returns what went wrong."""
+    files.name_replaced_corrections()
     errors = files.make_room(contents)
     if INDEX in files.missing() and INDEX not in errors:
         try:

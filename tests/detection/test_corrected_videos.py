@@ -156,6 +156,18 @@ def test_correcting_one_video_leaves_the_corrections_of_another(run):
     assert corrections() == {"day1": 10, "day2": 10}
 
 
+def test_keyframes_that_replace_earlier_ones_say_so(run):
+    line = f"track videos/day1.mp4 --out out --keyframes {table('day1.csv')}"
+    first = run(line)
+    Path("day1.csv").write_text("t,x,y,name\n0,20,5,ann_head\n", encoding="utf-8")
+    assert ["replace the earlier ones" in said for said in (first, run(line))] == [False, True]
+
+
+def test_of_two_files_of_keyframes_the_unused_one_is_named(run):
+    said = run(f"track videos/day1.mp4 --out out --keyframes ann.csv --keyframes {table('day1.csv')}")
+    assert "ann.csv is left out" in said
+
+
 def test_a_corrected_result_is_kept_when_its_video_is_tracked_without_keyframes(run):
     run(f"track videos/day1.mp4 --out out --keyframes {table('day1.csv')}")
     run("track videos/day1.mp4 --out out")

@@ -6,7 +6,7 @@ from pathlib import Path
 
 from retracker.commands.arguments.measure import add_measuring
 from retracker.media.labels import MIN_CONFIDENCE
-from retracker.options import OneLineParser, add_device, frame_rate, positive
+from retracker.options import LastCounts, OneLineParser, add_device, frame_rate, positive
 
 # Copies of constants whose modules import torch; tests/commands/test_arguments.py keeps them equal.
 TRACK_FORMATS = tuple(
@@ -78,14 +78,15 @@ def _add_queries(parser: OneLineParser) -> None:
     points = parser.add_mutually_exclusive_group().add_argument
     queries = "a learnt detector; .csv of rows t,x,y; .npz of tracks; a .retracker; labels or a project"
     programs = "DeepLabCut, SLEAP, napari, Fiji or Tracker"
-    points("--queries", type=Path, metavar="PATH", help=f"{queries} of {programs}")
+    points("--queries", type=Path, action=LastCounts, metavar="PATH", help=f"{queries} of {programs}")
     points("--points", metavar="'T,X,Y;...'", help="queries as frame,x,y")
     points("--grid", type=int, metavar="N", help=f"N x N points (default: {DEFAULT_GRID})")
     points("--dense", type=int, metavar="PX", help="points PX pixels apart; 1: every pixel")
     mask = "points where an image of the frame's size is neither black nor transparent"
     points("--mask", type=Path, metavar="IMAGE", help=mask)
     add("--spacing", type=int, metavar="PX", help=f"between points in a mask (default: {DEFAULT_SPACING})")
-    add("--keyframes", type=Path, metavar="PATH", help="named queries or labels that win over a detector")
+    keyframes = "named queries or labels that win over a detector"
+    add("--keyframes", type=Path, action=LastCounts, metavar="PATH", help=keyframes)
     add("--animals", type=positive, metavar="N", help="a detector finds up to N (default: as labelled)")
     add(
         "--every-frame",
