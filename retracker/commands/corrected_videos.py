@@ -141,6 +141,8 @@ def _with_labels(
     if not (chosen or may_lack):
         reason = "; ".join(reasons) or f"{path}: holds labels of {unused}, not of {_listed(videos)}"
         raise ValueError(f"{reason}; {ALONE}" if len(videos) > 1 else reason)
+    for reason in () if chosen else reasons:
+        say(reason)
     if unused:
         say(f"{path}: its labels of {unused} are of none of these videos")
     return [video for video in videos if video in chosen]

@@ -133,9 +133,10 @@ class ResultFiles:
     def name_replaced_corrections(self) -> None:
         """Say so if this run's keyframes take the place of those of an earlier one."""
         request = self.request
-        corrected = {one.contents.run for one in self.written.values() if one.contents.uncorrected_run}
-        if request.uncorrected_run and corrected and request.run not in corrected:
-            say(f"these keyframes replace the earlier ones of {request.video}; keep them all in one file")
+        earlier = (one.contents for one in self.written.values())
+        runs = {one.run for one in earlier if one.uncorrected_run == request.uncorrected_run}
+        if request.uncorrected_run and runs and request.run not in runs:
+            say(f"{request.video} was corrected before; of those keyframes, only the ones given again count")
 
     def is_unchanged(self, kind: str) -> bool:
         return kind in self.written and self.written[kind].fingerprint == fingerprint([self.path(kind)])

@@ -41,7 +41,8 @@ class DistinctFrames:
             self.frames.append(frame)
             self.num_bytes += frame.bare.num_bytes
         elif self.frames[index].whole or frame.whole:
-            if shift := frame.origin - self.frames[index].origin:
+            shift = frame.origin - self.frames[index].origin
+            if shift and frame.size != self.frames[index].size:  # else both have the cropped image
                 frame = frame._replace(labels=[_shifted(label, shift) for label in frame.labels])
                 self._note(source, SHIFTED, frame)
         elif self.frames[index].bare.video is None and frame.bare.video is not None:

@@ -160,7 +160,7 @@ def test_keyframes_that_replace_earlier_ones_say_so(run):
     line = f"track videos/day1.mp4 --out out --keyframes {table('day1.csv')}"
     first = run(line)
     Path("day1.csv").write_text("t,x,y,name\n0,20,5,ann_head\n", encoding="utf-8")
-    assert ["replace the earlier ones" in said for said in (first, run(line))] == [False, True]
+    assert ["was corrected before" in said for said in (first, run(line))] == [False, True]
 
 
 def test_of_two_files_of_keyframes_the_unused_one_is_named(run):

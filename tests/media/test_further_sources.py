@@ -33,6 +33,16 @@ def test_a_cropped_project_corrects_a_table(tmp_path):
     assert frame.points.tolist() == [[centre(1)]]
 
 
+@pytest.mark.parametrize("order", [1, -1])
+def test_a_copy_of_a_cropped_project_without_its_videos_shifts_no_label(tmp_path, order):
+    deeplabcut(project := tmp_path / "lab/project", "a", [1], crop=CROP)
+    deeplabcut(copy := tmp_path / "home/copy", "a", [1], crop=CROP).unlink()
+    [alone], [merged] = (
+        read_labelled_frames(given).frames for given in ([project], [project, copy][::order])
+    )
+    assert merged.points.tolist() == alone.points.tolist()
+
+
 def test_two_crops_of_one_frame_stay_two(tmp_path):
     deeplabcut(tmp_path / "one", "a", [1], crop=CROP)
     deeplabcut(tmp_path / "other", "a", [1], crop=(0, 32, 0, 32))
@@ -82,6 +92,14 @@ def test_a_recording_with_as_many_bytes_does_not_get_the_labels_of_a_project(tmp
         read_labels(project, other)
 
 
+def test_a_renamed_video_keeps_its_labels_beside_a_namesake_of_another_size(tmp_path):
+    video = film(tmp_path / "cam.mp4")
+    project = page_project(video, [("nose", (1, *centre(1)))], limit=0)
+    renamed = video.rename(tmp_path / "cam_day2.mp4")
+    video.write_bytes(film(video, 36).read_bytes().ljust(2**15, b"\0"))
+    assert read_labels(project, renamed).names == ("nose",)
+
+
 def test_a_landmark_does_not_make_another_recording_of_its_arena_a_copy(tmp_path):
     project = page_project(film(tmp_path / "ann.mp4"), [("corner", (1, 60, 44))], limit=0)
     with pytest.raises(ValueError, match=r"holds the labels of .*ann"):
@@ -104,8 +122,9 @@ def test_a_line_of_a_skeleton_to_no_part_is_named(tmp_path):
 
 
 @pytest.mark.parametrize("header", ["Slice,X,Y,Name,Individual", "axis-0,axis-1,axis-2,label,individual"])
-def test_a_column_of_individuals_counts_in_the_tables_of_fiji_and_napari(tmp_path, header):
-    source = table(tmp_path / "a.csv", "1,5,5,nose,ann", "2,9,9,nose,bob", header=header)
+@pytest.mark.parametrize("names", [("nose", "nose"), ("ann_nose", "bob_nose")])
+def test_a_column_of_individuals_counts_in_the_tables_of_fiji_and_napari(tmp_path, header, names):
+    source = table(tmp_path / "a.csv", f"1,5,5,{names[0]},ann", f"2,9,9,{names[1]},bob", header=header)
     assert read_labels(source).names == ("ann_nose", "bob_nose")
 
 

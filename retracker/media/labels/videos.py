@@ -255,8 +255,10 @@ def _is_labelled_video(
     """Whether the video has the images that were labelled, or those of the original; None without any."""
     stored = labels[0].video
     # Uncompressed recordings of one length have as many bytes, so the original's frames are better proof.
-    if stored.num_bytes is not None and video.place is not None and original is None:
-        return stored.num_bytes == video.place.stat().st_size
+    if stored.num_bytes is not None and video.place is not None:
+        has_its_size = stored.num_bytes == video.place.stat().st_size
+        if original is None or (has_its_size and original.stat().st_size != stored.num_bytes):
+            return has_its_size
     source, is_alike = LabelledVideo(original), None
     # Around a landmark, all recordings of one arena look the same.
     is_elsewhere = video.place is not None and is_in_other_folder(stored.path, video.place)

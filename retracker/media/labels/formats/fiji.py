@@ -11,6 +11,7 @@ import numpy as np
 from retracker.media.folders import is_picture, is_video
 from retracker.media.labels import PIXEL_CENTRE
 from retracker.media.labels.containers import DAMAGED, members_of, optional, starts_with
+from retracker.media.labels.individuals import parts_of
 from retracker.media.labels.records import (
     PIXEL_UNITS,
     Calibration,
@@ -96,16 +97,17 @@ def _results(sheet: Sheet, video: LabelledVideo) -> LabelFile:
     numbers = [(0 if frame is None else row.number(frame), row.number(x), row.number(y)) for row in rows]
     words = [(row.text(name), row.text(title)) for row in rows]  # Results > Summarize names its rows there
     refuse_summary(sheet.path, [row.line for row in rows], np.array(numbers, float).reshape(-1, 3), words)
+    animals = [None if individual is None else row.text(individual) for row in rows]
+    parts = parts_of([row.text(name) for row in rows], animals)
 
     def labels() -> Iterator[Label]:
-        for row in rows:
+        for row, part, animal in zip(rows, parts, animals, strict=True):
             centre = 0.0 if row.number(area) > 0 or "x" not in sheet.names else PIXEL_CENTRE
             column, line = video.calibration.to_pixels(row.number(x), row.number(y))
             t = 0 if frame is None else row.frame(frame, first=1)
             image = Path(row.text(title).partition(":")[0])  # then come the selection and the slice
             stored = StoredVideo(stem_of(image.name) if is_picture(image) or is_video(image) else "")
-            animal = None if individual is None else row.text(individual)
-            yield Label(row.text(name), t, column + centre, line + centre, animal, video=stored)
+            yield Label(part, t, column + centre, line + centre, animal, video=stored)
 
     where = "all in the first frame, for want of a column Slice or Frame, " if frame is None else ""
     return LabelFile("Fiji", labels(), remark=where + _units_remark(video.calibration))

@@ -8,6 +8,7 @@ import numpy as np
 from jaxtyping import Bool, Float
 
 from retracker.media.labels import PIXEL_CENTRE
+from retracker.media.labels.individuals import parts_of
 from retracker.media.labels.records import (
     Label,
     LabelFile,
@@ -55,18 +56,21 @@ def _layer(sheet: Sheet, _video: LabelledVideo) -> LabelFile:
     features["keyframe"] = [row.text(keyframe) for row in rows]
     are_predicted, confidences = predictions(np.reshape(positions, (-1, 3)), features)
 
+    names = [row.text(part) for row in rows]
+    animals = [None if individual is None else row.text(individual) for row in rows]
+    parts = names if is_of_deeplabcut else parts_of(names, animals)
     labels = [
         Label(
-            row.text(part),
+            name,
             frame,
             x + PIXEL_CENTRE,
             y + PIXEL_CENTRE,
-            None if individual is None else row.text(individual),
+            animal,
             Provenance.PREDICTED if is_predicted else Provenance.PLACED,
             confidence if is_predicted else nan,
         )
-        for row, (frame, y, x), is_predicted, confidence in zip(
-            rows, positions, are_predicted, confidences.tolist(), strict=True
+        for name, animal, (frame, y, x), is_predicted, confidence in zip(
+            parts, animals, positions, are_predicted, confidences.tolist(), strict=True
         )
     ]
     return LabelFile("napari", labels, "" if time else "all in the first frame, for want of an axis of time")
