@@ -7,7 +7,7 @@ from unicodedata import normalize
 
 import numpy as np
 
-from retracker.demo.detector import sorted_labels
+from retracker.demo.detector import columns_by_animal, exchanges_animals, sorted_labels
 from retracker.demo.points import MOVED_PX, TRACK, Anchor, Kind, UserError, naming, point_names
 from retracker.demo.results import Result
 from retracker.demo.review import check_video
@@ -16,7 +16,6 @@ from retracker.demo.session import Session
 from retracker.demo.store import share_detected
 from retracker.demo.worker import entries_of
 from retracker.media.labels.formats.arrays import keyframes_with_provenance
-from retracker.media.labels.individuals import NO_ANIMAL
 from retracker.media.labels.records import Provenance
 from retracker.media.track_files import frame_numbers
 from retracker.results import TrackResult, read_tracks
@@ -72,23 +71,11 @@ def _keeps_review(session: Session, result: Result, tracks: TrackResult, names: 
 
 
 def _is_reordered(session: Session, result: TrackResult, names: list[str]) -> bool:
-    """Whether in some frame an animal of a result lies on another one of the session."""
     own = {point.name: point.track["tracks"] for point in session.points.values()}
-    columns = _columns_by_animal(result)
-    if len(columns) < 2 or not own.keys() >= set(names):
+    if not own.keys() >= set(names):
         return False
-    former = np.stack([own[name] for name in names], 1)[list(frame_numbers(result))][:, columns]  # T A P 2
-    for animal, parts in enumerate(columns):
-        offsets = former - result.tracks.numpy()[:, None, parts]
-        distances = np.median(np.linalg.norm(offsets, axis=-1), axis=-1)  # T A
-        if (distances.min(1) < distances[:, animal]).any():
-            return True
-    return False
-
-
-def _columns_by_animal(result: TrackResult) -> np.ndarray:
-    animals = {n: one for n, one in enumerate(result.individuals or ()) if one != NO_ANIMAL}
-    return np.array(list(animals), int).reshape(max(1, len(set(animals.values()))), -1)
+    former = np.stack([own[name] for name in names], 1)
+    return exchanges_animals(result, former[list(frame_numbers(result))])
 
 
 def _ends_early(session: Session, result: Result) -> bool:
@@ -145,7 +132,7 @@ def _names_and_roles(
 
 def _sort_labels(session: Session, result: TrackResult, keys: list[int | None]) -> None:
     """Give the labels of animals that look alike to those that the result follows."""
-    columns = _columns_by_animal(result)
+    columns = columns_by_animal(result)
     if len(columns) < 2 or None in keys or result.frames is not None:
         return
     by_animal = np.array(keys)[columns]

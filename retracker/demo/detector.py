@@ -81,6 +81,14 @@ class Detection:
         index = torch.arange(len(order))[:, None], order
         return replace(result, **{name: getattr(result, name)[index] for name in (*TRACK_FIELDS, "reason")})
 
+    def is_reordered(self, result: TrackResult, points: Mapping[int, Point]) -> bool:
+        """Tell whether a result of ``tracks`` names the animals otherwise than these points do."""
+        former = result.tracks.numpy().copy()
+        for n, key in enumerate(self.keys):
+            if key in points:
+                former[:, n] = points[key].track["tracks"][self.frames.start : self.frames.stop]
+        return exchanges_animals(result, former)
+
     def judge(self, result: TrackResult) -> None:
         self.unfamiliar = self.detector.unfamiliar(result, self._source(self.frames))
 
@@ -121,3 +129,19 @@ def sorted_labels(
             key: points[key].spliced(points[other], range(t, t + 1)) for key, other in pairs if key != other
         }
     return points
+
+
+def exchanges_animals(result: TrackResult, former: Float[np.ndarray, "T N 2"]) -> bool:
+    """Tell whether in some frame an animal of a result lies on another one of the former tracks."""
+    columns = columns_by_animal(result)
+    for animal, parts in enumerate(columns if len(columns) > 1 else ()):
+        offsets = former[:, columns] - result.tracks.numpy()[:, None, parts]  # T A P 2
+        distances = np.median(np.linalg.norm(offsets, axis=-1), axis=-1)  # T A
+        if (distances.min(1) < distances[:, animal]).any():
+            return True
+    return False
+
+
+def columns_by_animal(result: TrackResult) -> Int[np.ndarray, "A P"]:
+    animals = {n: one for n, one in enumerate(result.individuals or ()) if one != NO_ANIMAL}
+    return np.array(list(animals), int).reshape(max(1, len(set(animals.values()))), -1)

@@ -81,10 +81,11 @@ class Learner:
 
     def start(self, sessions: Iterable[Session], scheme: Scheme, *, again: bool) -> None:
         """Learn these videos' labels; ``again`` goes on from the detector, with its earlier labels."""
+        # Before the lock: whoever holds that of a session may be waiting for the detector.
+        own = {one.folder: labels_of(one, self._folder / one.folder.name, scheme) for one in sessions}
         with self._lock:
             self._check_idle()
             earlier = self.detector if again else None
-            own = {one.folder: labels_of(one, self._folder / one.folder.name, scheme) for one in sessions}
             videos = [labels[0].video for labels in own.values() if labels]
             if not videos:
                 raise UserError("there are no labels: name the parts, and place them in about ten frames")

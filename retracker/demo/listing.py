@@ -102,10 +102,12 @@ def share_doubtful(session: Session, result: Result | None) -> float | None:
     """Find the share of doubtful positions in a video's reviewed tracks, or else in its result."""
     _measure_doubt(session)
     about = session.stored or {}
-    is_superseded = result is not None and not session.is_loaded and about.get("result") != result.identity
-    if "doubtful" in about and not is_superseded:
+    if result is None:
+        return about.get("doubtful")
+    outlasts_result = about.get("detected") == 1 and about.get("result", "").startswith(result.origin)
+    if "doubtful" in about and (session.is_loaded or outlasts_result):
         return about["doubtful"]
-    return None if result is None else result.contents.doubtful
+    return result.contents.doubtful
 
 
 def _measure_doubt(session: Session) -> None:

@@ -502,7 +502,8 @@ class Demo:
         edges = self._workspace.scheme.edges
 
         def write(one: Session) -> Path:
-            self._worker.finish_spreading(one)
+            if request.query_params.get("spread") == "1":
+                self._worker.finish_spreading(one)
             return write_download(
                 one, kind, style, measured=measured, min_confidence=min_confidence, edges=edges
             )

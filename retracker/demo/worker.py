@@ -73,8 +73,11 @@ class Worker:
             self._executor.submit(self._spread_next, session)
 
     def finish_spreading(self, session: Session) -> None:
-        """Spread all corrections that wait, as after a restart, and return when that is done."""
-        with naming(session.video.path, session.video.name):
+        """Spread all corrections that wait, as after a restart, and return when that is done.
+
+        If the video cannot be read, they go on waiting.
+        """
+        with suppress(UserError), naming(session.video.path, session.video.name):
             while not session.job.active and waiting_points(session):
                 self._executor.submit(spread_next, session, self._net).result()
 
@@ -208,6 +211,8 @@ def apply_detection(session: Session, detection: Detection, net: nn.Module) -> N
         result = detection.tracks(labels, net, session.work.exchanges)
         if is_new:
             detection.judge(result)
+        elif is_complete(session, session.work.span) and not detection.is_reordered(result, points):
+            return  # spreading the labels is enough, and keeps the review
         columns = dict(zip(detection.keys, entries_of(result).T, strict=True))
         for key in tracks.keys() & columns.keys():
             tracks[key][detection.frames.start : detection.frames.stop] = columns[key]

@@ -5,6 +5,7 @@ import os
 import sys
 import time
 import zipfile
+from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
 from pathlib import Path
 from shutil import copyfile
@@ -17,8 +18,9 @@ import torch
 
 import retracker
 from retracker import learning
-from retracker.demo.learner import labels_of
+from retracker.demo.learner import Learner, labels_of
 from retracker.demo.points import Anchor
+from retracker.demo.scheme import Scheme
 from retracker.demo.session import Session, open_clip
 from retracker.detection.earlier import with_points_of
 from retracker.detection.labels import read_labelled_frames
@@ -156,6 +158,25 @@ def test_an_exchange_outlasts_a_correction(detected, pair):
     detected.correct(1, 9, pair[9, 4].clamp(0, 128).tolist())
     detected.track()
     torch.testing.assert_close(detected.tracks().tracks[6:, 4:], pair[6:, :4])
+
+
+def test_a_label_that_exchanges_no_animals_keeps_the_review(detected, pair):
+    detected.ask("POST", "/review/right", t=0, parts=[[1, 0, 11]])
+    settled = detected.tracks().confidence[:, 0]
+    detected.correct(6, 9, pair[9, 5].clamp(0, 128).tolist())
+    detected.track()
+    assert torch.equal(detected.tracks().confidence[:, 0], settled)
+
+
+def test_the_detector_can_be_applied_while_learning_collects_the_labels(detector_file, tmp_path):
+    def sessions():
+        other_thread.submit(lambda: learner.detector).result(timeout=60)
+        yield from ()
+
+    learner = Learner("cpu", tmp_path)
+    learner.open(detector_file, "beetle")
+    with ThreadPoolExecutor() as other_thread, pytest.raises(ValueError, match="no labels"):
+        learner.start(sessions(), Scheme(), again=True)
 
 
 def test_an_exchange_outlasts_applying_the_same_detector_again(detected, pair):

@@ -228,12 +228,18 @@ def test_labels_of_animals_that_look_alike_go_to_those_of_the_result(start, untr
         assert [point["anchors"][0][1:] for point in app.points(0)] == found.tolist() != exchanged
 
 
-@pytest.mark.parametrize("query", ["", "?all=1"])
+@pytest.mark.parametrize("query", ["?spread=1", "?spread=1&all=1"])
 def test_an_export_spreads_the_corrections_that_wait(app, query):
     app.label(1, 5, [50, 60])
     assert app.points(1)[0]["stale"] == [5]
     app.ask(1, "GET", f"/download/csv{query}")
     assert app.points(1)[0]["stale"] == []
+
+
+def test_a_corrected_video_that_has_gone_is_exported(app, folder):
+    app.label(1, 5, [50.25, 60])
+    (folder / NAMES[1]).unlink()
+    assert "50.25" in app.ask(1, "GET", "/download/csv?spread=1").text
 
 
 def test_labels_that_name_the_animals_otherwise_reach_the_whole_track(start, untracked, detector, tmp_path):
@@ -293,11 +299,12 @@ def test_a_studys_detector_is_downloaded_with_its_net_and_its_new_names(app, det
     assert renamed.names[0] == "snout" and renamed.net.head.weight.equal(original.net.head.weight)
 
 
-def test_a_reviewed_video_is_listed_without_doubt_also_after_a_restart(start, folder, detector):
+def test_a_reviewed_video_is_listed_without_doubt_also_after_another_run(start, folder, detector):
     with start(folder, detector_file=detector) as app:
         before = app.videos()[1]["doubtful"]
         app.ask(1, "POST", "/review/right", t=0, parts=[[one["id"], 0, 11] for one in app.points(1)])
         after = app.videos()[1]["doubtful"]
+    command(folder, detector, "--keyframes", folder / "labels.retracker")
     with start(folder) as app:
         assert before > after == app.videos()[1]["doubtful"] == 0
 

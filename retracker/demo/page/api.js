@@ -27,7 +27,7 @@ export function framePath(t) {
 }
 
 export async function download(kind, { trail, hidden, measured, minConfidence, all }) {
-  const query = `all=${Number(all)}&trail=${trail}&hidden=${Number(hidden)}&measured=${Number(measured)}&min_confidence_percent=${Math.round(100 * minConfidence)}`;
+  const query = `spread=1&all=${Number(all)}&trail=${trail}&hidden=${Number(hidden)}&measured=${Number(measured)}&min_confidence_percent=${Math.round(100 * minConfidence)}`;
   const reply = await fetchOrFail(`api/sessions/${session}/download/${kind}?${query}`, {});
   await saveAs(reply, kind);
   const remarks = JSON.parse(reply.headers.get("retracker-remarks") ?? "[]");
