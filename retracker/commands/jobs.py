@@ -88,7 +88,7 @@ class _Pool:
             while self._busy or self._has_work():
                 while len(self._busy) < num_jobs and self._has_work():
                     self._hand_over(self._start())
-                ready = wait(list(self._busy), POLL_S)
+                ready = _readable(list(self._busy))
                 self._stop_code.value = self._stop_code.value or stop()
                 yield from map(self._collect, ready)
         finally:
@@ -141,12 +141,20 @@ def _serve(pipe: Any, work: Callable, titles: Sequence[str], threads: int, stop_
                 stop_code.value = code
             return stop_code.value
 
-        while (has_number := pipe.poll(POLL_S)) or not stop():
+        while (has_number := _readable([pipe])) or not stop():
             if has_number:
                 index = pipe.recv()
                 with _titled(titles[index]):
                     outcome = work(index, stop)
                 pipe.send(outcome)
+
+
+def _readable(pipes: list[Any]) -> list[Any]:
+    """Wait briefly for pipes that have a message or are closed."""
+    try:
+        return wait(pipes, POLL_S)
+    except InterruptedError:  # on Windows Ctrl-C ends the wait, even if it is handled
+        return []
 
 
 @contextmanager

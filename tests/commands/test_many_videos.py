@@ -4,7 +4,9 @@ import os
 import shutil
 import signal
 import sys
+from itertools import chain, repeat
 from pathlib import Path
+from unittest.mock import DEFAULT, Mock
 
 import pytest
 import torch
@@ -95,6 +97,14 @@ def test_a_signal_to_the_command_reaches_its_jobs(videos, run, monkeypatch):
     monkeypatch.setattr(track, "track_video", until_stopped)
     assert run(f"{LINE} --jobs 2") == host.STOPPED
     assert sorted(path.stem for path in videos.glob("*.saved")) == ["a", "b"]
+
+
+@forks
+@pytest.mark.usefixtures("videos")
+def test_a_wait_that_is_interrupted_as_by_ctrl_c_on_windows_kills_no_job(run, monkeypatch):
+    interrupted_once = chain([InterruptedError], repeat(DEFAULT))  # in each process
+    monkeypatch.setattr(jobs, "wait", Mock(wraps=jobs.wait, side_effect=interrupted_once))
+    assert run(f"{LINE} --jobs 2") == 0 and results() == ["a", "b", "c"]
 
 
 @pytest.mark.parametrize(
