@@ -20,7 +20,7 @@ from retracker.__main__ import main, with_wildcards_expanded
 from retracker.commands.arguments import PARSE
 from retracker.data.cache import DiskCache
 from retracker.data.storage import map_array, write_array
-from retracker.media.files import write_text
+from retracker.media.files import lock_file, write_text
 
 PACKAGE = Path(retracker.__file__).parent
 UNIX_MODULES = {"fcntl", "resource", "pwd", "grp", "termios", "tty", "pty", "readline"}
@@ -105,6 +105,26 @@ def test_windows_lock_is_waited_for_and_leaves_the_position_in_the_file(tmp_path
     with (tmp_path / "lock").open("wb", buffering=0) as file, host.locked(file.fileno(), wait=True):
         assert file.tell() == 0
     assert [call.args[1] for call in locking.call_args_list] == ["lock", "lock", "lock", "unlock"]
+
+
+def test_on_windows_a_lock_file_is_closed_before_it_is_removed(tmp_path, monkeypatch):
+    was_closed = []
+    with (tmp_path / "lock").open("ab") as file, monkeypatch.context() as patch:
+        patch.setattr(host, "WINDOWS", True)
+        patch.setattr(Path, "open", Mock(return_value=file))
+        patch.setattr(Path, "unlink", lambda _: was_closed.append(file.closed))
+        with lock_file(tmp_path / "lock"):
+            pass
+    assert was_closed == [True]
+
+
+def test_on_windows_a_lock_file_that_is_being_removed_is_waited_for(tmp_path, monkeypatch):
+    with (tmp_path / "lock").open("ab") as file, monkeypatch.context() as patch:
+        patch.setattr(host, "WINDOWS", True)
+        patch.setattr(Path, "open", Mock(side_effect=[PermissionError(), file]))
+        with lock_file(tmp_path / "lock"):
+            pass
+        assert file.closed
 
 
 def test_on_windows_a_file_is_flushed_through_a_descriptor_that_can_write(tmp_path, monkeypatch):

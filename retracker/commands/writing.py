@@ -11,6 +11,7 @@ from retracker.commands import measure, shell
 from retracker.commands.result_files import INDEX, Contents, ResultFiles, names_hash
 from retracker.commands.shell import FAILURES, Stop, say
 from retracker.host import STOPPED
+from retracker.media.files import SavedBeside
 from retracker.media.labels import MIN_CONFIDENCE
 from retracker.media.sources import FrameSource
 from retracker.media.track_formats import TRACK_FORMATS, WITH_VIDEO, only_confident
@@ -43,15 +44,18 @@ def write_result(
 
     failures = begin_result(files, contents)
     kinds = [kind for kind in files.missing() if kind not in (INDEX, *failures)]
+    saved_beside: set[str] = set()
     for kind in sorted(kinds, key=WITH_VIDEO.__contains__):  # videos are slow, and fail most often
         try:
             with suppress(InterruptedError), files.writing(kind, contents) as path:
                 write_format(path, kind, result, files.request.video, source, args, drawing)
         except FAILURES as error:
             failures[kind] = not_written(files.path(kind), error)
+            if isinstance(error, SavedBeside):
+                saved_beside.add(kind)
 
     formats = [kind for kind in files.request.formats if kind != INDEX]
-    lost = lost_formats(formats, failures.keys() & formats)
+    lost = lost_formats(formats, (failures.keys() - saved_beside) & set(formats))
     return [*failures.values(), *write_elsewhere(args, files, lost, result, source)]
 
 

@@ -14,11 +14,12 @@ from pathlib import Path
 from tempfile import mkdtemp
 from threading import Event, Lock, Thread
 
+from retracker import host
 from retracker.demo.files import display_name
 from retracker.demo.project import FORMAT
 from retracker.demo.results import stamp_of
 from retracker.demo.workspace import Workspace
-from retracker.media.files import lock_file, replacing
+from retracker.media.files import SavedBeside, lock_file, replacing
 from retracker.media.labels.formats.project import ABOUT, VERSION
 
 SAVE_EVERY_S = 0.5  # what tracking and learning have changed; edits are saved before they are answered
@@ -36,6 +37,7 @@ class Autosave:
         self._source = source
         self._saved = self._version()
         self._replaceable = stamp_of(path) if is_whole else None
+        self._spare: Path | None = None  # has the work while another program holds the file open
         self._error = ""
         self._lock = Lock()
         self._closed = Event()
@@ -119,9 +121,18 @@ class Autosave:
         about["study"] = {"source": self._source, "renamed": list(workspace.renamed.items())}
         if stamp_of(self._path) not in (None, self._replaceable):
             log.warning("the earlier %s is kept as %s", self._path, _copy(self._path).name)
-        with replacing(self._path, durable=True) as partial, zipfile.ZipFile(partial, "w") as archive:
-            archive.writestr(ABOUT, json.dumps(about))
+        try:
+            with replacing(self._path, durable=True) as partial, zipfile.ZipFile(partial, "w") as archive:
+                archive.writestr(ABOUT, json.dumps(about))
+        except SavedBeside as error:
+            if self._spare is None:
+                self._spare = error.spare
+            else:  # or each label would leave one more file
+                host.replace(error.spare, self._spare)
+            raise
         self._replaceable = stamp_of(self._path)
+        if self._spare is not None and host.remove(self._spare):
+            self._spare = None
 
 
 @contextmanager

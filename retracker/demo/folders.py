@@ -25,7 +25,7 @@ from retracker.demo.store import rename_points
 from retracker.demo.workspace import Workspace
 from retracker.detection.animals import sorted_into_animals, without_fragments
 from retracker.detection.merging import Statement, merged
-from retracker.media.files import existing_file
+from retracker.media.files import existing_file, spare_of
 from retracker.media.folders import videos_below, videos_in
 from retracker.media.labels.formats import deeplabcut, read_label_file
 from retracker.media.labels.individuals import NO_ANIMAL
@@ -95,6 +95,9 @@ def open_folder(workspace: Workspace, source: Path) -> tuple[Autosave, list[str]
     if saved.exists():
         is_whole, on_saved = _open_saved(workspace, saved)
         remarks += on_saved
+    if (spare := spare_of(saved)).exists():
+        advice = f"to go on from there, end the app and rename it to {saved.name}"
+        remarks.append(f"{spare} has work that was saved while {saved.name} could not be written; {advice}")
 
     for video, session in sessions.items():
         try:

@@ -5,12 +5,13 @@ import glob
 import hashlib
 import os
 import secrets
+import time
 import zipfile
 import zlib
 from collections.abc import Iterator, Sequence
-from contextlib import contextmanager, suppress
+from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
-from typing import Any
+from typing import Any, BinaryIO
 
 import numpy as np
 
@@ -19,6 +20,12 @@ from retracker import host
 # What zipfile raises for damage, encryption or an unknown compression.
 BROKEN_ARCHIVE = (zipfile.BadZipFile, zlib.error, EOFError, NotImplementedError, RuntimeError)
 HASHED_BYTES = 2**26  # files that are larger together are known by their sizes and times
+
+
+class SavedBeside(PermissionError):
+    """A file could not be replaced, so its new content has another name."""
+
+    spare: Path
 
 
 @contextmanager
@@ -77,7 +84,9 @@ def lock_file(path: Path) -> Iterator[None]:
     """Be the only one inside with this path, also among machines. Raises BlockingIOError if another is."""
     path.parent.mkdir(parents=True, exist_ok=True)
     while True:
-        with path.open("ab") as file, host.locked(file.fileno(), wait=False):
+        with ExitStack() as held:
+            file = held.enter_context(_open_lock(path))
+            held.enter_context(host.locked(file.fileno(), wait=False))
             try:
                 is_current = os.path.samestat(os.fstat(file.fileno()), path.stat())
             except FileNotFoundError:
@@ -88,8 +97,19 @@ def lock_file(path: Path) -> Iterator[None]:
                 yield
                 return
             finally:
+                if host.WINDOWS:  # it removes no open file, and so none that another has taken meanwhile
+                    held.close()
                 with suppress(OSError):
                     path.unlink()
+
+
+def _open_lock(path: Path) -> BinaryIO:
+    """Open or create a lock file. Windows refuses that for a moment while its last holder removes it."""
+    for pause in host.PAUSES_S if host.WINDOWS else ():
+        with suppress(PermissionError):
+            return path.open("ab")
+        time.sleep(pause)
+    return path.open("ab")
 
 
 def fingerprint(paths: Sequence[Path]) -> str:
@@ -105,6 +125,11 @@ def fingerprint(paths: Sequence[Path]) -> str:
     return sha256.hexdigest()
 
 
+def spare_of(path: Path) -> Path:
+    """Name the file that gets the new content of one that cannot be replaced."""
+    return path.with_name(f"new_{path.name}")
+
+
 def _replace_or_keep(finished: Path, path: Path) -> None:
     """Windows replaces no file that is open, as in Excel; the work is then kept under another name."""
     try:
@@ -114,10 +139,12 @@ def _replace_or_keep(finished: Path, path: Path) -> None:
             raise
         spare = path
         while spare.exists():
-            spare = spare.with_name(f"new_{spare.name}")
+            spare = spare_of(spare)
         host.replace(finished, spare)
         reason = f"it is open in another program or write-protected, so this one was saved as {spare.name}"
-        raise PermissionError(errno.EACCES, reason, str(path)) from None
+        refusal = SavedBeside(errno.EACCES, reason, str(path))
+        refusal.spare = spare
+        raise refusal from None
 
 
 def write_text(path: str | Path, text: str) -> None:

@@ -11,6 +11,7 @@ from unittest.mock import Mock
 import numpy as np
 import pytest
 import torch
+from open_files import held_open
 
 from retracker import OnlineTracker, host, read_tracks
 from retracker.commands import writing
@@ -200,6 +201,13 @@ def test_a_lock_has_one_holder(tmp_path):
         pass
     with lock_file(tmp_path / "lock"):
         assert (tmp_path / "lock").exists()
+
+
+def test_a_table_that_is_held_open_is_saved_only_beside_it(run):
+    assert run(f"{QUICK} --save csv") == 0
+    with held_open(Path("out/clip_tracks.csv")):
+        assert run(f"{QUICK} --save csv --fps 3") == 2
+    assert Path("out/new_clip_tracks.csv").exists() and not any(Path().glob("retracker_rescued_*"))
 
 
 def test_tracks_that_cannot_be_saved_go_somewhere_else(run, capsys, monkeypatch):

@@ -11,8 +11,10 @@ from shutil import copyfile
 
 import pytest
 import torch
+from open_files import held_open
 
 from retracker import TrackResult
+from retracker.__main__ import main
 from retracker.demo.points import UserError
 from retracker.demo.project import Project
 from retracker.demo.scheme import Scheme
@@ -236,6 +238,32 @@ def test_work_that_cannot_be_saved_in_its_folder_is_saved_elsewhere(
     [spare] = tmp_path.glob("retracker-*/labels.retracker")
     assert str(spare) in caplog.text
     assert [label.frame for label in read_label_file(spare, LabelledVideo(None)).labels] == [2]
+
+
+def test_a_project_that_is_held_open_gets_one_spare_with_the_latest_labels(start, folder):
+    with start(folder) as client:
+        label_video(client, 0)
+        with held_open(folder / "labels.retracker"):
+            label_video(client, 0, "snout")
+            label_video(client, 1, "snout")
+            [spare] = folder.glob("new_*")
+            assert [one.video_name for one in Project(spare, "").videos()] == ["cut.mp4", "street.mp4"]
+
+
+def test_the_spare_goes_once_the_project_can_be_written(start, folder):
+    with start(folder) as client:
+        label_video(client, 0)
+        with held_open(folder / "labels.retracker"):
+            label_video(client, 1)
+    assert list(folder.glob("new_*")) == []
+
+
+@pytest.mark.usefixtures("make_app")
+def test_a_spare_that_an_earlier_app_has_left_is_named(folder, monkeypatch, capsys):
+    (folder / "new_labels.retracker").touch()
+    monkeypatch.setattr("retracker.demo.server.Demo.serve", lambda *_: None)
+    assert main(["demo", str(folder), "--port=0", "--no-browser"]) == 0
+    assert "new_labels.retracker has work" in capsys.readouterr().out
 
 
 @pytest.mark.skipif(sys.platform != "linux", reason="other systems have no such names")
