@@ -50,10 +50,11 @@ def open_camera(source: int | str, timeout_s: float | int = 10.0) -> Iterator[Ca
             capture, stream_timeout_s = cv2.VideoCapture(source), None
             capture.set(cv2.CAP_PROP_BUFFERSIZE, 1)  # buffered frames add latency
     elif "://" in source:
+        url = re.sub(r"^file:///(?=[A-Za-z]:)", "file:", source)  # FFmpeg takes no slash before a drive
         ms = max(1, round(1000 * timeout_s))
         options = [cv2.CAP_PROP_OPEN_TIMEOUT_MSEC, ms, cv2.CAP_PROP_READ_TIMEOUT_MSEC, ms]
         with _silence():
-            capture, stream_timeout_s = cv2.VideoCapture(source, cv2.CAP_FFMPEG, options), timeout_s
+            capture, stream_timeout_s = cv2.VideoCapture(url, cv2.CAP_FFMPEG, options), timeout_s
     else:
         yield CameraStream(probe(source).fps, _play(source))
         return
