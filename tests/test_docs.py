@@ -92,7 +92,9 @@ def sources() -> str:
     """All code that may define an option of a tool or script."""
     files = [ROOT / "run_a100.sh", *(ROOT / "scripts").iterdir(), *(ROOT / "tools").iterdir()]
     files += (ROOT / "retracker").rglob("*.py")
-    return "\n".join(path.read_text() for path in files if path.suffix in (".py", ".sh", ".slurm"))
+    return "\n".join(
+        path.read_text(encoding="utf-8") for path in files if path.suffix in (".py", ".sh", ".slurm")
+    )
 
 
 @every_page
@@ -106,7 +108,10 @@ def test_every_link_and_path_leads_somewhere(page):
         assert (ROOT / path).exists() or EXAMPLES & set(re.findall(r"\w+", path)), path
     for path, name in STEP.findall(prose(page)):
         for part in name.split("."):
-            assert re.search(rf"(def|class) {part}\b", (ROOT / path).read_text()), (path, name)
+            assert re.search(rf"(def|class) {part}\b", (ROOT / path).read_text(encoding="utf-8")), (
+                path,
+                name,
+            )
 
 
 @every_page
@@ -156,7 +161,7 @@ def test_every_diff_in_the_examples_fits_its_file():
     assert diffs
     for path, diff in diffs:
         before = "".join(line[1:] for line in diff.splitlines(keepends=True) if not line.startswith("+"))
-        assert (ROOT / path).read_text().count(before) == 1, (path, before)
+        assert (ROOT / path).read_text(encoding="utf-8").count(before) == 1, (path, before)
 
 
 def test_the_contents_list_every_page():

@@ -61,7 +61,10 @@ def upward_imports(file, source):
 
 
 def test_imports_point_one_way():
-    found = [upward_imports(path.relative_to(PACKAGE).as_posix(), path.read_text()) for path in FILES]
+    found = [
+        upward_imports(path.relative_to(PACKAGE).as_posix(), path.read_text(encoding="utf-8"))
+        for path in FILES
+    ]
     assert [fault for faults in found for fault in faults] == []
 
 
@@ -111,7 +114,7 @@ def test_no_files_import_each_other_in_a_cycle():
     sources = {}
     for path in FILES:
         module = ".".join(path.relative_to(PACKAGE.parent).with_suffix("").parts)
-        sources[module.removesuffix(".__init__")] = path.read_text()
+        sources[module.removesuffix(".__init__")] = path.read_text(encoding="utf-8")
     assert import_cycle(sources) == []
 
 
@@ -131,7 +134,7 @@ def test_a_cycle_is_found_however_the_import_is_written(line):
 
 
 def test_the_records_import_nothing_of_the_package():
-    source = (PACKAGE / "types.py").read_text()
+    source = (PACKAGE / "types.py").read_text(encoding="utf-8")
     names = [*imported(source), *imported_by_string(source)]
     assert [name for name in names if name.startswith(("retracker", "importlib"))] == []
 
@@ -145,7 +148,7 @@ def lines_without_docstring(function):
 def test_files_and_their_functions_are_short():
     long = {}
     for path in [*FILES, *PACKAGE.parent.glob("tools/**/*.py")]:
-        source = path.read_text()
+        source = path.read_text(encoding="utf-8")
         parts = [node for node in ast.walk(ast.parse(source)) if isinstance(node, DEFINITIONS)]
         lengths = {f"{path}: {part.name}": lines_without_docstring(part) for part in parts}
         long |= {name: length for name, length in lengths.items() if length > FUNCTION_LINES}

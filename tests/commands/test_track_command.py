@@ -19,7 +19,7 @@ from retracker.media.track_files import COLUMNS, write_tracks_csv
 from retracker.media.video import iterate_timed, probe, read_video, write_video
 from retracker.results import TrackResult, read_tracks
 
-CLIP = "out/clip_tracks"
+CLIP = Path("out/clip_tracks")
 
 
 def test_arrays_tables_and_a_video_hold_the_same_tracks(run, capsys):

@@ -98,7 +98,7 @@ def test_an_image_is_read_as_it_is_sampled_also_beyond_its_border():
 
 
 def test_grid_sample_is_called_in_one_place():
-    callers = [path for path in PACKAGE.rglob("*.py") if "grid_sample" in path.read_text()]
+    callers = [path for path in PACKAGE.rglob("*.py") if "grid_sample" in path.read_text("utf-8")]
     assert callers == [PACKAGE / "geometry" / "coords.py"]
 
 

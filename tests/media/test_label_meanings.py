@@ -3,6 +3,7 @@
 import os
 import re
 import shutil
+import sys
 from dataclasses import replace
 from pathlib import Path
 from unicodedata import normalize
@@ -141,6 +142,8 @@ def test_images_are_found_where_their_program_finds_them(tmp_path, change):
         text("p/CollectedData_new.csv", "its frames for testing")
         os.remove("p/config.yaml")
     elif change == "linked":
+        if sys.platform == "win32":
+            pytest.skip("links need a privilege")
         folder.symlink_to(folder.rename("elsewhere").resolve())
     elif change == "renamed":
         folder.rename("p/labeled-data/b")

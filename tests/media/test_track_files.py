@@ -41,7 +41,7 @@ def rows_of(path):
 
 
 def read_rows(folder, rows, *further_columns):
-    (folder / "tracks.csv").write_text("\n".join([",".join([*COLUMNS, *further_columns]), *rows]))
+    (folder / "tracks.csv").write_text("\n".join([",".join([*COLUMNS, *further_columns]), *rows]), "utf-8")
     return read_tracks(folder / "tracks.csv")
 
 

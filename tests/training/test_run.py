@@ -4,7 +4,6 @@ import json
 import multiprocessing
 import os
 import re
-import resource
 import shlex
 import signal
 import time
@@ -17,7 +16,6 @@ from unittest.mock import patch
 
 import pytest
 import torch
-from fault_drill import effective_steps, read_trace
 from training_runs import (
     NO_VALIDATION,
     SAVE_OFTEN,
@@ -106,7 +104,11 @@ def test_it_leaves_checkpoints_curves_and_pictures(whole):
     expected |= {f"norm_of/{part}/{of}" for part in PARTS for of in ("gradient", "parameters")}
     assert expected <= found.keys() and list(found["train/loss"]) == [0, 1, 2, 3]
     assert {"tracks/0", "coarse/0/point0"} <= set(images) and (folder / "config.yaml").is_file()
-    steps = effective_steps(read_trace(folder / "rank0.jsonl"))
+
+
+def test_its_trace_has_another_clip_for_each_step(whole):
+    drill = pytest.importorskip("fault_drill", reason="needs signals that Windows lacks")
+    steps = drill.effective_steps(drill.read_trace(whole.folder / "rank0.jsonl"))
     assert list(steps) == [1, 2, 3, 4] and len({clip for clips in steps.values() for clip in clips}) == 4
 
 
@@ -168,9 +170,10 @@ def test_a_summary_shows_text_as_it_is_and_a_command_that_hydra_reads(broken, tm
 # Full disks.
 
 
-def limit_files(size=resource.RLIM_INFINITY):
+def limit_files(size=None):
     """Let no file of this process grow beyond a size, as a full disk does."""
-    resource.setrlimit(resource.RLIMIT_FSIZE, (size, resource.RLIM_INFINITY))
+    resource = pytest.importorskip("resource", reason="Windows cannot limit the size of a process's files")
+    resource.setrlimit(resource.RLIMIT_FSIZE, (size or resource.RLIM_INFINITY, resource.RLIM_INFINITY))
 
 
 @pytest.fixture
@@ -182,6 +185,7 @@ def full_disk():
             on_train_batch_start=lambda t: limit_files(2**20) if t.global_step + 1 in steps else limit_files()
         )
 
+    limit_files()
     yield during
     limit_files()
 

@@ -3,6 +3,7 @@
 
 import multiprocessing
 import os
+import signal
 import socket
 import warnings
 
@@ -122,7 +123,8 @@ def send(number):
     """Signal this process and its data workers, as clusters do."""
 
     def act():
-        for process in (*multiprocessing.active_children(), multiprocessing.current_process()):
+        for process in multiprocessing.active_children():
             os.kill(process.pid, number)
+        signal.raise_signal(number)  # on Windows, os.kill ends a process without asking its handler
 
     return act
