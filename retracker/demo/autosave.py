@@ -38,6 +38,7 @@ class Autosave:
         self._saved = self._version()
         self._replaceable = stamp_of(path) if is_whole else None
         self._spare: Path | None = None  # has the work while another program holds the file open
+        self._texts: dict[int, tuple[dict, str]] = {}  # by their ids, the videos' descriptions and their JSON
         self._error = ""
         self._lock = Lock()
         self._closed = Event()
@@ -116,14 +117,15 @@ class Autosave:
         workspace = self._workspace
         # The format describes one video at least.
         first, *others = videos or [workspace.store.blank(next(iter(workspace.sessions)))]
-        about = {"format": FORMAT, "version": VERSION, **first, "others": others, "settings": {}}
+        about = {"format": FORMAT, "version": VERSION, **first, "settings": {}}
         about |= {"scheme": asdict(workspace.scheme), "detector": workspace.learner.name}
         about["study"] = {"source": self._source, "renamed": list(workspace.renamed.items())}
+        text = f'{json.dumps(about).removesuffix("}")}, "others": {self._encoded(others)}}}'
         if stamp_of(self._path) not in (None, self._replaceable):
             log.warning("the earlier %s is kept as %s", self._path, _copy(self._path).name)
         try:
             with replacing(self._path, durable=True) as partial, zipfile.ZipFile(partial, "w") as archive:
-                archive.writestr(ABOUT, json.dumps(about))
+                archive.writestr(ABOUT, text)
         except SavedBeside as error:
             if self._spare is None:
                 self._spare = error.spare
@@ -133,6 +135,11 @@ class Autosave:
         self._replaceable = stamp_of(self._path)
         if self._spare is not None and host.remove(self._spare):
             self._spare = None
+
+    def _encoded(self, videos: list[dict]) -> str:
+        """Encode descriptions as a JSON list. An edit replaces its video's, and only that costs time."""
+        self._texts = {id(one): self._texts.get(id(one)) or (one, json.dumps(one)) for one in videos}
+        return f"[{', '.join(text for _, text in self._texts.values())}]"
 
 
 @contextmanager

@@ -58,7 +58,7 @@ class Store:
         session.unload()
         about = {key: value for key, value in video.about.items() if key not in SHARED}
         session.stored = about
-        about["film"] = about["film"] | self._identity(session)  # it may have been renamed
+        session.stored = about | {"film": about["film"] | self._identity(session)}  # it may have been renamed
         session.suggested = frozenset(video.suggested)
         session.stored_version = session.version
 
