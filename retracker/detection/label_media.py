@@ -6,7 +6,15 @@ from pathlib import Path
 from retracker.media.files import open_npz
 from retracker.media.folders import is_result, pictures_in
 from retracker.media.labels.moved import Match, SearchedFolder
-from retracker.media.labels.records import Label, LabelFile, LabelledVideo, StoredVideo, folder_of, listed
+from retracker.media.labels.records import (
+    Label,
+    LabelFile,
+    LabelledVideo,
+    StoredVideo,
+    folder_of,
+    listed,
+    other_length,
+)
 from retracker.media.labels.videos import (
     are_of_one_series,
     find_image,
@@ -15,7 +23,6 @@ from retracker.media.labels.videos import (
     is_in_other_folder,
     labels_of_video,
     namesakes,
-    other_length,
     placed_labels,
     video_named,
 )
@@ -189,15 +196,23 @@ class SourceMedia:
         """Find those videos below the folder that are not near the source, or only as a namesake."""
         differing = [stored for stored, video in nearby.items() if _is_other_file(stored, video)]
         lost = [stored for stored, video in nearby.items() if video == NO_VIDEO] + differing
-        if not lost:
-            return {}
         matches = self.folder.videos(nearby)
+        lost += [one for one in nearby if one not in lost and self._gives_way(one, nearby[one], matches[one])]
         taken = {video.place for video in nearby.values()}
         found = self._accepted({_called(stored): matches[stored] for stored in lost}, taken)
         for stored in differing:
             if _called(stored) not in found:
                 self._guesses[f"{nearby[stored].path} is used, but is not the file that was labelled"] = None
         return {stored: LabelledVideo(found[_called(stored)]) for stored in lost if _called(stored) in found}
+
+    def _gives_way(self, stored: StoredVideo, video: LabelledVideo, match: Match) -> bool:
+        """Tell whether a namesake below the folder fits the stored path better; else name the choice."""
+        if video.place is None or match.file is None or match.file.resolve() == video.place:
+            return False
+        if folder_of(str(match.file.resolve())) == folder_of(stored.path) != folder_of(str(video.place)):
+            return True
+        self._guesses[f"{_called(stored)} is taken to be {_name_of(video)}, and not {match.file}"] = None
+        return False
 
     def _may_be_renamed(self, stored: StoredVideo) -> bool:
         """Whether the default may stand for the source's only video, which was not found."""

@@ -19,6 +19,7 @@ from retracker.detection.labelled_frames import LabelledFrame
 from retracker.media.labels.formats import read_label_file, unknown_format
 from retracker.media.labels.formats.arrays import MAX_DENSE_FRAMES, read_arrays
 from retracker.media.labels.individuals import named
+from retracker.media.labels.listed_images import inspect_listed
 from retracker.media.labels.queries import read_query_table
 from retracker.media.labels.records import (
     Edges,
@@ -29,6 +30,7 @@ from retracker.media.labels.records import (
     StoredVideo,
     counted,
 )
+from retracker.media.labels.stored_pixels import upright
 from retracker.media.labels.videos import (
     find_image,
     frame_in,
@@ -95,6 +97,9 @@ def read_source(
         by_video.setdefault(label.video, []).append([label])
 
     by_video = media.with_moved_images(by_video)
+    first_labels = [labels[0] for of_video in by_video.values() for labels in of_video]
+    orientations, on_images = inspect_listed(first_labels, media.path)
+    by_video = {video: [upright(labels, orientations) for labels in own] for video, own in by_video.items()}
     read, problems = _read_frames(by_video, file, media, room, progress)
     frames = [frame for frame in read if frame.labels[0].part]
     empty_frames = [frame.bare for frame in read if not frame.labels[0].part]
@@ -105,7 +110,7 @@ def read_source(
         by_problem.setdefault(problem, []).append(name)
     remarks = [file.remark] if file.remark else []
     remarks += [f"not used: {reason}" for reason in file.unreadable.values()]
-    remarks += media.remarks()
+    remarks += media.remarks() + on_images
     remarks += [f"{problem} ({counted(names)})" for problem, names in by_problem.items()]
     if not frames and (is_alone or not empty_frames):
         refusal = f"{title_of(source) or 'the list of labels '}has no labelled frame to learn from"

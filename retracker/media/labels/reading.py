@@ -16,9 +16,19 @@ from retracker.media.labels.containers import HDF5, XML, ZIP, starts_with
 from retracker.media.labels.formats import read_label_file, unknown_format
 from retracker.media.labels.formats.coco import json_files
 from retracker.media.labels.formats.deeplabcut import configuration_of, project_tables
+from retracker.media.labels.listed_images import inspect_listed
 from retracker.media.labels.queries import Labels, read_plain_queries
-from retracker.media.labels.records import Label, LabelFile, LabelledVideo, Provenance, StoredVideo, listed
-from retracker.media.labels.videos import frame_in, labels_of_video, other_length, uncropped
+from retracker.media.labels.records import (
+    Label,
+    LabelFile,
+    LabelledVideo,
+    Provenance,
+    StoredVideo,
+    listed,
+    other_length,
+)
+from retracker.media.labels.stored_pixels import upright
+from retracker.media.labels.videos import frame_in, labels_of_video, uncropped
 from retracker.media.resizing import Size
 from retracker.media.sources import WHOLE, FrameSource, Window
 from retracker.media.track_files import is_npz
@@ -87,7 +97,8 @@ def find_labels(
         started = {label.name for label in inside.by_video.get(labels[0].video, [])}
         labels = inside.by_video.get(labels[0].video, []) + [one for one in labels if one.name not in started]
 
-    labels, unnumbered = _numbered(labels, labelled, file, usable.file.lines)
+    orientations, on_images = inspect_listed(labels, file)
+    labels, unnumbered = _numbered(upright(labels, orientations), labelled, file, usable.file.lines)
     labels, labelled_size, cropped = uncropped(labels, labelled, file)
     labels, misplaced = _without_blemishes(labels, labelled)
     _check_finite(labels, file)
@@ -96,7 +107,7 @@ def find_labels(
 
     kind = "first confident predictions" if are_predictions else "labels"
     cut = other_length(labels[0].video, labelled)
-    remarks = [of_other_video, cut, cropped, unnumbered, *misplaced, skipped, *unused, usable.file.remark]
+    remarks = [of_other_video, cut, *on_images, cropped, unnumbered, *misplaced, skipped, *unused]
     names = tuple(label.name for label in labels)
     states_individuals = any(label.individual is not None for label in labels)
     queries = torch.tensor([[label.frame, label.x, label.y] for label in labels], dtype=torch.float64)
@@ -105,7 +116,9 @@ def find_labels(
         queries=queries,
         names=names if any(names) else None,
         size=labelled_size,
-        description=", ".join(filter(None, [f"{kind} of {usable.file.program}", *remarks])),
+        description=", ".join(
+            filter(None, [f"{kind} of {usable.file.program}", *remarks, usable.file.remark])
+        ),
         individuals=tuple(label.individual or "" for label in labels) if states_individuals else None,
         parts=tuple(label.part for label in labels) if states_individuals else None,
         predicted=queries if are_predictions else None,

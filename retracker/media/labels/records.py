@@ -22,6 +22,7 @@ from retracker.media.text_tables import Sheet
 PIXEL_UNITS = ("", "pixel", "pixels")
 MICRONS = {"pm": 1e-6, "Å": 1e-4, "nm": 1e-3, "µm": 1.0, "mm": 1e3, "cm": 1e4, "m": 1e6, "inch": 25400.0}
 MICRONS |= dict.fromkeys(("um", "μm", "micron", "microns", "micrometer"), 1.0)
+MISCOUNTED = 1  # frames by which two programs may disagree on a video's length
 EXTRACTED_FRAME = re.compile(r"img(\d+)")  # DeepLabCut names an image after its frame
 MAX_LISTED = 5  # things, in a message
 
@@ -52,6 +53,8 @@ class StoredVideo(NamedTuple):
     is_stills: bool = False  # these frames do not follow each other
     package: str = ""  # the file that holds ``dataset``, if that is not the file of the labels
     num_frames: int | None = None  # when it was labelled
+    is_listed: bool = False  # its frames are image files, whose EXIF orientation was ignored
+    first_size: tuple[int, int] | None = None  # of the first of these; the others may differ
 
     @classmethod
     def of(cls, video: Any, name: str = "video") -> "StoredVideo":
@@ -283,3 +286,15 @@ def _calibration(tiff: TiffFile) -> Calibration:
         top = tiff.pages.first.imagelength - 1
     pixel_size = 1 / per_unit_x, 1 / per_unit_y
     return Calibration("" if unit in PIXEL_UNITS else unit, pixel_size, (left, top), planes, is_y_up)
+
+
+def other_length(stored: StoredVideo, video: LabelledVideo) -> str:
+    """Say that a video is not as long as when it was labelled; empty if it may be."""
+    if not stored.num_frames or video.frames is None:
+        return ""
+    for exact in (False, True):  # the exact count reads the whole file
+        count = video.frames.declared(exact=exact)
+        if count is None or abs(count - stored.num_frames) <= MISCOUNTED:
+            return ""
+    lengths = f"{stored.num_frames} frames of {stored.name}, which has {count} here"
+    return f"made for {lengths}; if its start has changed, the labels lie in the wrong frames"

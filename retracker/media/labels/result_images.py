@@ -6,10 +6,10 @@ from pathlib import Path
 
 from retracker.media.files import open_npz
 from retracker.media.folders import own_pictures_in
-from retracker.media.labels.records import LabelFile, LabelledVideo, StoredVideo, counted
+from retracker.media.labels.records import LabelFile, LabelledVideo, StoredVideo, counted, other_length
 from retracker.media.sources import WHOLE, ImageFiles
 from retracker.media.stills import Stills
-from retracker.media.track_files import read_track_file
+from retracker.media.track_files import frame_numbers, read_track_file
 from retracker.media.tracked_images import find_images, image_name
 from retracker.types import VideoTracks
 
@@ -24,7 +24,8 @@ def on_their_images(file: LabelFile, path: Path, video: LabelledVideo) -> LabelF
             return file
     result = read_track_file(path)
     if result.images is None:
-        return _with_remark(file, _guess_of_order(result, video) if video.is_images else "")
+        remark = _guess_of_order(result, video) if video.is_images else _shortening(result, video)
+        return _with_remark(file, remark)
     file = file._replace(labels=list(file.labels))
     frames = {int(label.frame) for label in file.labels}
     places: dict[int, int] = {}
@@ -85,6 +86,14 @@ def _guess_of_order(result: VideoTracks, video: LabelledVideo) -> str:
     guess = f"its {len(result.tracks)} frames are counted among the {video.frames.declared()} of {video.path}"
     risk = "which is wrong for stills, and if images were added, removed or renamed"
     return f"and as it does not record its images, {guess}, {risk}"
+
+
+def _shortening(result: VideoTracks, video: LabelledVideo) -> str:
+    """Remark on a video that ends before its result. A longer one may have been tracked in part."""
+    num_tracked = max(frame_numbers(result), default=-1) + 1
+    if video.frames is None or (video.frames.declared() or 0) >= num_tracked:
+        return ""
+    return other_length(StoredVideo(video.stem, num_frames=num_tracked), video)
 
 
 def _with_remark(file: LabelFile, remark: str) -> LabelFile:

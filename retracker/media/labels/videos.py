@@ -42,7 +42,6 @@ NUM_COMPARED = 3  # frames; programs seek inexactly in some videos, so one of th
 REACH = 12  # pixels around a label in which two images are compared
 BLUR = 7  # pixels, over which the noise of compression averages out
 MAX_DIFFERENCE = 20  # grey levels after that, between two copies of one image
-MISCOUNTED = 1  # frames by which two programs may disagree on a video's length
 
 
 def labels_of_video(
@@ -96,18 +95,6 @@ def namesakes(stored: Iterable[StoredVideo], video: LabelledVideo) -> list[Store
     place = video.place
     best = max(map(likeness, named))
     return [one for one in named if likeness(one) == best]
-
-
-def other_length(stored: StoredVideo, video: LabelledVideo) -> str:
-    """Say that a video is not as long as when it was labelled; empty if it may be."""
-    if not stored.num_frames or video.frames is None:
-        return ""
-    for exact in (False, True):  # the exact count reads the whole file
-        count = video.frames.declared(exact=exact)
-        if count is None or abs(count - stored.num_frames) <= MISCOUNTED:
-            return ""
-    lengths = f"{stored.num_frames} frames of {stored.name}, which has {count} here"
-    return f"made for {lengths}; if its start has changed, the labels lie in the wrong frames"
 
 
 def find_video(stored: StoredVideo, path: Path, *folders: Path) -> Path | None:

@@ -11,7 +11,6 @@ import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from datetime import date
-from functools import cache
 from itertools import pairwise, product
 from math import dist, isnan, nan
 from pathlib import Path, PureWindowsPath
@@ -23,7 +22,6 @@ import yaml
 from jaxtyping import Float
 
 from retracker.media.files import replacing, write_text
-from retracker.media.image import stored_orientation, upright_position
 from retracker.media.labels import PIXEL_CENTRE
 from retracker.media.labels.containers import DAMAGED, hdf5_names
 from retracker.media.labels.grid import LabelGrid
@@ -44,6 +42,7 @@ from retracker.media.labels.records import (
     listed,
     stem_of,
 )
+from retracker.media.labels.stored_pixels import orientations_of, remark_on_turning, upright
 from retracker.media.pandas_hdf import DEEPLABCUT_KEY, read_hdf, write_hdf
 from retracker.media.text_tables import Row, Sheet, escape_formula, open_sheet, open_text, unescape_formula
 
@@ -316,14 +315,9 @@ def _table(sheet: Sheet, _video: LabelledVideo) -> LabelFile:
     rows = {row.line: _row(row, columns, is_of_one_folder=is_of_one_folder) for row in sheet.rows()}
     lines = {row[0].image: line for line, row in reversed(rows.items())}
     labels, twice = _each_image_once(rows.values())
-    orientation_of = cache(_orientation)
-    turned = [label.image for label in labels if orientation_of(label.image)]
-    for n, label in enumerate(labels):
-        if orientation := orientation_of(label.image):
-            x, y = upright_position(label.x, label.y, *orientation)
-            labels[n] = label._replace(x=x, y=y)
-    upright = f"turned with the EXIF orientation of their images ({listed(Path(one).name for one in turned)})"
-    return LabelFile(PROGRAM, labels, _joined(twice, upright if turned else ""), individuals, lines=lines)
+    orientations = orientations_of({image: Path(image) for image in lines if os.path.isabs(image)})
+    remark = _joined(twice, remark_on_turning(orientations))
+    return LabelFile(PROGRAM, upright(labels, orientations), remark, individuals, lines=lines)
 
 
 def _columns(sheet: Sheet) -> dict[tuple[str, str], dict[str, int]]:
@@ -407,13 +401,6 @@ def _located(image: str, table: Path, *, may_have_moved: bool) -> tuple[str, Sto
     if found is None:
         return image, StoredVideo(folder_of(image))
     return str(found), StoredVideo(folder_of(str(found) if is_extracted else image))
-
-
-def _orientation(image: str) -> tuple[int, tuple[int, int]] | None:
-    """These programs ignore the EXIF orientation, which ReTracker applies as viewers do."""
-    with suppress(ValueError, OSError):  # an image that is missing or damaged is named where it is needed
-        return stored_orientation(Path(image)) if os.path.isabs(image) else None
-    return None
 
 
 def _by_image(labels: Iterable[Label]) -> list[list[Label]]:

@@ -2,6 +2,7 @@
 
 import re
 from collections.abc import Callable, Iterable, Iterator, Sequence
+from dataclasses import replace
 from math import isnan, nan
 from pathlib import Path, PureWindowsPath
 from types import ModuleType
@@ -28,6 +29,7 @@ from retracker.media.labels.records import (
     folder_of,
     stem_of,
 )
+from retracker.media.labels.stored_pixels import as_stored
 from retracker.media.text_tables import Row, Sheet
 
 PACKAGE = "sleap_io", "sleap-io"
@@ -73,6 +75,9 @@ def write(path: Path, labels: Iterable[Label], edges: Edges = (), images: Sequen
     """
     sleap = optional(PACKAGE, path, "SLEAP")
     grid = LabelGrid.of(labels)
+    if images:
+        shown = [images[int(t)] if t < len(images) else "" for t in grid.frames]
+        grid = replace(grid, xy=as_stored(grid.xy, shown))
     nodes = {part: n for n, part in enumerate(dict.fromkeys(point.part for point in grid.points))}
     skeleton = sleap.Skeleton(list(nodes))
     skeleton.add_edges([edge for edge in edges if nodes.keys() >= set(edge)])
@@ -192,7 +197,7 @@ def _video(video: Any) -> tuple[StoredVideo, list[str]]:
         video = video.source_video
     stored = StoredVideo(crop=crop, dataset=dataset, package=package)  # type: ignore[arg-type]  # of four
     if not isinstance(video.filename, str):
-        return stored, video.filename
+        return stored._replace(is_listed=not dataset, first_size=size), video.filename
     path = "" if _is_package(video) else video.filename
     return stored._replace(name=stem_of(path), path=path, size=size, num_frames=num_frames), []
 

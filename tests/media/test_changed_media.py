@@ -1,0 +1,70 @@
+"""Labels whose images or videos are turned, or have changed since they were labelled."""
+
+import numpy as np
+import pytest
+import torch
+from label_projects import HEIGHT, NUM_FRAMES, WIDTH, film, sleap_project
+from PIL import Image
+
+from retracker import Label, TrackResult, read_labels
+from retracker.detection.labels import read_labelled_frames
+from retracker.media.labels.formats import sleap
+from retracker.media.video import read_frames, write_video
+
+SPOT = 20, 5  # in the stored pixels
+
+
+def photographs(folder, orientation=1):
+    """Write a project of SLEAP with a label on the white pixel of a photograph. Return both files."""
+    io = pytest.importorskip("sleap_io")
+    pixels, exif = np.zeros((HEIGHT, WIDTH, 3), np.uint8), Image.Exif()
+    pixels[SPOT[::-1]], exif[274] = 255, orientation
+    (folder / "photos").mkdir()
+    Image.fromarray(pixels).save(photo := folder / "photos/a.png", exif=exif)
+    instance = io.Instance.from_numpy(np.array([SPOT], float), io.Skeleton(["nose"]))
+    io.save_slp(io.Labels([io.LabeledFrame(io.Video([str(photo)]), 0, [instance])]), str(folder / "a.slp"))
+    return folder / "a.slp", photo
+
+
+@pytest.mark.parametrize("orientation", range(1, 9))
+def test_sleaps_label_is_learnt_on_its_pixel_of_a_turned_photograph(tmp_path, orientation):
+    project, _ = photographs(tmp_path, orientation)
+    [frame] = read_labelled_frames([project]).frames
+    x, y = frame.points[0, 0].astype(int)
+    assert frame.image[y, x].min() == 255
+
+
+@pytest.mark.parametrize("orientation", range(1, 9))
+def test_a_query_on_a_turned_photograph_returns_to_its_pixel_in_sleap(tmp_path, orientation):
+    project, photo = photographs(tmp_path, orientation)
+    [query] = read_labels(project, photo.parent).queries.tolist()
+    sleap.write(tmp_path / "b.slp", [Label("nose", *query)], images=[str(photo)])
+    written = pytest.importorskip("sleap_io").load_slp(str(tmp_path / "b.slp"))
+    assert tuple(written[0][0].numpy()[0]) == SPOT
+
+
+@pytest.mark.parametrize("scale", [1, 2])
+def test_photographs_that_were_resized_are_named(tmp_path, scale):
+    project, photo = photographs(tmp_path)
+    Image.new("RGB", (scale * WIDTH, scale * HEIGHT)).save(photo)
+    assert ("were resized" in " ".join(read_labelled_frames([project]).remarks)) == (scale != 1)
+
+
+@pytest.mark.parametrize(("num_tracked", "is_named"), [(NUM_FRAMES, True), (2, False)])
+def test_a_video_that_is_shorter_than_its_result_is_named(tmp_path, num_tracked, is_named):
+    video, ones = film(tmp_path / "a.mp4"), torch.ones(num_tracked, 1)
+    arrays = {"tracks": torch.ones(num_tracked, 1, 2), "visible": ones > 0, "confidence": ones}
+    result = TrackResult(**arrays, queries=torch.ones(1, 3), names=("nose",), size=(HEIGHT, WIDTH))
+    result.save(tmp_path / "a.npz")
+    write_video(video, read_frames(video, range(2, NUM_FRAMES)), fps=8)
+    assert ("start has changed" in " ".join(read_labelled_frames([tmp_path / "a.npz"]).remarks)) == is_named
+
+
+@pytest.mark.parametrize(("folder", "words"), [("day1", "found by name below"), ("other", "and not")])
+def test_the_choice_between_a_moved_video_and_a_namesake_nearby_is_said(tmp_path, folder, words):
+    video = film(tmp_path / "rec/day1/top.mp4")
+    film(tmp_path / "project/videos/top.mp4", 36)
+    project = sleap_project(tmp_path / "project/a.slp", [(video, 1, [(None, (5, 5), (9, 9))])])
+    video.unlink()
+    film(tmp_path / "archive" / folder / "top.mp4")
+    assert words in " ".join(read_labelled_frames([project], tmp_path / "archive").remarks)
