@@ -24,6 +24,7 @@ from retracker.media.labels.videos import (
     labels_of_video,
     namesakes,
     placed_labels,
+    uneven_rate,
     video_named,
 )
 from retracker.media.track_files import is_npz
@@ -123,7 +124,7 @@ class SourceMedia:
 
     def _note_surprises(self, videos: dict[StoredVideo, LabelledVideo]) -> None:
         """Note videos of another length or folder, and a given file that others were preferred to."""
-        lengths = (other_length(stored, video) for stored, video in videos.items())
+        lengths = (other_length(*pair) or uneven_rate(*pair) for pair in videos.items())
         self._guesses |= dict.fromkeys(filter(None, lengths))
         for stored, video in videos.items():
             if video.place and stored.num_bytes is None and is_in_other_folder(stored.path, video.place):

@@ -16,6 +16,7 @@ from retracker.detection.cells import is_answer
 from retracker.detection.crops import Image
 from retracker.detection.label_media import NO_VIDEO, ByVideo, SourceMedia
 from retracker.detection.labelled_frames import LabelledFrame
+from retracker.media.folders import is_result
 from retracker.media.labels.formats import read_label_file, unknown_format
 from retracker.media.labels.formats.arrays import MAX_DENSE_FRAMES, read_arrays
 from retracker.media.labels.individuals import named
@@ -174,16 +175,24 @@ def _read_file(source: Path, video: LabelledVideo) -> LabelFile:
 
 
 def _read_tracks_folder(root: Path) -> LabelFile:
+    """Read clips with their labels. Results are refused, as the videos beside them have tracks drawn in."""
+    remedy = f"to learn the corrections in results, name these files, as in {root / '*_tracks.npz'}"
     try:
         clips = TracksFolder(str(root)).clips
     except ValueError as error:
-        raise unknown_format(f"{error}, and is no project of DeepLabCut or dataset of COCO") from error
+        hint = f"; {remedy}" if any(root.glob("*_tracks.npz")) else ""
+        raise unknown_format(f"{error}, and is no project of DeepLabCut or dataset of COCO{hint}") from error
+    if drawn := [clip.images for clip in clips if is_result(root / clip.images)]:
+        raise ValueError(f"{root}: has videos with tracks drawn in ({counted(drawn)}); {remedy}")
     max_frames = max(MIN_DENSE_FRAMES, MAX_DENSE_FRAMES // len(clips))
     files = []
     for clip in clips:
         video = StoredVideo(clip.folder, str((root / clip.images).resolve()))
         files.append(named(read_arrays(root / clip.labels, video, max_frames)))
     remarks = dict.fromkeys(file.remark for file in files if file.remark)
+    arrays = {path.relative_to(root).as_posix() for path in root.rglob("*.npz")}
+    if unused := sorted(name for name in arrays - {clip.labels for clip in clips} if "/." not in f"/{name}"):
+        remarks[f"files are left out that have no video of their name ({counted(unused)})"] = None
     return LabelFile("tracks_folder", [label for file in files for label in file.labels], "; ".join(remarks))
 
 

@@ -1,9 +1,10 @@
 """Labels whose images or videos are turned, or have changed since they were labelled."""
 
+import av
 import numpy as np
 import pytest
 import torch
-from label_projects import HEIGHT, NUM_FRAMES, WIDTH, film, sleap_project
+from label_projects import HEIGHT, NUM_FRAMES, WIDTH, deeplabcut, film, sleap_project
 from PIL import Image
 
 from retracker import Label, TrackResult, read_labels
@@ -68,3 +69,50 @@ def test_the_choice_between_a_moved_video_and_a_namesake_nearby_is_said(tmp_path
     video.unlink()
     film(tmp_path / "archive" / folder / "top.mp4")
     assert words in " ".join(read_labelled_frames([project], tmp_path / "archive").remarks)
+
+
+@pytest.mark.parametrize("num_dropped", [0, 6])
+def test_dropped_frames_in_a_video_of_sleap_are_named(tmp_path, num_dropped):
+    with av.open(video := tmp_path / "a.mp4", "w") as container:
+        stream = container.add_stream("libx264", rate=8, width=WIDTH, height=HEIGHT)
+        for t in range(20):
+            frame = av.VideoFrame.from_ndarray(np.zeros((HEIGHT, WIDTH, 3), np.uint8))
+            frame.pts = t + num_dropped * (t >= 10)
+            container.mux(stream.encode(frame))
+        container.mux(stream.encode())
+    project = sleap_project(tmp_path / "a.slp", [(video, 1, [(None, (5, 5), (9, 9))])])
+    assert ("uneven frame rate" in " ".join(read_labelled_frames([project]).remarks)) == bool(num_dropped)
+
+
+def test_rows_that_keep_the_former_name_of_their_folder_are_named(tmp_path):
+    deeplabcut(tmp_path, "top", [1])
+    deeplabcut(tmp_path, "top_day2", [3])
+    table = tmp_path / "labeled-data/top_day2/CollectedData_me.csv"
+    table.write_text(table.read_text().replace("top_day2", "top"))
+    assert "rows of the folder top_day2 on frames of top," in " ".join(
+        read_labelled_frames([tmp_path]).remarks
+    )
+
+
+def test_a_further_table_of_lightning_pose_is_named(tmp_path):
+    deeplabcut(tmp_path, "a")
+    (tmp_path / "config.yaml").unlink()
+    (tmp_path / "labeled-data/a/CollectedData_me.csv").rename(tmp_path / "CollectedData.csv")
+    (tmp_path / "CollectedData_new.csv").touch()
+    assert "without CollectedData_new.csv" in " ".join(read_labelled_frames([tmp_path]).remarks)
+
+
+def labels_at(path):
+    np.savez(path, tracks=np.ones((NUM_FRAMES, 1, 2)), visible=np.ones((NUM_FRAMES, 1)), names=["nose"])
+
+
+def test_a_folder_of_results_is_not_learnt_from_its_drawn_videos(tmp_path):
+    labels_at(film(tmp_path / "a_tracks.mp4").with_suffix(".npz"))
+    with pytest.raises(ValueError, match=r"tracks drawn in .* name these files"):
+        read_labelled_frames([tmp_path])
+
+
+def test_labels_that_have_no_video_in_their_folder_are_named(tmp_path):
+    labels_at(film(tmp_path / "a.mp4").with_suffix(".npz"))
+    labels_at(tmp_path / "b.npz")
+    assert "no video of their name (b.npz)" in " ".join(read_labelled_frames([tmp_path]).remarks)

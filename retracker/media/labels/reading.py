@@ -28,7 +28,7 @@ from retracker.media.labels.records import (
     other_length,
 )
 from retracker.media.labels.stored_pixels import upright
-from retracker.media.labels.videos import frame_in, labels_of_video, uncropped
+from retracker.media.labels.videos import frame_in, labels_of_video, uncropped, uneven_rate
 from retracker.media.resizing import Size
 from retracker.media.sources import WHOLE, FrameSource, Window
 from retracker.media.track_files import is_npz
@@ -106,7 +106,7 @@ def find_labels(
     labels, skipped = _in_window(labels, window, file)
 
     kind = "first confident predictions" if are_predictions else "labels"
-    cut = other_length(labels[0].video, labelled)
+    cut = other_length(labels[0].video, labelled) or uneven_rate(labels[0].video, labelled)
     remarks = [of_other_video, cut, *on_images, cropped, unnumbered, *misplaced, skipped, *unused]
     names = tuple(label.name for label in labels)
     states_individuals = any(label.individual is not None for label in labels)

@@ -34,6 +34,8 @@ from retracker.media.labels.records import (
 )
 from retracker.media.layout import interleaved
 from retracker.media.resizing import Size, format_size
+from retracker.media.sources import VideoFile
+from retracker.media.video import scan_packets
 
 Image = UInt8[np.ndarray, "H W 3"]
 
@@ -95,6 +97,20 @@ def namesakes(stored: Iterable[StoredVideo], video: LabelledVideo) -> list[Store
     place = video.place
     best = max(map(likeness, named))
     return [one for one in named if likeness(one) == best]
+
+
+def uneven_rate(stored: StoredVideo, video: LabelledVideo) -> str:
+    """Say that SLEAP, which seeks by time, may have shown other frames; empty if these are evenly spaced."""
+    if not stored.num_frames or not isinstance(video.frames, VideoFile):
+        return ""
+    _, times = scan_packets(video.frames.path)
+    if times is None or len(times) < 2:
+        return ""
+    even, step = np.linspace(times[0], times[-1], len(times), retstep=True)
+    if abs(even - times).max() <= step:
+        return ""
+    remedy = "if labels lie beside the animal, export a package with the images"
+    return f"{stored.name} has an uneven frame rate, so SLEAP may have shown other frames; {remedy}"
 
 
 def find_video(stored: StoredVideo, path: Path, *folders: Path) -> Path | None:

@@ -145,7 +145,7 @@ def _project(path: Path, tables: list[Path]) -> LabelFile:
     rows: list[list[Label]] = []
     copied: list[list[Label]] = []  # rows of the images of another folder
     disputed = []  # folders whose two tables differ
-    remarks = [config.remark, other_scorers]
+    remarks = [config.remark, other_scorers, _further_tables(path, tables)]
     lines: Mapping[str, int] = {}
     for table in tables:
         own = _folder_name(table)
@@ -155,7 +155,7 @@ def _project(path: Path, tables: list[Path]) -> LabelFile:
         except (ValueError, OSError) as error:
             unreadable[own] = str(error)
             continue
-        remarks.append(file.remark)
+        remarks += [file.remark, _passed_over_images(table, images)]
         if _differs_from_hdf(table, images):
             disputed.append(own)
         lines = file.lines if table == path else lines
@@ -171,6 +171,25 @@ def _project(path: Path, tables: list[Path]) -> LabelFile:
     labels, unlisted = _of_listed_parts(labels, config)
     remark = _joined(*remarks, unlisted, twice)
     return LabelFile(PROGRAM, labels, remark, unreadable=unreadable, lines=lines, edges=config.edges)
+
+
+def _further_tables(path: Path, tables: list[Path]) -> str:
+    """Name the unused tables at the top of a project of Lightning Pose, such as that of its test frames."""
+    if [table.name for table in tables] != [f"{TABLE}.csv"] or path in tables:
+        return ""
+    names = listed(table.name for table in sorted(tables[0].parent.glob(f"{TABLE}?*.csv")))
+    return names and f"without {names} (to use a further table, give it as a source of its own)"
+
+
+def _passed_over_images(table: Path, images: list[list[Label]]) -> str:
+    """Remark on rows that name another folder although their table's own has such images."""
+    own = _folder_name(table)
+    foreign = [labels[0] for labels in images if labels[0].video.name not in ("", own)]
+    named = {one.video.name for one in foreign if (table.parent / PureWindowsPath(one.image).name).is_file()}
+    if not named or _absolute(table).parent.parent.name != LABELED_DATA:
+        return ""
+    remedy = f"if they are of the images in {own}, write that name into the rows"
+    return f"with rows of the folder {own} on frames of {listed(sorted(named))}, which they name ({remedy})"
 
 
 def _of_listed_parts(labels: list[Label], config: Configuration) -> tuple[list[Label], str]:
