@@ -10,7 +10,7 @@ from retracker.demo.points import Anchor, Point
 from retracker.demo.session import Session, SessionClip
 from retracker.detection.body import Size, as_complex, as_xy
 from retracker.detection.detector import LEAST
-from retracker.detection.keyframes import Offers, corrected, offers
+from retracker.detection.keyframes import Offers, corrected, credible, offers
 from retracker.detection.spreading import REACH, spread
 from retracker.media.sources import VideoFile
 from retracker.results.review import APPROVED
@@ -75,7 +75,8 @@ def _with_offers(point: Point, t: int, frames: range, offered: Offers, size: Siz
     near = track[frames.start : frames.stop, None, None]  # T A P, a view
     detected = as_complex(near["tracks"])
     detected[frames.index(t)] = complex(*point.replaced.get(t, UNKNOWN))
-    positions, confidence = corrected((detected, near["confidence"]), offered, size)
+    found = detected, near["confidence"]
+    positions, confidence = corrected(found, credible(offered, found, size), size)
     answered = [*point.occluded, *(anchor.t for anchor in point.anchors)]
     is_free = near["known"] & ~np.isin(np.array(frames), answered)[:, None, None]
     changes = is_free & (confidence == APPROVED)

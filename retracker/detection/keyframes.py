@@ -98,6 +98,19 @@ def offers(given: Given, spreads: Sequence[Spread], shape: tuple[int, ...], reac
     return Offers(points, weight, confidence, keyframe)
 
 
+def credible(offered: Offers, found: Positions, size: Size) -> Offers:
+    """Withdraw the offers that contradict a surer detector, unless it repeats its error of their keyframe.
+
+    It repeats that error where the way to the offer differs from the correction by less than its length.
+    """
+    points, confidence = found
+    shifts = offered.points - points
+    corrections = np.take_along_axis(shifts, offered.keyframe, axis=0)
+    is_unlike = abs(shifts - corrections) >= abs(corrections)
+    stays = ~is_unlike | (offered.weight >= confidence) | _agree(points, offered.points, size)
+    return offered._replace(weight=offered.weight * stays, confidence=offered.confidence * stays)
+
+
 def with_offers(candidates: Candidates, offered: Offers) -> Candidates:
     """The offers in place of the least likely candidates. Those that win leave no room for others."""
     is_offered = offered.weight > 0
@@ -122,27 +135,16 @@ def where_moved(plain: Positions, guided: Positions, offered: Offers, size: Size
 
 
 def corrected(found: Positions, offered: Offers, size: Size) -> Positions:
-    """Move positions to the offers that outweigh them, and approve those that an offer confirms.
-
-    A keyframe speaks against the detector only while that repeats its error. Elsewhere, the surer one wins.
-    """
+    """Move positions to the offers that outweigh them, and approve those that an offer confirms."""
     points, confidence = found
     is_keyframe = offered.weight == 1
     is_trusted = offered.wins | (offered.confidence >= UNSURE)
     agrees = _agree(points, offered.points, size)
-    credit = np.where(_has_other_error(points, offered), 1, 1 - offered.weight)
-    outweighs = offered.weight > credit * confidence
+    outweighs = offered.weight > (1 - offered.weight) * confidence
     moves = is_keyframe | (is_trusted & outweighs & ~agrees)
     is_confirmed = is_trusted & agrees & (confidence < APPROVED)
     confidence = np.where(moves | is_confirmed, APPROVED, confidence)
     return np.where(moves, offered.points, points), np.where(is_keyframe, 1, confidence)
-
-
-def _has_other_error(points: Complex[np.ndarray, "T A P"], offered: Offers) -> Bool[np.ndarray, "T A P"]:
-    """Find where the way to an offer differs from its keyframe's correction by at least that correction."""
-    shifts = offered.points - points
-    corrections = np.take_along_axis(shifts, offered.keyframe, axis=0)
-    return abs(shifts - corrections) >= abs(corrections)
 
 
 def _agree(

@@ -17,7 +17,7 @@ from retracker.demo.files import result_of
 from retracker.demo.questions import open_questions
 from retracker.demo.review import open_tracks
 from retracker.demo.session import Session, open_clip
-from retracker.detection.keyframes import Offers, corrected, where_moved
+from retracker.detection.keyframes import Offers, corrected, credible, where_moved
 from retracker.detection.spreading import REACH
 from retracker.media.video import read_video, write_video
 from retracker.results import TrackResult
@@ -167,6 +167,7 @@ def test_a_sure_detector_gives_way_only_to_a_shift_like_the_keyframes(offer, con
 
     found = two_frames(0j, 0j), two_frames(confidence, confidence)
     offered = Offers(two_frames(10 + 0j, offer), two_frames(1, 0.7), two_frames(1, 0.8), two_frames(0, 0))
+    offered = credible(offered, found, (96, 128))
     assert corrected(found, offered, (96, 128))[0].ravel().tolist() == [10, expected]
 
 
