@@ -96,7 +96,7 @@ def open_folder(workspace: Workspace, source: Path) -> tuple[Autosave, list[str]
         is_whole, on_saved = _open_saved(workspace, saved)
         remarks += on_saved
     if (spare := spare_of(saved)).exists():
-        advice = f"to go on from there, end the app and rename it to {saved.name}"
+        advice = f"if it is the latest one, end the app and rename it to {saved.name}"
         remarks.append(f"{spare} has work that was saved while {saved.name} could not be written; {advice}")
 
     for video, session in sessions.items():

@@ -210,6 +210,8 @@ class SourceMedia:
         """Tell whether a namesake below the folder fits the stored path better; else name the choice."""
         if video.place is None or match.file is None or match.file.resolve() == video.place:
             return False
+        if (self.path.parent / stored.path).resolve() == video.place:  # it has not moved
+            return False
         if folder_of(str(match.file.resolve())) == folder_of(stored.path) != folder_of(str(video.place)):
             return True
         self._guesses[f"{_called(stored)} is taken to be {_name_of(video)}, and not {match.file}"] = None

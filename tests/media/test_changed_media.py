@@ -71,6 +71,14 @@ def test_the_choice_between_a_moved_video_and_a_namesake_nearby_is_said(tmp_path
     assert words in " ".join(read_labelled_frames([project], tmp_path / "archive").remarks)
 
 
+def test_a_linked_video_that_has_not_moved_gives_way_to_no_namesake(tmp_path):
+    (link := tmp_path / "videos/top.mp4").parent.mkdir()
+    link.symlink_to(film(tmp_path / "raw/top.mp4"))
+    project = sleap_project(tmp_path / "a.slp", [(link, 1, [(None, (5, 5), (9, 9))])])
+    film(tmp_path / "other/videos/top.mp4", 36)
+    assert read_labelled_frames([project], tmp_path / "other").frames[0].video.samefile(link)
+
+
 @pytest.mark.parametrize("num_dropped", [0, 6])
 def test_dropped_frames_in_a_video_of_sleap_are_named(tmp_path, num_dropped):
     with av.open(video := tmp_path / "a.mp4", "w") as container:

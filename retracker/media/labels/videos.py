@@ -44,6 +44,7 @@ NUM_COMPARED = 3  # frames; programs seek inexactly in some videos, so one of th
 REACH = 12  # pixels around a label in which two images are compared
 BLUR = 7  # pixels, over which the noise of compression averages out
 MAX_DIFFERENCE = 20  # grey levels after that, between two copies of one image
+MAX_SCANNED_BYTES = 2**30  # of a video that is read in full for the times of its frames
 
 
 def labels_of_video(
@@ -103,7 +104,10 @@ def uneven_rate(stored: StoredVideo, video: LabelledVideo) -> str:
     """Say that SLEAP, which seeks by time, may have shown other frames; empty if these are evenly spaced."""
     if not stored.num_frames or not isinstance(video.frames, VideoFile):
         return ""
-    _, times = scan_packets(video.frames.path)
+    times = None
+    with suppress(ValueError, OSError):  # damage is named where the frames are read
+        if video.frames.path.stat().st_size <= MAX_SCANNED_BYTES:
+            _, times = scan_packets(video.frames.path)
     if times is None or len(times) < 2:
         return ""
     even, step = np.linspace(times[0], times[-1], len(times), retstep=True)
