@@ -240,6 +240,17 @@ proposals:
     - [horses, 86.2 / 2.3, 88.8 / 4.6, 92.3 / 1.0]
     - [two flies, 92.3 / 2.4, 94.4 / 2.1, 96.0 / 0.8]
 
+simulated_review:
+  method: >-
+    tools/simulated_review.py --learn-again, with the detectors and the test videos of detector; all frames are scored,
+    the answered ones too; one run
+  machine: one core of an Intel Xeon at 2.0 GHz
+  columns: [right / wrong / questions, before, 10 answers, 30 answers, and Learn again]
+  rows:
+    - [horses, 85.0 / 2.4 / 36, 86.9 / 2.4 / 28, 87.7 / 2.2 / 8, 89.0 / 3.0 / 31]
+    - [two flies, 92.8 / 2.4 / 301, 93.0 / 2.4 / 291, 93.7 / 2.3 / 283, 93.3 / 1.5 / 272]
+    - [a mouse in an open field, 99.1 / 0.0 / 29, 99.4 / 0.0 / 24, 99.6 / 0.0 / 4, 99.4 / 0.0 / 18]
+
 # The table of README. It comes last, so that it can repeat any figure above.
 headline:
   method: figures of the tables above, on videos that chose no setting
