@@ -87,6 +87,7 @@ class DistinctFrames:
             ("pixels", frame.bare.checksum),
         ]
         aliases += [("file", os.path.realpath(first.image))] if first.image else []
+        aliases += [("copy", frame.file_checksum)] if frame.file_checksum else []
         aliases += [("frame", stem, first.frame)] if stem and not isnan(first.frame) else []
         found = (self._by_alias[alias] for alias in aliases if alias in self._by_alias)
         earlier = dict.fromkeys(n for n, its_source in found if its_source != source)

@@ -68,6 +68,7 @@ class SourceFrame(NamedTuple):
     program: str
     whole: bytes = b""  # if the image is a crop of its video's frame: the checksum of that frame
     origin: complex = 0j  # of that crop
+    file_checksum: bytes = b""  # of its image file, whose pixels a video's frame may stand in for
 
 
 class SourceLabels(NamedTuple):
@@ -147,7 +148,7 @@ def _read_frames(
             frame = frame if decoded is None else _placed_in(decoded, frame)
             pixels = image if room >= 0 else partial(_image_again, labels, video, media.path)
             bare = replace(frame.bare, pixels=pixels, recording=str(video.place or stored.name))
-            usable[stored, n] = frame._replace(bare=bare)
+            usable[stored, n] = frame._replace(bare=bare, file_checksum=_file_checksum(labels[0], media.path))
 
     # A video that was cut or resized after the labelling cannot stand in for an image.
     changed = {stored for (stored, _), (problem, _) in problems.items() if problem == OTHER_IMAGE}
@@ -319,6 +320,17 @@ def _placed_in(decoded: Image, frame: SourceFrame) -> SourceFrame:
 
 def _checksum(image: Image) -> bytes:
     return sha256(np.ascontiguousarray(image).data).digest()
+
+
+def _file_checksum(label: Label, source: Path) -> bytes:
+    """Compute the checksum of a label's own image file; empty without one."""
+    file = find_image(label, source) if label.image and not label.video.package else None
+    if file is None or file == source:
+        return b""
+    try:
+        return sha256(file.read_bytes()).digest()
+    except OSError:
+        return b""
 
 
 def _frame_name(label: Label, video: LabelledVideo) -> str:

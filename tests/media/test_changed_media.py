@@ -1,5 +1,7 @@
 """Labels whose images or videos are turned, or have changed since they were labelled."""
 
+import shutil
+
 import av
 import numpy as np
 import pytest
@@ -108,6 +110,15 @@ def test_a_further_table_of_lightning_pose_is_named(tmp_path):
     (tmp_path / "labeled-data/a/CollectedData_me.csv").rename(tmp_path / "CollectedData.csv")
     (tmp_path / "CollectedData_new.csv").touch()
     assert "without CollectedData_new.csv" in " ".join(read_labelled_frames([tmp_path]).remarks)
+
+
+def test_a_copy_of_an_extracted_image_is_the_same_frame(tmp_path):
+    deeplabcut(tmp_path, "a", [1])
+    extracted = tmp_path / "labeled-data/a/img001.png"
+    Image.fromarray(np.asarray(Image.open(extracted)) ^ 1).save(extracted)  # as another decoder gives it
+    copy = shutil.copy(extracted, tmp_path / "copy.png")
+    [frame] = read_labelled_frames([tmp_path, [Label("nose", np.nan, 19, 13, image=str(copy))]]).frames
+    assert frame.points[0, 0].tolist() == [19, 13]
 
 
 def labels_at(path):
