@@ -292,11 +292,26 @@ def test_trackers_marks_are_turned_back_from_its_rotate_filter(write, rotation, 
     assert (labels.queries.tolist(), labels.size) == ([[0, 20.5, 5.5]], (HEIGHT, WIDTH))
 
 
-def test_a_filter_that_sets_a_phones_video_upright_is_not_undone(write):
+def phone_video(degrees):
     with av.open("phone.mp4", "w") as file:
         stream = file.add_stream("libx264", rate=8, width=WIDTH, height=HEIGHT)
-        stream.set_display_rotation(-90)
+        stream.set_display_rotation(degrees)
         file.mux([*stream.encode(av.VideoFrame(WIDTH, HEIGHT, "yuv420p")), *stream.encode()])
+
+
+def test_a_filter_is_compared_with_the_video_that_its_project_names(write):
+    phone_video(180)
+    upright = np.zeros((HEIGHT, WIDTH))
+    upright[5, 20] = 1
+    clip = '<property name="path">phone.mp4</property>'
+    for name in ("video", "videoclip"):
+        clip = f'<property name="{name}"><object>{clip}</object></property>'
+    project = tracker_project(upright, "Rotate", rotation="180").replace('Panel">', f'Panel">{clip}')
+    assert rows(write(project), None) == [[0, 20.5, 5.5]]
+
+
+def test_a_filter_that_sets_a_phones_video_upright_is_not_undone(write):
+    phone_video(-90)
     upright = np.zeros((WIDTH, HEIGHT))
     upright[5, 20] = 1
     assert rows(write(tracker_project(upright, "Rotate", rotation="CW")), "phone.mp4") == [[0, 20.5, 5.5]]

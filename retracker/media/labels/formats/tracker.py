@@ -1,9 +1,10 @@
 """Tracker, of Open Source Physics: its projects (.trk, .trz), and the tables that it exports."""
 
+import os
 import re
 from collections.abc import Iterator
 from contextlib import suppress
-from pathlib import Path
+from pathlib import Path, PureWindowsPath
 from xml.etree import ElementTree
 
 import av
@@ -64,15 +65,15 @@ def _project(path: Path, content: bytes, video: LabelledVideo) -> LabelFile:
         height, width = (round(float(_property(panel, side) or 0)) for side in ("height", "width"))
     except (ValueError, OverflowError) as error:
         raise ValueError(f"{path}: is a damaged project of Tracker ({error})") from error
-    turns = _turns(path, panel, video)
+    file = panel.findtext(
+        "property[@name='videoclip']/*/property[@name='video']/*/property[@name='path']", ""
+    )
+    turns = _turns(path, panel, _own_video(path, file) if video.frames is None else video)
     if turns and not (height and width):
         raise ValueError(f"{path}: has Tracker's Rotate filter, but not the size of the video")
     for degrees, is_mirrored in reversed(turns):
         labels, (height, width) = _turned_back(labels, (height, width), degrees)
         labels = [label._replace(x=width - label.x) for label in labels] if is_mirrored else labels
-    file = panel.findtext(
-        "property[@name='videoclip']/*/property[@name='video']/*/property[@name='path']", ""
-    )
     stored = StoredVideo.at(
         "" if is_picture(Path(file)) else file, (height, width) if height and width else None
     )
@@ -85,6 +86,12 @@ def _project(path: Path, content: bytes, video: LabelledVideo) -> LabelFile:
     ]
     labels = [label._replace(video=stored) for label in labels]
     return LabelFile("Tracker", labels, ", ".join(filter(None, remarks)))
+
+
+def _own_video(path: Path, stored: str) -> LabelledVideo:
+    """Find the video of a project where that says, or beside it."""
+    places = (path.parent / name for name in (stored, PureWindowsPath(stored).name))
+    return LabelledVideo(next(filter(os.path.isfile, places), None))
 
 
 def _turned_back(labels: list[Label], size: Size, degrees: int) -> tuple[list[Label], Size]:
