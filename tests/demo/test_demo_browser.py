@@ -548,6 +548,16 @@ def test_answers_go_on_while_a_correction_has_yet_to_spread(page):
 
 
 @pytest.mark.usefixtures("questioned")
+def test_a_download_waits_until_corrections_have_spread(page, tmp_path):
+    page.route("**/spread", lambda route: route.fulfill(json={}))
+    page.click("#stage")
+    wait(page, "#track:has-text('Spreading')")
+    download(page, "csv", tmp_path)
+    page.reload()
+    wait(page, "#track:has-text('All tracked')")
+
+
+@pytest.mark.usefixtures("questioned")
 def test_an_answer_that_is_taken_back_is_asked_for_again(page):
     press(page, "Shift+H")
     wait(page, '#stage[data-frame="5"]', "#review-count:text-is('1')")
