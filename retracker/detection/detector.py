@@ -19,7 +19,15 @@ from retracker.detection.conditions import Conditions, frames_to_measure, unfami
 from retracker.detection.crops import Image
 from retracker.detection.decoding import Candidates, decode
 from retracker.detection.files import Fields, read_fields, write_fields
-from retracker.detection.keyframes import corrected, credible, identified, offers, where_moved, with_offers
+from retracker.detection.keyframes import (
+    corrected,
+    credible,
+    identified,
+    of_corrections,
+    offers,
+    where_moved,
+    with_offers,
+)
 from retracker.detection.looking import Observer
 from retracker.detection.report import Report
 from retracker.detection.schedule import EVERY_FRAME, Schedule
@@ -320,6 +328,7 @@ class Detector(Finder):
         candidates = identified(candidates, given, self.settings.keyframes)
         points, confidence = decode(candidates, self.skeleton, self.settings.decoding)
         if given:
+            offered = of_corrections(offered, (points, confidence), size, self.settings.decoding.visible)
             offered = credible(offered, (points, confidence), size)
             guided = decode(with_offers(candidates, offered), self.skeleton, self.settings.decoding)
             points, confidence = where_moved((points, confidence), guided, offered, size)

@@ -35,6 +35,9 @@ class Offers(NamedTuple):
     def wins(self) -> Bool[np.ndarray, "T A P"]:
         return self.weight > 0.5
 
+    def only(self, stays: Bool[np.ndarray, "T A P"]) -> "Offers":
+        return self._replace(weight=self.weight * stays, confidence=self.confidence * stays)
+
 
 def identified(candidates: Candidates, given: Given, settings: KeyframeSettings) -> Candidates:
     """The animals in the order of the keyframes. It changes where they last touched before a keyframe.
@@ -108,7 +111,18 @@ def credible(offered: Offers, found: Positions, size: Size) -> Offers:
     corrections = np.take_along_axis(shifts, offered.keyframe, axis=0)
     is_unlike = abs(shifts - corrections) >= abs(corrections)
     stays = ~is_unlike | (offered.weight >= confidence) | _agree(points, offered.points, size)
-    return offered._replace(weight=offered.weight * stays, confidence=offered.confidence * stays)
+    return offered.only(stays)
+
+
+def of_corrections(offered: Offers, found: Positions, size: Size, visible: float) -> Offers:
+    """Withdraw the contradicting offers of keyframes at which the detector already shows the point.
+
+    Such a keyframe corrects nothing. Like the answer "right" in a review, it can only confirm.
+    """
+    points, confidence = found
+    agrees = _agree(points, offered.points, size)
+    was_right = np.take_along_axis(agrees & (confidence >= visible), offered.keyframe, axis=0)
+    return offered.only(agrees | ~was_right)
 
 
 def with_offers(candidates: Candidates, offered: Offers) -> Candidates:

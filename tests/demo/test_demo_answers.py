@@ -17,7 +17,7 @@ from retracker.demo.files import result_of
 from retracker.demo.questions import open_questions
 from retracker.demo.review import open_tracks
 from retracker.demo.session import Session, open_clip
-from retracker.detection.keyframes import Offers, corrected, credible, where_moved
+from retracker.detection.keyframes import Offers, corrected, credible, of_corrections, where_moved
 from retracker.detection.spreading import REACH
 from retracker.media.video import read_video, write_video
 from retracker.results import TrackResult
@@ -158,13 +158,22 @@ def test_an_offer_that_agrees_with_the_detector_costs_no_confidence(weight):
     )
 
 
+def two_frames(*values):
+    return np.reshape(values, (2, 1, 1))
+
+
+@pytest.mark.parametrize(("label", "confidence", "expected"), [(0, 0.9, 0), (0, 0.1, 40), (10, 0.9, 40)])
+def test_a_keyframe_that_the_detector_has_right_moves_no_other_frame(label, confidence, expected):
+    found = two_frames(0j, 0j), two_frames(confidence, 0.5)
+    offered = Offers(two_frames(label + 0j, 40), two_frames(1, 0.7), two_frames(1, 0.8), two_frames(0, 0))
+    offered = of_corrections(offered, found, (96, 128), visible=0.3)
+    assert corrected(found, offered, (96, 128))[0].ravel().tolist() == [label, expected]
+
+
 @pytest.mark.parametrize(
     ("offer", "confidence", "expected"), [(12, 0.95, 12), (40, 0.95, 0), (-10, 0.95, 0), (40, 0.5, 40)]
 )
 def test_a_sure_detector_gives_way_only_to_a_shift_like_the_keyframes(offer, confidence, expected):
-    def two_frames(*values):
-        return np.reshape(values, (2, 1, 1))
-
     found = two_frames(0j, 0j), two_frames(confidence, confidence)
     offered = Offers(two_frames(10 + 0j, offer), two_frames(1, 0.7), two_frames(1, 0.8), two_frames(0, 0))
     offered = credible(offered, found, (96, 128))
