@@ -4,6 +4,7 @@ import functools
 import glob
 import json
 import logging
+import os
 import shutil
 import zipfile
 from collections.abc import Callable, Iterator
@@ -64,6 +65,7 @@ class Autosave:
             "name": self._path.name,
             "folder": display_name(self._path.absolute().parent.name),
             "is_saved": self._saved == self._version(),
+            "is_written": os.path.exists(self._path),
             "error": self._error,
         }
 

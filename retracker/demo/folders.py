@@ -1,6 +1,7 @@
 """Opening a folder of videos, or another program's project, with the work that was saved on it."""
 
 import os
+from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import replace
 from datetime import datetime
@@ -16,7 +17,7 @@ from retracker.demo.clips import ListedVideo
 from retracker.demo.descriptions import UNREADABLE
 from retracker.demo.labelling import follow_scheme
 from retracker.demo.points import UserError
-from retracker.demo.project import DETECTOR, SUFFIX, Project
+from retracker.demo.project import DETECTOR, Project
 from retracker.demo.review import open_labels
 from retracker.demo.scheme import Scheme
 from retracker.demo.session import Session
@@ -28,13 +29,12 @@ from retracker.detection.merging import Statement, merged
 from retracker.media.files import existing_file, spare_of
 from retracker.media.folders import videos_below, videos_in
 from retracker.media.labels.formats import deeplabcut, read_label_file
+from retracker.media.labels.formats.project import PROJECT, project_file
 from retracker.media.labels.individuals import NO_ANIMAL
 from retracker.media.labels.queries import Labels
 from retracker.media.labels.reading import read_labels
 from retracker.media.labels.records import Label, LabelledVideo, Provenance, listed
 from retracker.media.labels.videos import find_video
-
-PROJECT = f"labels{SUFFIX}"
 
 
 class Contents(NamedTuple):
@@ -45,11 +45,6 @@ class Contents(NamedTuple):
     scheme: Scheme
     animal_at: dict[tuple, str]  # by ``_place``, if the labels do not name their animals
     remarks: list[str]
-
-
-def project_file(source: Path) -> Path:
-    """Where the work on a folder, or on a file of SLEAP, is kept."""
-    return source / PROJECT if source.is_dir() else source.with_suffix(SUFFIX)
 
 
 def results_folder(project: Path) -> Path:
@@ -87,8 +82,11 @@ def open_folder(workspace: Workspace, source: Path) -> tuple[Autosave, list[str]
         advice = "label a folder with some of them, and give the detector to retracker track"
         raise ValueError(f"{source}: has more than the {MAX_SESSIONS} videos that the app opens; {advice}")
     saved = project_file(source)
-    is_plain = source.is_dir() and not (source / deeplabcut.CONFIG).is_file()
-    sessions = {video: _list(workspace, video, source if is_plain else video.parent) for video in videos}
+    root = source / deeplabcut.VIDEOS if (source / deeplabcut.CONFIG).is_file() else source
+    sessions = {
+        video: _list(workspace, video, root if video.is_relative_to(root) else video.parent)
+        for video in videos
+    }
 
     workspace.scheme = scheme
     is_whole = True
@@ -226,8 +224,19 @@ def _contents(source: Path) -> Contents:
         remarks.append(f"{source}: {remark}")
     remarks += file.unreadable.values() if file else ()
     videos = list(dict.fromkeys(filter(None, found.values())))
+    videos += islice(_further_videos(source, videos), MAX_SESSIONS + 1)
     videos = videos or videos_in(source if source.is_dir() else source.parent)
     return Contents(videos, {found[stored] for stored in labelled}, scheme, animal_at, remarks)
+
+
+def _further_videos(project: Path, named: list[Path]) -> Iterator[Path]:
+    """Yield the videos in a project of DeepLabCut that it does not name, without its copies and drawings."""
+    folder = project / deeplabcut.VIDEOS
+    places = {video.resolve() for video in named}
+    copies = {folder / video.name for video in named}
+    for video in videos_below(folder):
+        if not (video.resolve() in places or video in copies or deeplabcut.DRAWN.fullmatch(video.stem)):
+            yield video
 
 
 def _numbered_animals(labels: list[Label]) -> dict[tuple, str]:

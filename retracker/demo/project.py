@@ -38,6 +38,7 @@ from retracker.detection.detector import Detector
 from retracker.media.files import archive_read
 from retracker.media.labels.formats.project import (
     ABOUT,
+    SUFFIX,
     VERSION,
     VIDEO,
     prefix_of,
@@ -47,7 +48,6 @@ from retracker.media.labels.formats.project import (
 from retracker.media.labels.individuals import NO_ANIMAL
 
 FORMAT = "retracker project"
-SUFFIX = ".retracker"
 SHARED_VERSION = 4  # the first with several videos, a scheme or a detector
 TRACKS, DETECTOR = "tracks.npz", "detector.safetensors"  # in the archive
 ARRAYS = (*TRACK_FIELDS, "known", "stale")

@@ -3,12 +3,12 @@
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import asdict, dataclass, replace
-from itertools import product
 from typing import Any
 from unicodedata import normalize
 
 from retracker.demo.points import UserError, checked_name
-from retracker.media.labels.individuals import NO_ANIMAL, point_name
+from retracker.media.labels.formats.project import named_roles
+from retracker.media.labels.individuals import NO_ANIMAL
 from retracker.media.labels.records import Edges, listed
 
 MAX_POINTS = 2000
@@ -40,8 +40,7 @@ class Scheme:
     @property
     def points(self) -> dict[Role, str]:
         """The name of each point, in the order of labelling."""
-        roles = [*product(self.animals or [""], self.parts), *product([NO_ANIMAL], self.landmarks)]
-        return {role: point_name(*role) if len(self.animals) > 1 else role[1] for role in roles}
+        return named_roles(self.animals, self.parts, self.landmarks)
 
     def updated(self, changes: Mapping[str, Any]) -> "Scheme":
         """A copy with the fields that a request or a file names. Raises UserError for invalid ones."""

@@ -44,17 +44,15 @@ from retracker.demo.files import (
     write_plot,
 )
 from retracker.demo.folders import (
-    PROJECT,
     new_home,
     open_folder,
-    project_file,
     results_folder,
     scheme_of,
     source_of,
 )
 from retracker.demo.middleware import OriginCheck, SaveFirst
 from retracker.demo.points import UserError, naming
-from retracker.demo.project import SUFFIX, Project, write_project
+from retracker.demo.project import Project, write_project
 from retracker.demo.requests import fit_choice, integer, json_body, query_numbers, receive
 from retracker.demo.responses import apply, changes_json, error_response, progress_of, send_and_delete
 from retracker.demo.results import Results
@@ -77,6 +75,7 @@ from retracker.media.folders import VIDEO_ENDINGS, videos_in
 from retracker.media.labels import MIN_CONFIDENCE
 from retracker.media.labels.formats import ENDINGS
 from retracker.media.labels.formats.deeplabcut import read_configuration
+from retracker.media.labels.formats.project import PROJECT, SUFFIX, project_file
 from retracker.media.labels.records import listed
 from retracker.media.video import read_frames
 from retracker.results import read_tracks

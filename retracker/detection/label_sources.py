@@ -19,6 +19,7 @@ from retracker.detection.labelled_frames import LabelledFrame
 from retracker.media.folders import is_result
 from retracker.media.labels.formats import read_label_file, unknown_format
 from retracker.media.labels.formats.arrays import MAX_DENSE_FRAMES, read_arrays
+from retracker.media.labels.formats.project import project_file
 from retracker.media.labels.individuals import named
 from retracker.media.labels.listed_images import inspect_listed
 from retracker.media.labels.queries import read_query_table
@@ -49,6 +50,7 @@ NOT_LEARNT = {
     Provenance.PREDICTED: "predictions are left out",
     Provenance.REJECTED: "labels that are marked as wrong are left out",
 }
+UNLISTED = "points that are not under Names are left out, as in the app"
 NO_LABEL = "frames without a label are left out"
 NO_CHANGE = "frames without a label are passed over, and keep any labels of other sources"
 NO_IMAGE = "frames are left out whose image cannot be read"
@@ -181,6 +183,10 @@ def _read_tracks_folder(root: Path) -> LabelFile:
     try:
         clips = TracksFolder(str(root)).clips
     except ValueError as error:
+        if project_file(root).is_file():
+            raise ValueError(
+                f"{root}: to learn the labels of the browser app, name {project_file(root)}"
+            ) from error
         hint = f"; {remedy}" if any(root.glob("*_tracks.npz")) else ""
         raise unknown_format(f"{error}, and is no project of DeepLabCut or dataset of COCO{hint}") from error
     if drawn := [clip.images for clip in clips if is_result(root / clip.images)]:
@@ -202,6 +208,9 @@ def _by_people(file: LabelFile) -> tuple[dict[StoredVideo, list[list[Label]]], l
     frames: dict[StoredVideo, dict[object, list[Label]]] = {}
     left_out: dict[tuple[str, str], None] = {}
     for label in file.labels:
+        if label.name in file.unlisted:
+            left_out[UNLISTED, label.name] = None
+            continue
         # A label that is marked as wrong takes back those of earlier sources.
         if label.part and label.provenance is not Provenance.PREDICTED:
             frames.setdefault(label.video, {}).setdefault(label.image or label.frame, []).append(label)

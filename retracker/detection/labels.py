@@ -21,6 +21,7 @@ from retracker.detection.label_sources import SourceFrame, read_source, title_of
 from retracker.detection.labelled_frames import LabelledFrame, LabelledFrames, SourceCount
 from retracker.detection.landmarks import distant_parts, independent_groups, still_parts
 from retracker.detection.merging import Frame, merged
+from retracker.media.labels.formats.project import project_file
 from retracker.media.labels.individuals import NO_ANIMAL
 from retracker.media.labels.naming import NOTHING, Known, folded, identified
 from retracker.media.labels.records import Edges, Label, LabelledVideo, StoredVideo, counted, listed
@@ -78,11 +79,21 @@ def read_labelled_frames(
         if isinstance(source, Path) or len(sources) > 1:
             name = str(source) if isinstance(source, Path) else IN_MEMORY
             counts.append(SourceCount(name, len(indices), sum(index < num_earlier for index in indices)))
-    remarks += frames.remarks()
+    remarks += frames.remarks() + _unread_work([Path(one) for one in sources if isinstance(one, str | Path)])
 
     labels = _with_landmarks(frames, known, landmarks, may_guess=may_guess)
     labels = replace(labels, remarks=(*remarks, *labels.remarks), sources=tuple(counts))
     return _with_edges(labels, edges).with_empty_frames(empty_frames)
+
+
+def _unread_work(sources: Sequence[Path]) -> list[str]:
+    """Name the files in which the browser app has saved its work on these sources, unless they are given."""
+    given = {source.resolve() for source in sources}
+    return [
+        f"The labels that the browser app keeps in {project} are not read; name that file to learn them."
+        for project in dict.fromkeys(map(project_file, sources))
+        if project.is_file() and project.resolve() not in given
+    ]
 
 
 def _with_edges(labels: LabelledFrames, edges: Edges) -> LabelledFrames:

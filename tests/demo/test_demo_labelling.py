@@ -306,6 +306,52 @@ def test_deeplabcuts_labels_are_read_for_a_video_that_comes_later(start, tmp_pat
         ]
 
 
+def test_videos_that_were_put_into_a_project_of_deeplabcut_open_too(start, tmp_path):
+    deeplabcut(tmp_path, "day1")
+    for name in ("day2", "june/day1", "day1DLC_resnet50_walkshuffle1_500_labeled"):
+        film(tmp_path / f"videos/{name}.mp4", 30)
+    with start(tmp_path) as client:
+        counts = {name: len(frames) for name, frames in overview(client)[1].items()}
+    assert counts == {"day1.mp4": 2, "day2.mp4": 0, "june/day1.mp4": 0}
+
+
+def test_a_project_is_not_called_written_before_the_first_edit(start, tmp_path):
+    deeplabcut(tmp_path, "day1")
+    with start(tmp_path) as client:
+        assert not client.get("/api/workspace").json()["autosave"]["is_written"]
+        label_video(client, 0)
+        assert client.get("/api/workspace").json()["autosave"]["is_written"]
+
+
+def test_a_part_that_was_taken_from_the_names_is_not_learnt_from_the_project(client, two_videos):
+    set_scheme(client, parts=["nose"])
+    labels = read_labelled_frames([saved(two_videos[0], with_videos=True)])
+    assert labels.parts == ("nose",)
+    assert "as in the app (tail)" in " ".join(labels.remarks)
+
+
+def test_a_part_of_the_names_that_has_no_label_is_named(client, two_videos):
+    set_scheme(client, parts=["nose", "tail", "neck"])
+    labels = read_labelled_frames([saved(two_videos[0], with_videos=True)])
+    assert "labelled in no frame (neck)" in " ".join(labels.remarks)
+
+
+@pytest.mark.parametrize("further", [[], ["labels.retracker"]])
+def test_learning_a_project_names_the_apps_work_on_it_unless_that_is_given(start, tmp_path, further):
+    deeplabcut(tmp_path, "day1")
+    with start(tmp_path) as client:
+        label_video(client, 0)
+    labels = read_labelled_frames([tmp_path, *(tmp_path / name for name in further)])
+    assert ("labels.retracker are not read" in " ".join(labels.remarks)) == (not further)
+
+
+def test_learning_the_apps_folder_is_refused_with_its_project(start, folder):
+    with start(folder) as client:
+        label_video(client, 0)
+    with pytest.raises(ValueError, match=r"name .*labels\.retracker"):
+        read_labelled_frames([folder])
+
+
 def test_undo_cannot_remove_the_labels_that_a_project_was_opened_with(start, tmp_path):
     deeplabcut(tmp_path, "day1", frames=(1, 3))
     with start(tmp_path) as client:

@@ -96,7 +96,7 @@ export class Videos {
     $("batch-pace").textContent = `${counted(busy.length, "video")} to track${this.secondsLeft ? `: about ${duration(this.secondsLeft)}` : ""}`;
     $("videos").hidden = !this.isStudy && !withFrames;
     $("videos-count").textContent = list.length;
-    $("autosave").textContent = !autosave ? "" : autosave.error || `${autosave.is_saved ? "Saved in" : "Saving to"} ${autosave.folder}/${autosave.name}`;
+    $("autosave").textContent = autosave ? savingWords(autosave) : "";
     $("autosave").classList.toggle("bad", Boolean(autosave?.error));
     const warning = list.find((video) => video.session === session)?.warning ?? "";
     renew($("video-warning"), warning, () => (warning ? [warning] : []));
@@ -127,6 +127,13 @@ export class Videos {
       make("div", { className: "chips" }, ...chips),
     ];
   }
+}
+
+function savingWords(autosave) {
+  const path = `${autosave.folder}/${autosave.name}`;
+  if (autosave.error) return autosave.error;
+  if (!autosave.is_saved) return `Saving to ${path}`;
+  return autosave.is_written ? `Saved in ${path}` : `Your work will be saved in ${path}`;
 }
 
 function statusOf(video, withState) {

@@ -120,6 +120,7 @@ class LabelFile(NamedTuple):
     unpack_video: Callable[[StoredVideo], Path] | None = None  # if the file holds its videos
     edges: Edges = ()
     empty_frames: Sequence[Label] = ()  # one without a part for each frame that is said to show no animal
+    unlisted: frozenset[str] = frozenset()  # names of points that may be tracked, but are not to be learnt
 
 
 TableReader = Callable[[Sheet, "LabelledVideo"], LabelFile]

@@ -4,17 +4,19 @@ import atexit
 import json
 import shutil
 import zipfile
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from functools import partial
+from itertools import product
 from math import nan
 from operator import index
 from pathlib import Path, PureWindowsPath
 from tempfile import mkdtemp
 from typing import Any
+from unicodedata import normalize
 
 from retracker.media.files import BROKEN_ARCHIVE, archive_read
 from retracker.media.labels.containers import DAMAGED, members_of
-from retracker.media.labels.individuals import parts_of
+from retracker.media.labels.individuals import NO_ANIMAL, parts_of, point_name
 from retracker.media.labels.records import (
     Label,
     LabelFile,
@@ -27,6 +29,8 @@ from retracker.media.labels.records import (
 from retracker.media.track_files import distinct
 
 VERSION = 5
+SUFFIX = ".retracker"
+PROJECT = f"labels{SUFFIX}"  # of a folder
 ABOUT, VIDEO = "project.json", "film"  # in the archive; the video has its suffix, too
 
 
@@ -72,6 +76,19 @@ def roles_of(points: list[dict[str, Any]]) -> list[tuple[str | None, str]]:
     return list(zip(individuals, parts, strict=True))
 
 
+def named_roles(
+    animals: Sequence[str], parts: Sequence[str], landmarks: Sequence[str]
+) -> dict[tuple[str, str], str]:
+    """Name each individual and part of a scheme, in the order of labelling."""
+    roles = [*product(animals or [""], parts), *product([NO_ANIMAL], landmarks)]
+    return {role: point_name(*role) if len(animals) > 1 else role[1] for role in roles}
+
+
+def project_file(source: Path) -> Path:
+    """Where the work on a folder, or on a file of SLEAP, is kept."""
+    return source / PROJECT if source.is_dir() else source.with_suffix(SUFFIX)
+
+
 def prefix_of(n: int) -> str:
     return f"{n + 1}/" if n else ""
 
@@ -100,13 +117,31 @@ def _labels(path: Path, about: dict[str, Any]) -> LabelFile:
     with zipfile.ZipFile(path) as archive:
         stored = {video: video_member(archive, prefix) for video, prefix in prefixes.items()}
     members = {video: member for video, member in stored.items() if member}
+    scheme = about.get("scheme", {})
+    given = {normalize("NFC", label.part) for label in labels}
+    unlabelled = [part for key in ("parts", "landmarks") for part in scheme.get(key, ()) if part not in given]
+    left_out = {"the fixed points": fixed, "the parts that are labelled in no frame": unlabelled}
     return LabelFile(
         "ReTracker's app",
         labels,
-        f"without the fixed points ({listed(fixed)})" if fixed else "",
+        ", ".join(f"without {what} ({listed(names)})" for what, names in left_out.items() if names),
         unpack_video=partial(_unpack, path, members) if len(members) == len(prefixes) else None,
-        edges=tuple((str(one), str(other)) for one, other in about.get("scheme", {}).get("edges", ())),
+        edges=tuple((str(one), str(other)) for one, other in scheme.get("edges", ())),
+        unlisted=_unlisted(labels, scheme),
     )
+
+
+def _unlisted(labels: list[Label], scheme: dict[str, Any]) -> frozenset[str]:
+    """Name the points that are not under the app's Names, unless none of the labelled ones is."""
+    roles = named_roles(*(scheme.get(key, ()) for key in ("animals", "parts", "landmarks")))
+    names = set(roles.values())
+    points = {
+        (normalize("NFC", one.name), (one.individual, normalize("NFC", one.part)))
+        for one in labels
+        if one.part
+    }
+    kept = {name for name, role in points if name in names or role in roles}
+    return frozenset(name for name, _ in points if kept and name not in kept)
 
 
 def _anchors(point: dict[str, Any], common: Label) -> Iterator[Label]:
