@@ -7,6 +7,7 @@ from hashlib import sha256
 from math import isnan
 from pathlib import Path
 
+from retracker.detection.label_media import tracked_video
 from retracker.detection.label_sources import SourceFrame
 from retracker.detection.merging import Statement
 from retracker.media.labels.records import Label, LabelledVideo, counted
@@ -55,13 +56,14 @@ class DistinctFrames:
         return [f"{remark} ({counted(names)})." for remark, names in self._noted.items()]
 
     def video_for(self, source: Path) -> LabelledVideo:
-        """Find the video of a later file that names none: the one of its name, or else the only one."""
+        """Find the video of a later table or result: the one of its name, or else the only one."""
         shown_in = (Path(frame.bare.recording) if frame.whole else frame.bare.video for frame in self.frames)
         # Two sources may reach one file by different paths.
         by_place = {one.resolve() if isinstance(one, Path) else one: one for one in dict.fromkeys(shown_in)}
         videos = list(by_place.values())
         files = [video for video in videos if isinstance(video, Path) and video.is_file()]
-        namesakes = [video for video in files if video.stem == source.stem]
+        name = tracked_video(source).name or source.stem
+        namesakes = [video for video in files if video.stem == name]
         candidates = namesakes or (files if len(videos) == 1 else [])
         return LabelledVideo(candidates[0] if len(candidates) == 1 else None)
 

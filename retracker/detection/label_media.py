@@ -49,7 +49,7 @@ class SourceMedia:
         self._doubts: dict[str, tuple[Path, ...]] = {}  # the namesakes of files that were not found
         self._missing: dict[str, None] = {}
         self._lacks_own_video = False
-        self._tracked = _tracked_video(self.path)
+        self._tracked = tracked_video(self.path)
         # The video of labels that name none, and whether it is a guess.
         self.default, self._is_guessed = (self.given, False) if source is None else self._default_video()
 
@@ -68,7 +68,12 @@ class SourceMedia:
                 videos[stored] = self.default
                 self._guesses[f"{_called(stored)} is taken to be {_name_of(self.default)}"] = None
             elif self._is_guessed and not stored.name and videos[stored] is self.default:
-                self._guesses[f"its labels are taken to be of {_name_of(self.default)}"] = None
+                origin = (
+                    f", though they were made on {self._tracked.path}"
+                    if self._is_unlike(self.default)
+                    else ""
+                )
+                self._guesses[f"its labels are taken to be of {_name_of(self.default)}{origin}"] = None
         self._note_surprises(videos)
         return videos
 
@@ -146,7 +151,7 @@ class SourceMedia:
         """That of a file's labels that name none, and whether users must be told of the choice."""
         is_named_otherwise = are_of_one_series(self.path.stem, self.given.stem)
         if self.given != NO_VIDEO and self.is_alone:
-            return self.given, is_named_otherwise or self._tracked.name not in ("", self.given.stem)
+            return self.given, is_named_otherwise or self._is_unlike(self.given)
         beside = video_named(self.path.stem, self.path.parent) or _folder_beside(self.path)
         beside = beside or (self.given.place and video_named(self.path.stem, self.given.place.parent))
         if beside is not None and not is_result(beside):  # else the tracks are drawn on it
@@ -162,13 +167,21 @@ class SourceMedia:
             return NO_VIDEO, False
         if match.file is not None:
             return LabelledVideo(match.file), True
-        is_of_other_video = self.given.path is not None and self._tracked.name not in ("", self.given.stem)
+        is_of_other_video = self.given.path is not None and self._is_unlike(self.given)
         if self.given != NO_VIDEO and not (is_of_other_video or is_named_otherwise):
             return self.given, True
         films = [] if self._tracked.name else self.folder.video_files()
         if self.is_alone and len(films) == 1 and not are_of_one_series(self.path.stem, films[0].stem):
             return LabelledVideo(films[0]), True
         return NO_VIDEO, False
+
+    def _is_unlike(self, video: LabelledVideo) -> bool:
+        """Tell whether the source is a result that names another video, as day1/top.mp4 for day2/top.mp4."""
+        if self._tracked.name not in ("", video.stem):
+            return True
+        return video.place is not None and are_of_one_series(
+            folder_of(self._tracked.path), video.place.parent.name
+        )
 
     def _video_nearby(self, stored: StoredVideo, by_video: ByVideo, file: LabelFile) -> LabelledVideo:
         """A video that the source holds, that was given, or that lies where the source says or near it."""
@@ -248,12 +261,17 @@ def _folder_beside(source: Path) -> Path | None:
     return folder if source.is_file() and folder.is_dir() else None
 
 
-def _tracked_video(source: Path) -> StoredVideo:
-    """The video that a result was tracked in, as seen from the result; nameless for another source."""
+def tracked_video(source: Path) -> StoredVideo:
+    """The video that a result was tracked in, as seen from the result; nameless for another source.
+
+    A download of the browser app knows only what the video was called there.
+    """
     if not (is_npz(source) and source.is_file()):
         return StoredVideo()
     with open_npz(source, "tracks") as stored:
-        return StoredVideo.at(str(stored["source"])) if "source" in stored else StoredVideo()
+        is_tracked = "confidence" in stored  # labels may hold their frames under "video"
+        paths = [str(stored[key]) for key in ("source", "video") if key in stored and is_tracked]
+    return StoredVideo.at(next(filter(None, paths), ""))
 
 
 def _called(stored: StoredVideo) -> str:

@@ -121,6 +121,32 @@ def test_a_copy_of_an_extracted_image_is_the_same_frame(tmp_path):
     assert frame.points[0, 0].tolist() == [19, 13]
 
 
+def downloaded(folder, video):
+    """Write a result as the browser app does: with the name of its video, but without the way to it."""
+    arrays = {"tracks": np.ones((2, 1, 2)), "visible": np.ones((2, 1)), "confidence": np.ones((2, 1))}
+    (path := folder / "Downloads/result.npz").parent.mkdir()
+    np.savez(path, **arrays, queries=[[0.0, 5, 5]], names=["nose"], video=video)
+    return path
+
+
+@pytest.mark.parametrize("given", [None, "day2/top.mp4"])
+def test_a_downloaded_result_corrects_no_other_video(tmp_path, given):
+    deeplabcut(tmp_path / "project", "a")
+    sources = [tmp_path / "project", downloaded(tmp_path, "day1/top.mp4")]
+    with pytest.raises(ValueError, match=r"is missing \(day1/top\.mp4\)"):
+        read_labelled_frames(sources, given and film(tmp_path / given))
+
+
+@pytest.mark.parametrize(("name", "place"), [("day1/top.mp4", "rec"), ("b.mp4", None)])
+def test_a_downloaded_result_finds_its_video_by_name(tmp_path, name, place):
+    for row, stem in ((12, "a"), (20, "b")):
+        deeplabcut(tmp_path / "project", stem, row=row)
+    for day in ("day1", "day2"):
+        film(tmp_path / "rec" / day / "top.mp4", 30)
+    sources = [tmp_path / "project", downloaded(tmp_path, name)]
+    assert read_labelled_frames(sources, place and tmp_path / place).frames[-1].video.match(name)
+
+
 def labels_at(path):
     np.savez(path, tracks=np.ones((NUM_FRAMES, 1, 2)), visible=np.ones((NUM_FRAMES, 1)), names=["nose"])
 
