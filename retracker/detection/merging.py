@@ -211,13 +211,15 @@ def _places(
     others = [place for place in present if place not in named]
     outlines = Outlines([frame[place] for place in others])
     num_parts = max((len(positions_of(frame[place])) for place in others), default=0)
+    given_anew = {body.individual for body in bodies if _is_given_anew(body, frame)}
 
     places: list[tuple[str | int, str | int]] = []
     num_present = len(present)
     next_number = 1 + max((place for place in frame if isinstance(place, int)), default=0)
     for body in bodies:
         if body.individual and (body.individual in (NO_ANIMAL, *present) or not _is_labelled(body.cells)):
-            _check_owner(body, frame, others, outlines, length_px)
+            staying = [place for place in present if place != body.individual and place not in given_anew]
+            _check_owner(body, frame, staying, length_px)
             places.append((body.individual, body.individual))
             continue
         match: str | int | None = None
@@ -265,22 +267,26 @@ def _match(
     )
 
 
-def _check_owner(
-    body: LabelledBody, frame: Frame, others: Sequence[str | int], outlines: Outlines, length_px: float
-) -> None:
+def _is_given_anew(body: LabelledBody, frame: Frame) -> bool:
+    """Tell whether a body states most of what the animal of its name has in a frame."""
+    placed = {part for part, label in frame.get(body.individual or "", {}).items() if label.has_position}
+    return 2 * len(placed & body.cells.keys()) > len(placed)
+
+
+def _check_owner(body: LabelledBody, frame: Frame, others: Sequence[str | int], length_px: float) -> None:
     """Raise ValueError for a correction that lies on another animal: a detector names animals by position."""
     own = {} if body.individual == NO_ANIMAL else frame.get(str(body.individual), {})
     changes = {part: label for part, label in body.cells.items() if part in own and label.has_position}
     if not (changes and others):
         return
-    to_others = outlines.distances(changes).mean(0)
+    to_others = Outlines([frame[place] for place in others]).distances(changes).mean(0)
     to_own = Outlines([own]).distances(changes).mean()
     if to_others.min() < SAME * length_px < to_own / CLEARLY:
         other = others[int(to_others.argmin())]
         raise ValueError(
             f"has {listed(label.name for label in changes.values())} on the animal that an earlier source "
             f"calls {other if isinstance(other, str) else 'otherwise'}: call the animals the same in both, "
-            "or give all animals of that frame in the later source"
+            "or give that whole frame in the later source"
         )
 
 

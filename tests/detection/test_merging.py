@@ -123,6 +123,7 @@ def test_a_correction_that_moves_farther_than_the_body_is_long_is_named():
         ([pair(2) + body("ann"), [at("nose", 10 + 25j)]], "of which it is not clear"),
         ([body("mouse"), [at("nose", 11 + 11j, "individual1")]], "has individual1 where an earlier source"),
         ([pair(), [at("nose", 61 + 10j, "ann")]], "has nose on the animal that an earlier source calls bob"),
+        ([pair(), [at("nose", 61 + 10j, "ann"), at("nose", 11 + 10j, "bob")]], "an earlier source calls bob"),
         ([pair(), body("cy", 0)], "frame 1 has cy where an earlier source has ann"),
         ([[*pair(), at("nose", 5j, "ann")]], "frame 1 has several labels of ann_nose"),
         ([[*body(), at("nose", 5j)]], "frame 1 has several labels of nose"),
@@ -152,6 +153,11 @@ def test_a_point_of_a_further_animal_joins_a_labelled_frame(earlier, expected, i
     individual, part = (None, "animal3_nose") if is_from_table else ("animal3", "nose")
     later = [at(part, PLACES[2], individual, name="animal3_nose")]
     assert counts(read(earlier, later)) == expected | {"animal3": 1}
+
+
+def test_a_whole_frame_may_exchange_two_animals():
+    exchanged = body("ann", 1) + body("bob", 0)
+    assert cells(read(pair(), exchanged)) == cells(read(exchanged))
 
 
 def test_a_sniffing_nose_stays_with_its_animal():
