@@ -10,12 +10,13 @@ from math import dist, nan
 from pathlib import Path, PureWindowsPath
 from typing import Any
 from unicodedata import normalize
+from weakref import WeakKeyDictionary
 
 from magicgui import magic_factory
 from napari.layers import Image, Points
 from napari.utils.notifications import show_info, show_warning
 
-from retracker.media.image import stored_orientation, upright_position, write_image
+from retracker.media.image import image_size, stored_orientation, upright_position, write_image
 from retracker.media.labels import MIN_CONFIDENCE
 from retracker.media.labels.formats import deeplabcut
 from retracker.media.labels.formats.deeplabcut import TRACKED, TRACKED_SUMS
@@ -37,6 +38,9 @@ NO_PROJECT = (
 Point = tuple[str, str]  # an individual and a part
 Rows = dict[str, dict[Point, Label]]  # of a table, by the folder and the name of their picture
 
+# What each layer has saved. Such a point that it lacks later was deleted.
+_saved_from: WeakKeyDictionary[Points, Rows] = WeakKeyDictionary()
+
 
 @magic_factory(
     call_button="Save images and labels",
@@ -55,7 +59,8 @@ def save_training_frames(
 ) -> None:
     """Save labelled frames in the film's folder of ``labeled-data``, and their labels in ``CollectedData``.
 
-    Labels of other frames stay, and so do a person's labels of frames that the layer has only tracked.
+    Labels of other frames stay, and so do a person's labels of frames that the layer has only tracked,
+    and of points that it has never saved.
     Raises ValueError if the layers are not those of a project.
     """
     if film is None or keypoints is None or "root" not in film.metadata or keypoints.ndim != 3:
@@ -63,6 +68,7 @@ def save_training_frames(
     dataset = Dataset.of(film, keypoints)
     labels = [label for label in labels_of(keypoints, film, now=()) if label.provenance in SHOWN]
     dataset.check_points(labels, keypoints.name)
+    dataset.check_uncropped()
     placed = [label for label in labels if label.provenance is Provenance.PLACED]
     accepted = dataset.rows([*placed, *(label for label in labels if label.confidence >= min_confidence)])
 
@@ -77,7 +83,13 @@ def save_training_frames(
         raise ValueError(f"{keypoints.name}: has no labels that are not in the project already.")
 
     still_tracked = {picture: row for picture, row in tracked_earlier.items() if picture not in by_person}
-    dataset.save(earlier | tracked | by_person, still_tracked | tracked)
+    saved = _saved_from.setdefault(keypoints, {})
+    completed = {
+        picture: _without(earlier[picture], saved.get(picture, {})) | by_person[picture]
+        for picture in kept & by_person.keys()
+    }
+    dataset.save(earlier | tracked | by_person | completed, still_tracked | tracked)
+    saved |= by_person
     show_info(
         f"Saved {len(by_person)} frames that you labelled or corrected, and {len(tracked)} tracked ones with "
         f"a confidence of {min_confidence:g} or more, in {dataset.folder}"
@@ -115,16 +127,30 @@ class Dataset:
                     f"{layer}: {point_name(individual, part)!r} is none of the project's bodyparts."
                 )
 
+    def check_uncropped(self) -> None:
+        """Raises ValueError if the project has cropped the images, whose labels then count from the crop."""
+        videos = deeplabcut.read_configuration(self.folder.parents[1] / deeplabcut.CONFIG).videos
+        has_crop = any(video.crop and video.name == normalize("NFC", self.folder.name) for video in videos)
+        if has_crop and any(image_size(image) != self.film.size() for image in self.folder.glob("img*.png")):
+            raise ValueError(
+                f"{self.folder}: its images are cropped, so labels of the whole video do not fit them; "
+                "add a copy of the video to the project under another name, and save the labels for that."
+            )
+
     def rows(self, labels: Iterable[Label]) -> Rows:
         """The labels that have a position. Those of the film belong to the pictures of their frames."""
         rows: Rows = {}
         digits = len(str(self.film.declared() - 1))  # as napari-deeplabcut names them
         own = normalize("NFC", self.folder.name)
+        # DeepLabCut itself may have given a frame's number more digits.
+        images = sorted(self.folder.glob("img*.png"))
+        extracted = {int(one.stem[3:]): one.name for one in images if one.stem[3:].isdecimal()}
         for label in labels:
             if label.image:
                 picture = f"{folder_of(label.image)}/{PureWindowsPath(label.image).name}"
             else:
-                picture = f"{own}/img{int(label.frame):0{digits}d}.png"
+                t = int(label.frame)
+                picture = f"{own}/" + extracted.get(t, f"img{t:0{digits}d}.png")
             row = rows.setdefault(picture, {})
             if label.has_position:
                 row[_point(label.individual, label.part)] = label
@@ -235,6 +261,10 @@ def _as_stored(label: Label) -> Label:
 def _point(individual: str | None, part: str) -> Point:
     """As the reader of tables spells it."""
     return normalize("NFC", individual or "").strip(), normalize("NFC", part).strip()
+
+
+def _without(row: dict[Point, Label], other: dict[Point, Label]) -> dict[Point, Label]:
+    return {point: label for point, label in row.items() if point not in other}
 
 
 def _are_same(row: dict[Point, Label], other: dict[Point, Label]) -> bool:

@@ -247,6 +247,31 @@ def test_a_copy_of_the_csv_is_not_taken_for_another_scorer(project):
     assert project.save(project.layer(by_person=[3])).index.tolist() == [1, 3]
 
 
+def test_a_frame_that_was_extracted_with_more_digits_is_not_saved_twice(project):
+    project.save(project.layer(by_person=[1]))
+    (project.folder / "img003.png").write_bytes((project.folder / "img1.png").read_bytes())
+    project.save(project.layer(by_person=[3]))
+    assert not (project.folder / "img3.png").exists()
+
+
+@pytest.mark.parametrize("is_same_layer", [False, True])
+def test_a_layer_removes_only_the_labels_that_it_has_saved(project, is_same_layer):
+    project.save(first := project.layer(by_person=[1]))
+    points = first if is_same_layer else project.layer(by_person=[1])
+    points.selected_data = {1}
+    points.remove_selected()
+    assert np.isnan(project.save(points)["tail"]["x"][1]) == is_same_layer
+
+
+def test_labels_of_the_whole_video_are_not_saved_among_cropped_images(project):
+    (project.folder.parents[1] / "config.yaml").write_text(
+        "video_sets:\n  clip.mp4:\n    crop: 5, 55, 5, 35\n"
+    )
+    Picture.new("RGB", (50, 30)).save(project.folder / "img1.png")
+    with pytest.raises(ValueError, match="its images are cropped"):
+        project.save(project.layer(by_person=[1]))
+
+
 def test_the_table_spells_the_folder_as_the_disk_does(project, film):
     folder = project.folder.rename(project.folder.with_name("Zoe\u0308"))
     for t in (1, 3):
