@@ -218,8 +218,9 @@ def _doubts(result: VideoTracks) -> tuple[Bool[np.ndarray, "T N"], dict[Why, Boo
     is_exempt = given | is_settled | (~visible & ((confidence == 0) | _outside(result)))
     jumps = _jumps(result)
     lacks_speed = np.roll(starts, 1, axis=0)
-    for ago in (1, 2):  # a step from or to a corrected position is no motion
-        lacks_speed[ago:] |= is_settled[:-ago]
+    is_unmeasured = is_settled | (~visible & (confidence == 0))
+    for ago in (1, 2):  # a step from or to a corrected or an unknown position is no motion
+        lacks_speed[ago:] |= is_unmeasured[:-ago]
     signs = {
         Why.CONTRADICTION: _disputed(result, given, jumps),
         Why.HIDDEN: ~visible,
@@ -288,6 +289,8 @@ def _jumps(result: VideoTracks) -> Bool[np.ndarray, "T N"]:
     xy = result.tracks.numpy()
     step = np.diff(xy, axis=0, prepend=xy[:1])
     previous = np.concatenate([step[:1], step[:-1]])
+    if len(step) > 2:  # the first step has only the next one to go by
+        previous[1] = step[2]
     return _lengths(step - previous) > _apart_px(result) + _lengths(previous)
 
 

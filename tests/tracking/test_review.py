@@ -95,6 +95,17 @@ def test_a_jump_is_listed_but_steady_speed_is_not(result):
     assert spans(result) == [(1, 20, 20, Why.JUMP)]
 
 
+def test_a_detected_point_that_is_fast_from_the_start_does_not_jump(result):
+    result.tracks[:, 0, 0] *= 9
+    assert spans(replace(result, queries=None)) == []
+
+
+def test_the_step_out_of_frames_that_are_not_tracked_is_no_jump(result):
+    result.visible[10:20, 0], result.confidence[10:20, 0] = False, 0
+    result.tracks[10:20, 0] = result.tracks[9, 0]
+    assert spans(result) == []
+
+
 def test_a_keyframe_ends_a_stretch(result):
     result.confidence[10:, 0] = 0.7
     result.confidence[10, 0] = 0.3
