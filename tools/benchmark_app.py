@@ -85,6 +85,7 @@ def measure(folder: Path, detector: Path) -> str:
             ask(videos[0])
             ask(f"{videos[0]}/frames/0")
             first_page = time.perf_counter() - started
+            ask(f"{videos[0]}/ruler", {"ends": [[0, 0], [9, 0]], "length": 1, "unit": "cm"})
             ask(f"{videos[0]}/camera", {"apply": True}, "POST")  # every video is in the project file
             for video in videos[:NUM_VISITED]:
                 label(video, 0)

@@ -110,7 +110,9 @@ def _take(session: Session, result: TrackResult, scheme: Scheme, renamed: Mappin
             labels[n].append(session.clip.anchor(int(t), x, y))
     tracks = [(name, tuple(labels[n]), _through(labels[n], entries[:, n])) for n, name in enumerate(names)]
     individuals, parts = zip(*roles, strict=True)
-    session.add_tracks(tracks, Kind.DETECTED, individuals, parts, detection=None, exchanges=())
+    added = session.add_tracks(tracks, Kind.DETECTED, individuals, parts, detection=None, exchanges=())
+    # All videos export their points in the detector's order, whichever were labelled first.
+    session.edit(points={key: session.points[key] for key in added} | session.points)
     session.forget_history()  # undoing an answer must not bring back the earlier tracks
 
 

@@ -22,18 +22,33 @@ def same_camera(workspace: Workspace, session: Session, pattern: str) -> list[Se
     return others
 
 
-def share_scale(workspace: Workspace, session: Session, others: list[Session]) -> None:
-    """Give other videos the scale and the axes of one, without loading them."""
-    ruler, measuring = session.work.ruler, session.work.measuring
-    if measuring.followed:
+def shared_settings(session: Session) -> list[str]:
+    """Name what a video can give to others. Raises UserError if that is nothing."""
+    work = session.work
+    if work.measuring.followed:
         raise UserError("an origin that follows a point belongs to its own video", HTTPStatus.CONFLICT)
+    names = [name for name, value in (("scale", work.ruler), ("axes", work.measuring.axes)) if value]
+    if not names:
+        advice = "set them here first, or press this button in a video that has them"
+        raise UserError(f"this video has neither a scale nor axes: {advice}", HTTPStatus.CONFLICT)
+    return names
+
+
+def share_scale(workspace: Workspace, session: Session, others: list[Session]) -> None:
+    """Give other videos the scale and the axes of one, without loading them. They keep what it lacks."""
+    ruler, measuring = session.work.ruler, session.work.measuring
     for other in others:
         other.check_idle()
     for other in others:
         with other.lock:
             if other.is_loaded:
-                other.edit(ruler=ruler, measuring=replace(other.work.measuring, axes=measuring.axes))
+                own = other.work
+                axes = measuring.axes or own.measuring.axes
+                other.edit(ruler=ruler or own.ruler, measuring=replace(own.measuring, axes=axes))
                 continue
             about = other.stored or workspace.store.blank(other)
-            chosen = about["measuring"] | {"axes": measuring.to_json()["axes"]}
-            other.stored = about | {"ruler": ruler and ruler._asdict(), "measuring": chosen}
+            stored_axes = measuring.to_json()["axes"] or about["measuring"].get("axes")
+            other.stored = about | {
+                "ruler": ruler._asdict() if ruler else about["ruler"],
+                "measuring": about["measuring"] | {"axes": stored_axes},
+            }

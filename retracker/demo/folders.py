@@ -273,12 +273,16 @@ def _place(label: Label) -> tuple:
 
 
 def _with_animals(labels: Labels, scheme: Scheme, animal_at: dict[tuple, str]) -> Labels:
-    """The labels under the scheme's names, as far as it has them."""
+    """The labels under the scheme's names and in its order, as far as it has them."""
     names = scheme.points
     roles = [(animal_at.get(_place(label), label.individual or ""), label.part) for label in labels.records]
+    ranks = {role: rank for rank, role in enumerate(names)}
+    order = sorted(range(len(roles)), key=lambda n: ranks.get(roles[n], len(ranks)))
     return replace(
         labels,
-        names=tuple(names.get(role, label.name) for role, label in zip(roles, labels.records, strict=True)),
-        individuals=tuple(individual for individual, _ in roles),
-        parts=tuple(part for _, part in roles),
+        queries=labels.queries[order],
+        records=tuple(labels.records[n] for n in order),
+        names=tuple(names.get(roles[n], labels.records[n].name) for n in order),
+        individuals=tuple(roles[n][0] for n in order),
+        parts=tuple(roles[n][1] for n in order),
     )

@@ -9,11 +9,11 @@ from retracker.demo.batch import KeyframeRows
 from retracker.demo.files import tracked_result
 from retracker.demo.labelling import points_of
 from retracker.demo.points import Kind, point_names
+from retracker.demo.questions import share_unanswered
 from retracker.demo.results import Result, Results
 from retracker.demo.scheme import Scheme
 from retracker.demo.session import Session
 from retracker.demo.store import share_detected, without_tracks
-from retracker.results.review import doubtful_mask
 
 
 class State(StrEnum):
@@ -118,8 +118,8 @@ def _measure_doubt(session: Session) -> None:
     with session.lock:
         if not (session.is_loaded and session.is_stored and session.is_detected):
             return
-        tracks = tracked_result(session)
-    mask = doubtful_mask(tracks)
+        tracks, points = tracked_result(session), session.points
+    share = share_unanswered(tracks, points)
     with session.lock:
         if session.stored is about:
-            session.stored = about | {"doubtful": int(mask.count_nonzero()) / max(1, mask.numel())}
+            session.stored = about | {"doubtful": share}

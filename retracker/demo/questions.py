@@ -23,6 +23,20 @@ def open_questions(session: Session) -> list[Question]:
         if not (points := session.points):
             return []
         result = tracked_result(session)
+    questions = _grouped(_open_stretches(result, points), points)
+    return sorted(questions, key=lambda question: -sum(part.expected_errors for part in question))
+
+
+def share_unanswered(result: TrackResult, points: Mapping[int, Point]) -> float:
+    """Find the share of the positions of a ``tracked_result`` that are doubtful and have no answer."""
+    frames = np.asarray(frame_numbers(result))
+    stretches = [one for one in _open_stretches(result, points) if one.other is None]
+    starts = frames.searchsorted([one.first for one in stretches])
+    stops = frames.searchsorted([one.last for one in stretches], side="right")
+    return int((stops - starts).sum()) / max(1, result.visible.numel())
+
+
+def _open_stretches(result: TrackResult, points: Mapping[int, Point]) -> list[DoubtfulStretch]:
     keys = list(points)
     stretches = [
         replace(
@@ -31,8 +45,7 @@ def open_questions(session: Session) -> list[Question]:
         for stretch in doubtful_stretches(_before_hiding(result, list(points.values())))
     ]
     checked = _checked_frames(list(points.values()))
-    questions = _grouped([one for one in stretches if not _is_answered(one, points, checked)], points)
-    return sorted(questions, key=lambda question: -sum(part.expected_errors for part in question))
+    return [one for one in stretches if not _is_answered(one, points, checked)]
 
 
 def _before_hiding(result: TrackResult, points: Sequence[Point]) -> TrackResult:

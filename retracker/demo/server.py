@@ -29,7 +29,7 @@ from torch import nn
 from retracker import host
 from retracker.demo.archives import write_archive
 from retracker.demo.autosave import Autosave, claimed
-from retracker.demo.cameras import same_camera, share_scale
+from retracker.demo.cameras import same_camera, share_scale, shared_settings
 from retracker.demo.clips import SessionClip, jpeg_of, open_clip
 from retracker.demo.curves import curves_json, fit_json
 from retracker.demo.deeplabcut_project import write_deeplabcut_project
@@ -339,10 +339,12 @@ class Demo:
     async def share_scale(self, request: Request) -> Response:
         """Name the videos of this one's camera, and with ``apply`` give them its scale and axes."""
         session, body = self._session(request), await json_body(request)
+        settings = await run_in_threadpool(shared_settings, session)
         others = await run_in_threadpool(same_camera, self._workspace, session, str(body.get("named", "")))
         if body.get("apply") is True:
             await run_in_threadpool(share_scale, self._workspace, session, others)
-        return JSONResponse({"count": len(others), "names": listed(one.video.name for one in others)})
+        names = listed(one.video.name for one in others)
+        return JSONResponse({"count": len(others), "names": names, "settings": settings})
 
     def download_labels(self, _: Request) -> Response:
         path = self._folder / f"{token_hex(8)}.zip"

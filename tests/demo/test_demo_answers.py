@@ -13,8 +13,8 @@ from retracker.demo import corrections
 from retracker.demo.answers import approve, approve_touch, hide
 from retracker.demo.corrections import spread_next
 from retracker.demo.curves import curves_json
-from retracker.demo.files import result_of
-from retracker.demo.questions import open_questions
+from retracker.demo.files import result_of, tracked_result
+from retracker.demo.questions import open_questions, share_unanswered
 from retracker.demo.review import open_tracks
 from retracker.demo.session import Session, open_clip
 from retracker.detection.keyframes import Offers, corrected, credible, of_corrections, where_moved
@@ -116,6 +116,13 @@ def test_right_leaves_nothing_of_a_clicked_point_to_track(opened, result):
     session = opened(replace(result, queries=torch.tensor([[0, *xy] for xy in PLACES]).double()))
     approve(session, 20, [(1, 5, 34)])
     assert asked(session) == session.open_segments(backward=True) == []
+
+
+def test_the_doubtful_share_ends_with_the_last_question(opened, result):
+    session = opened(result)
+    assert share_unanswered(tracked_result(session), session.points) == 30 / (4 * T)
+    hide(session, 20, [1])
+    assert share_unanswered(tracked_result(session), session.points) == 0
 
 
 def test_hidden_answers_its_whole_question(opened, result):

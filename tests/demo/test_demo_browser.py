@@ -262,6 +262,15 @@ def test_a_known_length_gives_a_speed_in_the_chosen_frames(page):
     wait(page, "#strip-label:has-text('1.00 m ')")  # 40 px
 
 
+def test_typing_a_unit_chooses_it(page):
+    press(page, "m")
+    for x in (20, 84):
+        page.mouse.click(*on_screen(page, x, 80))
+    press(page, "3", "Tab", "c", "m", "Enter")
+    wait(page, "#measure:has-text('Change scale')")
+    assert page.request.get(page.url.replace("#", "api/sessions/")).json()["ruler"]["unit"] == "cm"
+
+
 def test_axes_a_rate_and_a_wrong_stretch_change_the_plotted_numbers(page, tmp_path):
     rows = "".join(f"{t},{20 + 2 * t * t},60,ball\n" for t in range(6))  # 4 px a frame squared
     (tmp_path / "ball.csv").write_text("t,x,y,name\n" + rows)
@@ -431,6 +440,17 @@ def test_keys_hide_an_animal_and_take_back_a_label_of_the_frame_before(page):
     press(page, "Backspace")
     wait(page, '#stage[data-frame="0"]', "#task:text-is('Click tail of bob')")
     assert [point["anchors"] + point["occluded"] for point in on_server(page)] == [[0], [0], [0], []]
+
+
+def test_a_name_that_another_has_shifted_gives_its_labels_away_only_after_asking(page):
+    start_labelling(page, "nose, ear")
+    asked = []
+    page.on("dialog", lambda dialog: asked.append(dialog.message) or dialog.dismiss())
+    page.click("#label-names")
+    page.fill("#scheme-parts", "nose, neck, left_ear")
+    page.click("#scheme-set")
+    assert "ear → neck" in asked[0]
+    assert page.is_visible("#scheme")
 
 
 def test_a_skeleton_that_is_drawn_comes_with_the_tracks(page, tmp_path):

@@ -315,6 +315,16 @@ def test_videos_that_were_put_into_a_project_of_deeplabcut_open_too(start, tmp_p
     assert counts == {"day1.mp4": 2, "day2.mp4": 0, "june/day1.mp4": 0}
 
 
+def test_imported_points_have_the_order_of_the_names_whichever_is_labelled_first(start, tmp_path):
+    deeplabcut(tmp_path, "day1")
+    table = tmp_path / "labeled-data/day1/CollectedData_me.csv"
+    table.write_text(table.read_text().replace("17.5,11.5,,", ",,17.5,11.5"))
+    with start(tmp_path) as client:
+        key = client.get("/api/hello").json()["session"]
+        points = client.get(f"/api/sessions/{key}").json()["changed"]
+    assert [(one["name"], one["anchors"][0][0]) for one in points] == [("nose", 3), ("tail", 1)]
+
+
 def test_a_project_is_not_called_written_before_the_first_edit(start, tmp_path):
     deeplabcut(tmp_path, "day1")
     with start(tmp_path) as client:

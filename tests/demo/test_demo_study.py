@@ -331,6 +331,35 @@ def test_a_scale_reaches_the_videos_of_the_same_size(start, folder, clip):
         assert [app.ask(n).json()["ruler"] for n in range(3)] == [ruler, ruler, None]
 
 
+def test_a_video_without_a_scale_or_axes_has_nothing_for_the_others(app):
+    reply = app.client.post(f"/api/sessions/{app.videos()[0]['session']}/camera", json={"apply": True})
+    assert "neither a scale nor axes" in reply.json()["error"]
+
+
+@pytest.mark.parametrize("is_loaded", [False, True])
+def test_shared_axes_leave_the_scale_of_another_video(start, folder, clip, is_loaded):
+    copyfile(clip, folder / "bö/street.mp4")
+    with start(folder) as app:
+        ruler = app.ask(1, "PUT", "/ruler", **RULER).json()["ruler"]
+    with start(folder) as app:
+        if is_loaded:
+            app.ask(1)
+        app.ask(0, "PUT", "/measuring", axes={"origin": [5, 6], "tilt": 0, "flip_y": True})
+        app.ask(0, "POST", "/camera", apply=True)
+        other = app.ask(1).json()
+    assert (other["ruler"], other["measuring"]["axes"]["origin"]) == (ruler, [5, 6])
+
+
+def test_a_video_has_the_detectors_order_of_points_whichever_was_clicked_first(start, folder, detector):
+    away = (folder / "tracks").rename(folder.with_name("away"))
+    with start(folder) as app:
+        app.ask(0, "POST", "/points", t=0, points=[[50, 60]])
+        app.ask(0, "PUT", "/points/1/name", name=PARTS[-1])
+    away.rename(folder / "tracks")
+    with start(folder, detector_file=detector) as app:
+        assert [point["name"] for point in app.points(0)] == list(PARTS)
+
+
 def test_the_list_opens_only_the_first_video(start, folder, detector, monkeypatch):
     with start(folder, detector_file=detector) as app:
         app.label(1, 5, [50, 60])

@@ -397,6 +397,7 @@ async function nextQuestion() {
 
 async function undo() {
   await Promise.all(answers.edits);
+  toast(""); // it spoke of what is taken back
   if ((await change(() => own("POST", "/undo"))) && steps.current === "review") review.reopen(points);
 }
 

@@ -7,6 +7,7 @@ const SHOWN = { ArrowLeft: "←", ArrowRight: "→", ArrowUp: "↑", ArrowDown: 
 const NEEDED = [
   ["input[type=number]", /^([-+.\d]|Arrow.*|Home|End|Delete|Backspace)$/],
   ["#trail, #min-confidence, .bound, select", /^(Arrow.*|Home|End)$/],
+  ["#ruler-unit", /^.$/], // typing chooses a unit
   ["button, input[type=checkbox], select, summary", /^( |Enter)$/],
 ];
 

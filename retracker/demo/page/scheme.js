@@ -14,6 +14,7 @@ export class SchemeForm {
       event.preventDefault();
       document.activeElement.blur();
       const names = Object.fromEntries(FIELDS.map((field) => [field, this.names(field)]));
+      if (!this.isNew && !mayRename(this.given, names)) return;
       on.submit({ ...names, look_alike: !$("scheme-distinct").checked }, $("scheme-count").valueAsNumber);
     });
     form.addEventListener("keydown", (event) => event.key === "Enter" && event.stopPropagation());
@@ -56,4 +57,15 @@ export class SchemeForm {
     $("scheme-distinct-row").hidden = this.names("animals").length < 2;
     $("scheme-parts").required = !this.names("landmarks").length;
   }
+}
+
+// A new name takes the labels of the one in whose place it stands. Ask first if other changes may have shifted it there.
+function mayRename(before, after) {
+  const changes = FIELDS.flatMap((field) => {
+    const pairs = before[field].map((name, n) => [name, after[field][n]]);
+    const renamed = pairs.filter(([former, name]) => name && !after[field].includes(former) && !before[field].includes(name));
+    return renamed.length > 1 || before[field].length !== after[field].length ? renamed : [];
+  });
+  const lines = changes.map(([former, name]) => `${former} → ${name}`).join("\n");
+  return !lines || confirm(`Rename these, with their labels in all videos?\n\n${lines}\n\nIf not, change the names one at a time.`);
 }

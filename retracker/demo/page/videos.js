@@ -64,11 +64,12 @@ export class Videos {
   async shareScale() {
     const named = prompt("Which videos are of this camera? Type a part of their name or folder, or nothing for all of this frame size.", "");
     if (named === null) return;
-    const { count, names } = await own("POST", "/camera", { named });
+    const { count, names, settings } = await own("POST", "/camera", { named });
     if (!count) throw new Error("No other video has such a name and this frame size");
-    if (!confirm(`Replace the scale and the axes of ${counted(count, "video")} (${names}) with those of this one?`)) return;
+    const what = settings.join(" and the ");
+    if (!confirm(`Use the ${what} of this video for ${counted(count, "other video")} (${names}), in place of their own?`)) return;
     await own("POST", "/camera", { named, apply: true });
-    this.on.toast(`The scale and the axes are set for ${counted(count, "other video")}`);
+    this.on.toast(`Copied the ${what} to ${counted(count, "other video")}`);
   }
 
   get busy() {
