@@ -15,6 +15,7 @@ from retracker.media.labels.records import counted, listed
 
 MIN_FRAMES = 3
 MAX_SHARE = 1.5  # the largest coordinate that is given as a share of the image, after a reader's half pixel
+COPIED_PX = 0.01  # two labels that lie so near are copies of one click
 FEW = 5  # labels of a part, below which it is seldom learnt well
 # A label is named if it lies so far from where the other frames have it:
 FAR_DEVIATIONS, FAR_LENGTHS = 6.0, 0.25  # in their standard deviations, and in body lengths
@@ -55,8 +56,24 @@ def usable_labels(labels: LabelledFrames) -> LabelledFrames:
             f"Some labels lie in the first pixel ({counted(zeros)}). If 0 stands for a missing label, leave "
             "its x and y empty."
         )
+    if twins := _twins(labels):
+        remarks.append(
+            f"Some parts have mostly the same labels, but are learnt as two ({counted(twins)}). If one was "
+            "renamed, rename it in every source, or leave the earlier source out."
+        )
 
     return replace(labels.with_parts(parts[is_used].tolist()), remarks=tuple(remarks))
+
+
+def _twins(labels: LabelledFrames) -> list[str]:
+    """Name the pairs of parts whose labels coincide on most of the animals that have both."""
+    animals = as_complex(np.concatenate([frame.points for frame in labels.frames]))  # K P
+    twins = []
+    for n, part in enumerate(labels.parts):
+        distances = abs(animals[:, :n] - animals[:, [n]])
+        are_twins = 2 * (distances < COPIED_PX).sum(0) > np.isfinite(distances).sum(0)
+        twins += [f"{labels.parts[other]} and {part}" for other in np.flatnonzero(are_twins)]
+    return twins
 
 
 def _in_first_pixel(labels: LabelledFrames) -> list[str]:

@@ -43,6 +43,7 @@ from retracker.media.labels.videos import (
     video_frames,
 )
 from retracker.media.resizing import format_size
+from retracker.media.track_files import holds_tracks
 from retracker.results.tracked_frames import Progress
 
 MIN_DENSE_FRAMES = 5  # of each densely labelled clip
@@ -54,7 +55,7 @@ UNLISTED = "points that are not under Names are left out, as in the app"
 NO_LABEL = "frames without a label are left out"
 NO_CHANGE = "frames without a label are passed over, and keep any labels of other sources"
 NO_IMAGE = "frames are left out whose image cannot be read"
-OTHER_IMAGE = "images that are not their video's frames are used without it"
+OTHER_IMAGE = "images that are cropped, or are not their video's frames, are used without it"
 MISSING_IMAGE = "images that are missing are taken from their video"
 DAMAGED_IMAGE = "images that cannot be read are taken from their video"
 OTHER_VIDEO = "frames are left out that have no image, and whose video differs from the other labelled images"
@@ -96,6 +97,8 @@ def read_source(
     else:
         file = named(LabelFile("Python", map(_checked, source)))
     by_video, left_out = _by_people(file)
+    if not (is_alone or by_video or left_out) and holds_tracks(media.path):
+        return SourceLabels([], ["has no corrections, and is passed over"], file.edges, [])
     check_counts([labels for of_video in by_video.values() for labels in of_video])
     for label in file.empty_frames:
         by_video.setdefault(label.video, []).append([label])

@@ -211,15 +211,14 @@ def _places(
     others = [place for place in present if place not in named]
     outlines = Outlines([frame[place] for place in others])
     num_parts = max((len(positions_of(frame[place])) for place in others), default=0)
-    given_anew = {body.individual for body in bodies if _is_given_anew(body, frame)}
+    staying = _staying(bodies, frame)
 
     places: list[tuple[str | int, str | int]] = []
     num_present = len(present)
     next_number = 1 + max((place for place in frame if isinstance(place, int)), default=0)
     for body in bodies:
         if body.individual and (body.individual in (NO_ANIMAL, *present) or not _is_labelled(body.cells)):
-            staying = [place for place in present if place != body.individual and place not in given_anew]
-            _check_owner(body, frame, staying, length_px)
+            _check_owner(body, frame, [one for one in staying if one != body.individual], length_px)
             places.append((body.individual, body.individual))
             continue
         match: str | int | None = None
@@ -267,10 +266,14 @@ def _match(
     )
 
 
-def _is_given_anew(body: LabelledBody, frame: Frame) -> bool:
-    """Tell whether a body states most of what the animal of its name has in a frame."""
-    placed = {part for part, label in frame.get(body.individual or "", {}).items() if label.has_position}
-    return 2 * len(placed & body.cells.keys()) > len(placed)
+def _staying(bodies: Sequence[LabelledBody], frame: Frame) -> list[str | int]:
+    """List the animals of a frame that keep some position, which these bodies do not state."""
+    stated = {(body.individual, part) for body in bodies for part in body.cells}
+    return [
+        place
+        for place in _present(frame)
+        if any(label.has_position and (place, part) not in stated for part, label in frame[place].items())
+    ]
 
 
 def _check_owner(body: LabelledBody, frame: Frame, others: Sequence[str | int], length_px: float) -> None:
@@ -286,7 +289,7 @@ def _check_owner(body: LabelledBody, frame: Frame, others: Sequence[str | int], 
         raise ValueError(
             f"has {listed(label.name for label in changes.values())} on the animal that an earlier source "
             f"calls {other if isinstance(other, str) else 'otherwise'}: call the animals the same in both, "
-            "or give that whole frame in the later source"
+            "or keep that frame in only one of them"
         )
 
 

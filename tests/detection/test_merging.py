@@ -8,6 +8,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from retracker import Label, Provenance, StoredVideo
+from retracker.detection.label_checks import usable_labels
 from retracker.detection.labels import read_labelled_frames
 from retracker.media.image import write_image
 from retracker.media.labels.naming import known_names
@@ -124,6 +125,7 @@ def test_a_correction_that_moves_farther_than_the_body_is_long_is_named():
         ([body("mouse"), [at("nose", 11 + 11j, "individual1")]], "has individual1 where an earlier source"),
         ([pair(), [at("nose", 61 + 10j, "ann")]], "has nose on the animal that an earlier source calls bob"),
         ([pair(), [at("nose", 61 + 10j, "ann"), at("nose", 11 + 10j, "bob")]], "an earlier source calls bob"),
+        ([pair(), body("ann", 1) + body("bob", 0)[:2]], "an earlier source calls bob"),
         ([pair(), body("cy", 0)], "frame 1 has cy where an earlier source has ann"),
         ([[*pair(), at("nose", 5j, "ann")]], "frame 1 has several labels of ann_nose"),
         ([[*body(), at("nose", 5j)]], "frame 1 has several labels of nose"),
@@ -158,6 +160,13 @@ def test_a_point_of_a_further_animal_joins_a_labelled_frame(earlier, expected, i
 def test_a_whole_frame_may_exchange_two_animals():
     exchanged = body("ann", 1) + body("bob", 0)
     assert cells(read(pair(), exchanged)) == cells(read(exchanged))
+
+
+@pytest.mark.parametrize(("shift", "is_named"), [(0, True), (1, False)])
+def test_a_part_that_only_a_later_copy_has_renamed_is_named(shift, is_named):
+    earlier = [label for frame in range(3) for label in body(frame=frame)]
+    later = [one._replace(part="snout", x=one.x + shift) if one.part == "nose" else one for one in earlier]
+    assert ("two (nose and snout)" in " ".join(usable_labels(read(earlier, later)).remarks)) == is_named
 
 
 def test_a_sniffing_nose_stays_with_its_animal():

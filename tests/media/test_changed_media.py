@@ -147,6 +147,14 @@ def test_a_downloaded_result_finds_its_video_by_name(tmp_path, name, place):
     assert read_labelled_frames(sources, place and tmp_path / place).frames[-1].video.match(name)
 
 
+def test_a_result_without_corrections_does_not_stop_the_others(tmp_path):
+    deeplabcut(tmp_path, "a")
+    ones = torch.ones(2, 1)
+    result = TrackResult(tracks=torch.ones(2, 1, 2), visible=ones > 0, confidence=ones / 2, names=("nose",))
+    result.save(tmp_path / "b.npz")
+    assert "has no corrections" in " ".join(read_labelled_frames([tmp_path, tmp_path / "b.npz"]).remarks)
+
+
 def labels_at(path):
     np.savez(path, tracks=np.ones((NUM_FRAMES, 1, 2)), visible=np.ones((NUM_FRAMES, 1)), names=["nose"])
 

@@ -310,6 +310,14 @@ def test_a_filter_is_compared_with_the_video_that_its_project_names(write):
     assert rows(write(project), None) == [[0, 20.5, 5.5]]
 
 
+def test_a_video_that_is_shorter_than_tracker_has_counted_is_named(write):
+    phone_video(0)
+    count = '<property name="video_framecount">9</property>'
+    clip = f'<property name="videoclip"><object>{count}</object></property>'
+    project = tracker_project(np.ones((HEIGHT, WIDTH)), "Brightness").replace('Panel">', f'Panel">{clip}')
+    assert "made for 9 frames" in read_labels(write(project), "phone.mp4").description
+
+
 def test_a_filter_that_sets_a_phones_video_upright_is_not_undone(write):
     phone_video(-90)
     upright = np.zeros((WIDTH, HEIGHT))

@@ -19,6 +19,7 @@ from retracker.media.labels.records import (
     StoredVideo,
     TableReader,
     listed,
+    other_length,
 )
 from retracker.media.resizing import Size
 from retracker.media.sources import VideoFile
@@ -49,17 +50,7 @@ def table_reader(header: list[str], above: list[list[str]]) -> TableReader | Non
 
 def _project(path: Path, content: bytes, video: LabelledVideo) -> LabelFile:
     """The point masses of a .trk. Frames count from 0, and pixels from the corner, as ours do."""
-    try:
-        text = content.decode("utf-8-sig")
-    except UnicodeDecodeError:  # old versions wrote the system's code page, whatever they declared
-        text = content.decode("cp1252", "replace")
-    try:
-        panel = ElementTree.fromstring(text)
-    except ElementTree.ParseError as error:
-        raise ValueError(f"{path}: is a damaged XML file ({error})") from error
-    if not panel.get("class", "").endswith(".TrackerPanel"):
-        hint = "from TrackMate, export the table of spots as CSV"
-        raise ValueError(f"{path}: expected a project of Tracker in this XML file; {hint}")
+    panel = _panel(path, content)
     try:
         labels = [label for mass in _objects(panel, ".PointMass") for label in _marks(mass)]
         height, width = (round(float(_property(panel, side) or 0)) for side in ("height", "width"))
@@ -68,7 +59,8 @@ def _project(path: Path, content: bytes, video: LabelledVideo) -> LabelFile:
     file = panel.findtext(
         "property[@name='videoclip']/*/property[@name='video']/*/property[@name='path']", ""
     )
-    turns = _turns(path, panel, _own_video(path, file) if video.frames is None else video)
+    video = _own_video(path, file) if video.frames is None else video
+    turns = _turns(path, panel, video)
     if turns and not (height and width):
         raise ValueError(f"{path}: has Tracker's Rotate filter, but not the size of the video")
     for degrees, is_mirrored in reversed(turns):
@@ -80,12 +72,30 @@ def _project(path: Path, content: bytes, video: LabelledVideo) -> LabelFile:
     tracks = panel.findall("property[@name='tracks']/*/object")
     kinds = (".PointMass", ".CoordAxes", ".TapeMeasure")  # the latter two are in nearly every project
     others = [_property(one, "name") for one in tracks if not one.get("class", "").endswith(kinds)]
+    length = panel.findtext("property[@name='videoclip']/*/property[@name='video_framecount']", "")
     remarks = [
+        other_length(stored._replace(num_frames=int(length)), video) if length.isdecimal() else "",
         "turned back from its Rotate filter" if turns else "",
         f"without the tracks that are no point masses ({listed(others)})" if others else "",
     ]
     labels = [label._replace(video=stored) for label in labels]
     return LabelFile("Tracker", labels, ", ".join(filter(None, remarks)))
+
+
+def _panel(path: Path, content: bytes) -> ElementTree.Element:
+    """Parse a .trk. Raises ValueError for any other file."""
+    try:
+        text = content.decode("utf-8-sig")
+    except UnicodeDecodeError:  # old versions wrote the system's code page, whatever they declared
+        text = content.decode("cp1252", "replace")
+    try:
+        panel = ElementTree.fromstring(text)
+    except ElementTree.ParseError as error:
+        raise ValueError(f"{path}: is a damaged XML file ({error})") from error
+    if not panel.get("class", "").endswith(".TrackerPanel"):
+        hint = "from TrackMate, export the table of spots as CSV"
+        raise ValueError(f"{path}: expected a project of Tracker in this XML file; {hint}")
+    return panel
 
 
 def _own_video(path: Path, stored: str) -> LabelledVideo:
