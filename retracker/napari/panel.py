@@ -3,7 +3,7 @@
 import gc
 from collections.abc import Callable
 from threading import Event
-from typing import Any
+from typing import Any, ClassVar
 
 import pandas as pd
 import torch
@@ -29,6 +29,9 @@ class _Messages(QObject):
 
 class Panel(Container[Widget]):
     """A film and a points layer, which a subclass lays out with its own widgets."""
+
+    # napari offers its layers anew to all panels whenever one of them adds its paths.
+    _is_drawing: ClassVar[bool] = False
 
     def __init__(self, viewer: ViewerModel, hint: str) -> None:
         super().__init__()
@@ -83,7 +86,8 @@ class Panel(Container[Widget]):
         """Apply the threshold to the chosen result, which may just have been opened from a file."""
         film, points = self.film.value, self.points.value
         if (
-            film is not None
+            not Panel._is_drawing
+            and film is not None
             and film.ndim == 3
             and points is not None
             and is_result(points)
@@ -96,8 +100,11 @@ class Panel(Container[Widget]):
         for key, value in place_of(film).items():
             setattr(result, key, value)
         show_points(result, table, film, threshold)
-        with self.points.changed.blocked():  # napari offers the layers anew whenever one is added
+        Panel._is_drawing = True
+        try:
             show_paths(self._viewer.layers, result, table, film)
+        finally:
+            Panel._is_drawing = False
         result.events.data.connect(self._on_edit)
         share = result.features["accepted"].mean()
         self.status.value = f"{table['frame'].nunique()} frames; {share:.0%} of the points are accepted."

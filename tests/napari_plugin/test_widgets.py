@@ -199,6 +199,16 @@ def test_a_result_that_is_saved_and_opened_again_is_corrected_alike(widget, trac
     assert opened.data_to_world(opened.data[0]) == result.data_to_world(result.data[0])
 
 
+def test_a_second_panel_does_not_redraw_the_paths_while_they_are_added(widget, tracked):
+    viewer = widget.panel._viewer
+    other = TrackPoints(viewer)
+    layer, result = tracked
+    other.film.choices = [layer]
+    viewer.layers.events.inserted.connect(lambda _: setattr(other.points, "choices", [result]))
+    widget.panel._redraw()
+    assert [one.name for one in viewer.layers].count(f"{result.name}: paths") == 1
+
+
 def test_a_result_without_the_feature_keyframe_can_be_corrected(widget, film):
     features = {"name": "a", "track": 0, "visible": "True", "confidence": 0.9}
     features |= {"found_y": [np.nan, 21, 22], "found_x": [np.nan, 30, 30]}
