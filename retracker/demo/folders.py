@@ -233,9 +233,10 @@ def _further_videos(project: Path, named: list[Path]) -> Iterator[Path]:
     """Yield the videos in a project of DeepLabCut that it does not name, without its copies and drawings."""
     folder = project / deeplabcut.VIDEOS
     places = {video.resolve() for video in named}
-    copies = {folder / video.name for video in named}
+    copies = {folder / video.stem for video in named}
     for video in videos_below(folder):
-        if not (video.resolve() in places or video in copies or deeplabcut.DRAWN.fullmatch(video.stem)):
+        is_named = video.resolve() in places or video.with_suffix("") in copies
+        if not (is_named or deeplabcut.DRAWN.fullmatch(video.stem)):
             yield video
 
 

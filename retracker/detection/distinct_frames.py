@@ -10,8 +10,8 @@ from pathlib import Path
 from retracker.detection.label_media import tracked_video
 from retracker.detection.label_sources import SourceFrame
 from retracker.detection.merging import Statement
-from retracker.media.labels.records import Label, LabelledVideo, counted
-from retracker.media.labels.videos import is_same_image
+from retracker.media.labels.records import Label, LabelledVideo, StoredVideo, counted, stem_of
+from retracker.media.labels.videos import is_other_video, is_same_image
 from retracker.media.track_files import distinct
 
 COMPARED_BYTES = 2**22  # at the start of two videos of one size
@@ -62,8 +62,10 @@ class DistinctFrames:
         by_place = {one.resolve() if isinstance(one, Path) else one: one for one in dict.fromkeys(shown_in)}
         videos = list(by_place.values())
         files = [video for video in videos if isinstance(video, Path) and video.is_file()]
-        name = tracked_video(source).name or source.stem
-        namesakes = [video for video in files if video.stem == name]
+        tracked = tracked_video(source)
+        wanted = tracked if tracked.name else StoredVideo.at(source.name)
+        named = (video for video in files if stem_of(video.name) == wanted.name)
+        namesakes = [video for video in named if not is_other_video(wanted, LabelledVideo(video))]
         candidates = namesakes or (files if len(videos) == 1 else [])
         return LabelledVideo(candidates[0] if len(candidates) == 1 else None)
 

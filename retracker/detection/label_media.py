@@ -21,6 +21,7 @@ from retracker.media.labels.videos import (
     find_video,
     image_file,
     is_in_other_folder,
+    is_other_video,
     labels_of_video,
     namesakes,
     placed_labels,
@@ -68,11 +69,7 @@ class SourceMedia:
                 videos[stored] = self.default
                 self._guesses[f"{_called(stored)} is taken to be {_name_of(self.default)}"] = None
             elif self._is_guessed and not stored.name and videos[stored] is self.default:
-                origin = (
-                    f", though they were made on {self._tracked.path}"
-                    if self._is_unlike(self.default)
-                    else ""
-                )
+                origin = f" (they were made on {self._tracked.path})" if self._tracked.path else ""
                 self._guesses[f"its labels are taken to be of {_name_of(self.default)}{origin}"] = None
         self._note_surprises(videos)
         return videos
@@ -151,7 +148,7 @@ class SourceMedia:
         """That of a file's labels that name none, and whether users must be told of the choice."""
         is_named_otherwise = are_of_one_series(self.path.stem, self.given.stem)
         if self.given != NO_VIDEO and self.is_alone:
-            return self.given, is_named_otherwise or self._is_unlike(self.given)
+            return self.given, is_named_otherwise or is_other_video(self._tracked, self.given)
         beside = video_named(self.path.stem, self.path.parent) or _folder_beside(self.path)
         beside = beside or (self.given.place and video_named(self.path.stem, self.given.place.parent))
         if beside is not None and not is_result(beside):  # else the tracks are drawn on it
@@ -167,21 +164,13 @@ class SourceMedia:
             return NO_VIDEO, False
         if match.file is not None:
             return LabelledVideo(match.file), True
-        is_of_other_video = self.given.path is not None and self._is_unlike(self.given)
+        is_of_other_video = self.given.path is not None and is_other_video(self._tracked, self.given)
         if self.given != NO_VIDEO and not (is_of_other_video or is_named_otherwise):
             return self.given, True
         films = [] if self._tracked.name else self.folder.video_files()
         if self.is_alone and len(films) == 1 and not are_of_one_series(self.path.stem, films[0].stem):
             return LabelledVideo(films[0]), True
         return NO_VIDEO, False
-
-    def _is_unlike(self, video: LabelledVideo) -> bool:
-        """Tell whether the source is a result that names another video, as day1/top.mp4 for day2/top.mp4."""
-        if self._tracked.name not in ("", video.stem):
-            return True
-        return video.place is not None and are_of_one_series(
-            folder_of(self._tracked.path), video.place.parent.name
-        )
 
     def _video_nearby(self, stored: StoredVideo, by_video: ByVideo, file: LabelFile) -> LabelledVideo:
         """A video that the source holds, that was given, or that lies where the source says or near it."""

@@ -21,6 +21,7 @@ from retracker.detection.label_sources import SourceFrame, read_source, title_of
 from retracker.detection.labelled_frames import LabelledFrame, LabelledFrames, SourceCount
 from retracker.detection.landmarks import distant_parts, independent_groups, still_parts
 from retracker.detection.merging import Frame, merged
+from retracker.media.labels.formats.deeplabcut import CONFIG
 from retracker.media.labels.formats.project import project_file
 from retracker.media.labels.individuals import NO_ANIMAL
 from retracker.media.labels.naming import NOTHING, Known, folded, identified
@@ -79,6 +80,9 @@ def read_labelled_frames(
         if isinstance(source, Path) or len(sources) > 1:
             name = str(source) if isinstance(source, Path) else IN_MEMORY
             counts.append(SourceCount(name, len(indices), sum(index < num_earlier for index in indices)))
+    if not frames.frames:
+        found = "frames without an animal" if empty_frames else "results without corrections"
+        raise ValueError(f"the labels have no labelled frame to learn from, only {found}")
     remarks += frames.remarks() + _unread_work([Path(one) for one in sources if isinstance(one, str | Path)])
 
     labels = _with_landmarks(frames, known, landmarks, may_guess=may_guess)
@@ -89,9 +93,10 @@ def read_labelled_frames(
 def _unread_work(sources: Sequence[Path]) -> list[str]:
     """Name the files in which the browser app has saved its work on these sources, unless they are given."""
     given = {source.resolve() for source in sources}
+    homes = [source.parent if source.name == CONFIG else source for source in sources]
     return [
         f"The labels that the browser app keeps in {project} are not read; name that file to learn them."
-        for project in dict.fromkeys(map(project_file, sources))
+        for project in dict.fromkeys(map(project_file, homes))
         if project.is_file() and project.resolve() not in given
     ]
 
@@ -115,8 +120,6 @@ def _with_landmarks(
     frames: DistinctFrames, known: Known, landmarks: Collection[str] | None, *, may_guess: bool
 ) -> LabelledFrames:
     """Lay out the labels, and see whether all parts of the animal move with it."""
-    if not frames.frames:
-        raise ValueError("the labels have no labelled frame to learn from, only frames without an animal")
     labels = _laid_out(frames, known, landmarks or (), (), may_guess=may_guess)
     still, is_sure = still_parts(labels)
     still = _new_parts(still, known)

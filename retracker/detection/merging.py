@@ -267,13 +267,14 @@ def _match(
 
 
 def _staying(bodies: Sequence[LabelledBody], frame: Frame) -> list[str | int]:
-    """List the animals of a frame that keep some position, which these bodies do not state."""
-    stated = {(body.individual, part) for body in bodies for part in body.cells}
-    return [
-        place
-        for place in _present(frame)
-        if any(label.has_position and (place, part) not in stated for part, label in frame[place].items())
-    ]
+    """List the animals of a frame of which these bodies leave some position as it is."""
+    stated: dict[str | int | None, Cells] = {body.individual: body.cells for body in bodies}
+    staying = []
+    for place in _present(frame):
+        after = frame[place] | stated.get(place, {})
+        if np.isin(positions_of(frame[place]), positions_of(after)).any():
+            staying.append(place)
+    return staying
 
 
 def _check_owner(body: LabelledBody, frame: Frame, others: Sequence[str | int], length_px: float) -> None:

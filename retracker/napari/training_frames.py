@@ -3,7 +3,7 @@
 import importlib
 import json
 import shutil
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from dataclasses import dataclass
 from math import dist, nan
@@ -38,7 +38,7 @@ NO_PROJECT = (
 Point = tuple[str, str]  # an individual and a part
 Rows = dict[str, dict[Point, Label]]  # of a table, by the folder and the name of their picture
 
-# What each layer has saved. Such a point that it lacks later was deleted.
+# What each layer has saved. If it later lacks one of these points, the user has deleted it.
 _saved_from: WeakKeyDictionary[Points, Rows] = WeakKeyDictionary()
 
 
@@ -131,7 +131,7 @@ class Dataset:
         """Raises ValueError if the project has cropped the images, whose labels then count from the crop."""
         videos = deeplabcut.read_configuration(self.folder.parents[1] / deeplabcut.CONFIG).videos
         has_crop = any(video.crop and video.name == normalize("NFC", self.folder.name) for video in videos)
-        if has_crop and any(image_size(image) != self.film.size() for image in self.folder.glob("img*.png")):
+        if has_crop and any(size != self.film.size() for size in _image_sizes(self.folder)):
             raise ValueError(
                 f"{self.folder}: its images are cropped, so labels of the whole video do not fit them; "
                 "add a copy of the video to the project under another name, and save the labels for that."
@@ -261,6 +261,12 @@ def _as_stored(label: Label) -> Label:
 def _point(individual: str | None, part: str) -> Point:
     """As the reader of tables spells it."""
     return normalize("NFC", individual or "").strip(), normalize("NFC", part).strip()
+
+
+def _image_sizes(folder: Path) -> Iterator[tuple[int, int]]:
+    for image in folder.glob("img*.png"):
+        with suppress(ValueError, OSError):  # a damaged image must not keep labels from being saved
+            yield image_size(image)
 
 
 def _without(row: dict[Point, Label], other: dict[Point, Label]) -> dict[Point, Label]:

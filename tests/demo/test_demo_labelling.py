@@ -346,13 +346,13 @@ def test_a_part_of_the_names_that_has_no_label_is_named(client, two_videos):
     assert "labelled in no frame (neck)" in " ".join(labels.remarks)
 
 
-@pytest.mark.parametrize("further", [[], ["labels.retracker"]])
-def test_learning_a_project_names_the_apps_work_on_it_unless_that_is_given(start, tmp_path, further):
+@pytest.mark.parametrize("names", [["."], ["config.yaml"], [".", "labels.retracker"]])
+def test_learning_a_project_names_the_apps_work_on_it_unless_that_is_given(start, tmp_path, names):
     deeplabcut(tmp_path, "day1")
     with start(tmp_path) as client:
         label_video(client, 0)
-    labels = read_labelled_frames([tmp_path, *(tmp_path / name for name in further)])
-    assert ("labels.retracker are not read" in " ".join(labels.remarks)) == (not further)
+    labels = read_labelled_frames([tmp_path / name for name in names])
+    assert ("labels.retracker are not read" in " ".join(labels.remarks)) == (len(names) == 1)
 
 
 def test_learning_the_apps_folder_is_refused_with_its_project(start, folder):

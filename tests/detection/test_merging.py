@@ -126,6 +126,7 @@ def test_a_correction_that_moves_farther_than_the_body_is_long_is_named():
         ([pair(), [at("nose", 61 + 10j, "ann")]], "has nose on the animal that an earlier source calls bob"),
         ([pair(), [at("nose", 61 + 10j, "ann"), at("nose", 11 + 10j, "bob")]], "an earlier source calls bob"),
         ([pair(), body("ann", 1) + body("bob", 0)[:2]], "an earlier source calls bob"),
+        ([pair(), [*body("ann"), at("nose", 11 + 10j, "bob")]], "an earlier source calls ann"),
         ([pair(), body("cy", 0)], "frame 1 has cy where an earlier source has ann"),
         ([[*pair(), at("nose", 5j, "ann")]], "frame 1 has several labels of ann_nose"),
         ([[*body(), at("nose", 5j)]], "frame 1 has several labels of nose"),

@@ -9,7 +9,7 @@ import torch
 from label_projects import HEIGHT, NUM_FRAMES, WIDTH, deeplabcut, film, sleap_project
 from PIL import Image
 
-from retracker import Label, TrackResult, read_labels
+from retracker import Label, StoredVideo, TrackResult, read_labels
 from retracker.detection.labels import read_labelled_frames
 from retracker.media.labels.formats import sleap
 from retracker.media.video import read_frames, write_video
@@ -147,12 +147,24 @@ def test_a_downloaded_result_finds_its_video_by_name(tmp_path, name, place):
     assert read_labelled_frames(sources, place and tmp_path / place).frames[-1].video.match(name)
 
 
+@pytest.mark.parametrize("folders", [("control", "treated"), ("day1/cam", "day2/cam")])
+def test_a_downloaded_result_tells_the_namesakes_of_earlier_sources_apart(tmp_path, folders):
+    videos = [film(tmp_path / folder / "top.mp4", 12 + 9 * n) for n, folder in enumerate(folders)]
+    earlier = [Label("nose", 1, 5, 5, video=StoredVideo.of(video)) for video in videos]
+    result = downloaded(tmp_path, f"{folders[1]}/top.mp4")
+    assert read_labelled_frames([earlier, result]).frames[-1].video == videos[1]
+    with pytest.raises(ValueError, match="is missing"):
+        read_labelled_frames([earlier[:1], result])
+
+
 def test_a_result_without_corrections_does_not_stop_the_others(tmp_path):
     deeplabcut(tmp_path, "a")
     ones = torch.ones(2, 1)
     result = TrackResult(tracks=torch.ones(2, 1, 2), visible=ones > 0, confidence=ones / 2, names=("nose",))
     result.save(tmp_path / "b.npz")
     assert "has no corrections" in " ".join(read_labelled_frames([tmp_path, tmp_path / "b.npz"]).remarks)
+    with pytest.raises(ValueError, match="only results without corrections"):
+        read_labelled_frames([tmp_path / "b.npz"] * 2)
 
 
 def labels_at(path):

@@ -1,6 +1,7 @@
 """A label belongs to one image of one video, and lands there or is named."""
 
 import shutil
+from pathlib import Path
 
 import av
 import h5py
@@ -13,7 +14,9 @@ from label_samples import DEEPLABCUT, TRACKMATE
 from retracker.demo.project import write_project
 from retracker.demo.session import Session, open_clip
 from retracker.media.labels import reading
+from retracker.media.labels.formats import read_label_file
 from retracker.media.labels.reading import read_labels
+from retracker.media.labels.records import LabelledVideo
 from retracker.media.video import read_video, write_video
 
 MISSING = [np.nan, np.nan]
@@ -299,7 +302,10 @@ def phone_video(degrees):
         file.mux([*stream.encode(av.VideoFrame(WIDTH, HEIGHT, "yuv420p")), *stream.encode()])
 
 
-def test_a_filter_is_compared_with_the_video_that_its_project_names(write):
+@pytest.mark.parametrize("guessed", [None, Path("other.mp4")])
+def test_a_filter_is_compared_with_the_video_that_its_project_names(write, guessed):
+    phone_video(0)
+    Path("phone.mp4").rename("other.mp4")
     phone_video(180)
     upright = np.zeros((HEIGHT, WIDTH))
     upright[5, 20] = 1
@@ -307,7 +313,8 @@ def test_a_filter_is_compared_with_the_video_that_its_project_names(write):
     for name in ("video", "videoclip"):
         clip = f'<property name="{name}"><object>{clip}</object></property>'
     project = tracker_project(upright, "Rotate", rotation="180").replace('Panel">', f'Panel">{clip}')
-    assert rows(write(project), None) == [[0, 20.5, 5.5]]
+    [label] = read_label_file(Path(write(project)), LabelledVideo(guessed)).labels
+    assert (label.x, label.y) == (20.5, 5.5)
 
 
 def test_a_video_that_is_shorter_than_tracker_has_counted_is_named(write):

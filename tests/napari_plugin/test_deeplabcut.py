@@ -272,6 +272,14 @@ def test_labels_of_the_whole_video_are_not_saved_among_cropped_images(project):
         project.save(project.layer(by_person=[1]))
 
 
+def test_a_crop_of_the_whole_frame_and_a_damaged_image_stop_no_save(project):
+    config = project.folder.parents[1] / "config.yaml"
+    config.write_text("video_sets:\n  clip.mp4:\n    crop: 0, 64, 0, 64\n")
+    project.save(project.layer(by_person=[1, 2]))
+    (project.folder / "img2.png").write_bytes(b"")
+    assert project.save(project.layer(by_person=[3])).index.tolist() == [1, 2, 3]
+
+
 def test_the_table_spells_the_folder_as_the_disk_does(project, film):
     folder = project.folder.rename(project.folder.with_name("Zoe\u0308"))
     for t in (1, 3):

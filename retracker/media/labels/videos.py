@@ -337,6 +337,19 @@ def is_in_other_folder(stored: str, place: Path) -> bool:
     return are_of_one_series(folder, own) or os.path.isdir(place.parent.parent / folder)
 
 
+def is_other_video(stored: StoredVideo, video: LabelledVideo) -> bool:
+    """Tell whether a stored path means another video: by its name, its series, or a namesake next door."""
+    if stored.name not in ("", video.stem):
+        return True
+    parts = PureWindowsPath(stored.path).parts
+    folders = video.place.parents if video.place else ()
+    for depth, (name, folder) in enumerate(zip(parts[-2::-1], folders, strict=False), 2):
+        if name.casefold() != folder.name.casefold():
+            has_namesake = name != ".." and os.path.exists(folder.parent.joinpath(*parts[-depth:]))
+            return has_namesake or are_of_one_series(name, folder.name)
+    return False
+
+
 def _may_be_copy(stored: StoredVideo, original: Path | None, video: LabelledVideo) -> bool:
     """Without an image to compare: whether its path and its neighbours allow that it is the labelled one."""
     shorter, longer = sorted((stored.name.casefold(), video.stem.casefold()), key=len)

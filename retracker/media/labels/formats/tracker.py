@@ -59,7 +59,7 @@ def _project(path: Path, content: bytes, video: LabelledVideo) -> LabelFile:
     file = panel.findtext(
         "property[@name='videoclip']/*/property[@name='video']/*/property[@name='path']", ""
     )
-    video = _own_video(path, file) if video.frames is None else video
+    video = _own_video(path, file, video)
     turns = _turns(path, panel, video)
     if turns and not (height and width):
         raise ValueError(f"{path}: has Tracker's Rotate filter, but not the size of the video")
@@ -98,10 +98,11 @@ def _panel(path: Path, content: bytes) -> ElementTree.Element:
     return panel
 
 
-def _own_video(path: Path, stored: str) -> LabelledVideo:
-    """Find the video of a project where that says, or beside it."""
+def _own_video(path: Path, stored: str, given: LabelledVideo) -> LabelledVideo:
+    """Find a project's video where that says or beside it, unless the given one has its name."""
     places = (path.parent / name for name in (stored, PureWindowsPath(stored).name))
-    return LabelledVideo(next(filter(os.path.isfile, places), None))
+    own = LabelledVideo(next(filter(os.path.isfile, places), None))
+    return given if own.stem in ("", given.stem) or is_picture(Path(stored)) else own
 
 
 def _turned_back(labels: list[Label], size: Size, degrees: int) -> tuple[list[Label], Size]:
