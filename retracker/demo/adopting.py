@@ -113,6 +113,7 @@ def _take(session: Session, result: TrackResult, scheme: Scheme, renamed: Mappin
     added = session.add_tracks(tracks, Kind.DETECTED, individuals, parts, detection=None, exchanges=())
     # All videos export their points in the detector's order, whichever were labelled first.
     session.edit(points={key: session.points[key] for key in added} | session.points)
+    session.amend(session.points[key].with_wrong(point.wrong) for key, point in points.items() if point.wrong)
     session.forget_history()  # undoing an answer must not bring back the earlier tracks
 
 

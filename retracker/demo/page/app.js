@@ -410,7 +410,7 @@ async function exchange() {
 async function confirmFrame() {
   if (nudge.held) await nudge.end();
   const t = shown;
-  if (await answers.wholeFrame()) toast(`Frame ${t} is labelled`);
+  if (await answers.wholeFrame()) toast(`Frame ${t} is labelled, as far as its points are visible`);
 }
 
 function setSpan(first, last) {

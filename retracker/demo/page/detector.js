@@ -73,7 +73,8 @@ export class Detector {
   async track(videos, query) {
     const count = videos.filter(({ state }) => REPLACED.includes(state)).length;
     const question = `This replaces the finished tracks of up to ${counted(count, "video")}, once the new ones are whole. `
-      + "Your labels stay, but the rest of their review begins anew. Go on?";
+      + "Your labels stay, and so does what you marked as hidden or wrong. "
+      + "Exchanges of animals are dropped, and the rest of their review begins anew. Go on?";
     if (count && !confirm(question)) return;
     const { num_started: numStarted } = await this.videos.change("POST", `detect?background=1${query}`);
     this.on.toast(numStarted ? `Tracking ${counted(numStarted, "video")}. You can label and review meanwhile` : "There is nothing left to track");
