@@ -26,6 +26,7 @@ from retracker.demo.store import rename_points
 from retracker.demo.workspace import Workspace
 from retracker.detection.animals import sorted_into_animals, without_fragments
 from retracker.detection.merging import Statement, merged
+from retracker.media.extracted_frames import VIDEOS
 from retracker.media.files import existing_file, spare_of
 from retracker.media.folders import videos_below, videos_in
 from retracker.media.labels.formats import deeplabcut, read_label_file
@@ -82,7 +83,7 @@ def open_folder(workspace: Workspace, source: Path) -> tuple[Autosave, list[str]
         advice = "label a folder with some of them, and give the detector to retracker track"
         raise ValueError(f"{source}: has more than the {MAX_SESSIONS} videos that the app opens; {advice}")
     saved = project_file(source)
-    root = source / deeplabcut.VIDEOS if (source / deeplabcut.CONFIG).is_file() else source
+    root = source / VIDEOS if (source / deeplabcut.CONFIG).is_file() else source
     sessions = {
         video: _list(workspace, video, root if video.is_relative_to(root) else video.parent)
         for video in videos
@@ -231,7 +232,7 @@ def _contents(source: Path) -> Contents:
 
 def _further_videos(project: Path, named: list[Path]) -> Iterator[Path]:
     """Yield the videos in a project of DeepLabCut that it does not name, without its copies and drawings."""
-    folder = project / deeplabcut.VIDEOS
+    folder = project / VIDEOS
     places = {video.resolve() for video in named}
     copies = {folder / video.stem for video in named}
     for video in videos_below(folder):

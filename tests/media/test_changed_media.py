@@ -1,12 +1,14 @@
 """Labels whose images or videos are turned, or have changed since they were labelled."""
 
 import shutil
+import zipfile
 
 import av
 import numpy as np
 import pytest
 import torch
 from label_projects import HEIGHT, NUM_FRAMES, WIDTH, deeplabcut, film, sleap_project
+from label_samples import tracker_project
 from PIL import Image
 
 from retracker import Label, StoredVideo, TrackResult, read_labels
@@ -165,6 +167,36 @@ def test_a_result_without_corrections_does_not_stop_the_others(tmp_path):
     assert "has no corrections" in " ".join(read_labelled_frames([tmp_path, tmp_path / "b.npz"]).remarks)
     with pytest.raises(ValueError, match="only results without corrections"):
         read_labelled_frames([tmp_path / "b.npz"] * 2)
+
+
+@pytest.mark.parametrize("title", ["images:f3", "images:0001-0005-0005:f3.png", "f3.png"])
+def test_fijis_point_goes_to_the_image_that_its_label_names(tmp_path, title):
+    (folder := tmp_path / "images").mkdir()
+    for n in (1, 2, 3):
+        Image.new("RGB", (WIDTH, HEIGHT), n).save(folder / f"f{n}.png")
+    (table := tmp_path / "a.csv").write_text(f" ,Label,X,Y,Slice,name\n1,{title},5,5,1,nose\n")
+    assert (
+        read_labels(table, folder).queries[0, 0] == read_labelled_frames([table], folder).frames[0].frame == 2
+    )
+
+
+@pytest.mark.parametrize("header", ["Slice,X,Y", "axis-0,axis-1,axis-2"])
+def test_pooled_rows_of_a_program_go_to_the_videos_that_they_name(tmp_path, header):
+    videos = [film(tmp_path / "a.mp4"), film(tmp_path / "b.mp4", 30)]
+    (table := tmp_path / "all.csv").write_text(f"{header},name,video\n1,5,5,nose,a.mp4\n2,6,7,nose,b\n")
+    assert [frame.video for frame in read_labelled_frames([table], videos[0]).frames] == videos
+
+
+@pytest.mark.parametrize(("header", "is_said"), [("X,Y,Frame", True), ("x,y,frame", False)])
+def test_a_table_with_fijis_headings_is_said_to_count_from_zero(tmp_path, header, is_said):
+    (table := film(tmp_path / "a.mp4").with_suffix(".csv")).write_text(f"{header},name\n5,5,1,nose\n")
+    assert ("counted from 0" in " ".join(read_labelled_frames([table]).remarks)) == is_said
+
+
+def test_the_video_in_an_archive_of_tracker_is_said_not_to_be_used(tmp_path):
+    with zipfile.ZipFile(tmp_path / "a.trz", "w") as archive:
+        archive.writestr("a.trk", tracker_project(""))
+    assert "without the video in the archive" in read_labels(tmp_path / "a.trz").description
 
 
 def labels_at(path):

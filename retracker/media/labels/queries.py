@@ -18,15 +18,14 @@ from retracker.media.labels.individuals import are_several, named, parts_of, poi
 from retracker.media.labels.records import Label, LabelFile, LabelledVideo, Provenance, listed
 from retracker.media.labels.summaries import refuse_summary
 from retracker.media.labels.table_checks import (
-    FILES,
-    VIDEO,
     merged_cells,
     other_numbering,
     other_video,
     refuse_other_video,
     stated_video,
 )
-from retracker.media.text_tables import FRAME, NoTable, read_number_table
+from retracker.media.labels.video_columns import FILES, VIDEO
+from retracker.media.text_tables import FRAME, NoTable, open_sheet, read_number_table
 from retracker.media.track_files import INDIVIDUAL, NAME, is_npz, read_edges, read_point_names, read_predicted
 from retracker.types import current_parts
 
@@ -163,18 +162,28 @@ def _table(path: str | Path, columns: tuple[str, ...], *, allows_hidden: bool = 
         line, t = table.lines[fractional.argmax()], rows[fractional.argmax(), 0]
         hint = "if these are seconds from Tracker, give its .trk file"
         raise ValueError(f"{path}, line {line}: expected a whole frame number as t, got {t:g}; {hint}")
-    frame = next((name for name in FRAME if name in table.names), "t")
-    read = (frame, "x", "y", NAME, INDIVIDUAL, VIDEO)
-    unread = [name for name in table.names if name and name not in read]
-    remark = f"the columns {frame}, x, y, {NAME} and {INDIVIDUAL} are read, but not {listed(unread)}"
     return _Table(
         torch.from_numpy(rows),
         table.texts.get(NAME, [""] * len(rows)),
         table.texts.get(INDIVIDUAL, []),
         table.lines.tolist(),
         video,
-        remark if unread else "",
+        _on_columns(path, table.names),
     )
+
+
+def _on_columns(path: str | Path, names: Sequence[str]) -> str:
+    """Name the columns that are not read, and say how frames count if the headings are those of Fiji."""
+    frame = next((name for name in FRAME if name in names), "t")
+    read = (frame, "x", "y", NAME, INDIVIDUAL, VIDEO)
+    remarks = []
+    if unread := [name for name in names if name and name not in read]:
+        remarks.append(
+            f"the columns {frame}, x, y, {NAME} and {INDIVIDUAL} are read, but not {listed(unread)}"
+        )
+    if frame == "frame" and open_sheet(path, lambda header, _: {"X", "Y", "Frame"} <= set(header) or None):
+        remarks.append("its frames are counted from 0; if they are Fiji's, rename the column Frame to Slice")
+    return "; ".join(remarks)
 
 
 def _arrays(path: str | Path, columns: tuple[str, ...]) -> Labels:

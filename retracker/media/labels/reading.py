@@ -152,9 +152,10 @@ class _Usable(NamedTuple):
 
 def _read_usable(path: Path, video: LabelledVideo, window: Window, size: Size | None) -> _Usable | None:
     """A project is parsed once for all videos of a batch, and again if one of its files changes."""
-    # Fiji asks the video for its units, and Tracker for its rotation.
+    # Fiji asks the video for its units and its images, and Tracker for its rotation.
     is_project = path.is_dir() or starts_with(path, HDF5)
-    if not path.exists() or (not is_project and (video.is_tiff or starts_with(path, (ZIP, *XML)))):
+    may_ask = video.is_tiff or video.is_images or starts_with(path, (ZIP, *XML))
+    if not path.exists() or (may_ask and not is_project):
         return _usable(read_label_file(path, video), window, size)
     tables = project_tables(path) or json_files(path) or [path.parent / f"{path.stem}.csv"]
     files = [path, *filter(Path.is_file, [*tables, configuration_of(tables[0])])]

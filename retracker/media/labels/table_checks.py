@@ -9,11 +9,9 @@ from unicodedata import normalize
 from retracker.media.folders import is_video
 from retracker.media.labels.individuals import NO_ANIMAL
 from retracker.media.labels.records import Label, LabelledVideo, listed, stem_of
+from retracker.media.labels.video_columns import FILES, VIDEO
 from retracker.media.labels.videos import are_of_one_series, is_in_other_folder, video_named
 from retracker.media.text_tables import NumberTable
-
-VIDEO = "video"
-FILES = ("file", "filename", "file_name", "video_name", "video_file", "video_path")  # may name images, too
 
 
 def stated_video(path: str | Path, table: NumberTable) -> str:

@@ -48,7 +48,6 @@ from retracker.media.text_tables import Row, Sheet, escape_formula, open_sheet, 
 
 PROGRAM = "DeepLabCut"
 CONFIG, LABELED_DATA, TABLE = "config.yaml", "labeled-data", "CollectedData"
-VIDEOS = "videos"  # the folder in a project
 DRAWN = re.compile(r".+(DLC|DeepCut|_superanimal)_.+_(labeled|full).*")  # a video with predictions drawn in
 SCORER = "retracker"  # the annotator, in the files that we write
 TRACKED = "tracked_frames.csv"  # napari's copy of the labels that it saved and nobody placed

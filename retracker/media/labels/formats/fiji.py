@@ -25,6 +25,7 @@ from retracker.media.labels.records import (
     stem_of,
 )
 from retracker.media.labels.summaries import refuse_summary
+from retracker.media.labels.video_columns import video_of_row
 from retracker.media.text_tables import Sheet
 
 ROI = b"Iout"  # how a selection starts
@@ -105,12 +106,29 @@ def _results(sheet: Sheet, video: LabelledVideo) -> LabelFile:
             centre = 0.0 if row.number(area) > 0 or "x" not in sheet.names else PIXEL_CENTRE
             column, line = video.calibration.to_pixels(row.number(x), row.number(y))
             t = 0 if frame is None else row.frame(frame, first=1)
-            image = Path(row.text(title).partition(":")[0])  # then come the selection and the slice
-            stored = StoredVideo(stem_of(image.name) if is_picture(image) or is_video(image) else "")
+            t, titled = _place_of(row.text(title), t, video)
+            stated = video_of_row(sheet, row)
+            stored = stated if stated.name else titled
             yield Label(part, t, column + centre, line + centre, animal, video=stored)
 
-    where = "all in the first frame, for want of a column Slice or Frame, " if frame is None else ""
-    return LabelFile("Fiji", labels(), remark=where + _units_remark(video.calibration))
+    found = list(labels())
+    is_unnumbered = frame is None and not any(label.frame for label in found)
+    where = "all in the first frame, for want of a column Slice or Frame, " if is_unnumbered else ""
+    return LabelFile("Fiji", found, remark=where + _units_remark(video.calibration))
+
+
+def _place_of(title: str, t: int, video: LabelledVideo) -> tuple[int, StoredVideo]:
+    """Find the frame and the video of a row by its Label: the window, then the selection and the slice.
+
+    In a sequence of images the slice is called like its file, wherever the import has begun.
+    """
+    window, *others = title.split(":")
+    is_file = is_picture(Path(window)) or is_video(Path(window))
+    image = window if is_file else "".join(others[-1:])
+    for name in (image, stem_of(image)):
+        if name in video.frame_of_image:
+            return video.frame_of_image[name], StoredVideo()
+    return t, StoredVideo(stem_of(window) if is_file else "")
 
 
 def _manual_tracking(sheet: Sheet, _video: LabelledVideo) -> LabelFile:
@@ -127,6 +145,7 @@ def _manual_tracking(sheet: Sheet, _video: LabelledVideo) -> LabelFile:
             row.frame(frame, first=1),
             row.number(x) + PIXEL_CENTRE,
             row.number(y) + PIXEL_CENTRE,
+            video=video_of_row(sheet, row),
         )
         for row in sheet.rows()
     )

@@ -17,6 +17,7 @@ from retracker.media.labels.records import (
     Provenance,
     TableReader,
 )
+from retracker.media.labels.video_columns import video_of_row
 from retracker.media.text_tables import Sheet
 
 FOUND = ["found_frame", "found_y", "found_x"]  # features: where a point was when it was last tracked
@@ -68,9 +69,10 @@ def _layer(sheet: Sheet, _video: LabelledVideo) -> LabelFile:
             animal,
             Provenance.PREDICTED if is_predicted else Provenance.PLACED,
             confidence if is_predicted else nan,
+            video_of_row(sheet, row),
         )
-        for name, animal, (frame, y, x), is_predicted, confidence in zip(
-            parts, animals, positions, are_predicted, confidences.tolist(), strict=True
+        for row, name, animal, (frame, y, x), is_predicted, confidence in zip(
+            rows, parts, animals, positions, are_predicted, confidences.tolist(), strict=True
         )
     ]
     return LabelFile("napari", labels, "" if time else "all in the first frame, for want of an axis of time")

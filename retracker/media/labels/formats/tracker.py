@@ -10,7 +10,7 @@ from xml.etree import ElementTree
 import av
 
 from retracker.media.folders import is_picture
-from retracker.media.labels.containers import XML, members_of, starts_with
+from retracker.media.labels.containers import XML, ZIP, members_of, starts_with
 from retracker.media.labels.records import (
     Label,
     LabelFile,
@@ -75,6 +75,9 @@ def _project(path: Path, content: bytes, video: LabelledVideo) -> LabelFile:
     length = panel.findtext("property[@name='videoclip']/*/property[@name='video_framecount']", "")
     remarks = [
         other_length(stored._replace(num_frames=int(length)), video) if length.isdecimal() else "",
+        "without the video in the archive, which is used only if you unzip it"
+        if starts_with(path, ZIP)
+        else "",
         "turned back from its Rotate filter" if turns else "",
         f"without the tracks that are no point masses ({listed(others)})" if others else "",
     ]
