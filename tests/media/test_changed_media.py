@@ -199,6 +199,20 @@ def test_the_video_in_an_archive_of_tracker_is_said_not_to_be_used(tmp_path):
     assert "without the video in the archive" in read_labels(tmp_path / "a.trz").description
 
 
+@pytest.mark.parametrize(
+    ("config", "frames", "unused"),
+    [("data: {}", [1], "labeled-data/a/"), ("scorer: me", [1, 3], "CollectedData.csv")],
+)
+def test_a_converted_project_is_read_as_its_configuration_says(tmp_path, config, frames, unused):
+    deeplabcut(tmp_path, "a")
+    (tmp_path / "config.yaml").write_text(config)
+    lines = (tmp_path / "labeled-data/a/CollectedData_me.csv").read_text().splitlines()
+    (tmp_path / "CollectedData.csv").write_text("\n".join(lines[:-1]))
+    labels = read_labelled_frames([tmp_path])
+    assert [frame.frame for frame in labels.frames] == frames
+    assert f"without {unused}" in " ".join(labels.remarks)
+
+
 def labels_at(path):
     np.savez(path, tracks=np.ones((NUM_FRAMES, 1, 2)), visible=np.ones((NUM_FRAMES, 1)), names=["nose"])
 

@@ -101,7 +101,7 @@ def project_tables(path: Path) -> list[Path]:
     if path.is_file() and not _is_configuration(path):
         return [path] if path.match(f"{TABLE}*.csv") and configuration_of(path).is_file() else []
     root = path.parent if _is_configuration(path) else path
-    if (root / f"{TABLE}.csv").is_file() and not (root / CONFIG).is_file():
+    if (root / f"{TABLE}.csv").is_file() and not read_configuration(root / CONFIG).scorer:  # Lightning Pose
         return [root / f"{TABLE}.csv"]
     folder = root if _absolute(root).name == LABELED_DATA else root / LABELED_DATA
     files = list(folder.glob(f"*/{TABLE}*")) or list(root.glob(f"{TABLE}*"))
@@ -175,10 +175,11 @@ def _project(path: Path, tables: list[Path]) -> LabelFile:
 
 
 def _further_tables(path: Path, tables: list[Path]) -> str:
-    """Name the unused tables at the top of a project of Lightning Pose, such as that of its test frames."""
-    if [table.name for table in tables] != [f"{TABLE}.csv"] or path in tables:
-        return ""
-    names = listed(table.name for table in sorted(tables[0].parent.glob(f"{TABLE}?*.csv")))
+    """Name the unused tables of a project of Lightning Pose, which may have been one of DeepLabCut."""
+    root = path.parent if _is_configuration(path) else path
+    at_top = sorted(root.glob(f"{TABLE}*.csv")) if (root / f"{TABLE}.csv").is_file() else []
+    below = sorted(root.glob(f"{LABELED_DATA}/*/{TABLE}*.csv")) if tables[0] in at_top else []
+    names = listed(table.relative_to(root).as_posix() for table in at_top + below if table not in tables)
     return names and f"without {names} (to use a further table, give it as a source of its own)"
 
 
