@@ -1,51 +1,25 @@
 """Opening a folder of videos, or another program's project, with the work that was saved on it."""
 
 import os
-from collections.abc import Iterator
 from contextlib import suppress
-from dataclasses import replace
 from datetime import datetime
-from itertools import islice
 from pathlib import Path
 from tempfile import mkdtemp
-from typing import NamedTuple
-
-import numpy as np
 
 from retracker.demo.autosave import Autosave, copies_of
 from retracker.demo.clips import ListedVideo
 from retracker.demo.descriptions import UNREADABLE
-from retracker.demo.labelling import follow_scheme
+from retracker.demo.importing import contents_of, import_labels
 from retracker.demo.points import UserError
 from retracker.demo.project import DETECTOR, Project
-from retracker.demo.review import open_labels
-from retracker.demo.scheme import Scheme
 from retracker.demo.session import Session
 from retracker.demo.sessions import MAX_SESSIONS
 from retracker.demo.store import rename_points
 from retracker.demo.workspace import Workspace
-from retracker.detection.animals import sorted_into_animals, without_fragments
-from retracker.detection.merging import Statement, merged
 from retracker.media.extracted_frames import VIDEOS
-from retracker.media.files import existing_file, spare_of
-from retracker.media.folders import videos_below, videos_in
-from retracker.media.labels.formats import deeplabcut, read_label_file
+from retracker.media.files import spare_of
+from retracker.media.labels.formats import deeplabcut
 from retracker.media.labels.formats.project import PROJECT, project_file
-from retracker.media.labels.individuals import NO_ANIMAL
-from retracker.media.labels.queries import Labels
-from retracker.media.labels.reading import read_labels
-from retracker.media.labels.records import Label, LabelledVideo, Provenance, listed
-from retracker.media.labels.videos import find_video
-
-
-class Contents(NamedTuple):
-    """What a folder or a project has."""
-
-    videos: list[Path]
-    labelled: set[Path | None]
-    scheme: Scheme
-    animal_at: dict[tuple, str]  # by ``_place``, if the labels do not name their animals
-    remarks: list[str]
 
 
 def results_folder(project: Path) -> Path:
@@ -78,7 +52,8 @@ def open_folder(workspace: Workspace, source: Path) -> tuple[Autosave, list[str]
     Returns what saves the work, and remarks on what was left out. Raises ValueError if there are no videos or
     too many, or if the saved work is damaged.
     """
-    videos, labelled, scheme, animal_at, remarks = _contents(source)
+    contents = contents_of(source)
+    videos, remarks = contents.videos, list(contents.remarks)
     if len(videos) > MAX_SESSIONS:
         advice = "label a folder with some of them, and give the detector to retracker track"
         raise ValueError(f"{source}: has more than the {MAX_SESSIONS} videos that the app opens; {advice}")
@@ -89,7 +64,7 @@ def open_folder(workspace: Workspace, source: Path) -> tuple[Autosave, list[str]
         for video in videos
     }
 
-    workspace.scheme = scheme
+    workspace.scheme = contents.scheme
     is_whole = True
     if saved.exists():
         is_whole, on_saved = _open_saved(workspace, saved)
@@ -98,14 +73,7 @@ def open_folder(workspace: Workspace, source: Path) -> tuple[Autosave, list[str]
         advice = f"if it is the latest one, end the app and rename it to {saved.name}"
         remarks.append(f"{spare} has work that was saved while {saved.name} could not be written; {advice}")
 
-    for video, session in sessions.items():
-        try:
-            if video in labelled and not session.is_used:
-                open_labels(session, _with_animals(read_labels(source, video), scheme, animal_at))
-                follow_scheme(session, scheme, workspace.scheme)
-                session.forget_history()  # one undo too many would remove all these labels
-        except ValueError as error:
-            remarks.append(str(error))
+    remarks += import_labels(source, contents, sessions, workspace.scheme)
     remarks += _load_first(workspace)
     if not any(one.is_loaded for one in workspace.sessions):
         raise ValueError("; ".join([f"{source}: has no video that can be opened", *remarks[:1]]))
@@ -197,94 +165,3 @@ def _take_from_copy(workspace: Workspace, video: Project) -> None:
     else:
         video.restore(session)
     rename_points(session, video.scheme, workspace.scheme)
-
-
-def scheme_of(config: deeplabcut.Configuration) -> Scheme:
-    return Scheme().updated(config._asdict() | {"animals": config.individuals})
-
-
-def _contents(source: Path) -> Contents:
-    if source.is_dir() and not (source / deeplabcut.CONFIG).is_file():
-        return Contents(list(islice(videos_below(source), MAX_SESSIONS + 1)), set(), Scheme(), {}, [])
-    config = deeplabcut.read_configuration(source / deeplabcut.CONFIG)
-    has_labels = deeplabcut.project_tables(source) if source.is_dir() else existing_file(source)
-    file = read_label_file(source, LabelledVideo(None)) if has_labels else None
-    labels = list(file.labels) if file else []
-    animal_at = {} if source.is_dir() else _numbered_animals(labels)
-    by_people = [label for label in labels if label.provenance is not Provenance.PREDICTED]
-    roles = [("" if animal_at else label.individual or "", label.part) for label in by_people or labels]
-    scheme = scheme_of(config) if config.parts else Scheme.of(roles, file.edges if file else ())
-    if animal_at:
-        scheme = scheme.updated({"animals": list(dict.fromkeys(animal_at.values())), "look_alike": True})
-
-    labelled = dict.fromkeys(label.video for label in labels)
-    found = {stored: find_video(stored, source) for stored in (*config.videos, *labelled)}
-    missing = [stored.name for stored, video in found.items() if video is None]
-    remarks = [f"videos that were not found are left out: {listed(missing)}"] if missing else []
-    if remark := file.remark if file else config.remark:
-        remarks.append(f"{source}: {remark}")
-    remarks += file.unreadable.values() if file else ()
-    videos = list(dict.fromkeys(filter(None, found.values())))
-    videos += islice(_further_videos(source, videos), MAX_SESSIONS + 1)
-    videos = videos or videos_in(source if source.is_dir() else source.parent)
-    return Contents(videos, {found[stored] for stored in labelled}, scheme, animal_at, remarks)
-
-
-def _further_videos(project: Path, named: list[Path]) -> Iterator[Path]:
-    """Yield the videos in a project of DeepLabCut that it does not name, without its copies and drawings."""
-    folder = project / VIDEOS
-    places = {video.resolve() for video in named}
-    copies = {folder / video.stem for video in named}
-    for video in videos_below(folder):
-        is_named = video.resolve() in places or video.with_suffix("") in copies
-        if not (is_named or deeplabcut.DRAWN.fullmatch(video.stem)):
-            yield video
-
-
-def _numbered_animals(labels: list[Label]) -> dict[tuple, str]:
-    """SLEAP's instances need no tracks: the animal that ``learn`` gives each label, if any lacks one."""
-    frames: dict[tuple, list[Label]] = {}
-    for label in labels:
-        if label.provenance is not Provenance.PREDICTED:
-            frames.setdefault((label.video, label.frame), []).append(label)
-    if not frames:
-        return {}
-    statements = [
-        Statement("", f"frame {t:.0f}", (video, t), video.path, video.size or (1, 1), own)
-        for (video, t), own in frames.items()
-    ]
-    statements, _ = without_fragments(statements, range(len(statements)))
-    cells, _ = merged(statements)
-    of_animals = [{key: own for key, own in frame.items() if key != NO_ANIMAL} for frame in cells.values()]
-    order = [label for one in statements for label in one.labels]
-    animals = sorted_into_animals(of_animals, [one.recording for one in statements], order)
-    if set(animals.individuals) == {label.individual for own in frames.values() for label in own} - {
-        NO_ANIMAL
-    }:
-        return {}
-    return {
-        _place(Label(part, t, *xy)): individual
-        for (_, t), bodies in zip(frames, animals.points, strict=True)
-        for individual, body in zip(animals.individuals, bodies, strict=True)
-        for part, xy in zip(animals.parts, body, strict=True)
-    }
-
-
-def _place(label: Label) -> tuple:
-    return label.part, label.frame, np.float32(label.x), np.float32(label.y)
-
-
-def _with_animals(labels: Labels, scheme: Scheme, animal_at: dict[tuple, str]) -> Labels:
-    """The labels under the scheme's names and in its order, as far as it has them."""
-    names = scheme.points
-    roles = [(animal_at.get(_place(label), label.individual or ""), label.part) for label in labels.records]
-    ranks = {role: rank for rank, role in enumerate(names)}
-    order = sorted(range(len(roles)), key=lambda n: ranks.get(roles[n], len(ranks)))
-    return replace(
-        labels,
-        queries=labels.queries[order],
-        records=tuple(labels.records[n] for n in order),
-        names=tuple(names.get(roles[n], labels.records[n].name) for n in order),
-        individuals=tuple(roles[n][0] for n in order),
-        parts=tuple(roles[n][1] for n in order),
-    )

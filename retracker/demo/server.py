@@ -47,9 +47,9 @@ from retracker.demo.folders import (
     new_home,
     open_folder,
     results_folder,
-    scheme_of,
     source_of,
 )
+from retracker.demo.importing import scheme_of
 from retracker.demo.middleware import OriginCheck, SaveFirst
 from retracker.demo.points import UserError, naming
 from retracker.demo.project import Project, write_project
@@ -231,6 +231,7 @@ class Demo:
         first = self._first if self._first in self._sessions else None
         about = {
             "session": first,
+            "has_remarks": bool(self.remarks),  # they name paths, so only the terminal gets them
             "formats": formats,
             "label_endings": ENDINGS,
             "video_endings": sorted(VIDEO_ENDINGS),

@@ -186,6 +186,7 @@ MOVED: Mapping[str, str | tuple[str, ...]] = MappingProxyType(
 MOVED_NAMES: Mapping[str, Mapping[str, str]] = MappingProxyType(
     {
         "commands.visualize": dict.fromkeys(("draw_result", "write_gif_or_mp4"), "results.rendering"),
+        "demo.folders": dict.fromkeys(("Contents", "scheme_of"), "demo.importing"),
         "export.check": dict.fromkeys(("DIFFICULTIES", "rendered_clips"), "commands.export"),
         "media.track_files": {"read_tracks": "results"},
         "models.attention": {"rotate": "models.ops"},

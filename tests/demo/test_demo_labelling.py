@@ -5,7 +5,7 @@ import os
 import sys
 import tempfile
 import zipfile
-from contextlib import contextmanager
+from contextlib import closing, contextmanager
 from pathlib import Path
 from shutil import copyfile
 
@@ -15,11 +15,13 @@ from open_files import held_open
 
 from retracker import TrackResult
 from retracker.__main__ import main
+from retracker.demo.folders import open_folder
 from retracker.demo.points import UserError
 from retracker.demo.project import Project
 from retracker.demo.scheme import Scheme
 from retracker.demo.session import open_clip
 from retracker.demo.suggestions import shares_of, varied_frames
+from retracker.demo.workspace import Workspace
 from retracker.detection.labels import read_labelled_frames
 from retracker.media.labels.formats import read_label_file
 from retracker.media.labels.records import LabelledVideo
@@ -323,6 +325,25 @@ def test_imported_points_have_the_order_of_the_names_whichever_is_labelled_first
         key = client.get("/api/hello").json()["session"]
         points = client.get(f"/api/sessions/{key}").json()["changed"]
     assert [(one["name"], one["anchors"][0][0]) for one in points] == [("nose", 3), ("tail", 1)]
+
+
+def remarks_on(source):
+    workspace = Workspace(source.parent / "temporary", "cpu")
+    with closing(workspace.results):
+        return open_folder(workspace, source)[1]
+
+
+def test_a_video_that_differs_from_its_labelled_images_is_named_when_it_opens(tmp_path):
+    film(deeplabcut(tmp_path / "project", "day1"), row=30)
+    [remark] = remarks_on(tmp_path / "project")
+    assert remark.startswith("day1.mp4: labels of DeepLabCut, made on images that may differ")
+
+
+def test_labels_are_not_opened_on_a_video_that_was_resized(tmp_path):
+    project = sleap_project(tmp_path / "a.slp", [(film(tmp_path / "a.mp4"), 2, [(None, (5, 5), (9, 9))])])
+    assert remarks_on(project) == []
+    write_video(tmp_path / "a.mp4", torch.zeros(6, 3, 96, 128, dtype=torch.uint8), fps=8)
+    assert "so its labels are left out" in remarks_on(project)[0]
 
 
 def test_a_project_is_not_called_written_before_the_first_edit(start, tmp_path):

@@ -696,6 +696,7 @@ async function start() {
     for (const key of [location.hash.slice(1), memory().session, welcome.hello.session].filter(Boolean)) {
       if (!(await visit(key).then(() => true, gone))) continue;
       chooseStep();
+      if (welcome.hello.has_remarks) toast("The terminal has remarks on what was opened");
       return;
     }
   } catch (error) {

@@ -117,7 +117,7 @@ def _results(sheet: Sheet, video: LabelledVideo) -> LabelFile:
     return LabelFile("Fiji", found, remark=where + _units_remark(video.calibration))
 
 
-def _place_of(title: str, t: int, video: LabelledVideo) -> tuple[int, StoredVideo]:
+def _place_of(title: str, t: float, video: LabelledVideo) -> tuple[float, StoredVideo]:
     """Find the frame and the video of a row by its Label: the window, then the selection and the slice.
 
     In a sequence of images the slice is called like its file, wherever the import has begun.

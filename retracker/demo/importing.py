@@ -1,0 +1,160 @@
+"""Finding the videos of a folder, and the names and labels of a project of DeepLabCut or SLEAP."""
+
+from collections import defaultdict
+from collections.abc import Iterator
+from dataclasses import replace
+from itertools import islice
+from pathlib import Path
+from typing import NamedTuple
+
+import numpy as np
+
+from retracker.demo.labelling import follow_scheme
+from retracker.demo.review import open_labels
+from retracker.demo.scheme import Scheme
+from retracker.demo.session import Session
+from retracker.demo.sessions import MAX_SESSIONS
+from retracker.detection.animals import sorted_into_animals, without_fragments
+from retracker.detection.merging import Statement, merged
+from retracker.media.extracted_frames import VIDEOS
+from retracker.media.files import existing_file
+from retracker.media.folders import videos_below, videos_in
+from retracker.media.labels.formats import deeplabcut, read_label_file
+from retracker.media.labels.individuals import NO_ANIMAL
+from retracker.media.labels.queries import Labels
+from retracker.media.labels.reading import read_labels
+from retracker.media.labels.records import Label, LabelledVideo, Provenance, listed
+from retracker.media.labels.videos import find_video
+from retracker.media.resizing import format_size
+
+
+class Contents(NamedTuple):
+    """What a folder or a project has."""
+
+    videos: list[Path]
+    labelled: set[Path | None]
+    scheme: Scheme
+    animal_at: dict[tuple, str]  # by ``_place``, if the labels do not name their animals
+    remarks: list[str]
+    description: str = ""  # of a video's labels about which there is nothing more to say
+
+
+def scheme_of(config: deeplabcut.Configuration) -> Scheme:
+    return Scheme().updated(config._asdict() | {"animals": config.individuals})
+
+
+def contents_of(source: Path) -> Contents:
+    if source.is_dir() and not (source / deeplabcut.CONFIG).is_file():
+        return Contents(list(islice(videos_below(source), MAX_SESSIONS + 1)), set(), Scheme(), {}, [])
+    config = deeplabcut.read_configuration(source / deeplabcut.CONFIG)
+    has_labels = deeplabcut.project_tables(source) if source.is_dir() else existing_file(source)
+    file = read_label_file(source, LabelledVideo(None)) if has_labels else None
+    labels = list(file.labels) if file else []
+    animal_at = {} if source.is_dir() else _numbered_animals(labels)
+    by_people = [label for label in labels if label.provenance is not Provenance.PREDICTED]
+    roles = [("" if animal_at else label.individual or "", label.part) for label in by_people or labels]
+    scheme = scheme_of(config) if config.parts else Scheme.of(roles, file.edges if file else ())
+    if animal_at:
+        scheme = scheme.updated({"animals": list(dict.fromkeys(animal_at.values())), "look_alike": True})
+
+    labelled = dict.fromkeys(label.video for label in labels)
+    found = {stored: find_video(stored, source) for stored in (*config.videos, *labelled)}
+    missing = [stored.name for stored, video in found.items() if video is None]
+    remarks = [f"videos that were not found are left out: {listed(missing)}"] if missing else []
+    if remark := file.remark if file else config.remark:
+        remarks.append(f"{source}: {remark}")
+    remarks += file.unreadable.values() if file else ()
+    videos = list(dict.fromkeys(filter(None, found.values())))
+    videos += islice(_further_videos(source, videos), MAX_SESSIONS + 1)
+    videos = videos or videos_in(source if source.is_dir() else source.parent)
+    description = ", ".join(filter(None, [f"labels of {file.program}", file.remark])) if file else ""
+    return Contents(videos, {found[stored] for stored in labelled}, scheme, animal_at, remarks, description)
+
+
+def import_labels(
+    source: Path, contents: Contents, sessions: dict[Path, Session], scheme: Scheme
+) -> list[str]:
+    """Give the videos without saved work the other program's labels, and say how these were read."""
+    errors = []
+    names_by_remark = defaultdict(list)
+    for video, session in sessions.items():
+        if video not in contents.labelled or session.is_used:
+            continue
+        try:
+            labels = read_labels(source, video)
+            _check_size(labels, session)
+            open_labels(session, _with_animals(labels, contents.scheme, contents.animal_at))
+        except ValueError as error:
+            errors.append(str(error))
+            continue
+        follow_scheme(session, contents.scheme, scheme)
+        session.forget_history()  # one undo too many would remove all these labels
+        if labels.description != contents.description:
+            names_by_remark[labels.description].append(session.video.name)
+    return errors + [f"{listed(names)}: {remark}" for remark, names in names_by_remark.items()]
+
+
+def _check_size(labels: Labels, session: Session) -> None:
+    if labels.size and labels.size != session.clip.size:
+        sizes = f"{format_size(session.clip.size)}, but was labelled at {format_size(labels.size)}"
+        raise ValueError(f"{session.video.name}: has {sizes}, so its labels are left out")
+
+
+def _further_videos(project: Path, named: list[Path]) -> Iterator[Path]:
+    """Yield the videos in a project of DeepLabCut that it does not name, without its copies and drawings."""
+    folder = project / VIDEOS
+    places = {video.resolve() for video in named}
+    copies = {folder / video.stem for video in named}
+    for video in videos_below(folder):
+        is_named = video.resolve() in places or video.with_suffix("") in copies
+        if not (is_named or deeplabcut.DRAWN.fullmatch(video.stem)):
+            yield video
+
+
+def _numbered_animals(labels: list[Label]) -> dict[tuple, str]:
+    """SLEAP's instances need no tracks: the animal that ``learn`` gives each label, if any lacks one."""
+    frames: dict[tuple, list[Label]] = {}
+    for label in labels:
+        if label.provenance is not Provenance.PREDICTED:
+            frames.setdefault((label.video, label.frame), []).append(label)
+    if not frames:
+        return {}
+    statements = [
+        Statement("", f"frame {t:.0f}", (video, t), video.path, video.size or (1, 1), own)
+        for (video, t), own in frames.items()
+    ]
+    statements, _ = without_fragments(statements, range(len(statements)))
+    cells, _ = merged(statements)
+    of_animals = [{key: own for key, own in frame.items() if key != NO_ANIMAL} for frame in cells.values()]
+    order = [label for one in statements for label in one.labels]
+    animals = sorted_into_animals(of_animals, [one.recording for one in statements], order)
+    if set(animals.individuals) == {label.individual for own in frames.values() for label in own} - {
+        NO_ANIMAL
+    }:
+        return {}
+    return {
+        _place(Label(part, t, *xy)): individual
+        for (_, t), bodies in zip(frames, animals.points, strict=True)
+        for individual, body in zip(animals.individuals, bodies, strict=True)
+        for part, xy in zip(animals.parts, body, strict=True)
+    }
+
+
+def _place(label: Label) -> tuple:
+    return label.part, label.frame, np.float32(label.x), np.float32(label.y)
+
+
+def _with_animals(labels: Labels, scheme: Scheme, animal_at: dict[tuple, str]) -> Labels:
+    """The labels under the scheme's names and in its order, as far as it has them."""
+    names = scheme.points
+    roles = [(animal_at.get(_place(label), label.individual or ""), label.part) for label in labels.records]
+    ranks = {role: rank for rank, role in enumerate(names)}
+    order = sorted(range(len(roles)), key=lambda n: ranks.get(roles[n], len(ranks)))
+    return replace(
+        labels,
+        queries=labels.queries[order],
+        records=tuple(labels.records[n] for n in order),
+        names=tuple(names.get(roles[n], labels.records[n].name) for n in order),
+        individuals=tuple(roles[n][0] for n in order),
+        parts=tuple(roles[n][1] for n in order),
+    )
