@@ -13,6 +13,7 @@ from PIL import Image
 
 from retracker import Label, StoredVideo, TrackResult, read_labels
 from retracker.detection.labels import read_labelled_frames
+from retracker.media.image import write_image
 from retracker.media.labels.formats import sleap
 from retracker.media.video import read_frames, write_video
 
@@ -211,6 +212,13 @@ def test_a_converted_project_is_read_as_its_configuration_says(tmp_path, config,
     labels = read_labelled_frames([tmp_path])
     assert [frame.frame for frame in labels.frames] == frames
     assert f"without {unused}" in " ".join(labels.remarks)
+
+
+@pytest.mark.parametrize(("whole", "rows"), [(1, [8, 12]), (3, [12, 8])])
+def test_only_the_labels_of_cropped_images_are_moved_by_the_crop(tmp_path, whole, rows):
+    video = deeplabcut(tmp_path, "a", crop=(6, 60, 4, 40))
+    write_image(tmp_path / f"labeled-data/a/img00{whole}.png", read_frames(video, [whole])[0])
+    assert read_labels(tmp_path, video).queries[:, 2].tolist() == rows
 
 
 def labels_at(path):

@@ -6,6 +6,7 @@ import shutil
 import numpy as np
 import pytest
 import torch
+from PIL import Image
 
 from retracker.detection.labels import read_labelled_frames
 from retracker.media.image import write_image
@@ -204,3 +205,10 @@ def test_a_dataset_is_read_again_after_its_file_has_changed(tmp_path, dataset):
     read_labels(tmp_path, tmp_path)
     dataset([[10, 20, 2, 0, 0, 0]])
     assert read_labels(tmp_path, tmp_path).queries.tolist() == [[0, 10.5, 20.5]]
+
+
+def test_an_image_that_exif_turns_is_named(dataset, tmp_path):
+    path, exif = dataset([WHOLE], [WHOLE]), Image.Exif()
+    exif[274] = 3
+    Image.new("RGB", (64, 48)).save(tmp_path / "1.png", exif=exif)
+    assert file_of(path).remark.endswith("not every program does (1.png)")

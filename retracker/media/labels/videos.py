@@ -230,26 +230,38 @@ def uncropped(labels: list[Label], video: LabelledVideo, path: Path) -> tuple[li
 
     Raises ValueError if the labelled images are neither the video's frames nor a known part of them.
     """
-    stored, image = labels[0].video, None
+    stored = labels[0].video
     if video.frames is None:
         return labels, stored.size, ""
-    if labels[0].image:
-        with suppress(ValueError):
-            image = labelled_image(labels[0], path)
-    labelled_size = stored.size if image is None else image.shape[:2]
     size = height, width = video.frames.size()
     left, top, right, bottom = stored.crop or (0, 0, width, height)
+    # Of a video with a crop, some frames may have been extracted whole.
+    sizes = _image_sizes(labels if left or top else labels[:1], path)
+    labelled_size = max(sizes.values(), key=lambda own: own != size, default=stored.size)
     if labelled_size is None and (left or top):
         return labels, None, "taken as labels of the whole frame, not of the project's crop"
-    if labelled_size in (None, size):
+    if labelled_size is None or labelled_size == size:
         return labels, stored.size, ""
     if labelled_size == (bottom - top, right - left) and right <= width and bottom <= height:
-        moved = [label._replace(x=label.x + left, y=label.y + top) for label in labels]
+        moved = [
+            one if sizes.get(one.image) == size else one._replace(x=one.x + left, y=one.y + top)
+            for one in labels
+        ]
         return moved, size, f"moved from a crop that starts at ({left}, {top})"
-    if image is None:
+    if not sizes:
         return labels, stored.size, ""
-    sizes = f"{format_size(image.shape[:2])}, but {video.path} has {format_size(size)}"
-    raise ValueError(f"{path}: its labelled images have {sizes}; track their folder, or state their crop")
+    both = f"{format_size(labelled_size)}, but {video.path} has {format_size(size)}"
+    raise ValueError(f"{path}: its labelled images have {both}; track their folder, or state their crop")
+
+
+def _image_sizes(labels: list[Label], path: Path) -> dict[str, Size]:
+    """Measure the labelled images that can be read."""
+    sizes = {}
+    for name, label in {label.image: label for label in labels if label.image}.items():
+        with suppress(ValueError):
+            if (image := labelled_image(label, path)) is not None:
+                sizes[name] = image.shape[0], image.shape[1]
+    return sizes
 
 
 def _is_packaged(label: Label, path: Path) -> bool:

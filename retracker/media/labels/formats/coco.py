@@ -29,11 +29,13 @@ from retracker.media.labels.records import (
     folder_of,
     listed,
 )
+from retracker.media.labels.stored_pixels import orientations_of
 from retracker.media.text_tables import open_text
 
 UNLABELLED, OCCLUDED, VISIBLE = 0, 1, 2  # the third number of a keypoint
 ANNOTATIONS = "annotations"  # a file's list of them, and the folder of such files beside that of the images
 IMAGE_FOLDERS = ("images", "data")
+TURNED = "with positions taken in images that EXIF has turned upright, which not every program does"
 
 
 class Category(NamedTuple):
@@ -74,6 +76,8 @@ def read(path: Path, _video: LabelledVideo) -> LabelFile | None:
         raise ValueError(f"{path}: has no annotation with keypoints; export it as COCO Keypoints")
 
     stills = _each_image_once(with_keypoints, remarks)
+    if turned := orientations_of({still.path: Path(still.path) for still in stills}):
+        remarks[TURNED] = [Path(image).name for image in turned]
     individuals = _individuals(stills, remarks)
     visibilities = {point[2] for still in stills for one in still.instances for point in one.keypoints}
     visible = VISIBLE if VISIBLE in visibilities else OCCLUDED
