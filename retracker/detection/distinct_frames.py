@@ -123,9 +123,13 @@ def _may_be_meant(one: SourceFrame, other: SourceFrame) -> bool:
 
 
 def _is_same_frame(one: SourceFrame, other: SourceFrame) -> bool:
-    """Compare two images that another decoder may have read. Two frames of videos are two, however alike."""
+    """Compare two images that another decoder may have read.
+
+    Two frames of videos are two, however alike, unless they were labelled on one image file or its copies.
+    """
     if one.bare.video is not None and other.bare.video is not None:
-        return False
+        are_namesakes = stem_of(one.labels[0].image) == stem_of(other.labels[0].image)
+        return are_namesakes and one.file_checksum == other.file_checksum != b""
     if one.whole == other.bare.checksum or other.whole == one.bare.checksum:
         return True
     return _look_alike(one, other)

@@ -221,6 +221,28 @@ def test_only_the_labels_of_cropped_images_are_moved_by_the_crop(tmp_path, whole
     assert read_labels(tmp_path, video).queries[:, 2].tolist() == rows
 
 
+def derived_project(path, files, source):
+    """Write a project of SLEAP with a label in frame 0 of a video that was made of another."""
+    io = pytest.importorskip("sleap_io")
+    video = io.Video(files, source_video=io.Video(str(source)))
+    instance = io.Instance.from_numpy(np.array([[18.0, 12]]), io.Skeleton(["nose"]))
+    io.save_slp(io.Labels([io.LabeledFrame(video, 0, [instance])]), str(path))
+    return path
+
+
+def test_a_project_that_sleap_has_imported_corrects_the_frames_of_its_images(tmp_path):
+    video = deeplabcut(tmp_path, "a")
+    project = derived_project(tmp_path / "a.slp", sorted(map(str, tmp_path.rglob("img*.png"))), video)
+    frames = read_labelled_frames([tmp_path, project]).frames
+    assert [(one.frame, one.points[0, 0, 0]) for one in frames] == [(1, 18.5), (3, 34)]
+
+
+def test_the_labels_of_a_transformed_video_do_not_go_to_its_source(tmp_path):
+    flipped = film(tmp_path / "flipped.mp4", 36)
+    project = derived_project(tmp_path / "a.slp", str(flipped), film(tmp_path / "a.mp4"))
+    assert read_labelled_frames([project]).frames[0].video == flipped
+
+
 def labels_at(path):
     np.savez(path, tracks=np.ones((NUM_FRAMES, 1, 2)), visible=np.ones((NUM_FRAMES, 1)), names=["nose"])
 

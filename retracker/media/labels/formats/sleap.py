@@ -193,13 +193,19 @@ def _video(video: Any) -> tuple[StoredVideo, list[str]]:
     dataset = about["dataset"] if _is_package(video) else ""
     package = video.filename if dataset and about.get("filename") != "." else ""
     num_frames = int(about["shape"][0]) if size and not dataset else None  # a package counts its own
-    while video.source_video is not None:
+    while _stands_for_source(video):
         video = video.source_video
     stored = StoredVideo(crop=crop, dataset=dataset, package=package)  # type: ignore[arg-type]  # of four
     if not isinstance(video.filename, str):
         return stored._replace(is_listed=not dataset, first_size=size), video.filename
     path = "" if _is_package(video) else video.filename
     return stored._replace(name=stem_of(path), path=path, size=size, num_frames=num_frames), []
+
+
+def _stands_for_source(video: Any) -> bool:
+    """Tell a package or a virtual crop from a video that was made of its source, and has other frames."""
+    source = video.source_video
+    return source is not None and (_is_package(video) or video.filename == source.filename)
 
 
 def _is_package(video: Any) -> bool:
