@@ -243,6 +243,11 @@ def test_the_labels_of_a_transformed_video_do_not_go_to_its_source(tmp_path):
     assert read_labelled_frames([project]).frames[0].video == flipped
 
 
+def test_points_that_fiji_has_measured_in_a_substack_are_said_to_be(tmp_path):
+    (table := tmp_path / "a.csv").write_text(" ,Label,X,Y,Slice\n1,Substack (4-37-11):0.10 s,5,5,1\n")
+    assert "slices of a substack" in read_labels(table).description
+
+
 def labels_at(path):
     np.savez(path, tracks=np.ones((NUM_FRAMES, 1, 2)), visible=np.ones((NUM_FRAMES, 1)), names=["nose"])
 

@@ -114,6 +114,8 @@ def _results(sheet: Sheet, video: LabelledVideo) -> LabelFile:
     found = list(labels())
     is_unnumbered = frame is None and not any(label.frame for label in found)
     where = "all in the first frame, for want of a column Slice or Frame, " if is_unnumbered else ""
+    if any(row.text(title).startswith("Substack") for row in rows):
+        where += "with the slices of a substack taken as the frames of this video, "
     return LabelFile("Fiji", found, remark=where + _units_remark(video.calibration))
 
 
