@@ -16,6 +16,7 @@ from retracker.media.folders import is_video
 from retracker.media.labels import PIXEL_CENTRE
 from retracker.media.labels.formats.deeplabcut import CONFIG, read_configuration
 from retracker.media.labels.formats.napari import FOUND
+from retracker.media.labels.individuals import parts_of
 from retracker.media.labels.queries import Labels
 from retracker.media.labels.reading import read_labels, read_queries
 from retracker.media.labels.records import Edges, Label, Provenance, StoredVideo
@@ -40,13 +41,15 @@ def labels_of(points: Points, film: Image, now: Sequence[float]) -> list[Label]:
         table = point_tables.table_of_points(points, film, now)
     is_placed = table["keyframe"].to_numpy()
     provenances = np.select([is_placed, table["visible"].to_numpy()], SHOWN, Provenance.HIDDEN)
-    has_individuals = point_tables.has_individuals(table)
+    column = point_tables.individual_column(table)
+    names = point_tables.names_in(table).tolist()
+    animals = point_tables.individuals_in(table).tolist() if column else [None] * len(table)
     columns = zip(
-        point_tables.names_in(table),
+        parts_of(names, animals) if column == "individual" else names,  # as in the saved layer
         table["frame"],
         table["x"] + PIXEL_CENTRE,
         table["y"] + PIXEL_CENTRE,
-        point_tables.individuals_in(table) if has_individuals else [None] * len(table),
+        animals,
         map(Provenance, provenances.tolist()),
         table["confidence"].mask(is_placed),
         strict=True,

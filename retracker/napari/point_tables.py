@@ -55,9 +55,11 @@ def holds_predictions(points: Points) -> bool:
     return name.startswith(PREDICTIONS) or (has_likelihood and not name.startswith(TABLE))
 
 
-def has_individuals(features: pd.DataFrame) -> bool:
-    """Whether a layer states the animal of each point, as those of napari-deeplabcut do."""
-    return {"id", "likelihood"} <= set(features)
+def individual_column(features: pd.DataFrame) -> str | None:
+    """Find the feature that names each point's animal: that of napari-deeplabcut, or the user's own."""
+    if {"id", "likelihood"} <= set(features):
+        return "id"
+    return "individual" if "individual" in features else None
 
 
 def name_column(table: pd.DataFrame) -> str | None:
@@ -245,8 +247,8 @@ def names_in(table: pd.DataFrame) -> pd.Series:
 
 
 def individuals_in(table: pd.DataFrame) -> pd.Series:
-    """The individual of each row, in a layer of napari-deeplabcut."""
-    return _texts(table["id"]) if has_individuals(table) else pd.Series("", table.index)
+    """The individual of each row, if the layer states it."""
+    return _texts(table[column]) if (column := individual_column(table)) else pd.Series("", table.index)
 
 
 def _keys(table: pd.DataFrame) -> pd.MultiIndex:

@@ -77,6 +77,12 @@ def tracked(widget, film):
     return layer, widget(layer, points, frame=0)
 
 
+def test_a_feature_individual_keeps_the_namesakes_of_two_animals_apart(widget, film):
+    features = {"name": ["nose"] * 4, "individual": ["ann", "bob"] * 2}
+    points = Points([[t, 20, x] for t in (0, 3) for x in (10, 40)], features=features)
+    assert keyframes(widget(Image(film), points, frame=0)) == [("nose", t) for t in (0, 0, 3, 3)]
+
+
 def test_names_and_places_in_the_world_stay(widget, film):
     widget.panel.check.value = True
     layer = Image(film, scale=(2, 0.5, 0.5), translate=(0, 100, 7))
