@@ -19,6 +19,7 @@ NOTES = "NOTES.txt"
 UNTRACKED = "Left out, as they have no tracks"
 UNREADABLE = "Left out, as they cannot be read"
 INCOMPLETE = "Tracked only in part, so their files are named incomplete"
+EXCERPT = "Cut to the frames that you chose with I and O"
 OUTDATED = "Not tracked with the present detector and options"
 
 Remarks = dict[str, list[str]]  # with the names of their videos
@@ -41,6 +42,8 @@ def write_archive(workspace: Workspace, kind: str, write: Callable[[Session], Pa
             if remark in (UNTRACKED, UNREADABLE):
                 continue
             file = write(session)
+            if len(session.work.span) < session.clip.num_frames:
+                remarks[EXCERPT].append(session.video.name)
             ending = "_incomplete" * (remark == INCOMPLETE) + FORMATS[kind].ending
             archive.write(file, f"{stem}_tracks{ending}")
             file.unlink()

@@ -14,12 +14,14 @@ from retracker.demo.review import open_labels
 from retracker.demo.scheme import Scheme
 from retracker.demo.session import Session
 from retracker.demo.sessions import MAX_SESSIONS
+from retracker.demo.workspace import UPLOADS
 from retracker.detection.animals import sorted_into_animals, without_fragments
 from retracker.detection.merging import Statement, merged
 from retracker.media.extracted_frames import VIDEOS
 from retracker.media.files import existing_file
 from retracker.media.folders import videos_below, videos_in
 from retracker.media.labels.formats import deeplabcut, read_label_file
+from retracker.media.labels.formats.project import project_file
 from retracker.media.labels.individuals import NO_ANIMAL
 from retracker.media.labels.queries import Labels
 from retracker.media.labels.reading import read_labels
@@ -67,6 +69,9 @@ def contents_of(source: Path) -> Contents:
     videos = list(dict.fromkeys(filter(None, found.values())))
     videos += islice(_further_videos(source, videos), MAX_SESSIONS + 1)
     videos = videos or videos_in(source if source.is_dir() else source.parent)
+    uploads = videos_below(project_file(source).parent / UPLOADS)
+    places = {video.resolve() for video in videos}
+    videos += [video for video in uploads if video.resolve() not in places]
     description = ", ".join(filter(None, [f"labels of {file.program}", file.remark])) if file else ""
     return Contents(videos, {found[stored] for stored in labelled}, scheme, animal_at, remarks, description)
 

@@ -327,6 +327,18 @@ def test_imported_points_have_the_order_of_the_names_whichever_is_labelled_first
     assert [(one["name"], one["anchors"][0][0]) for one in points] == [("nose", 3), ("tail", 1)]
 
 
+@pytest.mark.parametrize("frames", [[], ONE_LABEL])
+def test_a_video_that_was_uploaded_to_a_project_of_deeplabcut_comes_back(start, tmp_path, clip, frames):
+    deeplabcut(tmp_path, "day1")
+    with start(tmp_path) as client:
+        client.post("/api/sessions?name=street.mp4", content=clip.read_bytes())
+        if frames:
+            label_video(client, 1)
+    with start(tmp_path) as client:
+        _, uploaded = client.get("/api/workspace").json()["videos"]
+    assert (uploaded["name"], uploaded["frames"]) == ("street.mp4", frames)
+
+
 def remarks_on(source):
     workspace = Workspace(source.parent / "temporary", "cpu")
     with closing(workspace.results):

@@ -323,6 +323,11 @@ def test_a_damaged_result_is_named_and_left_out(app, folder):
     assert app.export()[1] == [f"Left out, as they cannot be read (1): {NAMES[1]}"]
 
 
+def test_an_export_names_a_video_of_which_only_some_frames_were_chosen(app):
+    app.ask(0, "PUT", "/span", first=2, last=8)
+    assert app.export()[1] == [f"Cut to the frames that you chose with I and O (1): {NAMES[0]}"]
+
+
 def test_an_export_in_two_units_says_so(app):
     app.ask(0, "PUT", "/ruler", **RULER)
     assert app.export()[1] == [

@@ -223,7 +223,8 @@ async function turnTo(key, t) {
 }
 
 async function close({ session, name, has_points: hasPoints }) {
-  if (hasPoints && !confirm(`Close ${name}, and lose its labels and tracks?`)) return;
+  const hint = "A video that stays in the folder is listed again at the next start, without your work on it.";
+  if (hasPoints && !confirm(`Close ${name}, and lose its labels and tracks? ${hint}`)) return;
   if (session === clip.session) await visit(videos.list.find((video) => video.session !== session).session);
   await call("DELETE", `api/sessions/${session}?discard=1`);
   await videos.refresh();
