@@ -247,8 +247,8 @@ simulated_review:
   machine: one core of an Intel Xeon at 2.0 GHz
   columns: [right / wrong / questions, before, 10 answers, 30 answers, and Learn again]
   rows:
-    - [horses, 85.0 / 2.4 / 36, 86.9 / 2.4 / 28, 87.7 / 2.2 / 8, 89.0 / 3.0 / 31]
-    - [two flies, 92.8 / 2.4 / 301, 93.0 / 2.4 / 291, 93.7 / 2.3 / 283, 93.3 / 1.5 / 272]
+    - [horses, 85.0 / 2.4 / 36, 86.9 / 2.4 / 28, 87.8 / 2.2 / 8, 90.2 / 1.1 / 37]
+    - [two flies, 92.8 / 2.4 / 301, 93.0 / 2.4 / 291, 93.7 / 2.3 / 283, 93.3 / 1.5 / 270]
     - [a mouse in an open field, 99.1 / 0.0 / 29, 99.4 / 0.0 / 24, 99.6 / 0.0 / 4, 99.4 / 0.0 / 18]
 
 # The table of README. It comes last, so that it can repeat any figure above.
