@@ -104,7 +104,8 @@ def _take(session: Session, result: TrackResult, scheme: Scheme, renamed: Mappin
         _sort_labels(session, result, keys)
     points = session.points
 
-    labels: list[list[Anchor]] = [points[key].labels if key else [] for key in keys]
+    # With those that are marked as wrong: they count again if the mark is removed.
+    labels: list[list[Anchor]] = [points[key].with_wrong([]).labels if key else [] for key in keys]
     for n, t, x, y, provenance in sorted(keyframes_with_provenance(result)):
         if keys[n] is None and provenance is Provenance.PLACED:  # else the user may have removed it since
             labels[n].append(session.clip.anchor(int(t), x, y))

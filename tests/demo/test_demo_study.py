@@ -205,13 +205,15 @@ def test_a_short_trial_of_the_command_replaces_no_reviewed_tracks(app, folder, d
     assert app.points(0) == before
 
 
-def test_an_interval_stays_marked_as_wrong_in_the_tracks_of_another_detector(app, detector):
+def test_an_interval_marked_as_wrong_and_its_label_outlast_another_detector(app, detector):
+    app.ask(0, "PUT", "/points/2", t=5, xy=[50, 60])
     [before] = app.ask(0, "PUT", "/points/2/wrong", stretches=[[4, 6]]).json()["changed"]
     app.open_detector(detector.with_stem("other"))
     app.apply()
     assert app.states() == ["done", "done"]
     after = app.points(0)[1]
-    assert (after["wrong"], after["xy"] == before["xy"]) == ([[4, 6]], False)
+    assert after["xy"] != before["xy"]
+    assert (after["wrong"], after["anchors"]) == ([[4, 6]], [[5, 50, 60]])
 
 
 def test_reviewed_tracks_stay_when_the_same_detector_tracks_again(app, folder, detector):
