@@ -14,7 +14,8 @@ from PIL import Image
 from retracker import Label, StoredVideo, TrackResult, read_labels
 from retracker.detection.labels import read_labelled_frames
 from retracker.media.image import write_image
-from retracker.media.labels.formats import sleap
+from retracker.media.labels.formats import read_label_file, sleap
+from retracker.media.labels.records import LabelledVideo
 from retracker.media.video import read_frames, write_video
 
 SPOT = 20, 5  # in the stored pixels
@@ -197,7 +198,7 @@ def test_a_table_with_fijis_headings_is_said_to_count_from_zero(tmp_path, header
 def test_the_video_in_an_archive_of_tracker_is_said_not_to_be_used(tmp_path):
     with zipfile.ZipFile(tmp_path / "a.trz", "w") as archive:
         archive.writestr("a.trk", tracker_project(""))
-    assert "without the video in the archive" in read_labels(tmp_path / "a.trz").description
+    assert "without any video in the archive" in read_labels(tmp_path / "a.trz").description
 
 
 @pytest.mark.parametrize(
@@ -246,6 +247,35 @@ def test_the_labels_of_a_transformed_video_do_not_go_to_its_source(tmp_path):
 def test_points_that_fiji_has_measured_in_a_substack_are_said_to_be(tmp_path):
     (table := tmp_path / "a.csv").write_text(" ,Label,X,Y,Slice\n1,Substack (4-37-11):0.10 s,5,5,1\n")
     assert "slices of a substack" in read_labels(table).description
+
+
+def measured_in_images(folder, *rows):
+    """Read rows (Label, Slice, video) of Fiji for a folder with the images 0.png to 3.png."""
+    (images := folder / "images").mkdir()
+    for n in range(4):
+        Image.new("RGB", (WIDTH, HEIGHT)).save(images / f"{n}.png")
+    (folder / "a.csv").write_text("\n5,5,".join(["X,Y,Label,Slice,video", *rows]))
+    return read_label_file(folder / "a.csv", LabelledVideo(images))
+
+
+@pytest.mark.parametrize(
+    ("rows", "frames"), [(["Stack:2,2,"], [1]), (["images:3,1,images", "day2:3.png,1,day2"], [3, 0])]
+)
+def test_a_slice_of_another_stack_is_not_taken_for_an_image(tmp_path, rows, frames):
+    assert [label.frame for label in measured_in_images(tmp_path, *rows).labels] == frames
+
+
+@pytest.mark.parametrize(
+    ("rows", "words"),
+    [(["images:2,1,", "images:7,2,"], "'images:7' is no image"), ([",1,a.mp4", ",2,"], "names no video")],
+)
+def test_a_row_without_its_image_or_video_is_refused(tmp_path, rows, words):
+    with pytest.raises(ValueError, match=f"line 3: {words}"):
+        measured_in_images(tmp_path, *rows)
+
+
+def test_a_column_video_that_only_numbers_it_is_said_not_to_be_read(tmp_path):
+    assert "without its column video (1)" in measured_in_images(tmp_path, ",2,1").remark
 
 
 def labels_at(path):

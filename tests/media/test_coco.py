@@ -211,4 +211,4 @@ def test_an_image_that_exif_turns_is_named(dataset, tmp_path):
     path, exif = dataset([WHOLE], [WHOLE]), Image.Exif()
     exif[274] = 3
     Image.new("RGB", (64, 48)).save(tmp_path / "1.png", exif=exif)
-    assert file_of(path).remark.endswith("not every program does (1.png)")
+    assert file_of(path).remark.endswith("the labels fit them (1.png)")

@@ -16,6 +16,7 @@ from retracker.media.labels.containers import HDF5, XML, ZIP, starts_with
 from retracker.media.labels.formats import read_label_file, unknown_format
 from retracker.media.labels.formats.coco import json_files
 from retracker.media.labels.formats.deeplabcut import configuration_of, project_tables
+from retracker.media.labels.formats.fiji import may_name_images
 from retracker.media.labels.listed_images import inspect_listed
 from retracker.media.labels.queries import Labels, read_plain_queries
 from retracker.media.labels.records import (
@@ -154,7 +155,7 @@ def _read_usable(path: Path, video: LabelledVideo, window: Window, size: Size | 
     """A project is parsed once for all videos of a batch, and again if one of its files changes."""
     # Fiji asks the video for its units and its images, and Tracker for its rotation.
     is_project = path.is_dir() or starts_with(path, HDF5)
-    may_ask = video.is_tiff or video.is_images or starts_with(path, (ZIP, *XML))
+    may_ask = video.is_tiff or (video.is_images and may_name_images(path)) or starts_with(path, (ZIP, *XML))
     if not path.exists() or (may_ask and not is_project):
         return _usable(read_label_file(path, video), window, size)
     tables = project_tables(path) or json_files(path) or [path.parent / f"{path.stem}.csv"]

@@ -1,17 +1,39 @@
 """The columns in which people say which video a row of their table is of."""
 
-from pathlib import Path
+from collections.abc import Sequence
+from pathlib import Path, PureWindowsPath
+from unicodedata import normalize
 
-from retracker.media.folders import is_video
-from retracker.media.labels.records import StoredVideo
+from retracker.media.folders import is_picture, is_video
+from retracker.media.labels.records import StoredVideo, listed
 from retracker.media.text_tables import Row, Sheet
 
 VIDEO = "video"
 FILES = ("file", "filename", "file_name", "video_name", "video_file", "video_path")  # may name images, too
 
 
-def video_of_row(sheet: Sheet, row: Row) -> StoredVideo:
-    """Find the video in a column that was added to a program's table; nameless without one."""
-    file = row.text(sheet.find(*FILES))
-    cell = row.text(sheet.find(VIDEO)) or (file if file and is_video(Path(file)) else "")
-    return StoredVideo.at(cell) if cell else StoredVideo()
+def videos_of_rows(sheet: Sheet, rows: Sequence[Row]) -> tuple[list[StoredVideo], str]:
+    """Find each row's video in a column that was added to a program's table, or else give nameless ones.
+
+    Returns a remark on such a column that is not read, too. Raises ValueError if only some rows fill it.
+    """
+    column = sheet.find(VIDEO, *FILES)
+    cells = [row.text(column) for row in rows]
+    videos = {cell: _video_called(cell) for cell in dict.fromkeys(cells) if cell}
+    nameless = [StoredVideo()] * len(rows)
+    if column is None or not videos:
+        return nameless, ""
+    heading = sheet.names[column]
+    are_pooled = heading == VIDEO and len(videos) > 1
+    if not (are_pooled or any(is_video(Path(cell)) for cell in videos)):
+        return nameless, f"without its column {heading} ({listed(videos)}), which names no video file"
+    if "" in cells:
+        raise rows[cells.index("")].mistake(f"names no video; fill the column {heading} in every row")
+    return [videos[cell] for cell in cells], ""
+
+
+def _video_called(cell: str) -> StoredVideo:
+    """A dot in a name such as dose0.5 begins no ending."""
+    if is_video(Path(cell)) or is_picture(Path(cell)):
+        return StoredVideo.at(cell)
+    return StoredVideo(normalize("NFC", PureWindowsPath(cell).name), cell)

@@ -354,11 +354,13 @@ def is_other_video(stored: StoredVideo, video: LabelledVideo) -> bool:
     if stored.name not in ("", video.stem):
         return True
     parts = PureWindowsPath(stored.path).parts
-    folders = video.place.parents if video.place else ()
+    folders = video.place.parents[:2] if video.place else ()
     for depth, (name, folder) in enumerate(zip(parts[-2::-1], folders, strict=False), 2):
         if name.casefold() != folder.name.casefold():
-            has_namesake = name != ".." and os.path.exists(folder.parent.joinpath(*parts[-depth:]))
-            return has_namesake or are_of_one_series(name, folder.name)
+            namesake = folder.parent.joinpath(*parts[-depth:])
+            if name != ".." and os.path.exists(namesake):
+                return namesake.resolve() != video.place
+            return are_of_one_series(name, folder.name)
     return False
 
 

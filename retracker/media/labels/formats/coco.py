@@ -35,7 +35,7 @@ from retracker.media.text_tables import open_text
 UNLABELLED, OCCLUDED, VISIBLE = 0, 1, 2  # the third number of a keypoint
 ANNOTATIONS = "annotations"  # a file's list of them, and the folder of such files beside that of the images
 IMAGE_FOLDERS = ("images", "data")
-TURNED = "with positions taken in images that EXIF has turned upright, which not every program does"
+TURNED = "with images turned by their EXIF orientation; check that the labels fit them"
 
 
 class Category(NamedTuple):

@@ -25,10 +25,11 @@ from retracker.media.labels.records import (
     stem_of,
 )
 from retracker.media.labels.summaries import refuse_summary
-from retracker.media.labels.video_columns import video_of_row
-from retracker.media.text_tables import Sheet
+from retracker.media.labels.video_columns import videos_of_rows
+from retracker.media.text_tables import Row, Sheet
 
 ROI = b"Iout"  # how a selection starts
+HEAD_BYTES = 1024  # of a table: its header is in them
 TRACKMATE_HEADINGS = 3  # rows below the header: names, short names and units
 
 
@@ -52,6 +53,14 @@ def table_reader(header: list[str], _above: list[list[str]]) -> TableReader | No
     has_columns = header[0] == " " or {"Area", "Mean"} <= set(header) or bool({"Slice", "Ch"} & set(header))
     has_only_slices = {"x", "y", "slice"} <= names and "frame" not in names
     return _results if "t" not in names and ((has_position and has_columns) or has_only_slices) else None
+
+
+def may_name_images(path: Path) -> bool:
+    """Tell quickly whether a file may be a table with the column Label."""
+    if not path.is_file():
+        return False
+    with path.open("rb") as file:
+        return b"Label" in file.read(HEAD_BYTES).replace(b"\0", b"")  # UTF-16 has zeros between the letters
 
 
 def _selections(path: Path, contents: list[bytes], video: LabelledVideo) -> LabelFile:
@@ -100,37 +109,54 @@ def _results(sheet: Sheet, video: LabelledVideo) -> LabelFile:
     refuse_summary(sheet.path, [row.line for row in rows], np.array(numbers, float).reshape(-1, 3), words)
     animals = [None if individual is None else row.text(individual) for row in rows]
     parts = parts_of([row.text(name) for row in rows], animals)
+    videos, unread = videos_of_rows(sheet, rows)
+    own = [row for row, stated in zip(rows, videos, strict=True) if stated.name in ("", video.stem)]
+    by_image = _frames_by_image(own, title, video)
 
     def labels() -> Iterator[Label]:
-        for row, part, animal in zip(rows, parts, animals, strict=True):
+        for row, part, animal, stated in zip(rows, parts, animals, videos, strict=True):
             centre = 0.0 if row.number(area) > 0 or "x" not in sheet.names else PIXEL_CENTRE
             column, line = video.calibration.to_pixels(row.number(x), row.number(y))
-            t = 0 if frame is None else row.frame(frame, first=1)
-            t, titled = _place_of(row.text(title), t, video)
-            stated = video_of_row(sheet, row)
-            stored = stated if stated.name else titled
+            t = by_image.get(row.line, 0 if frame is None else row.frame(frame, first=1))
+            stored = stated if stated.name or by_image else _titled_video(row.text(title))
             yield Label(part, t, column + centre, line + centre, animal, video=stored)
 
-    found = list(labels())
-    is_unnumbered = frame is None and not any(label.frame for label in found)
-    where = "all in the first frame, for want of a column Slice or Frame, " if is_unnumbered else ""
-    if any(row.text(title).startswith("Substack") for row in rows):
-        where += "with the slices of a substack taken as the frames of this video, "
-    return LabelFile("Fiji", found, remark=where + _units_remark(video.calibration))
+    guess = "" if by_image else _guess_of_frames(frame, [row.text(title) for row in rows])
+    remarks = [guess, unread, _units_remark(video.calibration)]
+    return LabelFile("Fiji", labels(), remark=", ".join(filter(None, remarks)))
 
 
-def _place_of(title: str, t: float, video: LabelledVideo) -> tuple[float, StoredVideo]:
-    """Find the frame and the video of a row by its Label: the window, then the selection and the slice.
+def _titled_video(title: str) -> StoredVideo:
+    window = Path(title.partition(":")[0])  # then come the selection and the slice
+    return StoredVideo(stem_of(window.name) if is_picture(window) or is_video(window) else "")
 
-    In a sequence of images the slice is called like its file, wherever the import has begun.
+
+def _frames_by_image(rows: list[Row], title: int | None, video: LabelledVideo) -> dict[int, int]:
+    """Find the frame of each line, if the column Label names a folder's images, as Fiji does in a sequence.
+
+    Raises ValueError if the folder lacks some of them.
     """
-    window, *others = title.split(":")
-    is_file = is_picture(Path(window)) or is_video(Path(window))
-    image = window if is_file else "".join(others[-1:])
-    for name in (image, stem_of(image)):
-        if name in video.frame_of_image:
-            return video.frame_of_image[name], StoredVideo()
-    return t, StoredVideo(stem_of(window) if is_file else "")
+    frames = {}
+    for row in rows:
+        window, *others = row.text(title).split(":")
+        # Without names, slices are called by their numbers.
+        slices = [name for name in others[-1:] if window == video.stem or not name.isdecimal()]
+        images = [window] if is_picture(Path(window)) else []
+        stems = (stem_of(name) if is_picture(Path(name)) else name for name in slices + images)
+        if stem := next(filter(video.frame_of_image.__contains__, stems), None):
+            frames[row.line] = video.frame_of_image[stem]
+    if frames and (lost := [row for row in rows if row.line not in frames]):
+        raise lost[0].mistake(
+            f"{lost[0].text(title)!r} is no image of {video.path}; restore it, or remove its rows"
+        )
+    return frames
+
+
+def _guess_of_frames(column: int | None, titles: list[str]) -> str:
+    if column is None:
+        return "all in the first frame, for want of a column Slice or Frame"
+    is_substack = any(title.startswith("Substack") for title in titles)
+    return "with the slices of a substack taken as the frames of this video" if is_substack else ""
 
 
 def _manual_tracking(sheet: Sheet, _video: LabelledVideo) -> LabelFile:
@@ -141,17 +167,19 @@ def _manual_tracking(sheet: Sheet, _video: LabelledVideo) -> LabelFile:
     if frame is None:
         raise sheet.mistake("expected Manual Tracking's column Slice n°")
     x, y = sheet.place("x"), sheet.place("y")
+    rows = list(sheet.rows())
+    videos, unread = videos_of_rows(sheet, rows)
     labels = (
         Label(
             f"track{row.number(track):g}",
             row.frame(frame, first=1),
             row.number(x) + PIXEL_CENTRE,
             row.number(y) + PIXEL_CENTRE,
-            video=video_of_row(sheet, row),
+            video=video,
         )
-        for row in sheet.rows()
+        for row, video in zip(rows, videos, strict=True)
     )
-    return LabelFile("Fiji's Manual Tracking", labels)
+    return LabelFile("Fiji's Manual Tracking", labels, unread)
 
 
 def _trackmate(sheet: Sheet, video: LabelledVideo) -> LabelFile:

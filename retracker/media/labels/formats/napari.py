@@ -17,7 +17,7 @@ from retracker.media.labels.records import (
     Provenance,
     TableReader,
 )
-from retracker.media.labels.video_columns import video_of_row
+from retracker.media.labels.video_columns import videos_of_rows
 from retracker.media.text_tables import Sheet
 
 FOUND = ["found_frame", "found_y", "found_x"]  # features: where a point was when it was last tracked
@@ -60,6 +60,7 @@ def _layer(sheet: Sheet, _video: LabelledVideo) -> LabelFile:
     names = [row.text(part) for row in rows]
     animals = [None if individual is None else row.text(individual) for row in rows]
     parts = names if is_of_deeplabcut else parts_of(names, animals)
+    videos, unread = videos_of_rows(sheet, rows)
     labels = [
         Label(
             name,
@@ -69,13 +70,14 @@ def _layer(sheet: Sheet, _video: LabelledVideo) -> LabelFile:
             animal,
             Provenance.PREDICTED if is_predicted else Provenance.PLACED,
             confidence if is_predicted else nan,
-            video_of_row(sheet, row),
+            video,
         )
-        for row, name, animal, (frame, y, x), is_predicted, confidence in zip(
-            rows, parts, animals, positions, are_predicted, confidences.tolist(), strict=True
+        for video, name, animal, (frame, y, x), is_predicted, confidence in zip(
+            videos, parts, animals, positions, are_predicted, confidences.tolist(), strict=True
         )
     ]
-    return LabelFile("napari", labels, "" if time else "all in the first frame, for want of an axis of time")
+    untimed = "" if time else "all in the first frame, for want of an axis of time"
+    return LabelFile("napari", labels, ", ".join(filter(None, [untimed, unread])))
 
 
 @np.errstate(invalid="ignore")  # an infinite position is refused later

@@ -75,9 +75,7 @@ def _project(path: Path, content: bytes, video: LabelledVideo) -> LabelFile:
     length = panel.findtext("property[@name='videoclip']/*/property[@name='video_framecount']", "")
     remarks = [
         other_length(stored._replace(num_frames=int(length)), video) if length.isdecimal() else "",
-        "without the video in the archive, which is used only if you unzip it"
-        if starts_with(path, ZIP)
-        else "",
+        "without any video in the archive; to use that, unzip it" if starts_with(path, ZIP) else "",
         "turned back from its Rotate filter" if turns else "",
         f"without the tracks that are no point masses ({listed(others)})" if others else "",
     ]
