@@ -19,13 +19,13 @@ from retracker.demo.requests import Json
 from retracker.demo.session import Session
 
 
-def apply(request: Request, session: Session, edit: Callable[[], None]) -> Response:
+def apply(request: Request, session: Session, edit: Callable[[], None], **more: str) -> Response:
     """Make an edit, and respond with what changed ``since`` the previous revision."""
     with session.lock:
         session.load()
         since = session.revision
         edit()
-        return JSONResponse({"since": since, **changes_json(request, session, since)})
+        return JSONResponse({"since": since, **changes_json(request, session, since)} | more)
 
 
 def changes_json(request: Request, session: Session, since: int) -> Json:

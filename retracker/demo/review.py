@@ -1,6 +1,7 @@
 """Reviewing on the page: finished tracks become points, and points get their list of doubtful stretches."""
 
 import re
+from dataclasses import replace
 from http import HTTPStatus
 from math import isclose
 from pathlib import Path
@@ -53,9 +54,10 @@ def read_upload(path: Path, clip: SessionClip) -> Labels:
     folders = clip.path.absolute().parent.parts[1:] if clip.path.name == name else ()
     nowhere = path.joinpath(*folders, name)
     try:
-        return read_queries(path, str(nowhere))
+        labels = read_queries(path, str(nowhere))
     except ValueError as error:
         raise ValueError(str(error).replace(str(nowhere), clip.name)) from error
+    return replace(labels, description=labels.description.replace(str(nowhere.resolve()), clip.name))
 
 
 def open_labels(session: Session, labels: Labels) -> None:

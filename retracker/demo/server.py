@@ -401,10 +401,12 @@ class Demo:
                 if wants_tracks and is_result(path):
                     result = await run_in_threadpool(read_tracks, path)
                     add, edges = partial(open_tracks, session, result, name), result.edges
+                    remark = ""
                 else:
                     labels = await run_in_threadpool(read_upload, path, session.clip)
                     add, edges = partial(open_labels, session, labels), labels.edges
-                response = await run_in_threadpool(apply, request, session, add)
+                    remark = labels.description
+                response = await run_in_threadpool(apply, request, session, add, remark=remark)
         self._workspace.include_skeleton(session, edges)
         return response
 

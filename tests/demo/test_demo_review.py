@@ -240,6 +240,11 @@ def test_a_keyframe_that_was_marked_as_wrong_stays_so_when_its_tracks_are_opened
     assert [label.frame for label in labels if label.provenance == "rejected"] == [t]
 
 
+def test_labels_that_name_another_video_are_said_to(page):
+    table = "scorer,m,m\nbodyparts,nose,nose\ncoords,x,y\nlabeled-data/park/img1.png,1,1\n"
+    assert "made for the video park" in upload(page, "a.csv", table).json()["remark"]
+
+
 def test_of_the_labels_of_several_videos_those_of_the_open_one_are_taken(page):
     heads = "scorer,m,m\nbodyparts,nose,nose\ncoords,x,y\nlabeled-data/park/img1.png,1,1\n"
     [point] = upload(page, "a.csv", heads + "labeled-data/street/img2.png,5,6\n").json()["changed"]

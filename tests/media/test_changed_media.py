@@ -278,6 +278,17 @@ def test_a_column_video_that_only_numbers_it_is_said_not_to_be_read(tmp_path):
     assert "without its column video (1)" in measured_in_images(tmp_path, ",2,1").remark
 
 
+def test_naparis_labels_on_a_turned_photograph_are_to_be_checked(tmp_path):
+    _, photo = photographs(tmp_path, 3)
+    (table := tmp_path / "b.csv").write_text("axis-0,axis-1,axis-2,name\n0,5,5,nose\n")
+    assert "the labels fit them (a.png)" in " ".join(read_labelled_frames([table], photo.parent).remarks)
+
+
+def test_trackers_automatic_marks_are_said_to_be_left_out(tmp_path):
+    (tmp_path / "a.trk").write_text(tracker_project("2,4"))
+    assert "that are no key frames (1)" in read_labels(tmp_path / "a.trk").description
+
+
 def labels_at(path):
     np.savez(path, tracks=np.ones((NUM_FRAMES, 1, 2)), visible=np.ones((NUM_FRAMES, 1)), names=["nose"])
 

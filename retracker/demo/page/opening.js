@@ -79,8 +79,12 @@ export class Opening {
     const question = `${file.name} replaces the tracks of points that have the same names, and their labels in the same frames. Go on?`;
     if ((video?.is_detected || video?.num_labelled > 1) && !confirm(question)) return;
     this.on.toast(`Reading ${file.name}`);
-    const changed = await this.on.change(() => sendOwn("POST", "/points/table", file, "&tracks=1"));
-    if (changed) this.on.toast(`${counted(changed.length, "point")} of ${file.name}`);
+    let reply;
+    const changed = await this.on.change(async () => {
+      reply = await sendOwn("POST", "/points/table", file, "&tracks=1");
+      return reply;
+    });
+    if (changed) this.on.toast(`${counted(changed.length, "point")} of ${file.name}${reply.remark && `: ${reply.remark}`}`);
   }
 
   async example() {

@@ -11,6 +11,8 @@ from retracker.media.image import TURNS, stored_orientation, upright_position
 from retracker.media.labels.records import Label, listed
 
 INVERSE = {6: 8, 8: 6}  # each other orientation undoes itself
+# For labels that may count in either way.
+TURNED = "with images turned by their EXIF orientation; check that the labels fit them"
 
 Orientation = tuple[int, tuple[int, int]]  # with the height and the width as they are stored
 

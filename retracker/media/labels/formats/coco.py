@@ -29,13 +29,12 @@ from retracker.media.labels.records import (
     folder_of,
     listed,
 )
-from retracker.media.labels.stored_pixels import orientations_of
+from retracker.media.labels.stored_pixels import TURNED, orientations_of
 from retracker.media.text_tables import open_text
 
 UNLABELLED, OCCLUDED, VISIBLE = 0, 1, 2  # the third number of a keypoint
 ANNOTATIONS = "annotations"  # a file's list of them, and the folder of such files beside that of the images
 IMAGE_FOLDERS = ("images", "data")
-TURNED = "with images turned by their EXIF orientation; check that the labels fit them"
 
 
 class Category(NamedTuple):

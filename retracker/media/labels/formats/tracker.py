@@ -27,6 +27,7 @@ from retracker.media.text_tables import Sheet
 
 TURNS = {"None": 0, "CCW": 90, "180": 180, "CW": 270}  # degrees, anticlockwise
 WARPS = ("ResizeFilter", "PerspectiveFilter", "RadialDistortionFilter", "BarrelPincushionFilter")
+MARKS = "property[@name='framedata']/*"  # of a point mass
 TITLE = re.compile(r"(mass[ae]?|masa)[ _][A-Z]", re.IGNORECASE)  # its default names for a track
 
 
@@ -73,8 +74,10 @@ def _project(path: Path, content: bytes, video: LabelledVideo) -> LabelFile:
     kinds = (".PointMass", ".CoordAxes", ".TapeMeasure")  # the latter two are in nearly every project
     others = [_property(one, "name") for one in tracks if not one.get("class", "").endswith(kinds)]
     length = panel.findtext("property[@name='videoclip']/*/property[@name='video_framecount']", "")
+    num_automatic = sum(len(mass.findall(MARKS)) for mass in _objects(panel, ".PointMass")) - len(labels)
     remarks = [
-        other_length(stored._replace(num_frames=int(length)), video) if length.isdecimal() else "",
+        f"without the marks that are no key frames ({num_automatic})" if num_automatic else "",
+        other_length(StoredVideo(video.stem, num_frames=int(length)), video) if length.isdecimal() else "",
         "without any video in the archive; to use that, unzip it" if starts_with(path, ZIP) else "",
         "turned back from its Rotate filter" if turns else "",
         f"without the tracks that are no point masses ({listed(others)})" if others else "",
@@ -152,9 +155,7 @@ def _rotation_of(video: LabelledVideo) -> int:
 def _marks(mass: ElementTree.Element) -> Iterator[Label]:
     """The marks of a person, which Tracker calls key frames; all marks, if it lists none of them."""
     listed = mass.findtext("property[@name='keyFrames']/property", "")
-    marks = {
-        int(mark.get("name", "").strip("[]")): mark for mark in mass.findall("property[@name='framedata']/*")
-    }
+    marks = {int(mark.get("name", "").strip("[]")): mark for mark in mass.findall(MARKS)}
     keyframes = set(map(int, re.findall(r"\d+", listed))) & marks.keys()
     for frame in sorted(keyframes or marks):
         x, y = (float(marks[frame].findtext(f"object/property[@name='{axis}']", "")) for axis in "xy")
