@@ -285,8 +285,14 @@ def test_naparis_labels_on_a_turned_photograph_are_to_be_checked(tmp_path):
 
 
 def test_trackers_automatic_marks_are_said_to_be_left_out(tmp_path):
-    (tmp_path / "a.trk").write_text(tracker_project("2,4"))
+    (tmp_path / "a.trk").write_text(tracker_project("<property>{2,4}</property>"))
     assert "that are no key frames (1)" in read_labels(tmp_path / "a.trk").description
+
+
+def test_a_table_of_one_view_above_deeplabcuts_tables_is_named(tmp_path):
+    deeplabcut(tmp_path, "a")
+    (tmp_path / "CollectedData_top.csv").touch()
+    assert "without CollectedData_top.csv" in " ".join(read_labelled_frames([tmp_path]).remarks)
 
 
 def labels_at(path):

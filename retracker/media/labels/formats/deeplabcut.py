@@ -177,7 +177,8 @@ def _project(path: Path, tables: list[Path]) -> LabelFile:
 def _further_tables(path: Path, tables: list[Path]) -> str:
     """Name the unused tables of a project of Lightning Pose, which may have been one of DeepLabCut."""
     root = path.parent if _is_configuration(path) else path
-    at_top = sorted(root.glob(f"{TABLE}*.csv")) if (root / f"{TABLE}.csv").is_file() else []
+    is_project = (root / LABELED_DATA).is_dir() or (root / f"{TABLE}.csv").is_file()
+    at_top = sorted(root.glob(f"{TABLE}*.csv")) if is_project else []
     below = sorted(root.glob(f"{LABELED_DATA}/*/{TABLE}*.csv")) if tables[0] in at_top else []
     names = listed(table.relative_to(root).as_posix() for table in at_top + below if table not in tables)
     return names and f"without {names} (to use a further table, give it as a source of its own)"
