@@ -72,7 +72,7 @@ class SourceFrame(NamedTuple):
     program: str
     whole: bytes = b""  # if the image is a crop of its video's frame: the checksum of that frame
     origin: complex = 0j  # of that crop
-    file_checksum: bytes = b""  # of its image file, whose pixels a video's frame may stand in for
+    image_checksum: bytes = b""  # of the image that was labelled, for which its video's frame may stand in
 
 
 class SourceLabels(NamedTuple):
@@ -144,7 +144,8 @@ def _read_frames(
         labels = by_video[stored][n]
         video = videos[stored]
         name = _frame_name(labels[0], video)
-        image, shown_in, problem = _image_of(labels, decoded, video, media.path)
+        own = _own_image(labels[0], media.path) if any(map(is_answer, labels)) else None
+        image, shown_in, problem = _image_of(labels, own, decoded, video, media.path)
         if problem == NO_LABEL and not media.is_alone:
             problem = NO_CHANGE
         is_missing = problem == NO_IMAGE and media.note_missing(labels[0], video)
@@ -156,7 +157,9 @@ def _read_frames(
             frame = frame if decoded is None else _placed_in(decoded, frame)
             pixels = image if room >= 0 else partial(_image_again, labels, video, media.path)
             bare = replace(frame.bare, pixels=pixels, recording=str(video.place or stored.name))
-            usable[stored, n] = frame._replace(bare=bare, file_checksum=_file_checksum(labels[0], media.path))
+            usable[stored, n] = frame._replace(
+                bare=bare, image_checksum=b"" if own is None else _checksum(own)
+            )
 
     # A video that was cut or resized after the labelling cannot stand in for an image.
     changed = {stored for (stored, _), (problem, _) in problems.items() if problem == OTHER_IMAGE}
@@ -242,7 +245,7 @@ def _by_people(file: LabelFile) -> tuple[dict[StoredVideo, list[list[Label]]], l
 
 
 def _image_of(
-    labels: list[Label], decoded: Image | None, video: LabelledVideo, source: Path
+    labels: list[Label], image: Image | None, decoded: Image | None, video: LabelledVideo, source: Path
 ) -> tuple[Image | None, LabelledVideo, str]:
     """The image of some labels unless it cannot be used, the video that shows it, and what is to be said."""
     first, placed = labels[0], placed_labels(labels)
@@ -255,7 +258,6 @@ def _image_of(
         left, top, right, bottom = first.video.crop or (0, 0, 0, 0)
         decoded, video = decoded[top:bottom, left:right].copy(), NO_VIDEO
         decoded = decoded if decoded.shape[:2] == first.video.size else None
-    image = _own_image(first, source)
     if image is not None and first.video.is_stills and (resized := _other_size(first, image)):
         return None, NO_VIDEO, resized
 
@@ -304,7 +306,9 @@ def _own_image(label: Label, source: Path) -> Image | None:
 
 
 def _image_again(labels: list[Label], video: LabelledVideo, source: Path) -> Image:
-    image, _, _ = _image_of(labels, video_frame(labels[0], video), video, source)
+    image, _, _ = _image_of(
+        labels, _own_image(labels[0], source), video_frame(labels[0], video), video, source
+    )
     if image is None:
         raise ValueError(f"{_frame_name(labels[0], video)}: can no longer be read")
     return image
@@ -342,17 +346,6 @@ def _placed_in(decoded: Image, frame: SourceFrame) -> SourceFrame:
 
 def _checksum(image: Image) -> bytes:
     return sha256(np.ascontiguousarray(image).data).digest()
-
-
-def _file_checksum(label: Label, source: Path) -> bytes:
-    """Compute the checksum of a label's own image file; empty without one."""
-    file = find_image(label, source) if label.image and not label.video.package else None
-    if file is None or file == source:
-        return b""
-    try:
-        return sha256(file.read_bytes()).digest()
-    except OSError:
-        return b""
 
 
 def _frame_name(label: Label, video: LabelledVideo) -> str:

@@ -222,18 +222,21 @@ def test_only_the_labels_of_cropped_images_are_moved_by_the_crop(tmp_path, whole
     assert read_labels(tmp_path, video).queries[:, 2].tolist() == rows
 
 
-def derived_project(path, files, source):
+def derived_project(path, files, source, **options):
     """Write a project of SLEAP with a label in frame 0 of a video that was made of another."""
     io = pytest.importorskip("sleap_io")
     video = io.Video(files, source_video=io.Video(str(source)))
     instance = io.Instance.from_numpy(np.array([[18.0, 12]]), io.Skeleton(["nose"]))
-    io.save_slp(io.Labels([io.LabeledFrame(video, 0, [instance])]), str(path))
+    io.save_slp(io.Labels([io.LabeledFrame(video, 0, [instance])]), str(path), **options)
     return path
 
 
-def test_a_project_that_sleap_has_imported_corrects_the_frames_of_its_images(tmp_path):
+@pytest.mark.parametrize("embed", [False, True])
+def test_a_project_that_sleap_has_imported_corrects_the_frames_of_its_images(tmp_path, embed):
     video = deeplabcut(tmp_path, "a")
-    project = derived_project(tmp_path / "a.slp", sorted(map(str, tmp_path.rglob("img*.png"))), video)
+    project = derived_project(
+        tmp_path / "a.slp", sorted(map(str, tmp_path.rglob("img*.png"))), video, embed=embed
+    )
     frames = read_labelled_frames([tmp_path, project]).frames
     assert [(one.frame, one.points[0, 0, 0]) for one in frames] == [(1, 18.5), (3, 34)]
 
@@ -293,6 +296,12 @@ def test_a_table_of_one_view_above_deeplabcuts_tables_is_named(tmp_path):
     deeplabcut(tmp_path, "a")
     (tmp_path / "CollectedData_top.csv").touch()
     assert "without CollectedData_top.csv" in " ".join(read_labelled_frames([tmp_path]).remarks)
+
+
+def test_a_cut_between_the_labelled_frames_is_named_for_queries(tmp_path):
+    video = deeplabcut(tmp_path, "a")
+    write_video(video, read_frames(video, [0, 1, 3, 4, 5]), fps=8)
+    assert "differ from this video at least in frame 3" in read_labels(tmp_path, video).description
 
 
 def labels_at(path):

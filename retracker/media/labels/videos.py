@@ -75,7 +75,7 @@ def labels_of_video(
             return _of_own_images(labels, video, path)
         return labels, "made on images that may differ from these frames"
     if is_alike or (is_alike is None and _may_be_copy(stored[0], original, video)):
-        return labels, remark
+        return labels, remark or _on_last_image(labels, video, path)
     hint = "" if original or is_named or is_alike is False else f"; if it is a copy of that, name it {name}"
     raise ValueError(
         f"{path}: holds the labels of {original or stored[0].path or name}, not of {video.path}{hint}"
@@ -288,6 +288,14 @@ def _is_labelled_video(
             return True
         is_alike = is_alike if is_shown is None else False
     return is_alike
+
+
+def _on_last_image(labels: list[Label], video: LabelledVideo, path: Path) -> str:
+    """Say that the video lacks the last labelled image in its frame, as after a cut; empty if it may not."""
+    last = max(_by_image(labels), key=lambda placed: frame_in(placed[0], video))
+    if video.is_images or _shows(video, last, path, LabelledVideo(None)) is not False:
+        return ""
+    return f"made on images that differ from this video at least in frame {frame_in(last[0], video):.0f}"
 
 
 def _by_image(labels: list[Label]) -> list[list[Label]]:
