@@ -151,7 +151,9 @@ def test_a_downloaded_result_finds_its_video_by_name(tmp_path, name, place):
     assert read_labelled_frames(sources, place and tmp_path / place).frames[-1].video.match(name)
 
 
-@pytest.mark.parametrize("folders", [("control", "treated"), ("day1/cam", "day2/cam")])
+@pytest.mark.parametrize(
+    "folders", [("control", "treated"), ("day1/cam", "day2/cam"), ("ann/a/b", "bob/a/b")]
+)
 def test_a_downloaded_result_tells_the_namesakes_of_earlier_sources_apart(tmp_path, folders):
     videos = [film(tmp_path / folder / "top.mp4", 12 + 9 * n) for n, folder in enumerate(folders)]
     earlier = [Label("nose", 1, 5, 5, video=StoredVideo.of(video)) for video in videos]
@@ -262,9 +264,14 @@ def measured_in_images(folder, *rows):
 
 
 @pytest.mark.parametrize(
-    ("rows", "frames"), [(["Stack:2,2,"], [1]), (["images:3,1,images", "day2:3.png,1,day2"], [3, 0])]
+    ("rows", "frames"),
+    [
+        (["Stack:2,2,"], [1]),
+        (["images-1:3,1,Images"], [3]),
+        (["images:3,1,images", "day2:3.png,1,day2"], [3, 0]),
+    ],
 )
-def test_a_slice_of_another_stack_is_not_taken_for_an_image(tmp_path, rows, frames):
+def test_only_a_slice_that_is_called_like_an_image_of_its_folder_is_taken_for_it(tmp_path, rows, frames):
     assert [label.frame for label in measured_in_images(tmp_path, *rows).labels] == frames
 
 
@@ -298,10 +305,18 @@ def test_a_table_of_one_view_above_deeplabcuts_tables_is_named(tmp_path):
     assert "without CollectedData_top.csv" in " ".join(read_labelled_frames([tmp_path]).remarks)
 
 
-def test_a_cut_between_the_labelled_frames_is_named_for_queries(tmp_path):
-    video = deeplabcut(tmp_path, "a")
-    write_video(video, read_frames(video, [0, 1, 3, 4, 5]), fps=8)
+@pytest.mark.parametrize("name", ["a", "a_cut"])
+def test_a_cut_between_the_labelled_frames_is_named_for_queries(tmp_path, name):
+    whole = deeplabcut(tmp_path, "a")
+    write_video(video := whole.with_stem(name), read_frames(whole, [0, 1, 3, 4, 5]), fps=8)
     assert "differ from this video at least in frame 3" in read_labels(tmp_path, video).description
+
+
+@pytest.mark.parametrize("cells", ["day1,", ",day1.mp4"])
+def test_the_only_video_of_fijis_rows_is_read_from_either_column(tmp_path, cells):
+    (table := tmp_path / "a.csv").write_text(f"X,Y,Slice,video,file\n5,5,1,{cells}\n")
+    with pytest.raises(ValueError, match="holds the labels of day1"):
+        read_labels(table, film(tmp_path / "day2.mp4"))
 
 
 def labels_at(path):

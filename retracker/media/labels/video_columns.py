@@ -17,15 +17,16 @@ def videos_of_rows(sheet: Sheet, rows: Sequence[Row]) -> tuple[list[StoredVideo]
 
     Returns a remark on such a column that is not read, too. Raises ValueError if only some rows fill it.
     """
-    column = sheet.find(VIDEO, *FILES)
+    columns = map(sheet.find, (VIDEO, *FILES))
+    column = next((one for one in columns if any(row.text(one) for row in rows)), None)
     cells = [row.text(column) for row in rows]
     videos = {cell: _video_called(cell) for cell in dict.fromkeys(cells) if cell}
     nameless = [StoredVideo()] * len(rows)
-    if column is None or not videos:
+    if column is None:
         return nameless, ""
     heading = sheet.names[column]
-    are_pooled = heading == VIDEO and len(videos) > 1
-    if not (are_pooled or any(is_video(Path(cell)) for cell in videos)):
+    are_names = heading == VIDEO and (len(videos) > 1 or not min(videos).isdecimal())
+    if not (are_names or any(is_video(Path(cell)) for cell in videos)):
         return nameless, f"without its column {heading} ({listed(videos)}), which names no video file"
     if "" in cells:
         raise rows[cells.index("")].mistake(f"names no video; fill the column {heading} in every row")

@@ -75,7 +75,7 @@ def labels_of_video(
             return _of_own_images(labels, video, path)
         return labels, "made on images that may differ from these frames"
     if is_alike or (is_alike is None and _may_be_copy(stored[0], original, video)):
-        return labels, remark or _on_last_image(labels, video, path)
+        return labels, ", ".join(filter(None, [remark, _on_last_image(labels, video, path)]))
     hint = "" if original or is_named or is_alike is False else f"; if it is a copy of that, name it {name}"
     raise ValueError(
         f"{path}: holds the labels of {original or stored[0].path or name}, not of {video.path}{hint}"
@@ -292,8 +292,9 @@ def _is_labelled_video(
 
 def _on_last_image(labels: list[Label], video: LabelledVideo, path: Path) -> str:
     """Say that the video lacks the last labelled image in its frame, as after a cut; empty if it may not."""
-    last = max(_by_image(labels), key=lambda placed: frame_in(placed[0], video))
-    if video.is_images or _shows(video, last, path, LabelledVideo(None)) is not False:
+    numbered = [label for label in labels if isfinite(frame_in(label, video))]
+    last = max(_by_image(numbered), key=lambda placed: frame_in(placed[0], video), default=None)
+    if last is None or video.is_images or _shows(video, last, path, LabelledVideo(None)) is not False:
         return ""
     return f"made on images that differ from this video at least in frame {frame_in(last[0], video):.0f}"
 
@@ -362,13 +363,13 @@ def is_other_video(stored: StoredVideo, video: LabelledVideo) -> bool:
     if stored.name not in ("", video.stem):
         return True
     parts = PureWindowsPath(stored.path).parts
-    folders = video.place.parents[:2] if video.place else ()
+    folders = video.place.parents if video.place else ()
     for depth, (name, folder) in enumerate(zip(parts[-2::-1], folders, strict=False), 2):
         if name.casefold() != folder.name.casefold():
             namesake = folder.parent.joinpath(*parts[-depth:])
             if name != ".." and os.path.exists(namesake):
                 return namesake.resolve() != video.place
-            return are_of_one_series(name, folder.name)
+            return depth <= 3 and are_of_one_series(name, folder.name)  # above that, disk1 may be disk2
     return False
 
 

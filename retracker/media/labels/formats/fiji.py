@@ -110,8 +110,9 @@ def _results(sheet: Sheet, video: LabelledVideo) -> LabelFile:
     animals = [None if individual is None else row.text(individual) for row in rows]
     parts = parts_of([row.text(name) for row in rows], animals)
     videos, unread = videos_of_rows(sheet, rows)
-    own = [row for row, stated in zip(rows, videos, strict=True) if stated.name in ("", video.stem)]
-    by_image = _frames_by_image(own, title, video)
+    own_names = "", video.stem.casefold()
+    own = [row for row, stated in zip(rows, videos, strict=True) if stated.name.casefold() in own_names]
+    by_image = _frames_by_image(own, title, frame, video)
 
     def labels() -> Iterator[Label]:
         for row, part, animal, stated in zip(rows, parts, animals, videos, strict=True):
@@ -131,7 +132,9 @@ def _titled_video(title: str) -> StoredVideo:
     return StoredVideo(stem_of(window.name) if is_picture(window) or is_video(window) else "")
 
 
-def _frames_by_image(rows: list[Row], title: int | None, video: LabelledVideo) -> dict[int, int]:
+def _frames_by_image(
+    rows: list[Row], title: int | None, frame: int | None, video: LabelledVideo
+) -> dict[int, int]:
     """Find the frame of each line, if the column Label names a folder's images, as Fiji does in a sequence.
 
     Raises ValueError if the folder lacks some of them.
@@ -140,15 +143,14 @@ def _frames_by_image(rows: list[Row], title: int | None, video: LabelledVideo) -
     for row in rows:
         window, *others = row.text(title).split(":")
         # Without names, slices are called by their numbers.
-        slices = [name for name in others[-1:] if window == video.stem or not name.isdecimal()]
+        slices = [name for name in others[-1:] if window == video.stem or name != row.text(frame)]
         images = [window] if is_picture(Path(window)) else []
         stems = (stem_of(name) if is_picture(Path(name)) else name for name in slices + images)
         if stem := next(filter(video.frame_of_image.__contains__, stems), None):
             frames[row.line] = video.frame_of_image[stem]
     if frames and (lost := [row for row in rows if row.line not in frames]):
-        raise lost[0].mistake(
-            f"{lost[0].text(title)!r} is no image of {video.path}; restore it, or remove its rows"
-        )
+        remedy = "remove its rows, or name each row's folder in a column video"
+        raise lost[0].mistake(f"{lost[0].text(title)!r} is no image of {video.path}; {remedy}")
     return frames
 
 
