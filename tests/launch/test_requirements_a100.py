@@ -37,6 +37,19 @@ def test_what_is_needed_is_pinned_and_fits():
                 assert need.specifier.contains(VERSIONS[other], prereleases=True), f"{name} needs {need}"
 
 
+def test_the_kernels_of_a_replaced_installation_do_not_hide_the_editable_one(tmp_path):
+    package = tmp_path / "lib/python3.11/site-packages/retracker"
+    (kernels := package / "cpu/__pycache__/kernels-0").mkdir(parents=True)
+    (kernels / "flow.nbc").touch()
+    (tmp_path / "bin").mkdir()
+    write_script(tmp_path / "bin/python", "true")
+    script = "set -euo pipefail; source scripts/install.sh; install_retracker"
+    subprocess.run(
+        ["bash", "-c", script], cwd=ROOT, env=os.environ | {"RETRACKER_VENV": str(tmp_path)}, check=True
+    )
+    assert not package.exists()
+
+
 def test_scripts_install_the_tested_versions_and_again_only_when_they_change(tmp_path):
     for name in ("setup.py", "requirements_a100.txt", "constraints.txt"):
         (tmp_path / name).write_bytes((ROOT / name).read_bytes())
