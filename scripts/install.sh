@@ -25,7 +25,7 @@ make_environment() {
     "$found" -m pip --python "$PYTHON" install --quiet pip
 }
 
-# Of an ordinary installation that it replaces, pip leaves the compiled kernels, whose folder would hide the editable package.
+# When pip replaces an ordinary installation, it leaves the compiled kernels. Their folder would hide the editable package.
 remove_left_kernels() {
     local package
     for package in "$VENV"/lib/python*/site-packages/retracker; do

@@ -22,7 +22,7 @@ from retracker.media.labels.formats import deeplabcut
 from retracker.media.labels.formats.deeplabcut import TRACKED, TRACKED_SUMS
 from retracker.media.labels.formats.napari import MOVED_PX
 from retracker.media.labels.individuals import point_name
-from retracker.media.labels.records import Label, Provenance, folder_of
+from retracker.media.labels.records import EXTRACTED_FRAME, Label, Provenance, folder_of
 from retracker.media.sources import FrameArray
 from retracker.napari.confidence import BOX_OPTIONS, THRESHOLD
 from retracker.napari.labels import SHOWN, labels_of, positions_of, source_of
@@ -144,7 +144,8 @@ class Dataset:
         own = normalize("NFC", self.folder.name)
         # DeepLabCut itself may have given a frame's number more digits.
         images = sorted(self.folder.glob("img*.png"))
-        extracted = {int(one.stem[3:]): one.name for one in images if one.stem[3:].isdecimal()}
+        matches = filter(None, (EXTRACTED_FRAME.fullmatch(image.stem) for image in images))
+        extracted = {int(match[1]): f"{match[0]}.png" for match in matches}
         for label in labels:
             if label.image:
                 picture = f"{folder_of(label.image)}/{PureWindowsPath(label.image).name}"

@@ -19,11 +19,11 @@ def videos_of_rows(sheet: Sheet, rows: Sequence[Row]) -> tuple[list[StoredVideo]
     """
     columns = map(sheet.find, (VIDEO, *FILES))
     column = next((one for one in columns if any(row.text(one) for row in rows)), None)
-    cells = [row.text(column) for row in rows]
-    videos = {cell: _video_called(cell) for cell in dict.fromkeys(cells) if cell}
     nameless = [StoredVideo()] * len(rows)
     if column is None:
         return nameless, ""
+    cells = [row.text(column) for row in rows]
+    videos = {cell: _video_called(cell) for cell in dict.fromkeys(cells) if cell}
     heading = sheet.names[column]
     are_names = heading == VIDEO and (len(videos) > 1 or not min(videos).isdecimal())
     if not (are_names or any(is_video(Path(cell)) for cell in videos)):
