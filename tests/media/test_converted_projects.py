@@ -1,0 +1,73 @@
+"""Projects that one program has made of another's keep their frames, and unread tables are named."""
+
+import shutil
+
+import numpy as np
+import pytest
+from label_projects import deeplabcut, film
+from PIL import Image
+
+from retracker import Label
+from retracker.detection.labels import read_labelled_frames
+
+
+def test_a_further_table_of_lightning_pose_is_named(tmp_path):
+    deeplabcut(tmp_path, "a")
+    (tmp_path / "config.yaml").unlink()
+    (tmp_path / "labeled-data/a/CollectedData_me.csv").rename(tmp_path / "CollectedData.csv")
+    (tmp_path / "CollectedData_new.csv").touch()
+    assert "without CollectedData_new.csv" in " ".join(read_labelled_frames([tmp_path]).remarks)
+
+
+def test_a_copy_of_an_extracted_image_is_the_same_frame(tmp_path):
+    deeplabcut(tmp_path, "a", [1])
+    extracted = tmp_path / "labeled-data/a/img001.png"
+    Image.fromarray(np.asarray(Image.open(extracted)) ^ 1).save(extracted)  # as another decoder gives it
+    copy = shutil.copy(extracted, tmp_path / "copy.png")
+    [frame] = read_labelled_frames([tmp_path, [Label("nose", np.nan, 19, 13, image=str(copy))]]).frames
+    assert frame.points[0, 0].tolist() == [19, 13]
+
+
+@pytest.mark.parametrize(
+    ("config", "frames", "unused"),
+    [("data: {}", [1], "labeled-data/a/"), ("scorer: me", [1, 3], "CollectedData.csv")],
+)
+def test_a_converted_project_is_read_as_its_configuration_says(tmp_path, config, frames, unused):
+    deeplabcut(tmp_path, "a")
+    (tmp_path / "config.yaml").write_text(config)
+    lines = (tmp_path / "labeled-data/a/CollectedData_me.csv").read_text().splitlines()
+    (tmp_path / "CollectedData.csv").write_text("\n".join(lines[:-1]))
+    labels = read_labelled_frames([tmp_path])
+    assert [frame.frame for frame in labels.frames] == frames
+    assert f"without {unused}" in " ".join(labels.remarks)
+
+
+def derived_project(path, files, source, **options):
+    """Write a project of SLEAP with a label in frame 0 of a video that was made of another."""
+    io = pytest.importorskip("sleap_io")
+    video = io.Video(files, source_video=io.Video(str(source)))
+    instance = io.Instance.from_numpy(np.array([[18.0, 12]]), io.Skeleton(["nose"]))
+    io.save_slp(io.Labels([io.LabeledFrame(video, 0, [instance])]), str(path), **options)
+    return path
+
+
+@pytest.mark.parametrize("embed", [False, True])
+def test_a_project_that_sleap_has_imported_corrects_the_frames_of_its_images(tmp_path, embed):
+    video = deeplabcut(tmp_path, "a")
+    project = derived_project(
+        tmp_path / "a.slp", sorted(map(str, tmp_path.rglob("img*.png"))), video, embed=embed
+    )
+    frames = read_labelled_frames([tmp_path, project]).frames
+    assert [(one.frame, one.points[0, 0, 0]) for one in frames] == [(1, 18.5), (3, 34)]
+
+
+def test_the_labels_of_a_transformed_video_do_not_go_to_its_source(tmp_path):
+    flipped = film(tmp_path / "flipped.mp4", 36)
+    project = derived_project(tmp_path / "a.slp", str(flipped), film(tmp_path / "a.mp4"))
+    assert read_labelled_frames([project]).frames[0].video == flipped
+
+
+def test_a_table_of_one_view_above_deeplabcuts_tables_is_named(tmp_path):
+    deeplabcut(tmp_path, "a")
+    (tmp_path / "CollectedData_top.csv").touch()
+    assert "without CollectedData_top.csv" in " ".join(read_labelled_frames([tmp_path]).remarks)

@@ -1,0 +1,94 @@
+"""Points of Fiji, napari and Tracker go to the image or the video in which they were measured."""
+
+import zipfile
+
+import pytest
+from label_projects import HEIGHT, WIDTH, film
+from label_samples import tracker_project
+from PIL import Image
+
+from retracker import read_labels
+from retracker.detection.labels import read_labelled_frames
+from retracker.media.labels.formats import read_label_file
+from retracker.media.labels.records import LabelledVideo
+
+
+@pytest.mark.parametrize("title", ["images:f3", "images:0001-0005-0005:f3.png", "f3.png"])
+def test_fijis_point_goes_to_the_image_that_its_label_names(tmp_path, title):
+    (folder := tmp_path / "images").mkdir()
+    for n in (1, 2, 3):
+        Image.new("RGB", (WIDTH, HEIGHT), n).save(folder / f"f{n}.png")
+    (table := tmp_path / "a.csv").write_text(f" ,Label,X,Y,Slice,name\n1,{title},5,5,1,nose\n")
+    assert (
+        read_labels(table, folder).queries[0, 0] == read_labelled_frames([table], folder).frames[0].frame == 2
+    )
+
+
+@pytest.mark.parametrize("header", ["Slice,X,Y", "axis-0,axis-1,axis-2"])
+def test_pooled_rows_of_a_program_go_to_the_videos_that_they_name(tmp_path, header):
+    videos = [film(tmp_path / "a.mp4"), film(tmp_path / "b.mp4", 30)]
+    (table := tmp_path / "all.csv").write_text(f"{header},name,video\n1,5,5,nose,a.mp4\n2,6,7,nose,b\n")
+    assert [frame.video for frame in read_labelled_frames([table], videos[0]).frames] == videos
+
+
+@pytest.mark.parametrize(("header", "is_said"), [("X,Y,Frame", True), ("x,y,frame", False)])
+def test_a_table_with_fijis_headings_is_said_to_count_from_zero(tmp_path, header, is_said):
+    (table := film(tmp_path / "a.mp4").with_suffix(".csv")).write_text(f"{header},name\n5,5,1,nose\n")
+    assert ("counted from 0" in " ".join(read_labelled_frames([table]).remarks)) == is_said
+
+
+def test_the_video_in_an_archive_of_tracker_is_said_not_to_be_used(tmp_path):
+    with zipfile.ZipFile(tmp_path / "a.trz", "w") as archive:
+        archive.writestr("a.trk", tracker_project(""))
+    assert "without any video in the archive" in read_labels(tmp_path / "a.trz").description
+
+
+def test_points_that_fiji_has_measured_in_a_substack_are_said_to_be(tmp_path):
+    (table := tmp_path / "a.csv").write_text(" ,Label,X,Y,Slice\n1,Substack (4-37-11):0.10 s,5,5,1\n")
+    assert "slices of a substack" in read_labels(table).description
+
+
+def measured_in_images(folder, *rows):
+    """Read rows (Label, Slice, video) of Fiji for a folder with the images 0.png to 3.png."""
+    (images := folder / "images").mkdir()
+    for n in range(4):
+        Image.new("RGB", (WIDTH, HEIGHT)).save(images / f"{n}.png")
+    (folder / "a.csv").write_text("\n5,5,".join(["X,Y,Label,Slice,video", *rows]))
+    return read_label_file(folder / "a.csv", LabelledVideo(images))
+
+
+@pytest.mark.parametrize(
+    ("rows", "frames"),
+    [
+        (["Stack:2,2,"], [1]),
+        (["images-1:3,1,Images"], [3]),
+        (["images:3,1,images", "day2:3.png,1,day2"], [3, 0]),
+    ],
+)
+def test_only_a_slice_that_is_called_like_an_image_of_its_folder_is_taken_for_it(tmp_path, rows, frames):
+    assert [label.frame for label in measured_in_images(tmp_path, *rows).labels] == frames
+
+
+@pytest.mark.parametrize(
+    ("rows", "words"),
+    [(["images:2,1,", "images:7,2,"], "'images:7' is no image"), ([",1,a.mp4", ",2,"], "names no video")],
+)
+def test_a_row_without_its_image_or_video_is_refused(tmp_path, rows, words):
+    with pytest.raises(ValueError, match=f"line 3: {words}"):
+        measured_in_images(tmp_path, *rows)
+
+
+def test_a_column_video_that_only_numbers_it_is_said_not_to_be_read(tmp_path):
+    assert "without its column video (1)" in measured_in_images(tmp_path, ",2,1").remark
+
+
+def test_trackers_automatic_marks_are_said_to_be_left_out(tmp_path):
+    (tmp_path / "a.trk").write_text(tracker_project("<property>{2,4}</property>"))
+    assert "that are no key frames (1)" in read_labels(tmp_path / "a.trk").description
+
+
+@pytest.mark.parametrize("cells", ["day1,", ",day1.mp4"])
+def test_the_only_video_of_fijis_rows_is_read_from_either_column(tmp_path, cells):
+    (table := tmp_path / "a.csv").write_text(f"X,Y,Slice,video,file\n5,5,1,{cells}\n")
+    with pytest.raises(ValueError, match="holds the labels of day1"):
+        read_labels(table, film(tmp_path / "day2.mp4"))
