@@ -12,6 +12,7 @@ from retracker.detection.label_sources import SourceFrame
 from retracker.detection.merging import Statement
 from retracker.media.labels.records import Label, LabelledVideo, StoredVideo, counted, stem_of
 from retracker.media.labels.videos import is_other_video, is_same_image
+from retracker.media.sources import FrameSource
 from retracker.media.track_files import distinct
 
 COMPARED_BYTES = 2**22  # at the start of two videos of one size
@@ -26,9 +27,8 @@ class DistinctFrames:
     """The frames of all sources, each image once, and what each source says of them."""
 
     def __init__(self) -> None:
-        self.frames: list[
-            SourceFrame
-        ] = []  # in the order of their first labels, which decides what is held out
+        # In the order of their first labels, which decides what is held out.
+        self.frames: list[SourceFrame] = []
         self.num_bytes = 0
         self._read: list[tuple[str, int, SourceFrame]] = []
         self._by_content: dict[tuple, int] = {}
@@ -57,7 +57,7 @@ class DistinctFrames:
 
     def video_for(self, source: Path) -> LabelledVideo:
         """Find the video of a later table or result: the one of its name, or else the only one."""
-        shown_in = (Path(frame.bare.recording) if frame.whole else frame.bare.video for frame in self.frames)
+        shown_in = map(_video_of, self.frames)
         # Two sources may reach one file by different paths.
         by_place = {one.resolve() if isinstance(one, Path) else one: one for one in dict.fromkeys(shown_in)}
         videos = list(by_place.values())
@@ -109,6 +109,11 @@ class DistinctFrames:
         self._noted.setdefault(source + remark, []).append(frame.bare.name)
 
 
+def _video_of(frame: SourceFrame) -> Path | FrameSource | None:
+    """Find the video that shows a frame, or the one that it was cropped from."""
+    return Path(frame.bare.recording) if frame.whole else frame.bare.video
+
+
 def _shifted(label: Label, shift: complex) -> Label:
     return label._replace(x=label.x + shift.real, y=label.y + shift.imag)
 
@@ -144,7 +149,8 @@ def _with_copies_as_one(frames: list[SourceFrame]) -> list[SourceFrame]:
     """Copies of a video are one recording. A project often holds a copy, and the original is tracked."""
     first: dict[object, str] = {}
     original = {}
-    for recording, video in {one.bare.recording: one.bare.video for one in frames if one.bare.video}.items():
+    videos = {one.bare.recording: video for one in frames if (video := _video_of(one))}
+    for recording, video in videos.items():
         if isinstance(video, Path) and video.is_file():
             with video.open("rb") as file:
                 content = video.stat().st_size, sha256(file.read(COMPARED_BYTES)).digest()

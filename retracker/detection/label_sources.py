@@ -32,7 +32,7 @@ from retracker.media.labels.records import (
     StoredVideo,
     counted,
 )
-from retracker.media.labels.stored_pixels import TURNED, orientations_of, upright
+from retracker.media.labels.stored_pixels import doubt_on_turning, upright
 from retracker.media.labels.videos import (
     find_image,
     frame_in,
@@ -47,7 +47,6 @@ from retracker.media.track_files import holds_tracks
 from retracker.results.tracked_frames import Progress
 
 MIN_DENSE_FRAMES = 5  # of each densely labelled clip
-MAY_IGNORE_EXIF = ("napari", "Fiji")  # as it depends on the plugin that has opened the images
 NOT_LEARNT = {
     Provenance.PREDICTED: "predictions are left out",
     Provenance.REJECTED: "labels that are marked as wrong are left out",
@@ -112,8 +111,9 @@ def read_source(
     frames = [frame for frame in read if frame.labels[0].part]
     empty_frames = [frame.bare for frame in read if not frame.labels[0].part]
     left_out += problems
-    if file.program.startswith(MAY_IGNORE_EXIF):
-        left_out += [(TURNED, name) for name in _turned_images(frames, media.default)]
+    numbers = {frame.bare.frame for frame in frames if frame.bare.video == media.default.path}
+    if doubt := doubt_on_turning(file.program, numbers, media.default):
+        on_images.append(doubt)
 
     by_problem: dict[str, list[str]] = {}
     for problem, name in left_out:
@@ -169,13 +169,6 @@ def _read_frames(
             del usable[stored, n]
     frames = [usable[place] for place in places if place in usable]
     return frames, [problems[place] for place in places if place in problems]
-
-
-def _turned_images(frames: list[SourceFrame], video: LabelledVideo) -> list[str]:
-    """Name the labelled images of a folder that their EXIF orientation turns."""
-    numbers = {frame.bare.frame for frame in frames if frame.bare.video == video.path}
-    images = video.frames.images if video.frames is not None else ()
-    return list(orientations_of({image.name: image for t, image in enumerate(images) if t in numbers}))
 
 
 def _checked(label: Label) -> Label:
@@ -263,7 +256,8 @@ def _image_of(
 
     if is_unreadable:
         fate = "frames are left out" if image is None else "images are used alone"
-        return image, NO_VIDEO, f"{video.path} cannot be decoded, so its {fate}"
+        fault = "is no numbered series of readable images" if video.is_images else "cannot be decoded"
+        return image, NO_VIDEO, f"{video.path} {fault}, so its {fate}"
     if image is None and decoded is None:
         return None, NO_VIDEO, why_none
     if image is None and first.image and any((first.video.crop or ())[:2]):

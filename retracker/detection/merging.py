@@ -25,7 +25,7 @@ from retracker.detection.cells import (
 )
 from retracker.media.labels.individuals import NO_ANIMAL
 from retracker.media.labels.naming import further_number
-from retracker.media.labels.records import Label, listed
+from retracker.media.labels.records import Label, Provenance, listed
 
 # Distances between labels and an animal, in body lengths:
 SAME = 0.2  # two animals that lie so near in all their frames are one
@@ -63,6 +63,8 @@ class Changes:
 
     def note(self, before: Label, after: Label, frame: str) -> None:
         if not teaches(before) or answer_of(before) == answer_of(after):
+            return
+        if before.provenance is Provenance.OCCLUDED and after.is_skipped:  # both say that it is hidden
             return
         self.counts["corrects" if teaches(after) else "removes"] += 1
         self.frames.append(frame)

@@ -1,5 +1,7 @@
 """Labels whose images or videos are turned, or have changed since they were labelled."""
 
+import shutil
+
 import av
 import numpy as np
 import pytest
@@ -7,7 +9,7 @@ import torch
 from label_projects import HEIGHT, NUM_FRAMES, WIDTH, deeplabcut, film, sleap_project
 from PIL import Image
 
-from retracker import Label, TrackResult, read_labels
+from retracker import Label, StoredVideo, TrackResult, read_labels
 from retracker.detection.labels import read_labelled_frames
 from retracker.media.image import write_image
 from retracker.media.labels.formats import sleap
@@ -121,3 +123,15 @@ def test_a_cut_between_the_labelled_frames_is_named_for_queries(tmp_path, name):
     whole = deeplabcut(tmp_path, "a")
     write_video(video := whole.with_stem(name), read_frames(whole, [0, 1, 3, 4, 5]), fps=8)
     assert "differ from this video at least in frame 3" in read_labels(tmp_path, video).description
+
+
+def test_naparis_queries_on_a_turned_photograph_are_to_be_checked(tmp_path):
+    _, photo = photographs(tmp_path, 3)
+    (table := tmp_path / "b.csv").write_text("axis-0,axis-1,axis-2,name\n0,5,5,nose\n")
+    assert "the labels fit them (a.png)" in read_labels(table, photo.parent).description
+
+
+def test_a_cropped_projects_video_and_its_copy_are_one_recording(tmp_path):
+    copy = shutil.copy(deeplabcut(tmp_path, "a", crop=(6, 60, 4, 40)), tmp_path / "copy.mp4")
+    frames = read_labelled_frames([tmp_path, [Label("nose", 2, 26, 12, video=StoredVideo.of(copy))]]).frames
+    assert len({frame.recording for frame in frames}) == 1

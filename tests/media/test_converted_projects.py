@@ -7,7 +7,7 @@ import pytest
 from label_projects import deeplabcut, film
 from PIL import Image
 
-from retracker import Label
+from retracker import Label, StoredVideo
 from retracker.detection.labels import read_labelled_frames
 
 
@@ -71,3 +71,19 @@ def test_a_table_of_one_view_above_deeplabcuts_tables_is_named(tmp_path):
     deeplabcut(tmp_path, "a")
     (tmp_path / "CollectedData_top.csv").touch()
     assert "without CollectedData_top.csv" in " ".join(read_labelled_frames([tmp_path]).remarks)
+
+
+def test_a_table_that_was_unzipped_one_folder_too_deep_is_named(tmp_path):
+    for name in "ab":
+        deeplabcut(tmp_path, name)
+    unzipped = (tmp_path / "labeled-data/b").rename(tmp_path / "b")
+    shutil.copytree(unzipped, tmp_path / "labeled-data/b/b")
+    assert "without labeled-data/b/b/CollectedData_me.csv" in " ".join(
+        read_labelled_frames([tmp_path]).remarks
+    )
+
+
+def test_an_empty_cell_for_a_hidden_part_is_not_said_to_remove_a_label(tmp_path):
+    video = StoredVideo.of(deeplabcut(tmp_path, "a"))
+    hidden = Label("tail", 1, np.nan, np.nan, provenance="occluded", video=video)
+    assert "removes" not in " ".join(read_labelled_frames([[hidden], tmp_path]).remarks)

@@ -92,3 +92,12 @@ def test_the_only_video_of_fijis_rows_is_read_from_either_column(tmp_path, cells
     (table := tmp_path / "a.csv").write_text(f"X,Y,Slice,video,file\n5,5,1,{cells}\n")
     with pytest.raises(ValueError, match="holds the labels of day1"):
         read_labels(table, film(tmp_path / "day2.mp4"))
+
+
+def test_images_without_an_order_are_not_called_undecodable(tmp_path):
+    (tmp_path / "a").mkdir()
+    for name in ("ctrl_1", "ctrl_2", "KO_1", "KO_2"):
+        Image.new("RGB", (WIDTH, HEIGHT)).save(tmp_path / f"a/{name}.png")
+    (table := tmp_path / "a.csv").write_text("axis-0,axis-1,axis-2,name\n0,5,5,nose\n")
+    with pytest.raises(ValueError, match="is no numbered series"):
+        read_labelled_frames([table])

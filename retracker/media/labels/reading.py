@@ -28,7 +28,7 @@ from retracker.media.labels.records import (
     listed,
     other_length,
 )
-from retracker.media.labels.stored_pixels import upright
+from retracker.media.labels.stored_pixels import doubt_on_turning, upright
 from retracker.media.labels.videos import frame_in, labels_of_video, uncropped, uneven_rate
 from retracker.media.resizing import Size
 from retracker.media.sources import WHOLE, FrameSource, Window
@@ -108,7 +108,8 @@ def find_labels(
 
     kind = "first confident predictions" if are_predictions else "labels"
     cut = other_length(labels[0].video, labelled) or uneven_rate(labels[0].video, labelled)
-    remarks = [of_other_video, cut, *on_images, cropped, unnumbered, *misplaced, skipped, *unused]
+    turned = doubt_on_turning(usable.file.program, {label.frame for label in labels}, labelled)
+    remarks = [of_other_video, cut, *on_images, turned, cropped, unnumbered, *misplaced, skipped, *unused]
     names = tuple(label.name for label in labels)
     states_individuals = any(label.individual is not None for label in labels)
     queries = torch.tensor([[label.frame, label.x, label.y] for label in labels], dtype=torch.float64)

@@ -1,6 +1,6 @@
 """Positions in an image's pixels as they are stored. DeepLabCut and SLEAP ignore its EXIF orientation."""
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
 
@@ -8,11 +8,12 @@ import numpy as np
 from jaxtyping import Float
 
 from retracker.media.image import TURNS, stored_orientation, upright_position
-from retracker.media.labels.records import Label, listed
+from retracker.media.labels.records import Label, LabelledVideo, counted, listed
 
 INVERSE = {6: 8, 8: 6}  # each other orientation undoes itself
 # For labels that may count in either way.
 TURNED = "with images turned by their EXIF orientation; check that the labels fit them"
+MAY_IGNORE_EXIF = ("napari", "Fiji")  # as it depends on the plugin that has opened the images
 
 Orientation = tuple[int, tuple[int, int]]  # with the height and the width as they are stored
 
@@ -40,6 +41,15 @@ def upright(labels: Iterable[Label], orientations: Mapping[str, Orientation]) ->
 def remark_on_turning(orientations: Mapping[str, Orientation]) -> str:
     names = listed(Path(image).name for image in orientations)
     return f"turned with the EXIF orientation of their images ({names})" if orientations else ""
+
+
+def doubt_on_turning(program: str, frames: Collection[float | None], video: LabelledVideo) -> str:
+    """Name the labelled images of a folder that a program may have shown turned or not; empty if none."""
+    if video.frames is None or not program.startswith(MAY_IGNORE_EXIF):
+        return ""
+    images = {image.name: image for t, image in enumerate(video.frames.images) if t in frames}
+    turned = list(orientations_of(images))
+    return f"{TURNED} ({counted(turned)})" if turned else ""
 
 
 def as_stored(xy: Float[np.ndarray, "R N 2"], images: Sequence[str]) -> Float[np.ndarray, "R N 2"]:

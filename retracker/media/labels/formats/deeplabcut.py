@@ -175,11 +175,12 @@ def _project(path: Path, tables: list[Path]) -> LabelFile:
 
 
 def _further_tables(path: Path, tables: list[Path]) -> str:
-    """Name the unused tables of a project of Lightning Pose, which may have been one of DeepLabCut."""
+    """Name the tables that lie where the project's program does not look, as after a conversion."""
     root = path.parent if _is_configuration(path) else path
     is_project = (root / LABELED_DATA).is_dir() or (root / f"{TABLE}.csv").is_file()
     at_top = sorted(root.glob(f"{TABLE}*.csv")) if is_project else []
     below = sorted(root.glob(f"{LABELED_DATA}/*/{TABLE}*.csv")) if tables[0] in at_top else []
+    below += sorted(root.glob(f"{LABELED_DATA}/*/*/{TABLE}*.csv"))  # unzipping may add a folder
     names = listed(table.relative_to(root).as_posix() for table in at_top + below if table not in tables)
     return names and f"without {names} (to use a further table, give it as a source of its own)"
 
@@ -239,7 +240,7 @@ def _counting_tables(tables: list[Path], config: Configuration) -> tuple[list[Pa
             cause = f"is not by the scorer {config.scorer} of" if is_listed else "is of no video in"
             left_out[_folder_name(table)] = f"{table}: {cause} {CONFIG}; to use it, give its own folder"
     unused = [table.name for table in tables if chosen.get(_folder_name(table), table) != table]
-    remark = f"without the tables of other scorers ({listed(unused)})" if unused else ""
+    remark = f"without the tables of other scorers or views ({listed(unused)})" if unused else ""
     return sorted(chosen.values()), left_out, remark
 
 
