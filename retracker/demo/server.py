@@ -62,6 +62,7 @@ from retracker.demo.review import (
     open_labels,
     open_tracks,
     read_upload,
+    remark_on_name,
     review_json,
 )
 from retracker.demo.scheme import Scheme
@@ -406,6 +407,8 @@ class Demo:
                     labels = await run_in_threadpool(read_upload, path, session.clip)
                     add, edges = partial(open_labels, session, labels), labels.edges
                     remark = labels.description
+                misnamed = remark_on_name(name, session, self._workspace.sessions)
+                remark = "; ".join(filter(None, [misnamed, remark]))
                 response = await run_in_threadpool(apply, request, session, add, remark=remark)
         self._workspace.include_skeleton(session, edges)
         return response

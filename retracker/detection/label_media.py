@@ -3,8 +3,9 @@
 from collections.abc import Collection
 from pathlib import Path
 
+from retracker.media.extracted_frames import VIDEOS
 from retracker.media.files import open_npz
-from retracker.media.folders import is_result, pictures_in
+from retracker.media.folders import is_result, own_pictures_in, pictures_in
 from retracker.media.labels.moved import Match, SearchedFolder
 from retracker.media.labels.records import (
     Label,
@@ -14,9 +15,11 @@ from retracker.media.labels.records import (
     folder_of,
     listed,
     other_length,
+    stem_of,
 )
 from retracker.media.labels.videos import (
     are_of_one_series,
+    beginnings,
     find_image,
     find_video,
     image_file,
@@ -28,6 +31,7 @@ from retracker.media.labels.videos import (
     uneven_rate,
     video_named,
 )
+from retracker.media.stills import Stills
 from retracker.media.track_files import is_npz
 
 NO_VIDEO = LabelledVideo(None)
@@ -44,7 +48,8 @@ class SourceMedia:
         folder = given.path if given.path is not None and given.path.is_dir() else None
         self.path = source or Path()
         self.folder = SearchedFolder(folder)
-        self.given = given if not self._is_of_videos() and given.frames is not None else NO_VIDEO
+        given = NO_VIDEO if self._is_of_videos() else self._or_stills(given)
+        self.given = NO_VIDEO if given.frames is None else given
         self.is_alone = is_alone
         self._guesses: dict[str, None] = {}
         self._doubts: dict[str, tuple[Path, ...]] = {}  # the namesakes of files that were not found
@@ -60,6 +65,7 @@ class SourceMedia:
         films = [stored for stored in videos if not stored.is_stills]
         if file.unpack_video is None:
             videos |= self._moved_videos({stored: videos[stored] for stored in films if stored.name})
+        videos = {stored: self._or_stills(video) for stored, video in videos.items()}
 
         if len(videos) == len(films) == 1:
             [stored] = films
@@ -129,6 +135,11 @@ class SourceMedia:
         lengths = (other_length(*pair) or uneven_rate(*pair) for pair in videos.items())
         self._guesses |= dict.fromkeys(filter(None, lengths))
         for stored, video in videos.items():
+            if video.is_stills and video.is_images and not stored.name:
+                order = "photographs, in the order of their names, as they are no single series of frames"
+                self._guesses[f"the images in {video.path} are taken as {order}"] = None
+            if rival := self._rival(stored, video):
+                self._guesses[f"{_called(stored)} is taken to be {_name_of(video)}, and not {rival}"] = None
             if video.place and stored.num_bytes is None and is_in_other_folder(stored.path, video.place):
                 self._guesses[f"{_called(stored)} is taken to be {_name_of(video)}"] = None
         used = [video.place for video in videos.values() if video.place]
@@ -136,6 +147,28 @@ class SourceMedia:
         if is_given_file and used and self.given.place not in used:
             own = listed(place.name for place in used)
             self._guesses[f"{self.given.path} is not used, as the labels have their own video ({own})"] = None
+
+    def _rival(self, stored: StoredVideo, video: LabelledVideo) -> Path | None:
+        """Find another file of a video's name that has moved with the labels, while its path was reused."""
+        if not stored.num_frames or video.place is None or video is self.given or video.is_images:
+            return None
+        near = (folder / video.place.name for folder in (self.path.parent, self.path.parent / VIDEOS))
+        num_bytes = video.place.stat().st_size
+        return next((file for file in near if file.is_file() and file.stat().st_size != num_bytes), None)
+
+    def _or_stills(self, video: LabelledVideo) -> LabelledVideo:
+        """Take a folder whose images are no series as photographs. A result finds its images by itself."""
+        if video.path is None or not video.path.is_dir() or video.frames is not None or is_npz(self.path):
+            return video
+        return _stills(video.path) if own_pictures_in(video.path) else video
+
+    def _photograph(self) -> Path | None:
+        """Find the image that a table is named after: in the folder that was given, or else beside it."""
+        if not self.path.is_file() or self._tracked.name:
+            return None
+        folder = self.path.parent if self.given == NO_VIDEO else self.folder.root
+        pictures = [] if folder is None else own_pictures_in(folder)
+        return next((one for one in pictures if stem_of(one.name) == stem_of(self.path.name)), None)
 
     def _is_of_videos(self) -> bool:
         """Whether a folder was given that is no video of frames. One of videos may have their thumbnails."""
@@ -146,13 +179,13 @@ class SourceMedia:
 
     def _default_video(self) -> tuple[LabelledVideo, bool]:
         """That of a file's labels that name none, and whether users must be told of the choice."""
-        is_named_otherwise = are_of_one_series(self.path.stem, self.given.stem)
         if self.given != NO_VIDEO and self.is_alone:
+            is_named_otherwise = self._is_named_otherwise(self.given.stem)
             return self.given, is_named_otherwise or is_other_video(self._tracked, self.given)
         beside = video_named(self.path.stem, self.path.parent) or _folder_beside(self.path)
         beside = beside or (self.given.place and video_named(self.path.stem, self.given.place.parent))
         if beside is not None and not is_result(beside):  # else the tracks are drawn on it
-            return LabelledVideo(beside), not self.is_alone or self.folder.root is not None
+            return self._or_stills(LabelledVideo(beside)), not self.is_alone or self.folder.root is not None
         if self._tracked.path and (tracked := self.path.parent / self._tracked.path).exists():
             return LabelledVideo(tracked), False
 
@@ -163,14 +196,25 @@ class SourceMedia:
             self._doubts[_called(wanted)] = match.namesakes
             return NO_VIDEO, False
         if match.file is not None:
-            return LabelledVideo(match.file), True
+            return self._or_stills(LabelledVideo(match.file)), True
+        likeliest = self._likeliest_video()
+        return likeliest, likeliest != NO_VIDEO
+
+    def _likeliest_video(self) -> LabelledVideo:
+        """Guess where labels belong if no video has their name."""
+        if not self.is_alone and (photograph := self._photograph()):
+            return _stills(photograph)
         is_of_other_video = self.given.path is not None and is_other_video(self._tracked, self.given)
-        if self.given != NO_VIDEO and not (is_of_other_video or is_named_otherwise):
-            return self.given, True
+        if self.given != NO_VIDEO and not (is_of_other_video or self._is_named_otherwise(self.given.stem)):
+            return self.given
         films = [] if self._tracked.name else self.folder.video_files()
-        if self.is_alone and len(films) == 1 and not are_of_one_series(self.path.stem, films[0].stem):
-            return LabelledVideo(films[0]), True
-        return NO_VIDEO, False
+        if self.is_alone and len(films) == 1 and not self._is_named_otherwise(films[0].stem):
+            return LabelledVideo(films[0])
+        return NO_VIDEO
+
+    def _is_named_otherwise(self, stem: str) -> bool:
+        """Tell whether the source is named after another video of a series, as day2_fixed.csv is for day1."""
+        return any(are_of_one_series(name, stem) for name in beginnings(self.path.stem))
 
     def _video_nearby(self, stored: StoredVideo, by_video: ByVideo, file: LabelFile) -> LabelledVideo:
         """A video that the source holds, that was given, or that lies where the source says or near it."""
@@ -205,7 +249,8 @@ class SourceMedia:
         found = self._accepted({_called(stored): matches[stored] for stored in lost}, taken)
         for stored in differing:
             if _called(stored) not in found:
-                self._guesses[f"{nearby[stored].path} is used, but is not the file that was labelled"] = None
+                problem = f"{nearby[stored].path} is used, but is not the file that was labelled"
+                self._guesses[f"{problem}; if videos were renamed, first open their folder in the app"] = None
         return {stored: LabelledVideo(found[_called(stored)]) for stored in lost if _called(stored) in found}
 
     def _gives_way(self, stored: StoredVideo, video: LabelledVideo, match: Match) -> bool:
@@ -222,6 +267,8 @@ class SourceMedia:
     def _may_be_renamed(self, stored: StoredVideo) -> bool:
         """Whether the default may stand for the source's only video, which was not found."""
         if self.default == NO_VIDEO or _called(stored) in self._doubts:
+            return False
+        if self.default.is_stills and self.default.is_images:
             return False
         if self.default is self.given:
             return self.is_alone
@@ -243,6 +290,10 @@ def _is_other_file(stored: StoredVideo, video: LabelledVideo) -> bool:
     if stored.num_bytes is None or video.path is None or not video.path.is_file():
         return False
     return video.path.stat().st_size != stored.num_bytes
+
+
+def _stills(path: Path) -> LabelledVideo:
+    return LabelledVideo(path, in_memory=Stills(path))
 
 
 def _folder_beside(source: Path) -> Path | None:

@@ -111,7 +111,9 @@ def read_source(
     frames = [frame for frame in read if frame.labels[0].part]
     empty_frames = [frame.bare for frame in read if not frame.labels[0].part]
     left_out += problems
-    numbers = {frame.bare.frame for frame in frames if frame.bare.video == media.default.path}
+    numbers = {
+        frame_in(one, media.default) for one in first_labels if one.video.name in ("", media.default.stem)
+    }
     if doubt := doubt_on_turning(file.program, numbers, media.default):
         on_images.append(doubt)
 
@@ -156,7 +158,7 @@ def _read_frames(
             frame = _frame(labels, image, shown_in, name, file.program)
             frame = frame if decoded is None else _placed_in(decoded, frame)
             pixels = image if room >= 0 else partial(_image_again, labels, video, media.path)
-            bare = replace(frame.bare, pixels=pixels, recording=str(video.place or stored.name))
+            bare = replace(frame.bare, pixels=pixels, recording=_recording(stored, video))
             usable[stored, n] = frame._replace(
                 bare=bare, image_checksum=b"" if own is None else _checksum(own)
             )
@@ -169,6 +171,13 @@ def _read_frames(
             del usable[stored, n]
     frames = [usable[place] for place in places if place in usable]
     return frames, [problems[place] for place in places if place in problems]
+
+
+def _recording(stored: StoredVideo, video: LabelledVideo) -> str:
+    """Name a video, or the folder of some stills. Sources agree only on a missing video's name."""
+    if video.place is None:
+        return (stored.is_stills and stored.path) or stored.name
+    return str(video.place.parent if video.is_stills and not video.is_images else video.place)
 
 
 def _checked(label: Label) -> Label:
@@ -256,8 +265,7 @@ def _image_of(
 
     if is_unreadable:
         fate = "frames are left out" if image is None else "images are used alone"
-        fault = "is no numbered series of readable images" if video.is_images else "cannot be decoded"
-        return image, NO_VIDEO, f"{video.path} {fault}, so its {fate}"
+        return image, NO_VIDEO, f"{video.path} cannot be decoded, so its {fate}"
     if image is None and decoded is None:
         return None, NO_VIDEO, why_none
     if image is None and first.image and any((first.video.crop or ())[:2]):
@@ -265,8 +273,8 @@ def _image_of(
     if image is None or (decoded is not None and is_same_image(image, decoded, placed)):
         is_stand_in = image is None and first.image and not video.is_images
         remark = _why_replaced(first, source) if is_stand_in else ""
-        return decoded, NO_VIDEO if first.video.is_stills else video, remark
-    return image, NO_VIDEO, "" if video.frames is None else OTHER_IMAGE
+        return decoded, NO_VIDEO if first.video.is_stills or video.is_stills else video, remark
+    return image, NO_VIDEO, "" if video.frames is None or video.is_stills else OTHER_IMAGE
 
 
 def _why_replaced(label: Label, source: Path) -> str:
@@ -323,7 +331,7 @@ def _frame(labels: list[Label], image: Image, video: LabelledVideo, name: str, p
         num_bytes=image.nbytes,
     )
     # With its number, also without the video: frames in which nothing moved have the same pixels.
-    content = checksum, number if isnan(first.frame) else first.frame
+    content = checksum, first.frame if number is None and not isnan(first.frame) else number
     return SourceFrame(labels, bare, (image.shape[0], image.shape[1]), content, program)
 
 
@@ -345,7 +353,7 @@ def _checksum(image: Image) -> bytes:
 def _frame_name(label: Label, video: LabelledVideo) -> str:
     if label.image:
         return "/".join(PureWindowsPath(label.image).parts[-3:])
-    if label.video.is_stills and video.frames is not None and video.frames.images:
+    if video.is_stills and video.frames is not None and 0 <= label.frame < len(video.frames.images):
         return "/".join(video.frames.images[int(label.frame)].parts[-2:])
     where = label.video.name if video.path is None else video.path.name
     return f"{where}, frame {label.frame:.0f}".removeprefix(", ")

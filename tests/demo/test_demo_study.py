@@ -5,6 +5,7 @@ import json
 import os
 import random
 import re
+import shutil
 import subprocess
 import sys
 import threading
@@ -503,3 +504,12 @@ def test_a_killed_server_loses_no_label_that_it_has_answered(start, untracked, d
         with start(folder) as app:
             found = {(n, t): xy for n in (0, 1) for one in app.points(n) for t, *xy in one["anchors"]}
         assert [place for place, allowed in possible.items() if found.get(place) not in allowed] == []
+
+
+@pytest.mark.parametrize(("name", "is_said"), [("day 1_fixed.csv", False), ("day 2_fixed.csv", True)])
+def test_a_table_that_is_named_after_another_open_video_is_said_to_be(start, folder, name, is_said):
+    shutil.copy(folder / NAMES[1], folder / "ann/day 2.mp4")
+    with start(folder) as app:
+        url = f"/api/sessions/{app.videos()[0]['session']}/points/table"
+        reply = app.client.post(url, params={"name": name}, content="t,x,y\n1,5,5\n").json()
+    assert (f"but added to {NAMES[0]}" in reply["remark"]) == is_said

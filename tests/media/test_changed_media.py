@@ -83,9 +83,10 @@ def test_a_linked_video_that_has_not_moved_gives_way_to_no_namesake(tmp_path):
 
 
 @pytest.mark.parametrize("num_dropped", [0, 6])
-def test_dropped_frames_in_a_video_of_sleap_are_named(tmp_path, num_dropped):
-    with av.open(video := tmp_path / "a.mp4", "w") as container:
-        stream = container.add_stream("libx264", rate=8, width=WIDTH, height=HEIGHT)
+@pytest.mark.parametrize(("name", "codec"), [("a.mp4", "libx264"), ("a.avi", "mpeg4")])
+def test_dropped_frames_in_a_video_of_sleap_are_named(tmp_path, num_dropped, name, codec):
+    with av.open(video := tmp_path / name, "w") as container:
+        stream = container.add_stream(codec, rate=8, width=WIDTH, height=HEIGHT)
         for t in range(20):
             frame = av.VideoFrame.from_ndarray(np.zeros((HEIGHT, WIDTH, 3), np.uint8))
             frame.pts = t + num_dropped * (t >= 10)
@@ -135,3 +136,11 @@ def test_a_cropped_projects_video_and_its_copy_are_one_recording(tmp_path):
     copy = shutil.copy(deeplabcut(tmp_path, "a", crop=(6, 60, 4, 40)), tmp_path / "copy.mp4")
     frames = read_labelled_frames([tmp_path, [Label("nose", 2, 26, 12, video=StoredVideo.of(copy))]]).frames
     assert len({frame.recording for frame in frames}) == 1
+
+
+def test_a_new_video_at_the_path_of_an_archived_one_is_named(tmp_path):
+    video = film(tmp_path / "work/top.mp4")
+    sleap_project(tmp_path / "work/a.slp", [(video, 1, [(None, (5, 5), (9, 9))])])
+    archive = video.parent.rename(tmp_path / "archive")
+    film(video, 35)
+    assert f"and not {archive / 'top.mp4'}" in " ".join(read_labelled_frames([archive / "a.slp"]).remarks)

@@ -87,3 +87,38 @@ def test_an_empty_cell_for_a_hidden_part_is_not_said_to_remove_a_label(tmp_path)
     video = StoredVideo.of(deeplabcut(tmp_path, "a"))
     hidden = Label("tail", 1, np.nan, np.nan, provenance="occluded", video=video)
     assert "removes" not in " ".join(read_labelled_frames([[hidden], tmp_path]).remarks)
+
+
+@pytest.mark.parametrize("embed", [False, True])
+def test_a_table_of_its_video_corrects_a_project_that_sleap_has_imported(tmp_path, embed):
+    video = deeplabcut(tmp_path, "a")
+    images = sorted(map(str, tmp_path.rglob("img*.png")))
+    project = derived_project(tmp_path / "a.slp", images, video, embed=embed)
+    (table := tmp_path / "fixes.csv").write_text("t,x,y,name\n1,19,13,nose\n")
+    [frame] = read_labelled_frames([project, table]).frames
+    assert (frame.video, frame.frame, frame.points[0, 0, 0]) == (video, 1, 19)
+
+
+def test_a_table_that_sleap_has_converted_is_said_to_lack_its_scores(tmp_path):
+    deeplabcut(tmp_path, "a")
+    table = tmp_path / "labeled-data/a/CollectedData_me.csv"
+    table.write_text(table.read_text().replace(",me", ",sleap-io"))
+    assert "any predictions of SLEAP taken as labels" in " ".join(read_labelled_frames([table]).remarks)
+
+
+def test_several_animals_in_one_row_of_sleap_are_not_learnt_as_one(tmp_path):
+    header = "frame_idx,inst0.track,inst0.nose.x,inst0.nose.y,inst1.track,inst1.nose.x,inst1.nose.y"
+    (table := tmp_path / "a.csv").write_text(f"{header}\n1,ann,5,5,bob,9,9\n")
+    with pytest.raises(ValueError, match="a row for each animal"):
+        read_labelled_frames([table], film(tmp_path / "a.mp4"))
+
+
+@pytest.mark.parametrize("embed", [False, True])
+def test_the_label_of_a_virtual_crop_lies_on_its_animal(tmp_path, embed):
+    io = pytest.importorskip("sleap_io")
+    video = io.Video(str(film(tmp_path / "a.mp4"))).crop((12, 6, 60, 40))
+    instance = io.Instance.from_numpy(np.array([[6.0, 6]]), io.Skeleton(["nose"]))
+    io.save_slp(io.Labels([io.LabeledFrame(video, 1, [instance])]), str(tmp_path / "a.slp"), embed=embed)
+    [frame] = read_labelled_frames([tmp_path / "a.slp"]).frames
+    x, y = frame.points[0, 0].astype(int)
+    assert frame.image[y, x].max() > 150

@@ -137,3 +137,10 @@ def test_a_video_that_two_sources_reach_by_different_paths_is_the_only_one(tmp_p
     deeplabcut(tmp_path, "a")
     tables = table(tmp_path / "videos/../videos/a.csv", "2,9,9,nose"), table(tmp_path / "b.csv", "4,9,9,nose")
     assert len(read_labelled_frames([tmp_path, *tables]).frames) == 4
+
+
+def test_a_table_whose_name_begins_with_another_video_corrects_no_project(tmp_path):
+    deeplabcut(tmp_path, "day1")
+    (fixes := tmp_path / "day2_corrections.csv").write_text("t,x,y,name\n1,19,13,nose\n")
+    with pytest.raises(ValueError, match="do not say which video"):
+        read_labelled_frames([tmp_path, fixes])

@@ -94,10 +94,14 @@ def test_the_only_video_of_fijis_rows_is_read_from_either_column(tmp_path, cells
         read_labels(table, film(tmp_path / "day2.mp4"))
 
 
-def test_images_without_an_order_are_not_called_undecodable(tmp_path):
-    (tmp_path / "a").mkdir()
-    for name in ("ctrl_1", "ctrl_2", "KO_1", "KO_2"):
-        Image.new("RGB", (WIDTH, HEIGHT)).save(tmp_path / f"a/{name}.png")
-    (table := tmp_path / "a.csv").write_text("axis-0,axis-1,axis-2,name\n0,5,5,nose\n")
-    with pytest.raises(ValueError, match="is no numbered series"):
-        read_labelled_frames([table])
+@pytest.mark.parametrize("num_skipped", [0, 20])
+def test_an_avi_that_fiji_has_opened_from_a_later_frame_is_named(tmp_path, num_skipped):
+    rows = [f"v.avi:{n / 29.97:.2f} s,5,5,{n - num_skipped}" for n in (23, 35, 5000)]
+    (table := tmp_path / "a.csv").write_text("\n".join(["Label,X,Y,Slice", *rows]))
+    assert ("not opened from its first frame" in read_labels(table).description) == bool(num_skipped)
+
+
+@pytest.mark.parametrize(("cell", "is_named"), [("day1.mp4", True), ("0.264", False)])
+def test_videos_under_another_heading_are_said_not_to_be_read(tmp_path, cell, is_named):
+    (table := tmp_path / "a.csv").write_text(f"axis-0,axis-1,axis-2,session\n1,5,5,{cell}\n")
+    assert ("without its column session" in read_labels(table).description) == is_named

@@ -76,7 +76,7 @@ export class Opening {
     if (!this.on.hasVideo()) throw new Error(`Open the video first, then ${file.name}`);
     const { list, session } = this.on.videos;
     const video = list.find((one) => one.session === session);
-    const question = `${file.name} replaces the tracks of points that have the same names, and their labels in the same frames. Go on?`;
+    const question = `In ${video?.name}, ${file.name} replaces the tracks of points that have the same names, and their labels in the same frames. Go on?`;
     if ((video?.is_detected || video?.num_labelled > 1) && !confirm(question)) return;
     this.on.toast(`Reading ${file.name}`);
     let reply;

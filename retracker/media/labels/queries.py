@@ -20,6 +20,7 @@ from retracker.media.labels.summaries import refuse_summary
 from retracker.media.labels.table_checks import (
     merged_cells,
     other_numbering,
+    other_order,
     other_video,
     refuse_other_video,
     stated_video,
@@ -130,7 +131,8 @@ def _remarks(table: _Table, video: LabelledVideo) -> str:
     """Say what a table may mean otherwise than it is read, be it as labels, queries or keyframes."""
     frames = table.rows[:, 0]
     numberings = (other_numbering(int(t), video) for t in (frames.min(), frames.max()))
-    remarks = [table.remark, other_video(table.video, video), next(filter(None, numberings), "")]
+    numbering = other_order(map(int, frames.tolist()), video) or next(filter(None, numberings), "")
+    remarks = [table.remark, other_video(table.video, video), numbering]
     if table.individuals:
         remarks.append(merged_cells(table.lines, _labels(table)))
     return "; ".join(filter(None, remarks))

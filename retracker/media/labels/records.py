@@ -5,7 +5,7 @@ import re
 import struct
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from enum import StrEnum
 from functools import cached_property
 from math import isnan, nan
@@ -16,6 +16,8 @@ from unicodedata import normalize
 
 from tifffile import TiffFile
 
+from retracker.media.folders import own_pictures_in
+from retracker.media.image import read_image
 from retracker.media.sources import WHOLE, FrameSource, ImageFiles, open_frames
 from retracker.media.text_tables import Sheet
 
@@ -180,6 +182,9 @@ class LabelledVideo:
     path: Path | None
     files: tuple[Path, ...] = ()  # its frames, if they are known: a pattern may match other images, too
     in_memory: FrameSource | None = None
+    _compared: dict[tuple[str, int], bool] = field(
+        default_factory=dict, init=False, compare=False, repr=False
+    )
 
     @cached_property
     def is_images(self) -> bool:
@@ -200,6 +205,10 @@ class LabelledVideo:
         if self.path is None or self.place is None:
             return ""
         return normalize("NFC", self.place.name if self.is_images else self.path.stem)
+
+    @property
+    def is_stills(self) -> bool:
+        return self.in_memory is not None and self.in_memory.is_stills
 
     @property
     def is_tiff(self) -> bool:
@@ -223,6 +232,26 @@ class LabelledVideo:
         if not self.is_images or self.frames is None:
             return {}
         return {stem_of(self.frames.name(t)): t for t in range(self.frames.declared() or 0)}
+
+    @cached_property
+    def listed_otherwise(self) -> dict[int, Path]:
+        """A folder's images by their places among stills and in napari, where the video has another frame.
+
+        A video leaves out the images that are not of its series, and orders the others by their numbers.
+        """
+        if self.path is None or not self.path.is_dir() or self.frames is None or not self.frames.images:
+            return {}
+        names = {t: image.name for t, image in enumerate(self.frames.images)}
+        return {t: image for t, image in enumerate(own_pictures_in(self.path)) if names.get(t) != image.name}
+
+    def has_copy(self, image: str, frame: int) -> bool:
+        """Tell whether a frame has the very pixels of an image file."""
+        if (image, frame) not in self._compared:
+            self._compared[image, frame] = False
+            with suppress(ValueError, OSError):
+                [own] = self.frames.read_each([frame]) if self.frames else [None]
+                self._compared[image, frame] = own is not None and own.equal(read_image(image))
+        return self._compared[image, frame]
 
     @cached_property
     def calibration(self) -> Calibration:

@@ -43,7 +43,7 @@ def remark_on_turning(orientations: Mapping[str, Orientation]) -> str:
     return f"turned with the EXIF orientation of their images ({names})" if orientations else ""
 
 
-def doubt_on_turning(program: str, frames: Collection[float | None], video: LabelledVideo) -> str:
+def doubt_on_turning(program: str, frames: Collection[float], video: LabelledVideo) -> str:
     """Name the labelled images of a folder that a program may have shown turned or not; empty if none."""
     if video.frames is None or not program.startswith(MAY_IGNORE_EXIF):
         return ""

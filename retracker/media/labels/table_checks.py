@@ -1,7 +1,7 @@
 """Check what a table of one's own says of its video and its animals."""
 
 import re
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from itertools import pairwise
 from pathlib import Path, PureWindowsPath
 from unicodedata import normalize
@@ -67,6 +67,20 @@ def other_numbering(frame: int, video: LabelledVideo) -> str:
         return ""
     return (
         f"frames are counted from 0, so frame {frame} is the image {stems[frame]}, not {stems[numbered[0]]}"
+    )
+
+
+def other_order(frames: Iterable[int], video: LabelledVideo) -> str:
+    """Say which images a table's frames are, if they may have been counted otherwise."""
+    images = video.frames.images if video.is_images and video.frames is not None else ()
+    inside = [t for t in frames if 0 <= t < len(images)]
+    t = min(video.listed_otherwise.keys() & inside, default=None)
+    if t is None:
+        return ""
+    still = video.listed_otherwise[t]
+    return (
+        f"frame {t} is taken to be {images[t].name}, as in a video, and not {still.name}, as among stills; "
+        "to correct stills, give the table to track --stills, and learn from that result"
     )
 
 

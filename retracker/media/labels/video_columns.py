@@ -21,7 +21,7 @@ def videos_of_rows(sheet: Sheet, rows: Sequence[Row]) -> tuple[list[StoredVideo]
     column = next((one for one in columns if any(row.text(one) for row in rows)), None)
     nameless = [StoredVideo()] * len(rows)
     if column is None:
-        return nameless, ""
+        return nameless, _on_other_heading(sheet, rows)
     cells = [row.text(column) for row in rows]
     videos = {cell: _video_called(cell) for cell in dict.fromkeys(cells) if cell}
     heading = sheet.names[column]
@@ -31,6 +31,15 @@ def videos_of_rows(sheet: Sheet, rows: Sequence[Row]) -> tuple[list[StoredVideo]
     if "" in cells:
         raise rows[cells.index("")].mistake(f"names no video; fill the column {heading} in every row")
     return [videos[cell] for cell in cells], ""
+
+
+def _on_other_heading(sheet: Sheet, rows: Sequence[Row]) -> str:
+    """Name a column that holds videos' names under a heading that is not read. Fiji's Label is read."""
+    for place, heading in enumerate(sheet.names):
+        if rows and heading != "label" and is_video(file := Path(rows[0].text(place))):
+            if file.suffix[1].isalpha():  # 0.264 is a number
+                return f"without its column {heading} (call it {VIDEO} if it says where each row belongs)"
+    return ""
 
 
 def _video_called(cell: str) -> StoredVideo:

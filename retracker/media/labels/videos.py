@@ -23,6 +23,7 @@ from retracker.media.image import read_image, to_bytes, to_rgb, value_range
 from retracker.media.labels.formats.sleap import packaged_frame
 from retracker.media.labels.records import (
     EXTRACTED_FRAME,
+    MISCOUNTED,
     Label,
     LabelledVideo,
     Provenance,
@@ -104,14 +105,7 @@ def uneven_rate(stored: StoredVideo, video: LabelledVideo) -> str:
     """Say that SLEAP, which seeks by time, may have shown other frames; empty if these are evenly spaced."""
     if not stored.num_frames or not isinstance(video.frames, VideoFile):
         return ""
-    times = None
-    with suppress(ValueError, OSError):  # damage is named where the frames are read
-        if video.frames.path.stat().st_size <= MAX_SCANNED_BYTES:
-            _, times = scan_packets(video.frames.path)
-    if times is None or len(times) < 2:
-        return ""
-    even, step = np.linspace(times[0], times[-1], len(times), retstep=True)
-    if abs(even - times).max() <= step:
+    if not _is_uneven(video.frames):
         return ""
     remedy = "if labels lie beside the animal, export a package with the images"
     return f"{stored.name} has an uneven frame rate, so SLEAP may have shown other frames; {remedy}"
@@ -147,6 +141,9 @@ def labelled_image(label: Label, path: Path) -> Image | None:
     if not _is_packaged(label, path):
         return interleaved(read_image(file))
     pixels = packaged_frame(file, label.video.dataset, int(label.frame))
+    if label.video.crop and pixels.shape[:2] != label.video.size:  # of a virtual crop, it holds whole frames
+        left, top, right, bottom = label.video.crop
+        pixels = pixels[top:bottom, left:right].copy()
     pixels = pixels if pixels.dtype == np.uint8 else to_bytes(pixels, value_range([pixels]))
     return interleaved(to_rgb(pixels))
 
@@ -174,13 +171,16 @@ def placed_labels(labels: Iterable[Label]) -> list[Label]:
 def frame_in(label: Label, video: LabelledVideo) -> float:
     """The frame of the video in which a label lies; NaN if that is not known."""
     stem = stem_of(label.image)
+    extracted = EXTRACTED_FRAME.fullmatch(stem)
+    # In a folder of extracted frames, an image's number is not its place. FFmpeg's frames have such names,
+    # too, and an image that was extracted from those is named after its place.
+    is_extracted = EXTRACTED_FRAME.fullmatch(next(iter(video.frame_of_image), ""))
+    if extracted and is_extracted and _is_named_after_place(label.image, int(extracted[1]), video):
+        return int(extracted[1])
     if stem in video.frame_of_image:
         return video.frame_of_image[stem]
-    # In a folder of extracted frames, an image's number is not its place.
-    is_extracted = EXTRACTED_FRAME.fullmatch(next(iter(video.frame_of_image), ""))
     if label.image and is_extracted and label.video.name in (video.stem, ""):
         return nan
-    extracted = EXTRACTED_FRAME.fullmatch(stem)
     if label.image and not extracted and video.frame_of_image and label.video.name == video.stem:
         return nan  # its folder has lost it, and another image has its place
     return int(extracted[1]) if extracted and video.path is not None else label.frame
@@ -252,6 +252,27 @@ def uncropped(labels: list[Label], video: LabelledVideo, path: Path) -> tuple[li
         return labels, stored.size, ""
     both = f"{format_size(labelled_size)}, but {video.path} has {format_size(size)}"
     raise ValueError(f"{path}: its labelled images have {both}; track their folder, or state their crop")
+
+
+def _is_uneven(video: VideoFile) -> bool:
+    try:
+        if video.path.stat().st_size > MAX_SCANNED_BYTES:
+            return False
+        count, times = scan_packets(video.path)
+    except (ValueError, OSError):  # damage is named where the frames are read
+        return False
+    if times is None or len(times) < 2:  # AVI has no times, but its index counts the dropped frames
+        return video.path.suffix.lower() == ".avi" and (video.declared() or 0) > count + MISCOUNTED
+    even, step = np.linspace(times[0], times[-1], len(times), retstep=True)
+    return bool(abs(even - times).max() > step)
+
+
+def _is_named_after_place(image: str, number: int, video: LabelledVideo) -> bool:
+    """Tell whether an image shows a folder's frame of that number, and not the frame of its own name."""
+    namesake = video.frame_of_image.get(stem_of(image))
+    if number == namesake or number >= len(video.frame_of_image) or not video.has_copy(image, number):
+        return False
+    return namesake is None or not video.has_copy(image, namesake)
 
 
 def _image_sizes(labels: list[Label], path: Path) -> dict[str, Size]:
@@ -348,6 +369,11 @@ def _has_namesake(video: LabelledVideo) -> bool:
 def are_of_one_series(name: str, other: str) -> bool:
     """Whether two names differ only in their numbers, as day1 and day2 do."""
     return name != other and re.sub(r"\d+", "0", name) == re.sub(r"\d+", "0", other)
+
+
+def beginnings(stem: str) -> list[str]:
+    """List the videos that a file may be named after, the longest name first: day2_fixed, and day2."""
+    return [stem[: word.end()] for word in re.finditer(r"[^-_. ]+", stem)][::-1]
 
 
 def is_in_other_folder(stored: str, place: Path) -> bool:

@@ -339,8 +339,16 @@ def _table(sheet: Sheet, _video: LabelledVideo) -> LabelFile:
     lines = {row[0].image: line for line, row in reversed(rows.items())}
     labels, twice = _each_image_once(rows.values())
     orientations = orientations_of({image: Path(image) for image in lines if os.path.isabs(image)})
-    remark = _joined(twice, remark_on_turning(orientations))
+    remark = _joined(twice, remark_on_turning(orientations), _on_empty_likelihoods(sheet, labels))
     return LabelFile(PROGRAM, upright(labels, orientations), remark, individuals, lines=lines)
+
+
+def _on_empty_likelihoods(sheet: Sheet, labels: list[Label]) -> str:
+    """sleap-io converts predictions into this form, too, and drops their scores."""
+    is_converted = any("sleap-io" in row for row in sheet.above)
+    if is_converted and all(isnan(label.confidence) for label in labels):
+        return "with any predictions of SLEAP taken as labels, for want of scores (give the .slp instead)"
+    return ""
 
 
 def _columns(sheet: Sheet) -> dict[tuple[str, str], dict[str, int]]:

@@ -2,7 +2,7 @@
 
 import re
 from collections.abc import Iterator
-from math import isnan
+from math import inf, isnan
 from pathlib import Path
 from typing import Any
 
@@ -22,6 +22,7 @@ from retracker.media.labels.records import (
     Provenance,
     StoredVideo,
     TableReader,
+    listed,
     stem_of,
 )
 from retracker.media.labels.summaries import refuse_summary
@@ -29,7 +30,8 @@ from retracker.media.labels.video_columns import videos_of_rows
 from retracker.media.text_tables import Row, Sheet
 
 ROI = b"Iout"  # how a selection starts
-HEAD_BYTES = 1024  # of a table: its header is in them
+AVI_TIME = re.compile(r"\.avi:(?:.*:)?(\d+\.\d\d) s$", re.IGNORECASE)  # ends the Label of a frame of an AVI
+ROUNDED_S = 0.0051  # by which that may be off
 TRACKMATE_HEADINGS = 3  # rows below the header: names, short names and units
 
 
@@ -53,14 +55,6 @@ def table_reader(header: list[str], _above: list[list[str]]) -> TableReader | No
     has_columns = header[0] == " " or {"Area", "Mean"} <= set(header) or bool({"Slice", "Ch"} & set(header))
     has_only_slices = {"x", "y", "slice"} <= names and "frame" not in names
     return _results if "t" not in names and ((has_position and has_columns) or has_only_slices) else None
-
-
-def may_name_images(path: Path) -> bool:
-    """Tell quickly whether a file may be a table with the column Label."""
-    if not path.is_file():
-        return False
-    with path.open("rb") as file:
-        return b"Label" in file.read(HEAD_BYTES).replace(b"\0", b"")  # UTF-16 has zeros between the letters
 
 
 def _selections(path: Path, contents: list[bytes], video: LabelledVideo) -> LabelFile:
@@ -122,7 +116,7 @@ def _results(sheet: Sheet, video: LabelledVideo) -> LabelFile:
             stored = stated if stated.name or by_image else _titled_video(row.text(title))
             yield Label(part, t, column + centre, line + centre, animal, video=stored)
 
-    guess = "" if by_image else _guess_of_frames(frame, [row.text(title) for row in rows])
+    guess = "" if by_image else _guess_of_frames(rows, title, frame)
     remarks = [guess, unread, _units_remark(video.calibration)]
     return LabelFile("Fiji", labels(), remark=", ".join(filter(None, remarks)))
 
@@ -154,11 +148,30 @@ def _frames_by_image(
     return frames
 
 
-def _guess_of_frames(column: int | None, titles: list[str]) -> str:
-    if column is None:
+def _guess_of_frames(rows: list[Row], title: int | None, frame: int | None) -> str:
+    if frame is None:
         return "all in the first frame, for want of a column Slice or Frame"
-    is_substack = any(title.startswith("Substack") for title in titles)
-    return "with the slices of a substack taken as the frames of this video" if is_substack else ""
+    if any(row.text(title).startswith("Substack") for row in rows):
+        return "with the slices of a substack taken as the frames of this video"
+    if names := listed(_opened_in_part(rows, title, frame)):
+        return (
+            f"with slices taken as frames, although their times show that {names} was not opened from its "
+            "first frame (add the number of skipped frames to each slice)"
+        )
+    return ""
+
+
+def _opened_in_part(rows: list[Row], title: int | None, frame: int) -> list[str]:
+    """Name the AVI files for which no frame rate gives each slice the time that its Label states."""
+    durations: dict[str, tuple[float, float]] = {}  # the shortest and the longest that a frame may have
+    for row in rows:
+        if (found := AVI_TIME.search(row.text(title))) and (number := row.number(frame)) > 0:
+            name, seconds = row.text(title).partition(":")[0], float(found[1])
+            shortest, longest = durations.get(name, (0, inf))
+            shortest = max(shortest, (seconds - ROUNDED_S) / number)
+            longest = min(longest, (seconds + ROUNDED_S) / number)
+            durations[name] = shortest, longest
+    return [name for name, (shortest, longest) in durations.items() if shortest > longest]
 
 
 def _manual_tracking(sheet: Sheet, _video: LabelledVideo) -> LabelFile:

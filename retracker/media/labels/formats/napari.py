@@ -33,7 +33,7 @@ def table_reader(header: list[str], _above: list[list[str]]) -> TableReader | No
     return _layer if {"axis-0", "axis-1"} <= {cell.lower() for cell in header} else None
 
 
-def _layer(sheet: Sheet, _video: LabelledVideo) -> LabelFile:
+def _layer(sheet: Sheet, video: LabelledVideo) -> LabelFile:
     """Its axes (frame, y, x), or (y, x) of the first frame, and then its features."""
     if "shape-type" in sheet.names:
         raise sheet.mistake("expected a points layer of napari, got a shapes layer")
@@ -70,14 +70,30 @@ def _layer(sheet: Sheet, _video: LabelledVideo) -> LabelFile:
             animal,
             Provenance.PREDICTED if is_predicted else Provenance.PLACED,
             confidence if is_predicted else nan,
-            video,
+            stated,
         )
-        for video, name, animal, (frame, y, x), is_predicted, confidence in zip(
+        for stated, name, animal, (frame, y, x), is_predicted, confidence in zip(
             videos, parts, animals, positions, are_predicted, confidences.tolist(), strict=True
         )
     ]
     untimed = "" if time else "all in the first frame, for want of an axis of time"
-    return LabelFile("napari", labels, ", ".join(filter(None, [untimed, unread])))
+    labels, reordered = _in_naparis_order(labels, video) if time else (labels, "")
+    return LabelFile("napari", labels, ", ".join(filter(None, [untimed, reordered, unread])))
+
+
+def _in_naparis_order(labels: list[Label], video: LabelledVideo) -> tuple[list[Label], str]:
+    """Put points on the images that napari shows for a folder: all, by name. Returns a remark, too."""
+    images = {float(t): image.absolute() for t, image in video.listed_otherwise.items()}
+    ordered, remark = [], ""
+    for label in labels:
+        image = images.get(label.frame) if label.video.name in ("", video.stem) else None
+        ordered.append(label if image is None else label._replace(frame=nan, image=str(image)))
+        if image is not None and not remark:
+            remark = (
+                f"in napari's order of the whole folder, in which frame {label.frame:.0f} is {image.name} "
+                "(if you opened only some images, name them by a pattern)"
+            )
+    return ordered, remark
 
 
 @np.errstate(invalid="ignore")  # an infinite position is refused later

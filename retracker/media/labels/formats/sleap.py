@@ -17,6 +17,7 @@ from retracker.media.labels import PIXEL_CENTRE
 from retracker.media.labels.containers import DAMAGED, hdf5_names, optional
 from retracker.media.labels.grid import ABSENT, LabelGrid
 from retracker.media.labels.records import (
+    EXTRACTED_FRAME,
     Edges,
     Export,
     Label,
@@ -158,8 +159,18 @@ def _frames(stored: Any) -> Iterator[tuple[Any, StoredVideo, str]]:
         video, images = videos[id(frame.video)]
         image = images[frame.frame_idx] if frame.frame_idx < len(images) else ""
         if image:  # one list may hold the images of several folders
-            video = video._replace(name=folder_of(image), path=str(PureWindowsPath(image).parent.as_posix()))
+            video = video._replace(name=folder_of(image), path=_video_of_image(image, frame.video))
         yield frame, video, image
+
+
+def _video_of_image(image: str, video: Any) -> str:
+    """Find the path of an image's folder, or of the video from which DeepLabCut has extracted it."""
+    while video.source_video is not None:
+        video = video.source_video
+    is_its_source = isinstance(video.filename, str) and stem_of(video.filename) == folder_of(image)
+    if is_its_source and EXTRACTED_FRAME.fullmatch(stem_of(image)):
+        return video.filename
+    return PureWindowsPath(image).parent.as_posix()
 
 
 def _empty_frames(stored: Any) -> Iterator[Label]:
@@ -239,6 +250,8 @@ def _video_in_name(path: str | Path) -> StoredVideo:
 
 def _table_of_instances(sheet: Sheet, _video: LabelledVideo) -> LabelFile:
     """The analysis CSV: a row for each animal and frame."""
+    if "inst1.track" in sheet.names:
+        raise sheet.mistake("expected a row for each animal, got several in one; give the .slp file instead")
     nodes = [cell[:-2] for cell in sheet.header if cell.lower().endswith(".x")]
     columns = [(node, sheet.place(f"{node}.x"), sheet.place(f"{node}.y")) for node in nodes]
     return _table(sheet, lambda _: [(*column, sheet.find(f"{column[0]}.score")) for column in columns])

@@ -1,0 +1,74 @@
+"""A point in a folder of images reaches its own image, however the folder is ordered."""
+
+import shutil
+
+import pytest
+from label_projects import HEIGHT, WIDTH
+from PIL import Image
+
+from retracker import read_labels
+from retracker.detection.labels import read_labelled_frames
+
+NAPARI, OWN = "axis-0,axis-1,axis-2,name", "t,x,y,name"
+TWO_SERIES = "KO_1", "KO_2", "ctrl_1", "ctrl_2"
+
+
+def photographs(root, names):
+    """Each is as bright as its place among the names."""
+    (folder := root / "photos").mkdir()
+    for n, name in enumerate(names):
+        Image.new("L", (WIDTH, HEIGHT), n).save(folder / f"{name}.png")
+    return folder
+
+
+def table(path, *lines):
+    path.write_text("\n".join(lines))
+    return path
+
+
+def brightness(labels):
+    return [int(frame.image.max()) for frame in labels.frames]
+
+
+@pytest.mark.filterwarnings("ignore:.*left out")
+@pytest.mark.parametrize(
+    "names", [TWO_SERIES, ("Fish2", "Fish4", "fish1", "fish3"), ("calibration", "m1", "m2", "m3")]
+)
+def test_naparis_points_lie_on_the_images_that_it_has_shown(tmp_path, names):
+    points = table(tmp_path / "a.csv", NAPARI, *(f"{t},5,5,nose" for t in range(4)))
+    assert brightness(read_labelled_frames([points], photographs(tmp_path, names))) == [0, 1, 2, 3]
+
+
+def test_naparis_queries_get_the_frames_of_their_images(tmp_path):
+    folder = photographs(tmp_path, ("Fish2", "Fish4", "fish1", "fish3"))
+    assert read_labels(table(tmp_path / "a.csv", NAPARI, "1,5,5,nose"), folder).queries[0, 0] == 3
+
+
+@pytest.mark.parametrize("lines", [(OWN, "2,5,5,nose"), (" ,Label,X,Y,name", "1,ctrl_1.png,5,5,nose")])
+def test_images_that_are_no_series_are_learnt_as_stills(tmp_path, lines):
+    labels = read_labelled_frames([table(tmp_path / "a.csv", *lines)], photographs(tmp_path, TWO_SERIES))
+    assert (brightness(labels), labels.frames[0].video) == ([2], None)
+
+
+def test_a_table_is_told_that_stills_have_another_order(tmp_path):
+    folder = photographs(tmp_path, ("Fish2", "Fish4", "fish1", "fish3"))
+    remarks = read_labelled_frames([table(tmp_path / "a.csv", OWN, "1,5,5,nose")], folder).remarks
+    assert "Fish2.png, as in a video, and not Fish4.png" in " ".join(remarks)
+
+
+@pytest.mark.parametrize("is_beside", [False, True])
+def test_a_table_for_each_photograph_finds_it_by_name(tmp_path, is_beside):
+    folder = photographs(tmp_path, ("m1", "m2", "m3"))
+    home = folder if is_beside else tmp_path
+    tables = [table(home / f"m{n}.csv", "axis-0,axis-1,name", "5,5,nose") for n in (3, 2)]
+    assert brightness(read_labelled_frames(tables, None if is_beside else folder)) == [2, 1]
+
+
+@pytest.mark.parametrize(("name", "frame"), [("img02", 1), ("img02", 2), ("img2", 2)])
+def test_its_pixels_tell_whether_an_extracted_image_is_named_after_a_file_or_a_place(tmp_path, name, frame):
+    folder = photographs(tmp_path, ("img01", "img02", "img03", "img04"))
+    (extracted := tmp_path / "labeled-data/photos").mkdir(parents=True)
+    shutil.copy(folder / f"img0{frame + 1}.png", extracted / f"{name}.png")
+    header = "scorer,me,me", "bodyparts,nose,nose", "coords,x,y"
+    labels = table(extracted / "CollectedData_me.csv", *header, f"labeled-data/photos/{name}.png,5,5")
+    assert read_labels(labels, folder).queries[0, 0] == frame
