@@ -7,7 +7,7 @@ from unicodedata import normalize
 
 import numpy as np
 
-from retracker.demo.detector import columns_by_animal, exchanges_animals, sorted_labels
+from retracker.demo.detector import columns_by_animal, exchanges_animals, sorted_labels, sorted_marks
 from retracker.demo.points import MOVED_PX, TRACK, Anchor, Kind, UserError, naming, point_names
 from retracker.demo.results import Result
 from retracker.demo.review import check_video
@@ -100,8 +100,7 @@ def _take(session: Session, result: TrackResult, scheme: Scheme, renamed: Mappin
 
     keys_by_name = {normalize("NFC", point.name): key for key, point in session.points.items()}
     keys = [keys_by_name.get(normalize("NFC", name)) for name in names]
-    if scheme.look_alike and share_detected(session.work) < 1:
-        _sort_labels(session, result, keys)
+    _sort_answers(session, result, keys, look_alike=scheme.look_alike)
     points = session.points
 
     # With those that are marked as wrong: they count again if the mark is removed.
@@ -134,14 +133,17 @@ def _names_and_roles(
     return names, roles
 
 
-def _sort_labels(session: Session, result: TrackResult, keys: list[int | None]) -> None:
-    """Give the labels of animals that look alike to those that the result follows."""
+def _sort_answers(session: Session, result: TrackResult, keys: list[int | None], *, look_alike: bool) -> None:
+    """Give the marks on tracks, or the first labels of animals that look alike, to the result's animals."""
     columns = columns_by_animal(result)
     if len(columns) < 2 or None in keys or result.frames is not None:
         return
     by_animal = np.array(keys)[columns]
     followed = result.tracks.numpy()[:, columns]
-    session.amend(sorted_labels(session.points, by_animal, followed, range(len(followed))).values())
+    if share_detected(session.work) == 1:
+        session.amend(sorted_marks(session.points, by_animal, followed).values())
+    elif look_alike:
+        session.amend(sorted_labels(session.points, by_animal, followed, range(len(followed))).values())
 
 
 def _through(labels: list[Anchor], track: np.ndarray) -> np.ndarray:

@@ -2,6 +2,7 @@
 
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
+from itertools import groupby
 from pathlib import Path
 from typing import Any, NamedTuple
 
@@ -119,16 +120,46 @@ def sorted_labels(
     People label animals that look alike in any order. As keyframes, such labels would exchange them.
     """
     labels = {key: {anchor.t: anchor for anchor in points[key].labels} for key in keys.ravel().tolist()}
-    points = dict(points)
     for t in sorted({t for own in labels.values() for t in own if t in frames}):
         placed = np.array([[labels[key].get(t, (t, np.nan, np.nan))[1:] for key in own] for own in keys])
         distances = np.linalg.norm(followed[frames.index(t), :, None] - placed, axis=-1)  # A A P
         _, nearest = linear_sum_assignment(np.nansum(distances, axis=-1))
-        pairs = zip(keys.ravel().tolist(), keys[nearest].ravel().tolist(), strict=True)
-        points |= {
-            key: points[key].spliced(points[other], range(t, t + 1)) for key, other in pairs if key != other
-        }
+        points = _reordered(points, keys, keys[nearest], range(t, t + 1))
     return points
+
+
+def sorted_marks(
+    points: dict[int, Point], keys: Int[np.ndarray, "A P"], followed: Float[np.ndarray, "T A P 2"]
+) -> dict[int, Point]:
+    """Keep the marks for wrong and hidden points on their animals, which new tracks may name otherwise.
+
+    A frame with a label keeps its names.
+    """
+    own = [points[key] for key in keys.ravel().tolist()]
+    marked = {t for point in own for t in point.occluded}
+    marked |= {t for point in own for first, last in point.wrong for t in range(first, last + 1)}
+    marked -= {anchor.t for point in own for anchor in point.labels}
+
+    def order_in(t: int) -> list[int]:
+        if t not in marked or not all(point.track["known"][t] for point in own):
+            return []
+        former = np.reshape([point.track["tracks"][t] for point in own], followed.shape[1:])
+        distances = np.median(np.linalg.norm(followed[t, :, None] - former, axis=-1), axis=-1)  # A A
+        return linear_sum_assignment(np.nan_to_num(distances))[1].tolist()
+
+    for order, run in groupby(range(len(followed)), order_in):
+        if order != sorted(order):
+            frames = list(run)
+            points = _reordered(points, keys, keys[order], range(frames[0], frames[-1] + 1))
+    return points
+
+
+def _reordered(
+    points: dict[int, Point], keys: Int[np.ndarray, "A P"], others: Int[np.ndarray, "A P"], frames: range
+) -> dict[int, Point]:
+    """Give each point all that another has in some frames."""
+    pairs = zip(keys.ravel().tolist(), others.ravel().tolist(), strict=True)
+    return points | {key: points[key].spliced(points[other], frames) for key, other in pairs if key != other}
 
 
 def exchanges_animals(result: TrackResult, former: Float[np.ndarray, "T N 2"]) -> bool:

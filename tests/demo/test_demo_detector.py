@@ -18,8 +18,9 @@ import torch
 
 import retracker
 from retracker import learning
+from retracker.demo.detector import sorted_marks
 from retracker.demo.learner import Learner, labels_of
-from retracker.demo.points import Anchor
+from retracker.demo.points import TRACK, Anchor, Point
 from retracker.demo.scheme import Scheme
 from retracker.demo.session import Session, open_clip
 from retracker.detection.earlier import with_points_of
@@ -393,3 +394,17 @@ def test_labels_of_the_page_go_to_the_animals_of_the_earlier_detector(video, det
     [frame] = labels.frames
     assert frame.points[[1, 0], [1, 0]].tolist() == [[5, 6], [7, 8]]
     assert np.isfinite(frame.points).sum() == 4
+
+
+@pytest.mark.parametrize(("labelled", "moved"), [([], ((3, 4),)), ([4], ((3, 3),))])
+def test_marks_stay_on_an_animal_that_new_tracks_name_otherwise(labelled, moved):
+    tracks = np.zeros((2, 6), TRACK)
+    tracks["known"], tracks["tracks"][1] = True, 50
+    points = {
+        1: Point(1, 0.0, (), tracks[0], "ann", wrong=((1, 4),), occluded={5: ()}),
+        2: Point(2, 0.0, tuple(Anchor(t, 50.0, 50.0) for t in labelled), tracks[1], "bob"),
+    }
+    followed = tracks["tracks"].swapaxes(0, 1)[:, :, None].copy()
+    followed[3:] = followed[3:, ::-1]
+    other = sorted_marks(points, np.array([[1], [2]]), followed)[2]
+    assert (other.wrong, list(other.occluded)) == (moved, [5])
