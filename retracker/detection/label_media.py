@@ -1,11 +1,12 @@
 """Where the videos and images of one source of labels are on this machine, and which of them are missing."""
 
+import glob
 from collections.abc import Collection
 from pathlib import Path
 
 from retracker.media.extracted_frames import VIDEOS
 from retracker.media.files import open_npz
-from retracker.media.folders import is_result, own_pictures_in, pictures_in
+from retracker.media.folders import is_picture, is_result, own_pictures_in, pictures_in, videos_below
 from retracker.media.labels.moved import Match, SearchedFolder
 from retracker.media.labels.records import (
     Label,
@@ -38,6 +39,7 @@ NO_VIDEO = LabelledVideo(None)
 MAX_MISSING = 50  # files that a message names
 
 ByVideo = dict[StoredVideo, list[list[Label]]]  # the labels of each frame
+Videos = dict[StoredVideo, LabelledVideo]
 
 
 class SourceMedia:
@@ -59,8 +61,11 @@ class SourceMedia:
         # The video of labels that name none, and whether it is a guess.
         self.default, self._is_guessed = (self.given, False) if source is None else self._default_video()
 
-    def videos(self, by_video: ByVideo, file: LabelFile) -> dict[StoredVideo, LabelledVideo]:
+    def videos(self, by_video: ByVideo, file: LabelFile) -> Videos:
         """Find each labelled video. Raises ValueError if the only one is not the one that was given."""
+        if photograph := self._photograph(by_video):
+            self._guesses[f"its labels are taken to be of {photograph}"] = None
+            return dict.fromkeys(by_video, _stills(photograph))
         videos = {stored: self._video_nearby(stored, by_video, file) for stored in by_video}
         films = [stored for stored in videos if not stored.is_stills]
         if file.unpack_video is None:
@@ -130,7 +135,7 @@ class SourceMedia:
             remarks.append(f"{problem}: name the folder that holds these with --video")
         return remarks
 
-    def _note_surprises(self, videos: dict[StoredVideo, LabelledVideo]) -> None:
+    def _note_surprises(self, videos: Videos) -> None:
         """Note videos of another length or folder, and a given file that others were preferred to."""
         lengths = (other_length(*pair) or uneven_rate(*pair) for pair in videos.items())
         self._guesses |= dict.fromkeys(filter(None, lengths))
@@ -139,7 +144,7 @@ class SourceMedia:
                 order = "photographs, in the order of their names, as they are no single series of frames"
                 self._guesses[f"the images in {video.path} are taken as {order}"] = None
             if rival := self._rival(stored, video):
-                self._guesses[f"{_called(stored)} is taken to be {_name_of(video)}, and not {rival}"] = None
+                self._guesses[f"its labels go to {video.path}, and not {rival}, which differs"] = None
             if video.place and stored.num_bytes is None and is_in_other_folder(stored.path, video.place):
                 self._guesses[f"{_called(stored)} is taken to be {_name_of(video)}"] = None
         used = [video.place for video in videos.values() if video.place]
@@ -160,15 +165,24 @@ class SourceMedia:
         """Take a folder whose images are no series as photographs. A result finds its images by itself."""
         if video.path is None or not video.path.is_dir() or video.frames is not None or is_npz(self.path):
             return video
-        return _stills(video.path) if own_pictures_in(video.path) else video
+        has_videos = any(videos_below(video.path)) or (video.path / self.path.stem).is_dir()
+        return _stills(video.path) if own_pictures_in(video.path) and not has_videos else video
 
-    def _photograph(self) -> Path | None:
-        """Find the image that a table is named after: in the folder that was given, or else beside it."""
-        if not self.path.is_file() or self._tracked.name:
+    def _photograph(self, by_video: ByVideo) -> Path | None:
+        """Find the image that a table of one frame is named after, in the given folder or beside it."""
+        stem = stem_of(self.path.name)
+        is_given_file = self.is_alone and self.given != NO_VIDEO and not self.given.is_images
+        if not self.path.is_file() or self._tracked.name or is_given_file or self.default.stem == stem:
             return None
-        folder = self.path.parent if self.given == NO_VIDEO else self.folder.root
-        pictures = [] if folder is None else own_pictures_in(folder)
-        return next((one for one in pictures if stem_of(one.name) == stem_of(self.path.name)), None)
+        first_labels = [labels[0] for of_video in by_video.values() for labels in of_video]
+        places = {(one.frame, one.image, one.video.path, one.video.name or stem) for one in first_labels}
+        if places != {(0, "", "", stem)}:
+            return None
+        folders = filter(None, [self.folder.root, self.path.parent])
+        files = (
+            file for folder in folders for file in sorted(folder.glob(f"{glob.escape(self.path.stem)}.*"))
+        )
+        return next((file for file in files if is_picture(file) and file.stem == self.path.stem), None)
 
     def _is_of_videos(self) -> bool:
         """Whether a folder was given that is no video of frames. One of videos may have their thumbnails."""
@@ -202,8 +216,6 @@ class SourceMedia:
 
     def _likeliest_video(self) -> LabelledVideo:
         """Guess where labels belong if no video has their name."""
-        if not self.is_alone and (photograph := self._photograph()):
-            return _stills(photograph)
         is_of_other_video = self.given.path is not None and is_other_video(self._tracked, self.given)
         if self.given != NO_VIDEO and not (is_of_other_video or self._is_named_otherwise(self.given.stem)):
             return self.given
@@ -239,7 +251,7 @@ class SourceMedia:
             self._guesses[f"{_called(stored)} is taken to be {_name_of(video)}"] = None
         return video
 
-    def _moved_videos(self, nearby: dict[StoredVideo, LabelledVideo]) -> dict[StoredVideo, LabelledVideo]:
+    def _moved_videos(self, nearby: Videos) -> Videos:
         """Find those videos below the folder that are not near the source, or only as a namesake."""
         differing = [stored for stored, video in nearby.items() if _is_other_file(stored, video)]
         lost = [stored for stored, video in nearby.items() if video == NO_VIDEO] + differing

@@ -14,7 +14,7 @@ from retracker.data.datasets.tracks_folder import TracksFolder
 from retracker.detection.animals import check_counts
 from retracker.detection.cells import is_answer
 from retracker.detection.crops import Image
-from retracker.detection.label_media import NO_VIDEO, ByVideo, SourceMedia
+from retracker.detection.label_media import NO_VIDEO, ByVideo, SourceMedia, Videos
 from retracker.detection.labelled_frames import LabelledFrame
 from retracker.media.folders import is_result
 from retracker.media.labels.formats import read_label_file, unknown_format
@@ -32,7 +32,7 @@ from retracker.media.labels.records import (
     StoredVideo,
     counted,
 )
-from retracker.media.labels.stored_pixels import doubt_on_turning, upright
+from retracker.media.labels.stored_pixels import VIEWERS, doubt_on_turning, upright
 from retracker.media.labels.videos import (
     find_image,
     frame_in,
@@ -107,22 +107,19 @@ def read_source(
     first_labels = [labels[0] for of_video in by_video.values() for labels in of_video]
     orientations, on_images = inspect_listed(first_labels, media.path)
     by_video = {video: [upright(labels, orientations) for labels in own] for video, own in by_video.items()}
-    read, problems = _read_frames(by_video, file, media, room, progress)
+    videos = media.videos(by_video, file)
+    by_video, on_videos = _read_for_each(videos, by_video, file, media)
+    read, problems = _read_frames(by_video, videos, file.program, media, room, progress)
     frames = [frame for frame in read if frame.labels[0].part]
     empty_frames = [frame.bare for frame in read if not frame.labels[0].part]
     left_out += problems
-    numbers = {
-        frame_in(one, media.default) for one in first_labels if one.video.name in ("", media.default.stem)
-    }
-    if doubt := doubt_on_turning(file.program, numbers, media.default):
-        on_images.append(doubt)
 
     by_problem: dict[str, list[str]] = {}
     for problem, name in left_out:
         by_problem.setdefault(problem, []).append(name)
     remarks = [file.remark] if file.remark else []
     remarks += [f"not used: {reason}" for reason in file.unreadable.values()]
-    remarks += media.remarks() + on_images
+    remarks += media.remarks() + on_images + on_videos
     remarks += [f"{problem} ({counted(names)})" for problem, names in by_problem.items()]
     if not frames and (is_alone or not empty_frames):
         refusal = f"{title_of(source) or 'the list of labels '}has no labelled frame to learn from"
@@ -130,11 +127,29 @@ def read_source(
     return SourceLabels(frames, remarks, file.edges, empty_frames)
 
 
+def _read_for_each(
+    videos: Videos, by_video: ByVideo, file: LabelFile, media: SourceMedia
+) -> tuple[ByVideo, list[str]]:
+    """Read a viewer's table again for each further video, on which its units and its images depend."""
+    if not file.program.startswith(VIEWERS):
+        return by_video, []
+    by_video, remarks = dict(by_video), []
+    for stored, video in videos.items():
+        has_say = video.is_images or video.is_tiff or media.default.is_tiff
+        if has_say and video.place not in (None, media.default.place):
+            own = _read_file(media.path, video)
+            by_video[stored] = _by_people(own)[0].get(stored, by_video[stored])
+            if own.remark not in ("", file.remark):
+                remarks.append(f"but for {video.path}, {own.remark}")
+        numbers = {frame_in(labels[0], video) for labels in by_video[stored]}
+        remarks.append(doubt_on_turning(file.program, numbers, video))
+    return by_video, list(filter(None, remarks))
+
+
 def _read_frames(
-    by_video: ByVideo, file: LabelFile, media: SourceMedia, room: int, progress: Progress
+    by_video: ByVideo, videos: Videos, program: str, media: SourceMedia, room: int, progress: Progress
 ) -> tuple[list[SourceFrame], list[tuple[str, str]]]:
     """Read each video once. Return the usable frames in the file's order, and the problems of frames."""
-    videos = media.videos(by_video, file)
     places = [(stored, n) for stored in videos for n in range(len(by_video[stored]))]
     decoded_frames = (
         (stored, n, decoded)
@@ -155,7 +170,7 @@ def _read_frames(
             problems[stored, n] = problem, name
         if image is not None:
             room -= image.nbytes
-            frame = _frame(labels, image, shown_in, name, file.program)
+            frame = _frame(labels, image, shown_in, name, program)
             frame = frame if decoded is None else _placed_in(decoded, frame)
             pixels = image if room >= 0 else partial(_image_again, labels, video, media.path)
             bare = replace(frame.bare, pixels=pixels, recording=_recording(stored, video))

@@ -144,3 +144,9 @@ def test_a_table_whose_name_begins_with_another_video_corrects_no_project(tmp_pa
     (fixes := tmp_path / "day2_corrections.csv").write_text("t,x,y,name\n1,19,13,nose\n")
     with pytest.raises(ValueError, match="do not say which video"):
         read_labelled_frames([tmp_path, fixes])
+
+
+def test_a_date_in_a_tables_name_is_no_numbered_video(tmp_path):
+    deeplabcut(tmp_path, "1")
+    (fixes := tmp_path / "2024-05-01_fixes.csv").write_text("t,x,y,name\n1,19,13,nose\n")
+    assert read_labelled_frames([tmp_path, fixes]).frames[0].points[0, 0, 0] == 19

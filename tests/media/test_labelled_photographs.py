@@ -3,7 +3,7 @@
 import shutil
 
 import pytest
-from label_projects import HEIGHT, WIDTH
+from label_projects import HEIGHT, WIDTH, film
 from PIL import Image
 
 from retracker import read_labels
@@ -13,9 +13,9 @@ NAPARI, OWN = "axis-0,axis-1,axis-2,name", "t,x,y,name"
 TWO_SERIES = "KO_1", "KO_2", "ctrl_1", "ctrl_2"
 
 
-def photographs(root, names):
+def photographs(root, names, called="photos"):
     """Each is as bright as its place among the names."""
-    (folder := root / "photos").mkdir()
+    (folder := root / called).mkdir()
     for n, name in enumerate(names):
         Image.new("L", (WIDTH, HEIGHT), n).save(folder / f"{name}.png")
     return folder
@@ -72,3 +72,24 @@ def test_its_pixels_tell_whether_an_extracted_image_is_named_after_a_file_or_a_p
     header = "scorer,me,me", "bodyparts,nose,nose", "coords,x,y"
     labels = table(extracted / "CollectedData_me.csv", *header, f"labeled-data/photos/{name}.png,5,5")
     assert read_labels(labels, folder).queries[0, 0] == frame
+
+
+@pytest.mark.parametrize(("t", "meant"), [(0, 2), (1, 1)])
+def test_only_a_table_of_the_first_frame_is_of_the_photograph_of_its_name(tmp_path, t, meant):
+    folder = photographs(tmp_path, ("m1", "m2", "m3"))
+    assert brightness(read_labelled_frames([table(tmp_path / "m3.csv", OWN, f"{t},5,5,nose")], folder)) == [
+        meant
+    ]
+
+
+def test_images_beside_a_video_do_not_get_its_labels(tmp_path):
+    video = film(photographs(tmp_path, ("arena", "plot")) / "clip.mp4")
+    [frame] = read_labelled_frames([table(tmp_path / "a.csv", OWN, "1,5,5,nose")], video.parent).frames
+    assert frame.video == video
+
+
+@pytest.mark.parametrize("lines", [(NAPARI, "1,5,5,nose"), (" ,Label,X,Y,name", "1,Fish4.png,5,5,nose")])
+def test_rows_that_name_their_folder_reach_their_images_in_it(tmp_path, lines):
+    photographs(tmp_path, ("Fish2", "Fish4", "fish1", "fish3"), "day2")
+    pooled = table(tmp_path / "a.csv", f"{lines[0]},video", f"{lines[1]},day2")
+    assert brightness(read_labelled_frames([pooled])) == [1]

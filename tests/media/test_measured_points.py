@@ -61,6 +61,7 @@ def measured_in_images(folder, *rows):
     ("rows", "frames"),
     [
         (["Stack:2,2,"], [1]),
+        (["Stack:1,1,", "Stack:3,2,"], [1, 3]),
         (["images-1:3,1,Images"], [3]),
         (["images:3,1,images", "day2:3.png,1,day2"], [3, 0]),
     ],
@@ -78,8 +79,9 @@ def test_a_row_without_its_image_or_video_is_refused(tmp_path, rows, words):
         measured_in_images(tmp_path, *rows)
 
 
-def test_a_column_video_that_only_numbers_it_is_said_not_to_be_read(tmp_path):
-    assert "without its column video (1)" in measured_in_images(tmp_path, ",2,1").remark
+@pytest.mark.parametrize("number", ["1", "1.0"])
+def test_a_column_video_that_only_numbers_it_is_said_not_to_be_read(tmp_path, number):
+    assert f"without its column video ({number})" in measured_in_images(tmp_path, f",2,{number}").remark
 
 
 def test_trackers_automatic_marks_are_said_to_be_left_out(tmp_path):

@@ -13,7 +13,7 @@ from retracker.media.labels.records import Label, LabelledVideo, counted, listed
 INVERSE = {6: 8, 8: 6}  # each other orientation undoes itself
 # For labels that may count in either way.
 TURNED = "with images turned by their EXIF orientation; check that the labels fit them"
-MAY_IGNORE_EXIF = ("napari", "Fiji")  # as it depends on the plugin that has opened the images
+VIEWERS = ("napari", "Fiji")  # whether they turn an image depends on the plugin that has opened it
 
 Orientation = tuple[int, tuple[int, int]]  # with the height and the width as they are stored
 
@@ -45,7 +45,7 @@ def remark_on_turning(orientations: Mapping[str, Orientation]) -> str:
 
 def doubt_on_turning(program: str, frames: Collection[float], video: LabelledVideo) -> str:
     """Name the labelled images of a folder that a program may have shown turned or not; empty if none."""
-    if video.frames is None or not program.startswith(MAY_IGNORE_EXIF):
+    if video.frames is None or not program.startswith(VIEWERS):
         return ""
     images = {image.name: image for t, image in enumerate(video.frames.images) if t in frames}
     turned = list(orientations_of(images))

@@ -25,7 +25,7 @@ def videos_of_rows(sheet: Sheet, rows: Sequence[Row]) -> tuple[list[StoredVideo]
     cells = [row.text(column) for row in rows]
     videos = {cell: _video_called(cell) for cell in dict.fromkeys(cells) if cell}
     heading = sheet.names[column]
-    are_names = heading == VIDEO and (len(videos) > 1 or not min(videos).isdecimal())
+    are_names = heading == VIDEO and (len(videos) > 1 or not min(videos).removesuffix(".0").isdecimal())
     if not (are_names or any(is_video(Path(cell)) for cell in videos)):
         return nameless, f"without its column {heading} ({listed(videos)}), which names no video file"
     if "" in cells:

@@ -373,7 +373,8 @@ def are_of_one_series(name: str, other: str) -> bool:
 
 def beginnings(stem: str) -> list[str]:
     """List the videos that a file may be named after, the longest name first: day2_fixed, and day2."""
-    return [stem[: word.end()] for word in re.finditer(r"[^-_. ]+", stem)][::-1]
+    shorter = [stem[: separator.start()] for separator in re.finditer(r"[-_. ]+", stem)]
+    return [stem, *(name for name in reversed(shorter) if any(map(str.isalpha, name)))]  # else it is a date
 
 
 def is_in_other_folder(stored: str, place: Path) -> bool:

@@ -133,11 +133,12 @@ def _frames_by_image(
 
     Raises ValueError if the folder lacks some of them.
     """
+    # Without names, slices are called by their numbers.
+    are_numbered = all(row.text(title).endswith(f":{row.text(frame)}") for row in rows)
     frames = {}
     for row in rows:
         window, *others = row.text(title).split(":")
-        # Without names, slices are called by their numbers.
-        slices = [name for name in others[-1:] if window == video.stem or name != row.text(frame)]
+        slices = others[-1:] if window == video.stem or not are_numbered else []
         images = [window] if is_picture(Path(window)) else []
         stems = (stem_of(name) if is_picture(Path(name)) else name for name in slices + images)
         if stem := next(filter(video.frame_of_image.__contains__, stems), None):

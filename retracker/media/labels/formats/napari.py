@@ -86,7 +86,8 @@ def _in_naparis_order(labels: list[Label], video: LabelledVideo) -> tuple[list[L
     images = {float(t): image.absolute() for t, image in video.listed_otherwise.items()}
     ordered, remark = [], ""
     for label in labels:
-        image = images.get(label.frame) if label.video.name in ("", video.stem) else None
+        is_own = label.video.name.casefold() in ("", video.stem.casefold())
+        image = images.get(label.frame) if is_own else None
         ordered.append(label if image is None else label._replace(frame=nan, image=str(image)))
         if image is not None and not remark:
             remark = (
