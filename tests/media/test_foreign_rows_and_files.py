@@ -6,6 +6,7 @@ from functools import partial
 import h5py
 import numpy as np
 import pytest
+from label_samples import TABLES
 
 from retracker.detection.labels import read_labelled_frames
 from retracker.media.labels.reading import read_labels, read_queries
@@ -108,3 +109,17 @@ def test_an_unknown_file_is_refused_with_the_formats_that_are_read(tmp_path, rea
 def test_a_table_is_told_which_columns_it_lacks(read):
     with pytest.raises(ValueError, match="line 2: .* it lacks t, y"):
         read([("nose", 0, 1, 2)], "My clicks\nname,time,x,height")
+
+
+@pytest.mark.parametrize("program", ["SLEAP", "Tracker"])
+def test_a_total_below_a_programs_table_is_refused(tmp_path, program):
+    (table := tmp_path / "a.csv").write_text(TABLES[program][0] + "Total,9,160,120,2,40,30\n")
+    with pytest.raises(ValueError, match="'Total' seems to sum up others"):
+        read_labels(table)
+
+
+def test_trackers_columns_are_refused_if_they_were_moved_from_below_their_names(tmp_path):
+    header = "#multi:\n,nose,,,tail,,\npixely,pixelx,frame,pixely,pixelx,frame,t\n"
+    (table := tmp_path / "a.csv").write_text(header + "30,40,2,60,80,2,0.1\n")
+    with pytest.raises(ValueError, match="expected t first"):
+        read_labels(table)

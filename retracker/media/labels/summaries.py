@@ -8,6 +8,8 @@ from pathlib import Path
 import numpy as np
 from jaxtyping import Float
 
+from retracker.media.text_tables import Sheet
+
 Rows = Float[np.ndarray, "N 3"]  # frame, x and y
 Row = Float[np.ndarray, " 3"]
 Names = tuple[str, ...]  # the cells of a row that hold words, such as its individual and its part
@@ -34,11 +36,24 @@ def refuse_summary(path: str | Path, lines: Sequence[int], rows: Rows, names: Se
             remedy = "delete it, or if it is a point, make it the second row"
             raise ValueError(f"{path}, line {lines[n]}: {_called(names[n])} {cause}; {remedy}")
 
-    suspects = {own for own in uses if any(name.casefold().rstrip(": ") in WORDS for name in own)}
+    suspects = {own for own in uses if any(map(_is_summary_word, own))}
     for n, own in enumerate(names):
         if own in suspects and (uses[own] == 1 or _sums_up_its_frame(rows, n)):
             remedy = "delete it, or if it is a point, give it another name"
             raise ValueError(f"{path}, line {lines[n]}: {_called(own)} seems to sum up others; {remedy}")
+
+
+def refuse_named_summary(sheet: Sheet, column: int | None) -> None:
+    """Raise ValueError for a row that this column calls a total or the like, in a table of wide rows."""
+    rows = [row for row in sheet.rows() if _is_summary_word(row.text(column))]
+    uses = Counter(row.text(column) for row in rows)
+    for row in rows:
+        if uses[row.text(column)] == 1:
+            raise row.mistake(f"the row {row.text(column)!r} seems to sum up others; delete it")
+
+
+def _is_summary_word(name: str) -> bool:
+    return name.casefold().rstrip(": ") in WORDS
 
 
 def _called(names: Names) -> str:

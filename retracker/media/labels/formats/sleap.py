@@ -31,6 +31,7 @@ from retracker.media.labels.records import (
     stem_of,
 )
 from retracker.media.labels.stored_pixels import as_stored
+from retracker.media.labels.summaries import refuse_named_summary
 from retracker.media.text_tables import Row, Sheet
 
 PACKAGE = "sleap_io", "sleap-io"
@@ -269,6 +270,7 @@ def _table(sheet: Sheet, nodes_of: Callable[[Row], list[tuple[str, int, int, int
     path, number = sheet.find("video_path"), sheet.find("video_idx")
     individuals = tuple(dict.fromkeys(row.text(track) for row in sheet.rows()))
     analysed = _video_in_name(sheet.path)
+    refuse_named_summary(sheet, track)
 
     def labels() -> Iterator[Label]:
         for row in sheet.rows():
