@@ -18,17 +18,17 @@ from retracker.media.extracted_frames import VIDEOS, write_labelled_frames, writ
 from retracker.media.files import replacing
 from retracker.media.labels.formats.deeplabcut import LABELED_DATA
 from retracker.media.labels.individuals import NO_ANIMAL
-from retracker.media.labels.records import Label, StoredVideo
+from retracker.media.labels.records import Label, StoredVideo, listed
 
 TASK = "labels"  # the project's name in DeepLabCut
 FORBIDDEN = re.compile(r'[<>:"/\\|?*\x00-\x1f]')  # in the name of a file on Windows
 MAX_STEM_BYTES = 200  # file systems take 255
 
 
-def write_deeplabcut_project(sessions: Iterable[Session], scheme: Scheme, path: Path) -> None:
+def write_deeplabcut_project(sessions: Iterable[Session], scheme: Scheme, path: Path) -> list[str]:
     """Write a zip with ``config.yaml`` and ``labeled-data``. Raises UserError if there are no labels.
 
-    It holds the frames in which a person placed or confirmed a point, and no videos.
+    It holds the frames in which a person placed or confirmed a point, and no videos. Returns remarks.
     """
     sessions = list(sessions)
     scheme = scheme if scheme.points else _scheme_of_named_points(sessions)
@@ -53,6 +53,14 @@ def write_deeplabcut_project(sessions: Iterable[Session], scheme: Scheme, path: 
         with replacing(path) as partial, zipfile.ZipFile(partial, "w") as archive:
             for file in sorted(project.rglob("*")):
                 archive.write(file, file.relative_to(project))
+    unlisted = [name for session in sessions for name in _unlisted_points(session, scheme)]
+    return [f"Left out, as they are not under Names: {listed(unlisted)}"] if unlisted else []
+
+
+def _unlisted_points(session: Session, scheme: Scheme) -> list[str]:
+    work = session.work
+    keys = {point.key for point in points_of(work, scheme).values()}
+    return [point.name for key, point in work.points.items() if point.labels and key not in keys]
 
 
 def _scheme_of_named_points(sessions: Sequence[Session]) -> Scheme:

@@ -4,6 +4,7 @@ from collections import defaultdict
 from collections.abc import Iterator
 from dataclasses import replace
 from itertools import islice
+from math import isfinite
 from pathlib import Path
 from typing import NamedTuple
 
@@ -14,6 +15,7 @@ from retracker.demo.review import open_labels
 from retracker.demo.scheme import Scheme
 from retracker.demo.session import Session
 from retracker.demo.sessions import MAX_SESSIONS
+from retracker.demo.store import without_tracks
 from retracker.demo.workspace import UPLOADS
 from retracker.detection.animals import sorted_into_animals, without_fragments
 from retracker.detection.merging import Statement, merged
@@ -26,15 +28,17 @@ from retracker.media.labels.individuals import NO_ANIMAL
 from retracker.media.labels.queries import Labels
 from retracker.media.labels.reading import read_labels
 from retracker.media.labels.records import Label, LabelledVideo, Provenance, listed
-from retracker.media.labels.videos import find_video
+from retracker.media.labels.videos import find_video, frame_in, placed_labels
 from retracker.media.resizing import format_size
+
+NOT_READ = "has labelled frames that the work saved by the app lacks; to add them, open their file in the app"
 
 
 class Contents(NamedTuple):
     """What a folder or a project has."""
 
     videos: list[Path]
-    labelled: set[Path | None]
+    labelled: dict[Path | None, list[Label]]  # for each video that has labels, those of people
     scheme: Scheme
     animal_at: dict[tuple, str]  # by ``_place``, if the labels do not name their animals
     remarks: list[str]
@@ -47,7 +51,7 @@ def scheme_of(config: deeplabcut.Configuration) -> Scheme:
 
 def contents_of(source: Path) -> Contents:
     if source.is_dir() and not (source / deeplabcut.CONFIG).is_file():
-        return Contents(list(islice(videos_below(source), MAX_SESSIONS + 1)), set(), Scheme(), {}, [])
+        return Contents(list(islice(videos_below(source), MAX_SESSIONS + 1)), {}, Scheme(), {}, [])
     config = deeplabcut.read_configuration(source / deeplabcut.CONFIG)
     has_labels = deeplabcut.project_tables(source) if source.is_dir() else existing_file(source)
     file = read_label_file(source, LabelledVideo(None)) if has_labels else None
@@ -73,7 +77,10 @@ def contents_of(source: Path) -> Contents:
     places = {video.resolve() for video in videos}
     videos += [video for video in uploads if video.resolve() not in places]
     description = ", ".join(filter(None, [f"labels of {file.program}", file.remark])) if file else ""
-    return Contents(videos, {found[stored] for stored in labelled}, scheme, animal_at, remarks, description)
+    placed: dict[Path | None, list[Label]] = {found[stored]: [] for stored in labelled}
+    for label in placed_labels(labels):
+        placed[found[label.video]].append(label)
+    return Contents(videos, placed, scheme, animal_at, remarks, description)
 
 
 def import_labels(
@@ -83,7 +90,11 @@ def import_labels(
     errors = []
     names_by_remark = defaultdict(list)
     for video, session in sessions.items():
-        if video not in contents.labelled or session.is_used:
+        if video not in contents.labelled:
+            continue
+        if session.is_used:
+            if _lacks_frames(session, contents.labelled[video]):
+                names_by_remark[f"{source} {NOT_READ}"].append(session.video.name)
             continue
         try:
             labels = read_labels(source, video)
@@ -97,6 +108,14 @@ def import_labels(
         if labels.description != contents.description:
             names_by_remark[labels.description].append(session.video.name)
     return errors + [f"{listed(names)}: {remark}" for remark, names in names_by_remark.items()]
+
+
+def _lacks_frames(session: Session, labels: list[Label]) -> bool:
+    """Tell whether the other program has labels in a frame in which the saved work has none."""
+    points = without_tracks(session).points.values()
+    own = {anchor.t for point in points for anchor in point.anchors}
+    video = LabelledVideo(session.video.path)
+    return any(isfinite(t := frame_in(label, video)) and t not in own for label in labels)
 
 
 def _check_size(labels: Labels, session: Session) -> None:

@@ -1,5 +1,6 @@
 """The responses of the browser app's server."""
 
+import json
 from collections.abc import Callable
 from http import HTTPStatus
 from pathlib import Path
@@ -73,3 +74,9 @@ async def error_response(_: Request, error: Exception) -> Response:
         return JSONResponse({"error": error.detail}, error.status_code)
     message = f"the server failed ({type(error).__name__}); its terminal says more"
     return JSONResponse({"error": message}, HTTPStatus.INTERNAL_SERVER_ERROR)
+
+
+def send_archive(path: Path, name: str, remarks: list[str]) -> Response:
+    """Send a file and delete it. The page shows the remarks."""
+    headers = {"retracker-remarks": json.dumps(remarks)}
+    return FileResponse(path, headers=headers, filename=name, background=BackgroundTask(path.unlink))

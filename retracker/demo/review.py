@@ -1,7 +1,6 @@
 """Reviewing on the page: finished tracks become points, and points get their list of doubtful stretches."""
 
 import re
-from collections.abc import Iterable
 from dataclasses import replace
 from http import HTTPStatus
 from math import isclose
@@ -27,8 +26,7 @@ from retracker.demo.session import Session, SessionClip
 from retracker.media.labels.formats.arrays import keyframes_with_provenance
 from retracker.media.labels.queries import Labels
 from retracker.media.labels.reading import read_queries
-from retracker.media.labels.records import Provenance, stem_of
-from retracker.media.labels.videos import beginnings
+from retracker.media.labels.records import Provenance
 from retracker.media.resizing import format_size
 from retracker.media.track_files import are_among, frame_numbers, holds_tracks, is_npz
 from retracker.results.review import given_positions
@@ -60,13 +58,6 @@ def read_upload(path: Path, clip: SessionClip) -> Labels:
     except ValueError as error:
         raise ValueError(str(error).replace(str(nowhere), clip.name)) from error
     return replace(labels, description=labels.description.replace(str(nowhere.resolve()), clip.name))
-
-
-def remark_on_name(name: str, session: Session, sessions: Iterable[Session]) -> str:
-    """Say that a file is named after another open video than the one that it is added to; empty if not."""
-    by_stem = {stem_of(one.video.name): one for one in (*sessions, session)}
-    meant = next((by_stem[stem] for stem in beginnings(stem_of(name)) if stem in by_stem), session)
-    return "" if meant is session else f"named after {meant.video.name}, but added to {session.video.name}"
 
 
 def open_labels(session: Session, labels: Labels) -> None:

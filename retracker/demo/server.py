@@ -1,6 +1,5 @@
 """The demo's HTTP server and its JSON API."""
 
-import json
 import mimetypes
 import os
 import signal
@@ -51,10 +50,18 @@ from retracker.demo.folders import (
 )
 from retracker.demo.importing import scheme_of
 from retracker.demo.middleware import OriginCheck, SaveFirst
+from retracker.demo.opened_points import remark_on_names, remark_on_video
 from retracker.demo.points import UserError, naming
 from retracker.demo.project import Project, write_project
 from retracker.demo.requests import fit_choice, integer, json_body, query_numbers, receive
-from retracker.demo.responses import apply, changes_json, error_response, progress_of, send_and_delete
+from retracker.demo.responses import (
+    apply,
+    changes_json,
+    error_response,
+    progress_of,
+    send_and_delete,
+    send_archive,
+)
 from retracker.demo.results import Results
 from retracker.demo.review import (
     detected_result,
@@ -62,7 +69,6 @@ from retracker.demo.review import (
     open_labels,
     open_tracks,
     read_upload,
-    remark_on_name,
     review_json,
 )
 from retracker.demo.scheme import Scheme
@@ -350,8 +356,8 @@ class Demo:
 
     def download_labels(self, _: Request) -> Response:
         path = self._folder / f"{token_hex(8)}.zip"
-        write_deeplabcut_project(self._workspace.labelled(), self._workspace.scheme, path)
-        return FileResponse(path, filename="deeplabcut_project.zip", background=BackgroundTask(path.unlink))
+        remarks = write_deeplabcut_project(self._workspace.labelled(), self._workspace.scheme, path)
+        return send_archive(path, "deeplabcut_project.zip", remarks)
 
     def cancel_all(self, request: Request) -> Response:
         self._study.cancel()
@@ -402,13 +408,13 @@ class Demo:
                 if wants_tracks and is_result(path):
                     result = await run_in_threadpool(read_tracks, path)
                     add, edges = partial(open_tracks, session, result, name), result.edges
-                    remark = ""
+                    remarks = []
                 else:
                     labels = await run_in_threadpool(read_upload, path, session.clip)
                     add, edges = partial(open_labels, session, labels), labels.edges
-                    remark = labels.description
-                misnamed = remark_on_name(name, session, self._workspace.sessions)
-                remark = "; ".join(filter(None, [misnamed, remark]))
+                    remarks = [labels.description, remark_on_names(labels, self._workspace.scheme)]
+                of_other = remark_on_video(path, name, session, self._workspace.sessions)
+                remark = "; ".join(filter(None, [of_other, *remarks]))
                 response = await run_in_threadpool(apply, request, session, add, remark=remark)
         self._workspace.include_skeleton(session, edges)
         return response
@@ -522,10 +528,7 @@ class Demo:
     def _download_all(self, kind: str, write: Callable[[Session], Path]) -> Response:
         path, remarks = write_archive(self._workspace, kind, write)
         lines = [f"{remark} ({len(names)}): {listed(names)}" for remark, names in remarks.items()]
-        headers = {"retracker-remarks": json.dumps(lines)}
-        return FileResponse(
-            path, headers=headers, filename="tracks.zip", background=BackgroundTask(path.unlink)
-        )
+        return send_archive(path, "tracks.zip", lines)
 
     async def save_project(self, request: Request) -> Response:
         session, body = self._session(request), await json_body(request)

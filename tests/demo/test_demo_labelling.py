@@ -2,6 +2,7 @@
 
 import io
 import os
+import shutil
 import sys
 import tempfile
 import zipfile
@@ -439,3 +440,13 @@ def test_the_tracks_of_namesakes_are_downloaded_together(client, open_page, clip
         page.ask("POST", "/points/fixed", t=0, xy=[5, 6])
     archive = zipfile.ZipFile(io.BytesIO(client.get(f"{pages[2].url}/download/csv?all=1").content))
     assert archive.namelist() == ["street_tracks.csv", "street_2_tracks.csv"]
+
+
+@pytest.mark.parametrize("frames", [(1, 3), (1, 3, 4)])
+def test_frames_that_deeplabcut_has_labelled_after_the_app_are_named(start, tmp_path, frames):
+    deeplabcut(project := tmp_path / "project", "day1")
+    with start(project) as client:
+        label_video(client, 0)
+    deeplabcut(tmp_path / "later", "day1", frames)
+    shutil.copytree(tmp_path / "later/labeled-data", project / "labeled-data", dirs_exist_ok=True)
+    assert ("saved by the app lacks" in " ".join(remarks_on(project))) == (4 in frames)

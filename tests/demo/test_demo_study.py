@@ -512,4 +512,18 @@ def test_a_table_that_is_named_after_another_open_video_is_said_to_be(start, fol
     with start(folder) as app:
         url = f"/api/sessions/{app.videos()[0]['session']}/points/table"
         reply = app.client.post(url, params={"name": name}, content="t,x,y\n1,5,5\n").json()
-    assert (f"but added to {NAMES[0]}" in reply["remark"]) == is_said
+    assert (f"but was added to {NAMES[0]}" in reply["remark"]) == is_said
+
+
+@pytest.mark.parametrize("owner", ["ann", "bö"])
+def test_the_result_of_a_namesake_is_said_to_be(app, folder, owner):
+    url = f"/api/sessions/{app.videos()[0]['session']}/points/table?tracks=1&name=result.npz"
+    reply = app.client.post(url, content=(folder / f"tracks/{owner}_day 1_tracks.npz").read_bytes()).json()
+    assert ("seems to be of bö/day 1.mp4" in reply["remark"]) == (owner == "bö")
+
+
+def test_a_point_that_is_not_under_names_is_named_when_it_is_opened_and_exported(app):
+    url = f"/api/sessions/{app.videos()[0]['session']}/points/table?name=a.csv"
+    opened = app.client.post(url, content=f"t,x,y,name\n1,5,5,horn\n1,9,9,{PARTS[0]}\n").json()["remark"]
+    exported = app.client.get("/api/workspace/deeplabcut").headers["retracker-remarks"]
+    assert "not learnt (horn)" in opened and 'under Names: horn"' in exported

@@ -28,14 +28,17 @@ export function framePath(t) {
 
 export async function download(kind, { trail, hidden, measured, minConfidence, all }) {
   const query = `spread=1&all=${Number(all)}&trail=${trail}&hidden=${Number(hidden)}&measured=${Number(measured)}&min_confidence_percent=${Math.round(100 * minConfidence)}`;
-  const reply = await fetchOrFail(`api/sessions/${session}/download/${kind}?${query}`, {});
+  await saveWithRemarks(await fetchOrFail(`api/sessions/${session}/download/${kind}?${query}`, {}), kind);
+}
+
+async function saveWithRemarks(reply, kind) {
   await saveAs(reply, kind);
   const remarks = JSON.parse(reply.headers.get("retracker-remarks") ?? "[]");
   if (remarks.length) alert(remarks.join("\n\n"));
 }
 
 export async function downloadLabels() {
-  await saveAs(await fetchOrFail("api/workspace/deeplabcut", {}), "zip");
+  await saveWithRemarks(await fetchOrFail("api/workspace/deeplabcut", {}), "zip");
 }
 
 export async function downloadPlot(query) {
