@@ -6,7 +6,14 @@ from pathlib import Path
 
 from retracker.media.extracted_frames import VIDEOS
 from retracker.media.files import open_npz
-from retracker.media.folders import is_picture, is_result, own_pictures_in, pictures_in, videos_below
+from retracker.media.folders import (
+    is_picture,
+    is_result,
+    is_video,
+    own_pictures_in,
+    pictures_in,
+    videos_below,
+)
 from retracker.media.labels.moved import Match, SearchedFolder
 from retracker.media.labels.records import (
     Label,
@@ -24,10 +31,10 @@ from retracker.media.labels.videos import (
     find_image,
     find_video,
     image_file,
-    is_in_other_folder,
     is_other_video,
     labels_of_video,
     namesakes,
+    num_shared_folders,
     placed_labels,
     uneven_rate,
     video_named,
@@ -83,6 +90,7 @@ class SourceMedia:
                 origin = f" (they were made on {self._tracked.path})" if self._tracked.path else ""
                 self._guesses[f"its labels are taken to be of {_name_of(self.default)}{origin}"] = None
         self._note_surprises(videos)
+        self._note_unproven(videos, by_video)
         return videos
 
     def with_moved_images(self, by_video: ByVideo) -> ByVideo:
@@ -141,17 +149,29 @@ class SourceMedia:
         self._guesses |= dict.fromkeys(filter(None, lengths))
         for stored, video in videos.items():
             if video.is_stills and video.is_images and not stored.name:
-                order = "photographs, in the order of their names, as they are no single series of frames"
+                order = "photographs, as they are no single series; t counts them by name, capitals first"
                 self._guesses[f"the images in {video.path} are taken as {order}"] = None
             if rival := self._rival(stored, video):
                 self._guesses[f"its labels go to {video.path}, and not {rival}, which differs"] = None
-            if video.place and stored.num_bytes is None and is_in_other_folder(stored.path, video.place):
-                self._guesses[f"{_called(stored)} is taken to be {_name_of(video)}"] = None
         used = [video.place for video in videos.values() if video.place]
         is_given_file = self.is_alone and self.given.place and not self.given.is_images
         if is_given_file and used and self.given.place not in used:
             own = listed(place.name for place in used)
             self._guesses[f"{self.given.path} is not used, as the labels have their own video ({own})"] = None
+
+    def _note_unproven(self, videos: Videos, by_video: ByVideo) -> None:
+        """Name the videos that are not where the labels say, unless a size or an image can prove them."""
+        said = " ".join(self._guesses)
+        pairs = []
+        for stored, video in videos.items():
+            first = by_video[stored][0][0]
+            # A missing image has its own remark.
+            has_proof = stored.num_bytes is not None or first.image or find_image(first, self.path)
+            has_moved = stored.path and video.place not in (None, (self.path.parent / stored.path).resolve())
+            if has_moved and not has_proof and f"{stored.path} is " not in said:
+                pairs.append(f"{stored.path} is taken to be {video.path}")
+        if pairs:
+            self._guesses[_each(pairs)] = None
 
     def _rival(self, stored: StoredVideo, video: LabelledVideo) -> Path | None:
         """Find another file of a video's name that has moved with the labels, while its path was reused."""
@@ -172,7 +192,9 @@ class SourceMedia:
         """Find the image that a table of one frame is named after, in the given folder or beside it."""
         stem = stem_of(self.path.name)
         is_given_file = self.is_alone and self.given != NO_VIDEO and not self.given.is_images
-        if not self.path.is_file() or self._tracked.name or is_given_file or self.default.stem == stem:
+        frames = self.default.frames if self.default.stem == stem else None
+        has_video = frames is not None and frames.declared() != 1
+        if not self.path.is_file() or self._tracked.name or is_given_file or has_video:
             return None
         first_labels = [labels[0] for of_video in by_video.values() for labels in of_video]
         places = {(one.frame, one.image, one.video.path, one.video.name or stem) for one in first_labels}
@@ -199,7 +221,7 @@ class SourceMedia:
         beside = video_named(self.path.stem, self.path.parent) or _folder_beside(self.path)
         beside = beside or (self.given.place and video_named(self.path.stem, self.given.place.parent))
         if beside is not None and not is_result(beside):  # else the tracks are drawn on it
-            return self._or_stills(LabelledVideo(beside)), not self.is_alone or self.folder.root is not None
+            return self._or_stills(LabelledVideo(beside)), not self.is_alone or self._has_choice()
         if self._tracked.path and (tracked := self.path.parent / self._tracked.path).exists():
             return LabelledVideo(tracked), False
 
@@ -213,6 +235,12 @@ class SourceMedia:
             return self._or_stills(LabelledVideo(match.file)), True
         likeliest = self._likeliest_video()
         return likeliest, likeliest != NO_VIDEO
+
+    def _has_choice(self) -> bool:
+        """Tell whether a folder was given, or several videos beside the source have its name."""
+        named = [one for one in self.path.parent.iterdir() if stem_of(one.name) == stem_of(self.path.name)]
+        videos = [one for one in named if is_video(one) or one.is_dir() or LabelledVideo(one).is_tiff]
+        return self.folder.root is not None or len(videos) > 1
 
     def _likeliest_video(self) -> LabelledVideo:
         """Guess where labels belong if no video has their name."""
@@ -271,7 +299,7 @@ class SourceMedia:
             return False
         if (self.path.parent / stored.path).resolve() == video.place:  # it has not moved
             return False
-        if folder_of(str(match.file.resolve())) == folder_of(stored.path) != folder_of(str(video.place)):
+        if num_shared_folders(stored.path, match.file) > num_shared_folders(stored.path, video.place):
             return True
         self._guesses[f"{_called(stored)} is taken to be {_name_of(video)}, and not {match.file}"] = None
         return False

@@ -33,6 +33,7 @@ APART = 0.5  # labels that lie farther from all animals are of a further one, if
 REACH = 1.0  # and otherwise they lie on none
 CLEARLY = 2.0  # times as far as the nearest animal must the next one be
 POINT_LENGTH = 0.05  # of the image's shorter side: the body length of an animal that is a single point
+ROUNDED_PX = 0.01  # by which a label moves when it is saved with fewer digits
 MANY_FRAMES = 3  # in which a table repeats its names, if that is how it lists several animals
 
 Frame = dict[str | int, Cells]  # by individual; animals without a name are numbered
@@ -66,10 +67,13 @@ class Changes:
             return
         if before.provenance is Provenance.OCCLUDED and after.is_skipped:  # both say that it is hidden
             return
+        moved_px = dist((before.x, before.y), (after.x, after.y))
+        if before.provenance is after.provenance and moved_px < ROUNDED_PX:
+            return
         self.counts["corrects" if teaches(after) else "removes"] += 1
         self.frames.append(frame)
         if before.has_position and after.has_position:
-            self.farthest_px = max(self.farthest_px, dist((before.x, before.y), (after.x, after.y)))
+            self.farthest_px = max(self.farthest_px, moved_px)
 
     def note_frame(
         self,

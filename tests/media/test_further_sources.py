@@ -150,3 +150,9 @@ def test_a_date_in_a_tables_name_is_no_numbered_video(tmp_path):
     deeplabcut(tmp_path, "1")
     (fixes := tmp_path / "2024-05-01_fixes.csv").write_text("t,x,y,name\n1,19,13,nose\n")
     assert read_labelled_frames([tmp_path, fixes]).frames[0].points[0, 0, 0] == 19
+
+
+def test_a_label_that_was_only_rounded_is_not_called_a_correction(tmp_path):
+    deeplabcut(tmp_path, "a")
+    (copy := tmp_path / "a.csv").write_text("t,x,y,name\n1,18.00001,12,nose\n")
+    assert "corrects" not in " ".join(read_labelled_frames([tmp_path, copy]).remarks)

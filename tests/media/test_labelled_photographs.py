@@ -93,3 +93,25 @@ def test_rows_that_name_their_folder_reach_their_images_in_it(tmp_path, lines):
     photographs(tmp_path, ("Fish2", "Fish4", "fish1", "fish3"), "day2")
     pooled = table(tmp_path / "a.csv", f"{lines[0]},video", f"{lines[1]},day2")
     assert brightness(read_labelled_frames([pooled])) == [1]
+
+
+@pytest.mark.filterwarnings("ignore:.*left out", "ignore:.*no frames numbered")
+@pytest.mark.parametrize(
+    ("header", "first", "names"),
+    [
+        ("Slice,X,Y,name", 1, ("ctrl_2", "ctrl_10", "KO_1", "KO_2")),
+        ("Slice,X,Y,name", 1, ("calibration", "m1", "m2", "m3")),
+        ("frame_idx,x,y,node", 0, ("m10", "m11", "m8", "m9")),
+    ],
+)
+def test_fiji_and_sleap_count_the_images_in_their_own_orders(tmp_path, header, first, names):
+    points = table(tmp_path / "a.csv", header, *(f"{first + t},5,5,nose" for t in range(4)))
+    assert brightness(read_labelled_frames([points], photographs(tmp_path, names))) == [0, 1, 2, 3]
+
+
+def test_the_table_of_one_tiff_corrects_that_of_its_folder(tmp_path):
+    (folder := tmp_path / "photos").mkdir()
+    for n in range(3):
+        Image.new("L", (WIDTH, HEIGHT), n).save(folder / f"m{n}.tif")
+    tables = table(tmp_path / "a.csv", OWN, "2,5,5,nose"), table(tmp_path / "m2.csv", OWN, "0,7,7,nose")
+    assert [frame.points[0, 0, 0] for frame in read_labelled_frames(tables, folder).frames] == [7]

@@ -43,9 +43,10 @@ def test_the_video_in_an_archive_of_tracker_is_said_not_to_be_used(tmp_path):
     assert "without any video in the archive" in read_labels(tmp_path / "a.trz").description
 
 
-def test_points_that_fiji_has_measured_in_a_substack_are_said_to_be(tmp_path):
-    (table := tmp_path / "a.csv").write_text(" ,Label,X,Y,Slice\n1,Substack (4-37-11):0.10 s,5,5,1\n")
-    assert "slices of a substack" in read_labels(table).description
+@pytest.mark.parametrize("window", ["Substack (4-37-11)", "frames"])
+def test_points_that_fiji_has_measured_in_another_stack_are_said_to_be(tmp_path, window):
+    (table := tmp_path / "a.csv").write_text(f" ,Label,X,Y,Slice\n1,{window}:f005,5,5,1\n")
+    assert f"slices of {window}" in read_labels(table).description
 
 
 def measured_in_images(folder, *rows):
@@ -103,7 +104,7 @@ def test_an_avi_that_fiji_has_opened_from_a_later_frame_is_named(tmp_path, num_s
     assert ("not opened from its first frame" in read_labels(table).description) == bool(num_skipped)
 
 
-@pytest.mark.parametrize(("cell", "is_named"), [("day1.mp4", True), ("0.264", False)])
+@pytest.mark.parametrize(("cell", "is_named"), [("day", True), ("0.26e-", False)])
 def test_videos_under_another_heading_are_said_not_to_be_read(tmp_path, cell, is_named):
-    (table := tmp_path / "a.csv").write_text(f"axis-0,axis-1,axis-2,session\n1,5,5,{cell}\n")
+    (table := tmp_path / "a.csv").write_text(f"axis-0,axis-1,axis-2,session\n1,5,5,{cell}1\n2,5,5,{cell}2\n")
     assert ("without its column session" in read_labels(table).description) == is_named

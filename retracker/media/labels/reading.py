@@ -36,7 +36,6 @@ from retracker.media.track_files import is_npz
 EDGE = 0.05  # of the frame's longer side: a label that lies no further outside has slipped over the edge
 BLEMISHES = 0.1  # the share of labels that may be out of place in a file that does belong to its video
 MAX_FRAME = 2**53  # whole numbers are exact in float64 up to here
-HEAD_BYTES = 1024  # of a table: its header is in them
 MARKED = {Provenance.REJECTED: "marked as wrong", Provenance.OCCLUDED: "marked as hidden"}
 
 
@@ -154,9 +153,9 @@ class _Usable(NamedTuple):
 
 def _read_usable(path: Path, video: LabelledVideo, window: Window, size: Size | None) -> _Usable | None:
     """A project is parsed once for all videos of a batch, and again if one of its files changes."""
-    # Fiji asks the video for its units and its images, napari for their order, and Tracker for its rotation.
-    is_project = path.is_dir() or starts_with(path, HDF5)
-    may_ask = video.is_tiff or (video.is_images and _may_mean_images(path)) or starts_with(path, (ZIP, *XML))
+    # Tables ask the video for its units and its images, and Tracker for its rotation.
+    is_project = path.is_dir() or starts_with(path, HDF5) or path.suffix.lower() in (".json", ".yaml", ".yml")
+    may_ask = video.is_tiff or video.is_images or starts_with(path, (ZIP, *XML))
     if not path.exists() or (may_ask and not is_project):
         return _usable(read_label_file(path, video), window, size)
     tables = project_tables(path) or json_files(path) or [path.parent / f"{path.stem}.csv"]
@@ -164,15 +163,6 @@ def _read_usable(path: Path, video: LabelledVideo, window: Window, size: Size | 
     states = [(file.resolve(), file.stat()) for file in files]
     version = tuple((file, state.st_ino, state.st_size, state.st_mtime_ns) for file, state in states)
     return _remembered(path, window, size, version)
-
-
-def _may_mean_images(path: Path) -> bool:
-    """Tell quickly whether a file may be a table of napari, or one with Fiji's column Label."""
-    if not path.is_file():
-        return False
-    with path.open("rb") as file:
-        head = file.read(HEAD_BYTES).replace(b"\0", b"")  # UTF-16 has zeros between the letters
-    return b"Label" in head or b"axis-0" in head
 
 
 @lru_cache(maxsize=4)

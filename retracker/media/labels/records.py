@@ -16,7 +16,6 @@ from unicodedata import normalize
 
 from tifffile import TiffFile
 
-from retracker.media.folders import own_pictures_in
 from retracker.media.image import read_image
 from retracker.media.sources import WHOLE, FrameSource, ImageFiles, open_frames
 from retracker.media.text_tables import Sheet
@@ -232,17 +231,6 @@ class LabelledVideo:
         if not self.is_images or self.frames is None:
             return {}
         return {stem_of(self.frames.name(t)): t for t in range(self.frames.declared() or 0)}
-
-    @cached_property
-    def listed_otherwise(self) -> dict[int, Path]:
-        """A folder's images by their places among stills and in napari, where the video has another frame.
-
-        A video leaves out the images that are not of its series, and orders the others by their numbers.
-        """
-        if self.path is None or not self.path.is_dir() or self.frames is None or not self.frames.images:
-            return {}
-        names = {t: image.name for t, image in enumerate(self.frames.images)}
-        return {t: image for t, image in enumerate(own_pictures_in(self.path)) if names.get(t) != image.name}
 
     def has_copy(self, image: str, frame: int) -> bool:
         """Tell whether a frame has the very pixels of an image file."""

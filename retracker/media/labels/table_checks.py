@@ -7,10 +7,12 @@ from pathlib import Path, PureWindowsPath
 from unicodedata import normalize
 
 from retracker.media.folders import is_video
+from retracker.media.labels.image_order import listed_otherwise
 from retracker.media.labels.individuals import NO_ANIMAL
 from retracker.media.labels.records import Label, LabelledVideo, listed, stem_of
 from retracker.media.labels.video_columns import FILES, VIDEO
 from retracker.media.labels.videos import are_of_one_series, is_in_other_folder, video_named
+from retracker.media.series import natural_order
 from retracker.media.text_tables import NumberTable
 
 
@@ -74,10 +76,11 @@ def other_order(frames: Iterable[int], video: LabelledVideo) -> str:
     """Say which images a table's frames are, if they may have been counted otherwise."""
     images = video.frames.images if video.is_images and video.frames is not None else ()
     inside = [t for t in frames if 0 <= t < len(images)]
-    t = min(video.listed_otherwise.keys() & inside, default=None)
+    stills = listed_otherwise(video, natural_order)
+    t = min((t for t in inside if t in stills), default=None)
     if t is None:
         return ""
-    still = video.listed_otherwise[t]
+    still = stills[t]
     return (
         f"frame {t} is taken to be {images[t].name}, as in a video, and not {still.name}, as among stills; "
         "to correct stills, give the table to track --stills, and learn from that result"

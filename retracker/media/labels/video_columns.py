@@ -1,5 +1,6 @@
 """The columns in which people say which video a row of their table is of."""
 
+import re
 from collections.abc import Sequence
 from pathlib import Path, PureWindowsPath
 from unicodedata import normalize
@@ -10,6 +11,9 @@ from retracker.media.text_tables import Row, Sheet
 
 VIDEO = "video"
 FILES = ("file", "filename", "file_name", "video_name", "video_file", "video_path")  # may name images, too
+READ = ("label", "name", "id", "individual", "part")
+WORD = re.compile(r"(?<![\d.])[^\W\d_]|\d[^\W\d_eE]")  # a letter, but for that of an exponent
+NO_WORDS = {"true", "false", "nan", "infinity"}
 
 
 def videos_of_rows(sheet: Sheet, rows: Sequence[Row]) -> tuple[list[StoredVideo], str]:
@@ -21,7 +25,7 @@ def videos_of_rows(sheet: Sheet, rows: Sequence[Row]) -> tuple[list[StoredVideo]
     column = next((one for one in columns if any(row.text(one) for row in rows)), None)
     nameless = [StoredVideo()] * len(rows)
     if column is None:
-        return nameless, _on_other_heading(sheet, rows)
+        return nameless, _on_added_columns(sheet, rows)
     cells = [row.text(column) for row in rows]
     videos = {cell: _video_called(cell) for cell in dict.fromkeys(cells) if cell}
     heading = sheet.names[column]
@@ -33,13 +37,15 @@ def videos_of_rows(sheet: Sheet, rows: Sequence[Row]) -> tuple[list[StoredVideo]
     return [videos[cell] for cell in cells], ""
 
 
-def _on_other_heading(sheet: Sheet, rows: Sequence[Row]) -> str:
-    """Name a column that holds videos' names under a heading that is not read. Fiji's Label is read."""
+def _on_added_columns(sheet: Sheet, rows: Sequence[Row]) -> str:
+    """Name the unread columns that tell rows apart by words, as one of sessions or of animals does."""
+    added = []
     for place, heading in enumerate(sheet.names):
-        if rows and heading != "label" and is_video(file := Path(rows[0].text(place))):
-            if file.suffix[1].isalpha():  # 0.264 is a number
-                return f"without its column {heading} (call it {VIDEO} if it says where each row belongs)"
-    return ""
+        words = {row.text(place) for row in rows if WORD.search(row.text(place))}
+        if heading not in READ and len({word.casefold() for word in words} - NO_WORDS) > 1:
+            added.append(heading)
+    remedy = f"videos and animals belong in columns called {VIDEO} and individual"
+    return f"without its column {listed(added)} ({remedy})" if added else ""
 
 
 def _video_called(cell: str) -> StoredVideo:

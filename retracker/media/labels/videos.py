@@ -76,6 +76,8 @@ def labels_of_video(
             return _of_own_images(labels, video, path)
         return labels, "made on images that may differ from these frames"
     if is_alike or (is_alike is None and _may_be_copy(stored[0], original, video)):
+        has_moved = folder_of(stored[0].path) and not num_shared_folders(stored[0].path, video.path)
+        remark = remark or (f"made for {stored[0].path}" if has_moved and is_alike is None else "")
         return labels, ", ".join(filter(None, [remark, _on_last_image(labels, video, path)]))
     hint = "" if original or is_named or is_alike is False else f"; if it is a copy of that, name it {name}"
     raise ValueError(
@@ -90,15 +92,19 @@ def namesakes(stored: Iterable[StoredVideo], video: LabelledVideo) -> list[Store
         return named
 
     def likeness(one: StoredVideo) -> tuple[bool, int, bool, bool]:
-        folders = [normalize("NFC", part).casefold() for part in PureWindowsPath(one.path).parent.parts[::-1]]
-        own = [normalize("NFC", part).casefold() for part in place.parent.parts[::-1]]
         has_ending = PureWindowsPath(one.path).suffix.lower() == place.suffix.lower()
         is_same = os.path.isabs(one.path) and os.path.realpath(one.path) == str(place)
-        return is_same, len(os.path.commonprefix([folders, own])), one.name == video.stem, has_ending
+        return is_same, num_shared_folders(one.path, place), one.name == video.stem, has_ending
 
     place = video.place
     best = max(map(likeness, named))
     return [one for one in named if likeness(one) == best]
+
+
+def num_shared_folders(stored: str, file: Path) -> int:
+    """Count the folders above a file that a path of any machine has, too."""
+    paths = (PureWindowsPath(normalize("NFC", path).casefold()) for path in (stored, os.path.abspath(file)))
+    return len(os.path.commonprefix([path.parent.parts[::-1] for path in paths]))
 
 
 def uneven_rate(stored: StoredVideo, video: LabelledVideo) -> str:
@@ -115,7 +121,7 @@ def find_video(stored: StoredVideo, path: Path, *folders: Path) -> Path | None:
     """A labelled video on this machine: by its path, or by its name near the labels or in the folders."""
     home = path if path.is_dir() else path.parent
     above = [home, *home.resolve().parents[:2]]
-    near = [*folders, home, *(folder / "videos" for folder in above)]
+    near = [home, *folders, *(folder / "videos" for folder in above)]
     if stored.path and (found := _locate(stored.path, near, by_name=True)):
         return found
     return next(filter(None, (video_named(stored.name, folder) for folder in near)), None)

@@ -11,6 +11,7 @@ import numpy as np
 from retracker.media.folders import is_picture, is_video
 from retracker.media.labels import PIXEL_CENTRE
 from retracker.media.labels.containers import DAMAGED, members_of, optional, starts_with
+from retracker.media.labels.image_order import fijis_order, in_order
 from retracker.media.labels.individuals import parts_of
 from retracker.media.labels.records import (
     PIXEL_UNITS,
@@ -80,7 +81,8 @@ def _selections(path: Path, contents: list[bytes], video: LabelledVideo) -> Labe
             frame = _frame_of_selection(roi, plane, video)
             labels.append(Label(name, frame or 0, x, y))
             remark = "in the first frame where a selection stores none" if frame is None else remark
-    return LabelFile("Fiji", labels, remark=remark)
+    file = LabelFile("Fiji", labels, remark=remark)
+    return file if remark else in_order(file, video, fijis_order)
 
 
 def _frame_of_selection(roi: Any, plane: int, video: LabelledVideo) -> int | None:
@@ -118,7 +120,8 @@ def _results(sheet: Sheet, video: LabelledVideo) -> LabelFile:
 
     guess = "" if by_image else _guess_of_frames(rows, title, frame)
     remarks = [guess, unread, _units_remark(video.calibration)]
-    return LabelFile("Fiji", labels(), remark=", ".join(filter(None, remarks)))
+    file = LabelFile("Fiji", labels(), remark=", ".join(filter(None, remarks)))
+    return file if by_image or frame is None else in_order(file, video, fijis_order)
 
 
 def _titled_video(title: str) -> StoredVideo:
@@ -152,8 +155,10 @@ def _frames_by_image(
 def _guess_of_frames(rows: list[Row], title: int | None, frame: int | None) -> str:
     if frame is None:
         return "all in the first frame, for want of a column Slice or Frame"
-    if any(row.text(title).startswith("Substack") for row in rows):
-        return "with the slices of a substack taken as the frames of this video"
+    # A window that is called like no file holds a substack, a copy, or a folder of images.
+    windows = [row.text(title).partition(":")[0] for row in rows]
+    if stacks := listed(window for window in windows if window and not _titled_video(window).name):
+        return f"with the slices of {stacks} taken as this video's frames (wrong if it had only some of them)"
     if names := listed(_opened_in_part(rows, title, frame)):
         return (
             f"with slices taken as frames, although their times show that {names} was not opened from its "
@@ -175,7 +180,7 @@ def _opened_in_part(rows: list[Row], title: int | None, frame: int) -> list[str]
     return [name for name, (shortest, longest) in durations.items() if shortest > longest]
 
 
-def _manual_tracking(sheet: Sheet, _video: LabelledVideo) -> LabelFile:
+def _manual_tracking(sheet: Sheet, video: LabelledVideo) -> LabelFile:
     """The plugin Manual Tracking: the pixel that was clicked, in slices that count from 1."""
     # The degree sign of "Track n°" comes in any encoding.
     track = next(place for place, name in enumerate(sheet.names) if name.startswith("track n"))
@@ -191,11 +196,11 @@ def _manual_tracking(sheet: Sheet, _video: LabelledVideo) -> LabelFile:
             row.frame(frame, first=1),
             row.number(x) + PIXEL_CENTRE,
             row.number(y) + PIXEL_CENTRE,
-            video=video,
+            video=stated,
         )
-        for row, video in zip(rows, videos, strict=True)
+        for row, stated in zip(rows, videos, strict=True)
     )
-    return LabelFile("Fiji's Manual Tracking", labels, unread)
+    return in_order(LabelFile("Fiji's Manual Tracking", labels, unread), video, fijis_order)
 
 
 def _trackmate(sheet: Sheet, video: LabelledVideo) -> LabelFile:
@@ -226,7 +231,8 @@ def _trackmate(sheet: Sheet, video: LabelledVideo) -> LabelFile:
         has_tracks and row.line not in headings and isnan(row.number(track)) for row in sheet.rows()
     )
     alone = f"without the spots that are in no track ({num_alone}), " if num_alone else ""
-    return LabelFile("Fiji's TrackMate", labels(), remark=alone + _units_remark(calibration))
+    file = LabelFile("Fiji's TrackMate", labels(), remark=alone + _units_remark(calibration))
+    return in_order(file, video, fijis_order)
 
 
 def _units_remark(calibration: Calibration) -> str:

@@ -8,6 +8,7 @@ import numpy as np
 from jaxtyping import Bool, Float
 
 from retracker.media.labels import PIXEL_CENTRE
+from retracker.media.labels.image_order import in_order
 from retracker.media.labels.individuals import parts_of
 from retracker.media.labels.records import (
     Label,
@@ -18,6 +19,7 @@ from retracker.media.labels.records import (
     TableReader,
 )
 from retracker.media.labels.video_columns import videos_of_rows
+from retracker.media.series import natural_order
 from retracker.media.text_tables import Sheet
 
 FOUND = ["found_frame", "found_y", "found_x"]  # features: where a point was when it was last tracked
@@ -77,24 +79,8 @@ def _layer(sheet: Sheet, video: LabelledVideo) -> LabelFile:
         )
     ]
     untimed = "" if time else "all in the first frame, for want of an axis of time"
-    labels, reordered = _in_naparis_order(labels, video) if time else (labels, "")
-    return LabelFile("napari", labels, ", ".join(filter(None, [untimed, reordered, unread])))
-
-
-def _in_naparis_order(labels: list[Label], video: LabelledVideo) -> tuple[list[Label], str]:
-    """Put points on the images that napari shows for a folder: all, by name. Returns a remark, too."""
-    images = {float(t): image.absolute() for t, image in video.listed_otherwise.items()}
-    ordered, remark = [], ""
-    for label in labels:
-        is_own = label.video.name.casefold() in ("", video.stem.casefold())
-        image = images.get(label.frame) if is_own else None
-        ordered.append(label if image is None else label._replace(frame=nan, image=str(image)))
-        if image is not None and not remark:
-            remark = (
-                f"in napari's order of the whole folder, in which frame {label.frame:.0f} is {image.name} "
-                "(if you opened only some images, name them by a pattern)"
-            )
-    return ordered, remark
+    file = LabelFile("napari", labels, ", ".join(filter(None, [untimed, unread])))
+    return in_order(file, video, natural_order) if time else file
 
 
 @np.errstate(invalid="ignore")  # an infinite position is refused later

@@ -16,6 +16,7 @@ from retracker.media.files import replacing
 from retracker.media.labels import PIXEL_CENTRE
 from retracker.media.labels.containers import DAMAGED, hdf5_names, optional
 from retracker.media.labels.grid import ABSENT, LabelGrid
+from retracker.media.labels.image_order import in_order
 from retracker.media.labels.records import (
     EXTRACTED_FRAME,
     Edges,
@@ -249,19 +250,21 @@ def _video_in_name(path: str | Path) -> StoredVideo:
     return StoredVideo(found[1] if found else "")
 
 
-def _table_of_instances(sheet: Sheet, _video: LabelledVideo) -> LabelFile:
+def _table_of_instances(sheet: Sheet, video: LabelledVideo) -> LabelFile:
     """The analysis CSV: a row for each animal and frame."""
     if "inst1.track" in sheet.names:
         raise sheet.mistake("expected a row for each animal, got several in one; give the .slp file instead")
     nodes = [cell[:-2] for cell in sheet.header if cell.lower().endswith(".x")]
     columns = [(node, sheet.place(f"{node}.x"), sheet.place(f"{node}.y")) for node in nodes]
-    return _table(sheet, lambda _: [(*column, sheet.find(f"{column[0]}.score")) for column in columns])
+    file = _table(sheet, lambda _: [(*column, sheet.find(f"{column[0]}.score")) for column in columns])
+    return in_order(file, video, str)
 
 
-def _table_of_points(sheet: Sheet, _video: LabelledVideo) -> LabelFile:
+def _table_of_points(sheet: Sheet, video: LabelledVideo) -> LabelFile:
     """A row for each point and frame."""
     node, x, y = map(sheet.place, ("node", "x", "y"))
-    return _table(sheet, lambda row: [(row.text(node), x, y, sheet.find("score"))])
+    file = _table(sheet, lambda row: [(row.text(node), x, y, sheet.find("score"))])
+    return in_order(file, video, str)
 
 
 def _table(sheet: Sheet, nodes_of: Callable[[Row], list[tuple[str, int, int, int | None]]]) -> LabelFile:

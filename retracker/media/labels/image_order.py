@@ -1,0 +1,51 @@
+"""The order in which each program opens a folder of images.
+
+They all take every image, by name. As a video, a folder has only one series, in the order of its numbers.
+"""
+
+import re
+from collections.abc import Callable
+from math import nan
+from pathlib import Path
+from typing import Any
+
+from retracker.media.folders import own_pictures_in
+from retracker.media.labels.records import LabelFile, LabelledVideo
+
+MAX_DIGITS = 30  # of a number in a name
+
+Order = Callable[[Path], Any]  # the key by which files are sorted
+
+
+def fijis_order(image: Path) -> str:
+    """Sort numbers by size, and ignore capitals."""
+    return re.sub(r"\d+", lambda number: number[0].zfill(MAX_DIGITS), image.name).lower()
+
+
+def listed_otherwise(video: LabelledVideo, order: Order) -> dict[float, Path]:
+    """Find a folder's images by their places in an order, where the video has another frame."""
+    if video.path is None or not video.path.is_dir() or video.frames is None or not video.frames.images:
+        return {}
+    names = {t: image.name for t, image in enumerate(video.frames.images)}
+    images = sorted(own_pictures_in(video.path), key=order)
+    return {t: image.absolute() for t, image in enumerate(images) if names.get(t) != image.name}
+
+
+def in_order(file: LabelFile, video: LabelledVideo, order: Order) -> LabelFile:
+    """Put the labels of a file that only numbers its frames on the images that its program has shown."""
+    images = listed_otherwise(video, order)
+    if not images or video.frames is None:
+        return file
+    frames = {image.name: t for t, image in enumerate(video.frames.images)}
+    labels, guess = list(file.labels), ""
+    for n, label in enumerate(labels):
+        image = images.get(label.frame)
+        if image is None or label.video.name.casefold() not in ("", video.stem.casefold()):
+            continue
+        is_frame = image.name in frames
+        labels[n] = label._replace(frame=frames.get(image.name, nan), image="" if is_frame else str(image))
+        guess = guess or (
+            f"in the order in which {file.program} opens the whole folder, with {image.name} in place "
+            f"{label.frame + 1:.0f} (if you opened only some images, name them by a pattern)"
+        )
+    return file._replace(labels=labels, remark=", ".join(filter(None, [guess, file.remark])))

@@ -1,0 +1,46 @@
+"""Where several videos have the name that labels state, the right one is taken or the choice is said."""
+
+import pytest
+from label_projects import film, sleap_project
+
+from retracker import read_labels
+from retracker.detection.labels import read_labelled_frames
+
+
+@pytest.fixture
+def project(tmp_path):
+    """A project of SLEAP whose video is gone, near another study's namesake."""
+    video = film(tmp_path / "drive/treated/rat/top.mp4")
+    film(tmp_path / "lab/rat/top.mp4", 36)
+    path = sleap_project(tmp_path / "lab/a.slp", [(video, 1, [(None, (5, 5), (9, 9))])])
+    video.unlink()
+    return path
+
+
+def test_a_video_that_is_not_where_the_labels_say_is_named(project):
+    assert f"taken to be {project.parent / 'rat/top.mp4'}" in " ".join(
+        read_labelled_frames([project]).remarks
+    )
+
+
+def test_the_namesake_with_more_of_the_stored_folders_wins(project, tmp_path):
+    video = film(tmp_path / "disk/treated/rat/top.mp4")
+    assert read_labelled_frames([project], tmp_path / "disk").frames[0].video == video
+
+
+def test_queries_of_a_missing_video_in_another_folder_name_it(project, tmp_path):
+    video = (tmp_path / "lab/rat").rename(tmp_path / "mouse") / "top.mp4"
+    assert "treated" in read_labels(project, video).description
+
+
+def test_labels_beside_their_video_do_not_reach_its_namesake(tmp_path):
+    table = film(tmp_path / "a/top.mp4").with_name("Results.csv")
+    table.write_text("Label,X,Y,Slice\ntop.mp4:2,18,12,2\n")
+    with pytest.raises(ValueError, match="holds the labels of"):
+        read_labels(table, film(tmp_path / "b/top.mp4", 36))
+
+
+def test_the_choice_between_two_videos_of_a_tables_name_is_said(tmp_path):
+    film(tmp_path / "a.mp4").rename(tmp_path / "a.mov")
+    (table := film(tmp_path / "a.mp4").with_suffix(".csv")).write_text("t,x,y,name\n1,5,5,nose\n")
+    assert "a.mov" in " ".join(read_labelled_frames([table]).remarks)
