@@ -7,7 +7,13 @@ from unicodedata import normalize
 
 import numpy as np
 
-from retracker.demo.detector import columns_by_animal, exchanges_animals, sorted_labels, sorted_marks
+from retracker.demo.detector import (
+    columns_by_animal,
+    exchanges_animals,
+    named_by_labels,
+    sorted_labels,
+    sorted_marks,
+)
 from retracker.demo.points import MOVED_PX, TRACK, Anchor, Kind, UserError, naming, point_names
 from retracker.demo.results import Result
 from retracker.demo.review import check_video
@@ -95,6 +101,7 @@ def _ends_early(session: Session, result: Result) -> bool:
 def _take(session: Session, result: TrackResult, scheme: Scheme, renamed: Mapping[Role, Role]) -> None:
     names, roles = _names_and_roles(result, scheme, renamed)
     session.check_room(names)
+    result = named_by_labels(result, names, session.points)
     entries = np.zeros((session.clip.num_frames, len(names)), TRACK)
     entries[list(frame_numbers(result))] = entries_of(result)
 

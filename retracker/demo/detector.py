@@ -1,10 +1,11 @@
 """A detector at work in the browser app."""
 
+from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
 from itertools import groupby
 from pathlib import Path
-from typing import Any, NamedTuple
+from typing import Any, NamedTuple, TypeVar
 
 import numpy as np
 import torch
@@ -14,11 +15,16 @@ from torch import nn
 
 from retracker.demo.points import TRACK_FIELDS, Anchor, Point
 from retracker.detection.detector import Detector
+from retracker.detection.keyframes import STAYS
 from retracker.media.labels.individuals import NO_ANIMAL
 from retracker.media.sources import FrameSource, Window, open_frames
+from retracker.media.track_files import frame_numbers
 from retracker.results import TrackResult
 from retracker.tracking.checks import check_tracker
 from retracker.tracking.reading import Clip
+from retracker.types import VideoTracks
+
+Tracks = TypeVar("Tracks", bound=VideoTracks)
 
 
 class Exchange(NamedTuple):
@@ -128,6 +134,27 @@ def sorted_labels(
     return points
 
 
+def named_by_labels(result: Tracks, names: Sequence[str], points: Mapping[int, Point]) -> Tracks:
+    """Call a detector's animals as the labels do. Without keyframes, it has named them by their places."""
+    counts = Counter(one for one in result.individuals or () if one != NO_ANIMAL)
+    is_named = result.queries is not None or result.keyframes is not None
+    if is_named or len(counts) < 2 or len(set(counts.values())) > 1:
+        return result
+    columns, tracks = columns_by_animal(result), result.tracks.numpy()
+    labels = {point.name: point.labels for point in points.values()}
+    rows = {t: row for row, t in enumerate(frame_numbers(result))}
+    distances = -STAYS * np.eye(len(columns))  # from each labelled animal to each followed one
+    for (animal, part), n in np.ndenumerate(columns):
+        for t, x, y in labels.get(names[n], ()):
+            if t in rows:
+                offsets = tracks[rows[t], columns[:, part]] - (x, y)
+                distances[animal] += np.nan_to_num(np.linalg.norm(offsets, axis=-1))
+    order = np.arange(len(names))
+    order[columns] = columns[linear_sum_assignment(distances)[1]]
+    fields = {name: getattr(result, name) for name in (*TRACK_FIELDS, "reason")}
+    return replace(result, **{name: own[:, order] for name, own in fields.items() if own is not None})
+
+
 def sorted_marks(
     points: dict[int, Point], keys: Int[np.ndarray, "A P"], followed: Float[np.ndarray, "T A P 2"]
 ) -> dict[int, Point]:
@@ -173,6 +200,6 @@ def exchanges_animals(result: TrackResult, former: Float[np.ndarray, "T N 2"]) -
     return False
 
 
-def columns_by_animal(result: TrackResult) -> Int[np.ndarray, "A P"]:
+def columns_by_animal(result: VideoTracks) -> Int[np.ndarray, "A P"]:
     animals = {n: one for n, one in enumerate(result.individuals or ()) if one != NO_ANIMAL}
     return np.array(list(animals), int).reshape(max(1, len(set(animals.values()))), -1)

@@ -1,8 +1,7 @@
 """Remarks on a file of points that is opened in a video: it may be another video's, or have other names."""
 
-import os
 from collections.abc import Iterable
-from pathlib import Path, PureWindowsPath
+from pathlib import Path
 from unicodedata import normalize
 
 from retracker.demo.scheme import Scheme
@@ -10,7 +9,7 @@ from retracker.demo.session import Session
 from retracker.detection.label_media import tracked_video
 from retracker.media.labels.queries import Labels
 from retracker.media.labels.records import listed, stem_of
-from retracker.media.labels.videos import beginnings
+from retracker.media.labels.videos import beginnings, num_shared_folders
 
 
 def remark_on_video(path: Path, name: str, session: Session, sessions: Iterable[Session]) -> str:
@@ -18,7 +17,7 @@ def remark_on_video(path: Path, name: str, session: Session, sessions: Iterable[
     tracked = tracked_video(path)
     for stem in [tracked.name] if tracked.name else beginnings(stem_of(name)):
         if namesakes := [one for one in (session, *sessions) if stem_of(one.video.name) == stem]:
-            meant = max(namesakes, key=lambda one: _num_shared_folders(tracked.path, one.video.path))
+            meant = max(namesakes, key=lambda one: num_shared_folders(tracked.path, one.video.path))
             remark = f"seems to be of {meant.video.name}, but was added to {session.video.name}"
             return "" if meant is session else remark
     return f"made for the video {tracked.name}" if tracked.name else ""
@@ -31,8 +30,3 @@ def remark_on_names(labels: Labels, scheme: Scheme) -> str:
     known |= {label.name for label in labels.records if (label.individual, label.part) in roles}
     unknown = [name for name in labels.names or () if name and normalize("NFC", name) not in known]
     return f"points that are not under Names are not learnt ({listed(unknown)})" if roles and unknown else ""
-
-
-def _num_shared_folders(stored: str, video: Path) -> int:
-    folders = PureWindowsPath(stored).parent.parts[::-1], video.absolute().parent.parts[::-1]
-    return len(os.path.commonprefix(folders))

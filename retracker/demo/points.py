@@ -197,13 +197,9 @@ class Point:
         return replace(self, anchors=anchors, occluded=occluded, track=track, kind=kind, before=None)
 
     def with_answers_of(self, former: "Point") -> "Point":
-        """A copy with what the user said of the point that it replaces, in frames without a label of its own.
-
-        A point that was tracked from a person's queries keeps to those.
-        """
+        """A copy with what the user said of the point that it replaces, where it has no label of its own."""
         placed = {anchor.t for anchor in self.labels}
-        has_queries = bool(placed) and Kind.DETECTED not in (self.kind, former.kind)
-        labels = [] if has_queries else [anchor for anchor in former.labels if anchor.t not in placed]
+        labels = [anchor for anchor in former.labels if anchor.t not in placed]
         track = self.track.copy()
         for t, x, y in labels:
             track[t] = (x, y), True, 1.0, True, False

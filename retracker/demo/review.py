@@ -10,6 +10,7 @@ from typing import Any
 import numpy as np
 import torch
 
+from retracker.demo.detector import named_by_labels
 from retracker.demo.files import result_of
 from retracker.demo.points import (
     TRACK,
@@ -77,6 +78,8 @@ def open_tracks(session: Session, result: VideoTracks, name: str) -> None:
     check_video(result, clip, name)
     names = point_names(result.names or [""] * result.tracks.shape[1])
     session.check_room(names)
+    if _is_detected(result):
+        result = named_by_labels(result, names, session.points)
 
     tracks = np.zeros((result.tracks.shape[1], clip.num_frames), TRACK)
     for field in TRACK_FIELDS:

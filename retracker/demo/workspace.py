@@ -272,6 +272,7 @@ class Workspace:
 
     def open_project(self, project: Project, nearby: Sequence[Path] = ()) -> tuple[str, str]:
         """Open its videos, its scheme and its detector. Returns the first video, and a remark."""
+        edited = {(Path(one.video.name).name, one.video.num_bytes) for one in self.sessions if one.edited}
         if len(project.videos()) == 1:  # its own error says more
             keys, missing = [self._open_video(project, nearby, ())], list[str]()
         else:
@@ -280,8 +281,13 @@ class Workspace:
             message = f"{project.name}: was saved without its videos. Open {listed(missing)}, too"
             raise UserError(message, HTTPStatus.FAILED_DEPENDENCY)
         self.open_shared(project)
-        remark = f"{project.name} is open without the labels of videos that were not found: {listed(missing)}"
-        return keys[0], remark if missing else ""
+        opened = (self.sessions[key].video for key in keys)
+        twice = [one.name for one in opened if (Path(one.name).name, one.num_bytes) in edited]
+        remarks = {
+            f"{project.name} is open without the labels of videos that were not found": missing,
+            "Videos that you had worked on are listed twice; close one of each before you learn": twice,
+        }
+        return keys[0], "\n\n".join(f"{remark}: {listed(own)}" for remark, own in remarks.items() if own)
 
     def open_videos(self, project: Project, nearby: Sequence[Path] = ()) -> tuple[list[str], list[str]]:
         """Open those that are in it, open, or ``nearby``. Returns their keys, and the names of the others."""

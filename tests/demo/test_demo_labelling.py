@@ -450,3 +450,8 @@ def test_frames_that_deeplabcut_has_labelled_after_the_app_are_named(start, tmp_
     deeplabcut(tmp_path / "later", "day1", frames)
     shutil.copytree(tmp_path / "later/labeled-data", project / "labeled-data", dirs_exist_ok=True)
     assert ("saved by the app lacks" in " ".join(remarks_on(project))) == (4 in frames)
+
+
+def test_a_project_of_videos_that_have_work_says_that_it_lists_them_twice(client, two_videos):
+    content = saved(two_videos[0], with_videos=True).read_bytes()
+    assert "listed twice" in client.post("/api/sessions", content=content).json()["remark"]

@@ -288,3 +288,17 @@ def test_a_point_that_gets_a_name_belongs_to_the_only_animal(clip, tmp_path):
     work.rename(1, "snout")
     work.rename(3, "tail")
     assert {point.individual for point in work.points.values()} == {"ann"}
+
+
+def test_opening_an_earlier_result_keeps_the_labels_of_other_frames(page, give, finished):
+    give(finished)
+    give(replace(finished, keyframes=finished.keyframes[[0, 2]]))
+    assert placed_frames(page) == {0, 5}
+
+
+def test_a_detectors_animals_get_the_names_of_their_labels(page, give, finished):
+    named = replace(finished, names=("ann_ear", "bob_ear"), individuals=("ann", "bob"))
+    give(named)
+    confidence = finished.confidence * 0.9
+    give(replace(named, tracks=finished.tracks.flip(1), confidence=confidence, queries=None, keyframes=None))
+    assert torch.equal(page.tracks().tracks, finished.tracks)
