@@ -1,11 +1,11 @@
 """A detector at work in the browser app."""
 
-from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
 from itertools import groupby
 from pathlib import Path
 from typing import Any, NamedTuple, TypeVar
+from unicodedata import normalize
 
 import numpy as np
 import torch
@@ -13,9 +13,11 @@ from jaxtyping import Float, Int
 from scipy.optimize import linear_sum_assignment
 from torch import nn
 
+from retracker.demo.point_names import individuals_and_parts
 from retracker.demo.points import TRACK_FIELDS, Anchor, Point
 from retracker.detection.detector import Detector
 from retracker.detection.keyframes import STAYS
+from retracker.detection.merging import CLEARLY
 from retracker.media.labels.individuals import NO_ANIMAL
 from retracker.media.sources import FrameSource, Window, open_frames
 from retracker.media.track_files import frame_numbers
@@ -135,20 +137,22 @@ def sorted_labels(
 
 
 def named_by_labels(result: Tracks, names: Sequence[str], points: Mapping[int, Point]) -> Tracks:
-    """Call a detector's animals as the labels do. Without keyframes, it has named them by their places."""
-    counts = Counter(one for one in result.individuals or () if one != NO_ANIMAL)
+    """Call a detector's animals as a labelled video does. Without keyframes, it has named them by place.
+
+    The video's tracks count, too, since corrections lie just where a detector has erred.
+    """
+    columns = columns_by_animal(result)
     is_named = result.queries is not None or result.keyframes is not None
-    if is_named or len(counts) < 2 or len(set(counts.values())) > 1:
+    if is_named or len(columns) < 2 or not any(point.labels for point in points.values()):
         return result
-    columns, tracks = columns_by_animal(result), result.tracks.numpy()
-    labels = {point.name: point.labels for point in points.values()}
-    rows = {t: row for row, t in enumerate(frame_numbers(result))}
-    distances = -STAYS * np.eye(len(columns))  # from each labelled animal to each followed one
+    by_name = {normalize("NFC", point.name): point for point in points.values()}
+    frames = list(frame_numbers(result))
+    distances = -STAYS * np.eye(len(columns))  # from each of the video's animals to each of the result's
     for (animal, part), n in np.ndenumerate(columns):
-        for t, x, y in labels.get(names[n], ()):
-            if t in rows:
-                offsets = tracks[rows[t], columns[:, part]] - (x, y)
-                distances[animal] += np.nan_to_num(np.linalg.norm(offsets, axis=-1))
+        if point := by_name.get(normalize("NFC", names[n])):
+            own = point.track[frames]
+            offsets = result.tracks.numpy()[:, columns[:, part]] - own["tracks"][:, None]  # T A 2
+            distances[animal] += np.nansum(np.linalg.norm(offsets[own["known"]], axis=-1), axis=0)
     order = np.arange(len(names))
     order[columns] = columns[linear_sum_assignment(distances)[1]]
     fields = {name: getattr(result, name) for name in (*TRACK_FIELDS, "reason")}
@@ -163,16 +167,22 @@ def sorted_marks(
     A frame with a label keeps its names.
     """
     own = [points[key] for key in keys.ravel().tolist()]
-    marked = {t for point in own for t in point.occluded}
-    marked |= {t for point in own for first, last in point.wrong for t in range(first, last + 1)}
-    marked -= {anchor.t for point in own for anchor in point.labels}
+    is_marked = np.zeros((len(followed), len(own)), bool)
+    for n, point in enumerate(own):
+        is_marked[list(point.occluded), n] = True
+        for first, last in point.wrong:
+            is_marked[first : last + 1, n] = True
+    is_marked[[anchor.t for point in own for anchor in point.labels]] = False
 
     def order_in(t: int) -> list[int]:
-        if t not in marked or not all(point.track["known"][t] for point in own):
+        if not is_marked[t].any() or not all(point.track["known"][t] for point in own):
             return []
-        former = np.reshape([point.track["tracks"][t] for point in own], followed.shape[1:])
-        distances = np.median(np.linalg.norm(followed[t, :, None] - former, axis=-1), axis=-1)  # A A
-        return linear_sum_assignment(np.nan_to_num(distances))[1].tolist()
+        former = np.array([point.track["tracks"][t] for point in own])
+        former[is_marked[t]] = np.nan  # these may lie on any animal
+        offsets = followed[t, :, None] - former.reshape(followed.shape[1:])
+        distances = np.nansum(np.linalg.norm(offsets, axis=-1), axis=-1)  # A A
+        animals, order = linear_sum_assignment(distances)
+        return order.tolist() if CLEARLY * distances[animals, order].sum() < distances.trace() else []
 
     for order, run in groupby(range(len(followed)), order_in):
         if order != sorted(order):
@@ -201,5 +211,11 @@ def exchanges_animals(result: TrackResult, former: Float[np.ndarray, "T N 2"]) -
 
 
 def columns_by_animal(result: VideoTracks) -> Int[np.ndarray, "A P"]:
-    animals = {n: one for n, one in enumerate(result.individuals or ()) if one != NO_ANIMAL}
-    return np.array(list(animals), int).reshape(max(1, len(set(animals.values()))), -1)
+    """Arrange the columns by animal and part; there are none if the animals have different parts."""
+    roles = individuals_and_parts(result.names, result.individuals, result.parts) if result.names else []
+    columns = {role: n for n, role in enumerate(roles) if role[0] != NO_ANIMAL}
+    animals = dict.fromkeys(animal for animal, _ in columns)
+    parts = dict.fromkeys(part for _, part in columns)
+    if not columns or len(columns) < len(animals) * len(parts):
+        return np.zeros((0, 0), int)
+    return np.array([[columns[animal, part] for part in parts] for animal in animals])

@@ -31,7 +31,7 @@ from retracker.media.labels.records import Label, LabelledVideo, Provenance, lis
 from retracker.media.labels.videos import find_video, frame_in, placed_labels
 from retracker.media.resizing import format_size
 
-NOT_READ = "has labelled frames that the work saved by the app lacks; to add them, open their file in the app"
+NOT_READ = "has labelled frames that the work saved by the app lacks; they are new or deleted, and not read"
 
 
 class Contents(NamedTuple):
@@ -114,6 +114,7 @@ def _lacks_frames(session: Session, labels: list[Label]) -> bool:
     """Tell whether the other program has labels in a frame in which the saved work has none."""
     points = without_tracks(session).points.values()
     own = {anchor.t for point in points for anchor in point.anchors}
+    own |= {t for point in points for t in point.occluded}
     video = LabelledVideo(session.video.path)
     return any(isfinite(t := frame_in(label, video)) and t not in own for label in labels)
 

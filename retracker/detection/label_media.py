@@ -144,16 +144,16 @@ class SourceMedia:
         return remarks
 
     def _note_surprises(self, videos: Videos) -> None:
-        """Note videos of another length or folder, and a given file that others were preferred to."""
+        """Note videos of another length or with a rival, and a given file that others were preferred to."""
+        used = [video.place for video in videos.values() if video.place]
         lengths = (other_length(*pair) or uneven_rate(*pair) for pair in videos.items())
         self._guesses |= dict.fromkeys(filter(None, lengths))
         for stored, video in videos.items():
             if video.is_stills and video.is_images and not stored.name:
                 order = "photographs, as they are no single series; t counts them by name, capitals first"
                 self._guesses[f"the images in {video.path} are taken as {order}"] = None
-            if rival := self._rival(stored, video):
+            if (rival := self._rival(stored, video)) and rival.resolve() not in used:
                 self._guesses[f"its labels go to {video.path}, and not {rival}, which differs"] = None
-        used = [video.place for video in videos.values() if video.place]
         is_given_file = self.is_alone and self.given.place and not self.given.is_images
         if is_given_file and used and self.given.place not in used:
             own = listed(place.name for place in used)

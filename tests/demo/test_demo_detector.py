@@ -18,7 +18,7 @@ import torch
 
 import retracker
 from retracker import learning
-from retracker.demo.detector import sorted_marks
+from retracker.demo.detector import columns_by_animal, sorted_marks
 from retracker.demo.learner import Learner, labels_of
 from retracker.demo.points import TRACK, Anchor, Point
 from retracker.demo.scheme import Scheme
@@ -408,3 +408,19 @@ def test_marks_stay_on_an_animal_that_new_tracks_name_otherwise(labelled, moved)
     followed[3:] = followed[3:, ::-1]
     other = sorted_marks(points, np.array([[1], [2]]), followed)[2]
     assert (other.wrong, list(other.occluded)) == (moved, [5])
+
+
+def test_the_mark_of_a_track_that_had_jumped_onto_another_animal_stays_with_its_own():
+    tracks = np.zeros((2, 3), TRACK)
+    tracks["known"], tracks["tracks"][1] = True, 50
+    followed = tracks["tracks"].swapaxes(0, 1)[:, :, None].copy()
+    tracks["tracks"][:, 1] = [[50], [49.5]]
+    points = {1: Point(1, 0.0, (), tracks[0], "ann", wrong=((1, 1),)), 2: Point(2, 0.0, (), tracks[1], "bob")}
+    assert sorted_marks(points, np.array([[1], [2]]), followed)[1].wrong == ((1, 1),)
+
+
+def test_columns_are_arranged_by_animal_and_part_whatever_their_order():
+    ones = torch.ones(1, 4)
+    roles = {"names": ("a_ear", "b_tail", "b_ear", "a_tail"), "individuals": tuple("abba")}
+    result = retracker.TrackResult(tracks=torch.ones(1, 4, 2), visible=ones > 0, confidence=ones, **roles)
+    assert columns_by_animal(result).tolist() == [[0, 3], [2, 1]]

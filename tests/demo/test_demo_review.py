@@ -302,3 +302,12 @@ def test_a_detectors_animals_get_the_names_of_their_labels(page, give, finished)
     confidence = finished.confidence * 0.9
     give(replace(named, tracks=finished.tracks.flip(1), confidence=confidence, queries=None, keyframes=None))
     assert torch.equal(page.tracks().tracks, finished.tracks)
+
+
+def test_one_correction_of_a_swap_renames_no_animal_of_reopened_tracks(page, give, finished):
+    named = replace(finished, names=("ann_ear", "bob_ear"), individuals=("ann", "bob"))
+    detected = replace(named, confidence=finished.confidence * 0.9, queries=None, keyframes=None)
+    give(detected)
+    page.client.put(f"{page.url}/points/1", json={"t": 3, "xy": [23.25, 70]}).raise_for_status()
+    give(detected)
+    assert torch.equal(page.tracks().tracks[0], finished.tracks[0])

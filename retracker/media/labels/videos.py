@@ -80,9 +80,16 @@ def labels_of_video(
         remark = remark or (f"made for {stored[0].path}" if has_moved and is_alike is None else "")
         return labels, ", ".join(filter(None, [remark, _on_last_image(labels, video, path)]))
     hint = "" if original or is_named or is_alike is False else f"; if it is a copy of that, name it {name}"
+    hint = hint or (_if_only_namesake(stored[0], original, path) if original and is_named else "")
     raise ValueError(
         f"{path}: holds the labels of {original or stored[0].path or name}, not of {video.path}{hint}"
     )
+
+
+def _if_only_namesake(stored: StoredVideo, found: Path, path: Path) -> str:
+    if (path.parent / stored.path).resolve() == found.resolve():
+        return ""
+    return "; the former was found by its name, so put the labels beside their video if that is another"
 
 
 def namesakes(stored: Iterable[StoredVideo], video: LabelledVideo) -> list[StoredVideo]:
