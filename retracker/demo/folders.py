@@ -74,6 +74,7 @@ def open_folder(workspace: Workspace, source: Path) -> tuple[Autosave, list[str]
         remarks.append(f"{spare} has work that was saved while {saved.name} could not be written; {advice}")
 
     remarks += import_labels(source, contents, sessions, workspace.scheme)
+    workspace.refresh(sessions.values())
     remarks += _load_first(workspace)
     if not any(one.is_loaded for one in workspace.sessions):
         raise ValueError("; ".join([f"{source}: has no video that can be opened", *remarks[:1]]))

@@ -99,6 +99,7 @@ def import_labels(
         try:
             labels = read_labels(source, video)
             _check_size(labels, session)
+            _put_result_back(session)
             open_labels(session, _with_animals(labels, contents.scheme, contents.animal_at))
         except ValueError as error:
             errors.append(str(error))
@@ -108,6 +109,15 @@ def import_labels(
         if labels.description != contents.description:
             names_by_remark[labels.description].append(session.video.name)
     return errors + [f"{listed(names)}: {remark}" for remark, names in names_by_remark.items()]
+
+
+def _put_result_back(session: Session) -> None:
+    """Give up the tracks that loading has taken. They return once the labels have named the animals."""
+    with session.lock:
+        if session.points:
+            with session.derived():
+                session.edit(points={})
+            session.result = ""
 
 
 def _lacks_frames(session: Session, labels: list[Label]) -> bool:

@@ -5,7 +5,6 @@ import json
 import os
 import random
 import re
-import shutil
 import subprocess
 import sys
 import threading
@@ -25,6 +24,7 @@ from retracker.__main__ import main
 from retracker.demo.clips import open_clip
 from retracker.detection.labels import read_labelled_frames
 from retracker.detection.settings import settings_of
+from retracker.media.extracted_frames import write_labelled_frames, write_portable_configuration
 
 sys.path.append(str(Path(__file__).parents[1] / "detection"))
 from beetles import PARTS, QUICK, render, walk, write_video
@@ -508,7 +508,7 @@ def test_a_killed_server_loses_no_label_that_it_has_answered(start, untracked, d
 
 @pytest.mark.parametrize(("name", "is_said"), [("day 1_fixed.csv", False), ("day 2_fixed.csv", True)])
 def test_a_table_that_is_named_after_another_open_video_is_said_to_be(start, folder, name, is_said):
-    shutil.copy(folder / NAMES[1], folder / "ann/day 2.mp4")
+    copyfile(folder / NAMES[1], folder / "ann/day 2.mp4")
     with start(folder) as app:
         url = f"/api/sessions/{app.videos()[0]['session']}/points/table"
         reply = app.client.post(url, params={"name": name}, content="t,x,y\n1,5,5\n").json()
@@ -527,3 +527,21 @@ def test_a_point_that_is_not_under_names_is_named_when_it_is_opened_and_exported
     opened = app.client.post(url, content=f"t,x,y,name\n1,5,5,horn\n1,9,9,{PARTS[0]}\n").json()["remark"]
     exported = app.client.get("/api/workspace/deeplabcut").headers["retracker-remarks"]
     assert "not learnt (horn)" in opened and 'under Names: horn"' in exported
+
+
+def test_a_projects_labels_name_the_animals_that_the_command_has_tracked(
+    start, untracked, detector, tmp_path
+):
+    (tmp_path / "videos").mkdir()
+    video = copyfile(untracked / NAMES[0], tmp_path / "videos/walk.mp4")
+    command(video.parent, detector, "--animals", 2, "--out", tmp_path / "tracks")
+    result = retracker.read_tracks(tmp_path / "tracks/walk_tracks.npz")
+    exchanged = result.tracks.roll(len(PARTS), 1)
+    roles = list(zip(result.individuals, result.parts, strict=True))
+    placed = exchanged[0].clamp(1, 127).tolist()
+    labels = [retracker.Label(part, 0, *xy, animal) for (animal, part), xy in zip(roles, placed, strict=True)]
+    write_labelled_frames(tmp_path / "labeled-data/walk", video, 12, labels, roles)
+    write_portable_configuration(tmp_path, [retracker.StoredVideo.at(str(video), result.size)], roles, ())
+    with start(tmp_path) as app:
+        shown = np.load(io.BytesIO(app.ask(0, "GET", "/download/npz").content))["tracks"]
+    assert shown[-1].tolist() == exchanged[-1].tolist() != result.tracks[-1].tolist()
