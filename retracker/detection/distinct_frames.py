@@ -90,7 +90,7 @@ class DistinctFrames:
             ("pixels", frame.whole or frame.bare.checksum),
             ("pixels", frame.bare.checksum),
         ]
-        aliases += [("file", os.path.realpath(first.image))] if first.image else []
+        aliases += [("file", os.path.realpath(image))] if (image := frame.file or first.image) else []
         aliases += [("copy", frame.image_checksum)] if frame.image_checksum else []
         aliases += [("frame", stem, first.frame)] if stem and not isnan(first.frame) else []
         found = (self._by_alias[alias] for alias in aliases if alias in self._by_alias)
@@ -132,6 +132,8 @@ def _is_same_frame(one: SourceFrame, other: SourceFrame) -> bool:
 
     Two frames of videos are two, however alike, unless they were labelled on one image file or its copies.
     """
+    if one.file is not None and one.file == other.file:
+        return True
     if one.bare.video is not None and other.bare.video is not None:
         are_namesakes = stem_of(one.labels[0].image) == stem_of(other.labels[0].image) != ""
         return are_namesakes and one.image_checksum == other.image_checksum != b""

@@ -1,5 +1,6 @@
 """Reading one source of labels: the frames that people labelled, each with its image and its video."""
 
+import os
 from collections.abc import Sequence
 from dataclasses import replace
 from functools import partial
@@ -72,6 +73,7 @@ class SourceFrame(NamedTuple):
     whole: bytes = b""  # if the image is a crop of its video's frame: the checksum of that frame
     origin: complex = 0j  # of that crop
     image_checksum: bytes = b""  # of the image that was labelled, for which its video's frame may stand in
+    file: Path | None = None  # of that image, if it is one
 
 
 class SourceLabels(NamedTuple):
@@ -117,7 +119,7 @@ def read_source(
     by_problem: dict[str, list[str]] = {}
     for problem, name in left_out:
         by_problem.setdefault(problem, []).append(name)
-    remarks = [file.remark] if file.remark else []
+    remarks = list(filter(None, [file.remark, file.on_placed if frames else ""]))
     remarks += [f"not used: {reason}" for reason in file.unreadable.values()]
     remarks += media.remarks() + on_images + on_videos
     remarks += [f"{problem} ({counted(names)})" for problem, names in by_problem.items()]
@@ -175,7 +177,9 @@ def _read_frames(
             pixels = image if room >= 0 else partial(_image_again, labels, video, media.path)
             bare = replace(frame.bare, pixels=pixels, recording=_recording(stored, video))
             usable[stored, n] = frame._replace(
-                bare=bare, image_checksum=b"" if own is None else _checksum(own)
+                bare=bare,
+                image_checksum=b"" if own is None else _checksum(own),
+                file=_file_of(labels[0], video),
             )
 
     # A video that was cut or resized after the labelling cannot stand in for an image.
@@ -186,6 +190,15 @@ def _read_frames(
             del usable[stored, n]
     frames = [usable[place] for place in places if place in usable]
     return frames, [problems[place] for place in places if place in problems]
+
+
+def _file_of(label: Label, video: LabelledVideo) -> Path | None:
+    """Find the image file that a label names, or that is its frame."""
+    if label.image:
+        is_found = os.path.isabs(label.image) and os.path.isfile(label.image) and not label.video.dataset
+        return Path(label.image).resolve() if is_found else None
+    images = () if video.frames is None else video.frames.images
+    return images[int(label.frame)].resolve() if 0 <= label.frame < len(images) else None
 
 
 def _recording(stored: StoredVideo, video: LabelledVideo) -> str:

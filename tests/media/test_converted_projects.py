@@ -7,7 +7,7 @@ import pytest
 from label_projects import deeplabcut, film
 from PIL import Image
 
-from retracker import Label, StoredVideo
+from retracker import Label, StoredVideo, read_labels
 from retracker.detection.labels import read_labelled_frames
 
 
@@ -122,3 +122,10 @@ def test_the_label_of_a_virtual_crop_lies_on_its_animal(tmp_path, embed):
     [frame] = read_labelled_frames([tmp_path / "a.slp"]).frames
     x, y = frame.points[0, 0].astype(int)
     assert frame.image[y, x].max() > 150
+
+
+def test_a_gap_that_was_filled_among_predictions_is_said_to_count_as_a_label(tmp_path):
+    table = film(tmp_path / "a.mp4").with_suffix(".csv")
+    table.write_text("scorer,a,a,a\nbodyparts,nose,nose,nose\ncoords,x,y,likelihood\n0,5,5,0.9\n1,6,6,\n")
+    assert "interpolated" in " ".join(read_labelled_frames([table]).remarks)
+    assert "interpolated" in read_labels(table).description

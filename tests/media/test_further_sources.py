@@ -156,3 +156,11 @@ def test_a_label_that_was_only_rounded_is_not_called_a_correction(tmp_path):
     deeplabcut(tmp_path, "a")
     (copy := tmp_path / "a.csv").write_text("t,x,y,name\n1,18.00001,12,nose\n")
     assert "corrects" not in " ".join(read_labelled_frames([tmp_path, copy]).remarks)
+
+
+@pytest.mark.parametrize(("name", "t"), [("fixes.csv", 1), ("img003.csv", 0)])
+def test_a_table_of_a_projects_extracted_images_corrects_their_frames(tmp_path, name, t):
+    deeplabcut(tmp_path, "a")
+    (fixes := tmp_path / name).write_text(f"t,x,y,name\n{t},35,13,nose\n")
+    frames = read_labelled_frames([tmp_path, fixes], tmp_path / "labeled-data/a").frames
+    assert [(frame.frame, frame.points[0, 0, 0]) for frame in frames] == [(1, 18), (3, 35)]

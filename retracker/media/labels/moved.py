@@ -9,6 +9,7 @@ from typing import NamedTuple, TypeVar
 from unicodedata import normalize
 
 from retracker.media.folders import is_result, is_video, pictures_in
+from retracker.media.labels.formats.deeplabcut import LABELED_DATA
 from retracker.media.labels.records import EXTRACTED_FRAME, LabelledVideo, StoredVideo, stem_of
 from retracker.media.labels.videos import are_of_one_series
 
@@ -61,7 +62,8 @@ class SearchedFolder:
 
     def _files_like(self, stored: str) -> dict[Path, Likeness]:
         name = PureWindowsPath(stored).name
-        is_extracted = EXTRACTED_FRAME.fullmatch(stem_of(name))  # each video of a project has such images
+        # Each video of a project has such images.
+        is_extracted = EXTRACTED_FRAME.fullmatch(stem_of(name)) and LABELED_DATA in _folders_above(stored)
         likeness: dict[Path, Likeness] = {}
         for path in self._by_stem.get(_plain(stem_of(name)), ()):
             may_be_own, num_shared = self._compare_folders(stored, path)

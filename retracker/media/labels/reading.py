@@ -109,6 +109,7 @@ def find_labels(
     cut = other_length(labels[0].video, labelled) or uneven_rate(labels[0].video, labelled)
     turned = doubt_on_turning(usable.file.program, {label.frame for label in labels}, labelled)
     remarks = [of_other_video, cut, *on_images, turned, cropped, unnumbered, *misplaced, skipped, *unused]
+    remarks += [] if are_predictions else [usable.file.on_placed]
     names = tuple(label.name for label in labels)
     states_individuals = any(label.individual is not None for label in labels)
     queries = torch.tensor([[label.frame, label.x, label.y] for label in labels], dtype=torch.float64)

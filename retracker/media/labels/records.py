@@ -25,6 +25,7 @@ MICRONS = {"pm": 1e-6, "Å": 1e-4, "nm": 1e-3, "µm": 1.0, "mm": 1e3, "cm": 1e4,
 MICRONS |= dict.fromkeys(("um", "μm", "micron", "microns", "micrometer"), 1.0)
 MISCOUNTED = 1  # frames by which two programs may disagree on a video's length
 EXTRACTED_FRAME = re.compile(r"img(\d+)")  # DeepLabCut names an image after its frame
+UNSCORED = "with positions that have no score taken as a person's labels, even if they were interpolated"
 MAX_LISTED = 5  # things, in a message
 
 Edges = tuple[tuple[str, str], ...]  # a skeleton: the pairs of parts that are joined
@@ -122,6 +123,7 @@ class LabelFile(NamedTuple):
     edges: Edges = ()
     empty_frames: Sequence[Label] = ()  # one without a part for each frame that is said to show no animal
     unlisted: frozenset[str] = frozenset()  # names of points that may be tracked, but are not to be learnt
+    on_placed: str = ""  # a further remark, if any of its labels are used as a person's
 
 
 TableReader = Callable[[Sheet, "LabelledVideo"], LabelFile]

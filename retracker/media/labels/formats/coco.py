@@ -35,6 +35,7 @@ from retracker.media.text_tables import open_text
 UNLABELLED, OCCLUDED, VISIBLE = 0, 1, 2  # the third number of a keypoint
 ANNOTATIONS = "annotations"  # a file's list of them, and the folder of such files beside that of the images
 IMAGE_FOLDERS = ("images", "data")
+INTERPOLATED = "with annotations that CVAT has interpolated taken as labels; check them, or remove them"
 
 
 class Category(NamedTuple):
@@ -157,6 +158,8 @@ def _stills(file: Path, about: dict[str, Any], remarks: Remarks) -> list[Still]:
             remarks["without the crowds"].append(called)
         elif instance := _instance(annotation, categories, called):
             instances[key][instance] = None
+            if _is_interpolated(annotation):
+                remarks[INTERPOLATED].append(called)
         else:
             remarks["without the annotations that have no keypoints"].append(called)
 
@@ -165,6 +168,12 @@ def _stills(file: Path, about: dict[str, Any], remarks: Remarks) -> list[Still]:
         Still(path, _size(image), tuple(instances[key]))
         for (key, image), path in zip(images.items(), paths, strict=True)
     ]
+
+
+def _is_interpolated(annotation: dict[str, Any]) -> bool:
+    """Read CVAT's mark. It is only reported, as a person may have checked such a frame."""
+    attributes = annotation.get("attributes")
+    return isinstance(attributes, dict) and attributes.get("keyframe") is False
 
 
 def _id(value: Any) -> str:

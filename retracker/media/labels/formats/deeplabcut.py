@@ -28,6 +28,7 @@ from retracker.media.labels.grid import LabelGrid
 from retracker.media.labels.individuals import NO_ANIMAL
 from retracker.media.labels.records import (
     EXTRACTED_FRAME,
+    UNSCORED,
     Edges,
     Export,
     Label,
@@ -332,7 +333,8 @@ def _table(sheet: Sheet, _video: LabelledVideo) -> LabelFile:
     first = next(sheet.rows(), None)
     if first is None or not _image_in(first):
         of_frames = (label for row in sheet.rows() for label in _row(row, columns, is_of_one_folder=False))
-        return LabelFile(PROGRAM, of_frames, individuals=individuals)
+        doubt = UNSCORED if "likelihood" in sheet.names else ""
+        return LabelFile(PROGRAM, of_frames, individuals=individuals, on_placed=doubt)
 
     is_of_one_folder = len({PureWindowsPath(_image_in(row)).parent for row in sheet.rows()}) == 1
     rows = {row.line: _row(row, columns, is_of_one_folder=is_of_one_folder) for row in sheet.rows()}

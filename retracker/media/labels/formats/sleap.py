@@ -19,6 +19,7 @@ from retracker.media.labels.grid import ABSENT, LabelGrid
 from retracker.media.labels.image_order import in_order
 from retracker.media.labels.records import (
     EXTRACTED_FRAME,
+    UNSCORED,
     Edges,
     Export,
     Label,
@@ -59,7 +60,8 @@ def read(path: Path, _video: LabelledVideo) -> LabelFile | None:
         raise ValueError(f"{path}: is a damaged file of SLEAP ({error})") from error
     edges = dict.fromkeys(edge for skeleton in stored.skeletons for edge in skeleton.edge_names)
     individuals = tuple(track.name for track in stored.tracks)
-    return LabelFile("SLEAP", labels, individuals=individuals, edges=tuple(edges), empty_frames=empty_frames)
+    file = LabelFile("SLEAP", labels, individuals=individuals, edges=tuple(edges), empty_frames=empty_frames)
+    return file if is_project else file._replace(on_placed=UNSCORED)
 
 
 def table_reader(header: list[str], _above: list[list[str]]) -> TableReader | None:
