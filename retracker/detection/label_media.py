@@ -210,8 +210,11 @@ class SourceMedia:
         """Whether a folder was given that is no video of frames. One of videos may have their thumbnails."""
         if self.folder.root is None:
             return False
-        num_images = len(pictures_in(self.folder.root))
-        return not num_images or num_images <= len(self.folder.video_files())
+        images = pictures_in(self.folder.root)
+        is_one_video = any(".ome." in image.name.lower() for image in images) or len(images) == 1
+        if images and not is_one_video and all(map(_is_stack, images)):
+            return True
+        return not images or len(images) <= len(self.folder.video_files())
 
     def _default_video(self) -> tuple[LabelledVideo, bool]:
         """That of a file's labels that name none, and whether users must be told of the choice."""
@@ -330,6 +333,11 @@ def _is_other_file(stored: StoredVideo, video: LabelledVideo) -> bool:
     if stored.num_bytes is None or video.path is None or not video.path.is_file():
         return False
     return video.path.stat().st_size != stored.num_bytes
+
+
+def _is_stack(image: Path) -> bool:
+    video = LabelledVideo(image)
+    return video.is_tiff and video.frames is not None and (video.frames.declared() or 0) > 1
 
 
 def _stills(path: Path) -> LabelledVideo:

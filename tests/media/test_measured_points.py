@@ -2,7 +2,9 @@
 
 import zipfile
 
+import numpy as np
 import pytest
+import tifffile
 from label_projects import HEIGHT, WIDTH, film
 from label_samples import tracker_project
 from PIL import Image
@@ -108,3 +110,20 @@ def test_an_avi_that_fiji_has_opened_from_a_later_frame_is_named(tmp_path, num_s
 def test_videos_under_another_heading_are_said_not_to_be_read(tmp_path, cell, is_named):
     (table := tmp_path / "a.csv").write_text(f"axis-0,axis-1,axis-2,session\n1,5,5,{cell}1\n2,5,5,{cell}2\n")
     assert ("without its column session" in read_labels(table).description) == is_named
+
+
+def test_the_scale_of_a_folders_images_is_said_not_to_be_used(tmp_path):
+    scale = {"imagej": True, "resolution": (2, 2), "metadata": {"unit": "um"}}
+    for n in range(2):
+        tifffile.imwrite(tmp_path / f"m{n}.tif", np.zeros((HEIGHT, WIDTH), np.uint8), **scale)
+    (table := tmp_path / "a.csv").write_text("X,Y,Slice\n5,5,1\n")
+    assert "m0.tif has a scale" in read_labels(table, tmp_path).description
+
+
+def test_stacks_are_found_in_their_folder_each_with_its_own_scale(tmp_path):
+    (folder := tmp_path / "stacks").mkdir()
+    for n in (1, 2):
+        scale = {"imagej": True, "resolution": (n, n), "metadata": {"unit": "um", "axes": "TYX"}}
+        tifffile.imwrite(folder / f"day{n}.tif", np.full((5, HEIGHT, WIDTH), n, np.uint8), **scale)
+    (table := tmp_path / "a.csv").write_text("Label,X,Y,Slice,name\nday1.tif:2,5,5,2,a\nday2.tif:2,5,5,2,a\n")
+    assert [frame.points[0, 0, 0] for frame in read_labelled_frames([table], folder).frames] == [5.5, 10.5]

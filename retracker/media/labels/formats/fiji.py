@@ -119,7 +119,7 @@ def _results(sheet: Sheet, video: LabelledVideo) -> LabelFile:
             yield Label(part, t, column + centre, line + centre, animal, video=stored)
 
     guess = "" if by_image else _guess_of_frames(rows, title, frame)
-    remarks = [guess, unread, _units_remark(video.calibration)]
+    remarks = [guess, unread, _units_remark(video.calibration), _on_scaled_images(video)]
     file = LabelFile("Fiji", labels(), remark=", ".join(filter(None, remarks)))
     return file if by_image or frame is None else in_order(file, video, fijis_order)
 
@@ -233,6 +233,14 @@ def _trackmate(sheet: Sheet, video: LabelledVideo) -> LabelFile:
     alone = f"without the spots that are in no track ({num_alone}), " if num_alone else ""
     file = LabelFile("Fiji's TrackMate", labels(), remark=alone + _units_remark(calibration))
     return in_order(file, video, fijis_order)
+
+
+def _on_scaled_images(video: LabelledVideo) -> str:
+    """Say that a folder's images have a scale, which people may or may not have removed."""
+    images = video.frames.images if video.is_images and video.frames is not None else ()
+    if not images or not (unit := LabelledVideo(images[0]).calibration.unit):
+        return ""
+    return f"although {images[0].name} has a scale (if Fiji measured in {unit}, remove it and measure again)"
 
 
 def _units_remark(calibration: Calibration) -> str:
