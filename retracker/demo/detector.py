@@ -18,6 +18,7 @@ from retracker.demo.points import TRACK_FIELDS, Anchor, Point
 from retracker.detection.detector import Detector
 from retracker.detection.keyframes import STAYS
 from retracker.detection.merging import CLEARLY
+from retracker.detection.spreading import REACH
 from retracker.media.labels.individuals import NO_ANIMAL
 from retracker.media.sources import FrameSource, Window, open_frames
 from retracker.media.track_files import frame_numbers
@@ -25,6 +26,8 @@ from retracker.results import TrackResult
 from retracker.tracking.checks import check_tracker
 from retracker.tracking.reading import Clip
 from retracker.types import VideoTracks
+
+NEAR = 3 * REACH  # frames on each side of a label; it has spread to less than half of them
 
 Tracks = TypeVar("Tracks", bound=VideoTracks)
 
@@ -139,20 +142,22 @@ def sorted_labels(
 def named_by_labels(result: Tracks, names: Sequence[str], points: Mapping[int, Point]) -> Tracks:
     """Call a detector's animals as a labelled video does. Without keyframes, it has named them by place.
 
-    The video's tracks count, too, since corrections lie just where a detector has erred.
+    The tracks around the labels count, too, since corrections lie just where a detector has erred.
     """
     columns = columns_by_animal(result)
     is_named = result.queries is not None or result.keyframes is not None
-    if is_named or len(columns) < 2 or not any(point.labels for point in points.values()):
+    labelled = [anchor.t for point in points.values() for anchor in point.labels]
+    if is_named or len(columns) < 2 or not labelled:
         return result
     by_name = {normalize("NFC", point.name): point for point in points.values()}
     frames = list(frame_numbers(result))
+    is_near = np.isin(frames, np.unique(labelled)[:, None] + np.arange(-NEAR, NEAR + 1))
     distances = -STAYS * np.eye(len(columns))  # from each of the video's animals to each of the result's
     for (animal, part), n in np.ndenumerate(columns):
         if point := by_name.get(normalize("NFC", names[n])):
             own = point.track[frames]
             offsets = result.tracks.numpy()[:, columns[:, part]] - own["tracks"][:, None]  # T A 2
-            distances[animal] += np.nansum(np.linalg.norm(offsets[own["known"]], axis=-1), axis=0)
+            distances[animal] += np.nansum(np.linalg.norm(offsets[own["known"] & is_near], axis=-1), axis=0)
     order = np.arange(len(names))
     order[columns] = columns[linear_sum_assignment(distances)[1]]
     fields = {name: getattr(result, name) for name in (*TRACK_FIELDS, "reason")}

@@ -37,10 +37,11 @@ def in_order(file: LabelFile, video: LabelledVideo, order: Order) -> LabelFile:
     if not images or video.frames is None:
         return file
     frames = {image.name: t for t, image in enumerate(video.frames.images)}
+    own_names = {"", video.stem.casefold(), *map(str.casefold, video.frame_of_image)}  # SLEAP names an image
     labels, guess = list(file.labels), ""
     for n, label in enumerate(labels):
         image = images.get(label.frame)
-        if image is None or label.video.name.casefold() not in ("", video.stem.casefold()):
+        if image is None or label.video.name.casefold() not in own_names:
             continue
         is_frame = image.name in frames
         labels[n] = label._replace(frame=frames.get(image.name, nan), image="" if is_frame else str(image))

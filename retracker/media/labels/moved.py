@@ -62,11 +62,11 @@ class SearchedFolder:
 
     def _files_like(self, stored: str) -> dict[Path, Likeness]:
         name = PureWindowsPath(stored).name
-        # Each video of a project has such images.
-        is_extracted = EXTRACTED_FRAME.fullmatch(stem_of(name)) and LABELED_DATA in _folders_above(stored)
+        is_numbered = EXTRACTED_FRAME.fullmatch(stem_of(name))  # each video of a project has such images
         likeness: dict[Path, Likeness] = {}
         for path in self._by_stem.get(_plain(stem_of(name)), ()):
             may_be_own, num_shared = self._compare_folders(stored, path)
+            is_extracted = is_numbered and LABELED_DATA in (*_folders_above(stored), *path.absolute().parts)
             if _plain(path.name) == _plain(name) and path.is_file() and (num_shared or not is_extracted):
                 likeness[path] = may_be_own, num_shared
         return likeness

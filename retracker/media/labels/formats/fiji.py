@@ -2,6 +2,7 @@
 
 import re
 from collections.abc import Iterator
+from contextlib import suppress
 from math import inf, isnan
 from pathlib import Path
 from typing import Any
@@ -82,7 +83,8 @@ def _selections(path: Path, contents: list[bytes], video: LabelledVideo) -> Labe
             labels.append(Label(name, frame or 0, x, y))
             remark = "in the first frame where a selection stores none" if frame is None else remark
     file = LabelFile("Fiji", labels, remark=remark)
-    return file if remark else in_order(file, video, fijis_order)
+    is_of_stack = not remark or any(label.frame for label in labels)
+    return in_order(file, video, fijis_order) if is_of_stack else file
 
 
 def _frame_of_selection(roi: Any, plane: int, video: LabelledVideo) -> int | None:
@@ -118,7 +120,7 @@ def _results(sheet: Sheet, video: LabelledVideo) -> LabelFile:
             stored = stated if stated.name or by_image else _titled_video(row.text(title))
             yield Label(part, t, column + centre, line + centre, animal, video=stored)
 
-    guess = "" if by_image else _guess_of_frames(rows, title, frame)
+    guess = _on_other_folders(own, title, video) if by_image else _guess_of_frames(rows, title, frame)
     remarks = [guess, unread, _units_remark(video.calibration), _on_scaled_images(video)]
     file = LabelFile("Fiji", labels(), remark=", ".join(filter(None, remarks)))
     return file if by_image or frame is None else in_order(file, video, fijis_order)
@@ -152,12 +154,22 @@ def _frames_by_image(
     return frames
 
 
+def _stacks(rows: list[Row], title: int | None) -> list[str]:
+    """List the windows that are called like no file: substacks, copies, and folders of images."""
+    windows = dict.fromkeys(row.text(title).partition(":")[0] for row in rows)
+    return [window for window in windows if window and not _titled_video(window).name]
+
+
+def _on_other_folders(rows: list[Row], title: int | None, video: LabelledVideo) -> str:
+    others = listed(stack for stack in _stacks(rows, title) if stack != video.stem)
+    remedy = "if that is another recording, name each row's folder in a column video"
+    return others and f"with the rows of {others} on the images of {video.stem} ({remedy})"
+
+
 def _guess_of_frames(rows: list[Row], title: int | None, frame: int | None) -> str:
     if frame is None:
         return "all in the first frame, for want of a column Slice or Frame"
-    # A window that is called like no file holds a substack, a copy, or a folder of images.
-    windows = [row.text(title).partition(":")[0] for row in rows]
-    if stacks := listed(window for window in windows if window and not _titled_video(window).name):
+    if stacks := listed(_stacks(rows, title)):
         return f"with the slices of {stacks} taken as this video's frames (wrong if it had only some of them)"
     if names := listed(_opened_in_part(rows, title, frame)):
         return (
@@ -238,7 +250,10 @@ def _trackmate(sheet: Sheet, video: LabelledVideo) -> LabelFile:
 def _on_scaled_images(video: LabelledVideo) -> str:
     """Say that a folder's images have a scale, which people may or may not have removed."""
     images = video.frames.images if video.is_images and video.frames is not None else ()
-    if not images or not (unit := LabelledVideo(images[0]).calibration.unit):
+    unit = ""
+    with suppress(ValueError, IndexError):  # a damaged scale is none
+        unit = LabelledVideo(images[0]).calibration.unit
+    if not unit:
         return ""
     return f"although {images[0].name} has a scale (if Fiji measured in {unit}, remove it and measure again)"
 
