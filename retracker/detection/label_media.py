@@ -2,7 +2,8 @@
 
 import glob
 from collections.abc import Collection
-from pathlib import Path
+from contextlib import suppress
+from pathlib import Path, PureWindowsPath
 
 from retracker.media.extracted_frames import VIDEOS
 from retracker.media.files import open_npz
@@ -14,6 +15,7 @@ from retracker.media.folders import (
     pictures_in,
     videos_below,
 )
+from retracker.media.image import TiffPages
 from retracker.media.labels.moved import Match, SearchedFolder
 from retracker.media.labels.records import (
     Label,
@@ -95,14 +97,16 @@ class SourceMedia:
 
     def with_moved_images(self, by_video: ByVideo) -> ByVideo:
         """Give the labels whose images or packages lie below the folder the paths of these."""
-        if self.folder.root is None:
-            return by_video
         frames = [labels for of_video in by_video.values() for labels in of_video]
         first_labels = {image_file(labels[0]): labels[0] for labels in frames if image_file(labels[0])}
         nearby = {path: find_image(label, self.path) for path, label in first_labels.items()}
         matches = self.folder.files(nearby)
+        nearby |= {
+            path: None for path, file in nearby.items() if _fits_better(path, matches[path].file, file)
+        }
         taken = {file.resolve() for file in nearby.values() if file is not None}
         found = self._accepted({path: matches[path] for path in nearby if nearby[path] is None}, taken)
+        self._note_joined_folders({**nearby, **found})
 
         def moved(label: Label) -> Label:
             if (file := found.get(image_file(label))) is None:
@@ -158,6 +162,19 @@ class SourceMedia:
         if is_given_file and used and self.given.place not in used:
             own = listed(place.name for place in used)
             self._guesses[f"{self.given.path} is not used, as the labels have their own video ({own})"] = None
+
+    def _note_joined_folders(self, files: dict[str, Path | None]) -> None:
+        """Say where the images of several stored folders were all found in one."""
+        stored: dict[Path, set[str]] = {}
+        for path, file in files.items():
+            if file is not None and is_picture(file):
+                stored.setdefault(file.parent, set()).add(PureWindowsPath(path).parent.as_posix())
+        for folder, own in stored.items():
+            if len(own) > 1:
+                remedy = "if these are different recordings, name a folder above all of them with --video"
+                self._guesses[
+                    f"the images of {listed(sorted(own))} are all taken from {folder}; {remedy}"
+                ] = None
 
     def _note_unproven(self, videos: Videos, by_video: ByVideo) -> None:
         """Name the videos that are not where the labels say, unless a size or an image can prove them."""
@@ -302,7 +319,7 @@ class SourceMedia:
             return False
         if (self.path.parent / stored.path).resolve() == video.place:  # it has not moved
             return False
-        if num_shared_folders(stored.path, match.file) > num_shared_folders(stored.path, video.place):
+        if _fits_better(stored.path, match.file, video.place):
             return True
         self._guesses[f"{_called(stored)} is taken to be {_name_of(video)}, and not {match.file}"] = None
         return False
@@ -335,9 +352,17 @@ def _is_other_file(stored: StoredVideo, video: LabelledVideo) -> bool:
     return video.path.stat().st_size != stored.num_bytes
 
 
+def _fits_better(stored: str, file: Path | None, other: Path | None) -> bool:
+    """Tell whether a file has more of a stored path's folders than another has."""
+    if file is None or other is None or file.resolve() == other.resolve():
+        return False
+    return num_shared_folders(stored, file) > num_shared_folders(stored, other)
+
+
 def _is_stack(image: Path) -> bool:
-    video = LabelledVideo(image)
-    return video.is_tiff and video.frames is not None and (video.frames.declared() or 0) > 1
+    with suppress(ValueError, OSError):
+        return LabelledVideo(image).is_tiff and len(TiffPages(image, as_image=True)) > 1
+    return False
 
 
 def _stills(path: Path) -> LabelledVideo:

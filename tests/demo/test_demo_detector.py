@@ -18,7 +18,7 @@ import torch
 
 import retracker
 from retracker import learning
-from retracker.demo.detector import columns_by_animal, sorted_marks
+from retracker.demo.detector import columns_by_animal, named_by_labels, sorted_marks
 from retracker.demo.learner import Learner, labels_of
 from retracker.demo.points import TRACK, Anchor, Point
 from retracker.demo.scheme import Scheme
@@ -424,3 +424,16 @@ def test_columns_are_arranged_by_animal_and_part_whatever_their_order():
     roles = {"names": ("a_ear", "b_tail", "b_ear", "a_tail"), "individuals": tuple("abba")}
     result = retracker.TrackResult(tracks=torch.ones(1, 4, 2), visible=ones > 0, confidence=ones, **roles)
     assert columns_by_animal(result).tolist() == [[0, 3], [2, 1]]
+
+
+def test_a_swap_far_from_the_labels_does_not_rename_the_animals_of_new_tracks():
+    tracks = np.zeros((2, 300), TRACK)
+    tracks["known"], tracks["tracks"][1] = True, 50
+    right, ones = torch.tensor(tracks["tracks"].swapaxes(0, 1).copy()), torch.ones(300, 2)
+    tracks[:, 100:] = tracks[::-1, 100:]
+    names = "a_ear", "b_ear"
+    points = {n: Point(n, 0.0, (Anchor(0, 50.0 * n, 50.0 * n),), tracks[n], names[n]) for n in (0, 1)}
+    result = retracker.TrackResult(
+        tracks=right, visible=ones > 0, confidence=ones, names=names, individuals=("a", "b")
+    )
+    assert named_by_labels(result, names, points).tracks.equal(right)

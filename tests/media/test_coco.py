@@ -224,3 +224,10 @@ def test_a_moved_image_that_is_named_like_deeplabcuts_is_found(tmp_path):
     still(tmp_path / "disk/photos/img3.png", 7)
     labels = coco(tmp_path / "labels/a.json", {"img3.png": [WHOLE]})
     assert greys(read_labelled_frames([labels], tmp_path / "disk")) == [7]
+
+
+def test_another_videos_extracted_image_does_not_stand_in(tmp_path):
+    still(tmp_path / "disk/labeled-data/field/img3.png", 7)
+    labels = coco(tmp_path / "labels/a.json", {"maze/img3.png": [WHOLE]})
+    with pytest.raises(ValueError, match="is missing"):
+        read_labelled_frames([labels], tmp_path / "disk")

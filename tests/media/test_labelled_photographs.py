@@ -115,3 +115,8 @@ def test_the_table_of_one_tiff_corrects_that_of_its_folder(tmp_path):
         Image.new("L", (WIDTH, HEIGHT), n).save(folder / f"m{n}.tif")
     tables = table(tmp_path / "a.csv", OWN, "2,5,5,nose"), table(tmp_path / "m2.csv", OWN, "0,7,7,nose")
     assert [frame.points[0, 0, 0] for frame in read_labelled_frames(tables, folder).frames] == [7]
+
+
+def test_sleaps_order_holds_for_a_table_that_is_named_after_the_first_image(tmp_path):
+    points = table(tmp_path / "a.000_m10.analysis.csv", "frame_idx,x,y,node", "1,5,5,nose")
+    assert read_labels(points, photographs(tmp_path, ("m8", "m9", "m10", "m11"))).queries[0, 0] == 3

@@ -127,3 +127,8 @@ def test_stacks_are_found_in_their_folder_each_with_its_own_scale(tmp_path):
         tifffile.imwrite(folder / f"day{n}.tif", np.full((5, HEIGHT, WIDTH), n, np.uint8), **scale)
     (table := tmp_path / "a.csv").write_text("Label,X,Y,Slice,name\nday1.tif:2,5,5,2,a\nday2.tif:2,5,5,2,a\n")
     assert [frame.points[0, 0, 0] for frame in read_labelled_frames([table], folder).frames] == [5.5, 10.5]
+
+
+def test_rows_of_another_sequence_with_the_same_image_names_are_named(tmp_path):
+    remark = measured_in_images(tmp_path, "images:2.png,1,", "day2:3.png,1,").remark
+    assert "the rows of day2 on the images of images" in remark

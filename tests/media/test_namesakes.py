@@ -1,10 +1,15 @@
 """Where several videos have the name that labels state, the right one is taken or the choice is said."""
 
+import shutil
+
+import numpy as np
 import pytest
+import torch
 from label_projects import film, sleap_project
 
 from retracker import read_labels
 from retracker.detection.labels import read_labelled_frames
+from retracker.media.image import write_image
 
 
 @pytest.fixture
@@ -44,3 +49,27 @@ def test_the_choice_between_two_videos_of_a_tables_name_is_said(tmp_path):
     film(tmp_path / "a.mp4").rename(tmp_path / "a.mov")
     (table := film(tmp_path / "a.mp4").with_suffix(".csv")).write_text("t,x,y,name\n1,5,5,nose\n")
     assert "a.mov" in " ".join(read_labelled_frames([table]).remarks)
+
+
+@pytest.fixture
+def recordings(tmp_path):
+    """A project of two folders of frames, which was copied with only the first of them."""
+    io = pytest.importorskip("sleap_io")
+    skeleton, frames = io.Skeleton(["nose"]), []
+    for n in (1, 2):
+        write_image(
+            image := tmp_path / f"old/larva{n}/frames/f0.png", torch.full((3, 48, 64), n, dtype=torch.uint8)
+        )
+        instance = io.Instance.from_numpy(np.array([[5.0, 5]]), skeleton)
+        frames.append(io.LabeledFrame(io.Video([str(image)]), 0, [instance]))
+    io.save_slp(io.Labels(frames), str(tmp_path / "old/larva1/a.slp"))
+    (tmp_path / "old").rename(tmp_path / "disk")
+    return shutil.copytree(tmp_path / "disk/larva1", tmp_path / "laptop/larva1") / "a.slp"
+
+
+def test_two_recordings_whose_images_are_found_in_one_folder_are_named(recordings):
+    assert "larva2/frames are all taken from" in " ".join(read_labelled_frames([recordings]).remarks)
+
+
+def test_the_image_with_more_of_the_stored_folders_wins(recordings, tmp_path):
+    assert [one.image.max() for one in read_labelled_frames([recordings], tmp_path / "disk").frames] == [1, 2]
