@@ -101,7 +101,8 @@ def _ends_early(session: Session, result: Result) -> bool:
 def _take(session: Session, result: TrackResult, scheme: Scheme, renamed: Mapping[Role, Role]) -> None:
     names, roles = _names_and_roles(result, scheme, renamed)
     session.check_room(names)
-    result = named_by_labels(result, names, session.points)
+    if not scheme.look_alike or share_detected(session.work) == 1:  # else the labels are in any order
+        result = named_by_labels(result, names, session.points)
     entries = np.zeros((session.clip.num_frames, len(names)), TRACK)
     entries[list(frame_numbers(result))] = entries_of(result)
 
