@@ -6,9 +6,9 @@ from unicodedata import normalize
 
 from retracker.demo.scheme import Scheme
 from retracker.demo.session import Session
-from retracker.detection.label_media import tracked_video
 from retracker.media.labels.queries import Labels
 from retracker.media.labels.records import listed, stem_of
+from retracker.media.labels.tracked_video import tracked_video
 from retracker.media.labels.videos import beginnings, num_shared_folders
 
 

@@ -7,10 +7,10 @@ from hashlib import sha256
 from math import isnan
 from pathlib import Path
 
-from retracker.detection.label_media import tracked_video
 from retracker.detection.label_sources import SourceFrame
 from retracker.detection.merging import Statement
 from retracker.media.labels.records import Label, LabelledVideo, StoredVideo, counted, stem_of
+from retracker.media.labels.tracked_video import tracked_video
 from retracker.media.labels.videos import is_other_video, is_same_image
 from retracker.media.sources import FrameSource
 from retracker.media.track_files import distinct

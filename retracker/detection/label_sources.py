@@ -15,8 +15,9 @@ from retracker.data.datasets.tracks_folder import TracksFolder
 from retracker.detection.animals import check_counts
 from retracker.detection.cells import is_answer
 from retracker.detection.crops import Image
-from retracker.detection.label_media import NO_VIDEO, ByVideo, SourceMedia, Videos
+from retracker.detection.label_media import SourceMedia
 from retracker.detection.labelled_frames import LabelledFrame
+from retracker.detection.search_notes import ByVideo, Videos
 from retracker.media.folders import is_result
 from retracker.media.labels.formats import read_label_file, unknown_format
 from retracker.media.labels.formats.arrays import MAX_DENSE_FRAMES, read_arrays
@@ -25,6 +26,7 @@ from retracker.media.labels.individuals import named
 from retracker.media.labels.listed_images import inspect_listed
 from retracker.media.labels.queries import read_query_table
 from retracker.media.labels.records import (
+    NO_VIDEO,
     Edges,
     Label,
     LabelFile,
@@ -121,7 +123,7 @@ def read_source(
         by_problem.setdefault(problem, []).append(name)
     remarks = list(filter(None, [file.remark, file.on_placed if frames else ""]))
     remarks += [f"not used: {reason}" for reason in file.unreadable.values()]
-    remarks += media.remarks() + on_images + on_videos
+    remarks += media.notes.remarks() + on_images + on_videos
     remarks += [f"{problem} ({counted(names)})" for problem, names in by_problem.items()]
     if not frames and (is_alone or not empty_frames):
         refusal = f"{title_of(source) or 'the list of labels '}has no labelled frame to learn from"

@@ -58,6 +58,11 @@ class StoredVideo(NamedTuple):
     is_listed: bool = False  # its frames are image files, whose EXIF orientation was ignored
     first_size: tuple[int, int] | None = None  # of the first of these; the others may differ
 
+    @property
+    def title(self) -> str:
+        """What messages call it."""
+        return self.path or self.name
+
     @classmethod
     def of(cls, video: Any, name: str = "video") -> "StoredVideo":
         """A video as ``track`` takes it, but for an iterator. ``name`` is for one that is no file."""
@@ -208,6 +213,11 @@ class LabelledVideo:
         return normalize("NFC", self.place.name if self.is_images else self.path.stem)
 
     @property
+    def title(self) -> str:
+        """What messages call it."""
+        return str(self.path or "the video that was given")
+
+    @property
     def is_stills(self) -> bool:
         return self.in_memory is not None and self.in_memory.is_stills
 
@@ -253,6 +263,9 @@ class LabelledVideo:
                 return _calibration(tiff)
         except (ValueError, TypeError, IndexError, ZeroDivisionError, struct.error) as error:
             raise ValueError(f"{self.path}: the size of its pixels cannot be read ({error})") from error
+
+
+NO_VIDEO = LabelledVideo(None)
 
 
 def stem_of(path: str) -> str:

@@ -1,0 +1,142 @@
+"""Choosing the video of a table or a result, whose labels name none."""
+
+import glob
+from contextlib import suppress
+from pathlib import Path
+
+from retracker.detection.search_notes import ByVideo, SearchNotes
+from retracker.media.folders import (
+    is_picture,
+    is_result,
+    is_video,
+    own_pictures_in,
+    pictures_in,
+    videos_below,
+)
+from retracker.media.image import TiffPages
+from retracker.media.labels.moved import SearchedFolder
+from retracker.media.labels.records import (
+    NO_VIDEO,
+    LabelledVideo,
+    StoredVideo,
+    stem_of,
+)
+from retracker.media.labels.tracked_video import tracked_video
+from retracker.media.labels.videos import (
+    are_of_one_series,
+    beginnings,
+    is_other_video,
+    video_named,
+)
+from retracker.media.stills import Stills
+from retracker.media.track_files import is_npz
+
+
+class DefaultVideo:
+    """The choice among the video that was given, those of the source's name, and the one that was tracked."""
+
+    def __init__(
+        self, path: Path, given: LabelledVideo, folder: SearchedFolder, notes: SearchNotes, *, is_alone: bool
+    ) -> None:
+        self.path = path
+        self.folder = folder
+        self.notes = notes
+        self.is_alone = is_alone
+        given = NO_VIDEO if self._is_of_videos() else self.or_stills(given)
+        self.given = NO_VIDEO if given.frames is None else given
+        self.tracked = tracked_video(path)
+
+    def choose(self) -> tuple[LabelledVideo, bool]:
+        """Return the video, and whether users must be told of the choice."""
+        if self.given != NO_VIDEO and self.is_alone:
+            is_named_otherwise = self._is_named_otherwise(self.given.stem)
+            return self.given, is_named_otherwise or is_other_video(self.tracked, self.given)
+        beside = video_named(self.path.stem, self.path.parent) or _folder_beside(self.path)
+        beside = beside or (self.given.place and video_named(self.path.stem, self.given.place.parent))
+        if beside is not None and not is_result(beside):  # else the tracks are drawn on it
+            return self.or_stills(LabelledVideo(beside)), not self.is_alone or self._has_choice()
+        if self.tracked.path and (tracked := self.path.parent / self.tracked.path).exists():
+            return LabelledVideo(tracked), False
+
+        wanted = self.tracked if self.tracked.name else StoredVideo(self.path.stem)
+        match = self.folder.videos([wanted])[wanted]
+        if match.namesakes:
+            self.tracked = wanted
+            self.notes.doubts[wanted.title] = match.namesakes
+            return NO_VIDEO, False
+        if match.file is not None:
+            return self.or_stills(LabelledVideo(match.file)), True
+        likeliest = self._likeliest_video()
+        return likeliest, likeliest != NO_VIDEO
+
+    def or_stills(self, video: LabelledVideo) -> LabelledVideo:
+        """Take a folder whose images are no series as photographs. A result finds its images by itself."""
+        if video.path is None or not video.path.is_dir() or video.frames is not None or is_npz(self.path):
+            return video
+        has_videos = any(videos_below(video.path)) or (video.path / self.path.stem).is_dir()
+        return _stills(video.path) if own_pictures_in(video.path) and not has_videos else video
+
+    def photograph(self, by_video: ByVideo, default: LabelledVideo) -> LabelledVideo | None:
+        """Find the image that a table of one frame is named after, in the given folder or beside it."""
+        stem = stem_of(self.path.name)
+        is_given_file = self.is_alone and self.given != NO_VIDEO and not self.given.is_images
+        frames = default.frames if default.stem == stem else None
+        has_video = frames is not None and frames.declared() != 1
+        if not self.path.is_file() or self.tracked.name or is_given_file or has_video:
+            return None
+        first_labels = [labels[0] for of_video in by_video.values() for labels in of_video]
+        places = {(one.frame, one.image, one.video.path, one.video.name or stem) for one in first_labels}
+        if places != {(0, "", "", stem)}:
+            return None
+        folders = filter(None, [self.folder.root, self.path.parent])
+        files = (
+            file for folder in folders for file in sorted(folder.glob(f"{glob.escape(self.path.stem)}.*"))
+        )
+        return next(
+            (_stills(file) for file in files if is_picture(file) and file.stem == self.path.stem), None
+        )
+
+    def _is_of_videos(self) -> bool:
+        """Whether a folder was given that is no video of frames. One of videos may have their thumbnails."""
+        if self.folder.root is None:
+            return False
+        images = pictures_in(self.folder.root)
+        is_one_video = any(".ome." in image.name.lower() for image in images) or len(images) == 1
+        if images and not is_one_video and all(map(_is_stack, images)):
+            return True
+        return not images or len(images) <= len(self.folder.video_files())
+
+    def _has_choice(self) -> bool:
+        """Tell whether a folder was given, or several videos beside the source have its name."""
+        named = [one for one in self.path.parent.iterdir() if stem_of(one.name) == stem_of(self.path.name)]
+        videos = [one for one in named if is_video(one) or one.is_dir() or LabelledVideo(one).is_tiff]
+        return self.folder.root is not None or len(videos) > 1
+
+    def _likeliest_video(self) -> LabelledVideo:
+        """Guess where labels belong if no video has their name."""
+        is_of_other_video = self.given.path is not None and is_other_video(self.tracked, self.given)
+        if self.given != NO_VIDEO and not (is_of_other_video or self._is_named_otherwise(self.given.stem)):
+            return self.given
+        films = [] if self.tracked.name else self.folder.video_files()
+        if self.is_alone and len(films) == 1 and not self._is_named_otherwise(films[0].stem):
+            return LabelledVideo(films[0])
+        return NO_VIDEO
+
+    def _is_named_otherwise(self, stem: str) -> bool:
+        """Tell whether the source is named after another video of a series, as day2_fixed.csv is for day1."""
+        return any(are_of_one_series(name, stem) for name in beginnings(self.path.stem))
+
+
+def _is_stack(image: Path) -> bool:
+    with suppress(ValueError, OSError):
+        return LabelledVideo(image).is_tiff and len(TiffPages(image, as_image=True)) > 1
+    return False
+
+
+def _stills(path: Path) -> LabelledVideo:
+    return LabelledVideo(path, in_memory=Stills(path))
+
+
+def _folder_beside(source: Path) -> Path | None:
+    folder = source.parent / source.stem
+    return folder if source.is_file() and folder.is_dir() else None
