@@ -132,3 +132,23 @@ def test_stacks_are_found_in_their_folder_each_with_its_own_scale(tmp_path):
 def test_rows_of_another_sequence_with_the_same_image_names_are_named(tmp_path):
     remark = measured_in_images(tmp_path, "images:2.png,1,", "day2:3.png,1,").remark
     assert "the rows of day2 on the images of images" in remark
+
+
+def test_an_image_that_fiji_may_have_skipped_is_named(tmp_path):
+    for n, size in enumerate([(WIDTH, HEIGHT), (HEIGHT, WIDTH), (WIDTH, HEIGHT)]):
+        Image.new("RGB", size).save(tmp_path / f"f{n}.png")
+    (table := tmp_path / "a.csv").write_text("X,Y,Slice\n5,5,2\n")
+    assert "counted as slices (f1.png;" in read_label_file(table, LabelledVideo(tmp_path)).remark
+
+
+def test_fijis_label_chooses_among_videos_by_their_ending(tmp_path):
+    video = film(tmp_path / "v/a.mp4").rename(tmp_path / "v/a.avi")
+    film(tmp_path / "v/a.mp4")
+    (table := tmp_path / "Results.csv").write_text("Label,X,Y,Slice,name\na.avi:2,5,5,2,nose\n")
+    assert read_labelled_frames([table], video.parent).frames[0].video == video
+
+
+def test_a_track_of_manual_tracking_is_named_in_its_first_row(tmp_path):
+    rows = ["Track n,Slice n,X,Y,name", "1,1,5,5,nose", "1,2,6,6,", "2,1,9,9,"]
+    (table := tmp_path / "a.csv").write_text("\n".join(rows))
+    assert read_labels(table).names == ("nose", "nose", "track2")

@@ -5,12 +5,15 @@ They all take every image, by name. As a video, a folder has only one series, in
 
 import re
 from collections.abc import Callable
+from contextlib import suppress
 from math import nan
 from pathlib import Path
 from typing import Any
 
+from PIL import Image
+
 from retracker.media.folders import own_pictures_in
-from retracker.media.labels.records import LabelFile, LabelledVideo
+from retracker.media.labels.records import LabelFile, LabelledVideo, listed
 
 MAX_DIGITS = 30  # of a number in a name
 
@@ -50,3 +53,20 @@ def in_order(file: LabelFile, video: LabelledVideo, order: Order) -> LabelFile:
             f"{label.frame + 1:.0f} (if you opened only some images, name them by a pattern)"
         )
     return file._replace(labels=labels, remark=", ".join(filter(None, [guess, file.remark])))
+
+
+def in_fijis_order(file: LabelFile, video: LabelledVideo) -> LabelFile:
+    """Put Fiji's labels on their images. It skips those of another size, except in a virtual stack."""
+    file = in_order(file, video, fijis_order)
+    if video.path is None or not video.path.is_dir():
+        return file
+    sizes = {}
+    for image in sorted(own_pictures_in(video.path), key=fijis_order):
+        with suppress(OSError, ValueError, Image.DecompressionBombError), Image.open(image) as opened:
+            sizes[image.name] = opened.size
+    first = next(iter(sizes.values()), None)
+    if others := listed(name for name, size in sizes.items() if size != first):
+        remedy = "if Fiji has skipped these, move them out of the folder"
+        doubt = f"with the images of another size counted as slices ({others}; {remedy})"
+        return file._replace(remark=", ".join(filter(None, [doubt, file.remark])))
+    return file

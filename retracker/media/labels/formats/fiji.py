@@ -1,7 +1,7 @@
 """Fiji: selections (.roi, RoiSet.zip), and the tables of Measure, Manual Tracking and TrackMate."""
 
 import re
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from math import inf, isnan
 from pathlib import Path
@@ -12,7 +12,7 @@ import numpy as np
 from retracker.media.folders import is_picture, is_video
 from retracker.media.labels import PIXEL_CENTRE
 from retracker.media.labels.containers import DAMAGED, members_of, optional, starts_with
-from retracker.media.labels.image_order import fijis_order, in_order
+from retracker.media.labels.image_order import in_fijis_order
 from retracker.media.labels.individuals import parts_of
 from retracker.media.labels.records import (
     PIXEL_UNITS,
@@ -84,7 +84,7 @@ def _selections(path: Path, contents: list[bytes], video: LabelledVideo) -> Labe
             remark = "in the first frame where a selection stores none" if frame is None else remark
     file = LabelFile("Fiji", labels, remark=remark)
     is_of_stack = not remark or any(label.frame for label in labels)
-    return in_order(file, video, fijis_order) if is_of_stack else file
+    return in_fijis_order(file, video) if is_of_stack else file
 
 
 def _frame_of_selection(roi: Any, plane: int, video: LabelledVideo) -> int | None:
@@ -123,12 +123,14 @@ def _results(sheet: Sheet, video: LabelledVideo) -> LabelFile:
     guess = _on_other_folders(own, title, video) if by_image else _guess_of_frames(rows, title, frame)
     remarks = [guess, unread, _units_remark(video.calibration), _on_scaled_images(video)]
     file = LabelFile("Fiji", labels(), remark=", ".join(filter(None, remarks)))
-    return file if by_image or frame is None else in_order(file, video, fijis_order)
+    return file if by_image or frame is None else in_fijis_order(file, video)
 
 
 def _titled_video(title: str) -> StoredVideo:
     window = Path(title.partition(":")[0])  # then come the selection and the slice
-    return StoredVideo(stem_of(window.name) if is_picture(window) or is_video(window) else "")
+    if is_video(window):  # people keep the AVI for Fiji beside its original
+        return StoredVideo.at(window.name)
+    return StoredVideo(stem_of(window.name) if is_picture(window) else "")
 
 
 def _frames_by_image(
@@ -202,17 +204,34 @@ def _manual_tracking(sheet: Sheet, video: LabelledVideo) -> LabelFile:
     x, y = sheet.place("x"), sheet.place("y")
     rows = list(sheet.rows())
     videos, unread = videos_of_rows(sheet, rows)
+    names = _of_tracks(rows, track, sheet.find("name"))
+    individual = sheet.find("individual")
+    animals: Sequence[str | None] = (
+        [None] * len(rows) if individual is None else _of_tracks(rows, track, individual)
+    )
     labels = (
         Label(
-            f"track{row.number(track):g}",
+            part or f"track{row.number(track):g}",
             row.frame(frame, first=1),
             row.number(x) + PIXEL_CENTRE,
             row.number(y) + PIXEL_CENTRE,
+            animal,
             video=stated,
         )
-        for row, stated in zip(rows, videos, strict=True)
+        for row, part, animal, stated in zip(rows, parts_of(names, animals), animals, videos, strict=True)
     )
-    return in_order(LabelFile("Fiji's Manual Tracking", labels, unread), video, fijis_order)
+    return in_fijis_order(LabelFile("Fiji's Manual Tracking", labels, unread), video)
+
+
+def _of_tracks(rows: list[Row], track: int, column: int | None) -> list[str]:
+    """Read an added column, which people may fill only in the first row of each track."""
+    latest: dict[str, str] = {}
+    cells = []
+    for row in rows:
+        if row.text(column):
+            latest[row.text(track)] = row.text(column)
+        cells.append(latest.get(row.text(track), ""))
+    return cells
 
 
 def _trackmate(sheet: Sheet, video: LabelledVideo) -> LabelFile:
@@ -244,7 +263,7 @@ def _trackmate(sheet: Sheet, video: LabelledVideo) -> LabelFile:
     )
     alone = f"without the spots that are in no track ({num_alone}), " if num_alone else ""
     file = LabelFile("Fiji's TrackMate", labels(), remark=alone + _units_remark(calibration))
-    return in_order(file, video, fijis_order)
+    return in_fijis_order(file, video)
 
 
 def _on_scaled_images(video: LabelledVideo) -> str:

@@ -2,6 +2,7 @@
 
 import re
 from collections.abc import Callable, Iterable, Iterator, Sequence
+from contextlib import suppress
 from dataclasses import replace
 from math import isnan, nan
 from pathlib import Path, PureWindowsPath
@@ -57,6 +58,8 @@ def read(path: Path, _video: LabelledVideo) -> LabelFile | None:
         labels = list(_labels(stored, sleap.PredictedInstance, is_analysis=not is_project))
         empty_frames = list(_empty_frames(stored))
     except DAMAGED as error:
+        if _is_analysis_of_images(path):
+            raise ValueError(f"{path}: an analysis of image files cannot be read; give the .slp") from error
         raise ValueError(f"{path}: is a damaged file of SLEAP ({error})") from error
     edges = dict.fromkeys(edge for skeleton in stored.skeletons for edge in skeleton.edge_names)
     individuals = tuple(track.name for track in stored.tracks)
@@ -229,6 +232,12 @@ def _is_package(video: Any) -> bool:
     return name == "." or (isinstance(name, str) and name.lower().endswith(".slp"))
 
 
+def _is_analysis_of_images(path: Path) -> bool:
+    with suppress(*DAMAGED), h5py.File(path, "r") as file:
+        return bool(file["video_path"].ndim)
+    return False
+
+
 def _analysis_without_scores(path: Path) -> LabelFile:
     """The export of an early SLEAP, which sleap-io does not open."""
     with h5py.File(path, "r") as file:
@@ -287,7 +296,21 @@ def _table(sheet: Sheet, nodes_of: Callable[[Row], list[tuple[str, int, int, int
                 provenance = _provenance(*position, is_predicted=not isnan(confidence))
                 yield Label(node, row.frame(frame), *position, row.text(track), provenance, confidence, video)
 
-    return LabelFile("SLEAP", labels(), individuals=individuals)
+    doubt = _on_restart(sheet, frame, track) if path is None and number is None else ""
+    return LabelFile("SLEAP", labels(), doubt, individuals)
+
+
+def _on_restart(sheet: Sheet, frame: int, track: int | None) -> str:
+    """Say where a track's frames start again: sleap-io writes several videos into a table that names none."""
+    latest: dict[tuple[str, str], float] = {}
+    node = sheet.find("node")
+    for row in sheet.rows():
+        point = row.text(track), row.text(node)
+        if row.number(frame) < latest.get(point, 0):
+            remedy = "if it is of several, give the .slp"
+            return f"all in one video, although its frames start again in line {row.line} ({remedy})"
+        latest[point] = row.number(frame)
+    return ""
 
 
 FORMAT = LabelFormat(
