@@ -15,6 +15,7 @@ from retracker.media.folders import is_result, pictures_named
 from retracker.media.labels.formats.project import is_project, videos_with_edited_tracks
 from retracker.media.labels.reading import labels_by_video
 from retracker.media.labels.records import Label, LabelledVideo, StoredVideo, listed
+from retracker.media.labels.tracked_video import tracked_video
 from retracker.media.labels.videos import find_video, labels_of_video, namesakes, video_named
 from retracker.media.track_files import holds_tracks, read_track_file
 from retracker.media.tracked_images import find_images, image_name
@@ -38,6 +39,11 @@ def corrected_videos(path: Path | None, videos: Sequence[Video]) -> frozenset[Vi
         say(f"{path} corrects none of these videos")
     elif len(chosen) < len(videos):
         say(f"{path} corrects only {_listed(chosen)}")
+    tracked = tracked_video(path)
+    if others := [video for video in chosen if tracked.is_other_file(Path(video.where))]:
+        say(
+            f"{path}: was tracked in another file than {_listed(others)}; check that it is the same recording"
+        )
     return frozenset(chosen)
 
 
@@ -75,7 +81,7 @@ def _of_result(path: Path, videos: Sequence[Video]) -> list[Video]:
     result = read_track_file(path)
     if result.checksums is not None:
         return _with_images(path, result, own or videos)
-    if own:
+    if own := _of_tracked_size(path, Path(place), videos) or own:
         return own
     stored = StoredVideo.at(max(source, typed, key=len))
     if (
@@ -100,6 +106,17 @@ def _of_result(path: Path, videos: Sequence[Video]) -> list[Video]:
     video = videos[0] if len(videos) == 1 else _by_name(path, videos)
     say(f"{path}: does not say which video it is of, and is taken to be of {_listed([video])}")
     return [video]
+
+
+def _of_tracked_size(path: Path, place: Path, videos: Sequence[Video]) -> list[Video]:
+    """Find a result's video if another file has its place, as after the result or the video was moved."""
+    tracked = tracked_video(path)
+    if not tracked.is_other_file(place):
+        return []
+    named = [video for video in videos if namesakes([tracked], _labelled(video))]
+    files = [video for video in named if os.path.isfile(video.where)]
+    fitting = [video for video in files if not tracked.is_other_file(Path(video.where))]
+    return [_likest(path, tracked, fitting)] if fitting else []
 
 
 def _with_images(path: Path, result: VideoTracks, videos: Sequence[Video]) -> list[Video]:

@@ -36,8 +36,17 @@ def corrected(
         )
     if source.is_stills:  # a frame's number means another image once the folder has changed
         frames = sorted(set(queries[:, 0].long().tolist()) & set(range(len(source.images))))
+        _refuse_other_image(path, frames, source.images)
         say(f"{path} corrects {listed(f'{source.images[t].name} (frame {t})' for t in frames)}")
     return detector, labels.predicted
+
+
+def _refuse_other_image(path: Path, frames: list[int], images: Sequence[Path]) -> None:
+    """A table that was made on one photograph has its points in frame 0, whichever that photograph is."""
+    named = [t for t, image in enumerate(images) if image.stem == path.stem]
+    if frames == [0] and named and 0 not in named:
+        problem = f"is named after {images[named[0]].name}, but would correct {images[0].name}"
+        raise ValueError(f"{path}: {problem}; give its points as a table t,x,y,name with t = {named[0]}")
 
 
 def _repeated(labels: Labels, names: Sequence[str], detector: Detector) -> list[str]:

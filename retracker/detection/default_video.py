@@ -14,20 +14,10 @@ from retracker.media.folders import (
     videos_below,
 )
 from retracker.media.image import TiffPages
-from retracker.media.labels.moved import SearchedFolder
-from retracker.media.labels.records import (
-    NO_VIDEO,
-    LabelledVideo,
-    StoredVideo,
-    stem_of,
-)
-from retracker.media.labels.tracked_video import tracked_video
-from retracker.media.labels.videos import (
-    are_of_one_series,
-    beginnings,
-    is_other_video,
-    video_named,
-)
+from retracker.media.labels.moved import Match, SearchedFolder
+from retracker.media.labels.records import NO_VIDEO, LabelledVideo, StoredVideo, stem_of
+from retracker.media.labels.tracked_video import tracked_files, tracked_video
+from retracker.media.labels.videos import are_of_one_series, beginnings, is_other_video, video_named
 from retracker.media.stills import Stills
 from retracker.media.track_files import is_npz
 
@@ -51,21 +41,18 @@ class DefaultVideo:
         if self.given != NO_VIDEO and self.is_alone:
             is_named_otherwise = self._is_named_otherwise(self.given.stem)
             return self.given, is_named_otherwise or is_other_video(self.tracked, self.given)
-        beside = video_named(self.path.stem, self.path.parent) or _folder_beside(self.path)
-        beside = beside or (self.given.place and video_named(self.path.stem, self.given.place.parent))
-        if beside is not None and not is_result(beside):  # else the tracks are drawn on it
-            return self.or_stills(LabelledVideo(beside)), not self.is_alone or self._has_choice()
-        if self.tracked.path and (tracked := self.path.parent / self.tracked.path).exists():
-            return LabelledVideo(tracked), False
-
         wanted = self.tracked if self.tracked.name else StoredVideo(self.path.stem)
-        match = self.folder.videos([wanted])[wanted]
+        match = self._below_folder(wanted)
+        beside = self._beside()
+        tracked = tracked_files(self.path)
+        if files := list(filter(None, [beside, *tracked, match.file])):
+            file = self._best(files, match)
+            is_plain = file in tracked or (file == beside and self.is_alone and not self._has_choice())
+            return self.or_stills(LabelledVideo(file)), not is_plain
         if match.namesakes:
             self.tracked = wanted
             self.notes.doubts[wanted.title] = match.namesakes
             return NO_VIDEO, False
-        if match.file is not None:
-            return self.or_stills(LabelledVideo(match.file)), True
         likeliest = self._likeliest_video()
         return likeliest, likeliest != NO_VIDEO
 
@@ -95,6 +82,30 @@ class DefaultVideo:
         return next(
             (_stills(file) for file in files if is_picture(file) and file.stem == self.path.stem), None
         )
+
+    def _below_folder(self, wanted: StoredVideo) -> Match:
+        """Search for the very file, or else for one that was encoded again."""
+        [match] = self.folder.videos([wanted._replace(num_bytes=None)]).values()
+        if match.file is not None and not wanted.is_other_file(match.file):
+            return match
+        [exact] = self.folder.videos([wanted]).values()
+        return exact if exact.file is not None and not wanted.is_other_file(exact.file) else match
+
+    def _beside(self) -> Path | None:
+        """Find the video of the source's name, beside it or beside the given one."""
+        beside = video_named(self.path.stem, self.path.parent) or _folder_beside(self.path)
+        beside = beside or (self.given.place and video_named(self.path.stem, self.given.place.parent))
+        return None if beside is None or is_result(beside) else beside  # that has the tracks drawn on it
+
+    def _best(self, files: list[Path], match: Match) -> Path:
+        """Prefer a file of the tracked size, then one below a folder that is given for this source alone."""
+        fitting = [file for file in files if not self.tracked.is_other_file(file)] or files
+        best = max(fitting, key=lambda file: self.is_alone and self.folder.holds(file))
+        rivals = [file for file in match.namesakes if not self.tracked.is_other_file(file)]
+        for other in fitting + rivals:
+            if not (self.folder.holds(best) and self.folder.holds(other)):
+                self.notes.add_choice(best, other)
+        return best
 
     def _is_of_videos(self) -> bool:
         """Whether a folder was given that is no video of frames. One of videos may have their thumbnails."""

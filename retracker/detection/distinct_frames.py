@@ -3,7 +3,6 @@
 import os
 from collections import Counter
 from dataclasses import replace
-from hashlib import sha256
 from math import isnan
 from pathlib import Path
 
@@ -11,16 +10,16 @@ from retracker.detection.label_sources import SourceFrame
 from retracker.detection.merging import Statement
 from retracker.media.labels.records import Label, LabelledVideo, StoredVideo, counted, stem_of
 from retracker.media.labels.tracked_video import tracked_video
-from retracker.media.labels.videos import is_other_video, is_same_image
+from retracker.media.labels.videos import fingerprint, is_other_video, is_same_image
 from retracker.media.sources import FrameSource
 from retracker.media.track_files import distinct
 
-COMPARED_BYTES = 2**22  # at the start of two videos of one size
 SHIFTED = "positions are converted between the whole frame and the crop that a project has labelled"
 UNMATCHED = (
     "does not correct frames for which an earlier source has another image under the same video's name and "
     "number; both are learnt, so make any corrections in that source"
 )
+TWICE = "has frames that earlier sources give both as an image and in its video; give it first to join them"
 
 
 class DistinctFrames:
@@ -101,6 +100,9 @@ class DistinctFrames:
         index = self._by_content[frame.content]
         if index == len(self.frames) and any(_may_be_meant(self.frames[n], frame) for n in earlier):
             self._note(source, UNMATCHED, frame)
+        others = (self.frames[n].bare for n in earlier if n != index)
+        if frame.bare.video and any(not one.video and one.checksum == frame.image_checksum for one in others):
+            self._note(source, TWICE, frame)
         for alias in aliases:
             self._by_alias.setdefault(alias, (index, source))
         return index
@@ -154,9 +156,7 @@ def _with_copies_as_one(frames: list[SourceFrame]) -> list[SourceFrame]:
     videos = {one.bare.recording: video for one in frames if (video := _video_of(one))}
     for recording, video in videos.items():
         if isinstance(video, Path) and video.is_file():
-            with video.open("rb") as file:
-                content = video.stat().st_size, sha256(file.read(COMPARED_BYTES)).digest()
-            original[recording] = first.setdefault(content, recording)
+            original[recording] = first.setdefault(fingerprint(video), recording)
     return [
         one._replace(bare=replace(one.bare, recording=original.get(one.bare.recording, one.bare.recording)))
         for one in frames

@@ -18,6 +18,7 @@ from retracker.media.labels.records import (
     other_length,
 )
 from retracker.media.labels.videos import (
+    are_copies,
     are_of_one_series,
     find_image,
     find_video,
@@ -66,7 +67,7 @@ class SourceMedia:
             elif self._is_guessed and not stored.name and videos[stored] is self.default:
                 origin = f" (they were made on {self._tracked.path})" if self._tracked.path else ""
                 self.notes.add(f"its labels are taken to be of {self.default.title}{origin}")
-        self._note_surprises(videos)
+        self._note_surprises(videos, file.program)
         self.notes.add_unproven(videos, by_video)
         return videos
 
@@ -76,9 +77,11 @@ class SourceMedia:
         first_labels = {image_file(labels[0]): labels[0] for labels in frames if image_file(labels[0])}
         nearby = {path: find_image(label, self.path) for path, label in first_labels.items()}
         matches = self.folder.files(nearby)
-        nearby |= {
-            path: None for path, file in nearby.items() if _fits_better(path, matches[path].file, file)
-        }
+        # The folder may also be meant for the videos from which the images were extracted.
+        is_meant = all(nearby.values()) and all(one.is_stills or one.is_listed for one in by_video)
+        for path, file in nearby.items():
+            if file is not None and self._gives_way(path, file, matches[path], is_meant=is_meant):
+                nearby[path] = None
         taken = {file.resolve() for file in nearby.values() if file is not None}
         found = self._accepted({path: matches[path] for path in nearby if nearby[path] is None}, taken)
         self.notes.add_joined_folders({**nearby, **found})
@@ -104,17 +107,20 @@ class SourceMedia:
         self.notes.add_missing(list(filter(None, names)))
         return True
 
-    def _note_surprises(self, videos: Videos) -> None:
+    def _note_surprises(self, videos: Videos, program: str) -> None:
         """Note videos of another length or with a rival, and a given file that others were preferred to."""
         used = [video.place for video in videos.values() if video.place]
-        lengths = (other_length(*pair) or uneven_rate(*pair) for pair in videos.items())
+        lengths = (other_length(*pair) or uneven_rate(program, *pair) for pair in videos.items())
         self.notes.add(*lengths)
         for stored, video in videos.items():
             if video.is_stills and video.is_images and not stored.name:
                 order = "photographs, as they are no single series; t counts them by name, capitals first"
                 self.notes.add(f"the images in {video.path} are taken as {order}")
-            if (rival := self._rival(stored, video)) and rival.resolve() not in used:
-                self.notes.add(f"its labels go to {video.path}, and not {rival}, which differs")
+            if video.path and self._tracked.is_other_file(video.path):
+                remedy = "if it is another recording, name the folder of the right one with --video"
+                self.notes.add(f"{video.path} is used, but is not the file that was tracked; {remedy}")
+            if video.path and (rival := self._rival(stored, video)) and rival.resolve() not in used:
+                self.notes.add_choice(video.path, rival)
         is_given_file = self.is_alone and self.given.place and not self.given.is_images
         if is_given_file and used and self.given.place not in used:
             own = listed(place.name for place in used)
@@ -122,11 +128,10 @@ class SourceMedia:
 
     def _rival(self, stored: StoredVideo, video: LabelledVideo) -> Path | None:
         """Find another file of a video's name that has moved with the labels, while its path was reused."""
-        if not stored.num_frames or video.place is None or video is self.given or video.is_images:
+        if not (stored.num_frames or stored.is_listed) or video.place is None or video is self.given:
             return None
         near = (folder / video.place.name for folder in (self.path.parent, self.path.parent / VIDEOS))
-        num_bytes = video.place.stat().st_size
-        return next((file for file in near if file.is_file() and file.stat().st_size != num_bytes), None)
+        return next((file for file in near if file.exists() and not are_copies(file, video.place)), None)
 
     def _video_nearby(self, stored: StoredVideo, by_video: ByVideo, file: LabelFile) -> LabelledVideo:
         """A video that the source holds, that was given, or that lies where the source says or near it."""
@@ -153,10 +158,16 @@ class SourceMedia:
 
     def _moved_videos(self, nearby: Videos) -> Videos:
         """Find those videos below the folder that are not near the source, or only as a namesake."""
-        differing = [stored for stored, video in nearby.items() if _is_other_file(stored, video)]
+        differing = [stored for stored, video in nearby.items() if stored.is_other_file(video.path)]
         lost = [stored for stored, video in nearby.items() if video == NO_VIDEO] + differing
         matches = self.folder.videos(nearby)
-        lost += [one for one in nearby if one not in lost and self._gives_way(one, nearby[one], matches[one])]
+        is_meant = not lost
+        for stored, video in nearby.items():
+            is_settled = stored.num_bytes is not None or video is self.given
+            if video.path is None or is_settled:
+                continue
+            if self._gives_way(stored.path, video.path, matches[stored], is_meant=is_meant):
+                lost.append(stored)
         taken = {video.place for video in nearby.values()}
         found = self._accepted({stored.title: matches[stored] for stored in lost}, taken)
         for stored in differing:
@@ -165,15 +176,23 @@ class SourceMedia:
                 self.notes.add(f"{problem}; if videos were renamed, first open their folder in the app")
         return {stored: LabelledVideo(found[stored.title]) for stored in lost if stored.title in found}
 
-    def _gives_way(self, stored: StoredVideo, video: LabelledVideo, match: Match) -> bool:
-        """Tell whether a namesake below the folder fits the stored path better; else name the choice."""
-        if video.place is None or match.file is None or match.file.resolve() == video.place:
+    def _gives_way(self, stored: str, file: Path, match: Match, *, is_meant: bool) -> bool:
+        """Tell whether a namesake below the folder is taken instead of a file; else name the choice.
+
+        It is if it fits the stored path better, or if the folder can have been given for nothing else.
+        """
+        is_outside = not self.folder.holds(file)
+        if match.file is None:
+            if is_outside and match.namesakes:
+                self.notes.add_choice(file, match.namesakes[0])
             return False
-        if (self.path.parent / stored.path).resolve() == video.place:  # it has not moved
+        if match.file.resolve() == file.resolve():
             return False
-        if _fits_better(stored.path, match.file, video.place):
+        has_moved = (self.path.parent / stored).resolve() != file.resolve()
+        fits_better = has_moved and num_shared_folders(stored, match.file) > num_shared_folders(stored, file)
+        if fits_better or (is_meant and self.is_alone and is_outside):
             return True
-        self.notes.add(f"{stored.title} is taken to be {video.title}, and not {match.file}")
+        self.notes.add_choice(file, match.file)
         return False
 
     def _may_be_renamed(self, stored: StoredVideo) -> bool:
@@ -195,17 +214,3 @@ class SourceMedia:
             pairs = [f"{name} is {file}" for name, file in found.items()]
             self.notes.add(f"found by name below {self.folder.root}: {listed(pairs)}")
         return found
-
-
-def _is_other_file(stored: StoredVideo, video: LabelledVideo) -> bool:
-    """Whether the source knows the size of its video's file, and this one has another."""
-    if stored.num_bytes is None or video.path is None or not video.path.is_file():
-        return False
-    return video.path.stat().st_size != stored.num_bytes
-
-
-def _fits_better(stored: str, file: Path | None, other: Path | None) -> bool:
-    """Tell whether a file has more of a stored path's folders than another has."""
-    if file is None or other is None or file.resolve() == other.resolve():
-        return False
-    return num_shared_folders(stored, file) > num_shared_folders(stored, other)

@@ -1,6 +1,5 @@
 """Reading one source of labels: the frames that people labelled, each with its image and its video."""
 
-import os
 from collections.abc import Sequence
 from dataclasses import replace
 from functools import partial
@@ -181,7 +180,7 @@ def _read_frames(
             usable[stored, n] = frame._replace(
                 bare=bare,
                 image_checksum=b"" if own is None else _checksum(own),
-                file=_file_of(labels[0], video),
+                file=_file_of(labels[0], video, media.path),
             )
 
     # A video that was cut or resized after the labelling cannot stand in for an image.
@@ -194,11 +193,11 @@ def _read_frames(
     return frames, [problems[place] for place in places if place in problems]
 
 
-def _file_of(label: Label, video: LabelledVideo) -> Path | None:
+def _file_of(label: Label, video: LabelledVideo, source: Path) -> Path | None:
     """Find the image file that a label names, or that is its frame."""
     if label.image:
-        is_found = os.path.isabs(label.image) and os.path.isfile(label.image) and not label.video.dataset
-        return Path(label.image).resolve() if is_found else None
+        file = None if label.video.dataset else find_image(label, source)
+        return file and file.resolve()
     images = () if video.frames is None else video.frames.images
     return images[int(label.frame)].resolve() if 0 <= label.frame < len(images) else None
 

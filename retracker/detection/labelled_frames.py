@@ -72,6 +72,7 @@ class SourceCount(NamedTuple):
     name: str
     num_frames: int
     num_shared: int  # of these, with earlier sources
+    files: tuple[Path, ...]  # the videos and images from which they were read
 
 
 @dataclass(frozen=True, kw_only=True)

@@ -24,7 +24,7 @@ from retracker.detection.merging import Frame, merged
 from retracker.media.labels.formats.deeplabcut import CONFIG
 from retracker.media.labels.formats.project import project_file
 from retracker.media.labels.individuals import NO_ANIMAL
-from retracker.media.labels.naming import NOTHING, Known, folded, identified
+from retracker.media.labels.naming import NOTHING, Known, folded, identified, repeated_bodies
 from retracker.media.labels.records import Edges, Label, LabelledVideo, StoredVideo, counted, listed
 from retracker.media.sources import open_frames
 from retracker.results.tracked_frames import Progress, silently
@@ -79,7 +79,8 @@ def read_labelled_frames(
         remarks += [f"{title_of(source)}{remark}." for remark in read.remarks]
         if isinstance(source, Path) or len(sources) > 1:
             name = str(source) if isinstance(source, Path) else IN_MEMORY
-            counts.append(SourceCount(name, len(indices), sum(index < num_earlier for index in indices)))
+            num_shared = sum(index < num_earlier for index in indices)
+            counts.append(SourceCount(name, len(indices), num_shared, _files_of(read.frames)))
     if not frames.frames:
         found = "frames without an animal" if empty_frames else "results without corrections"
         raise ValueError(f"the labels have no labelled frame to learn from, only {found}")
@@ -88,6 +89,11 @@ def read_labelled_frames(
     labels = _with_landmarks(frames, known, landmarks, may_guess=may_guess)
     labels = replace(labels, remarks=(*remarks, *labels.remarks), sources=tuple(counts))
     return _with_edges(labels, edges).with_empty_frames(empty_frames)
+
+
+def _files_of(frames: Sequence[SourceFrame]) -> tuple[Path, ...]:
+    files = (frame.bare.video or frame.file for frame in frames)
+    return tuple(dict.fromkeys(file for file in files if isinstance(file, Path)))
 
 
 def _unread_work(sources: Sequence[Path]) -> list[str]:
@@ -144,6 +150,11 @@ def _with_landmarks(
             f"These groups of points move independently, but are learnt as one body: "
             f"{listed(f'({listed(group)})' for group in groups)}. If they are several animals, give each "
             "label its individual; name points of no animal as landmarks (--landmarks)."
+        )
+    if len(labels.individuals) == 1 and (words := repeated_bodies(labels.parts)):
+        return labels.with_remarks(
+            f"Every part is named once for each of {listed(words)}, but all are learnt as one body. If these "
+            "are several animals, give each label its individual."
         )
     return labels
 

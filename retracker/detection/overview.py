@@ -1,5 +1,6 @@
 """What ``learn`` has understood, in words and as a sheet of labelled frames, before it spends minutes."""
 
+import os
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from pathlib import Path
@@ -21,6 +22,7 @@ from retracker.visualize.drawing import WHITE, Layer, hues, text, to_image
 from retracker.visualize.panels import picture_sheet
 
 MAX_NAMED = 40  # parts, animals or sources in a line
+MAX_FOLDERS = 10  # that are named for one source
 MAX_TILES = 12
 TILE_SIZE = 300, 400  # height and width of a frame on the sheet; its crop gets a square beside it
 RADIUS_PX = 3.0
@@ -62,7 +64,8 @@ def lines_of(lessons: Sequence[Lesson]) -> tuple[str, ...]:
     lines.append(
         f"{_counted(len(frames), 'labelled frame')} of {videos}; {with_video} have their video at hand"
     )
-    lines += [_of_source(source, is_first=n == 0) for n, source in enumerate(labels.sources[:MAX_NAMED])]
+    for n, source in enumerate(labels.sources[:MAX_NAMED]):
+        lines += [_of_source(source, is_first=n == 0), *_of_files(source.files)]
     if more := labels.sources[MAX_NAMED:]:
         lines.append(f"{sum(source.num_frames for source in more)} frames from {len(more)} further sources")
     if labels.empty_frames:
@@ -100,6 +103,17 @@ def _of_source(source: SourceCount, *, is_first: bool) -> str:
     """Count a source's frames. That none is an earlier one shows a correction that has missed its frame."""
     line = f"{_counted(source.num_frames, 'frame')} from {source.name}"
     return line if is_first else f"{line}, of which earlier sources have {source.num_shared or 'none'}"
+
+
+def _of_files(files: Sequence[Path]) -> list[str]:
+    """Say where a source's frames were read, folder by folder, so that a wrong namesake shows."""
+    by_folder: dict[Path, list[str]] = {}
+    for file in map(Path, map(os.path.abspath, files)):
+        by_folder.setdefault(file.parent, []).append(file.name)
+    lines = [f"  in {folder}: {listed(names)}" for folder, names in by_folder.items()]
+    if len(lines) > MAX_FOLDERS:
+        return [*lines[:MAX_FOLDERS], f"  and in {_counted(len(lines) - MAX_FOLDERS, 'further folder')}"]
+    return lines
 
 
 def _line(noun: str, names: Sequence[str], counts: Int[np.ndarray, " N"]) -> str:

@@ -1,19 +1,11 @@
 """What users are told of the search for the videos and images of their labels."""
 
+import os
 from pathlib import Path, PureWindowsPath
 
-from retracker.media.folders import (
-    is_picture,
-)
-from retracker.media.labels.records import (
-    Label,
-    LabelledVideo,
-    StoredVideo,
-    listed,
-)
-from retracker.media.labels.videos import (
-    find_image,
-)
+from retracker.media.folders import is_picture
+from retracker.media.labels.records import MAX_LISTED, Label, LabelledVideo, StoredVideo, listed
+from retracker.media.labels.videos import are_copies, find_image
 
 MAX_MISSING = 50  # files that a message names
 
@@ -31,12 +23,18 @@ class SearchNotes:
         self.is_alone = is_alone
         self.doubts: dict[str, tuple[Path, ...]] = {}  # the namesakes of files that were not found
         self._guesses: dict[str, None] = {}
+        self._choices: dict[str, None] = {}
         self._missing: dict[str, None] = {}
         self._lacks_own_video = False
 
     def add(self, *guesses: str) -> None:
         """Note each guess once, unless it is empty."""
         self._guesses |= dict.fromkeys(filter(None, guesses))
+
+    def add_choice(self, taken: Path, other: Path) -> None:
+        """Note that a file was preferred to its namesake, unless that is a copy."""
+        if not are_copies(taken, other):
+            self._choices[f"{os.path.abspath(taken)}, and not {os.path.abspath(other)}"] = None
 
     def add_missing(self, names: list[str]) -> None:
         """Note the files that a frame lacks. There are none if its labels name no video."""
@@ -46,6 +44,11 @@ class SearchNotes:
     def remarks(self) -> list[str]:
         """Say what was guessed, and which files are missing."""
         remarks = list(self._guesses)
+        if self._choices:
+            remedy = (
+                "if the other was labelled, move the former away and name the other's folder with --video"
+            )
+            remarks.append(f"its labels go to {_each(list(self._choices), MAX_LISTED)}; {remedy}")
         if self._lacks_own_video:
             remedy = "name that file with --video" if self.is_alone else "give both the same name"
             remedy += "" if self.is_alone else ", in one folder or with the video's folder as --video"
@@ -86,6 +89,6 @@ class SearchNotes:
             self.add(_each(pairs))
 
 
-def _each(names: list[str]) -> str:
-    further = f"; and {len(names) - MAX_MISSING} more" if len(names) > MAX_MISSING else ""
-    return "; ".join(names[:MAX_MISSING]) + further
+def _each(names: list[str], limit: int = MAX_MISSING) -> str:
+    further = f"; and {len(names) - limit} more" if len(names) > limit else ""
+    return "; ".join(names[:limit]) + further

@@ -40,6 +40,7 @@ def write_tracks_npz(path: Path, result: VideoTracks, video: str) -> None:
     arrays = {name: getattr(result, name) for name in names} | {"edges": result.edges or None}
     arrays["parts"] = _with_parts(result).parts
     arrays |= image_arrays(result, Path(path))
+    arrays["video_bytes"] = os.path.getsize(video) if os.path.isfile(video) else None
     source = seen_from(Path(path).parent, video) if os.path.exists(video) or "*" in video else None
     write_npz(path, version=VERSION, video=video, source=source, reason=reason, **arrays)
 

@@ -4,6 +4,7 @@ from pathlib import Path
 
 import numpy as np
 import pytest
+import torch
 
 import retracker
 from retracker import Label, StoredVideo, learning
@@ -232,3 +233,21 @@ def test_the_sheet_says_why_a_frame_has_no_crop(tmp_path, monkeypatch):
 def test_zeros_in_place_of_missing_labels_are_named(tmp_path):
     labels = labels_of(lambda t: mouse(t) | ({} if t % 2 else {"leftear": 0j, "rightear": 0j}))
     assert "lie in the first pixel (10: leftear" in planned(labels, tmp_path)[1]
+
+
+def test_the_overview_says_where_a_sources_frames_were_read(tmp_path):
+    write_video(tmp_path / "a.mp4", torch.from_numpy(np.array(IMAGES)).permute(0, 3, 1, 2), fps=8)
+    rows = [f"{one.frame},{one.x},{one.y},{one.part}" for one in labels_of(mouse)]
+    (tmp_path / "a.csv").write_text("\n".join(["t,x,y,name", *rows]))
+    assert f"  in {tmp_path}: a.mp4" in planned(tmp_path / "a.csv", tmp_path)[0].lines
+
+
+@pytest.mark.parametrize(
+    ("patterns", "is_said"),
+    [(["black_{}", "white_{}"], True), (["{}_1", "{}_2"], True), (["left_{}", "right_{}"], False)],
+)
+def test_a_body_that_is_named_twice_may_be_two_animals(patterns, is_said):
+    def pair(t):
+        return {one.format(part): z + 9 * n for n, one in enumerate(patterns) for part, z in mouse(t).items()}
+
+    assert ("named once for each" in " ".join(read_labelled_frames([labels_of(pair)]).remarks)) == is_said

@@ -74,17 +74,18 @@ def test_the_choice_between_a_moved_video_and_a_namesake_nearby_is_said(tmp_path
     assert words in " ".join(read_labelled_frames([project], tmp_path / "archive").remarks)
 
 
-def test_a_linked_video_that_has_not_moved_gives_way_to_no_namesake(tmp_path):
+def test_among_sources_a_linked_video_that_has_not_moved_gives_way_to_no_namesake(tmp_path):
     (link := tmp_path / "videos/top.mp4").parent.mkdir()
     link.symlink_to(film(tmp_path / "raw/top.mp4"))
     project = sleap_project(tmp_path / "a.slp", [(link, 1, [(None, (5, 5), (9, 9))])])
     film(tmp_path / "other/videos/top.mp4", 36)
-    assert read_labelled_frames([project], tmp_path / "other").frames[0].video.samefile(link)
+    assert read_labelled_frames([project, project], tmp_path / "other").frames[0].video.samefile(link)
 
 
 @pytest.mark.parametrize("num_dropped", [0, 6])
 @pytest.mark.parametrize(("name", "codec"), [("a.mp4", "libx264"), ("a.avi", "mpeg4")])
-def test_dropped_frames_in_a_video_of_sleap_are_named(tmp_path, num_dropped, name, codec):
+@pytest.mark.parametrize("program", ["SLEAP", "napari"])
+def test_dropped_frames_are_named_if_the_program_seeks_by_time(tmp_path, program, num_dropped, name, codec):
     with av.open(video := tmp_path / name, "w") as container:
         stream = container.add_stream(codec, rate=8, width=WIDTH, height=HEIGHT)
         for t in range(20):
@@ -93,6 +94,8 @@ def test_dropped_frames_in_a_video_of_sleap_are_named(tmp_path, num_dropped, nam
             container.mux(stream.encode(frame))
         container.mux(stream.encode())
     project = sleap_project(tmp_path / "a.slp", [(video, 1, [(None, (5, 5), (9, 9))])])
+    if program == "napari":
+        (project := tmp_path / "a.csv").write_text("axis-0,axis-1,axis-2,name\n1,5,5,nose\n")
     assert ("uneven frame rate" in " ".join(read_labelled_frames([project]).remarks)) == bool(num_dropped)
 
 

@@ -7,6 +7,7 @@ from label_projects import centre, deeplabcut, film, page_project, sleap_project
 
 from retracker import read_labels
 from retracker.detection.labels import read_labelled_frames
+from retracker.media.image import write_image
 from retracker.media.video import read_frames, write_video
 
 CROP = 8, 56, 4, 40
@@ -164,3 +165,13 @@ def test_a_table_of_a_projects_extracted_images_corrects_their_frames(tmp_path, 
     (fixes := tmp_path / name).write_text(f"t,x,y,name\n{t},35,13,nose\n")
     frames = read_labelled_frames([tmp_path, fixes], tmp_path / "labeled-data/a").frames
     assert [(frame.frame, frame.points[0, 0, 0]) for frame in frames] == [(1, 18), (3, 35)]
+
+
+def test_a_frame_that_only_a_later_source_shows_to_be_doubled_is_named(tmp_path):
+    video = deeplabcut(tmp_path / "project", "a", [1])
+    image = tmp_path / "project/labeled-data/a/img001.png"
+    write_image(image, read_frames(video, [1])[0].clamp(min=33))  # as another decoder gives it
+    shutil.copy(image, tmp_path / "photo.png")
+    of_image = table(tmp_path / "photo.csv", "0,20,14,nose")
+    of_video = table(video.with_suffix(".csv"), "1,20,14,nose")
+    assert "give it first" in said(of_image, of_video, tmp_path / "project")

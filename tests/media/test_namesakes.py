@@ -73,3 +73,9 @@ def test_two_recordings_whose_images_are_found_in_one_folder_are_named(recording
 
 def test_the_image_with_more_of_the_stored_folders_wins(recordings, tmp_path):
     assert [one.image.max() for one in read_labelled_frames([recordings], tmp_path / "disk").frames] == [1, 2]
+
+
+def test_images_in_the_given_folder_are_preferred_to_those_at_their_former_path(recordings, tmp_path):
+    for n in (1, 2):
+        write_image(tmp_path / f"old/larva{n}/frames/f0.png", torch.full((3, 48, 64), 9, dtype=torch.uint8))
+    assert [one.image.max() for one in read_labelled_frames([recordings], tmp_path / "disk").frames] == [1, 2]

@@ -39,6 +39,12 @@ class SearchedFolder:
         """Find images or packages by their paths on another machine."""
         return _matched({path: self._files_like(path) for path in wanted}, str)
 
+    def holds(self, path: Path) -> bool:
+        """Tell whether a path lies below this folder."""
+        return self.root is not None and Path(os.path.abspath(path)).is_relative_to(
+            os.path.abspath(self.root)
+        )
+
     def video_files(self) -> list[Path]:
         """All video files but those on which tracks are drawn."""
         paths = (path for namesakes in self._by_stem.values() for path in namesakes)

@@ -14,6 +14,7 @@ from retracker.media.labels.records import Label, listed
 
 SEPARATOR = re.compile(f"[{SEPARATORS}]")
 NUMBERED = re.compile(rf"((\D*)\d+)[{SEPARATORS}](.+)")  # mouse1_nose: the animal, its kind and the part
+SIDES = frozenset({"left", "right", "l", "r"})
 FURTHER = "animal"  # the kind of the animals that a detector numbers itself
 
 Point = tuple[str, str]  # an individual and a part
@@ -145,6 +146,24 @@ def numbered_animals(names: Collection[str]) -> dict[str, Point]:
     if has_other_parts or 2 * len(shared) < len(all_parts):
         return {}
     return {match[0]: (match[1], match[3]) for match in matches}
+
+
+def repeated_bodies(parts: Sequence[str]) -> list[str]:
+    """Find the words that all parts begin or end with, if each has the same body: black_nose, white_nose."""
+    words = [SEPARATOR.split(part) for part in parts]
+    for ordered in (words, [own[::-1] for own in words]):
+        bodies: dict[str, set[str]] = {}
+        for word, *rest in ordered:
+            bodies.setdefault(word, set()).add("_".join(rest))
+        first, *others = bodies.values()
+        are_alike = len(first) > len(others) > 0 and all(body == first for body in others)
+        if (
+            are_alike
+            and SIDES.isdisjoint(map(folded, [*bodies, *first]))
+            and not any(map(str.isdecimal, first))
+        ):
+            return list(bodies)
+    return []
 
 
 def _split(

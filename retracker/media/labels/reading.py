@@ -106,7 +106,9 @@ def find_labels(
     labels, skipped = _in_window(labels, window, file)
 
     kind = "first confident predictions" if are_predictions else "labels"
-    cut = other_length(labels[0].video, labelled) or uneven_rate(labels[0].video, labelled)
+    cut = other_length(labels[0].video, labelled) or uneven_rate(
+        usable.file.program, labels[0].video, labelled
+    )
     turned = doubt_on_turning(usable.file.program, {label.frame for label in labels}, labelled)
     remarks = [of_other_video, cut, *on_images, turned, cropped, unnumbered, *misplaced, skipped, *unused]
     remarks += [] if are_predictions else [usable.file.on_placed]

@@ -63,6 +63,12 @@ class StoredVideo(NamedTuple):
         """What messages call it."""
         return self.path or self.name
 
+    def is_other_file(self, file: Path | None) -> bool:
+        """Tell whether the size of its file is known, and this one has another."""
+        if self.num_bytes is None or file is None or not os.path.isfile(file):
+            return False
+        return file.stat().st_size != self.num_bytes
+
     @classmethod
     def of(cls, video: Any, name: str = "video") -> "StoredVideo":
         """A video as ``track`` takes it, but for an iterator. ``name`` is for one that is no file."""

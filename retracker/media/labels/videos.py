@@ -9,6 +9,7 @@ import os
 import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
+from hashlib import sha256
 from itertools import islice
 from math import inf, isfinite, nan
 from pathlib import Path, PureWindowsPath
@@ -45,7 +46,9 @@ NUM_COMPARED = 3  # frames; programs seek inexactly in some videos, so one of th
 REACH = 12  # pixels around a label in which two images are compared
 BLUR = 7  # pixels, over which the noise of compression averages out
 MAX_DIFFERENCE = 20  # grey levels after that, between two copies of one image
+COMPARED_BYTES = 2**22  # at the start of two files of one size
 MAX_SCANNED_BYTES = 2**30  # of a video that is read in full for the times of its frames
+ON_UNEVEN = {"SLEAP": "export a package with the images", "napari": "open the video with ReTracker's reader"}
 
 
 def labels_of_video(
@@ -114,14 +117,28 @@ def num_shared_folders(stored: str, file: Path) -> int:
     return len(os.path.commonprefix([path.parent.parts[::-1] for path in paths]))
 
 
-def uneven_rate(stored: StoredVideo, video: LabelledVideo) -> str:
-    """Say that SLEAP, which seeks by time, may have shown other frames; empty if these are evenly spaced."""
-    if not stored.num_frames or not isinstance(video.frames, VideoFile):
+def uneven_rate(program: str, stored: StoredVideo, video: LabelledVideo) -> str:
+    """Say that a program which seeks by time may have shown other frames; empty for an even rate."""
+    may_seek = stored.num_frames or program == "napari"
+    if not (may_seek and isinstance(video.frames, VideoFile) and _is_uneven(video.frames)):
         return ""
-    if not _is_uneven(video.frames):
-        return ""
-    remedy = "if labels lie beside the animal, export a package with the images"
-    return f"{stored.name} has an uneven frame rate, so SLEAP may have shown other frames; {remedy}"
+    risk = f"{stored.name or video.stem} has an uneven frame rate, so {program} may have shown other frames"
+    return (
+        f"{risk}; if labels lie beside the animal, {ON_UNEVEN.get(program, 'label a folder of its frames')}"
+    )
+
+
+def are_copies(file: Path, other: Path) -> bool:
+    """Tell whether two paths lead to one place, or to files of one size and beginning."""
+    if file.resolve() == other.resolve():
+        return True
+    return file.is_file() and other.is_file() and fingerprint(file) == fingerprint(other)
+
+
+def fingerprint(file: Path) -> tuple[int, bytes]:
+    """Measure a file, and hash its beginning."""
+    with file.open("rb") as opened:
+        return file.stat().st_size, sha256(opened.read(COMPARED_BYTES)).digest()
 
 
 def find_video(stored: StoredVideo, path: Path, *folders: Path) -> Path | None:

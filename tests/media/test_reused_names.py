@@ -1,0 +1,90 @@
+"""A later recording has taken the path of the one that was labelled."""
+
+import os
+import shutil
+
+import pytest
+import torch
+from label_projects import film, sleap_project
+
+from retracker.commands.corrected_videos import corrected_videos
+from retracker.commands.inputs import videos_named
+from retracker.detection.labels import read_labelled_frames
+from retracker.media.track_files import write_tracks_npz
+from retracker.types import VideoTracks
+
+
+def result_of(video):
+    path = video.with_name("a_tracks.npz")
+    seen = {"visible": torch.ones(6, 1, dtype=torch.bool), "confidence": torch.ones(6, 1)}
+    result = VideoTracks(tracks=torch.ones(6, 1, 2), queries=torch.ones(1, 3), names=("nose",), **seen)
+    write_tracks_npz(path, result, str(video))
+    return path
+
+
+def table_of(video):
+    video.with_suffix(".csv").write_text("t,x,y,name\n1,5,5,nose\n")
+    return video.with_suffix(".csv")
+
+
+def project_of(video):
+    return sleap_project(video.with_suffix(".slp"), [(video, 1, [(None, (5, 5), (9, 9))])])
+
+
+def other_recording(path):
+    os.truncate(film(path, 36), 50_000)  # whatever the encoder, it has another size
+    return path
+
+
+def archived(folder, labels_of):
+    """Return labels, their video in the archive, and the recording at its former path."""
+    video = film(folder / "rig/a.mp4")
+    labels = labels_of(video)
+    (folder / "archive").mkdir()
+    return labels, video.rename(folder / "archive/a.mp4"), other_recording(video)
+
+
+@pytest.mark.parametrize("labels_of", [result_of, table_of, project_of])
+def test_the_given_folder_is_preferred(tmp_path, labels_of):
+    labels, old, _ = archived(tmp_path, labels_of)
+    assert read_labelled_frames([labels], old.parent).sources[0].files == (old,)
+
+
+@pytest.mark.parametrize("labels_of", [table_of, project_of])
+def test_among_sources_the_namesake_in_the_given_folder_is_named(tmp_path, labels_of):
+    labels, old, new = archived(tmp_path, labels_of)
+    assert f"{new}, and not {old}" in " ".join(read_labelled_frames([labels, labels], old.parent).remarks)
+
+
+def test_a_copy_in_the_given_folder_is_no_rival(tmp_path):
+    labels, old, new = archived(tmp_path, table_of)
+    shutil.copy(old, new)
+    assert "and not" not in " ".join(read_labelled_frames([labels, labels], old.parent).remarks)
+
+
+def test_a_result_finds_its_video_among_both(tmp_path):
+    labels, old, _ = archived(tmp_path, result_of)
+    assert read_labelled_frames([labels, labels], tmp_path).frames[0].video == old
+
+
+def test_a_result_says_that_its_video_was_replaced(tmp_path):
+    labels, _, _ = archived(tmp_path, result_of)
+    assert "is not the file that was tracked" in " ".join(read_labelled_frames([labels]).remarks)
+
+
+def test_a_result_that_is_copied_to_another_cohort_keeps_its_video(tmp_path):
+    video = film(tmp_path / "one/a.mp4")
+    copy = shutil.copy(result_of(video), other_recording(tmp_path / "two/a.mp4").parent)
+    assert read_labelled_frames([copy]).frames[0].video == video
+
+
+def test_a_results_corrections_follow_their_video(tmp_path):
+    labels, old, new = archived(tmp_path, result_of)
+    videos = videos_named([str(old), str(new)])
+    assert corrected_videos(labels, videos) == {videos[0]}
+
+
+def test_corrections_of_a_replaced_video_are_reported(tmp_path, capsys):
+    labels, _, new = archived(tmp_path, result_of)
+    corrected_videos(labels, videos_named([str(new)]))
+    assert "was tracked in another file" in "".join(capsys.readouterr())
