@@ -120,7 +120,7 @@ def write_download(
         elif kind == "mp4":
             write_mp4(path, session, work, with_gaps, style)
         else:
-            write_tracks(path, result, kind, clip.name)
+            write_tracks(path, result, kind, clip.name, clip.num_bytes)
     return path
 
 

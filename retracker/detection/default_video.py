@@ -35,23 +35,24 @@ class DefaultVideo:
         given = NO_VIDEO if self._is_of_videos() else self.or_stills(given)
         self.given = NO_VIDEO if given.frames is None else given
         self.tracked = tracked_video(path)
+        self.wanted = self.tracked if self.tracked.name else StoredVideo(path.stem)
 
     def choose(self) -> tuple[LabelledVideo, bool]:
         """Return the video, and whether users must be told of the choice."""
         if self.given != NO_VIDEO and self.is_alone:
             is_named_otherwise = self._is_named_otherwise(self.given.stem)
             return self.given, is_named_otherwise or is_other_video(self.tracked, self.given)
-        wanted = self.tracked if self.tracked.name else StoredVideo(self.path.stem)
-        match = self._below_folder(wanted)
         beside = self._beside()
         tracked = tracked_files(self.path)
-        if files := list(filter(None, [beside, *tracked, match.file])):
+        nearby = list(filter(None, [beside, *tracked]))
+        is_found = any(self.folder.holds(file) and not self.tracked.is_other_file(file) for file in nearby)
+        match = Match(None) if is_found else self._below_folder(self.wanted)
+        if files := list(filter(None, [*nearby, match.file])):
             file = self._best(files, match)
             is_plain = file in tracked or (file == beside and self.is_alone and not self._has_choice())
             return self.or_stills(LabelledVideo(file)), not is_plain
         if match.namesakes:
-            self.tracked = wanted
-            self.notes.doubts[wanted.title] = match.namesakes
+            self.notes.doubts[self.wanted.title] = match.namesakes
             return NO_VIDEO, False
         likeliest = self._likeliest_video()
         return likeliest, likeliest != NO_VIDEO
@@ -100,11 +101,13 @@ class DefaultVideo:
     def _best(self, files: list[Path], match: Match) -> Path:
         """Prefer a file of the tracked size, then one below a folder that is given for this source alone."""
         fitting = [file for file in files if not self.tracked.is_other_file(file)] or files
-        best = max(fitting, key=lambda file: self.is_alone and self.folder.holds(file))
+        best = fitting[0]
+        if self.is_alone:
+            below = (file for file in fitting if self.folder.holds(file))
+            best = next((file for file in below if self.folder.may_replace(best, file)), best)
         rivals = [file for file in match.namesakes if not self.tracked.is_other_file(file)]
-        for other in fitting + rivals:
-            if not (self.folder.holds(best) and self.folder.holds(other)):
-                self.notes.add_choice(best, other)
+        for other in fitting + rivals[:1]:
+            self.notes.add_choice(best, other)
         return best
 
     def _is_of_videos(self) -> bool:
@@ -115,7 +118,7 @@ class DefaultVideo:
         is_one_video = any(".ome." in image.name.lower() for image in images) or len(images) == 1
         if images and not is_one_video and all(map(_is_stack, images)):
             return True
-        return not images or len(images) <= len(self.folder.video_files())
+        return not images or len(images) <= len(self.folder.video_files)
 
     def _has_choice(self) -> bool:
         """Tell whether a folder was given, or several videos beside the source have its name."""
@@ -128,7 +131,7 @@ class DefaultVideo:
         is_of_other_video = self.given.path is not None and is_other_video(self.tracked, self.given)
         if self.given != NO_VIDEO and not (is_of_other_video or self._is_named_otherwise(self.given.stem)):
             return self.given
-        films = [] if self.tracked.name else self.folder.video_files()
+        films = [] if self.tracked.name else self.folder.video_files
         if self.is_alone and len(films) == 1 and not self._is_named_otherwise(films[0].stem):
             return LabelledVideo(films[0])
         return NO_VIDEO

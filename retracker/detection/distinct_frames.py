@@ -90,7 +90,7 @@ class DistinctFrames:
             ("pixels", frame.bare.checksum),
         ]
         aliases += [("file", os.path.realpath(image))] if (image := frame.file or first.image) else []
-        aliases += [("copy", frame.image_checksum)] if frame.image_checksum else []
+        aliases += [(kind, frame.image_checksum) for kind in ("copy", "pixels") if frame.image_checksum]
         aliases += [("frame", stem, first.frame)] if stem and not isnan(first.frame) else []
         found = (self._by_alias[alias] for alias in aliases if alias in self._by_alias)
         earlier = dict.fromkeys(n for n, its_source in found if its_source != source)

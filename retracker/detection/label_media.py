@@ -34,13 +34,14 @@ from retracker.media.labels.videos import (
 class SourceMedia:
     """The search for the videos and images of a source. It keeps what users must be told of it."""
 
-    def __init__(self, source: Path | None, given: LabelledVideo, *, is_alone: bool) -> None:
-        """``source`` is None for labels in memory. ``given`` is a video, or a folder to look below."""
-        folder = given.path if given.path is not None and given.path.is_dir() else None
+    def __init__(
+        self, source: Path | None, given: LabelledVideo, folder: SearchedFolder, *, is_alone: bool
+    ) -> None:
+        """``source`` is None for labels in memory."""
         self.path = source or Path()
-        self.folder = SearchedFolder(folder)
+        self.folder = folder
         self.is_alone = is_alone
-        self.notes = SearchNotes(self.path, folder, is_alone=is_alone)
+        self.notes = SearchNotes(self.path, folder.root, is_alone=is_alone)
         self._choice = DefaultVideo(self.path, given, self.folder, self.notes, is_alone=is_alone)
         self.given = self._choice.given
         self.default, self._is_guessed = (self.given, False) if source is None else self._choice.choose()
@@ -54,7 +55,9 @@ class SourceMedia:
         videos = {stored: self._video_nearby(stored, by_video, file) for stored in by_video}
         films = [stored for stored in videos if not stored.is_stills]
         if file.unpack_video is None:
-            videos |= self._moved_videos({stored: videos[stored] for stored in films if stored.name})
+            videos |= self._moved_videos(
+                {stored: videos[stored] for stored in films if stored.name}, by_video
+            )
         videos = {stored: self._choice.or_stills(video) for stored, video in videos.items()}
 
         if len(videos) == len(films) == 1:
@@ -78,9 +81,9 @@ class SourceMedia:
         nearby = {path: find_image(label, self.path) for path, label in first_labels.items()}
         matches = self.folder.files(nearby)
         # The folder may also be meant for the videos from which the images were extracted.
-        is_meant = all(nearby.values()) and all(one.is_stills or one.is_listed for one in by_video)
+        prefers_folder = all(nearby.values()) and all(one.is_stills or one.is_listed for one in by_video)
         for path, file in nearby.items():
-            if file is not None and self._gives_way(path, file, matches[path], is_meant=is_meant):
+            if file is not None and self._gives_way(path, file, matches[path], prefers_folder=prefers_folder):
                 nearby[path] = None
         taken = {file.resolve() for file in nearby.values() if file is not None}
         found = self._accepted({path: matches[path] for path in nearby if nearby[path] is None}, taken)
@@ -102,7 +105,8 @@ class SourceMedia:
         is_frame = video != NO_VIDEO and not (video.is_images and label.image)
         if is_frame or find_image(label, self.path) is not None:
             return False
-        stored = label.video if label.video.name else self._tracked
+        wanted = self._choice.wanted if self._choice.wanted.title in self.notes.doubts else self._tracked
+        stored = label.video if label.video.name else wanted
         names = ["" if stored.is_stills or video != NO_VIDEO else stored.title, image_file(label)]
         self.notes.add_missing(list(filter(None, names)))
         return True
@@ -156,17 +160,19 @@ class SourceMedia:
             self.notes.add(f"{stored.title} is taken to be {video.title}")
         return video
 
-    def _moved_videos(self, nearby: Videos) -> Videos:
+    def _moved_videos(self, nearby: Videos, by_video: ByVideo) -> Videos:
         """Find those videos below the folder that are not near the source, or only as a namesake."""
         differing = [stored for stored, video in nearby.items() if stored.is_other_file(video.path)]
         lost = [stored for stored, video in nearby.items() if video == NO_VIDEO] + differing
         matches = self.folder.videos(nearby)
-        is_meant = not lost
+        has_all = not lost
         for stored, video in nearby.items():
             is_settled = stored.num_bytes is not None or video is self.given
             if video.path is None or is_settled:
                 continue
-            if self._gives_way(stored.path, video.path, matches[stored], is_meant=is_meant):
+            has_proof = not stored.is_listed and find_image(by_video[stored][0][0], self.path) is not None
+            prefers_folder = has_all and not has_proof
+            if self._gives_way(stored.path, video.path, matches[stored], prefers_folder=prefers_folder):
                 lost.append(stored)
         taken = {video.place for video in nearby.values()}
         found = self._accepted({stored.title: matches[stored] for stored in lost}, taken)
@@ -176,7 +182,7 @@ class SourceMedia:
                 self.notes.add(f"{problem}; if videos were renamed, first open their folder in the app")
         return {stored: LabelledVideo(found[stored.title]) for stored in lost if stored.title in found}
 
-    def _gives_way(self, stored: str, file: Path, match: Match, *, is_meant: bool) -> bool:
+    def _gives_way(self, stored: str, file: Path, match: Match, *, prefers_folder: bool) -> bool:
         """Tell whether a namesake below the folder is taken instead of a file; else name the choice.
 
         It is if it fits the stored path better, or if the folder can have been given for nothing else.
@@ -190,7 +196,10 @@ class SourceMedia:
             return False
         has_moved = (self.path.parent / stored).resolve() != file.resolve()
         fits_better = has_moved and num_shared_folders(stored, match.file) > num_shared_folders(stored, file)
-        if fits_better or (is_meant and self.is_alone and is_outside):
+        if fits_better:
+            return True
+        if prefers_folder and self.is_alone and self.folder.may_replace(file, match.file):
+            self.notes.add_choice(match.file, file)
             return True
         self.notes.add_choice(file, match.file)
         return False

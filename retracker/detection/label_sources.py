@@ -23,6 +23,7 @@ from retracker.media.labels.formats.arrays import MAX_DENSE_FRAMES, read_arrays
 from retracker.media.labels.formats.project import project_file
 from retracker.media.labels.individuals import named
 from retracker.media.labels.listed_images import inspect_listed
+from retracker.media.labels.moved import SearchedFolder
 from retracker.media.labels.queries import read_query_table
 from retracker.media.labels.records import (
     NO_VIDEO,
@@ -91,10 +92,16 @@ def title_of(source: Path | Sequence[Label]) -> str:
 
 
 def read_source(
-    source: Path | Sequence[Label], given: LabelledVideo, room: int, progress: Progress, *, is_alone: bool
+    source: Path | Sequence[Label],
+    given: LabelledVideo,
+    folder: SearchedFolder,
+    room: int,
+    progress: Progress,
+    *,
+    is_alone: bool,
 ) -> SourceLabels:
     """Read the labelled frames of a source. ``room`` bytes of images stay in memory."""
-    media = SourceMedia(source if isinstance(source, Path) else None, given, is_alone=is_alone)
+    media = SourceMedia(source if isinstance(source, Path) else None, given, folder, is_alone=is_alone)
     if isinstance(source, Path):
         file = _read_file(source, media.default)
     else:

@@ -24,6 +24,7 @@ from retracker.detection.merging import Frame, merged
 from retracker.media.labels.formats.deeplabcut import CONFIG
 from retracker.media.labels.formats.project import project_file
 from retracker.media.labels.individuals import NO_ANIMAL
+from retracker.media.labels.moved import SearchedFolder
 from retracker.media.labels.naming import NOTHING, Known, folded, identified, repeated_bodies
 from retracker.media.labels.records import Edges, Label, LabelledVideo, StoredVideo, counted, listed
 from retracker.media.sources import open_frames
@@ -62,6 +63,7 @@ def read_labelled_frames(
     if not sources:
         raise ValueError("expected a project or a file of labels, got none")
     given = _given(video)
+    folder = SearchedFolder(given.path if given.path and given.path.is_dir() else None)
     frames = DistinctFrames()
     remarks: list[str] = []
     edges: Edges = ()
@@ -70,7 +72,7 @@ def read_labelled_frames(
     for source in (Path(one) if isinstance(one, str) else one for one in sources):
         likeliest = given if video is not None or not isinstance(source, Path) else frames.video_for(source)
         read = read_source(
-            source, likeliest, KEPT_BYTES - frames.num_bytes, progress, is_alone=len(sources) == 1
+            source, likeliest, folder, KEPT_BYTES - frames.num_bytes, progress, is_alone=len(sources) == 1
         )
         num_earlier = len(frames.frames)
         indices = [frames.add(frame, title_of(source)) for frame in read.frames]

@@ -32,15 +32,15 @@ TRAIL = 12  # frames
 JPEG_QUALITY = 85
 
 
-def write_tracks_npz(path: Path, result: VideoTracks, video: str) -> None:
-    """The fields of a result that are known, and the video's name."""
+def write_tracks_npz(path: Path, result: VideoTracks, video: str, num_bytes: int | None = None) -> None:
+    """Write the known fields of a result, and its video: a path, or a name with the size of its file."""
     reason = _unless_stale(result.reason, result.visible)
     names = ["tracks", "visible", "confidence", "fps", "times", "frames", "ids", "names", "size", "queries"]
     names += ["playback_fps", "keyframes", "individuals", "predicted"]
     arrays = {name: getattr(result, name) for name in names} | {"edges": result.edges or None}
     arrays["parts"] = _with_parts(result).parts
     arrays |= image_arrays(result, Path(path))
-    arrays["video_bytes"] = os.path.getsize(video) if os.path.isfile(video) else None
+    arrays["video_bytes"] = num_bytes or (os.path.getsize(video) if os.path.isfile(video) else None)
     source = seen_from(Path(path).parent, video) if os.path.exists(video) or "*" in video else None
     write_npz(path, version=VERSION, video=video, source=source, reason=reason, **arrays)
 

@@ -54,10 +54,12 @@ def check_installed(kind: str) -> None:
         raise ValueError(f"--save {kind}: needs the package {package[1]} (pip install {package[1]})")
 
 
-def write_tracks(path: Path, result: VideoTracks, kind: str, video: str = "") -> None:
+def write_tracks(
+    path: Path, result: VideoTracks, kind: str, video: str = "", num_bytes: int | None = None
+) -> None:
     """Write a format that holds no frames. Raises ValueError if the result lacks what it needs."""
     if kind == "npz":
-        write_tracks_npz(path, result, video)
+        write_tracks_npz(path, result, video, num_bytes)
     elif kind == "csv":
         write_tracks_csv(path, result)
     elif kind in _LABEL_WRITERS:

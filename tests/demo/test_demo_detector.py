@@ -437,3 +437,8 @@ def test_a_swap_far_from_the_labels_does_not_rename_the_animals_of_new_tracks():
         tracks=right, visible=ones > 0, confidence=ones, names=names, individuals=("a", "b")
     )
     assert named_by_labels(result, names, points).tracks.equal(right)
+
+
+def test_downloaded_tracks_record_the_size_of_their_video(detected, video):
+    with np.load(detected.download("npz")) as stored:
+        assert stored["video_bytes"] == video.stat().st_size

@@ -37,12 +37,12 @@ def run(file, model, tmp_path, monkeypatch, capsys):
     monkeypatch.chdir(tmp_path)
     monkeypatch.setattr("retracker.commands.shell.load", lambda _: model)
 
-    def command(line):
+    def command(line, expected_code=0):
         save = [] if "--save" in line else ["--save", "npz"]
         code = main([*line.split(), *save, "--queries", str(file)])
         said = capsys.readouterr()
-        assert code == 0, said.err
-        return said.out
+        assert code == expected_code, said.err
+        return said.err if code else said.out
 
     return command
 
@@ -283,3 +283,9 @@ def test_stills_of_which_none_can_be_read_are_refused(tmp_path):
         (tmp_path / name).write_text("no image", encoding="utf-8")
     with pytest.raises(ValueError, match=r"a\.png.*b\.png"):
         retracker.Stills(tmp_path).size()
+
+
+def test_a_table_of_one_photograph_does_not_correct_the_first(run):
+    fill("photos", {"a.png": 1, "b.png": 2})
+    Path("b.csv").write_text("axis-0,axis-1,name\n5,5,ann_head\n", encoding="utf-8")
+    assert "with t = 1" in run(f"{STILLS} --keyframes b.csv", expected_code=2)

@@ -22,7 +22,7 @@ def test_a_cropped_analysis_is_reported(tmp_path, protocol, ending, crop):
 @pytest.mark.parametrize(("track", "is_said"), [("ann", True), ("bob", False)])
 def test_a_track_whose_frames_start_again_is_reported(tmp_path, track, is_said):
     (table := tmp_path / "a.csv").write_text(f"track,frame_idx,nose.x,nose.y\nann,9,5,5\n{track},2,5,5\n")
-    assert ("start again in line 3" in read_labels(table).description) == is_said
+    assert ("go back in line 3" in read_labels(table).description) == is_said
 
 
 def test_an_analysis_of_image_files_is_not_called_damaged(tmp_path):

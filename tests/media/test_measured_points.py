@@ -152,3 +152,8 @@ def test_a_track_of_manual_tracking_is_named_in_its_first_row(tmp_path):
     rows = ["Track n,Slice n,X,Y,name", "1,1,5,5,nose", "1,2,6,6,", "2,1,9,9,"]
     (table := tmp_path / "a.csv").write_text("\n".join(rows))
     assert read_labels(table).names == ("nose", "nose", "track2")
+
+
+def test_tracks_that_share_a_name_stay_apart(tmp_path):
+    (table := tmp_path / "a.csv").write_text("Track n,Slice n,X,Y,name\n1,1,5,5,wt\n2,1,9,9,wt\n")
+    assert read_labels(table).names == ("track1", "track2")

@@ -5,7 +5,7 @@ import shutil
 
 import pytest
 import torch
-from label_projects import film, sleap_project
+from label_projects import deeplabcut, film, sleap_project
 
 from retracker.commands.corrected_videos import corrected_videos
 from retracker.commands.inputs import videos_named
@@ -88,3 +88,17 @@ def test_corrections_of_a_replaced_video_are_reported(tmp_path, capsys):
     labels, _, new = archived(tmp_path, result_of)
     corrected_videos(labels, videos_named([str(new)]))
     assert "was tracked in another file" in "".join(capsys.readouterr())
+
+
+@pytest.mark.parametrize("labels_of", [table_of, project_of])
+@pytest.mark.parametrize("name", ["day2/a.mp4", "raw/a.mov"])
+def test_a_video_in_place_gives_way_to_none_of_another_day_or_ending(tmp_path, labels_of, name):
+    video = film(tmp_path / "day1/a.mp4")
+    other = film((tmp_path / name).with_suffix(".mp4"), 36).rename(tmp_path / name)
+    assert read_labelled_frames([labels_of(video)], other.parent).frames[0].video == video
+
+
+def test_a_video_with_labelled_images_gives_way_to_no_namesake(tmp_path):
+    video = deeplabcut(tmp_path / "project", "a")
+    other = film(tmp_path / "raw/a.mp4", 36)
+    assert read_labelled_frames([tmp_path / "project"], other.parent).frames[0].video == video

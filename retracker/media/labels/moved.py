@@ -40,11 +40,18 @@ class SearchedFolder:
         return _matched({path: self._files_like(path) for path in wanted}, str)
 
     def holds(self, path: Path) -> bool:
-        """Tell whether a path lies below this folder."""
-        return self.root is not None and Path(os.path.abspath(path)).is_relative_to(
-            os.path.abspath(self.root)
-        )
+        """Tell whether a path lies below this folder, with or without following links."""
+        if self.root is None:
+            return False
+        is_seen_below = Path(os.path.abspath(path)).is_relative_to(os.path.abspath(self.root))
+        return is_seen_below or path.resolve().is_relative_to(self.root.resolve())
 
+    def may_replace(self, file: Path, namesake: Path) -> bool:
+        """Tell whether a file below this folder may be the one that once lay in another's place."""
+        folders = (one.resolve().parent.name for one in (file, namesake))
+        return file.name == namesake.name and not self.holds(file) and not are_of_one_series(*folders)
+
+    @cached_property
     def video_files(self) -> list[Path]:
         """All video files but those on which tracks are drawn."""
         paths = (path for namesakes in self._by_stem.values() for path in namesakes)

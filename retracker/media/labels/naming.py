@@ -14,7 +14,8 @@ from retracker.media.labels.records import Label, listed
 
 SEPARATOR = re.compile(f"[{SEPARATORS}]")
 NUMBERED = re.compile(rf"((\D*)\d+)[{SEPARATORS}](.+)")  # mouse1_nose: the animal, its kind and the part
-SIDES = frozenset({"left", "right", "l", "r"})
+SINGLE_PARTS = frozenset({"nose", "snout", "beak", "head", "thorax"})  # an animal has one of each
+MIN_BODY = 3  # parts; fewer may be the ends of something, as head_left and tail_left are
 FURTHER = "animal"  # the kind of the animals that a detector numbers itself
 
 Point = tuple[str, str]  # an individual and a part
@@ -156,12 +157,8 @@ def repeated_bodies(parts: Sequence[str]) -> list[str]:
         for word, *rest in ordered:
             bodies.setdefault(word, set()).add("_".join(rest))
         first, *others = bodies.values()
-        are_alike = len(first) > len(others) > 0 and all(body == first for body in others)
-        if (
-            are_alike
-            and SIDES.isdisjoint(map(folded, [*bodies, *first]))
-            and not any(map(str.isdecimal, first))
-        ):
+        is_body = len(first) >= MIN_BODY and not SINGLE_PARTS.isdisjoint(map(folded, first))
+        if is_body and others and all(body == first for body in others):
             return list(bodies)
     return []
 

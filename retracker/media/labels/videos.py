@@ -19,7 +19,7 @@ import cv2
 import numpy as np
 from jaxtyping import UInt8
 
-from retracker.media.folders import is_result, is_video, videos_in
+from retracker.media.folders import is_result, is_video, pictures_in, videos_in
 from retracker.media.image import read_image, to_bytes, to_rgb, value_range
 from retracker.media.labels.formats.sleap import packaged_frame
 from retracker.media.labels.records import (
@@ -129,10 +129,16 @@ def uneven_rate(program: str, stored: StoredVideo, video: LabelledVideo) -> str:
 
 
 def are_copies(file: Path, other: Path) -> bool:
-    """Tell whether two paths lead to one place, or to files of one size and beginning."""
+    """Compare two files by size and beginning, or two folders by their images' names and the first."""
     if file.resolve() == other.resolve():
         return True
-    return file.is_file() and other.is_file() and fingerprint(file) == fingerprint(other)
+    if file.is_dir() and other.is_dir():
+        images, others = pictures_in(file), pictures_in(other)
+        have_same_names = [one.name for one in images] == [one.name for one in others]
+        return have_same_names and all(map(are_copies, images[:1], others))
+    with suppress(OSError):
+        return file.stat().st_size == other.stat().st_size and fingerprint(file) == fingerprint(other)
+    return False
 
 
 def fingerprint(file: Path) -> tuple[int, bytes]:

@@ -209,6 +209,15 @@ def _manual_tracking(sheet: Sheet, video: LabelledVideo) -> LabelFile:
     animals: Sequence[str | None] = (
         [None] * len(rows) if individual is None else _of_tracks(rows, track, individual)
     )
+    cells = {
+        (stated, row.text(frame), animal, name, row.text(track))
+        for row, name, animal, stated in zip(rows, names, animals, videos, strict=True)
+        if name
+    }
+    if len({cell[:-1] for cell in cells}) < len(cells):
+        names = [""] * len(rows)
+        shared = "without its column name, as tracks share names (give each track its individual)"
+        unread = ", ".join(filter(None, [unread, shared]))
     labels = (
         Label(
             part or f"track{row.number(track):g}",

@@ -308,7 +308,7 @@ def _on_restart(sheet: Sheet, frame: int, track: int | None) -> str:
         point = row.text(track), row.text(node)
         if row.number(frame) < latest.get(point, 0):
             remedy = "if it is of several, give the .slp"
-            return f"all in one video, although its frames start again in line {row.line} ({remedy})"
+            return f"all in one video, although its frame numbers go back in line {row.line} ({remedy})"
         latest[point] = row.number(frame)
     return ""
 
