@@ -42,7 +42,7 @@ class DistinctFrames:
             self.num_bytes += frame.bare.num_bytes
         elif self.frames[index].whole or frame.whole:
             shift = frame.origin - self.frames[index].origin
-            if shift and frame.size != self.frames[index].size:  # else both have the cropped image
+            if shift and not _are_of_one_crop(self.frames[index], frame):
                 frame = frame._replace(labels=[_shifted(label, shift) for label in frame.labels])
                 self._note(source, SHIFTED, frame)
         elif self.frames[index].bare.video is None and frame.bare.video is not None:
@@ -114,6 +114,12 @@ class DistinctFrames:
 def _video_of(frame: SourceFrame) -> Path | FrameSource | None:
     """Find the video that shows a frame, or the one that it was cropped from."""
     return Path(frame.bare.recording) if frame.whole else frame.bare.video
+
+
+def _are_of_one_crop(earlier: SourceFrame, later: SourceFrame) -> bool:
+    """Tell whether both have a cropped image, or the later one only names it, as a copied table does."""
+    names_it = not later.image_checksum and later.bare.name == earlier.bare.name and later.labels[0].image
+    return earlier.size == later.size or bool(earlier.whole and names_it)
 
 
 def _shifted(label: Label, shift: complex) -> Label:

@@ -52,7 +52,8 @@ def still_parts(labels: LabelledFrames) -> tuple[list[str], bool]:
         or not _is_steady(_headings(animals))
         or _is_enclosed(centres, points[..., is_still])
     )
-    return still, bool(travel_px >= ROAMS * length and is_free)
+    is_of_each_animal = _gap_between_animals(points[..., is_still]) > STILL * length
+    return still, bool(travel_px >= ROAMS * length and is_free and not is_of_each_animal)
 
 
 def distant_parts(labels: LabelledFrames) -> list[str]:
@@ -117,6 +118,13 @@ def _travel(points: Complex[np.ndarray, "F A"], views: list[list[int]]) -> float
         return np.nan
     # A part that rests in most frames, as a paw does, still moves; and one slipped label moves no corner.
     return float(np.quantile(np.concatenate(distances), 0.75))
+
+
+def _gap_between_animals(points: Complex[np.ndarray, "F A S"]) -> float:
+    """Measure how far two animals' labels of a part usually lie apart; 0 if no frame has two."""
+    one, other = np.triu_indices(points.shape[1], 1)
+    gaps = abs(points[:, one] - points[:, other])
+    return float(np.nanmedian(gaps)) if np.isfinite(gaps).any() else 0.0
 
 
 def _is_enclosed(centres: Complex[np.ndarray, "F A"], still: Complex[np.ndarray, "F A S"]) -> bool:

@@ -251,3 +251,10 @@ def test_a_body_that_is_named_twice_may_be_two_animals(patterns, is_said):
         return {one.format(part): z + 9 * n for n, one in enumerate(patterns) for part, z in mouse(t).items()}
 
     assert ("named once for each" in " ".join(read_labelled_frames([labels_of(pair)]).remarks)) == is_said
+
+
+@pytest.mark.parametrize("gap", [0, 60])
+def test_a_still_part_that_another_animal_has_elsewhere_is_no_landmark(gap):
+    ann = labels_of(lambda t: mouse(t) | {"foot": 9 + 9j}, "ann")
+    bob = labels_of(lambda t: mouse(t + 1) | ({} if t else {"foot": 9 + gap + 9j}), "bob")
+    assert ("foot" in read_labelled_frames([ann + bob]).parts) == bool(gap)

@@ -175,3 +175,18 @@ def test_a_frame_that_only_a_later_source_shows_to_be_doubled_is_named(tmp_path)
     of_image = table(tmp_path / "photo.csv", "0,20,14,nose")
     of_video = table(video.with_suffix(".csv"), "1,20,14,nose")
     assert "give it first" in said(of_image, of_video, tmp_path / "project")
+
+
+def copied_table(folder):
+    """Return a copy of a cropped project's table outside the project, and its video."""
+    video = deeplabcut(folder / "project", "a", [1], crop=CROP)
+    return shutil.copy(folder / "project/labeled-data/a/CollectedData_me.csv", folder / "fixed.csv"), video
+
+
+def test_a_copy_of_a_cropped_projects_table_shifts_no_label(tmp_path):
+    copy, _ = copied_table(tmp_path)
+    assert read_labelled_frames([tmp_path / "project", copy]).frames[0].points.tolist() == [[[10, 8]]]
+
+
+def test_queries_without_their_images_and_project_may_be_of_a_crop(tmp_path):
+    assert "if the missing images were cropped" in read_labels(*copied_table(tmp_path)).description

@@ -157,3 +157,14 @@ def test_a_track_of_manual_tracking_is_named_in_its_first_row(tmp_path):
 def test_tracks_that_share_a_name_stay_apart(tmp_path):
     (table := tmp_path / "a.csv").write_text("Track n,Slice n,X,Y,name\n1,1,5,5,wt\n2,1,9,9,wt\n")
     assert read_labels(table).names == ("track1", "track2")
+
+
+@pytest.mark.parametrize("is_given", [False, True])
+def test_photographs_that_were_measured_one_by_one_are_found_whatever_their_names(tmp_path, is_given):
+    names = ["f1.png", "f2.png", "f3.png", "f2 retake.png"]
+    for n, name in enumerate(names):
+        Image.new("L", (WIDTH, HEIGHT), n).save(tmp_path / name)
+    rows = [f"1,{name},5,5,nose" for name in names]
+    (table := tmp_path / "Results.csv").write_text("\n".join([" ,Label,X,Y,name", *rows]))
+    frames = read_labelled_frames([table], tmp_path if is_given else None).frames
+    assert [frame.image.max() for frame in frames] == [0, 1, 2, 3]

@@ -79,3 +79,15 @@ def test_images_in_the_given_folder_are_preferred_to_those_at_their_former_path(
     for n in (1, 2):
         write_image(tmp_path / f"old/larva{n}/frames/f0.png", torch.full((3, 48, 64), 9, dtype=torch.uint8))
     assert [one.image.max() for one in read_labelled_frames([recordings], tmp_path / "disk").frames] == [1, 2]
+
+
+def test_labels_under_a_copy_of_the_video_are_said_to_be_left_out(tmp_path):
+    videos = [film(tmp_path / "backup/a.mp4"), shutil.copy(tmp_path / "backup/a.mp4", tmp_path / "a.mp4")]
+    project = sleap_project(tmp_path / "a.slp", [(one, 1, [(None, (5, 5), (9, 9))]) for one in videos])
+    assert "list it under one path" in read_labels(project, videos[1]).description
+
+
+@pytest.mark.parametrize("spelling", ["A.mp4", "a", "a.mp5"])
+def test_rows_that_spell_their_video_otherwise_are_said_to_be_left_out(tmp_path, spelling):
+    (table := tmp_path / "all.csv").write_text(f"X,Y,Slice,video\n5,5,1,a.mp4\n5,5,2,{spelling}\n")
+    assert f"without those of {spelling} (" in read_labels(table, film(tmp_path / "a.mp4")).description

@@ -28,7 +28,7 @@ from retracker.media.labels.records import (
     other_length,
 )
 from retracker.media.labels.stored_pixels import doubt_on_turning, upright
-from retracker.media.labels.videos import frame_in, labels_of_video, uncropped, uneven_rate
+from retracker.media.labels.videos import frame_in, labels_of_video, other_entries, uncropped, uneven_rate
 from retracker.media.resizing import Size
 from retracker.media.sources import WHOLE, FrameSource, Window
 from retracker.media.track_files import is_npz
@@ -228,7 +228,10 @@ def _chosen(usable: _Usable, video: LabelledVideo, path: Path) -> tuple[list[Lab
     if not usable.by_video:
         wanted = f"labels, and no predictions with a confidence of {MIN_CONFIDENCE} or more"
         raise ValueError(f"{path}: this file of {file.program} holds no {wanted}")
-    return labels_of_video(usable.by_video, video, path)
+    labels, remark = labels_of_video(usable.by_video, video, path)
+    others = listed(other_entries(usable.by_video, labels[0].video, video))
+    on_others = others and f"without those of {others} (if that is this video, list it under one path)"
+    return labels, ", ".join(filter(None, [remark, on_others]))
 
 
 def _numbered(

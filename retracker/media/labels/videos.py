@@ -111,6 +111,18 @@ def namesakes(stored: Iterable[StoredVideo], video: LabelledVideo) -> list[Store
     return [one for one in named if likeness(one) == best]
 
 
+def other_entries(stored: Iterable[StoredVideo], own: StoredVideo, video: LabelledVideo) -> Iterator[str]:
+    """Yield the further paths of a file that may mean this video: other spellings, and those of copies."""
+    for other in stored:
+        if other.path == own.path or not own.name or stem_of(other.path).casefold() != own.name.casefold():
+            continue
+        is_beside = PureWindowsPath(other.path).parent == PureWindowsPath(own.path).parent
+        if is_beside or (
+            video.path and os.path.isfile(other.path) and are_copies(Path(other.path), video.path)
+        ):
+            yield other.path
+
+
 def num_shared_folders(stored: str, file: Path) -> int:
     """Count the folders above a file that a path of any machine has, too."""
     paths = (PureWindowsPath(normalize("NFC", path).casefold()) for path in (stored, os.path.abspath(file)))
@@ -276,6 +288,8 @@ def uncropped(labels: list[Label], video: LabelledVideo, path: Path) -> tuple[li
     labelled_size = max(sizes.values(), key=lambda own: own != size, default=stored.size)
     if labelled_size is None and (left or top):
         return labels, None, "taken as labels of the whole frame, not of the project's crop"
+    if labelled_size is None and labels[0].image and not (stored.crop or video.is_images):
+        return labels, None, "taken as labels of the whole frame (wrong if the missing images were cropped)"
     if labelled_size is None or labelled_size == size:
         return labels, stored.size, ""
     if labelled_size == (bottom - top, right - left) and right <= width and bottom <= height:

@@ -1,9 +1,10 @@
 """Fiji: selections (.roi, RoiSet.zip), and the tables of Measure, Manual Tracking and TrackMate."""
 
+import os
 import re
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
-from math import inf, isnan
+from math import inf, isnan, nan
 from pathlib import Path
 from typing import Any
 
@@ -27,6 +28,7 @@ from retracker.media.labels.records import (
     listed,
     stem_of,
 )
+from retracker.media.labels.stored_pixels import TURNED, orientations_of
 from retracker.media.labels.summaries import refuse_summary
 from retracker.media.labels.video_columns import videos_of_rows
 from retracker.media.text_tables import Row, Sheet
@@ -110,7 +112,9 @@ def _results(sheet: Sheet, video: LabelledVideo) -> LabelFile:
     videos, unread = videos_of_rows(sheet, rows)
     own_names = "", video.stem.casefold()
     own = [row for row, stated in zip(rows, videos, strict=True) if stated.name.casefold() in own_names]
-    by_image = _frames_by_image(own, title, frame, video)
+    is_of_single_images = frame is None and not any(stated.name for stated in videos)
+    photographs = _photographs(sheet, rows, title, video) if is_of_single_images else []
+    by_image = {} if photographs else _frames_by_image(own, title, frame, video)
 
     def labels() -> Iterator[Label]:
         for row, part, animal, stated in zip(rows, parts, animals, videos, strict=True):
@@ -120,10 +124,36 @@ def _results(sheet: Sheet, video: LabelledVideo) -> LabelFile:
             stored = stated if stated.name or by_image else _titled_video(row.text(title))
             yield Label(part, t, column + centre, line + centre, animal, video=stored)
 
+    if photographs:
+        remarks = [unread, _units_remark(video.calibration), _on_scaled_images(video)]
+        return _on_photographs(labels(), photographs, remarks)
     guess = _on_other_folders(own, title, video) if by_image else _guess_of_frames(rows, title, frame)
     remarks = [guess, unread, _units_remark(video.calibration), _on_scaled_images(video)]
     file = LabelFile("Fiji", labels(), remark=", ".join(filter(None, remarks)))
     return file if by_image or frame is None else in_fijis_order(file, video)
+
+
+def _photographs(sheet: Sheet, rows: list[Row], title: int | None, video: LabelledVideo) -> list[Path]:
+    """Find the image that each row names, in the given folder or beside the table, unless all are frames."""
+    folder = video.path or Path(sheet.path).parent
+    images = [folder.absolute() / row.text(title).partition(":")[0] for row in rows]
+    each = set(images)
+    if all(stem_of(image.name) in video.frame_of_image for image in each):
+        return []
+    if video.path is None and any(LabelledVideo(image).is_tiff for image in each):  # each is read as a video
+        return []
+    return images if all(is_picture(image) and os.path.isfile(image) for image in each) else []
+
+
+def _on_photographs(labels: Iterator[Label], images: list[Path], remarks: list[str]) -> LabelFile:
+    folder = images[0].parent
+    stills = StoredVideo(folder.name, str(folder), is_stills=True)
+    placed = [
+        label._replace(frame=nan, video=stills, image=str(image))
+        for label, image in zip(labels, images, strict=True)
+    ]
+    turned = listed(orientations_of({image.name: image for image in images}))
+    return LabelFile("Fiji", placed, ", ".join(filter(None, [*remarks, turned and f"{TURNED} ({turned})"])))
 
 
 def _titled_video(title: str) -> StoredVideo:
