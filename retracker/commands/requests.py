@@ -9,10 +9,11 @@ from typing import NamedTuple
 from torch import nn
 
 from retracker.commands import detecting, measure, shell, writing
+from retracker.commands.earlier_corrections import with_earlier_corrections
 from retracker.commands.inputs import is_live
 from retracker.commands.output_names import stored_name
 from retracker.commands.points import Names
-from retracker.commands.result_files import INDEX, Request, names_hash, with_earlier_corrections
+from retracker.commands.result_files import INDEX, Request, names_hash
 from retracker.detection.detector import Detector
 from retracker.media.camera import source_name
 from retracker.media.files import fingerprint
@@ -24,7 +25,7 @@ from retracker.tracking.snapshot import digest, digest_of_tensors
 
 # Options that change no track, or whose files count by their contents. Every other one makes another run.
 NOT_OF_THE_RUN = {"video", "queries", "mask", "ckpt", "out", "save", "min_confidence", *measure.OPTIONS}
-NOT_OF_THE_RUN |= {"keyframes", "given_keyframes", "keeps_corrections", "jobs", "part", "device", "compile"}
+NOT_OF_THE_RUN |= {"keyframes", "given_keyframes", "jobs", "part", "device", "compile"}
 
 
 class RunFacts(NamedTuple):
@@ -68,7 +69,8 @@ def identified(
     if isinstance(queries, Detector) and len(queries.keyframes):
         uncorrected = replace(queries, keyframes=queries.keyframes[:0])
         return replace(request, uncorrected_run=run_hash(args, model, source, uncorrected, names))
-    return with_earlier_corrections(request, name) if args.keeps_corrections else request
+    is_of_app = "given_keyframes" in args  # it gives all keyframes, so the earlier ones were removed
+    return request if is_of_app else with_earlier_corrections(request, name)
 
 
 def run_hash(

@@ -9,7 +9,7 @@ import shutil
 import time
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager, suppress
-from dataclasses import asdict, dataclass, replace
+from dataclasses import asdict, dataclass
 from functools import cached_property
 from itertools import count, takewhile
 from pathlib import Path
@@ -101,7 +101,7 @@ class ResultFiles:
     def __init__(self, request: Request, name: str) -> None:
         self.request = request
         self.name = name
-        self.written: dict[str, Written] = {}  # by format
+        self.written: dict[str, Written] = {}  # by format, in the order in which they were written
         self._record = output_names.record_of(request.out, name)
         with suppress(OSError, ValueError, LookupError, TypeError):  # then nothing is known, and all is kept
             record = json.loads(self._record.read_bytes())
@@ -127,16 +127,10 @@ class ResultFiles:
         """Say which files of this name another run wrote, in formats that this one does not."""
         run = self.request.run
         for kind, written in self.written.items():
+            if written.contents.uncorrected_run and not self.request.uncorrected_run:
+                continue  # nobody is advised to replace corrections
             if kind not in (*self.request.formats, INDEX) and (not run or written.contents.run != run):
                 say(f"{self.path(kind)} still has the tracks of an earlier run; --save {kind} replaces it")
-
-    def name_replaced_corrections(self) -> None:
-        """Say so if this run's keyframes take the place of those of an earlier one."""
-        request = self.request
-        earlier = (one.contents for one in self.written.values())
-        runs = {one.run for one in earlier if one.uncorrected_run == request.uncorrected_run}
-        if request.uncorrected_run and runs and request.run not in runs:
-            say(f"{request.video} was corrected before; of those keyframes, only the ones given again count")
 
     def is_unchanged(self, kind: str) -> bool:
         return kind in self.written and self.written[kind].fingerprint == fingerprint([self.path(kind)])
@@ -279,19 +273,6 @@ def earlier_files(request: Request, planned: str) -> list[ResultFiles]:
     numbered = takewhile(lambda name: ResultFiles(request, name).written, output_names.numbered(others[0]))
     candidates = (ResultFiles(request, name) for name in dict.fromkeys([planned, *others, *numbered]))
     return [files for files in candidates if files.written]
-
-
-def with_earlier_corrections(request: Request, planned: str) -> Request:
-    """Take over a finished run that differs from this one only by its keyframes, if there is one."""
-    for files in earlier_files(request, planned):
-        for contents in dict.fromkeys(written.contents for written in files.written.values()):
-            if contents.uncorrected_run != request.run:
-                continue
-            corrected = replace(request, run=contents.run, uncorrected_run=request.run)
-            done = ResultFiles(corrected, files.name)
-            if done.has_tracks() or set(done.missing()) <= {INDEX}:
-                return corrected
-    return request
 
 
 def _names_to_try(request: Request, planned: str) -> Iterable[str]:

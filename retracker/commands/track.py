@@ -130,9 +130,8 @@ class Batch:
 
     def args_for(self, video: Video) -> Namespace:
         """The arguments for one video. Keyframes of others leave it as it is, with its own corrections."""
-        is_left_alone = self.args.keyframes is not None and video not in self.corrected
-        keyframes = None if is_left_alone else self.args.keyframes
-        return Namespace(**vars(self.args) | {"keyframes": keyframes, "keeps_corrections": is_left_alone})
+        keyframes = self.args.keyframes if video in self.corrected else None
+        return Namespace(**vars(self.args) | {"keyframes": keyframes})
 
     def track_all(self, stop: Stop) -> dict[int, Outcome]:
         """The outcomes of the videos that were begun, by their numbers."""
@@ -279,6 +278,8 @@ def track_video(
         files = stack.enter_context(claim(request, name, taken, stop))
         if files is None:
             return Outcome("not begun")
+        if request.uncorrected_run and isinstance(queries, Detector) and not len(queries.keyframes):
+            say(f"{video} keeps its earlier corrections; for tracks without them, choose another --out")
         if set(files.missing()) - {INDEX}:
             return finish_video(args, model, source, queries, names, files, stop)
         kind = next(iter(request.formats))

@@ -8,6 +8,7 @@ from pathlib import Path
 from tempfile import mkdtemp
 
 from retracker.commands import measure, shell
+from retracker.commands.earlier_corrections import name_lacking_corrections
 from retracker.commands.result_files import INDEX, Contents, ResultFiles, names_hash
 from retracker.commands.shell import FAILURES, Stop, say
 from retracker.host import STOPPED
@@ -61,7 +62,7 @@ def write_result(
 
 def begin_result(files: ResultFiles, contents: Contents) -> dict[str, str]:
     """Keep the earlier files that are worth it, and write a missing index; returns what went wrong."""
-    files.name_replaced_corrections()
+    name_lacking_corrections(files)
     errors = files.make_room(contents)
     if INDEX in files.missing() and INDEX not in errors:
         try:

@@ -17,6 +17,7 @@ from retracker.media.labels.formats import sleap
 
 PICTURES = [render(animals) for animals in walk(6)]
 TRACK = "track videos --out out"
+DAY1 = "track videos/day1.mp4 --out out"
 
 
 @pytest.fixture(scope="module")
@@ -34,15 +35,15 @@ def folder(tmp_path, monkeypatch):
 
 @pytest.fixture
 def run(file, capsys):
-    def command(line, code=0):
-        assert main([*line.split(), "--queries", str(file), "--save", "npz", "--jobs", "1"]) == code
+    def command(line, code=0, save="npz"):
+        assert main([*line.split(), "--queries", str(file), "--save", save, "--jobs", "1"]) == code
         return "".join(capsys.readouterr())
 
     return command
 
 
-def table(name):
-    Path(name).write_text("t,x,y,name\n1,10,5,ann_head\n", encoding="utf-8")
+def table(name, x=10):
+    Path(name).write_text(f"t,x,y,name\n1,{x},5,ann_head\n", encoding="utf-8")
     return name
 
 
@@ -168,10 +169,45 @@ def test_of_two_files_of_keyframes_the_unused_one_is_named(run):
     assert "ann.csv is left out" in said
 
 
-def test_a_corrected_result_is_kept_when_its_video_is_tracked_without_keyframes(run):
+def test_a_corrected_result_is_kept_when_its_video_is_tracked_otherwise(run):
     run(f"track videos/day1.mp4 --out out --keyframes {table('day1.csv')}")
-    run("track videos/day1.mp4 --out out")
+    run(f"{DAY1} --every-frame")
     assert corrections() == {"day1_earlier1": 10}
+
+
+def exported_x():
+    """That of the corrected point in the only exported table."""
+    [tracks] = map(retracker.read_tracks, Path("out").glob("*_tracks.csv"))
+    return tracks.tracks[1, tracks.names.index("ann_head"), 0].item()
+
+
+def test_a_further_format_has_the_corrections(run):
+    run(f"{DAY1} --keyframes {table('day1.csv')}")
+    run(DAY1, save="csv")
+    assert exported_x() == pytest.approx(10)
+
+
+def test_of_two_rounds_under_two_names_the_later_is_exported(run):
+    run(f"{DAY1} --keyframes {table('day1.csv')}", save="npz,h5")
+    Path("out/day1_tracks_deeplabcut.h5").write_text("edited")
+    run(f"{DAY1} --keyframes {table('day1.csv', 20)}", save="npz,h5")
+    run(DAY1, save="csv")
+    assert exported_x() == pytest.approx(20)
+
+
+@pytest.mark.parametrize(("place", "is_said"), [(shutil.move, True), (shutil.copy, False)])
+def test_a_video_that_has_moved_is_said_to_lack_its_corrections(run, place, is_said):
+    run(f"{DAY1} --keyframes {table('day1.csv')}")
+    place("videos/day1.mp4", "a")
+    assert ("lack the corrections" in run("track a/day1.mp4 --out out")) == is_said
+
+
+def test_a_further_format_is_said_to_lack_the_edits_of_the_arrays(run):
+    run(DAY1)
+    edited = retracker.read_tracks("out/day1_tracks.npz")
+    edited.tracks[0] += 1
+    edited.save("out/day1_tracks.npz")
+    assert "lack the edits" in run(DAY1, save="csv")
 
 
 @pytest.mark.parametrize(
