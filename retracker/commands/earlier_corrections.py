@@ -1,11 +1,14 @@
 """``retracker track``: a video keeps its corrections, or the command says that its new files lack them."""
 
 import os
+from contextlib import suppress
 from dataclasses import replace
+from pathlib import Path
 
 from retracker.commands.output_names import owner_of, place_of, record_of
-from retracker.commands.result_files import INDEX, Request, ResultFiles, earlier_files
+from retracker.commands.result_files import Request, ResultFiles, earlier_files
 from retracker.commands.shell import say
+from retracker.media.labels.tracked_video import tracked_video
 
 
 def with_earlier_corrections(request: Request, planned: str) -> Request:
@@ -16,28 +19,29 @@ def with_earlier_corrections(request: Request, planned: str) -> Request:
         for written in files.written.values()
         if written.contents.uncorrected_run == request.run
     ]
-    if not runs:
-        return request
-    name, run = runs[-1]
-    corrected = replace(request, run=run, uncorrected_run=request.run)
-    done = ResultFiles(corrected, name)
-    return corrected if done.has_tracks() or set(done.missing()) <= {INDEX} else request
+    for name, run in reversed(runs):
+        corrected = replace(request, run=run, uncorrected_run=request.run)
+        done = ResultFiles(corrected, name)
+        if done.has_tracks() or done.is_complete():
+            return corrected
+    return request
 
 
 def name_lacking_corrections(files: ResultFiles) -> None:
     """Say which earlier keyframes and edits are not in the files that are about to be written."""
     request = files.request
-    if set(files.missing()) <= {INDEX}:
+    if files.is_complete():
         return
     earlier = _of_video(request, files.name)
-    written = [(one.name, own.contents) for one in earlier for own in one.written.values()]
-    names = {contents.run: name for name, contents in written if contents.uncorrected_run}
-    if names and not request.uncorrected_run:
-        *_, name = names.values()
-        remedy = "to keep them, give their file or the corrected .npz as --keyframes"
-        say(f"the new files of {request.video} lack the corrections of the earlier {name}_tracks; {remedy}")
-    elif names and request.run not in names:
+    written = (own.contents for one in earlier for own in one.written.values())
+    runs = [contents.run for contents in written if contents.uncorrected_run]
+    if runs and not request.uncorrected_run:
+        remedy = "if they are of this recording, give those --keyframes again"
+        say(f"the new files of {request.video} lack the corrections of an earlier result; {remedy}")
+    elif runs and request.run not in runs:
         say(f"{request.video} was corrected before; of those keyframes, only the ones given again count")
+    elif runs and request.run != runs[-1]:
+        say(f"the new files of {request.video} lack its latest corrections; give those --keyframes again")
 
     for path in (one.path("npz") for one in earlier if "npz" in one.written and not one.is_unchanged("npz")):
         if not any(map(path.samefile, request.inputs)):
@@ -50,7 +54,13 @@ def _of_video(request: Request, planned: str) -> list[ResultFiles]:
 
     def is_own(files: ResultFiles) -> bool:
         owner = owner_of(request.out, files.name)
-        return owner in (None, place_of(request.video)) or not os.path.exists(str(owner))
+        if owner is None or owner == place_of(request.video):
+            return True
+        if os.path.exists(owner):
+            return False
+        with suppress(OSError, ValueError):
+            return not tracked_video(files.path("npz")).is_other_file(Path(request.video))
+        return True
 
     own = filter(is_own, earlier_files(request, planned))
     return sorted(own, key=lambda files: record_of(request.out, files.name).stat().st_mtime_ns)

@@ -13,16 +13,18 @@ from dataclasses import asdict, dataclass
 from functools import cached_property
 from itertools import count, takewhile
 from pathlib import Path
+from typing import Any
 
 from retracker import host
 from retracker.commands import output_names
 from retracker.commands.output_names import HIDDEN, folded
 from retracker.commands.shell import Stop, say
-from retracker.media.files import fingerprint, flush, lock_file, remove_partial_files, replacing
+from retracker.media.files import fingerprint, flush, lock_file, open_npz, remove_partial_files, replacing
 from retracker.media.track_formats import TRACK_FORMATS
 from retracker.media.tracked_images import INDEX_ENDING
 
 RECORD_VERSION = 1
+UNKNOWN_RUN = "?"
 POLL_S = 0.5
 INDEX = "index"  # the table of a result's stills, which is kept like one of its formats
 ENDINGS = {kind: export.ending for kind, export in TRACK_FORMATS.items()} | {INDEX: INDEX_ENDING}
@@ -107,7 +109,15 @@ class ResultFiles:
             record = json.loads(self._record.read_bytes())
             for kind, entry in record["files"].items() if record["version"] == RECORD_VERSION else ():
                 if self.path(kind).is_file():
-                    self.written[kind] = Written(**entry | {"contents": Contents(**entry["contents"])})
+                    self.written[kind] = Written(**entry | {"contents": self._contents(entry["contents"])})
+
+    def _contents(self, stored: dict[str, Any]) -> Contents:
+        """Read a record's entry. Up to release 0.5.0, only the arrays tell that a detector had keyframes."""
+        if "uncorrected_run" not in stored:
+            with suppress(OSError, ValueError), open_npz(self.path("npz"), "tracks") as arrays:
+                if "keyframes" in arrays and "queries" not in arrays:
+                    return Contents(**stored, uncorrected_run=UNKNOWN_RUN)
+        return Contents(**stored)
 
     def path(self, kind: str, name: str | None = None) -> Path:
         return self.request.out / f"{name or self.name}_tracks{ENDINGS[kind]}"
@@ -123,14 +133,20 @@ class ResultFiles:
         """The formats that remain to be written."""
         return [kind for kind in self.request.formats if not self.is_done(kind)]
 
+    def is_complete(self) -> bool:
+        """Whether all files that hold tracks are written."""
+        return set(self.missing()) <= {INDEX}
+
     def name_stale(self) -> None:
         """Say which files of this name another run wrote, in formats that this one does not."""
         run = self.request.run
+        again = " with the latest --keyframes" if self.request.uncorrected_run else ""
         for kind, written in self.written.items():
             if written.contents.uncorrected_run and not self.request.uncorrected_run:
                 continue  # nobody is advised to replace corrections
             if kind not in (*self.request.formats, INDEX) and (not run or written.contents.run != run):
-                say(f"{self.path(kind)} still has the tracks of an earlier run; --save {kind} replaces it")
+                remedy = f"--save {kind}{again} replaces it"
+                say(f"{self.path(kind)} still has the tracks of an earlier run; {remedy}")
 
     def is_unchanged(self, kind: str) -> bool:
         return kind in self.written and self.written[kind].fingerprint == fingerprint([self.path(kind)])

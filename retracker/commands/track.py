@@ -23,7 +23,6 @@ from retracker.commands.output_names import HIDDEN, folded, output_names
 from retracker.commands.points import Names
 from retracker.commands.requests import identified, request_of
 from retracker.commands.result_files import (
-    INDEX,
     Contents,
     Request,
     ResultFiles,
@@ -280,7 +279,7 @@ def track_video(
             return Outcome("not begun")
         if request.uncorrected_run and isinstance(queries, Detector) and not len(queries.keyframes):
             say(f"{video} keeps its earlier corrections; for tracks without them, choose another --out")
-        if set(files.missing()) - {INDEX}:
+        if not files.is_complete():
             return finish_video(args, model, source, queries, names, files, stop)
         kind = next(iter(request.formats))
         contents = files.written[kind].contents

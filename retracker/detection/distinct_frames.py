@@ -10,7 +10,7 @@ from retracker.detection.label_sources import SourceFrame
 from retracker.detection.merging import Statement
 from retracker.media.labels.records import Label, LabelledVideo, StoredVideo, counted, stem_of
 from retracker.media.labels.tracked_video import tracked_video
-from retracker.media.labels.videos import fingerprint, is_other_video, is_same_image
+from retracker.media.labels.videos import is_other_video, is_same_image, size_and_start
 from retracker.media.sources import FrameSource
 from retracker.media.track_files import distinct
 
@@ -162,7 +162,7 @@ def _with_copies_as_one(frames: list[SourceFrame]) -> list[SourceFrame]:
     videos = {one.bare.recording: video for one in frames if (video := _video_of(one))}
     for recording, video in videos.items():
         if isinstance(video, Path) and video.is_file():
-            original[recording] = first.setdefault(fingerprint(video), recording)
+            original[recording] = first.setdefault(size_and_start(video), recording)
     return [
         one._replace(bare=replace(one.bare, recording=original.get(one.bare.recording, one.bare.recording)))
         for one in frames

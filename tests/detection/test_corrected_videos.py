@@ -253,3 +253,26 @@ def test_edits_in_a_table_of_predictions_are_said_not_to_count(run):
     header = "scorer,m,m,m\nindividuals,ann,ann,ann\nbodyparts,head,head,head\ncoords,x,y,likelihood\n"
     Path("edited.csv").write_text(f"{header}0,10,5,0.9\n1,20,9,1\n")
     assert "if you edited some" in run("track videos/day1.mp4 --out out --keyframes edited.csv")
+
+
+def test_a_corrected_result_of_release_050_is_kept(run):
+    run(f"{DAY1} --keyframes {table('day1.csv')}")
+    path = Path("out/.retracker/day1.json")
+    record = json.loads(path.read_text())
+    del record["files"]["npz"]["contents"]["uncorrected_run"]
+    path.write_text(json.dumps(record))
+    run(DAY1)
+    assert corrections() == {"day1_earlier1": 10}
+
+
+def test_an_export_of_an_earlier_round_says_so(run):
+    run(f"{DAY1} --keyframes {table('day1.csv')}")
+    run(f"{DAY1} --keyframes {table('day1.csv', 20)}", save="h5")
+    assert "lack its latest corrections" in run(DAY1, save="csv")
+
+
+def test_a_namesake_of_an_archived_video_lacks_no_corrections(run):
+    run(f"{DAY1} --keyframes {table('day1.csv')}")
+    Path("videos/day1.mp4").unlink()
+    write_video(Path("a/day1.mp4"), PICTURES)
+    assert "corrections" not in run("track a/day1.mp4 --out out")

@@ -149,11 +149,11 @@ def are_copies(file: Path, other: Path) -> bool:
         have_same_names = [one.name for one in images] == [one.name for one in others]
         return have_same_names and all(map(are_copies, images[:1], others))
     with suppress(OSError):
-        return file.stat().st_size == other.stat().st_size and fingerprint(file) == fingerprint(other)
+        return file.stat().st_size == other.stat().st_size and size_and_start(file) == size_and_start(other)
     return False
 
 
-def fingerprint(file: Path) -> tuple[int, bytes]:
+def size_and_start(file: Path) -> tuple[int, bytes]:
     """Measure a file, and hash its beginning."""
     with file.open("rb") as opened:
         return file.stat().st_size, sha256(opened.read(COMPARED_BYTES)).digest()

@@ -247,7 +247,11 @@ def _manual_tracking(sheet: Sheet, video: LabelledVideo) -> LabelFile:
     if len({cell[:-1] for cell in cells}) < len(cells):
         names = [""] * len(rows)
         shared = "without its column name, as tracks share names (give each track its individual)"
-        unread = ", ".join(filter(None, [unread, shared]))
+    else:
+        tracks = {(stated, animal, name, number) for stated, _, animal, name, number in cells}
+        are_joined = len({one[:-1] for one in tracks}) < len(tracks)
+        shared = "with the tracks of one name taken as one point" if are_joined else ""
+    remark = ", ".join(filter(None, [unread, shared]))
     labels = (
         Label(
             part or f"track{row.number(track):g}",
@@ -259,7 +263,7 @@ def _manual_tracking(sheet: Sheet, video: LabelledVideo) -> LabelFile:
         )
         for row, part, animal, stated in zip(rows, parts_of(names, animals), animals, videos, strict=True)
     )
-    return in_fijis_order(LabelFile("Fiji's Manual Tracking", labels, unread), video)
+    return in_fijis_order(LabelFile("Fiji's Manual Tracking", labels, remark), video)
 
 
 def _of_tracks(rows: list[Row], track: int, column: int | None) -> list[str]:
