@@ -16,7 +16,7 @@ from retracker.media.labels.formats.project import is_project, videos_with_edite
 from retracker.media.labels.reading import labels_by_video
 from retracker.media.labels.records import Label, LabelledVideo, StoredVideo, listed
 from retracker.media.labels.tracked_video import tracked_video
-from retracker.media.labels.videos import find_video, labels_of_video, namesakes, video_named
+from retracker.media.labels.videos import find_video, labels_of_video, namesakes, placed_labels, video_named
 from retracker.media.track_files import holds_tracks, read_track_file
 from retracker.media.tracked_images import find_images, image_name
 from retracker.types import VideoTracks
@@ -60,8 +60,14 @@ def _of_labels(path: Path, videos: Sequence[Video]) -> list[Video]:
         if reason := unreadable.get(_labelled(video).stem):
             raise ValueError(reason)
     if any(stored.name for stored in by_video):
-        return _with_labels(path, by_video, videos)
+        return _with_labels(path, _proofread(by_video, videos), videos)
     return [_by_name(path, videos)]
+
+
+def _proofread(by_video: ByVideo, videos: Sequence[Video]) -> ByVideo:
+    """Pass over the videos that have only predictions, if a person has corrected others."""
+    placed = {stored: labels for stored, labels in by_video.items() if placed_labels(labels)}
+    return placed if any(namesakes(placed, _labelled(video)) for video in videos) else by_video
 
 
 def _of_study(path: Path, videos: Sequence[Video]) -> list[Video]:

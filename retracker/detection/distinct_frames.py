@@ -42,13 +42,25 @@ class DistinctFrames:
             self.num_bytes += frame.bare.num_bytes
         elif self.frames[index].whole or frame.whole:
             shift = frame.origin - self.frames[index].origin
-            if shift and not _are_of_one_crop(self.frames[index], frame):
+            if shift and frame.size != self.frames[index].size:  # else both have the cropped image
                 frame = frame._replace(labels=[_shifted(label, shift) for label in frame.labels])
                 self._note(source, SHIFTED, frame)
         elif self.frames[index].bare.video is None and frame.bare.video is not None:
             self.frames[index] = frame._replace(bare=replace(frame.bare, name=self.frames[index].bare.name))
         self._read.append((source, index, frame))
         return index
+
+    def check_crops(self) -> None:
+        """Raise ValueError for labels of missing images if other images of their video are crops."""
+        cropped = {frame.bare.recording for _, _, frame in self._read if frame.origin}
+        for source, _, frame in self._read:
+            first = frame.labels[0]
+            is_unknown = first.image and not frame.image_checksum and first.video.crop is None
+            if is_unknown and frame.bare.recording in cropped:
+                raise ValueError(
+                    f"{source}lacks its image {frame.bare.name}, which may be cropped like others of that "
+                    "video; put the file beside its images, or name their project with --video"
+                )
 
     def remarks(self) -> list[str]:
         """Say which frames were matched through a crop, and which may be one but are learnt as two."""
@@ -114,12 +126,6 @@ class DistinctFrames:
 def _video_of(frame: SourceFrame) -> Path | FrameSource | None:
     """Find the video that shows a frame, or the one that it was cropped from."""
     return Path(frame.bare.recording) if frame.whole else frame.bare.video
-
-
-def _are_of_one_crop(earlier: SourceFrame, later: SourceFrame) -> bool:
-    """Tell whether both have a cropped image, or the later one only names it, as a copied table does."""
-    names_it = not later.image_checksum and later.bare.name == earlier.bare.name and later.labels[0].image
-    return earlier.size == later.size or bool(earlier.whole and names_it)
 
 
 def _shifted(label: Label, shift: complex) -> Label:

@@ -86,9 +86,15 @@ def read_labelled_frames(
     if not frames.frames:
         found = "frames without an animal" if empty_frames else "results without corrections"
         raise ValueError(f"the labels have no labelled frame to learn from, only {found}")
+    frames.check_crops()
     remarks += frames.remarks() + _unread_work([Path(one) for one in sources if isinstance(one, str | Path)])
 
     labels = _with_landmarks(frames, known, landmarks, may_guess=may_guess)
+    if len(labels.individuals) == 1 and (words := repeated_bodies(labels.parts)):
+        labels = labels.with_remarks(
+            f"A body is named once for each of {listed(words)}, but all are learnt as one. If these "
+            "are several animals, and not views of one, give each label its individual."
+        )
     labels = replace(labels, remarks=(*remarks, *labels.remarks), sources=tuple(counts))
     return _with_edges(labels, edges).with_empty_frames(empty_frames)
 
@@ -152,11 +158,6 @@ def _with_landmarks(
             f"These groups of points move independently, but are learnt as one body: "
             f"{listed(f'({listed(group)})' for group in groups)}. If they are several animals, give each "
             "label its individual; name points of no animal as landmarks (--landmarks)."
-        )
-    if len(labels.individuals) == 1 and (words := repeated_bodies(labels.parts)):
-        return labels.with_remarks(
-            f"Every part is named once for each of {listed(words)}, but all are learnt as one body. If these "
-            "are several animals, give each label its individual."
         )
     return labels
 

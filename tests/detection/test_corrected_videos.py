@@ -276,3 +276,9 @@ def test_a_namesake_of_an_archived_video_lacks_no_corrections(run):
     Path("videos/day1.mp4").unlink()
     write_video(Path("a/day1.mp4"), PICTURES)
     assert "corrections" not in run("track a/day1.mp4 --out out")
+
+
+def test_predictions_beside_another_videos_corrections_correct_nothing():
+    rows = ["video_path,frame_idx,node,x,y,score", "day1.mp4,1,head,5,5,0.9", "day2.mp4,1,head,5,5,"]
+    Path("both.csv").write_text("\n".join(rows))
+    assert chosen("both.csv", DAYS) == ["videos/day2.mp4"]

@@ -250,7 +250,10 @@ def test_a_body_that_is_named_twice_may_be_two_animals(patterns, is_said):
     def pair(t):
         return {one.format(part): z + 9 * n for n, one in enumerate(patterns) for part, z in mouse(t).items()}
 
-    assert ("named once for each" in " ".join(read_labelled_frames([labels_of(pair)]).remarks)) == is_said
+    assert (
+        "named once for each"
+        in " ".join(read_labelled_frames([labels_of(lambda t: pair(t) | {"ball": 30 * t + 9j})]).remarks)
+    ) == is_said
 
 
 @pytest.mark.parametrize("gap", [0, 60])

@@ -183,10 +183,24 @@ def copied_table(folder):
     return shutil.copy(folder / "project/labeled-data/a/CollectedData_me.csv", folder / "fixed.csv"), video
 
 
+def test_a_copy_of_a_cropped_projects_table_is_refused_without_its_images(tmp_path):
+    copy, _ = copied_table(tmp_path)
+    with pytest.raises(ValueError, match="may be cropped like others"):
+        read_labelled_frames([tmp_path / "project", copy])
+
+
 def test_a_copy_of_a_cropped_projects_table_shifts_no_label(tmp_path):
     copy, _ = copied_table(tmp_path)
-    assert read_labelled_frames([tmp_path / "project", copy]).frames[0].points.tolist() == [[[10, 8]]]
+    [frame] = read_labelled_frames([tmp_path / "project", copy], tmp_path / "project").frames
+    assert frame.points.tolist() == [[[10, 8]]]
 
 
 def test_queries_without_their_images_and_project_may_be_of_a_crop(tmp_path):
     assert "if the missing images were cropped" in read_labels(*copied_table(tmp_path)).description
+
+
+def test_an_extracted_image_does_not_correct_the_one_that_has_taken_its_place(tmp_path):
+    video = deeplabcut(tmp_path / "project", "a", [1, 3])
+    for t in (0, 1, 3, 4, 5):
+        write_image(tmp_path / f"photos/a/p{t}.png", read_frames(video, [t])[0])
+    assert read_labels(tmp_path / "project", tmp_path / "photos/a").queries[:, 0].tolist() == [1]

@@ -150,17 +150,20 @@ def numbered_animals(names: Collection[str]) -> dict[str, Point]:
 
 
 def repeated_bodies(parts: Sequence[str]) -> list[str]:
-    """Find the words that all parts begin or end with, if each has the same body: black_nose, white_nose."""
+    """Find the words that parts begin or end with, if each has the same body: black_nose, white_nose."""
     words = [SEPARATOR.split(part) for part in parts]
     for ordered in (words, [own[::-1] for own in words]):
         bodies: dict[str, set[str]] = {}
         for word, *rest in ordered:
             bodies.setdefault(word, set()).add("_".join(rest))
-        first, *others = bodies.values()
-        is_body = len(first) >= MIN_BODY and not SINGLE_PARTS.isdisjoint(map(folded, first))
-        if is_body and others and all(body == first for body in others):
-            return list(bodies)
+        whole = {word: frozenset(body) for word, body in bodies.items() if _is_body(body)}
+        if len(set(whole.values())) < len(whole):
+            return list(whole)
     return []
+
+
+def _is_body(parts: Collection[str]) -> bool:
+    return len(parts) >= MIN_BODY and not SINGLE_PARTS.isdisjoint(map(folded, parts))
 
 
 def _split(

@@ -25,6 +25,7 @@ from retracker.media.labels.formats.sleap import packaged_frame
 from retracker.media.labels.records import (
     EXTRACTED_FRAME,
     MISCOUNTED,
+    NO_VIDEO,
     Label,
     LabelledVideo,
     Provenance,
@@ -81,7 +82,8 @@ def labels_of_video(
     if is_alike or (is_alike is None and _may_be_copy(stored[0], original, video)):
         has_moved = folder_of(stored[0].path) and not num_shared_folders(stored[0].path, video.path)
         remark = remark or (f"made for {stored[0].path}" if has_moved and is_alike is None else "")
-        return labels, ", ".join(filter(None, [remark, _on_last_image(labels, video, path)]))
+        labels, displaced = _without_displaced(labels, video, path)
+        return labels, ", ".join(filter(None, [remark, displaced, _on_last_image(labels, video, path)]))
     hint = "" if original or is_named or is_alike is False else f"; if it is a copy of that, name it {name}"
     hint = hint or (_if_only_namesake(stored[0], original, path) if original and is_named else "")
     raise ValueError(
@@ -370,6 +372,20 @@ def _on_last_image(labels: list[Label], video: LabelledVideo, path: Path) -> str
     return f"made on images that differ from this video at least in frame {frame_in(last[0], video):.0f}"
 
 
+def _without_displaced(labels: list[Label], video: LabelledVideo, path: Path) -> tuple[list[Label], str]:
+    """Leave out the labels of images that were extracted from a folder, if others have taken their places."""
+    extracted = [one for one in labels if one.image and stem_of(one.image) not in video.frame_of_image]
+    numbered = [one for one in extracted if video.is_images and isfinite(frame_in(one, video))]
+    lost = {
+        placed[0].image for placed in _by_image(numbered) if _shows(video, placed, path, NO_VIDEO) is False
+    }
+    kept = [label for label in labels if label.image not in lost]
+    if not (lost and kept):
+        return labels, ""
+    names = listed(PureWindowsPath(image).name for image in sorted(lost))
+    return kept, f"without those of {names}, as the folder has changed and has other images in their places"
+
+
 def _by_image(labels: list[Label]) -> list[list[Label]]:
     by_image: dict[object, list[Label]] = {}
     for label in labels:
@@ -404,7 +420,7 @@ def _of_own_images(labels: list[Label], video: LabelledVideo, path: Path) -> tup
     shown = [placed for placed in _by_image(labels) if _shows(video, placed, path, LabelledVideo(None))]
     own = [label for placed in shown for label in placed]
     if not own:
-        reason = "several videos have its name, and no labelled image shows that it is this one"
+        reason = "no labelled image is one of its frames; it has changed, or several videos have its name"
         raise ValueError(f"{path}: its labels are not used for {video.path}: {reason}")
     num_left_out = len(labels) - len(own)
     return own, f"without {num_left_out} on images of another video of this name" if num_left_out else ""
