@@ -60,14 +60,14 @@ def _of_labels(path: Path, videos: Sequence[Video]) -> list[Video]:
         if reason := unreadable.get(_labelled(video).stem):
             raise ValueError(reason)
     if any(stored.name for stored in by_video):
-        return _with_labels(path, _proofread(by_video, videos), videos)
+        return _proofread(by_video, _with_labels(path, by_video, videos))
     return [_by_name(path, videos)]
 
 
-def _proofread(by_video: ByVideo, videos: Sequence[Video]) -> ByVideo:
+def _proofread(by_video: ByVideo, videos: list[Video]) -> list[Video]:
     """Pass over the videos that have only predictions, if a person has corrected others."""
-    placed = {stored: labels for stored, labels in by_video.items() if placed_labels(labels)}
-    return placed if any(namesakes(placed, _labelled(video)) for video in videos) else by_video
+    placed = {stored for stored, labels in by_video.items() if placed_labels(labels)}
+    return [video for video in videos if placed.intersection(namesakes(by_video, _labelled(video)))] or videos
 
 
 def _of_study(path: Path, videos: Sequence[Video]) -> list[Video]:

@@ -52,8 +52,9 @@ class DistinctFrames:
 
     def check_crops(self) -> None:
         """Raise ValueError for labels of missing images if other images of their video are crops."""
-        cropped = {frame.bare.recording for _, _, frame in self._read if frame.origin}
-        for source, _, frame in self._read:
+        frames = _with_copies_as_one([frame for _, _, frame in self._read])
+        cropped = {frame.bare.recording for frame in frames if frame.origin}
+        for (source, _, _), frame in zip(self._read, frames, strict=True):
             first = frame.labels[0]
             is_unknown = first.image and not frame.image_checksum and first.video.crop is None
             if is_unknown and frame.bare.recording in cropped:

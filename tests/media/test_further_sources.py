@@ -183,8 +183,11 @@ def copied_table(folder):
     return shutil.copy(folder / "project/labeled-data/a/CollectedData_me.csv", folder / "fixed.csv"), video
 
 
-def test_a_copy_of_a_cropped_projects_table_is_refused_without_its_images(tmp_path):
-    copy, _ = copied_table(tmp_path)
+@pytest.mark.parametrize("has_video", [False, True])
+def test_a_copy_of_a_cropped_projects_table_is_refused_without_its_images(tmp_path, has_video):
+    copy, video = copied_table(tmp_path)
+    if has_video:
+        shutil.copy(video, tmp_path)
     with pytest.raises(ValueError, match="may be cropped like others"):
         read_labelled_frames([tmp_path / "project", copy])
 

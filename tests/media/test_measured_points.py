@@ -173,11 +173,3 @@ def test_photographs_that_were_measured_one_by_one_are_found_whatever_their_name
 def test_tracks_of_one_name_that_follow_each_other_are_said_to_be_joined(tmp_path):
     (table := tmp_path / "a.csv").write_text("Track n,Slice n,X,Y,name\n1,1,5,5,cell\n2,2,9,9,cell\n")
     assert "taken as one point" in read_labels(table).description
-
-
-def test_a_video_that_fijis_label_names_may_be_a_folder_of_frames(tmp_path):
-    (folder := tmp_path / "all/clip").mkdir(parents=True)
-    for n in range(2):
-        Image.new("L", (WIDTH, HEIGHT)).save(folder / f"f{n}.png")
-    (table := tmp_path / "a.csv").write_text("Label,X,Y,Slice,name\nclip.avi:2,5,5,2,nose\n")
-    assert read_labelled_frames([table], folder.parent).frames[0].video == folder

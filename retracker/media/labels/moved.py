@@ -10,7 +10,7 @@ from unicodedata import normalize
 
 from retracker.media.folders import is_result, is_video, pictures_in
 from retracker.media.labels.formats.deeplabcut import LABELED_DATA
-from retracker.media.labels.records import EXTRACTED_FRAME, LabelledVideo, StoredVideo, folder_of, stem_of
+from retracker.media.labels.records import EXTRACTED_FRAME, LabelledVideo, StoredVideo, stem_of
 from retracker.media.labels.videos import are_of_one_series
 
 Wanted = TypeVar("Wanted")
@@ -59,12 +59,11 @@ class SearchedFolder:
 
     def _videos_like(self, video: StoredVideo) -> dict[Path, Likeness]:
         ending = PureWindowsPath(video.path).suffix.lower()
-        is_title = not (folder_of(video.path) or video.size or video.num_bytes)  # as of a window in Fiji
         likeness: dict[Path, Likeness] = {}
         for path in self._by_stem.get(_plain(video.name), ()):
             has_ending = path.suffix.lower() == ending
             if path.is_dir():
-                is_candidate = (not ending or is_title) and _holds_frames(path)
+                is_candidate = not ending and _holds_frames(path)
             else:
                 is_candidate = (is_video(path) or LabelledVideo(path).is_tiff) and not is_result(path)
             is_copy = is_candidate and video.num_bytes == path.stat().st_size

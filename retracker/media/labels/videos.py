@@ -383,7 +383,7 @@ def _without_displaced(labels: list[Label], video: LabelledVideo, path: Path) ->
     if not (lost and kept):
         return labels, ""
     names = listed(PureWindowsPath(image).name for image in sorted(lost))
-    return kept, f"without those of {names}, as the folder has changed and has other images in their places"
+    return kept, f"without those of {names}, which differ from the images in their places in this folder"
 
 
 def _by_image(labels: list[Label]) -> list[list[Label]]:
