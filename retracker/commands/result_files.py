@@ -9,7 +9,7 @@ import shutil
 import time
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager, suppress
-from dataclasses import asdict, dataclass
+from dataclasses import asdict, dataclass, replace
 from functools import cached_property
 from itertools import count, takewhile
 from pathlib import Path
@@ -136,6 +136,15 @@ class ResultFiles:
     def is_complete(self) -> bool:
         """Whether all files that hold tracks are written."""
         return set(self.missing()) <= {INDEX}
+
+    def mark_corrected(self) -> None:
+        """Record that this run has keyframes, for files of it that release 0.5.0 has written."""
+        request = self.request
+        for kind, written in self.written.items():
+            contents = replace(written.contents, uncorrected_run=request.uncorrected_run)
+            if request.uncorrected_run and contents.run == request.run and contents != written.contents:
+                self.written[kind] = replace(written, contents=contents)
+                self._save_record()
 
     def name_stale(self) -> None:
         """Say which files of this name another run wrote, in formats that this one does not."""

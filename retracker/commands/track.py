@@ -277,6 +277,7 @@ def track_video(
         files = stack.enter_context(claim(request, name, taken, stop))
         if files is None:
             return Outcome("not begun")
+        files.mark_corrected()
         if request.uncorrected_run and isinstance(queries, Detector) and not len(queries.keyframes):
             say(f"{video} keeps its earlier corrections; for tracks without them, choose another --out")
         if not files.is_complete():

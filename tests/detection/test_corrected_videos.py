@@ -255,14 +255,16 @@ def test_edits_in_a_table_of_predictions_are_said_not_to_count(run):
     assert "if you edited some" in run("track videos/day1.mp4 --out out --keyframes edited.csv")
 
 
-def test_a_corrected_result_of_release_050_is_kept(run):
+@pytest.mark.parametrize(("again", "name"), [("", "day1_earlier1"), ("--keyframes day1.csv", "day1")])
+def test_a_corrected_result_of_release_050_is_kept(run, again, name):
     run(f"{DAY1} --keyframes {table('day1.csv')}")
     path = Path("out/.retracker/day1.json")
     record = json.loads(path.read_text())
     del record["files"]["npz"]["contents"]["uncorrected_run"]
     path.write_text(json.dumps(record))
+    run(f"{DAY1} {again}")
     run(DAY1)
-    assert corrections() == {"day1_earlier1": 10}
+    assert corrections() == {name: 10}
 
 
 def test_an_export_of_an_earlier_round_says_so(run):
