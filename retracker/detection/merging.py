@@ -61,6 +61,7 @@ class Changes:
     in_vain: list[str] = field(default_factory=list)  # frames of which it only takes back what nobody gave
     with_fewer: list[str] = field(default_factory=list)  # frames that it gives again without some animal
     by_order: list[str] = field(default_factory=list)  # frames whose animals only the rows' order tells apart
+    by_name: list[str] = field(default_factory=list)  # labels that only a name adds to one of several animals
 
     def note(self, before: Label, after: Label, frame: str) -> None:
         if not teaches(before) or answer_of(before) == answer_of(after):
@@ -95,6 +96,15 @@ class Changes:
         if sum(body.individual is None and len(body.cells) > 1 for body in bodies) > 1:
             self.by_order.append(statement.name)
 
+    def note_additions(self, statement: Statement, frame: Frame, body: LabelledBody) -> None:
+        """Note new labels beside another animal. Few labels cannot show that two sources swap their names."""
+        if set(_present(frame)) <= {body.individual}:
+            return
+        own = frame.get(str(body.individual), {})
+        for part, label in body.cells.items():
+            if teaches(label) and label.has_position and not (part in own and own[part].has_position):
+                self.by_name.append(f"{label.name} in {statement.name}")
+
     def sentences(self, length_px: float) -> Iterator[str]:
         if self.counts:
             done = " and ".join(f"{verb} {count}" for verb, count in sorted(self.counts.items()))
@@ -105,6 +115,11 @@ class Changes:
                     "they are of another animal, name each label's individual."
                 )
             yield sentence
+        if self.by_name:
+            yield (
+                f"adds to frames in which another animal is labelled ({listed(self.by_name)}). Check that "
+                "the sources call the animals the same, since a detector names them by position."
+            )
         if self.with_further:
             yield f"adds an animal without a name to {listed(self.with_further)}, as it lies on no other."
         if self.in_vain:
@@ -137,6 +152,7 @@ def merged(
 
     frames: dict[Hashable, Frame] = {}
     changes: dict[str, Changes] = {}
+    first_sources: dict[str, str] = {}  # of the animals' names
     for statement, bodies in zip(statements, stated, strict=True):
         frame = frames.setdefault(statement.key, {})
         room = max(num_known, rooms[statement.recording])
@@ -144,6 +160,10 @@ def merged(
             places = _places(bodies, frame, room, length_px or POINT_LENGTH * min(statement.size))
         own = changes.setdefault(statement.source, Changes())
         own.note_frame(statement, frame, bodies, places)
+        for body in _animals(bodies):
+            first = first_sources.setdefault(body.individual or "", statement.source)
+            if body.individual and first != statement.source:
+                own.note_additions(statement, frame, body)
         for (before, place), body in zip(places, bodies, strict=True):
             cells = frame.pop(before) if before != place else frame.get(place, {})
             for part in cells.keys() & body.cells.keys():

@@ -207,3 +207,16 @@ def test_an_extracted_image_does_not_correct_the_one_that_has_taken_its_place(tm
     for t in (0, 1, 3, 4, 5):
         write_image(tmp_path / f"photos/a/p{t}.png", read_frames(video, [t])[0])
     assert read_labels(tmp_path / "project", tmp_path / "photos/a").queries[:, 0].tolist() == [1]
+
+
+@pytest.mark.parametrize(
+    ("row", "is_said"), [("1,9,9,tail,ann", True), ("1,6,6,nose,ann", False), ("2,9,9,tail,ann", False)]
+)
+def test_a_label_that_only_its_name_adds_to_one_of_two_animals_is_named(tmp_path, row, is_said):
+    header = "t,x,y,name,individual"
+    first = table(
+        film(tmp_path / "a.mp4").with_suffix(".csv"), "1,5,5,nose,ann", "1,40,9,nose,bob", header=header
+    )
+    assert (
+        "call the animals the same" in said(first, table(tmp_path / "fix.csv", row, header=header))
+    ) == is_said
