@@ -108,7 +108,8 @@ def read_source(
         file = named(LabelFile("Python", map(_checked, source)))
     by_video, left_out = _by_people(file)
     if not (is_alone or by_video or left_out) and holds_tracks(media.path):
-        return SourceLabels([], ["has no corrections, and is passed over"], file.edges, [])
+        remark = f"has no corrections that can be used, and is passed over ({file.remark})"
+        return SourceLabels([], [remark.removesuffix(" ()")], file.edges, [])
     check_counts([labels for of_video in by_video.values() for labels in of_video])
     for label in file.empty_frames:
         by_video.setdefault(label.video, []).append([label])

@@ -97,8 +97,8 @@ class Changes:
             self.by_order.append(statement.name)
 
     def note_additions(self, statement: Statement, frame: Frame, body: LabelledBody) -> None:
-        """Note new labels beside another animal. Few labels cannot show that two sources swap their names."""
-        if set(_present(frame)) <= {body.individual}:
+        """Note new labels in a labelled frame. Few labels cannot show that two sources swap their names."""
+        if not _present(frame):
             return
         own = frame.get(str(body.individual), {})
         for part, label in body.cells.items():
@@ -117,7 +117,7 @@ class Changes:
             yield sentence
         if self.by_name:
             yield (
-                f"adds to frames in which another animal is labelled ({listed(self.by_name)}). Check that "
+                f"adds to frames that an earlier source has labelled ({listed(self.by_name)}). Check that "
                 "the sources call the animals the same, since a detector names them by position."
             )
         if self.with_further:
@@ -162,7 +162,7 @@ def merged(
         own.note_frame(statement, frame, bodies, places)
         for body in _animals(bodies):
             first = first_sources.setdefault(body.individual or "", statement.source)
-            if body.individual and first != statement.source:
+            if room > 1 and body.individual and first != statement.source:
                 own.note_additions(statement, frame, body)
         for (before, place), body in zip(places, bodies, strict=True):
             cells = frame.pop(before) if before != place else frame.get(place, {})

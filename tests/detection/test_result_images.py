@@ -289,3 +289,10 @@ def test_a_table_of_one_photograph_does_not_correct_the_first(run):
     fill("photos", {"a.png": 1, "b.png": 2})
     Path("b.csv").write_text("axis-0,axis-1,name\n5,5,ann_head\n", encoding="utf-8")
     assert "with t = 1" in run(f"{STILLS} --keyframes b.csv", expected_code=2)
+
+
+def test_a_result_whose_corrected_images_have_all_changed_names_them(run):
+    result = correct(run, PHOTOS)
+    fill("photos", {"img1.png": 9, "img2.png": 9})
+    other = [retracker.Label("head", 0, 5, 5, video=retracker.StoredVideo.of(PICTURES))]
+    assert "missing or changed images" in " ".join(read_labelled_frames([other, result]).remarks)

@@ -220,3 +220,12 @@ def test_a_label_that_only_its_name_adds_to_one_of_two_animals_is_named(tmp_path
     assert (
         "call the animals the same" in said(first, table(tmp_path / "fix.csv", row, header=header))
     ) == is_said
+
+
+@pytest.mark.parametrize(("name", "is_said"), [("corrected.csv", True), ("machinelabels.csv", False)])
+def test_a_projects_table_under_another_name_is_said_not_to_be_read(tmp_path, name, is_said):
+    deeplabcut(tmp_path, "a")
+    deeplabcut(tmp_path, "b", row=30)
+    folder = tmp_path / "labeled-data/b"
+    (folder / "CollectedData_me.csv").rename(folder / name)
+    assert (f"without b/{name}" in said(tmp_path)) == is_said

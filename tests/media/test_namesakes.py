@@ -91,3 +91,15 @@ def test_labels_under_a_copy_of_the_video_are_said_to_be_left_out(tmp_path):
 def test_rows_that_spell_their_video_otherwise_are_said_to_be_left_out(tmp_path, spelling):
     (table := tmp_path / "all.csv").write_text(f"X,Y,Slice,video\n5,5,1,a.mp4\n5,5,2,{spelling}\n")
     assert f"without those of {spelling} (" in read_labels(table, film(tmp_path / "a.mp4")).description
+
+
+def test_images_that_may_have_been_renumbered_are_reported(tmp_path):
+    io = pytest.importorskip("sleap_io")
+    images = [tmp_path / f"f{n}.png" for n in range(3)]
+    for n, image in enumerate(images):
+        write_image(image, torch.full((3, 48, 64), n, dtype=torch.uint8))
+    instance = io.Instance.from_numpy(np.array([[5.0, 5]]), io.Skeleton(["nose"]))
+    frame = io.LabeledFrame(io.Video(list(map(str, images))), 1, [instance])
+    io.save_slp(io.Labels([frame]), str(tmp_path / "a.slp"))
+    images[2].replace(images[1])
+    assert "renumbered" in " ".join(read_labelled_frames([tmp_path / "a.slp"]).remarks)

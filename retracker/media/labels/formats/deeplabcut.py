@@ -148,7 +148,7 @@ def _project(path: Path, tables: list[Path]) -> LabelFile:
     rows: list[list[Label]] = []
     copied: list[list[Label]] = []  # rows of the images of another folder
     disputed = []  # folders whose two tables differ
-    remarks = [config.remark, other_scorers, _further_tables(path, tables)]
+    remarks = [config.remark, other_scorers, _further_tables(path, tables), _misnamed_tables(path)]
     lines: Mapping[str, int] = {}
     for table in tables:
         own = _folder_name(table)
@@ -185,6 +185,19 @@ def _further_tables(path: Path, tables: list[Path]) -> str:
     below += sorted(root.glob(f"{LABELED_DATA}/*/*/{TABLE}*.csv"))  # unzipping may add a folder
     names = listed(table.relative_to(root).as_posix() for table in at_top + below if table not in tables)
     return names and f"without {names} (to use a further table, give it as a source of its own)"
+
+
+def _misnamed_tables(path: Path) -> str:
+    """Name what a spreadsheet may have saved in a folder that lacks its table."""
+    root = path.parent if _is_configuration(path) else path
+    folders = (folder for folder in sorted(root.glob(f"{LABELED_DATA}/*/")) if not project_tables(folder))
+    files = (file for folder in folders for file in sorted(folder.glob("[!.]*")))
+    names = listed(f"{file.parent.name}/{file.name}" for file in files if _may_be_edited_table(file))
+    return names and f"without {names} (save a table of labels as {TABLE}_<scorer>.csv)"
+
+
+def _may_be_edited_table(file: Path) -> bool:
+    return file.suffix in (".csv", ".xlsx", ".ods") and not file.name.startswith(("machinelabels", TRACKED))
 
 
 def _passed_over_images(table: Path, images: list[list[Label]]) -> str:

@@ -1,5 +1,6 @@
 """SLEAP: projects and packages (.slp), and the analysis files that it exports (.h5, .csv)."""
 
+import os
 import re
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import suppress
@@ -31,6 +32,7 @@ from retracker.media.labels.records import (
     StoredVideo,
     TableReader,
     folder_of,
+    listed,
     stem_of,
 )
 from retracker.media.labels.stored_pixels import as_stored
@@ -64,7 +66,7 @@ def read(path: Path, _video: LabelledVideo) -> LabelFile | None:
     edges = dict.fromkeys(edge for skeleton in stored.skeletons for edge in skeleton.edge_names)
     individuals = tuple(track.name for track in stored.tracks)
     file = LabelFile("SLEAP", labels, individuals=individuals, edges=tuple(edges), empty_frames=empty_frames)
-    return file if is_project else file._replace(on_placed=UNSCORED)
+    return file._replace(remark=_on_shortened(stored)) if is_project else file._replace(on_placed=UNSCORED)
 
 
 def table_reader(header: list[str], _above: list[list[str]]) -> TableReader | None:
@@ -168,6 +170,13 @@ def _frames(stored: Any) -> Iterator[tuple[Any, StoredVideo, str]]:
         if image:  # one list may hold the images of several folders
             video = video._replace(name=folder_of(image), path=_video_of_image(image, frame.video))
         yield frame, video, image
+
+
+def _on_shortened(stored: Any) -> str:
+    """Name the lists of images that have lost their last one, as when the others were numbered anew."""
+    lists = [video.filename for video in stored.videos if isinstance(video.filename, list) and video.filename]
+    lost = listed(own[-1] for own in lists if os.path.isfile(own[0]) and not os.path.isfile(own[-1]))
+    return lost and f"made when {lost} was there; if images were renumbered, the labels lie on the wrong ones"
 
 
 def _video_of_image(image: str, video: Any) -> str:
