@@ -24,7 +24,9 @@ def labels(folder):
 @pytest.mark.usefixtures("labels")
 def test_labels_in_frames_that_are_skipped_are_left_out_and_counted(run, capsys):
     assert run("track clip.mp4 --queries labels.csv --stride 2 --save npz") == 0
-    assert "2 labels of DeepLabCut, without 1 in frames that are not tracked" in capsys.readouterr().out
+    said = capsys.readouterr().out
+    assert "2 labels of DeepLabCut" in said
+    assert "without 1 in frames that are not tracked" in said
     result = read_tracks("out/clip_tracks.npz")
     assert (result.names, result.queries.tolist()) == (("nose", "tail"), [[2, 30.5, 20.5], [2, 40.5, 41.5]])
 
