@@ -13,10 +13,12 @@ from retracker.media.camera import source_name
 from retracker.media.files import open_npz
 from retracker.media.folders import is_result, pictures_named
 from retracker.media.labels.formats.project import is_project, videos_with_edited_tracks
+from retracker.media.labels.nearby import find_video, video_named
 from retracker.media.labels.reading import labels_by_video
 from retracker.media.labels.records import Label, LabelledVideo, StoredVideo, listed
 from retracker.media.labels.tracked_video import tracked_video
-from retracker.media.labels.videos import find_video, labels_of_video, namesakes, placed_labels, video_named
+from retracker.media.labels.video_names import namesakes
+from retracker.media.labels.videos import labels_of_video, placed_labels
 from retracker.media.track_files import holds_tracks, read_track_file
 from retracker.media.tracked_images import find_images, image_name
 from retracker.types import VideoTracks

@@ -24,11 +24,13 @@ from retracker.media.files import existing_file
 from retracker.media.folders import videos_below, videos_in
 from retracker.media.labels.formats import deeplabcut, read_label_file
 from retracker.media.labels.formats.project import project_file
+from retracker.media.labels.images import frame_in
 from retracker.media.labels.individuals import NO_ANIMAL
+from retracker.media.labels.nearby import find_video
 from retracker.media.labels.queries import Labels
 from retracker.media.labels.reading import read_labels
 from retracker.media.labels.records import Label, LabelledVideo, Provenance, listed
-from retracker.media.labels.videos import find_video, frame_in, placed_labels
+from retracker.media.labels.videos import placed_labels
 from retracker.media.resizing import format_size
 
 NOT_READ = "has labelled frames that the work saved by the app lacks; they are new or deleted, and not read"

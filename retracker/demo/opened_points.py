@@ -9,7 +9,7 @@ from retracker.demo.session import Session
 from retracker.media.labels.queries import Labels
 from retracker.media.labels.records import listed, stem_of
 from retracker.media.labels.tracked_video import tracked_video
-from retracker.media.labels.videos import beginnings, num_shared_folders
+from retracker.media.labels.video_names import beginnings, num_shared_folders
 
 
 def remark_on_video(path: Path, name: str, session: Session, sessions: Iterable[Session]) -> str:

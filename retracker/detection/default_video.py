@@ -15,9 +15,10 @@ from retracker.media.folders import (
 )
 from retracker.media.image import TiffPages
 from retracker.media.labels.moved import Match, SearchedFolder
+from retracker.media.labels.nearby import video_named
 from retracker.media.labels.records import NO_VIDEO, LabelledVideo, StoredVideo, stem_of
 from retracker.media.labels.tracked_video import tracked_files, tracked_video
-from retracker.media.labels.videos import are_of_one_series, beginnings, is_other_video, video_named
+from retracker.media.labels.video_names import are_of_one_series, beginnings, is_other_video
 from retracker.media.stills import Stills
 from retracker.media.track_files import is_npz
 

@@ -8,9 +8,11 @@ from pathlib import Path
 
 from retracker.detection.label_sources import SourceFrame
 from retracker.detection.merging import Statement
+from retracker.media.labels.copies import size_and_start
+from retracker.media.labels.images import is_same_image
 from retracker.media.labels.records import Label, LabelledVideo, StoredVideo, counted, stem_of
 from retracker.media.labels.tracked_video import tracked_video
-from retracker.media.labels.videos import is_other_video, is_same_image, size_and_start
+from retracker.media.labels.video_names import is_other_video
 from retracker.media.sources import FrameSource
 from retracker.media.track_files import distinct
 

@@ -6,7 +6,10 @@ from pathlib import Path
 from retracker.detection.default_video import DefaultVideo
 from retracker.detection.search_notes import ByVideo, SearchNotes, Videos
 from retracker.media.extracted_frames import VIDEOS
+from retracker.media.labels.copies import are_copies
+from retracker.media.labels.frame_rate import uneven_rate
 from retracker.media.labels.moved import Match, SearchedFolder
+from retracker.media.labels.nearby import find_image, find_video, image_file
 from retracker.media.labels.records import (
     NO_VIDEO,
     Label,
@@ -17,18 +20,8 @@ from retracker.media.labels.records import (
     listed,
     other_length,
 )
-from retracker.media.labels.videos import (
-    are_copies,
-    are_of_one_series,
-    find_image,
-    find_video,
-    image_file,
-    labels_of_video,
-    namesakes,
-    num_shared_folders,
-    placed_labels,
-    uneven_rate,
-)
+from retracker.media.labels.video_names import are_of_one_series, namesakes, num_shared_folders
+from retracker.media.labels.videos import labels_of_video, placed_labels
 
 
 class SourceMedia:

@@ -21,9 +21,11 @@ from retracker.media.folders import is_result
 from retracker.media.labels.formats import read_label_file, unknown_format
 from retracker.media.labels.formats.arrays import MAX_DENSE_FRAMES, read_arrays
 from retracker.media.labels.formats.project import project_file
+from retracker.media.labels.images import frame_in, is_same_image, labelled_image, video_frame, video_frames
 from retracker.media.labels.individuals import named
 from retracker.media.labels.listed_images import inspect_listed
 from retracker.media.labels.moved import SearchedFolder
+from retracker.media.labels.nearby import find_image
 from retracker.media.labels.queries import read_query_table
 from retracker.media.labels.records import (
     NO_VIDEO,
@@ -36,15 +38,7 @@ from retracker.media.labels.records import (
     counted,
 )
 from retracker.media.labels.stored_pixels import VIEWERS, doubt_on_turning, upright
-from retracker.media.labels.videos import (
-    find_image,
-    frame_in,
-    is_same_image,
-    labelled_image,
-    placed_labels,
-    video_frame,
-    video_frames,
-)
+from retracker.media.labels.videos import placed_labels
 from retracker.media.resizing import format_size
 from retracker.media.track_files import holds_tracks
 from retracker.results.tracked_frames import Progress

@@ -4,8 +4,9 @@ import os
 from pathlib import Path, PureWindowsPath
 
 from retracker.media.folders import is_picture
+from retracker.media.labels.copies import are_copies
+from retracker.media.labels.nearby import find_image
 from retracker.media.labels.records import MAX_LISTED, Label, LabelledVideo, StoredVideo, listed
-from retracker.media.labels.videos import are_copies, find_image
 
 MAX_MISSING = 50  # files that a message names
 

@@ -5,9 +5,9 @@ from contextlib import suppress
 from pathlib import Path
 
 from retracker.media.image import read_image
+from retracker.media.labels.nearby import find_image
 from retracker.media.labels.records import Label
 from retracker.media.labels.stored_pixels import Orientation, orientations_of, remark_on_turning
-from retracker.media.labels.videos import find_image
 from retracker.media.resizing import Size, format_size
 
 

@@ -11,7 +11,7 @@ from unicodedata import normalize
 from retracker.media.folders import is_result, is_video, pictures_in
 from retracker.media.labels.formats.deeplabcut import LABELED_DATA
 from retracker.media.labels.records import EXTRACTED_FRAME, LabelledVideo, StoredVideo, stem_of
-from retracker.media.labels.videos import are_of_one_series
+from retracker.media.labels.video_names import are_of_one_series
 
 Wanted = TypeVar("Wanted")
 # Of a file with what is looked for: whether its folders allow it, and then the more the better.

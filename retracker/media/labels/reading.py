@@ -16,6 +16,8 @@ from retracker.media.labels.containers import HDF5, XML, ZIP, starts_with
 from retracker.media.labels.formats import read_label_file, unknown_format
 from retracker.media.labels.formats.coco import json_files
 from retracker.media.labels.formats.deeplabcut import configuration_of, project_tables
+from retracker.media.labels.frame_rate import uneven_rate
+from retracker.media.labels.images import frame_in
 from retracker.media.labels.listed_images import inspect_listed
 from retracker.media.labels.queries import Labels, read_plain_queries
 from retracker.media.labels.records import (
@@ -28,7 +30,7 @@ from retracker.media.labels.records import (
     other_length,
 )
 from retracker.media.labels.stored_pixels import doubt_on_turning, upright
-from retracker.media.labels.videos import frame_in, labels_of_video, other_entries, uncropped, uneven_rate
+from retracker.media.labels.videos import labels_of_video, other_entries, uncropped
 from retracker.media.resizing import Size
 from retracker.media.sources import WHOLE, FrameSource, Window
 from retracker.media.track_files import is_npz

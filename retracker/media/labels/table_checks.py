@@ -9,9 +9,10 @@ from unicodedata import normalize
 from retracker.media.folders import is_video
 from retracker.media.labels.image_order import listed_otherwise
 from retracker.media.labels.individuals import NO_ANIMAL
+from retracker.media.labels.nearby import video_named
 from retracker.media.labels.records import Label, LabelledVideo, listed, stem_of
 from retracker.media.labels.video_columns import FILES, VIDEO
-from retracker.media.labels.videos import are_of_one_series, is_in_other_folder, video_named
+from retracker.media.labels.video_names import are_of_one_series, is_in_other_folder
 from retracker.media.series import natural_order
 from retracker.media.text_tables import NumberTable
 
