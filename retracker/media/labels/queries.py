@@ -18,14 +18,16 @@ from retracker.media.labels.individuals import are_several, named, parts_of, poi
 from retracker.media.labels.records import Label, LabelFile, LabelledVideo, Provenance, listed
 from retracker.media.labels.summaries import refuse_summary
 from retracker.media.labels.table_checks import (
+    IMAGES,
     merged_cells,
+    other_image,
     other_numbering,
     other_order,
     other_video,
     refuse_other_video,
     stated_video,
 )
-from retracker.media.labels.video_columns import FILES, VIDEO
+from retracker.media.labels.video_columns import VIDEO
 from retracker.media.text_tables import FRAME, NoTable, open_sheet, read_number_table
 from retracker.media.track_files import INDIVIDUAL, NAME, is_npz, read_edges, read_point_names, read_predicted
 from retracker.types import current_parts
@@ -70,6 +72,7 @@ class _Table(NamedTuple):
     lines: list[int]
     video: str  # that its rows name, if any
     remark: str  # on the columns that are not read
+    other_image: str  # a remark on a row whose frame is not the image that it names
 
 
 def read_plain_queries(
@@ -85,9 +88,9 @@ def read_plain_queries(
     """
     if is_npz(path):
         return _arrays(path, columns)
-    table = _table(path, columns)
+    table = _table(path, columns, video)
     if video and is_strict:
-        refuse_other_video(Path(path), table.video, video)
+        _refuse_contradiction(Path(path), table, video)
     names, individuals = table.names, table.individuals
     parts = parts_of(names, individuals) if individuals and any(names) else None
     if parts and are_several(individuals):
@@ -107,12 +110,19 @@ def read_plain_queries(
 
 def read_query_table(path: Path, video: LabelledVideo) -> LabelFile:
     """A table of queries as labels that a person placed. A row without x and y takes a label back."""
-    table = _table(path, COLUMNS, allows_hidden=True)
-    refuse_other_video(path, table.video, video)
+    table = _table(path, COLUMNS, video, allows_hidden=True)
+    _refuse_contradiction(path, table, video)
     labels = _labels(table)
     if doubt := merged_cells(table.lines, labels):
         raise ValueError(f"{path}, {doubt}")
     return named(LabelFile("a table", labels, _remarks(table, video)))
+
+
+def _refuse_contradiction(path: Path, table: _Table, video: LabelledVideo) -> None:
+    """Raise ValueError if the rows name another video or image than the one they would be placed on."""
+    refuse_other_video(path, table.video, video)
+    if table.other_image:
+        raise ValueError(f"{path}, {table.other_image}")
 
 
 def _labels(table: _Table) -> list[Label]:
@@ -132,22 +142,24 @@ def _remarks(table: _Table, video: LabelledVideo) -> str:
     frames = table.rows[:, 0]
     numberings = (other_numbering(int(t), video) for t in (frames.min(), frames.max()))
     numbering = other_order(map(int, frames.tolist()), video) or next(filter(None, numberings), "")
-    remarks = [table.remark, other_video(table.video, video), numbering]
+    remarks = [table.remark, other_video(table.video, video), table.other_image or numbering]
     if table.individuals:
         remarks.append(merged_cells(table.lines, _labels(table)))
     return "; ".join(filter(None, remarks))
 
 
-def _table(path: str | Path, columns: tuple[str, ...], *, allows_hidden: bool = False) -> _Table:
+def _table(
+    path: str | Path, columns: tuple[str, ...], video: LabelledVideo | None, *, allows_hidden: bool = False
+) -> _Table:
     """Read a table with these columns. Raises ValueError naming the line that is wrong."""
     names = ",".join(columns)
     try:
-        table = read_number_table(path, columns, bare=True, texts=[NAME, INDIVIDUAL, VIDEO, *FILES])
+        table = read_number_table(path, columns, bare=True, texts=[NAME, INDIVIDUAL, VIDEO, *IMAGES])
     except NoTable as error:
         raise unknown_format(str(error)) from error
     if {"frame", "id", "visible"} <= set(table.names):
         raise ValueError(f"{path}: holds tracks; the queries of that run are in its .npz")
-    video = stated_video(path, table)
+    stated = stated_video(path, table)
     rows = np.stack([table.columns[name] for name in columns], axis=-1)
     if not len(rows):
         raise ValueError(f"{path}: holds no queries, expected lines of {names}")
@@ -157,7 +169,7 @@ def _table(path: str | Path, columns: tuple[str, ...], *, allows_hidden: bool = 
     if not finite.all():
         line, got = table.lines[finite.argmin()], ",".join(f"{value:g}" for value in rows[finite.argmin()])
         raise ValueError(f"{path}, line {line}: expected finite numbers {names}, got {got}")
-    texts = [cells for name, cells in table.texts.items() if name not in FILES]
+    texts = [cells for name, cells in table.texts.items() if name not in IMAGES]
     words = [tuple(cells[n] for cells in texts) for n in range(len(rows))]
     refuse_summary(path, table.lines.tolist(), np.pad(rows, ((0, 0), (3 - len(columns), 0))), words)
     if columns == COLUMNS and (fractional := rows[:, 0] % 1 != 0).any():
@@ -169,8 +181,9 @@ def _table(path: str | Path, columns: tuple[str, ...], *, allows_hidden: bool = 
         table.texts.get(NAME, [""] * len(rows)),
         table.texts.get(INDIVIDUAL, []),
         table.lines.tolist(),
-        video,
+        stated,
         _on_columns(path, table.names),
+        other_image(table, video),
     )
 
 

@@ -16,6 +16,8 @@ from retracker.media.labels.video_names import are_of_one_series, is_in_other_fo
 from retracker.media.series import natural_order
 from retracker.media.text_tables import NumberTable
 
+IMAGES = ("image", "image_name", "image_path", *FILES)  # the columns that may name each row's image
+
 
 def stated_video(path: str | Path, table: NumberTable) -> str:
     """Find the video that a table's rows name; empty if none. Raises ValueError if they name several."""
@@ -60,6 +62,25 @@ def _is_namesake(stated: str, video: LabelledVideo) -> bool:
 def _stems(stated: str) -> tuple[str, str]:
     """Give both readings of a cell, whose last dot may or may not begin an ending."""
     return stem_of(stated), normalize("NFC", PureWindowsPath(stated).name)
+
+
+def other_image(table: NumberTable, video: LabelledVideo | None) -> str:
+    """Name the first row whose frame is not the image that it names; empty if there is none."""
+    columns = [name for name in IMAGES if name in table.texts]
+    if not columns or video is None or video.frames is None:
+        return ""
+    frames: dict[str, list[int]] = {}
+    for t, image in enumerate(video.frames.images):
+        frames.setdefault(normalize("NFC", image.name).casefold(), []).append(t)
+    for column in columns:
+        for line, t, cell in zip(table.lines, table.columns["t"], table.texts[column], strict=True):
+            own = frames.get(normalize("NFC", PureWindowsPath(cell).name).casefold(), [t])
+            if t not in own:
+                return (
+                    f"line {line}: names the image {cell}, which is frame {own[0]} of {video.title}, not "
+                    f"frame {t:g}; correct the frame numbers, or remove the column {column} if they are right"
+                )
+    return ""
 
 
 def other_numbering(frame: int, video: LabelledVideo) -> str:

@@ -1,0 +1,43 @@
+"""A table of one's own may name each row's image, which must agree with its frame."""
+
+import pytest
+import torch
+
+from retracker.detection.labels import read_labelled_frames
+from retracker.media.image import write_image
+from retracker.media.labels.reading import read_queries
+
+CONTRADICTION = "line 2: names the image .*f2.png, which is frame 1"
+
+
+@pytest.fixture
+def folder(tmp_path):
+    for n in (1, 2, 3):
+        write_image(tmp_path / f"frames/f{n}.png", torch.full((3, 48, 64), n, dtype=torch.uint8))
+    return tmp_path / "frames"
+
+
+def table(folder, t, column="image", image="f2.png"):
+    path = folder.parent / "labels.csv"
+    path.write_text(f"t,x,y,name,{column}\n{t},5,5,nose,{image}\n")
+    return path
+
+
+@pytest.mark.parametrize(("column", "image"), [("image", "f2.png"), ("Filename", "C:\\frames\\f2.png")])
+def test_labels_whose_frame_is_another_image_are_refused(folder, column, image):
+    with pytest.raises(ValueError, match=CONTRADICTION):
+        read_labelled_frames([table(folder, 2, column, image)], folder)
+
+
+def test_keyframes_whose_frame_is_another_image_are_refused(folder):
+    with pytest.raises(ValueError, match=CONTRADICTION):
+        read_queries(table(folder, 2), str(folder), is_strict=True)
+
+
+def test_queries_whose_frame_is_another_image_are_reported(folder):
+    assert "which is frame 1" in read_queries(table(folder, 2), str(folder)).description
+
+
+def test_labels_whose_frame_is_their_image_lie_on_it(folder):
+    [frame] = read_labelled_frames([table(folder, 1)], folder).frames
+    assert frame.image.max() == 2
