@@ -17,7 +17,7 @@ from retracker.media.image import TiffPages
 from retracker.media.labels.moved import Match, SearchedFolder
 from retracker.media.labels.nearby import video_named
 from retracker.media.labels.records import NO_VIDEO, LabelledVideo, StoredVideo, stem_of
-from retracker.media.labels.tracked_video import tracked_files, tracked_video
+from retracker.media.labels.tracked_video import knows_its_images, tracked_files, tracked_video
 from retracker.media.labels.video_names import are_of_one_series, beginnings, is_other_video
 from retracker.media.stills import Stills
 from retracker.media.track_files import is_npz
@@ -106,6 +106,8 @@ class DefaultVideo:
         if self.is_alone:
             below = (file for file in fitting if self.folder.holds(file))
             best = next((file for file in below if self.folder.may_replace(best, file)), best)
+        if best.is_dir() and knows_its_images(self.path):  # these decide, whichever folder is taken
+            return best
         rivals = [file for file in match.namesakes if not self.tracked.is_other_file(file)]
         for other in fitting + rivals[:1]:
             self.notes.add_choice(best, other)

@@ -296,3 +296,21 @@ def test_a_result_whose_corrected_images_have_all_changed_names_them(run):
     fill("photos", {"img1.png": 9, "img2.png": 9})
     other = [retracker.Label("head", 0, 5, 5, video=retracker.StoredVideo.of(PICTURES))]
     assert "missing or changed images" in " ".join(read_labelled_frames([other, result]).remarks)
+
+
+@pytest.mark.parametrize("moved", [["img1.png"], ["img1.png", "img2.png"], list(PHOTOS)])
+def test_corrected_photographs_are_found_among_their_namesakes_below_a_folder(run, moved):
+    result = correct(run, PHOTOS)
+    Path("archive/checked").mkdir(parents=True)
+    fill("archive/another", {"img1.png": 7, "img2.png": 8})
+    for name in moved:
+        shutil.move(f"photos/{name}", "archive/checked")
+    fill("photos", {"img1.png": 9})
+    assert labelled_pictures(read_labelled_frames([result], Path("archive"))) == {10: 1, 20: 2}
+
+
+def test_labels_are_not_said_to_go_to_the_folder_that_their_photographs_have_left(run):
+    result = correct(run, PHOTOS)
+    shutil.copytree("photos", "archive/photos")
+    fill("photos", dict.fromkeys(PHOTOS, 9))
+    assert "its labels go to" not in " ".join(read_labelled_frames([result] * 2, Path("archive")).remarks)

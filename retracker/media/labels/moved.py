@@ -39,6 +39,11 @@ class SearchedFolder:
         """Find images or packages by their paths on another machine."""
         return _matched({path: self._files_like(path) for path in wanted}, str)
 
+    def named(self, name: str) -> list[Path]:
+        """List all files of a name, whatever its capitals."""
+        paths = self._by_stem.get(_plain(stem_of(name)), ())
+        return [path for path in paths if _plain(path.name) == _plain(name) and path.is_file()]
+
     def holds(self, path: Path) -> bool:
         """Tell whether a path lies below this folder, with or without following links."""
         if self.root is None:
@@ -77,10 +82,10 @@ class SearchedFolder:
         name = PureWindowsPath(stored).name
         is_numbered = EXTRACTED_FRAME.fullmatch(stem_of(name))  # each video of a project has such images
         likeness: dict[Path, Likeness] = {}
-        for path in self._by_stem.get(_plain(stem_of(name)), ()):
+        for path in self.named(name):
             may_be_own, num_shared = self._compare_folders(stored, path)
             is_extracted = is_numbered and LABELED_DATA in (*_folders_above(stored), *path.absolute().parts)
-            if _plain(path.name) == _plain(name) and path.is_file() and (num_shared or not is_extracted):
+            if num_shared or not is_extracted:
                 likeness[path] = may_be_own, num_shared
         return likeness
 

@@ -194,6 +194,8 @@ class LabelledVideo:
     path: Path | None
     files: tuple[Path, ...] = ()  # its frames, if they are known: a pattern may match other images, too
     in_memory: FrameSource | None = None
+    # Lists the files of a name in the folder to which its images may have moved.
+    search: Callable[[str], list[Path]] | None = field(default=None, compare=False, repr=False)
     _compared: dict[tuple[str, int], bool] = field(
         default_factory=dict, init=False, compare=False, repr=False
     )

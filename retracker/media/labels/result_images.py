@@ -1,7 +1,8 @@
-"""Putting the labels of a result on the images that were tracked, wherever these are in their folder."""
+"""Putting the labels of a result on the images that were tracked, wherever these are."""
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
+from itertools import islice
 from pathlib import Path
 
 from retracker.media.files import open_npz
@@ -10,7 +11,7 @@ from retracker.media.labels.records import LabelFile, LabelledVideo, StoredVideo
 from retracker.media.sources import WHOLE, ImageFiles
 from retracker.media.stills import Stills
 from retracker.media.track_files import frame_numbers, read_track_file
-from retracker.media.tracked_images import find_images, image_name
+from retracker.media.tracked_images import checksum_of, find_images, image_name
 from retracker.types import VideoTracks
 
 
@@ -42,7 +43,7 @@ def on_their_images(file: LabelFile, path: Path, video: LabelledVideo) -> LabelF
 
 
 def _places_to_look(
-    result: VideoTracks, frames: Iterable[int], video: LabelledVideo
+    result: VideoTracks, frames: set[int], video: LabelledVideo
 ) -> Iterator[tuple[StoredVideo, Sequence[Path]]]:
     """Yield the videos that may have the images of these frames, the best first, each with its files."""
     is_opened = bool(video.files) or video.in_memory is not None
@@ -60,7 +61,27 @@ def _places_to_look(
     folders += [images[frame].parent for frame in sorted(frames) if 0 <= frame < len(images)]
     files = [file for folder in dict.fromkeys(folders) if folder.is_dir() for file in own_pictures_in(folder)]
     if files:
-        yield StoredVideo(files[0].parent.name, frames=Stills(files), is_stills=True), files
+        yield _as_stills(files)
+
+    found = find_images(result, frames, files)
+    if moved := _moved_images(result, frames - found.keys(), video):
+        yield _as_stills([files[index] for index in found.values()] + moved)
+
+
+def _as_stills(files: Sequence[Path]) -> tuple[StoredVideo, Sequence[Path]]:
+    return StoredVideo(files[0].parent.name, frames=Stills(files), is_stills=True), files
+
+
+def _moved_images(result: VideoTracks, frames: Iterable[int], video: LabelledVideo) -> list[Path]:
+    """Search for the files that have both the names and the checksums of these frames' images."""
+    if video.search is None:
+        return []
+    checksums = dict(enumerate(result.checksums or ()))
+    moved = []
+    for frame in sorted(filter(checksums.get, frames)):
+        namesakes = video.search(image_name(result, frame))
+        moved += islice((file for file in namesakes if checksum_of(file) == checksums[frame]), 1)
+    return moved
 
 
 def _is_of_images(video: LabelledVideo) -> bool:

@@ -23,6 +23,14 @@ def tracked_files(source: Path) -> list[Path]:
     return [file for file in files if os.path.exists(file)]
 
 
+def knows_its_images(source: Path) -> bool:
+    """Tell whether a source is a result that records the contents of its image files."""
+    if not (is_npz(source) and source.is_file()):
+        return False
+    with open_npz(source, "tracks") as stored:
+        return "checksums" in stored
+
+
 def _stored_videos(source: Path) -> list[StoredVideo]:
     if not (is_npz(source) and source.is_file()):
         return []
