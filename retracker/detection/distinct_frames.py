@@ -57,9 +57,8 @@ class DistinctFrames:
         frames = _with_copies_as_one([frame for _, _, frame in self._read])
         cropped = {frame.bare.recording for frame in frames if frame.origin}
         for (source, _, _), frame in zip(self._read, frames, strict=True):
-            first = frame.labels[0]
-            is_unknown = first.image and not frame.image_checksum and first.video.crop is None
-            if is_unknown and frame.bare.recording in cropped:
+            lacks_image = frame.labels[0].image and not frame.image_checksum
+            if lacks_image and frame.bare.recording in cropped:
                 raise ValueError(
                     f"{source}lacks its image {frame.bare.name}, which may be cropped like others of that "
                     "video; put the file beside its images, or name their project with --video"
@@ -68,6 +67,11 @@ class DistinctFrames:
     def remarks(self) -> list[str]:
         """Say which frames were matched through a crop, and which may be one but are learnt as two."""
         return [f"{remark} ({counted(names)})." for remark, names in self._noted.items()]
+
+    def places(self) -> list[Path]:
+        """List the recordings and the image files on which any source was read."""
+        places = (place for _, _, frame in self._read for place in (frame.bare.recording, frame.file))
+        return [Path(place) for place in dict.fromkeys(places) if place]
 
     def video_for(self, source: Path) -> LabelledVideo:
         """Find the video of a later table or result: the one of its name, or else the only one."""
@@ -136,7 +140,9 @@ def _shifted(label: Label, shift: complex) -> Label:
 
 
 def _may_be_meant(one: SourceFrame, other: SourceFrame) -> bool:
-    """Tell whether two images stand for one frame of a video that was since cut, resized or converted."""
+    """Tell whether two images stand for one frame of a video that was cropped, cut, resized or converted."""
+    if one.whole and one.whole == other.whole:
+        return True
     if one.labels[0].frame != other.labels[0].frame:
         return False
     if one.bare.video is None or other.bare.video is None:

@@ -105,7 +105,7 @@ class SourceMedia:
         return True
 
     def _note_surprises(self, videos: Videos, program: str) -> None:
-        """Note videos of another length or with a rival, and a given file that others were preferred to."""
+        """Note videos of another length or with a rival."""
         used = [video.place for video in videos.values() if video.place]
         lengths = (other_length(*pair) or uneven_rate(program, *pair) for pair in videos.items())
         self.notes.add(*lengths)
@@ -118,10 +118,6 @@ class SourceMedia:
                 self.notes.add(f"{video.path} is used, but is not the file that was tracked; {remedy}")
             if video.path and (rival := self._rival(stored, video)) and rival.resolve() not in used:
                 self.notes.add_choice(video.path, rival)
-        is_given_file = self.is_alone and self.given.place and not self.given.is_images
-        if is_given_file and used and self.given.place not in used:
-            own = listed(place.name for place in used)
-            self.notes.add(f"{self.given.path} is not used, as the labels have their own video ({own})")
 
     def _rival(self, stored: StoredVideo, video: LabelledVideo) -> Path | None:
         """Find another file of a video's name that has moved with the labels, while its path was reused."""

@@ -87,7 +87,7 @@ def read_labelled_frames(
         found = "frames without an animal" if empty_frames else "results without corrections"
         raise ValueError(f"the labels have no labelled frame to learn from, only {found}")
     frames.check_crops()
-    remarks += frames.remarks() + _unread_work([Path(one) for one in sources if isinstance(one, str | Path)])
+    remarks += frames.remarks() + _unused_video(given, frames.places()) + _unread_work(sources)
 
     labels = _with_landmarks(frames, known, landmarks, may_guess=may_guess)
     if len(labels.individuals) == 1 and (words := repeated_bodies(labels.parts)):
@@ -104,10 +104,18 @@ def _files_of(frames: Sequence[SourceFrame]) -> tuple[Path, ...]:
     return tuple(dict.fromkeys(file for file in files if isinstance(file, Path)))
 
 
-def _unread_work(sources: Sequence[Path]) -> list[str]:
+def _unused_video(given: LabelledVideo, used: Sequence[Path]) -> list[str]:
+    """Say that a video file was given on which no source was read."""
+    if given.place is None or given.is_images or given.place in used:
+        return []
+    return [f"{given.path} is not used, as the labels have videos or images of their own."]
+
+
+def _unread_work(sources: Sequence[str | Path | Sequence[Label]]) -> list[str]:
     """Name the files in which the browser app has saved its work on these sources, unless they are given."""
-    given = {source.resolve() for source in sources}
-    homes = [source.parent if source.name == CONFIG else source for source in sources]
+    paths = [Path(source) for source in sources if isinstance(source, str | Path)]
+    given = {path.resolve() for path in paths}
+    homes = [path.parent if path.name == CONFIG else path for path in paths]
     return [
         f"The labels that the browser app keeps in {project} are not read; name that file to learn them."
         for project in dict.fromkeys(map(project_file, homes))

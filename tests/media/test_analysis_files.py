@@ -19,10 +19,10 @@ def test_a_cropped_analysis_is_reported(tmp_path, protocol, ending, crop):
     assert ("add 20 to each x and 300 to each y" in read_labels(table).description) == bool(crop and crop[0])
 
 
-@pytest.mark.parametrize(("track", "is_said"), [("ann", True), ("bob", False)])
-def test_a_track_whose_frames_start_again_is_reported(tmp_path, track, is_said):
-    (table := tmp_path / "a.csv").write_text(f"track,frame_idx,nose.x,nose.y\nann,9,5,5\n{track},2,5,5\n")
-    assert ("go back in line 3" in read_labels(table).description) == is_said
+@pytest.mark.parametrize(("name", "is_said"), [("labels.csv", True), ("labels.000_a.analysis.csv", False)])
+def test_a_table_of_sleap_that_names_no_video_may_be_of_several(tmp_path, name, is_said):
+    (table := tmp_path / name).write_text("track,frame_idx,nose.x,nose.y\nann,2,5,5\nann,9,5,5\n")
+    assert ("all in one video" in read_labels(table).description) == is_said
 
 
 def test_an_analysis_of_image_files_is_not_called_damaged(tmp_path):

@@ -229,3 +229,16 @@ def test_a_projects_table_under_another_name_is_said_not_to_be_read(tmp_path, na
     folder = tmp_path / "labeled-data/b"
     (folder / "CollectedData_me.csv").rename(folder / name)
     assert (f"without b/{name}" in said(tmp_path)) == is_said
+
+
+def test_two_crops_of_one_frame_are_said_to_be_learnt_as_two(tmp_path):
+    deeplabcut(tmp_path / "first", "a", [1], crop=CROP)
+    deeplabcut(tmp_path / "second", "a", [1], crop=(2, 60, 2, 44))
+    assert "both are learnt" in said(tmp_path / "first", tmp_path / "second")
+
+
+def test_a_project_that_has_lost_its_images_and_its_crop_is_refused_beside_a_cropped_one(tmp_path):
+    deeplabcut(tmp_path / "first", "a", [1], crop=CROP)
+    deeplabcut(tmp_path / "second", "a", [1], with_images=False)
+    with pytest.raises(ValueError, match="may be cropped like others"):
+        said(tmp_path / "first", tmp_path / "second")

@@ -43,6 +43,8 @@ PACKAGE = "sleap_io", "sleap-io"
 RESULT = re.compile(r".*?\.\d{3}_(.+)\.analysis\.\w+$")  # how SLEAP names an export after the video
 UNNAMED = "video.mp4"  # sleap-io takes a video without a name for one that the file holds
 ONLY_TRACK = "animal"  # of predictions that have no individuals
+# sleap-io writes all videos of a project into one table, and by default names none.
+ONE_VIDEO = "all in one video, as the table names none (if its project has several, give the .slp)"
 
 
 def read(path: Path, _video: LabelledVideo) -> LabelFile | None:
@@ -305,21 +307,8 @@ def _table(sheet: Sheet, nodes_of: Callable[[Row], list[tuple[str, int, int, int
                 provenance = _provenance(*position, is_predicted=not isnan(confidence))
                 yield Label(node, row.frame(frame), *position, row.text(track), provenance, confidence, video)
 
-    doubt = _on_restart(sheet, frame, track) if path is None and number is None else ""
-    return LabelFile("SLEAP", labels(), doubt, individuals)
-
-
-def _on_restart(sheet: Sheet, frame: int, track: int | None) -> str:
-    """Say where a track's frames start again: sleap-io writes several videos into a table that names none."""
-    latest: dict[tuple[str, str], float] = {}
-    node = sheet.find("node")
-    for row in sheet.rows():
-        point = row.text(track), row.text(node)
-        if row.number(frame) < latest.get(point, 0):
-            remedy = "if it is of several, give the .slp"
-            return f"all in one video, although its frame numbers go back in line {row.line} ({remedy})"
-        latest[point] = row.number(frame)
-    return ""
+    names_no_video = path is None and number is None and not analysed.name
+    return LabelFile("SLEAP", labels(), ONE_VIDEO if names_no_video else "", individuals)
 
 
 FORMAT = LabelFormat(
