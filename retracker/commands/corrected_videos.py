@@ -17,7 +17,7 @@ from retracker.media.labels.nearby import find_video, video_named
 from retracker.media.labels.reading import labels_by_video
 from retracker.media.labels.records import Label, LabelledVideo, StoredVideo, listed
 from retracker.media.labels.tracked_video import tracked_video
-from retracker.media.labels.video_names import namesakes
+from retracker.media.labels.video_names import beginnings, namesakes
 from retracker.media.labels.videos import labels_of_video, placed_labels
 from retracker.media.track_files import holds_tracks, read_track_file
 from retracker.media.tracked_images import find_images, image_name
@@ -213,7 +213,9 @@ def _remark_on_name(path: Path, video: Video) -> None:
     """Say so if a file that is given for one video is named after another."""
     if is_live(video.where) or _named_like(path, [video]):
         return
-    other = video_named(path.stem, path.parent) or video_named(path.stem, Path(video.where).parent)
+    folders = path.parent, Path(video.where).parent
+    stems = beginnings(path.stem)
+    other = next(filter(None, (video_named(stem, folder) for stem in stems for folder in folders)), None)
     if other is not None and not is_result(other) and place_of(str(other)) != place_of(video.where):
         say(f"{path} is named after {other}, but is given for {video.where}")
 

@@ -121,6 +121,7 @@ def test_corrections_of_a_doubtful_or_another_video_are_refused(write, name, vid
         (result, "", "does not say which video"),
         (result, "gone/day2.mp4", "has moved"),
         (table, "day1.csv", "is named after"),
+        (table, "day1_corrections.csv", "is named after"),
     ],
 )
 def test_a_guess_for_a_single_video_is_said(write, name, remark, capsys):
