@@ -1,19 +1,10 @@
 """Choosing the video of a table or a result, whose labels name none."""
 
 import glob
-from contextlib import suppress
 from pathlib import Path
 
 from retracker.detection.search_notes import ByVideo, SearchNotes
-from retracker.media.folders import (
-    is_picture,
-    is_result,
-    is_video,
-    own_pictures_in,
-    pictures_in,
-    videos_below,
-)
-from retracker.media.image import TiffPages
+from retracker.media.folders import is_picture, is_result, is_video
 from retracker.media.labels.moved import Match, SearchedFolder
 from retracker.media.labels.nearby import video_named
 from retracker.media.labels.records import NO_VIDEO, LabelledVideo, StoredVideo, stem_of
@@ -33,7 +24,7 @@ class DefaultVideo:
         self.folder = folder
         self.notes = notes
         self.is_alone = is_alone
-        given = NO_VIDEO if self._is_of_videos() else self.or_stills(given)
+        given = NO_VIDEO if folder.is_of_videos else self.or_stills(given)
         self.given = NO_VIDEO if given.frames is None else given
         self.tracked = tracked_video(path)
         self.wanted = self.tracked if self.tracked.name else StoredVideo(path.stem)
@@ -62,8 +53,10 @@ class DefaultVideo:
         """Take a folder whose images are no series as photographs. A result finds its images by itself."""
         if video.path is None or not video.path.is_dir() or video.frames is not None or is_npz(self.path):
             return video
-        has_videos = any(videos_below(video.path)) or (video.path / self.path.stem).is_dir()
-        return _stills(video.path) if own_pictures_in(video.path) and not has_videos else video
+        if (video.path / self.path.stem).is_dir():
+            return video
+        folder = self.folder if video.path == self.folder.root else SearchedFolder(video.path)
+        return folder.photographs or video
 
     def photograph(self, by_video: ByVideo, default: LabelledVideo) -> LabelledVideo | None:
         """Find the image that a table of one frame is named after, in the given folder or beside it."""
@@ -113,16 +106,6 @@ class DefaultVideo:
             self.notes.add_choice(best, other)
         return best
 
-    def _is_of_videos(self) -> bool:
-        """Whether a folder was given that is no video of frames. One of videos may have their thumbnails."""
-        if self.folder.root is None:
-            return False
-        images = pictures_in(self.folder.root)
-        is_one_video = any(".ome." in image.name.lower() for image in images) or len(images) == 1
-        if images and not is_one_video and all(map(_is_stack, images)):
-            return True
-        return not images or len(images) <= len(self.folder.video_files)
-
     def _has_choice(self) -> bool:
         """Tell whether a folder was given, or several videos beside the source have its name."""
         named = [one for one in self.path.parent.iterdir() if stem_of(one.name) == stem_of(self.path.name)]
@@ -142,12 +125,6 @@ class DefaultVideo:
     def _is_named_otherwise(self, stem: str) -> bool:
         """Tell whether the source is named after another video of a series, as day2_fixed.csv is for day1."""
         return any(are_of_one_series(name, stem) for name in beginnings(self.path.stem))
-
-
-def _is_stack(image: Path) -> bool:
-    with suppress(ValueError, OSError):
-        return LabelledVideo(image).is_tiff and len(TiffPages(image, as_image=True)) > 1
-    return False
 
 
 def _stills(path: Path) -> LabelledVideo:

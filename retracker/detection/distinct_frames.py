@@ -1,7 +1,7 @@
 """Tell which frames of several sources of labels are the same image."""
 
 import os
-from collections import Counter
+from collections import Counter, defaultdict
 from dataclasses import replace
 from math import isnan
 from pathlib import Path
@@ -21,6 +21,7 @@ UNMATCHED = (
     "does not correct frames for which an earlier source has another image under the same video's name and "
     "number; both are learnt, so make any corrections in that source"
 )
+SEVERAL_CROPS = "earlier sources have several crops of this frame; make the correction in one of these"
 TWICE = "has frames that earlier sources give both as an image and in its video; give it first to join them"
 
 
@@ -34,13 +35,20 @@ class DistinctFrames:
         self._read: list[tuple[str, int, SourceFrame]] = []
         self._by_content: dict[tuple, int] = {}
         self._by_alias: dict[tuple, tuple[int, str]] = {}  # the index of a frame, and its first source
+        self._crops: dict[bytes, set[tuple]] = defaultdict(set)  # by the checksum of their whole frame
         self._noted: dict[str, list[str]] = {}  # the names of frames, by what is to be said of them
 
     def add(self, frame: SourceFrame, source: str) -> int:
-        """Add what a source says of a frame. Returns the frame's index."""
+        """Add what a source says of a frame. Returns the frame's index.
+
+        Raises ValueError if it may correct several crops.
+        """
+        if len(self._crops[frame.bare.checksum]) > 1:
+            raise ValueError(f"{source}{frame.bare.name}: {SEVERAL_CROPS}")
         index = self._index_of(frame, source)
         if index == len(self.frames):
             self.frames.append(frame)
+            self._crops[frame.whole].add((frame.origin, frame.size))
             self.num_bytes += frame.bare.num_bytes
         elif self.frames[index].whole or frame.whole:
             shift = frame.origin - self.frames[index].origin
@@ -53,12 +61,20 @@ class DistinctFrames:
         return index
 
     def check_crops(self) -> None:
-        """Raise ValueError for labels of missing images if other images of their video are crops."""
+        """Raise ValueError for labels of missing images if other images of their video are crops.
+
+        A source's own images may show that it has whole frames.
+        """
         frames = _with_copies_as_one([frame for _, _, frame in self._read])
         cropped = {frame.bare.recording for frame in frames if frame.origin}
-        for (source, _, _), frame in zip(self._read, frames, strict=True):
+        read = [(source, frame) for (source, _, _), frame in zip(self._read, frames, strict=True)]
+        whole = {
+            (source, one.bare.recording) for source, one in read if one.image_checksum and one.bare.video
+        }
+        for source, frame in read:
+            recording = frame.bare.recording
             lacks_image = frame.labels[0].image and not frame.image_checksum
-            if lacks_image and frame.bare.recording in cropped:
+            if lacks_image and recording in cropped and (source, recording) not in whole:
                 raise ValueError(
                     f"{source}lacks its image {frame.bare.name}, which may be cropped like others of that "
                     "video; put the file beside its images, or name their project with --video"
@@ -68,10 +84,9 @@ class DistinctFrames:
         """Say which frames were matched through a crop, and which may be one but are learnt as two."""
         return [f"{remark} ({counted(names)})." for remark, names in self._noted.items()]
 
-    def places(self) -> list[Path]:
-        """List the recordings and the image files on which any source was read."""
-        places = (place for _, _, frame in self._read for place in (frame.bare.recording, frame.file))
-        return [Path(place) for place in dict.fromkeys(places) if place]
+    def places(self) -> set[str]:
+        """Collect the recordings and the image files on which any source was read."""
+        return {str(place) for _, _, one in self._read for place in (one.bare.recording, one.file) if place}
 
     def video_for(self, source: Path) -> LabelledVideo:
         """Find the video of a later table or result: the one of its name, or else the only one."""

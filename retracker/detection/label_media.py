@@ -1,6 +1,7 @@
 """Where the videos and images of one source of labels are on this machine, and which of them are missing."""
 
 from collections.abc import Collection
+from dataclasses import replace
 from pathlib import Path
 
 from retracker.detection.default_video import DefaultVideo
@@ -20,6 +21,7 @@ from retracker.media.labels.records import (
     listed,
     other_length,
 )
+from retracker.media.labels.tracked_video import knows_its_images
 from retracker.media.labels.video_names import are_of_one_series, namesakes, num_shared_folders
 from retracker.media.labels.videos import labels_of_video, placed_labels
 
@@ -39,6 +41,11 @@ class SourceMedia:
         self.given = self._choice.given
         self.default, self._is_guessed = (self.given, False) if source is None else self._choice.choose()
         self._tracked = self._choice.tracked
+
+    def default_with_search(self) -> LabelledVideo:
+        """Give the video that the source is read for, and let a result find its images below the folder."""
+        may_search = self.folder.root is not None and knows_its_images(self.path)
+        return replace(self.default, search=self.folder.image) if may_search else self.default
 
     def videos(self, by_video: ByVideo, file: LabelFile) -> Videos:
         """Find each labelled video. Raises ValueError if the only one is not the one that was given."""

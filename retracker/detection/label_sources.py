@@ -97,7 +97,7 @@ def read_source(
     """Read the labelled frames of a source. ``room`` bytes of images stay in memory."""
     media = SourceMedia(source if isinstance(source, Path) else None, given, folder, is_alone=is_alone)
     if isinstance(source, Path):
-        file = _read_file(source, replace(media.default, search=folder.named))
+        file = _read_file(source, media.default_with_search())
     else:
         file = named(LabelFile("Python", map(_checked, source)))
     by_video, left_out = _by_people(file)

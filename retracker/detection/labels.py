@@ -20,13 +20,21 @@ from retracker.detection.distinct_frames import DistinctFrames
 from retracker.detection.label_sources import SourceFrame, read_source, title_of
 from retracker.detection.labelled_frames import LabelledFrame, LabelledFrames, SourceCount
 from retracker.detection.landmarks import distant_parts, independent_groups, still_parts
-from retracker.detection.merging import Frame, merged
+from retracker.detection.merging import Frame, Statement, merged
 from retracker.media.labels.formats.deeplabcut import CONFIG
 from retracker.media.labels.formats.project import project_file
 from retracker.media.labels.individuals import NO_ANIMAL
 from retracker.media.labels.moved import SearchedFolder
-from retracker.media.labels.naming import NOTHING, Known, folded, identified, repeated_bodies
-from retracker.media.labels.records import Edges, Label, LabelledVideo, StoredVideo, counted, listed
+from retracker.media.labels.naming import NOTHING, Known, UnclearName, folded, identified, repeated_bodies
+from retracker.media.labels.records import (
+    MAX_LISTED,
+    Edges,
+    Label,
+    LabelledVideo,
+    StoredVideo,
+    counted,
+    listed,
+)
 from retracker.media.sources import open_frames
 from retracker.results.tracked_frames import Progress, silently
 
@@ -84,10 +92,14 @@ def read_labelled_frames(
             num_shared = sum(index < num_earlier for index in indices)
             counts.append(SourceCount(name, len(indices), num_shared, _files_of(read.frames)))
     if not frames.frames:
-        found = "frames without an animal" if empty_frames else "results without corrections"
-        raise ValueError(f"the labels have no labelled frame to learn from, only {found}")
+        found = "frames without an animal" if empty_frames else "results without corrections that can be used"
+        raise ValueError(
+            " ".join(
+                [f"the labels have no labelled frame to learn from, only {found}.", *remarks[:MAX_LISTED]]
+            )
+        )
     frames.check_crops()
-    remarks += frames.remarks() + _unused_video(given, frames.places()) + _unread_work(sources)
+    remarks += frames.remarks() + _unused_video(given, frames, empty_frames) + _unread_work(sources)
 
     labels = _with_landmarks(frames, known, landmarks, may_guess=may_guess)
     if len(labels.individuals) == 1 and (words := repeated_bodies(labels.parts)):
@@ -104,9 +116,12 @@ def _files_of(frames: Sequence[SourceFrame]) -> tuple[Path, ...]:
     return tuple(dict.fromkeys(file for file in files if isinstance(file, Path)))
 
 
-def _unused_video(given: LabelledVideo, used: Sequence[Path]) -> list[str]:
+def _unused_video(
+    given: LabelledVideo, frames: DistinctFrames, empty_frames: Sequence[LabelledFrame]
+) -> list[str]:
     """Say that a video file was given on which no source was read."""
-    if given.place is None or given.is_images or given.place in used:
+    used = frames.places() | {frame.recording for frame in empty_frames}
+    if given.place is None or given.is_images or str(given.place) in used:
         return []
     return [f"{given.path} is not used, as the labels have videos or images of their own."]
 
@@ -174,6 +189,25 @@ def _new_parts(parts: Sequence[str], known: Known) -> list[str]:
     return [part for part in parts if all(part != own for _, own in known.values())]
 
 
+def _identified(
+    statements: list[Statement],
+    known: Known,
+    landmarks: Collection[str],
+    still: Collection[str],
+    *,
+    may_guess: bool,
+) -> tuple[list[Statement], list[str]]:
+    """Give each label its individual and part. A name that is unclear is refused with its file and frame."""
+    try:
+        settled, remarks = identified(
+            [one.labels for one in statements], known, landmarks, still=still, may_guess=may_guess
+        )
+    except UnclearName as error:
+        first = next(one for one in statements if any(label.name == error.name for label in one.labels))
+        raise ValueError(f"{first.source}{first.name}: {error}") from error
+    return [one._replace(labels=labels) for one, labels in zip(statements, settled, strict=True)], remarks
+
+
 def _laid_out(
     distinct_frames: DistinctFrames,
     known: Known,
@@ -187,10 +221,7 @@ def _laid_out(
     among_parts = {
         folded(label.part) for one in statements for label in one.labels if label.individual != NO_ANIMAL
     }
-    settled, remarks = identified(
-        [one.labels for one in statements], known, landmarks, still=still, may_guess=may_guess
-    )
-    statements = [one._replace(labels=labels) for one, labels in zip(statements, settled, strict=True)]
+    statements, remarks = _identified(statements, known, landmarks, still, may_guess=may_guess)
     statements, on_tracks = without_fragments(statements, of_sleap)
     num_known = len({individual for individual, _ in known.values()} - {NO_ANIMAL})
     cells, on_changes = merged(statements, num_known, may_guess=may_guess)

@@ -314,3 +314,18 @@ def test_labels_are_not_said_to_go_to_the_folder_that_their_photographs_have_lef
     shutil.copytree("photos", "archive/photos")
     fill("photos", dict.fromkeys(PHOTOS, 9))
     assert "its labels go to" not in " ".join(read_labelled_frames([result] * 2, Path("archive")).remarks)
+
+
+@pytest.mark.parametrize(("moved", "frames"), [("photos", [1, 2]), ("photos/frame2.png", [1])])
+def test_corrected_frames_stay_in_their_video_when_files_move(run, moved, frames):
+    result = correct(run, FRAMES, "track photos --out out")
+    Path("archive").mkdir()
+    shutil.move(moved, "archive/renamed" if moved == "photos" else "archive")
+    assert [one.frame for one in read_labelled_frames([result], Path()).frames] == frames
+
+
+def test_results_whose_images_have_all_changed_are_refused_with_that_reason(run):
+    result = correct(run, PHOTOS)
+    fill("photos", dict.fromkeys(PHOTOS, 9))
+    with pytest.raises(ValueError, match="missing or changed images"):
+        read_labelled_frames([result] * 2)

@@ -242,3 +242,25 @@ def test_a_project_that_has_lost_its_images_and_its_crop_is_refused_beside_a_cro
     deeplabcut(tmp_path / "second", "a", [1], with_images=False)
     with pytest.raises(ValueError, match="may be cropped like others"):
         said(tmp_path / "first", tmp_path / "second")
+
+
+def test_a_projects_other_images_show_that_its_missing_one_is_no_crop(tmp_path):
+    deeplabcut(tmp_path / "first", "a", [1], crop=CROP)
+    deeplabcut(tmp_path / "second", "a", [2, 3])
+    (tmp_path / "second/labeled-data/a/img003.png").unlink()
+    frames = read_labelled_frames([tmp_path / "first", tmp_path / "second"]).frames
+    assert frames[-1].points.tolist() == [[centre(3)]]
+
+
+def test_a_correction_of_a_frame_with_two_crops_is_refused(tmp_path):
+    video = deeplabcut(tmp_path / "first", "a", [1], crop=CROP)
+    deeplabcut(tmp_path / "second", "a", [1], crop=(2, 60, 2, 44))
+    with pytest.raises(ValueError, match="frame 1: earlier sources have several crops"):
+        said(tmp_path / "first", tmp_path / "second", table(video.with_suffix(".csv"), "1,20,14,nose"))
+
+
+def test_a_misspelt_animal_is_refused_with_its_file_and_frame(tmp_path):
+    pair = table(tmp_path / "pair.csv", "1,5,5,nose,ann", "1,40,5,nose,bob", header="t,x,y,name,individual")
+    fix = table(tmp_path / "fix.csv", "2,40,5,bobb_nose")
+    with pytest.raises(ValueError, match=r"fix\.csv: a\.mp4, frame 2: bobb_nose is neither"):
+        read_labelled_frames([pair, fix], film(tmp_path / "a.mp4"))

@@ -404,3 +404,13 @@ def test_labels_that_differ_only_in_their_animals_have_runs_of_their_own(clip):
         return digest_of(DictConfig({}), labels, None)
 
     assert len({digest(None), digest(""), digest("hand")}) == 3
+
+
+@pytest.mark.parametrize(
+    ("name", "text"),
+    [("cvat.xml", '<?xml version="1.0"?><annotations/>'), ("yolo.yaml", "kpt_shape: [4, 3]")],
+)
+def test_the_xml_or_yaml_of_another_program_is_refused_with_the_formats(tmp_path, name, text):
+    (tmp_path / name).write_text(text)
+    with pytest.raises(ValueError, match="These formats are read"):
+        read_labelled_frames([tmp_path / name])

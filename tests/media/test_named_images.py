@@ -41,3 +41,20 @@ def test_queries_whose_frame_is_another_image_are_reported(folder):
 def test_labels_whose_frame_is_their_image_lie_on_it(folder):
     [frame] = read_labelled_frames([table(folder, 1)], folder).frames
     assert frame.image.max() == 2
+
+
+@pytest.mark.parametrize("image", ["f2", "F2.jpg"])
+def test_an_image_is_recognised_without_its_ending(folder, image):
+    with pytest.raises(ValueError, match="which is frame 1"):
+        read_labelled_frames([table(folder, 2, image=image)], folder)
+
+
+def test_the_row_of_a_deleted_image_is_refused(folder):
+    (path := folder.parent / "a.csv").write_text("t,x,y,name,image\n0,5,5,nose,f1.png\n1,5,5,nose,gone.png\n")
+    with pytest.raises(ValueError, match=r"line 3: names the image gone\.png, which is no frame"):
+        read_labelled_frames([path], folder)
+
+
+def test_the_table_of_one_photograph_may_name_it_as_frame_0(folder):
+    [frame] = read_labelled_frames([table(folder, 0).rename(folder / "f2.csv")], folder).frames
+    assert frame.image.max() == 2

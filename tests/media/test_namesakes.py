@@ -121,3 +121,18 @@ def test_a_video_that_none_of_several_sources_takes_is_named(tmp_path, given, is
     sources = [sleap_project(one.with_suffix(".slp"), [(one, 1, [(None, (5, 5), (9, 9))])]) for one in videos]
     remarks = read_labelled_frames(sources, tmp_path / given).remarks
     assert ("a.mp4 is not used" in " ".join(remarks)) == is_said
+
+
+def test_a_folder_of_frames_is_not_taken_for_a_second_window(tmp_path):
+    (table := tmp_path / "all.csv").write_text("X,Y,Slice,video\n5,5,1,a\n5,5,2,a_day2\n")
+    (tmp_path / "a_day2").mkdir()
+    assert "a_day2" not in read_labels(table, film(tmp_path / "a.mp4")).description
+
+
+def test_a_given_video_with_only_negative_frames_counts_as_used(tmp_path):
+    io = pytest.importorskip("sleap_io")
+    path = sleap_project(tmp_path / "a.slp", [(film(tmp_path / "a.mp4"), 1, [(None, (5, 5), (9, 9))])])
+    empty, labels = film(tmp_path / "empty.mp4", 36), io.load_slp(str(path))
+    labels.append(io.LabeledFrame(io.Video(str(empty)), 2, [], is_negative=True))
+    io.save_slp(labels, str(path), verbose=False)
+    assert "is not used" not in " ".join(read_labelled_frames([path], empty).remarks)

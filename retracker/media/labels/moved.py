@@ -3,15 +3,19 @@
 import os
 from collections import defaultdict
 from collections.abc import Callable, Collection, Iterable, Mapping
+from contextlib import suppress
 from functools import cached_property
 from pathlib import Path, PureWindowsPath
 from typing import NamedTuple, TypeVar
 from unicodedata import normalize
 
-from retracker.media.folders import is_result, is_video, pictures_in
+from retracker.media.folders import is_result, is_video, own_pictures_in, pictures_in, videos_below
+from retracker.media.image import TiffPages
 from retracker.media.labels.formats.deeplabcut import LABELED_DATA
 from retracker.media.labels.records import EXTRACTED_FRAME, LabelledVideo, StoredVideo, stem_of
 from retracker.media.labels.video_names import are_of_one_series
+from retracker.media.stills import Stills
+from retracker.media.tracked_images import checksum_of
 
 Wanted = TypeVar("Wanted")
 # Of a file with what is looked for: whether its folders allow it, and then the more the better.
@@ -30,6 +34,7 @@ class SearchedFolder:
 
     def __init__(self, root: Path | None) -> None:
         self.root = root
+        self._by_checksum: dict[str, dict[str, Path]] = {}  # for each name that was asked for
 
     def videos(self, wanted: Collection[StoredVideo]) -> dict[StoredVideo, Match]:
         """Find videos by their names, whatever their endings. A folder of frames is a video, too."""
@@ -39,10 +44,11 @@ class SearchedFolder:
         """Find images or packages by their paths on another machine."""
         return _matched({path: self._files_like(path) for path in wanted}, str)
 
-    def named(self, name: str) -> list[Path]:
-        """List all files of a name, whatever its capitals."""
-        paths = self._by_stem.get(_plain(stem_of(name)), ())
-        return [path for path in paths if _plain(path.name) == _plain(name) and path.is_file()]
+    def image(self, name: str, checksum: str) -> Path | None:
+        """Find an image by its name and its contents."""
+        if name not in self._by_checksum:
+            self._by_checksum[name] = {checksum_of(file): file for file in reversed(self._named(name))}
+        return self._by_checksum[name].get(checksum)
 
     def holds(self, path: Path) -> bool:
         """Tell whether a path lies below this folder, with or without following links."""
@@ -61,6 +67,29 @@ class SearchedFolder:
         """All video files but those on which tracks are drawn."""
         paths = (path for namesakes in self._by_stem.values() for path in namesakes)
         return [path for path in paths if is_video(path) and path.is_file() and not is_result(path)]
+
+    @cached_property
+    def is_of_videos(self) -> bool:
+        """Whether the folder is itself no video of frames. One of videos may have their thumbnails."""
+        if self.root is None:
+            return False
+        images = pictures_in(self.root)
+        is_one_video = any(".ome." in image.name.lower() for image in images) or len(images) == 1
+        if images and not is_one_video and all(map(_is_stack, images)):
+            return True
+        return not images or len(images) <= len(self.video_files)
+
+    @cached_property
+    def photographs(self) -> LabelledVideo | None:
+        """The folder's images as stills, unless it has none, or has videos."""
+        if self.root is None or not own_pictures_in(self.root) or any(videos_below(self.root)):
+            return None
+        return LabelledVideo(self.root, in_memory=Stills(self.root))
+
+    def _named(self, name: str) -> list[Path]:
+        """List all files of a name, whatever its capitals."""
+        paths = self._by_stem.get(_plain(stem_of(name)), ())
+        return [path for path in paths if _plain(path.name) == _plain(name) and path.is_file()]
 
     def _videos_like(self, video: StoredVideo) -> dict[Path, Likeness]:
         ending = PureWindowsPath(video.path).suffix.lower()
@@ -82,7 +111,7 @@ class SearchedFolder:
         name = PureWindowsPath(stored).name
         is_numbered = EXTRACTED_FRAME.fullmatch(stem_of(name))  # each video of a project has such images
         likeness: dict[Path, Likeness] = {}
-        for path in self.named(name):
+        for path in self._named(name):
             may_be_own, num_shared = self._compare_folders(stored, path)
             is_extracted = is_numbered and LABELED_DATA in (*_folders_above(stored), *path.absolute().parts)
             if num_shared or not is_extracted:
@@ -141,6 +170,12 @@ def _matched(
 def _best(likeness: Mapping[Wanted, Likeness]) -> list[Wanted]:
     most = max(likeness.values(), default=())
     return [one for one, value in likeness.items() if value == most]
+
+
+def _is_stack(image: Path) -> bool:
+    with suppress(ValueError, OSError):
+        return LabelledVideo(image).is_tiff and len(TiffPages(image, as_image=True)) > 1
+    return False
 
 
 def _holds_frames(folder: Path) -> bool:

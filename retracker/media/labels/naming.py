@@ -23,6 +23,14 @@ Known = Mapping[str, Point]  # the points of a detector, by their names
 NOTHING: Known = MappingProxyType({})
 
 
+class UnclearName(ValueError):
+    """A name may be a new part, or a known part of a misspelt animal."""
+
+    def __init__(self, message: str, name: str = "") -> None:
+        super().__init__(message)
+        self.name = name
+
+
 def identified(
     frames: Sequence[Sequence[Label]],
     known: Known = NOTHING,
@@ -179,9 +187,10 @@ def _split(
     if match and folded(match[2]) in kinds and folded(match[3]) in parts:
         return match[1], match[3]
     if has_several and any(folded(rest) in parts for _, rest in _cuts(name)):
-        raise ValueError(
+        raise UnclearName(
             f"{name} is neither a known part nor that of a known animal ({listed(animals.values())}): "
-            "correct the name, or state its animal in a column individual"
+            "correct the name, or state its animal in a column individual",
+            name,
         )
     return None
 

@@ -24,8 +24,10 @@ def find_video(stored: StoredVideo, path: Path, *folders: Path) -> Path | None:
 
 def video_named(stem: str, folder: Path) -> Path | None:
     """The video file of this name in a folder, whatever its ending."""
+    stem = normalize("NFC", stem)
     with suppress(OSError):
-        for name in sorted(name for name in os.listdir(folder) if stem_of(name) == normalize("NFC", stem)):
+        similar = (name for name in os.listdir(folder) if stem in normalize("NFC", name))  # a quicker test
+        for name in sorted(name for name in similar if stem_of(name) == stem):
             file = folder / name
             if (is_video(file) or LabelledVideo(file).is_tiff) and file.is_file():
                 return file

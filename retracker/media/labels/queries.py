@@ -15,7 +15,15 @@ from torch import Tensor
 from retracker.media.files import open_npz
 from retracker.media.labels.formats import unknown_format
 from retracker.media.labels.individuals import are_several, named, parts_of, point_name
-from retracker.media.labels.records import Label, LabelFile, LabelledVideo, Provenance, listed
+from retracker.media.labels.records import (
+    NO_VIDEO,
+    Label,
+    LabelFile,
+    LabelledVideo,
+    Provenance,
+    listed,
+    stem_of,
+)
 from retracker.media.labels.summaries import refuse_summary
 from retracker.media.labels.table_checks import (
     IMAGES,
@@ -28,7 +36,7 @@ from retracker.media.labels.table_checks import (
     stated_video,
 )
 from retracker.media.labels.video_columns import VIDEO
-from retracker.media.text_tables import FRAME, NoTable, open_sheet, read_number_table
+from retracker.media.text_tables import FRAME, NoTable, NumberTable, open_sheet, read_number_table
 from retracker.media.track_files import INDIVIDUAL, NAME, is_npz, read_edges, read_point_names, read_predicted
 from retracker.types import current_parts
 
@@ -72,7 +80,7 @@ class _Table(NamedTuple):
     lines: list[int]
     video: str  # that its rows name, if any
     remark: str  # on the columns that are not read
-    other_image: str  # a remark on a row whose frame is not the image that it names
+    cells: NumberTable
 
 
 def read_plain_queries(
@@ -88,7 +96,7 @@ def read_plain_queries(
     """
     if is_npz(path):
         return _arrays(path, columns)
-    table = _table(path, columns, video)
+    table = _table(path, columns)
     if video and is_strict:
         _refuse_contradiction(Path(path), table, video)
     names, individuals = table.names, table.individuals
@@ -110,7 +118,10 @@ def read_plain_queries(
 
 def read_query_table(path: Path, video: LabelledVideo) -> LabelFile:
     """A table of queries as labels that a person placed. A row without x and y takes a label back."""
-    table = _table(path, COLUMNS, video, allows_hidden=True)
+    table = _table(path, COLUMNS, allows_hidden=True)
+    stem = stem_of(path.name)
+    if stem != video.stem and stem in video.frame_of_image and not table.rows[:, 0].any():
+        video = NO_VIDEO  # it is of the photograph that it is named after, wherever that is in the folder
     _refuse_contradiction(path, table, video)
     labels = _labels(table)
     if doubt := merged_cells(table.lines, labels):
@@ -121,8 +132,8 @@ def read_query_table(path: Path, video: LabelledVideo) -> LabelFile:
 def _refuse_contradiction(path: Path, table: _Table, video: LabelledVideo) -> None:
     """Raise ValueError if the rows name another video or image than the one they would be placed on."""
     refuse_other_video(path, table.video, video)
-    if table.other_image:
-        raise ValueError(f"{path}, {table.other_image}")
+    if contradiction := other_image(table.cells, video):
+        raise ValueError(f"{path}, {contradiction}")
 
 
 def _labels(table: _Table) -> list[Label]:
@@ -142,15 +153,13 @@ def _remarks(table: _Table, video: LabelledVideo) -> str:
     frames = table.rows[:, 0]
     numberings = (other_numbering(int(t), video) for t in (frames.min(), frames.max()))
     numbering = other_order(map(int, frames.tolist()), video) or next(filter(None, numberings), "")
-    remarks = [table.remark, other_video(table.video, video), table.other_image or numbering]
+    remarks = [table.remark, other_video(table.video, video), other_image(table.cells, video) or numbering]
     if table.individuals:
         remarks.append(merged_cells(table.lines, _labels(table)))
     return "; ".join(filter(None, remarks))
 
 
-def _table(
-    path: str | Path, columns: tuple[str, ...], video: LabelledVideo | None, *, allows_hidden: bool = False
-) -> _Table:
+def _table(path: str | Path, columns: tuple[str, ...], *, allows_hidden: bool = False) -> _Table:
     """Read a table with these columns. Raises ValueError naming the line that is wrong."""
     names = ",".join(columns)
     try:
@@ -183,7 +192,7 @@ def _table(
         table.lines.tolist(),
         stated,
         _on_columns(path, table.names),
-        other_image(table, video),
+        table,
     )
 
 

@@ -31,6 +31,10 @@ MAX_LISTED = 5  # things, in a message
 Edges = tuple[tuple[str, str], ...]  # a skeleton: the pairs of parts that are joined
 
 
+class UnknownFormat(ValueError):
+    """A file looked like one of a program's, but is not."""
+
+
 class Provenance(StrEnum):
     """Where a label comes from. Only what a person placed, answered or skipped is ever learnt from."""
 
@@ -194,8 +198,8 @@ class LabelledVideo:
     path: Path | None
     files: tuple[Path, ...] = ()  # its frames, if they are known: a pattern may match other images, too
     in_memory: FrameSource | None = None
-    # Lists the files of a name in the folder to which its images may have moved.
-    search: Callable[[str], list[Path]] | None = field(default=None, compare=False, repr=False)
+    # Finds an image by its name and checksum in the folder to which it may have moved.
+    search: Callable[[str, str], Path | None] | None = field(default=None, compare=False, repr=False)
     _compared: dict[tuple[str, int], bool] = field(
         default_factory=dict, init=False, compare=False, repr=False
     )

@@ -1,8 +1,7 @@
 """Putting the labels of a result on the images that were tracked, wherever these are."""
 
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
-from itertools import islice
 from pathlib import Path
 
 from retracker.media.files import open_npz
@@ -11,8 +10,10 @@ from retracker.media.labels.records import LabelFile, LabelledVideo, StoredVideo
 from retracker.media.sources import WHOLE, ImageFiles
 from retracker.media.stills import Stills
 from retracker.media.track_files import frame_numbers, read_track_file
-from retracker.media.tracked_images import checksum_of, find_images, image_name
+from retracker.media.tracked_images import find_images, image_name
 from retracker.types import VideoTracks
+
+Candidate = tuple[StoredVideo, Sequence[Path]]  # a video and its files
 
 
 def on_their_images(file: LabelFile, path: Path, video: LabelledVideo) -> LabelFile:
@@ -42,9 +43,7 @@ def on_their_images(file: LabelFile, path: Path, video: LabelledVideo) -> LabelF
     return _renumbered(file, result, places, stored)
 
 
-def _places_to_look(
-    result: VideoTracks, frames: set[int], video: LabelledVideo
-) -> Iterator[tuple[StoredVideo, Sequence[Path]]]:
+def _places_to_look(result: VideoTracks, frames: set[int], video: LabelledVideo) -> Iterator[Candidate]:
     """Yield the videos that may have the images of these frames, the best first, each with its files."""
     is_opened = bool(video.files) or video.in_memory is not None
     if (is_opened or not result.is_stills) and video.frames is not None:
@@ -53,9 +52,8 @@ def _places_to_look(
         return
 
     images = list(map(Path, result.images or ()))
-    if not result.is_stills and (left := [image for image in images if image.is_file()]):
-        with suppress(ValueError, OSError):
-            yield StoredVideo(left[0].parent.name, frames=ImageFiles(left[0].parent, left, WHOLE)), left
+    if not result.is_stills:
+        yield from _as_video(images)
 
     folders = [video.place] if video.is_images and video.place else []
     folders += [images[frame].parent for frame in sorted(frames) if 0 <= frame < len(images)]
@@ -63,25 +61,26 @@ def _places_to_look(
     if files:
         yield _as_stills(files)
 
+    if video.search is None or result.checksums is None:
+        return
     found = find_images(result, frames, files)
-    if moved := _moved_images(result, frames - found.keys(), video):
+    lost = [t for t in sorted(frames - found.keys()) if 0 <= t < len(images) and result.checksums[t]]
+    moved = list(filter(None, (video.search(images[t].name, result.checksums[t]) for t in lost)))
+    if moved and result.is_stills:
         yield _as_stills([files[index] for index in found.values()] + moved)
+    elif moved and not found:  # the frames of a video move together
+        yield from _as_video([moved[0].with_name(image.name) for image in images])
 
 
-def _as_stills(files: Sequence[Path]) -> tuple[StoredVideo, Sequence[Path]]:
+def _as_video(images: Sequence[Path]) -> Iterator[Candidate]:
+    """Yield the video of those images that exist, if it can be opened."""
+    if left := [image for image in images if image.is_file()]:
+        with suppress(ValueError, OSError):
+            yield StoredVideo(left[0].parent.name, frames=ImageFiles(left[0].parent, left, WHOLE)), left
+
+
+def _as_stills(files: Sequence[Path]) -> Candidate:
     return StoredVideo(files[0].parent.name, frames=Stills(files), is_stills=True), files
-
-
-def _moved_images(result: VideoTracks, frames: Iterable[int], video: LabelledVideo) -> list[Path]:
-    """Search for the files that have both the names and the checksums of these frames' images."""
-    if video.search is None:
-        return []
-    checksums = dict(enumerate(result.checksums or ()))
-    moved = []
-    for frame in sorted(filter(checksums.get, frames)):
-        namesakes = video.search(image_name(result, frame))
-        moved += islice((file for file in namesakes if checksum_of(file) == checksums[frame]), 1)
-    return moved
 
 
 def _is_of_images(video: LabelledVideo) -> bool:

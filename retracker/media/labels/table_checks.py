@@ -6,7 +6,7 @@ from itertools import pairwise
 from pathlib import Path, PureWindowsPath
 from unicodedata import normalize
 
-from retracker.media.folders import is_video
+from retracker.media.folders import is_picture, is_video
 from retracker.media.labels.image_order import listed_otherwise
 from retracker.media.labels.individuals import NO_ANIMAL
 from retracker.media.labels.nearby import video_named
@@ -64,23 +64,30 @@ def _stems(stated: str) -> tuple[str, str]:
     return stem_of(stated), normalize("NFC", PureWindowsPath(stated).name)
 
 
-def other_image(table: NumberTable, video: LabelledVideo | None) -> str:
+def other_image(table: NumberTable, video: LabelledVideo) -> str:
     """Name the first row whose frame is not the image that it names; empty if there is none."""
     columns = [name for name in IMAGES if name in table.texts]
-    if not columns or video is None or video.frames is None:
+    if not columns or video.frames is None:
         return ""
     frames: dict[str, list[int]] = {}
     for t, image in enumerate(video.frames.images):
-        frames.setdefault(normalize("NFC", image.name).casefold(), []).append(t)
+        frames.setdefault(_image_stem(image.name), []).append(t)
     for column in columns:
-        for line, t, cell in zip(table.lines, table.columns["t"], table.texts[column], strict=True):
-            own = frames.get(normalize("NFC", PureWindowsPath(cell).name).casefold(), [t])
-            if t not in own:
-                return (
-                    f"line {line}: names the image {cell}, which is frame {own[0]} of {video.title}, not "
-                    f"frame {t:g}; correct the frame numbers, or remove the column {column} if they are right"
-                )
+        cells = table.texts[column]
+        named = [frames.get(_image_stem(cell), []) for cell in cells]
+        if not any(named):  # it names something else
+            continue
+        for line, t, cell, own in zip(table.lines, table.columns["t"], cells, named, strict=True):
+            if cell and t not in own:
+                place = f"frame {own[0]} of {video.title}, not {t:g}" if own else f"no frame of {video.title}"
+                remedy = f"correct the rows, or remove the column {column} if their frames are right"
+                return f"line {line}: names the image {cell}, which is {place}; {remedy}"
     return ""
+
+
+def _image_stem(cell: str) -> str:
+    stem, name = _stems(cell)
+    return (stem if is_picture(Path(name)) else name).casefold()
 
 
 def other_numbering(frame: int, video: LabelledVideo) -> str:

@@ -103,7 +103,8 @@ def _is_lost_copy(other: StoredVideo, own: StoredVideo, video: LabelledVideo) ->
     """Tell whether a name extends the video's and has no file, as when Fiji calls a second window day2-1."""
     if video.place is None or folder_of(other.path) or own.name not in beginnings(other.name)[1:]:
         return False
-    return video_named(other.name, video.place.parent) is None
+    folder = video.place.parent
+    return not (video_named(other.name, folder) or os.path.isdir(folder / other.name))
 
 
 def placed_labels(labels: Iterable[Label]) -> list[Label]:

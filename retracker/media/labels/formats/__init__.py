@@ -7,7 +7,7 @@ from pathlib import Path
 from retracker.media.files import existing_file
 from retracker.media.labels.containers import HDF5, ZIP, starts_with
 from retracker.media.labels.individuals import named
-from retracker.media.labels.records import LabelFile, LabelFormat, LabelledVideo, TableReader
+from retracker.media.labels.records import LabelFile, LabelFormat, LabelledVideo, TableReader, UnknownFormat
 from retracker.media.text_tables import NoTable, open_sheet
 
 FORMATS: tuple[LabelFormat, ...] = tuple(
@@ -21,9 +21,12 @@ def read_label_file(path: Path, video: LabelledVideo) -> LabelFile | None:
 
     Raises FileNotFoundError, or ValueError if the file is damaged or is no table.
     """
-    for read in filter(None, (one.read for one in FORMATS)):
-        if (file := read(path, video)) is not None:
-            return named(file)
+    try:
+        for read in filter(None, (one.read for one in FORMATS)):
+            if (file := read(path, video)) is not None:
+                return named(file)
+    except UnknownFormat as error:
+        raise unknown_format(str(error)) from error
     if path.is_dir():
         return None
     if starts_with(existing_file(path), (HDF5, ZIP)):

@@ -39,6 +39,7 @@ from retracker.media.labels.records import (
     Provenance,
     StoredVideo,
     TableReader,
+    UnknownFormat,
     existing_spelling,
     folder_of,
     listed,
@@ -78,6 +79,8 @@ def read(path: Path, _video: LabelledVideo) -> LabelFile | None:
     """A project, a part of one, or an .h5."""
     if tables := project_tables(path):
         return _project(path, tables)
+    if _is_configuration(path) and path.name != CONFIG and not (path.parent / LABELED_DATA).is_dir():
+        raise UnknownFormat(f"{path}: belongs to no project of DeepLabCut")
     is_new_project = (path / CONFIG).is_file() and not any(path.rglob("*.npz"))  # else a tracks_folder
     if _is_configuration(path) or is_new_project or (path / LABELED_DATA).is_dir():
         where = f"{LABELED_DATA}/*/{TABLE}_*.csv"
@@ -197,7 +200,8 @@ def _misnamed_tables(path: Path) -> str:
 
 
 def _may_be_edited_table(file: Path) -> bool:
-    return file.suffix in (".csv", ".xlsx", ".ods") and not file.name.startswith(("machinelabels", TRACKED))
+    has_predictions = file.name.startswith(("machinelabels", TRACKED)) or "DLC_" in file.name
+    return file.suffix.lower() in (".csv", ".xls", ".xlsx", ".ods", ".numbers") and not has_predictions
 
 
 def _passed_over_images(table: Path, images: list[list[Label]]) -> str:

@@ -18,6 +18,7 @@ from retracker.media.labels.records import (
     LabelledVideo,
     StoredVideo,
     TableReader,
+    UnknownFormat,
     listed,
     other_length,
 )
@@ -99,7 +100,7 @@ def _panel(path: Path, content: bytes) -> ElementTree.Element:
         raise ValueError(f"{path}: is a damaged XML file ({error})") from error
     if not panel.get("class", "").endswith(".TrackerPanel"):
         hint = "from TrackMate, export the table of spots as CSV"
-        raise ValueError(f"{path}: expected a project of Tracker in this XML file; {hint}")
+        raise UnknownFormat(f"{path}: expected a project of Tracker in this XML file; {hint}")
     return panel
 
 
