@@ -11,7 +11,7 @@ from torch import Tensor
 
 from retracker.commands.shell import parse_numbers, say
 from retracker.geometry.coords import inside
-from retracker.media.labels import reading
+from retracker.media.labels import PIXEL_CENTRE, reading
 from retracker.media.labels.queries import COLUMNS, Labels, read_plain_queries
 from retracker.media.resizing import format_size
 from retracker.media.sources import FrameSource, Window
@@ -61,6 +61,8 @@ def read_for_video(path: str | Path, source: FrameSource, *, keyframes: bool = F
     labels = reading.find_labels(path, *where) if keyframes and holds_tracks(path) else None
     labels = labels or reading.read_queries(path, *where, is_strict=keyframes)
     check_size(labels.size, source, path)
+    if keyframes and (num_zeros := int((labels.queries[:, 1:].abs() <= PIXEL_CENTRE).all(1).sum())):
+        say(f"{path}: has keyframes in the first pixel ({num_zeros}); if 0 means a hidden point, delete them")
     if not labels.records:
         if labels.description:
             say(f"{path}: {labels.description}")

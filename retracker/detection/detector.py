@@ -1,5 +1,6 @@
 """A detector, and the pass that finds its points in a video."""
 
+import warnings
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from itertools import product, starmap
@@ -22,6 +23,7 @@ from retracker.detection.files import Fields, read_fields, write_fields
 from retracker.detection.keyframes import (
     corrected,
     credible,
+    exchanges,
     identified,
     of_corrections,
     offers,
@@ -218,6 +220,7 @@ class Detector(Finder):
         if not clip.stopped:
             check_end(given, clip.num_frames)
         result = replace(self.tracks_of(candidates, model, source, visible_threshold), **clip.description())
+        self.with_landmarks(None)._warn_of_exchanges(candidates[0], source)
         return without_unread(result, source)
 
     def unfamiliar(self, result: VideoTracks, video: Any) -> str:
@@ -299,6 +302,20 @@ class Detector(Finder):
         """Move the landmarks from the end to these places among the names."""
         moved = replace(self, landmark_columns=columns)
         return replace(moved, names=tuple(self.names[n] for n in np.argsort(moved._columns)))
+
+    def _warn_of_exchanges(self, candidates: Candidates, source: FrameSource) -> None:
+        """Say where keyframes exchange animals: one may only have been meant to take back a stray part."""
+        if source.is_stills or self.num_animals == 1:
+            return
+        given = {t: labels for t, labels in self.given(source).items() if t < len(candidates.points)}
+        places = [
+            f"{' and '.join(self.individuals[n] for n in animals)} from frame {source.window.number(row)} on"
+            for row, animals in exchanges(candidates, given, self.settings.keyframes).items()
+        ]
+        if places:
+            remedy = "if their names were right, add a keyframe where they are apart again"
+            remark = f"the keyframes exchange {', '.join(places)}; {remedy}"
+            warnings.warn(f"{source.where}: {remark}" if source.where else remark, stacklevel=1)
 
     def _tracks(
         self, candidates: Candidates, model: nn.Module, source: FrameSource, visible_threshold: float | None

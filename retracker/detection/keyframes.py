@@ -40,13 +40,25 @@ class Offers(NamedTuple):
 
 
 def identified(candidates: Candidates, given: Given, settings: KeyframeSettings) -> Candidates:
-    """The animals in the order of the keyframes. It changes where they last touched before a keyframe.
+    """Put the animals in the order of the keyframes."""
+    num_frames, num_animals = candidates.centre.shape
+    if num_animals == 1 or not given:
+        return candidates
+    return candidates[np.arange(num_frames)[:, None], _orders(candidates, given, settings)]
+
+
+def exchanges(candidates: Candidates, given: Given, settings: KeyframeSettings) -> dict[int, list[int]]:
+    """List the animals that keyframes exchange after the start, by the row from which that holds."""
+    changes = np.diff(_orders(candidates, given, settings), axis=0)
+    return {int(row) + 1: np.flatnonzero(changes[row]).tolist() for row in np.flatnonzero(changes.any(1))}
+
+
+def _orders(candidates: Candidates, given: Given, settings: KeyframeSettings) -> Int[np.ndarray, "T A"]:
+    """Find the followed animal of each name. It changes where animals last touched before a keyframe.
 
     If they did not, it changes where they were nearest; the first keyframe then names them from the start.
     """
     num_frames, num_animals = candidates.centre.shape
-    if num_animals == 1 or not given:
-        return candidates
     order = np.tile(np.arange(num_animals), (num_frames, 1))
     for previous, t in pairwise([-1, *sorted(given)]):
         before = order[t]
@@ -58,7 +70,7 @@ def identified(candidates: Candidates, given: Given, settings: KeyframeSettings)
             reach = settings.touching * float(abs(between.axis).mean())
             rows = [touch.nearest for touch in touches(seen, reach, settings.touching, settings.pause)]
             order[previous + 1 + max(rows, default=0 if previous < 0 else int(nearest)) :] = after
-    return candidates[np.arange(num_frames)[:, None], order]
+    return order
 
 
 def order_at(

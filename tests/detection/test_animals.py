@@ -12,7 +12,7 @@ from retracker.detection.body import as_xy
 from retracker.detection.decoding import Candidates
 from retracker.detection.detector import away
 from retracker.detection.earlier import facing
-from retracker.detection.keyframes import identified
+from retracker.detection.keyframes import exchanges, identified
 from retracker.detection.settings import KeyframeSettings
 from retracker.visualize.tracks import TrackPainter
 
@@ -76,6 +76,12 @@ def test_one_keyframe_exchanges_two_animals_from_their_last_touch_on(t, first):
     found, centre = candidates_at(ANIMALS), ANIMALS.mean(-1)
     named = identified(found, {t: np.array([ANIMALS[t, 1, 0], np.nan, np.nan, np.nan])}, KeyframeSettings())
     assert named.centre[:, 0].tolist() == [*centre[:first, 0], *centre[first:, 1]]
+
+
+@pytest.mark.parametrize(("t", "animal", "expected"), [(7, 1, {4: [0, 1]}), (7, 0, {}), (1, 1, {})])
+def test_only_exchanges_after_the_start_are_listed(t, animal, expected):
+    given = {t: np.array([ANIMALS[t, animal, 0], np.nan, np.nan, np.nan])}
+    assert exchanges(candidates_at(ANIMALS), given, KeyframeSettings()) == expected
 
 
 @pytest.mark.parametrize(("head", "expected"), [(95, [100, 80 - 9j, 0]), (30, [0, 20 + 9j, 100])])

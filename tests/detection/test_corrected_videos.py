@@ -285,3 +285,15 @@ def test_predictions_beside_another_videos_corrections_correct_nothing():
     rows = ["video_path,frame_idx,node,x,y,score", "day1.mp4,1,head,5,5,0.9", "day2.mp4,1,head,5,5,"]
     Path("both.csv").write_text("\n".join(rows))
     assert chosen("both.csv", DAYS) == ["videos/day2.mp4"]
+
+
+def test_a_keyframe_of_zeros_is_reported(run):
+    Path("day1.csv").write_text("t,x,y,name\n1,0,0,ann_head\n", encoding="utf-8")
+    assert "in the first pixel" in run(f"{DAY1} --keyframes day1.csv")
+
+
+def test_an_exchange_is_reported_with_its_frame_in_the_video(run, monkeypatch):
+    monkeypatch.setattr("retracker.detection.detector.exchanges", lambda *_: {1: [0, 1]})
+    write_video(Path("videos/day1.mp4"), PICTURES[:3])
+    with pytest.warns(UserWarning, match=r"day1\.mp4: the keyframes exchange ann and bob from frame 2 on"):
+        run(f"{DAY1} --start 1 --keyframes {table('day1.csv')}")
